@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
@@ -21,10 +22,16 @@ func TestLagOfAnEtcdWatcher(t *testing.T) {
 	}
 	time.Sleep(4 * time.Second)
 	awaitPage(t, c, "/metrics", `kvd_feed_lag_seconds 0\n`)
-	stream, err := pb.NewWatchClient(conns[0]).Watch(t.Context())
+	stream, err := pb.NewWatchClient(conns[0]).Watch(t.Context(), grpc.MaxCallRecvMsgSize(64<<20))
 	check(t, err)
 	check(t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 1}}}))
 	awaitPage(t, c, "/metrics", `kvd_feed_lag_seconds [1-9]\d?[.\n]`)
+	for received := 0; received < 40; {
+		r, err := stream.Recv()
+		check(t, err)
+		received += len(r.Events)
+	}
+	awaitPage(t, c, "/metrics", `kvd_feed_lag_seconds 0\n`)
 }
 
 // TestWritersOutrunARebuild has writers fill the log that is kept for a slow snapshot. They are slowed
@@ -57,4 +64,5 @@ func TestWritersOutrunARebuild(t *testing.T) {
 	awaitProblem(t, c, kv.ProblemBacklogs, "slowed down until its new replica has caught up")
 	awaitPage(t, c, "/metrics", `kvd_write_pressure [1-7]`)
 	awaitPage(t, c, "/metrics", `kvd_writes_delayed_total [1-9]`)
+	fires(t, c, "KvdBacklog")
 }

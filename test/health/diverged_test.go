@@ -82,6 +82,7 @@ func TestDivergedLeaderIsRebuilt(t *testing.T) {
 	count(0)
 	bad.Kill(t)
 	awaitProblem(t, c, kv.ProblemDiverged, fmt.Sprintf("on node %d diverged from the majority", bad.ID))
+	fires(t, c, "KvdReplicasDiverged", "KvdReplicaMismatchFound")
 	bad.Restart(t)
 	count(0)
 	compareEvery(t, c, "1s")

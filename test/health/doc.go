@@ -1,4 +1,8 @@
-// Package health provokes problems on real processes, and checks that kvcli status, the metrics and
-// the console report them. It also checks the health that members of kvd etcd report, and runs the
-// tests of the bundled alert rules.
+// Package health provokes problems on real processes, and checks that kvcli status, the metrics, the
+// console and the bundled alert rules report them. It also checks the health that members of kvd etcd
+// report.
+//
+// Each alert needs a test that provokes its cause and calls fires. That records the nodes' metrics for
+// a moment, and has promtool evaluate the rules as if the state lasted for an hour. The flag
+// -all-alerts adds the slow cases. testdata/alerts.yml tests the rules' labels on written series.
 package health

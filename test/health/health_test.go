@@ -124,6 +124,7 @@ func TestFailureDomains(t *testing.T) {
 	spare := c.Nodes[slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return !slices.Contains(voters, n) })]
 	c.MustCLI(t, "move-replica", id, c.Nodes[4].Address, spare.Address)
 	awaitProblem(t, c, kv.ProblemDomains, `majority of its voters in zone=a.*"stops_on_loss_of":\["zone=a"\]`)
+	fires(t, c, "KvdMajorityInOneDomain")
 	awaitPage(t, c, "/metrics", `kvd_fatal_domains\{tier="zone"\} 1`)
 	awaitPage(t, c, "/console/overview.json", `"fatal":\["zone=a"\]`)
 	c.MustCLI(t, "move-replica", id, spare.Address, c.Nodes[4].Address)
@@ -161,6 +162,7 @@ func TestStalledFeeds(t *testing.T) {
 	voters[1].Kill(t)
 	voters[2].Kill(t)
 	awaitProblem(t, c, kv.ProblemFeeds, "the watches of its etcd port have made no progress")
+	fires(t, c, "KvdWatchesStalled", "KvdPartitionsUnavailable")
 	c.Restart(t)
 	awaitHealthy(t, c)
 	native, voters := partitionOf(t, c, "default")
@@ -179,6 +181,7 @@ func TestHistory(t *testing.T) {
 		check(t, err)
 	}
 	awaitProblem(t, c, kv.ProblemHistory, `keyspace \\"etcd\\" keeps \d+ MiB of old versions for 1 MiB of live data: compact it`)
+	fires(t, c, "KvdHistoryLarge")
 }
 
 func TestExpiredCertificate(t *testing.T) {
@@ -191,6 +194,7 @@ func TestExpiredCertificate(t *testing.T) {
 	_, err = c.CA.MakeNode(certs.Request{Dir: n.Certs, Renew: true, Lifetime: 24 * time.Hour})
 	check(t, err)
 	awaitCLI(t, c, "status", `"healthy":true.*"advice":\["node \d+ at `+n.Address+`: its node certificate expires at .*--renew`)
+	fires(t, c, "KvdCertificateExpiresSoon", "KvdCertificateExpires")
 	_, err = c.CA.MakeNode(certs.Request{Dir: n.Certs, Renew: true, Lifetime: 6 * time.Second})
 	check(t, err)
 	n.Hangup(t)
@@ -209,6 +213,7 @@ func TestExpiredCAOfEtcdClients(t *testing.T) {
 	}
 	c.Nodes[0].Restart(t)
 	awaitProblem(t, c, kv.ProblemCertificates, "its etcd-ca certificate expired")
+	fires(t, c, "KvdCertificateExpired")
 	trusted.Replace(testpki.NewCA(t))
 	awaitHealthy(t, c)
 }
