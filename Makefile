@@ -302,6 +302,10 @@ test-etcd: ## test etcd's client and etcdctl against three kvd nodes, in both re
 	$(GO) test -C test/etcd -count=1 -timeout 20m $(ARGS) ./...
 	KVD_TEST_READ_MODE=lease $(GO) test -C test/etcd -count=1 -timeout 10m -short $(ARGS) .
 
+test-alerts: ## provoke every shipped alert on real processes, including the slow cases; needs promtool, strace and root
+	promtool --version
+	$(TEST) -count=1 -timeout 20m $(ARGS) ./test/health -all-alerts
+
 test-openbao: ## lint examples/openbao, and run OpenBao's storage tests on it while nodes are killed
 	$(call lint-module,examples/openbao)
 	$(GO) test -C examples/openbao -tags invariants -count=1 $(ARGS) ./...
@@ -361,7 +365,7 @@ endif
 
 # A failure does not stop the remaining targets. Each checker prints the seed that repeats a finding.
 NIGHTLY = scenarios sim interleavings recoveries churn soak soak-engine conformance mistakes endurance endurance-mutants fuzz \
-	differential test-openbao test-importers test-dropin test-runbooks control-plane test-kubernetes test-helm test-release test-etcd-suite mutants
+	differential test-alerts test-openbao test-importers test-dropin test-runbooks control-plane test-kubernetes test-helm test-release test-etcd-suite mutants
 nightly: SEED = $(shell date +%s)
 nightly: ## run etcd's suite, other users of etcd, the planted bugs, the fuzz functions, and every checker on fresh seeds; DURATION and SEEDS apply to each
 	KVD_SOAK=$(DURATION) $(MAKE) --keep-going $(NIGHTLY) SEED=$(SEED)
