@@ -8,8 +8,9 @@ import (
 )
 
 // AtTime reads the state at a wall-clock time. The state contains every write that was acknowledged
-// more than a second before t. If the cluster cannot guarantee that, the read fails with the error
-// of CheckTime. To read anyway, use At(kv.MakeTimestamp(t.UnixMilli(), 0)).
+// more than a second before t, and every version whose timestamp is in the millisecond of t. If the
+// cluster cannot guarantee the former, the read fails with the error of CheckTime. To read anyway,
+// use At(kv.MakeTimestamp(t.UnixMilli(), 0).EndOfMillisecond()).
 // A read at the present time waits until cluster time has reached t.
 func AtTime(t time.Time) FixedBound {
 	if t.UnixMilli() <= 0 {
@@ -18,7 +19,7 @@ func AtTime(t time.Time) FixedBound {
 	if t.UnixMilli() > (^Timestamp(0)).UnixMillis() { // it would wrap around to the past
 		return FixedBound{err: kv.Errorf(kv.Future, "%v is after the latest possible timestamp: use Strong to read the newest state", t)}
 	}
-	return FixedBound{at: kv.MakeTimestamp(t.UnixMilli(), 0), byTime: true}
+	return FixedBound{at: kv.MakeTimestamp(t.UnixMilli(), 0).EndOfMillisecond(), byTime: true}
 }
 
 // CheckTime returns nil if the cluster's timestamps were within a second of its wall clocks

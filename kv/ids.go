@@ -91,6 +91,9 @@ func (t Timestamp) UnixMillis() int64 { return int64(t >> TimestampCounterBits) 
 // Counter returns the counter component, which orders timestamps within a millisecond.
 func (t Timestamp) Counter() uint32 { return uint32(t & (1<<TimestampCounterBits - 1)) }
 
+// EndOfMillisecond returns the last timestamp that has the same time component.
+func (t Timestamp) EndOfMillisecond() Timestamp { return t | (1<<TimestampCounterBits - 1) }
+
 // String returns the decimal value followed by its time, as in
 // "114689...@2026-11-24T10:00:00.123Z".
 func (t Timestamp) String() string {

@@ -89,7 +89,7 @@ func (b *browseFlags) startBefore(version string) error {
 	if b.bound != (boundFlags{}) {
 		return usage("--before cannot be combined with --at, --stale-by or --max-stale")
 	}
-	t, err := parseTimestamp(version)
+	t, err := parseFirstTimestamp(version)
 	b.bound.at = max(t-1, 1).String()
 	return err
 }

@@ -67,9 +67,19 @@ const (
 	nanosecondsMax = 4e18
 )
 
-// parseTimestamp is like parseVersion, but refuses a number that was probably meant as a time. A
-// read at such a version would find an empty keyspace.
+// parseTimestamp returns the last timestamp that s names. A time names all timestamps of its
+// millisecond, so a read at the time that was printed with a version includes that version.
 func parseTimestamp(s string) (kv.Timestamp, error) {
+	at, err := parseFirstTimestamp(s)
+	if _, notTime := time.Parse(time.RFC3339Nano, s); err == nil && notTime == nil {
+		at = at.EndOfMillisecond()
+	}
+	return at, err
+}
+
+// parseFirstTimestamp is like parseVersion, but refuses a number that was probably meant as a time. A
+// read at such a version would find an empty keyspace.
+func parseFirstTimestamp(s string) (kv.Timestamp, error) {
 	const text = "%s looks like a Unix time or a date, but a number is a version, and this one is from the year %d: " +
 		"write a time as 2026-11-24T10:00:00Z or -10s, or %[1]s@ if you mean the version"
 	n, _ := strconv.ParseUint(s, 10, 64)
@@ -85,8 +95,11 @@ func parseTimestamp(s string) (kv.Timestamp, error) {
 // parseVersion parses a version in the form that kvcli prints, an RFC 3339 time, or a time relative
 // to this machine's clock, such as -10s.
 func parseVersion(s string) (kv.Timestamp, error) {
-	digits, _, _ := strings.Cut(s, "@")
+	digits, date, _ := strings.Cut(s, "@")
 	if n, err := strconv.ParseUint(digits, 10, 64); err == nil && n > 0 {
+		if t, err := time.Parse(time.RFC3339Nano, date); err == nil && t.Unix() != kv.Timestamp(n).UnixMillis()/1000 {
+			return 0, usage("the two parts of %s disagree, as the version is %v: give either the number or the time", s, kv.Timestamp(n))
+		}
 		return kv.Timestamp(n), nil
 	}
 	if t, err := time.Parse(time.RFC3339Nano, s); err == nil && t.UnixMilli() > 0 {

@@ -114,7 +114,7 @@ func (r *opener) openBackup(ctx context.Context, dir blob.Dir, at kv.Timestamp, 
 		return err
 	}
 	m := r.newest
-	if at != 0 && at != m.Timestamp {
+	if at != 0 && at != m.Timestamp && at != m.Timestamp.EndOfMillisecond() { // the latter stands for its time
 		return kv.Errorf(kv.NotFound, "%s holds a single backup, taken at %v: omit --at; only backup --follow covers every point in time", dir, m.Timestamp)
 	}
 	backups := []*manifest{m} // earlier backups are appended as they are needed

@@ -48,7 +48,21 @@ func (r *opener) openLog(ctx context.Context, dest blob.Dir, chains []*logChain,
 	if at == 0 {
 		return kv.Errorf(kv.NotFound, "%s has no restorable point yet: wait until kvcli backup --follow has completed its first full backup", dest)
 	}
+	if end := endWithin(ctx, chains, at); end != 0 {
+		return r.openLog(ctx, dest, chains, end)
+	}
 	return r.withIntervals(ctx, cmp.Or(first, errNotCovered(at)), chains)
+}
+
+// endWithin returns the end of a restorable interval if at stands for the time of that end, or else 0.
+func endWithin(ctx context.Context, chains []*logChain, at kv.Timestamp) kv.Timestamp {
+	all, _ := newRun(Options{}).intervals(ctx, chains) // the caller reports its own error
+	for _, x := range all {
+		if x.To < at && x.To.EndOfMillisecond() == at {
+			return x.To
+		}
+	}
+	return 0
 }
 
 // pathsIn returns the point to restore, and the segments of the full backups that may lead to it,
