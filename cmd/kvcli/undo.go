@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,11 +26,19 @@ It prints a plan, and writes only with --yes.
 A bound is a version that kvcli printed, or a time such as 2026-11-24T10:00:00Z or -10m. In an etcd
 keyspace it is a revision. If you know the first and the last commit, give them to --since and --until.
 
-Expired keys stay deleted. Keys that were written after the interval are skipped, and the exit code is
-then 4. An undo is not atomic. If it is interrupted, run the command that it printed.`
+Expired keys stay deleted. Keys that were written after the interval, or after their deletion, are skipped.
+Of a key that was deleted more than once, only the last value returns. The undo names all such keys, and the
+exit code is then 4. An undo is not atomic. If it is interrupted, run the command that it printed.`
 
 // undoSamples is the number of keys that a plan names for each outcome.
 const undoSamples = 5
+
+// undoReasons explains the outcomes that the user must check.
+var undoReasons = map[undo.Outcome]string{
+	undo.Skipped:   "written after the interval",
+	undo.Recreated: "deleted and written again in the interval",
+	undo.Repeated:  "deleted more than once in the interval, of which only the last deletion can be undone",
+}
 
 type undoFlags struct {
 	after, since, until string
@@ -100,10 +109,10 @@ func openUndo(c *invocation, cmd *cobra.Command, flags *undoFlags, prefix string
 		return nil, cause(ctx, failed)
 	}
 	o := undo.Options{Keyspace: ks, Prefix: words[0], AllChanges: flags.allChanges, Timeout: c.globals.timeout}
-	if o.After, err = parseUndoBound(ctx, c, ks, c.text(cmp.Or(flags.after, flags.since))); err != nil {
+	if o.After, err = parseUndoBound(ctx, c, ks, c.text(cmp.Or(flags.after, flags.since)), flags.since != ""); err != nil {
 		return nil, err
 	}
-	if o.Until, err = parseUndoBound(ctx, c, ks, c.text(flags.until)); err != nil {
+	if o.Until, err = parseUndoBound(ctx, c, ks, c.text(flags.until), false); err != nil {
 		return nil, err
 	}
 	if flags.since != "" && o.After > 1 { // no commit has the revision 1
@@ -116,7 +125,8 @@ func openUndo(c *invocation, cmd *cobra.Command, flags *undoFlags, prefix string
 	return &undoRun{u, c, cmd}, nil
 }
 
-func parseUndoBound(ctx context.Context, c *invocation, ks kv.Keyspace, word string) (undo.Point, error) {
+// parseUndoBound returns the last Point that word names or, if first is set, the first one.
+func parseUndoBound(ctx context.Context, c *invocation, ks kv.Keyspace, word string, first bool) (undo.Point, error) {
 	n, err := strconv.ParseUint(word, 10, 63)
 	switch revisioned := ks.Scheme == kv.SchemeRevisioned; {
 	case revisioned && err != nil:
@@ -126,7 +136,11 @@ func parseUndoBound(ctx context.Context, c *invocation, ks kv.Keyspace, word str
 	case err == nil && n < dateMin:
 		return 0, usage("%d looks like a revision, but %q is not an etcd keyspace: pass --keyspace, or give a version or a time", n, ks.Name)
 	}
-	at, err := parseTimestamp(word)
+	parse := parseTimestamp
+	if first {
+		parse = parseFirstTimestamp
+	}
+	at, err := parse(word)
 	if err == nil {
 		c.warnOfTime(ctx, word, 0)
 	}
@@ -134,7 +148,9 @@ func parseUndoBound(ctx context.Context, c *invocation, ks kv.Keyspace, word str
 }
 
 func (u *undoRun) run(ctx context.Context, yes bool) error {
-	labels := map[undo.Outcome]string{undo.Restored: "restore", undo.Removed: "remove", undo.Skipped: "skip", undo.Expired: "expired"}
+	labels := map[undo.Outcome]string{
+		undo.Restored: "restore", undo.Removed: "remove", undo.Expired: "expired", undo.Skipped: "skip", undo.Recreated: "skip", undo.Repeated: "check",
+	}
 	meter := u.c.progressMeter("examined")
 	n, err := u.Plan(ctx, u.reporter(meter, labels, undoSamples))
 	if meter.clear(); err != nil {
@@ -144,9 +160,9 @@ func (u *undoRun) run(ctx context.Context, yes bool) error {
 		u.c.printNotice(u.nothingFound())
 		return u.print(n, !yes)
 	}
-	u.c.printNotice(fmt.Sprintf("plan: restore %s, remove %d, and skip %d written after the interval", plural(n[undo.Restored], "key"), n[undo.Removed], n[undo.Skipped]))
+	u.c.printNotice(fmt.Sprintf("plan: restore %s, and remove %d%s", plural(n[undo.Restored], "key"), n[undo.Removed], undoExceptions(n)))
 	u.c.printNotice("An undo is not atomic, and skipped keys may not fit the restored ones.")
-	if u.AllChanges {
+	if u.AllChanges && n[undo.Restored]+n[undo.Removed] > 0 {
 		warnf(u.c, "--all-changes also lowers counters and fencing tokens that are stored under the prefix")
 	}
 	line := undoLine(u.c, u.cmd, u.Options, "--yes")
@@ -156,15 +172,30 @@ func (u *undoRun) run(ctx context.Context, yes bool) error {
 	}
 	u.c.printNotice("If this is interrupted, run: " + line)
 	meter = u.c.progressMeter("finished")
-	n, err = u.Apply(ctx, u.reporter(meter, map[undo.Outcome]string{undo.Skipped: "skipped"}, 0))
+	labels = map[undo.Outcome]string{undo.Skipped: "skipped", undo.Recreated: "skipped", undo.Repeated: "check"}
+	n, err = u.Apply(ctx, u.reporter(meter, labels, 0))
 	if meter.clear(); err != nil {
 		u.c.printNotice(fmt.Sprintf("at least %s reverted before the error", plural(n[undo.Restored]+n[undo.Removed], "key")))
 		return err
 	}
-	if err := u.print(n, false); err != nil || n[undo.Skipped] == 0 {
+	if err := u.print(n, false); err != nil || undoExceptions(n) == "" {
 		return err
 	}
-	return kv.Errorf(kv.Exists, "the undo is complete, except for %s written after the interval: check the skipped keys", plural(n[undo.Skipped], "key"))
+	return kv.Errorf(kv.Exists, "the undo is complete%s: check those keys with kvcli history, or in an etcd keyspace with etcdctl get --rev", undoExceptions(n))
+}
+
+// undoExceptions returns a clause that counts the keys to check, or "" if there are none.
+func undoExceptions(n undo.Counts) string {
+	var parts []string
+	for o, count := range n {
+		if reason := undoReasons[undo.Outcome(o)]; reason != "" && count > 0 {
+			parts = append(parts, plural(count, "key")+" "+reason)
+		}
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	return ", except for " + strings.Join(parts, "; and ")
 }
 
 // nothingFound explains an empty plan, whose usual cause is a mistake in the command.
@@ -190,7 +221,11 @@ func (u *undoRun) reporter(meter *progressMeter, labels map[undo.Outcome]string,
 	return func(key []byte, o undo.Outcome) {
 		if seen[o]++; labels[o] != "" && (most == 0 || seen[o] <= most) {
 			meter.clear()
-			u.c.printNotice(labels[o] + " " + literal.Format(key))
+			line := labels[o] + " " + literal.Format(key)
+			if o.NeedsCheck() && o != undo.Skipped { // scripts read the plain line as "written after the interval"
+				line += " (" + undoReasons[o] + ")"
+			}
+			u.c.printNotice(line)
 		}
 		if progress.Keys++; meter.w != nil && time.Since(began)-progress.Elapsed >= progressEvery {
 			progress.Elapsed = time.Since(began)
@@ -205,8 +240,9 @@ func (u *undoRun) print(n undo.Counts, dryRun bool) error {
 		{Name: "restored", Value: n[undo.Restored]},
 		{Name: "removed", Value: n[undo.Removed]},
 		{Name: "already_done", Value: n[undo.Done]},
-		{Name: "skipped", Value: n[undo.Skipped]},
+		{Name: "skipped", Value: n[undo.Skipped] + n[undo.Recreated]},
 		{Name: "expired", Value: n[undo.Expired]},
 		{Name: "dry_run", Value: dryRun},
+		{Name: "deleted_repeatedly", Value: n[undo.Repeated]},
 	}, "restored")
 }

@@ -81,12 +81,13 @@ func TestUndoCommand(t *testing.T) {
 		args, want string
 		code       int
 	}{
-		{"undo p/ --since T@2026-11-24T10:00:00.123Z --until T", `{"restored":1,"removed":0,"already_done":0,"skipped":1,"expired":0,"dry_run":true}`, exitOK},
+		{"undo p/ --since T@ --until T", `{"restored":1,"removed":0,"already_done":0,"skipped":1,"expired":0,"dry_run":true,"deleted_repeatedly":0}`, exitOK},
 		{"undo p/ --after -1m --until -1ms --all-changes", "fencing tokens", exitOK},
 		{"undo p/ --after -1m --until T --yes", "skipped p/b\n", exitConflict},
 		{"undo p/a --since T --until T --yes", `"already_done":1`, exitOK},
 		{"scan -o raw", "p/a\t\np/b\tnew\n", exitOK},
 		{"undo p/* --since T --until T --yes", `no key under "p/*" deleted in keyspace "default"`, exitOK},
+		{"undo p/ --since T@2020-11-24T10:00:00.123Z --until T", "disagree", exitUsage},
 		{"undo p/ --after T --until T", "--since", exitUsage},
 		{"undo p/ --after T --since T --until T", "either", exitUsage},
 		{"undo p/ --after T", "--until", exitUsage},

@@ -1,7 +1,6 @@
 package undo
 
 import (
-	"bytes"
 	"context"
 	"slices"
 	"time"
@@ -51,10 +50,34 @@ func (p *pass) sift(ctx context.Context, items []*item, checked Point) ([]*item,
 	if err == nil {
 		err = countLater(ctx, p.keys, items, checked, now)
 	}
+	if err == nil {
+		err = p.compareLifetimes(ctx, items, now)
+	}
 	if err != nil {
 		return nil, 0, err
 	}
-	return p.finish(items, func(x *item) bool { return x.later > 0 || x.life.Over }), max(now, checked), nil
+	return p.finish(items, func(x *item) bool { return x.later > 0 || x.lapsed() }), max(now, checked), nil
+}
+
+// compareLifetimes clears the field reverted where the old value has returned with another TTL or lease.
+func (p *pass) compareLifetimes(ctx context.Context, items []*item, now Point) *kv.Error {
+	var returned []*item
+	for _, x := range items {
+		if x.later == 1 && x.reverted && x.old.exists && !x.lapsed() {
+			returned = append(returned, &item{key: x.key, old: x.newest, oldUntil: max(now, x.newest.at)})
+		}
+	}
+	if len(returned) == 0 || p.present == nil {
+		return nil
+	}
+	if err := p.present.findLifetimes(ctx, returned); err != nil {
+		return err
+	}
+	for _, y := range returned {
+		x := find(items, y.key)
+		x.reverted = sameLifetime(x.life, y.life)
+	}
+	return nil
 }
 
 // countLater records the writes in (after, upTo] in their items. The current state would not do,
@@ -63,8 +86,7 @@ func countLater(ctx context.Context, k keyspace, items []*item, after, upTo Poin
 	span := spanOf(items)
 	return k.changes(ctx, &span, after, upTo, func(v version) {
 		if x := find(items, v.key); x != nil {
-			x.later++
-			x.reverted = v.exists == x.old.exists && v.lease == x.old.lease && bytes.Equal(v.value, x.old.value)
+			x.recordLater(1, v)
 		}
 	})
 }
@@ -80,18 +102,4 @@ func (p *pass) finish(items []*item, final func(*item) bool) (rest []*item) {
 		p.report(p.Keyspace.UserKey(x.key), x.outcome())
 	}
 	return rest
-}
-
-func (x *item) outcome() Outcome {
-	switch {
-	case x.life.Over:
-		return Expired
-	case x.later == 1 && x.reverted:
-		return Done
-	case x.later > 0:
-		return Skipped
-	case x.old.exists:
-		return Restored
-	}
-	return Removed
 }

@@ -67,7 +67,7 @@ func (m *model) compare(allChanges bool) map[string]Outcome {
 	m.leases = []kv.LeaseID{0, 0, 0, m.grant(), ended}
 	m.play(40)
 	after, before := m.last, maps.Clone(m.state)
-	during := m.play(40)
+	during := m.play(70)
 	o := m.options(m.prefix, after, m.last)
 	o.AllChanges = allChanges
 	later := m.play(12)
@@ -81,22 +81,32 @@ func (m *model) compare(allChanges bool) map[string]Outcome {
 
 	want, result := map[string]Outcome{}, maps.Clone(m.state)
 	for key, writes := range during {
-		old, last := before[key], writes[len(writes)-1]
-		if !allChanges && len(writes) > 1 {
-			old = writes[len(writes)-2]
+		old, last, deletions := before[key], writes[len(writes)-1], 0
+		for i, r := range writes {
+			if !allChanges && r.value == "" {
+				old = append([]row{before[key]}, writes...)[i]
+				deletions++
+			}
 		}
 		switch {
-		case old == last, !allChanges && last.value != "":
-		case old.lease == ended:
+		case old == last, !allChanges && deletions == 0:
+		case old.lease == ended && (!allChanges || last.value == ""):
 			want[key] = Expired
-		case len(later[key]) == 1 && later[key][0] == old:
+		case !allChanges && last.value != "":
+			want[key] = Recreated
+		case len(later[key]) == 1 && (later[key][0] == old || old.lease == ended && m.state[key].value == ""):
 			want[key] = Done
+		case old.lease == ended && m.state[key].value == "":
+			want[key] = Expired
 		case len(later[key]) > 0:
 			want[key] = Skipped
-		case old.value == "":
-			want[key], result[key] = Removed, old
+		case old.value == "" || old.lease == ended:
+			want[key], result[key] = Removed, row{}
 		default:
 			want[key], result[key] = Restored, old
+		}
+		if deletions > 1 && !want[key].NeedsCheck() {
+			want[key] = Repeated
 		}
 	}
 
@@ -110,7 +120,8 @@ func (m *model) compare(allChanges bool) map[string]Outcome {
 		_, err = m.faulty(o).Apply(m.Context(), ignore)
 	}
 	m.ok(err)
-	m.apply(m.open(o), Counts{Done: n[Done] + n[Restored] + n[Removed], Skipped: n[Skipped], Expired: n[Expired]})
+	n[Done], n[Restored], n[Removed] = n[Done]+n[Restored]+n[Removed], 0, 0
+	m.apply(m.open(o), n)
 	m.expect(m.prefix, result)
 	return want
 }

@@ -97,7 +97,7 @@ func (o *ordinary) write(ctx context.Context, items []*item, checked Point) *kv.
 	expiring := session.Expiring{ID: o.router.NewID(), Shard: locator.Home(items[0].key), AsOf: kv.Timestamp(checked)}
 	for _, x := range items {
 		w := kv.Write{Kind: kv.WriteDelete, Key: x.key}
-		if x.old.exists {
+		if x.restores() {
 			w.Kind, w.Value = kv.WritePut, x.old.value
 			expiring.Keep(x.key, x.life)
 		}

@@ -136,7 +136,7 @@ func (r *revisioned) write(ctx context.Context, items []*item, checked Point) *k
 		if x.last.exists {
 			guard = modifiedAt(x.key, x.last.at)
 		}
-		if x.old.exists {
+		if x.restores() {
 			op = kv.Operation{Put: &kv.RevisionPut{Key: x.key, Value: x.old.value, Lease: x.old.lease}}
 		}
 		t.Compares, t.Then = append(t.Compares, guard), append(t.Then, op)

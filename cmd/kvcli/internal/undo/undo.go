@@ -2,6 +2,7 @@
 // versions and writes them in new commits, so it never alters history or touches a lock.
 //
 //	window.go     reads the interval's changes for a bounded range of keys, and finds the old values
+//	item.go       decides the outcome for one key
 //	batch.go      leaves out the keys that have changed since or have expired, and writes the others
 //	ordinary.go   the requests for range and hash keyspaces; lifetimes.go finds their TTLs and leases
 //	revisioned.go the requests for etcd keyspaces
@@ -27,7 +28,7 @@ type Options struct {
 	Prefix       []byte
 	After, Until Point // the interval excludes After and includes Until
 	// AllChanges returns every changed key to its state at After. Otherwise the keys that the
-	// interval left deleted get the last value that they had.
+	// interval deleted get the last value that it deleted.
 	AllChanges bool
 	Timeout    time.Duration // of one request
 }
@@ -35,15 +36,20 @@ type Options struct {
 // Outcome is the result for one key.
 type Outcome int
 
-// The outcomes. Only Restored and Removed involve a write.
+// The outcomes. Only Restored, Removed and Repeated can involve a write.
 const (
-	Restored Outcome = iota // the key gets its old value
-	Removed                 // the key was created in the interval, and is deleted
-	Done                    // the only later write had the effect of the undo
-	Skipped                 // the key was written after the interval
-	Expired                 // the TTL or the lease of the old value has ended
+	Restored  Outcome = iota // the key gets its old value
+	Removed                  // the key is deleted, because it had no value before the interval, or one that has expired
+	Done                     // the only later write had the effect of the undo
+	Skipped                  // the key was written after the interval
+	Expired                  // the TTL or the lease of the old value has ended
+	Recreated                // the interval deleted the key and wrote it again
+	Repeated                 // the interval deleted several values of the key, and the undo covers only the last
 	outcomes
 )
+
+// NeedsCheck reports whether the undo leaves some change of such a key unreverted.
+func (o Outcome) NeedsCheck() bool { return o == Skipped || o == Recreated || o == Repeated }
 
 // Counts holds the number of keys for each Outcome.
 type Counts [outcomes]int64
@@ -79,7 +85,10 @@ type keyspace interface {
 // Undo is one interval that can be planned and applied. It is not safe for concurrent use.
 type Undo struct {
 	cluster
-	keys                  keyspace
+	keys keyspace
+	// present finds the lifetimes of current versions, so that keys can keep its table of the old ones.
+	// It is nil in a revisioned keyspace, whose versions include their leases.
+	present               *ordinary
 	release               func()
 	windowKeys, batchKeys int
 }
@@ -99,6 +108,7 @@ func Open(ctx context.Context, r *router.Router, o Options) (*Undo, *kv.Error) {
 			return nil, err
 		}
 		u.keys = &ordinary{cluster: u.cluster, tableMax: tableVersionsMax, scanAfter: lookupsBeforeScan}
+		u.present = &ordinary{cluster: u.cluster, tableMax: tableVersionsMax, scanAfter: lookupsBeforeScan}
 	}
 	now, err := u.keys.now(ctx)
 	if err != nil {

@@ -18,19 +18,6 @@ const (
 	pageBytes    = 512 << 10
 )
 
-// item is a key that changed in the interval.
-type item struct {
-	key      kv.Key
-	last     version // the state at the end of the interval, without its value
-	old      version // the state to return to
-	oldUntil Point   // the last Point at which the key had that state
-	life     kv.Lifetime
-	later    int  // the number of writes after the interval
-	reverted bool // the newest of those wrote the old state
-}
-
-func (x *item) size() int { return len(x.key) + len(x.old.value) }
-
 // spanOf returns the span of items, which are sorted.
 func spanOf(items []*item) kv.Span {
 	return kv.Span{Start: items[0].key, End: items[len(items)-1].key.Next()}
@@ -62,14 +49,15 @@ func (u *Undo) readWindow(ctx context.Context, s kv.Span) (_ []*item, _ kv.Key, 
 	if err = u.keys.changes(ctx, &w.span, u.After, u.Until, w.add); err != nil {
 		return nil, nil, err
 	}
-	return slices.DeleteFunc(w.sorted(), func(x *item) bool { return x.last.exists && !u.AllChanges }), w.span.End, nil
+	uncovered := func(x *item) bool { return !u.AllChanges && !x.firstDeletes && x.deletions == 0 }
+	return slices.DeleteFunc(w.sorted(), uncovered), w.span.End, nil
 }
 
 func (w *window) sorted() []*item {
 	return slices.SortedFunc(maps.Values(w.items), func(a, b *item) int { return bytes.Compare(a.key, b.key) })
 }
 
-// add records a change. It copies the key and the value, which would keep their whole page in memory.
+// add records a change. It copies the key, which would keep its whole page in memory.
 func (w *window) add(v version) {
 	if !w.span.Contains(v.key) {
 		return
@@ -80,14 +68,9 @@ func (w *window) add(v version) {
 		w.items[string(v.key)] = x
 		w.bytes += x.size()
 	}
-	x.last = version{at: v.at, exists: v.exists}
-	if v.exists && !w.AllChanges {
-		w.bytes += len(v.value) - len(x.old.value)
-		v.key, v.value = x.key, bytes.Clone(v.value)
-		x.old, x.oldUntil = v, 0
-	} else if x.oldUntil == 0 {
-		x.oldUntil = v.at - 1
-	}
+	w.bytes -= x.size()
+	x.record(v, w.AllChanges)
+	w.bytes += x.size()
 	for len(w.items) > w.windowKeys || w.bytes > windowBytesMax && len(w.items) > 1 {
 		upper := w.sorted()[len(w.items)/2:]
 		w.span.End = upper[0].key
@@ -114,9 +97,15 @@ func (u *Undo) nextBatch(ctx context.Context, items []*item) (batch, rest []*ite
 		items[0] = nil // the window must not keep the values of finished batches
 	}
 	for _, v := range rows {
-		if x := find(batch, v.key); x != nil && !x.old.exists {
-			x.old = v
+		if x := find(batch, v.key); x != nil {
+			x.recordBefore(v)
 		}
 	}
-	return slices.DeleteFunc(batch, func(x *item) bool { return !x.old.exists && !x.last.exists }), items, nil
+	batch = slices.DeleteFunc(batch, func(x *item) bool { return !x.old.exists && !x.overwritten })
+	for _, x := range batch {
+		if x.rewrites > 0 {
+			x.recordLater(x.rewrites, x.last)
+		}
+	}
+	return batch, items, nil
 }
