@@ -48,8 +48,11 @@ can resume, and etcd's users and roles. If the source accepted writes after the 
 			}
 			return c.transfer(cmd, &source, "imported", func(ctx context.Context, s store.Store, all items, o transfer.Options) (transfer.Summary, error) {
 				all, warn := countRemovals(ctx, c, s, all)
-				defer warn()
-				return transfer.Import(ctx, s, all, o)
+				sum, err := transfer.Import(ctx, s, all, o)
+				if refused := exitCode(err) == exitDenied && sum.Keys == 0; !refused {
+					warn()
+				}
+				return sum, err
 			})
 		},
 	}

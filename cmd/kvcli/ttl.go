@@ -121,13 +121,27 @@ func (w plainWrites) warn(ctx context.Context, c *invocation, done store.Commit)
 	const remedy = "--keep-ttl keeps them, and --no-ttl omits this warning"
 	for name, s := range w {
 		switch life, err := s.LifetimeAt(ctx, []byte(name[1]), done.Version-1); {
-		case err == nil && !life.Over && (life.End != 0 || life.Lease != 0):
+		case err == nil && !life.Over && (life.End != 0 || life.Lease != 0) && permanentAt(ctx, s, []byte(name[1]), done.Version):
 			warnf(c, "this write removes the TTL or lease of %s, so it will not expire: %s", literal.Format([]byte(name[1])), remedy)
 		case ctx.Err() != nil && len(w) > 1:
 			warnf(c, "there was no time to check all writes for TTLs and leases that they remove: %s", remedy)
 			return
 		}
 	}
+}
+
+// permanentAt reports whether a key exists without a lifetime after a commit. A later command of the
+// transaction may have deleted or renewed it.
+func permanentAt(ctx context.Context, s store.Lifetimes, key []byte, at kv.Timestamp) bool {
+	if b, ok := s.(store.Browser); ok {
+		for v, err := range b.Versions(ctx, key, store.Range{Bound: store.Bound{At: at}, Limit: 1, KeysOnly: true}) {
+			if err == nil && v.Deleted {
+				return false
+			}
+		}
+	}
+	life, _ := s.LifetimeAt(ctx, key, at) // after an error, the write's own flags are the best evidence
+	return life.End == 0 && life.Lease == 0
 }
 
 // countRemovals wraps the items of an import. The function warn reports those that replace an expiring
