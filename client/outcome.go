@@ -27,16 +27,33 @@ type commitRef struct {
 	partition kv.PartitionID
 	keyspace  string
 	key       []byte
+	cluster   uint64 // 0 if the token does not name it
 }
 
-const tokenVersion = 1
+// The first byte of a commit token.
+const (
+	tokenPlain = 1
+	tokenBound = 2 // the cluster follows the transaction ID
+)
+
+// tokenOf returns the token of an unsettled commit.
+func (c *Client) tokenOf(ref commitRef) string {
+	if router.BindsTokens(c.router) {
+		ref.cluster = c.router.Cluster()
+	}
+	return ref.token()
+}
 
 // nameLike matches all keyspace names, including the internal ones.
 var nameLike = regexp.MustCompile(`^[\w.-]+$`)
 
 // token encodes the reference as a string.
 func (c commitRef) token() string {
-	b := append([]byte{tokenVersion}, c.id[:]...)
+	b := append([]byte{tokenPlain}, c.id[:]...)
+	if c.cluster != 0 {
+		b[0] = tokenBound
+		b = binary.AppendUvarint(b, c.cluster)
+	}
 	b = binary.AppendUvarint(b, uint64(c.term))
 	b = binary.AppendUvarint(b, uint64(c.asOf))
 	b = binary.AppendUvarint(b, uint64(c.partition))
@@ -49,10 +66,13 @@ func (c commitRef) token() string {
 func parseToken(s string) (c commitRef, err *kv.Error) {
 	bad := kv.Errorf(kv.Invalid, "%.64q is not the commit token of an ambiguous write", s)
 	b, wrong := base64.RawURLEncoding.DecodeString(s)
-	if wrong != nil || len(b) < 1+len(c.id) || b[0] != tokenVersion {
+	if wrong != nil || len(b) < 1+len(c.id) || b[0] != tokenPlain && b[0] != tokenBound {
 		return commitRef{}, bad
 	}
 	r := codec.NewReader(b[1+copy(c.id[:], b[1:]):])
+	if b[0] == tokenBound {
+		c.cluster = r.Uvarint()
+	}
 	c.term, c.asOf, c.partition = kv.Term(r.Uvarint()), Timestamp(r.Uvarint()), kv.PartitionID(r.Uvarint())
 	c.keyspace, c.key = string(r.Bytes()), r.Rest()
 	// Check the name too, so that a random idempotency key is rarely mistaken for a token.
@@ -169,13 +189,20 @@ func (c *Client) Outcome(ctx context.Context, id TxID) (Outcome, error) {
 
 // OutcomeOf returns the outcome of the commit that an AmbiguousError's Token identifies. It works
 // on any client of the same cluster, and makes the outcome final. It fails with ErrNoKeyspace if the
-// keyspace that decided the commit has been dropped, even if its name is in use again.
+// keyspace that decided the commit has been dropped, even if its name is in use again. In another
+// cluster, which includes a recovered one, it fails unless that cluster has the commit.
 func (c *Client) OutcomeOf(ctx context.Context, token string) (Outcome, error) {
 	ref, err := parseToken(token)
 	if err != nil {
 		return Unknown, typed(err)
 	}
-	return c.senderOf(ref.id).outcomeOf(ctx, ref)
+	c = c.senderOf(ref.id)
+	outcome, failed := c.outcomeOf(ctx, ref)
+	if own := c.router.Cluster(); outcome != Committed && ref.cluster != 0 && own != 0 && ref.cluster != own {
+		return Unknown, typed(kv.Errorf(kv.Invalid, "commit %s was sent to cluster %d, but this is cluster %d: "+
+			"ask that cluster or, after a recovery or a restore, check the keys that the commit wrote", ref.id, ref.cluster, own))
+	}
+	return outcome, failed
 }
 
 func (c *Client) outcomeOf(ctx context.Context, of commitRef) (Outcome, error) {

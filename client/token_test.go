@@ -12,6 +12,7 @@ import (
 func FuzzToken(f *testing.F) {
 	f.Add(commitRef{id: TxID{1, 2}, term: 7, asOf: 1 << 60, partition: 9, keyspace: "default", key: []byte("k")}.token())
 	f.Add(commitRef{key: []byte{}}.token())
+	f.Add(commitRef{id: TxID{1}, keyspace: "default", key: []byte("k"), cluster: 1 << 63}.token())
 	f.Add("")
 	f.Add("AQ")
 	f.Fuzz(func(t *testing.T, s string) {

@@ -238,7 +238,7 @@ func (a *attempt) commitError(err *kv.Error) error {
 	}
 	if err.Kind == kv.Ambiguous {
 		ref, _ := a.client.unsettled.find(a.id)
-		return &AmbiguousError{ID: a.id, Token: ref.token(), Cause: err}
+		return &AmbiguousError{ID: a.id, Token: a.client.tokenOf(ref), Cause: err}
 	}
 	err = a.userError(err)
 	switch err.Kind {

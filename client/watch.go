@@ -247,6 +247,10 @@ func parseResume(t ResumeToken) (cluster uint64, keyspace kv.KeyspaceID, after T
 	if _, err := fmt.Sscanf(string(t), resumeFormat, &cluster, &keyspace, &after); err != nil {
 		return 0, 0, 0
 	}
+	// Sscanf ignores the rest of its input. Only the newline of a file may follow, not a second token.
+	if !bytes.Equal(bytes.TrimSpace(t), fmt.Appendf(nil, resumeFormat, cluster, keyspace, uint64(after))) {
+		return 0, 0, 0
+	}
 	return cluster, keyspace, after
 }
 

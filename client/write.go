@@ -142,7 +142,7 @@ func (c *Client) writeError(ks kv.Keyspace, key []byte, err *kv.Error, done Comm
 	switch err.Kind {
 	case kv.Ambiguous:
 		ref, _ := c.unsettled.find(done.ID)
-		return &AmbiguousError{ID: done.ID, Token: ref.token(), Cause: err}
+		return &AmbiguousError{ID: done.ID, Token: c.tokenOf(ref), Cause: err}
 	case kv.Expectation:
 		e := &ExpectationError{Key: append([]byte(nil), key...), cause: err}
 		if a := err.Actual; a != nil {

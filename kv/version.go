@@ -126,6 +126,10 @@ const VersionAdvice = 11
 // and send heartbeats on a connection of their own.
 const VersionRoutes = 12
 
+// VersionBoundTokens is the first version in which the page tokens and commit tokens of nodes name
+// their cluster, and page tokens also their request.
+const VersionBoundTokens = 12
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

@@ -23,6 +23,14 @@ var _ nodeonly.Gate = authorizer{} // a router without a gate would allow everyt
 // ClusterID implements identity.Node.
 func (g authorizer) ClusterID() uint64 { return identity.Of(g.Backend) }
 
+// ClusterVersion serves router.BindsTokens.
+func (g authorizer) ClusterVersion() kv.Version {
+	if b, ok := g.Backend.(capability.Versioned); ok {
+		return b.Version()
+	}
+	return kv.VersionOldest
+}
+
 // Route implements nodeonly.Routed.
 func (g authorizer) Route(direct certs.Connect) certs.Connect {
 	return capability.Route(g.Backend, direct)

@@ -4,14 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/base64"
-	"encoding/binary"
 	"iter"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/kv/codec"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
 
@@ -25,35 +23,6 @@ const (
 	// read, and a listing reads rows that it does not return.
 	pageCostMax = 8 << 20
 )
-
-// position is the content of a page token. It grants nothing: the next page is authorized like the
-// first.
-type position struct {
-	keyspace kv.KeyspaceID // otherwise a recreated keyspace would look like the end of the range
-	at       uint64        // the timestamp to continue at
-	last     []byte        // the last key that was returned
-}
-
-const pageTokenVersion = 1
-
-func (p position) token() *string {
-	b := binary.AppendUvarint([]byte{pageTokenVersion}, uint64(p.keyspace))
-	token := base64.RawURLEncoding.EncodeToString(append(binary.AppendUvarint(b, p.at), p.last...))
-	return &token
-}
-
-// parsePageToken is the inverse of position.token.
-func parsePageToken(token string) (p position, err error) {
-	b, err := base64.RawURLEncoding.DecodeString(token)
-	if err == nil && len(b) > 0 {
-		r := codec.NewReader(b[1:])
-		p = position{keyspace: kv.KeyspaceID(r.Uvarint()), at: r.Uvarint(), last: r.Rest()}
-		if !r.Failed() && p.at != 0 && len(p.last) > 0 && len(p.last) <= kv.KeyBytesMax && *p.token() == token {
-			return p, nil
-		}
-	}
-	return position{}, invalid("%.64q is not a page token: pass the next_page_token of the previous page", token)
-}
 
 // paged is a request for one page.
 type paged interface {
@@ -92,6 +61,30 @@ func (s *Service) openPage(ctx context.Context, m paged, reverse bool) (p page, 
 		_ = s.router.Refresh(ctx, ks.Name) // another node may know a newer keyspace; checkKeyspace decides
 	}
 	return p, nil
+}
+
+// bind ties a page to its request, and refuses the token of another one. A token from before
+// kv.VersionBoundTokens can only be checked by fits, which says whether its position suits the request.
+func (s *Service) bind(ctx context.Context, p *page, m paged, fits bool, kind string, reverse bool, fields ...[]byte) error {
+	if s.router.Cluster() == 0 { // this is the router's first request
+		if _, err := s.keyspace(ctx, m.GetKeyspace()); err != nil {
+			return err
+		}
+	}
+	listing := listingOf(s.router.Cluster(), kind, reverse, fields...)
+	if p.last != nil && (!fits || p.listing != 0 && p.listing != listing) {
+		return errOtherListing()
+	}
+	if router.BindsTokens(s.router) {
+		p.listing = listing
+	}
+	return nil
+}
+
+// continues reports whether the token can have come from a page of r at the timestamp that m asks for.
+func (p *page) continues(m paged, r client.Range) bool {
+	inside := bytes.Compare(r.Start, p.last) <= 0 && (len(r.End) == 0 || bytes.Compare(p.last, r.End) < 0)
+	return inside && (m.GetAt() == 0 || m.GetAt() == p.at)
 }
 
 // endPage returns the error for a page whose read has ended with err. A token of a re-created keyspace
@@ -144,6 +137,9 @@ func (h handlers) Scan(ctx context.Context, m *apipb.ScanRequest) (*apipb.ScanRe
 		return nil, err
 	}
 	p, err := h.openPage(ctx, m, m.Reverse)
+	if err == nil {
+		err = h.bind(ctx, &p, m, p.continues(m, r), "scan", m.Reverse, r.Start, r.End)
+	}
 	switch {
 	case err != nil:
 		return nil, err
@@ -164,7 +160,7 @@ func (h handlers) Scan(ctx context.Context, m *apipb.ScanRequest) (*apipb.ScanRe
 		return nil, err
 	}
 	if p.more {
-		a.NextPageToken = position{p.keyspace, a.ReadTimestamp, a.Pairs[len(a.Pairs)-1].Key}.token()
+		a.NextPageToken = position{p.keyspace, a.ReadTimestamp, a.Pairs[len(a.Pairs)-1].Key, p.listing}.token()
 	}
 	return a, nil
 }
@@ -182,6 +178,9 @@ func (h handlers) List(ctx context.Context, m *apipb.ListRequest) (*apipb.ListRe
 	if len(delimiter) == 0 {
 		delimiter = []byte("/")
 	}
+	if err := h.bind(ctx, &p, m, p.continues(m, client.Prefix(m.Prefix)), "list", m.Reverse, m.Prefix, delimiter); err != nil {
+		return nil, err
+	}
 	a := &apipb.ListResponse{}
 	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.Keyspace, p.at, func(s *client.Snapshot) (err error) {
 		entries := s.List(ctx, m.Prefix, delimiter, append(p.options, client.StartAfter(p.last))...)
@@ -195,7 +194,7 @@ func (h handlers) List(ctx context.Context, m *apipb.ListRequest) (*apipb.ListRe
 		return nil, err
 	}
 	if p.more {
-		a.NextPageToken = position{p.keyspace, a.ReadTimestamp, a.Entries[len(a.Entries)-1].Key}.token()
+		a.NextPageToken = position{p.keyspace, a.ReadTimestamp, a.Entries[len(a.Entries)-1].Key, p.listing}.token()
 	}
 	return a, nil
 }
@@ -208,6 +207,9 @@ func (h handlers) History(ctx context.Context, m *apipb.HistoryRequest) (*apipb.
 	}
 	if p.last != nil && !bytes.Equal(p.last, m.Key) {
 		return nil, invalid("the page token belongs to another key: start from the first page")
+	}
+	if err := h.bind(ctx, &p, m, m.At == 0 || m.At >= p.at, "history", false); err != nil {
+		return nil, err
 	}
 	a, ks := &apipb.HistoryResponse{}, kv.Keyspace{}
 	err = fresh(func() (err error) {
@@ -229,7 +231,7 @@ func (h handlers) History(ctx context.Context, m *apipb.HistoryRequest) (*apipb.
 		return nil, err
 	}
 	if p.more {
-		a.NextPageToken = position{p.keyspace, a.Versions[len(a.Versions)-1].Version - 1, m.Key}.token()
+		a.NextPageToken = position{p.keyspace, a.Versions[len(a.Versions)-1].Version - 1, m.Key, p.listing}.token()
 	}
 	return a, nil
 }

@@ -8,6 +8,7 @@ import (
 
 func FuzzPageToken(f *testing.F) {
 	f.Add(*position{keyspace: 7, at: 1 << 58, last: []byte("a/\xff")}.token())
+	f.Add(*position{keyspace: 7, at: 1 << 58, last: []byte("a"), listing: 1 << 63}.token())
 	f.Add("AQ")
 	f.Add("Af__________AQE")
 	f.Fuzz(func(t *testing.T, token string) {
