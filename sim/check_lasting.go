@@ -57,7 +57,7 @@ type lasting struct {
 // watchDescriptors starts to record descriptors, so that they are known even if nodes have crashed
 // when the healthy set is chosen.
 func (w *World) watchDescriptors() {
-	if w.cfg.Lasting.Faults == 0 {
+	if w.cfg.Lasting.Faults == 0 || len(w.machines) == 1 { // a single node must be healthy
 		return
 	}
 	x := &lasting{w: w, descriptors: map[kv.PartitionID]*kv.Descriptor{}, tunnels: map[tunnel]ns{}}

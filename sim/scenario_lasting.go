@@ -67,9 +67,11 @@ func lastingStopped() *Scenario {
 func routedLeases() *Scenario {
 	c := hot()
 	c.Name, c.About = "routed-leases", "lease reads of one key at random nodes, while short faults of links keep changing the routes"
-	c.Routes, c.Load.Think = true, 10*ms
-	c.Process.Crash, c.Process.Stall = 10*time.Second, 0
-	c.Links.Cut, c.Links.Firewall, c.Links.Slow = 2500*time.Millisecond, 1500*time.Millisecond, 2*time.Second
+	c.Routes, c.Nodes, c.Load.Think, c.Duration = true, 4, 10*ms, 25*time.Second
+	// Other faults are rare, because only steady links become the legs of a route.
+	c.Network.Spike, c.Network.Break = 0.0002, 0.00005
+	c.Process.Crash, c.Process.Pause, c.Process.Stall = 0, 12*time.Second, 0
+	c.Links.Cut, c.Links.Firewall, c.Links.Slow = 3*time.Second, time.Second, 2*time.Second
 	return c
 }
 
