@@ -189,9 +189,9 @@ func At(t Timestamp) FixedBound {
 	return FixedBound{at: t}
 }
 
-// StaleBy reads the state as of d ago, counted back from the newest timestamp that the client has
-// observed. Any replica that lags by no more than d may serve the read. StaleBy does not verify
-// that cluster time is accurate; Client.CheckTime does.
+// StaleBy reads the state as of d ago. Any replica that lags by no more than d may serve the read. The
+// read fails if none is within reach. StaleBy does not verify that cluster time is accurate;
+// Client.CheckTime does.
 func StaleBy(d time.Duration) FixedBound { return FixedBound{stale: d} }
 
 // Bound sets the maximum staleness of a read, and lets the serving replica choose the timestamp.
@@ -202,8 +202,9 @@ type Bound struct {
 	err       *kv.Error // set if the bound is invalid
 }
 
-// AtMostStale reads a state that is at most d old, judged by the newest timestamp that the client
-// has observed.
+// AtMostStale reads a state that is at most d old, or fails if no replica within reach is that recent.
+// The age is measured with monotonic clocks. The client's wall clock decides only if no node can report
+// the age of a timestamp.
 func AtMostStale(d time.Duration) Bound {
 	if d < 0 {
 		return Bound{err: kv.Errorf(kv.Invalid, "AtMostStale must not be negative, got %v", d)}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
@@ -89,31 +88,22 @@ func (c *Client) from(ctx context.Context, b anyBound) (router.From, *kv.Error) 
 	case m.notBefore != 0:
 		return router.From{Stale: kv.Stale{NotBefore: m.notBefore}}, nil
 	default:
-		t, ok := c.before(m.stale)
-		if !ok {
-			return router.From{}, nil // the bound is newer than any observed timestamp; use a strong read
-		}
-		return router.From{Stale: kv.Stale{NotBefore: max(t, 1)}}, nil
+		// If no observed timestamp is recent enough, the bound is 0, which makes a strong read.
+		t := c.router.PresentFor(ctx, m.stale, c.keyspace, c.draw).NotBefore(m.stale)
+		return router.From{Stale: kv.Stale{NotBefore: t}}, nil
 	}
 }
 
-// before returns the timestamp of d ago, or 0 if that precedes all timestamps. If it would be newer
-// than the observed timestamp, before returns the observed timestamp and false.
-func (c *Client) before(d time.Duration) (t Timestamp, ok bool) {
-	heard, when := c.router.Observed()
-	back := d - time.Since(when) - extraAge(heard, when)
-	if heard == 0 || back <= 0 {
-		return heard, false
-	}
-	if millis := heard.UnixMillis() - back.Milliseconds(); millis > 0 {
-		return kv.MakeTimestamp(millis, heard.Counter()), true
-	}
-	return 0, true
+// draw obtains a new timestamp from the oracle.
+func (c *Client) draw(ctx context.Context) (Timestamp, *kv.Error) {
+	v := newView(c, nil, 0)
+	defer v.close()
+	err := v.draw(ctx, c.keyspace)
+	return v.timestamp(), err
 }
 
-// resolve converts a bound to a timestamp, or to 0 for a strong read. A stale bound counts back
-// from the newest observed timestamp. That needs no request to the oracle, because any timestamp up
-// to an allocated one is safe to read at.
+// resolve converts a bound to a timestamp, or to 0 for a strong read. A stale bound needs a request
+// to the oracle only if the client has observed no timestamp that is recent enough.
 func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Error) {
 	switch {
 	case b.err != nil:
@@ -125,14 +115,14 @@ func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Erro
 	case b.stale < 0:
 		return 0, kv.Errorf(kv.Invalid, "StaleBy must not be negative, got %v", b.stale)
 	}
-	if heard, _ := c.router.Observed(); heard == 0 {
-		v := newView(c, nil, 0)
-		defer v.close()
-		if err := v.draw(ctx, c.keyspace); err != nil {
+	t, ok := c.router.PresentFor(ctx, b.stale, c.keyspace, c.draw).Exactly(b.stale)
+	if !ok {
+		p, err := c.router.DrawPresent(ctx, c.draw)
+		if err != nil {
 			return 0, err
 		}
+		t, _ = p.Exactly(b.stale) // a timestamp that was requested during the call is recent enough
 	}
-	t, _ := c.before(b.stale)
 	if t == 0 {
 		return 0, kv.Errorf(kv.TooOld, "StaleBy %v is before the earliest possible timestamp", b.stale)
 	}

@@ -45,15 +45,3 @@ func (c *Client) checkTime(ctx context.Context, from, to Timestamp) *kv.Error {
 	}
 	return nil
 }
-
-// extraAge estimates how old an observed timestamp already was when it arrived, beyond the
-// allowance for reads by time. An idle node obtains a new timestamp only once a second. The
-// client's wall clock is the only evidence, so it is ignored if it suggests a greater age than an
-// idle node explains.
-func extraAge(heard Timestamp, when time.Time) time.Duration {
-	const allowed, plausible = 250 * time.Millisecond, 2 * time.Second
-	if age := when.Sub(time.UnixMilli(heard.UnixMillis())); age > allowed && age <= plausible {
-		return age - allowed
-	}
-	return 0
-}

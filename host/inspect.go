@@ -65,6 +65,24 @@ func (h *Host) CoreState(ctx context.Context, events int) (*kv.AdminResponse, er
 	}
 }
 
+// drawn returns the last timestamp that this node has obtained from the oracle, with its age. It returns
+// the zero value if the event loop does not respond.
+func (h *Host) drawn(ctx context.Context) kv.Drawn {
+	r := h.running.Load()
+	if r == nil || h.Alive() != nil {
+		return kv.Drawn{}
+	}
+	result := make(chan kv.Drawn, 1)
+	r.loops[0].do(func(n *node.Node, now kv.Instant) { result <- n.Drawn(now) })
+	select {
+	case d := <-result:
+		return d
+	case <-r.ended:
+	case <-ctx.Done():
+	}
+	return kv.Drawn{}
+}
+
 var errLoopTimeout = kv.Errorf(kv.Timeout, "an event loop of the node did not respond in time")
 
 // Inspect is like Admin, but for read-only requests: it returns as soon as ctx is done, without

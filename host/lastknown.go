@@ -132,6 +132,7 @@ func (h *Host) staleTopology(ctx context.Context) *kv.Topology {
 	t := mergeTopology(replica, h.lastKnown.newest())
 	if t != nil {
 		t.Heard, t.Nodes = h.Observed(), h.withCurrentAddresses(t.Nodes)
+		t.Drawn = h.drawn(ctx)
 	}
 	return t
 }

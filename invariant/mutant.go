@@ -140,6 +140,13 @@ const (
 	NoRecAbortedF       Mutant = "NoRecAbortedF"
 )
 
+// These bugs let a read exceed its bound on staleness (rule T13).
+const (
+	ArrivalIsPresent  Mutant = "ArrivalIsPresent"  // a client takes a timestamp for the time of its arrival
+	AgeUnreported     Mutant = "AgeUnreported"     // a node reports its last timestamp as new
+	UnknownAgeTrusted Mutant = "UnknownAgeTrusted" // a client ignores its wall clock if no age is known
+)
+
 // HoldForgotten makes a new leader of the core allow garbage collection before open snapshots have
 // renewed their GC holds (docs/adr/0015).
 const HoldForgotten Mutant = "HoldForgotten"

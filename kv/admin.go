@@ -179,6 +179,9 @@ type Topology struct {
 	Time  *ClusterTime // nil unless it was requested and the core's leader knows it
 	// Timelines is sent with Time, oldest first. It is empty before VersionTimelines.
 	Timelines []Timeline
+	// Drawn is the last timestamp that the responding node has obtained from the oracle. It is zero
+	// if the node has obtained none since it started, or runs a release before 0.6.0.
+	Drawn Drawn
 }
 
 // PartitionInfo is a partition's descriptor with its last known leader and size.

@@ -16,3 +16,9 @@ func (n *Node) CoreState(events int) *kv.AdminResponse {
 	t.CoreLeader = n.core.locator.leader()
 	return &kv.AdminResponse{Topology: t, Members: m.Members(), Events: m.Events(&kv.EventsQuery{Limit: events})}
 }
+
+// Drawn returns the last timestamp that this loop has obtained from the oracle, with its age.
+func (n *Node) Drawn(now kv.Instant) kv.Drawn {
+	n.at(now)
+	return n.loop.lastDrawn()
+}

@@ -19,6 +19,8 @@ type loop struct {
 	rng        *rand.Rand
 	observed   kv.Timestamp // newest timestamp that the oracle is known to have allocated
 	observedAt kv.Instant   // when observed last advanced
+	drawn      kv.Timestamp // last timestamp that this loop has obtained from the oracle
+	drawnAt    kv.Instant   // when it was requested
 	groups     *replication.Set
 	replicas   map[kv.PartitionID]*replica
 	active     []*replica // leaders that are in use and therefore ticked
@@ -35,6 +37,15 @@ func (l *loop) observe(t kv.Timestamp) {
 		l.observed = t
 		l.observedAt = l.now
 	}
+}
+
+// lastDrawn returns the last timestamp that this loop has obtained, with its age (rule T13). The age of
+// the observed timestamp is unknown, because it may have come from another node.
+func (l *loop) lastDrawn() kv.Drawn {
+	if l.drawn == 0 {
+		return kv.Drawn{}
+	}
+	return kv.Drawn{Timestamp: l.drawn, Age: time.Duration(l.now - l.drawnAt)}
 }
 
 // estimatedNow returns the observed timestamp. If the next one is overdue, as it is while the core

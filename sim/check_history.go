@@ -71,6 +71,8 @@ type history struct {
 	lives    map[string]*check.Lifetime  // by expiring value
 	alive    map[kv.LeaseID]kv.Timestamp // see check.Expiring
 	shifts   []check.Shift
+
+	staleReads []check.StaleRead
 }
 
 // outcome is the final result that was reported for a commit.

@@ -61,6 +61,9 @@ func (w *World) judgeTime() {
 	if f := check.Punctual(&w.hist.ops, x); len(f) > 0 {
 		w.violate(f[0].Check, "", "%s; the cluster says %+v", f[0].Text, told)
 	}
+	if f := check.WithinBounds(&w.hist.ops, w.hist.staleReads, x.Tolerance); len(f) > 0 {
+		w.violate(f[0].Check, "", "%s", f[0].Story())
+	}
 	if limit >= timeExact && !told.Verified || limit == timeVerified && !told.Verifies(began+kv.MakeTimestamp(5000, 0), told.Now) {
 		w.violate("right clocks verify cluster time", "", "most clocks are right, and the cluster says %+v", told)
 	}

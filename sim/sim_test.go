@@ -62,6 +62,7 @@ var smoke = []struct {
 	{"closing", []uint64{1}, 4 * time.Second, 0},
 	{"deaf", []uint64{1}, 6 * time.Second, 0},
 	{"lastwords", []uint64{1}, 6 * time.Second, 0},
+	{"stale-regions", []uint64{1}, 15 * time.Second, 0},
 	{"twice", []uint64{1}, 4 * time.Second, 0},
 	{"volatile", []uint64{1}, 4 * time.Second, 0},
 	{"arriving", []uint64{1}, 6 * time.Second, 0},

@@ -12,7 +12,7 @@ import (
 func (r *Router) Present() kv.Timestamp {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.session.Observed() == 0 {
+	if r.observed() == 0 {
 		return 0
 	}
 	return r.present(time.Now())

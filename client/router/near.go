@@ -276,8 +276,8 @@ func (n *nearReplicas) noteRefusal(q *kv.Request, bound kv.Timestamp, node kv.No
 
 // present estimates the current oracle time from the newest observed timestamp. r.mu must be held.
 func (r *Router) present(now time.Time) kv.Timestamp {
-	observed := r.session.Observed()
-	return kv.MakeTimestamp(observed.UnixMillis()+now.Sub(r.observedAt).Milliseconds(), observed.Counter())
+	observed := r.observed()
+	return kv.MakeTimestamp(observed.UnixMillis()+max(now.Sub(r.observedAt), 0).Milliseconds(), observed.Counter())
 }
 
 // Anywhere reports whether t is old enough that a read at or above it should try a nearby replica

@@ -161,7 +161,13 @@ func (rf *refresher) queryNodes(ctx context.Context, q kv.TopologyQuery, precaut
 				}
 				ctx, cancel := context.WithTimeout(ctx, refreshTryMax)
 				defer cancel()
+				asked := time.Now()
 				a, err := r.adminAt(ctx, address, &kv.AdminRequest{Topology: &q})
+				if err == nil && a.Topology != nil {
+					r.mu.Lock()
+					r.noteDrawn(a.Topology.Drawn, asked)
+					r.mu.Unlock()
+				}
 				results <- result{a, err}
 			})
 		}

@@ -138,6 +138,7 @@ type Router struct {
 	session    *session.Session
 	near       nearReplicas
 	observedAt time.Time
+	dating     dating
 	oracle     oracleFinder
 	links      map[linkKey]*link
 	refresher  refresher
@@ -197,7 +198,17 @@ func (r *Router) shutDown() {
 func (r *Router) Observed() (kv.Timestamp, time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.session.Observed(), r.observedAt
+	observed := r.observed()
+	return observed, r.observedAt
+}
+
+// observed returns the newest timestamp. A node sends no heartbeats to a router in its own process, so
+// that router looks the timestamp up. r.mu must be held.
+func (r *Router) observed() kv.Timestamp {
+	if local := r.config.Local; local != nil {
+		r.note(local.Observed())
+	}
+	return r.session.Observed()
 }
 
 func (r *Router) observe(t kv.Timestamp) {

@@ -2937,12 +2937,14 @@ type TopologyResponse struct {
 	Keyspaces     []*Keyspace            `protobuf:"bytes,2,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
 	Partitions    []*PartitionInfo       `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"` // in key order
 	Nodes         []*NodeInfo            `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Heard         uint64                 `protobuf:"varint,5,opt,name=heard,proto3" json:"heard,omitempty"`                             // the newest timestamp that the responding node has observed
-	CoreLeader    uint64                 `protobuf:"varint,6,opt,name=core_leader,json=coreLeader,proto3" json:"core_leader,omitempty"` // the core's leader, as known to the responding node; 0 if unknown
-	Stale         bool                   `protobuf:"varint,7,opt,name=stale,proto3" json:"stale,omitempty"`                             // the response does not come from the core's leader
-	AgeNanos      int64                  `protobuf:"varint,8,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`       // if stale, the time since the leader last confirmed it; 0 if unknown
-	Time          *ClusterTime           `protobuf:"bytes,9,opt,name=time,proto3" json:"time,omitempty"`                                // set if requested
-	Timelines     []*Timeline            `protobuf:"bytes,10,rep,name=timelines,proto3" json:"timelines,omitempty"`                     // sent with time, oldest first
+	Heard         uint64                 `protobuf:"varint,5,opt,name=heard,proto3" json:"heard,omitempty"`                                         // the newest timestamp that the responding node has observed
+	CoreLeader    uint64                 `protobuf:"varint,6,opt,name=core_leader,json=coreLeader,proto3" json:"core_leader,omitempty"`             // the core's leader, as known to the responding node; 0 if unknown
+	Stale         bool                   `protobuf:"varint,7,opt,name=stale,proto3" json:"stale,omitempty"`                                         // the response does not come from the core's leader
+	AgeNanos      int64                  `protobuf:"varint,8,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`                   // if stale, the time since the leader last confirmed it; 0 if unknown
+	Time          *ClusterTime           `protobuf:"bytes,9,opt,name=time,proto3" json:"time,omitempty"`                                            // set if requested
+	Timelines     []*Timeline            `protobuf:"bytes,10,rep,name=timelines,proto3" json:"timelines,omitempty"`                                 // sent with time, oldest first
+	Drawn         uint64                 `protobuf:"varint,11,opt,name=drawn,proto3" json:"drawn,omitempty"`                                        // the last timestamp that the responding node has obtained from the oracle; 0 if none
+	DrawnAgeNanos int64                  `protobuf:"varint,12,opt,name=drawn_age_nanos,json=drawnAgeNanos,proto3" json:"drawn_age_nanos,omitempty"` // the time since the node requested it, on its monotonic clock
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3045,6 +3047,20 @@ func (x *TopologyResponse) GetTimelines() []*Timeline {
 		return x.Timelines
 	}
 	return nil
+}
+
+func (x *TopologyResponse) GetDrawn() uint64 {
+	if x != nil {
+		return x.Drawn
+	}
+	return 0
+}
+
+func (x *TopologyResponse) GetDrawnAgeNanos() int64 {
+	if x != nil {
+		return x.DrawnAgeNanos
+	}
+	return 0
 }
 
 // The timestamps that one leader of the core may have allocated.
@@ -8106,7 +8122,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\bR\x06detail\x12\x12\n" +
-	"\x04time\x18\x04 \x01(\bR\x04time\"\x83\x03\n" +
+	"\x04time\x18\x04 \x01(\bR\x04time\"\xc1\x03\n" +
 	"\x10TopologyResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12.\n" +
@@ -8122,7 +8138,9 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\tage_nanos\x18\b \x01(\x03R\bageNanos\x12'\n" +
 	"\x04time\x18\t \x01(\v2\x13.kvd.v1.ClusterTimeR\x04time\x12.\n" +
 	"\ttimelines\x18\n" +
-	" \x03(\v2\x10.kvd.v1.TimelineR\ttimelines\"B\n" +
+	" \x03(\v2\x10.kvd.v1.TimelineR\ttimelines\x12\x14\n" +
+	"\x05drawn\x18\v \x01(\x04R\x05drawn\x12&\n" +
+	"\x0fdrawn_age_nanos\x18\f \x01(\x03R\rdrawnAgeNanos\"B\n" +
 	"\bTimeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x06R\x05start\x12\x10\n" +

@@ -12,6 +12,7 @@ func TopologyMessage(t *kv.Topology) *kvpb.TopologyResponse {
 	m := &kvpb.TopologyResponse{ClusterId: t.ClusterID, Nodes: nodeMessages(t.Nodes), Heard: uint64(t.Heard), CoreLeader: uint64(t.CoreLeader)}
 	m.Keyspaces, m.Stale, m.AgeNanos = keyspaceMessages(t.Keyspaces), t.Stale, int64(t.Age)
 	m.Time = clusterTimeMessage(t.Time)
+	m.Drawn, m.DrawnAgeNanos = uint64(t.Drawn.Timestamp), int64(t.Drawn.Age)
 	for _, x := range t.Timelines {
 		m.Timelines = append(m.Timelines, &kvpb.Timeline{Id: x.ID, Start: uint64(x.From), End: uint64(x.To)})
 	}
@@ -30,6 +31,7 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 		ClusterID: m.GetClusterId(), Nodes: nodesOf(m.GetNodes()),
 		Heard: kv.Timestamp(m.GetHeard()), CoreLeader: kv.NodeID(m.GetCoreLeader()),
 		Stale: m.GetStale(), Age: time.Duration(m.GetAgeNanos()),
+		Drawn: kv.Drawn{Timestamp: kv.Timestamp(m.GetDrawn()), Age: time.Duration(m.GetDrawnAgeNanos())},
 	}
 	t.Keyspaces, t.Time = keyspacesOf(m.GetKeyspaces()), clusterTimeOf(m.GetTime())
 	for _, x := range m.GetTimelines() {
