@@ -55,15 +55,14 @@ type renewal struct {
 	inFlight bool
 	at       kv.Timestamp
 	when     time.Time
-	observed kv.Timestamp // the router's newest known timestamp when the request was sent
+	observed kv.Timestamp // the router's estimate of the present when the request was sent
 }
 
 // Hold protects the versions needed to read at a timestamp from garbage collection, up to the
 // cluster's maximum hold duration. The cluster is notified only if the hold stays open for long.
 // Hold does not block.
 func (r *Router) Hold(at kv.Timestamp) *Hold {
-	observed, _ := r.Observed()
-	return r.hold(at, observed.UnixMillis()-at.UnixMillis() > kv.RetentionMin.Milliseconds())
+	return r.hold(at, r.Present().UnixMillis()-at.UnixMillis() > kv.RetentionMin.Milliseconds())
 }
 
 // ResumeHold is like Hold, for a timestamp that another process may have held until it abandoned it.
@@ -130,7 +129,7 @@ func (x *openHolds) arm() {
 // check renews the hold on the oldest timestamp if a renewal is due, or releases it.
 func (x *openHolds) check() {
 	r := x.router
-	observed, _ := r.Observed()
+	observed := r.Present() // holds also age while no timestamps arrive
 	now := time.Now()
 	x.mu.Lock()
 	x.armed = false
