@@ -147,6 +147,10 @@ const (
 	UnknownAgeTrusted Mutant = "UnknownAgeTrusted" // a client ignores its wall clock if no age is known
 )
 
+// VerdictQuoted makes the error for an unknown outcome repeat a node's claim that the last attempt had
+// no effect.
+const VerdictQuoted Mutant = "VerdictQuoted"
+
 // HoldForgotten makes a new leader of the core allow garbage collection before open snapshots have
 // renewed their GC holds (docs/adr/0015).
 const HoldForgotten Mutant = "HoldForgotten"

@@ -94,6 +94,7 @@ func (k *clientCall) act(a session.Action) {
 			w.violate("keyspace", "", "client %d was told: %v", k.c.id, a.Err)
 		}
 		w.spendRequest(k.c, a.Err)
+		w.judgeVerdict(k.c, a.Err)
 		k.done(a.Response, a.Err)
 	}
 }

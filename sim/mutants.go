@@ -36,6 +36,7 @@ func Mutants() []MutantCase {
 	all = append(all, thinLinkMutants()...)
 	all = append(all, timeMutants()...)
 	all = append(all, stalenessMutants()...)
+	all = append(all, verdictMutants()...)
 	all = append(all, usersMutants()...)
 	all = append(all, additionMutants()...)
 	all = append(all, progressMutants()...)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/internal/dial"
+	"github.com/kvd-db/kvd/internal/verdict"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -201,7 +202,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			return nil, err
 		}
 		if maybeDone && !q.Idempotent() {
-			return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the request may or may not have been executed; check before retrying: " + err.Message}
+			return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the request may or may not have been executed; check before retrying: " + verdict.Remove(err.Message)}
 		}
 		if ctx.Err() != nil || !r.pause(ctx, failures) {
 			if maybeDone && q.Split != nil {

@@ -1,6 +1,9 @@
 package session
 
-import "github.com/kvd-db/kvd/kv"
+import (
+	"github.com/kvd-db/kvd/internal/verdict"
+	"github.com/kvd-db/kvd/kv"
+)
 
 // Answered handles a successful response and returns the next action. Before calling Answered or
 // Refused, the caller passes the node's observed timestamp to Session.Observe.
@@ -284,10 +287,11 @@ func (c *Retrier) end(e *kv.Error) Action {
 		return c.fail(e)
 	}
 	ambiguous := &kv.Error{Kind: kv.Ambiguous, Late: e.Late || e.Kind == kv.Timeout, Partition: c.req.Partition}
+	cause := verdict.Remove(e.Error()) // e describes only the last attempt
 	if q := c.req.Commit; q != nil {
-		ambiguous.ID, ambiguous.Message = q.ID, "the commit may or may not have happened; last error: "+e.Error()
+		ambiguous.ID, ambiguous.Message = q.ID, "the commit may or may not have happened; last error: "+cause
 	} else {
-		ambiguous.Message = "the request may or may not have been executed; check before retrying: " + e.Error()
+		ambiguous.Message = "the request may or may not have been executed; check before retrying: " + cause
 	}
 	return c.fail(ambiguous)
 }

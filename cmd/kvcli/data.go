@@ -13,6 +13,7 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	verdicts "github.com/kvd-db/kvd/internal/verdict"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -276,7 +277,7 @@ The result is final: a transaction that is reported as aborted can never commit.
 func stillUnknown(err error) error {
 	switch kv.KindOf(err) {
 	case kv.Unavailable, kv.Timeout, kv.NotLeader, kv.WrongPartition:
-		return kv.Errorf(kv.Ambiguous, "the outcome cannot be determined now; try again when the cluster is healthy: %s", kv.AsError(err).Message)
+		return kv.Errorf(kv.Ambiguous, "the outcome cannot be determined now; try again when the cluster is healthy: %s", verdicts.Remove(kv.AsError(err).Message))
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/verdict"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -53,7 +54,7 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 		r.reinstateQuotas(ctx)
 		r.notef("the restore is not complete: run the same command to resume it; to abandon it, drop its keyspaces and %s", r.journal.Name)
 		if kv.KindOf(err) == kv.Unavailable { // Unavailable would imply that nothing was written
-			err = kv.Errorf(kv.Timeout, "%s", kv.AsError(err).Message)
+			err = kv.Errorf(kv.Timeout, "%s", verdict.Remove(kv.AsError(err).Message))
 		}
 		return Summary{}, err
 	}

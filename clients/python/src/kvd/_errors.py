@@ -1,5 +1,7 @@
 """The exceptions that calls raise."""
 
+import re
+
 from ._types import Json
 
 
@@ -83,6 +85,22 @@ class AmbiguousError(KvdError):
 
     kind = "ambiguous"
     idempotency_key = ""
+
+
+# A quoted key, a claim of no effect, or advice to retry, as in Go's internal/verdict.
+_VERDICTS = re.compile(
+    r'(?P<key>"(?:[^"\\]|\\.)*")'
+    r"|(?:[;,:]? (?:so |and )?|^)"
+    r"(?:(?:the request|this attempt) (?:had no effect|was not executed)"
+    r"|nothing was (?:written|committed|changed))"
+    r"|(?P<verb> was not (?:executed and never will be|applied, and that is final))"
+    r"|[;,:] (?:and )?(?:try again|retry)\b[^;]*"
+)
+
+
+def without_verdict(error: Exception) -> str:
+    """Return the cause that an error names, without what holds only for the last attempt."""
+    return _VERDICTS.sub(lambda m: m["key"] or (" was refused" if m["verb"] else ""), str(error))
 
 
 _CLASSES = {cls.kind: cls for cls in KvdError.__subclasses__()} | {

@@ -31,6 +31,7 @@ from ._errors import (
     KvdError,
     UnavailableError,
     error_of,
+    without_verdict,
 )
 from ._identity import ask_over_grpc, majority
 from ._pool import Pool
@@ -631,7 +632,8 @@ class Transport:
             return Response(content, response.getheader("ETag", ""), sent, _proxied(response))
         error = connection.failure_of(response, content)
         if response.status >= 500 and isinstance(error, UnavailableError) and _proxied(response):
-            raise AmbiguousError(str(error)) from error  # another node may have applied it
+            # Another node may have applied it.
+            raise AmbiguousError(without_verdict(error)) from error
         raise error
 
     def send(self, request: Request, *, timeout: float | None = None, wait: float = 0) -> Response:
@@ -689,7 +691,8 @@ class Transport:
                     pool.drop()
             self.runtime.sleep(failures.pause())
         if key and in_doubt and (blind or not self._refused(key, error, deadline)):
-            doubt = AmbiguousError(f"the outcome of write {key} is unknown: {error}")
+            cause = without_verdict(error)
+            doubt = AmbiguousError(f"the outcome of write {key} is unknown: {cause}")
             doubt.idempotency_key = key
             self.doubts.append(key)
             raise doubt from error
