@@ -30,6 +30,9 @@ func (e *FencedError) Is(target error) bool { return target == ErrFenced }
 // For an older token, Fence returns a *FencedError, which matches ErrFenced. The function passed to
 // Update should return that error.
 //
+// A range that the transaction deletes, before or after this call, spares the fence. To remove the
+// fence, call Delete afterward.
+//
 // Fence only compares tokens, so a former owner still passes until a later owner has. See
 // FenceOwner and Client.TakeFence for stronger guarantees.
 //
@@ -37,6 +40,14 @@ func (e *FencedError) Is(target error) bool { return target == ErrFenced }
 // therefore not enough, and its writes must carry the token. Tokens restart if the lease keyspace
 // (kv.KeyspaceLeases) is dropped, in which case the fence keys must be deleted too.
 func (t *Tx) Fence(ctx context.Context, key []byte, token uint64) error {
+	if err := checkKey(key); err != nil {
+		return typed(err)
+	}
+	t.mu.Lock()
+	if !t.done {
+		t.space.writes.spare(key)
+	}
+	t.mu.Unlock()
 	newest := uint64(0)
 	p, err := t.Get(ctx, key)
 	switch {

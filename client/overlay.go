@@ -63,7 +63,8 @@ type overlay struct {
 	// cleared lists the ranges deleted by DeleteRange, sorted and merged. A later write takes
 	// precedence over them. A later Add becomes a Put there, because its result is known.
 	cleared []Range
-	bytes   int // total size of the keys and values in writes
+	fences  map[string]bool // keys passed to Tx.Fence, which no range in cleared contains
+	bytes   int             // total size of the keys and values in writes
 }
 
 func (o *overlay) find(key []byte) (*buffered, bool) {
@@ -145,13 +146,28 @@ func (o *overlay) add(key []byte, delta int64, expect kv.Expect) *kv.Error {
 	return err
 }
 
-// clear deletes a range. Buffered writes in it become deletions instead of being dropped, because
-// the key whose partition decides the commit (the anchor) must remain a written key.
+// clear deletes a range, except for its fences. Buffered writes in it become deletions instead of being
+// dropped, because the key whose partition decides the commit (the anchor) must remain a written key.
 func (o *overlay) clear(r Range) {
 	for _, b := range o.in(r, false) {
-		o.set(&buffered{key: b.key, kind: kv.WriteDelete, expect: b.expect})
+		if !o.fences[string(b.key)] {
+			o.set(&buffered{key: b.key, kind: kv.WriteDelete, expect: b.expect})
+		}
 	}
 	o.cleared = mergeRanges(append(o.cleared, r))
+	for key := range o.fences {
+		o.cleared = withoutKey(o.cleared, []byte(key))
+	}
+}
+
+// spare exempts a fence from the deleted ranges, both earlier and later ones. Without its fence, a
+// former owner could write again.
+func (o *overlay) spare(key []byte) {
+	if o.fences == nil {
+		o.fences = map[string]bool{}
+	}
+	o.fences[string(key)] = true
+	o.cleared = withoutKey(o.cleared, key)
 }
 
 // in returns the writes in a range, in ascending or, with reverse, descending key order.
@@ -191,15 +207,28 @@ func (r Range) overlaps(o Range) bool {
 // rangesContain reports whether any of the ranges contains key. The ranges must be sorted and
 // disjoint.
 func rangesContain(all []Range, key []byte) bool {
-	i, found := slices.BinarySearchFunc(all, key, func(r Range, key []byte) int { return bytes.Compare(r.Start, key) })
-	if found {
-		return true
-	}
-	if i == 0 {
-		return false
+	_, found := findRange(all, key)
+	return found
+}
+
+// findRange returns the index of the range that contains key. The ranges must be sorted and disjoint.
+func findRange(all []Range, key []byte) (i int, found bool) {
+	i, found = slices.BinarySearchFunc(all, key, func(r Range, key []byte) int { return bytes.Compare(r.Start, key) })
+	if found || i == 0 {
+		return i, found
 	}
 	end := all[i-1].End
-	return len(end) == 0 || bytes.Compare(key, end) < 0
+	return i - 1, len(end) == 0 || bytes.Compare(key, end) < 0
+}
+
+// withoutKey removes a key, which must not be empty, from sorted and disjoint ranges, in place.
+func withoutKey(all []Range, key []byte) []Range {
+	i, found := findRange(all, key)
+	if !found {
+		return all
+	}
+	parts := []Range{{Start: all[i].Start, End: slices.Clone(key)}, {Start: kv.Key(key).Next(), End: all[i].End}}
+	return slices.Replace(all, i, i+1, slices.DeleteFunc(parts, Range.empty)...)
 }
 
 // mergeRanges sorts non-empty ranges and merges those that overlap or touch, in place.

@@ -194,9 +194,10 @@ func (t *Tx) AddIf(key []byte, want Expect, delta int64) {
 	t.write(key, checkKey(key), func(o *overlay) *kv.Error { return o.add(key, delta, want.expect) })
 }
 
-// DeleteRange deletes all keys in a range. The commit scans the range at the transaction's
-// timestamp to find the keys, which counts as a read of the range. It fails with a LimitError if
-// there are more than kv.CommitKeysMax; Client.DeleteInBatches has no limit.
+// DeleteRange deletes all keys in a range, except for the fences that the transaction passes (see
+// Fence). The commit scans the range at the transaction's timestamp to find the keys, which counts as
+// a read of the range. It fails with a LimitError if there are more than kv.CommitKeysMax;
+// Client.DeleteInBatches has no limit.
 //
 // The zero Range and the Prefix of no bytes contain all keys. Use DeletePrefix for a computed prefix.
 func (t *Tx) DeleteRange(r Range) {

@@ -63,6 +63,23 @@ def test_lost_lock_is_fenced(cluster: Cluster, db: kvd.Client) -> None:
         assert first.lease.wait_lost(PATIENCE)
 
 
+def test_deleted_range_spares_fence(db: kvd.Client) -> None:
+    def replace(tx: kvd.Transaction, token: int, by_name: bool = False) -> None:
+        if by_name:
+            tx.delete("job/fence")
+        tx.delete_range("job/")
+        tx.fence("job/fence", token)
+
+    db.put("job/old", "x")
+    db.transact(replace, 9)
+    db.transact(replace, 9)
+    assert (db.get("job/old"), db.get("job/fence")) == (None, b"9")
+    with pytest.raises(kvd.FencedError):
+        db.transact(replace, 8)
+    db.transact(replace, 9, True)
+    assert db.get("job/fence") is None
+
+
 def test_lease_is_renewed(db: kvd.Client) -> None:
     with db.lease(6) as lease:
         granted = time.monotonic()

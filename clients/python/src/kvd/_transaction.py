@@ -288,14 +288,16 @@ class Transaction:
             warn("an empty prefix deletes every key: pass kvd.Range() if that is intended")
         if not keys.empty:
             own.cleared.append(keys)
-            own.writes = {key: writes for key, writes in own.writes.items() if key not in keys}
+            # A deletion by name stays, because the range would spare a fence.
+            own.writes = {k: w for k, w in own.writes.items() if k not in keys or "delete" in w[-1]}
 
     @checked()
     def fence(self, key: Data, owner: Lock | Leadership | int) -> None:
         """Commit only if no later owner has passed the fence at a key, else raise FencedError.
 
         Given a Lock or Leadership rather than just a token, the commit also raises LeaseLostError
-        if that is no longer held. The node writes the key, so use it for nothing else.
+        if that is no longer held. The node writes the key, so use it for nothing else. A range
+        that the transaction deletes spares it.
         """
         self._check_open()
         if not isinstance(owner, int):
