@@ -15,7 +15,7 @@ import (
 var clauses = regexp.MustCompile(`"(?:[^"\\]|\\.)*"` +
 	`|(?:[;,:]? (?:so |and )?|^)(?:(?:the request|this attempt) (?:had no effect|was not executed)|nothing was (?:written|committed|changed))` +
 	`| was not (?:executed and never will be|applied, and that is final)` +
-	`|[;,:] (?:and )?(?:try again|retry)\b[^;]*`)
+	`|[;,:] (?:and |then )?(?:try again|retry)\b[^;]*`)
 
 // Remove returns the cause that a message names, for use in an error whose outcome is unknown.
 func Remove(message string) string {

@@ -85,3 +85,19 @@ def test_node_without_placeholders(db: kvd.Client, monkeypatch: pytest.MonkeyPat
     assert (db.add("a//b"), db.get("a//b"), next(db.history("a//b")).value) == (1, b"1", b"1")
     with db.group("a b").join("c/d", ttl=600), db.group("a b").watch_members() as watch:
         assert [member.name for member in next(watch)] == ["c/d"]
+
+
+def test_unknown_outcome_claims_nothing(db: kvd.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    db.put("k", "0")
+    lost = [kvd.AmbiguousError("the connection was closed")]
+
+    def refuse(*_: object) -> Response:
+        refusal = 'key "a; try again" has no leader; the request had no effect; try again'
+        raise lost.pop() if lost else kvd.UnavailableError(refusal)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(db._transport, "_attempt", refuse)
+        patch.setattr(db._transport, "timeout", 1)
+        with pytest.raises(kvd.AmbiguousError) as caught:
+            db.add("k")
+    assert str(caught.value).endswith('key "a; try again" has no leader')

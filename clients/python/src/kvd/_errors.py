@@ -94,7 +94,7 @@ _VERDICTS = re.compile(
     r"(?:(?:the request|this attempt) (?:had no effect|was not executed)"
     r"|nothing was (?:written|committed|changed))"
     r"|(?P<verb> was not (?:executed and never will be|applied, and that is final))"
-    r"|[;,:] (?:and )?(?:try again|retry)\b[^;]*"
+    r"|[;,:] (?:and |then )?(?:try again|retry)\b[^;]*"
 )
 
 
