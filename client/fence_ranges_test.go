@@ -21,9 +21,15 @@ func TestDeletedRangeSparesFence(t *testing.T) {
 			fenced bool
 			want   string
 		}{
-			{"fr", 9, false, "9"}, {"rf", 9, false, "9"}, {"rfr", 9, false, "9"},
-			{"fr", 7, false, "7"}, {"rf", 7, false, "7"}, {"rf", 6, true, "7"},
-			{"fdr", 9, false, ""}, {"rfd", 7, false, ""}, {"r", 0, false, ""},
+			{"fr", 9, false, "9"},
+			{"rf", 9, false, "9"},
+			{"rfr", 9, false, "9"},
+			{"fr", 7, false, "7"},
+			{"rf", 7, false, "7"},
+			{"rf", 6, true, "7"},
+			{"fdr", 9, false, ""},
+			{"rfd", 7, false, ""},
+			{"r", 0, false, ""},
 		} {
 			for _, key := range []string{"job/a", "job/z", fence + "\x00"[:min(1, kv.KeyBytesMax-len(fence))], fence} {
 				if _, err := c.Put(t.Context(), []byte(key), []byte("7")); err != nil {
