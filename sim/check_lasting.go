@@ -49,6 +49,7 @@ type lasting struct {
 	covered     []kv.Span
 	probes      []*probe
 	tunnels     map[tunnel]ns // attempts
+	linked      bool          // see judgeLinks
 
 	changedAt ns
 	change    string // the latest change of a leader or a route
@@ -207,6 +208,7 @@ func (x *lasting) judge(steady ns) (complete bool) {
 			x.violate("repair under lasting faults", "%s", what)
 		}
 	}
+	complete = x.judgeLinks() && complete
 	for _, p := range x.probes {
 		complete = p.judge() && complete
 	}

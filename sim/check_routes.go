@@ -74,6 +74,28 @@ func (x *lasting) watchQueries() {
 	})
 }
 
+// judgeLinks reports whether all healthy nodes have had links to each other at one time. Leaders that
+// move away from a missing link (L118) would otherwise hide a route that is never found.
+func (x *lasting) judgeLinks() bool {
+	if x.linked {
+		return true
+	}
+	w := x.w
+	for _, a := range x.damage.healthy {
+		for _, b := range without(x.damage.healthy, a) {
+			if p := w.machine(a).alive(); p != nil && p.links.peers[b-1].link.open {
+				continue
+			}
+			if w.now > x.began+steadyMax {
+				x.violate("healthy nodes are linked", "node %d has no link to node %d", a, b)
+			}
+			return false
+		}
+	}
+	x.linked = true
+	return true
+}
+
 // direct waits until every link between running nodes is open and direct.
 func (w *World) direct() {
 	if !w.cfg.Routes {

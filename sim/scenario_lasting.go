@@ -94,16 +94,16 @@ func lastingFlapping() *Scenario {
 	return c
 }
 
-// lastingRefused leaves some pairs of nodes with one working relay among several, or with none.
+// lastingRefused leaves a pair of nodes with one working relay among three.
 func lastingRefused() *Scenario {
-	c := lastingScripted(5, "lasting-refused", "links are cut, and some of the nodes that offer to relay refuse all tunnels")
+	c := lastingScripted(5, "lasting-refused", "a link is cut, and most of the nodes that offer to relay refuse all tunnels")
 	c.Lasting.script = func(d *damage) {
-		for _, i := range d.w.rng.Perm(5)[:4] {
-			d.noTunnels[i+1] = true
-		}
-		for range 2 {
-			a, b := d.w.pair()
-			d.links[a][b] = linkCut
+		d.healthy = []kv.NodeID{1, 2, 3, 4, 5}
+		a, b := d.w.pair()
+		d.links[a][b] = linkCut
+		relays := without(without(d.healthy, a), b)
+		for _, id := range without(relays, pick(d.w, relays...)) {
+			d.noTunnels[id] = true
 		}
 	}
 	return c
@@ -191,7 +191,7 @@ func lastingMutants() []MutantCase {
 		{Mutant: invariant.OfferUnheard, Scenarios: stopped, Seeds: 2},
 		{Mutant: invariant.QueriesToAll, Scenarios: stopped, Seeds: 2},
 		{Mutant: invariant.QueriesStayEager, Scenarios: stopped, Seeds: 2},
-		{Mutant: invariant.RelayNotShunned, Scenarios: refused, Seeds: 10},
+		{Mutant: invariant.RelayNotShunned, Scenarios: []string{"lasting-cutoff"}, Seeds: 3},
 		{Mutant: invariant.RelayKept, Scenarios: refused, Seeds: 10},
 		{Mutant: invariant.ReleasePostponed, Scenarios: []string{"live-hung"}, Seeds: 5},
 		{Mutant: invariant.UnfitAwaited, Scenarios: []string{"lasting-move"}, Seeds: 3},
