@@ -177,7 +177,7 @@ func (rt *route) tunnel(ctx context.Context, address string) (net.Conn, error) {
 	}
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
-	dialer := relay.Dialer{Magic: relay.Magic, Certs: r.config.Certs, Connect: connectTCP, Token: r.config.firstBatch(), Verify: r.pin.verify}
+	dialer := relay.Dialer{Certs: r.config.Certs, Connect: connectTCP, Token: r.config.firstBatch(), Verify: r.pin.verify}
 	conn, winner, _ := race(ctx, max(len(seeds), tunnelAttemptsMin), connectMax, func() bool { return true }, func(ctx context.Context, i int) (net.Conn, error) {
 		seed := seeds[i%len(seeds)]
 		if i >= len(seeds) && r.advertised(seed) && r.routeTo(seed).expected() {

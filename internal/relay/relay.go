@@ -9,6 +9,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -64,7 +65,7 @@ func (q Request) encode() []byte {
 
 // Dialer opens tunnels.
 type Dialer struct {
-	Magic   string // Magic or NodeMagic
+	Magic   string // NodeMagic, or empty for Magic
 	Certs   *certs.Dialer
 	Connect certs.Connect
 	Token   []byte // the first batch of a pipe connection, or nil
@@ -100,6 +101,7 @@ func (d Dialer) Open(ctx context.Context, through string, q Request) (net.Conn, 
 }
 
 func (d Dialer) ask(conn net.Conn, through string, q Request) error {
+	d.Magic = cmp.Or(d.Magic, Magic)
 	magic := []byte(d.Magic)
 	_, _ = conn.Write(magic) // if this fails, so does the read
 	if _, err := io.ReadFull(conn, magic); err != nil {
