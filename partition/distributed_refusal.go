@@ -32,6 +32,8 @@ type refusal struct {
 	// local is true if the failure comes from the commit's own evaluation at this leader, which may
 	// have seen a version that is not committed yet.
 	local bool
+	// withoutReads is true if the failure comes from a Prepare that omitted its partition's reads.
+	withoutReads bool
 }
 
 // recheck is one round of a refusal. It sends Prepares under an ID that no coordinator runs, so they
@@ -116,7 +118,7 @@ func nextID(id kv.TxID) kv.TxID {
 func (k *recheck) prepareFor(p *kv.Part) *kv.Prepare {
 	q := &kv.Prepare{Attempt: k.attempt, Start: k.start}
 	q.ID = k.id
-	if p.Partition != k.of.err.Partition { // that partition validated its reads when the write failed
+	if p.Partition != k.of.err.Partition || k.withoutReads { // otherwise it validated its reads when the write failed
 		q.Reads = p.Reads
 		q.Spans = p.Spans
 	}
@@ -165,6 +167,7 @@ func (k *recheck) handleResponse(i int, _ *kv.Response, err *kv.Error) {
 		case f.rank.Precedes(k.failure.rank):
 			k.failure = f
 			k.local = false
+			k.withoutReads = p.Partition == k.of.err.Partition
 		}
 	}
 	k.left--
