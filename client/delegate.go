@@ -113,13 +113,19 @@ func (delegate) RenewIn(ctx context.Context, tx *Tx, key []byte, ttl time.Durati
 	return tx.renew(ctx, key, s)
 }
 
+// IsCommitToken reports whether s has the form of a commit token.
+func (delegate) IsCommitToken(s string) bool {
+	_, err := parseToken(s)
+	return err == nil
+}
+
 // CommitOf is like OutcomeOf, but returns the commit timestamp, or 0 if the commit was aborted.
 func (d delegate) CommitOf(ctx context.Context, token string) (Timestamp, error) {
 	ref, err := parseToken(token)
 	if err != nil {
 		return 0, typed(err)
 	}
-	outcome, at, err := d.ask(ctx, ref)
+	outcome, at, err := d.askAnyCluster(ctx, ref)
 	if outcome != Committed {
 		return 0, typed(err)
 	}

@@ -196,13 +196,19 @@ func (c *Client) OutcomeOf(ctx context.Context, token string) (Outcome, error) {
 	if err != nil {
 		return Unknown, typed(err)
 	}
-	c = c.senderOf(ref.id)
-	outcome, failed := c.outcomeOf(ctx, ref)
-	if own := c.router.Cluster(); outcome != Committed && ref.cluster != 0 && own != 0 && ref.cluster != own {
-		return Unknown, typed(kv.Errorf(kv.Invalid, "commit %s was sent to cluster %d, but this is cluster %d: "+
-			"ask that cluster or, after a recovery or a restore, check the keys that the commit wrote", ref.id, ref.cluster, own))
+	outcome, _, err := c.senderOf(ref.id).askAnyCluster(ctx, ref)
+	return outcome, typed(err)
+}
+
+// askAnyCluster is like ask, for a token that may come from another cluster. This cluster would report
+// every such commit as aborted, unless it was recovered with that commit.
+func (c *Client) askAnyCluster(ctx context.Context, of commitRef) (Outcome, Timestamp, *kv.Error) {
+	outcome, at, err := c.ask(ctx, of)
+	if own := c.router.Cluster(); outcome != Committed && of.cluster != 0 && own != 0 && of.cluster != own {
+		return Unknown, 0, kv.Errorf(kv.Invalid, "commit %s was sent to cluster %d, but this is cluster %d: "+
+			"ask that cluster or, after a recovery or a restore, check the keys that the commit wrote", of.id, of.cluster, own)
 	}
-	return outcome, failed
+	return outcome, at, err
 }
 
 func (c *Client) outcomeOf(ctx context.Context, of commitRef) (Outcome, error) {

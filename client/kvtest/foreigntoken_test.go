@@ -3,9 +3,15 @@ package kvtest_test
 import (
 	"testing"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/apipb"
 )
 
 // TestTokensOfAnotherCluster uses two clusters whose keyspaces and partitions have the same IDs.
@@ -37,5 +43,34 @@ func TestTokensOfAnotherCluster(t *testing.T) {
 	}
 	if _, err := start(own, token+"\n"+token); kv.KindOf(err) != kv.Invalid {
 		t.Errorf("two resume tokens: %v", err)
+	}
+}
+
+// TestCommitTokenAtAnotherClustersAPI covers the call that HTTP and the Python client use too.
+func TestCommitTokenAtAnotherClustersAPI(t *testing.T) {
+	own, other := kvtest.NewServer(t), kvtest.NewServer(t)
+	putKeys(t, own.Client(), "k")
+	putKeys(t, other.Client(), "k")
+	token := loseResponse(t, own, "default").Token
+	ask := func(nodes *kvtest.Cluster, q *apipb.OutcomeRequest) (*apipb.OutcomeResponse, error) {
+		conn, err := grpc.NewClient(nodes.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		succeed(t, err)
+		defer conn.Close()
+		return apipb.NewKeysClient(conn).Outcome(t.Context(), q)
+	}
+	for name, q := range map[string]*apipb.OutcomeRequest{
+		"commit_token":    {Of: &apipb.OutcomeRequest_CommitToken{CommitToken: token}},
+		"idempotency_key": {Of: &apipb.OutcomeRequest_IdempotencyKey{IdempotencyKey: token}},
+	} {
+		if a, err := ask(other, q); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("as %s in another cluster: committed=%v, %v", name, a.GetCommitted(), err)
+		}
+		if a, err := ask(own, q); !a.GetCommitted() {
+			t.Errorf("as %s in its own cluster: not committed, %v", name, err)
+		}
+	}
+	unused := &apipb.OutcomeRequest{Of: &apipb.OutcomeRequest_IdempotencyKey{IdempotencyKey: "unused"}}
+	if a, err := ask(other, unused); a.GetCommitted() || err != nil {
+		t.Errorf("an unused idempotency key: committed=%v, %v", a.GetCommitted(), err)
 	}
 }

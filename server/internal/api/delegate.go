@@ -25,6 +25,7 @@ type delegate interface {
 	NoteRange(*client.Tx, client.Range)
 	AddIn(ctx context.Context, tx *client.Tx, key []byte, delta int64, opts ...client.WriteOption) error
 	RenewIn(ctx context.Context, tx *client.Tx, key []byte, ttl time.Duration) error
+	IsCommitToken(string) bool
 	CommitOf(ctx context.Context, token string) (client.Timestamp, error)
 
 	Lease(client.LeaseID) *client.Lease

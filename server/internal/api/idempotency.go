@@ -296,10 +296,12 @@ func (h handlers) Outcome(ctx context.Context, m *apipb.OutcomeRequest) (*apipb.
 	if err != nil {
 		return nil, err
 	}
-	at := p.Version
-	if len(p.Value) == 0 {
-		// A commit token that is passed as the key has no record, although its write may have committed.
-		if at, err = h.delegate.CommitOf(ctx, m.GetIdempotencyKey()); err != nil && !errors.Is(err, client.ErrInvalid) {
+	var at client.Timestamp
+	switch {
+	case len(p.Value) > 0:
+		at = p.Version
+	case h.delegate.IsCommitToken(m.GetIdempotencyKey()): // it has no record, although its write may have committed
+		if at, err = h.delegate.CommitOf(ctx, m.GetIdempotencyKey()); err != nil {
 			return nil, err
 		}
 	}
