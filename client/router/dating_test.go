@@ -37,13 +37,13 @@ func TestBoundsAtANodeThatIsCutOff(t *testing.T) {
 		<-ctx.Done()
 		return 0, kv.Errorf(kv.Timeout, "no oracle")
 	}
-	for name, n := range map[string]cutOff{
+	for name, n := range map[string]*cutOff{
 		"right clocks": {}, "client behind": {skew: time.Hour}, "client ahead": {skew: -time.Hour}, "unknown age": {undated: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n.lone, n.since = lone{topology: whole}, time.Now().Add(-20*time.Second)
-				r := New(Config{Local: &n, Log: slog.New(slog.DiscardHandler)})
+				r := New(Config{Local: n, Log: slog.New(slog.DiscardHandler)})
 				defer r.Close()
 				for _, x := range []struct {
 					pause, bound time.Duration
