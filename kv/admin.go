@@ -182,6 +182,8 @@ type Topology struct {
 	// Drawn is the last timestamp that the responding node has obtained from the oracle. It is zero
 	// if the node has obtained none since it started, or runs a release before 0.6.0.
 	Drawn Drawn
+	// Version is the cluster version as the responding node knows it. It is 0 before release 0.6.0.
+	Version Version
 }
 
 // PartitionInfo is a partition's descriptor with its last known leader and size.

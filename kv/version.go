@@ -126,7 +126,7 @@ const VersionAdvice = 11
 // and send heartbeats on a connection of their own.
 const VersionRoutes = 12
 
-// VersionBoundTokens is the first version in which the page tokens and commit tokens of nodes name
+// VersionBoundTokens is the first version in which page tokens and commit tokens name
 // their cluster, and page tokens also their request.
 const VersionBoundTokens = 12
 

@@ -29,6 +29,7 @@ func (a *admin) reply(id RequestID, resp *kv.AdminResponse, err *kv.Error) {
 	if resp != nil && resp.Topology != nil {
 		resp.Topology.Heard = a.loop.observed
 		resp.Topology.Drawn = a.loop.lastDrawn()
+		resp.Topology.Version = a.loop.id.Version()
 		resp.Topology.CoreLeader = a.locator.leader()
 	}
 	a.loop.out.AdminReplies = append(a.loop.out.AdminReplies, AdminReply{ID: id, Response: resp, Err: err})

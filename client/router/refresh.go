@@ -166,6 +166,7 @@ func (rf *refresher) queryNodes(ctx context.Context, q kv.TopologyQuery, precaut
 				if err == nil && a.Topology != nil {
 					r.mu.Lock()
 					r.noteDrawn(a.Topology.Drawn, asked)
+					r.version = max(r.version, a.Topology.Version)
 					r.mu.Unlock()
 				}
 				results <- result{a, err}

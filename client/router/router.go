@@ -139,6 +139,7 @@ type Router struct {
 	near       nearReplicas
 	observedAt time.Time
 	dating     dating
+	version    kv.Version // the newest cluster version that came with a map
 	oracle     oracleFinder
 	links      map[linkKey]*link
 	refresher  refresher

@@ -2945,6 +2945,7 @@ type TopologyResponse struct {
 	Timelines     []*Timeline            `protobuf:"bytes,10,rep,name=timelines,proto3" json:"timelines,omitempty"`                                 // sent with time, oldest first
 	Drawn         uint64                 `protobuf:"varint,11,opt,name=drawn,proto3" json:"drawn,omitempty"`                                        // the last timestamp that the responding node has obtained from the oracle; 0 if none
 	DrawnAgeNanos int64                  `protobuf:"varint,12,opt,name=drawn_age_nanos,json=drawnAgeNanos,proto3" json:"drawn_age_nanos,omitempty"` // the time since the node requested it, on its monotonic clock
+	Version       uint32                 `protobuf:"varint,13,opt,name=version,proto3" json:"version,omitempty"`                                    // the cluster version as the node knows it; 0 before release 0.6.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3059,6 +3060,13 @@ func (x *TopologyResponse) GetDrawn() uint64 {
 func (x *TopologyResponse) GetDrawnAgeNanos() int64 {
 	if x != nil {
 		return x.DrawnAgeNanos
+	}
+	return 0
+}
+
+func (x *TopologyResponse) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
 	}
 	return 0
 }
@@ -8122,7 +8130,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\bR\x06detail\x12\x12\n" +
-	"\x04time\x18\x04 \x01(\bR\x04time\"\xc1\x03\n" +
+	"\x04time\x18\x04 \x01(\bR\x04time\"\xdb\x03\n" +
 	"\x10TopologyResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12.\n" +
@@ -8140,7 +8148,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\ttimelines\x18\n" +
 	" \x03(\v2\x10.kvd.v1.TimelineR\ttimelines\x12\x14\n" +
 	"\x05drawn\x18\v \x01(\x04R\x05drawn\x12&\n" +
-	"\x0fdrawn_age_nanos\x18\f \x01(\x03R\rdrawnAgeNanos\"B\n" +
+	"\x0fdrawn_age_nanos\x18\f \x01(\x03R\rdrawnAgeNanos\x12\x18\n" +
+	"\aversion\x18\r \x01(\rR\aversion\"B\n" +
 	"\bTimeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x06R\x05start\x12\x10\n" +

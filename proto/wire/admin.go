@@ -13,6 +13,7 @@ func TopologyMessage(t *kv.Topology) *kvpb.TopologyResponse {
 	m.Keyspaces, m.Stale, m.AgeNanos = keyspaceMessages(t.Keyspaces), t.Stale, int64(t.Age)
 	m.Time = clusterTimeMessage(t.Time)
 	m.Drawn, m.DrawnAgeNanos = uint64(t.Drawn.Timestamp), int64(t.Drawn.Age)
+	m.Version = uint32(t.Version)
 	for _, x := range t.Timelines {
 		m.Timelines = append(m.Timelines, &kvpb.Timeline{Id: x.ID, Start: uint64(x.From), End: uint64(x.To)})
 	}
@@ -31,7 +32,8 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 		ClusterID: m.GetClusterId(), Nodes: nodesOf(m.GetNodes()),
 		Heard: kv.Timestamp(m.GetHeard()), CoreLeader: kv.NodeID(m.GetCoreLeader()),
 		Stale: m.GetStale(), Age: time.Duration(m.GetAgeNanos()),
-		Drawn: kv.Drawn{Timestamp: kv.Timestamp(m.GetDrawn()), Age: time.Duration(m.GetDrawnAgeNanos())},
+		Drawn:   kv.Drawn{Timestamp: kv.Timestamp(m.GetDrawn()), Age: time.Duration(m.GetDrawnAgeNanos())},
+		Version: kv.Version(m.GetVersion()),
 	}
 	t.Keyspaces, t.Time = keyspacesOf(m.GetKeyspaces()), clusterTimeOf(m.GetTime())
 	for _, x := range m.GetTimelines() {
