@@ -28,7 +28,9 @@ type fileShares struct {
 	spare     int // gRPC connections from nodes, beyond the client limit
 	links     int // incoming links from other nodes
 	admin     int // admin port connections
-	tunnels   int // sockets of tunnels between other nodes; they borrow from the reserve
+	// These two borrow from the reserve.
+	lanes   int // second connections of incoming links
+	tunnels int // sockets of tunnels between other nodes
 }
 
 // divideFiles divides a limit on open files. Other nodes have priority: a limit of 1024 allows for
@@ -44,6 +46,7 @@ func divideFiles(files int) fileShares {
 		spare:     min(max(rest/32, 4), 64),
 		links:     max(min(rest/4, max(files/16, linksWanted), link.ConnsMax), 8),
 		admin:     min(max(rest/32, 4), 1024),
+		lanes:     min(max(rest/16, 8), link.ConnsMax),
 		tunnels:   min(max(rest/12, 16), 8192),
 	}
 	// Undecided connections count twice, because as many again may be open to receive a refusal.
@@ -95,10 +98,15 @@ type ports struct {
 	refusals *refusalLog // shared with the log of denied requests
 }
 
+// urgentLaneKind is the kind of a link's second connection. Its slots are separate, because a link
+// works without one.
+const urgentLaneKind = "heartbeats"
+
 // openMain starts accepting nodes and clients on the main port.
-func (p *ports) openMain(l net.Listener, protocols mux.Protocols, serveLink func(net.Conn)) *mux.Listener {
+func (p *ports) openMain(l net.Listener, protocols mux.Protocols, serveLink func(net.Conn, func(string) bool)) *mux.Listener {
 	s := portShares(&p.options.Limits)
-	protocols[link.Magic] = mux.Protocol{Serve: serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
+	protocols[link.Magic] = mux.Protocol{ServeKinds: serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
+	protocols[urgentLaneKind] = mux.Protocol{ConnsMax: s.lanes}
 	o := p.clientOptions(s)
 	o.SpareMax, o.ALPN = s.spare, []string{identity.Protocol, certs.ProtocolKVD, certs.ProtocolHTTP1, certs.ProtocolGRPC} // in the order of OpenPort
 	o.PlainAt = p.options.Network.PlainAt

@@ -303,8 +303,6 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	}
 	links.Tunnel = h.tunnelTo
 	r.peers = link.NewPeers(links)
-	slots := divideFiles(filesMax()).links
-	links.UrgentLanesMax = func() int { return slots - 2*len(r.peers.All()) } // each peer's link, and its successor or probe
 	links.Offer = r.peers.Offer
 	r.receiver = link.NewReceiver(links)
 	r.snapshots = &snapshots{

@@ -83,13 +83,13 @@ func (s *service) Form(_ context.Context, req *peerpb.FormRequest) (*peerpb.Form
 
 // serveLink receives messages over a link from another node. It refuses the link if this node is
 // not running yet.
-func (h *Host) serveLink(c net.Conn) {
+func (h *Host) serveLink(c net.Conn, become func(kind string) bool) {
 	r := h.running.Load()
 	if r == nil {
 		link.Refuse(c, "the node is starting")
 		return
 	}
-	if err := r.receiver.Serve(c); err != nil {
+	if err := r.receiver.ServeWith(c, func() bool { return become(urgentLaneKind) }); err != nil {
 		h.options.Log.Named("peers").Debug("incoming link closed", "from", c.RemoteAddr(), "error", err)
 	}
 }

@@ -55,6 +55,10 @@ type Protocol struct {
 	NodesOnly bool           // TLS connections need a node certificate
 	Public    bool           // needs no authentication, so connections are never Anonymous
 	Refuse    Refusal
+	// ServeKinds, if set, replaces Serve for a protocol whose connections have several purposes. become
+	// moves the connection to the slots of another key of Protocols, and returns false if none is free.
+	// That key must not have the length of a magic.
+	ServeKinds func(c net.Conn, become func(kind string) bool)
 	// Replay makes Serve read the magic again, from a connection whose addresses work with Admit
 	// and Disconnect. It is implied for HTTP. If the protocol is also Public, Admit moves the
 	// connection to the kind HTTP.
@@ -296,6 +300,8 @@ func (l *Listener) dispatch(c *conn) (handedOut bool) {
 		c.refuse(ReasonTooMany, TooMany, p.Refuse)
 	case c.protocol == Calls:
 		return l.handOut(c)
+	case p.ServeKinds != nil:
+		p.ServeKinds(c.served(), func(kind string) bool { return l.conns.setKind(c, kind) })
 	default:
 		p.Serve(c.served())
 	}

@@ -35,9 +35,6 @@ type Options struct {
 	Deliver func(from kv.NodeID, messages []node.Message, bytes int) bool
 	// Offer returns those of the given nodes to which this node can relay. It may be nil.
 	Offer func([]kv.NodeID) []kv.NodeID
-	// UrgentLanesMax returns how many incoming urgent lanes leave enough connections for the links
-	// themselves. The default is no limit.
-	UrgentLanesMax func() int
 	// Lost reports that messages to or from a node may have been lost. The fields below are only for
 	// Peers.
 	Lost func(kv.NodeID)
@@ -94,9 +91,6 @@ func (o *Options) setDefaults() {
 	}
 	if o.Offer == nil {
 		o.Offer = func([]kv.NodeID) []kv.NodeID { return nil }
-	}
-	if o.UrgentLanesMax == nil {
-		o.UrgentLanesMax = func() int { return ConnsMax }
 	}
 	if o.Lost == nil {
 		o.Lost = func(kv.NodeID) {}

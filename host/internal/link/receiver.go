@@ -21,9 +21,6 @@ type Receiver struct {
 	offer   func([]kv.NodeID) []kv.NodeID
 	lost    func(kv.NodeID)
 
-	urgentLanes    atomic.Int64
-	urgentLanesMax func() int
-
 	mu    sync.Mutex
 	peers map[kv.NodeID]*sender
 }
@@ -51,14 +48,17 @@ func NewReceiver(o Options) *Receiver {
 	o.setDefaults()
 	return &Receiver{
 		self: o.Self, deliver: o.Deliver, learn: o.Addresses.announce, follow: o.Follow, screen: o.Screen, verify: o.Verify,
-		offer: o.Offer, lost: o.Lost, urgentLanesMax: o.UrgentLanesMax, peers: map[kv.NodeID]*sender{},
+		offer: o.Offer, lost: o.Lost, peers: map[kv.NodeID]*sender{},
 	}
 }
 
 // Serve performs the handshake on a connection whose Magic has been read, and then delivers its
 // messages. It returns when the link fails, a newer link from the same node replaces it, or the
 // node stops.
-func (r *Receiver) Serve(c net.Conn) error {
+func (r *Receiver) Serve(c net.Conn) error { return r.ServeWith(c, func() bool { return true }) }
+
+// ServeWith is like Serve, but refuses an urgent lane unless reserveLane returns true.
+func (r *Receiver) ServeWith(c net.Conn, reserveLane func() bool) error {
 	l := newLink(c)
 	raw, err := l.handshake()
 	if err != nil {
@@ -70,7 +70,7 @@ func (r *Receiver) Serve(c net.Conn) error {
 	}
 	switch h.lane {
 	case laneUrgent:
-		return r.serveUrgent(l, &h)
+		return r.serveUrgent(l, &h, reserveLane)
 	case laneProbe:
 		return r.receive(l, &h, func([]node.Message, int) bool { return false })
 	}
@@ -95,9 +95,8 @@ func (r *Receiver) serveMain(l *link, h *Handshake) error {
 }
 
 // serveUrgent serves a second connection as a part of the sender's current link.
-func (r *Receiver) serveUrgent(l *link, h *Handshake) error {
-	defer r.urgentLanes.Add(-1)
-	if int(r.urgentLanes.Add(1)) > r.urgentLanesMax() {
+func (r *Receiver) serveUrgent(l *link, h *Handshake, reserve func() bool) error {
+	if !reserve() {
 		return l.refuse(h.Protocol, kv.Errorf(kv.Unavailable, "the node has too few open files for a second connection from each peer; raise ulimit -n"))
 	}
 	x := r.sender(h.Node)

@@ -2,6 +2,7 @@ package link
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -10,9 +11,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// sideRetry is the pause between attempts to open an urgent lane or a probe. The link works without
-// either.
-const sideRetry = time.Second
+// These are the pauses between attempts to open an urgent lane or a probe. The link works without
+// either, and a refusal has cost the peer a handshake.
+const (
+	sideRetry        = time.Second
+	sideRefusedRetry = 10 * time.Second
+)
 
 // session is the sender's side of one open link: its main connection, its urgent lane and, if it is
 // relayed, the probe of the direct path. It ends as a whole if either of the first two fails.
@@ -130,6 +134,9 @@ func (s *session) openSide(on *path, lane lane) *link {
 		}
 		next.failed(begun)
 		next.wait = sideRetry
+		if errors.As(err, new(*refusedError)) {
+			next.wait = sideRefusedRetry
+		}
 		next.pause(s.ctx, begun)
 	}
 	return nil
