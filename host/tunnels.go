@@ -31,6 +31,12 @@ func (h *Host) Route(direct certs.Connect) certs.Connect {
 	}
 }
 
+// CutOff reports whether this node has not reached another one for several seconds, on any route.
+func (h *Host) CutOff(id kv.NodeID) bool {
+	r := h.running.Load()
+	return r != nil && r.peers.CutOff(id)
+}
+
 // optionsThrough returns the settings of a gRPC connection to a node whose sockets connect opens.
 func (h *Host) optionsThrough(address string, connect certs.Connect) (credentials.TransportCredentials, []grpc.DialOption) {
 	// With TLS, a tunnel takes six round trips on each leg. A dead machine still fails at connect's own timeout.

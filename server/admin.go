@@ -83,6 +83,9 @@ func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespon
 	if e.Kind != kv.NotLeader || e.Leader == 0 || e.Leader == s.backend.Info().ID || wire.WasPassedOn(ctx) {
 		return nil, e
 	}
+	if links, ok := s.backend.(capability.Linked); ok && links.CutOff(e.Leader) {
+		return nil, e // the call would use up the caller's deadline, although the caller may reach the leader
+	}
 	address := s.address(ctx, e.Leader)
 	if address == "" {
 		return nil, e

@@ -26,6 +26,7 @@ type All interface {
 	Readiness
 	Named
 	Routed
+	Linked
 }
 
 // Guarded authorizes callers. Without it, everything is allowed.
@@ -49,6 +50,9 @@ type AddressBook interface{ AddressOf(kv.NodeID) string }
 
 // Routed connects to other nodes around broken links. Without it, all connections are direct.
 type Routed = nodeonly.Routed
+
+// Linked knows which nodes it cannot reach. Without it, every forwarded call is attempted.
+type Linked interface{ CutOff(kv.NodeID) bool }
 
 // Route returns the function with which a backend connects to other nodes. direct opens the
 // connections that need no relay.

@@ -133,6 +133,12 @@ func (t *Table) Via(id kv.NodeID) kv.NodeID {
 	return Direct
 }
 
+// CutOff reports whether no route to a peer has worked for so long that a request to it is futile.
+func (t *Table) CutOff(now kv.Instant, id kv.NodeID) bool {
+	p := t.peer(id)
+	return p != nil && now > p.link.last.Add(t.timing.cutOff())
+}
+
 // on returns a peer if via is still its route. Events of earlier routes are ignored.
 func (t *Table) on(id, via kv.NodeID) *peer {
 	if p := t.peer(id); p != nil && p.via == via {

@@ -243,19 +243,19 @@ func (x *story) sendSnapshot(t *testing.T, sender *cluster.Node, targets []*clus
 	x.Check(t)
 }
 
-// The far node has a link to only one node, which has none to the core's leader.
-func TestTwoRelaysAway(t *testing.T) {
-	x := begin(t, setup{nodes: 5})
+// The other nodes reach the mute one, but it can open no connection, so no leader hears from it.
+func TestNodeThatIsReachedButNotHeard(t *testing.T) {
+	x := begin(t, setup{nodes: 3})
+	x.isolated = true
 	n := x.leaderFirst(t)
-	near, far := n[3], n[4]
+	mute := n[2]
 	x.fault("the node is not declared lost", func(t *testing.T) {
-		x.FilterBetween(t, n[0], near, cluster.DropPackets)
-		for _, other := range n[:3] {
-			x.FilterBetween(t, other, far, cluster.DropPackets)
+		for _, other := range n[:2] {
+			x.Filter(t, mute, other, cluster.DropConnections)
 		}
-		x.awaitStatus(t, fmt.Sprintf("node %d is reachable from node.*, but the core's leader does not hear", far.ID),
-			fmt.Sprintf("link between node %d and node %d is broken, and no node relays", min(n[0].ID, far.ID), max(n[0].ID, far.ID)))
-		if r := x.CLI(t, "decommission", fmt.Sprint(far.ID), "--lost", "--yes"); r.Code == 0 || !strings.Contains(r.Stderr, "cannot be declared lost") {
+		x.awaitStatus(t, fmt.Sprintf("node %d is reachable from node.*, but the core's leader does not hear", mute.ID),
+			fmt.Sprintf(`links from node %d to nodes \d, \d are broken, and no node relays`, mute.ID))
+		if r := x.CLI(t, "decommission", fmt.Sprint(mute.ID), "--lost", "--yes"); r.Code == 0 || !strings.Contains(r.Stderr, "cannot be declared lost") {
 			t.Fatal(r)
 		}
 	})

@@ -70,6 +70,12 @@ func (p *Peers) Offer(targets []kv.NodeID) (offered []kv.NodeID) {
 	return offered
 }
 
+// CutOff reports whether no route to a peer has worked for several seconds.
+func (p *Peers) CutOff(id kv.NodeID) (cut bool) {
+	p.routes.use(func(t *route.Table, now kv.Instant) { cut = t.CutOff(now, id) })
+	return cut
+}
+
 // askForRelays sends the table's queries until p is closed.
 func (p *Peers) askForRelays() {
 	for p.tunnel != nil && cadence.Wait(p.ctx, p.routes.timing.Tick()) {
