@@ -30,6 +30,9 @@ func (c *Retrier) Lost(why *kv.Error) Action {
 		return c.misused("Lost")
 	}
 	c.attempt.inFlight, c.attempt.maybeExecuted = false, true
+	if c.Once() && !c.hasID() { // this call cannot try the next replica, so the next call must
+		c.s.Map.searchAfter(c.req.Partition, c.node)
+	}
 	c.s.Map.ForgetLeader(c.req.Partition, c.node)
 	if c.Near() {
 		return c.nextNear(why)

@@ -30,6 +30,7 @@ type Location struct {
 	Leader     kv.NodeID      // 0 if unknown
 	Term       kv.Term        // highest known leader term, or 0
 	led        kv.NodeID      // last known leader, kept when Leader is cleared
+	first      int            // index of the replica at which calls start to search for the leader
 }
 
 func newMap() Map {
@@ -271,6 +272,13 @@ func (m *Map) LearnLeader(id kv.PartitionID, node kv.NodeID, term kv.Term) bool 
 func (m *Map) ForgetLeader(id kv.PartitionID, node kv.NodeID) {
 	if p := m.byID[id]; p != nil && p.Leader == node {
 		p.Leader = 0
+	}
+}
+
+// searchAfter makes the search for an unknown leader start after a node that has not responded.
+func (m *Map) searchAfter(id kv.PartitionID, node kv.NodeID) {
+	if p := m.byID[id]; p != nil && p.Leader == 0 {
+		p.first = 1 + slices.IndexFunc(p.Descriptor.Replicas, func(r kv.Replica) bool { return r.Node == node })
 	}
 }
 

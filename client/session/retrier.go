@@ -266,7 +266,7 @@ func (c *Retrier) chooseNode(p *Location) (kv.NodeID, bool) {
 	replicas := p.Descriptor.Replicas
 	found := false
 	for range replicas {
-		r := replicas[c.nextReplica%len(replicas)]
+		r := replicas[(p.first+c.nextReplica)%len(replicas)]
 		c.nextReplica++
 		if r.Role != kv.RoleVoter {
 			continue

@@ -218,3 +218,17 @@ func TestWritesWaitForSlots(t *testing.T) {
 		t.Errorf("%+v follows %+v", next, id)
 	}
 }
+
+// TestWritesThatGoOnceTakeTurns: without a known leader, a replica that never responds does not get
+// every write.
+func TestWritesThatGoOnceTakeTurns(t *testing.T) {
+	s, tried := revisedSession(), map[kv.NodeID]bool{}
+	for range 4 { // the first goes to the former leader
+		var c session.Retrier
+		tried[sendRevised(t, &c, s, &kv.Revised{Transaction: &kv.Transaction{}}, 0).Node] = true
+		c.Lost(kv.Errorf(kv.Timeout, "no response"))
+	}
+	if len(tried) < 3 {
+		t.Errorf("the writes went only to %v", tried)
+	}
+}
