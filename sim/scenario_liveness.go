@@ -193,6 +193,7 @@ func liveStranger() *Scenario {
 		if p, _ := w.leader(kv.SystemPartition); p != nil {
 			w.machine(outside).crash(w.upTo(2 * s))
 			w.machine(outside).stranger = p.m.id
+			w.keepsLeader(kv.SystemPartition, w.phase.endOf-ms) // a transfer under L118 would hide the fault
 		}
 	})
 	c.Nodes, c.Partitions = outside, outside
