@@ -139,3 +139,33 @@ func TestLeaderLosesItsVote(t *testing.T) {
 		t.Errorf("the new voter applied %q", got)
 	}
 }
+
+// TestReleaseReachesEveryReplica checks that a former leader releases each replica once, whatever
+// its role. In the middle of a change, the others may have applied more or less of it (L82).
+func TestReleaseReachesEveryReplica(t *testing.T) {
+	for name, conf := range map[string]*raftpb.ConfState{
+		"a learner":         {Voters: []uint64{1, 2, 3}, Learners: []uint64{4}},
+		"an outgoing voter": {Voters: []uint64{1, 2, 3}, VotersOutgoing: []uint64{2, 3, 4}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, lead := withLearner(t)
+			g := lead.set.Group(1)
+			released := map[kv.ReplicaID]int{}
+			w.drop = func(_ kv.NodeID, m *raftpb.Message) bool {
+				if m.GetType() == raftpb.MsgPreVote && m.GetFrom() == uint64(g.Replica()) {
+					released[kv.ReplicaID(m.GetTo())]++
+					return true
+				}
+				return false
+			}
+			g.conf = conf
+			g.releaseFollowers()
+			w.run(50 * time.Millisecond)
+			for id := kv.ReplicaID(1); id <= 4; id++ {
+				if id != g.Replica() && released[id] != 1 {
+					t.Errorf("replica %d was released %d times", id, released[id])
+				}
+			}
+		})
+	}
+}

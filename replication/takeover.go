@@ -54,8 +54,13 @@ func (g *Group) Takeovers() []Takeover {
 // releaseFollowers frees the followers of a former leader to vote again, if that leader does not
 // campaign because it is no longer a voter (L82) or is unhealthy (L84). It sends pre-vote requests
 // that claim an empty log, so no voter grants them or delays its own campaign for them.
+//
+// Every replica gets one, because every replica can be bound. A learner in this replica's
+// configuration may already be a voter in that of the others, and an outgoing voter still votes.
 func (g *Group) releaseFollowers() {
-	for _, id := range g.conf.Voters {
+	replicas := slices.Concat(g.conf.Voters, g.conf.VotersOutgoing, g.conf.Learners)
+	slices.Sort(replicas)
+	for _, id := range slices.Compact(replicas) {
 		if id != uint64(g.replica) {
 			g.send(&raftpb.Message{
 				Type: raftpb.MsgPreVote.Enum(),
