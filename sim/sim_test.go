@@ -112,7 +112,8 @@ var smoke = []struct {
 	{"merge-traps", []uint64{1}, 8 * time.Second, 0},
 	{"merge-lost", []uint64{1}, 4 * time.Second, 0},
 	{"lasting", []uint64{2}, 0, 0},
-	{"lasting-five", []uint64{1799077802}, 0, 0}, // A leader's disk hangs during a move (L82).
+	// A leader's disk hangs during a move (L82), and a sweep moves an entry behind its own progress.
+	{"lasting-five", []uint64{1799077802, 7200000038}, 0, 0},
 	{"lasting-bare", []uint64{1}, 0, 0},
 	{"lasting-seven", []uint64{1}, 0, 0},
 	{"routed-leases", []uint64{1}, 8 * time.Second, 0},

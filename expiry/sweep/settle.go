@@ -51,6 +51,8 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 				end, e.TTL = life.End, life.Left
 			}
 			e.Due = end
+			// The scan may have passed the new due time, because its end can be ahead of cluster time.
+			s.low = min(s.low, e.Due)
 			if key, value := e.Encode(); !refiled[string(key)] {
 				refiled[string(key)] = true
 				changes = append(changes, kv.Write{Kind: kv.WritePut, Key: s.index.FullKey(key), Value: value})
