@@ -49,11 +49,11 @@ func (r *Router) PresentFor(ctx context.Context, d time.Duration, keyspace strin
 	if vague := !p.Dated || p.Drift() > d/10; !vague || done == nil || idle < redateIdle {
 		return p
 	}
-	patience := kv.RequestTimeoutDefault
+	remaining := kv.RequestTimeoutDefault
 	if end, ok := ctx.Deadline(); ok {
-		patience = time.Until(end)
+		remaining = time.Until(end)
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience/2) // the read needs time too
+	ctx, cancel := context.WithTimeout(ctx, remaining/2) // the read needs time too
 	defer cancel()
 	select {
 	case <-done:

@@ -19,7 +19,7 @@ import (
 const (
 	host     = "node.test"
 	generous = 30 * time.Second
-	slow     = 3 * patience
+	slow     = 3 * lookupTimeout
 )
 
 // world is a name server, and a port that is open at 127.0.0.1.

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// patience is how long a lookup may take before the last result is used instead. It is well below
+	// lookupTimeout is how long a dial waits for a lookup before it uses the last result. It is well below
 	// the timeouts of the callers.
-	patience = 200 * time.Millisecond
+	lookupTimeout = 200 * time.Millisecond
 	// lookupMax ends a lookup that the resolver's own timeouts have not ended. It leaves time for
 	// several dead name servers and search domains.
 	lookupMax = 2 * time.Minute
@@ -64,10 +64,10 @@ func (t *table[T]) resolve(ctx context.Context, key string) ([]T, *lookup[T], er
 	l := e.pending
 	var overdue <-chan time.Time
 	if len(e.Values) > 0 {
-		if e.last != nil && e.last.ended.Sub(e.last.began) > patience {
+		if e.last != nil && e.last.ended.Sub(e.last.began) > lookupTimeout {
 			return e.Values, l, nil
 		}
-		overdue = time.After(time.Until(l.began.Add(patience)))
+		overdue = time.After(time.Until(l.began.Add(lookupTimeout)))
 	}
 	select {
 	case <-overdue:
