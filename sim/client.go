@@ -21,6 +21,7 @@ type client struct {
 	marked  kv.LeaseID // its newest lease that keys in other keyspaces may use
 	heardAt ns         // when it observed its newest timestamp
 
+	region  region
 	inside  *process    // the process that runs it, or nil
 	cutFrom []kv.NodeID // the nodes to which it cannot connect directly
 }
@@ -32,7 +33,7 @@ const (
 )
 
 func newClient(w *World, id int, seed uint64) *client {
-	return &client{w: w, id: id, s: session.New(rand.NewPCG(seed, uint64(id)))}
+	return &client{w: w, id: id, region: w.cfg.geography.clients, s: session.New(rand.NewPCG(seed, uint64(id)))}
 }
 
 // clientCall drives one session call, including its retries, to completion. copyTimeout limits each
@@ -162,5 +163,5 @@ func (c *client) refresh(keyspace string, tried int, done func(*kv.Error)) {
 			done(nil)
 		}
 	})
-	w.after(300*ms, next)
+	w.after(300*ms+w.cfg.geography.diameter(), next)
 }

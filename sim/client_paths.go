@@ -12,7 +12,11 @@ func (c *client) send(to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tel
 		c.w.hist.counts["requests without a path"]++
 		return &sentRequest{w: c.w}
 	}
-	return c.w.send(to, req, admin, tell)
+	from := c.region
+	if c.inside != nil {
+		from = c.w.cfg.geography.regionOf(c.inside.m.id)
+	}
+	return c.w.sendFrom(from, to, req, admin, tell)
 }
 
 // reaches reports whether the client can connect to a node. A client inside a node uses that node's

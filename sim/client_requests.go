@@ -87,6 +87,7 @@ type ClientFaults struct {
 // sentRequest is a client request in flight.
 type sentRequest struct {
 	w        *World
+	from     region
 	to       *machine
 	req      *kv.Request
 	admin    *kv.AdminRequest
@@ -99,19 +100,24 @@ type sentRequest struct {
 
 // send sends a request to a node. It calls tell at most once.
 func (w *World) send(to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tell func(answer)) *sentRequest {
-	c := &sentRequest{w: w, to: w.machine(to), req: req, admin: admin, answer: tell}
+	return w.sendFrom(0, to, req, admin, tell)
+}
+
+// sendFrom is like send, for a client in a region.
+func (w *World) sendFrom(from region, to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tell func(answer)) *sentRequest {
+	c := &sentRequest{w: w, from: from, to: w.machine(to), req: req, admin: admin, answer: tell}
 	f := w.faults().Clients
 	switch {
 	case w.chance(f.LoseRequest):
-		w.after(w.net.delay(), func() { c.deliver(brokenConnection(to)) })
+		w.after(c.delay(), func() { c.deliver(brokenConnection(to)) })
 	case req != nil && req.Revised != nil && req.Revised.UsesID() && w.chance(f.Double):
 		// Deliver the request once, but late.
 		if w.chance(0.5) {
-			w.after(w.net.delay(), func() { c.deliver(brokenConnection(to)) })
+			w.after(c.delay(), func() { c.deliver(brokenConnection(to)) })
 		}
 		w.after(w.upTo(f.DoubleLate), c.arrive)
 	default:
-		w.after(w.net.delay(), c.arrive)
+		w.after(c.delay(), c.arrive)
 		// Revisioned keyspaces are excluded because they would execute the duplicate.
 		if req != nil && req.Revised == nil && w.chance(f.Double) {
 			c.doubled = true
@@ -119,6 +125,11 @@ func (w *World) send(to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tell
 		}
 	}
 	return c
+}
+
+// delay picks the one-way delay between the client and the node.
+func (c *sentRequest) delay() ns {
+	return c.w.net.delay() + c.w.net.travel(c.from, c.w.cfg.geography.regionOf(c.to.id))
 }
 
 func brokenConnection(to kv.NodeID) answer {
@@ -152,7 +163,7 @@ func (c *sentRequest) arrive() {
 func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 	w := c.w
 	if p == nil || p.dead {
-		w.after(w.net.delay(), func() {
+		w.after(c.delay(), func() {
 			c.deliver(answer{err: kv.Errorf(kv.Unavailable, "node %d is not running", c.to.id)})
 		})
 		return
@@ -168,7 +179,7 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 			w.trace.line("node %d: the response is lost <- %s", p.m.id, text)
 			a = brokenConnection(c.to.id)
 		}
-		w.after(w.net.delay(), func() { c.deliver(a) })
+		w.after(c.delay(), func() { c.deliver(a) })
 	}})
 	l := p.loops[0]
 	if c.req != nil {
@@ -210,7 +221,7 @@ func (c *sentRequest) forget() {
 	if l == nil || l.p.dead || !c.w.chance(c.w.faults().Clients.Cancel) {
 		return
 	}
-	c.w.after(c.w.net.delay(), func() {
+	c.w.after(c.delay(), func() {
 		if l.p.dead {
 			return
 		}

@@ -59,7 +59,11 @@ func (m *machine) info() kv.NodeInfo {
 	if zones := m.w.cfg.Zones; zones != "" {
 		zone = zones[m.id-1 : m.id]
 	}
-	return kv.NodeInfo{ID: m.id, Address: cmp.Or(m.address, fmt.Sprintf("node%d:7400", m.id)), Nonce: uint64(m.id), Locality: "zone=" + zone}
+	locality := "zone=" + zone
+	if g := &m.w.cfg.geography; g.regions != "" && !g.unnamed {
+		locality = fmt.Sprintf("region=%c,%s", g.regionOf(m.id), locality)
+	}
+	return kv.NodeInfo{ID: m.id, Address: cmp.Or(m.address, fmt.Sprintf("node%d:7400", m.id)), Nonce: uint64(m.id), Locality: locality}
 }
 
 func (m *machine) founder() bool { return m.w.cfg.Founders == 0 || int(m.id) <= m.w.cfg.Founders }

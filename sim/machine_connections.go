@@ -136,7 +136,7 @@ func (c *connection) connect(then func()) {
 
 // delay picks the one-way delay between two nodes.
 func (c *connection) delay(from, to kv.NodeID) ns {
-	d := c.net.delay()
+	d := c.net.delay() + c.net.distance(from, to)
 	if l := c.net.link(from, to); c.net.w.now < l.slow {
 		d += l.slowBy
 	}
@@ -187,7 +187,7 @@ func (c *connection) flush(x *stream, retransmits int) {
 		w.after(wait, func() { c.flush(x, retransmits+1) })
 	case c.ends[0].dead || c.receiver().dead:
 		x.held = nil
-		c.fail(c.net.delay()) // the kernel resets the connection
+		c.fail(c.net.delay() + c.net.distance(c.peer, c.from.m.id)) // the kernel resets the connection
 	case c.unread(x):
 		w.after(thawPoll, func() { c.flush(x, 0) })
 	default:

@@ -254,7 +254,7 @@ func (n *network) reset(matches func(leg) bool) {
 			}
 			for _, c := range []*connection{x.link, x.probe} {
 				if c != nil && c.open && slices.ContainsFunc(c.legs, matches) && !slices.ContainsFunc(c.legs, n.blocks) {
-					c.fail(n.delay())
+					c.fail(n.delay() + n.distance(c.peer, m.id))
 				}
 			}
 		}

@@ -141,7 +141,7 @@ func (n *network) local(id kv.NodeID, raw []byte) {
 }
 
 func (n *network) carry(l *link, lane int, raw []byte, m *node.Message) {
-	d := n.delay()
+	d := n.delay() + n.distance(l.from, l.to)
 	if lane == 2 {
 		d += ns(len(raw)) * s / ns(n.faults.AppendPace)
 	}
@@ -201,7 +201,7 @@ func (n *network) peerLost(at, lost kv.NodeID) {
 	if p == nil {
 		return
 	}
-	n.w.after(n.delay(), func() {
+	n.w.after(n.delay()+n.distance(lost, at), func() {
 		p.every(p.from(lost, 1), func(n *node.Node, now kv.Instant) { n.PeerLost(now, lost) })
 	})
 }

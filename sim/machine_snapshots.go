@@ -109,6 +109,16 @@ func (x *transfer) next() {
 	x.to.afterDisk(d, func() { x.arrive(chunk) })
 }
 
+// distance returns the delay between the regions of the two ends. Chunks are pipelined, so only the
+// end of a transfer waits for it.
+func (x *transfer) distance() ns {
+	if x.to == nil {
+		return 0
+	}
+	net, a, b := x.from.w.net, x.from.m.id, x.to.m.id
+	return net.distance(a, b) + net.distance(b, a)
+}
+
 // blocked reports whether the route of the transfer is cut.
 func (x *transfer) blocked() bool {
 	w := x.from.w
@@ -215,7 +225,7 @@ func (x *transfer) end(ok bool) {
 		x.to.snapshots.drop(x)
 	}
 	p := x.from
-	p.w.after(p.w.net.delay(), func() {
+	p.w.after(p.w.net.delay()+x.distance(), func() {
 		l := p.at(x.args.Partition)
 		l.post(fromBulk, func(now kv.Instant) { l.node.SnapshotSent(now, x.args.Partition, x.replica, ok) })
 	})

@@ -63,6 +63,7 @@ type Shape struct {
 	seed      uint64 // set by Run
 
 	largeNode kv.NodeID // reports more CPUs than the others; 0 for none
+	geography geography
 }
 
 // LogDiskFaults configures faults of a log's disk. Intervals are the mean times between faults.
