@@ -4,8 +4,8 @@
 // another node, as package route decides.
 //
 // Peers owns the outgoing links. It keeps one link open to each node, reconnects with backoff, and
-// queues messages in a bounded outbox per node. Receiver serves the incoming links. AddressBook
-// records the addresses at which each node may be found.
+// queues messages in a bounded outbox per node. Receiver serves the incoming links. Package peering
+// decides at which address a node is dialed.
 //
 // Delivery is best effort: a message is dropped if its link is down or its outbox is full. All
 // messages delivered from a peer's older link precede those from its newer link, so a message from
@@ -18,5 +18,5 @@
 //     receiving side.
 //   - routes.go drives the route table, and path.go opens connections on the routes that it chooses.
 //   - bulk.go splits large messages into parts, so that they do not delay heartbeats.
-//   - duplicate.go detects two processes that use the same node ID.
+//   - duplicate.go refuses one of two processes that use the same node ID.
 package link

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/peering"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -48,8 +49,8 @@ func copiesAreNotHeard(t testing.TB) {
 		if (why == nil) != c.heard {
 			t.Errorf("%s: refused with %v, want heard %v", name, why, c.heard)
 		}
-		if why != nil && why.other != instanceOf(&first) {
-			t.Errorf("%s: it is told of %+v", name, why.other)
+		if why != nil && why.Other != instanceOf(&first) {
+			t.Errorf("%s: it is told of %+v", name, why.Other)
 		}
 		if !c.heard && !c.ended && !r.accept(x, serial, first.Node, nil, 0) {
 			t.Errorf("%s: the one that was there is not heard any more", name)
@@ -59,10 +60,10 @@ func copiesAreNotHeard(t testing.TB) {
 
 // Of two instances that hear of each other one ends, and never both.
 func TestOneOfTwoDuplicatesEnds(t *testing.T) {
-	instances := []instance{{5, 1, "a"}, {5, 2, "b"}, {6, 1, "c"}, {7, 0, "d"}}
+	instances := []peering.Instance{{Incarnation: 5, ID: 1}, {Incarnation: 5, ID: 2}, {Incarnation: 6, ID: 1}, {Incarnation: 7}}
 	for _, a := range instances {
 		for _, b := range instances {
-			if a != b && a.yields(b) == b.yields(a) {
+			if a != b && a.Yields(b) == b.Yields(a) {
 				t.Errorf("%+v and %+v: both or neither", a, b)
 			}
 		}
@@ -71,8 +72,8 @@ func TestOneOfTwoDuplicatesEnds(t *testing.T) {
 
 func TestWhoIsRefusedEnds(t *testing.T) {
 	self := sampleHandshake()
-	stronger := &duplicateError{node: 2, self: self.Address, other: instance{self.Incarnation, self.Instance + 1, "127.0.0.1:8"}}
-	weaker := &duplicateError{node: 2, self: self.Address, other: instance{self.Incarnation - 1, 99, "127.0.0.1:8"}}
+	stronger := &peering.Duplicate{Node: 2, Self: self.Address, Other: peering.Instance{Incarnation: self.Incarnation, ID: self.Instance + 1, Address: "127.0.0.1:8"}}
+	weaker := &peering.Duplicate{Node: 2, Self: self.Address, Other: peering.Instance{Incarnation: self.Incarnation - 1, ID: 99, Address: "127.0.0.1:8"}}
 	for name, c := range map[string]struct {
 		err    error
 		linked bool
@@ -82,10 +83,10 @@ func TestWhoIsRefusedEnds(t *testing.T) {
 	}{
 		"a broken link":  {errors.New("reset"), false, time.Hour, false, false},
 		"a stronger one": {stronger, true, 0, true, false},
-		"a weaker one, heard elsewhere, at first":   {weaker, true, duplicateGracePeriod / 2, false, false},
-		"a weaker one, which has ended, for a peer": {weaker, true, duplicateGracePeriod + 1, false, true},
-		"a weaker one, for a moment":                {weaker, false, duplicateGracePeriod / 2, false, false},
-		"a weaker one, and nobody listens":          {weaker, false, duplicateGracePeriod + 1, true, false},
+		"a weaker one, heard elsewhere, at first":   {weaker, true, peering.GracePeriod / 2, false, false},
+		"a weaker one, which has ended, for a peer": {weaker, true, peering.GracePeriod + 1, false, true},
+		"a weaker one, for a moment":                {weaker, false, peering.GracePeriod / 2, false, false},
+		"a weaker one, and nobody listens":          {weaker, false, peering.GracePeriod + 1, true, false},
 	} {
 		var failure error
 		renewed := false
@@ -121,7 +122,7 @@ func TestDuplicateIsTold(t *testing.T) {
 		_ = r.Serve(b)
 	}()
 	_, err := newLink(a).greet(&copied)
-	want := &duplicateError{node: copied.Node, self: copied.Address, other: instanceOf(&first)}
+	want := &peering.Duplicate{Node: copied.Node, Self: copied.Address, Other: instanceOf(&first)}
 	if !reflect.DeepEqual(err, want) {
 		t.Errorf("it is told %v, want %v", err, want)
 	}
@@ -132,7 +133,7 @@ func TestDuplicateToldByReleasedPeer(t *testing.T) {
 	self := sampleHandshake()
 	why := "node 3 has been started again since (incarnation 10, this is 9)"
 	e := decodeReleasedDuplicate(why, self.Address)
-	if e == nil || e.node != 3 || !instanceOf(&self).yields(e.other) || strings.Contains(e.Error(), "at  ") {
+	if e == nil || e.Node != 3 || !instanceOf(&self).Yields(e.Other) || strings.Contains(e.Error(), "at  ") {
 		t.Errorf("%q is read as %v", why, e)
 	}
 	if e := decodeReleasedDuplicate("node 3 was looked for at 127.0.0.1:1, where node 2 answers", self.Address); e != nil {
@@ -141,10 +142,10 @@ func TestDuplicateToldByReleasedPeer(t *testing.T) {
 }
 
 func FuzzDecodeDuplicate(f *testing.F) {
-	f.Add((&duplicateError{node: 1, other: instance{2, 3, "a:1"}}).append(nil))
+	f.Add(appendDuplicate(nil, &peering.Duplicate{Node: 1, Other: peering.Instance{Incarnation: 2, ID: 3, Address: "a:1"}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		e := (*duplicateError)(nil)
-		if err := decodeDuplicate(b, "b:1"); errors.As(err, &e) && string(e.append(nil)) != string(b) {
+		e := (*peering.Duplicate)(nil)
+		if err := decodeDuplicate(b, "b:1"); errors.As(err, &e) && string(appendDuplicate(nil, e)) != string(b) {
 			t.Fatalf("%x became %+v", b, e)
 		}
 	})

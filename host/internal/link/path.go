@@ -107,7 +107,7 @@ func (p *Peers) Open(ctx context.Context, address string, direct certs.Connect) 
 // of a live one.
 func (p *Peers) at(address string) (found *Peer) {
 	for _, x := range p.All() {
-		if p.addresses.lists(x.id, address) && (found == nil || x.up.Load()) {
+		if p.addresses.Lists(x.id, address) && (found == nil || x.up.Load()) {
 			found = x
 		}
 	}

@@ -113,7 +113,7 @@ func (p *Peers) Status() []kv.PeerStatus {
 // Connect applies a node registry. It starts links to new nodes, records changed addresses, and
 // drops the nodes that were replaced.
 func (p *Peers) Connect(nodes []kv.NodeInfo) {
-	p.addresses.setRegistry(nodes)
+	p.addresses.SetRegistry(nodes)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/peering"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -30,15 +31,15 @@ type Receiver struct {
 // Invariant: a link delivers nothing after a newer link has begun, so a message from an earlier
 // process of the node never follows one from its current process.
 type sender struct {
-	mu       sync.Mutex // held during delivery
-	instance instance   // the accepted process
-	serial   uint64     // serial number of the newest link; 0 if none
-	version  uint32     // protocol version of the newest link
-	open     bool       // the newest link is still open
-	heard    time.Time  // when the newest link last delivered data
+	mu       sync.Mutex       // held during delivery
+	instance peering.Instance // the accepted process
+	serial   uint64           // serial number of the newest link; 0 if none
+	version  uint32           // protocol version of the newest link
+	open     bool             // the newest link is still open
+	heard    time.Time        // when the newest link last delivered data
 
-	joinable         uint64   // serial number of the newest link that has passed Options.Verify; 0 if none
-	verifiedInstance instance // the process of that link
+	joinable         uint64           // serial number of the newest link that has passed Options.Verify; 0 if none
+	verifiedInstance peering.Instance // the process of that link
 
 	received atomic.Int64 // bytes, across all links
 }
@@ -47,7 +48,7 @@ type sender struct {
 func NewReceiver(o Options) *Receiver {
 	o.setDefaults()
 	return &Receiver{
-		self: o.Self, deliver: o.Deliver, learn: o.Addresses.announce, follow: o.Follow, screen: o.Screen, verify: o.Verify,
+		self: o.Self, deliver: o.Deliver, learn: o.Addresses.Announce, follow: o.Follow, screen: o.Screen, verify: o.Verify,
 		offer: o.Offer, lost: o.Lost, peers: map[kv.NodeID]*sender{},
 	}
 }
@@ -162,7 +163,7 @@ func (x *sender) verified(serial uint64) (again bool) {
 	if x.serial != serial {
 		return false
 	}
-	again = x.joinable != 0 && x.instance.same(x.verifiedInstance)
+	again = x.joinable != 0 && x.instance.Same(x.verifiedInstance)
 	x.joinable, x.verifiedInstance = serial, x.instance
 	return again
 }
@@ -171,7 +172,7 @@ func (x *sender) verified(serial uint64) (again bool) {
 func (x *sender) current(h *Handshake) (serial uint64, ok bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.serial, x.open && x.joinable == x.serial && x.instance.same(instanceOf(h))
+	return x.serial, x.open && x.joinable == x.serial && x.instance.Same(instanceOf(h))
 }
 
 // accept delivers messages from a link. It returns false if a newer link has replaced this one or
@@ -207,7 +208,7 @@ func (r *Receiver) Incarnation(id kv.NodeID) uint64 {
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.instance.incarnation
+	return x.instance.Incarnation
 }
 
 // DropOlder invalidates the incoming links whose protocol version is below oldest. They deliver no
@@ -251,15 +252,12 @@ func (r *Receiver) Admit(raw []byte) (Handshake, error) {
 // has finished. It refuses a different process as a duplicate if that process's incarnation is not
 // higher, or if the accepted process is still alive. A vanished machine leaves its link open, so a
 // silent link counts as alive only for the support duration.
-func (r *Receiver) begin(h *Handshake, now time.Time) (x *sender, serial uint64, duplicate *duplicateError) {
+func (r *Receiver) begin(h *Handshake, now time.Time) (x *sender, serial uint64, duplicate *peering.Duplicate) {
 	x = r.sender(h.Node)
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if l := instanceOf(h); x.serial > 0 && !l.same(x.instance) {
-		lives := x.open && now.Sub(x.heard) < h.Support
-		if l.incarnation <= x.instance.incarnation || lives {
-			return nil, 0, &duplicateError{node: h.Node, self: h.Address, other: x.instance}
-		}
+	if x.serial > 0 && instanceOf(h).Duplicates(x.instance, x.open && now.Sub(x.heard) < h.Support) {
+		return nil, 0, &peering.Duplicate{Node: h.Node, Self: h.Address, Other: x.instance}
 	}
 	x.instance, x.open, x.heard, x.version = instanceOf(h), true, now, h.Protocol
 	x.serial++

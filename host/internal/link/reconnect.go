@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/backoff"
+	"github.com/kvd-db/kvd/internal/peering"
 	"github.com/kvd-db/kvd/internal/route"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -61,7 +62,7 @@ func (p *Peers) run(x *Peer) {
 			journal.closed()
 		} else if on.ctx.Err() == nil {
 			next.failed(begun)
-			elsewhere = p.addresses.notFound(x.id, *x.address.Load())
+			elsewhere = p.addresses.NotFound(x.id, *x.address.Load())
 		}
 		if on.ctx.Err() != nil {
 			continue
@@ -112,7 +113,7 @@ func (p *Peers) open(ctx context.Context, x *Peer, on *path, lane lane, protocol
 	h.To, h.Protocol, h.lane = x.id, protocol, lane
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	back, err := l.greet(&h)
-	if err == ErrRolledBack || errors.As(err, new(*duplicateError)) {
+	if err == ErrRolledBack || errors.As(err, new(*peering.Duplicate)) {
 		err = cmp.Or(p.witness(ctx, x.id, *x.address.Load(), p.connector(x, on, nil)), err)
 	}
 	switch {
@@ -129,7 +130,7 @@ func (p *Peers) open(ctx context.Context, x *Peer, on *path, lane lane, protocol
 		}
 		if err = p.follow(back.Oldest); err == nil {
 			l.version = back.common(&h)
-			p.addresses.announce(x.id, back.Address)
+			p.addresses.Announce(x.id, back.Address)
 			return l, nil
 		}
 	}

@@ -240,7 +240,7 @@ func TestRelayedLinkLearnsTheAddress(t *testing.T) {
 	withMesh(t, 3, func(t *testing.T, m *mesh) {
 		p := m.nodes[1].peers
 		p.addresses.Suggest(2, "9") // where node 2 was before it moved
-		p.addresses.notFound(2, "2")
+		p.addresses.NotFound(2, "2")
 		m.blocked.Store(leg{1, 9}, true)
 		m.blocked.Store(leg{1, 2}, true)
 		time.Sleep(10 * time.Second)

@@ -1,7 +1,8 @@
-package link
+package peering
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 
@@ -27,6 +28,7 @@ type nodeAddresses struct {
 // triesMax is the number of candidate addresses kept per node.
 const triesMax = 4
 
+// NewAddressBook returns an empty book.
 func NewAddressBook() *AddressBook { return &AddressBook{nodes: map[kv.NodeID]*nodeAddresses{}} }
 
 func (b *AddressBook) of(id kv.NodeID) *nodeAddresses {
@@ -38,9 +40,9 @@ func (b *AddressBook) of(id kv.NodeID) *nodeAddresses {
 	return p
 }
 
-// setRegistry records the addresses in the registry and forgets replaced nodes. An address that a
+// SetRegistry records the addresses in the registry and forgets replaced nodes. An address that a
 // node announced itself keeps priority, because the node will register it as soon as it can.
-func (b *AddressBook) setRegistry(nodes []kv.NodeInfo) {
+func (b *AddressBook) SetRegistry(nodes []kv.NodeInfo) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, n := range nodes {
@@ -56,8 +58,8 @@ func (b *AddressBook) setRegistry(nodes []kv.NodeInfo) {
 	}
 }
 
-// announce records the address that a node reported in a link handshake, and tries it first.
-func (b *AddressBook) announce(id kv.NodeID, address string) {
+// Announce records the address that a node reported in a link handshake, and tries it first.
+func (b *AddressBook) Announce(id kv.NodeID, address string) {
 	if id == 0 || address == "" {
 		return
 	}
@@ -97,17 +99,17 @@ func (b *AddressBook) Find(id kv.NodeID) string {
 	return ""
 }
 
-// lists reports whether an address is the registered or the announced one of a node.
-func (b *AddressBook) lists(id kv.NodeID, address string) bool {
+// Lists reports whether an address is the registered or the announced one of a node.
+func (b *AddressBook) Lists(id kv.NodeID, address string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.nodes[id]
 	return p != nil && (p.registered == address || p.announced == address)
 }
 
-// notFound records that a node was not reached at an address. It reports whether there is another
+// NotFound records that a node was not reached at an address. It reports whether there is another
 // address to try.
-func (b *AddressBook) notFound(id kv.NodeID, address string) bool {
+func (b *AddressBook) NotFound(id kv.NodeID, address string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.nodes[id]
@@ -126,12 +128,13 @@ func (b *AddressBook) notFound(id kv.NodeID, address string) bool {
 	return p.tries[0] != address
 }
 
-// All returns the best known address of each node.
+// All returns the best known address of each node, in the order of their IDs.
 func (b *AddressBook) All() []*peerpb.Whereabouts {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var list []*peerpb.Whereabouts
-	for id, p := range b.nodes {
+	for _, id := range slices.Sorted(maps.Keys(b.nodes)) {
+		p := b.nodes[id]
 		if address := cmp.Or(p.announced, p.registered); address != "" {
 			list = append(list, &peerpb.Whereabouts{NodeId: uint64(id), Address: address})
 		}
