@@ -54,7 +54,8 @@ type bootstrapper struct {
 	founding  Founding    // may be nil
 	agreed    atomic.Bool // founding has accepted the current offers of all founders
 
-	recoveredFrom uint64 // the directory's cluster before its last recovery, or 0
+	recoveredFrom uint64     // the directory's cluster before its last recovery, or 0
+	versionMax    kv.Version // see Options.ClusterVersionMax
 
 	// majority is the time since which enough nodes to found a cluster have offered the same
 	// snapshot, or nil. See restoring.

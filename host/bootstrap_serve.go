@@ -22,7 +22,7 @@ func (b *bootstrapper) introduce(to *introduction) *introduction {
 	s := b.dir.Current()
 	in := &introduction{
 		State: peerpb.StoreState_STORE_EMPTY, Address: b.address, Nonce: s.Nonce, SupportNanos: int64(s.Support),
-		Format: link.StoreFormatFixed, Protocol: uint32(s.Oldest()), Speaks: PeerProtocol, Locality: b.locality,
+		Format: link.StoreFormatFixed, Protocol: uint32(s.Oldest()), Speaks: uint32(s.Offered(PeerProtocol, b.versionMax)), Locality: b.locality,
 	}
 	if b.founding != nil {
 		in.Offer = b.founding.Offer()

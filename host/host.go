@@ -132,7 +132,7 @@ func Open(o Options) (*Host, error) {
 	h.bootstrap = &bootstrapper{
 		dir: dir, join: o.joinList(h.address), address: h.address, assumeSelf: o.Network.AssumeSelf || len(o.Join) == 0, locality: o.Locality,
 		dial: o.Network.dialBootstrap, admin: o.Admin, founding: o.Founding, addresses: h.addresses.book, log: h.retryLog,
-		alone: o.embedded && len(o.Join) == 0, recoveredFrom: formerCluster(dir),
+		alone: o.embedded && len(o.Join) == 0, recoveredFrom: formerCluster(dir), versionMax: o.ClusterVersionMax,
 	}
 	return h, nil
 }

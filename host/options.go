@@ -84,6 +84,9 @@ type Options struct {
 	// Replicas is the field of node.Config. It has no effect on a cluster that exists already.
 	Replicas int
 	AuditLog AuditLog
+	// ClusterVersionMax keeps the cluster from advancing beyond this version, so that its nodes can
+	// return to an earlier release (rule V8). Every node needs it. 0 lets the version advance.
+	ClusterVersionMax kv.Version
 	// embedded is set if the node shares its process with an application. The node then never runs the
 	// garbage collector, and outlasts a failure (see halt). If Listen is empty, it has no port and no
 	// peers (see inProcess).
@@ -204,7 +207,7 @@ func (o *Options) setDefaults() {
 
 // Validate checks the options. The error names the invalid option.
 func (o *Options) Validate() error {
-	for _, c := range []func() error{o.validateAddresses, o.validateLocality, o.validateLimits, o.validateRetention} {
+	for _, c := range []func() error{o.validateAddresses, o.validateLocality, o.validateLimits, o.validateRetention, o.validateVersionMax} {
 		if err := c(); err != nil {
 			return err
 		}

@@ -217,7 +217,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 	id := node.Identity{
 		Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Fresh: h.dir.Fresh() && s.Incarnation == 1, Founders: s.Founders, Peers: s.Peers,
 		Info:  kv.NodeInfo{ID: s.Node, Address: h.address, Locality: h.options.Locality, Nonce: s.Nonce},
-		Loops: h.options.Loops, Versions: s.Versions,
+		Loops: h.options.Loops, Versions: s.Versions, VersionMax: h.options.ClusterVersionMax,
 	}
 	id.Fresh = id.Fresh || h.options.portless() // it receives no votes and no requests for them (L6)
 	for _, f := range s.Founders {

@@ -32,3 +32,17 @@ func (h *Host) markVersions(r *running, v node.Versions) error {
 	r.loops.every(func(n *node.Node, at kv.Instant) { n.Marked(at, v) })
 	return nil
 }
+
+// ClusterVersionMaxMin is the lowest value of Options.ClusterVersionMax. A return to the releases
+// before that version is not tested.
+const ClusterVersionMaxMin = 10
+
+// validateVersionMax also refuses versions that do not exist yet, because a mistyped value would
+// otherwise let the upgrade complete.
+func (o *Options) validateVersionMax() error {
+	if v := o.ClusterVersionMax; v != 0 && (v < ClusterVersionMaxMin || v > kv.VersionNewest) {
+		return kv.Errorf(kv.Invalid, "cluster-version-max is %d, but this release can hold only versions %d to %d; use the version that kvcli status shows, or 0 to let it advance",
+			v, ClusterVersionMaxMin, kv.VersionNewest)
+	}
+	return nil
+}

@@ -164,7 +164,7 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 // sendSupportedVersion tells the core's leader, after each report, if this node supports a newer
 // version than the cluster uses.
 func (p *coreReports) sendSupportedVersion(to kv.NodeID) {
-	if p.loop.id.Loop == 0 && p.loop.id.Speaks > p.loop.id.Version() {
-		p.loop.send(to, Message{Ability: &core.Ability{Speaks: p.loop.id.Speaks, Marked: p.loop.id.Marked}})
+	if p.loop.id.Loop == 0 && p.loop.id.offered() > p.loop.id.Version() {
+		p.loop.send(to, Message{Ability: &core.Ability{Speaks: p.loop.id.offered(), Marked: p.loop.id.Marked}})
 	}
 }

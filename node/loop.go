@@ -92,7 +92,7 @@ func (l *loop) connect(nodes []kv.NodeInfo) {
 // advanceVersion asks the host to persist the minimum version needed to open the store and the
 // cluster version, both from a, if either has advanced.
 func (l *loop) advanceVersion(a *core.Advance) {
-	if next := l.id.Join(Versions{Marked: min(a.Mark, l.id.Speaks), Reached: a.Reached}); next != l.id.Versions {
+	if next := l.id.Join(Versions{Marked: min(a.Mark, l.id.offered()), Reached: a.Reached}); next != l.id.Versions {
 		l.out.Versions = &next
 	}
 }

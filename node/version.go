@@ -32,6 +32,19 @@ func (v Versions) Join(w Versions) Versions {
 	return known
 }
 
+// Offered returns the newest version to which a node with this store agrees, if its binary supports
+// speaks and the operator holds the cluster at limit, which is 0 without a hold. A mark cannot be
+// undone, so it outranks the hold (V8).
+func (v Versions) Offered(speaks, limit kv.Version) kv.Version {
+	if limit == 0 {
+		return speaks
+	}
+	return min(speaks, max(limit, v.Oldest()))
+}
+
+// offered returns the newest version to which this node agrees.
+func (id *Identity) offered() kv.Version { return id.Offered(id.Speaks, id.VersionMax) }
+
 // Version returns the cluster version as known to this node.
 func (n *Node) Version() kv.Version {
 	return max(n.core.replica.machine.Version(), n.loop.id.Version())
