@@ -243,6 +243,9 @@ type Report struct {
 	// Charges holds the per-keyspace sizes of each expiry index partition in Leaders, once that
 	// partition has been measured. Nodes send it from kv.VersionUpkeep on.
 	Charges []Charges
+	// RoundTrips holds the node's round trips to all peers that it has measured, sorted by peer. Loop
+	// 0 sends them in some of its reports, from kv.VersionDistances on.
+	RoundTrips []kv.RoundTrip
 }
 
 // Charges holds the size of the entries in one partition of the expiry index, grouped by the

@@ -32,6 +32,8 @@ type nodeState struct {
 	logged   kv.Liveness // liveness last recorded in the event log; 0 means live
 	findings Findings
 
+	roundTrips roundTrips
+
 	writePending time.Duration // age of the write in flight on its log's disk, as last reported
 
 	ability               Ability // set if the node supports a newer cluster version

@@ -40,6 +40,9 @@ func (rp *reports) handle(from kv.NodeID, r *Report) {
 	}
 	was := ns.damaged()
 	ns.report(rp.env.listened, r)
+	if len(r.RoundTrips) > 0 {
+		ns.roundTrips = r.RoundTrips
+	}
 	rp.versions.countReport(ns, r.Loop)
 	rp.handleLeaders(from, ns, r)
 	for _, c := range r.Charges {

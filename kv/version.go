@@ -130,6 +130,9 @@ const VersionRoutes = 12
 // their cluster, and page tokens also their request.
 const VersionBoundTokens = 12
 
+// VersionDistances is the first version in which nodes report their round trips to the core.
+const VersionDistances = 12
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

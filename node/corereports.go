@@ -36,6 +36,8 @@ type coreReports struct {
 	bytes      int64      // total size of all replicas at the last complete report
 
 	unresolvedAt kv.Instant // when unresolved transactions were last collected
+	tripsAt      kv.Instant // when round trips were last reported
+	tripsSent    int        // how many that report had
 }
 
 // changed marks a replica for inclusion in the next report.
@@ -119,12 +121,27 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 		r.unreported = false
 	}
 	p.unreported = nil
+	p.addRoundTrips(rep)
 	p.at = p.loop.now
 	p.loop.send(to, Message{Report: rep})
 	p.load.send(to)
 	p.findings.send(p.loop, to, complete)
 	p.reportUnresolved(to)
 	p.sendSupportedVersion(to)
+}
+
+// addRoundTrips adds the node's round trips to every complete report. Other reports carry them only
+// if they are due, or cover more peers: all nodes together send a figure for each pair.
+func (p *coreReports) addRoundTrips(rep *core.Report) {
+	l := p.loop
+	if l.id.Loop != 0 || l.id.Version() < kv.VersionDistances {
+		return
+	}
+	if rep.Complete || l.now >= p.tripsAt+completeInterval+reportInterval || l.groups.MeasuredPeers() > p.tripsSent {
+		rep.RoundTrips = l.groups.RoundTrips()
+		p.tripsAt = l.now
+		p.tripsSent = len(rep.RoundTrips)
+	}
 }
 
 func (p *coreReports) add(rep *core.Report, r *replica) {

@@ -1,13 +1,15 @@
 package node
 
 import (
+	"time"
+
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 )
 
 func appendReport(b []byte, r *core.Report) []byte {
 	flags := flag(r.Complete) | flag(r.Draining)<<1 | flag(r.DiskFull)<<2 | flag(r.DiskSlow)<<3 |
-		flag(r.Resting)<<4 | flag(len(r.Charges) > 0)<<5
+		flag(r.Resting)<<4 | flag(len(r.Charges) > 0)<<5 | flag(len(r.RoundTrips) > 0)<<6
 	b = words(append(b, flags), uint64(r.Loop), uint64(r.Loops), uint64(r.Bytes), uint64(r.Replicas))
 	b = appendRefs(appendRefs(b, r.Held), r.Damaged)
 	b = words(b, uint64(len(r.Leaders)))
@@ -25,7 +27,31 @@ func appendReport(b []byte, r *core.Report) []byte {
 			b = words(b, uint64(l.History))
 		}
 	}
-	return appendCharges(b, r.Charges)
+	return appendRoundTrips(appendCharges(b, r.Charges), r.RoundTrips)
+}
+
+// appendRoundTrips encodes round trips in microseconds, or nothing if there are none.
+func appendRoundTrips(b []byte, trips []kv.RoundTrip) []byte {
+	if len(trips) == 0 {
+		return b
+	}
+	b = words(b, uint64(len(trips)))
+	for _, t := range trips {
+		b = words(b, uint64(t.Node), uint64(t.Time/time.Microsecond))
+	}
+	return b
+}
+
+func decodeRoundTrips(d *kv.Decoder) (trips []kv.RoundTrip) {
+	for i := range d.Count(reportEntriesMax, 2) {
+		t := kv.RoundTrip{Node: kv.NodeID(word(d))}
+		t.Time = time.Duration(d.Uvarint(uint64(kv.RoundTripMax/time.Microsecond))) * time.Microsecond
+		if i > 0 && t.Node <= trips[i-1].Node {
+			d.Fail("the round trips are not sorted by node")
+		}
+		trips = append(trips, t)
+	}
+	return trips
 }
 
 func appendRefs(b []byte, refs []core.ReplicaRef) []byte {
@@ -69,6 +95,9 @@ func decodeReport(d *kv.Decoder) *core.Report {
 	}
 	if flags&32 != 0 {
 		r.Charges = decodeCharges(d)
+	}
+	if flags&64 != 0 {
+		r.RoundTrips = decodeRoundTrips(d)
 	}
 	return r
 }

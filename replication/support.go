@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/kvd-db/kvd/internal/delay"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -44,6 +45,7 @@ type pair struct {
 	health   peerHealth
 	arrivals arrivals
 	contact  contact
+	trip     delay.Floor
 }
 
 // promising reports whether any event loop of the peer currently supports this node.
@@ -167,6 +169,7 @@ func (s *Support) ack(now kv.Instant, n kv.NodeID, a HeartbeatAck) {
 	if q == nil || a.Epoch < q.epoch {
 		return
 	}
+	p.measure(now, &a)
 	was := *q
 	if a.Epoch > q.epoch {
 		q.epoch = a.Epoch
