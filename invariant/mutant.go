@@ -298,6 +298,8 @@ const (
 	EntryWithoutKey  Mutant = "EntryWithoutKey"  // an index entry is deleted although deleting its key failed
 	KeptUnseen       Mutant = "KeptUnseen"       // the next sweep starts after entries that this one failed to process
 	NoLookBack       Mutant = "NoLookBack"       // the next sweep starts exactly where this one ended
+	SweptByGuess     Mutant = "SweptByGuess"     // the next sweep starts at a local time estimate, which may be ahead of the oracle
+	MovedUnseen      Mutant = "MovedUnseen"      // the next sweep starts after an entry that this one moved
 	LeaseUnasked     Mutant = "LeaseUnasked"     // a key is deleted although its lease is still active
 	MisfiledStays    Mutant = "MisfiledStays"    // a client does not correct expiry index entries that it wrote with a wrong due time
 	MarkIgnored      Mutant = "MarkIgnored"      // a lookup trusts the locators of a shard whose mark has not passed the version

@@ -25,7 +25,10 @@ type Shard struct {
 	rechecks []recheck // in time order
 	// low is the due time before which all index entries have been processed, except those that a
 	// client wrote with a due time that had already been swept.
-	low     kv.Timestamp
+	low kv.Timestamp
+	// issued is the newest timestamp that the oracle was known to have issued before the last sweep.
+	// Unlike low, it is never ahead of the oracle, so entries written since come due after it (T14).
+	issued  kv.Timestamp
 	whole   kv.Instant // time of the last full scan
 	scanned bool       // whether a full scan has completed
 	// unreadable holds the undecodable entries that were already reported.
@@ -38,14 +41,15 @@ func (x *Shard) Sweep(c Cluster, index kv.Keyspace, ended Ended) *kv.Error {
 	x.ended.Merge(ended)
 	t := c.Times()
 	s := &sweep{Shard: x, cluster: c, index: index, low: t.Present, failed: map[location]bool{}}
-	from, whole := subtract(x.low, lookBack), !x.scanned || time.Duration(t.Clock-x.whole) > fullScanInterval
+	from := subtract(min(x.low, x.issued), lookBack)
+	whole := !x.scanned || time.Duration(t.Clock-x.whole) > fullScanInterval
 	if whole {
 		from = 0
 	}
 	if err := s.all(kv.ExpiryDue(x.No, from), kv.ExpiryDue(x.No, t.Present)); err != nil {
 		return err
 	}
-	x.low = s.low
+	x.low, x.issued = s.low, t.Observed
 	if err := s.sweepLeases(whole); err != nil {
 		return err
 	}

@@ -111,3 +111,64 @@ func TestKeysOfEndedLeaseAreRemovedHoweverNew(t *testing.T) {
 		}
 	}
 }
+
+// ahead is a memory whose timestamps and estimate of the present are ahead of cluster time.
+type ahead struct {
+	timed
+	observed, present time.Duration
+}
+
+func (m *ahead) Times() Times {
+	return Times{
+		Observed: m.now + kv.MakeTimestamp(m.observed.Milliseconds(), 0),
+		Present:  m.now + kv.MakeTimestamp(m.present.Milliseconds(), 0),
+	}
+}
+
+// write stores a key and its index entry.
+func (m *ahead) write(index kv.Keyspace, e kv.Expiry) {
+	e.Key = kv.MakeKey(9, []byte("k"))
+	key, value := e.Encode()
+	m.put(index.FullKey(key), value)
+	m.put(e.Key, nil)
+}
+
+func sweepOnce(t testing.TB, x *Shard, c Cluster, index kv.Keyspace) {
+	t.Helper()
+	if err := x.Sweep(c, index, Ended{}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestEntryWrittenBehindASweepIsFound(t *testing.T) { entryWrittenBehindASweepIsFound(t) }
+
+func entryWrittenBehindASweepIsFound(t testing.TB) {
+	index := kv.Keyspace{ID: 2, Scheme: kv.SchemeRange}
+	m := &ahead{timed: timed{&memory{now: kv.MakeTimestamp(10_000, 0)}}, present: 20 * time.Second}
+	x := &Shard{}
+	sweepOnce(t, x, m, index)
+	m.write(index, kv.Expiry{Due: kv.MakeTimestamp(11_000, 0), TTL: time.Second})
+	m.now, m.present = kv.MakeTimestamp(12_000, 0), 0
+	sweepOnce(t, x, m, index)
+	if len(m.rows) != 0 {
+		t.Errorf("%d rows are left", len(m.rows))
+	}
+}
+
+func TestEntryMovedBehindASweepIsFound(t *testing.T) { entryMovedBehindASweepIsFound(t) }
+
+func entryMovedBehindASweepIsFound(t testing.TB) {
+	index := kv.Keyspace{ID: 2, Scheme: kv.SchemeRange}
+	m := &ahead{timed{&memory{now: kv.MakeTimestamp(10_000, 0)}}, 20 * time.Second, 20 * time.Second}
+	m.write(index, kv.Expiry{Due: kv.MakeTimestamp(1_000, 0), TTL: 12 * time.Second})
+	x := &Shard{}
+	sweepOnce(t, x, m, index)
+	if len(m.rows) != 2 {
+		t.Fatalf("%d rows are left before the key's time, want 2", len(m.rows))
+	}
+	m.now = kv.MakeTimestamp(14_000, 0)
+	sweepOnce(t, x, m, index)
+	if len(m.rows) != 0 {
+		t.Errorf("%d rows are left", len(m.rows))
+	}
+}
