@@ -16,6 +16,7 @@ const (
 // Mutants of the rules for other faults that last (L115 to L119, Z14 and Z15).
 const (
 	ReleasePostponed   Mutant = "ReleasePostponed"   // a former leader releases its followers only when its campaign is due
+	LearnersKept       Mutant = "LearnersKept"       // a former leader releases only the voters of its own configuration (L82)
 	MissingWithoutCore Mutant = "MissingWithoutCore" // a replica counts as lost although the order to create it cannot arrive
 	UnfitAwaited       Mutant = "UnfitAwaited"       // a membership change waits for a node that cannot store the new replica
 	CutOffLeads        Mutant = "CutOffLeads"        // a leader stays although another voter is better connected

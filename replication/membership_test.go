@@ -11,7 +11,7 @@ import (
 
 // withLearner returns a world of four nodes. Three have voters of partition 1, and node 4 has an
 // up-to-date learner.
-func withLearner(t *testing.T) (*world, *machine) {
+func withLearner(t testing.TB) (*world, *machine) {
 	w := newWorld(t, 4)
 	w.open(1, 3)
 	w.run(3 * time.Second)
@@ -142,30 +142,30 @@ func TestLeaderLosesItsVote(t *testing.T) {
 
 // TestReleaseReachesEveryReplica checks that a former leader releases each replica once, whatever
 // its role. In the middle of a change, the others may have applied more or less of it (L82).
-func TestReleaseReachesEveryReplica(t *testing.T) {
-	for name, conf := range map[string]*raftpb.ConfState{
-		"a learner":         {Voters: []uint64{1, 2, 3}, Learners: []uint64{4}},
-		"an outgoing voter": {Voters: []uint64{1, 2, 3}, VotersOutgoing: []uint64{2, 3, 4}},
+func TestReleaseReachesEveryReplica(t *testing.T) { releaseReachesEveryReplica(t) }
+
+func releaseReachesEveryReplica(t testing.TB) {
+	for _, conf := range []*raftpb.ConfState{
+		{Voters: []uint64{1, 2, 3}, Learners: []uint64{4}},
+		{Voters: []uint64{1, 2, 3}, VotersOutgoing: []uint64{2, 3, 4}},
 	} {
-		t.Run(name, func(t *testing.T) {
-			w, lead := withLearner(t)
-			g := lead.set.Group(1)
-			released := map[kv.ReplicaID]int{}
-			w.drop = func(_ kv.NodeID, m *raftpb.Message) bool {
-				if m.GetType() == raftpb.MsgPreVote && m.GetFrom() == uint64(g.Replica()) {
-					released[kv.ReplicaID(m.GetTo())]++
-					return true
-				}
-				return false
+		w, lead := withLearner(t)
+		g := lead.set.Group(1)
+		released := map[kv.ReplicaID]int{}
+		w.drop = func(_ kv.NodeID, m *raftpb.Message) bool {
+			if m.GetType() == raftpb.MsgPreVote && m.GetFrom() == uint64(g.Replica()) {
+				released[kv.ReplicaID(m.GetTo())]++
+				return true
 			}
-			g.conf = conf
-			g.releaseFollowers()
-			w.run(50 * time.Millisecond)
-			for id := kv.ReplicaID(1); id <= 4; id++ {
-				if id != g.Replica() && released[id] != 1 {
-					t.Errorf("replica %d was released %d times", id, released[id])
-				}
+			return false
+		}
+		g.conf = conf
+		g.releaseFollowers()
+		w.run(50 * time.Millisecond)
+		for id := kv.ReplicaID(1); id <= 4; id++ {
+			if id != g.Replica() && released[id] != 1 {
+				t.Errorf("%v: replica %d was released %d times", conf, id, released[id])
 			}
-		})
+		}
 	}
 }

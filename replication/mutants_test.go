@@ -17,6 +17,7 @@ func TestTestsShowMutants(t *testing.T) {
 		invariant.ToTheStopping:    stoppingNodesKeepTheirLeader,
 		invariant.StopsTooSoon:     stopWaitsForARestartedSuccessor,
 		invariant.SuccessorDeposed: formerLeaderAwaitsItsSuccessor,
+		invariant.LearnersKept:     releaseReachesEveryReplica,
 		invariant.TurnAwaited:      shorterLogYieldsItsTurn,
 
 		invariant.TransferForgotten:    transferAwaitsTheApplier,
