@@ -11,3 +11,7 @@ type RoundTrip struct {
 
 // RoundTripMax bounds a measured round trip, so that sums and multiples cannot overflow.
 const RoundTripMax = time.Minute
+
+// RoundTripSupported is the longest round trip, between nodes or from a client, for which all default
+// settings are meant. A timeout that cannot adapt allows for it.
+const RoundTripSupported = 400 * time.Millisecond
