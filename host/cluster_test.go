@@ -85,7 +85,7 @@ func (c *cluster) open(i int, listen string) {
 
 func (c *cluster) start(i int) {
 	h := c.hosts[i]
-	h.bootstrap.join = c.list
+	h.life.process.Join = c.list
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 	if err := h.Start(ctx); err != nil {
@@ -438,7 +438,7 @@ func TestBeforeItIsReady(t *testing.T) {
 	if h.Ready() == nil || h.Alive() != nil || h.Info().Address != h.Address() || h.Observed() != 0 {
 		t.Error("it is ready, or not alive, or does not know its address")
 	}
-	h.bootstrap.join = []string{h.Address(), "127.0.0.1:1"} // nobody listens there
+	h.life.process.Join = []string{h.Address(), "127.0.0.1:1"} // nobody listens there
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	if err := h.Start(ctx); kv.KindOf(err) != kv.Canceled {

@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -65,7 +66,7 @@ func (c collector) peers(r *running, out scrape) {
 	registry, received := c.host.addresses.registry.Load(), r.receiver.Received()
 	for id, peer := range r.peers.All() {
 		// A node that was away during a removal only finds the entry missing, and keeps the link.
-		if registry != nil && addressIn(*registry, id) == "" {
+		if registry != nil && lifecycle.AddressIn(*registry, id) == "" {
 			continue
 		}
 		p, up := peer.State(), 0.0

@@ -173,7 +173,10 @@ func (d *disk) written(appends []*replication.Append, positions [][]wal.Position
 		return false
 	}
 	d.lull.wrote(appends)
-	signal(d.advanced)
+	select {
+	case d.advanced <- struct{}{}:
+	default:
+	}
 	d.stored(stored{appends: appends, positions: positions})
 	d.reportGrowth(newestSegment(positions))
 	return true

@@ -41,7 +41,7 @@ func TestClonedNodeEnds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		h.bootstrap.join = about.join
+		h.life.process.Join = about.join
 		if !about.address {
 			if err := h.dir.Update(func(s *Store) { s.Address = "" }); err != nil {
 				t.Fatal(err)

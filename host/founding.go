@@ -1,10 +1,8 @@
 package host
 
 import (
-	"context"
-	"time"
-
 	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/internal/lifecycle"
 )
 
 // Founding lets nodes that bring data from another system agree on it before they form a cluster,
@@ -24,24 +22,29 @@ type Founding interface {
 // does not consult its Founding.
 func InCluster(data string) bool { return datadir.InCluster(data) }
 
-// agree asks the Founding, if any, for permission to found or join a cluster with these nodes.
-func (b *bootstrapper) agree(ctx context.Context, answers []*introduction, formed bool) error {
-	if b.founding == nil {
-		return nil
+// restoring is an optional interface of Founding for nodes that were restored from one snapshot. See
+// lifecycle.Founding.
+type restoring interface {
+	Restored(offers [][]byte) int
+	AgreeToRestore() error
+}
+
+// founding implements lifecycle.Founding.
+type founding struct{ Founding }
+
+func (f founding) Agree(t lifecycle.Task, offers [][]byte, formed bool) error {
+	defer t.(task).yield()()
+	return f.Founding.Agree(offers, formed)
+}
+
+func (f founding) Restored(offers [][]byte) int {
+	if r, ok := f.Founding.(restoring); ok {
+		return r.Restored(offers)
 	}
-	var offers [][]byte
-	for _, a := range answers {
-		if !formed || a.GetClusterId() != 0 {
-			offers = append(offers, a.GetOffer())
-		}
-	}
-	err := b.founding.Agree(offers, formed)
-	b.agreed.Store(err == nil)
-	if err != nil && !formed && len(answers) > 1 {
-		select { // keep responding, so that the other founders reach the same verdict
-		case <-ctx.Done():
-		case <-time.After(3 * peerCallTimeout):
-		}
-	}
-	return err
+	return 0
+}
+
+func (f founding) AgreeToRestore(t lifecycle.Task) error {
+	defer t.(task).yield()()
+	return f.Founding.(restoring).AgreeToRestore()
 }

@@ -48,20 +48,3 @@ func (h *Host) Ready() error {
 	}
 	return h.notReady()
 }
-
-// Awaited returns the addresses in Options.Join that did not respond to the latest query. It
-// returns nil once this node belongs to a cluster.
-func (h *Host) Awaited() (addresses []string) {
-	if h.dir.Current().IsMember() {
-		return nil
-	}
-	b := h.bootstrap
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, a := range b.join {
-		if _, answered := b.heard[a]; !answered && b.heard != nil {
-			addresses = append(addresses, a)
-		}
-	}
-	return addresses
-}

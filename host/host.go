@@ -18,14 +18,15 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/internal/datadir"
-	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/dial"
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/internal/peering"
 	"github.com/kvd-db/kvd/internal/relay"
 	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
@@ -39,7 +40,7 @@ type Host struct {
 	options   Options
 	dir       *datadir.Dir
 	address   string // advertised address
-	bootstrap *bootstrapper
+	life      life
 	addresses addresses
 	readiness readiness
 	net       network
@@ -54,9 +55,7 @@ type Host struct {
 	tls       certificates
 	ports     ports
 
-	continuity *continuity
-	foreigners *foreigners
-	node       atomic.Uint64 // the node's ID once it has started, also while it restarts
+	node atomic.Uint64 // the node's ID once it has started, also while it restarts
 
 	policy atomic.Pointer[kv.Policy]
 	quotas atomic.Pointer[quotas] // nil if no keyspace has a quota
@@ -93,7 +92,7 @@ func Open(o Options) (*Host, error) {
 		return nil, err
 	}
 	o.setDefaults()
-	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: link.NewAddressBook()}, stop: func() {}}
+	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: peering.NewAddressBook()}, stop: func() {}}
 	h.retryLog = logging.Rare(o.Log)
 	h.tls = certificates{folder: o.Network.Certs, insecure: o.Network.Insecure, log: o.Log}
 	h.checks.feeds = &h.metrics.requests.feeds
@@ -104,13 +103,13 @@ func Open(o Options) (*Host, error) {
 	}
 	h.pacing = newPacing(h.metrics)
 	h.AddCheck(h.net.refusals.check)
-	h.foreigners = &foreigners{log: o.Log, at: map[string]string{}}
-	h.AddCheck(h.foreigners.check)
+	h.life.woken = make(chan struct{})
+	h.AddCheck(h.checkForeigners)
 	h.AddCheck(h.checkLinks)
 	h.guard, h.meter = access.NewGuard(o.Network.acceptsPlaintext()), usage.New()
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dial.Recall(o.Data)
-	dir, err := openDataDir(&o)
+	dir, err := h.openDataDir()
 	if err != nil {
 		return nil, err
 	}
@@ -122,18 +121,14 @@ func Open(o Options) (*Host, error) {
 		dir.Close()
 		return nil, err
 	}
-	h.dir, h.continuity = dir, newContinuity(dir, o.Log)
+	h.dir = dir
 	if err := h.listen(); err != nil {
 		dir.Close()
 		return nil, err
 	}
 	h.lastKnown.dir = dir
 	h.ports = ports{options: &h.options, tls: &h.tls, guard: h.guard, policy: h.Policy, metrics: h.metrics, refusals: &h.net.refusals}
-	h.bootstrap = &bootstrapper{
-		dir: dir, join: o.joinList(h.address), address: h.address, assumeSelf: o.Network.AssumeSelf || len(o.Join) == 0, locality: o.Locality,
-		dial: o.Network.dialBootstrap, admin: o.Admin, founding: o.Founding, addresses: h.addresses.book, log: h.retryLog,
-		alone: o.embedded && len(o.Join) == 0, recoveredFrom: formerCluster(dir), versionMax: o.ClusterVersionMax,
-	}
+	h.life.process = lifecycle.New(h.lifecycleConfig(h.address))
 	return h, nil
 }
 
@@ -220,14 +215,10 @@ func (h *Host) Start(ctx context.Context) error {
 	if h.net.admin != nil {
 		h.net.http = startHTTP(h, h.net.admin)
 	}
-	if err := h.bootstrap.run(ctx); err != nil {
+	if err := h.runTask(ctx, func(p *lifecycle.Process, t task) error { return p.Start(t) }); err != nil {
 		return err
 	}
-	r, err := h.startNode(ctx)
-	if err != nil {
-		return err
-	}
-	h.running.Store(r)
+	r := h.running.Load()
 	h.node.Store(uint64(h.dir.Current().Node))
 	tasksCtx, stop := context.WithCancel(context.Background())
 	var supervisor sync.WaitGroup
@@ -242,7 +233,9 @@ func (h *Host) Start(ctx context.Context) error {
 	if !h.options.embedded {
 		h.group.Go(func() { returnMemory(tasksCtx) })
 	}
-	supervisor.Go(func() { h.supervise(tasksCtx, r) })
+	supervisor.Go(func() {
+		h.decide(func(p *lifecycle.Process) { p.Supervise(task{host: h, ctx: tasksCtx}) })
+	})
 	return nil
 }
 

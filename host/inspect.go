@@ -19,7 +19,7 @@ import (
 func (h *Host) KnownNodes() []kv.NodeInfo {
 	if h.running.Load() == nil {
 		var nodes []kv.NodeInfo
-		for _, address := range h.options.joinList(h.address) {
+		for _, address := range h.life.process.Join {
 			nodes = append(nodes, kv.NodeInfo{Address: address})
 		}
 		return nodes

@@ -350,16 +350,13 @@ func (o *Options) partitionOptions() partition.Options {
 	return partition.Options{RequestsMax: min(o.Limits.RequestsMax, partition.RequestsMaxDefault), Commit: commitModes[o.Commit], TimeAll: true}
 }
 
-// joinList returns the distinct --join addresses, or only this node's address if there are none.
-func (o *Options) joinList(self string) []string {
+// joinList returns the distinct --join addresses.
+func (o *Options) joinList() []string {
 	var list []string
 	for _, a := range o.Join {
 		if a = strings.TrimSpace(a); a != "" && !slices.Contains(list, a) {
 			list = append(list, a)
 		}
-	}
-	if len(list) == 0 {
-		list = []string{self}
 	}
 	return list
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/cadence"
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -37,10 +38,8 @@ const (
 	readyPauseFactor = 5
 	// readyPauseMax keeps one slow check from delaying the next for long.
 	readyPauseMax = 3 * time.Second
-	// coreSilenceMax is how long the core may be unresponsive before the node becomes unready. It
-	// exceeds both an election in the core and the interval at which an idle node contacts the
-	// core.
-	coreSilenceMax = 10 * time.Second
+	// readyLogEvery is the interval at which a new node logs why it is not ready.
+	readyLogEvery = 5 * time.Second
 	// leaderlessWaitMax is how long a leaderless partition keeps this node unready. After that,
 	// other nodes are assumed to be the cause.
 	leaderlessWaitMax = 10 * time.Second
@@ -77,7 +76,7 @@ func (h *Host) watchReadiness(ctx context.Context, r *running) {
 			wasReady, pause = true, cadence.Until(readyCheckMax) // only the core's silence remains to be checked
 			h.readiness.markJoined(h.dir)
 			h.readiness.markRejoined()
-		} else if !h.readiness.hasJoined() && time.Since(logged) >= bootstrapLogEvery {
+		} else if !h.readiness.hasJoined() && time.Since(logged) >= readyLogEvery {
 			logged = time.Now()
 			h.retryLog.Info("this new node is not ready yet", "reason", waits)
 		}
@@ -131,7 +130,7 @@ func (r *running) coreAnswered() (at kv.Instant) {
 func (h *Host) coreSilent(r *running) string {
 	at := r.coreAnswered()
 	silent := time.Duration(r.clock.Now() - at)
-	if at != 0 && silent < coreSilenceMax {
+	if at != 0 && silent < lifecycle.CoreSilenceMax {
 		return ""
 	}
 	said := "waiting for the cluster's core, which has not responded yet"
@@ -232,7 +231,7 @@ func (c *readinessCheck) run(ctx context.Context) string {
 // askRoster finds out whether this node is an etcd learner. It returns what the core says that a
 // new node must wait for, or "".
 func (c *readinessCheck) askRoster(ctx context.Context) string {
-	a, err := c.host.askCore(ctx, c.running, membersRequest())
+	a, err := c.host.askCore(ctx, c.running, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
 	if err != nil {
 		return fmt.Sprintf("waiting for the cluster's core to report whether replicas are missing: %v", err)
 	}

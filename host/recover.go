@@ -15,6 +15,7 @@ import (
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/durable"
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
@@ -285,14 +286,12 @@ func CheckLost(ctx context.Context, plan *recovery.Plan, own *certs.Folder) erro
 	var group sync.WaitGroup
 	for i, n := range plan.Lost {
 		group.Go(func() {
-			ctx, cancel := dial.WithTimeout(ctx, n.Address, 2*peerCallTimeout)
-			defer cancel()
-			c, err := network.dialBootstrap(n.Address)
-			if err != nil {
-				return
-			}
-			defer c.Close()
-			r, err := c.Hello(ctx, &peerpb.HelloRequest{})
+			var r *peerpb.HelloReply
+			call := lifecycle.Call{Address: n.Address, Timeout: 2 * peerCallTimeout}
+			err := network.callPeer(ctx, call, func(ctx context.Context, peer peerpb.PeerClient) (err error) {
+				r, err = peer.Hello(ctx, &peerpb.HelloRequest{})
+				return err
+			})
 			if errors.As(err, new(*certs.Mismatch)) {
 				alive[i] = kv.Errorf(kv.Denied, "the node at %q may not be lost: a server responds there but cannot be identified; pass a survivor's --certs, or stop that server (%v)", n.Address, err)
 			} else if r.GetFrom().GetClusterId() == plan.Cluster {

@@ -3,7 +3,6 @@ package host
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math/rand/v2"
 	"path/filepath"
 	"sync"
@@ -15,10 +14,9 @@ import (
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/host/internal/link"
-	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/internal/durable"
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/pace"
-	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -49,55 +47,6 @@ type running struct {
 	backlogBytesMax int64                 // limit on the disk backlog; equals Limits.RequestBytesMax
 }
 
-// startNode consults the peers, recovers the node from its disk and starts it. The order is fixed by
-// rule 52: open the log, open the engine, persist the new incarnation, create the node, and only then
-// open the links.
-func (h *Host) startNode(ctx context.Context) (*running, error) {
-	peers, err := h.consultPeers(ctx)
-	if err != nil {
-		return nil, err
-	}
-	logFiles, engineFiles := new(datadir.Inventory), new(datadir.Inventory)
-	log, recovered, err := h.openLog(logFiles)
-	if err != nil {
-		return nil, err
-	}
-	if err = h.checkLog(peers, log.Stats().Durable); err == nil && h.continuity.isRolledBack() {
-		err = h.readiness.markNew(h.dir)
-	}
-	if err != nil {
-		_ = log.Close()
-		return nil, err
-	}
-	clock := NewClock()
-	engine, err := mvcc.Open(mvcc.Options{
-		Dir: h.dir.File(datadir.StateDirName), CacheBytes: h.options.Storage.CacheBytes, MemTableBytes: int(h.options.Storage.MemTableBytes),
-		FilesMax: sizing.EngineFiles(filesMax(), h.options.Storage.CacheBytes), Pace: paceEngine(h.pacing), CompactionBytes: h.compactionBytes(), Track: engineFiles.Track,
-		Logger: logging.Engine{To: h.options.Log.Named("engine"), Fail: h.fail},
-		Waits:  func(forSpace bool) { logEngineWait(h.options.Log, h.options.Data, forSpace) },
-	})
-	if err != nil {
-		_ = log.Close()
-		return nil, err
-	}
-	r := &running{engine: engine, pacing: h.pacing, clock: clock, ended: make(chan struct{}), sizing: make(chan struct{}, 1), backlogBytesMax: h.options.Limits.RequestBytesMax}
-	inPlace := h.dir.PlaceCheck()
-	r.checkFiles = func(idle bool) error {
-		if idle {
-			return cmp.Or(inPlace(), logFiles.CheckFew(), engineFiles.CheckFew())
-		}
-		return cmp.Or(inPlace(), logFiles.Check(), engineFiles.Check())
-	}
-	r.disk = &disk{log: log, pacing: h.pacing, fail: h.fail, logger: h.options.Log.Named("disk"), metrics: &h.metrics.disk}
-	r.disk.lull.portless = h.options.portless()
-	if err := h.assemble(r, log, recovered); err != nil {
-		_ = engine.Abandon()
-		_ = log.Close()
-		return nil, err
-	}
-	return r, nil
-}
-
 func (h *Host) openLog(files *datadir.Inventory) (*wal.Log, *wal.Recovered, error) {
 	dir := h.dir.File(datadir.LogDirName)
 	if err := durable.MkdirAll(dir, 0o750); err != nil {
@@ -106,7 +55,7 @@ func (h *Host) openLog(files *datadir.Inventory) (*wal.Log, *wal.Recovered, erro
 	s := h.dir.Current()
 	o := wal.Options{
 		FS: files.LogFS(dir), Dir: dir, StoreID: s.StoreID, SegmentBytes: int(h.options.Storage.LogSegmentBytes), SpareBytes: h.options.Storage.ReserveBytes,
-		Run: func() uint64 { return h.dir.Current().Incarnation }, // incremented by assemble
+		Run: func() uint64 { return h.dir.Current().Incarnation }, // incremented before the first write
 	}
 	open := wal.Create // datadir.Open has already rejected a lost log
 	if found, err := wal.Exists(o.FS, dir); err != nil {
@@ -148,23 +97,24 @@ func logEngineWait(log hclog.Logger, dir string, forSpace bool) {
 	log.Info("disk space available again; the storage engine has resumed", "data", dir)
 }
 
-// assemble persists a new incarnation, creates the loops and the components around them, and starts
-// them all.
-func (h *Host) assemble(r *running, log *wal.Log, recovered *wal.Recovered) error {
-	err := h.dir.Update(func(s *Store) {
-		s.Formatted = true
-		s.Incarnation++
-	})
-	if err != nil {
-		return err
+// assemble creates the loops and the components around them, and starts them all.
+func (h *Host) assemble(o *opening, id node.Identity) (*running, error) {
+	r := &running{engine: o.engine, pacing: h.pacing, clock: o.clock, ended: make(chan struct{}), sizing: make(chan struct{}, 1), backlogBytesMax: h.options.Limits.RequestBytesMax}
+	inPlace, logFiles, engineFiles := h.dir.PlaceCheck(), o.logFiles, o.engineFiles
+	r.checkFiles = func(idle bool) error {
+		if idle {
+			return cmp.Or(inPlace(), logFiles.CheckFew(), engineFiles.CheckFew())
+		}
+		return cmp.Or(inPlace(), logFiles.Check(), engineFiles.Check())
 	}
-	s := h.dir.Current()
-	if err := h.makeLoops(r, s, log, recovered); err != nil {
-		return err
+	r.disk = &disk{log: o.log, pacing: h.pacing, fail: h.fail, logger: h.options.Log.Named("disk"), metrics: &h.metrics.disk}
+	r.disk.lull.portless = h.options.portless()
+	if err := h.makeLoops(r, o, id); err != nil {
+		return nil, err
 	}
-	h.connectParts(r, h.handshakeSource(s))
+	h.connectParts(r, h.handshakeSource(h.dir.Current()))
 	if err := startDisk(r.disk, h.dir.File(datadir.ProbeName)); err != nil {
-		return err
+		return nil, err
 	}
 	startApplier(r.applier, len(r.loops))
 	startReaders(r.readers)
@@ -180,8 +130,8 @@ func (h *Host) assemble(r *running, log *wal.Log, recovered *wal.Recovered) erro
 		loopGroup.Wait()
 		close(r.ended)
 	}()
-	r.peers.Connect(s.Peers)
-	return nil
+	r.peers.Connect(id.Peers)
+	return r, nil
 }
 
 // handshakeSource returns a function that builds this process's current handshake.
@@ -189,40 +139,17 @@ func (h *Host) handshakeSource(s *Store) func() link.Handshake {
 	self := link.Handshake{Protocol: PeerProtocol, Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Support: s.Support, Address: h.address, Instance: datadir.RandomID()}
 	return func() link.Handshake {
 		now, s := self, h.dir.Current()
-		now.Oldest, now.Incarnation, now.History = uint32(s.Oldest()), s.Incarnation, h.continuity.history()
+		now.Oldest, now.Incarnation = uint32(s.Oldest()), s.Incarnation
+		h.dir.Witness.Use(func(w *witness.State) { now.History = w.Own })
 		return now
 	}
 }
 
 // makeLoops creates the event loops, each with a node.Node that recovers its share of the stored
 // replicas.
-func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Recovered) error {
-	replicas, err := r.engine.Replicas()
-	if err != nil {
-		return err
-	}
-	engine := r.engine
-	var scanErr error
-	boot := node.Boot{Log: recovered, Replicas: replicas, System: func(yield func(string, []byte) bool) {
-		scanErr = engine.SystemScan("", func(key string, value []byte) error {
-			if !yield(key, value) {
-				return errStopScan
-			}
-			return nil
-		})
-	}}
-	if err := h.continuity.begin(&boot, log.Stats().Durable); err != nil {
-		return err
-	}
-	id := node.Identity{
-		Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Fresh: h.dir.Fresh() && s.Incarnation == 1, Founders: s.Founders, Peers: s.Peers,
-		Info:  kv.NodeInfo{ID: s.Node, Address: h.address, Locality: h.options.Locality, Nonce: s.Nonce},
-		Loops: h.options.Loops, Versions: s.Versions, VersionMax: h.options.ClusterVersionMax,
-	}
-	id.Fresh = id.Fresh || h.options.portless() // it receives no votes and no requests for them (L6)
-	for _, f := range s.Founders {
-		id.Info.Core = id.Info.Core || f.ID == s.Node && f.Core
-	}
+func (h *Host) makeLoops(r *running, o *opening, id node.Identity) error {
+	s := h.dir.Current()
+	id.Loops = h.options.Loops
 	coreOptions := h.options.Timing.Core
 	coreOptions.NoEarlierClients = h.options.portless()
 	limits := &budget{loops: id.Loops, max: int64(h.options.Limits.RequestsMax), bytesMax: h.options.Limits.RequestBytesMax}
@@ -231,13 +158,10 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 			Replication: *h.options.params(s.Support), QuorumReads: h.options.ReadMode == ReadQuorum, Seed: rand.Uint64(),
 			Partition: h.options.partitionOptions(), Core: coreOptions,
 			LogKeepBytes: h.options.Storage.LogKeepBytes, LogSegmentBytes: h.options.Storage.LogSegmentBytes,
-			EntryCacheBytes: h.options.Storage.EntryCacheBytes / int64(id.Loops), ReadEntry: log.Read, DataDir: h.options.Data,
+			EntryCacheBytes: h.options.Storage.EntryCacheBytes / int64(id.Loops), ReadEntry: o.log.Read, DataDir: h.options.Data,
 			Retention: h.options.Retention, RetainInterval: h.options.Timing.Retain, Replicas: h.options.Replicas,
-		}, id, boot)
-		if err == nil && scanErr != nil && !errors.Is(scanErr, errStopScan) {
-			err = scanErr
-		}
-		if err != nil {
+		}, id, o.boot)
+		if err := cmp.Or(err, o.scanErr); err != nil {
 			return err
 		}
 		r.loops = append(r.loops, &loop{
@@ -254,8 +178,6 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 	r.info.Store(&info)
 	return nil
 }
-
-var errStopScan = kv.Errorf(kv.Canceled, "enough")
 
 // connectParts creates the applier, readers, links and snapshot transfers, and connects them to the
 // loops and to each other.
@@ -291,16 +213,14 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 		},
 	}
 	links := link.Options{
-		Self: self, Addresses: h.addresses.book, Log: log.Named("peers"), Screen: h.continuity.screen, Verify: h.continuity.admit, RolledBack: h.continuity.rolledBack,
-		Deliver: func(from kv.NodeID, messages []node.Message, bytes int) bool {
-			return !h.continuity.halted.Load() && !h.continuity.opposes(from) && r.receive(from, h.continuity.receive(from, messages), bytes)
-		},
-		Dial: h.options.Network.Dial, Dialer: h.options.Network.Dialer(), Fail: h.fail, RenewIncarnation: h.renewIncarnation, CheckWitness: h.checkWitness,
+		Self: self, Addresses: h.addresses.book, Log: log.Named("peers"),
+		Dial: h.options.Network.Dial, Dialer: h.options.Network.Dialer(), Fail: h.fail,
 		Lost:      func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) },
 		RoundTrip: h.metrics.observeRoundTrip,
 		Pacing:    h.pacing,
 		Follow:    func(oldest uint32) error { return h.markVersions(r, node.Versions{Marked: kv.Version(oldest)}) },
 	}
+	h.gateLinks(&links, r)
 	links.Tunnel = h.tunnelTo
 	r.peers = link.NewPeers(links)
 	links.Offer = r.peers.Offer
@@ -324,10 +244,9 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 		l.executors.registry = func(info kv.NodeInfo, nodes []kv.NodeInfo) {
 			r.info.Store(&info)
 			r.peers.Connect(nodes)
-			h.saveRegistry(nodes)
-			h.dir.Witness.Use(func(s *witness.State) { s.Retain(nodes) })
+			h.saveRegistry(info, nodes)
 		}
-		l.executors.contradict = h.continuity.contradict
+		l.executors.contradict = func(why string) { h.decide(func(p *lifecycle.Process) { p.Contradict(why) }) }
 		l.executors.versions = func(v node.Versions) { h.group.Go(func() { _ = h.markVersions(r, v) }) }
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/route"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
@@ -27,19 +28,23 @@ func TestIdentityChecksOfARelayedLink(t *testing.T) {
 	r, peer := h.running.Load(), c.hosts[2].Info().ID
 
 	eventually(t, "the link is relayed", func() (bool, error) {
-		if !h.isRegistered(peer) || r.peers.Get(peer).State().Via == route.Direct {
+		if r.peers.Get(peer).State().Via == route.Direct {
 			return false, errors.New("no relay")
 		}
 		return true, nil
 	})
-	if !slices.Contains(h.unlinkedAddresses(r), far) {
-		t.Errorf("the survey omits %s, which no link has verified", far)
-	}
+	h.decide(func(p *lifecycle.Process) {
+		if slices.ContainsFunc(p.Node.Links(), func(l lifecycle.Link) bool { return l.Node == peer && l.Direct && l.Up }) {
+			t.Errorf("the survey would omit %s, which no link has verified", far)
+		}
+	})
 
 	// The address leads to another node, so only the tunnel can reach the witness.
 	tunnel := func(ctx context.Context, _ string) (net.Conn, error) { return h.tunnelTo(ctx, relay, peer) }
+	var links link.Options
+	h.gateLinks(&links, r)
 	eventually(t, "the witness states its history", func() (bool, error) {
-		return true, h.checkWitness(t.Context(), peer, relay, tunnel)
+		return true, links.CheckWitness(t.Context(), peer, relay, tunnel)
 	})
 }
 
@@ -55,7 +60,7 @@ func TestCallsWaitForASlowTunnel(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := peerpb.NewPeerClient(conn).Hello(t.Context(), &peerpb.HelloRequest{From: h.bootstrap.introduce(nil)}); err != nil {
+	if _, err := peerpb.NewPeerClient(conn).Hello(t.Context(), &peerpb.HelloRequest{From: &peerpb.Introduction{}}); err != nil {
 		t.Error(err)
 	}
 }

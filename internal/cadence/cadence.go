@@ -14,9 +14,12 @@ import (
 
 var origin = time.Now()
 
+// Elapsed returns the time since the origin.
+func Elapsed() time.Duration { return time.Since(origin) }
+
 // Until returns the time until the next multiple of period, which is more than 0 and at most period.
 // It may be very short, so it does not suit a timeout or a backoff.
-func Until(period time.Duration) time.Duration { return remaining(time.Since(origin), period) }
+func Until(period time.Duration) time.Duration { return remaining(Elapsed(), period) }
 
 func remaining(elapsed, period time.Duration) time.Duration { return period - elapsed%period }
 

@@ -97,6 +97,21 @@ func WithTimeout(ctx context.Context, address string, timeout time.Duration) (co
 	return context.WithTimeout(ctx, timeout)
 }
 
+// Resolve returns the IP addresses that a dial would try for the name in an address. It returns nil if
+// the address has no name, or the name has no addresses.
+func Resolve(ctx context.Context, address string) (ips []string) {
+	name, _ := split(address)
+	if name == "" {
+		return nil
+	}
+	process.await(ctx, address)
+	found, _, _ := process.forward.resolve(ctx, name) // a failure leaves no values
+	for _, ip := range found {
+		ips = append(ips, ip.String())
+	}
+	return ips
+}
+
 // Current reports whether an address needs no lookup, or a name server has just confirmed it. If not,
 // a stranger that responds there may only have inherited an old IP address, which proves nothing.
 func Current(address string) bool { return process.current(address) }

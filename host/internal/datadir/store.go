@@ -3,7 +3,6 @@ package datadir
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -12,8 +11,8 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/durable"
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/wal"
 )
 
@@ -26,30 +25,8 @@ const (
 	ProbeName    = "probe"
 )
 
-// Store is the content of the file DATA/store: the identity of the node that owns the directory,
-// and the state that the node must remember across restarts. storecodec.go defines its layout.
-type Store struct {
-	StoreID     uint64
-	Nonce       uint64 // random, chosen at creation; changes if the disk is wiped
-	Cluster     uint64 // 0 until the node founds or joins a cluster
-	Node        kv.NodeID
-	Incarnation uint64
-	Support     time.Duration // how long a promise not to elect other leaders lasts (L7)
-	// Formatted is set once the node's initial state is durable in the log. From then on, an empty
-	// log means that the log was lost.
-	Formatted bool
-	Address   string        // this node's last known address in the registry
-	Founders  []kv.NodeInfo // the cluster's founders; empty if this node joined later
-	Peers     []kv.NodeInfo // last known node registry
-	node.Versions
-}
-
-// IsMember reports whether the store belongs to a cluster.
-func (s *Store) IsMember() bool { return s.Node != 0 }
-
-// Forming reports whether this node has started to found a cluster but the other founders have not
-// all acknowledged it yet.
-func (s *Store) Forming() bool { return s.Cluster != 0 && s.Node == 0 }
+// Store is the content of the file DATA/store. storecodec.go defines its layout.
+type Store = lifecycle.Store
 
 // Dir is an open, locked data directory. It is safe for concurrent use.
 type Dir struct {
@@ -308,12 +285,4 @@ func firstEntry(dir string) (string, error) {
 		}
 	}
 	return "", nil
-}
-
-// String describes the store for use in messages.
-func (s *Store) String() string {
-	if !s.IsMember() {
-		return "a store that belongs to no cluster"
-	}
-	return fmt.Sprintf("the store of node %d of cluster %016x", s.Node, s.Cluster)
 }

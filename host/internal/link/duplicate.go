@@ -1,7 +1,6 @@
 package link
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -18,17 +17,6 @@ import (
 func instanceOf(h *Handshake) peering.Instance {
 	return peering.Instance{Incarnation: h.Incarnation, ID: h.Instance, Address: h.Address}
 }
-
-// DuplicateError is peering.DuplicateError.
-func DuplicateError(node kv.NodeID, self, other string) error {
-	return peering.DuplicateError(node, self, other)
-}
-
-// AddressBook is peering.AddressBook.
-type AddressBook = peering.AddressBook
-
-// NewAddressBook returns an empty AddressBook.
-func NewAddressBook() *AddressBook { return peering.NewAddressBook() }
 
 // decodeReleasedDuplicate parses the refusal that a protocol 7 peer sends when it has accepted a
 // process with a newer incarnation. That text does not include the other process's address. It
@@ -118,17 +106,4 @@ func (p *Peers) linked() bool {
 		}
 	}
 	return false
-}
-
-// AwaitLink blocks until a link to another node is open, or for long enough that this process would
-// have failed if it were a duplicate. It keeps a duplicate's address out of the registry.
-func (p *Peers) AwaitLink(ctx context.Context) {
-	const pollInterval = 20 * time.Millisecond
-	for end := time.Now().Add(2 * peering.GracePeriod); len(p.All()) > 0 && !p.linked() && time.Now().Before(end); {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(pollInterval):
-		}
-	}
 }

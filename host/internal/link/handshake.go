@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -44,7 +45,7 @@ const (
 	protocolFixed = kv.VersionOldest
 	// StoreFormatFixed is the store format that nodes of the first release require their peers to
 	// report.
-	StoreFormatFixed = 2
+	StoreFormatFixed = lifecycle.StoreFormatStated
 )
 
 func (h *Handshake) Append(b []byte) []byte {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/route"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -61,7 +62,7 @@ const (
 )
 
 // ErrRolledBack refuses a sender that has lost log records which the receiver remembers.
-var ErrRolledBack error = kv.Errorf(kv.Denied, "the data directory is an old copy")
+var ErrRolledBack = lifecycle.ErrRolledBack
 
 const (
 	linkBufferBytes   = 256 << 10

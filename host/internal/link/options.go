@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/internal/peering"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -19,7 +20,7 @@ type Options struct {
 	// Self returns this node's current handshake, without the To field.
 	Self func() Handshake
 	// Addresses records the candidate addresses of other nodes. The default is an empty book.
-	Addresses *AddressBook
+	Addresses *peering.AddressBook
 	// Follow is called with the oldest protocol version that a peer accepts, before any message is
 	// exchanged with that peer. An error rejects the link. It may be nil.
 	Follow func(oldest uint32) error
@@ -69,7 +70,7 @@ type Options struct {
 
 func (o *Options) setDefaults() {
 	if o.Addresses == nil {
-		o.Addresses = NewAddressBook()
+		o.Addresses = peering.NewAddressBook()
 	}
 	if o.Follow == nil {
 		o.Follow = func(uint32) error { return nil }

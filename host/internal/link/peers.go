@@ -14,6 +14,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/internal/peering"
 	"github.com/kvd-db/kvd/internal/route"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
@@ -45,7 +46,7 @@ type Peers struct {
 	dialer     *certs.Dialer             // adds TLS to the connections that dial opens
 	follow     func(oldest uint32) error // see Options.Follow
 	duplicates *duplicateWatch           // nil if Options.Fail is not set
-	addresses  *AddressBook              // candidate addresses of the peers
+	addresses  *peering.AddressBook      // candidate addresses of the peers
 	tunnel     func(ctx context.Context, relay string, to kv.NodeID) (net.Conn, error)
 	routes     routes
 	ticking    sync.Once // a node without peers has no timers

@@ -1,7 +1,9 @@
 package link
 
 import (
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,7 +43,8 @@ type sender struct {
 	joinable         uint64           // serial number of the newest link that has passed Options.Verify; 0 if none
 	verifiedInstance peering.Instance // the process of that link
 
-	received atomic.Int64 // bytes, across all links
+	received    atomic.Int64  // bytes, across all links
+	incarnation atomic.Uint64 // of instance, for readers that must not wait for a delivery
 }
 
 // NewReceiver returns a Receiver that passes incoming messages to o.Deliver.
@@ -198,7 +201,8 @@ func (r *Receiver) Received() map[kv.NodeID]int64 {
 	return all
 }
 
-// Incarnation returns the incarnation of the last process that was accepted for a node, or 0.
+// Incarnation returns the incarnation of the last process that was accepted for a node, or 0. It
+// does not wait for a delivery.
 func (r *Receiver) Incarnation(id kv.NodeID) uint64 {
 	r.mu.Lock()
 	x := r.peers[id]
@@ -206,17 +210,16 @@ func (r *Receiver) Incarnation(id kv.NodeID) uint64 {
 	if x == nil {
 		return 0
 	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.instance.Incarnation
+	return x.incarnation.Load()
 }
 
 // DropOlder invalidates the incoming links whose protocol version is below oldest. They deliver no
 // further messages.
 func (r *Receiver) DropOlder(oldest uint32) {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, x := range r.peers {
+	senders := slices.Collect(maps.Values(r.peers))
+	r.mu.Unlock() // Incarnation must not wait for a delivery
+	for _, x := range senders {
 		x.mu.Lock()
 		if x.version < oldest {
 			x.serial++
@@ -260,6 +263,7 @@ func (r *Receiver) begin(h *Handshake, now time.Time) (x *sender, serial uint64,
 		return nil, 0, &peering.Duplicate{Node: h.Node, Self: h.Address, Other: x.instance}
 	}
 	x.instance, x.open, x.heard, x.version = instanceOf(h), true, now, h.Protocol
+	x.incarnation.Store(h.Incarnation)
 	x.serial++
 	r.learn(h.Node, h.Address)
 	return x, x.serial, nil

@@ -1,4 +1,4 @@
-package host
+package lifecycle
 
 import (
 	"testing"
@@ -33,7 +33,7 @@ func TestWhoYieldsToAnotherCluster(t *testing.T) {
 
 // startStray starts the only node of another cluster.
 func (v *village) startStray(address string) {
-	if !steps(v.t, v.start(v.t.TempDir(), address, address)) {
+	if !steps(v.t, v.start(v.empty(), address, address)) {
 		v.t.Fatal("a single node has not founded a cluster")
 	}
 }
@@ -43,7 +43,7 @@ func TestRestoredMajorityIgnoresOldMember(t *testing.T) {
 	v.startStray("a:1")
 	b, c := v.restore("b:1", "x"), v.restore("c:1", "x")
 	if !steps(t, b, c) || v.joins != 0 {
-		t.Errorf("b has %v, and c has %v", b.dir.Current(), c.dir.Current())
+		t.Errorf("b has %v, and c has %v", b.store, c.store)
 	}
 }
 
@@ -51,38 +51,38 @@ func TestEmptyNodeJoinsTheLargerCluster(t *testing.T) {
 	v := newVillage(t)
 	v.startStray("a:1")
 	v.startStray("b:1")
-	d := v.start(t.TempDir(), "d:1", "a:1", "b:1", "c:1")
+	d := v.start(v.empty(), "d:1", "a:1", "b:1", "c:1")
 	if steps(t, d) {
 		t.Fatal("the node has chosen one of two equal clusters")
 	}
-	c := v.start(t.TempDir(), "c:1", "b:1")
-	if !steps(t, c, d) || d.dir.Current().Cluster != c.dir.Current().Cluster {
-		t.Errorf("c has %v, and d has %v", c.dir.Current(), d.dir.Current())
+	c := v.start(v.empty(), "c:1", "b:1")
+	if !steps(t, c, d) || d.store.Cluster != c.store.Cluster {
+		t.Errorf("c has %v, and d has %v", c.store, d.store)
 	}
 }
 
 // TestLoneCopyYieldsToTheRecoveredCluster starts a directory from before the survivor, node 2, had joined.
 func TestLoneCopyYieldsToTheRecoveredCluster(t *testing.T) {
-	h := &Host{address: "a:1", bootstrap: &bootstrapper{join: []string{"a:1", "b:1", "c:1"}}}
+	h := newVillage(t).start(nil, "a:1", "a:1", "b:1", "c:1")
 	store := &Store{}
 	store.Cluster, store.Node, store.Nonce, store.Address = 7, 1, 101, "a:1"
 	store.Peers = []kv.NodeInfo{{ID: 1, Address: "a:1", Nonce: 101}}
 	f := respondent{introduction: &introduction{ClusterId: 9, NodeId: 2, Nonce: 102, Address: "b:1", RecoveredFrom: 7}, at: "b:1"}
 	s := &survey{store: store, self: &witness.Statement{Node: 1}, answers: map[string]*introduction{"b:1": f.introduction}}
-	if e := h.encounter(t.Context(), s, f); !e.yields() {
+	if e := h.encounter(h, s, f); !e.yields() {
 		t.Errorf("the copy starts: %+v", e)
 	}
 }
 
 // The registry has forgotten node 1, whose directory was recovered to export its writes.
 func TestRecoveredDirectoryOfForgottenNode(t *testing.T) {
-	h := &Host{address: "b:1", bootstrap: &bootstrapper{join: []string{"a:1", "b:1", "c:1"}}}
+	h := newVillage(t).start(nil, "b:1", "a:1", "b:1", "c:1")
 	store := &Store{}
 	store.Cluster, store.Node, store.Nonce, store.Address = 7, 2, 102, "b:1"
 	store.Peers = []kv.NodeInfo{{ID: 2, Address: "b:1", Nonce: 102}, {ID: 3, Address: "c:1", Nonce: 103}, {ID: 4, Address: "d:1", Nonce: 104}}
 	f := respondent{introduction: &introduction{ClusterId: 9, NodeId: 1, Nonce: 101, Address: "a:1", RecoveredFrom: 7}, at: "a:1"}
 	s := &survey{store: store, self: &witness.Statement{Node: 2}, answers: map[string]*introduction{"a:1": f.introduction}}
-	if e := h.encounter(t.Context(), s, f); !h.recoveredFrom(store, f) && e.yields() {
+	if e := h.encounter(h, s, f); !h.hasReplaced(store, f) && e.yields() {
 		t.Errorf("an intact node gives way to a removed one: %+v", e)
 	}
 }

@@ -1,11 +1,9 @@
-package host
+package lifecycle
 
 import (
-	"context"
 	"slices"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -17,31 +15,32 @@ const (
 )
 
 // AwaitRemoval blocks until the cluster has removed or replaced this node, and then returns a
-// kv.Denied error. If ctx is done first, it returns the context's error. The cluster sends nothing
-// to a removed node, so AwaitRemoval polls. Call it after Start.
-func (h *Host) AwaitRemoval(ctx context.Context) error {
-	for pause := removalCheckEvery; sleep(ctx, pause); {
-		pause = cadence.Until(removalCheckEvery)
-		r := h.running.Load()
-		if r == nil {
+// kv.Denied error. It returns nil if the task is stopped first. The cluster sends nothing to a removed
+// node, so AwaitRemoval polls.
+func (p *Process) AwaitRemoval(t Task) error {
+	for pause := removalCheckEvery; t.Sleep(pause); {
+		pause = p.untilTick(removalCheckEvery)
+		if !p.running {
 			continue
 		}
-		self := h.dir.Current()
-		removed := r.info.Load().Replaced
-		if at := r.coreAnswered(); !removed && (at == 0 || time.Duration(r.clock.Now()-at) > removalSilence) {
-			a, err := h.askCore(ctx, r, &kv.AdminRequest{Status: &kv.StatusQuery{}})
-			removed, pause = err == nil && a.Status.ClusterID == self.Cluster && isRemoved(a.Status, self.Node), removalSilence
+		if p.replaced {
+			return p.removedError()
 		}
-		if removed {
-			return h.removedError()
+		if silence, ever := p.Node.CoreSilence(); ever && silence <= removalSilence {
+			continue
+		}
+		pause = removalSilence
+		a, err := p.Node.AskCore(t, &kv.AdminRequest{Status: &kv.StatusQuery{}})
+		if self := p.Machine.Store(); err == nil && a.Status.ClusterID == self.Cluster && isRemoved(a.Status, self.Node) {
+			return p.removedError()
 		}
 	}
-	return ctx.Err()
+	return nil
 }
 
-func (h *Host) removedError() error {
+func (p *Process) removedError() error {
 	return kv.Errorf(kv.Denied, "node %d was permanently removed from its cluster and is exiting: it was decommissioned or replaced by another node. "+
-		"To join as a new node, start it with an empty data directory instead of %s", h.dir.Current().Node, h.dir.Path())
+		"To join as a new node, start it with an empty data directory instead of %s", p.Machine.Store().Node, p.Data)
 }
 
 // isRemoved applies isRemovedFrom to the nodes of a status.

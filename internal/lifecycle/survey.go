@@ -1,13 +1,10 @@
-package host
+package lifecycle
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/dial"
-	"github.com/kvd-db/kvd/internal/route"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -18,10 +15,12 @@ const (
 	surveyEvery = 3 * time.Second
 	// surveyPause is the shortest time between surveys, however often peers give cause for one.
 	surveyPause = 250 * time.Millisecond
-	// aloneSurveyTimeout replaces peerCallTimeout when a node starts that needs no vote to serve. No
+	// aloneSurveyTimeout replaces callTimeout when a node starts that needs no vote to serve. No
 	// later handshake would protect it if it missed the response of a busy witness.
 	aloneSurveyTimeout = 3 * time.Second
 )
+
+var errStoppedConsulting = kv.Errorf(kv.Canceled, "stopped before the other nodes were consulted")
 
 // survey holds the responses to one round of Hello calls (rule L100).
 type survey struct {
@@ -46,26 +45,27 @@ func (r respondent) id() kv.NodeID { return kv.NodeID(r.GetNodeId()) }
 
 // consultPeers blocks until the nodes that respond allow this one to start, and returns their
 // responses. It fails if the node must not run.
-func (h *Host) consultPeers(ctx context.Context) (*survey, error) {
-	timeout := peerCallTimeout
-	if servesAlone(h.dir.Current()) {
+func (p *Process) consultPeers(t Task) (*survey, error) {
+	timeout := callTimeout
+	if servesAlone(p.Machine.Store()) {
 		timeout = aloneSurveyTimeout
-		h.continuity.assumeServed()
+		p.assumeServed()
 	}
 	for {
-		if err := h.refuseContradicted(ctx); err != nil {
+		if err := p.refuseContradicted(t); err != nil {
 			return nil, err
 		}
-		s := h.survey(ctx, h.surveyAddresses(), timeout, false)
-		if ctx.Err() != nil {
-			return nil, kv.Errorf(kv.Canceled, "stopped before the other nodes were consulted")
+		s := p.survey(t, p.surveyAddresses(), timeout, false)
+		if t.Stopped() {
+			return nil, errStoppedConsulting
 		}
-		if h.continuity.obey(s); s.ruling.Outcome == witness.Stop {
+		p.obey(s)
+		if s.ruling.Outcome == witness.Stop {
 			continue
 		}
-		waits, err := h.checkTwins(ctx, s)
+		waits, err := p.checkTwins(t, s)
 		if err == nil {
-			err = h.checkMembership(ctx, s)
+			err = p.checkMembership(t, s)
 		}
 		switch {
 		case err != nil:
@@ -73,79 +73,82 @@ func (h *Host) consultPeers(ctx context.Context) (*survey, error) {
 		case s.ruling.Outcome == witness.Wait:
 			waits = fmt.Sprintf("waiting for more nodes, because those that respond disagree on which data directory of nodes %v is current; start the others, or see docs/operate/recovery.md", s.ruling.Subjects)
 		case waits == "":
-			h.foreigners.update(s)
-			return s, h.recordPeers(s)
+			p.foreigners.update(s, p.Machine.Now())
+			return s, recordPeers(t, s)
 		}
-		h.bootstrap.logProgress(waits)
-		sleep(ctx, surveyPause)
+		p.waitFor(waits)
+		t.Sleep(surveyPause)
 	}
 }
 
-// watchPeers repeats the checks of consultPeers until ctx is done, because the nodes that matter may
-// start later than this one.
-func (h *Host) watchPeers(ctx context.Context, r *running) {
-	for more := !h.options.portless(); more; more = sleep(ctx, surveyPause) {
-		select {
-		case <-ctx.Done():
+// watchPeers repeats the checks of consultPeers until the task is stopped, because the nodes that
+// matter may start later than this one.
+func (p *Process) watchPeers(t Task) {
+	for more := !p.Portless; more; more = t.Sleep(surveyPause) {
+		doubted := p.await(t, surveyEvery, func() bool { return p.continuity.doubted })
+		if t.Stopped() {
 			return
-		case <-h.continuity.doubts:
-		case <-time.After(surveyEvery):
-			h.raiseAlarmsForCopies(ctx, r)
-			s := h.survey(ctx, h.unlinkedAddresses(r), peerCallTimeout, true)
-			h.foreigners.update(s)
+		}
+		if doubted {
+			p.continuity.doubted = false
+		} else {
+			p.raiseAlarmsForCopies(t)
+			s := p.survey(t, p.unlinkedAddresses(), callTimeout, true)
+			p.foreigners.update(s, p.Machine.Now())
 			if len(s.twins)+len(s.foreign)+len(s.ruling.Subjects) == 0 && (!s.self.Alone || len(s.peers) == 0) {
 				continue // the handshakes of the missing links check everything else
 			}
 		}
-		s := h.survey(ctx, h.surveyAddresses(), peerCallTimeout, true)
-		if ctx.Err() != nil { // the responses are incomplete
+		s := p.survey(t, p.surveyAddresses(), callTimeout, true)
+		if t.Stopped() { // the responses are incomplete
 			return
 		}
-		if h.continuity.obey(s); s.ruling.Outcome != witness.Proceed {
+		p.obey(s)
+		if s.ruling.Outcome != witness.Proceed {
 			return
 		}
-		err := h.checkMembership(ctx, s)
-		if err == nil && r.coreAnswered() == 0 {
-			err = h.yieldToTwin(s)
+		err := p.checkMembership(t, s)
+		if err == nil && !p.coreHasResponded() {
+			err = p.yieldToTwin(s)
 		}
 		if err != nil {
-			h.fail(err)
+			p.Machine.Fail(err)
 			return
 		}
-		h.raiseAlarmsForCopies(ctx, r)
+		p.raiseAlarmsForCopies(t)
 	}
 }
 
 // surveyAddresses returns the addresses to join, those in the registry, and those of the callers that
 // gave cause for a survey.
-func (h *Host) surveyAddresses() []string {
-	all := slices.Concat(h.bootstrap.join, h.bootstrap.unlistedPeers(), h.continuity.callerAddresses())
+func (p *Process) surveyAddresses() []string {
+	all := slices.Concat(p.Join, p.unlistedPeers(), p.continuity.callers)
 	slices.Sort(all)
-	return slices.DeleteFunc(slices.Compact(all), func(a string) bool { return a == h.address })
+	return slices.DeleteFunc(slices.Compact(all), func(a string) bool { return a == p.Address })
 }
 
 // unlinkedAddresses omits from surveyAddresses those at which a link has verified a registered node.
 // A relayed link verifies no address.
-func (h *Host) unlinkedAddresses(r *running) []string {
+func (p *Process) unlinkedAddresses() []string {
 	linked := map[string]bool{}
-	for id, x := range r.peers.All() {
-		if state := x.State(); state.Up && state.Via == route.Direct && h.isRegistered(id) {
-			linked[state.Address] = true
+	for _, l := range p.Node.Links() {
+		if l.Up && l.Direct && p.isRegistered(l.Node) {
+			linked[l.Address] = true
 		}
 	}
-	return slices.DeleteFunc(h.surveyAddresses(), func(a string) bool { return linked[a] })
+	return slices.DeleteFunc(p.surveyAddresses(), func(a string) bool { return linked[a] })
 }
 
 // survey queries the given addresses, and weighs the histories in the responses.
-func (h *Host) survey(ctx context.Context, addresses []string, timeout time.Duration, running bool) *survey {
-	store := h.dir.Current()
+func (p *Process) survey(t Task, addresses []string, timeout time.Duration, running bool) *survey {
+	store := p.Machine.Store()
 	s := &survey{store: store, answers: map[string]*introduction{}}
 	s.self = &witness.Statement{Node: store.Node, Running: running, Alone: servesAlone(store)}
-	h.dir.Witness.Use(func(w *witness.State) { s.self.State = w.Clone() })
-	seen := map[string]bool{fmt.Sprint(store.Nonce, " ", h.address): true} // a process may have several addresses
+	p.Machine.Witness(func(w *witness.State) { s.self.State = w.Clone() })
+	seen := map[string]bool{fmt.Sprint(store.Nonce, " ", p.Address): true} // a process may have several addresses
 	var statements []*witness.Statement
-	for i, in := range h.bootstrap.helloAll(ctx, addresses, timeout) {
-		if isForeign(store, in) && !dial.Current(addresses[i]) {
+	for i, in := range p.helloAll(t, addresses, timeout) {
+		if isForeign(store, in) && !p.Machine.Confirmed(addresses[i]) {
 			in = nil // another cluster at an outdated IP address is no reason to give way
 		}
 		s.answers[addresses[i]] = in
@@ -164,7 +167,8 @@ func (h *Host) survey(ctx context.Context, addresses []string, timeout time.Dura
 		case r.id() == store.Node:
 			s.twins = append(s.twins, r)
 		default:
-			if s.peers = append(s.peers, r); r.statement != nil {
+			s.peers = append(s.peers, r)
+			if r.statement != nil {
 				statements = append(statements, r.statement)
 			}
 		}
@@ -183,10 +187,10 @@ func (s *survey) agreeing() []respondent {
 }
 
 // recordPeers stores the responders that the directory does not know yet.
-func (h *Host) recordPeers(found *survey) error {
-	return h.dir.Update(func(s *Store) {
+func recordPeers(t Task, found *survey) error {
+	return t.UpdateStore(func(s *Store) {
 		for _, r := range found.agreeing() {
-			if !slices.ContainsFunc(s.Peers, func(p kv.NodeInfo) bool { return p.ID == r.id() }) {
+			if !slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool { return n.ID == r.id() }) {
 				s.Peers = append(slices.Clone(s.Peers), kv.NodeInfo{ID: r.id(), Address: r.GetAddress(), Locality: r.GetLocality(), Nonce: r.GetNonce()})
 			}
 			// After an old copy has run in its place, the intact directory would be taken for a duplicate.
@@ -196,40 +200,28 @@ func (h *Host) recordPeers(found *survey) error {
 }
 
 // checkMembership returns an error if the responders' cluster is not, or no longer, this node's.
-func (h *Host) checkMembership(ctx context.Context, s *survey) error {
-	if err := h.checkForeign(ctx, s); err != nil {
+func (p *Process) checkMembership(t Task, s *survey) error {
+	if err := p.checkForeign(t, s); err != nil {
 		return err
 	}
 	// AwaitRemoval believes the core, but a copy from the time when its node was alone has its own.
 	for _, r := range s.agreeing() {
-		if s.self.Alone && !h.isRegistered(r.id()) && isRemovedFrom(h.registryOf(ctx, r), s.store.Node) {
-			return h.removedError()
+		if s.self.Alone && !p.isRegistered(r.id()) && isRemovedFrom(p.registryOf(t, r), s.store.Node) {
+			return p.removedError()
 		}
 	}
 	return nil
 }
 
 // registryOf returns a responder's copy of its cluster's registry, or nil if that is unavailable.
-func (h *Host) registryOf(ctx context.Context, r respondent) []kv.NodeInfo {
-	if h.options.Admin == nil {
+func (p *Process) registryOf(t Task, r respondent) []kv.NodeInfo {
+	if p.NoAdmin {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*peerCallTimeout) // one is for the handshake
-	defer cancel()
-	a, err := h.options.Admin(ctx, r.at, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
+	call := Call{Address: r.at, Timeout: 2 * callTimeout} // one is for the handshake
+	a, err := t.Admin(call, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
 	if err != nil || a.Topology.ClusterID != r.GetClusterId() {
 		return nil
 	}
 	return a.Topology.Nodes
-}
-
-// otherMembers returns the other nodes that belong to the cluster, as far as a store knows.
-func otherMembers(s *Store) []kv.NodeInfo {
-	return slices.DeleteFunc(slices.Clone(s.Peers), func(n kv.NodeInfo) bool { return n.ID == s.Node || n.Replaced })
-}
-
-// servesAlone reports whether a store holds the only voter of the core, as far as it knows.
-func servesAlone(s *Store) bool {
-	votes := func(n kv.NodeInfo) bool { return n.Core && !n.Replaced }
-	return slices.ContainsFunc(s.Peers, votes) && !slices.ContainsFunc(otherMembers(s), votes)
 }

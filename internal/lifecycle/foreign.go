@@ -1,14 +1,10 @@
-package host
+package lifecycle
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
-
-	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -25,20 +21,20 @@ func isForeign(s *Store, in *introduction) bool {
 }
 
 // checkForeign returns an error if this node must give way to another cluster (rule L101).
-func (h *Host) checkForeign(ctx context.Context, s *survey) error {
+func (p *Process) checkForeign(t Task, s *survey) error {
 	for _, f := range s.foreign {
-		if f.GetClusterId() == s.store.Cluster || h.recoveredFrom(s.store, f) || !h.encounter(ctx, s, f).yields() {
+		if f.GetClusterId() == s.store.Cluster || p.hasReplaced(s.store, f) || !p.encounter(t, s, f).yields() {
 			continue
 		}
 		return kv.Errorf(kv.Denied, "the data directory %s belongs to node %d of cluster %016x, but the node at %s belongs to cluster %016x; correct --join or --data (an empty directory joins as a new node), or, after a recovery or --force-new-cluster, keep the recovered directory and stop the nodes that have the old data",
-			h.dir.Path(), s.store.Node, s.store.Cluster, f.GetAddress(), f.GetClusterId())
+			p.Data, s.store.Node, s.store.Cluster, f.GetAddress(), f.GetClusterId())
 	}
 	return nil
 }
 
-// recoveredFrom reports whether f belongs to a cluster that this node's has replaced in a recovery.
-func (h *Host) recoveredFrom(s *Store, f respondent) bool {
-	return f.GetClusterId() == h.bootstrap.recoveredFrom ||
+// hasReplaced reports whether f belongs to a cluster that this node's has replaced in a recovery.
+func (p *Process) hasReplaced(s *Store, f respondent) bool {
+	return f.GetClusterId() == p.RecoveredFrom ||
 		slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool { return n.Replaced && n.Nonce == f.GetNonce() })
 }
 
@@ -76,21 +72,18 @@ func (e encounter) yields() bool {
 }
 
 // encounter describes this node's position towards the cluster of f.
-func (h *Host) encounter(ctx context.Context, s *survey, f respondent) encounter {
-	join, members := h.bootstrap.join, otherMembers(s.store)
-	registry := h.registryOf(ctx, f)
+func (p *Process) encounter(t Task, s *survey, f respondent) encounter {
+	join, members := p.Join, otherMembers(s.store)
+	registry := p.registryOf(t, f)
 	// A node that is alone may be a copy from before the survivor joined.
-	formerPeer := len(members) == 0 || slices.ContainsFunc(s.store.Peers, func(n kv.NodeInfo) bool { return n.Nonce == f.GetNonce() })
+	formerPeer := len(members) == 0 || hasNonce(s.store.Peers, f.GetNonce())
 	// A survivor does not state this cluster's ID after a second recovery, without its plan, or in 0.4.0.
 	declaredLost := slices.ContainsFunc(registry, func(n kv.NodeInfo) bool { return n.Replaced && n.Nonce == s.store.Nonce })
 	e := encounter{
-		starting: !s.self.Running, moved: s.store.Address != "" && s.store.Address != h.address,
+		starting: !s.self.Running, serving: p.coreResponds(), moved: s.store.Address != "" && s.store.Address != p.Address,
 		members: 1 + len(members), running: 1, listed: 1,
 		recovered: formerPeer && (f.GetRecoveredFrom() == s.store.Cluster || declaredLost),
-		expected:  slices.ContainsFunc(registry, func(n kv.NodeInfo) bool { return n.Address == h.address && !n.Replaced }),
-	}
-	if r := h.running.Load(); r != nil {
-		e.serving = h.coreSilent(r) == ""
+		expected:  slices.ContainsFunc(registry, func(n kv.NodeInfo) bool { return n.Address == p.Address && !n.Replaced }),
 	}
 	for _, n := range members {
 		if slices.ContainsFunc(s.peers, func(r respondent) bool { return r.id() == n.ID && r.GetRunning() }) {
@@ -99,7 +92,7 @@ func (h *Host) encounter(ctx context.Context, s *survey, f respondent) encounter
 			e.taken++
 		}
 	}
-	seen := map[string]bool{h.address: true}
+	seen := map[string]bool{p.Address: true}
 	for _, address := range join {
 		in := s.answers[address]
 		if in != nil {
@@ -108,35 +101,31 @@ func (h *Host) encounter(ctx context.Context, s *survey, f respondent) encounter
 		if seen[address] {
 			continue
 		}
-		if seen[address], e.listed = true, e.listed+1; in.GetClusterId() == f.GetClusterId() {
+		seen[address] = true
+		e.listed++
+		if in.GetClusterId() == f.GetClusterId() {
 			e.theirs++
 		}
 	}
 	// An etcd member's list describes its first start, and is no request to join.
-	e.joinsIt = e.theirs > 0 && e.theirs == e.listed-1 && !h.options.EtcdMember
+	e.joinsIt = e.theirs > 0 && e.theirs == e.listed-1 && !p.EtcdMember
 	return e
 }
 
-// foreigners holds the alarms about nodes of other clusters. It is safe for concurrent use.
+// foreigners holds the alarms about nodes of other clusters.
 type foreigners struct {
-	log hclog.Logger
+	log Logger
 
-	mu     sync.Mutex
-	at     map[string]string    // the text of the alarm, by address
-	called map[string]time.Time // the last call from another copy of this cluster, by address
+	at     map[string]string        // the text of the alarm, by address
+	called map[string]time.Duration // the last call from another copy of this cluster, by address
 }
 
 // callerSilence is how long the alarm for a caller lasts. It covers several of the caller's surveys.
 const callerSilence = 5 * surveyEvery
 
 // noteCaller raises the alarm for a caller whose address this node's surveys may not include.
-func (f *foreigners) noteCaller(s *Store, in *introduction) {
-	f.mu.Lock()
-	if f.called == nil {
-		f.called = map[string]time.Time{}
-	}
-	f.called[in.GetAddress()] = time.Now()
-	f.mu.Unlock()
+func (f *foreigners) noteCaller(s *Store, in *introduction, now time.Duration) {
+	f.called[in.GetAddress()] = now
 	f.note(s, in.GetAddress(), in)
 }
 
@@ -147,8 +136,6 @@ func (f *foreigners) note(s *Store, address string, in *introduction) {
 		cluster = "a copy of this cluster"
 	}
 	text := fmt.Sprintf("the data directory at %s belongs to %s, and is kept; start that node on the right or an empty directory, or correct --join", address, cluster)
-	f.mu.Lock()
-	defer f.mu.Unlock()
 	if f.at[address] != text {
 		f.at[address] = text
 		f.log.Warn("ignoring a node of another cluster", "error", text)
@@ -157,51 +144,45 @@ func (f *foreigners) note(s *Store, address string, in *introduction) {
 
 // update applies a survey of the addresses without a link. A foreign node usually exits, so the alarm
 // for a member's address lasts until that member is back or removed.
-func (f *foreigners) update(s *survey) {
+func (f *foreigners) update(s *survey, now time.Duration) {
 	for _, x := range s.foreign {
 		f.note(s.store, x.at, x.introduction)
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	maps.DeleteFunc(f.called, func(_ string, at time.Time) bool { return time.Since(at) > callerSilence })
+	maps.DeleteFunc(f.called, func(_ string, at time.Duration) bool { return now-at > callerSilence })
 	maps.DeleteFunc(f.at, func(address, _ string) bool {
 		in, unlinked := s.answers[address]
 		if in == nil {
-			return f.called[address].IsZero() && (!unlinked || !isMemberAddress(s.store, address))
+			_, calls := f.called[address]
+			return !calls && (!unlinked || !isMemberAddress(s.store, address))
 		}
 		return !isForeign(s.store, in)
 	})
 }
 
-// check is a health check that reports the alarms.
-func (f *foreigners) check() (problems []kv.Problem) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+// Problems returns the alarms about nodes of other clusters.
+func (p *Process) Problems() (problems []kv.Problem) {
+	f := &p.foreigners
 	for _, address := range slices.Sorted(maps.Keys(f.at)) {
 		problems = append(problems, kv.Problem{Sort: kv.ProblemForeign, Text: f.at[address]})
 	}
 	return problems
 }
 
-func isMemberAddress(s *Store, address string) bool {
-	return slices.ContainsFunc(otherMembers(s), func(n kv.NodeInfo) bool { return n.Address == address })
-}
-
 // ignoreStrays treats as absent the responders whose cluster a node must not join at its first start.
 // tied reports that several clusters have the most responders.
-func (b *bootstrapper) ignoreStrays(heard []*introduction) (_ []*introduction, tied bool) {
-	answers, _ := b.distinct(heard)
+func (p *Process) ignoreStrays(heard []*introduction) (_ []*introduction, tied bool) {
+	answers, _ := p.distinct(heard)
 	clusters := map[uint64][]*introduction{}
 	for _, a := range answers {
 		if id := a.GetClusterId(); id != 0 {
 			clusters[id] = append(clusters[id], a)
 		}
 	}
-	restored := b.restored([]*introduction{b.introduce(nil)}) > 0
+	restored := p.restored([]*introduction{p.introduce(nil)}) > 0
 	var chosen uint64
 	for id, nodes := range clusters {
 		switch {
-		case restored && 2*len(nodes) < len(b.join) && b.restored(nodes) == 0: // a minority with the old data
+		case restored && 2*len(nodes) < len(p.Join) && p.restored(nodes) == 0: // a minority with the old data
 		case len(nodes) > len(clusters[chosen]):
 			chosen, tied = id, false
 		case len(nodes) == len(clusters[chosen]):

@@ -1,11 +1,9 @@
-package host
+package lifecycle
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -15,10 +13,10 @@ type snapshotFounding string
 
 var errNotImported = errors.New("the cluster did not import this snapshot")
 
-func (f snapshotFounding) Offer() []byte         { return []byte(f) }
-func (f snapshotFounding) AgreeToRestore() error { return nil }
+func (f snapshotFounding) Offer() []byte             { return []byte(f) }
+func (f snapshotFounding) AgreeToRestore(Task) error { return nil }
 
-func (f snapshotFounding) Agree(_ [][]byte, formed bool) error {
+func (f snapshotFounding) Agree(_ Task, _ [][]byte, formed bool) error {
 	if formed {
 		return errNotImported
 	}
@@ -30,16 +28,10 @@ func (f snapshotFounding) Restored(offers [][]byte) int {
 }
 
 // restore starts one of three restored nodes, whose wait for the others is over.
-func (v *village) restore(address string, snapshot snapshotFounding) *bootstrapper {
-	b := v.start(v.t.TempDir(), address, "a:1", "b:1", "c:1")
-	b.founding = snapshot
-	b.majority.Store(new(time.Now().Add(-absentWait)))
-	b.admin = func(ctx context.Context, at string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
-		if q.Topology == nil {
-			return v.admin(ctx, at, q)
-		}
-		return &kv.AdminResponse{Topology: &kv.Topology{Nodes: v.nodes[at].dir.Current().Peers}}, nil
-	}
+func (v *village) restore(address string, snapshot snapshotFounding) *villager {
+	b := v.start(v.empty(), address, "a:1", "b:1", "c:1")
+	b.Founding = snapshot
+	b.founder.majority, b.founder.majoritySince = true, v.now-absentWait
 	return b
 }
 
@@ -53,40 +45,40 @@ func TestRestoredMinorityWaits(t *testing.T) {
 // TestRestoredMajority starts the third node while the other two are founding their cluster.
 func TestRestoredMajority(t *testing.T) {
 	v := newVillage(t)
-	begin := func(b *bootstrapper) {
-		if err := b.step(t.Context()); err != nil || !b.dir.Current().Forming() {
-			t.Fatalf("%s is not founding a cluster: %v", b.address, err)
+	begin := func(b *villager) {
+		if err := b.step(b); err != nil || !b.store.Forming() {
+			t.Fatalf("%s is not founding a cluster: %v", b.Address, err)
 		}
 	}
 	b, c := v.restore("b:1", "x"), v.restore("c:1", "x")
 	begin(b)
 	a := v.restore("a:1", "x")
 	begin(a)
-	if !steps(t, a, b, c) || a.dir.Current().Cluster != b.dir.Current().Cluster || v.joins != 1 {
-		t.Fatalf("a has %v, b has %v, and c has %v", a.dir.Current(), b.dir.Current(), c.dir.Current())
+	if !steps(t, a, b, c) || a.store.Cluster != b.store.Cluster || v.joins != 1 {
+		t.Fatalf("a has %v, b has %v, and c has %v", a.store, b.store, c.store)
 	}
-	v.stop(c)
-	if err := v.restore("c:1", "x").step(t.Context()); !errors.Is(err, errNotImported) {
+	c = v.restore("c:1", "x")
+	if err := c.step(c); !errors.Is(err, errNotImported) {
 		t.Errorf("a second restore of a founder: %v", err)
 	}
 }
 
 // restoreFive starts the restored nodes a to e. run makes only the nodes in reachable respond, and takes
 // a step at each node in order.
-func (v *village) restoreFive() (nodes map[rune]*bootstrapper, run func(reachable, order string)) {
+func (v *village) restoreFive() (nodes map[rune]*villager, run func(reachable, order string)) {
 	all := []string{"a:1", "b:1", "c:1", "d:1", "e:1"}
-	nodes = map[rune]*bootstrapper{}
+	nodes = map[rune]*villager{}
 	for _, address := range all {
 		b := v.restore(address, "x")
-		b.join, nodes[rune(address[0])] = all, b
+		b.Join, nodes[rune(address[0])] = all, b
 	}
 	return nodes, func(reachable, order string) {
 		clear(v.nodes)
 		for _, name := range reachable {
-			v.nodes[nodes[name].address] = nodes[name]
+			v.nodes[nodes[name].Address] = nodes[name]
 		}
 		for _, name := range order {
-			if err := nodes[name].step(v.t.Context()); err != nil {
+			if err := nodes[name].step(nodes[name]); err != nil {
 				v.t.Fatal(err)
 			}
 		}
@@ -103,11 +95,11 @@ func TestOverlappingMajorities(t *testing.T) {
 	run("abd", "baa")
 	v.deaf["d:1"] = false
 	run("cde", "c")
-	if !nodes['b'].dir.Current().IsMember() || !nodes['c'].dir.Current().IsMember() {
+	if !nodes['b'].store.IsMember() || !nodes['c'].store.IsMember() {
 		t.Fatal("b has not accepted the list of a, or c has not founded its cluster")
 	}
 	run("abd", "aaa")
-	if s := nodes['a'].dir.Current(); s.IsMember() {
+	if s := nodes['a'].store; s.IsMember() {
 		t.Errorf("a is node %d of a second cluster, although d has not accepted its list", s.Node)
 	}
 }
@@ -119,11 +111,11 @@ func TestFullListComesBack(t *testing.T) {
 	run("cde", "edc")
 	run("abcde", "baa")
 	run("abcde", "c")
-	if !nodes['b'].dir.Current().IsMember() || !nodes['c'].dir.Current().IsMember() {
+	if !nodes['b'].store.IsMember() || !nodes['c'].store.IsMember() {
 		t.Fatal("b has not accepted the list of a, or c has not founded its cluster")
 	}
 	run("abcde", "aaa")
-	if a, c := nodes['a'].dir.Current(), nodes['c'].dir.Current(); a.Cluster != c.Cluster {
+	if a, c := nodes['a'].store, nodes['c'].store; a.Cluster != c.Cluster {
 		t.Errorf("a is node %d of cluster %x, want a node of cluster %x", a.Node, a.Cluster, c.Cluster)
 	}
 }
@@ -152,22 +144,17 @@ func TestStepKeepsAnAcceptedList(t *testing.T) {
 			t.Fatal("b and c have not founded a cluster")
 		}
 		a := v.restore("a:1", "x")
-		update := func(change func(*Store)) {
-			if err := a.dir.Update(change); err != nil {
-				t.Fatal(err)
-			}
-		}
-		founders := []kv.NodeInfo{{ID: 1, Nonce: a.dir.Current().Nonce}, {ID: 2, Nonce: b.dir.Current().Nonce}}
+		founders := []kv.NodeInfo{{ID: 1, Nonce: a.store.Nonce}, {ID: 2, Nonce: b.store.Nonce}}
 		if forming {
-			update(func(s *Store) { s.Cluster, s.Founders = accepted, founders })
+			a.store.Cluster, a.store.Founders = accepted, founders
 		}
-		a.founding = interruptedFounding{"x", func() {
-			update(func(s *Store) { becomeFounder(s, accepted, founders) })
+		a.Founding = interruptedFounding{"x", func() {
+			becomeFounder(a.store, accepted, founders)
 		}}
-		if err := a.step(t.Context()); err != nil {
+		if err := a.step(a); err != nil {
 			t.Fatal(err)
 		}
-		if s := a.dir.Current(); s.Cluster != accepted || s.Node != 1 {
+		if s := a.store; s.Cluster != accepted || s.Node != 1 {
 			t.Errorf("%s: a is node %d of cluster %x, want node 1 of cluster %x", name, s.Node, s.Cluster, accepted)
 		}
 	}

@@ -1,0 +1,121 @@
+package host
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/internal/cadence"
+	"github.com/kvd-db/kvd/internal/dial"
+	"github.com/kvd-db/kvd/internal/lifecycle"
+	"github.com/kvd-db/kvd/internal/witness"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// life runs the tasks of a lifecycle.Process on goroutines, one at a time.
+type life struct {
+	// mu is held by the running task, and never while it waits or does I/O. Links lock it while they hold
+	// locks of their own, so the running task must not take those.
+	mu      sync.Mutex
+	process *lifecycle.Process
+	woken   chan struct{} // closed and replaced by machine.Wake
+}
+
+// lifecycleConfig describes this process, which advertises the given address.
+func (h *Host) lifecycleConfig(address string) lifecycle.Config {
+	o := &h.options
+	c := lifecycle.Config{
+		Machine: machine{h}, Node: &nodeParts{host: h}, Addresses: h.addresses.book, Log: o.Log, RareLog: h.retryLog,
+		Data: h.dir.Path(), Address: address, Join: o.joinList(), Locality: o.Locality,
+		RecoveredFrom: formerCluster(h.dir), VersionMax: o.ClusterVersionMax,
+		Fresh: h.dir.Fresh(), AssumeSelf: o.Network.AssumeSelf, EtcdMember: o.EtcdMember,
+		Embedded: o.embedded, Portless: o.portless(), NoAdmin: o.Admin == nil,
+	}
+	if o.Founding != nil {
+		c.Founding = founding{o.Founding}
+	}
+	return c
+}
+
+// decide calls methods of the process that do not wait.
+func (h *Host) decide(f func(*lifecycle.Process)) {
+	h.life.mu.Lock()
+	defer h.life.mu.Unlock()
+	f(h.life.process)
+}
+
+// runTask runs f as a task of the process, which is stopped when ctx is done.
+func (h *Host) runTask(ctx context.Context, f func(*lifecycle.Process, task) error) (err error) {
+	h.decide(func(p *lifecycle.Process) { err = f(p, task{host: h, ctx: ctx}) })
+	return err
+}
+
+// AwaitRemoval blocks until the cluster has removed or replaced this node, and then returns a
+// kv.Denied error. If ctx is done first, it returns the context's error. The cluster sends nothing
+// to a removed node, so AwaitRemoval polls. Call it after Start.
+func (h *Host) AwaitRemoval(ctx context.Context) error {
+	if err := h.runTask(ctx, func(p *lifecycle.Process, t task) error { return p.AwaitRemoval(t) }); err != nil {
+		return err
+	}
+	return ctx.Err()
+}
+
+// Awaited returns the addresses in Options.Join that did not respond to the latest query. It
+// returns nil once this node belongs to a cluster.
+func (h *Host) Awaited() (addresses []string) {
+	h.decide(func(p *lifecycle.Process) { addresses = p.Awaited() })
+	return addresses
+}
+
+// checkForeigners is a health check that reports nodes of other clusters.
+func (h *Host) checkForeigners() (problems []kv.Problem) {
+	h.decide(func(p *lifecycle.Process) { problems = p.Problems() })
+	return problems
+}
+
+// machine implements lifecycle.Machine.
+type machine struct{ host *Host }
+
+func (machine) Now() time.Duration                 { return cadence.Elapsed() }
+func (machine) RandomID() uint64                   { return datadir.RandomID() }
+func (machine) Confirmed(address string) bool      { return dial.Current(address) }
+func (m machine) Fail(err error)                   { m.host.fail(err) }
+func (m machine) Store() *Store                    { return m.host.dir.Current() }
+func (m machine) Witness(use func(*witness.State)) { m.host.dir.Witness.Use(use) }
+
+func (m machine) Wake() {
+	close(m.host.life.woken)
+	m.host.life.woken = make(chan struct{})
+}
+
+// IsLocal accepts the port on which the node listens, together with the host that it was told to listen
+// on, a name of this machine, or one of its IP addresses.
+func (m machine) IsLocal(address string) bool {
+	host, port, _ := net.SplitHostPort(address)
+	given, _, _ := net.SplitHostPort(m.host.options.Listen)
+	_, listens, _ := net.SplitHostPort(m.host.ListenAddress())
+	if port != listens {
+		return false
+	}
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return isOwnIP(ip)
+	}
+	machine, _ := os.Hostname() // on error, this name is empty
+	label := func(name string) string { return strings.ToLower(strings.Split(name, ".")[0]) }
+	return host == "" || host == given || label(host) == "localhost" || label(host) == label(machine)
+}
+
+func isOwnIP(ip netip.Addr) bool {
+	own, _ := net.InterfaceAddrs() // on error, only the addresses below are known
+	for _, a := range own {
+		if n, ok := a.(*net.IPNet); ok && n.IP.Equal(ip.AsSlice()) {
+			return true
+		}
+	}
+	return ip.IsLoopback() || ip.IsUnspecified()
+}
