@@ -172,7 +172,7 @@ WEED ?= weed
 test-s3: ## test backups against SeaweedFS on loopback, with faults; needs its program WEED
 	KVD_TEST_WEED=$(WEED) $(TEST) -count=1 -parallel 4 -timeout 20m -run '^TestS3$$' ./test/backup $(ARGS)
 
-bench-backup: ## measure the data at risk, the cost of a follower, and the speed and memory of a restore; needs WEED and 30 GB of disk
+bench-backup: ## measure the data at risk, the cost of a continuous backup, and the speed and memory of a restore; needs WEED and 30 GB of disk
 	KVD_TEST_WEED=$(WEED) $(GO) test -run '^$$' -bench '^BenchmarkS3' -benchtime 1x -timeout 2h -v ./test/backup -megabytes 2000 -rounds $(ROUNDS)
 
 # Each of these checkers runs with the production values first, and then with limits that its seeds shrink.
