@@ -24,6 +24,10 @@
 // client, validates the reads at commit time, and runs the function again after a conflict. A
 // transaction that spans several partitions is decided by one of them, its anchor partition.
 //
+// A program with its own retry loop calls [Client.Begin] once, and [Tx.Again] for each retry. Slow
+// transactions need [WithProtection]. docs/build/layers.md shows both, and the module versions that
+// importing this package raises.
+//
 // # Groups, elections and locks
 //
 // Cooperating processes can discover each other in a [Group], elect a leader, or share a [Lock]:
@@ -39,8 +43,9 @@
 // # Guarantees
 //
 //   - A call returns when its context ends, or after 10 seconds if the context has no deadline.
-//     Elect, Lock and Watch have no such default, and Update retries until its context ends or
-//     WithMaxAttempts is reached.
+//     Elect, Lock and Watch have no such default. In a transaction, it applies to each request.
+//     Update retries conflicts without a limit, but waits out an outage only until a deadline that
+//     its context sets.
 //   - A transaction reads one consistent state. Its writes are applied atomically and exactly once,
 //     or not at all, across any partitions and keyspaces.
 //   - A single write is a transaction of its own and is executed at most once, even if messages are

@@ -15,8 +15,9 @@ type sentinel string
 func (e sentinel) Error() string { return string(e) }
 
 // These sentinel errors are for use with errors.Is. The returned error usually has more detail, and
-// kv.KindOf returns its kind. An error caused by an expired deadline also matches
-// context.DeadlineExceeded, so test for ErrAmbiguous first.
+// kv.KindOf returns its kind. ErrNotFound has no kind, so kv.KindOf reports kv.Internal for it. An
+// error caused by an expired deadline also matches context.DeadlineExceeded, so test for
+// ErrAmbiguous first.
 const (
 	ErrNotFound    = sentinel("kv: key not found")
 	ErrNoKeyspace  = sentinel("kv: no such keyspace")

@@ -120,7 +120,7 @@ func (t *Tx) Attempt() int { return t.number }
 // fixes that state as a first read does. Pass the result to At to read the same state elsewhere, without
 // the transaction's own writes. Those get a later timestamp at the commit.
 //
-// Transactions can share a timestamp, so it is not a unique ID.
+// Transactions can share a timestamp, so it is not a unique ID. Append Tx.ID to make one.
 func (t *Tx) Timestamp(ctx context.Context) (_ Timestamp, failure error) {
 	ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "timestamp", Keyspace: t.space.name, Within: t.within}, nil)
 	defer call.end(&failure)

@@ -26,6 +26,9 @@ const (
 // If fn returns an error, the transaction is rolled back and the error is returned unchanged. A
 // panic also rolls back, and is propagated. If the context ends before the outcome of the commit is
 // known, the error is an *AmbiguousError.
+//
+// Update does not retry a request that has timed out, which takes 10 seconds if the context has no
+// deadline. To wait out a longer outage, set a deadline.
 func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, tx *Tx) error, opts ...TxOption) (Commit, error) {
 	c = c.bind(ctx)
 	r, id := newRun(c, opts, true)
@@ -67,7 +70,8 @@ func UpdateValue[T any](ctx context.Context, c *Client, fn func(ctx context.Cont
 }
 
 // Begin starts a transaction that the caller must end with Commit or Rollback. Conflicts are not
-// retried. Prefer Update wherever the transaction fits in a function.
+// retried: after one, continue with Tx.Again, because a new Begin loses the transaction's age.
+// Prefer Update wherever the transaction fits in a function.
 func (c *Client) Begin(ctx context.Context, opts ...TxOption) (*Tx, error) {
 	c = c.bind(ctx)
 	switch {

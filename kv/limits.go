@@ -7,7 +7,7 @@ const (
 	KeyBytesMax          = 8 << 10  // length of a user key
 	ValueBytesMax        = 8 << 20  // length of a value
 	CommitBytesMax       = 64 << 20 // total size of the keys and values of one commit
-	CommitKeysMax        = 100_000  // keys read and written by one commit
+	CommitKeysMax        = 100_000  // reads plus writes of one commit
 	ScanPageBytesMax     = 4 << 20  // total size of the keys and values in one scan response
 	ScanPageKeysMax      = 100_000  // keys in one scan response
 	GetManyKeysMax       = 10_000   // keys of one GetMany in one partition

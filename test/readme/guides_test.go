@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
+	"github.com/kvd-db/kvd/client/tuple"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -70,7 +72,7 @@ func TestProductionPage(t *testing.T) {
 func TestGuidesShowTestedCode(t *testing.T) {
 	tested, shown := readFile(t, "test/readme/snippets_test.go"), ""
 	goBlock := regexp.MustCompile("(?s)```go\n(.*?)```")
-	for _, name := range append([]string{"README.md"}, guides...) {
+	for _, name := range append([]string{"README.md", "docs/build/layers.md"}, guides...) {
 		for _, block := range goBlock.FindAllStringSubmatch(readFile(t, name), -1) {
 			shown += block[1]
 			if !strings.Contains(tested, block[1]) {
@@ -92,6 +94,7 @@ func TestGuideCode(t *testing.T) {
 	t.Run("a resumed watch counts each order once", func(t *testing.T) { checkCount(t, c) })
 	t.Run("a key ends with its lease", func(t *testing.T) { checkLease(t, c) })
 	t.Run("a former owner cannot publish", func(t *testing.T) { checkFence(t, c) })
+	t.Run("a layer's retry writes one log entry", func(t *testing.T) { checkRetry(t, c) })
 }
 
 // awaitValue waits until a key has a value. The empty string stands for a missing key.
@@ -186,4 +189,45 @@ func checkFence(t *testing.T, c *client.Client) {
 		t.Errorf("the former owner got %v, want ErrFenced", err)
 	}
 	awaitValue(t, c, "report", "new")
+}
+
+func checkRetry(t *testing.T, c *client.Client) {
+	ctx, contended, attempts := t.Context(), []byte("contended"), 0
+	work := func(tx *client.Tx) error {
+		attempts = tx.Attempt()
+		key, err := logKey(ctx, tx)
+		must(t, err)
+		tx.Put(key, nil)
+		_, err = tx.GetMany(ctx, contended)
+		if err == nil && attempts == 1 {
+			_, err = c.Put(ctx, contended, []byte("changed"))
+		}
+		return err
+	}
+	must(t, transact(ctx, c, work))
+	entries := 0
+	for _, err := range c.Scan(ctx, tuple.Sub("log").Range()) {
+		must(t, err)
+		entries++
+	}
+	if attempts != 2 || entries != 1 {
+		t.Errorf("%d attempts wrote %d entries, want 2 and 1", attempts, entries)
+	}
+}
+
+// TestReplacedModulesAreUnused checks the manual's reason why its replace lines are safe.
+func TestReplacedModulesAreUnused(t *testing.T) {
+	list := exec.CommandContext(t.Context(), "go", "list", "-deps", "./client", "./client/kvtest", "./embedded")
+	list.Dir = "../.."
+	imported, err := list.Output()
+	must(t, err)
+	lines := regexp.MustCompile(`(?m)^replace (\S+) `).FindAllStringSubmatch(readFile(t, "docs/build/layers.md"), -1)
+	if len(lines) == 0 {
+		t.Error("docs/build/layers.md has no replace line")
+	}
+	for _, line := range lines {
+		if strings.Contains(string(imported), line[1]) {
+			t.Errorf("a package for programs imports %s, which the manual lets them replace", line[1])
+		}
+	}
 }

@@ -130,3 +130,26 @@ func rename(ctx context.Context, c *client.Client, from, to []byte) error {
 	})
 	return err
 }
+
+func transact(ctx context.Context, c *client.Client, work func(*client.Tx) error) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // the longest outage to wait for
+	defer cancel()
+	tx, err := c.Begin(ctx, client.WithProtection(5*time.Second))
+	for err == nil {
+		if err = work(tx); err == nil {
+			_, err = tx.Commit(ctx)
+		}
+		if !errors.Is(err, client.ErrConflict) {
+			_ = tx.Rollback(ctx) // has no effect after a commit
+			return err
+		}
+		tx, err = tx.Again(ctx)
+	}
+	return err
+}
+
+func logKey(ctx context.Context, tx *client.Tx) ([]byte, error) {
+	at, err := tx.Timestamp(ctx)
+	id := tx.ID()
+	return tuple.Sub("log").Pack(tuple.Tuple{uint64(at), id[:]}), err
+}
