@@ -107,7 +107,8 @@ func fullDisk(t *testing.T, engineMayFill bool, flags ...string) {
 	}
 	if engineMayFill {
 		// A write is acknowledged once it is in the log. The engine may have had no space to apply the
-		// last few, and reads of those wait for space (docs/roadmap.md). They are checked below.
+		// last few, and reads of those wait for space (docs/design/storage.md#limits).
+		// They are checked below.
 		readFlood(t, one, taken/2)
 	} else {
 		readFlood(t, one, taken)
