@@ -42,7 +42,7 @@ func runInOwnNetwork(m *testing.M) (code int, err error) {
 			return 0, fmt.Errorf("%s is set, but this process has no network of its own: unset it", outerVariable)
 		}
 		hub, err = os.Open(threadNetwork)
-		if err = errors.Join(err, raiseLoopback()); err != nil {
+		if err = errors.Join(err, RaiseLoopback()); err != nil {
 			return 0, err
 		}
 		return m.Run(), nil

@@ -21,7 +21,7 @@ func newNamespace(t testing.TB) (inside func(func())) {
 			return err
 		}
 		namespace, err = os.Open(threadNetwork)
-		return errors.Join(err, raiseLoopback())
+		return errors.Join(err, RaiseLoopback())
 	})
 	if errors.Is(err, unix.EPERM) {
 		t.Skip("network namespaces need root with CAP_SYS_ADMIN")
@@ -60,7 +60,8 @@ func keepNamespace(f func() error) (err error) {
 	return f()
 }
 
-func raiseLoopback() error {
+// RaiseLoopback brings up the loopback device of the calling thread's network namespace.
+func RaiseLoopback() error {
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err

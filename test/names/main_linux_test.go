@@ -26,7 +26,7 @@ var inside = flag.Bool("inside", false, "this process has its own namespaces; on
 func isolate(t *testing.T) *testdns.Server {
 	if *inside {
 		private := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, "") // no mount may reach the machine
-		if err := errors.Join(private, raiseLoopback()); err != nil {
+		if err := errors.Join(private, cluster.RaiseLoopback()); err != nil {
 			t.Fatal(err)
 		}
 		replaceFile(t, "/etc/resolv.conf", "nameserver 127.0.0.1\nsearch .\noptions timeout:12 attempts:1\n")
@@ -57,20 +57,6 @@ func replaceFile(t *testing.T, path, content string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(path, unix.MNT_DETACH) })
-}
-
-func raiseLoopback() error {
-	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(socket)
-	request, err := unix.NewIfreq("lo")
-	if err != nil {
-		return err
-	}
-	request.SetUint16(unix.IFF_UP)
-	return unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, request)
 }
 
 // named prepares nodes that advertise names for 127.0.0.1.
