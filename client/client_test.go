@@ -233,11 +233,18 @@ func TestScanBrokenOff(t *testing.T) {
 			}
 		})
 		ends = nil
+		read, enough := 0, 6 // half of a first page must be consumed
+		if name == "hashes" {
+			enough *= 7
+		}
 		for p, err := range c.Scan(t.Context(), client.All()) {
-			if err != nil || string(p.Key) != "k00" {
-				t.Fatalf("%s: the first key is %q, %v", name, p.Key, err)
+			if err != nil || string(p.Key) != fmt.Sprintf("k%02d", read) {
+				t.Fatalf("%s: key %d is %q, %v", name, read, p.Key, err)
 			}
-			break
+			read++
+			if read == enough {
+				break
+			}
 		}
 		if n := canceled.Swap(0); n == 0 || len(ends) != 1 || ends[0] != nil {
 			t.Errorf("%s: the scan canceled %d requests, and ended with %v", name, n, ends)

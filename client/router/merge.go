@@ -127,8 +127,8 @@ func (s *Scan) settle() *kv.Error {
 		if err := c.fill(); err != nil {
 			return err
 		}
-		c.maybePrefetch()
 	}
+	c.maybePrefetch()
 	s.moved = false
 	if len(c.rows) == 0 {
 		heap.Pop(&s.heap)
@@ -142,7 +142,7 @@ func (s *Scan) settle() *kv.Error {
 func (s *Scan) begin() *kv.Error {
 	for _, span := range s.router.spans(&s.query) {
 		if !span.IsEmpty() {
-			s.all = append(s.all, &cursor{scan: s, rest: span})
+			s.all = append(s.all, &cursor{scan: s, rest: span, small: s.query.Limit == 0})
 		}
 	}
 	ok, err := s.beginNewest()

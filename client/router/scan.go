@@ -27,6 +27,23 @@ type ScanQuery struct {
 // times with 128 KiB pages.
 const scanPageBytes = 128 << 10
 
+// A scan without a limit may be abandoned after a few rows, so its first page is small. The buckets
+// of a hash keyspace share that page, down to a minimum for each. Only one page is small, because
+// each further step would cost all longer scans another round trip.
+const (
+	firstPageBytes       = 16 << 10
+	firstBucketPageBytes = 4 << 10
+)
+
+// smallPageBytes returns the size of the first page of a span, if the query has no limit.
+func (q *ScanQuery) smallPageBytes() int {
+	n := firstPageBytes
+	if q.Keyspace.Scheme == kv.SchemeHash {
+		n = max(firstBucketPageBytes, n/q.Keyspace.Partitions)
+	}
+	return min(n, q.pageBytes())
+}
+
 // pageBytes returns the size of the query's pages. The buckets of a hash keyspace share one large
 // page, because their pages are in memory together.
 func (q *ScanQuery) pageBytes() int {
@@ -143,6 +160,11 @@ type cursor struct {
 	next  fetch // next.call is nil if no request is in flight
 	ahead lookahead
 
+	// small is set until a scan without a limit has received rows of this span.
+	small bool
+	// prefetchAt is the number of rows left in rows at which the next page is requested.
+	prefetchAt int
+
 	newest []kv.Row // rows read so far by a scan of the newest versions
 	unread kv.Span  // the part of the span after the rows in newest
 }
@@ -154,6 +176,9 @@ func (c *cursor) start() { c.prepare().Start(c.scan.ctx) }
 func (c *cursor) prepare() *ClientCall {
 	s := c.scan
 	c.next = s.router.prepareFetch(&s.query, c.rest, s.at, s.pageRows(), false)
+	if c.small {
+		c.next.call.Op.Request.Scan.Bytes = s.query.smallPageBytes()
+	}
 	s.pagesInFlight++
 	return c.next.call
 }
@@ -185,7 +210,10 @@ func (c *cursor) finish() *kv.Error {
 	if p.err != nil {
 		return p.err
 	}
-	c.rows, c.rest = p.rows, p.rest
+	c.rows, c.rest, c.prefetchAt = p.rows, p.rest, len(p.rows)
+	if c.small && len(c.rows) > 0 {
+		c.small, c.prefetchAt = false, len(c.rows)/2 // the caller may stop before that
+	}
 	if c.ahead.emptyPages++; len(c.rows) > 0 {
 		c.ahead.emptyPages = 0
 	}
@@ -210,9 +238,9 @@ func (c *cursor) fill() *kv.Error {
 	return nil
 }
 
-// maybePrefetch prefetches the next page if it is likely to be needed.
+// maybePrefetch prefetches the next page if it is due, and likely to be needed.
 func (c *cursor) maybePrefetch() {
-	if c.scan.wantsMore(len(c.rows)) {
+	if len(c.rows) == c.prefetchAt && c.scan.wantsMore(len(c.rows)) {
 		c.prefetch()
 	}
 }

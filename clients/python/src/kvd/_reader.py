@@ -24,6 +24,7 @@ from ._types import (
     to_range,
 )
 
+_FIRST_PAGE_ROWS = 100  # without a limit, the caller may stop after a few rows
 _PAGE_ROWS_MAX = 1000
 
 
@@ -136,7 +137,7 @@ class Reader:
         self, method: str, segments: list[Data], fields: Json, name: str, first: int | None
     ) -> Iterator[Json]:
         """Yield the rows of all pages. first is the number of rows that are probably needed."""
-        fields = fields | {"at": self._at, "limit": min(first or _PAGE_ROWS_MAX, _PAGE_ROWS_MAX)}
+        fields = fields | {"at": self._at, "limit": min(first or _FIRST_PAGE_ROWS, _PAGE_ROWS_MAX)}
         while True:
             page = self._page(method, path(self._keyspace, *segments), fields)
             yield from page[name]
