@@ -60,9 +60,9 @@ func overflows(a, b int64) bool {
 // overlay holds a transaction's uncommitted writes in one keyspace, by user key.
 type overlay struct {
 	writes *btree.BTreeG[*buffered] // nil until the first write
-	// cleared lists the ranges deleted by DeleteRange, sorted and merged. A later write takes
-	// precedence over them. A later Add becomes a Put there, because its result is known.
-	cleared []Range
+	// cleared holds the ranges deleted by DeleteRange. A later write takes precedence over them. A
+	// later Add becomes a Put there, because its result is known.
+	cleared rangeSet
 	fences  map[string]bool // keys passed to Tx.Fence, which no range in cleared contains
 	bytes   int             // total size of the keys and values in writes
 }
@@ -74,7 +74,7 @@ func (o *overlay) find(key []byte) (*buffered, bool) {
 	return o.writes.Get(&buffered{key: key})
 }
 
-func (o *overlay) isCleared(key []byte) bool { return rangesContain(o.cleared, key) }
+func (o *overlay) isCleared(key []byte) bool { return o.cleared.contains(key) }
 
 func (o *overlay) set(b *buffered) {
 	if o.writes == nil {
@@ -154,9 +154,9 @@ func (o *overlay) clear(r Range) {
 			o.set(&buffered{key: b.key, kind: kv.WriteDelete, expect: b.expect})
 		}
 	}
-	o.cleared = mergeRanges(append(o.cleared, r))
+	o.cleared.add(r)
 	for key := range o.fences {
-		o.cleared = withoutKey(o.cleared, []byte(key))
+		o.cleared.remove([]byte(key))
 	}
 }
 
@@ -167,7 +167,7 @@ func (o *overlay) spare(key []byte) {
 		o.fences = map[string]bool{}
 	}
 	o.fences[string(key)] = true
-	o.cleared = withoutKey(o.cleared, key)
+	o.cleared.remove(key)
 }
 
 // in returns the writes in a range, in ascending or, with reverse, descending key order.
@@ -194,62 +194,4 @@ func (o *overlay) count() int {
 		return 0
 	}
 	return o.writes.Len()
-}
-
-// empty reports whether the range contains no key.
-func (r Range) empty() bool { return len(r.End) != 0 && bytes.Compare(r.Start, r.End) >= 0 }
-
-// overlaps reports whether two ranges have a key in common.
-func (r Range) overlaps(o Range) bool {
-	return (len(r.End) == 0 || bytes.Compare(o.Start, r.End) < 0) && (len(o.End) == 0 || bytes.Compare(r.Start, o.End) < 0)
-}
-
-// rangesContain reports whether any of the ranges contains key. The ranges must be sorted and
-// disjoint.
-func rangesContain(all []Range, key []byte) bool {
-	_, found := findRange(all, key)
-	return found
-}
-
-// findRange returns the index of the range that contains key. The ranges must be sorted and disjoint.
-func findRange(all []Range, key []byte) (i int, found bool) {
-	i, found = slices.BinarySearchFunc(all, key, func(r Range, key []byte) int { return bytes.Compare(r.Start, key) })
-	if found || i == 0 {
-		return i, found
-	}
-	end := all[i-1].End
-	return i - 1, len(end) == 0 || bytes.Compare(key, end) < 0
-}
-
-// withoutKey removes a key, which must not be empty, from sorted and disjoint ranges, in place.
-func withoutKey(all []Range, key []byte) []Range {
-	i, found := findRange(all, key)
-	if !found {
-		return all
-	}
-	parts := []Range{{Start: all[i].Start, End: slices.Clone(key)}, {Start: kv.Key(key).Next(), End: all[i].End}}
-	return slices.Replace(all, i, i+1, slices.DeleteFunc(parts, Range.empty)...)
-}
-
-// mergeRanges sorts non-empty ranges and merges those that overlap or touch, in place.
-func mergeRanges(all []Range) []Range {
-	slices.SortFunc(all, func(a, b Range) int { return bytes.Compare(a.Start, b.Start) })
-	n := 0
-	for _, r := range all {
-		if n > 0 {
-			last := &all[n-1]
-			if len(last.End) == 0 {
-				break
-			}
-			if bytes.Compare(r.Start, last.End) <= 0 {
-				if len(r.End) == 0 || bytes.Compare(r.End, last.End) > 0 {
-					last.End = r.End
-				}
-				continue
-			}
-		}
-		all[n] = r
-		n++
-	}
-	return all[:n]
 }

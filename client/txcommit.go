@@ -263,3 +263,13 @@ func (a *attempt) userError(err *kv.Error) *kv.Error {
 	}
 	return err
 }
+
+// sorted returns the attempt's keyspaces, sorted by name.
+func (a *attempt) sorted() []*space {
+	all := make([]*space, 0, len(a.spaces))
+	for _, s := range a.spaces {
+		all = append(all, s)
+	}
+	slices.SortFunc(all, func(a, b *space) int { return bytes.Compare([]byte(a.name), []byte(b.name)) })
+	return all
+}

@@ -78,11 +78,7 @@ func (t *Tx) merge(ctx context.Context, r Range, s *scanSettings) (*merge, error
 	t.mu.Lock()
 	done := t.done
 	m.writes = t.space.writes.in(r, s.reverse)
-	for _, c := range t.space.writes.cleared {
-		if c.overlaps(r) {
-			m.cleared = append(m.cleared, c)
-		}
-	}
+	m.cleared = t.space.writes.cleared.overlapping(r)
 	t.mu.Unlock()
 	if done {
 		return nil, ErrTxDone
@@ -239,63 +235,4 @@ func (m *merge) compare(row []byte) int {
 		return -c
 	}
 	return c
-}
-
-// expand converts the ranges of DeleteRange into deletions of the keys that exist at the
-// transaction's timestamp, and adds the ranges to the read set. The attempt must be closed.
-func (a *attempt) expand(ctx context.Context) *kv.Error {
-	left := kv.CommitKeysMax
-	for _, s := range a.spaces {
-		left -= s.writes.count()
-	}
-	for _, s := range a.sorted() {
-		for _, r := range s.writes.cleared {
-			n, err := a.deleteIn(ctx, s, r, left)
-			if err != nil {
-				return err
-			}
-			left -= n
-			s.reads.noteSpan(r)
-		}
-	}
-	return nil
-}
-
-// deleteIn buffers a deletion for each stored key in r. It fails if there are more than limit.
-func (a *attempt) deleteIn(ctx context.Context, s *space, r Range, limit int) (n int, err *kv.Error) {
-	ks, err := a.view.keyspace(ctx, s.name)
-	if err != nil {
-		return 0, err
-	}
-	q, _ := queryOf(ks, r, &scanSettings{keysOnly: true})
-	q.Urgent = true // the commit waits for the scan, and conflicts with every write meanwhile
-	found, err := a.view.scan(ctx, q)
-	if err != nil {
-		return 0, err
-	}
-	defer found.close()
-	for ; found.more; err = found.advance() {
-		key := slices.Clone(ks.UserKey(found.next.Key))
-		if _, written := s.writes.find(key); written {
-			continue
-		}
-		if n++; n > limit {
-			return n, kv.LimitError("keys of one commit", kv.CommitKeysMax, int64(kv.CommitKeysMax-limit+n), "delete the range in several transactions")
-		}
-		s.writes.set(&buffered{key: key, kind: kv.WriteDelete})
-		if a.anchor == nil {
-			a.anchor = &anchor{space: s, key: key}
-		}
-	}
-	return n, err
-}
-
-// sorted returns the attempt's keyspaces, sorted by name.
-func (a *attempt) sorted() []*space {
-	all := make([]*space, 0, len(a.spaces))
-	for _, s := range a.spaces {
-		all = append(all, s)
-	}
-	slices.SortFunc(all, func(a, b *space) int { return bytes.Compare([]byte(a.name), []byte(b.name)) })
-	return all
 }

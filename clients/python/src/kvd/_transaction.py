@@ -17,6 +17,7 @@ from ._errors import ConflictError, InvalidError
 from ._reader import Reader, key_list, pin
 from ._request import path
 from ._rows import Rows
+from ._sorted import KeySet, RangeSet
 from ._transport import Transport
 from ._types import (
     Data,
@@ -40,11 +41,26 @@ class _Footprint:
     keys: set[bytes] = field(default_factory=set)
     ranges: list[Range] = field(default_factory=list)
     bounded: list[Json] = field(default_factory=list)  # sent first, even if they are overwritten
-    cleared: list[Range] = field(default_factory=list)  # deleted before any other writes
+    cleared: RangeSet = field(default_factory=RangeSet)  # deleted before any other writes
+    clears: int = 0  # how many ranges were added to cleared
     writes: dict[bytes, tuple[Json, ...]] = field(default_factory=dict)
+    written: KeySet = field(default_factory=KeySet)  # the keys of writes
 
     def is_cleared(self, key: bytes) -> bool:
-        return any(key in keys for keys in self.cleared)
+        return key in self.cleared
+
+    def clear(self, keys: Range) -> None:
+        """Delete a range, which must not be empty, and forget the writes that it covers."""
+        self.cleared.add(keys)
+        self.clears += 1
+        kept = []
+        for key in self.written.within(keys):
+            # A deletion by name stays, because the range would spare a fence.
+            if "delete" in self.writes[key][-1]:
+                kept.append(key)
+            else:
+                del self.writes[key]
+        self.written.replace(keys, kept)
 
     def hides(self, key: bytes) -> bool:
         """Report whether the stored value of a key no longer matters."""
@@ -76,9 +92,8 @@ class _State:
 
     def writes(self) -> int:
         """Return the number of buffered writes."""
-        return sum(
-            len(own.cleared) + sum(map(len, own.writes.values())) for own in self.keyspaces.values()
-        )
+        spaces = self.keyspaces.values()
+        return sum(own.clears + sum(map(len, own.writes.values())) for own in spaces)
 
     def note(self, response: Json) -> Json:
         """Record the state that a response was read from, and return the response."""
@@ -199,8 +214,8 @@ class Transaction:
         own = self._own
         if self._state.timestamp is None:
             self._read([])
-        before = _Footprint(cleared=list(own.cleared))
-        before.writes = {key: writes for key, writes in own.writes.items() if key in keys}
+        before = _Footprint(cleared=own.cleared.overlapping(keys))
+        before.writes = {key: own.writes[key] for key in own.written.within(keys)}
         scanner = _Scanner(self._transport, self._keyspace, self._state)
         rows = scanner._scan(keys, page, reverse, keys_only)
         merged = heapq.merge(  # for equal keys, the stored pair comes first
@@ -274,9 +289,11 @@ class Transaction:
         self._write(key, {"delete": True})
 
     def _write(self, key: Data, write: Json) -> None:
-        writes, key = self._own.writes, to_bytes(key)
-        earlier = writes.get(key, ()) if "add" in write or write.get("keep_ttl") else ()
-        writes[key] = (*earlier, write | {"key": key})
+        own, key = self._own, to_bytes(key)
+        if key not in own.writes:
+            own.written.add(key)
+        earlier = own.writes.get(key, ()) if "add" in write or write.get("keep_ttl") else ()
+        own.writes[key] = (*earlier, write | {"key": key})
 
     @checked(keys=KEYS_TO_DELETE)
     def delete_range(self, keys: Data | Range) -> None:
@@ -287,9 +304,7 @@ class Transaction:
         if keys._empty_prefix:
             warn("an empty prefix deletes every key: pass kvd.Range() if that is intended")
         if not keys.empty:
-            own.cleared.append(keys)
-            # A deletion by name stays, because the range would spare a fence.
-            own.writes = {k: w for k, w in own.writes.items() if k not in keys or "delete" in w[-1]}
+            own.clear(keys)
 
     @checked()
     def fence(self, key: Data, owner: Lock | Leadership | int) -> None:
