@@ -11,3 +11,14 @@ const (
 	CopyStopsWitness     Mutant = "CopyStopsWitness"     // one copy that has served stops every witness
 	DisputedCopyRuns     Mutant = "DisputedCopyRuns"     // a served copy runs until a majority refuses it
 )
+
+// Planted bugs of the start of a node (package internal/lifecycle).
+const (
+	AcceptedListDropped Mutant = "AcceptedListDropped" // a step overwrites a list of founders that was accepted meanwhile
+	OwnListAccepted     Mutant = "OwnListAccepted"     // a restored node 1 accepts its own list if that has all members
+	RefuserBelieved     Mutant = "RefuserBelieved"     // a node yields to the refusal of a copy that has grown
+	OwnAddressHidesJoin Mutant = "OwnAddressHidesJoin" // a single node that lists itself and a foreign node starts
+	AnyPeerRecovered    Mutant = "AnyPeerRecovered"    // the copy from before a recovery counts as the recovered cluster
+	LostByPlanOnly      Mutant = "LostByPlanOnly"      // a lost node starts beside survivors that do not state its cluster
+	LoneCopyUnrelated   Mutant = "LoneCopyUnrelated"   // a lone copy starts beside survivors that joined after it was made
+)

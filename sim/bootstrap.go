@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"fmt"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/sim/check"
 )
@@ -31,6 +33,9 @@ func (w *World) form() {
 	w.net = newNetwork(w, w.cfg.Nodes, w.cfg.Network)
 	w.net.quiet = true
 	for _, m := range w.machines {
+		if w.cfg.boots {
+			m.service = service{dir: newDirectory(fmt.Sprint("disk", m.id)), join: addressesOf(w.machines), supervised: true}
+		}
 		if m.dead = !m.founder(); !m.dead {
 			m.start()
 		}
@@ -161,7 +166,7 @@ func (w *World) populate() {
 	}
 	w.recorders()
 	for _, m := range w.machines {
-		if m.founder() {
+		if m.founder() && !w.cfg.boots {
 			m.process.startSweeper()
 		}
 	}

@@ -24,6 +24,10 @@
 // All work on that set's partitions must then progress, and leaders must stop changing
 // (check_lasting.go). Their links are connections that can go through a relay (machine_links.go).
 //
+// Most scenarios hand each machine its identity. In a few, machines start through package lifecycle
+// instead, as in production (machine_host.go). Those named boot have no clients or phases: a script
+// operates a site, on which several clusters and copies of them can run at once (site.go).
+//
 // The prefix of a file's name gives its role:
 //
 //	machine_   the simulated hardware (clock, CPU, disk, network), and the stand-ins for the

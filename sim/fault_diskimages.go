@@ -17,11 +17,10 @@ type image struct {
 	log         *wal.MemFS
 	engine      *mvcc.MemFS
 	incarnation uint64
-	witnessFile []byte
 }
 
 func (m *machine) image() image {
-	i := image{m.logFS.Clone(), mvcc.CrashClone(m.engineFS), m.incarnation, m.witnessFile}
+	i := image{m.logFS.Clone(), mvcc.CrashClone(m.engineFS), m.incarnation}
 	i.log.Crash(m.w.rng, wal.CrashLose)
 	return i
 }
@@ -35,7 +34,6 @@ func (m *machine) restore(i image, d ns) {
 	w.hist.counts["older image"]++
 	m.crash(d)
 	m.logFS, m.engineFS, m.incarnation = i.log, i.engine, i.incarnation
-	m.witnessFile, m.rolledBack = i.witnessFile, true
 }
 
 // loseSegments deletes the log segments starting at from. It does nothing and returns false if no

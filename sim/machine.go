@@ -32,9 +32,11 @@ type machine struct {
 	noTunnels bool  // it refuses to relay for other nodes
 	queries   int64 // number of queries for a relay that it has sent lately
 
-	address     string // set if the machine has taken the address of another
-	witnessFile []byte
-	rolledBack  bool // the disks are an old copy that no witness has refused yet
+	address string // set if the machine has taken the address of another
+
+	// The remaining fields are used only if machines boot through package lifecycle.
+	service service
+	host    *host // nil while no server runs
 }
 
 const (
@@ -71,16 +73,12 @@ func (m *machine) founder() bool { return m.w.cfg.Founders == 0 || int(m.id) <= 
 // start starts a process, which recovers from the machine's disks (rule 52).
 func (m *machine) start() {
 	w := m.w
-	fresh := m.incarnation == 0
-	m.mendEngine()
-	m.incarnation++
-	p := &process{w: w, m: m}
-	p.requests = clientRequests{p: p, open: map[node.RequestID]openRequest{}}
-	p.log.places = map[kv.PartitionID]wal.Position{}
-	if every := m.w.cfg.Disk.LargeEvery; every > 0 {
-		p.treatAsLarge(every)
+	if w.cfg.boots {
+		m.boot()
+		return
 	}
-	p.log.p, p.applier.p, p.readers.p, p.threads.p = p, p, p, p
+	fresh := m.incarnation == 0
+	p := m.newProcess(m.id)
 	m.process, m.down = p, 0
 	w.trace.note(40, uint64(m.id), m.incarnation)
 	w.trace.line("node %d starts, incarnation %d", m.id, m.incarnation)
@@ -89,9 +87,6 @@ func (m *machine) start() {
 	if err != nil {
 		w.unstartable(p, err)
 		return
-	}
-	if w.cfg.witnesses {
-		p.witness = startWitness(p, &boot)
 	}
 	id := node.Identity{Cluster: 1, Node: m.id, Incarnation: m.incarnation, Fresh: fresh, Info: m.info(), Loops: w.loops(), Speaks: m.program.speaks, Versions: m.program.store}
 	for _, o := range w.machines {
@@ -103,6 +98,27 @@ func (m *machine) start() {
 		id.Founders = core.ChooseCore(id.Peers[:cmp.Or(w.cfg.Founders, len(id.Peers))])
 	}
 	id.Peers = slices.DeleteFunc(id.Peers, func(n kv.NodeInfo) bool { return n.ID == m.stranger })
+	p.startLoops(id, boot)
+}
+
+// newProcess returns a process for a node, which has opened nothing yet.
+func (m *machine) newProcess(id kv.NodeID) *process {
+	m.mendEngine()
+	m.incarnation++
+	p := &process{w: m.w, m: m, id: id}
+	p.requests = clientRequests{p: p, open: map[node.RequestID]openRequest{}}
+	p.log.places = map[kv.PartitionID]wal.Position{}
+	if every := m.w.cfg.Disk.LargeEvery; every > 0 {
+		p.treatAsLarge(every)
+	}
+	p.log.p, p.applier.p, p.readers.p, p.threads.p = p, p, p, p
+	return p
+}
+
+// startLoops creates the event loops, and starts them and the threads that work for them.
+func (p *process) startLoops(id node.Identity, boot node.Boot) {
+	w, m := p.w, p.m
+	var err error
 	p.low = node.NewLowWater(id.Loops)
 	for id.Loop = range id.Loops {
 		l := &eventLoop{p: p, index: id.Loop, turned: w.now, inbox: make([][]input, p.from(kv.NodeID(len(w.machines)), 1)+1)}
@@ -132,16 +148,24 @@ func (w *World) loops() int {
 
 // open opens the log and the engine, and loads the node's initial state.
 func (p *process) open(fresh bool) (node.Boot, error) {
-	var boot node.Boot
-	opts := wal.Options{FS: p.m.logFS, Dir: logDir, StoreID: storeID + uint64(p.m.id), SegmentBytes: segmentBytes}
-	openLog := wal.Open
+	recovered, err := p.openLog(storeID+uint64(p.m.id), fresh)
+	if err != nil {
+		return node.Boot{}, err
+	}
+	return p.openEngine(recovered)
+}
+
+func (p *process) openLog(store uint64, fresh bool) (recovered *wal.Recovered, err error) {
+	open := wal.Open
 	if fresh {
-		openLog = wal.Create
+		open = wal.Create
 	}
-	var err error
-	if p.log.log, boot.Log, err = openLog(opts); err != nil {
-		return boot, err
-	}
+	p.log.log, recovered, err = open(wal.Options{FS: p.m.logFS, Dir: logDir, StoreID: store, SegmentBytes: segmentBytes})
+	return recovered, err
+}
+
+func (p *process) openEngine(recovered *wal.Recovered) (node.Boot, error) {
+	boot := node.Boot{Log: recovered}
 	cache := int64(cacheBytes)
 	if p.w.cfg.charged {
 		cache *= 8 // memtables use up the small cache, so that each read decodes its blocks again
@@ -169,16 +193,20 @@ var errStop = fmt.Errorf("stop iterating")
 
 // crash kills the process, simulates a power loss, and restarts the machine after d.
 func (m *machine) crash(d ns) {
-	p := m.process
-	if p == nil || p.dead {
+	p := m.alive()
+	if p == nil && m.host == nil {
 		m.down = max(m.down, m.w.now+d)
 		return
 	}
 	m.w.trace.note(41, uint64(m.id), uint64(d))
 	m.w.trace.line("node %d crashes, for %dms", m.id, d/ms)
 	m.w.hist.counts["crash"]++
-	p.kill()
-	m.powerLoss(p)
+	if m.host != nil {
+		m.host.end()
+	} else {
+		p.kill()
+		m.powerLoss(p)
+	}
 	m.disk.stall = 0
 	m.down = m.w.now + d
 	m.restartLater(d)
@@ -187,7 +215,7 @@ func (m *machine) crash(d ns) {
 func (m *machine) restartLater(d ns) {
 	m.w.after(d, func() {
 		switch {
-		case m.dead || m.process != nil && !m.process.dead:
+		case m.dead || m.alive() != nil || m.host != nil:
 		case m.w.now < m.down:
 			m.restartLater(m.down - m.w.now)
 		default:

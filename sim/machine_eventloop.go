@@ -257,7 +257,9 @@ func (l *eventLoop) effects(fx *node.Effects) {
 		if x.Message.Grant != nil && p.w.cfg.direct {
 			x.Message.Grant.Pause = 0
 		}
-		if x.To != p.m.stranger {
+		if p.host != nil {
+			p.host.links.send(x.To, &x.Message)
+		} else if x.To != p.m.stranger {
 			p.w.net.send(p.m.id, x.To, &x.Message)
 		}
 	}
@@ -314,10 +316,12 @@ func (l *eventLoop) housekeeping(fx *node.Effects) {
 	for _, f := range fx.Faulty {
 		p.w.faulty(p, f)
 	}
-	if v := fx.Versions; v != nil {
+	if p.host != nil {
+		p.host.node.effects(l, fx)
+	} else if v := fx.Versions; v != nil {
 		p.later(p.w.between(us, 5*ms), func() { p.m.mark(*v) })
 	}
-	if fx.Contradiction != "" {
+	if fx.Contradiction != "" && p.w.site == nil {
 		p.w.violate("leaders have all committed entries", "", "node %d: %s", p.m.id, fx.Contradiction)
 	}
 	if fx.Unknown != nil {

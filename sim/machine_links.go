@@ -231,7 +231,7 @@ func (t *links) send(to kv.NodeID, raw []byte, m *node.Message) {
 			return
 		}
 		t.pulse(c, func() { t.table.Heard(t.now(), to, c.via) })
-		if (urgent || w.now >= w.net.link(from, to).cutBulk) && target.witness.admits(t.p) {
+		if urgent || w.now >= w.net.link(from, to).cutBulk {
 			target.receive(from, raw)
 		}
 	})

@@ -51,7 +51,9 @@ func (t *logThread) add(as []*replication.Append) {
 		t.p.w.traps.appended(t.p.w, t.p, a)
 		t.p.w.hist.reached.appended(t.p, a)
 		t.written.add(a)
-		t.p.w.logs.match(t.p.w, t.p, a)
+		if t.p.w.site == nil { // a site has several clusters, and copies of them
+			t.p.w.logs.match(t.p.w, t.p, a)
+		}
 	}
 	t.queue = append(t.queue, as...)
 	t.pump()

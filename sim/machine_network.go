@@ -137,7 +137,7 @@ func (n *network) send(from, to kv.NodeID, m *node.Message) {
 // local delivers a node's message to itself. The message arrives in a later turn and is never lost.
 func (n *network) local(id kv.NodeID, raw []byte) {
 	p := n.w.machine(id).process
-	n.w.after(us, func() { p.receive(id, raw) })
+	n.w.after(us, func() { p.receive(p.id, raw) })
 }
 
 func (n *network) carry(l *link, lane int, raw []byte, m *node.Message) {
@@ -174,8 +174,9 @@ func (n *network) carry(l *link, lane int, raw []byte, m *node.Message) {
 		if l.stream != stream || life < l.life || n.w.now < l.cut || lane > 0 && n.w.now < l.cutBulk {
 			return
 		}
-		if l.life = life; target.witness.admits(sender) {
-			target.receive(l.from, raw)
+		l.life = life
+		if target.host == nil || target.host.links.hasAccepted(sender) {
+			target.receive(sender.id, raw)
 		}
 	})
 }
@@ -202,6 +203,10 @@ func (n *network) peerLost(at, lost kv.NodeID) {
 		return
 	}
 	n.w.after(n.delay()+n.distance(lost, at), func() {
+		if p.host != nil {
+			p.host.links.closeBroken()
+			return
+		}
 		p.every(p.from(lost, 1), func(n *node.Node, now kv.Instant) { n.PeerLost(now, lost) })
 	})
 }

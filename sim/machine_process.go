@@ -37,12 +37,13 @@ func (p *process) from(id kv.NodeID, lane int) source {
 type process struct {
 	w         *World
 	m         *machine
+	id        kv.NodeID // the machine's own, unless the process has a host
 	loops     []*eventLoop
 	pauses    pauses
 	low       *node.LowWater
 	log       logThread
 	applier   applier
-	witness   *witnessThread
+	host      *host  // nil unless machines boot through package lifecycle
 	links     *links // nil unless the scenario has routes
 	readers   readers
 	threads   threads
@@ -109,8 +110,7 @@ func (p *process) receive(from kv.NodeID, raw []byte) {
 		p.w.violate("codec", "", "node %d cannot decode a message of node %d: %v", p.m.id, from, err)
 		return
 	}
-	if m.Progress != nil {
-		p.witness.progressed(from, m.Progress)
+	if p.host != nil && from != p.id && !p.host.links.delivers(from, m) {
 		return
 	}
 	p.w.hist.reached.message(p, m)

@@ -29,7 +29,9 @@ type transfer struct {
 // sendSnapshot begins to stream the state of a replica.
 func (p *process) sendSnapshot(s *node.SendSnapshot) {
 	x := &transfer{from: p, args: s.Args, replica: s.ToReplica, message: s.Message}
-	if int(s.To) > 0 && int(s.To) <= len(p.w.machines) {
+	if p.host != nil {
+		x.to = p.host.links.receiver(s.To)
+	} else if int(s.To) > 0 && int(s.To) <= len(p.w.machines) {
 		x.to = p.w.machine(s.To).alive()
 	}
 	p.snapshots.open = append(p.snapshots.open, x)
@@ -123,6 +125,9 @@ func (x *transfer) distance() ns {
 func (x *transfer) blocked() bool {
 	w := x.from.w
 	l := w.net.link(x.from.m.id, x.to.m.id)
+	if x.to.host != nil && !x.to.host.links.hears(x.from) {
+		return true
+	}
 	if links := x.from.links; links != nil {
 		return w.now < l.cutBulk || !links.connects(l.to)
 	}
@@ -170,7 +175,7 @@ func (x *transfer) arrive(chunk []byte) {
 	}
 	snap := &node.Snapshot{Partition: x.args.Partition, Message: m.Raft.Message, Sink: x.sink}
 	x.sink = nil // the node owns the sink until it discards the snapshot
-	to, from := x.to, x.from.m.id
+	to, from := x.to, x.from.id
 	to.snapshots.sinks = append(to.snapshots.sinks, snap)
 	l := to.at(snap.Partition)
 	l.post(fromBulk, func(now kv.Instant) { l.node.SnapshotReceived(now, from, snap) })

@@ -30,6 +30,7 @@ func Mutants() []MutantCase {
 	all = append(all, replicaCountMutants()...)
 	all = append(all, dropMutants()...)
 	all = append(all, directoryMutants()...)
+	all = append(all, bootMutants()...)
 	all = append(all, interleavedMutants()...)
 	all = append(all, comparisonMutants()...)
 	all = append(all, grayMutants()...)

@@ -100,6 +100,10 @@ func (w *World) live() {
 			w.violate("no panics", "", "%v\n%s", r, stack())
 		}
 	}()
+	if operate := w.cfg.Script.operate; operate != nil {
+		newSite(w).operate(operate)
+		return
+	}
 	w.form()
 	if w.phase.broken != nil {
 		return
@@ -173,6 +177,9 @@ func stack() string {
 // close releases the resources of the run.
 func (w *World) close() {
 	for _, m := range w.machines {
+		if m.host != nil {
+			m.host.end()
+		}
 		if p := m.alive(); p != nil {
 			p.dead = true
 			p.threads.close()

@@ -31,6 +31,8 @@ type Scenario struct {
 type Script struct {
 	Act  func(w *World)    // called when the faults begin
 	Play func() *Violation // if set, drives single components instead of running a World
+	// operate, if set, starts the machines itself, and replaces all phases of a run (site.go).
+	operate func(*site)
 }
 
 // Shape describes the cluster of a scenario.
@@ -56,11 +58,14 @@ type Shape struct {
 	Upgrade  bool          // some machines start with an older release
 	Duration time.Duration // default length of the fault phase
 
-	witnesses bool   // nodes witness each other's logs
-	charged   bool   // event loops are charged CPU time (machine_cpu.go); no full disks
-	joined    bool   // all machines join before the keyspaces are created
-	direct    bool   // timestamps are routed as in a small cluster, for comparison
-	seed      uint64 // set by Run
+	// boots starts machines through package lifecycle (machine_host.go), and excludes Routes. Few
+	// scenarios set it, because witnesses would hide bugs in the other defenses against lost records.
+	boots bool
+
+	charged bool   // event loops are charged CPU time (machine_cpu.go); no full disks
+	joined  bool   // all machines join before the keyspaces are created
+	direct  bool   // timestamps are routed as in a small cluster, for comparison
+	seed    uint64 // set by Run
 
 	largeNode kv.NodeID // reports more CPUs than the others; 0 for none
 	geography geography

@@ -17,17 +17,16 @@ import (
 func witnessed() *Scenario {
 	c := rejoin()
 	c.Name, c.About = "witnessed", "a node restarts on an old copy of its disks, and can reach only a peer that lags"
-	c.Traps, c.Partitions, c.Duration, c.witnesses = nil, 2, 20*time.Second, true
+	c.Traps, c.Partitions, c.Duration, c.boots = nil, 2, 20*time.Second, true
 	c.Load.Think, c.LoopsMax = 60*ms, 2
 	c.Script.Act = func(w *World) {
 		order := w.rng.Perm(3)
 		x, y, z := w.machines[order[0]], w.machines[order[1]], w.machines[order[2]]
-		old := y.image()
+		old, intact := y.service.dir.copy(w), y.service.dir
 		w.after(3*s, func() { z.crash(2500*ms + w.upTo(s)) })
 		w.after(5*s, func() {
-			intact := y.image()
 			x.crash(w.between(3*s, 5*s))
-			y.restore(old, w.upTo(s))
+			y.exchange(old, w.upTo(s))
 			if w.chance(0.5) {
 				w.after(w.between(2*s, 12*s), func() { putBack(y, intact) })
 			}
@@ -36,13 +35,11 @@ func witnessed() *Scenario {
 	return c
 }
 
-// putBack restarts a machine on its intact disks, after an old copy has run in their place. The
-// incarnation continues, as the host's does (rule L96).
-func putBack(m *machine, intact image) {
-	if !m.w.phase.calm && !m.rolledBack {
-		intact.incarnation = m.incarnation
-		m.restore(intact, 20*ms)
-		m.rolledBack = false
+// putBack restarts a machine on its intact directory, once the old copy that has run in its place has
+// given up its replicas (rule L96).
+func putBack(m *machine, intact *directory) {
+	if !m.w.phase.calm && m.service.dir.gaveUp {
+		m.exchange(intact, 20*ms)
 	}
 }
 
@@ -50,7 +47,7 @@ func putBack(m *machine, intact image) {
 // rollback.
 func unsuspected() *Scenario {
 	c := general()
-	c.Name, c.About, c.witnesses = "unsuspected", "nodes crash with intact disks, and their peers must not mistake them for old copies", true
+	c.Name, c.About, c.boots = "unsuspected", "nodes crash with intact disks, and their peers must not mistake them for old copies", true
 	return c
 }
 

@@ -26,6 +26,7 @@ type World struct {
 	logs     logs
 	phase    phase
 	lasting  *lasting // nil unless faults become permanent
+	site     *site    // nil unless an operator runs the machines
 }
 
 type keyspaces struct {
@@ -127,7 +128,7 @@ func (w *World) elected(l *eventLoop) {
 		w.trace.line("node %d leads p%d in term %d", p.m.id, e.Partition, e.Term)
 		for _, m := range w.machines {
 			o := m.alive()
-			if o == nil || o == p {
+			if o == nil || o == p || w.site != nil { // a site has several clusters, and copies of them
 				continue
 			}
 			term, until, leads := o.lease(e.Partition)

@@ -1,0 +1,198 @@
+package sim
+
+import "slices"
+
+// mistake is a cluster in which one machine, the victim, gets the wrong directory.
+type mistake struct {
+	*site
+	cluster []*machine
+	victim  *machine
+	others  []*machine
+	own     *directory // the victim's intact directory
+	old     *directory // a copy of it, which all other nodes know to be outdated
+}
+
+func operateCopies(x *site) {
+	k := &mistake{site: x}
+	size := pick(x.World, 3, 3, 5)
+	var stages []*directory
+	if x.chance(0.65) {
+		k.cluster, stages = x.grow(size)
+		stages = append(stages, stages[0], stages[0])
+	} else {
+		k.cluster = x.found(size)
+	}
+	k.victim, k.others, k.own = k.cluster[0], k.cluster[1:], k.cluster[0].service.dir
+	k.old = pick(x.World, append(stages, k.own.copy(x.World))...)
+	x.awaitWitnesses()
+	cases := []func(){k.rollBack, k.rollBack, k.returnAfterLoss, k.cloneBeside, k.unmount, k.moveAll}
+	if len(k.old.store.Peers) == 1 {
+		cases = append(cases, k.growCopy, k.growCopy, k.returnAfterLoss)
+	}
+	pick(x.World, cases...)()
+}
+
+// stopVictim stops the victim, and waits until the others serve without it.
+func (k *mistake) stopVictim() {
+	k.stop(k.victim)
+	k.awaitServing(k.others)
+}
+
+// inspect starts the copy on a spare machine without --join, as an operator would to look at its data.
+func (k *mistake) inspect() {
+	k.note("copy started alone")
+	spare := k.take(1)[0]
+	spare.service.dir, k.old.apart = k.old, true
+	if k.chance(0.5) {
+		k.isolate(spare)
+	}
+	k.startWithin(0, spare)
+	k.sleep(k.between(300*ms, 3*s))
+	k.stop(spare)
+	k.net.heal()
+	k.old.exit = nil
+}
+
+// startCopy starts the old copy on a machine, beside the running nodes or in a cold start of all. It may
+// serve by itself only if it can miss all of them.
+func (k *mistake) startCopy(m *machine, running []*machine) {
+	m.service.dir, k.old.apart = k.old, false
+	k.setJoin([]*machine{m}, addressesOf(k.cluster)...)
+	if k.chance(0.2) {
+		k.note("copy without --join")
+		m.service.join, k.old.apart = nil, true
+	}
+	switch k.rng.IntN(4) {
+	case 0:
+		k.note("cold start")
+		k.old.apart = true
+		k.stop(running...)
+		k.startInAnyOrder(append(slices.Clone(running), m)...)
+	case 1:
+		k.old.apart = true
+		k.beginTrouble()
+		k.startWithin(0, m)
+		k.partitionFor(k.between(s, 8*s), append(slices.Clone(running), m))
+		k.endTrouble()
+	default:
+		k.startWithin(0, m)
+	}
+}
+
+// finish checks that the intact nodes still start beside the copy on m, and that no write is lost.
+func (k *mistake) finish(cluster []*machine, holders ...*machine) {
+	k.awaitServing(cluster)
+	restarted := pick(k.World, except(cluster, holders...)...)
+	restarted.crash(k.upTo(s))
+	k.await("intact nodes keep running", "an intact node to start again", func() bool { return restarted.alive() != nil })
+	k.awaitServing(cluster)
+	k.verifyKept(k.verify(cluster), holders...)
+}
+
+// rollBack starts the victim on its old copy, which must exit or be rebuilt.
+func (k *mistake) rollBack() {
+	k.note("rollback")
+	k.stopVictim()
+	if k.chance(0.4) {
+		k.inspect()
+	}
+	k.startCopy(k.victim, k.others)
+	k.await("old copies exit or are rebuilt", k.old.name+" to exit or to be rebuilt", func() bool {
+		return k.old.exit != nil || k.old.gaveUp && k.healthy(k.cluster)
+	})
+	if k.old.exit != nil {
+		k.finish(k.others, k.victim)
+	} else {
+		k.finish(k.cluster, k.victim)
+	}
+}
+
+// returnAfterLoss replaces the victim and declares it lost. Its old copy then starts again.
+func (k *mistake) returnAfterLoss() {
+	k.note("return of a lost node")
+	k.stopVictim()
+	rest := k.add(k.others)
+	k.declareLost(rest, k.own.store.Node)
+	k.awaitHealthy(rest)
+	k.awaitWitnesses()
+	if k.chance(0.2) {
+		k.old, k.own.intact, k.own.stale = k.own, false, true
+	}
+	m := pick(k.World, k.victim, k.victim, k.take(1)[0])
+	k.startCopy(m, rest)
+	if m.service.join != nil {
+		k.await("wrong directories are refused", k.old.name+" to exit", func() bool { return k.old.exit != nil })
+	}
+	k.finish(rest, m)
+}
+
+// cloneBeside starts the copy on another machine, while the victim runs.
+func (k *mistake) cloneBeside() {
+	k.note("clone beside its original")
+	m := k.take(1)[0]
+	m.service.dir = k.old
+	k.setJoin([]*machine{m}, addressesOf(k.cluster)...)
+	k.startWithin(0, m)
+	k.awaitRefusal(k.now, m)
+	k.finish(k.cluster, m)
+}
+
+// growCopy lets two new nodes join a copy from the time when the victim was alone. They get the IDs of
+// intact nodes, and can serve for good, but must not stop the intact majority (rule L99).
+func (k *mistake) growCopy() {
+	k.note("copy that has grown")
+	k.stopVictim()
+	k.isolate(k.victim, k.unused[0], k.unused[1])
+	k.victim.service.dir, k.old.apart = k.old, true
+	if k.chance(0.5) {
+		k.victim.service.join = nil
+	}
+	k.startWithin(0, k.victim)
+	grown := k.add(k.add([]*machine{k.victim}))
+	k.awaitHealthy(grown)
+	k.awaitWitnesses()
+	k.net.heal()
+	k.sleep(8 * s)
+	k.finish(k.others, grown...)
+}
+
+// unmount starts the victim on an empty directory, and later on its own, which the cluster accepts only
+// while it needs that node (rule L92).
+func (k *mistake) unmount() {
+	k.note("empty directory")
+	k.stopVictim()
+	empty := k.emptyDirectory()
+	k.victim.service.dir, k.own.intact = empty, false
+	k.startInTrouble([]*machine{k.victim}, k.between(s, 6*s))
+	k.stop(k.victim)
+	k.endTrouble()
+	k.victim.service.dir = k.own
+	k.startWithin(0, k.victim)
+	k.await("displaced nodes return or exit", k.own.name+" to return or to exit", func() bool { return k.own.exit != nil || k.healthy(k.cluster) })
+	if k.own.exit != nil {
+		k.stop(k.victim)
+		k.victim.service.dir = empty
+		k.startWithin(0, k.victim)
+		k.awaitHealthy(k.cluster)
+	}
+	k.verify(k.cluster)
+}
+
+// moveAll restarts all intact directories at other addresses, some of which their peers had before.
+func (k *mistake) moveAll() {
+	k.note("all addresses change")
+	k.stop(k.cluster...)
+	var dirs []*directory
+	for _, m := range k.cluster {
+		dirs = append(dirs, m.service.dir)
+	}
+	moved := shuffled(k.World, slices.Concat(k.cluster, k.take(k.rng.IntN(4))))[:len(dirs)]
+	for i, m := range moved {
+		m.service.dir = dirs[i]
+	}
+	k.setJoin(moved, addressesOf(moved)...)
+	k.startInTrouble(moved, k.between(s, 6*s))
+	k.endTrouble()
+	k.awaitHealthy(moved)
+	k.verify(moved)
+}
