@@ -76,7 +76,7 @@ func TestNodesAreCalledWhenClientsHaveAllConnections(t *testing.T) {
 		<-served
 	}()
 	dial := func() *grpc.ClientConn {
-		c, err := dialPeer(l.Addr().String(), insecure.NewCredentials())
+		c, err := grpc.NewClient("passthrough:///"+l.Addr().String(), append(peerOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 		if err != nil {
 			t.Fatal(err)
 		}

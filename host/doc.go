@@ -47,9 +47,12 @@
 //     completion of work that an earlier incarnation started (rules 46 and 52).
 //   - All messages delivered from a peer's older link precede those from its newer link, so a
 //     message from an earlier incarnation never follows one from the current incarnation.
+//   - Only the goroutine that holds life.mu calls the lifecycle.Process, and it releases the mutex
+//     whenever it waits. Its tasks therefore interleave as they do in the simulator.
 //   - Every goroutine has an owner that waits for it in Close. Every queue is bounded; excess work
 //     is rejected with a typed error, or dropped as a network would drop it.
 //
-// This package makes no protocol decision that the simulator does not also make: the rules are
-// implemented in package node and below.
+// This package makes no decision about data or membership. Those rules are implemented in the packages
+// lifecycle, peering and node, which the simulator runs too. It does decide what load to admit and when
+// the node is ready, and only tests on real processes cover that.
 package host

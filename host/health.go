@@ -40,7 +40,7 @@ func (h *Host) Ready() error {
 	r := h.running.Load()
 	switch {
 	case r == nil:
-		return kv.Errorf(kv.Unavailable, "the node is starting or waiting for the rest of its cluster")
+		return h.errNotStarted()
 	case h.draining.Load():
 		return errStopping
 	case r.disk.health.full.Load(), r.applier.waiting.Load() > 0 && kv.KindOf(r.engine.Health()) == kv.DiskFull:

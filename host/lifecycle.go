@@ -32,7 +32,7 @@ func (h *Host) lifecycleConfig(address string) lifecycle.Config {
 	c := lifecycle.Config{
 		Machine: machine{h}, Node: &nodeParts{host: h}, Addresses: h.addresses.book, Log: o.Log, RareLog: h.retryLog,
 		Data: h.dir.Path(), Address: address, Join: o.joinList(), Locality: o.Locality,
-		RecoveredFrom: formerCluster(h.dir), VersionMax: o.ClusterVersionMax,
+		ClusterID: o.ClusterID, RecoveredFrom: formerCluster(h.dir), VersionMax: o.ClusterVersionMax,
 		Fresh: h.dir.Fresh(), AssumeSelf: o.Network.AssumeSelf, EtcdMember: o.EtcdMember,
 		Embedded: o.embedded, Portless: o.portless(), NoAdmin: o.Admin == nil,
 	}
@@ -72,6 +72,17 @@ func (h *Host) Awaited() (addresses []string) {
 	return addresses
 }
 
+// errNotStarted says what a node that is not running yet is waiting for.
+func (h *Host) errNotStarted() error {
+	text := "the node is starting or waiting for the rest of its cluster"
+	h.decide(func(p *lifecycle.Process) {
+		if waits := p.Waits(); waits != "" {
+			text += ": " + waits
+		}
+	})
+	return kv.Errorf(kv.Unavailable, "%s", text)
+}
+
 // checkForeigners is a health check that reports nodes of other clusters.
 func (h *Host) checkForeigners() (problems []kv.Problem) {
 	h.decide(func(p *lifecycle.Process) { problems = p.Problems() })
@@ -93,21 +104,29 @@ func (m machine) Wake() {
 	m.host.life.woken = make(chan struct{})
 }
 
-// IsLocal accepts the port on which the node listens, together with the host that it was told to listen
-// on, a name of this machine, or one of its IP addresses.
+// IsLocal accepts a form of the advertised name. With the port on which the node listens, it also accepts
+// the host that it was told to listen on, a name of this machine, and its IP addresses.
 func (m machine) IsLocal(address string) bool {
 	host, port, _ := net.SplitHostPort(address)
-	given, _, _ := net.SplitHostPort(m.host.options.Listen)
-	_, listens, _ := net.SplitHostPort(m.host.ListenAddress())
-	if port != listens {
+	advertised, advertisedPort, _ := net.SplitHostPort(m.host.address)
+	if port == advertisedPort && sameName(host, advertised) {
+		return true
+	}
+	if _, listens, _ := net.SplitHostPort(m.host.ListenAddress()); port != listens {
 		return false
 	}
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return isOwnIP(ip)
 	}
+	given, _, _ := net.SplitHostPort(m.host.options.Listen)
 	machine, _ := os.Hostname() // on error, this name is empty
-	label := func(name string) string { return strings.ToLower(strings.Split(name, ".")[0]) }
-	return host == "" || host == given || label(host) == "localhost" || label(host) == label(machine)
+	return host == "" || sameName(host, given) || sameName(host, "localhost") || sameName(host, machine)
+}
+
+// sameName reports whether two host names differ at most in case and in a domain that one of them omits.
+func sameName(a, b string) bool {
+	a, b = strings.ToLower(a)+".", strings.ToLower(b)+"."
+	return strings.HasPrefix(a, b) || strings.HasPrefix(b, a)
 }
 
 func isOwnIP(ip netip.Addr) bool {

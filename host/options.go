@@ -84,6 +84,9 @@ type Options struct {
 	// Replicas is the field of node.Config. It has no effect on a cluster that exists already.
 	Replicas int
 	AuditLog AuditLog
+	// ClusterID, if not 0, is the only cluster that an empty directory joins. The node then founds none. A
+	// directory that belongs to a cluster ignores it, because a recovery changes the ID.
+	ClusterID uint64
 	// ClusterVersionMax keeps the cluster from advancing beyond this version, so that its nodes can
 	// return to an earlier release (rule V8). Every node needs it. 0 lets the version advance.
 	ClusterVersionMax kv.Version

@@ -288,7 +288,7 @@ func CheckLost(ctx context.Context, plan *recovery.Plan, own *certs.Folder) erro
 		group.Go(func() {
 			var r *peerpb.HelloReply
 			call := lifecycle.Call{Address: n.Address, Timeout: 2 * peerCallTimeout}
-			err := network.callPeer(ctx, call, func(ctx context.Context, peer peerpb.PeerClient) (err error) {
+			err := network.callPeer(ctx, call, nil, func(ctx context.Context, peer peerpb.PeerClient) (err error) {
 				r, err = peer.Hello(ctx, &peerpb.HelloRequest{})
 				return err
 			})

@@ -79,7 +79,7 @@ func (t task) Resolve(address string) []string {
 
 func (t task) Hello(call lifecycle.Call, req *peerpb.HelloRequest) (reply *peerpb.HelloReply, err error) {
 	defer t.yield()()
-	err = t.callPeer(call, func(ctx context.Context, peer peerpb.PeerClient) error {
+	err = t.host.options.Network.callPeer(t.ctx, call, t.tunnel, func(ctx context.Context, peer peerpb.PeerClient) error {
 		reply, err = peer.Hello(ctx, req)
 		return err
 	})
@@ -91,25 +91,11 @@ func (t task) Hello(call lifecycle.Call, req *peerpb.HelloRequest) (reply *peerp
 
 func (t task) Form(call lifecycle.Call, req *peerpb.FormRequest) (reply *peerpb.FormReply, err error) {
 	defer t.yield()()
-	err = t.callPeer(call, func(ctx context.Context, peer peerpb.PeerClient) error {
+	err = t.host.options.Network.callPeer(t.ctx, call, t.tunnel, func(ctx context.Context, peer peerpb.PeerClient) error {
 		reply, err = peer.Form(ctx, req)
 		return err
 	})
 	return reply, err
-}
-
-func (t task) callPeer(call lifecycle.Call, send func(context.Context, peerpb.PeerClient) error) error {
-	if t.tunnel == nil {
-		return t.host.options.Network.callPeer(t.ctx, call, send)
-	}
-	conn, err := t.host.dialThrough(call.Address, t.tunnel)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	ctx, cancel := context.WithTimeout(t.ctx, call.Timeout)
-	defer cancel()
-	return send(ctx, peerpb.NewPeerClient(conn))
 }
 
 func (t task) Admin(call lifecycle.Call, req *kv.AdminRequest) (*kv.AdminResponse, error) {

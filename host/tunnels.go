@@ -44,12 +44,12 @@ func (h *Host) optionsThrough(address string, connect certs.Connect) (credential
 	return h.options.Network.Dialer().Through(connect).Credentials(address, nil), options
 }
 
-// dialRouted is like dialPeer, but follows the route to the node.
+// dialRouted is like dialThrough, but follows the route to the node.
 func (h *Host) dialRouted(address string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return h.dialThrough(address, h.Route(connectPeer), more...)
 }
 
-// dialThrough is like dialPeer, but opens its sockets with connect.
+// dialThrough returns a gRPC connection to another node. It calls connect lazily, at the first call.
 func (h *Host) dialThrough(address string, connect certs.Connect, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	transport, options := h.optionsThrough(address, connect)
 	options = append(options, more...)

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/kvd-db/kvd/certs"
@@ -32,11 +31,6 @@ const (
 	// reconnects when it needs to.
 	idleMax = 5 * time.Minute
 )
-
-// dialPeer returns a gRPC connection to another node. It connects lazily, at the first call.
-func dialPeer(address string, creds credentials.TransportCredentials) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+address, append(peerOptions(), grpc.WithTransportCredentials(creds))...)
-}
 
 func connectPeer(ctx context.Context, address string) (net.Conn, error) {
 	return dial.TCP(ctx, address, link.ConnectTimeout)

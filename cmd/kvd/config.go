@@ -26,6 +26,7 @@ const (
 )
 
 // clientEnvVars lists the KVD_ variables that belong to clients, and that the server ignores.
+// That includes KVD_CLUSTER_ID: a shell that exports it for kvcli must still be able to start new clusters.
 var clientEnvVars = []string{"KVD_TARGET", "KVD_CLUSTER_ID", "KVD_KEYSPACE", "KVD_TIMEOUT", "KVD_USER", "KVD_TOKEN", "KVD_TOKEN_FILE", "KVD_LOCK_TOKEN", "KVD_RESUME"}
 
 // serviceLink matches the variables that Kubernetes creates for a Service, and Docker for a link,

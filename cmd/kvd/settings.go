@@ -15,6 +15,7 @@ import (
 	"github.com/kvd-db/kvd/console"
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -62,6 +63,7 @@ var settings = []setting{
 	text("advertise", "", "HOST:PORT", "address at which clients and other nodes reach this node, if it differs from --listen", func(c *config) *string { return &c.host.Network.Advertise }),
 	text("admin-listen", "127.0.0.1:0", "HOST:PORT", "HTTP address for the web console, /livez, /readyz, /metrics and, on loopback, /debug/pprof; \"none\" disables it", func(c *config) *string { return &c.host.Network.AdminListen }),
 	{key: "join", example: "A,B,C", help: "addresses of the cluster's nodes, including this one; use the same list on every node and at every start", apply: applyJoin},
+	{key: "cluster-id", example: "ID", help: "the cluster that an empty data directory joins; the node then founds none. Set it to the cluster_id of kvcli status once the cluster runs. KVD_CLUSTER_ID is only for clients", apply: applyClusterID},
 	text("locality", "", "region=x,zone=y", "location of this node; the replicas of a partition are spread across locations", func(c *config) *string { return &c.host.Locality }),
 	{key: "read-mode", def: string(host.ReadLease), example: "MODE", help: "how a leader confirms its leadership for a read: lease relies on clock rates, quorum contacts a majority and relies on no clock", apply: applyReadMode},
 	{key: "commit", def: string(host.CommitAuto), example: "MODE", help: "protocol for cross-partition transactions that this node coordinates: two-phase (two consensus rounds), parallel (one round), or auto (parallel if this node leads all partitions involved); may differ between nodes", apply: applyCommit},
@@ -201,6 +203,19 @@ func duration(key, def, help string, set func(*config, time.Duration)) setting {
 		set(c, d)
 		return nil
 	}}
+}
+
+func applyClusterID(c *config, v string) error {
+	c.host.ClusterID = 0
+	if v == "" {
+		return nil
+	}
+	id, err := identity.Parse(v)
+	if err != nil {
+		return err
+	}
+	c.host.ClusterID = id
+	return nil
 }
 
 func applyJoin(c *config, v string) error {

@@ -14,6 +14,7 @@ func (p *Process) ServeForm(t Task, req *peerpb.FormRequest) *peerpb.FormReply {
 	reply := &peerpb.FormReply{From: p.introduce(nil)}
 	if err != nil {
 		reply.Refused = kv.AsError(err).Message
+		p.founder.refusal = "; this node has refused a list of founders: " + reply.Refused
 	}
 	return reply
 }
@@ -26,13 +27,15 @@ func (p *Process) accept(t Task, req *peerpb.FormRequest) error {
 			Core: len(founders) < coreVoters(len(req.GetFounders())),
 		})
 	}
-	agreed := p.checkFounders(founders)
+	agreed, wanted := p.checkFounders(founders), p.wantedCluster()
 	var refused error
 	err := t.UpdateStore(func(s *Store) {
 		switch {
 		case s.IsMember() && s.Cluster == req.GetClusterId(): // repeated request
 		case s.Cluster != 0 && s.Cluster != req.GetClusterId():
 			refused = kv.Errorf(kv.Denied, "the node at %s belongs to cluster %016x or is founding it; start all nodes with the same --join and empty data directories", p.Address, s.Cluster)
+		case wanted != 0 && wanted != req.GetClusterId():
+			refused = kv.Errorf(kv.Denied, "the node at %s has --cluster-id %d, so it founds no cluster; give all nodes the same --cluster-id", p.Address, wanted)
 		case !hasNonce(founders, s.Nonce):
 			refused = kv.Errorf(kv.Denied, "the data directory of the node at %s was wiped after the cluster began to form; wipe the data directories of all nodes", p.Address)
 		case req.GetVersion() > kv.VersionNewest:
@@ -63,11 +66,21 @@ func (p *Process) checkFounders(founders []kv.NodeInfo) error {
 		return kv.Errorf(kv.Unavailable, "the node at %s is founding the restored cluster, and waits until all other founders have accepted", p.Address)
 	}
 	matched := map[uint64]bool{}
-	for _, address := range p.Join {
-		nonce, answered := p.founder.heard[address]
-		i := slices.IndexFunc(founders, func(n kv.NodeInfo) bool {
-			return answered && n.Nonce == nonce || n.Address == address
-		})
+	for at, address := range p.Join {
+		var c contact
+		if p.founder.heard != nil {
+			c = p.founder.heard[at]
+		}
+		if c.shared() { // the founding node may have reached only one of these nodes
+			for _, n := range founders {
+				if c.has(n.Nonce) {
+					matched[n.Nonce] = true
+				}
+			}
+			continue
+		}
+		answered := len(c.found) > 0
+		i := slices.IndexFunc(founders, func(n kv.NodeInfo) bool { return c.has(n.Nonce) || n.Address == address })
 		if i < 0 && restored && len(founders) > len(p.Join)/2 {
 			continue
 		}

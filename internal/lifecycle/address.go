@@ -29,6 +29,8 @@ const (
 func (p *Process) NoteRegistry(self kv.NodeInfo, nodes []kv.NodeInfo) {
 	p.registry, p.replaced = nodes, self.Replaced
 	p.Machine.Witness(func(s *witness.State) { s.Retain(nodes) })
+	p.continuity.registryNew = true
+	p.Machine.Wake()
 }
 
 // SaveRegistry persists the latest registry for the next start.
@@ -70,7 +72,7 @@ func (p *Process) findMissingPeers(t Task) {
 			pause = p.untilTick(peerSearchMin)
 			continue
 		}
-		p.helloJoin(t)
+		p.contactAll(t, p.Join, callTimeout)
 		pause = min(2*max(pause, peerSearchMin), peerSearchMax)
 	}
 }

@@ -34,6 +34,10 @@ type continuity struct {
 	unsaved bool // an early save is due
 	doubted bool // an early survey is due
 
+	registryNew bool // callLoneCopies has not seen the latest registry
+	// shared holds the addresses that led to several processes when they were last surveyed.
+	shared map[string]bool
+
 	// sides is nil until a fork is known. It then says of each surveyed peer whether it continues this
 	// node's history.
 	sides map[kv.NodeID]bool

@@ -15,12 +15,15 @@
 //
 //	world.go       the interfaces that the host and the simulator implement
 //	process.go     starts the node, and restarts it after a rollback
-//	founding.go    founds or joins a cluster; accept.go is the other founders' side
+//	founding.go    founds a cluster; accept.go is the other founders' side
+//	joining.go     joins one
 //	restoring.go   lets a majority of restored etcd members found one
 //	hello.go       asks who is at an address, and responds to that question
+//	names.go       names with several IP addresses
 //	survey.go      weighs the responses before the start and while the node runs
 //	continuity.go  witnesses the logs of the peers; dispute.go acts on a fork
 //	duplicate.go   two processes of one node; package peering has the links' part
+//	lonecopy.go    calls old copies that have nobody to ask
 //	foreign.go     nodes of other clusters
 //	address.go     the registry, and nodes that have moved
 //	removal.go     removed nodes; rejoin.go has etcd members that were added again

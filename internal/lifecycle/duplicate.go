@@ -28,7 +28,7 @@ func (p *Process) findDuplicate(t Task, answers []*introduction) error {
 		if !t.Sleep(callTimeout) {
 			return errStoppedConsulting
 		}
-		other = p.duplicateOf(t, s, p.helloJoin(t))
+		other = p.duplicateOf(t, s, responses(p.contactAll(t, p.Join, callTimeout)))
 		if other == nil {
 			return nil
 		}
@@ -43,7 +43,7 @@ func (p *Process) findDuplicate(t Task, answers []*introduction) error {
 // none responds.
 func (p *Process) duplicateOf(t Task, s *Store, answers []*introduction) *introduction {
 	if s.Address != "" && s.Address != p.Address && !slices.Contains(p.Join, s.Address) {
-		answers = append(slices.Clone(answers), p.hello(t, Call{Address: s.Address, Timeout: callTimeout}))
+		answers = append(slices.Clone(answers), p.contact(t, s.Address, callTimeout).found...)
 	}
 	for _, in := range answers {
 		if in.GetNonce() == s.Nonce && in.GetAddress() != p.Address && !isForeign(s, in) {

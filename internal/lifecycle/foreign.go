@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -150,6 +151,9 @@ func (f *foreigners) update(s *survey, now time.Duration) {
 	}
 	maps.DeleteFunc(f.called, func(_ string, at time.Duration) bool { return now-at > callerSilence })
 	maps.DeleteFunc(f.at, func(address, _ string) bool {
+		if slices.ContainsFunc(s.foreign, func(r respondent) bool { return r.at == address }) {
+			return false
+		}
 		in, unlinked := s.answers[address]
 		if in == nil {
 			_, calls := f.called[address]
@@ -170,8 +174,27 @@ func (p *Process) Problems() (problems []kv.Problem) {
 
 // ignoreStrays treats as absent the responders whose cluster a node must not join at its first start.
 // tied reports that several clusters have the most responders.
-func (p *Process) ignoreStrays(heard []*introduction) (_ []*introduction, tied bool) {
-	answers, _ := p.distinct(heard)
+func (p *Process) ignoreStrays(heard []contact) (_ []contact, tied bool) {
+	chosen := p.wantedCluster()
+	if chosen == 0 {
+		chosen, tied = p.largestCluster(distinct(heard))
+	}
+	heard = slices.Clone(heard)
+	for i, c := range heard {
+		heard[i].found = nil
+		for _, in := range c.found {
+			if id := in.GetClusterId(); id == 0 || id == chosen {
+				heard[i].found = append(heard[i].found, in)
+			} else {
+				heard[i].err = fmt.Errorf("it belongs to cluster %s", describeCluster(id))
+			}
+		}
+	}
+	return heard, tied
+}
+
+// largestCluster returns the cluster with the most responders, or 0 if there is none to join.
+func (p *Process) largestCluster(answers []*introduction) (chosen uint64, tied bool) {
 	clusters := map[uint64][]*introduction{}
 	for _, a := range answers {
 		if id := a.GetClusterId(); id != 0 {
@@ -179,9 +202,8 @@ func (p *Process) ignoreStrays(heard []*introduction) (_ []*introduction, tied b
 		}
 	}
 	restored := p.restored([]*introduction{p.introduce(nil)}) > 0
-	var chosen uint64
-	for id, nodes := range clusters {
-		switch {
+	for _, id := range slices.Sorted(maps.Keys(clusters)) {
+		switch nodes := clusters[id]; {
 		case restored && 2*len(nodes) < len(p.Join) && p.restored(nodes) == 0: // a minority with the old data
 		case len(nodes) > len(clusters[chosen]):
 			chosen, tied = id, false
@@ -189,11 +211,21 @@ func (p *Process) ignoreStrays(heard []*introduction) (_ []*introduction, tied b
 			tied = true
 		}
 	}
-	heard = slices.Clone(heard)
-	for i, in := range heard {
-		if id := in.GetClusterId(); id != 0 && id != chosen {
-			heard[i] = nil
+	return chosen, tied
+}
+
+// describeCluster returns a cluster ID as kvcli status prints it, and as the console does.
+func describeCluster(id uint64) string { return fmt.Sprintf("%d (%016[1]x)", id) }
+
+// describeClusters says to which cluster each responder belongs.
+func describeClusters(answers []*introduction) string {
+	var all []string
+	for _, a := range answers {
+		if id := a.GetClusterId(); id != 0 {
+			all = append(all, a.GetAddress()+" is in cluster "+describeCluster(id))
+		} else {
+			all = append(all, a.GetAddress()+" is empty")
 		}
 	}
-	return heard, tied
+	return strings.Join(all, ", ")
 }

@@ -1,19 +1,14 @@
 package lifecycle
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
-
-// joinTimeout limits a request to join, which must commit in the core.
-const joinTimeout = 5 * time.Second
 
 // founder is the state of a node's first start. The node repeatedly queries the identity of every node
 // in --join:
@@ -28,14 +23,16 @@ const joinTimeout = 5 * time.Second
 // The founding node's decisions survive a crash, so it eventually founds the same cluster. Every
 // step is idempotent, because nodes are identified by the nonces of their stores.
 type founder struct {
-	heard  map[string]uint64 // nonce of the latest responder, by --join address; nil before the first round
-	agreed bool              // the Founding has accepted the current offers of all founders
+	heard  []contact     // the latest responses at the --join addresses; nil before the first round
+	took   time.Duration // the duration of that round
+	agreed bool          // the Founding has accepted the current offers of all founders
 
 	// majority is set while enough nodes to found a cluster offer the same snapshot.
 	majority      bool
 	majoritySince time.Duration
 
-	warned throttle // for TLS mismatches
+	refusal string   // why this node has refused the latest list of founders, as the end of a message
+	warned  throttle // for TLS mismatches
 }
 
 // becomeMember blocks until the store belongs to a cluster, an error occurs, or the task is stopped.
@@ -56,16 +53,16 @@ func (p *Process) becomeMember(t Task) error {
 
 // step queries all nodes in --join and takes the next step that their responses allow.
 func (p *Process) step(t Task) error {
-	heard := p.helloJoin(t)
-	if err := p.findDuplicate(t, heard); err != nil {
+	all := p.contactJoin(t)
+	if err := p.findDuplicate(t, responses(all)); err != nil {
 		return err
 	}
-	heard, tied := p.ignoreStrays(heard)
+	heard, tied := p.ignoreStrays(all)
 	if tied {
-		p.waitFor("the nodes in --join belong to different clusters; waiting until most of those that respond belong to one")
+		p.waitFor("the nodes in --join belong to different clusters; waiting until most of those that respond belong to one, unless --cluster-id names it: " + describeClusters(distinct(all)))
 		return nil
 	}
-	answers, missing := p.distinct(heard)
+	answers := distinct(heard)
 	s := p.Machine.Store()
 	if s.IsMember() {
 		return nil
@@ -73,35 +70,60 @@ func (p *Process) step(t Task) error {
 	if err := checkCompatible(s, answers); err != nil {
 		return err
 	}
-	if s.Forming() && p.overtaken(s, answers) {
+	if s.Forming() && p.overtaken(s, distinct(all)) {
 		return updateUnlessMember(t, func(s *Store) { s.Cluster, s.Founders = 0, nil })
 	}
 	if s.Forming() {
 		return p.notifyFounders(t, s)
 	}
 	m := member(answers)
-	if m != nil && m.GetState() != peerpb.StoreState_STORE_UNSPECIFIED {
+	switch {
+	case m != nil && m.GetState() != peerpb.StoreState_STORE_UNSPECIFIED:
 		if agreed, err := p.agreeToJoin(t, answers, m); !agreed {
 			return err
 		}
 		return p.joinThrough(t, m)
+	case m == nil && p.wantedCluster() != 0:
+		return p.awaitWanted(all)
 	}
-	f := &p.founder
-	p.noteMajority(answers)
-	if len(missing) > 0 && !f.majority {
+	return p.prepareFounding(t, heard, m)
+}
+
+// prepareFounding is the step of an empty node that has found no cluster to join. m, if not nil, is a
+// member that lists this node as a founder.
+func (p *Process) prepareFounding(t Task, heard []contact, m *introduction) error {
+	f, missing := &p.founder, silence(heard)
+	founders, waits := p.listedFounders(heard)
+	p.noteMajority(founders)
+	if waits != "" || missing != "" && !f.majority {
 		f.agreed = false
-	} else if err := p.agree(t, answers, false); err != nil {
+	} else if err := p.agree(t, founders, false); err != nil {
 		return err
 	}
-	if m != nil {
-		p.waitFor("this node is a founder of a cluster that is being formed; waiting for the list of founders")
-		return nil
+	switch {
+	case m != nil:
+		p.waitFor("this node is a founder of a cluster that is being formed; waiting for the list of founders from the node at " + m.GetAddress() + f.refusal)
+	case missing != "" && (!f.majority || p.Machine.Now()-f.majoritySince < absentWait):
+		p.waitFor("waiting for all nodes in --join to respond; missing: " + missing)
+	case waits != "":
+		p.waitFor(waits)
+	default:
+		return p.foundCluster(t, founders)
 	}
-	if len(missing) > 0 && (!f.majority || p.Machine.Now()-f.majoritySince < absentWait) {
-		p.waitFor("waiting for all nodes in --join to respond; missing: " + strings.Join(missing, ", "))
-		return nil
+	return nil
+}
+
+// overtaken reports whether this node can never finish founding its cluster, because another cluster has
+// taken one of the founders. Unless that is a restored majority, no founder may have accepted the list.
+func (p *Process) overtaken(s *Store, answers []*introduction) bool {
+	taken, unaffected := false, 0
+	for _, a := range answers {
+		if hasNonce(s.Founders, a.GetNonce()) && a.GetClusterId() != s.Cluster {
+			taken = taken || a.GetClusterId() != 0
+			unaffected++
+		}
 	}
-	return p.foundCluster(t, answers)
+	return taken && (p.restored(answers) > 0 || unaffected == len(s.Founders))
 }
 
 // checkCompatible returns an error unless a store can be in one cluster with the responders.
@@ -128,46 +150,30 @@ func updateUnlessMember(t Task, change func(*Store)) error {
 	})
 }
 
-// helloJoin calls Hello on all --join addresses. The result is that of helloAll.
-func (p *Process) helloJoin(t Task) []*introduction {
-	out := p.helloAll(t, p.Join, callTimeout)
-	p.founder.heard = map[string]uint64{}
-	for i, a := range p.Join {
-		if out[i] != nil {
-			p.founder.heard[a] = out[i].GetNonce()
-		}
+// contactJoin calls Hello on all --join addresses, and records the responses. The timeout doubles after a
+// round that has reached it, so that slow nodes can found a cluster too.
+func (p *Process) contactJoin(t Task) []contact {
+	f, begun, timeout := &p.founder, p.Machine.Now(), callTimeout
+	if f.took >= callTimeout {
+		timeout = 2 * callTimeout
 	}
-	return out
+	heard := p.contactAll(t, p.Join, timeout)
+	f.heard, f.took = heard, p.Machine.Now()-begun
+	return heard
 }
 
 // Awaited returns the addresses in Config.Join that did not respond to the latest query. It returns
 // nil once this node belongs to a cluster.
 func (p *Process) Awaited() (addresses []string) {
-	if p.founder.heard == nil || p.Machine.Store().IsMember() {
+	if p.Machine.Store().IsMember() {
 		return nil
 	}
-	for _, a := range p.Join {
-		if _, answered := p.founder.heard[a]; !answered {
-			addresses = append(addresses, a)
+	for _, c := range p.founder.heard {
+		if len(c.found) == 0 {
+			addresses = append(addresses, c.address)
 		}
 	}
 	return addresses
-}
-
-// distinct returns one response per node, even if the node is listed under several --join
-// addresses, and the addresses that did not respond.
-func (p *Process) distinct(heard []*introduction) (answers []*introduction, missing []string) {
-	seen := map[uint64]bool{}
-	for i, a := range p.Join {
-		switch in := heard[i]; {
-		case in == nil:
-			missing = append(missing, a)
-		case !seen[in.GetNonce()]:
-			seen[in.GetNonce()] = true
-			answers = append(answers, in)
-		}
-	}
-	return answers, missing
 }
 
 // member returns a responder that belongs to a cluster, or nil if there is none. It prefers a
@@ -196,7 +202,7 @@ func (p *Process) agree(t Task, answers []*introduction, formed bool) error {
 	err := p.Founding.Agree(t, offers, formed)
 	p.founder.agreed = err == nil
 	if err != nil && !formed && len(answers) > 1 {
-		t.Sleep(3 * callTimeout) // keep responding, so that the other founders reach the same verdict
+		t.Sleep(3*callTimeout + 2*p.founder.took) // keep responding, so that the other founders reach the same verdict
 	}
 	return err
 }
@@ -204,20 +210,20 @@ func (p *Process) agree(t Task, answers []*introduction, formed bool) error {
 // foundCluster persists a new cluster ID and the list of founders if this node has the smallest
 // address. Otherwise it logs what the node is waiting for.
 func (p *Process) foundCluster(t Task, answers []*introduction) error {
-	slices.SortFunc(answers, func(a, b *introduction) int { return cmp.Compare(a.GetAddress(), b.GetAddress()) })
+	slices.SortFunc(answers, byAddress)
 	s := p.Machine.Store()
-	switch {
-	case !slices.ContainsFunc(answers, func(a *introduction) bool { return a.GetNonce() == s.Nonce }):
-		p.waitFor("the nodes in --join are empty and this node is not among them; waiting for them to form a cluster")
-		return nil
-	case answers[0].GetNonce() != s.Nonce:
-		p.waitFor("all nodes have responded; waiting for the node at " + answers[0].GetAddress() + " to found the cluster")
-		return nil
-	}
 	for i := 1; i < len(answers); i++ {
 		if answers[i].GetAddress() == answers[i-1].GetAddress() {
 			return kv.Errorf(kv.Invalid, "two nodes advertise the address %s; give each its own reachable --listen or --advertise address", answers[i].GetAddress())
 		}
+	}
+	switch {
+	case !slices.ContainsFunc(answers, func(a *introduction) bool { return a.GetNonce() == s.Nonce }):
+		p.waitFor("the nodes in --join are empty and this node is not among them; waiting for them to form a cluster: " + describeClusters(answers))
+		return nil
+	case answers[0].GetNonce() != s.Nonce:
+		p.waitFor("all nodes have responded; waiting for the node at " + answers[0].GetAddress() + " to found the cluster" + p.founder.refusal)
+		return nil
 	}
 	cluster, version := p.Machine.RandomID(), kv.Version(kv.VersionNewest)
 	for _, a := range answers {
@@ -264,7 +270,7 @@ func (p *Process) sendFounders(t Task, s *Store, address string) error {
 	for _, n := range s.Founders {
 		req.Founders = append(req.Founders, &peerpb.Founder{NodeId: uint64(n.ID), Address: n.Address, Nonce: n.Nonce, Locality: n.Locality})
 	}
-	reply, err := t.Form(Call{Address: address, Timeout: callTimeout}, req)
+	reply, err := t.Form(Call{Address: address, Timeout: 2 * callTimeout}, req)
 	if err == nil && reply.GetRefused() != "" {
 		return kv.Errorf(kv.Denied, "%s", reply.GetRefused())
 	}
@@ -278,44 +284,4 @@ func becomeFounder(s *Store, cluster uint64, founders []kv.NodeInfo) {
 			s.Cluster, s.Node, s.Founders, s.Peers = cluster, n.ID, founders, founders
 		}
 	}
-}
-
-// joinThrough asks an existing member to add this node to its cluster.
-func (p *Process) joinThrough(t Task, member *introduction) error {
-	address := member.GetAddress()
-	a, err := p.register(t, address, member.GetClusterId())
-	if err != nil {
-		p.waitFor(fmt.Sprintf("failed to join the cluster through %s: %v", address, err))
-		return nil
-	}
-	if a.Node == 0 || a.ClusterID == 0 {
-		return kv.Errorf(kv.Internal, "the node at %s accepted this node without assigning it an ID; please report this bug", address)
-	}
-	return updateUnlessMember(t, func(s *Store) {
-		s.Cluster, s.Node, s.Peers = a.ClusterID, a.Node, a.Nodes
-		s.Versions = s.Join(node.Versions{Marked: kv.Version(member.GetProtocol())})
-	})
-}
-
-// register sends this node's address to the cluster through a member. The cluster assigns a node ID
-// if it does not know the node yet.
-func (p *Process) register(t Task, through string, cluster uint64) (*kv.JoinAnswer, error) {
-	if p.NoAdmin {
-		return nil, kv.Errorf(kv.Unavailable, "this node cannot join a cluster because Options.Admin is not set")
-	}
-	join := p.joinRequest()
-	join.Cluster = cluster
-	a, err := t.Admin(Call{Address: through, Timeout: joinTimeout}, &kv.AdminRequest{Join: join})
-	if err != nil {
-		return nil, err
-	}
-	if a.Join == nil {
-		return nil, kv.Errorf(kv.Internal, "the node at %s sent an unexpected response to a join request", through)
-	}
-	return a.Join, nil
-}
-
-func (p *Process) joinRequest() *kv.JoinCluster {
-	s := p.Machine.Store()
-	return &kv.JoinCluster{Address: p.Address, Locality: p.Locality, Nonce: s.Nonce, Cluster: s.Cluster, Node: s.Node}
 }

@@ -46,7 +46,7 @@ func TestThreeEmptyNodesFormOneCluster(t *testing.T) {
 func TestClusterOfOne(t *testing.T) {
 	v := newVillage(t)
 	a := v.start(v.empty(), "127.0.0.1:1", "localhost:1")
-	v.nodes["localhost:1"] = a // another name of the same node
+	a.listens, v.nodes["localhost:1"] = "localhost:1", a // another name of the same node
 	if !steps(t, a) || a.store.Node != 1 {
 		t.Errorf("became %+v", a.store)
 	}

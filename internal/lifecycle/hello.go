@@ -2,7 +2,6 @@ package lifecycle
 
 import (
 	"slices"
-	"time"
 
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
@@ -39,30 +38,15 @@ func (p *Process) introduce(to *introduction) *introduction {
 	return in
 }
 
-// helloAll calls Hello on the addresses concurrently. The result has one element per address, which
-// is nil if that address did not respond.
-func (p *Process) helloAll(t Task, addresses []string, timeout time.Duration) []*introduction {
-	out := make([]*introduction, len(addresses))
-	var calls []func(Task) bool
-	for i, a := range addresses {
-		calls = append(calls, beside(func(t Task) { out[i] = p.hello(t, Call{Address: a, Timeout: timeout}) }))
-	}
-	t.Parallel(calls...)
-	return out
-}
-
-// hello returns the introduction of the node at an address, or nil if it does not respond.
-func (p *Process) hello(t Task, call Call) *introduction {
-	if p.AssumeSelf && call.Address == p.Address {
-		return p.introduce(nil)
-	}
+// hello returns the introduction of the process that a call reaches.
+func (p *Process) hello(t Task, call Call) (*introduction, error) {
 	reply, err := t.Hello(call, &peerpb.HelloRequest{From: p.introduce(nil)})
 	if err != nil {
 		p.warnOfMismatch(call.Address, err)
-		return nil
+		return nil, err
 	}
 	p.noteAddresses(reply.GetFrom(), reply.GetOthers())
-	return reply.GetFrom()
+	return reply.GetFrom(), nil
 }
 
 // MismatchError is the error of a Hello call that has failed only because the TLS settings of the two
@@ -148,6 +132,10 @@ func (p *Process) ServeHello(t Task, req *peerpb.HelloRequest) (*peerpb.HelloRep
 func (p *Process) testify(store *Store, from, reply *introduction) {
 	caller, branched := kv.NodeID(from.GetNodeId()), false
 	p.Machine.Witness(func(s *witness.State) { reply.History, branched = s.Testimony(), s.Branched(caller) })
+	alone := servesAlone(store)
+	if (alone || p.running && caller == store.Node) && from.GetAddress() != p.Address {
+		p.doubt(from.GetAddress())
+	}
 	if !p.running {
 		return
 	}
@@ -157,9 +145,5 @@ func (p *Process) testify(store *Store, from, reply *introduction) {
 	}
 	// An unknown caller suggests that this directory is an old copy. A witness of release 0.4.0 would
 	// stop for good if it took that copy for a running node.
-	alone := servesAlone(store)
 	reply.Running = !alone || p.isRegistered(caller)
-	if (alone || caller == store.Node) && from.GetAddress() != p.Address {
-		p.doubt(from.GetAddress())
-	}
 }

@@ -14,6 +14,9 @@ const (
 	// callTimeout limits a call that its receiver can respond to at once. A start waits this long for a
 	// machine that is down.
 	callTimeout = time.Second
+	// adminTimeout limits an admin request to a node that has just responded. It allows for ten round trips,
+	// with which the request reaches the core's leader and commits, and for an election.
+	adminTimeout = 10*kv.RoundTripSupported + 5*time.Second
 	// retryEvery is the pause before a failed step is repeated.
 	retryEvery = 150 * time.Millisecond
 	// logEvery is the interval at which a node repeats what it is waiting for.
@@ -40,6 +43,7 @@ type Process struct {
 	continuity continuity
 	foreigners foreigners
 
+	waits    string // what the start is waiting for
 	progress throttle
 }
 
@@ -50,7 +54,7 @@ func New(c Config) *Process {
 	}
 	return &Process{
 		Config:     c,
-		continuity: continuity{copies: map[kv.NodeID]*kv.JoinCluster{}},
+		continuity: continuity{shared: map[string]bool{}, copies: map[kv.NodeID]*kv.JoinCluster{}},
 		foreigners: foreigners{log: c.Log, at: map[string]string{}, called: map[string]time.Duration{}},
 	}
 }
@@ -66,7 +70,9 @@ func (p *Process) Start(t Task) error {
 
 // startNode consults the peers, recovers the node from its disk and starts it.
 func (p *Process) startNode(t Task) error {
+	p.waits = ""
 	found, err := p.consultPeers(t)
+	p.waits = ""
 	if err != nil {
 		return err
 	}
@@ -127,7 +133,7 @@ func (p *Process) Supervise(t Task) {
 	for {
 		t.Parallel(
 			p.awaitHalt, beside(p.Node.Run), beside(p.persistWitness),
-			beside(p.watchPeers), beside(p.findMissingPeers), beside(p.registerAddress),
+			beside(p.watchPeers), beside(p.findMissingPeers), beside(p.registerAddress), beside(p.callLoneCopies),
 		)
 		p.running = false
 		if t.Stopped() {
@@ -220,8 +226,12 @@ func RetriesElsewhere(err error) bool {
 	return slices.Contains([]kv.Kind{kv.NotLeader, kv.Unavailable, kv.Timeout, kv.Canceled, kv.Ambiguous}, kv.KindOf(err))
 }
 
-// waitFor logs what the start is waiting for, at most once per logEvery.
+// Waits says for which other nodes a start is waiting, and why. It returns "" if it waits for none.
+func (p *Process) Waits() string { return p.waits }
+
+// waitFor records what the start is waiting for, and logs it at most once per logEvery.
 func (p *Process) waitFor(what string) {
+	p.waits = what
 	if p.progress.due(p.Machine.Now()) {
 		p.RareLog.Info(what)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
 // AddedAgain reports whether the store belongs to an etcd member that was removed and added again:
@@ -43,13 +44,12 @@ func findInformed(t Task, c Config, s *Store) (informed string) {
 	var calls []func(Task) bool
 	for _, address := range others {
 		calls = append(calls, func(t Task) (stopOthers bool) {
-			call := Call{Address: address, Timeout: 2 * callTimeout} // one is for the handshake
-			a, err := t.Admin(call, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
+			registry := askRegistry(t, address, s.Cluster)
 			pending--
-			if err != nil || a.Topology.ClusterID != s.Cluster {
+			if registry == nil {
 				return pending == 0
 			}
-			if slices.ContainsFunc(a.Topology.Nodes, suggestsRemoval) {
+			if slices.ContainsFunc(registry, suggestsRemoval) {
 				informed = address
 			}
 			if pending > 0 {
@@ -60,6 +60,15 @@ func findInformed(t Task, c Config, s *Store) (informed string) {
 	}
 	t.Parallel(calls...)
 	return informed
+}
+
+// askRegistry returns the registry of the node at an address if that belongs to the given cluster. Only a
+// node that responds to Hello gets the time that an admin request may take.
+func askRegistry(t Task, address string, cluster uint64) []kv.NodeInfo {
+	if _, err := t.Hello(Call{Address: address, Timeout: 2 * callTimeout}, &peerpb.HelloRequest{}); err != nil {
+		return nil
+	}
+	return registryAt(t, address, cluster)
 }
 
 // expectsSuccessor reports whether node old is not a member, and a later member that has not started

@@ -36,14 +36,6 @@ func (p *Process) noteMajority(answers []*introduction) {
 	f.majority = n == len(answers) && n > len(p.Join)/2
 }
 
-// overtaken reports whether this node can never finish founding its cluster, because another
-// restored majority has taken one of the founders.
-func (p *Process) overtaken(s *Store, answers []*introduction) bool {
-	return p.restored(answers) > 0 && slices.ContainsFunc(answers, func(a *introduction) bool {
-		return a.GetClusterId() != 0 && a.GetClusterId() != s.Cluster && hasNonce(s.Founders, a.GetNonce())
-	})
-}
-
 // agreeToJoin reports whether this node may join the cluster of member now. A restored node may do so
 // only as the first at its address. Otherwise the snapshot has been restored a second time, and
 // joining would silently undo that.
@@ -52,7 +44,7 @@ func (p *Process) agreeToJoin(t Task, answers []*introduction, member *introduct
 	if p.restored(members) > 0 && !p.NoAdmin {
 		// A stale registry suffices to refuse, so that needs no leader.
 		for _, local := range []bool{true, false} {
-			a, err := t.Admin(Call{Address: member.GetAddress(), Timeout: joinTimeout}, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: local}})
+			a, err := t.Admin(Call{Address: member.GetAddress(), Timeout: adminTimeout}, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: local}})
 			if err != nil {
 				p.waitFor(fmt.Sprintf("waiting for the restored cluster at %s: %v", member.GetAddress(), err))
 				return false, nil

@@ -3,6 +3,7 @@ package lifecycle
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/internal/witness"
@@ -71,7 +72,7 @@ func (p *Process) consultPeers(t Task) (*survey, error) {
 		case err != nil:
 			return nil, err
 		case s.ruling.Outcome == witness.Wait:
-			waits = fmt.Sprintf("waiting for more nodes, because those that respond disagree on which data directory of nodes %v is current; start the others, or see docs/operate/recovery.md", s.ruling.Subjects)
+			waits = fmt.Sprintf("waiting for more nodes, because those that respond disagree on which data directory of nodes %v is current; start the others%s, or see docs/operate/recovery.md", s.ruling.Subjects, s.absent())
 		case waits == "":
 			p.foreigners.update(s, p.Machine.Now())
 			return s, recordPeers(t, s)
@@ -128,7 +129,7 @@ func (p *Process) surveyAddresses() []string {
 }
 
 // unlinkedAddresses omits from surveyAddresses those at which a link has verified a registered node.
-// A relayed link verifies no address.
+// A relayed link verifies no address. It also omits shared names, which cost a call to every node.
 func (p *Process) unlinkedAddresses() []string {
 	linked := map[string]bool{}
 	for _, l := range p.Node.Links() {
@@ -136,7 +137,7 @@ func (p *Process) unlinkedAddresses() []string {
 			linked[l.Address] = true
 		}
 	}
-	return slices.DeleteFunc(p.surveyAddresses(), func(a string) bool { return linked[a] })
+	return slices.DeleteFunc(p.surveyAddresses(), func(a string) bool { return linked[a] || p.continuity.shared[a] })
 }
 
 // survey queries the given addresses, and weighs the histories in the responses.
@@ -145,24 +146,18 @@ func (p *Process) survey(t Task, addresses []string, timeout time.Duration, runn
 	s := &survey{store: store, answers: map[string]*introduction{}}
 	s.self = &witness.Statement{Node: store.Node, Running: running, Alone: servesAlone(store)}
 	p.Machine.Witness(func(w *witness.State) { s.self.State = w.Clone() })
-	seen := map[string]bool{fmt.Sprint(store.Nonce, " ", p.Address): true} // a process may have several addresses
+	seen := []*introduction{p.introduce(nil)} // a process may have several addresses
 	var statements []*witness.Statement
-	for i, in := range p.helloAll(t, addresses, timeout) {
-		if isForeign(store, in) && !p.Machine.Confirmed(addresses[i]) {
-			in = nil // another cluster at an outdated IP address is no reason to give way
-		}
-		s.answers[addresses[i]] = in
-		process := fmt.Sprint(in.GetNonce(), " ", in.GetAddress())
-		if in.GetClusterId() == 0 || seen[process] {
+	for _, r := range p.collect(s, p.contactAll(t, addresses, timeout)) {
+		if r.GetClusterId() == 0 || slices.ContainsFunc(seen, func(in *introduction) bool { return sameProcess(in, r.introduction) }) {
 			continue
 		}
-		seen[process] = true
-		r := respondent{introduction: in, at: addresses[i]}
-		if state, err := witness.Decode(in.GetHistory()); err == nil {
-			r.statement = &witness.Statement{Node: r.id(), State: state, Running: in.GetRunning()}
+		seen = append(seen, r.introduction)
+		if state, err := witness.Decode(r.GetHistory()); err == nil {
+			r.statement = &witness.Statement{Node: r.id(), State: state, Running: r.GetRunning()}
 		}
 		switch {
-		case isForeign(store, in):
+		case isForeign(store, r.introduction):
 			s.foreign = append(s.foreign, r)
 		case r.id() == store.Node:
 			s.twins = append(s.twins, r)
@@ -181,9 +176,48 @@ func (p *Process) survey(t Task, addresses []string, timeout time.Duration, runn
 	return s
 }
 
+// collect fills in s.answers, and returns all responses. At a shared name, another node of this cluster
+// stands for the address.
+func (p *Process) collect(s *survey, heard []contact) (all []respondent) {
+	for _, c := range heard {
+		if slices.Contains(p.Join, c.address) {
+			p.continuity.shared[c.address] = c.shared()
+		}
+		s.answers[c.address] = nil
+		for _, in := range c.found {
+			if isForeign(s.store, in) && !p.Machine.Confirmed(c.address) {
+				continue // another cluster at an outdated IP address is no reason to give way
+			}
+			if before := s.answers[c.address]; before == nil || p.isSelf(before) || p.isOther(in) {
+				s.answers[c.address] = in
+			}
+			r := respondent{introduction: in, at: c.address}
+			if c.shared() {
+				r.at = in.GetAddress()
+			}
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
 // agreeing returns the peers that continue the same history as this node.
 func (s *survey) agreeing() []respondent {
 	return slices.DeleteFunc(slices.Clone(s.peers), func(r respondent) bool { return slices.Contains(s.ruling.Opponents, r.statement) })
+}
+
+// absent lists the members that have not responded, for a message.
+func (s *survey) absent() string {
+	var nodes []string
+	for _, n := range otherMembers(s.store) {
+		if !slices.ContainsFunc(s.peers, func(r respondent) bool { return r.id() == n.ID }) {
+			nodes = append(nodes, fmt.Sprintf("node %d at %s", n.ID, n.Address))
+		}
+	}
+	if len(nodes) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(nodes, ", ") + ")"
 }
 
 // recordPeers stores the responders that the directory does not know yet.
@@ -218,9 +252,12 @@ func (p *Process) registryOf(t Task, r respondent) []kv.NodeInfo {
 	if p.NoAdmin {
 		return nil
 	}
-	call := Call{Address: r.at, Timeout: 2 * callTimeout} // one is for the handshake
-	a, err := t.Admin(call, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
-	if err != nil || a.Topology.ClusterID != r.GetClusterId() {
+	return registryAt(t, r.at, r.GetClusterId())
+}
+
+func registryAt(t Task, address string, cluster uint64) []kv.NodeInfo {
+	a, err := t.Admin(Call{Address: address, Timeout: adminTimeout}, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
+	if err != nil || a.Topology.ClusterID != cluster {
 		return nil
 	}
 	return a.Topology.Nodes

@@ -46,7 +46,8 @@ type Call struct {
 	Address string
 	// IP, if set, is the one result of Task.Resolve to connect to. Otherwise any will do.
 	IP string
-	// Timeout excludes the first lookup of a name, so that a slow name server hides no node.
+	// Timeout excludes the first lookup of a name, so that a slow name server hides no node. For Hello
+	// and Form, it also excludes the round trips to a process that is running.
 	Timeout time.Duration
 	// OwnCluster makes an Admin call fail with kv.Unavailable at a node of another cluster.
 	OwnCluster bool

@@ -12,6 +12,9 @@ image:
 
 # The number of nodes: one, or at least three.
 replicas: 3
+# The cluster_id that kvcli status prints, in quotes or with --set-string. Set it once the cluster
+# runs. Pods with empty volumes then join only that cluster, and never found a new one.
+clusterID: ""
 # Let several nodes run on one machine, as kind or minikube require. The loss of that machine can
 # then stop the cluster or lose data. Otherwise a pod is pending until it has a machine of its own.
 sharedMachines: false

@@ -59,14 +59,18 @@ spec:
             - --admin-listen=:7412
             - --advertise=$(POD_NAME).$(DOMAIN):7411
             {{- /* When one node grows to three, the new pods wait for it, so they cannot found a cluster. */}}
+            {{- /* With a cluster ID, empty pods also look for survivors among all other pods. */}}
             {{- if gt (int .Values.replicas) 1 }}
             # The first three pods bootstrap the cluster and later pods join it, so this list never changes.
-            - --join={{ $name }}-0.$(DOMAIN):7411,{{ $name }}-1.$(DOMAIN):7411,{{ $name }}-2.$(DOMAIN):7411
+            - --join={{ $name }}-0.$(DOMAIN):7411,{{ $name }}-1.$(DOMAIN):7411,{{ $name }}-2.$(DOMAIN):7411{{ if .Values.clusterID }},$(DOMAIN):7411{{ end }}
             {{- else if include "kvd.etcdOnly" . }}
             # Only the first pod finds itself here, so a pod that kubectl scale adds cannot found a cluster.
             - --join=127.0.$(POD_INDEX).1:7411
             {{- else }}
             - --join={{ $name }}-0.$(DOMAIN):7411
+            {{- end }}
+            {{- with .Values.clusterID }}
+            - --cluster-id={{ . }}
             {{- end }}
             # Keep this at three quarters of the container's limit.
             - --memory-limit={{ include "kvd.memoryLimit" . }}
