@@ -59,11 +59,11 @@ func (p *Process) checkFounders(founders []kv.NodeInfo) error {
 	if p.Founding != nil && !p.founder.agreed {
 		return kv.Errorf(kv.Unavailable, "the node at %s has not agreed to the data that the founders bring", p.Address)
 	}
-	// A founder that has accepted a list sends it back to node 1. After a restore, node 1 must still wait
-	// for all the others. Otherwise two overlapping majorities could both serve (rule O11).
+	// A founder that has accepted a list sends it back to node 1. After a restore, node 1 must still count
+	// the others. Otherwise two overlapping majorities could both serve (rule O11).
 	restored := p.founder.majority
 	if restored && len(founders) > 0 && founders[0].Address == p.Address {
-		return kv.Errorf(kv.Unavailable, "the node at %s is founding the restored cluster, and waits until all other founders have accepted", p.Address)
+		return kv.Errorf(kv.Unavailable, "the node at %s is founding the restored cluster, and waits until the other founders have accepted", p.Address)
 	}
 	matched := map[uint64]bool{}
 	for at, address := range p.Join {

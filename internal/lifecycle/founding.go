@@ -30,6 +30,7 @@ type founder struct {
 	// majority is set while enough nodes to found a cluster offer the same snapshot.
 	majority      bool
 	majoritySince time.Duration
+	listedAt      time.Duration // when this process persisted its list of founders; 0 if an earlier one did
 
 	refusal string   // why this node has refused the latest list of founders, as the end of a message
 	warned  throttle // for TLS mismatches
@@ -74,7 +75,7 @@ func (p *Process) step(t Task) error {
 		return updateUnlessMember(t, func(s *Store) { s.Cluster, s.Founders = 0, nil })
 	}
 	if s.Forming() {
-		return p.notifyFounders(t, s)
+		return p.notifyFounders(t, s, p.majoritySuffices(distinct(all)))
 	}
 	m := member(answers)
 	switch {
@@ -113,17 +114,23 @@ func (p *Process) prepareFounding(t Task, heard []contact, m *introduction) erro
 	return nil
 }
 
-// overtaken reports whether this node can never finish founding its cluster, because another cluster has
-// taken one of the founders. Unless that is a restored majority, no founder may have accepted the list.
+// overtaken reports whether this node can never finish founding its cluster, because other clusters have
+// taken too many founders. Unless the nodes were restored, no founder may have accepted the list.
 func (p *Process) overtaken(s *Store, answers []*introduction) bool {
-	taken, unaffected := false, 0
+	taken, empty := 0, 0
 	for _, a := range answers {
-		if hasNonce(s.Founders, a.GetNonce()) && a.GetClusterId() != s.Cluster {
-			taken = taken || a.GetClusterId() != 0
-			unaffected++
+		switch {
+		case !hasNonce(s.Founders, a.GetNonce()):
+		case a.GetClusterId() == 0:
+			empty++
+		case a.GetClusterId() != s.Cluster:
+			taken++
 		}
 	}
-	return taken && (p.restored(answers) > 0 || unaffected == len(s.Founders))
+	if p.restored(answers) > 0 {
+		return taken > 0 && len(s.Founders)-taken <= len(p.Join)/2
+	}
+	return taken > 0 && taken+empty == len(s.Founders)
 }
 
 // checkCompatible returns an error unless a store can be in one cluster with the responders.
@@ -225,6 +232,7 @@ func (p *Process) foundCluster(t Task, answers []*introduction) error {
 		p.waitFor("all nodes have responded; waiting for the node at " + answers[0].GetAddress() + " to found the cluster" + p.founder.refusal)
 		return nil
 	}
+	p.founder.listedAt = p.Machine.Now()
 	cluster, version := p.Machine.RandomID(), kv.Version(kv.VersionNewest)
 	for _, a := range answers {
 		version = min(version, kv.Version(a.GetSpeaks()))
@@ -250,16 +258,25 @@ func coreVoters(n int) int {
 }
 
 // notifyFounders sends the list of founders to every other founder, and makes this node a member
-// once all have accepted it.
-func (p *Process) notifyFounders(t Task, s *Store) error {
+// once all have accepted it. If byMajority is set, a majority of the nodes in --join is enough.
+func (p *Process) notifyFounders(t Task, s *Store, byMajority bool) error {
+	accepted := 1
 	for _, n := range s.Founders {
 		if n.Nonce == s.Nonce {
 			continue
 		}
-		if err := p.sendFounders(t, s, n.Address); err != nil {
-			p.waitFor(fmt.Sprintf("founding the cluster: the node at %s has not accepted yet: %v", n.Address, err))
+		err := p.sendFounders(t, s, n.Address)
+		if err == nil {
+			accepted++
+			continue
+		}
+		p.waitFor(fmt.Sprintf("founding the cluster: the node at %s has not accepted yet: %v", n.Address, err))
+		if !byMajority {
 			return nil
 		}
+	}
+	if accepted < len(s.Founders) && accepted <= len(p.Join)/2 {
+		return nil
 	}
 	return t.UpdateStore(func(s *Store) { becomeFounder(s, s.Cluster, s.Founders) })
 }

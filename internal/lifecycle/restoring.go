@@ -36,6 +36,12 @@ func (p *Process) noteMajority(answers []*introduction) {
 	f.majority = n == len(answers) && n > len(p.Join)/2
 }
 
+// majoritySuffices reports whether a restored founding node has waited long enough for all founders to
+// accept its list. One of them may have accepted another list, and then never will.
+func (p *Process) majoritySuffices(answers []*introduction) bool {
+	return p.restored(answers) > len(p.Join)/2 && p.Machine.Now()-p.founder.listedAt >= absentWait
+}
+
 // agreeToJoin reports whether this node may join the cluster of member now. A restored node may do so
 // only as the first at its address. Otherwise the snapshot has been restored a second time, and
 // joining would silently undo that.

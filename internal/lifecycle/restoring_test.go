@@ -120,6 +120,21 @@ func TestFullListComesBack(t *testing.T) {
 	}
 }
 
+// TestFounderTakenByAnotherList lets d accept the list of c, which is then overtaken by a.
+func TestFounderTakenByAnotherList(t *testing.T) {
+	v := newVillage(t)
+	nodes, run := v.restoreFive()
+	run("cde", "edc")
+	run("abcde", "ba")
+	run("cd", "c")
+	run("abcde", "aebcc")
+	v.now += absentWait
+	run("abce", "aa")
+	if a, d := nodes['a'].store, nodes['d'].store; !d.IsMember() || a.Node != 1 || a.Cluster == d.Cluster {
+		t.Errorf("a has %v, and d has %v", a, d)
+	}
+}
+
 // interruptedFounding runs a function in the middle of a step, after the step has read the store.
 type interruptedFounding struct {
 	snapshotFounding
