@@ -29,8 +29,6 @@ const (
 func (p *Process) NoteRegistry(self kv.NodeInfo, nodes []kv.NodeInfo) {
 	p.registry, p.replaced = nodes, self.Replaced
 	p.Machine.Witness(func(s *witness.State) { s.Retain(nodes) })
-	p.continuity.registryNew = true
-	p.Machine.Wake()
 }
 
 // SaveRegistry persists the latest registry for the next start.

@@ -34,7 +34,6 @@ type continuity struct {
 	unsaved bool // an early save is due
 	doubted bool // an early survey is due
 
-	registryNew bool // callLoneCopies has not seen the latest registry
 	// shared holds the addresses that led to several processes when they were last surveyed.
 	shared map[string]bool
 

@@ -93,7 +93,8 @@ func (p *Process) step(t Task) error {
 // prepareFounding is the step of an empty node that has found no cluster to join. m, if not nil, is a
 // member that lists this node as a founder.
 func (p *Process) prepareFounding(t Task, heard []contact, m *introduction) error {
-	f, missing := &p.founder, silence(heard)
+	f := &p.founder
+	missing, why := silence(heard)
 	founders, waits := p.listedFounders(heard)
 	p.noteMajority(founders)
 	if waits != "" || missing != "" && !f.majority {
@@ -105,7 +106,7 @@ func (p *Process) prepareFounding(t Task, heard []contact, m *introduction) erro
 	case m != nil:
 		p.waitFor("this node is a founder of a cluster that is being formed; waiting for the list of founders from the node at " + m.GetAddress() + f.refusal)
 	case missing != "" && (!f.majority || p.Machine.Now()-f.majoritySince < absentWait):
-		p.waitFor("waiting for all nodes in --join to respond; missing: " + missing)
+		p.waitBecause("waiting for all nodes in --join to respond; missing: "+missing, why)
 	case waits != "":
 		p.waitFor(waits)
 	default:

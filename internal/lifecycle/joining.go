@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -68,9 +69,10 @@ func (p *Process) awaitWanted(heard []contact) error {
 	if others := slices.DeleteFunc(distinct(heard), p.isSelf); len(others) > 0 {
 		facts = append(facts, describeClusters(others))
 	}
-	if missing := silence(heard); missing != "" {
-		facts = append(facts, "no response from "+missing)
+	if _, why := silence(heard); why != "" {
+		facts = append(facts, why)
 	}
-	p.waitFor(fmt.Sprintf("the data directory is empty; waiting for a node of cluster %s in --join, because --cluster-id forbids founding a cluster; %s", wanted, strings.Join(append(facts, remedy), "; ")))
+	p.waitBecause(fmt.Sprintf("the data directory is empty; waiting for a node of cluster %s in --join, because --cluster-id forbids founding a cluster; %s", wanted, remedy),
+		cmp.Or(strings.Join(facts, "; "), "--join leads only to this node"))
 	return nil
 }

@@ -17,8 +17,7 @@ func (p *Process) callLoneCopies(t Task) {
 		}
 		addresses := slices.DeleteFunc(p.loneAddresses(), func(a string) bool { return slices.Contains(settled, a) })
 		if len(addresses) == 0 {
-			p.await(t, p.untilTick(surveyEvery), func() bool { return p.continuity.registryNew })
-			p.continuity.registryNew = false
+			t.Sleep(p.untilTick(registerCheckEvery))
 			continue
 		}
 		var calls []func(Task) bool
@@ -43,8 +42,8 @@ func (p *Process) isSettled(in *introduction) bool {
 	return isForeign(s, in) || slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool { return n.Nonce == in.GetNonce() && !n.Replaced })
 }
 
-// loneAddresses returns the addresses that no link dials, and that a former node may have had while it was
-// the core's only voter. It returns none unless this node is a voter that has joined such a node.
+// loneAddresses returns the addresses without a link that a node may have had while it was the core's
+// only voter. It returns none unless this node is a voter that has joined such a node.
 func (p *Process) loneAddresses() []string {
 	s := p.Machine.Store()
 	peers := s.Peers
@@ -55,12 +54,11 @@ func (p *Process) loneAddresses() []string {
 	if !votes || coreVoters(len(s.Founders)) > 1 {
 		return nil
 	}
-	// The oldest node is the one that was alone.
-	addresses := slices.Concat(p.Join, []string{peers[0].Address})
+	// The oldest node is the one that was alone. A later one may have taken its address.
+	addresses, links := slices.Concat(p.Join, []string{peers[0].Address}), p.Node.Links()
 	slices.Sort(addresses)
 	return slices.DeleteFunc(slices.Compact(addresses), func(a string) bool {
-		return a == p.Address || p.continuity.shared[a] ||
-			slices.ContainsFunc(peers, func(n kv.NodeInfo) bool { return n.Address == a && !n.Replaced }) ||
-			a != peers[0].Address && slices.ContainsFunc(peers, func(n kv.NodeInfo) bool { return n.Address == a })
+		linked := slices.ContainsFunc(links, func(l Link) bool { return l.Up && l.Address == a })
+		return linked || a == p.Address || p.continuity.shared[a]
 	})
 }

@@ -57,7 +57,7 @@ func (p *Process) contact(t Task, address string, timeout time.Duration) contact
 			in, err := p.hello(t, Call{Address: address, IP: ip, Timeout: timeout})
 			pending--
 			c.add(in, err)
-			if pending > 0 && in != nil && !p.isSelf(in) {
+			if pending > 0 && in != nil && (!p.isSelf(in) || address == p.Address) {
 				t.Sleep(otherIPsWait + 2*(p.Machine.Now()-begun))
 				return true
 			}
@@ -112,19 +112,16 @@ func distinct(heard []contact) (answers []*introduction) {
 	return answers
 }
 
-// silence lists the addresses at which nobody has responded, followed by the reasons. It returns "" if
-// there are none.
-func silence(heard []contact) string {
+// silence lists the addresses at which nobody has responded, and the reasons. Both are empty if there are
+// none.
+func silence(heard []contact) (missing, why string) {
 	var addresses, reasons []string
 	for _, c := range heard {
 		if len(c.found) == 0 {
 			addresses, reasons = append(addresses, c.address), append(reasons, fmt.Sprintf("%s: %v", c.address, c.err))
 		}
 	}
-	if len(addresses) == 0 {
-		return ""
-	}
-	return strings.Join(addresses, ", ") + " (" + strings.Join(reasons, "; ") + ")"
+	return strings.Join(addresses, ", "), strings.Join(reasons, "; ")
 }
 
 // listedFounders returns the nodes that the --join addresses stand for one by one. If those cannot found

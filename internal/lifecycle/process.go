@@ -236,3 +236,12 @@ func (p *Process) waitFor(what string) {
 		p.RareLog.Info(what)
 	}
 }
+
+// waitBecause is like waitFor, with details that may differ at every attempt. They are a field of the log
+// message, so that its rate limit applies.
+func (p *Process) waitBecause(what, why string) {
+	p.waits = what + " (" + why + ")"
+	if p.progress.due(p.Machine.Now()) {
+		p.RareLog.Info(what, "why", why)
+	}
+}

@@ -39,7 +39,7 @@ func TestChartValues(t *testing.T) {
 			write(t, dir+"/all.yaml", output(t, p.command("helm template shop "+chartDir+" "+values)), 0o644)
 			output(t, p.command("kubectl create --dry-run=server --validate=strict --warnings-as-errors -f "+dir+"/all.yaml"))
 		}
-		for _, want := range []string{"--memory-limit=576MiB", "alert: KvdClusterDown", "kvd_build_info, job", "- shop-kvd.db.svc\n", "--sole-writer"} {
+		for _, want := range []string{"--memory-limit=576MiB", "alert: KvdClusterDown", "kvd_build_info, job", "- shop-kvd.db.svc\n", "--sole-writer", "--cluster-id=15234567890123456789\n"} {
 			if !strings.Contains(read(t, dir, "all.yaml"), want) {
 				t.Errorf("with all values set, the manifests lack %q", want)
 			}
@@ -195,7 +195,7 @@ func TestChartScales(t *testing.T) {
 		k.run(t, installWithEtcd)
 		for _, name := range []string{"kvd-1", "kvd-2"} {
 			k.until(t, name+" waits for kvd-0", func() bool {
-				return k.pods[name] != nil && strings.Contains(read(t, k.pods[name].log), "missing: kvd-0.kvd-nodes.db.svc:7411\n")
+				return k.pods[name] != nil && strings.Contains(read(t, k.pods[name].log), "missing: kvd-0.kvd-nodes.db.svc:7411: ")
 			})
 		}
 		k.down = ""
@@ -255,7 +255,7 @@ func TestChartScaledByKubectl(t *testing.T) {
 		k.fail(t) // the pods of this test share one loopback interface
 		k.run(t, "kubectl scale statefulset kvd --replicas=2")
 		k.until(t, "kvd-1 waits", func() bool {
-			return k.pods["kvd-1"] != nil && strings.Contains(read(t, k.pods["kvd-1"].log), "missing: 127.0.1.1:7411\n")
+			return k.pods["kvd-1"] != nil && strings.Contains(read(t, k.pods["kvd-1"].log), "missing: 127.0.1.1:7411: ")
 		})
 
 		apply(",replicas=1")

@@ -21,3 +21,4 @@ priorityClassName: high
 podSecurityContext: {runAsUser: 1000680000, fsGroup: null}
 podLabels: {team: "42"}
 serviceAccountName: database
+clusterID: "15234567890123456789"
