@@ -199,18 +199,43 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			if maybeDone && r.causedByEarlierAttempt(ctx, q, err.Kind) {
 				return &kv.AdminResponse{}, nil
 			}
+			if maybeDone && err.Kind == kv.Denied && changesCluster(q) {
+				return nil, unknownOutcome(ctx, "its response was lost, and a retry was denied: "+err.Message)
+			}
 			return nil, err
 		}
 		if maybeDone && !q.Idempotent() {
-			return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the request may or may not have been executed; check before retrying: " + verdict.Remove(err.Message)}
+			return nil, unknownOutcome(ctx, err.Message)
 		}
 		if ctx.Err() != nil || !r.pause(ctx, failures) {
 			if maybeDone && q.Split != nil {
 				return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the split or merge has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request"}
 			}
-			return nil, r.contextError(ctx, mismatched.explain(err))
+			err = r.contextError(ctx, mismatched.explain(err))
+			if maybeDone && err.Kind == kv.Unavailable && changesCluster(q) { // that kind promises no effect
+				return nil, unknownOutcome(ctx, err.Message)
+			}
+			return nil, err
 		}
 	}
+}
+
+func unknownOutcome(ctx context.Context, why string) *kv.Error {
+	return &kv.Error{
+		Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded,
+		Message: "the request may or may not have been executed; check before retrying: " + verdict.Remove(why),
+	}
+}
+
+// changesCluster reports whether the caller of an idempotent request needs to know that it may have
+// taken effect. The creation of an internal keyspace does not count: it precedes a write, whose
+// caller would take the error for the outcome of that write.
+func changesCluster(q *kv.AdminRequest) bool {
+	if c := q.CreateKeyspace; c != nil {
+		return !kv.Keyspace{Name: c.Name, Scheme: c.Scheme}.Own()
+	}
+	return q.DropKeyspace != nil || q.SetKeyspace != nil || q.Split != nil || q.SetDuty != nil ||
+		q.MoveLeader != nil || q.Join != nil || q.Hold != nil && q.Hold.End
 }
 
 // AskNode sends an admin request to the node at address, without retries.
