@@ -109,7 +109,8 @@ func (a *Admin) SetRetention(ctx context.Context, name string, d time.Duration) 
 
 // DropKeyspace deletes a keyspace and all its data. The name can be reused as soon as the call
 // returns. The data is deleted in the background, once the transactions that involve the keyspace
-// have finished.
+// have finished. It fails with ErrInvalid if the keyspace is protected, as kvd's internal keyspaces
+// are until Restrict lifts their protection.
 func (a *Admin) DropKeyspace(ctx context.Context, name string) error {
 	_, err := a.ask(ctx, "", &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: name}})
 	if err == nil {

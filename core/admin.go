@@ -194,13 +194,13 @@ func (ar *adminRequests) createKeyspace(id RequestID, r *kv.CreateKeyspace) {
 		var c command
 		planned, err := ar.planKeyspace(r)
 		if err == nil {
-			c, err = ar.stampIfReused(planned)
+			c, err = ar.planCreation(planned, r.Replicas)
 		}
 		if err != nil {
 			ar.reply(w, nil, err)
 			return
 		}
-		ar.proposeFor(w, withReplicas(c, r.Replicas))
+		ar.proposeFor(w, c)
 	})
 }
 

@@ -60,6 +60,8 @@ const (
 	kindCreateRaised kind = 41
 
 	kindRestrict kind = 42 // since version 11
+
+	kindCreateInheriting kind = 50 // since version 12
 )
 
 // command is a replicated change to the applied state.

@@ -44,10 +44,8 @@ func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	if !ok || k.dropped() {
 		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", id)}
 	}
-	if s.restrictions[restrictionKey("", id)].Protected {
-		return result{err: kv.Errorf(kv.Invalid,
-			"keyspace %q is protected from a drop; to drop it anyway, first run kvcli keyspace set %s --protect=false",
-			k.Name, k.Name)}
+	if err := s.checkUnprotected(k); err != nil {
+		return result{err: err}
 	}
 	k.Sealing = seal
 	if !seal {

@@ -21,7 +21,7 @@ func (f *fakeCluster) changeEtcdAuth(id kv.KeyspaceID, c kv.EtcdAuthChange) Requ
 
 // withEtcdUsers returns a cluster whose keyspace etcd is protected, and has the users app and root.
 func withEtcdUsers(t *testing.T) (*fakeCluster, kv.KeyspaceID) {
-	f := newest(t, 3, Options{})
+	f := newest(t, 5, Options{})
 	id := f.createRevisioned("etcd")
 	f.must(f.changeEtcdAuth(id, kv.EtcdAuthChange{Action: kv.EtcdReplace, Auth: kv.EtcdAuth{
 		Enabled: true, Revision: 7, Users: []kv.EtcdUser{{Name: "app", Roles: []string{"apps"}}, {Name: "root", Roles: []string{"root"}}},

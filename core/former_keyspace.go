@@ -16,8 +16,9 @@ const (
 )
 
 // formerKeyspace holds the grants, the quota and the etcd users that a keyspace had when it was
-// dropped. They have no effect. A restore reads them, because a backup cannot tell which of its
-// grants were revoked later. The slices are replaced, never modified in place.
+// dropped. A restore reads them, because a backup cannot tell which of its grants were revoked later.
+// The next keyspace of that name can inherit the etcd users (rule Q11).
+// The slices are replaced, never modified in place.
 type formerKeyspace struct {
 	kv.Keyspace
 	quota int64

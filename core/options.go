@@ -102,6 +102,9 @@ type Options struct {
 	// NoEarlierClients declares that all clients end with this process. Its first leadership then
 	// need not wait for them to renew their holds.
 	NoEarlierClients bool
+	// Secret is a random value, from which the leader derives the keys that sign etcd's tokens. It is
+	// not stored, and may differ between nodes.
+	Secret [32]byte
 }
 
 func (o Options) withDefaults() Options {

@@ -41,6 +41,8 @@ func newPolicyCommand(k kind) command {
 		return &changeEtcdAuth{}
 	case kindRestrict:
 		return &restrict{}
+	case kindCreateInheriting:
+		return &createInheriting{}
 	}
 	return nil
 }
@@ -141,6 +143,8 @@ func (pol *policies) commandApplied(c command) {
 		pol.events.add(kv.Event{Kind: "quota", Text: c.describe(pol.state)})
 	case *setReplicas:
 		pol.events.add(c.event(pol.state))
+	case *createInheriting:
+		pol.events.add(c.event())
 	case *createKeyspace, *recreateKeyspace, *createRaised, *setKeyspace, *dropKeyspace, *sealKeyspace:
 	default:
 		return

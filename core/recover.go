@@ -39,6 +39,8 @@ type History struct {
 	// Automatic lists the partitions that may merge with the one before them without a request.
 	Automatic    []kv.PartitionID `json:",omitempty"`
 	Restrictions []kv.Restriction `json:",omitempty"`
+	// DroppedEtcdAuth keeps the etcd ports of dropped keyspaces closed to anonymous clients.
+	DroppedEtcdAuth []DroppedEtcdAuth `json:",omitempty"`
 }
 
 // Records exports the applied state. It returns nil if the cluster is not initialized.
@@ -72,6 +74,7 @@ func (m *Machine) Records() *Records {
 		r.Users = append(r.Users, s.users[name])
 	}
 	r.EtcdAuth = s.etcdAuthList()
+	r.DroppedEtcdAuth = s.awaitingSuccessor()
 	r.Restrictions = s.restrictionList()
 	r.Automatic = slices.Sorted(maps.Keys(s.automatic))
 	if len(s.compactions) > 0 {
@@ -132,6 +135,9 @@ func (r *Records) Keys() ([]Write, error) {
 	}
 	for _, k := range r.EtcdAuth {
 		s.putEtcdAuth(k)
+	}
+	for i, x := range r.DroppedEtcdAuth {
+		s.putFormer(uint64(i+1), formerKeyspace{Keyspace: x.Keyspace, etcd: x.Auth})
 	}
 	for i := range r.Partitions {
 		s.putPartition(&r.Partitions[i])

@@ -42,8 +42,12 @@ func (c *restrict) apply(s *state) result {
 		return result{err: kv.Errorf(kv.NotFound, "user %q does not exist; list the users with kvcli user list",
 			c.User)}
 	}
-	if k, ok := s.keyspace(c.Keyspace); c.User == "" && (!ok || k.dropped()) {
+	k, ok := s.keyspace(c.Keyspace)
+	if c.User == "" && (!ok || k.dropped()) {
 		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", c.Keyspace)}
+	}
+	if s.protectedByDefault(k) && c.Fields&restrictProtected == 0 {
+		return result{} // it has no limits, and an empty record would lift the protection
 	}
 	r := s.restrictions[restrictionKey(c.User, c.Keyspace)]
 	r.User = c.User
@@ -64,6 +68,28 @@ func (c *restrict) apply(s *state) result {
 	return result{}
 }
 
+// protectedByDefault reports whether a keyspace is protected unless it has a restriction record that
+// says otherwise (rule Q12). The default is not stored, so that kvcli can tell it from an
+// administrator's choice, and backups do not copy it.
+func (s *state) protectedByDefault(k keyspaceRecord) bool {
+	return k.Own() && !k.dropped() && s.version >= kv.VersionGuards
+}
+
+// checkUnprotected returns an error if a keyspace must not be dropped.
+func (s *state) checkUnprotected(k keyspaceRecord) *kv.Error {
+	remedy := fmt.Sprintf("to drop it anyway, first run kvcli keyspace set %s --protect=false", k.Name)
+	r, chosen := s.restrictions[restrictionKey("", k.ID)]
+	switch {
+	case r.Protected:
+		return kv.Errorf(kv.Invalid, "keyspace %q is protected from a drop; %s", k.Name, remedy)
+	case !chosen && s.protectedByDefault(k):
+		return &kv.Error{Kind: kv.Invalid, What: kv.InternalKeyspaceRule, Message: fmt.Sprintf(
+			"keyspace %q is internal to kvd and protected from a drop, because the other keyspaces depend on it; %s",
+			k.Name, remedy)}
+	}
+	return nil
+}
+
 // describe returns the text of the event for this change.
 func (c *restrict) describe(s *state) string {
 	r, who := s.restrictions[restrictionKey(c.User, c.Keyspace)], fmt.Sprintf("user %q", c.User)
@@ -78,16 +104,17 @@ func restrictionKey(user string, keyspace kv.KeyspaceID) string {
 	return idKey(prefixRestriction, keyspace) + user
 }
 
-// putRestriction stores a restriction, or deletes the record if r restricts nothing.
+// putRestriction stores a restriction, or deletes the record if r equals the default.
 func (s *state) putRestriction(r kv.Restriction) {
 	key := restrictionKey(r.User, r.Keyspace)
+	k, _ := s.keyspace(r.Keyspace)
 	switch old, exists := s.restrictions[key]; {
-	case r == kv.Restriction{User: r.User, Keyspace: r.Keyspace}:
+	case r == kv.Restriction{User: r.User, Keyspace: r.Keyspace} && !s.protectedByDefault(k):
 		if exists {
 			delete(s.restrictions, key)
 			s.del(key)
 		}
-	case r != old:
+	case r != old || !exists:
 		s.restrictions[key] = r
 		s.put(key, appendRestriction([]byte{valueFormat}, r))
 	}

@@ -356,6 +356,10 @@ func sampleCommands() []command {
 		&recordContradiction{Node: 2, Why: "why"},
 		&setReplicas{Keyspace: 300, Replicas: 5}, withReplicas(&createKeyspace{Name: "a", Scheme: kv.SchemeHash}, 5),
 		&reserveMerge{Lower: 2, Upper: 300}, &decideMerge{Merged: 300, Term: 4, Requested: true}, &forgetMerge{mergeTarget{300}}, &keepBoundary{mergeTarget{2}},
+		&createInheriting{
+			createKeyspace: createKeyspace{Name: "a", Scheme: kv.SchemeRevisioned, Placement: [][]kv.NodeID{{1}}}, Replicas: 5,
+			Etcd: kv.KeyspaceEtcdAuth{TokenKey: kv.EtcdTokenKey{1}, Auth: kv.EtcdAuth{Enabled: true, Revision: 300}},
+		},
 		&restrict{Restriction: kv.Restriction{User: "app", Requests: 1, Bytes: limitMax, Connections: 3, Protected: true}, Fields: restrictBytes},
 	}
 }

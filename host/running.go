@@ -3,6 +3,7 @@ package host
 import (
 	"cmp"
 	"context"
+	cryptorand "crypto/rand"
 	"math/rand/v2"
 	"path/filepath"
 	"sync"
@@ -152,6 +153,7 @@ func (h *Host) makeLoops(r *running, o *opening, id node.Identity) error {
 	id.Loops = h.options.Loops
 	coreOptions := h.options.Timing.Core
 	coreOptions.NoEarlierClients = h.options.portless()
+	cryptorand.Read(coreOptions.Secret[:])
 	limits := &budget{loops: id.Loops, max: int64(h.options.Limits.RequestsMax), bytesMax: h.options.Limits.RequestBytesMax}
 	for id.Loop = range id.Loops {
 		n, err := node.New(r.clock.Now(), node.Config{

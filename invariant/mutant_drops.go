@@ -11,3 +11,10 @@ const (
 	LostUnsaved      Mutant = "LostUnsaved"      // a lock whose outcome is lost is removed without saving its value
 	StagingLost      Mutant = "StagingLost"      // recovery aborts a parallel commit whose participant was force-dropped (rule Q7)
 )
+
+// Mutants of the guards against careless drops (rules Q11 and Q12).
+const (
+	SuccessorOpen       Mutant = "SuccessorOpen"       // the successor of a keyspace with etcd's authentication has none
+	TokenKeyReused      Mutant = "TokenKeyReused"      // successors share the key that signs etcd's tokens
+	InternalUnprotected Mutant = "InternalUnprotected" // an internal keyspace is dropped like any other
+)

@@ -11,6 +11,10 @@ type Restriction struct {
 	Protected       bool // the keyspace cannot be dropped
 }
 
+// InternalKeyspaceRule is the Error.What of a drop that fails only because the keyspace is internal
+// (Keyspace.Own). A RestrictionChange that sets Protected to false allows the drop.
+const InternalKeyspaceRule = "the protection of internal keyspaces"
+
 // RestrictionChange changes the Restriction of either a user or a keyspace. A nil field stays as it is.
 type RestrictionChange struct {
 	User, Keyspace string

@@ -133,6 +133,13 @@ const VersionBoundTokens = 12
 // VersionDistances is the first version in which nodes report their round trips to the core.
 const VersionDistances = 12
 
+// VersionGuards is the first version in which internal keyspaces are protected from a drop by
+// default, and a keyspace inherits etcd's authentication from a dropped one of its name.
+const VersionGuards = 12
+
+// VersionBoundedBefore is the first version in which Changes can combine Bounded with Before.
+const VersionBoundedBefore = 12
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

@@ -39,6 +39,7 @@ func Mutants() []MutantCase {
 	all = append(all, stalenessMutants()...)
 	all = append(all, verdictMutants()...)
 	all = append(all, usersMutants()...)
+	all = append(all, successorsMutants()...)
 	all = append(all, additionMutants()...)
 	all = append(all, progressMutants()...)
 	all = append(all, validationMutants()...)

@@ -36,7 +36,7 @@ func scenarios() []*Scenario {
 	all = append(all, progressScenarios()...)
 	all = append(all, validationScenarios()...)
 	all = append(all, refusalScenarios()...)
-	all = append(all, usersScenario(), thinLink())
+	all = append(all, usersScenario(), successorsScenario(), thinLink())
 	all = append(all, lastingScenarios()...)
 	all = append(all, bootScenarios()...)
 	return append(append(append(all, crossings()...), callScenarios()...), append(append(parallelScenarios(), aheadScenarios()...), append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)

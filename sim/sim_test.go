@@ -100,6 +100,7 @@ var smoke = []struct {
 	{"splitting", []uint64{1}, 10 * time.Second, 0},
 	{"split-crashes", []uint64{1}, 6 * time.Second, 0},
 	{"users", []uint64{1}, 8 * time.Second, 0},
+	{"successors", []uint64{1}, 8 * time.Second, 0},
 	{"split-lost", []uint64{1}, 4 * time.Second, 0},
 	{"split-behind", []uint64{1}, 0, 0},
 	{"split-gap", []uint64{1}, 0, 0},

@@ -336,7 +336,7 @@ the deletion, kvcli status reports it, and force-drop ends the wait.`,
 				}
 			}
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				if err := s.DropKeyspace(ctx, args[0]); err != nil {
+				if err := c.dropConfirmed(ctx, s, args[0]); err != nil {
 					return err
 				}
 				return c.one(output.Record{{Name: "name", Value: args[0]}, {Name: "dropped", Value: true}}, "name")
@@ -345,6 +345,23 @@ the deletion, kvcli status reports it, and force-drop ends the wait.`,
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
+}
+
+// dropConfirmed drops a keyspace. The confirmation overrides the default protection of an internal
+// keyspace, but not a protection that an admin has set.
+func (c *invocation) dropConfirmed(ctx context.Context, s store.Store, name string) error {
+	err := s.DropKeyspace(ctx, name)
+	if err == nil || kv.AsError(err).What != kv.InternalKeyspaceRule {
+		return err
+	}
+	if _, err := c.restrict(ctx, s, kv.RestrictionChange{Keyspace: name, Protected: new(false)}); err != nil {
+		return err
+	}
+	err = s.DropKeyspace(ctx, name)
+	if err != nil {
+		c.printNotice(fmt.Sprintf("keyspace %q is no longer protected: repeat the drop, or run kvcli keyspace set %s --protect", name, name))
+	}
+	return err
 }
 
 // lostByDrop describes the loss for the confirmation of a drop. That of an internal keyspace also

@@ -16,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
 )
 
@@ -314,5 +315,23 @@ func told(t *testing.T, table string) {
 		if ms := roles[role]; ms == "" || ms == "0" {
 			t.Errorf("the consensus of the %s took %q ms:\n%s", role, ms, table)
 		}
+	}
+}
+
+// The confirmation overrides the default protection of an internal keyspace, but not a chosen one.
+func TestDropOfInternalKeyspace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts a node")
+	}
+	a := newRealApp(t, startNode(t))
+	waitUntilServing(t, a)
+	for range 2 {
+		a.must(t, "put", "k", "v", "--ttl", "1h")
+		a.must(t, "keyspace", "drop", kv.KeyspaceExpiry, "--yes")
+	}
+	a.must(t, "put", "k", "v", "--ttl", "1h")
+	a.must(t, "keyspace", "set", kv.KeyspaceExpiry, "--protect")
+	if _, talk, code := a.run("keyspace", "drop", kv.KeyspaceExpiry, "--yes"); code == exitOK || !strings.Contains(talk, "--protect=false") {
+		t.Errorf("exit code %d: %s", code, talk)
 	}
 }

@@ -127,7 +127,14 @@ func (c *invocation) prepareImport(ctx context.Context, s store.Store, auth *kv.
 	keeper, ok := s.(store.EtcdAuthKeeper)
 	if ok && auth.Empty() {
 		var err error
-		if auth, err = keeper.EtcdAuth(ctx, name); err != nil && kv.KindOf(err) != kv.NotFound {
+		auth, err = keeper.EtcdAuth(ctx, name)
+		if kv.KindOf(err) == kv.NotFound { // a new keyspace can inherit the users of a dropped one
+			if err := emptyKeyspace(ctx, s, name); err != nil {
+				return err
+			}
+			auth, err = keeper.EtcdAuth(ctx, name)
+		}
+		if err != nil {
 			return err
 		}
 		done = "kept the keyspace's"

@@ -265,6 +265,8 @@ func TestDroppedExpiryIndex(t *testing.T) {
 		after := w.write(row{value: "v"}, time.Millisecond, "p/a")
 		w.eventually("the key expires", func() bool { return len(w.rows("p/")) == 0 })
 		o := w.options("p/", after, w.put("v", "other"))
+		_, _, err := w.client.Admin().Restrict(w.Context(), kv.RestrictionChange{Keyspace: kv.KeyspaceExpiry, Protected: new(false)})
+		w.ok(err)
 		w.ok(w.client.Admin().DropKeyspace(w.Context(), kv.KeyspaceExpiry))
 		w.client = w.cluster.Client().In(w.ks.Name) // like kvcli, it has no cached map
 		w.refused(o, kv.NotFound)

@@ -2,17 +2,22 @@ package etcdport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/etcdapi/recipespb"
+	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
 )
@@ -87,5 +92,80 @@ func TestNoCallSurvivesADrop(t *testing.T) {
 	}
 	if a, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: lease.ID}); err != nil || a.TTL != -1 {
 		t.Errorf("the old lease in the new keyspace: %v, %v", a, err)
+	}
+}
+
+// TestPortStaysClosedThroughADrop calls the port without a password throughout a drop, and after a
+// second drop that the port first notices when its node restarts.
+func TestPortStaysClosedThroughADrop(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	dir := t.TempDir()
+	start := func() (node, port string, stop func()) {
+		return startMember(t, func(o *host.Options) { o.Data = dir }, func(string) Options { return Options{PasswordCost: 4} })
+	}
+	ok := func(_ any, err error) {
+		t.Helper()
+		noError(t, err)
+	}
+	node, port, stop := start()
+	conn := dial(t, port)
+	auth := pb.NewAuthClient(conn)
+	ok(auth.UserAdd(ctx, &pb.AuthUserAddRequest{Name: "root", Password: "secret"}))
+	ok(auth.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}))
+	ok(auth.AuthEnable(ctx, &pb.AuthEnableRequest{}))
+	// awaitEmpty returns a session of root once that finds no key, and then writes one.
+	awaitEmpty := func() context.Context {
+		for ; ; time.Sleep(20 * time.Millisecond) {
+			noError(t, ctx.Err())
+			a, err := pb.NewAuthClient(conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: "root", Password: "secret"})
+			if err != nil {
+				continue
+			}
+			root := metadata.AppendToOutgoingContext(ctx, "token", a.Token)
+			if a, err := pb.NewKVClient(conn).Range(root, &pb.RangeRequest{Key: []byte("k")}); err == nil && a.Count == 0 {
+				ok(pb.NewKVClient(conn).Put(root, &pb.PutRequest{Key: []byte("k")}))
+				return root
+			}
+		}
+	}
+	old := awaitEmpty()
+
+	calling, stopCalling := context.WithCancel(ctx)
+	var callers sync.WaitGroup
+	defer callers.Wait()
+	defer stopCalling()
+	for method, request := range map[string]any{
+		pb.KV_Put_FullMethodName:       &pb.PutRequest{Key: []byte("anonymous")},
+		pb.KV_Range_FullMethodName:     &pb.RangeRequest{Key: []byte("k"), Serializable: true},
+		pb.Auth_RoleAdd_FullMethodName: &pb.AuthRoleAddRequest{Name: "anonymous"},
+	} {
+		anonymous := dial(t, port)
+		callers.Go(func() {
+			for ; calling.Err() == nil; time.Sleep(time.Millisecond) {
+				if anonymous.Invoke(calling, method, request, &pb.AuthRoleAddResponse{}, grpc.WaitForReady(true)) == nil {
+					t.Errorf("%s succeeded without a password", method)
+					return
+				}
+			}
+		})
+	}
+	drop := &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "etcd"}}
+	for restart := range 2 {
+		ok(server.AskAdmin(ctx, node, drop))
+		if restart == 1 {
+			stop()
+			_, port, _ = start()
+			conn = dial(t, port)
+		}
+		root := awaitEmpty()
+		if _, err := pb.NewKVClient(conn).Put(old, &pb.PutRequest{Key: []byte("k")}); !errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) {
+			t.Errorf("a put with a token of the dropped keyspace: %v", err)
+		}
+		if _, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("k")}); !errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
+			t.Errorf("a put without a password: %v", err)
+		}
+		old = root
+		stopCalling()
 	}
 }

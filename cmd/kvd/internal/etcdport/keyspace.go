@@ -13,10 +13,13 @@ import (
 // It retries until it succeeds or ctx is done.
 func (p *Port) findOrCreate(ctx context.Context, n Node, log hclog.Logger) (*kv.Topology, error) {
 	r := n.Clients.Router()
+	created := false
 	for failures := 0; ; failures++ {
 		a, err := p.lookUp(ctx, n, time.Second<<min(failures, 3))
 		if err != nil && err.Kind == kv.NotFound {
-			if _, err = r.Admin(ctx, "", &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: p.opts.Keyspace, Scheme: kv.SchemeRevisioned}}); err == nil || err.Kind == kv.Exists {
+			a, err = r.Admin(ctx, "", &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: p.opts.Keyspace, Scheme: kv.SchemeRevisioned}})
+			created = err == nil
+			if err == nil || err.Kind == kv.Exists {
 				continue
 			}
 		}
@@ -24,7 +27,7 @@ func (p *Port) findOrCreate(ctx context.Context, n Node, log hclog.Logger) (*kv.
 			err = kv.Errorf(kv.Invalid, "the keyspace has the scheme %s, but etcd clients need a revisioned keyspace; name another keyspace in --etcd-listen", a.Topology.Keyspaces[0].Scheme)
 		}
 		if err == nil {
-			if err := p.requireAuth(ctx, n, a.Topology.Keyspaces[0].ID, log); kv.KindOf(err) != kv.NotFound {
+			if err := p.requireAuth(ctx, n, a.Topology.Keyspaces[0].ID, created, log); kv.KindOf(err) != kv.NotFound {
 				return a.Topology, err
 			}
 			continue

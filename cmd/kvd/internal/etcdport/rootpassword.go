@@ -35,13 +35,23 @@ func ReadRootPassword(path string) ([]byte, error) {
 // requireAuth returns once this node enforces authentication in the keyspace, if there is a root
 // password. The port must stay closed until then, so it also retries the errors that only an admin
 // can clear. It gives up if ctx is done, or with NotFound if the keyspace was dropped.
-func (p *Port) requireAuth(ctx context.Context, n Node, keyspace kv.KeyspaceID, log hclog.Logger) error {
+//
+// If this port has just created the keyspace, root gets the password even if it has inherited another.
+func (p *Port) requireAuth(ctx context.Context, n Node, keyspace kv.KeyspaceID, created bool, log hclog.Logger) error {
 	if p.opts.RootPassword == nil {
 		return nil
 	}
 	hash, err := bcrypt.GenerateFromPassword(p.opts.RootPassword, p.opts.PasswordCost)
 	if err != nil {
 		return err
+	}
+	if created && enforcesAuth(ctx, n, keyspace) {
+		c := &kv.EtcdAuthChange{Keyspace: keyspace, Action: kv.EtcdUserChangePassword, ByAdmin: true, User: kv.EtcdRoot, PasswordHash: hash}
+		_, err := n.Clients.ChangeEtcdAuth(ctx, c) // only once, because a late retry could undo a later change
+		n.Host.Audit(ctx, "", "UserChangePassword", describeAuthChange(p.opts.Keyspace, c), err)
+		if err != nil {
+			log.Warn("root may still have its password from before the drop", "error", err.Message)
+		}
 	}
 	r := n.Clients.Router()
 	for attempt := 0; !enforcesAuth(ctx, n, keyspace); attempt++ {

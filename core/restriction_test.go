@@ -1,0 +1,71 @@
+package core
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+var internalKeyspaces = []kv.CreateKeyspace{
+	{Name: kv.KeyspaceLeases, Scheme: kv.SchemeRevisioned},
+	{Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange},
+	{Name: kv.KeyspaceRequests, Scheme: kv.SchemeHash, Partitions: 2},
+}
+
+func (f *fakeCluster) restrict(c kv.RestrictionChange) {
+	f.must(f.admin(&kv.AdminRequest{Policy: &kv.PolicyRequest{Restrict: &c}}))
+}
+
+func TestInternalKeyspacesAreProtected(t *testing.T) {
+	f := newest(t, 3, Options{})
+	refused := func(name, what string) {
+		t.Helper()
+		id := f.drop(name)
+		f.wantError(id, kv.Invalid, "kvcli keyspace set "+name+" --protect=false")
+		if err := f.reply(id).err; err != nil && err.What != what {
+			t.Errorf("%s is refused because of %q, want %q", name, err.What, what)
+		}
+	}
+	for _, q := range append(internalKeyspaces, internalKeyspaces...) { // a successor is protected again
+		f.must(f.admin(&kv.AdminRequest{CreateKeyspace: &q}))
+		refused(q.Name, kv.InternalKeyspaceRule)
+		f.restrict(kv.RestrictionChange{Keyspace: q.Name, Requests: new(int64(0))})
+		refused(q.Name, kv.InternalKeyspaceRule)
+		if all := f.policy(0).Policy.Restrictions; len(all) != 0 {
+			t.Errorf("the policy lists %+v", all)
+		}
+		f.restrict(kv.RestrictionChange{Keyspace: q.Name, Protected: new(true)})
+		refused(q.Name, "")
+		f.restrict(kv.RestrictionChange{Keyspace: q.Name, Protected: new(false)})
+		f.restarted()
+		f.run(5 * time.Second)
+		f.must(f.drop(q.Name))
+	}
+}
+
+// Release 0.5.0 applies the same log until the cluster has reached the version.
+func TestGuardsWaitForTheirVersion(t *testing.T) {
+	f := newFakeCluster(t, Options{Self: 1})
+	f.found(3, 3, func(int) string { return "" })
+	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionGuards - 1})
+	f.run(5 * time.Second)
+	for _, q := range internalKeyspaces {
+		f.must(f.admin(&kv.AdminRequest{CreateKeyspace: &q}))
+	}
+	f.must(f.drop(kv.KeyspaceExpiry))
+	f.restrict(kv.RestrictionChange{Keyspace: kv.KeyspaceLeases, Protected: new(false)})
+	f.must(f.changeEtcdAuth(f.createRevisioned("etcd"), kv.EtcdAuthChange{Action: kv.EtcdReplace, Auth: kv.EtcdAuth{
+		Enabled: true, Users: []kv.EtcdUser{{Name: "root", Roles: []string{"root"}}},
+	}}))
+	f.must(f.drop("etcd"))
+	dropped := f.m.Records().DroppedEtcdAuth
+	f.createRevisioned("etcd")
+	if p := f.policy(0).Policy; len(p.Restrictions)+len(p.Etcd)+len(dropped) != 0 {
+		t.Errorf("the core stores %+v, %+v and %+v", p.Restrictions, p.Etcd, dropped)
+	}
+	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionGuards})
+	f.run(time.Second)
+	f.wantError(f.drop(kv.KeyspaceLeases), kv.Invalid, "internal")
+	f.wantError(f.drop(kv.KeyspaceRequests), kv.Invalid, "internal")
+}
