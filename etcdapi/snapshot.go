@@ -15,6 +15,7 @@ import (
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/etcdfile"
 	"github.com/kvd-db/kvd/internal/hold"
+	"github.com/kvd-db/kvd/internal/pieces"
 	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -80,7 +81,7 @@ func (x *snapshots) make(ctx context.Context) (*etcdfile.Writer, error) {
 // attempt omits the history, which is the part that a compaction removes first.
 func (x *snapshots) makeFrom(ctx context.Context, store Store) (*etcdfile.Writer, error) {
 	const attempts = 3
-	source := snapshotSource{store: store, space: x.server.space, authority: x.server.authority}
+	source := snapshotSource{store: store, space: x.server.space, authority: x.server.authority, bounded: x.server.hasPieces()}
 	for i := 1; ; i++ {
 		file, err := etcdfile.Create(x.server.options.Scratch, x.prefix)
 		if err != nil {
@@ -101,6 +102,7 @@ type snapshotSource struct {
 	store     Store
 	space     space
 	authority *authority
+	bounded   bool // large revisions can be read in pieces
 }
 
 // fill writes the keyspace as of the revision at which the leases were listed, so that every lease
@@ -191,9 +193,14 @@ func (x snapshotSource) base(ctx context.Context, file *etcdfile.Writer, at kv.R
 func (x snapshotSource) changes(ctx context.Context, file *etcdfile.Writer, after, upTo kv.Revision) error {
 	keys := kv.Keys{Key: x.space.full(nil), End: x.space.end}
 	for after < upTo {
-		a, err := x.ask(ctx, &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after}})
+		a, err := x.ask(ctx, &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after, Bounded: x.bounded}})
 		if err != nil {
 			return err
+		}
+		if a.Revised.Omitted != nil && a.Revised.Revision <= upTo {
+			if err := x.omitted(ctx, file, a.Revised); err != nil {
+				return err
+			}
 		}
 		for i := range a.Revised.Changes {
 			c := &a.Revised.Changes[i]
@@ -208,6 +215,23 @@ func (x snapshotSource) changes(ctx context.Context, file *etcdfile.Writer, afte
 		after = a.Revised.Revision
 	}
 	return nil
+}
+
+// omitted writes a revision that exceeds a page (rule R35).
+func (x snapshotSource) omitted(ctx context.Context, file *etcdfile.Writer, a *kv.RevisedAnswer) error {
+	ask := func(q *kv.Changes) (*kv.RevisedAnswer, error) {
+		piece, err := x.ask(ctx, &kv.Revised{Changes: q})
+		if err != nil {
+			return nil, err
+		}
+		return piece.Revised, nil
+	}
+	return file.LargeRevision(a.Revision, func(add func(uint64, *kv.Change) error) error {
+		return pieces.Read(a, ask, func(rank uint64, c *kv.Change) error {
+			c.Key = user(c.Key)
+			return add(rank, c)
+		})
+	})
 }
 
 // send streams a file in chunks, followed by its SHA-256 checksum.

@@ -107,16 +107,46 @@ func (w *Writer) Base(x *kv.KeyValue) error {
 func (w *Writer) Change(c *kv.Change) error {
 	err := w.writeBase()
 	if err == nil {
-		x := c.KeyValue
-		if c.Deleted {
-			x = kv.KeyValue{Key: c.Key}
-		}
-		err = w.put(c.ModRevision, c.Deleted, appendKeyValue(nil, &x))
+		err = w.put(c.ModRevision, c.Deleted, appendChange(nil, c))
 	}
 	if err != nil {
 		return writeError(err)
 	}
 	return nil
+}
+
+// LargeRevision is like Change, for all changes of one revision. read passes them to add in any
+// order, and they are written in the order of their ranks. An error of read is returned unchanged.
+func (w *Writer) LargeRevision(at kv.Revision, read func(add func(rank uint64, c *kv.Change) error) error) error {
+	if err := w.writeBase(); err != nil {
+		return writeError(err)
+	}
+	ranked := sorter{path: filepath.Join(w.dir, "revision"), memoryBytes: pendingMax}
+	defer ranked.close()
+	err := read(func(rank uint64, c *kv.Change) error {
+		deleted := byte(0)
+		if c.Deleted {
+			deleted = 1
+		}
+		if err := ranked.add(rank, func(b []byte) []byte { return appendChange(append(b, deleted), c) }); err != nil {
+			return writeError(err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if err := ranked.drain(func(_ uint64, b []byte) error { return w.put(at, b[0] == 1, b[1:]) }); err != nil {
+		return writeError(err)
+	}
+	return nil
+}
+
+func appendChange(b []byte, c *kv.Change) []byte {
+	if c.Deleted {
+		return appendKeyValue(b, &kv.KeyValue{Key: c.Key})
+	}
+	return appendKeyValue(b, &c.KeyValue)
 }
 
 // writeBase writes the keys added by Base in revision order. Subsequent calls do nothing.

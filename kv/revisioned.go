@@ -184,7 +184,7 @@ type Changes struct {
 	// Bounded keeps the response within Bytes, unless it consists of a single change. Previous
 	// values count toward the size, as does ChangeOverheadBytes for each change. If the next
 	// revision alone is too large, the response only identifies it: see RevisedAnswer.Omitted.
-	// Bounded requires VersionPieces.
+	// Bounded requires VersionPieces, or VersionBoundedBefore together with Before.
 	Bounded bool
 	// Piece requests only revision After+1, in key order, as far as it fits in a Bounded response.
 	// Result.Resume is the key at which the next piece starts. The response's Revision is After if

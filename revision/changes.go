@@ -139,14 +139,29 @@ func (x *changesLook) find(r *mvcc.Reader) ([]mvcc.Changed, page, error) {
 		return found, page{upTo: q.After + 1, resume: resume}, err
 	case q.Bounded:
 		found, complete, err := r.BoundedChangesAfter(span, after, upTo, pageBytes(q))
-		if len(found) == 0 && complete < upTo {
-			return nil, page{upTo: kv.Revision(complete) + 1, omitted: &span}, err
+		if err == nil && len(found) == 0 && complete < upTo {
+			p, err := x.omitNext(r, complete)
+			return nil, p, err
 		}
+		found, complete = decidedBefore(q.Before, found, complete)
 		return found, page{upTo: kv.Revision(complete)}, err
 	}
 	found, complete, err := r.ChangesAfter(span, after, upTo, pageBytes(q))
 	found, complete = decidedBefore(q.Before, found, complete)
 	return found, page{upTo: kv.Revision(complete)}, err
+}
+
+// omitNext returns the page that omits the revision after complete, unless Before excludes that
+// revision. Any one of its changes tells when it was decided.
+func (x *changesLook) omitNext(r *mvcc.Reader, complete kv.Timestamp) (page, error) {
+	span := x.q.Span()
+	if x.q.Before != 0 {
+		first, _, err := r.ChangesAt(span, complete+1, 1)
+		if included, _ := decidedBefore(x.q.Before, first, complete); err != nil || len(included) == 0 {
+			return page{upTo: kv.Revision(complete)}, err
+		}
+	}
+	return page{upTo: kv.Revision(complete) + 1, omitted: &span}, nil
 }
 
 // ExecuteAtHand returns false, because the version cache holds no history.

@@ -19,8 +19,8 @@ func check(q *kv.Revised, keyspace kv.Span) *kv.Error {
 		return check(q.Receipt.Write, keyspace)
 	case q.Range != nil:
 		return checkKeys(q.Range.Keys, keyspace)
-	case q.Changes != nil && q.Changes.Before != 0 && (q.Changes.Bounded || q.Changes.Piece):
-		return kv.Errorf(kv.Invalid, "a request for changes before a timestamp returns whole revisions; it cannot also ask for a strict size limit (Bounded) or for part of a revision (Piece)")
+	case q.Changes != nil && q.Changes.Before != 0 && q.Changes.Piece:
+		return kv.Errorf(kv.Invalid, "a request for changes before a timestamp cannot also ask for part of a revision (Piece)")
 	case q.Changes != nil:
 		return checkKeys(q.Changes.Keys, keyspace)
 	case q.Transaction != nil:

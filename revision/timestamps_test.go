@@ -75,3 +75,22 @@ func TestWritesAwaitTheFirstTimestamp(t *testing.T) {
 		}
 	}
 }
+
+// A revision that is too large for a bounded response is still subject to Before.
+func TestBoundedChangesBeforeATimestamp(t *testing.T) {
+	w := newWorld(t, Options{})
+	w.heard = 100
+	w.ok(putOne("2"))
+	w.heard = 200
+	w.ok(&kv.Revised{Transaction: &kv.Transaction{Then: append(putOne("3").Transaction.Then, putOne("4").Transaction.Then...)}})
+	for _, c := range []struct {
+		before      kv.Timestamp
+		after, want kv.Revision
+	}{{100, 1, 1}, {101, 1, 2}, {201, 1, 2}, {200, 2, 2}, {201, 2, 3}} {
+		q := &kv.Changes{Keys: kv.Keys{Key: key(""), End: key("z")}, After: c.after, Before: c.before, Bounded: true, Bytes: 1}
+		a := w.ok(&kv.Revised{Changes: q})
+		if a.Revision != c.want || (a.Omitted != nil) != (c.want == 3) || (len(a.Changes) == 1) != (c.after == 1 && c.want == 2) {
+			t.Errorf("%+v: %d changes, up to revision %d, which omits %v", c, len(a.Changes), a.Revision, a.Omitted)
+		}
+	}
+}

@@ -4,11 +4,15 @@ import "github.com/kvd-db/kvd/kv"
 
 // BindsTokens reports whether tokens may have the formats of kv.VersionBoundTokens. That must wait for
 // the cluster to reach that version, because callers pass their tokens to any node.
-func BindsTokens(r *Router) bool {
+func BindsTokens(r *Router) bool { return ClusterVersion(r) >= kv.VersionBoundTokens }
+
+// ClusterVersion returns a version that the cluster has reached. It is 0 until a node of release 0.6.0
+// or later has sent a map.
+func ClusterVersion(r *Router) kv.Version {
 	if b, ok := r.config.Local.(interface{ ClusterVersion() kv.Version }); ok {
-		return b.ClusterVersion() >= kv.VersionBoundTokens
+		return b.ClusterVersion()
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.version >= kv.VersionBoundTokens
+	return r.version
 }

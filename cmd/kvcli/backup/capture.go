@@ -207,7 +207,7 @@ func (c *capture) readRevisions(ctx context.Context, k *keyspace, reached kv.Rev
 		end, before := min(at+step, c.To), l.reached
 		if step > sliceSpan {
 			span := l.keyspace.Span()
-			a, err := c.revised(ctx, l.keyspace, &kv.Revised{Changes: &kv.Changes{Keys: kv.Keys{Key: span.Start, End: span.End}, After: before, Before: end, Bytes: 1}})
+			a, err := c.changes(ctx, l.keyspace, kv.Changes{Keys: kv.Keys{Key: span.Start, End: span.End}, After: before, Before: end, Bytes: 1})
 			if err != nil || a.Revision > before {
 				step = sliceSpan
 				continue

@@ -115,9 +115,14 @@ func (c cluster) readHistory(ctx context.Context, q historyQuery, take func(*rec
 		q.after = max(q.compacted, 2) - 1
 	}
 	for q.after < q.upTo {
-		a, err := c.revised(ctx, q.keyspace, &kv.Revised{Changes: &kv.Changes{Keys: all, After: q.after, Before: q.before}})
+		a, err := c.changes(ctx, q.keyspace, kv.Changes{Keys: all, After: q.after, Before: q.before})
 		if err != nil || a.Revision == q.after {
 			return q.after, err
+		}
+		if a.Omitted != nil && a.Revision <= q.upTo {
+			if err := c.readOmitted(ctx, q.keyspace, a, each); err != nil {
+				return 0, err
+			}
 		}
 		for i := 0; i < len(a.Changes) && a.Changes[i].ModRevision <= q.upTo; i++ {
 			if err := each(record{KeyValue: a.Changes[i].KeyValue, deleted: a.Changes[i].Deleted}); err != nil {

@@ -99,7 +99,7 @@ func identityProblem(text string) string {
 
 // ephemeral returns the keys for temporary files, which are encrypted if the backup is.
 func (k keyring) ephemeral() (keyring, error) {
-	if len(k.identities) == 0 {
+	if len(k.identities) == 0 && len(k.recipients) == 0 {
 		return keyring{}, nil
 	}
 	identity, public, err := NewKey()

@@ -153,6 +153,14 @@ func (s *sorter) each(ctx context.Context, take func(*record) error) error {
 	return forEach(s.merge(ctx, len(s.runs)), take)
 }
 
+// discard deletes the temporary files of a sorter that has not been emptied.
+func (s *sorter) discard() {
+	for _, r := range s.runs {
+		r.release()
+	}
+	s.runs = nil
+}
+
 // byKeyspace writes the records, which have full keys, to one layer for each keyspace.
 func (s *sorter) byKeyspace(ctx context.Context, to scratch) (map[kv.KeyspaceID]layer, error) {
 	layers := map[kv.KeyspaceID]layer{}
