@@ -181,6 +181,7 @@ func (p *ports) openAdmin(l net.Listener) *mux.Listener {
 func (p *ports) open(port string, l net.Listener, protocols mux.Protocols, o mux.Options) *mux.Listener {
 	p.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany) // export the series before the first refusal
 	o.Refused = func(r mux.Report) { p.noteRefusal(port, r) }
+	o.Presented = p.tls.clients.presented
 	d := mux.OpenWith(l, protocols, o)
 	p.metrics.connections.opened(port, d)
 	return d

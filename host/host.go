@@ -95,6 +95,7 @@ func Open(o Options) (*Host, error) {
 	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: peering.NewAddressBook()}, stop: func() {}}
 	h.retryLog = logging.Rare(o.Log)
 	h.tls = certificates{folder: o.Network.Certs, insecure: o.Network.Insecure, log: o.Log}
+	h.tls.clients = &clientCerts{log: o.Log.Named("certs"), uses: map[clientCert]*certUse{}}
 	h.checks.feeds = &h.metrics.requests.feeds
 	h.AddCheck(func() []kv.Problem { return h.tls.problems(h.Version()) })
 	if n := o.Limits.MemoryBytes; n > 0 {
@@ -106,6 +107,7 @@ func Open(o Options) (*Host, error) {
 	h.life.woken = make(chan struct{})
 	h.AddCheck(h.checkForeigners)
 	h.AddCheck(h.checkLinks)
+	h.AddCheck(func() []kv.Problem { return h.tls.clients.problems(h.Version()) })
 	h.guard, h.meter = access.NewGuard(o.Network.acceptsPlaintext()), usage.New()
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dial.Recall(o.Data)

@@ -51,6 +51,7 @@ type certificates struct {
 	folder   *certs.Folder // nil without TLS
 	insecure bool          // plaintext connections are accepted too
 	log      hclog.Logger
+	clients  *clientCerts
 
 	// These are set by start.
 	acceptor *certs.Acceptor // nil without TLS

@@ -36,6 +36,8 @@ type conn struct {
 	waits    []func() // see DelayRead
 
 	claims claims
+	// withdraw holds the result of Options.Presented until it is called.
+	withdraw atomic.Pointer[func()]
 
 	admin       atomic.Bool // may take one of adminSlots
 	provisional atomic.Bool
@@ -184,6 +186,20 @@ func (c *conn) end() {
 	_ = c.socket.Close() // it may already be closed
 	c.ended.Store(true)
 	c.decide()
+	c.withdrawCertificate()
+}
+
+// present reports the certificate of a client that has completed its handshake.
+func (c *conn) present(s tls.ConnectionState) {
+	if presented := c.listener.options.Presented; presented != nil && !c.peer.Node && c.peer.Name != "" {
+		c.withdraw.Store(new(presented(c.peer.Name, s.PeerCertificates[0].NotAfter)))
+	}
+}
+
+func (c *conn) withdrawCertificate() {
+	if withdraw := c.withdraw.Swap(nil); withdraw != nil {
+		(*withdraw)()
+	}
 }
 
 func (c *conn) decide() { c.deciding.Do(func() { close(c.decided) }) }

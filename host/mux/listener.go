@@ -95,6 +95,9 @@ type Options struct {
 	AnonymousMax int
 	// IsAdmin, if set, reports whether a TLS handshake identified an admin, for whom a few slots are reserved.
 	IsAdmin func(certs.Peer) bool
+	// Presented, if set, is called with the name and the expiry time of each verified certificate that is
+	// not a node's. It must not block. closed is called once, when the connection closes.
+	Presented func(name string, expires time.Time) (closed func())
 }
 
 // Connection kinds other than the magics of Protocols. None has the length of a magic, so they
@@ -224,6 +227,7 @@ func (l *Listener) take(socket net.Conn, outer *conn) {
 	l.group.Go(func() {
 		if handedOut := l.dispatch(c); c.inner != nil {
 			l.conns.forget(c)
+			c.withdrawCertificate()
 			l.take(socket, c)
 		} else if !handedOut {
 			_ = c.Close()
@@ -258,6 +262,7 @@ func (l *Listener) sniff(c *conn) ([]byte, error) {
 		}
 		c.Conn, c.peer = t, certs.PeerOfConn(t)
 		c.admin.Store(l.options.IsAdmin != nil && l.options.IsAdmin(c.peer))
+		c.present(t.ConnectionState())
 		if _, err := io.ReadFull(t, first); err != nil {
 			return nil, err
 		}
