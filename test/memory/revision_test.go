@@ -32,6 +32,7 @@ func TestRevisionLargerThanTheBudget(t *testing.T) {
 	conn := dial(t, port)
 	lease, err := pb.NewLeaseClient(conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 3600})
 	check(err)
+	var filled *pb.TxnResponse
 	for first := 0; first < keys; first += batch {
 		var tx pb.TxnRequest
 		for i := range batch {
@@ -39,10 +40,12 @@ func TestRevisionLargerThanTheBudget(t *testing.T) {
 			tx.Success = append(tx.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 		}
 		c.Eventually(t, "a batch of puts", func() error {
-			_, err := pb.NewKVClient(conn).Txn(ctx, &tx)
+			filled, err = pb.NewKVClient(conn).Txn(ctx, &tx)
 			return err
 		})
 	}
+	_, err = pb.NewKVClient(conn).Compact(ctx, &pb.CompactionRequest{Revision: filled.Header.Revision}) // saves time
+	check(err)
 	revoked, err := pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: lease.ID})
 	check(err)
 
