@@ -246,6 +246,10 @@ type Report struct {
 	// RoundTrips holds the node's round trips to all peers that it has measured, sorted by peer. Loop
 	// 0 sends them in some of its reports, from kv.VersionDistances on.
 	RoundTrips []kv.RoundTrip
+	// Unfinished lists the replicas whose creation a crash has interrupted. They do not exist, but hold
+	// back the node's log until they are created or dropped. Complete reports have them from
+	// kv.VersionUnfinished on.
+	Unfinished []ReplicaRef
 }
 
 // Charges holds the size of the entries in one partition of the expiry index, grouped by the

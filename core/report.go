@@ -151,6 +151,11 @@ func (rp *reports) handleHeld(from kv.NodeID, r *Report) {
 			}
 		}
 	}
+	for _, h := range r.Unfinished[:min(len(r.Unfinished), ordersPerTickMax)] {
+		if rp.classifyReplica(from, h) == replicaOrphan {
+			rp.env.sink.Order(from, Order{Drop: &DropOrder{Partition: h.Partition, Replica: h.Replica}})
+		}
+	}
 	if r.Complete {
 		rp.confirmDrops(from, r)
 	}

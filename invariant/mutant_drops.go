@@ -12,9 +12,10 @@ const (
 	StagingLost      Mutant = "StagingLost"      // recovery aborts a parallel commit whose participant was force-dropped (rule Q7)
 )
 
-// Mutants of the guards against careless drops (rules Q11 and Q12).
+// Mutants of the guards against careless drops, and of repeated drops (rules Q11, Q12 and 53).
 const (
 	SuccessorOpen       Mutant = "SuccessorOpen"       // the successor of a keyspace with etcd's authentication has none
 	TokenKeyReused      Mutant = "TokenKeyReused"      // successors share the key that signs etcd's tokens
 	InternalUnprotected Mutant = "InternalUnprotected" // an internal keyspace is dropped like any other
+	UnfinishedKept      Mutant = "UnfinishedKept"      // a replica whose creation a crash interrupted outlives its keyspace (rule 53)
 )

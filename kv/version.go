@@ -140,6 +140,10 @@ const VersionGuards = 12
 // VersionBoundedBefore is the first version in which Changes can combine Bounded with Before.
 const VersionBoundedBefore = 12
 
+// VersionUnfinished is the first version in which nodes report the replicas whose creation a crash
+// has interrupted.
+const VersionUnfinished = 12
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

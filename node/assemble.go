@@ -114,13 +114,13 @@ func (n *Node) assembleCore() {
 	n.core.replica = coreReplica{loop: &n.loop, locator: &n.core.locator, health: &n.health, reads: &n.reads.leader}
 	n.core.locator = coreLocator{loop: &n.loop, timestamps: &n.timestamps}
 	n.core.reports = coreReports{
-		loop:     &n.loop,
-		logOnly:  &n.lifecycle.creations.logOnly,
-		damage:   &n.lifecycle.damage,
-		locator:  &n.core.locator,
-		health:   &n.health,
-		load:     &n.core.load,
-		findings: &n.core.findings,
+		loop:      &n.loop,
+		creations: &n.lifecycle.creations,
+		damage:    &n.lifecycle.damage,
+		locator:   &n.core.locator,
+		health:    &n.health,
+		load:      &n.core.load,
+		findings:  &n.core.findings,
 	}
 	n.core.load = loadReports{loop: &n.loop, locator: &n.core.locator, timestamps: &n.timestamps}
 	n.core.orders = coreOrders{

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"strings"
 
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/replication"
@@ -78,6 +79,8 @@ func (x *creations) boot(b Boot) error {
 			x.damage.add(stubState(g.Group, g.View.ReplicaID()), errOutdated())
 		case g.View.HardState().Term > firstTerm || g.Fault != nil:
 			x.logOnly.groups[g.Group] = g
+		default:
+			x.unfinished = append(x.unfinished, core.ReplicaRef{Partition: g.Group, Replica: g.View.ReplicaID()})
 		}
 	}
 	return nil

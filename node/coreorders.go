@@ -110,7 +110,8 @@ func (k *coreOrders) drop(from kv.NodeID, o *core.DropOrder) {
 		k.damage.replace(s)
 		return
 	}
-	if k.creations.logOnly.of(o.Partition) == o.Replica {
+	ref := core.ReplicaRef{Partition: o.Partition, Replica: o.Replica}
+	if k.creations.logOnly.of(o.Partition) == o.Replica || k.creations.isUnfinished(ref) {
 		k.tombstones.begin(stubState(o.Partition, o.Replica), false)
 		return
 	}

@@ -22,7 +22,7 @@ const (
 type coreReports struct {
 	loop       *loop
 	damage     *damage
-	logOnly    *logOnly
+	creations  *creations
 	locator    *coreLocator
 	health     *health
 	load       *loadReports
@@ -109,7 +109,10 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 			p.add(rep, r)
 		}
 		rep.Bytes = p.bytes
-		rep.Held = slices.Concat(rep.Held, rep.Damaged, p.logOnly.refs())
+		rep.Held = slices.Concat(rep.Held, rep.Damaged, p.creations.logOnly.refs())
+		if p.loop.id.Version() >= kv.VersionUnfinished {
+			rep.Unfinished = p.creations.unfinishedRefs()
+		}
 	} else {
 		for _, r := range p.unreported {
 			if p.loop.replicas[r.group.Partition()] == r {

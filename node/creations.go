@@ -39,6 +39,8 @@ type creations struct {
 	// records must be retained as well.
 	stopped map[kv.PartitionID]*wal.View
 	logOnly logOnly
+	// unfinished lists the replicas whose creation the last crash interrupted (see isUnfinished).
+	unfinished []core.ReplicaRef
 }
 
 // creation is a replica that is being created. Its key span is reserved first, then it is recorded

@@ -65,6 +65,9 @@ func (m *Message) Since() kv.Version {
 	if m.Grant != nil && m.Grant.Pause != 0 {
 		return kv.VersionPacing
 	}
+	if m.Report != nil && len(m.Report.Unfinished) > 0 {
+		return kv.VersionUnfinished
+	}
 	if m.Report != nil && len(m.Report.RoundTrips) > 0 {
 		return kv.VersionDistances
 	}

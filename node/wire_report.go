@@ -9,7 +9,8 @@ import (
 
 func appendReport(b []byte, r *core.Report) []byte {
 	flags := flag(r.Complete) | flag(r.Draining)<<1 | flag(r.DiskFull)<<2 | flag(r.DiskSlow)<<3 |
-		flag(r.Resting)<<4 | flag(len(r.Charges) > 0)<<5 | flag(len(r.RoundTrips) > 0)<<6
+		flag(r.Resting)<<4 | flag(len(r.Charges) > 0)<<5 | flag(len(r.RoundTrips) > 0)<<6 |
+		flag(len(r.Unfinished) > 0)<<7
 	b = words(append(b, flags), uint64(r.Loop), uint64(r.Loops), uint64(r.Bytes), uint64(r.Replicas))
 	b = appendRefs(appendRefs(b, r.Held), r.Damaged)
 	b = words(b, uint64(len(r.Leaders)))
@@ -27,7 +28,11 @@ func appendReport(b []byte, r *core.Report) []byte {
 			b = words(b, uint64(l.History))
 		}
 	}
-	return appendRoundTrips(appendCharges(b, r.Charges), r.RoundTrips)
+	b = appendRoundTrips(appendCharges(b, r.Charges), r.RoundTrips)
+	if len(r.Unfinished) > 0 {
+		b = appendRefs(b, r.Unfinished)
+	}
+	return b
 }
 
 // appendRoundTrips encodes round trips in microseconds, or nothing if there are none.
@@ -98,6 +103,9 @@ func decodeReport(d *kv.Decoder) *core.Report {
 	}
 	if flags&64 != 0 {
 		r.RoundTrips = decodeRoundTrips(d)
+	}
+	if flags&128 != 0 {
+		r.Unfinished = decodeRefs(d)
 	}
 	return r
 }

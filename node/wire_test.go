@@ -59,6 +59,7 @@ func samples() []Message {
 		{Retain: &core.Retain{Loop: 63, Ceiling: 1 << 60, Revision: 9, Retentions: []core.KeyspaceRetention{{Keyspace: 2, Retention: time.Hour}, {Keyspace: 1 << 31, Retention: kv.RetentionMax}}}},
 		{Retain: &core.Retain{Revision: 9, CoreVoters: []kv.NodeID{1, 5}, Expiry: 3, Quotas: true, Compactions: []kv.KeyspaceCompaction{{Keyspace: 4, Keep: kv.AutoCompaction{Age: time.Hour, Revisions: 5}}}}},
 		{Report: &core.Report{Loops: 1, Charges: []core.Charges{{Partition: 5}, {Partition: 6, Keyspaces: []core.Charge{{Keyspace: 2, Bytes: 99}}}}}},
+		{Report: &core.Report{Loops: 1, Complete: true, Unfinished: []core.ReplicaRef{{Partition: 300, Replica: 2}}}},
 		{Report: &core.Report{Loops: 1, RoundTrips: []kv.RoundTrip{{Node: 2}, {Node: 7, Time: 150 * time.Millisecond}, {Node: 9, Time: kv.RoundTripMax}}}},
 		{Health: &replication.Health{Room: 1 << 40, RoomKnown: true}},
 		{Digest: &Digest{Partition: 7, Check: 1, Index: 10, Replica: 1, Sum: kv.ReplicaDigest{Hash: 1 << 63, Keys: 2, Versions: 3}}},
