@@ -44,7 +44,23 @@ func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv
 		own := *a
 		a = &own
 	}
+	if p := q.Import; p != nil && err != nil && err.Kind == kv.Limit && err.What == kv.MemoryLimit && len(p.Changes) > 1 {
+		return r.importHalves(ctx, k, p)
+	}
 	return a, err
+}
+
+// importHalves sends a page of an import that exceeds the leader's memory budget as two pages. Only a
+// very large revision makes such a page, and it loses the order of its changes.
+func (r *Router) importHalves(ctx context.Context, k kv.Keyspace, p *kv.Import) (*kv.Response, *kv.Error) {
+	half := len(p.Changes) / 2
+	first := kv.Import{ID: p.ID, First: p.First, Changes: p.Changes[:half]}
+	if _, err := r.Revised(ctx, k, &kv.Revised{Import: &first}); err != nil {
+		return nil, err
+	}
+	rest := *p
+	rest.First, rest.Changes = false, p.Changes[half:]
+	return r.Revised(ctx, k, &kv.Revised{Import: &rest})
 }
 
 // Versioned is a Backend that knows the cluster version. Writes get IDs only with such a Backend.
