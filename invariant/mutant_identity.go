@@ -17,6 +17,8 @@ const (
 	AcceptedListDropped Mutant = "AcceptedListDropped" // a step overwrites a list of founders that was accepted meanwhile
 	OwnListAccepted     Mutant = "OwnListAccepted"     // a restored node 1 accepts its own list if that has all members
 	RefuserBelieved     Mutant = "RefuserBelieved"     // a node yields to the refusal of a copy that has grown
+	GrownCopyMute       Mutant = "GrownCopyMute"       // a copy that has grown states no history to the intact nodes
+	NamesakesCount      Mutant = "NamesakesCount"      // a served copy's memories of third nodes count against them
 	OwnAddressHidesJoin Mutant = "OwnAddressHidesJoin" // a single node that lists itself and a foreign node starts
 	AnyPeerRecovered    Mutant = "AnyPeerRecovered"    // the copy from before a recovery counts as the recovered cluster
 	LostByPlanOnly      Mutant = "LostByPlanOnly"      // a lost node starts beside survivors that do not state its cluster

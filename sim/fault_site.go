@@ -18,6 +18,9 @@ type trouble struct {
 	crash      float64            // before and after such a file becomes durable
 	reshuffle  float64            // of another partition, at the same moments of a first start
 	machines   []*machine         // those that a partition divides
+
+	delayed *machine // its lists of founders are held until release is called
+	held    []func()
 }
 
 const (
@@ -40,8 +43,17 @@ func (x *site) beginTrouble() {
 // endTrouble ends all faults. Late calls can still arrive.
 func (x *site) endTrouble() {
 	x.trace.line("operator: faults end")
+	x.release()
 	x.trouble = trouble{}
 	x.net.heal()
+}
+
+// release delivers the lists of founders that were held.
+func (x *site) release() {
+	for _, deliver := range x.trouble.held {
+		x.after(x.net.delay(), deliver)
+	}
+	x.trouble.delayed, x.trouble.held = nil, nil
 }
 
 // disturbCall picks the fate of a request or a response. x may be nil.

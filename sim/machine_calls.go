@@ -115,6 +115,10 @@ func call[R any](t *hostTask, kind callKind, c lifecycle.Call, serve func(*hostT
 
 // carryCall delivers a request or a response, unless a fault loses it.
 func (w *World) carryCall(kind callKind, from, to *host, deliver func()) {
+	if x := w.site; x != nil && kind == formCall && from.m == x.trouble.delayed {
+		x.trouble.held = append(x.trouble.held, deliver)
+		return
+	}
 	if delay, lost := w.site.disturbCall(kind); !lost {
 		w.after(w.net.delay()+delay, func() {
 			if !w.net.blocks(leg{from.m.id, to.m.id}) {

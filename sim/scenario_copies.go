@@ -27,7 +27,7 @@ func operateCopies(x *site) {
 	x.awaitWitnesses()
 	cases := []func(){k.rollBack, k.rollBack, k.returnAfterLoss, k.cloneBeside, k.unmount, k.moveAll}
 	if len(k.old.store.Peers) == 1 {
-		cases = append(cases, k.growCopy, k.growCopy, k.returnAfterLoss)
+		cases = append(cases, k.returnAfterLoss)
 	}
 	pick(x.World, cases...)()
 }
@@ -137,25 +137,6 @@ func (k *mistake) cloneBeside() {
 	k.finish(k.cluster, m)
 }
 
-// growCopy lets two new nodes join a copy from the time when the victim was alone. They get the IDs of
-// intact nodes, and can serve for good, but must not stop the intact majority (rule L99).
-func (k *mistake) growCopy() {
-	k.note("copy that has grown")
-	k.stopVictim()
-	k.isolate(k.victim, k.unused[0], k.unused[1])
-	k.victim.service.dir, k.old.apart = k.old, true
-	if k.chance(0.5) {
-		k.victim.service.join = nil
-	}
-	k.startWithin(0, k.victim)
-	grown := k.add(k.add([]*machine{k.victim}))
-	k.awaitHealthy(grown)
-	k.awaitWitnesses()
-	k.net.heal()
-	k.sleep(8 * s)
-	k.finish(k.others, grown...)
-}
-
 // unmount starts the victim on an empty directory, and later on its own, which the cluster accepts only
 // while it needs that node (rule L92).
 func (k *mistake) unmount() {
@@ -195,4 +176,34 @@ func (k *mistake) moveAll() {
 	k.endTrouble()
 	k.awaitHealthy(moved)
 	k.verify(moved)
+}
+
+// operateGrown lets one or two new nodes join a copy from the time when the victim was alone. They get
+// the IDs of intact nodes, and can serve for good, but must not stop those nodes (rule L99).
+func operateGrown(x *site) {
+	cluster, stages := x.grow(pick(x.World, 3, 3, 3, 5))
+	k := &mistake{site: x, victim: cluster[0], others: cluster[1:], old: stages[0]}
+	x.awaitWitnesses()
+	x.stop(k.victim)
+	x.isolate(k.victim, x.unused[0], x.unused[1])
+	k.victim.service.dir, k.old.apart = k.old, true
+	if x.chance(0.5) {
+		k.victim.service.join = nil
+	}
+	x.startWithin(0, k.victim)
+	grown := x.add(cluster[:1])
+	if x.chance(0.5) {
+		x.note("copy has grown by two")
+		grown = x.add(grown)
+	}
+	x.sleep(x.upTo(4 * s))
+	var restarted []*machine
+	for _, side := range [][]*machine{k.others, grown} {
+		restarted = append(restarted, side[:pick(x.World, 0, 1, len(side), len(side))]...)
+	}
+	x.stop(restarted...)
+	x.net.heal()
+	x.startInAnyOrder(restarted...)
+	x.sleep(4 * s)
+	k.finish(k.others, grown...)
 }

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -15,17 +16,20 @@ func bootScenarios() []*Scenario {
 		siteScenario("boot-founding", "empty nodes found a cluster or join it, while calls are lost or late and durable updates crash", operateFounding),
 		siteScenario("boot-restoring", "members that were restored from one snapshot form overlapping majorities", operateRestoring),
 		siteScenario("boot-copies", "a node starts on an old, cloned or empty directory, or returns after it was declared lost", operateCopies),
+		siteScenario("boot-grown", "new nodes join an old copy, which then meets the intact nodes that have the same IDs", operateGrown),
 		siteScenario("boot-foreign", "a node starts on the directory of another cluster, or is told to join one", operateForeign),
 		siteScenario("boot-recovered", "lost nodes and old copies return beside a cluster that was recovered", operateRecovered),
 	}
 }
 
 func bootMutants() []MutantCase {
-	restoring, copies, recovered := []string{"boot-restoring"}, []string{"boot-copies"}, []string{"boot-recovered"}
+	restoring, grown, recovered := []string{"boot-restoring"}, []string{"boot-grown"}, []string{"boot-recovered"}
 	return []MutantCase{
-		{Mutant: invariant.AcceptedListDropped, Scenarios: restoring, Seeds: 200},
-		{Mutant: invariant.OwnListAccepted, Scenarios: restoring, Seeds: 200},
-		{Mutant: invariant.RefuserBelieved, Scenarios: copies, Seeds: 60},
+		{Mutant: invariant.AcceptedListDropped, Scenarios: restoring, Seeds: 60},
+		{Mutant: invariant.OwnListAccepted, Scenarios: restoring, Seeds: 60},
+		{Mutant: invariant.RefuserBelieved, Scenarios: grown, Seeds: 60},
+		{Mutant: invariant.GrownCopyMute, Scenarios: grown, Seeds: 60},
+		{Mutant: invariant.NamesakesCount, Scenarios: grown, Seeds: 60},
 		{Mutant: invariant.OwnAddressHidesJoin, Scenarios: []string{"boot-foreign"}, Seeds: 60},
 		{Mutant: invariant.AnyPeerRecovered, Scenarios: recovered, Seeds: 40},
 		{Mutant: invariant.LostByPlanOnly, Scenarios: recovered, Seeds: 40},
@@ -194,11 +198,15 @@ func operateRestoring(x *site) {
 	}
 	imports := func(d *directory) bool { return d.store.Node == 1 }
 	x.check = func() { x.checkOneCluster(imports) }
-	x.beginTrouble()
-	x.trouble.lose[helloCall], x.trouble.late[helloCall] = 0, pick(x.World, 0, 0.01) // a majority must be heard for 5 s
-	x.trouble.lose[formCall], x.trouble.late[formCall] = pick(x.World, 0, 0.3, 0.6), pick(x.World, 0, 0.5)
-	x.startWithin(pick(x.World, 300*ms, 4*s), all...)
-	x.partitionFor(x.between(10*s, 20*s), all)
+	if len(all) == 5 && x.chance(0.3) {
+		raceMajorities(x, all)
+	} else {
+		x.beginTrouble()
+		x.trouble.lose[helloCall], x.trouble.late[helloCall] = 0, pick(x.World, 0, 0.01) // a majority must be heard for 5 s
+		x.trouble.lose[formCall], x.trouble.late[formCall] = pick(x.World, 0, 0.3, 0.6), pick(x.World, 0, 0.5)
+		x.startWithin(pick(x.World, 300*ms, 4*s), all...)
+		x.partitionFor(x.between(10*s, 20*s), all)
+	}
 	x.endTrouble()
 	var importer *directory
 	x.await("founders form a cluster", "a cluster to import the snapshot", func() bool {
@@ -213,6 +221,30 @@ func operateRestoring(x *site) {
 	}
 	x.awaitServing(all)
 	x.verify(x.membersOf(importer.store.Cluster))
+}
+
+// raceMajorities lets c begin to found a cluster with d and e, and holds its list until a has founded
+// another. The letters are in the order of the addresses.
+func raceMajorities(x *site, all []*machine) {
+	x.note("race of two majorities")
+	all = slices.SortedFunc(slices.Values(all), func(a, b *machine) int { return cmp.Compare(a.id, b.id) })
+	a, b, c, d, e := all[0], all[1], all[2], all[3], all[4]
+	x.isolate(a, b)
+	x.trouble.delayed = c
+	x.startWithin(300*ms, all...)
+	x.awaitEvent(siteWaitMax, c.service.dir.store.Forming)
+	x.net.mend()
+	if x.chance(0.5) { // a lists all five, and b sends that list back to it
+		x.awaitEvent(siteWaitMax, b.service.dir.store.IsMember)
+	} else { // a lists b and e, and the list of c reaches d while d joins that cluster
+		for _, cut := range [][2]*machine{{a, c}, {b, c}, {e, c}, {a, d}} {
+			x.net.cutBoth(cut[0].id, cut[1].id, untilHealed, false)
+		}
+		x.trouble.late[adminCall] = 0.5
+		x.awaitEvent(20*s, func() bool { return len(b.service.dir.store.Peers) > 3 })
+	}
+	x.release()
+	x.sleep(callDelayMax)
 }
 
 // restore gives some members of an etcd cluster a new directory with a snapshot.

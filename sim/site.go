@@ -100,6 +100,12 @@ func (x *site) await(check, what string, done func() bool) {
 	}
 }
 
+// awaitEvent returns right after the event that makes done true, or after d.
+func (x *site) awaitEvent(d ns, done func() bool) {
+	for end := x.now + d; !done() && x.phase.broken == nil && x.step(end); {
+	}
+}
+
 func except(all []*machine, some ...*machine) []*machine {
 	return slices.DeleteFunc(slices.Clone(all), func(m *machine) bool { return slices.Contains(some, m) })
 }
@@ -202,8 +208,7 @@ func (x *site) recover(survivors ...*machine) {
 // ask sends a request to a node, and returns the response unless it fails.
 func (x *site) ask(p *process, req *kv.Request, admin *kv.AdminRequest) (a answer, ok bool) {
 	x.send(p.m.id, req, admin, func(got answer) { a, ok = got, true })
-	for end := x.now + s; !ok && x.phase.broken == nil && x.step(end); {
-	}
+	x.awaitEvent(s, func() bool { return ok })
 	return a, ok && a.err == nil
 }
 
