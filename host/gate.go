@@ -13,7 +13,7 @@ import (
 // gateLinks lets the lifecycle.Process decide which links open, and which messages reach the node.
 func (h *Host) gateLinks(o *link.Options, r *running) {
 	peer := func(s *link.Handshake) lifecycle.Peer {
-		return lifecycle.Peer{Node: s.Node, Address: s.Address, History: s.History}
+		return lifecycle.Peer{Node: s.Node, Nonce: s.Nonce, Address: s.Address, History: s.History}
 	}
 	o.Screen = func(s *link.Handshake) (err error) {
 		h.decide(func(p *lifecycle.Process) { err = p.Screen(peer(s)) })

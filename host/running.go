@@ -137,7 +137,7 @@ func (h *Host) assemble(o *opening, id node.Identity) (*running, error) {
 
 // handshakeSource returns a function that builds this process's current handshake.
 func (h *Host) handshakeSource(s *Store) func() link.Handshake {
-	self := link.Handshake{Protocol: PeerProtocol, Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Support: s.Support, Address: h.address, Instance: datadir.RandomID()}
+	self := link.Handshake{Protocol: PeerProtocol, Cluster: s.Cluster, Node: s.Node, Nonce: s.Nonce, Incarnation: s.Incarnation, Support: s.Support, Address: h.address, Instance: datadir.RandomID()}
 	return func() link.Handshake {
 		now, s := self, h.dir.Current()
 		now.Oldest, now.Incarnation = uint32(s.Oldest()), s.Incarnation

@@ -14,13 +14,18 @@ const (
 
 // Planted bugs of the start of a node (package internal/lifecycle).
 const (
-	AcceptedListDropped Mutant = "AcceptedListDropped" // a step overwrites a list of founders that was accepted meanwhile
-	OwnListAccepted     Mutant = "OwnListAccepted"     // a restored node 1 accepts its own list if that has all members
-	RefuserBelieved     Mutant = "RefuserBelieved"     // a node yields to the refusal of a copy that has grown
-	GrownCopyMute       Mutant = "GrownCopyMute"       // a copy that has grown states no history to the intact nodes
-	NamesakesCount      Mutant = "NamesakesCount"      // a served copy's memories of third nodes count against them
-	OwnAddressHidesJoin Mutant = "OwnAddressHidesJoin" // a single node that lists itself and a foreign node starts
-	AnyPeerRecovered    Mutant = "AnyPeerRecovered"    // the copy from before a recovery counts as the recovered cluster
-	LostByPlanOnly      Mutant = "LostByPlanOnly"      // a lost node starts beside survivors that do not state its cluster
-	LoneCopyUnrelated   Mutant = "LoneCopyUnrelated"   // a lone copy starts beside survivors that joined after it was made
+	AcceptedListDropped  Mutant = "AcceptedListDropped"  // a step overwrites a list of founders that was accepted meanwhile
+	OwnListAccepted      Mutant = "OwnListAccepted"      // a restored node 1 accepts its own list if that has all members
+	RefuserBelieved      Mutant = "RefuserBelieved"      // a node yields to the refusal of a copy that has grown
+	GrownCopyMute        Mutant = "GrownCopyMute"        // a copy that has grown states no history to the intact nodes
+	NamesakesCount       Mutant = "NamesakesCount"       // a served copy's memories of third nodes count against them
+	NamesakeLinked       Mutant = "NamesakeLinked"       // a link opens to a node that has an intact node's ID from a copy
+	SharedNameFounds     Mutant = "SharedNameFounds"     // the nodes that respond at one name found a cluster
+	OwnEchoFounds        Mutant = "OwnEchoFounds"        // a node that reaches only itself at a name founds a cluster alone
+	WantedClusterIgnored Mutant = "WantedClusterIgnored" // empty nodes found a cluster despite --cluster-id
+	LoneCopyUncalled     Mutant = "LoneCopyUncalled"     // only the periodic survey calls the address of a lost node
+	OwnAddressHidesJoin  Mutant = "OwnAddressHidesJoin"  // a single node that lists itself and a foreign node starts
+	AnyPeerRecovered     Mutant = "AnyPeerRecovered"     // the copy from before a recovery counts as the recovered cluster
+	LostByPlanOnly       Mutant = "LostByPlanOnly"       // a lost node starts beside survivors that do not state its cluster
+	LoneCopyUnrelated    Mutant = "LoneCopyUnrelated"    // a lone copy starts beside survivors that joined after it was made
 )

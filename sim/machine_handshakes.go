@@ -59,7 +59,7 @@ func newHostLinks(h *host, p *process) *hostLinks {
 func (x *hostLinks) handshake() handshake {
 	h := x.h
 	return handshake{
-		Peer:    lifecycle.Peer{Node: x.p.id, Address: h.address(), History: h.life.History()},
+		Peer:    lifecycle.Peer{Node: x.p.id, Nonce: h.store.Nonce, Address: h.address(), History: h.life.History()},
 		process: x.p, cluster: h.store.Cluster,
 		instance: peering.Instance{Incarnation: h.store.Incarnation, ID: x.instanceID, Address: h.address()},
 	}
@@ -117,7 +117,14 @@ func (x *hostLinks) open(t *hostTask, l *hostLink) error {
 		if t.h.links == nil {
 			return handshake{}, kv.Errorf(kv.Unavailable, "the node is starting")
 		}
-		return t.h.links.accept(self, l.node)
+		if h.m.service.earlierLinks || t.h.m.service.earlierLinks {
+			self.Nonce = 0
+		}
+		back, err := t.h.links.accept(self, l.node)
+		if self.Nonce == 0 {
+			back.Nonce = 0
+		}
+		return back, err
 	})
 	if errors.Is(err, lifecycle.ErrRolledBack) || errors.As(err, new(*peering.Duplicate)) {
 		h.w.trace.line("machine %d reports: node %d refuses it: %.60s", h.m.id, l.node, err)

@@ -18,11 +18,13 @@ import (
 
 // service is the command line and the supervisor of a machine's server.
 type service struct {
-	dir        *directory
-	join       []string
-	etcdMember bool
-	supervised bool // the server starts again after it has exited
-	unplugged  bool // while no server runs, calls time out instead of being refused
+	dir          *directory
+	join         []string
+	clusterID    uint64
+	etcdMember   bool
+	earlierLinks bool // its handshakes carry no nonces, as before protocol 12
+	supervised   bool // the server starts again after it has exited
+	unplugged    bool // while no server runs, calls time out instead of being refused
 }
 
 // host is one run of a server, and implements lifecycle.Machine. It has a process only while its node
@@ -63,7 +65,7 @@ func (m *machine) boot() {
 	cfg := lifecycle.Config{
 		Machine: h, Node: &h.node, Addresses: h.book, Log: hostLog{h}, RareLog: hostLog{h},
 		Data: d.name, Address: h.address(), Join: m.service.join, Locality: m.info().Locality,
-		RecoveredFrom: d.recoveredFrom, Fresh: fresh, EtcdMember: m.service.etcdMember,
+		RecoveredFrom: d.recoveredFrom, Fresh: fresh, ClusterID: m.service.clusterID, EtcdMember: m.service.etcdMember,
 	}
 	if d.snapshot != "" {
 		cfg.Founding = restoredData{d}

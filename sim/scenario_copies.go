@@ -54,13 +54,14 @@ func (k *mistake) inspect() {
 }
 
 // startCopy starts the old copy on a machine, beside the running nodes or in a cold start of all. It may
-// serve by itself only if it can miss all of them.
+// serve by itself only if it and all of them can miss each other.
 func (k *mistake) startCopy(m *machine, running []*machine) {
 	m.service.dir, k.old.apart = k.old, false
 	k.setJoin([]*machine{m}, addressesOf(k.cluster)...)
-	if k.chance(0.2) {
+	if k.chance(0.35) {
 		k.note("copy without --join")
-		m.service.join, k.old.apart = nil, true
+		m.service.join = nil
+		k.old.apart = m != k.victim || m.service.unplugged // otherwise a call arrives in time (rule L132)
 	}
 	switch k.rng.IntN(4) {
 	case 0:
@@ -120,7 +121,7 @@ func (k *mistake) returnAfterLoss() {
 	}
 	m := pick(k.World, k.victim, k.victim, k.take(1)[0])
 	k.startCopy(m, rest)
-	if m.service.join != nil {
+	if m.service.join != nil || m == k.victim {
 		k.await("wrong directories are refused", k.old.name+" to exit", func() bool { return k.old.exit != nil })
 	}
 	k.finish(rest, m)
@@ -190,6 +191,7 @@ func operateGrown(x *site) {
 	if x.chance(0.5) {
 		k.victim.service.join = nil
 	}
+	k.victim.service.earlierLinks = x.chance(0.5)
 	x.startWithin(0, k.victim)
 	grown := x.add(cluster[:1])
 	if x.chance(0.5) {

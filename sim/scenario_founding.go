@@ -23,10 +23,16 @@ func bootScenarios() []*Scenario {
 }
 
 func bootMutants() []MutantCase {
+	founding := []string{"boot-founding"}
 	restoring, grown, recovered := []string{"boot-restoring"}, []string{"boot-grown"}, []string{"boot-recovered"}
 	return []MutantCase{
 		{Mutant: invariant.AcceptedListDropped, Scenarios: restoring, Seeds: 60},
 		{Mutant: invariant.OwnListAccepted, Scenarios: restoring, Seeds: 60},
+		{Mutant: invariant.SharedNameFounds, Scenarios: founding, Seeds: 100},
+		{Mutant: invariant.OwnEchoFounds, Scenarios: founding, Seeds: 100},
+		{Mutant: invariant.WantedClusterIgnored, Scenarios: []string{"boot-foreign"}, Seeds: 40},
+		{Mutant: invariant.LoneCopyUncalled, Scenarios: []string{"boot-copies"}, Seeds: 100},
+		{Mutant: invariant.NamesakeLinked, Scenarios: grown, Seeds: 60},
 		{Mutant: invariant.RefuserBelieved, Scenarios: grown, Seeds: 60},
 		{Mutant: invariant.GrownCopyMute, Scenarios: grown, Seeds: 60},
 		{Mutant: invariant.NamesakesCount, Scenarios: grown, Seeds: 60},
@@ -113,6 +119,9 @@ func foundByOneName(x *site, _, all []*machine) {
 	x.endTrouble()
 	x.sleep(callDelayMax + 2*s)
 	if !slices.ContainsFunc(x.directories, func(d *directory) bool { return d.store.Cluster != 0 }) {
+		if h := all[0].host; h != nil && h.life.Waits() == "" {
+			x.fail("a waiting node says why", "machine %d has formed no cluster, and gives no reason", all[0].id)
+		}
 		x.stop(all[0])
 		all[0].service.join = nil
 		x.startWithin(0, all[0])

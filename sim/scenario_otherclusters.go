@@ -6,7 +6,7 @@ import "slices"
 
 func operateForeign(x *site) {
 	ours, theirs := x.found(pick(x.World, 3, 3, 5)), x.found(pick(x.World, 1, 1, 3))
-	cases := []func(*site, []*machine, []*machine){mountForeign, mountForeign, joinTheLarger}
+	cases := []func(*site, []*machine, []*machine){mountForeign, mountForeign, joinTheLarger, joinByID, loseAllVolumes}
 	if len(theirs) == 1 {
 		cases = append(cases, joinWithData)
 	}
@@ -71,6 +71,41 @@ func joinTheLarger(x *site, ours, theirs []*machine) {
 	x.setJoin(added, append(addressesOf(ours), theirs[0].info().Address)...)
 	x.startWithin(0, added...)
 	x.awaitHealthy(slices.Concat(ours, added))
+}
+
+// joinByID starts an empty node with the ID of the cluster that has the fewest addresses in its list.
+func joinByID(x *site, ours, theirs []*machine) {
+	x.note("list with two clusters and an ID")
+	added := x.take(1)
+	x.setJoin(added, append(addressesOf(ours), theirs[0].info().Address)...)
+	added[0].service.clusterID = theirs[0].service.dir.store.Cluster
+	x.startInTrouble(added, x.between(s, 4*s))
+	x.endTrouble()
+	x.awaitHealthy(slices.Concat(theirs, added))
+}
+
+// loseAllVolumes starts all our machines on empty directories, which must found no cluster (rule L131).
+// All but one then get their volumes back.
+func loseAllVolumes(x *site, ours, _ []*machine) {
+	x.note("all volumes missing")
+	x.stop(ours...)
+	var own []*directory
+	for _, m := range ours {
+		own = append(own, m.service.dir)
+		m.service.clusterID, m.service.dir = m.service.dir.store.Cluster, x.emptyDirectory()
+	}
+	x.startInTrouble(ours, x.between(s, 4*s))
+	x.endTrouble()
+	x.sleep(2 * s)
+	for i, m := range ours {
+		if d := m.service.dir; d.store.Cluster != 0 {
+			x.fail("--cluster-id forbids founding", "%v has founded cluster %016x", d, d.store.Cluster)
+		}
+		if i > 0 {
+			m.exchange(own[i], x.upTo(2*s))
+		}
+	}
+	x.awaitHealthy(ours)
 }
 
 // aftermath is a cluster that was recovered from a minority of its nodes.

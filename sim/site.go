@@ -170,8 +170,12 @@ func (x *site) found(n int) []*machine {
 func (x *site) add(cluster []*machine) []*machine {
 	added := x.take(1)
 	x.setJoin(added, cluster[0].info().Address)
-	added[0].service.dir.apart = cluster[0].service.dir.apart
-	added[0].service.dir.intact = cluster[0].service.dir.intact
+	if first := cluster[0].service; first.dir.apart {
+		d := added[0].service.dir
+		d.apart, d.intact = true, false
+		// Without nonces, a copy can take an intact node for the one that has joined it.
+		d.stale, d.copied = first.earlierLinks, first.earlierLinks
+	}
 	x.startWithin(100*ms, added...)
 	x.await("nodes join", "a new node to join", func() bool { return added[0].alive() != nil })
 	return slices.Concat(cluster, added)

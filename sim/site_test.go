@@ -4,14 +4,14 @@ import "testing"
 
 // bootCases lists what the seeds of each boot scenario must reach between them.
 var bootCases = map[string][]string{
-	"boot-founding":  {"call lost", "call late", "crash at an update", "partition", "clone of an empty store", "wipe during the founding"},
+	"boot-founding":  {"call lost", "call late", "crash at an update", "partition", "one name for all nodes", "clone of an empty store", "wipe during the founding"},
 	"boot-restoring": {"partition", "race of two majorities", "restored beside old members"},
 	"boot-copies": {
-		"rollback witnessed", "copy started alone", "return of a lost node", "clone beside its original",
+		"rollback witnessed", "copy started alone", "copy without --join", "return of a lost node", "clone beside its original",
 		"empty directory", "all addresses change", "writes exported from a copy",
 	},
 	"boot-grown":     {"copy has grown by two", "writes exported from a copy"},
-	"boot-foreign":   {"foreign directory", "cold start", "single node told to join", "list with two clusters"},
+	"boot-foreign":   {"foreign directory", "cold start", "single node told to join", "list with two clusters", "list with two clusters and an ID", "all volumes missing"},
 	"boot-recovered": {"recovered twice", "recovery plan deleted", "lone copy of a lost node", "copy from before the recovery", "both clusters start"},
 }
 

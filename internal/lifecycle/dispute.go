@@ -32,6 +32,8 @@ func (p *Process) Screen(peer Peer) error {
 	c := &p.continuity
 	var err error
 	switch {
+	case peer.Nonce != 0 && isNamesake(p.Machine.Store(), peer.Node, peer.Nonce):
+		err = errForked // its history proves nothing if it, or the node with its ID, has written no record
 	case p.judge(peer.Node, peer.History) == witness.Forked:
 		if c.sides == nil {
 			c.sides = map[kv.NodeID]bool{}

@@ -16,9 +16,12 @@ func isForeign(s *Store, in *introduction) bool {
 	if !s.IsMember() || in.GetClusterId() == 0 {
 		return false
 	}
-	return in.GetClusterId() != s.Cluster || slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool {
-		return uint64(n.ID) == in.GetNodeId() && n.Nonce != 0 && n.Nonce != in.GetNonce()
-	})
+	return in.GetClusterId() != s.Cluster || isNamesake(s, kv.NodeID(in.GetNodeId()), in.GetNonce())
+}
+
+// isNamesake reports whether a store's registry lists a node ID with another nonce than the given one.
+func isNamesake(s *Store, id kv.NodeID, nonce uint64) bool {
+	return slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool { return n.ID == id && n.Nonce != 0 && n.Nonce != nonce })
 }
 
 // checkForeign returns an error if this node must give way to another cluster (rule L101).

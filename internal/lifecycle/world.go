@@ -177,6 +177,7 @@ type Config struct {
 // Peer is what a link's handshake says about its sender.
 type Peer struct {
 	Node    kv.NodeID
+	Nonce   uint64 // 0 before protocol 12
 	Address string
 	History witness.History
 }

@@ -19,7 +19,7 @@ const Protocol = kv.VersionNewest
 //
 //	[magic "KVDP"][protocol 4][cluster 8][node 8][incarnation 8][support 8][oldest protocol 8]
 //	[to node 8][address: length uvarint, bytes][instance 8][history, since protocol 10]
-//	[lane 1, since protocol 12][fields added by newer versions, or padding]
+//	[lane 1, nonce 8, since protocol 12][fields added by newer versions, or padding]
 //
 // Both sides state the range of protocol versions that they support, and use the newest common one.
 // Protocol 7 has no range: its handshake holds the store format in place of the oldest version, and
@@ -35,6 +35,7 @@ type Handshake struct {
 	Address     string
 	Instance    uint64 // random per process; 0 in protocol 7
 	History     witness.History
+	Nonce       uint64 // of the sender's store; 0 before protocol 12
 	lane        lane
 }
 
@@ -73,7 +74,7 @@ func (h *Handshake) Append(b []byte) []byte {
 	if h.Protocol < kv.VersionRoutes {
 		return b
 	}
-	return append(b, byte(h.lane))
+	return binary.BigEndian.AppendUint64(append(b, byte(h.lane)), h.Nonce)
 }
 
 func decodeHandshake(b []byte) (Handshake, error) {
@@ -99,6 +100,7 @@ func decodeHandshake(b []byte) (Handshake, error) {
 	}
 	if h.Protocol >= kv.VersionRoutes {
 		h.lane = lane(d.Uvarint(uint64(laneProbe)))
+		h.Nonce = d.Uint64()
 	}
 	return h, d.Err() // newer versions may append fields
 }

@@ -19,7 +19,7 @@ func sampleHandshake() Handshake {
 
 func TestHandshakeTravels(t *testing.T) {
 	h := sampleHandshake()
-	h.History = witness.History{Branch: 3, End: 300, Runs: []witness.Run{{ID: 4, First: 200, Served: true}}}
+	h.Nonce, h.History = 8, witness.History{Branch: 3, End: 300, Runs: []witness.Run{{ID: 4, First: 200, Served: true}}}
 	if got, err := decodeHandshake(h.Append(nil)); err != nil || !reflect.DeepEqual(got, h) {
 		t.Errorf("%+v became %+v, %v", h, got, err)
 	}
