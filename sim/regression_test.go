@@ -48,6 +48,9 @@ var regressions = []struct {
 	{"a plan moves no leader to a node that has begun to rest since its snapshot", "gray-one-disk", 0, 0, 1798832137, 0, movesLeadersTwiceAtMost},
 	{"a dispute is not injected between the checksums of one comparison", "disputed", 0, 0, 1798891112, 2 * time.Second, disputes},
 	{"a client whose commit arrives twice does not take a full disk's refusal as final", "enginefull", 0, 0, 1799024400, 0, reaches(duplicateMeetsFullDisk)},
+	{"nodes that share one name in --join do not each found a cluster", "boot-founding", 0, 0, 1, 0, plantedAs("OwnEchoFounds")},
+	{"two clones of an empty store are not listed as one founder", "boot-founding", 0, 0, 43, 0, plantedAs("ClonesCountOnce")},
+	{"an intact leader opens no link to the node that has its peer's ID from a copy", "boot-grown", 0, 0, 28, 0, plantedAs("NamesakeLinked")},
 }
 
 // proof fails unless the case of a regression is still tested. It receives the seed's run.

@@ -29,6 +29,7 @@ func bootMutants() []MutantCase {
 		{Mutant: invariant.AcceptedListDropped, Scenarios: restoring, Seeds: 60},
 		{Mutant: invariant.OwnListAccepted, Scenarios: restoring, Seeds: 60},
 		{Mutant: invariant.SharedNameFounds, Scenarios: founding, Seeds: 100},
+		{Mutant: invariant.ClonesCountOnce, Scenarios: founding, Seeds: 100},
 		{Mutant: invariant.OwnEchoFounds, Scenarios: founding, Seeds: 100},
 		{Mutant: invariant.WantedClusterIgnored, Scenarios: []string{"boot-foreign"}, Seeds: 40},
 		{Mutant: invariant.LoneCopyUncalled, Scenarios: []string{"boot-copies"}, Seeds: 100},

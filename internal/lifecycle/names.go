@@ -112,6 +112,18 @@ func distinct(heard []contact) (answers []*introduction) {
 	return answers
 }
 
+// findClones returns two processes that run on copies of one store, or nil.
+func findClones(all []*introduction) (a, b *introduction) {
+	for i, a := range all {
+		for _, b := range all[:i] {
+			if a.GetNonce() == b.GetNonce() && !sameProcess(a, b) {
+				return b, a
+			}
+		}
+	}
+	return nil, nil
+}
+
 // silence lists the addresses at which nobody has responded, and the reasons. Both are empty if there are
 // none.
 func silence(heard []contact) (missing, why string) {
@@ -132,6 +144,9 @@ func (p *Process) listedFounders(heard []contact) (founders []*introduction, wai
 		if c.shared() && c.found[0].GetAddress() == c.address {
 			return c.found, "" // foundCluster refuses nodes that advertise one address
 		}
+	}
+	if a, b := findClones(responses(heard)); a != nil { // a list that counts them as one would be refused once one is emptied
+		return nil, fmt.Sprintf("the data directories at %s and %s are copies of each other; waiting until one of those nodes starts with an empty directory", a.GetAddress(), b.GetAddress())
 	}
 	founders = distinct(slices.DeleteFunc(slices.Clone(heard), contact.shared))
 	if len(founders) == 0 {
