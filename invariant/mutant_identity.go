@@ -25,6 +25,7 @@ const (
 	WantedClusterIgnored Mutant = "WantedClusterIgnored" // empty nodes found a cluster despite --cluster-id
 	LoneCopyUncalled     Mutant = "LoneCopyUncalled"     // only the periodic survey calls the address of a lost node
 	ClonesCountOnce      Mutant = "ClonesCountOnce"      // two clones of an empty store are listed as one founder
+	TakenFounderAwaited  Mutant = "TakenFounderAwaited"  // a restored node 1 waits for a founder that another list has taken
 	OwnAddressHidesJoin  Mutant = "OwnAddressHidesJoin"  // a single node that lists itself and a foreign node starts
 	AnyPeerRecovered     Mutant = "AnyPeerRecovered"     // the copy from before a recovery counts as the recovered cluster
 	LostByPlanOnly       Mutant = "LostByPlanOnly"       // a lost node starts beside survivors that do not state its cluster

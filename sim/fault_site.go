@@ -92,9 +92,14 @@ func (x *site) disturbSync(h *host) ns {
 func (x *site) isolate(group ...*machine) {
 	x.trace.line("operator: cut off %v", addressesOf(group))
 	for _, a := range group {
-		for _, b := range except(x.machines, group...) {
-			x.net.link(a.id, b.id).cut, x.net.link(b.id, a.id).cut = x.now+untilHealed, x.now+untilHealed
-		}
+		x.cutOff(a, except(x.machines, group...)...)
+	}
+}
+
+// cutOff cuts the links between one machine and some others, until the network is healed.
+func (x *site) cutOff(a *machine, others ...*machine) {
+	for _, b := range others {
+		x.net.cutBoth(a.id, b.id, untilHealed, false)
 	}
 }
 
@@ -115,7 +120,7 @@ func (x *site) reshuffle() {
 		for i, a := range machines {
 			for _, b := range machines[:i] {
 				if x.chance(0.35) {
-					x.net.cutBoth(a.id, b.id, untilHealed, false)
+					x.cutOff(a, b)
 				}
 			}
 		}

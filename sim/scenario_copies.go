@@ -27,7 +27,7 @@ func operateCopies(x *site) {
 	x.awaitWitnesses()
 	cases := []func(){k.rollBack, k.rollBack, k.returnAfterLoss, k.cloneBeside, k.unmount, k.moveAll}
 	if len(k.old.store.Peers) == 1 {
-		cases = append(cases, k.returnAfterLoss)
+		cases = append(cases, k.returnUnasking, k.returnUnasking)
 	}
 	pick(x.World, cases...)()
 }
@@ -108,14 +108,32 @@ func (k *mistake) rollBack() {
 	}
 }
 
-// returnAfterLoss replaces the victim and declares it lost. Its old copy then starts again.
-func (k *mistake) returnAfterLoss() {
-	k.note("return of a lost node")
+// loseVictim replaces the victim and declares it lost. It returns the cluster's machines.
+func (k *mistake) loseVictim() []*machine {
 	k.stopVictim()
 	rest := k.add(k.others)
 	k.declareLost(rest, k.own.store.Node)
 	k.awaitHealthy(rest)
 	k.awaitWitnesses()
+	return rest
+}
+
+// returnUnasking starts a lost node at its address, on a copy that knows no peers and without --join.
+// The others must call it before it votes (rule L132).
+func (k *mistake) returnUnasking() {
+	k.note("return of a lost node that has nobody to ask")
+	k.victim.service.unplugged = false
+	rest := k.loseVictim()
+	k.victim.service.dir, k.victim.service.join = k.old, nil
+	k.startWithin(3*s, k.victim)
+	k.awaitRefusal(k.now, k.victim)
+	k.finish(rest, k.victim)
+}
+
+// returnAfterLoss starts a lost node again, on its old copy or on its last directory.
+func (k *mistake) returnAfterLoss() {
+	k.note("return of a lost node")
+	rest := k.loseVictim()
 	if k.chance(0.2) {
 		k.old, k.own.intact, k.own.stale = k.own, false, true
 	}

@@ -28,6 +28,7 @@ func bootMutants() []MutantCase {
 	return []MutantCase{
 		{Mutant: invariant.AcceptedListDropped, Scenarios: restoring, Seeds: 60},
 		{Mutant: invariant.OwnListAccepted, Scenarios: restoring, Seeds: 60},
+		{Mutant: invariant.TakenFounderAwaited, Scenarios: restoring, Seeds: 60},
 		{Mutant: invariant.SharedNameFounds, Scenarios: founding, Seeds: 100},
 		{Mutant: invariant.ClonesCountOnce, Scenarios: founding, Seeds: 100},
 		{Mutant: invariant.OwnEchoFounds, Scenarios: founding, Seeds: 100},
@@ -208,7 +209,7 @@ func operateRestoring(x *site) {
 	}
 	imports := func(d *directory) bool { return d.store.Node == 1 }
 	x.check = func() { x.checkOneCluster(imports) }
-	if len(all) == 5 && x.chance(0.3) {
+	if len(all) == 5 && x.chance(0.5) {
 		raceMajorities(x, all)
 	} else {
 		x.beginTrouble()
@@ -244,12 +245,16 @@ func raceMajorities(x *site, all []*machine) {
 	x.startWithin(300*ms, all...)
 	x.awaitEvent(siteWaitMax, c.service.dir.store.Forming)
 	x.net.mend()
-	if x.chance(0.5) { // a lists all five, and b sends that list back to it
+	switch x.rng.IntN(3) {
+	case 0: // a lists all five, and b sends that list back to it
 		x.awaitEvent(siteWaitMax, b.service.dir.store.IsMember)
-	} else { // a lists b and e, and the list of c reaches d while d joins that cluster
-		for _, cut := range [][2]*machine{{a, c}, {b, c}, {e, c}, {a, d}} {
-			x.net.cutBoth(cut[0].id, cut[1].id, untilHealed, false)
-		}
+	case 1: // a lists all five, but d accepts the list of c, which e refuses
+		x.awaitEvent(siteWaitMax, a.service.dir.store.Forming)
+		x.cutOff(d, a, b, e)
+		x.awaitEvent(siteWaitMax, e.service.dir.store.IsMember)
+	default: // a lists b and e, and the list of c reaches d while d joins that cluster
+		x.cutOff(c, a, b, e)
+		x.cutOff(d, a)
 		x.trouble.late[adminCall] = 0.5
 		x.awaitEvent(20*s, func() bool { return len(b.service.dir.store.Peers) > 3 })
 	}

@@ -7,7 +7,8 @@ var bootCases = map[string][]string{
 	"boot-founding":  {"call lost", "call late", "crash at an update", "partition", "one name for all nodes", "clone of an empty store", "wipe during the founding"},
 	"boot-restoring": {"partition", "race of two majorities", "restored beside old members"},
 	"boot-copies": {
-		"rollback witnessed", "copy started alone", "copy without --join", "return of a lost node", "clone beside its original",
+		"rollback witnessed", "copy started alone", "copy without --join", "return of a lost node",
+		"return of a lost node that has nobody to ask", "clone beside its original",
 		"empty directory", "all addresses change", "writes exported from a copy",
 	},
 	"boot-grown":     {"copy has grown by two", "writes exported from a copy"},
