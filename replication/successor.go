@@ -2,6 +2,7 @@ package replication
 
 import (
 	"slices"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -113,6 +114,7 @@ func (t *transfer) drawbacks(id kv.ReplicaID) (n int) {
 		h.report.Lagging,
 		h.advantage == noAdvantage,
 		h.report.Resting,
+		t.distant(id),
 	}
 	for _, has := range drawbacks {
 		n <<= 1
@@ -121,4 +123,16 @@ func (t *transfer) drawbacks(id kv.ReplicaID) (n int) {
 		}
 	}
 	return n
+}
+
+// distant reports whether another voter is nearer to this node than a voter is, by as much as lies
+// between regions. The leadership then stays in the region to which placement has brought it (Z16).
+func (t *transfer) distant(id kv.ReplicaID) bool {
+	const regionGap = 10 * time.Millisecond
+	g := t.group
+	trip, _ := g.set.RoundTrip(g.nodeOf(id))
+	return slices.ContainsFunc(g.conf.Voters, func(other uint64) bool {
+		nearer, known := g.set.RoundTrip(g.nodeOf(kv.ReplicaID(other)))
+		return known && kv.ReplicaID(other) != g.replica && nearer+regionGap < trip
+	})
 }
