@@ -107,6 +107,7 @@ func (nt *nodeTable) safeCoreVoters(usable func(kv.NodeID) bool) int {
 	nodes := nt.state.registeredNodes()
 	for i := range nodes {
 		nodes[i].Avoid = !usable(nodes[i].Node)
+		nodes[i].Home = nt.homeRank(nodes[i].Locality)
 	}
 	return placement.SafeVoters(nodes, nt.state.dataVoters(), CoreVotersMax)
 }

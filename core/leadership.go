@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
 )
 
 // leadership holds the volatile state of the core's leader, from Lead to Unlead. Each part owns its
@@ -37,6 +38,7 @@ type leadership struct {
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
 type leaderEnv struct {
 	opts   Options
+	prefer placement.Preferences // parsed from opts
 	sink   Sink
 	term   kv.Term
 	now    kv.Instant // time of the last tick
@@ -55,7 +57,7 @@ func (e *leaderEnv) propose(c command) { e.sink.Propose(encodeCommand(proposed{c
 func (m *Machine) newLeadership(term kv.Term) *leadership {
 	s := m.state
 	l := &leadership{
-		env:    leaderEnv{opts: m.opts, sink: m.sink, term: term},
+		env:    leaderEnv{opts: m.opts, prefer: placement.ParsePreferences(m.opts.PreferLeaders), sink: m.sink, term: term},
 		oracle: newOracle(s.bound),
 		time:   timeKeeping{founder: s.bound == 0},
 	}
@@ -91,7 +93,7 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	}
 	l.plans = plans{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, nodes: &l.nodes,
-		operators: &l.operators, splits: &l.splits,
+		operators: &l.operators, splits: &l.splits, handovers: &m.handovers,
 	}
 	l.holds = holds{
 		env: &l.env, state: s, oracle: l.oracle, admin: &l.admin,

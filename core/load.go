@@ -80,6 +80,8 @@ type leaderPlacement struct {
 	timestampsSince kv.Instant             // since when reports have had timestamp requests without a long gap
 	writers         []placement.WriteShare // localities of the writers as of lastTimestampAt
 	cooldownUntil   kv.Instant
+	crossings       crossings
+	kept            bool // see LeaderReport.Kept
 }
 
 // frequency tracks whether a partition has recently sustained frequentTimestampRate for
@@ -209,7 +211,10 @@ func (m *Machine) LeaderMoved(x LeaderMoved) {
 		return
 	}
 	if _, ok := m.state.partition(x.Partition); ok {
-		m.lead.partitions.edit(x.Partition).place.cooldownUntil = m.lead.env.now + leaderCooldown
+		p := &m.lead.partitions.edit(x.Partition).place
+		p.cooldownUntil = m.lead.env.now + leaderCooldown
+		p.crossings = crossings{} // the leader did not leave because of a fault
+		m.lead.plans.handoverAt = p.cooldownUntil
 	}
 }
 

@@ -18,6 +18,8 @@ type Machine struct {
 	applied kv.LogIndex // last entry with commands; 0 if none since startup
 	lead    *leadership // nil unless this node is the leader
 	clock   *clock
+	// handovers counts this node's moves of the core's leader, each of which ends its leadership.
+	handovers crossings
 }
 
 // New returns a machine with empty state. Use Load to restore stored state.

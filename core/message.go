@@ -285,4 +285,5 @@ type LeaderReport struct {
 	Garbage    int64 // number of old versions
 	Stored     int64 // bytes of all versions, including old ones; 0 before kv.VersionUsers
 	History    int64 // last measured bytes of old versions; 0 before kv.VersionFindings
+	Kept       bool  // see kv.MoveLeader.Keep; false before kv.VersionDistances
 }

@@ -29,6 +29,7 @@ type nodeState struct {
 	loops []loopState // one per event loop of the node; never empty
 
 	overload overload
+	presence presence
 	logged   kv.Liveness // liveness last recorded in the event log; 0 means live
 	findings Findings
 
@@ -111,6 +112,7 @@ func (nt *nodeTable) candidates() (all []placement.Candidate, live int) {
 			Locality: n.Locality,
 			Core:     n.Core,
 			Replicas: nt.state.replicas[n.ID],
+			Home:     nt.homeRank(n.Locality),
 			Leaders:  len(ns.leads),
 			Bytes:    ns.bytes(),
 			Avoid:    !isLive || nt.draining(n.ID) || ns.full() || placement.NearlyFull(ns.disk()),

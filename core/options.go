@@ -68,11 +68,14 @@ type Options struct {
 	RepairsMax int
 	// LeaderMovesMax limits the leader moves for balance, both concurrently and per PlanEvery. The
 	// default is the same as for RepairsMax, but rises to as much as 32 in a cluster with many
-	// partitions. A negative value disables leader balancing.
+	// partitions. A negative value disables leader balancing, and the moves between regions.
 	LeaderMovesMax int
 	// Spread balances leaders by count, instead of gathering them on nodes with low timestamp
 	// latency. Overloaded nodes still shed leaders.
 	Spread bool
+	// PreferLeaders lists the locality prefixes in which leaders belong, best first, in the form of
+	// placement.ParsePreferences.
+	PreferLeaders string
 	// LoadMovesMax limits the leader moves for load, both concurrently and per PlanEvery. The
 	// default is the same as for RepairsMax.
 	LoadMovesMax int

@@ -31,12 +31,17 @@ type plans struct {
 	nodes      *nodeTable
 	operators  *operators
 	splits     *splits
+	handovers  *crossings
 
 	due       bool      // TakePlan should return a task
 	task      *PlanTask // the task in progress, or nil
 	rounds    int       // number of tasks handed out
 	shrink    shrinkGuard
 	settlesAt kv.Instant // see placement.View.Settled
+	// handoverAt is when the last leader move of an administrator has had its minute. The next leader
+	// of the core would not know of it.
+	handoverAt kv.Instant
+	advice     []string // of the last plan
 }
 
 // PlanTask is one run of the planner, to be executed off the event loop. It holds snapshots whose
@@ -51,7 +56,10 @@ type PlanTask struct {
 	keyspaces    *btree.BTreeG[keyspaceRecord]
 	descriptors  *btree.BTreeG[*kv.Descriptor]
 	parts        *btree.BTreeG[*partitionState]
+	handovers    crossings
+	handoverAt   kv.Instant
 	steps        []placement.Operator
+	advice       []string
 }
 
 // TakePlan returns a task if a plan is due, and nil otherwise. Within a term, it returns no further
@@ -75,6 +83,8 @@ func (pl *plans) take() *PlanTask {
 		keyspaces:    pl.state.keyspaces.Clone(),
 		descriptors:  pl.state.partitions.Clone(),
 		parts:        pl.partitions.snapshot(),
+		handovers:    *pl.handovers,
+		handoverAt:   pl.handoverAt,
 	}
 	t.view.Round = pl.rounds
 	t.view.Nodes = make([]placement.Node, 0, pl.state.nodes.Len())
@@ -112,9 +122,12 @@ func (pl *plans) limits() placement.View {
 		SplitsMax:      splitsMax,
 		PartitionBytes: o.PartitionBytes,
 		Settled:        pl.env.now >= pl.settlesAt,
+		ReturnsMax:     o.DrainMovesMax,
+		Prefer:         pl.env.prefer,
 	}
 	if o.LeaderMovesMax < 0 {
 		v.LoadMovesMax = 0
+		v.ReturnsMax = 0
 	}
 	// Older releases truncate their logs during a snapshot transfer, and do not report disk space.
 	if pl.state.version >= kv.VersionSplits {
@@ -131,6 +144,7 @@ func (nt *nodeTable) view(n kv.NodeInfo) placement.Node {
 			Locality: n.Locality,
 			Core:     n.Core,
 			Replicas: nt.state.replicas[n.ID],
+			Home:     nt.homeRank(n.Locality),
 		},
 		Liveness: nt.liveness(n.ID),
 		Replaced: n.Replaced,
@@ -143,6 +157,9 @@ func (nt *nodeTable) view(n kv.NodeInfo) placement.Node {
 		Hung:     ns.writePending >= nt.env.opts.DeadAfter,
 		Disk:     ns.usableDisk(),
 		Load:     nt.estimatedLoad(n.ID, ns),
+
+		SteadyFor:  nt.steadyFor(ns),
+		RoundTrips: ns.roundTrips,
 	}
 }
 
@@ -166,7 +183,7 @@ func (o *operator) view() placement.Operator {
 
 // Run computes the plan. It may run on any goroutine, concurrently with the machine.
 func (t *PlanTask) Run() {
-	t.steps = placement.Plan(t.wholeView())
+	t.steps, t.advice = placement.PlanAndAdvise(t.wholeView())
 	t.steps = append(t.steps, t.learners.steps...) // last, because only a partition's first step starts
 }
 
@@ -216,6 +233,12 @@ func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partiti
 		Busy:       ps.busy(d, t.now),
 		Paused:     t.now < ps.failure.until,
 		Pinned:     t.now < ps.pinnedUntil,
+		Kept:       t.keepsLeader(k, ps),
+		Patience:   ps.place.crossings.patience(t.now),
+	}
+	if d.Partition == kv.SystemPartition {
+		p.Patience = max(placement.PatienceOfCore, t.handovers.patience(t.now))
+		p.Load.Rests = t.now < t.handoverAt
 	}
 	if led {
 		p.Leader = ps.leader
@@ -248,6 +271,7 @@ func (pl *plans) finish(t *PlanTask) {
 		return // the task belongs to another term
 	}
 	pl.task = nil
+	pl.advice = t.advice
 	pl.partitions.release()
 	if len(t.steps) == 0 || !t.voterTargets.equal(pl.state.voterTargets()) {
 		return
@@ -264,7 +288,7 @@ func (pl *plans) finish(t *PlanTask) {
 	}
 	for i := range t.steps {
 		x := &t.steps[i]
-		balances := x.Cause == placement.ForBalance ||
+		balances := x.Cause == placement.ForBalance || x.Cause == placement.ForRegion ||
 			x.Cause == placement.ForLoad && x.Kind == placement.ReplaceReplica
 		leftToNext := handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair
 		if leftToNext || balances && pl.nodes.silence(x.Node) > reportsMissed {
@@ -322,7 +346,11 @@ func (pl *plans) startStep(x *placement.Operator) {
 		o.remove = x.Node
 	case placement.MoveLeader:
 		o.moveTo = x.Node
-		o.coolsDown = x.Work > 0 && x.Cause != placement.ForDrain
+		o.coolsDown = x.Work > 0 && x.Cause != placement.ForDrain && x.Cause != placement.ForRegion
+		o.crosses = pl.nodes.crossesRegions(x)
+		if o.crosses && x.Partition == kv.SystemPartition {
+			pl.handovers.add(pl.env.now) // this leader will not see the move complete
+		}
 		pl.nodes.addWorkMove(x)
 	case placement.Split:
 		o.split = &splitStep{}

@@ -117,6 +117,9 @@ func (m *Machine) status() *kv.Status {
 	}
 	m.lead.policies.quotaStatus(problems)
 	m.timeStatus(problems)
+	for _, advice := range m.lead.plans.advice {
+		problems.add(kv.SortAdvice, advice)
+	}
 	m.lead.drops.transactionStatus(problems)
 	for _, o := range m.lead.operators.running {
 		if o.moveTo == 0 && !o.optional() {

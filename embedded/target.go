@@ -38,7 +38,7 @@ var (
 	// partOfURL matches what remains of a URL without its scheme, or after a path was put before it.
 	partOfURL = regexp.MustCompile(`^//[^/]*:|kvd:/`)
 	// doubtfulPath matches a port, options without their question mark, and trailing white space.
-	doubtfulPath = regexp.MustCompile(`:\d+$|(keyspace|memory|listen|join|advertise|certs|insecure|locality)=|\s$`)
+	doubtfulPath = regexp.MustCompile(`:\d+$|(keyspace|memory|listen|join|advertise|certs|insecure|locality|prefer_leaders)=|\s$`)
 )
 
 func isRemote(s string) bool {
@@ -68,10 +68,11 @@ func parseTarget(s string) (*config, error) {
 	options := map[string]*string{
 		"keyspace": &c.keyspace, "memory": &memory, "listen": &o.Listen, "join": &join, "advertise": &o.Network.Advertise,
 		"certs": &c.certs, "insecure": &insecure, "locality": &o.Locality, "admin_listen": &o.Network.AdminListen,
+		"prefer_leaders": &o.Timing.Core.PreferLeaders,
 	}
 	for name, given := range values {
 		if options[name] == nil {
-			return nil, kv.Errorf(kv.Invalid, "target: unknown option; the options of a directory are keyspace, memory, listen, join, advertise, certs, insecure, locality and admin_listen")
+			return nil, kv.Errorf(kv.Invalid, "target: unknown option; the options of a directory are keyspace, memory, listen, join, advertise, certs, insecure, locality, prefer_leaders and admin_listen")
 		}
 		if len(given) != 1 || given[0] == "" { // an empty join would found a separate cluster
 			return nil, kv.Errorf(kv.Invalid, "target: the option %s needs exactly one value", name)

@@ -104,7 +104,12 @@ func TestMoveLeaderWaitsForTheTarget(t *testing.T) {
 		time.AfterFunc(3*memberPollEvery, func() { leader.Store(uint64(to)) })
 		return nil
 	}
-	if _, err := pb.NewMaintenanceClient(conn).MoveLeader(t.Context(), &pb.MoveLeaderRequest{TargetID: 3}); err != nil || leader.Load() != 3 {
+	var kept atomic.Bool
+	s.options.KeepLeader = func(_ context.Context, on kv.NodeID) *kv.Error {
+		kept.Store(on == 3 && leader.Load() == 3)
+		return nil
+	}
+	if _, err := pb.NewMaintenanceClient(conn).MoveLeader(t.Context(), &pb.MoveLeaderRequest{TargetID: 3}); err != nil || !kept.Load() {
 		t.Errorf("the call returned %v while node %d led", err, leader.Load())
 	}
 }

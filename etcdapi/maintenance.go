@@ -142,6 +142,11 @@ func (s *maintenanceService) MoveLeader(ctx context.Context, r *pb.MoveLeaderReq
 		}
 		a, state, err = s.server.state(ctx)
 	}
+	if keep := s.server.options.KeepLeader; keep != nil {
+		if err := keep(ctx, state.Leader); err != nil {
+			return nil, status(err)
+		}
+	}
 	return &pb.MoveLeaderResponse{Header: s.server.header(a)}, nil
 }
 

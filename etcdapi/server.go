@@ -44,6 +44,9 @@ type Options struct {
 	// MoveLeader transfers the keyspace's leadership to another node. If it is nil, the MoveLeader
 	// call is rejected.
 	MoveLeader func(ctx context.Context, to kv.NodeID) *kv.Error
+	// KeepLeader, if set, is called once MoveLeader has taken effect. It asks the cluster to leave the
+	// leadership on that node, as etcd does.
+	KeepLeader func(ctx context.Context, on kv.NodeID) *kv.Error
 	// ProgressEvery is the interval between progress notifications to idle watchers that requested
 	// them. Zero selects ProgressEveryDefault.
 	ProgressEvery time.Duration

@@ -281,15 +281,23 @@ func (o *Options) validateLocality() error {
 	if len(o.Locality) > kv.LocalityBytesMax {
 		return kv.LimitError("LocalityBytesMax", kv.LocalityBytesMax, int64(len(o.Locality)), "shorten --locality")
 	}
-	if o.Locality == "" {
-		return nil
+	if !isListOfTiers(o.Locality) {
+		return kv.Errorf(kv.Invalid, "invalid --locality %q; use a list such as region=eu,zone=a", o.Locality)
 	}
-	for _, part := range strings.Split(o.Locality, ",") {
-		if k, v, ok := strings.Cut(part, "="); !ok || k == "" || v == "" {
-			return kv.Errorf(kv.Invalid, "invalid --locality %q; use a list such as region=eu,zone=a", o.Locality)
-		}
+	if p := o.Timing.Core.PreferLeaders; !isListOfTiers(p) {
+		return kv.Errorf(kv.Invalid, "invalid --prefer-leaders %q; give the first tiers of a locality, such as region=eu", p)
 	}
 	return nil
+}
+
+// isListOfTiers reports whether text is empty, or has the form NAME=VALUE,NAME=VALUE.
+func isListOfTiers(text string) bool {
+	for part := range strings.SplitSeq(text, ",") {
+		if k, v, ok := strings.Cut(part, "="); !ok || k == "" || v == "" {
+			return text == ""
+		}
+	}
+	return true
 }
 
 func (o *Options) validateRetention() error {

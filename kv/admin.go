@@ -131,6 +131,8 @@ type NodeQuery struct {
 type MoveLeader struct {
 	Partition PartitionID
 	To        NodeID
+	// Keep, if node To already leads, exempts that leadership from the balancing of leader counts.
+	Keep bool
 }
 
 // CheckQuery compares the data of all replicas of a partition at the same applied index.

@@ -114,6 +114,9 @@ func (a *admin) moveLeader(r *replica, id RequestID, req *kv.AdminRequest) {
 	if to == a.loop.id.Node {
 		// The administrator wants the leader here, so the balancer must leave it here for a while.
 		a.load.moved(d.Partition)
+		if req.MoveLeader.Keep {
+			r.keptTerm = r.group.Term()
+		}
 		a.reply(id, &kv.AdminResponse{}, nil)
 		return
 	}

@@ -167,6 +167,9 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 	if p.loop.id.Version() >= kv.VersionFindings {
 		l.History = r.sizing.found.OldBytes
 	}
+	if p.loop.id.Version() >= kv.VersionDistances {
+		l.Kept = r.keptTerm == g.Term()
+	}
 	// In a joint configuration, a partition that grows to three or five voters survives one failure
 	// fewer than its descriptor suggests (rule O2).
 	old := len(g.Conf().VotersOutgoing)

@@ -86,6 +86,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.loop.groups.Receive(from, *m.Raft)
 	case m.Heartbeat != nil:
 		n.loop.groups.Heartbeat(from, *m.Heartbeat)
+		n.core.replica.machine.Heartbeat(from, m.Heartbeat.Incarnation, n.loop.cfg.Replication.SupportDuration)
 	case m.Ack != nil:
 		n.loop.groups.HeartbeatAck(from, *m.Ack)
 	case m.Health != nil:

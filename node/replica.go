@@ -45,6 +45,7 @@ type leadership struct {
 	unfit      unfitTarget
 	split      *split // split in progress
 	demand     demand
+	keptTerm   kv.Term // the term that kv.MoveLeader.Keep applies to
 	rebuilding rebuilding
 
 	queued   bool   // the replica is in the proposer's queue

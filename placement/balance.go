@@ -115,6 +115,9 @@ func (p *planner) bestReplica(from, to *Node) (best *partition) {
 		if 2*gain < step || !part.keepsSpread(from, to) || !part.changeable() || part.Pinned || !to.Takes(part.Partition, ForBalance) || !p.toleratesReplica(part, from, to) {
 			continue
 		}
+		if !part.keepsPreferred(from, to) || part.Kept && from == part.leader {
+			continue
+		}
 		score := float64(gain) / math.Sqrt(float64(step))
 		if best == nil || cmp.Or(cmp.Compare(best.disturbance(from), part.disturbance(from)), cmp.Compare(score, most)) > 0 {
 			best, most = part, score

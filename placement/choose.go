@@ -25,6 +25,8 @@ type Candidate struct {
 	// Core marks a node that votes in the system partition. If one failure domain must hold a
 	// majority, data partitions choose the same domain as the core.
 	Core bool
+	// Home outranks Core in the choice of that domain: the node with the highest value decides.
+	Home int
 }
 
 func (c *Candidate) avoided() bool { return c.Avoid || c.Reluctant }

@@ -3,6 +3,7 @@
 //   - Choose picks the best additional nodes for one partition.
 //   - Place assigns the partitions of a new keyspace to nodes.
 //   - Plan takes a view of the cluster and returns operators. Each is one step, with its reason.
+//     PlanAndAdvise also describes the leaders that are badly placed.
 //   - Exposure computes which failures a cluster would survive.
 //
 // # Failure domains
@@ -32,6 +33,9 @@
 //	            too many voters                remove a lost one, a leaving one, or the one that
 //	                                           adds least to the spread over domains
 //	leaders.go  leader on a draining node      move the leader
+//	regions.go  leader far from a majority,    move the leader; the later steps then keep it
+//	            or outside the preferred       among such voters (distance.go, prefer.go)
+//	            region
 //	split.go    partition too large            split it
 //	colocate.go leader on an overloaded node   move it to a node with clearly less load
 //	shed.go     its work is above the mean     move it to a node with less work (work.go)

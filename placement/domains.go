@@ -61,8 +61,8 @@ func capacity(nodes []choice, voters int, usable func(*choice) bool) (n int) {
 
 // markHome decides which domains may hold a majority. None may if the usable nodes can place the
 // voters of a data partition without one. Otherwise it picks the coarsest domain that suffices.
-// Ties go to the domain with the most core voters, so that all partitions depend on the same
-// domain, and nodes that join elsewhere do not change the choice.
+// Ties go to the preferred domain, and then to the one with the most core voters, so that all
+// partitions depend on the same domain, and nodes that join elsewhere do not change the choice.
 func markHome(nodes []choice, voters int, usable func(*choice) bool) {
 	voters = max(3, Voters(voters, len(slices.DeleteFunc(slices.Clone(nodes), func(c choice) bool { return !usable(&c) }))))
 	suffices := func(domains ...[]int) bool {
@@ -85,7 +85,7 @@ func markHome(nodes []choice, voters int, usable func(*choice) bool) {
 		}
 		for _, d := range domains {
 			c := homeScoreOf(nodes, d)
-			switch order := cmp.Or(cmp.Compare(c.core, most.core), cmp.Compare(c.replicas, most.replicas)); {
+			switch order := cmp.Or(cmp.Compare(c.preferred, most.preferred), cmp.Compare(c.core, most.core), cmp.Compare(c.replicas, most.replicas)); {
 			case order < 0 || !suffices(d):
 			case order > 0:
 				best, most = [][]int{d}, c
@@ -108,20 +108,21 @@ func domainsAt(nodes []choice, depth int) (all [][]int) {
 }
 
 // homeScore ranks the candidates for the home domain, the failure domain that may hold a majority
-// of voters, by their number of core voters. The number of replicas breaks ties, which occur while
-// the core has an even number of voters.
-type homeScore struct{ core, replicas int }
+// of voters, by preference and by their number of core voters. The number of replicas breaks ties,
+// which occur while the core has an even number of voters.
+type homeScore struct{ preferred, core, replicas int }
 
 func homeScoreOf(nodes []choice, domain []int) (c homeScore) {
 	for i := range nodes {
 		if n := &nodes[i]; n.shares(domain) == len(domain) {
+			c.preferred = max(c.preferred, n.Home)
 			if c.replicas += n.Replicas; n.Core {
 				c.core++
 			}
 		}
 	}
 	if c.core == 0 {
-		return homeScore{}
+		return homeScore{preferred: c.preferred}
 	}
 	return c
 }

@@ -16,7 +16,7 @@ func (p *planner) drain() {
 		if !from.Draining && !from.Leaving || part.touched {
 			continue
 		}
-		if to := cmp.Or(part.successor(part.mayLead), part.successor(part.canLead)); to != nil {
+		if to := cmp.Or(part.successor(part.readyToLead), part.successor(part.canLead)); to != nil {
 			if part.lingers = p.mayLinger(part, to); !part.lingers {
 				p.drainLeader(part, to)
 			}
@@ -36,10 +36,11 @@ func (p *planner) mayLinger(part *partition, successor *Node) bool {
 }
 
 // idlestSuccessor returns the voter with the lowest level that can lead, preferably one that is not
-// resting. The partition must have a voter that can lead.
+// resting, and in the right region. The partition must have a voter that can lead.
 func (part *partition) idlestSuccessor() *Node {
 	return slices.MinFunc(part.voters, func(a, b *Node) int {
-		return cmp.Or(compareFlags(!part.canLead(a), !part.canLead(b)), compareFlags(a.Resting, b.Resting), cmp.Compare(a.level(), b.level()))
+		return cmp.Or(compareFlags(!part.canLead(a), !part.canLead(b)), compareFlags(a.Resting, b.Resting),
+			part.compareStanding(a, b), cmp.Compare(a.level(), b.level()))
 	})
 }
 
@@ -66,7 +67,7 @@ func (p *planner) balanceLeaders() {
 func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
 	seen := 0
 	for _, part := range from.leads {
-		if part.system() || part.touched || !part.healthy {
+		if part.system() || part.touched || !part.healthy || part.Kept {
 			continue
 		}
 		if seen++; seen > sampleMax && best != nil {
@@ -83,21 +84,30 @@ func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
 	return best, to
 }
 
-// successor returns the voter that leads the fewest partitions among those that satisfy fit, or nil
-// if there is none.
+// successor returns the voter that leads the fewest partitions among the best placed ones that
+// satisfy fit, or nil if there is none.
 func (part *partition) successor(fit func(*Node) bool) *Node {
 	var next *Node
 	for _, n := range part.voters {
-		if fit(n) && (next == nil || n.Leaders < next.Leaders || n.Leaders == next.Leaders && n.Node < next.Node) {
+		if fit(n) && (next == nil || cmp.Or(part.compareStanding(n, next), fewerLeaders(n, next)) < 0) {
 			next = n
 		}
 	}
 	return next
 }
 
-// mayLead reports whether a voter is able to take over the partition's leadership and has not asked
-// to be spared leaderships.
-func (part *partition) mayLead(n *Node) bool { return part.canLead(n) && !n.Resting }
+func fewerLeaders(a, b *Node) int {
+	return cmp.Or(cmp.Compare(a.Leaders, b.Leaders), cmp.Compare(a.Node, b.Node))
+}
+
+// mayLead reports whether a step for balance or load may move the partition's leader to a voter.
+func (part *partition) mayLead(n *Node) bool {
+	return part.readyToLead(n) && !slices.Contains(part.unsuited, n)
+}
+
+// readyToLead reports whether a voter is able to take over the partition's leadership and has not
+// asked to be spared leaderships.
+func (part *partition) readyToLead(n *Node) bool { return part.canLead(n) && !n.Resting }
 
 // canLead reports whether a voter is able to take over the partition's leadership.
 func (part *partition) canLead(n *Node) bool {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -11,9 +12,16 @@ import (
 // Plan returns the next steps for the cluster, most urgent first. Each partition gets at most one
 // step.
 func Plan(v *View) []Operator {
+	steps, _ := PlanAndAdvise(v)
+	return steps
+}
+
+// PlanAndAdvise is like Plan, and also returns advice for the operator about badly placed leaders.
+func PlanAndAdvise(v *View) (steps []Operator, advice []string) {
 	p := newPlanner(v)
 	p.repair()
 	p.drain()
+	p.returnLeaders()
 	p.splitBySize()
 	p.relieve()
 	p.shedLeaders()
@@ -34,7 +42,7 @@ func Plan(v *View) []Operator {
 	}
 	p.balanceLeaders()
 	p.sample()
-	return p.operators
+	return p.operators, p.advise()
 }
 
 type planner struct {
@@ -45,18 +53,23 @@ type planner struct {
 	parts     []*partition      // partitions that have a leader and are not busy, by ID
 	places    map[string]*place // cache of the localities from which clients write
 	meanBytes int64             // mean partition size
+	ranked    bool              // there are regions or preferences (regions.go)
 	load      workload
 	used      usage
 	operators []Operator
 }
 
 // usage counts the running and planned operators that fall under each limit.
-type usage struct{ repairs, surplus, evacuations, replicaMoves, leaderMoves, drains, loadMoves, splits int }
+type usage struct {
+	repairs, surplus, evacuations, replicaMoves, leaderMoves, drains, returns, loadMoves, splits int
+}
 
 // tally holds the values that a plan computes for a node.
 type tally struct {
 	position
 	burden
+	preference    int          // see Preferences.Of
+	region        string       // see namedRegion
 	requests      int          // requests per second, over all partitions that the node leads
 	leads         []*partition // the partitions in planner.parts that the node leads
 	holds         []*partition // the healthy data partitions in planner.parts that it holds
@@ -77,6 +90,9 @@ type partition struct {
 	healthy    bool // the target number of voters, all live, and no other replicas
 	touched    bool // has an operator in this plan
 	lingers    bool // drain has left its leader on a leaving node, for evacuate to move
+
+	distances []time.Duration // of each voter from a majority; nil if all nodes are close together
+	unsuited  []*Node         // voters to which no optional step may move the leader
 }
 
 func (part *partition) system() bool { return part.id == kv.SystemPartition }
@@ -89,6 +105,7 @@ func newPlanner(v *View) *planner {
 	p.addNodes()
 	all := p.addPartitions()
 	p.weigh(all)
+	p.rankVoters()
 	for _, o := range v.Running {
 		if i, ok := slices.BinarySearchFunc(all, o.Partition, func(x partition, id kv.PartitionID) int { return cmp.Compare(x.id, id) }); ok {
 			p.account(&all[i], o)
@@ -215,6 +232,8 @@ func (u *usage) add(o Operator) {
 		u.splits++
 	case o.Cause == ForDrain:
 		u.drains++
+	case o.Cause == ForRegion:
+		u.returns++
 	case o.Cause == ForLoad && o.Kind == MoveLeader:
 		u.loadMoves++
 	case o.Kind == MoveLeader:

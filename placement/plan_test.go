@@ -18,8 +18,13 @@ import (
 //	node ID [LOCALITY] [replicas=N] [leaders=N] [draw=DURATION] [cpu=N] [free=MIB of 10,000] [leaving|unsteady|suspected|dead|replaced|draining|reluctant|full|overloaded]
 //	part ID want=N leader=NODE [mib=N] [busy] [paused] [pinned] [splits] [damaged=REPLICA] [unready=NODE] [requests=N] [draws=N] [drew] [rests] [writers=LOCALITY[:SHARE];...] replicas=REPLICA@NODE[L],...
 //	moving PARTITION FROM TO
+//	trips NODE-NODE=DURATION ...    round trips, as the first node of each pair reports them
+//	prefer PREFIXES
 //
-// and asked by
+// A node may also have lasting, capacity=N and steady=DURATION, and a partition kept, work=N and
+// patience=DURATION.
+//
+// It is asked by
 //
 //	choose n=N [existing=(NODE,...)]    place count=N voters=N    plan [repairs=N] [moves=N] [drains=N] [gather=N] [balance=N] [mib=N]
 //
@@ -53,9 +58,14 @@ func TestScripts(t *testing.T) {
 					v.Count()
 				}
 				v.Gather = d.HasArg("gather")
+				v.ReturnsMax = argument(t, d, "returns", 4)
 				var b strings.Builder
-				for _, o := range Plan(v) {
+				steps, advice := PlanAndAdvise(v)
+				for _, o := range steps {
 					fmt.Fprintln(&b, o)
+				}
+				for _, x := range advice {
+					fmt.Fprintln(&b, "advice:", x)
 				}
 				return b.String()
 			}
@@ -95,11 +105,33 @@ func parseView(t *testing.T, d *datadriven.TestData) *View {
 			v.Running = append(v.Running, Operator{
 				Kind: ReplaceReplica, Cause: ForBalance, Partition: kv.PartitionID(number(t, f[1])), Old: kv.NodeID(number(t, f[2])), Node: kv.NodeID(number(t, f[3])),
 			})
+		case "trips":
+			parseTrips(t, v, f[1:])
+		case "prefer":
+			v.Prefer = ParsePreferences(f[1])
 		case "part":
 			v.Partitions = append(v.Partitions, parsePartition(t, f[1:]))
 		}
 	}
 	return v
+}
+
+func duration(t *testing.T, s string) time.Duration {
+	d, err := time.ParseDuration(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
+// parseTrips needs nodes that are numbered from 1, and each node's peers in ascending order.
+func parseTrips(t *testing.T, v *View, f []string) {
+	for _, x := range f {
+		pair, value, _ := strings.Cut(x, "=")
+		from, to, _ := strings.Cut(pair, "-")
+		n := &v.Nodes[number(t, from)-1]
+		n.RoundTrips = append(n.RoundTrips, kv.RoundTrip{Node: kv.NodeID(number(t, to)), Time: duration(t, value)})
+	}
 }
 
 func parseNode(t *testing.T, f []string) Node {
@@ -140,11 +172,13 @@ func parseNode(t *testing.T, f []string) Node {
 		case "cpu":
 			n.Load.CPU = int(number(t, value))
 		case "draw":
-			d, err := time.ParseDuration(value)
-			if err != nil {
-				t.Fatal(err)
-			}
-			n.Load.Draw = d
+			n.Load.Draw = duration(t, value)
+		case "lasting":
+			n.Load.Lasting = true
+		case "capacity":
+			n.Load.Capacity = int(number(t, value))
+		case "steady":
+			n.SteadyFor = duration(t, value)
 		default:
 			n.Locality = x
 		}
@@ -185,6 +219,12 @@ func parsePartition(t *testing.T, f []string) Partition {
 			}
 		case "drew":
 			p.Load.Drew = true
+		case "work":
+			p.Load.LeaderWork = int64(number(t, value))
+		case "kept":
+			p.Kept = true
+		case "patience":
+			p.Patience = duration(t, value)
 		case "rests":
 			p.Load.Rests = true
 		case "damaged":

@@ -102,11 +102,17 @@ func lightest(nodes []*Node, from *Node, work int64, fit func(*Node) bool) (best
 	return best
 }
 
-// underused returns the eligible nodes below the mean level. In a large cluster, each round returns
-// a different subset.
+// hasRoom reports whether a node is below the mean level. Regions without leaders lower that mean, so
+// across regions it suffices that the node has spare CPU.
+func (p *planner) hasRoom(n *Node) bool {
+	return n.level() < p.load.mean || p.ranked && n.Load.CPU < cpuRoom
+}
+
+// underused returns the eligible nodes that have room. In a large cluster, each round returns a
+// different subset.
 func (p *planner) underused() (all []*Node) {
 	for i := 0; i < len(p.nodes) && len(all) < sampleMax; i++ {
-		if n := &p.nodes[(i+p.view.Round*sampleMax)%len(p.nodes)]; n.eligible() && n.level() < p.load.mean {
+		if n := &p.nodes[(i+p.view.Round*sampleMax)%len(p.nodes)]; n.eligible() && p.hasRoom(n) {
 			all = append(all, n)
 		}
 	}
@@ -114,8 +120,12 @@ func (p *planner) underused() (all []*Node) {
 }
 
 // mayReplace reports whether the partition's replica on from may move to another node for its work.
+// A leader's replica takes the leadership along, so it stays in its region.
 func (part *partition) mayReplace(from, to *Node) bool {
-	return !part.Pinned && to.Takes(part.Partition, ForBalance) && part.keepsSpread(from, to)
+	if from == part.leader && (to.preference < from.preference || to.apart(from)) {
+		return false
+	}
+	return !part.Pinned && to.Takes(part.Partition, ForBalance) && part.keepsSpread(from, to) && part.keepsPreferred(from, to)
 }
 
 // shedReplicas moves one replica at a time off each burdened node that leader moves do not help. It

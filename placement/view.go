@@ -2,6 +2,7 @@ package placement
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -25,6 +26,8 @@ type View struct {
 	SplitsMax       int   // limit on splits
 	PartitionBytes  int64 // size above which a partition is split; 0 or less also disables splits by load
 	Settled         bool  // no replica move or split has started lately, so the next one needs a larger imbalance
+	ReturnsMax      int   // limit on leader moves to a nearer or more preferred voter
+	Prefer          Preferences
 }
 
 // Count sets the Replicas, Leaders and Bytes of each node from the view's partitions.
@@ -62,6 +65,9 @@ type Node struct {
 	Hung     bool // its disk has stalled for so long that its replicas count as lost
 	Disk     kv.DiskSpace
 	Load     NodeLoad
+	// SteadyFor is how long the core's leader has seen the node live and able to lead.
+	SteadyFor  time.Duration
+	RoundTrips []kv.RoundTrip // as the node has reported them, sorted by peer
 	tally
 }
 
@@ -84,7 +90,15 @@ type Partition struct {
 	Unready    []kv.NodeID    // nodes that recently failed to take over leadership
 	Failed     []kv.NodeID    // nodes on which a new replica has failed since the last one succeeded
 	Load       PartitionLoad
+	Kept       bool // etcd's MoveLeader chose the leader, so it does not move to even out counts
+	// Patience is how long a voter in another region must have been steady before the leader moves
+	// there (rule Z18). Drains ignore it.
+	Patience time.Duration
 }
+
+// PatienceOfCore is the least patience of the system partition. All writes wait while its leader
+// moves, and an administrator may have just put that leader where it is.
+const PatienceOfCore = time.Minute
 
 // OperatorKind is the action of an operator.
 type OperatorKind uint8
@@ -131,6 +145,7 @@ const (
 	ForLoad                 // the load on the partition's leader calls for a move or a split
 	ForSize                 // the partition is too large
 	ForBalance              // an even spread over nodes, disks and failure domains
+	ForRegion               // another voter is more preferred, or much nearer to a majority
 )
 
 // Operator is one idempotent step.

@@ -143,7 +143,7 @@ func (svc *adminService) HotKeys(ctx context.Context, _ *kvpb.HotKeysRequest) (*
 
 // MoveLeader implements kvpb.AdminServer.
 func (svc *adminService) MoveLeader(ctx context.Context, m *kvpb.MoveLeaderRequest) (*kvpb.MoveLeaderResponse, error) {
-	q := &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: kv.PartitionID(m.GetPartition()), To: kv.NodeID(m.GetTo())}}
+	q := &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: kv.PartitionID(m.GetPartition()), To: kv.NodeID(m.GetTo()), Keep: m.GetKeep()}}
 	return callAdmin(ctx, svc, q, pickEmpty[kvpb.MoveLeaderResponse])
 }
 

@@ -54,6 +54,20 @@ func TestLaterSourcesWin(t *testing.T) {
 	}
 }
 
+func TestPreferencesKeepTheirOrder(t *testing.T) {
+	l, err := layersOf(t, "", nil, "--data", "d", "--prefer-leaders", "region=b,zone=1", "--prefer-leaders", "region=a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := l.build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := c.host.Timing.Core.PreferLeaders; got != "region=b,zone=1,region=a" {
+		t.Errorf("the preferences are %q", got)
+	}
+}
+
 func TestLeadersAreSpreadOnDemand(t *testing.T) {
 	for mode, spread := range map[string]bool{"": false, "gather": false, "spread": true} {
 		args := []string{"--data", "d"}
@@ -127,6 +141,7 @@ func TestBadSettingsAreNamed(t *testing.T) {
 		"lease or quorum":          {args: []string{"--data", "d", "--read-mode", "x"}},
 		"two-phase or parallel":    {args: []string{"--data", "d", "--commit", "x"}},
 		"gather or spread":         {args: []string{"--data", "d", "--leaders", "x"}},
+		"invalid --prefer-leaders": {args: []string{"--data", "d", "--prefer-leaders", "eu"}},
 		"pass --insecure":          {args: []string{"--data", "d", "--listen", "0.0.0.0:1"}},
 		"must have the form HOST":  {args: []string{"--data", "d", "--join", "a:1,b"}},
 		"number, bool or list":     {file: "data = 1.5\n"},

@@ -69,6 +69,7 @@ var settings = []setting{
 	{key: "commit", def: string(host.CommitAuto), example: "MODE", help: "protocol for cross-partition transactions that this node coordinates: two-phase (two consensus rounds), parallel (one round), or auto (parallel if this node leads all partitions involved); may differ between nodes", apply: applyCommit},
 	{key: "loops", def: strconv.Itoa(host.LoopsDefault), example: "N", help: "number of event loops among which the partitions are divided, from 1 to 64; use no more than the machine has spare CPUs; may differ between nodes and between starts", apply: applyLoops},
 	{key: "leaders", def: "gather", example: "MODE", help: "leader placement: gather moves the leaders of partitions with writes to the node that gets timestamps fastest, while it has spare CPU; spread gives each node equally many, as far as its CPU load allows. The value on the core's leader applies", apply: applyLeaders},
+	{key: "prefer-leaders", example: "region=x", isList: true, help: "first tiers of the locality in which all leaders belong while a voter there can lead; repeat it in order of preference. By default, leaders are near a majority. The value on the core's leader applies", apply: applyPreferLeaders},
 	{key: "certs", example: "DIR", help: "directory with the node's certificates, as created by kvd cert node; enables TLS and user authorization", apply: applyCerts},
 	flag("insecure", "accept unencrypted connections, which have full access, on non-loopback addresses, or alongside TLS while a cluster migrates to certificates", func(c *config) *bool { return &c.host.Network.Insecure }),
 	list("http-hosts", "NAME,...", "further host names by which HTTP clients may address this node without TLS, such as that of a load balancer; other names are refused, to keep web pages out", func(c *config, name string) error {
@@ -256,6 +257,11 @@ func applyLeaders(c *config, v string) error {
 		return invalidValue("leaders", v, "must be gather or spread")
 	}
 	c.host.Timing.Core.Spread = v == "spread"
+	return nil
+}
+
+func applyPreferLeaders(c *config, v string) error {
+	c.host.Timing.Core.PreferLeaders = v
 	return nil
 }
 

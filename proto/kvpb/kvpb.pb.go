@@ -5487,7 +5487,8 @@ func (x *ReplicaStatus) GetClosed() uint64 {
 type MoveLeaderRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"` // the node of the new leader; 0 lets the current leader choose
+	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`     // the node of the new leader; 0 lets the current leader choose
+	Keep          bool                   `protobuf:"varint,3,opt,name=keep,proto3" json:"keep,omitempty"` // if that node already leads, balancing by count leaves the leadership there
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5534,6 +5535,13 @@ func (x *MoveLeaderRequest) GetTo() uint64 {
 		return x.To
 	}
 	return 0
+}
+
+func (x *MoveLeaderRequest) GetKeep() bool {
+	if x != nil {
+		return x.Keep
+	}
+	return false
 }
 
 type MoveLeaderResponse struct {
@@ -8368,10 +8376,11 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x10lease_left_nanos\x18\t \x01(\x03R\x0eleaseLeftNanos\x12\x16\n" +
 	"\x06asleep\x18\n" +
 	" \x01(\bR\x06asleep\x12\x16\n" +
-	"\x06closed\x18\v \x01(\x04R\x06closed\"A\n" +
+	"\x06closed\x18\v \x01(\x04R\x06closed\"U\n" +
 	"\x11MoveLeaderRequest\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x04R\tpartition\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\x14\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x12\n" +
+	"\x04keep\x18\x03 \x01(\bR\x04keep\"\x14\n" +
 	"\x12MoveLeaderResponse\",\n" +
 	"\fCheckRequest\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x04R\tpartition\"\x8a\x01\n" +

@@ -61,7 +61,7 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		m, err := c.NodeStatus(ctx, &kvpb.NodeStatusRequest{Slow: q.NodeStatus.Slow, Peers: q.NodeStatus.Peers}, opts...)
 		return &kv.AdminResponse{Node: NodeStatusOf(m)}, err
 	case q.MoveLeader != nil:
-		_, err := c.MoveLeader(ctx, &kvpb.MoveLeaderRequest{Partition: uint64(q.MoveLeader.Partition), To: uint64(q.MoveLeader.To)}, opts...)
+		_, err := c.MoveLeader(ctx, &kvpb.MoveLeaderRequest{Partition: uint64(q.MoveLeader.Partition), To: uint64(q.MoveLeader.To), Keep: q.MoveLeader.Keep}, opts...)
 		return &kv.AdminResponse{}, err
 	case q.Check != nil:
 		m, err := c.Check(ctx, &kvpb.CheckRequest{Partition: uint64(q.Check.Partition)}, opts...)

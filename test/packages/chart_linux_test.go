@@ -223,7 +223,7 @@ func TestChartScales(t *testing.T) {
 func TestChartInZones(t *testing.T) {
 	inOwnNetwork(t, func(t *testing.T) {
 		k := startKubernetes(t, "--feature-gates=PodTopologyLabelsAdmission=true")
-		k.run(t, installWithEtcd+",replicas=5,zones.required=true,zones.locality=true")
+		k.run(t, installWithEtcd+",replicas=5,zones.required=true,zones.locality=true,zones.preferLeaders={z0}")
 		k.serves(t, 5)
 		k.checkPassword(t, "https", "kvd-4")
 		first := k.pods["kvd-0"].pod

@@ -51,6 +51,8 @@ zones:
   # Set --locality from the pod's label topology.kubernetes.io/zone, which Kubernetes adds from
   # version 1.35. A pod without it does not start. This matters with more than three nodes.
   locality: false
+  # The zones in which all leaders belong, best first. This needs locality.
+  preferLeaders: []
 
 backup:
   enabled: false

@@ -273,6 +273,10 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 			n.Host.Audit(ctx, etcdapi.UserOf(ctx), "MoveLeader", fmt.Sprintf("keyspace=%q to=%d", p.opts.Keyspace, to), err)
 			return err
 		},
+		KeepLeader: func(ctx context.Context, on kv.NodeID) *kv.Error {
+			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: on, Keep: true}})
+			return err
+		},
 		ProgressEvery: p.opts.ProgressInterval, Scratch: p.opts.ScratchDir, Guard: n.Host.Guard(), Meter: n.Host.Meter(), Version: n.Host.Version,
 		Memory: n.Host.Port().Budget, Pacing: n.Host.Port().Pacing, Metrics: host.Metrics(n.Host),
 

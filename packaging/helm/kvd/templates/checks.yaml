@@ -8,6 +8,9 @@
 {{- if and .Values.etcd.passwordSecret (not .Values.etcd.enabled) }}
 {{- fail "etcd.passwordSecret protects only the etcd port: set etcd.enabled" }}
 {{- end }}
+{{- if and .Values.zones.preferLeaders (not .Values.zones.locality) }}
+{{- fail "the nodes would not know their zones: set zones.locality, or remove zones.preferLeaders" }}
+{{- end }}
 {{- if and (include "kvd.etcdOnly" .) (or (gt (int .Values.replicas) 1) .Values.backup.enabled) }}
 {{- fail "other nodes and backups need kvd's own port, which without TLS would bypass etcd's password: set tls.enabled, or run one node without backup.enabled" }}
 {{- end }}

@@ -80,6 +80,9 @@ spec:
             {{- if .Values.zones.locality }}
             - --locality=zone=$(ZONE)
             {{- end }}
+            {{- range .Values.zones.preferLeaders }}
+            - --prefer-leaders=zone={{ . }}
+            {{- end }}
             {{- if .Values.etcd.enabled }}
             - --etcd-listen=:2379
             {{- end }}

@@ -1,0 +1,96 @@
+package core
+
+import (
+	"math"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
+)
+
+// This file limits how often the planner moves a leader between regions (rule Z18). Whatever sends
+// the leader back, be it a region that keeps failing or nodes with different preferences, each
+// further move waits twice as long.
+
+const (
+	patienceFirst        = 10 * time.Second
+	patienceDoublingsMax = 7
+	// crossingTTL is the time in which one move is forgotten.
+	crossingTTL = kv.Instant(10 * time.Minute)
+)
+
+// crossings counts the planner's recent moves of one leader between regions.
+type crossings struct {
+	count int
+	last  kv.Instant
+}
+
+func (c crossings) recent(now kv.Instant) int {
+	return max(0, c.count-int((now-c.last)/crossingTTL))
+}
+
+func (c *crossings) add(now kv.Instant) {
+	c.count = min(c.recent(now)+1, patienceDoublingsMax)
+	c.last = now
+}
+
+// patience returns how long the target of the next move must have been steady. The move also waits
+// that long after the last one, because a leader can also leave a steady node.
+func (c crossings) patience(now kv.Instant) time.Duration {
+	wait := patienceFirst << c.recent(now)
+	if c.count > 0 && now < c.last.Add(wait) {
+		return math.MaxInt64
+	}
+	return wait
+}
+
+// crossesRegions reports whether a step moves a leader between regions by the planner's own choice.
+func (nt *nodeTable) crossesRegions(x *placement.Operator) bool {
+	trip, _ := nt.roundTrip(x.Old, x.Node)
+	return x.Cause == placement.ForRegion || x.Cause != placement.ForDrain && trip > placement.RegionGap
+}
+
+// presence tracks the interruptions of a node that are too short to make it suspected, but long
+// enough to cost it its leaderships. Its times are on the clock leaderEnv.listened.
+type presence struct {
+	incarnation uint64 // 0 until the first heartbeat
+	heardAt     kv.Instant
+	since       kv.Instant // end of the last interruption
+}
+
+// Heartbeat records a heartbeat from an incarnation of another node. support is the support duration.
+func (m *Machine) Heartbeat(from kv.NodeID, incarnation uint64, support time.Duration) {
+	if m.lead == nil || m.lead.nodes.byID[from] == nil {
+		return
+	}
+	p, now := &m.lead.nodes.byID[from].presence, m.lead.env.listened
+	if p.incarnation != incarnation || now > p.heardAt.Add(support*3/2) {
+		p.since = now
+	}
+	p.incarnation = incarnation
+	p.heardAt = now
+}
+
+// steadyFor returns how long this leader has seen a node live and able to lead, without interruption.
+func (nt *nodeTable) steadyFor(ns *nodeState) time.Duration {
+	if !ns.steady {
+		return 0
+	}
+	return time.Duration(nt.env.listened - max(ns.steadySince, ns.presence.since))
+}
+
+// homeRank returns a node's rank in the choice of the home domain (rule Z2). Preferences count only
+// while the core can follow its data there: it must be free to return to three voters.
+func (nt *nodeTable) homeRank(locality string) int {
+	rank := nt.env.prefer.Of(locality)
+	if rank == 0 || nt.state.version < kv.VersionDomains || len(nt.state.voterTargets().keyspaces) > 0 {
+		return 0
+	}
+	return rank
+}
+
+// keepsLeader reports whether a partition's leader must not move to even out counts (rule Z19).
+// Before kv.VersionDistances, no leader reports that, so it holds for all that serve etcd's API.
+func (t *PlanTask) keepsLeader(k keyspaceRecord, ps *partitionState) bool {
+	return ps.place.kept || t.version < kv.VersionDistances && k.Scheme == kv.SchemeRevisioned && !k.Own()
+}
