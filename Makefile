@@ -181,10 +181,11 @@ LIMITS = $(GO) run ./test/limits/run
 limits: ## run CHECKERS (sim, interleavings, conformance, soak-engine, mistakes; default all) with random internal limits for DURATION each; ARGS="-seed N" starts at a seed
 	$(LIMITS) -duration $(DURATION) $(ARGS) $(CHECKERS)
 
-sim: build ## run the simulator with SEEDS seeds, starting at SEED, for DURATION each, and as many with faults that last, and with random scenarios and limits; ten times as many short ones start nodes on wrong directories
+sim: build ## run the simulator with SEEDS seeds, starting at SEED, for DURATION each, and as many with faults that last, across regions, and with random scenarios and limits; ten times as many short ones start nodes on wrong directories
 	$(BIN)/kvd sim --seed $(SEED) --seeds $(SEEDS) --duration $(DURATION)
 	printf '%s\n' lasting lasting-five lasting-bare lasting-seven | xargs -n 1 -P $(CORES) $(BIN)/kvd sim --seed $(SEED) --seeds $(SEEDS) --scenario
 	printf 'boot-%s\n' founding restoring copies grown foreign recovered | xargs -n 1 -P $(CORES) $(BIN)/kvd sim --seed $(SEED) --seeds $$((10 * $(SEEDS))) --scenario
+	$(BIN)/kvd sim --list | grep -E '^regions-|^lasting-regions' | xargs -n 1 -P $(CORES) $(BIN)/kvd sim --seed $(SEED) --seeds $(SEEDS) --scenario
 	$(LIMITS) -seed $(SEED) -seeds $(SEEDS) -scenario lasting-bare sim
 	$(LIMITS) -seed $(SEED) -seeds $(SEEDS) sim
 

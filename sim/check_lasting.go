@@ -21,7 +21,8 @@ type LastingFaults struct {
 	// begins. 0 omits the phase.
 	Faults int
 
-	script func(*damage) // if set, chooses all faults, and may choose the healthy set
+	script   func(*damage) // if set, chooses all faults, and may choose the healthy set
+	settling ns            // added to steadyMax for leaders, which wait before they move between regions
 }
 
 // The deadlines of the phase. All but requestMax count from its beginning.
@@ -199,7 +200,7 @@ func (x *lasting) judge(steady ns) (complete bool) {
 	w := x.w
 	x.learnDescriptors()
 	complete = w.now >= max(x.changedAt, x.began+recoveryMax)+steady
-	if x.changedAt > x.began+steadyMax {
+	if x.changedAt > x.began+steadyMax+w.cfg.Lasting.settling {
 		x.violate("leaders and routes settle", "%s has just changed", x.change)
 	}
 	if what := x.unrepaired(); what != "" {

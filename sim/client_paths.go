@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/kvd-db/kvd/kv"
@@ -15,6 +16,9 @@ func (c *client) send(to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tel
 	from := c.region
 	if c.inside != nil {
 		from = c.w.cfg.geography.regionOf(c.inside.m.id)
+	}
+	if req != nil && c.w.cfg.geography.declared {
+		req.Locality = fmt.Sprintf("region=%c", from)
 	}
 	return c.w.sendFrom(from, to, req, admin, tell)
 }

@@ -11,6 +11,7 @@ type geography struct {
 	roundTrips map[string]ns // by the two letters of a pair of regions, in alphabetical order
 	jitter     float64       // a packet between regions takes up to this fraction longer
 	clients    region        // of the clients that do not choose their own
+	declared   bool          // clients tell the nodes their region
 	unnamed    bool          // localities do not reveal the regions
 }
 

@@ -46,6 +46,7 @@ func Mutants() []MutantCase {
 	all = append(all, refusalMutants()...)
 	all = append(all, gapMutants()...)
 	all = append(all, lastingMutants()...)
+	all = append(all, regionMutants()...)
 	return append(append(all, revisedMutants()...), append(importMutants(), expiringMutants()...)...)
 }
 

@@ -39,6 +39,7 @@ func scenarios() []*Scenario {
 	all = append(all, usersScenario(), successorsScenario(), thinLink())
 	all = append(all, lastingScenarios()...)
 	all = append(all, bootScenarios()...)
+	all = append(all, regionScenarios()...)
 	return append(append(append(all, crossings()...), callScenarios()...), append(append(parallelScenarios(), aheadScenarios()...), append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)
 }
 

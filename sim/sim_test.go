@@ -121,6 +121,8 @@ var smoke = []struct {
 	{"routed-upgrade", []uint64{1}, 8 * time.Second, 0},
 	{"refusals", []uint64{1}, 3 * time.Second, 0},
 	{"refusals-parallel", []uint64{1}, 2 * time.Second, 0},
+	{"regions-stopping", []uint64{1}, 0, 0},
+	{"regions-near", []uint64{2}, 0, 0},
 }
 
 // TestSeedsTwice checks that each seed passes, and that a second run is identical. Most seeds

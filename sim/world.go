@@ -25,8 +25,9 @@ type World struct {
 	spaces   keyspaces
 	logs     logs
 	phase    phase
-	lasting  *lasting // nil unless faults become permanent
-	site     *site    // nil unless an operator runs the machines
+	lasting  *lasting     // nil unless faults become permanent
+	site     *site        // nil unless an operator runs the machines
+	regions  *regionWatch // nil unless the scenario checks the regions of leaders
 }
 
 type keyspaces struct {
@@ -124,6 +125,7 @@ func (w *World) elected(l *eventLoop) {
 		w.noteBorn(e.Partition)
 		w.spendElection(e.Partition)
 		w.lasting.elected(e.Partition, p.m.id)
+		w.regions.elected(e.Partition, p.m.id)
 		w.trace.note(50, uint64(p.m.id), uint64(e.Partition), uint64(e.Term))
 		w.trace.line("node %d leads p%d in term %d", p.m.id, e.Partition, e.Term)
 		for _, m := range w.machines {
