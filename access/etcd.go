@@ -2,7 +2,6 @@ package access
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 	"sync"
 
@@ -141,7 +140,7 @@ func (r *Rights) shareLeases(q *kv.Revised, id kv.KeyspaceID) {
 func (r *Rights) reviewSharedLeases(a *kv.Response, id kv.KeyspaceID) *kv.Error {
 	for _, l := range a.Revised.Leases {
 		if slices.ContainsFunc(l.Keys, func(k kv.Key) bool { return !r.mayKey(kv.VerbRead, k) }) {
-			return r.refuseIn(id, kv.VerbRead, fmt.Sprintf("the keys of lease %d", l.ID), "permissions must cover all of them")
+			return r.refuseIn(id, kv.VerbRead, "the keys of lease "+kv.DescribeLease(l.ID), "permissions must cover all of them")
 		}
 	}
 	return nil

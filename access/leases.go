@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 
@@ -61,7 +60,7 @@ func (r *Rights) Lease(v kv.Verb, id kv.KeyspaceID, l kv.LeaseID) *kv.Error {
 	if err := r.checkAnyGrant(v, id); err != nil || r.owns(l) || r.scoped || r.mayWhole(v, id) {
 		return err
 	}
-	return r.refuseIn(id, v, fmt.Sprintf("lease %d", l), "using another user's lease, or choosing a lease ID, needs a grant without a prefix")
+	return r.refuseIn(id, v, "lease "+kv.DescribeLease(l), "using another user's lease, or choosing a lease ID, needs a grant without a prefix")
 }
 
 func (r *Rights) leaseRequest(q *kv.LeaseRequest, id kv.KeyspaceID) *kv.Error {

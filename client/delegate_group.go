@@ -45,7 +45,7 @@ func (g *Group) epochOf(ctx context.Context, name string, lease LeaseID) (uint64
 	}
 	row, err := g.shared.row(ctx, g.members()+url.PathEscape(name))
 	if err == nil && row.Lease != lease {
-		err = kv.Errorf(kv.NoLease, "%q is not a member of group %q with lease %d: join first", name, g.name, lease)
+		err = kv.Errorf(kv.NoLease, "%q is not a member of group %q with lease %s: join first", name, g.name, kv.DescribeLease(lease))
 	}
 	return uint64(row.CreateRevision), err
 }
@@ -158,7 +158,7 @@ func (d delegate) enqueue(ctx context.Context, c nodeonly.Contender) (*lockWaite
 	t := d.turnOf(c)
 	created, found, err := t.shared.create(ctx, t.key, []byte(c.Member), c.Lease)
 	if found != nil {
-		err = kv.Errorf(kv.Invalid, "key %q was written with lease %d by a client that is not taking a turn: use a new lease", t.key, found.Lease)
+		err = kv.Errorf(kv.Invalid, "key %q was written with lease %s by a client that is not taking a turn: use a new lease", t.key, kv.DescribeLease(found.Lease))
 	}
 	t.created = created
 	return t, err

@@ -105,7 +105,7 @@ func (l *Lease) part() (context.Context, context.CancelCauseFunc) {
 }
 
 func noLease(id LeaseID) *kv.Error {
-	return kv.Errorf(kv.NoLease, "lease %d has expired, was revoked, or never existed", id)
+	return kv.Errorf(kv.NoLease, "lease %s has expired, was revoked, or never existed", kv.DescribeLease(id))
 }
 
 // KeepAlive starts renewing an existing lease, which any client may have granted. If this client

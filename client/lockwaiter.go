@@ -38,7 +38,7 @@ func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) 
 	t := &lockWaiter{shared: l.shared, prefix: prefix, key: prefix + name, lease: l}
 	created, found, err := t.shared.create(ctx, t.key, value, l.id)
 	if err == nil && found != nil {
-		err = kv.Errorf(kv.Internal, "cannot join the queue of a lock or election: key %q already exists with lease %d", t.key, found.Lease)
+		err = kv.Errorf(kv.Internal, "cannot join the queue of a lock or election: key %q already exists with lease %s", t.key, kv.DescribeLease(found.Lease))
 	}
 	if err == nil {
 		t.created = created

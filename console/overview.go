@@ -26,8 +26,9 @@ type snapshot struct {
 type overview struct {
 	Node         kv.NodeID       `json:"node"` // the serving node; 0 if it has no cluster yet
 	Cluster      string          `json:"cluster"`
-	CoreLeader   kv.NodeID       `json:"coreLeader"` // 0 if none responded; partition load is then unknown
-	StaleAge     float64         `json:"staleAge"`   // age of the map and sizes if the core has no leader; 0 if unknown
+	ClusterID    uint64          `json:"cluster_id,string"` // the same in decimal, as kvcli status prints it
+	CoreLeader   kv.NodeID       `json:"coreLeader"`        // 0 if none responded; partition load is then unknown
+	StaleAge     float64         `json:"staleAge"`          // age of the map and sizes if the core has no leader; 0 if unknown
 	Health       health          `json:"health"`
 	Nodes        []nodeRow       `json:"nodes"`
 	Keyspaces    []keyspaceRow   `json:"keyspaces"`
@@ -67,6 +68,7 @@ func (c *Console) describe(s *survey) *snapshot {
 	}
 	if id := s.topology.ClusterID; id != 0 {
 		o.Cluster = fmt.Sprintf("%016x", id)
+		o.ClusterID = id
 	}
 	if s.status != nil {
 		o.CoreLeader = s.status.CoreLeader

@@ -55,8 +55,8 @@ func (ar *adminRequests) checkIdentity(r *kv.JoinCluster) *kv.Error {
 	switch n, ok := s.node(r.Node); {
 	case r.Cluster != 0 && s.cluster != nil && r.Cluster != s.cluster.ID:
 		return kv.Errorf(kv.Denied,
-			"the node at %s expects cluster %016x, but this is cluster %016x; correct its --join",
-			r.Address, r.Cluster, s.cluster.ID)
+			"the node at %s expects cluster %s, but this is cluster %s; correct its --join",
+			r.Address, kv.DescribeCluster(r.Cluster), kv.DescribeCluster(s.cluster.ID))
 	case r.Node != 0 && s.cluster != nil && (!ok || n.Nonce != r.Nonce && n.Nonce != 0):
 		return kv.Errorf(kv.Denied,
 			"node %d is no longer in the cluster and cannot rejoin; start it with an empty data directory to join as a new node",

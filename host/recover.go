@@ -199,7 +199,7 @@ func (s *Survivor) Check(plan *recovery.Plan, restarted bool) error {
 	case begun != nil || s.Has(plan):
 		return nil
 	case st.Cluster != plan.Cluster:
-		return kv.Errorf(kv.Denied, "the plan is for cluster %016x, but %s is %v; specify the right plan or the right --data", plan.Cluster, path, st)
+		return kv.Errorf(kv.Denied, "the plan is for cluster %s, but %s is %v; specify the right plan or the right --data", kv.DescribeCluster(plan.Cluster), path, st)
 	case !ok || described.Node.Nonce != st.Nonce:
 		return kv.Errorf(kv.Denied, "%s is %v, which the plan counts as lost; describe it too and make a new plan", path, st)
 	case described.Incarnation != st.Incarnation && !restarted:

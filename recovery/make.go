@@ -95,7 +95,8 @@ func checkStores(stores []*Description) error {
 	for i, s := range stores[1:] {
 		switch before := stores[i]; {
 		case s.Cluster != before.Cluster:
-			return kv.Errorf(kv.Denied, "node %d belongs to cluster %016x, but node %d belongs to cluster %016x: pass only the survivors of one cluster", before.Node.ID, before.Cluster, s.Node.ID, s.Cluster)
+			return kv.Errorf(kv.Denied, "node %d belongs to cluster %s, but node %d belongs to cluster %s: pass only the survivors of one cluster",
+				before.Node.ID, kv.DescribeCluster(before.Cluster), s.Node.ID, kv.DescribeCluster(s.Cluster))
 		case s.Node.ID == before.Node.ID:
 			return kv.Errorf(kv.Invalid, "node %d is listed twice: pass each survivor once", s.Node.ID)
 		}

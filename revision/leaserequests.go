@@ -154,7 +154,7 @@ func (s *leases) grant(id RequestID, write kv.WriteID, q *kv.LeaseGrant) {
 		s.reply(id, nil, kv.LimitError("lease TTL in seconds", int64(leaseTTLMax/time.Second), int64(q.TTL/time.Second), "choose a shorter TTL"))
 		return
 	case x.id != 0 && s.has(x.id):
-		s.reply(id, nil, kv.Errorf(kv.Exists, "lease %d already exists; choose another ID, or omit the ID", x.id))
+		s.reply(id, nil, kv.Errorf(kv.Exists, "lease %s already exists; choose another ID, or omit the ID", kv.DescribeLease(x.id)))
 		return
 	}
 	for x.id == 0 || s.has(x.id) {

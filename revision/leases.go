@@ -122,14 +122,14 @@ func (s *leases) validate(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.
 		return nil
 	}
 	if !x.imported && !scope.Shared && !scope.Owns(id) {
-		return kv.Errorf(kv.Denied, "the user may not use lease %d: using another user's lease, or a lease with a chosen ID, requires a grant without a prefix", id)
+		return kv.Errorf(kv.Denied, "the user may not use lease %s: using another user's lease, or a lease with a chosen ID, requires a grant without a prefix", kv.DescribeLease(id))
 	}
 	if len(x.keys) == 0 || scope.CoversBetween([]byte(x.first[kv.KeyspacePrefixBytes:]), []byte(x.last[kv.KeyspacePrefixBytes:])) {
 		return nil
 	}
 	for k := range x.keys {
 		if !scope.Covers(id, []byte(k[kv.KeyspacePrefixBytes:])) {
-			return kv.Errorf(kv.Denied, "the user may not write every key that is attached to lease %d, and this request requires write access to all of them", id)
+			return kv.Errorf(kv.Denied, "the user may not write every key that is attached to lease %s, and this request requires write access to all of them", kv.DescribeLease(id))
 		}
 	}
 	return nil
@@ -211,7 +211,7 @@ func (s *leases) changed(rows []command.Row, c *change) []command.Row {
 }
 
 func noLease(id kv.LeaseID) *kv.Error {
-	return kv.Errorf(kv.NoLease, "lease %d has ended or never existed; grant a new lease", id)
+	return kv.Errorf(kv.NoLease, "lease %s has ended or never existed; grant a new lease", kv.DescribeLease(id))
 }
 
 // expiryHeap orders leases by the time of their next expiry check.

@@ -17,7 +17,7 @@ const (
 	exitOK          = 0
 	exitError       = 1
 	exitUsage       = 2
-	exitDenied      = 7 // the data directory is in use, was moved, has a newer format, or belongs to another cluster
+	exitDenied      = 7 // the node must not run on its data directory; see docs/operate/operating.md#data-directories
 	exitInterrupted = 130
 )
 

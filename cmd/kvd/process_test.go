@@ -241,6 +241,9 @@ func TestDirectoryOfAnotherCluster(t *testing.T) {
 	if code != exitDenied || !strings.Contains(talk, dir) || !strings.Contains(talk, "correct --join") {
 		t.Errorf("code %d, %q", code, talk)
 	}
+	if strings.Count(talk, " (decimal ") < 2 {
+		t.Errorf("the message lacks the clusters' IDs as kvcli status prints them: %q", talk)
+	}
 }
 
 func TestNodeJoinsAndMoves(t *testing.T) {

@@ -177,7 +177,7 @@ func (r *recoverCommand) makePlan(c *cobra.Command, stores []*recovery.Descripti
 	if err != nil || plan.Needed() {
 		return plan, err
 	}
-	fmt.Fprintf(c.OutOrStdout(), "Nothing to recover: every partition of cluster %016x has a majority on these nodes. Start them.\n", plan.Cluster)
+	fmt.Fprintf(c.OutOrStdout(), "Nothing to recover: every partition of cluster %s has a majority on these nodes. Start them.\n", kv.DescribeCluster(plan.Cluster))
 	return nil, nil
 }
 
@@ -217,7 +217,7 @@ func (r *recoverCommand) applyPlan(c *cobra.Command, plan *recovery.Plan, surviv
 	}
 	id, out := fmt.Sprintf("%016x", plan.Cluster), c.OutOrStdout()
 	if r.confirm != "" && r.confirm != id && r.confirm != fmt.Sprint(plan.Cluster) { // kvcli status prints the ID in decimal
-		return kv.Errorf(kv.Denied, "--confirm is %q, but this is cluster %s: nothing was changed; check that these are the right directories", r.confirm, id)
+		return kv.Errorf(kv.Denied, "--confirm is %q, but this is cluster %s: nothing was changed; check that these are the right directories", r.confirm, kv.DescribeCluster(plan.Cluster))
 	}
 	printPlan(out, plan)
 	if r.confirm == "" {
@@ -235,6 +235,7 @@ func (r *recoverCommand) applyPlan(c *cobra.Command, plan *recovery.Plan, surviv
 		fmt.Fprintf(out, "Node %d is recovered.\n", s.Store().Node)
 	}
 	fmt.Fprintf(out, "The cluster's id is now %016x. Once every survivor is recovered, start the survivors, and add new nodes with empty directories.\n", plan.Core.Cluster)
+	fmt.Fprintf(out, "kvcli status prints that ID in decimal, as %d. Update the clients and nodes that state the old one.\n", plan.Core.Cluster)
 	return nil
 }
 

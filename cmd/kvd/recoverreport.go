@@ -18,7 +18,8 @@ import (
 
 // printPlan prints the actions of a recovery plan, and the writes that may be missing afterward.
 func printPlan(w io.Writer, plan *recovery.Plan) {
-	fmt.Fprintf(w, "RECOVERY OF CLUSTER %016x: ACKNOWLEDGED WRITES MAY BE LOST\n\n", plan.Cluster)
+	fmt.Fprintf(w, "RECOVERY OF CLUSTER %016x: ACKNOWLEDGED WRITES MAY BE LOST\n", plan.Cluster)
+	fmt.Fprintf(w, "kvcli status prints that ID in decimal, as %d.\n\n", plan.Cluster)
 	for _, s := range plan.Survivors {
 		fmt.Fprintf(w, "node %d at %s survives\n", s.Node.ID, literal.Format([]byte(s.Node.Address)))
 		if s.OldCopy {

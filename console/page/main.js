@@ -65,7 +65,7 @@ function showOverview(data) {
   showSections(sections, data);
   showKeyspaceChoice(keyspaces);
   showKeyspaces(keyspaces);
-  update(find("footer"), data.cluster && `Cluster ${data.cluster}, as seen by node ${data.node}. `, "Times are in this browser's time zone.");
+  update(find("footer"), data.cluster && `Cluster ${data.cluster} (decimal ${data.cluster_id}), as seen by node ${data.node}. `, "Times are in this browser's time zone.");
 }
 
 function showKeyspaceChoice(names) {

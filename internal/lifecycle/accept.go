@@ -33,7 +33,7 @@ func (p *Process) accept(t Task, req *peerpb.FormRequest) error {
 		switch {
 		case s.IsMember() && s.Cluster == req.GetClusterId(): // repeated request
 		case s.Cluster != 0 && s.Cluster != req.GetClusterId():
-			refused = kv.Errorf(kv.Denied, "the node at %s belongs to cluster %016x or is founding it; start all nodes with the same --join and empty data directories", p.Address, s.Cluster)
+			refused = kv.Errorf(kv.Denied, "the node at %s belongs to cluster %s or is founding it; start all nodes with the same --join and empty data directories", p.Address, kv.DescribeCluster(s.Cluster))
 		case wanted != 0 && wanted != req.GetClusterId():
 			refused = kv.Errorf(kv.Denied, "the node at %s has --cluster-id %d, so it founds no cluster; give all nodes the same --cluster-id", p.Address, wanted)
 		case !hasNonce(founders, s.Nonce):

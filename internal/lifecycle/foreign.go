@@ -30,8 +30,8 @@ func (p *Process) checkForeign(t Task, s *survey) error {
 		if f.GetClusterId() == s.store.Cluster || p.hasReplaced(s.store, f) || !p.encounter(t, s, f).yields() {
 			continue
 		}
-		return kv.Errorf(kv.Denied, "the data directory %s belongs to node %d of cluster %016x, but the node at %s belongs to cluster %016x; correct --join or --data (an empty directory joins as a new node), or, after a recovery or --force-new-cluster, keep the recovered directory and stop the nodes that have the old data",
-			p.Data, s.store.Node, s.store.Cluster, f.GetAddress(), f.GetClusterId())
+		return kv.Errorf(kv.Denied, "the data directory %s belongs to node %d of cluster %s, but the node at %s belongs to cluster %s; correct --join or --data (an empty directory joins as a new node), or, after a recovery or --force-new-cluster, keep the recovered directory and stop the nodes that have the old data",
+			p.Data, s.store.Node, kv.DescribeCluster(s.store.Cluster), f.GetAddress(), kv.DescribeCluster(f.GetClusterId()))
 	}
 	return nil
 }
@@ -135,7 +135,7 @@ func (f *foreigners) noteCaller(s *Store, in *introduction, now time.Duration) {
 
 // note raises the alarm for a foreign node at an address.
 func (f *foreigners) note(s *Store, address string, in *introduction) {
-	cluster := fmt.Sprintf("cluster %016x", in.GetClusterId())
+	cluster := "cluster " + kv.DescribeCluster(in.GetClusterId())
 	if in.GetClusterId() == s.Cluster {
 		cluster = "a copy of this cluster"
 	}
@@ -189,7 +189,7 @@ func (p *Process) ignoreStrays(heard []contact) (_ []contact, tied bool) {
 			if id := in.GetClusterId(); id == 0 || id == chosen {
 				heard[i].found = append(heard[i].found, in)
 			} else {
-				heard[i].err = fmt.Errorf("it belongs to cluster %s", describeCluster(id))
+				heard[i].err = fmt.Errorf("it belongs to cluster %s", kv.DescribeCluster(id))
 			}
 		}
 	}
@@ -217,15 +217,12 @@ func (p *Process) largestCluster(answers []*introduction) (chosen uint64, tied b
 	return chosen, tied
 }
 
-// describeCluster returns a cluster ID as kvcli status prints it, and as the console does.
-func describeCluster(id uint64) string { return fmt.Sprintf("%d (%016[1]x)", id) }
-
 // describeClusters says to which cluster each responder belongs.
 func describeClusters(answers []*introduction) string {
 	var all []string
 	for _, a := range answers {
 		if id := a.GetClusterId(); id != 0 {
-			all = append(all, a.GetAddress()+" is in cluster "+describeCluster(id))
+			all = append(all, a.GetAddress()+" is in cluster "+kv.DescribeCluster(id))
 		} else {
 			all = append(all, a.GetAddress()+" is empty")
 		}

@@ -61,7 +61,7 @@ func (p *Process) wantedCluster() uint64 {
 // awaitWanted is the step of a node that has not found the cluster of --cluster-id (rule L131).
 func (p *Process) awaitWanted(heard []contact) error {
 	const remedy = "if this node has lost its volume, mount it; to found a new cluster, remove --cluster-id"
-	wanted := describeCluster(p.ClusterID)
+	wanted := kv.DescribeCluster(p.ClusterID)
 	if p.AssumeSelf && len(p.Join) == 1 && p.Join[0] == p.Address {
 		return kv.Errorf(kv.Denied, "the data directory %s is empty, and --cluster-id allows it only to join cluster %s, but --join lists no other node; %s", p.Data, wanted, remedy)
 	}

@@ -112,7 +112,7 @@ func TestClusterID(t *testing.T) {
 	a, b := v.start(v.empty(), "a:1", list...), v.start(v.empty(), "b:1", list...)
 	c := v.start(v.empty(), "c:1", list...)
 	a.ClusterID, b.ClusterID, c.ClusterID = 7, 7, 7
-	if steps(t, a, b, c) || a.store.Cluster != 0 || !strings.Contains(a.Waits(), "waiting for a node of cluster 7 ") {
+	if steps(t, a, b, c) || a.store.Cluster != 0 || !strings.Contains(a.Waits(), "waiting for a node of cluster "+kv.DescribeCluster(7)) {
 		t.Fatalf("a has %v, and says %q", a.store, a.Waits())
 	}
 	a.ClusterID = 0

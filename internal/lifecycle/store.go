@@ -39,7 +39,7 @@ func (s *Store) String() string {
 	if !s.IsMember() {
 		return "a store that belongs to no cluster"
 	}
-	return fmt.Sprintf("the store of node %d of cluster %016x", s.Node, s.Cluster)
+	return fmt.Sprintf("the store of node %d of cluster %s", s.Node, kv.DescribeCluster(s.Cluster))
 }
 
 // otherMembers returns the other nodes that belong to the cluster, as far as a store knows.

@@ -175,6 +175,9 @@ func TestRecoverOneOfThree(t *testing.T) {
 	if t.Log(report); !regexp.MustCompile(`(?s)pairs +\["h", "p"\) +\d +20\S+Z +writes from.*revision \d.*only partly present`).MatchString(report) {
 		t.Error("the report lacks something")
 	}
+	if !strings.Contains(report, before.ClusterID) {
+		t.Errorf("the report lacks the ID %s, which kvcli status printed", before.ClusterID)
+	}
 	if !maps.Equal(sums, fileSums(t, left.Data)) {
 		t.Fatal("files were changed without a confirmation")
 	}

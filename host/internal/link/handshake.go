@@ -113,7 +113,8 @@ func (h *Handshake) common(self *Handshake) uint32 { return min(h.Protocol, self
 func (h *Handshake) check(self *Handshake) *kv.Error {
 	switch {
 	case h.Cluster != self.Cluster:
-		return kv.Errorf(kv.Denied, "node %d at %s belongs to cluster %016x, but the node at %s belongs to cluster %016x; correct --join, or use a data directory of this cluster", h.Node, h.Address, h.Cluster, self.Address, self.Cluster)
+		return kv.Errorf(kv.Denied, "node %d at %s belongs to cluster %s, but the node at %s belongs to cluster %s; correct --join, or use a data directory of this cluster",
+			h.Node, h.Address, kv.DescribeCluster(h.Cluster), self.Address, kv.DescribeCluster(self.Cluster))
 	case h.To != self.Node:
 		return kv.Errorf(kv.NotFound, "expected node %d at %s, but found node %d", h.To, self.Address, self.Node)
 	case h.Node == self.Node || h.Node == 0:

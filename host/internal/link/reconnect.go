@@ -121,7 +121,7 @@ func (p *Peers) open(ctx context.Context, x *Peer, on *path, lane lane, protocol
 		p.rolledBack(x.id)
 	case err != nil:
 	case back.Cluster != h.Cluster || back.Node != x.id:
-		err = kv.Errorf(kv.NotFound, "expected node %d, but found node %d of cluster %016x", x.id, back.Node, back.Cluster)
+		err = kv.Errorf(kv.NotFound, "expected node %d, but found node %d of cluster %s", x.id, back.Node, kv.DescribeCluster(back.Cluster))
 	case lane != laneMain && back.common(&h) < kv.VersionRoutes:
 		err = kv.Errorf(kv.Unavailable, "node %d has restarted with an older release", x.id)
 	default:
