@@ -37,8 +37,7 @@ type nodeState struct {
 
 	writePending time.Duration // age of the write in flight on its log's disk, as last reported
 
-	ability               Ability // set if the node supports a newer cluster version
-	reportsWithoutAbility int     // reports since the last Ability message
+	versions nodeVersions
 
 	// These fields determine whether the node counts toward the size of the core, and when its
 	// registry entry may be deleted.

@@ -84,13 +84,13 @@ func (m *Machine) status() *kv.Status {
 		ClusterID:  m.state.clusterID(),
 		CoreLeader: m.opts.Self,
 		Version:    m.state.version,
-		Upgrade:    m.lead.versions.upgradeStatus(),
 	}
 	s.Held = m.lead.holds.lowest(m.lead.oracle.limit)
 	s.HeldUntil = m.lead.holds.until(m.lead.oracle.limit)
 	s.HeldBy = m.lead.holds.oldest(m.lead.oracle.limit).owner
 	m.backupStatus(s)
 	problems := &problemList{status: s}
+	m.lead.versions.survey().addTo(problems)
 	m.state.contradictionStatus(problems)
 	m.state.alarmStatus(problems)
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {

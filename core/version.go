@@ -2,9 +2,6 @@ package core
 
 import (
 	"encoding/binary"
-	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -12,7 +9,8 @@ import (
 // The cluster upgrades its version automatically, in three steps:
 //
 //   - All nodes report for some time that they support the new version.
-//   - Each node marks its store, so that releases without that support refuse to open it.
+//   - Each node marks its store, so that releases without that support refuse to open it. The core's
+//     leader is the first, so no order to mark is in flight while all stores are unmarked (V9).
 //   - Once all stores are marked, one command raises the version. From then on, nodes may send and
 //     write the new formats.
 //
@@ -20,11 +18,14 @@ import (
 // unknown format in a log or an engine, because it cannot open a marked store. The upgrade does not
 // wait for dead nodes; if one returns with an older release, the other nodes reject it.
 
-// Ability describes the versions that a node supports. The node sends it while it supports a newer
-// version than the cluster's.
+// Ability describes the versions that a node supports. The node sends it while its release supports a
+// newer version than the cluster's.
 type Ability struct {
-	Speaks kv.Version // newest version that the node's release supports
+	Speaks kv.Version // newest version to which the node agrees
 	Marked kv.Version // version that a release must support to open the node's store
+	// Held is set if the operator has limited Speaks (V8). Marking is set while the node writes the
+	// first mark of an upgrade. Only leaders that support kv.VersionHolds understand the two.
+	Held, Marking bool
 }
 
 // Advance tells a node the progress of a cluster version upgrade, in response to its Ability.
@@ -77,8 +78,19 @@ type versions struct {
 
 	next nextVersion
 	// founding is set if the cluster did not exist when this leadership began, and no node has been
-	// seen to run an older release.
+	// seen to run an older release or to hold the version.
 	founding bool
+	begun    kv.Version // highest version for which this leader has told its own node to mark first
+}
+
+// nodeVersions is what the leader has learned about a node's release and store. The zero value means
+// that the node has said nothing to this leader.
+type nodeVersions struct {
+	ability        Ability    // the latest one; zero if the node has stopped sending any
+	abilityAt      kv.Instant // on leaderEnv.listened
+	reportsWithout int        // reports since the last Ability
+	marked         kv.Version // highest mark that the node has reported
+	known          bool       // the node has sent an Ability, or runs a release that has none to send
 }
 
 // nextVersion describes the upgrade in progress.
@@ -102,10 +114,10 @@ func (vs *versions) setAbility(from kv.NodeID, a Ability) {
 	if n, ok := vs.state.node(from); !ok || n.Replaced {
 		return
 	}
-	ns := vs.nodes.node(from)
-	ns.ability = a
-	ns.reportsWithoutAbility = 0
-	vs.env.sink.Advance(from, Advance{Mark: vs.markVersion(), Reached: vs.state.version})
+	v := &vs.nodes.node(from).versions
+	*v = nodeVersions{ability: a, abilityAt: vs.env.listened, marked: max(v.marked, a.Marked), known: true}
+	vs.founding = vs.founding && !a.Held
+	vs.env.sink.Advance(from, Advance{Mark: vs.orderMark(from), Reached: vs.state.version})
 }
 
 // countReport counts a node's reports since its last Ability, and clears an Ability that has
@@ -114,21 +126,50 @@ func (vs *versions) countReport(ns *nodeState, loop int) {
 	if loop != 0 {
 		return
 	}
-	ns.reportsWithoutAbility++
-	if ns.reportsWithoutAbility > abilityReports {
-		ns.ability = Ability{}
+	v := &ns.versions
+	v.reportsWithout++
+	if v.reportsWithout > abilityReports {
+		v.ability, v.known = Ability{}, true
 		vs.founding = false
 	}
 }
 
-// markVersion returns the version that nodes should record as the minimum needed to open their
-// stores, or 0 if there is none.
-func (vs *versions) markVersion() kv.Version {
+// orderMark returns the version that a node should record as the minimum needed to open its store,
+// or 0 if there is none. The other nodes follow only once a store is marked (V9).
+func (vs *versions) orderMark(n kv.NodeID) kv.Version {
 	r := &vs.next
-	if r.to == 0 || vs.env.listened < r.markAt {
+	switch {
+	case r.to == 0 || vs.env.listened < r.markAt:
+		return 0
+	case vs.founding || vs.anyMarked(r.to):
+		return r.to
+	case n != vs.env.opts.Self || !vs.allConfirm():
 		return 0
 	}
+	vs.begun = max(vs.begun, r.to)
 	return r.to
+}
+
+// anyMarked reports whether a node has marked its store for a version.
+func (vs *versions) anyMarked(v kv.Version) (found bool) {
+	vs.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		found = !n.Replaced && vs.nodes.node(n.ID).versions.marked >= v
+		return !found
+	})
+	return found
+}
+
+// allConfirm reports whether all nodes that are not dead have agreed to the next version again since
+// the wait ended. A node that crashed during the wait still counts as live, but has not (V3).
+func (vs *versions) allConfirm() bool {
+	all := true
+	vs.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		v, liveness := &vs.nodes.node(n.ID).versions, vs.nodes.liveness(n.ID)
+		all = liveness == kv.NodeDead ||
+			liveness == kv.NodeLive && v.ability.Speaks >= vs.next.to && v.abilityAt >= vs.next.markAt
+		return all
+	})
+	return all
 }
 
 // maybeRaise advances the upgrade if all nodes support a newer version.
@@ -137,7 +178,7 @@ func (vs *versions) maybeRaise() {
 		return
 	}
 	now := vs.state.version
-	supported, marked, _ := vs.abilities()
+	supported, marked := vs.abilities()
 	switch {
 	case supported <= now:
 		vs.next = nextVersion{}
@@ -151,10 +192,10 @@ func (vs *versions) maybeRaise() {
 	}
 }
 
-// abilities returns the highest version that all nodes support, the highest version for which all
-// have marked their stores, and the nodes that block the upgrade. Dead nodes are ignored. A
-// suspected node blocks the upgrade, because it may come back with a different release.
-func (vs *versions) abilities() (supported, marked kv.Version, behind []kv.NodeID) {
+// abilities returns the highest version that all nodes support, and the highest version for which
+// all have marked their stores. Dead nodes are ignored. A suspected node blocks the upgrade, because
+// it may come back with a different release.
+func (vs *versions) abilities() (supported, marked kv.Version) {
 	now := vs.state.version
 	supported, marked = kv.VersionNewest, kv.VersionNewest
 	vs.state.nodes.Ascend(func(n kv.NodeInfo) bool {
@@ -163,46 +204,10 @@ func (vs *versions) abilities() (supported, marked kv.Version, behind []kv.NodeI
 		case kv.NodeDead:
 			return true
 		case kv.NodeLive:
-			a = vs.nodes.node(n.ID).ability
-		}
-		if a.Speaks < kv.VersionNewest {
-			behind = append(behind, n.ID)
+			a = vs.nodes.node(n.ID).versions.ability
 		}
 		supported, marked = min(supported, max(a.Speaks, now)), min(marked, max(a.Marked, now))
 		return true
 	})
-	return supported, marked, behind
-}
-
-// upgradeStatus returns a sentence that explains what the next version upgrade is waiting for, or
-// "" if no upgrade is pending.
-func (vs *versions) upgradeStatus() string {
-	_, _, behind := vs.abilities()
-	n := vs.state.nodes.Len()
-	if vs.state.version == kv.VersionNewest || len(behind) == n {
-		return ""
-	}
-	if len(behind) == 0 {
-		return fmt.Sprintf("the upgrade to version %d completes in a few seconds; after that, no node can roll back to an older release",
-			kv.VersionNewest)
-	}
-	slices.Sort(behind)
-	return fmt.Sprintf("the upgrade to version %d is waiting for these nodes to run a release that supports it: %s; until then, the other nodes can roll back",
-		kv.VersionNewest,
-		strings.Trim(fmt.Sprint(behind), "[]"))
-}
-
-// require returns an Unavailable error unless the cluster has reached the version that introduced a
-// feature. The error is retryable because a new cluster reaches the version within seconds, and the
-// client should wait for that.
-func (vs *versions) require(what string, since kv.Version) *kv.Error {
-	if vs.state.version >= since {
-		return nil
-	}
-	why := vs.upgradeStatus()
-	if why == "" {
-		why = "upgrade all nodes to a release that supports it"
-	}
-	return kv.Errorf(kv.Unavailable, "%s require cluster version %d, but the cluster is at version %d: %s",
-		what, since, vs.state.version, why)
+	return supported, marked
 }

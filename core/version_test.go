@@ -13,12 +13,14 @@ type upgrading struct {
 	*fakeCluster
 	programs map[kv.NodeID]kv.Version
 	marked   map[kv.NodeID]kv.Version
-	markable bool // the nodes mark their stores when told to
+	held     map[kv.NodeID]bool // programs has the limit of these nodes
+	markable bool               // the nodes mark their stores when told to
 }
 
 func newUpgrading(t *testing.T) *upgrading {
 	u := &upgrading{fakeCluster: newFakeCluster(t, Options{Self: 1, DeadAfter: 20 * time.Second}), markable: true}
 	u.programs, u.marked = map[kv.NodeID]kv.Version{}, map[kv.NodeID]kv.Version{}
+	u.held = map[kv.NodeID]bool{}
 	u.found(3, 3, func(int) string { return "" })
 	u.live(10 * time.Second)
 	return u
@@ -30,10 +32,10 @@ func (u *upgrading) live(d time.Duration) {
 	for end := u.now.Add(d); u.now < end; {
 		u.run(500 * time.Millisecond)
 		for n, speaks := range u.programs {
-			if !u.nodes[n].alive || speaks <= u.m.Version() {
+			if !u.nodes[n].alive || speaks <= u.m.Version() && !u.held[n] {
 				continue
 			}
-			u.m.Ability(n, Ability{Speaks: speaks, Marked: u.marked[n]})
+			u.m.Ability(n, Ability{Speaks: speaks, Marked: u.marked[n], Held: u.held[n]})
 			if mark := u.advanced[n].Mark; u.markable && mark != 0 {
 				u.marked[n] = mark
 			}
@@ -54,7 +56,7 @@ func TestVersionRisesOnceAllNodesSpeakIt(t *testing.T) {
 	u.programs[1], u.programs[2] = kv.VersionNewest, kv.VersionNewest
 	u.live(30 * time.Second)
 	u.want(0, kv.VersionOldest, "with one old program")
-	if s := u.m.lead.versions.upgradeStatus(); !strings.Contains(s, "supports it: 3;") {
+	if s := u.m.status().Upgrade; !strings.Contains(s, "supports it: 3;") {
 		t.Errorf("the operator is told %q", s)
 	}
 	u.programs[3] = kv.VersionNewest
@@ -64,7 +66,7 @@ func TestVersionRisesOnceAllNodesSpeakIt(t *testing.T) {
 	u.markable = true
 	u.live(10 * time.Second)
 	u.want(3, kv.VersionNewest, "with new programs")
-	if s := u.m.lead.versions.upgradeStatus(); s != "" {
+	if s := u.m.status().Upgrade; s != "" {
 		t.Errorf("in the end the operator is told %q", s)
 	}
 	again := loaded(t, u.opts, u, u.keys)
@@ -187,7 +189,7 @@ func TestNewClustersBeginWithTheNewestVersion(t *testing.T) {
 	u.m.lead.versions.founding = true // as on the leader that founded the cluster
 	for n := range u.nodes {
 		u.programs[n] = kv.VersionNewest
-		u.m.lead.nodes.node(n).reportsWithoutAbility = 0
+		u.m.lead.nodes.node(n).versions = nodeVersions{}
 	}
 	u.live(Options{}.withDefaults().SuspectAfter)
 	u.want(3, kv.VersionNewest, "soon after the beginning")

@@ -108,6 +108,7 @@ func Open(o Options) (*Host, error) {
 	h.AddCheck(h.checkForeigners)
 	h.AddCheck(h.checkLinks)
 	h.AddCheck(func() []kv.Problem { return h.tls.clients.problems(h.Version()) })
+	h.AddCheck(h.versionMaxCheck())
 	h.guard, h.meter = access.NewGuard(o.Network.acceptsPlaintext()), usage.New()
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dial.Recall(o.Data)

@@ -103,6 +103,9 @@ func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 		s := *r.status
 		s.Stale, s.Age, s.CoreLeader = true, ageOf(r.at), 0
 		s.Problems, s.Losses = nil, nil
+		if s.Rollback != kv.RollbackImpossible && s.Upgrade != "" { // a store may have been marked since
+			s.Rollback, s.Upgrade = kv.RollbackUnknown, "an upgrade was pending; only the core's leader knows whether a rollback is still possible"
+		}
 		if b := s.Backup; b != nil {
 			s.Backup = &kv.BackupStatus{BackupReport: b.BackupReport, Age: b.Age + s.Age}
 		}

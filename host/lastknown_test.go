@@ -58,6 +58,23 @@ func TestMergeTopology(t *testing.T) {
 	}
 }
 
+func TestStaleStatusPromisesNoRollback(t *testing.T) {
+	for was, want := range map[kv.Rollback]kv.Rollback{
+		"": kv.RollbackUnknown, kv.RollbackPossible: kv.RollbackUnknown, kv.RollbackImpossible: kv.RollbackImpossible,
+	} {
+		h, record := &Host{}, minuteOldRecord()
+		record.status.Rollback, record.status.Upgrade = was, "the leader's sentence"
+		h.lastKnown.load.Do(func() { h.lastKnown.record.Store(record) })
+		a, err := h.answerStale(t.Context(), &kv.AdminRequest{Status: &kv.StatusQuery{Local: true}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s := a.Status; s.Rollback != want || (s.Upgrade == record.status.Upgrade) != (was == want) {
+			t.Errorf("after %q, a rollback is %q: %s", was, s.Rollback, s.Upgrade)
+		}
+	}
+}
+
 func TestClusterRecordFile(t *testing.T) {
 	want := minuteOldRecord()
 	b, err := want.encode()

@@ -1,6 +1,8 @@
 package host
 
 import (
+	"fmt"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -45,4 +47,28 @@ func (o *Options) validateVersionMax() error {
 			v, ClusterVersionMaxMin, kv.VersionNewest)
 	}
 	return nil
+}
+
+// versionMaxCheck returns a check that warns once the store's mark has outranked
+// Options.ClusterVersionMax (V8).
+func (h *Host) versionMaxCheck() func() []kv.Problem {
+	limit, logged := h.options.ClusterVersionMax, false
+	return func() []kv.Problem {
+		if limit == 0 {
+			return nil
+		}
+		s := h.dir.Current()
+		if s.Oldest() <= limit {
+			return nil
+		}
+		if !logged {
+			logged = true
+			h.options.Log.Warn("the store is marked for a version above --cluster-version-max, so a kvd without that version cannot open it", "marked", s.Oldest(), "max", limit)
+		}
+		if s.Version() < kv.VersionAdvice {
+			return nil
+		}
+		return []kv.Problem{{Sort: kv.SortAdvice, Text: fmt.Sprintf(
+			"its --cluster-version-max is %d, but its store is already marked for version %d; raise or remove the setting", limit, s.Oldest())}}
+	}
 }

@@ -42,7 +42,12 @@ const (
 	FormerMapKept      Mutant = "FormerMapKept"    // a node that has left the core keeps using its old partition map
 
 	// Upgrades.
-	RaiseUnmarked Mutant = "RaiseUnmarked" // the cluster version rises while older binaries can still open a store
+	RaiseUnmarked       Mutant = "RaiseUnmarked"       // the cluster version rises while older binaries can still open a store
+	HoldIgnored         Mutant = "HoldIgnored"         // a node with --cluster-version-max offers the newest version
+	HoldOutranksMark    Mutant = "HoldOutranksMark"    // a node whose store is marked still holds the version back
+	RollbackDespiteMark Mutant = "RollbackDespiteMark" // the status promises a rollback although a store is marked
+	SilentStoreUnmarked Mutant = "SilentStoreUnmarked" // the store of a node that has not reported counts as unmarked
+	MarkingUnreported   Mutant = "MarkingUnreported"   // a node reports its store as unmarked while it writes the first mark
 
 	// Several event loops per node (docs/adr/0008).
 	AckOfOtherLoop    Mutant = "AckOfOtherLoop"    // a lease relies on a peer's event loop 0 even for followers that another loop owns

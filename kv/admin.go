@@ -271,7 +271,8 @@ type Status struct {
 	HeldBy string
 	// Advice has sentences about conditions that will become problems, such as a certificate that
 	// expires soon.
-	Advice []string
+	Advice   []string
+	Rollback Rollback
 }
 
 // NodeReport describes one node in a Status.

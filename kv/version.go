@@ -144,6 +144,22 @@ const VersionBoundedBefore = 12
 // has interrupted.
 const VersionUnfinished = 12
 
+// VersionHolds is the first version in which the core's leader learns that a node holds the cluster
+// version, or is marking its store.
+const VersionHolds = 12
+
+// Rollback says whether all nodes can still return to an older release that supports the cluster's
+// current version. It is empty if the status comes from a node of 0.5.0 or earlier.
+type Rollback string
+
+// The values of Rollback.
+const (
+	RollbackPossible   Rollback = "possible"   // no store is marked, and a node holds the upgrade back
+	RollbackUnknown    Rollback = "unknown"    // a node has not reported, or the status is stale
+	RollbackEnding     Rollback = "ending"     // the stores are about to be marked
+	RollbackImpossible Rollback = "impossible" // a store is marked, or the upgrade is complete
+)
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

@@ -130,7 +130,7 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 	p.load.send(to)
 	p.findings.send(p.loop, to, complete)
 	p.reportUnresolved(to)
-	p.sendSupportedVersion(to)
+	p.loop.sendAbility(to)
 }
 
 // addRoundTrips adds the node's round trips to every complete report. Other reports carry them only
@@ -181,13 +181,5 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 	rep.Leaders = append(rep.Leaders, l)
 	if r.sizing.charged {
 		rep.Charges = append(rep.Charges, core.Charges{Partition: g.Partition(), Keyspaces: r.sizing.charges})
-	}
-}
-
-// sendSupportedVersion tells the core's leader, after each report, if this node supports a newer
-// version than the cluster uses.
-func (p *coreReports) sendSupportedVersion(to kv.NodeID) {
-	if p.loop.id.Loop == 0 && p.loop.id.offered() > p.loop.id.Version() {
-		p.loop.send(to, Message{Ability: &core.Ability{Speaks: p.loop.id.offered(), Marked: p.loop.id.Marked}})
 	}
 }

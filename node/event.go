@@ -128,7 +128,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 	case m.Ability != nil:
 		n.core.replica.machine.Ability(from, *m.Ability)
 	case m.Advance != nil:
-		n.loop.advanceVersion(m.Advance)
+		n.advanceVersion(from, *m.Advance)
 	case m.LoadReport != nil:
 		n.core.replica.machine.LoadReport(from, m.LoadReport)
 	case m.Checksum != nil:

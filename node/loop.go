@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/lead"
 	"github.com/kvd-db/kvd/replication"
@@ -26,6 +25,7 @@ type loop struct {
 	active     []*replica // leaders that are in use and therefore ticked
 	out        *Effects
 	deferred   lead.Deferred[Send]
+	firstMark  kv.Version // version for which this node, as the core's leader, has begun to mark its store
 }
 
 func (l *loop) send(to kv.NodeID, m Message) {
@@ -86,13 +86,5 @@ func (l *loop) connect(nodes []kv.NodeInfo) {
 		if !i.Replaced {
 			l.groups.Connect(i.ID)
 		}
-	}
-}
-
-// advanceVersion asks the host to persist the minimum version needed to open the store and the
-// cluster version, both from a, if either has advanced.
-func (l *loop) advanceVersion(a *core.Advance) {
-	if next := l.id.Join(Versions{Marked: min(a.Mark, l.id.offered()), Reached: a.Reached}); next != l.id.Versions {
-		l.out.Versions = &next
 	}
 }

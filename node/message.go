@@ -53,6 +53,9 @@ func (m *Message) Since() kv.Version {
 	if q := m.RemoteRequest; q != nil && q.Request != nil && q.Request.Read != nil {
 		return kv.VersionValidation
 	}
+	if m.Ability != nil && hasFlags(m.Ability) {
+		return kv.VersionHolds
+	}
 	if m.Checksum != nil || m.Order != nil && (m.Order.Compare != nil || m.Order.Stop != nil) {
 		return kv.VersionComparisons
 	}

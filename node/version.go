@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -48,4 +49,66 @@ func (id *Identity) offered() kv.Version { return id.Offered(id.Speaks, id.Versi
 // Version returns the cluster version as known to this node.
 func (n *Node) Version() kv.Version {
 	return max(n.core.replica.machine.Version(), n.loop.id.Version())
+}
+
+// sendAbility tells the core's leader, after each report, if this node's release supports a newer
+// version than the cluster uses.
+func (l *loop) sendAbility(to kv.NodeID) {
+	id := &l.id
+	if id.Loop != 0 || id.Speaks <= id.Version() {
+		return
+	}
+	plain := core.Ability{Speaks: id.offered(), Marked: id.Marked}
+	full := plain
+	full.Held, full.Marking = plain.Speaks < id.Speaks, l.firstMark > id.Marked
+	if full.Marking {
+		l.recordVersions(Versions{Marked: l.firstMark}) // the write may have failed
+	} else if plain.Speaks > id.Version() {
+		l.send(to, Message{Ability: &plain}) // an older leader receives only this form
+	}
+	if hasFlags(&full) {
+		l.send(to, Message{Ability: &full})
+	}
+}
+
+// advanceVersion handles the response of the core's leader to an Ability. The first mark of an upgrade
+// comes from this node itself, and no other leader may hear that the store is unmarked once it has been
+// accepted (V9).
+func (n *Node) advanceVersion(from kv.NodeID, a core.Advance) {
+	l := &n.loop
+	mark := min(a.Mark, l.id.offered())
+	if from == l.id.Node && mark > l.id.Oldest() {
+		if n.core.locator.leader() != from {
+			return
+		}
+		l.firstMark = mark
+	}
+	l.recordVersions(Versions{Marked: mark, Reached: a.Reached})
+}
+
+// recordVersions asks the host to persist the minimum version needed to open the store and the
+// cluster version, if either has advanced.
+func (l *loop) recordVersions(v Versions) {
+	if next := l.id.Join(v); next != l.id.Versions {
+		l.out.Versions = &next
+	}
+}
+
+func hasFlags(a *core.Ability) bool { return a.Held || a.Marking }
+
+func appendAbility(b []byte, a *core.Ability) []byte {
+	if !hasFlags(a) {
+		return words(append(b, wireAbility), uint64(a.Speaks), uint64(a.Marked))
+	}
+	return words(append(b, wireFullAbility), uint64(a.Speaks), uint64(a.Marked), uint64(flag(a.Held)|flag(a.Marking)<<1))
+}
+
+func decodeFullAbility(d *kv.Decoder) *core.Ability {
+	a := &core.Ability{Speaks: version(d), Marked: version(d)}
+	flags := d.Uvarint(3)
+	a.Held, a.Marking = flags&1 != 0, flags&2 != 0
+	if !hasFlags(a) {
+		d.Fail("the ability has no flags")
+	}
+	return a
 }

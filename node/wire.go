@@ -50,6 +50,7 @@ const (
 	wireProgress       byte = 30
 	wireFrozen         byte = 35
 	wirePacedGrant     byte = 36 // a Grant with a pause
+	wireFullAbility    byte = 40 // an Ability with its flags; since version 12
 )
 
 const (
@@ -108,7 +109,7 @@ func AppendMessage(b []byte, m *Message) []byte {
 	case m.Retain != nil:
 		return appendRetain(append(b, wireRetain), m.Retain)
 	case m.Ability != nil:
-		return words(append(b, wireAbility), uint64(m.Ability.Speaks), uint64(m.Ability.Marked))
+		return appendAbility(b, m.Ability)
 	case m.Advance != nil:
 		return words(append(b, wireAdvance), uint64(m.Advance.Mark), uint64(m.Advance.Reached))
 	case m.LoadReport != nil:
@@ -225,6 +226,8 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.Retain = decodeRetain(d)
 	case wireAbility:
 		m.Ability = &core.Ability{Speaks: version(d), Marked: version(d)}
+	case wireFullAbility:
+		m.Ability = decodeFullAbility(d)
 	case wireAdvance:
 		m.Advance = &core.Advance{Mark: version(d), Reached: version(d)}
 	case wireLoadReport:

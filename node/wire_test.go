@@ -64,6 +64,8 @@ func samples() []Message {
 		{Health: &replication.Health{Room: 1 << 40, RoomKnown: true}},
 		{Digest: &Digest{Partition: 7, Check: 1, Index: 10, Replica: 1, Sum: kv.ReplicaDigest{Hash: 1 << 63, Keys: 2, Versions: 3}}},
 		{Findings: &core.Findings{Problems: []kv.Problem{{Sort: kv.ProblemFeeds, Text: "a"}}, Notices: []core.Notice{{Kind: core.NoticeFrozen, Text: "b"}}}},
+		{Ability: &core.Ability{Speaks: 11, Marked: 11, Held: true}},
+		{Ability: &core.Ability{Speaks: 12, Marked: 11, Marking: true}},
 		{Progress: &Progress{Run: 1 << 63, End: 2, Served: true}},
 		{Checksum: &core.Checksum{Partition: 2, ID: 1 << 63, Replica: 3, Index: 4, Generation: 5, Pending: true, Hash: 6}},
 		{Order: &core.Order{Compare: &core.CompareOrder{Partition: 2, ID: 1 << 63}}},

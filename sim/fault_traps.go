@@ -34,6 +34,7 @@ type traps struct {
 	copies     map[member]copies  // snapshots sent to each member's newest replica
 	calls      callTraps
 	loss       loss
+	rollout    rollout
 	divergence *divergence                    // nil unless replicas are compared in the background
 	onChange   func(*process, kv.PartitionID) // if set, called for each appended membership change
 }

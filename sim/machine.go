@@ -88,7 +88,7 @@ func (m *machine) start() {
 		w.unstartable(p, err)
 		return
 	}
-	id := node.Identity{Cluster: 1, Node: m.id, Incarnation: m.incarnation, Fresh: fresh, Info: m.info(), Loops: w.loops(), Speaks: m.program.speaks, Versions: m.program.store}
+	id := node.Identity{Cluster: 1, Node: m.id, Incarnation: m.incarnation, Fresh: fresh, Info: m.info(), Loops: w.loops(), Speaks: m.program.speaks, VersionMax: m.program.limit, Versions: m.program.store}
 	for _, o := range w.machines {
 		if o.founder() || o.incarnation > 0 {
 			id.Peers = append(id.Peers, o.info())

@@ -319,7 +319,7 @@ func (l *eventLoop) housekeeping(fx *node.Effects) {
 	if p.host != nil {
 		p.host.node.effects(l, fx)
 	} else if v := fx.Versions; v != nil {
-		p.later(p.w.between(us, 5*ms), func() { p.m.mark(*v) })
+		p.markLater(*v)
 	}
 	if fx.Contradiction != "" && p.w.site == nil {
 		p.w.violate("leaders have all committed entries", "", "node %d: %s", p.m.id, fx.Contradiction)

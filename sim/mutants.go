@@ -26,6 +26,7 @@ func Mutants() []MutantCase {
 	all = append(append(append(all, storageMutants()...), limitMutants()...), append(newestMutants(), feedMutants()...)...)
 	all = append(all, splitMutants()...)
 	all = append(all, mergeMutants()...)
+	all = append(all, rollbackMutants()...)
 	all = append(all, memberMutants()...)
 	all = append(all, replicaCountMutants()...)
 	all = append(all, dropMutants()...)

@@ -69,6 +69,7 @@ type Shape struct {
 
 	largeNode kv.NodeID // reports more CPUs than the others; 0 for none
 	geography geography
+	installs  []install // with Upgrade: machines begin on the previous release, and each later start picks one of these
 }
 
 // LogDiskFaults configures faults of a log's disk. Intervals are the mean times between faults.

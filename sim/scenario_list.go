@@ -26,6 +26,7 @@ func scenarios() []*Scenario {
 	}
 	all = append(all, splitScenarios()...)
 	all = append(all, mergeScenarios()...)
+	all = append(all, rollbackScenarios()...)
 	all = append(all, dropScenarios()...)
 	all = append(all, interleavedScenarios()...)
 	all = append(all, comparisonScenarios()...)

@@ -16,6 +16,7 @@ import (
 // store.
 type program struct {
 	speaks kv.Version
+	limit  kv.Version    // --cluster-version-max, or 0
 	store  node.Versions // durable
 	back   back
 }
@@ -44,6 +45,9 @@ func upgrading() *Scenario {
 
 // firstProgram returns the program with which machines start. It changes only in upgrade scenarios.
 func (w *World) firstProgram() program {
+	if w.cfg.installs != nil {
+		return program{speaks: versionPrevious, store: node.Versions{Marked: versionPrevious, Reached: versionPrevious}}
+	}
 	if w.cfg.Upgrade {
 		return program{speaks: kv.VersionOldest}
 	}
@@ -60,6 +64,10 @@ func (m *machine) choose() {
 	if !m.w.cfg.Upgrade {
 		return
 	}
+	if m.w.cfg.installs != nil {
+		m.w.traps.rollout.choose(m)
+		return
+	}
 	p.speaks = kv.VersionNewest
 	if oldest := p.store.Oldest(); !m.w.phase.calm && oldest < kv.VersionNewest {
 		if p.back == goes {
@@ -72,6 +80,14 @@ func (m *machine) choose() {
 		p.back = went
 	}
 	m.w.trace.line("node %d runs a program that speaks version %d", m.id, p.speaks)
+}
+
+// markLater starts the write that records versions in the store.
+func (p *process) markLater(v node.Versions) {
+	if p.w.cfg.installs != nil && p.w.traps.rollout.ambush(p, v) {
+		return
+	}
+	p.later(p.w.between(us, 5*ms), func() { p.m.mark(v) })
 }
 
 // mark durably records versions in the store, and notifies the node.
@@ -128,8 +144,10 @@ func (w *World) upgraded() {
 	if !w.cfg.Upgrade || w.phase.broken != nil {
 		return
 	}
+	w.traps.rollout.finish(w)
 	for _, m := range w.machines {
-		if m.program.speaks < kv.VersionNewest {
+		// A hold may stay on a marked store, which outranks it.
+		if p := &m.program; p.speaks < kv.VersionNewest || p.limit != 0 && p.store.Oldest() < kv.VersionNewest {
 			m.crash(w.upTo(50 * ms))
 		}
 	}

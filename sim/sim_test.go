@@ -118,6 +118,8 @@ var smoke = []struct {
 	{"lasting-bare", []uint64{1}, 0, 0},
 	{"lasting-seven", []uint64{1}, 0, 0},
 	{"routed-leases", []uint64{1}, 8 * time.Second, 0},
+	{"version-held", []uint64{1}, 8 * time.Second, 0},
+	{"late-rollbacks", []uint64{3}, 12 * time.Second, 0},
 	{"routed-upgrade", []uint64{1}, 8 * time.Second, 0},
 	{"refusals", []uint64{1}, 3 * time.Second, 0},
 	{"refusals-parallel", []uint64{1}, 2 * time.Second, 0},

@@ -100,6 +100,7 @@ func statusRecord(st *kv.Status, links linkmap.Map) output.Record {
 		{Name: "backup_age", Value: backupAge}, // of the newest restorable point
 		{Name: "backup_destination", Value: backupDestination},
 		{Name: "continuous_backups", Value: continuous},
+		{Name: "rollback", Value: string(st.Rollback)},
 	}, staleFields(st.Stale, st.Age)...)
 }
 

@@ -24,11 +24,12 @@
 package kvpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -3909,6 +3910,7 @@ type StatusResponse struct {
 	ContinuousBackups []*BackupStatus `protobuf:"bytes,16,rep,name=continuous_backups,json=continuousBackups,proto3" json:"continuous_backups,omitempty"` // one for each destination, oldest point first
 	HeldBy            string          `protobuf:"bytes,17,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`                                  // the user, or else the address
 	Advice            []string        `protobuf:"bytes,18,rep,name=advice,proto3" json:"advice,omitempty"`                                                // conditions that will become problems
+	Rollback          string          `protobuf:"bytes,19,opt,name=rollback,proto3" json:"rollback,omitempty"`                                            // possible, unknown, ending or impossible; empty before release 0.6.0
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -4067,6 +4069,13 @@ func (x *StatusResponse) GetAdvice() []string {
 		return x.Advice
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetRollback() string {
+	if x != nil {
+		return x.Rollback
+	}
+	return ""
 }
 
 // The newest point to which a destination can restore the cluster.
@@ -8225,7 +8234,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12&\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x10.kvd.v1.NodeInfoR\x05nodes\"%\n" +
 	"\rStatusRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"\x92\x05\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"\xae\x05\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
@@ -8250,7 +8259,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x06backup\x18\x0f \x01(\v2\x14.kvd.v1.BackupStatusR\x06backup\x12C\n" +
 	"\x12continuous_backups\x18\x10 \x03(\v2\x14.kvd.v1.BackupStatusR\x11continuousBackups\x12\x17\n" +
 	"\aheld_by\x18\x11 \x01(\tR\x06heldBy\x12\x16\n" +
-	"\x06advice\x18\x12 \x03(\tR\x06advice\"p\n" +
+	"\x06advice\x18\x12 \x03(\tR\x06advice\x12\x1a\n" +
+	"\brollback\x18\x13 \x01(\tR\brollback\"p\n" +
 	"\fBackupReport\x12 \n" +
 	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1e\n" +
 	"\n" +
@@ -8655,119 +8665,122 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 	return file_proto_kvpb_kvpb_proto_rawDescData
 }
 
-var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
-var file_proto_kvpb_kvpb_proto_goTypes = []any{
-	(ErrorKind)(0),                   // 0: kvd.v1.ErrorKind
-	(Scheme)(0),                      // 1: kvd.v1.Scheme
-	(OutcomeResponse_Outcome)(0),     // 2: kvd.v1.OutcomeResponse.Outcome
-	(*OpBatch)(nil),                  // 3: kvd.v1.OpBatch
-	(*ReplyBatch)(nil),               // 4: kvd.v1.ReplyBatch
-	(*Pair)(nil),                     // 5: kvd.v1.Pair
-	(*GetRequest)(nil),               // 6: kvd.v1.GetRequest
-	(*GetResponse)(nil),              // 7: kvd.v1.GetResponse
-	(*GetManyRequest)(nil),           // 8: kvd.v1.GetManyRequest
-	(*GetManyResponse)(nil),          // 9: kvd.v1.GetManyResponse
-	(*ScanRequest)(nil),              // 10: kvd.v1.ScanRequest
-	(*ScanPage)(nil),                 // 11: kvd.v1.ScanPage
-	(*CommitName)(nil),               // 12: kvd.v1.CommitName
-	(*PutRequest)(nil),               // 13: kvd.v1.PutRequest
-	(*DeleteRequest)(nil),            // 14: kvd.v1.DeleteRequest
-	(*CompareAndSetRequest)(nil),     // 15: kvd.v1.CompareAndSetRequest
-	(*AddRequest)(nil),               // 16: kvd.v1.AddRequest
-	(*Expectation)(nil),              // 17: kvd.v1.Expectation
-	(*Write)(nil),                    // 18: kvd.v1.Write
-	(*KeyRange)(nil),                 // 19: kvd.v1.KeyRange
-	(*CommitPart)(nil),               // 20: kvd.v1.CommitPart
-	(*CommitRequest)(nil),            // 21: kvd.v1.CommitRequest
-	(*CommitResponse)(nil),           // 22: kvd.v1.CommitResponse
-	(*NameCommitRequest)(nil),        // 23: kvd.v1.NameCommitRequest
-	(*OutcomeRequest)(nil),           // 24: kvd.v1.OutcomeRequest
-	(*OutcomeResponse)(nil),          // 25: kvd.v1.OutcomeResponse
-	(*Error)(nil),                    // 26: kvd.v1.Error
-	(*Replica)(nil),                  // 27: kvd.v1.Replica
-	(*Descriptor)(nil),               // 28: kvd.v1.Descriptor
-	(*CreateKeyspaceRequest)(nil),    // 29: kvd.v1.CreateKeyspaceRequest
-	(*CreateKeyspaceResponse)(nil),   // 30: kvd.v1.CreateKeyspaceResponse
-	(*DropKeyspaceRequest)(nil),      // 31: kvd.v1.DropKeyspaceRequest
-	(*DropKeyspaceResponse)(nil),     // 32: kvd.v1.DropKeyspaceResponse
-	(*SetKeyspaceRequest)(nil),       // 33: kvd.v1.SetKeyspaceRequest
-	(*SetKeyspaceResponse)(nil),      // 34: kvd.v1.SetKeyspaceResponse
-	(*SetReplicasRequest)(nil),       // 35: kvd.v1.SetReplicasRequest
-	(*HoldRequest)(nil),              // 36: kvd.v1.HoldRequest
-	(*EndHoldRequest)(nil),           // 37: kvd.v1.EndHoldRequest
-	(*HoldResponse)(nil),             // 38: kvd.v1.HoldResponse
-	(*TopologyRequest)(nil),          // 39: kvd.v1.TopologyRequest
-	(*TopologyResponse)(nil),         // 40: kvd.v1.TopologyResponse
-	(*Timeline)(nil),                 // 41: kvd.v1.Timeline
-	(*ClusterTime)(nil),              // 42: kvd.v1.ClusterTime
-	(*TimeStep)(nil),                 // 43: kvd.v1.TimeStep
-	(*TimeRange)(nil),                // 44: kvd.v1.TimeRange
-	(*Keyspace)(nil),                 // 45: kvd.v1.Keyspace
-	(*PartitionInfo)(nil),            // 46: kvd.v1.PartitionInfo
-	(*PartitionDetail)(nil),          // 47: kvd.v1.PartitionDetail
-	(*NodeInfo)(nil),                 // 48: kvd.v1.NodeInfo
-	(*JoinRequest)(nil),              // 49: kvd.v1.JoinRequest
-	(*JoinResponse)(nil),             // 50: kvd.v1.JoinResponse
-	(*StatusRequest)(nil),            // 51: kvd.v1.StatusRequest
-	(*StatusResponse)(nil),           // 52: kvd.v1.StatusResponse
-	(*BackupReport)(nil),             // 53: kvd.v1.BackupReport
-	(*ReportBackupResponse)(nil),     // 54: kvd.v1.ReportBackupResponse
-	(*LifetimeRequest)(nil),          // 55: kvd.v1.LifetimeRequest
-	(*LifetimeResponse)(nil),         // 56: kvd.v1.LifetimeResponse
-	(*BackupStatus)(nil),             // 57: kvd.v1.BackupStatus
-	(*ProblemCount)(nil),             // 58: kvd.v1.ProblemCount
-	(*Losses)(nil),                   // 59: kvd.v1.Losses
-	(*Tolerance)(nil),                // 60: kvd.v1.Tolerance
-	(*NodeReport)(nil),               // 61: kvd.v1.NodeReport
-	(*PartitionCounts)(nil),          // 62: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),        // 63: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),       // 64: kvd.v1.NodeStatusResponse
-	(*ClientsRequest)(nil),           // 65: kvd.v1.ClientsRequest
-	(*ClientUsage)(nil),              // 66: kvd.v1.ClientUsage
-	(*HotKeysRequest)(nil),           // 67: kvd.v1.HotKeysRequest
-	(*HotKey)(nil),                   // 68: kvd.v1.HotKey
-	(*SlowRequest)(nil),              // 69: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),               // 70: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),            // 71: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),        // 72: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),       // 73: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),             // 74: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),            // 75: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),            // 76: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),    // 77: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil),   // 78: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),      // 79: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),     // 80: kvd.v1.TransactionsResponse
-	(*LostWrite)(nil),                // 81: kvd.v1.LostWrite
-	(*TransactionStatus)(nil),        // 82: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),               // 83: kvd.v1.LockStatus
-	(*SplitRequest)(nil),             // 84: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),           // 85: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),          // 86: kvd.v1.SetDutyResponse
-	(*MembersRequest)(nil),           // 87: kvd.v1.MembersRequest
-	(*ChangeMemberRequest)(nil),      // 88: kvd.v1.ChangeMemberRequest
-	(*MembersResponse)(nil),          // 89: kvd.v1.MembersResponse
-	(*EtcdMember)(nil),               // 90: kvd.v1.EtcdMember
-	(*OperatorsRequest)(nil),         // 91: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),        // 92: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),           // 93: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),            // 94: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),           // 95: kvd.v1.EventsResponse
-	(*Event)(nil),                    // 96: kvd.v1.Event
-	(*PolicyRequest)(nil),            // 97: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),        // 98: kvd.v1.ChangeUserRequest
-	(*ChangeEtcdAuthRequest)(nil),    // 99: kvd.v1.ChangeEtcdAuthRequest
-	(*SetQuotaRequest)(nil),          // 100: kvd.v1.SetQuotaRequest
-	(*SetAutoCompactionRequest)(nil), // 101: kvd.v1.SetAutoCompactionRequest
-	(*AutoCompaction)(nil),           // 102: kvd.v1.AutoCompaction
-	(*PolicyResponse)(nil),           // 103: kvd.v1.PolicyResponse
-	(*Restriction)(nil),              // 104: kvd.v1.Restriction
-	(*RestrictRequest)(nil),          // 105: kvd.v1.RestrictRequest
-	(*User)(nil),                     // 106: kvd.v1.User
-	(*Grant)(nil),                    // 107: kvd.v1.Grant
-	(*Quota)(nil),                    // 108: kvd.v1.Quota
-}
+var (
+	file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+	file_proto_kvpb_kvpb_proto_msgTypes  = make([]protoimpl.MessageInfo, 106)
+	file_proto_kvpb_kvpb_proto_goTypes   = []any{
+		ErrorKind(0),                     // 0: kvd.v1.ErrorKind
+		Scheme(0),                        // 1: kvd.v1.Scheme
+		OutcomeResponse_Outcome(0),       // 2: kvd.v1.OutcomeResponse.Outcome
+		(*OpBatch)(nil),                  // 3: kvd.v1.OpBatch
+		(*ReplyBatch)(nil),               // 4: kvd.v1.ReplyBatch
+		(*Pair)(nil),                     // 5: kvd.v1.Pair
+		(*GetRequest)(nil),               // 6: kvd.v1.GetRequest
+		(*GetResponse)(nil),              // 7: kvd.v1.GetResponse
+		(*GetManyRequest)(nil),           // 8: kvd.v1.GetManyRequest
+		(*GetManyResponse)(nil),          // 9: kvd.v1.GetManyResponse
+		(*ScanRequest)(nil),              // 10: kvd.v1.ScanRequest
+		(*ScanPage)(nil),                 // 11: kvd.v1.ScanPage
+		(*CommitName)(nil),               // 12: kvd.v1.CommitName
+		(*PutRequest)(nil),               // 13: kvd.v1.PutRequest
+		(*DeleteRequest)(nil),            // 14: kvd.v1.DeleteRequest
+		(*CompareAndSetRequest)(nil),     // 15: kvd.v1.CompareAndSetRequest
+		(*AddRequest)(nil),               // 16: kvd.v1.AddRequest
+		(*Expectation)(nil),              // 17: kvd.v1.Expectation
+		(*Write)(nil),                    // 18: kvd.v1.Write
+		(*KeyRange)(nil),                 // 19: kvd.v1.KeyRange
+		(*CommitPart)(nil),               // 20: kvd.v1.CommitPart
+		(*CommitRequest)(nil),            // 21: kvd.v1.CommitRequest
+		(*CommitResponse)(nil),           // 22: kvd.v1.CommitResponse
+		(*NameCommitRequest)(nil),        // 23: kvd.v1.NameCommitRequest
+		(*OutcomeRequest)(nil),           // 24: kvd.v1.OutcomeRequest
+		(*OutcomeResponse)(nil),          // 25: kvd.v1.OutcomeResponse
+		(*Error)(nil),                    // 26: kvd.v1.Error
+		(*Replica)(nil),                  // 27: kvd.v1.Replica
+		(*Descriptor)(nil),               // 28: kvd.v1.Descriptor
+		(*CreateKeyspaceRequest)(nil),    // 29: kvd.v1.CreateKeyspaceRequest
+		(*CreateKeyspaceResponse)(nil),   // 30: kvd.v1.CreateKeyspaceResponse
+		(*DropKeyspaceRequest)(nil),      // 31: kvd.v1.DropKeyspaceRequest
+		(*DropKeyspaceResponse)(nil),     // 32: kvd.v1.DropKeyspaceResponse
+		(*SetKeyspaceRequest)(nil),       // 33: kvd.v1.SetKeyspaceRequest
+		(*SetKeyspaceResponse)(nil),      // 34: kvd.v1.SetKeyspaceResponse
+		(*SetReplicasRequest)(nil),       // 35: kvd.v1.SetReplicasRequest
+		(*HoldRequest)(nil),              // 36: kvd.v1.HoldRequest
+		(*EndHoldRequest)(nil),           // 37: kvd.v1.EndHoldRequest
+		(*HoldResponse)(nil),             // 38: kvd.v1.HoldResponse
+		(*TopologyRequest)(nil),          // 39: kvd.v1.TopologyRequest
+		(*TopologyResponse)(nil),         // 40: kvd.v1.TopologyResponse
+		(*Timeline)(nil),                 // 41: kvd.v1.Timeline
+		(*ClusterTime)(nil),              // 42: kvd.v1.ClusterTime
+		(*TimeStep)(nil),                 // 43: kvd.v1.TimeStep
+		(*TimeRange)(nil),                // 44: kvd.v1.TimeRange
+		(*Keyspace)(nil),                 // 45: kvd.v1.Keyspace
+		(*PartitionInfo)(nil),            // 46: kvd.v1.PartitionInfo
+		(*PartitionDetail)(nil),          // 47: kvd.v1.PartitionDetail
+		(*NodeInfo)(nil),                 // 48: kvd.v1.NodeInfo
+		(*JoinRequest)(nil),              // 49: kvd.v1.JoinRequest
+		(*JoinResponse)(nil),             // 50: kvd.v1.JoinResponse
+		(*StatusRequest)(nil),            // 51: kvd.v1.StatusRequest
+		(*StatusResponse)(nil),           // 52: kvd.v1.StatusResponse
+		(*BackupReport)(nil),             // 53: kvd.v1.BackupReport
+		(*ReportBackupResponse)(nil),     // 54: kvd.v1.ReportBackupResponse
+		(*LifetimeRequest)(nil),          // 55: kvd.v1.LifetimeRequest
+		(*LifetimeResponse)(nil),         // 56: kvd.v1.LifetimeResponse
+		(*BackupStatus)(nil),             // 57: kvd.v1.BackupStatus
+		(*ProblemCount)(nil),             // 58: kvd.v1.ProblemCount
+		(*Losses)(nil),                   // 59: kvd.v1.Losses
+		(*Tolerance)(nil),                // 60: kvd.v1.Tolerance
+		(*NodeReport)(nil),               // 61: kvd.v1.NodeReport
+		(*PartitionCounts)(nil),          // 62: kvd.v1.PartitionCounts
+		(*NodeStatusRequest)(nil),        // 63: kvd.v1.NodeStatusRequest
+		(*NodeStatusResponse)(nil),       // 64: kvd.v1.NodeStatusResponse
+		(*ClientsRequest)(nil),           // 65: kvd.v1.ClientsRequest
+		(*ClientUsage)(nil),              // 66: kvd.v1.ClientUsage
+		(*HotKeysRequest)(nil),           // 67: kvd.v1.HotKeysRequest
+		(*HotKey)(nil),                   // 68: kvd.v1.HotKey
+		(*SlowRequest)(nil),              // 69: kvd.v1.SlowRequest
+		(*PeerStatus)(nil),               // 70: kvd.v1.PeerStatus
+		(*ReplicaStatus)(nil),            // 71: kvd.v1.ReplicaStatus
+		(*MoveLeaderRequest)(nil),        // 72: kvd.v1.MoveLeaderRequest
+		(*MoveLeaderResponse)(nil),       // 73: kvd.v1.MoveLeaderResponse
+		(*CheckRequest)(nil),             // 74: kvd.v1.CheckRequest
+		(*CheckResponse)(nil),            // 75: kvd.v1.CheckResponse
+		(*ReplicaDigest)(nil),            // 76: kvd.v1.ReplicaDigest
+		(*ChangeReplicasRequest)(nil),    // 77: kvd.v1.ChangeReplicasRequest
+		(*ChangeReplicasResponse)(nil),   // 78: kvd.v1.ChangeReplicasResponse
+		(*TransactionsRequest)(nil),      // 79: kvd.v1.TransactionsRequest
+		(*TransactionsResponse)(nil),     // 80: kvd.v1.TransactionsResponse
+		(*LostWrite)(nil),                // 81: kvd.v1.LostWrite
+		(*TransactionStatus)(nil),        // 82: kvd.v1.TransactionStatus
+		(*LockStatus)(nil),               // 83: kvd.v1.LockStatus
+		(*SplitRequest)(nil),             // 84: kvd.v1.SplitRequest
+		(*SetDutyRequest)(nil),           // 85: kvd.v1.SetDutyRequest
+		(*SetDutyResponse)(nil),          // 86: kvd.v1.SetDutyResponse
+		(*MembersRequest)(nil),           // 87: kvd.v1.MembersRequest
+		(*ChangeMemberRequest)(nil),      // 88: kvd.v1.ChangeMemberRequest
+		(*MembersResponse)(nil),          // 89: kvd.v1.MembersResponse
+		(*EtcdMember)(nil),               // 90: kvd.v1.EtcdMember
+		(*OperatorsRequest)(nil),         // 91: kvd.v1.OperatorsRequest
+		(*OperatorsResponse)(nil),        // 92: kvd.v1.OperatorsResponse
+		(*OperatorStatus)(nil),           // 93: kvd.v1.OperatorStatus
+		(*EventsRequest)(nil),            // 94: kvd.v1.EventsRequest
+		(*EventsResponse)(nil),           // 95: kvd.v1.EventsResponse
+		(*Event)(nil),                    // 96: kvd.v1.Event
+		(*PolicyRequest)(nil),            // 97: kvd.v1.PolicyRequest
+		(*ChangeUserRequest)(nil),        // 98: kvd.v1.ChangeUserRequest
+		(*ChangeEtcdAuthRequest)(nil),    // 99: kvd.v1.ChangeEtcdAuthRequest
+		(*SetQuotaRequest)(nil),          // 100: kvd.v1.SetQuotaRequest
+		(*SetAutoCompactionRequest)(nil), // 101: kvd.v1.SetAutoCompactionRequest
+		(*AutoCompaction)(nil),           // 102: kvd.v1.AutoCompaction
+		(*PolicyResponse)(nil),           // 103: kvd.v1.PolicyResponse
+		(*Restriction)(nil),              // 104: kvd.v1.Restriction
+		(*RestrictRequest)(nil),          // 105: kvd.v1.RestrictRequest
+		(*User)(nil),                     // 106: kvd.v1.User
+		(*Grant)(nil),                    // 107: kvd.v1.Grant
+		(*Quota)(nil),                    // 108: kvd.v1.Quota
+	}
+)
+
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	5,   // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
 	7,   // 1: kvd.v1.GetManyResponse.answers:type_name -> kvd.v1.GetResponse

@@ -113,7 +113,7 @@ func StatusMessage(s *kv.Status) *kvpb.StatusResponse {
 	m := &kvpb.StatusResponse{
 		ClusterId: s.ClusterID, CoreLeader: uint64(s.CoreLeader), Unhealthy: s.Unhealthy, Held: uint64(s.Held), HeldUntil: uint64(s.HeldUntil),
 		Version: uint32(s.Version), Upgrade: s.Upgrade, Stale: s.Stale, AgeNanos: int64(s.Age), Time: clusterTimeMessage(s.Time),
-		Backup: backupStatusMessage(s.Backup), HeldBy: s.HeldBy, Advice: s.Advice,
+		Backup: backupStatusMessage(s.Backup), HeldBy: s.HeldBy, Advice: s.Advice, Rollback: string(s.Rollback),
 		Partitions: &kvpb.PartitionCounts{
 			Total: int64(s.Partitions.Total), UnderReplicated: int64(s.Partitions.UnderReplicated),
 			Unavailable: int64(s.Partitions.Unavailable), Unknown: int64(s.Partitions.Unknown),
@@ -144,7 +144,7 @@ func StatusOf(m *kvpb.StatusResponse) *kv.Status {
 	s := &kv.Status{
 		ClusterID: m.GetClusterId(), CoreLeader: kv.NodeID(m.GetCoreLeader()), Unhealthy: m.GetUnhealthy(), Held: kv.Timestamp(m.GetHeld()), HeldUntil: kv.Timestamp(m.GetHeldUntil()),
 		Version: kv.Version(m.GetVersion()), Upgrade: m.GetUpgrade(), Stale: m.GetStale(), Age: time.Duration(m.GetAgeNanos()),
-		Time: clusterTimeOf(m.GetTime()), Backup: backupStatusOf(m.GetBackup()), HeldBy: m.GetHeldBy(), Advice: m.GetAdvice(),
+		Time: clusterTimeOf(m.GetTime()), Backup: backupStatusOf(m.GetBackup()), HeldBy: m.GetHeldBy(), Advice: m.GetAdvice(), Rollback: kv.Rollback(m.GetRollback()),
 		Partitions: kv.PartitionCounts{
 			Total: int(c.GetTotal()), UnderReplicated: int(c.GetUnderReplicated()), Unavailable: int(c.GetUnavailable()), Unknown: int(c.GetUnknown()),
 		},
