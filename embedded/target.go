@@ -38,7 +38,7 @@ var (
 	// partOfURL matches what remains of a URL without its scheme, or after a path was put before it.
 	partOfURL = regexp.MustCompile(`^//[^/]*:|kvd:/`)
 	// doubtfulPath matches a port, options without their question mark, and trailing white space.
-	doubtfulPath = regexp.MustCompile(`:\d+$|(keyspace|memory|listen|join|advertise|certs|insecure|locality|prefer_leaders)=|\s$`)
+	doubtfulPath = regexp.MustCompile(`:\d+$|(keyspace|memory|listen|join|advertise|certs|insecure|locality|prefer_leaders|cluster_version_max)=|\s$`)
 )
 
 func isRemote(s string) bool {
@@ -64,15 +64,15 @@ func parseTarget(s string) (*config, error) {
 	if o.Data, err = absolute(dir); err != nil { // the program may change its working directory
 		return nil, kv.Errorf(kv.Invalid, "target: cannot find the working directory: %v; use an absolute path", err)
 	}
-	join, insecure, memory := "", "false", strconv.Itoa(memoryDefault)
+	join, insecure, memory, versionMax := "", "false", strconv.Itoa(memoryDefault), "0"
 	options := map[string]*string{
 		"keyspace": &c.keyspace, "memory": &memory, "listen": &o.Listen, "join": &join, "advertise": &o.Network.Advertise,
 		"certs": &c.certs, "insecure": &insecure, "locality": &o.Locality, "admin_listen": &o.Network.AdminListen,
-		"prefer_leaders": &o.Timing.Core.PreferLeaders,
+		"prefer_leaders": &o.Timing.Core.PreferLeaders, "cluster_version_max": &versionMax,
 	}
 	for name, given := range values {
 		if options[name] == nil {
-			return nil, kv.Errorf(kv.Invalid, "target: unknown option; the options of a directory are keyspace, memory, listen, join, advertise, certs, insecure, locality, prefer_leaders and admin_listen")
+			return nil, kv.Errorf(kv.Invalid, "target: unknown option; the options of a directory are keyspace, memory, listen, join, advertise, certs, insecure, locality, prefer_leaders, admin_listen and cluster_version_max")
 		}
 		if len(given) != 1 || given[0] == "" { // an empty join would found a separate cluster
 			return nil, kv.Errorf(kv.Invalid, "target: the option %s needs exactly one value", name)
@@ -98,6 +98,11 @@ func parseTarget(s string) (*config, error) {
 	if o.Network.Insecure, err = strconv.ParseBool(insecure); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "target: the option insecure must be true or false")
 	}
+	version, err := strconv.ParseUint(versionMax, 10, 32)
+	if err != nil {
+		return nil, kv.Errorf(kv.Invalid, "target: the option cluster_version_max must be a cluster version, or 0")
+	}
+	o.ClusterVersionMax = kv.Version(version)
 	bytes, err := units.ParseBytes(memory)
 	if err != nil || bytes < memoryMin {
 		return nil, kv.Errorf(kv.Invalid, "target: the option memory must be a size of at least %s", kv.FormatBytes(memoryMin))

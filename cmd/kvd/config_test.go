@@ -148,6 +148,9 @@ func TestBadSettingsAreNamed(t *testing.T) {
 		"the list holds 3":         {file: "join = [3]\n"},
 		"retention of 9m0s":        {args: []string{"--data", "d", "--retention", "9m"}},
 		"hold-max 5m0s":            {environ: []string{"KVD_HOLD_MAX=5m", "KVD_DATA=d"}},
+		"cluster-version-max is 9": {file: "data = 'd'\ncluster-version-max = 9\n"},
+		"only versions 10 to":      {environ: []string{"KVD_CLUSTER_VERSION_MAX=110", "KVD_DATA=d"}},
+		"be a cluster version":     {args: []string{"--data", "d", "--cluster-version-max", "0.5.0"}},
 		"four heartbeat intervals": {args: []string{"--data", "d", "--support-duration", "1ns"}},
 	} {
 		l, err := layersOf(t, c.file, c.environ, c.args...)

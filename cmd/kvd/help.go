@@ -19,7 +19,7 @@ type flagGroup struct {
 
 // flagGroups assigns each flag of the commands that take settings to exactly one section.
 var flagGroups = []flagGroup{
-	{"General", []string{"data", configFlag, "output", "help"}},
+	{"General", []string{"data", "cluster-version-max", configFlag, "output", "help"}},
 	{"Network", []string{"listen", "advertise", "admin-listen", "join", "cluster-id"}},
 	{"Security", []string{"certs", "insecure", "http-hosts", "console-data"}},
 	{"Replication and placement", []string{"locality", "leaders", "prefer-leaders", "partition-size", "merge-after", "snapshot-bytes-per-second", "dead-after", "compare-interval", "support-duration"}},

@@ -98,6 +98,7 @@ var settings = []setting{
 	size("audit-log-bytes", host.AuditLogBytesDefault, "size of the audit log and its seven rotated files together", func(c *config, n int64) { c.host.AuditLog.BytesMax = n }),
 	flag("audit-reads", "record reads in the audit log too", func(c *config) *bool { return &c.host.AuditLog.Reads }),
 	duration("dead-after", "5m", "how long a node may be unresponsive before its replicas are rebuilt on other nodes", func(c *config, d time.Duration) { c.host.Timing.Core.DeadAfter = d }),
+	{key: "cluster-version-max", def: "0", example: "N", help: "holds the cluster at this version, so that all nodes can run a new release and still return to the previous one; set it on every node. 0 lets the version advance once all nodes support it", apply: applyVersionMax},
 	durationOrOff("merge-after", "10m", "how long small neighboring partitions must be idle before they merge; \"off\" disables automatic merges. The value on the core's leader applies", func(c *config, d time.Duration) { c.host.Timing.Core.MergeAfter = d }),
 	durationOrOff("compare-interval", "24h", "interval of the background consistency check, which compares the replicas of each partition and rebuilds one that differs from the majority; \"off\" disables it. The value on the core's leader applies", func(c *config, d time.Duration) { c.host.Timing.Core.CompareEvery = d }),
 	duration("retention", "1h", "how long old versions are kept in keyspaces that set no retention of their own; at least 10m", func(c *config, d time.Duration) { c.host.Retention = d }),
@@ -271,6 +272,15 @@ func applyLoops(c *config, v string) error {
 		return invalidValue("loops", v, fmt.Sprintf("must be a number from 1 to %d", kv.LoopsMax))
 	}
 	c.host.Loops = n
+	return nil
+}
+
+func applyVersionMax(c *config, v string) error {
+	n, err := strconv.ParseUint(v, 10, 32)
+	if err != nil {
+		return invalidValue("cluster-version-max", v, "must be a cluster version, as kvcli status shows it, or 0")
+	}
+	c.host.ClusterVersionMax = kv.Version(n)
 	return nil
 }
 

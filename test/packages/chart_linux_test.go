@@ -39,7 +39,7 @@ func TestChartValues(t *testing.T) {
 			write(t, dir+"/all.yaml", output(t, p.command("helm template shop "+chartDir+" "+values)), 0o644)
 			output(t, p.command("kubectl create --dry-run=server --validate=strict --warnings-as-errors -f "+dir+"/all.yaml"))
 		}
-		for _, want := range []string{"--memory-limit=576MiB", "alert: KvdClusterDown", "kvd_build_info, job", "- shop-kvd.db.svc\n", "--sole-writer", "--cluster-id=15234567890123456789\n"} {
+		for _, want := range []string{"--memory-limit=576MiB", "--cluster-version-max=11", "alert: KvdClusterDown", "kvd_build_info, job", "- shop-kvd.db.svc\n", "--sole-writer", "--cluster-id=15234567890123456789\n"} {
 			if !strings.Contains(read(t, dir, "all.yaml"), want) {
 				t.Errorf("with all values set, the manifests lack %q", want)
 			}

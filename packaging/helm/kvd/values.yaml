@@ -9,6 +9,9 @@ image:
   tag: "" # defaults to the chart's appVersion
   pullPolicy: ""
   pullSecrets: [] # like {name: registry}
+# Holds the cluster at this version, so that it can return to the previous image. Set it together
+# with the new image, and reset it together with the old one. 0 lets the version advance.
+clusterVersionMax: 0
 
 # The number of nodes: one, or at least three.
 replicas: 3

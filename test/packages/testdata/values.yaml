@@ -1,5 +1,6 @@
 # Values that take the optional branches of the chart's templates.
 image: {repository: "registry.example:5000/kvd", tag: "1.0", pullPolicy: Always, pullSecrets: [{name: registry}]}
+clusterVersionMax: 11
 replicas: 5
 cpu: 2
 memory: 768Mi

@@ -77,6 +77,9 @@ spec:
             {{- if not .Values.tls.enabled }}
             - --http-hosts={{ $name }},{{ $name }}.$(POD_NAMESPACE),{{ $name }}.$(POD_NAMESPACE).svc,{{ $name }}.$(POD_NAMESPACE).svc.cluster.local
             {{- end }}
+            {{- with int .Values.clusterVersionMax }}
+            - --cluster-version-max={{ . }}
+            {{- end }}
             {{- if .Values.zones.locality }}
             - --locality=zone=$(ZONE)
             {{- end }}
