@@ -120,7 +120,9 @@ type Status struct {
 	CoreLeader kv.NodeID `json:"core_leader"`
 	Unhealthy  []string  `json:"unhealthy"`
 	Version    kv.Version
-	Upgrade    string `json:"upgrade"`
+	Upgrade    string      `json:"upgrade"`
+	Rollback   kv.Rollback `json:"rollback"`
+	Advice     []string    `json:"advice"`
 }
 
 // Status runs kvcli status.
