@@ -15,9 +15,10 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// TestRevisionLargerThanTheBudget saves the end of a lease whose keys exceed the budget.
+// TestRevisionLargerThanTheBudget saves the end of a lease whose keys exceed the budget, in
+// which a response counts twice.
 func TestRevisionLargerThanTheBudget(t *testing.T) {
-	const keys, keyBytes, batch = 18_000, 4000, 100
+	const keys, keyBytes, batch = 7500, 4000, 100
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
