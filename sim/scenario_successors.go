@@ -111,6 +111,6 @@ func successorsMutants() []MutantCase {
 		{Mutant: invariant.SuccessorOpen, Scenarios: in, Seeds: 3},
 		{Mutant: invariant.TokenKeyReused, Scenarios: in, Seeds: 3},
 		{Mutant: invariant.InternalUnprotected, Scenarios: in, Seeds: 3},
-		{Mutant: invariant.UnfinishedKept, Scenarios: in, Seeds: 40},
+		{Mutant: invariant.UnfinishedKept, Scenarios: in, Seeds: 120, SkipSeeds: 40},
 	}
 }
