@@ -247,7 +247,10 @@ func raceMajorities(x *site, all []*machine) {
 	x.net.mend()
 	switch x.rng.IntN(3) {
 	case 0: // a lists all five, and b sends that list back to it
+		x.awaitEvent(siteWaitMax, a.service.dir.store.Forming)
+		x.cutOff(b, d, e)
 		x.awaitEvent(siteWaitMax, b.service.dir.store.IsMember)
+		x.awaitEvent(2*s, a.service.dir.store.IsMember)
 	case 1: // a lists all five, but d accepts the list of c, which e refuses
 		x.awaitEvent(siteWaitMax, a.service.dir.store.Forming)
 		x.cutOff(d, a, b, e)
