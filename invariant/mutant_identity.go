@@ -26,6 +26,7 @@ const (
 	LoneCopyUncalled     Mutant = "LoneCopyUncalled"     // only the periodic survey calls the address of a lost node
 	ClonesCountOnce      Mutant = "ClonesCountOnce"      // two clones of an empty store are listed as one founder
 	TakenFounderAwaited  Mutant = "TakenFounderAwaited"  // a restored node 1 waits for a founder that another list has taken
+	TieStallsRestore     Mutant = "TieStallsRestore"     // a restored node accepts no list while two clusters have one founder each
 	OwnAddressHidesJoin  Mutant = "OwnAddressHidesJoin"  // a single node that lists itself and a foreign node starts
 	AnyPeerRecovered     Mutant = "AnyPeerRecovered"     // the copy from before a recovery counts as the recovered cluster
 	LostByPlanOnly       Mutant = "LostByPlanOnly"       // a lost node starts beside survivors that do not state its cluster

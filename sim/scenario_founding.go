@@ -29,6 +29,7 @@ func bootMutants() []MutantCase {
 		{Mutant: invariant.AcceptedListDropped, Scenarios: restoring, Seeds: 60},
 		{Mutant: invariant.OwnListAccepted, Scenarios: restoring, Seeds: 60},
 		{Mutant: invariant.TakenFounderAwaited, Scenarios: restoring, Seeds: 60},
+		{Mutant: invariant.TieStallsRestore, Scenarios: restoring, Seeds: 60},
 		{Mutant: invariant.SharedNameFounds, Scenarios: founding, Seeds: 100},
 		{Mutant: invariant.ClonesCountOnce, Scenarios: founding, Seeds: 100},
 		{Mutant: invariant.OwnEchoFounds, Scenarios: founding, Seeds: 100},
@@ -224,14 +225,33 @@ func operateRestoring(x *site) {
 		if i := slices.IndexFunc(x.directories, imports); i >= 0 {
 			importer = x.directories[i]
 		}
-		return importer != nil
+		return importer != nil || x.allListsGivenUp()
 	})
+	if importer == nil {
+		x.note("no list has a majority")
+		return
+	}
 	cluster := x.membersOf(importer.store.Cluster)
 	for _, m := range cluster {
 		m.service.dir.intact = true
 	}
 	x.awaitServing(all)
 	x.verify(x.membersOf(importer.store.Cluster))
+}
+
+// allListsGivenUp reports whether several clusters have members, although their founding nodes have given
+// up. Rule O11 then asks for another restore.
+func (x *site) allListsGivenUp() bool {
+	clusters := map[uint64]bool{}
+	for _, d := range x.directories {
+		if d.store.Forming() {
+			return false
+		}
+		if d.store.IsMember() {
+			clusters[d.store.Cluster] = true
+		}
+	}
+	return len(clusters) > 1
 }
 
 // raceMajorities lets c begin to found a cluster with d and e, and holds its list until a has founded
@@ -245,7 +265,7 @@ func raceMajorities(x *site, all []*machine) {
 	x.startWithin(300*ms, all...)
 	x.awaitEvent(siteWaitMax, c.service.dir.store.Forming)
 	x.net.mend()
-	switch x.rng.IntN(3) {
+	switch x.rng.IntN(4) {
 	case 0: // a lists all five, and b sends that list back to it
 		x.awaitEvent(siteWaitMax, a.service.dir.store.Forming)
 		x.cutOff(b, d, e)
@@ -255,6 +275,11 @@ func raceMajorities(x *site, all []*machine) {
 		x.awaitEvent(siteWaitMax, a.service.dir.store.Forming)
 		x.cutOff(d, a, b, e)
 		x.awaitEvent(siteWaitMax, e.service.dir.store.IsMember)
+	case 2: // b and d accept different lists while e restarts
+		x.awaitEvent(siteWaitMax, a.service.dir.store.Forming)
+		x.cutOff(d, a, b)
+		e.crash(s)
+		x.awaitEvent(siteWaitMax, b.service.dir.store.IsMember)
 	default: // a lists b and e, and the list of c reaches d while d joins that cluster
 		x.cutOff(c, a, b, e)
 		x.cutOff(d, a)

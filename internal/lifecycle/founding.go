@@ -59,7 +59,9 @@ func (p *Process) step(t Task) error {
 		return err
 	}
 	heard, tied := p.ignoreStrays(all)
-	if tied {
+	if tied && p.breaksTie(distinct(all)) {
+		heard = all
+	} else if tied {
 		p.waitFor("the nodes in --join belong to different clusters; waiting until most of those that respond belong to one, unless --cluster-id names it: " + describeClusters(distinct(all)))
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
 // Members of etcd that were restored from one snapshot have no write that the others lack, so a majority
@@ -40,6 +41,14 @@ func (p *Process) noteMajority(answers []*introduction) {
 // accept its list. One of them may have accepted another list, and then never will.
 func (p *Process) majoritySuffices(answers []*introduction) bool {
 	return p.restored(answers) > len(p.Join)/2 && p.Machine.Now()-p.founder.listedAt >= absentWait
+}
+
+// breaksTie reports whether this node may go on although two clusters have equally many responders. If both
+// are still being founded from this node's snapshot, neither gets a majority until this node has accepted a
+// list or has given up its own.
+func (p *Process) breaksTie(answers []*introduction) bool {
+	listed := slices.ContainsFunc(answers, func(a *introduction) bool { return a.GetState() == peerpb.StoreState_STORE_UNSPECIFIED })
+	return p.restored(answers) == len(answers) && (listed || p.Machine.Store().Forming())
 }
 
 // agreeToJoin reports whether this node may join the cluster of member now. A restored node may do so
