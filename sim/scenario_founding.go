@@ -210,7 +210,7 @@ func operateRestoring(x *site) {
 	}
 	imports := func(d *directory) bool { return d.store.Node == 1 }
 	x.check = func() { x.checkOneCluster(imports) }
-	if len(all) == 5 && x.chance(0.5) {
+	if len(all) == 5 && x.chance(0.6) {
 		raceMajorities(x, all)
 	} else {
 		x.beginTrouble()
@@ -271,15 +271,14 @@ func raceMajorities(x *site, all []*machine) {
 		x.cutOff(b, d, e)
 		x.awaitEvent(siteWaitMax, b.service.dir.store.IsMember)
 		x.awaitEvent(2*s, a.service.dir.store.IsMember)
-	case 1: // a lists all five, but d accepts the list of c, which e refuses
+	case 1: // a lists all five, but d accepts the list of c, which does not reach e
 		x.awaitEvent(siteWaitMax, a.service.dir.store.Forming)
 		x.cutOff(d, a, b, e)
-		x.awaitEvent(siteWaitMax, e.service.dir.store.IsMember)
-	case 2: // b and d accept different lists while e restarts
+		x.cutOff(c, e)
+	case 2: // b and d accept different lists while e is cut off
 		x.awaitEvent(siteWaitMax, a.service.dir.store.Forming)
 		x.cutOff(d, a, b)
-		e.crash(s)
-		x.awaitEvent(siteWaitMax, b.service.dir.store.IsMember)
+		x.cutOff(e, a, b, c, d)
 	default: // a lists b and e, and the list of c reaches d while d joins that cluster
 		x.cutOff(c, a, b, e)
 		x.cutOff(d, a)
