@@ -144,8 +144,10 @@ release: ## build the archives, image, chart and wheel of VERSION in dist/; the 
 # The programs of packaging/environment.yml. micromamba installs them if this directory is missing.
 PACKAGING ?= $(abspath $(BIN))/_packaging
 PACKAGING_TEST = PATH="$(PACKAGING)/bin:$$PATH" $(GO) test -C test/packages -count=1 -v -timeout 30m
-packaging-programs:
-	test -d "$(PACKAGING)" || micromamba create --yes --quiet --prefix "$(PACKAGING)" --file packaging/environment.yml
+$(PACKAGING):
+	micromamba create --yes --quiet --prefix "$@" --file packaging/environment.yml
+
+packaging-programs: | $(PACKAGING)
 	@$(MAKE) --no-print-directory cross PLATFORMS=linux/$$($(GO) env GOARCH)
 
 test-helm: packaging-programs ## install, roll out and scale the chart under a real Kubernetes control plane; needs root on Linux
@@ -163,9 +165,9 @@ test-python: build ## lint and test the Python client, and run docs/build/langua
 test-proxies: build ## test the HTTP API and the Python client behind real proxies; needs nginx, haproxy, curl and pytest
 	cd clients/python && KVD_TEST_BINARIES="$(abspath $(BIN))" python3 -m pytest -q -m proxies $(ARGS)
 
-test-vm: ## run the systemd units, the image and the Compose file in an emulated Debian machine; test/vm/doc.go lists what to install; ARGS="-run VM/Docker"
+test-vm: | $(PACKAGING) ## run the systemd units, the image, the Compose file and the chart in an emulated Debian machine; test/vm/doc.go lists what to install; ARGS="-run VM/Docker" or "-run Kubernetes"
 	$(if $(KVD_TEST_BINARIES),,@$(MAKE) --no-print-directory cross PLATFORMS=linux/amd64)
-	CGO_ENABLED=0 KVD_TEST_BINARIES="$(abspath $(or $(KVD_TEST_BINARIES),$(BIN)/linux-amd64))" $(TEST) -count=1 -timeout 2h -v ./test/vm -vm $(ARGS)
+	PATH="$(PACKAGING)/bin:$$PATH" CGO_ENABLED=0 KVD_TEST_BINARIES="$(abspath $(or $(KVD_TEST_BINARIES),$(BIN)/linux-amd64))" $(TEST) -count=1 -timeout 3h -v ./test/vm -vm $(ARGS)
 
 # SeaweedFS's program: micromamba create -p DIR -c conda-forge seaweedfs, and then WEED=DIR/bin/weed.
 WEED ?= weed

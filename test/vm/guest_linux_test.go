@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,6 +24,8 @@ const patience = 15 * time.Minute
 // guest is a virtual machine whose disk lasts for one test.
 type guest struct {
 	dir, kernel string
+	devices     string    // further arguments for QEMU
+	enter       []string  // the prefix of QEMU's command
 	qemu        *exec.Cmd // nil while the power is off
 	agent       net.Conn
 }
@@ -67,7 +70,7 @@ func newGuest(t *testing.T) *guest {
 	g := &guest{dir: t.TempDir(), kernel: filepath.Join(image, "kernel")}
 	self, err := os.Executable()
 	check(t, err)
-	onHost(t, `umask 022; PATH=$PATH:/usr/sbin
+	onHost(t, `umask 022
 		cp --sparse=always "$2/disk" "$1"
 		install -D -t "$1/mnt/bin/linux-amd64" "${KVD_TEST_BINARIES:?}"/{kvd,kvcli}
 		go run ./packaging/pack -describe -bin "$1/mnt/bin" linux/amd64
@@ -75,11 +78,13 @@ func newGuest(t *testing.T) *guest {
 		cd "$1/mnt"
 		install "$3" probe
 		mkdir archive
-		ln bin/linux-amd64/* packaging/systemd/* archive
-		mke2fs -q -t ext4 -d . ../payload 1G`, g.dir, image, self)
+		ln bin/linux-amd64/* packaging/systemd/* archive`, g.dir, image, self)
 	t.Cleanup(g.powerOff)
 	return g
 }
+
+// payload returns the directory that becomes the guest's /mnt at its first boot.
+func (g *guest) payload() string { return filepath.Join(g.dir, "mnt") }
 
 // boot starts the guest with additional kernel parameters, unless it is running.
 func (g *guest) boot(t *testing.T, parameters ...string) {
@@ -87,17 +92,19 @@ func (g *guest) boot(t *testing.T, parameters ...string) {
 	if g.qemu != nil {
 		return
 	}
+	onHost(t, `cd "$1"; [[ -e payload ]] || PATH=$PATH:/usr/sbin mke2fs -q -t ext4 -d mnt payload 1G`, g.dir)
 	// With -icount, the clock of a busy guest counts instructions, so slow emulation triggers none of
 	// its timeouts. The host need not sync the disk, because its cache outlasts QEMU.
-	args := strings.Fields(`-accel tcg -icount shift=0 -machine q35 -smp 1 -m 3G -nic none -nodefaults -display none -no-reboot
+	args := strings.Fields(`qemu-system-x86_64 -accel tcg -icount shift=0 -machine q35 -smp 1 -m 3G -nic none -nodefaults -display none -no-reboot
 		-serial file:console -device nvme,serial=kvd -device virtio-serial
 		-drive if=none,format=raw,id=disk,file=disk,cache=unsafe -device nvme-ns,drive=disk
 		-drive if=none,format=raw,id=payload,file=payload -device nvme-ns,drive=payload
 		-chardev socket,id=agent,path=agent,server=on,wait=off -device virtserialport,nr=1,chardev=agent
-		-chardev file,id=acks,path=acknowledged,append=on -device virtserialport,nr=2,chardev=acks`)
+		-chardev file,id=acks,path=acknowledged,append=on -device virtserialport,nr=2,chardev=acks` + g.devices)
 	// The kernel's self-tests and CPU mitigations are slow to emulate.
 	line := "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet panic=-1 cryptomgr.notests mitigations=off " + strings.Join(parameters, " ")
-	qemu := exec.Command("qemu-system-x86_64", append(args, "-kernel", g.kernel, "-append", line)...)
+	args = slices.Concat(g.enter, args, []string{"-kernel", g.kernel, "-append", line})
+	qemu := exec.Command(args[0], args[1:]...)
 	qemu.Dir, qemu.Stderr, qemu.SysProcAttr = g.dir, os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	check(t, qemu.Start())
 	g.qemu = qemu
@@ -187,7 +194,7 @@ func (g *guest) until(t *testing.T, command string) {
 func (g *guest) fail(t *testing.T, format string, args ...any) {
 	t.Helper()
 	t.Errorf(format, args...)
-	logs, _ := g.try(t, "journalctl -n 40; tail -n 15 /var/lib/docker/containers/*/*.log 2>/dev/null")
+	logs, _ := g.try(t, "journalctl -n 40; tail -n 15 /var/lib/docker/containers/*/*.log /var/log/pods/*/*/*.log 2>/dev/null")
 	t.Log(logs)
 	if *hold > 0 {
 		t.Logf(`to run a command: printf 'uptime\0' | socat -t 10 - UNIX:%s/agent,shut-none`, g.dir)

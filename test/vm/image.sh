@@ -15,9 +15,10 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 root=$work/root
 
 # The cloud kernel has NVMe and ext4 built in, so the initramfs that it depends on is never generated.
-# Docker starts no container without apparmor.
+# Docker starts no container without apparmor. It brings containerd, which the kubelet also uses.
 mmdebstrap --variant=essential --architectures=amd64 \
 	--include=linux-image-cloud-amd64,tiny-initramfs,systemd-sysv,dbus,docker.io,docker-compose,apparmor,lxcfs,curl \
+	--include=containernetworking-plugins,iproute2,e2fsprogs \
 	--dpkgopt=force-unsafe-io --dpkgopt='path-exclude=/usr/share/locale/*' \
 	--essential-hook='chroot "$1" dpkg-divert --no-rename /usr/sbin/mktirfs' \
 	--essential-hook='ln -s /bin/true "$1/usr/sbin/mktirfs"' \

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// probe runs "limits", "write TARGET KEYSPACE" or "list TARGET KEYSPACE".
+// probe runs "limits", "write TARGET KEYSPACE PAUSE" or "list TARGET KEYSPACE".
 func probe(ctx context.Context, args []string) error {
 	if args[0] == "limits" {
 		l := cgroup.Self()
@@ -40,8 +40,12 @@ func probe(ctx context.Context, args []string) error {
 	if args[0] == "list" {
 		return list(ctx, c.In(args[2]))
 	}
+	pause, err := time.ParseDuration(args[3])
+	if err != nil {
+		return err
+	}
 	for range 3 {
-		go write(ctx, c.In(args[2]))
+		go write(ctx, c.In(args[2]), pause)
 	}
 	select {} // the writers end with the process
 }
@@ -50,8 +54,9 @@ func valueOf(id string) []byte { return bytes.Repeat([]byte(id), 20) }
 
 // write commits transactions over two partitions, and prints the keyspace and ID of each one that
 // is acknowledged.
-func write(ctx context.Context, c *client.Client) {
+func write(ctx context.Context, c *client.Client, pause time.Duration) {
 	for {
+		time.Sleep(pause)
 		id := rand.Text()
 		_, err := c.Update(ctx, func(_ context.Context, tx *client.Tx) error {
 			tx.Put([]byte("a"+id), valueOf(id))
@@ -97,11 +102,13 @@ func list(ctx context.Context, c *client.Client) error {
 type workload struct {
 	g                *guest
 	target, keyspace string
+	pause            time.Duration // before each transaction of a writer
+	enough           int           // the number of acknowledgments that count as progress
 }
 
 func newWorkload(t *testing.T, g *guest, target string) workload {
 	t.Helper()
-	w := workload{g, target, strings.ToLower(filepath.Base(t.Name()))}
+	w := workload{g: g, target: target, keyspace: strings.ToLower(filepath.Base(t.Name())), enough: 100}
 	g.run(t, "kvcli --timeout 2m --target "+target+" keyspace create "+w.keyspace+" --split-at m")
 	return w
 }
@@ -119,14 +126,14 @@ func (w workload) acknowledged(t *testing.T) (ids []string) {
 // progress waits for further acknowledgments, more than can be in flight.
 func (w workload) progress(t *testing.T) {
 	t.Helper()
-	want := len(w.acknowledged(t)) + 100
+	want := len(w.acknowledged(t)) + w.enough
 	await(t, "acknowledged writes", func() bool { return len(w.acknowledged(t)) >= want })
 }
 
 // during calls fault while the writers are running.
 func (w workload) during(t *testing.T, fault func()) {
 	t.Helper()
-	w.g.run(t, "systemd-run --collect -u writers -p StandardOutput=file:/dev/acknowledged -p StandardError=journal /mnt/probe write "+w.target+" "+w.keyspace)
+	w.g.run(t, "systemd-run --collect -u writers -p StandardOutput=file:/dev/acknowledged -p StandardError=journal /mnt/probe write "+w.target+" "+w.keyspace+" "+w.pause.String())
 	defer w.g.try(t, "systemctl stop writers") // the unit is gone after a reboot
 	w.progress(t)
 	fault()
