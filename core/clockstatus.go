@@ -21,6 +21,16 @@ func (m *Machine) clusterTime() *kv.ClusterTime {
 	return t
 }
 
+// RecordedTime returns the state of cluster time as far as the applied state shows it. It works on any
+// replica, and returns nil if nothing is recorded yet.
+func (m *Machine) RecordedTime() *kv.ClusterTime {
+	r := &m.state.time
+	if !r.exists {
+		return nil
+	}
+	return &kv.ClusterTime{Steps: slices.Clone(r.steps), Unverified: slices.Clone(r.unverified), Verified: r.open() == nil}
+}
+
 // timeStatus adds a problem if the wall clocks do not confirm cluster time, and a problem for each
 // node whose clock is wrong.
 func (m *Machine) timeStatus(problems *problemList) {

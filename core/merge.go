@@ -18,6 +18,9 @@ const (
 	// freezeSlowMax replaces freezeMax if most of the replicas have slow disks. The drain, the
 	// commit and the flush take about twenty syncs.
 	freezeSlowMax = kv.Instant(20 * time.Second)
+	// freezeRoundTrips is the number of round trips that both limits add: eight for the drain, and
+	// four for the order, the commit and the reports (rule L120).
+	freezeRoundTrips = 12
 	// freezeRetry is short, because one partition may already be frozen while the other's order is
 	// lost.
 	freezeRetry = kv.Instant(250 * time.Millisecond)
@@ -312,6 +315,7 @@ func (mg *merges) reserved(x *merge) {
 	if d := mg.state.merges[x.id].merged; mg.slowDisks(d) > len(d.Replicas)/2 {
 		x.limit = freezeSlowMax
 	}
+	x.limit = x.limit.Add(freezeRoundTrips * mg.nodes.farthest(mg.state.merges[x.id].merged))
 	for i := range x.sides {
 		s := &x.sides[i]
 		d := mg.state.byID[s.partition]

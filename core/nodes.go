@@ -33,7 +33,8 @@ type nodeState struct {
 	logged   kv.Liveness // liveness last recorded in the event log; 0 means live
 	findings Findings
 
-	roundTrips roundTrips
+	roundTrips  roundTrips
+	tripSummary kv.NodeRoundTrips // without Core
 
 	writePending time.Duration // age of the write in flight on its log's disk, as last reported
 

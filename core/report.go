@@ -41,7 +41,7 @@ func (rp *reports) handle(from kv.NodeID, r *Report) {
 	was := ns.damaged()
 	ns.report(rp.env.listened, r)
 	if len(r.RoundTrips) > 0 {
-		ns.roundTrips = r.RoundTrips
+		rp.nodes.setRoundTrips(ns, r.RoundTrips)
 	}
 	rp.versions.countReport(ns, r.Loop)
 	rp.handleLeaders(from, ns, r)

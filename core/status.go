@@ -143,6 +143,7 @@ func (nt *nodeTable) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemLi
 	r.Duty = nt.state.duties[n.ID]
 	r.Disk = ns.disk()
 	r.CPU = ns.load().CPU
+	r.RoundTrips = nt.roundTripStatus(n.ID)
 	if r.Duty == kv.DutyRemoved { // a removed node's last report is obsolete
 		r = kv.NodeReport{
 			Info:      n,

@@ -178,7 +178,7 @@ type Topology struct {
 	// the leader last confirmed its contents, or 0 if unknown.
 	Stale bool
 	Age   time.Duration
-	Time  *ClusterTime // nil unless it was requested and the core's leader knows it
+	Time  *ClusterTime // nil unless it was requested; without Now and Offset if Stale is set
 	// Timelines is sent with Time, oldest first. It is empty before VersionTimelines.
 	Timelines []Timeline
 	// Drawn is the last timestamp that the responding node has obtained from the oracle. It is zero
@@ -186,6 +186,9 @@ type Topology struct {
 	Drawn Drawn
 	// Version is the cluster version as the responding node knows it. It is 0 before release 0.6.0.
 	Version Version
+	// Farthest is the longest round trip from the responding node to another. It is 0 within a region,
+	// and before release 0.6.0.
+	Farthest time.Duration
 }
 
 // PartitionInfo is a partition's descriptor with its last known leader and size.
@@ -289,6 +292,8 @@ type NodeReport struct {
 	Left []string
 	Disk DiskSpace
 	CPU  int // CPU utilization, in thousandths; 1000 means saturated
+	// RoundTrips is nil unless the node is live and has reported them, from VersionDistances on.
+	RoundTrips *NodeRoundTrips
 }
 
 // PartitionCounts counts partitions by health.

@@ -29,6 +29,7 @@ func (a *admin) reply(id RequestID, resp *kv.AdminResponse, err *kv.Error) {
 	if resp != nil && resp.Topology != nil {
 		resp.Topology.Heard = a.loop.observed
 		resp.Topology.Drawn = a.loop.lastDrawn()
+		resp.Topology.Farthest = a.loop.groups.Farthest()
 		resp.Topology.Version = a.loop.id.Version()
 		resp.Topology.CoreLeader = a.locator.leader()
 	}
@@ -50,7 +51,7 @@ func (a *admin) handle(id RequestID, req *kv.AdminRequest) {
 		})
 	case req.Transactions != nil && !req.Transactions.Lost:
 		a.withLeader(id, req, req.Partition(), a.transactions)
-	case req.Topology != nil && req.Topology.Local && a.locator.isMember() &&
+	case req.Topology != nil && req.Topology.Local && !req.Topology.Time && a.locator.isMember() &&
 		a.core.topology(req.Topology.Keyspace) != nil:
 		a.reply(id, &kv.AdminResponse{Topology: a.core.topology(req.Topology.Keyspace)}, nil)
 	case req.Policy != nil && req.Policy.Local && a.locator.isMember():
@@ -99,9 +100,10 @@ func (a *admin) withLeader(
 }
 
 // clusterStatus responds only while the core's leader has its lease. A leader that has lost its
-// majority takes a while to step down, and would report a healthy cluster until then.
+// majority takes a while to step down, and would report a healthy cluster until then. The round trip
+// is allowed for, so that a leader which is too far away for a lease can say so.
 func (a *admin) clusterStatus(r *replica, id RequestID, req *kv.AdminRequest) {
-	if r.group.LeaseUntil() <= a.loop.now {
+	if until := r.group.LeaseUntil(); until <= a.loop.now-kv.Instant(a.loop.groups.Farthest()) || until == 0 {
 		a.reply(id, nil, kv.Errorf(kv.Unavailable,
 			"the core's leader has lost contact with its majority, or is handing over; try again"))
 		return

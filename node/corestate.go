@@ -13,6 +13,7 @@ func (n *Node) CoreState(events int) *kv.AdminResponse {
 	}
 	t := m.Topology("")
 	t.Heard = m.Time()
+	t.Time = m.RecordedTime()
 	t.CoreLeader = n.core.locator.leader()
 	return &kv.AdminResponse{Topology: t, Members: m.Members(), Events: m.Events(&kv.EventsQuery{Limit: events})}
 }

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"time"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvd-db/kvd/core"
@@ -71,7 +73,12 @@ func (e env) Faulty(g *replication.Group, err error)         { e.n.lifecycle.dam
 // partitionSink carries out the side effects of the node's partition leaders.
 type partitionSink struct{ n *Node }
 
-var _ partition.Versioned = partitionSink{}
+var (
+	_ partition.Versioned = partitionSink{}
+	_ partition.Distant   = partitionSink{}
+)
+
+func (s partitionSink) Farthest() time.Duration { return s.n.loop.groups.Farthest() }
 
 func (s partitionSink) Now() kv.Instant     { return s.n.loop.now }
 func (s partitionSink) Version() kv.Version { return s.n.loop.id.Version() }

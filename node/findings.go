@@ -85,6 +85,9 @@ func (f *findings) send(l *loop, to kv.NodeID, complete bool) {
 		return
 	}
 	m := &core.Findings{Problems: f.problems}
+	if advice, ok := l.distanceAdvice(); ok && len(m.Problems) < core.FindingsMax {
+		m.Problems = append(slices.Clip(m.Problems), advice)
+	}
 	for _, n := range f.notices {
 		m.Notices = append(m.Notices, n.Notice)
 	}

@@ -121,20 +121,21 @@ func (q *requests) ledElsewhere(g *replication.Group) bool {
 	return g.LeaderNode() != 0 && !g.Leads() && !q.loop.groups.Overdue(g.LeaderNode())
 }
 
-// leaderWaitMax is how long a request waits for a leader to be elected. It then fails, and the
-// sender can try another node.
+// leaderWaitMax is how long a request waits for a leader to be elected, apart from the election's two
+// round trips. It then fails, and the sender can try another node.
 const leaderWaitMax = kv.Instant(500 * time.Millisecond)
 
 // tick fails the requests that have waited too long for a leader, and redirects those whose overdue
 // leader has resumed.
 func (q *requests) tick() {
 	list := q.waiting
+	oldest := q.loop.now - leaderWaitMax.Add(2*q.loop.groups.Farthest())
 	q.waiting = nil
 	for _, r := range list {
 		if r.waiting.len() > 0 && q.ledElsewhere(r.group) {
 			q.rejectWaiting(r)
 		}
-		for _, w := range r.waiting.takeOlderThan(q.loop.now - leaderWaitMax) {
+		for _, w := range r.waiting.takeOlderThan(oldest) {
 			q.refuse(w, leaderless(r))
 		}
 		if r.waiting.len() > 0 {

@@ -37,7 +37,7 @@ type split struct {
 	sample   keySample   // used in the sampling phase
 	proposed kv.LogIndex // upper bound on the split entry's index; 0 if not known yet
 	freezes  bool        // all keys are drained, and the entry freezes them for the merge with the ID New
-	slack    kv.Instant  // extra time for the drain of a merge, if disks are slow
+	slack    kv.Instant  // extra time for the drain, if nodes are distant, or the disks of a merge are slow
 }
 
 type splitPhase uint8
@@ -52,6 +52,9 @@ const (
 const (
 	sampleTime = kv.Instant(2 * time.Second)
 	drainMax   = kv.Instant(time.Second) // longest time that a failing split may block writers
+	// drainRoundTrips is the number of round trips that a transaction over several partitions needs
+	// until its record is deleted (rule L120).
+	drainRoundTrips = 8
 )
 
 // begin handles a split order. The core repeats the order until the split is done.
@@ -75,7 +78,7 @@ func (s *splits) begin(from kv.NodeID, o *core.SplitOrder) {
 // could otherwise never shed the partition's work.
 func (x *split) drainLimit() kv.Instant {
 	if x.ByLoad {
-		return 3 * drainMax
+		return 3*drainMax + x.slack
 	}
 	return drainMax + x.slack
 }
@@ -94,6 +97,7 @@ func (s *splits) admit(from kv.NodeID, o *core.SplitOrder) *split {
 		return nil
 	}
 	x := &split{SplitOrder: *o, rep: r, core: from}
+	x.slack = kv.Instant((drainRoundTrips * s.loop.groups.Farthest()).Round(100 * time.Millisecond))
 	r.split = x
 	s.all = append(s.all, x)
 	return x

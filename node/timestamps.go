@@ -201,7 +201,7 @@ func (t *timestampRequests) tick() {
 	if t.loop.id.Loop == 0 && t.idle() && (t.loop.now-t.sentAt > timestampIdleEvery || t.loop.observed == 0) {
 		t.requestCurrentTime()
 	}
-	retryTimeout := max(t.retryTimeout, timestampTimeoutMin)
+	retryTimeout := max(t.retryTimeout, timestampTimeoutMin.Add(t.loop.groups.Distance(t.oracle)))
 	if len(t.batches) > 0 && t.loop.now-t.batches[0].at > retryTimeout {
 		t.retryTimeout = min(2*retryTimeout, timestampTimeoutMax)
 		t.retry()

@@ -40,7 +40,7 @@ func (p *Partition) Close(t kv.Timestamp) bool {
 	c.number++
 	c.next = t
 	c.tokenLimit = l.partition.tokens
-	c.until = p.sink.Now().Add(closingWaitMax)
+	c.until = p.sink.Now().Add(closingWaitMax + l.roundTrips(2)) // to the coordinator, and from there to the oracle
 	c.inMemoryLocks = l.distributed.markInMemoryLocks(c.number)
 	l.advanceClosed()
 	return true

@@ -7,7 +7,7 @@ import (
 )
 
 // unclaimedTimeout is how long a participant waits for the coordinator's Prepare after it has
-// received the client's. It only needs to exceed a network round trip around the world. It is kept
+// received the client's. The round trip to the coordinator is added to it. It is kept
 // short because writers can be blocked this long by a commit that never arrives.
 const unclaimedTimeout = 500 * time.Millisecond
 
@@ -34,7 +34,7 @@ func (pa *participant) claim(p *prepared) bool {
 // never arrived. This does not abort the transactions, and their coordinators can still lock the
 // keys.
 func (pa *participant) dropUnclaimed() {
-	old := pa.sink.Now().Add(-unclaimedTimeout)
+	old := pa.sink.Now().Add(-unclaimedTimeout - pa.roundTrips(1))
 	for p := pa.first; p != nil && p.arrivedAt <= old; {
 		next := p.next
 		switch {
@@ -52,7 +52,7 @@ func (pa *participant) dropUnclaimed() {
 func (pa *participant) unclaimedTooLong(id kv.TxID) *kv.Error {
 	e := kv.Errorf(kv.Unavailable,
 		"partition %d is discarding the Prepare that a client sent for transaction %v, because the coordinator's Prepare did not arrive within %v; try again",
-		pa.id, id, unclaimedTimeout)
+		pa.id, id, (unclaimedTimeout + pa.roundTrips(1)).Round(time.Millisecond))
 	e.Partition = pa.id
 	return e
 }

@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	// validationTimeout limits how long a commit waits for the partitions that it has only read.
-	// Meanwhile it delays the readers of its writes and the closed timestamp, as a parallel commit
-	// does.
+	// validationTimeout limits how long a commit waits for the partitions that it has only read,
+	// apart from the round trip. Meanwhile it delays the readers of its writes and the closed
+	// timestamp, as a parallel commit does.
 	validationTimeout = closingWaitMax
 	// validationPause is how long a leader then uses locks for all commits. An unavailable or
-	// distant partition thus delays each leader for about a twentieth of the time.
+	// slow partition thus delays each leader for about a twentieth of the time.
 	validationPause = 5 * time.Second
 )
 
@@ -55,7 +55,7 @@ func (v *validation) timestampReceived() bool {
 	c, co := v.c, v.in
 	c.phase = phaseValidating
 	v.left = len(c.req.Parts)
-	v.until = co.sink.Now().Add(validationTimeout)
+	v.until = co.sink.Now().Add(validationTimeout + co.roundTrips(1))
 	co.timestamps.withhold(c.timestamp)
 	co.validations = append(co.validations, v)
 	v.sendValidations(c.timestamp, v)

@@ -183,7 +183,7 @@ func (p *Partition) SetDescriptor(d *kv.Descriptor) {
 }
 
 // stalledAfter is the least age at which a lock counts as stalled (rule F7). It exceeds that of any
-// claim that is not extended.
+// claim that is not extended. A lock also lasts for the four round trips of its commit.
 const stalledAfter = kv.ClaimTimeoutMax + 200*time.Millisecond
 
 // Tick evicts old transaction IDs from duplicate detection (rule I6), handles timeouts and retries,
@@ -199,7 +199,7 @@ func (p *Partition) Tick() {
 	l.requests.Expire(p.sink.Now().Add(-p.opts.WaitMax))
 	l.distributed.tick()
 	l.claims.tick()
-	if now := p.sink.Now(); now >= l.sweptAt.Add(stalledAfter) {
+	if now := p.sink.Now(); now >= l.sweptAt.Add(stalledAfter+l.roundTrips(4)) {
 		l.sweptAt = now
 		l.table.Sweep()
 	}

@@ -70,6 +70,14 @@ func (s *services) version() kv.Version {
 	return kv.VersionOldest
 }
 
+// roundTrips returns the time to add to a timeout for n round trips to other nodes (rule L120).
+func (s *services) roundTrips(n time.Duration) time.Duration {
+	if d, ok := s.sink.(Distant); ok {
+		return n * d.Farthest()
+	}
+	return 0
+}
+
 // releaseGuard frees the latches or locks of a guard that is not proposed.
 func (s *services) releaseGuard(g *txn.Guard) {
 	if g.Locked() {

@@ -55,6 +55,9 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 	switch m.GetType() {
 	case raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
 		g.learnCommit(f)
+		if g.elect.ignores(m) {
+			return
+		}
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 		g.learnCommit(f)
 		if !g.admitVote(m) {

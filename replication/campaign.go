@@ -31,6 +31,10 @@ type election struct {
 	deferred int          // campaigns skipped for healthier voters since the last known leader (L84)
 	early    earlyPreVote // latest pre-vote request that arrived while this replica was bound (L32)
 
+	without   kv.NodeID // the node that the order of the campaigns leaves out (L34)
+	gaveWay   bool      // the replica has waited for a distant candidate in this term (L121)
+	abandoned bool      // it has done so since its last campaign
+
 	// transfer is a MsgTimeoutNow that Raft has ignored, because a configuration change was not
 	// applied yet (L37).
 	transfer *raftpb.Message
@@ -52,6 +56,10 @@ func (e *election) noteStatus(was, now raftStatus) {
 	s := e.group.set
 	if now.term != was.term {
 		e.eager = 0
+	}
+	if now.term != was.term || now.leader != 0 {
+		e.gaveWay = false
+		e.abandoned = false
 	}
 	if now.role == Candidate && !now.pre && was.role == Follower { // only a transfer skips the pre-vote
 		e.reason = fmt.Sprintf("node %d transferred leadership", e.group.nodeOf(was.leader))
@@ -96,6 +104,7 @@ func (e *election) noteCandidate(m *raftpb.Message, now kv.Instant) {
 	case e.at != 0:
 		e.at = max(e.at, now.Add(p.CampaignRank)+kv.Instant(env.Rand(int64(p.CampaignRetry))))
 		e.voting = true
+		e.giveWay(m, now)
 	}
 }
 
@@ -104,13 +113,13 @@ func (e *election) awaitVote(now kv.Instant) {
 	p, env := e.group.set.params, e.group.set.env
 	e.silent = silentLeader{}
 	e.voting = true
-	e.plan(now.Add(p.CandidateRetry) + kv.Instant(env.Rand(int64(2*p.CandidateRetry))))
+	e.plan(now.Add(p.CandidateRetry+e.group.distance()) + kv.Instant(env.Rand(int64(2*p.CandidateRetry))))
 }
 
 // keepPreVote saves a pre-vote request that arrived while the replica was bound, for afterLapse.
 func (e *election) keepPreVote(from kv.NodeID, f Frame) {
 	s := e.group.set
-	e.early = earlyPreVote{from, f, s.env.Now().Add(s.params.CampaignRetry)}
+	e.early = earlyPreVote{from, f, s.env.Now().Add(s.params.CampaignRetry + e.group.distance())}
 }
 
 // afterApply retries a transfer that was waiting for the applier. Raft ignores it in a later term.
@@ -147,10 +156,11 @@ func (e *election) afterStepDown(leader kv.NodeID) {
 // are not on node without.
 func (e *election) planByRank(without kv.NodeID) {
 	p, env := e.group.set.params, e.group.set.env
-	wait := p.CampaignWait + p.CampaignRank*time.Duration(e.rank(without))
+	wait := p.CampaignWait + p.CampaignRank*time.Duration(e.rankOf(e.group.replica, without))
 	e.plan(env.Now().Add(wait) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1)))
 	e.silent = silentLeader{}
 	e.voting = false
+	e.without = without
 }
 
 // afterOpen plans the first campaign of a newly opened group. The voters are staggered by
@@ -162,14 +172,14 @@ func (e *election) afterOpen() {
 	}
 	p, env := g.set.params, g.set.env
 	from := max(env.Now(), g.set.timers.refuseUntil)
-	wait := p.CampaignWait + p.CampaignRank*time.Duration(e.rank(0))
+	wait := p.CampaignWait + p.CampaignRank*time.Duration(e.rankOf(g.replica, 0))
 	e.plan(from.Add(wait) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1)))
 }
 
-// rank returns this replica's position in the campaign order of the voters that are not on the dead
+// rankOf returns a replica's position in the campaign order of the voters that are not on the dead
 // node. The order is rotated by partition ID, so that the dead node's leaderships are spread over
 // all survivors.
-func (e *election) rank(dead kv.NodeID) int {
+func (e *election) rankOf(replica kv.ReplicaID, dead kv.NodeID) int {
 	g := e.group
 	var left []uint64
 	for _, id := range g.conf.Voters {
@@ -178,7 +188,7 @@ func (e *election) rank(dead kv.NodeID) int {
 		}
 	}
 	slices.Sort(left)
-	i := slices.Index(left, uint64(g.replica))
+	i := slices.Index(left, uint64(replica))
 	if i < 0 {
 		return len(left) + 2
 	}
@@ -296,6 +306,7 @@ func (e *election) campaign() {
 	e.wanted = false
 	e.silent = silentLeader{}
 	e.voting = false
+	e.abandoned = false
 	e.calledAt = env.Now()
 	if g.isVoter(g.replica) && !e.defers() {
 		_ = g.rn.Campaign()
@@ -305,7 +316,7 @@ func (e *election) campaign() {
 		// votes.
 		g.releaseFollowers()
 	}
-	e.at = env.Now().Add(p.CampaignRetry) + kv.Instant(env.Rand(int64(p.CampaignRetry)))
+	e.at = env.Now().Add(p.CampaignRetry+g.distance()) + kv.Instant(env.Rand(int64(p.CampaignRetry)))
 	if e.eager > 0 {
 		e.eager--
 		e.at = env.Now().Add(eagerRetry)

@@ -20,7 +20,7 @@ func beforeFailover(t testing.TB) (w *world, leader, first, second *machine) {
 		w.run(5 * time.Millisecond)
 	}
 	first, second = w.nodes[leader.id%3], w.nodes[(leader.id+1)%3]
-	if first.set.Group(1).elect.rank(leader.id) != 0 {
+	if first.set.Group(1).elect.rankOf(first.set.Group(1).replica, leader.id) != 0 {
 		first, second = second, first
 	}
 	return w, leader, first, second

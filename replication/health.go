@@ -177,7 +177,7 @@ func (s *Set) compareHealth(now kv.Instant) {
 	for _, p := range s.support.pairs {
 		was := p.health.advantage
 		p.health.advantage = noAdvantage
-		if !p.promising() {
+		if !p.responding(now) {
 			continue
 		}
 		supporters++
@@ -328,13 +328,13 @@ func (g *Group) diskSlack() time.Duration {
 }
 
 // Slack returns the extra time to allow for a request that waits for a commit on another node
-// (L86). It is close to 0 in a healthy cluster.
+// (L86, L120). It is close to 0 in a healthy cluster within one region.
 func (s *Set) Slack() time.Duration {
-	recent := s.health.disk.Recent
+	now, recent := s.env.Now(), s.health.disk.Recent
 	for _, p := range s.support.pairs {
-		if p.promising() {
+		if p.responding(now) {
 			recent = max(recent, p.health.report.Disk.Recent)
 		}
 	}
-	return min(2*recent, stallMax) + s.jitter.grace
+	return min(2*recent, stallMax) + s.jitter.grace + 2*s.farthest
 }

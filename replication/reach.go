@@ -77,7 +77,7 @@ func (s *Set) compareReach(now kv.Instant) {
 	r.score = Reach{Steady: 1, Recent: 1} // the node itself
 	r.add(r.oracle, oracleScore)
 	for _, p := range s.support.pairs {
-		p.contact.note(now, p.promising())
+		p.contact.note(now, p.responding(now))
 		r.add(p.contact, 1)
 	}
 	s.noteIsolation(now)
@@ -102,7 +102,7 @@ func (s *Set) noteIsolation(now kv.Instant) {
 	r := &s.reach
 	up, lately := 0, 0
 	for _, p := range s.support.pairs {
-		if p.promising() {
+		if p.responding(now) {
 			up++
 		}
 		if p.promisedIncarnation != 0 && p.contact.upAt >= r.since {

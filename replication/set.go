@@ -3,6 +3,7 @@ package replication
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -30,6 +31,7 @@ type Set struct {
 	backlog backlog
 	logger  raft.Logger
 
+	farthest      time.Duration // see Farthest
 	largeWrites   largeWrites
 	leaderChanges leaderChanges
 	elections     []Election // elections won, which only the simulator reads
@@ -142,18 +144,18 @@ func (s *Set) Quiet() bool {
 	return awake+len(s.lists.campaigns)+len(s.lists.dirty)+len(s.lists.deferred) == 0
 }
 
-// Supported reports whether this node holds a valid promise of support from node n for n's replica
-// of partition p.
+// Supported reports whether node n keeps promising support to this node for n's replica of partition
+// p. It allows for the distance to n, so no lease may depend on it.
 func (s *Set) Supported(n kv.NodeID, p kv.PartitionID) bool {
-	_, _, ok := s.support.supported(s.env.Now(), n, p)
+	_, ok := s.support.responds(s.env.Now(), n, p)
 	return ok
 }
 
-// Silent reports whether node n's promise of support to this node has expired. It returns false if
-// n has never promised support.
+// Silent reports whether node n has stopped promising support to this node. It returns false if n has
+// never promised support.
 func (s *Set) Silent(n kv.NodeID, p kv.PartitionID) bool {
-	epoch, _, ok := s.support.supported(s.env.Now(), n, p)
-	return epoch != 0 && !ok
+	ever, ok := s.support.responds(s.env.Now(), n, p)
+	return ever && !ok
 }
 
 func (s *Set) insert(g *Group) {

@@ -53,6 +53,11 @@ func (p *pair) promising() bool {
 	return slices.ContainsFunc(p.promises, func(q promise) bool { return q.valid })
 }
 
+// responding reports whether any event loop of the peer keeps responding to heartbeats.
+func (p *pair) responding(now kv.Instant) bool {
+	return slices.ContainsFunc(p.promises, func(q promise) bool { return p.responds(now, q) })
+}
+
 // promise is a promise of support received from one event loop of a peer.
 type promise struct {
 	epoch uint64
@@ -225,8 +230,25 @@ func (s *Support) supported(now kv.Instant, n kv.NodeID, g kv.PartitionID) (epoc
 	if p == nil || len(p.promises) == 0 {
 		return 0, 0, false
 	}
-	q := p.promises[g.Loop(len(p.promises))]
+	q := p.promiseFor(g)
 	return q.epoch, q.until, now < q.until
+}
+
+// promiseFor returns the promise of the peer's event loop that owns partition g. The peer must have
+// promised before.
+func (p *pair) promiseFor(g kv.PartitionID) promise {
+	return p.promises[g.Loop(len(p.promises))]
+}
+
+// responds reports whether the event loop of node n that owns partition g has ever promised support,
+// and whether it keeps doing so.
+func (s *Support) responds(now kv.Instant, n kv.NodeID, g kv.PartitionID) (ever, still bool) {
+	p := s.pair(n)
+	if p == nil || len(p.promises) == 0 {
+		return false, false
+	}
+	q := p.promiseFor(g)
+	return q.epoch != 0, p.responds(now, q)
 }
 
 // restarted reports whether node n has restarted so recently that it may not campaign yet (L6).

@@ -20,6 +20,7 @@ func (s *Set) Tick() {
 	if now-s.timers.heartbeatAt >= kv.Instant(s.params.HeartbeatInterval) {
 		s.timers.heartbeatAt = now
 		s.measureGrace(now)
+		s.measureFarthest()
 		s.compareReach(now)
 		s.sendHeartbeats(now)
 	}
@@ -91,13 +92,16 @@ func (s *Set) tickAwake() {
 }
 
 // tickRaft advances Raft's clock at a reduced rate, so that the election timeout is extended by
-// diskSlack plus the grace period for delayed heartbeats (L86). The same timeout aborts a transfer
-// and makes a leader without a quorum step down. A leader still sends Raft heartbeats at the normal
-// rate.
+// diskSlack, the grace period for delayed heartbeats (L86), and the two round trips of an election or
+// a transfer (L120). The same timeout aborts a transfer and makes a leader without a quorum step down.
+// A leader still sends Raft heartbeats at the normal rate.
 func (g *Group) tickRaft(diskSlack time.Duration) {
 	s := g.set
 	timeout := time.Duration(s.params.ElectionTicks) * s.params.RaftTick
 	slowed := timeout + min(diskSlack, 2*stallMax) + s.jitter.grace
+	if s.farthest > 0 {
+		slowed += 2 * g.distance()
+	}
 	g.tickProgress += timeout
 	switch {
 	case g.tickProgress >= slowed:

@@ -55,7 +55,7 @@ type clientCall struct {
 func (c *client) do(op session.Op, k *clientCall, timeout ns) {
 	k.c, k.revised = c, op.Request.Revised != nil
 	if k.copyTimeout == 0 {
-		k.copyTimeout = c.w.between(copyTimeoutMin, c.w.cfg.Load.CopyTimeout)
+		k.copyTimeout = c.w.between(max(copyTimeoutMin, c.w.cfg.Load.copyTimeoutMin), c.w.cfg.Load.CopyTimeout)
 	}
 	c.w.after(timeout, func() {
 		if !k.ended {

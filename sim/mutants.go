@@ -35,6 +35,7 @@ func Mutants() []MutantCase {
 	all = append(all, interleavedMutants()...)
 	all = append(all, comparisonMutants()...)
 	all = append(all, grayMutants()...)
+	all = append(all, distanceMutants()...)
 	all = append(all, thinLinkMutants()...)
 	all = append(all, timeMutants()...)
 	all = append(all, stalenessMutants()...)

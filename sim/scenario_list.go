@@ -31,6 +31,7 @@ func scenarios() []*Scenario {
 	all = append(all, interleavedScenarios()...)
 	all = append(all, comparisonScenarios()...)
 	all = append(all, grayScenarios()...)
+	all = append(all, distanceScenarios()...)
 	all = append(all, timeScenarios()...)
 	all = append(all, staleRegions())
 	all = append(all, additionScenarios()...)

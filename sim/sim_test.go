@@ -105,6 +105,8 @@ var smoke = []struct {
 	{"split-behind", []uint64{1}, 0, 0},
 	{"split-gap", []uint64{1}, 0, 0},
 	{"gray", []uint64{1}, 6 * time.Second, 0},
+	{"distant-failovers", []uint64{1}, 12 * time.Second, 0},
+	{"distant-transfers", []uint64{1}, 8 * time.Second, 0},
 	{"time-outages", []uint64{1}, 50 * time.Second, 0},
 	{"time-jumps", []uint64{1}, 30 * time.Second, 0},
 	{"time-jumps-alone", []uint64{1}, 30 * time.Second, 0},

@@ -27,6 +27,8 @@ type Load struct {
 	Cross       float64 // fraction of transactions that span partitions
 	Ahead       bool    // clients send early Prepares with their commits
 
+	copyTimeoutMin ns // if set, the shortest timeout for one attempt
+
 	// Deprecated: Use CopyTimeout, TimeoutMin and TimeoutMax.
 	CopyPatience, PatienceMin, PatienceMax ns
 }

@@ -24,12 +24,11 @@
 package kvpb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -2947,6 +2946,7 @@ type TopologyResponse struct {
 	Drawn         uint64                 `protobuf:"varint,11,opt,name=drawn,proto3" json:"drawn,omitempty"`                                        // the last timestamp that the responding node has obtained from the oracle; 0 if none
 	DrawnAgeNanos int64                  `protobuf:"varint,12,opt,name=drawn_age_nanos,json=drawnAgeNanos,proto3" json:"drawn_age_nanos,omitempty"` // the time since the node requested it, on its monotonic clock
 	Version       uint32                 `protobuf:"varint,13,opt,name=version,proto3" json:"version,omitempty"`                                    // the cluster version as the node knows it; 0 before release 0.6.0
+	FarthestNanos int64                  `protobuf:"varint,14,opt,name=farthest_nanos,json=farthestNanos,proto3" json:"farthest_nanos,omitempty"`   // the longest round trip from the node to another; 0 within a region
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3068,6 +3068,13 @@ func (x *TopologyResponse) GetDrawnAgeNanos() int64 {
 func (x *TopologyResponse) GetVersion() uint32 {
 	if x != nil {
 		return x.Version
+	}
+	return 0
+}
+
+func (x *TopologyResponse) GetFarthestNanos() int64 {
+	if x != nil {
+		return x.FarthestNanos
 	}
 	return 0
 }
@@ -4556,11 +4563,12 @@ type NodeReport struct {
 	Leaders        int64                  `protobuf:"varint,4,opt,name=leaders,proto3" json:"leaders,omitempty"`                                       // the number of partitions that it leads
 	Replicas       int64                  `protobuf:"varint,5,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	Bytes          int64                  `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Duty           uint32                 `protobuf:"varint,7,opt,name=duty,proto3" json:"duty,omitempty"`                             // as in SetDutyRequest
-	Left           []string               `protobuf:"bytes,8,rep,name=left,proto3" json:"left,omitempty"`                              // reasons why the node is not yet drained or cannot yet leave
-	DiskFree       int64                  `protobuf:"varint,9,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`     // in bytes
-	DiskTotal      int64                  `protobuf:"varint,10,opt,name=disk_total,json=diskTotal,proto3" json:"disk_total,omitempty"` // in bytes; 0 if unknown
-	Cpu            int64                  `protobuf:"varint,11,opt,name=cpu,proto3" json:"cpu,omitempty"`                              // CPU usage, in thousandths of the node's allowance
+	Duty           uint32                 `protobuf:"varint,7,opt,name=duty,proto3" json:"duty,omitempty"`                               // as in SetDutyRequest
+	Left           []string               `protobuf:"bytes,8,rep,name=left,proto3" json:"left,omitempty"`                                // reasons why the node is not yet drained or cannot yet leave
+	DiskFree       int64                  `protobuf:"varint,9,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`       // in bytes
+	DiskTotal      int64                  `protobuf:"varint,10,opt,name=disk_total,json=diskTotal,proto3" json:"disk_total,omitempty"`   // in bytes; 0 if unknown
+	Cpu            int64                  `protobuf:"varint,11,opt,name=cpu,proto3" json:"cpu,omitempty"`                                // CPU usage, in thousandths of the node's allowance
+	RoundTrips     *RoundTrips            `protobuf:"bytes,12,opt,name=round_trips,json=roundTrips,proto3" json:"round_trips,omitempty"` // unset if unknown
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -4672,6 +4680,74 @@ func (x *NodeReport) GetCpu() int64 {
 	return 0
 }
 
+func (x *NodeReport) GetRoundTrips() *RoundTrips {
+	if x != nil {
+		return x.RoundTrips
+	}
+	return nil
+}
+
+// The round trips from one node to the other live nodes.
+type RoundTrips struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	CoreNanos     int64                  `protobuf:"varint,1,opt,name=core_nanos,json=coreNanos,proto3" json:"core_nanos,omitempty"`             // to the core's leader
+	MajorityNanos int64                  `protobuf:"varint,2,opt,name=majority_nanos,json=majorityNanos,proto3" json:"majority_nanos,omitempty"` // to the nearest majority of the nodes
+	FarthestNanos int64                  `protobuf:"varint,3,opt,name=farthest_nanos,json=farthestNanos,proto3" json:"farthest_nanos,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RoundTrips) Reset() {
+	*x = RoundTrips{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RoundTrips) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RoundTrips) ProtoMessage() {}
+
+func (x *RoundTrips) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RoundTrips.ProtoReflect.Descriptor instead.
+func (*RoundTrips) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *RoundTrips) GetCoreNanos() int64 {
+	if x != nil {
+		return x.CoreNanos
+	}
+	return 0
+}
+
+func (x *RoundTrips) GetMajorityNanos() int64 {
+	if x != nil {
+		return x.MajorityNanos
+	}
+	return 0
+}
+
+func (x *RoundTrips) GetFarthestNanos() int64 {
+	if x != nil {
+		return x.FarthestNanos
+	}
+	return 0
+}
+
 // The number of partitions, by health.
 type PartitionCounts struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -4685,7 +4761,7 @@ type PartitionCounts struct {
 
 func (x *PartitionCounts) Reset() {
 	*x = PartitionCounts{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4697,7 +4773,7 @@ func (x *PartitionCounts) String() string {
 func (*PartitionCounts) ProtoMessage() {}
 
 func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4710,7 +4786,7 @@ func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionCounts.ProtoReflect.Descriptor instead.
 func (*PartitionCounts) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PartitionCounts) GetTotal() int64 {
@@ -4751,7 +4827,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4763,7 +4839,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4776,7 +4852,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *NodeStatusRequest) GetSlow() bool {
@@ -4811,7 +4887,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4823,7 +4899,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4836,7 +4912,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *NodeStatusResponse) GetInfo() *NodeInfo {
@@ -4917,7 +4993,7 @@ type ClientsRequest struct {
 
 func (x *ClientsRequest) Reset() {
 	*x = ClientsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4929,7 +5005,7 @@ func (x *ClientsRequest) String() string {
 func (*ClientsRequest) ProtoMessage() {}
 
 func (x *ClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4942,7 +5018,7 @@ func (x *ClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientsRequest.ProtoReflect.Descriptor instead.
 func (*ClientsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
 }
 
 // What one client has done in one keyspace, as in kv.ClientUsage.
@@ -4965,7 +5041,7 @@ type ClientUsage struct {
 
 func (x *ClientUsage) Reset() {
 	*x = ClientUsage{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4977,7 +5053,7 @@ func (x *ClientUsage) String() string {
 func (*ClientUsage) ProtoMessage() {}
 
 func (x *ClientUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4990,7 +5066,7 @@ func (x *ClientUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientUsage.ProtoReflect.Descriptor instead.
 func (*ClientUsage) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ClientUsage) GetUser() string {
@@ -5078,7 +5154,7 @@ type HotKeysRequest struct {
 
 func (x *HotKeysRequest) Reset() {
 	*x = HotKeysRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5090,7 +5166,7 @@ func (x *HotKeysRequest) String() string {
 func (*HotKeysRequest) ProtoMessage() {}
 
 func (x *HotKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5103,7 +5179,7 @@ func (x *HotKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKeysRequest.ProtoReflect.Descriptor instead.
 func (*HotKeysRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
 }
 
 // A key with its recent request rates, which are estimated from a sample.
@@ -5119,7 +5195,7 @@ type HotKey struct {
 
 func (x *HotKey) Reset() {
 	*x = HotKey{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5131,7 +5207,7 @@ func (x *HotKey) String() string {
 func (*HotKey) ProtoMessage() {}
 
 func (x *HotKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5144,7 +5220,7 @@ func (x *HotKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
 func (*HotKey) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *HotKey) GetKey() []byte {
@@ -5196,7 +5272,7 @@ type SlowRequest struct {
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5208,7 +5284,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5221,7 +5297,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SlowRequest) GetAtUnixNanos() int64 {
@@ -5319,7 +5395,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5331,7 +5407,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5344,7 +5420,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PeerStatus) GetNode() uint64 {
@@ -5388,7 +5464,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5400,7 +5476,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5413,7 +5489,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReplicaStatus) GetPartition() uint64 {
@@ -5504,7 +5580,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5516,7 +5592,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5529,7 +5605,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *MoveLeaderRequest) GetPartition() uint64 {
@@ -5561,7 +5637,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5573,7 +5649,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5586,7 +5662,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
 }
 
 type CheckRequest struct {
@@ -5598,7 +5674,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5610,7 +5686,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5623,7 +5699,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CheckRequest) GetPartition() uint64 {
@@ -5645,7 +5721,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5657,7 +5733,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5670,7 +5746,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *CheckResponse) GetPartition() uint64 {
@@ -5715,7 +5791,7 @@ type ReplicaDigest struct {
 
 func (x *ReplicaDigest) Reset() {
 	*x = ReplicaDigest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5727,7 +5803,7 @@ func (x *ReplicaDigest) String() string {
 func (*ReplicaDigest) ProtoMessage() {}
 
 func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5740,7 +5816,7 @@ func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDigest.ProtoReflect.Descriptor instead.
 func (*ReplicaDigest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReplicaDigest) GetNode() uint64 {
@@ -5789,7 +5865,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5801,7 +5877,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5814,7 +5890,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ChangeReplicasRequest) GetPartition() uint64 {
@@ -5846,7 +5922,7 @@ type ChangeReplicasResponse struct {
 
 func (x *ChangeReplicasResponse) Reset() {
 	*x = ChangeReplicasResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5858,7 +5934,7 @@ func (x *ChangeReplicasResponse) String() string {
 func (*ChangeReplicasResponse) ProtoMessage() {}
 
 func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5871,7 +5947,7 @@ func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
 }
 
 // Requests the cross-partition transactions that involve a partition, and their locks there.
@@ -5888,7 +5964,7 @@ type TransactionsRequest struct {
 
 func (x *TransactionsRequest) Reset() {
 	*x = TransactionsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5900,7 +5976,7 @@ func (x *TransactionsRequest) String() string {
 func (*TransactionsRequest) ProtoMessage() {}
 
 func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5913,7 +5989,7 @@ func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsRequest.ProtoReflect.Descriptor instead.
 func (*TransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *TransactionsRequest) GetPartition() uint64 {
@@ -5950,7 +6026,7 @@ type TransactionsResponse struct {
 
 func (x *TransactionsResponse) Reset() {
 	*x = TransactionsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5962,7 +6038,7 @@ func (x *TransactionsResponse) String() string {
 func (*TransactionsResponse) ProtoMessage() {}
 
 func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5975,7 +6051,7 @@ func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsResponse.ProtoReflect.Descriptor instead.
 func (*TransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *TransactionsResponse) GetPartition() uint64 {
@@ -6033,7 +6109,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6045,7 +6121,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6058,7 +6134,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LostWrite) GetSeq() uint64 {
@@ -6130,7 +6206,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6142,7 +6218,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6155,7 +6231,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -6248,7 +6324,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6260,7 +6336,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6273,7 +6349,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -6315,7 +6391,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6327,7 +6403,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6340,7 +6416,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SplitRequest) GetKeyspace() string {
@@ -6374,7 +6450,7 @@ type SetDutyRequest struct {
 
 func (x *SetDutyRequest) Reset() {
 	*x = SetDutyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6386,7 +6462,7 @@ func (x *SetDutyRequest) String() string {
 func (*SetDutyRequest) ProtoMessage() {}
 
 func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6399,7 +6475,7 @@ func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyRequest.ProtoReflect.Descriptor instead.
 func (*SetDutyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SetDutyRequest) GetNode() uint64 {
@@ -6424,7 +6500,7 @@ type SetDutyResponse struct {
 
 func (x *SetDutyResponse) Reset() {
 	*x = SetDutyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6436,7 +6512,7 @@ func (x *SetDutyResponse) String() string {
 func (*SetDutyResponse) ProtoMessage() {}
 
 func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6449,7 +6525,7 @@ func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyResponse.ProtoReflect.Descriptor instead.
 func (*SetDutyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
 }
 
 type MembersRequest struct {
@@ -6460,7 +6536,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6472,7 +6548,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6485,7 +6561,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
 }
 
 type ChangeMemberRequest struct {
@@ -6501,7 +6577,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6513,7 +6589,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6526,7 +6602,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ChangeMemberRequest) GetAction() uint32 {
@@ -6575,7 +6651,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6587,7 +6663,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6600,7 +6676,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *MembersResponse) GetMembers() []*EtcdMember {
@@ -6640,7 +6716,7 @@ type EtcdMember struct {
 
 func (x *EtcdMember) Reset() {
 	*x = EtcdMember{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6652,7 +6728,7 @@ func (x *EtcdMember) String() string {
 func (*EtcdMember) ProtoMessage() {}
 
 func (x *EtcdMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6665,7 +6741,7 @@ func (x *EtcdMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EtcdMember.ProtoReflect.Descriptor instead.
 func (*EtcdMember) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *EtcdMember) GetId() uint64 {
@@ -6732,7 +6808,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6744,7 +6820,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6757,7 +6833,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
 }
 
 type OperatorsResponse struct {
@@ -6769,7 +6845,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6781,7 +6857,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6794,7 +6870,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
@@ -6820,7 +6896,7 @@ type OperatorStatus struct {
 
 func (x *OperatorStatus) Reset() {
 	*x = OperatorStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6832,7 +6908,7 @@ func (x *OperatorStatus) String() string {
 func (*OperatorStatus) ProtoMessage() {}
 
 func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6845,7 +6921,7 @@ func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
 func (*OperatorStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *OperatorStatus) GetPartition() uint64 {
@@ -6909,7 +6985,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6921,7 +6997,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6934,7 +7010,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *EventsRequest) GetAfter() uint64 {
@@ -6960,7 +7036,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6972,7 +7048,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6985,7 +7061,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{92}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -7010,7 +7086,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7022,7 +7098,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7035,7 +7111,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{93}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -7095,7 +7171,7 @@ type PolicyRequest struct {
 
 func (x *PolicyRequest) Reset() {
 	*x = PolicyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7107,7 +7183,7 @@ func (x *PolicyRequest) String() string {
 func (*PolicyRequest) ProtoMessage() {}
 
 func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7120,7 +7196,7 @@ func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
 func (*PolicyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{94}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PolicyRequest) GetKnown() uint64 {
@@ -7161,7 +7237,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7173,7 +7249,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7186,7 +7262,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{95}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ChangeUserRequest) GetAction() uint32 {
@@ -7247,7 +7323,7 @@ type ChangeEtcdAuthRequest struct {
 
 func (x *ChangeEtcdAuthRequest) Reset() {
 	*x = ChangeEtcdAuthRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7259,7 +7335,7 @@ func (x *ChangeEtcdAuthRequest) String() string {
 func (*ChangeEtcdAuthRequest) ProtoMessage() {}
 
 func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7272,7 +7348,7 @@ func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeEtcdAuthRequest.ProtoReflect.Descriptor instead.
 func (*ChangeEtcdAuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{96}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ChangeEtcdAuthRequest) GetChange() []byte {
@@ -7292,7 +7368,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7304,7 +7380,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7317,7 +7393,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{97}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -7347,7 +7423,7 @@ type SetAutoCompactionRequest struct {
 
 func (x *SetAutoCompactionRequest) Reset() {
 	*x = SetAutoCompactionRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7359,7 +7435,7 @@ func (x *SetAutoCompactionRequest) String() string {
 func (*SetAutoCompactionRequest) ProtoMessage() {}
 
 func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7372,7 +7448,7 @@ func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoCompactionRequest.ProtoReflect.Descriptor instead.
 func (*SetAutoCompactionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{98}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SetAutoCompactionRequest) GetKeyspace() string {
@@ -7408,7 +7484,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7420,7 +7496,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7433,7 +7509,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{99}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *AutoCompaction) GetKeyspace() uint32 {
@@ -7476,7 +7552,7 @@ type PolicyResponse struct {
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7488,7 +7564,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7501,7 +7577,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{100}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -7575,7 +7651,7 @@ type Restriction struct {
 
 func (x *Restriction) Reset() {
 	*x = Restriction{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[101]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7587,7 +7663,7 @@ func (x *Restriction) String() string {
 func (*Restriction) ProtoMessage() {}
 
 func (x *Restriction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[101]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7600,7 +7676,7 @@ func (x *Restriction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restriction.ProtoReflect.Descriptor instead.
 func (*Restriction) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{101}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Restriction) GetUser() string {
@@ -7660,7 +7736,7 @@ type RestrictRequest struct {
 
 func (x *RestrictRequest) Reset() {
 	*x = RestrictRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[102]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7672,7 +7748,7 @@ func (x *RestrictRequest) String() string {
 func (*RestrictRequest) ProtoMessage() {}
 
 func (x *RestrictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[102]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7685,7 +7761,7 @@ func (x *RestrictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestrictRequest.ProtoReflect.Descriptor instead.
 func (*RestrictRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{102}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RestrictRequest) GetUser() string {
@@ -7741,7 +7817,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[103]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7753,7 +7829,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[103]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7766,7 +7842,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{103}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *User) GetName() string {
@@ -7802,7 +7878,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[104]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7814,7 +7890,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[104]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7827,7 +7903,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{104}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -7864,7 +7940,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[105]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7876,7 +7952,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[105]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7889,7 +7965,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{105}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -8147,7 +8223,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\bR\x06detail\x12\x12\n" +
-	"\x04time\x18\x04 \x01(\bR\x04time\"\xdb\x03\n" +
+	"\x04time\x18\x04 \x01(\bR\x04time\"\x82\x04\n" +
 	"\x10TopologyResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12.\n" +
@@ -8166,7 +8242,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	" \x03(\v2\x10.kvd.v1.TimelineR\ttimelines\x12\x14\n" +
 	"\x05drawn\x18\v \x01(\x04R\x05drawn\x12&\n" +
 	"\x0fdrawn_age_nanos\x18\f \x01(\x03R\rdrawnAgeNanos\x12\x18\n" +
-	"\aversion\x18\r \x01(\rR\aversion\"B\n" +
+	"\aversion\x18\r \x01(\rR\aversion\x12%\n" +
+	"\x0efarthest_nanos\x18\x0e \x01(\x03R\rfarthestNanos\"B\n" +
 	"\bTimeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x06R\x05start\x12\x10\n" +
@@ -8296,7 +8373,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\breplicas\x18\x02 \x01(\x03R\breplicas\x12\x1a\n" +
 	"\bfailures\x18\x03 \x01(\x03R\bfailures\x12\x1d\n" +
 	"\n" +
-	"limited_by\x18\x04 \x01(\tR\tlimitedBy\"\xba\x02\n" +
+	"limited_by\x18\x04 \x01(\tR\tlimitedBy\"\xef\x02\n" +
 	"\n" +
 	"NodeReport\x12$\n" +
 	"\x04info\x18\x01 \x01(\v2\x10.kvd.v1.NodeInfoR\x04info\x12\x1a\n" +
@@ -8311,7 +8388,15 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"disk_total\x18\n" +
 	" \x01(\x03R\tdiskTotal\x12\x10\n" +
-	"\x03cpu\x18\v \x01(\x03R\x03cpu\"\x8e\x01\n" +
+	"\x03cpu\x18\v \x01(\x03R\x03cpu\x123\n" +
+	"\vround_trips\x18\f \x01(\v2\x12.kvd.v1.RoundTripsR\n" +
+	"roundTrips\"y\n" +
+	"\n" +
+	"RoundTrips\x12\x1d\n" +
+	"\n" +
+	"core_nanos\x18\x01 \x01(\x03R\tcoreNanos\x12%\n" +
+	"\x0emajority_nanos\x18\x02 \x01(\x03R\rmajorityNanos\x12%\n" +
+	"\x0efarthest_nanos\x18\x03 \x01(\x03R\rfarthestNanos\"\x8e\x01\n" +
 	"\x0fPartitionCounts\x12\x14\n" +
 	"\x05total\x18\x01 \x01(\x03R\x05total\x12)\n" +
 	"\x10under_replicated\x18\x02 \x01(\x03R\x0funderReplicated\x12 \n" +
@@ -8665,122 +8750,120 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 	return file_proto_kvpb_kvpb_proto_rawDescData
 }
 
-var (
-	file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-	file_proto_kvpb_kvpb_proto_msgTypes  = make([]protoimpl.MessageInfo, 106)
-	file_proto_kvpb_kvpb_proto_goTypes   = []any{
-		ErrorKind(0),                     // 0: kvd.v1.ErrorKind
-		Scheme(0),                        // 1: kvd.v1.Scheme
-		OutcomeResponse_Outcome(0),       // 2: kvd.v1.OutcomeResponse.Outcome
-		(*OpBatch)(nil),                  // 3: kvd.v1.OpBatch
-		(*ReplyBatch)(nil),               // 4: kvd.v1.ReplyBatch
-		(*Pair)(nil),                     // 5: kvd.v1.Pair
-		(*GetRequest)(nil),               // 6: kvd.v1.GetRequest
-		(*GetResponse)(nil),              // 7: kvd.v1.GetResponse
-		(*GetManyRequest)(nil),           // 8: kvd.v1.GetManyRequest
-		(*GetManyResponse)(nil),          // 9: kvd.v1.GetManyResponse
-		(*ScanRequest)(nil),              // 10: kvd.v1.ScanRequest
-		(*ScanPage)(nil),                 // 11: kvd.v1.ScanPage
-		(*CommitName)(nil),               // 12: kvd.v1.CommitName
-		(*PutRequest)(nil),               // 13: kvd.v1.PutRequest
-		(*DeleteRequest)(nil),            // 14: kvd.v1.DeleteRequest
-		(*CompareAndSetRequest)(nil),     // 15: kvd.v1.CompareAndSetRequest
-		(*AddRequest)(nil),               // 16: kvd.v1.AddRequest
-		(*Expectation)(nil),              // 17: kvd.v1.Expectation
-		(*Write)(nil),                    // 18: kvd.v1.Write
-		(*KeyRange)(nil),                 // 19: kvd.v1.KeyRange
-		(*CommitPart)(nil),               // 20: kvd.v1.CommitPart
-		(*CommitRequest)(nil),            // 21: kvd.v1.CommitRequest
-		(*CommitResponse)(nil),           // 22: kvd.v1.CommitResponse
-		(*NameCommitRequest)(nil),        // 23: kvd.v1.NameCommitRequest
-		(*OutcomeRequest)(nil),           // 24: kvd.v1.OutcomeRequest
-		(*OutcomeResponse)(nil),          // 25: kvd.v1.OutcomeResponse
-		(*Error)(nil),                    // 26: kvd.v1.Error
-		(*Replica)(nil),                  // 27: kvd.v1.Replica
-		(*Descriptor)(nil),               // 28: kvd.v1.Descriptor
-		(*CreateKeyspaceRequest)(nil),    // 29: kvd.v1.CreateKeyspaceRequest
-		(*CreateKeyspaceResponse)(nil),   // 30: kvd.v1.CreateKeyspaceResponse
-		(*DropKeyspaceRequest)(nil),      // 31: kvd.v1.DropKeyspaceRequest
-		(*DropKeyspaceResponse)(nil),     // 32: kvd.v1.DropKeyspaceResponse
-		(*SetKeyspaceRequest)(nil),       // 33: kvd.v1.SetKeyspaceRequest
-		(*SetKeyspaceResponse)(nil),      // 34: kvd.v1.SetKeyspaceResponse
-		(*SetReplicasRequest)(nil),       // 35: kvd.v1.SetReplicasRequest
-		(*HoldRequest)(nil),              // 36: kvd.v1.HoldRequest
-		(*EndHoldRequest)(nil),           // 37: kvd.v1.EndHoldRequest
-		(*HoldResponse)(nil),             // 38: kvd.v1.HoldResponse
-		(*TopologyRequest)(nil),          // 39: kvd.v1.TopologyRequest
-		(*TopologyResponse)(nil),         // 40: kvd.v1.TopologyResponse
-		(*Timeline)(nil),                 // 41: kvd.v1.Timeline
-		(*ClusterTime)(nil),              // 42: kvd.v1.ClusterTime
-		(*TimeStep)(nil),                 // 43: kvd.v1.TimeStep
-		(*TimeRange)(nil),                // 44: kvd.v1.TimeRange
-		(*Keyspace)(nil),                 // 45: kvd.v1.Keyspace
-		(*PartitionInfo)(nil),            // 46: kvd.v1.PartitionInfo
-		(*PartitionDetail)(nil),          // 47: kvd.v1.PartitionDetail
-		(*NodeInfo)(nil),                 // 48: kvd.v1.NodeInfo
-		(*JoinRequest)(nil),              // 49: kvd.v1.JoinRequest
-		(*JoinResponse)(nil),             // 50: kvd.v1.JoinResponse
-		(*StatusRequest)(nil),            // 51: kvd.v1.StatusRequest
-		(*StatusResponse)(nil),           // 52: kvd.v1.StatusResponse
-		(*BackupReport)(nil),             // 53: kvd.v1.BackupReport
-		(*ReportBackupResponse)(nil),     // 54: kvd.v1.ReportBackupResponse
-		(*LifetimeRequest)(nil),          // 55: kvd.v1.LifetimeRequest
-		(*LifetimeResponse)(nil),         // 56: kvd.v1.LifetimeResponse
-		(*BackupStatus)(nil),             // 57: kvd.v1.BackupStatus
-		(*ProblemCount)(nil),             // 58: kvd.v1.ProblemCount
-		(*Losses)(nil),                   // 59: kvd.v1.Losses
-		(*Tolerance)(nil),                // 60: kvd.v1.Tolerance
-		(*NodeReport)(nil),               // 61: kvd.v1.NodeReport
-		(*PartitionCounts)(nil),          // 62: kvd.v1.PartitionCounts
-		(*NodeStatusRequest)(nil),        // 63: kvd.v1.NodeStatusRequest
-		(*NodeStatusResponse)(nil),       // 64: kvd.v1.NodeStatusResponse
-		(*ClientsRequest)(nil),           // 65: kvd.v1.ClientsRequest
-		(*ClientUsage)(nil),              // 66: kvd.v1.ClientUsage
-		(*HotKeysRequest)(nil),           // 67: kvd.v1.HotKeysRequest
-		(*HotKey)(nil),                   // 68: kvd.v1.HotKey
-		(*SlowRequest)(nil),              // 69: kvd.v1.SlowRequest
-		(*PeerStatus)(nil),               // 70: kvd.v1.PeerStatus
-		(*ReplicaStatus)(nil),            // 71: kvd.v1.ReplicaStatus
-		(*MoveLeaderRequest)(nil),        // 72: kvd.v1.MoveLeaderRequest
-		(*MoveLeaderResponse)(nil),       // 73: kvd.v1.MoveLeaderResponse
-		(*CheckRequest)(nil),             // 74: kvd.v1.CheckRequest
-		(*CheckResponse)(nil),            // 75: kvd.v1.CheckResponse
-		(*ReplicaDigest)(nil),            // 76: kvd.v1.ReplicaDigest
-		(*ChangeReplicasRequest)(nil),    // 77: kvd.v1.ChangeReplicasRequest
-		(*ChangeReplicasResponse)(nil),   // 78: kvd.v1.ChangeReplicasResponse
-		(*TransactionsRequest)(nil),      // 79: kvd.v1.TransactionsRequest
-		(*TransactionsResponse)(nil),     // 80: kvd.v1.TransactionsResponse
-		(*LostWrite)(nil),                // 81: kvd.v1.LostWrite
-		(*TransactionStatus)(nil),        // 82: kvd.v1.TransactionStatus
-		(*LockStatus)(nil),               // 83: kvd.v1.LockStatus
-		(*SplitRequest)(nil),             // 84: kvd.v1.SplitRequest
-		(*SetDutyRequest)(nil),           // 85: kvd.v1.SetDutyRequest
-		(*SetDutyResponse)(nil),          // 86: kvd.v1.SetDutyResponse
-		(*MembersRequest)(nil),           // 87: kvd.v1.MembersRequest
-		(*ChangeMemberRequest)(nil),      // 88: kvd.v1.ChangeMemberRequest
-		(*MembersResponse)(nil),          // 89: kvd.v1.MembersResponse
-		(*EtcdMember)(nil),               // 90: kvd.v1.EtcdMember
-		(*OperatorsRequest)(nil),         // 91: kvd.v1.OperatorsRequest
-		(*OperatorsResponse)(nil),        // 92: kvd.v1.OperatorsResponse
-		(*OperatorStatus)(nil),           // 93: kvd.v1.OperatorStatus
-		(*EventsRequest)(nil),            // 94: kvd.v1.EventsRequest
-		(*EventsResponse)(nil),           // 95: kvd.v1.EventsResponse
-		(*Event)(nil),                    // 96: kvd.v1.Event
-		(*PolicyRequest)(nil),            // 97: kvd.v1.PolicyRequest
-		(*ChangeUserRequest)(nil),        // 98: kvd.v1.ChangeUserRequest
-		(*ChangeEtcdAuthRequest)(nil),    // 99: kvd.v1.ChangeEtcdAuthRequest
-		(*SetQuotaRequest)(nil),          // 100: kvd.v1.SetQuotaRequest
-		(*SetAutoCompactionRequest)(nil), // 101: kvd.v1.SetAutoCompactionRequest
-		(*AutoCompaction)(nil),           // 102: kvd.v1.AutoCompaction
-		(*PolicyResponse)(nil),           // 103: kvd.v1.PolicyResponse
-		(*Restriction)(nil),              // 104: kvd.v1.Restriction
-		(*RestrictRequest)(nil),          // 105: kvd.v1.RestrictRequest
-		(*User)(nil),                     // 106: kvd.v1.User
-		(*Grant)(nil),                    // 107: kvd.v1.Grant
-		(*Quota)(nil),                    // 108: kvd.v1.Quota
-	}
-)
-
+var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
+var file_proto_kvpb_kvpb_proto_goTypes = []any{
+	(ErrorKind)(0),                   // 0: kvd.v1.ErrorKind
+	(Scheme)(0),                      // 1: kvd.v1.Scheme
+	(OutcomeResponse_Outcome)(0),     // 2: kvd.v1.OutcomeResponse.Outcome
+	(*OpBatch)(nil),                  // 3: kvd.v1.OpBatch
+	(*ReplyBatch)(nil),               // 4: kvd.v1.ReplyBatch
+	(*Pair)(nil),                     // 5: kvd.v1.Pair
+	(*GetRequest)(nil),               // 6: kvd.v1.GetRequest
+	(*GetResponse)(nil),              // 7: kvd.v1.GetResponse
+	(*GetManyRequest)(nil),           // 8: kvd.v1.GetManyRequest
+	(*GetManyResponse)(nil),          // 9: kvd.v1.GetManyResponse
+	(*ScanRequest)(nil),              // 10: kvd.v1.ScanRequest
+	(*ScanPage)(nil),                 // 11: kvd.v1.ScanPage
+	(*CommitName)(nil),               // 12: kvd.v1.CommitName
+	(*PutRequest)(nil),               // 13: kvd.v1.PutRequest
+	(*DeleteRequest)(nil),            // 14: kvd.v1.DeleteRequest
+	(*CompareAndSetRequest)(nil),     // 15: kvd.v1.CompareAndSetRequest
+	(*AddRequest)(nil),               // 16: kvd.v1.AddRequest
+	(*Expectation)(nil),              // 17: kvd.v1.Expectation
+	(*Write)(nil),                    // 18: kvd.v1.Write
+	(*KeyRange)(nil),                 // 19: kvd.v1.KeyRange
+	(*CommitPart)(nil),               // 20: kvd.v1.CommitPart
+	(*CommitRequest)(nil),            // 21: kvd.v1.CommitRequest
+	(*CommitResponse)(nil),           // 22: kvd.v1.CommitResponse
+	(*NameCommitRequest)(nil),        // 23: kvd.v1.NameCommitRequest
+	(*OutcomeRequest)(nil),           // 24: kvd.v1.OutcomeRequest
+	(*OutcomeResponse)(nil),          // 25: kvd.v1.OutcomeResponse
+	(*Error)(nil),                    // 26: kvd.v1.Error
+	(*Replica)(nil),                  // 27: kvd.v1.Replica
+	(*Descriptor)(nil),               // 28: kvd.v1.Descriptor
+	(*CreateKeyspaceRequest)(nil),    // 29: kvd.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 30: kvd.v1.CreateKeyspaceResponse
+	(*DropKeyspaceRequest)(nil),      // 31: kvd.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 32: kvd.v1.DropKeyspaceResponse
+	(*SetKeyspaceRequest)(nil),       // 33: kvd.v1.SetKeyspaceRequest
+	(*SetKeyspaceResponse)(nil),      // 34: kvd.v1.SetKeyspaceResponse
+	(*SetReplicasRequest)(nil),       // 35: kvd.v1.SetReplicasRequest
+	(*HoldRequest)(nil),              // 36: kvd.v1.HoldRequest
+	(*EndHoldRequest)(nil),           // 37: kvd.v1.EndHoldRequest
+	(*HoldResponse)(nil),             // 38: kvd.v1.HoldResponse
+	(*TopologyRequest)(nil),          // 39: kvd.v1.TopologyRequest
+	(*TopologyResponse)(nil),         // 40: kvd.v1.TopologyResponse
+	(*Timeline)(nil),                 // 41: kvd.v1.Timeline
+	(*ClusterTime)(nil),              // 42: kvd.v1.ClusterTime
+	(*TimeStep)(nil),                 // 43: kvd.v1.TimeStep
+	(*TimeRange)(nil),                // 44: kvd.v1.TimeRange
+	(*Keyspace)(nil),                 // 45: kvd.v1.Keyspace
+	(*PartitionInfo)(nil),            // 46: kvd.v1.PartitionInfo
+	(*PartitionDetail)(nil),          // 47: kvd.v1.PartitionDetail
+	(*NodeInfo)(nil),                 // 48: kvd.v1.NodeInfo
+	(*JoinRequest)(nil),              // 49: kvd.v1.JoinRequest
+	(*JoinResponse)(nil),             // 50: kvd.v1.JoinResponse
+	(*StatusRequest)(nil),            // 51: kvd.v1.StatusRequest
+	(*StatusResponse)(nil),           // 52: kvd.v1.StatusResponse
+	(*BackupReport)(nil),             // 53: kvd.v1.BackupReport
+	(*ReportBackupResponse)(nil),     // 54: kvd.v1.ReportBackupResponse
+	(*LifetimeRequest)(nil),          // 55: kvd.v1.LifetimeRequest
+	(*LifetimeResponse)(nil),         // 56: kvd.v1.LifetimeResponse
+	(*BackupStatus)(nil),             // 57: kvd.v1.BackupStatus
+	(*ProblemCount)(nil),             // 58: kvd.v1.ProblemCount
+	(*Losses)(nil),                   // 59: kvd.v1.Losses
+	(*Tolerance)(nil),                // 60: kvd.v1.Tolerance
+	(*NodeReport)(nil),               // 61: kvd.v1.NodeReport
+	(*RoundTrips)(nil),               // 62: kvd.v1.RoundTrips
+	(*PartitionCounts)(nil),          // 63: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),        // 64: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),       // 65: kvd.v1.NodeStatusResponse
+	(*ClientsRequest)(nil),           // 66: kvd.v1.ClientsRequest
+	(*ClientUsage)(nil),              // 67: kvd.v1.ClientUsage
+	(*HotKeysRequest)(nil),           // 68: kvd.v1.HotKeysRequest
+	(*HotKey)(nil),                   // 69: kvd.v1.HotKey
+	(*SlowRequest)(nil),              // 70: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),               // 71: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),            // 72: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),        // 73: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),       // 74: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),             // 75: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),            // 76: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),            // 77: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),    // 78: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil),   // 79: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),      // 80: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),     // 81: kvd.v1.TransactionsResponse
+	(*LostWrite)(nil),                // 82: kvd.v1.LostWrite
+	(*TransactionStatus)(nil),        // 83: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),               // 84: kvd.v1.LockStatus
+	(*SplitRequest)(nil),             // 85: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),           // 86: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),          // 87: kvd.v1.SetDutyResponse
+	(*MembersRequest)(nil),           // 88: kvd.v1.MembersRequest
+	(*ChangeMemberRequest)(nil),      // 89: kvd.v1.ChangeMemberRequest
+	(*MembersResponse)(nil),          // 90: kvd.v1.MembersResponse
+	(*EtcdMember)(nil),               // 91: kvd.v1.EtcdMember
+	(*OperatorsRequest)(nil),         // 92: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),        // 93: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),           // 94: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),            // 95: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),           // 96: kvd.v1.EventsResponse
+	(*Event)(nil),                    // 97: kvd.v1.Event
+	(*PolicyRequest)(nil),            // 98: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),        // 99: kvd.v1.ChangeUserRequest
+	(*ChangeEtcdAuthRequest)(nil),    // 100: kvd.v1.ChangeEtcdAuthRequest
+	(*SetQuotaRequest)(nil),          // 101: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 102: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 103: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 104: kvd.v1.PolicyResponse
+	(*Restriction)(nil),              // 105: kvd.v1.Restriction
+	(*RestrictRequest)(nil),          // 106: kvd.v1.RestrictRequest
+	(*User)(nil),                     // 107: kvd.v1.User
+	(*Grant)(nil),                    // 108: kvd.v1.Grant
+	(*Quota)(nil),                    // 109: kvd.v1.Quota
+}
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	5,   // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
 	7,   // 1: kvd.v1.GetManyResponse.answers:type_name -> kvd.v1.GetResponse
@@ -8817,7 +8900,7 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	47,  // 32: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
 	48,  // 33: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
 	61,  // 34: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	62,  // 35: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	63,  // 35: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
 	58,  // 36: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
 	59,  // 37: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
 	42,  // 38: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
@@ -8826,112 +8909,113 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	53,  // 41: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
 	60,  // 42: kvd.v1.Losses.keyspaces:type_name -> kvd.v1.Tolerance
 	48,  // 43: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
-	48,  // 44: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	71,  // 45: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	70,  // 46: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	69,  // 47: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	68,  // 48: kvd.v1.NodeStatusResponse.hot:type_name -> kvd.v1.HotKey
-	66,  // 49: kvd.v1.NodeStatusResponse.clients:type_name -> kvd.v1.ClientUsage
-	76,  // 50: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	82,  // 51: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	81,  // 52: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
-	83,  // 53: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	90,  // 54: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
-	93,  // 55: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	96,  // 56: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	106, // 57: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	45,  // 58: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	108, // 59: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	102, // 60: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
-	104, // 61: kvd.v1.PolicyResponse.restrictions:type_name -> kvd.v1.Restriction
-	107, // 62: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	6,   // 63: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	8,   // 64: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	10,  // 65: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	13,  // 66: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	14,  // 67: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	15,  // 68: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	16,  // 69: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	21,  // 70: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	23,  // 71: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	24,  // 72: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	3,   // 73: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	29,  // 74: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	31,  // 75: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	33,  // 76: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35,  // 77: kvd.v1.Admin.SetReplicas:input_type -> kvd.v1.SetReplicasRequest
-	39,  // 78: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	49,  // 79: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	51,  // 80: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	63,  // 81: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	67,  // 82: kvd.v1.Admin.HotKeys:input_type -> kvd.v1.HotKeysRequest
-	72,  // 83: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	74,  // 84: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	77,  // 85: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	79,  // 86: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	36,  // 87: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	37,  // 88: kvd.v1.Admin.EndHold:input_type -> kvd.v1.EndHoldRequest
-	65,  // 89: kvd.v1.Admin.Clients:input_type -> kvd.v1.ClientsRequest
-	84,  // 90: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	85,  // 91: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	55,  // 92: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
-	53,  // 93: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
-	87,  // 94: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
-	88,  // 95: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
-	91,  // 96: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	94,  // 97: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	97,  // 98: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	98,  // 99: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	100, // 100: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	101, // 101: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
-	99,  // 102: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
-	105, // 103: kvd.v1.Admin.Restrict:input_type -> kvd.v1.RestrictRequest
-	7,   // 104: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	9,   // 105: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	11,  // 106: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	22,  // 107: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	22,  // 108: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	22,  // 109: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	22,  // 110: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	22,  // 111: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	12,  // 112: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	25,  // 113: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	4,   // 114: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	30,  // 115: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	32,  // 116: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	34,  // 117: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	34,  // 118: kvd.v1.Admin.SetReplicas:output_type -> kvd.v1.SetKeyspaceResponse
-	40,  // 119: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	50,  // 120: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	52,  // 121: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	64,  // 122: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	64,  // 123: kvd.v1.Admin.HotKeys:output_type -> kvd.v1.NodeStatusResponse
-	73,  // 124: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	75,  // 125: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	78,  // 126: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	80,  // 127: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	38,  // 128: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	38,  // 129: kvd.v1.Admin.EndHold:output_type -> kvd.v1.HoldResponse
-	64,  // 130: kvd.v1.Admin.Clients:output_type -> kvd.v1.NodeStatusResponse
-	40,  // 131: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	86,  // 132: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	56,  // 133: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
-	54,  // 134: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
-	89,  // 135: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
-	89,  // 136: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
-	92,  // 137: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	95,  // 138: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	103, // 139: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	103, // 140: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	103, // 141: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	103, // 142: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
-	103, // 143: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
-	103, // 144: kvd.v1.Admin.Restrict:output_type -> kvd.v1.PolicyResponse
-	104, // [104:145] is the sub-list for method output_type
-	63,  // [63:104] is the sub-list for method input_type
-	63,  // [63:63] is the sub-list for extension type_name
-	63,  // [63:63] is the sub-list for extension extendee
-	0,   // [0:63] is the sub-list for field type_name
+	62,  // 44: kvd.v1.NodeReport.round_trips:type_name -> kvd.v1.RoundTrips
+	48,  // 45: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
+	72,  // 46: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	71,  // 47: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	70,  // 48: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	69,  // 49: kvd.v1.NodeStatusResponse.hot:type_name -> kvd.v1.HotKey
+	67,  // 50: kvd.v1.NodeStatusResponse.clients:type_name -> kvd.v1.ClientUsage
+	77,  // 51: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	83,  // 52: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	82,  // 53: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
+	84,  // 54: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	91,  // 55: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
+	94,  // 56: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	97,  // 57: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	107, // 58: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	45,  // 59: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	109, // 60: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	103, // 61: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	105, // 62: kvd.v1.PolicyResponse.restrictions:type_name -> kvd.v1.Restriction
+	108, // 63: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	6,   // 64: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	8,   // 65: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	10,  // 66: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	13,  // 67: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	14,  // 68: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	15,  // 69: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	16,  // 70: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	21,  // 71: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	23,  // 72: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	24,  // 73: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	3,   // 74: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	29,  // 75: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	31,  // 76: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	33,  // 77: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35,  // 78: kvd.v1.Admin.SetReplicas:input_type -> kvd.v1.SetReplicasRequest
+	39,  // 79: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	49,  // 80: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	51,  // 81: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	64,  // 82: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	68,  // 83: kvd.v1.Admin.HotKeys:input_type -> kvd.v1.HotKeysRequest
+	73,  // 84: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	75,  // 85: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	78,  // 86: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	80,  // 87: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	36,  // 88: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	37,  // 89: kvd.v1.Admin.EndHold:input_type -> kvd.v1.EndHoldRequest
+	66,  // 90: kvd.v1.Admin.Clients:input_type -> kvd.v1.ClientsRequest
+	85,  // 91: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	86,  // 92: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	55,  // 93: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
+	53,  // 94: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
+	88,  // 95: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
+	89,  // 96: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
+	92,  // 97: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	95,  // 98: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	98,  // 99: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	99,  // 100: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	101, // 101: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	102, // 102: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	100, // 103: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
+	106, // 104: kvd.v1.Admin.Restrict:input_type -> kvd.v1.RestrictRequest
+	7,   // 105: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	9,   // 106: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	11,  // 107: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	22,  // 108: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	22,  // 109: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	22,  // 110: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	22,  // 111: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	22,  // 112: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	12,  // 113: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	25,  // 114: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	4,   // 115: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	30,  // 116: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	32,  // 117: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	34,  // 118: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	34,  // 119: kvd.v1.Admin.SetReplicas:output_type -> kvd.v1.SetKeyspaceResponse
+	40,  // 120: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	50,  // 121: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	52,  // 122: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	65,  // 123: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	65,  // 124: kvd.v1.Admin.HotKeys:output_type -> kvd.v1.NodeStatusResponse
+	74,  // 125: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	76,  // 126: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	79,  // 127: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	81,  // 128: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	38,  // 129: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	38,  // 130: kvd.v1.Admin.EndHold:output_type -> kvd.v1.HoldResponse
+	65,  // 131: kvd.v1.Admin.Clients:output_type -> kvd.v1.NodeStatusResponse
+	40,  // 132: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	87,  // 133: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	56,  // 134: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
+	54,  // 135: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
+	90,  // 136: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
+	90,  // 137: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
+	93,  // 138: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	96,  // 139: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	104, // 140: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	104, // 141: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	104, // 142: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	104, // 143: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	104, // 144: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
+	104, // 145: kvd.v1.Admin.Restrict:output_type -> kvd.v1.PolicyResponse
+	105, // [105:146] is the sub-list for method output_type
+	64,  // [64:105] is the sub-list for method input_type
+	64,  // [64:64] is the sub-list for extension type_name
+	64,  // [64:64] is the sub-list for extension extendee
+	0,   // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -8949,14 +9033,14 @@ func file_proto_kvpb_kvpb_proto_init() {
 		(*Write_Delete)(nil),
 		(*Write_Add)(nil),
 	}
-	file_proto_kvpb_kvpb_proto_msgTypes[102].OneofWrappers = []any{}
+	file_proto_kvpb_kvpb_proto_msgTypes[103].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   106,
+			NumMessages:   107,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

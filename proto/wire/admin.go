@@ -13,7 +13,7 @@ func TopologyMessage(t *kv.Topology) *kvpb.TopologyResponse {
 	m.Keyspaces, m.Stale, m.AgeNanos = keyspaceMessages(t.Keyspaces), t.Stale, int64(t.Age)
 	m.Time = clusterTimeMessage(t.Time)
 	m.Drawn, m.DrawnAgeNanos = uint64(t.Drawn.Timestamp), int64(t.Drawn.Age)
-	m.Version = uint32(t.Version)
+	m.Version, m.FarthestNanos = uint32(t.Version), int64(t.Farthest)
 	for _, x := range t.Timelines {
 		m.Timelines = append(m.Timelines, &kvpb.Timeline{Id: x.ID, Start: uint64(x.From), End: uint64(x.To)})
 	}
@@ -33,7 +33,7 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 		Heard: kv.Timestamp(m.GetHeard()), CoreLeader: kv.NodeID(m.GetCoreLeader()),
 		Stale: m.GetStale(), Age: time.Duration(m.GetAgeNanos()),
 		Drawn:   kv.Drawn{Timestamp: kv.Timestamp(m.GetDrawn()), Age: time.Duration(m.GetDrawnAgeNanos())},
-		Version: kv.Version(m.GetVersion()),
+		Version: kv.Version(m.GetVersion()), Farthest: time.Duration(m.GetFarthestNanos()),
 	}
 	t.Keyspaces, t.Time = keyspacesOf(m.GetKeyspaces()), clusterTimeOf(m.GetTime())
 	for _, x := range m.GetTimelines() {
@@ -127,6 +127,7 @@ func StatusMessage(s *kv.Status) *kvpb.StatusResponse {
 			Info: nodeMessage(n.Info), Liveness: uint32(n.Liveness), LastHeardNanos: int64(n.LastHeard),
 			Leaders: int64(n.Leaders), Replicas: int64(n.Replicas), Bytes: n.Bytes,
 			Duty: uint32(n.Duty), Left: n.Left, DiskFree: n.Disk.Free, DiskTotal: n.Disk.Total, Cpu: int64(n.CPU),
+			RoundTrips: roundTripsMessage(n.RoundTrips),
 		})
 	}
 	for _, p := range s.Problems {
@@ -157,6 +158,7 @@ func StatusOf(m *kvpb.StatusResponse) *kv.Status {
 			Info: nodeOf(n.GetInfo()), Liveness: kv.Liveness(n.GetLiveness()), LastHeard: time.Duration(n.GetLastHeardNanos()),
 			Leaders: int(n.GetLeaders()), Replicas: int(n.GetReplicas()), Bytes: n.GetBytes(),
 			Duty: DutyOf(n.GetDuty()), Left: n.GetLeft(), Disk: kv.DiskSpace{Free: n.GetDiskFree(), Total: n.GetDiskTotal()}, CPU: int(n.GetCpu()),
+			RoundTrips: roundTripsOf(n.GetRoundTrips()),
 		})
 	}
 	for _, p := range m.GetProblems() {
