@@ -48,8 +48,12 @@ func (c *Client) GrantLease(ctx context.Context, ttl time.Duration) (*Lease, err
 	return l, typed(err)
 }
 
-// leaseAttemptTimeoutMin is the minimum timeout of one attempt to grant or renew a lease.
-const leaseAttemptTimeoutMin = 500 * time.Millisecond
+const (
+	// leaseAttemptTimeoutMin is the minimum timeout of one attempt to grant or renew a lease.
+	leaseAttemptTimeoutMin = 500 * time.Millisecond
+	// leaseRoundTrips is added to that timeout: the request, its timestamp and its commit.
+	leaseRoundTrips = 3
+)
 
 // leaseAttemptTimeout returns the timeout of one attempt. A lease is valid from the time its
 // request was sent, so a new attempt is worth more than a late response.

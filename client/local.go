@@ -21,6 +21,8 @@ type Local struct {
 const (
 	// nodeQueryTimeout is how long to wait for a node's report.
 	nodeQueryTimeout = time.Second
+	// nodeQueryRoundTrips is added to it, for a new connection with TLS and the query.
+	nodeQueryRoundTrips = 7
 	// unreachedTimeout is the shorter wait for a node that no other node can reach.
 	unreachedTimeout = nodeQueryTimeout / 4
 	// outsiderLag is added to the age of a partition map from a node outside the core, so that maps
@@ -97,7 +99,7 @@ func (a *Admin) survey(ctx context.Context, q *kv.NodeQuery, status bool) *outag
 func (a *Admin) askNodes(ctx context.Context, q *kv.NodeQuery, status bool) []nodeAnswer {
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	ctx, cancel := context.WithTimeout(ctx, nodeQueryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, nodeQueryTimeout+nodeQueryRoundTrips*router.Distance(a.client.router))
 	defer cancel()
 	ids := map[string]kv.NodeID{}
 	for _, n := range a.client.router.Nodes() {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/asleep"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -284,7 +285,7 @@ func (s *leases) sleep(d time.Duration) {
 
 // renew sends one renewal.
 func (s *shared) renew(r renewal) *kv.Error {
-	ctx, cancel := context.WithTimeout(context.Background(), r.attempt)
+	ctx, cancel := context.WithTimeout(context.Background(), r.attempt+leaseRoundTrips*router.Distance(s.router))
 	defer cancel()
 	ks, err := s.leaseKeyspace(ctx)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -68,7 +69,7 @@ func (s *shared) revise(ctx context.Context, attempt time.Duration, question fun
 func (s *shared) reviseOnce(ctx context.Context, attempt time.Duration, ks kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
 	if attempt > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, attempt)
+		ctx, cancel = context.WithTimeout(ctx, attempt+leaseRoundTrips*router.Distance(s.router))
 		defer cancel()
 	}
 	a, err := s.router.Revised(ctx, ks, q)

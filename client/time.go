@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -33,15 +34,8 @@ func (c *Client) CheckTime(ctx context.Context, from, to time.Time) error {
 
 func (c *Client) checkTime(ctx context.Context, from, to Timestamp) *kv.Error {
 	t, err := c.router.ClusterTime(ctx, c.keyspace)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case t == nil:
-		return kv.Errorf(kv.Unavailable, "the core's leader runs a release that does not verify cluster time: upgrade it, or read at a version")
-	case !t.Verified:
-		return kv.Errorf(kv.Unavailable, "cluster time is not verified, because of wrong clocks, an upgrade or a recovery: see kvcli status, or read at a version")
-	case !t.Verifies(from, to):
-		return kv.Errorf(kv.Invalid, "cluster time was not verified at that time, because of wrong clocks, an upgrade or a recovery: choose another time, or read at a version")
 	}
-	return nil
+	return router.CheckTime(t, from, to)
 }

@@ -98,6 +98,22 @@ type nodeRow struct {
 	DiskFree int64     `json:"diskFree"`
 	DiskSize int64     `json:"diskSize"` // 0 if unknown
 	Links    []string  `json:"links"`    // notes on its broken outgoing links
+
+	RoundTrips *roundTrips `json:"roundTrips"` // nil if unknown
+}
+
+// roundTrips is a kv.NodeRoundTrips in milliseconds.
+type roundTrips struct {
+	Core     float64 `json:"core"`
+	Majority float64 `json:"majority"`
+	Farthest float64 `json:"farthest"`
+}
+
+func roundTripsOf(t *kv.NodeRoundTrips) *roundTrips {
+	if t == nil {
+		return nil
+	}
+	return &roundTrips{Core: millis(t.Core), Majority: millis(t.Majority), Farthest: millis(t.Farthest)}
 }
 
 func (s *survey) nodeRows(partitions []partitionRow) []nodeRow {
@@ -118,7 +134,7 @@ func (s *survey) nodeRows(partitions []partitionRow) []nodeRow {
 			ID: m.ID, Address: m.Address, Locality: m.Locality, State: m.state(r), Answers: a != nil, Older: m.older, Core: m.Core,
 			Version: a.GetVersion(), Uptime: millis(time.Duration(a.GetUptimeNanos())), Leaders: leaders[m.ID], Replicas: a.GetReplicas(),
 			Reads: a.GetReadsPerSecond(), Writes: a.GetWritesPerSecond(), CPU: r.CPU, DiskFree: r.Disk.Free, DiskSize: r.Disk.Total,
-			Links: notes[m.ID],
+			Links: notes[m.ID], RoundTrips: roundTripsOf(r.RoundTrips),
 		})
 	}
 	return rows

@@ -44,7 +44,7 @@ type point struct {
 
 func (c *Console) sampleSet(r heat.Resolution) *sampleSet {
 	return c.samples[r].get(samplesFresh[r], func(*sampleSet) *sampleSet {
-		ctx, cancel := surveyContext()
+		ctx, cancel := c.surveyContext()
 		defer cancel()
 		now, nodes := time.Now().UnixNano(), c.nodes()
 		q := &consolepb.SamplesRequest{Resolution: uint32(r), KeysMax: uint32(max(clusterKeysMax/len(nodes), 1))}

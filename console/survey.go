@@ -19,6 +19,8 @@ import (
 const (
 	// surveyTimeout limits the total time of all requests of a survey.
 	surveyTimeout = time.Second
+	// surveyRoundTrips is added to it, for a new connection with TLS and the request.
+	surveyRoundTrips = 5
 	// leaderTimeout is how long to wait for the core's leader before also querying the core's
 	// replicas.
 	leaderTimeout = surveyTimeout * 6 / 10
@@ -47,13 +49,17 @@ type member struct {
 // surveyContext returns the context for one round of requests. It is independent of any viewer,
 // because all viewers share the responses. The PassOn marker gets the calls admitted even when
 // clients occupy all of a node's connections.
-func surveyContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(wire.PassOn(context.Background()), surveyTimeout)
+func (c *Console) surveyContext() (context.Context, context.CancelFunc) {
+	timeout := surveyTimeout
+	if n, ok := c.node.(interface{ Farthest() time.Duration }); ok {
+		timeout += surveyRoundTrips * min(n.Farthest(), kv.RoundTripSupported)
+	}
+	return context.WithTimeout(wire.PassOn(context.Background()), timeout)
 }
 
 // survey queries the core and all nodes concurrently.
 func (c *Console) survey() *survey {
-	ctx, cancel := surveyContext()
+	ctx, cancel := c.surveyContext()
 	defer cancel()
 	s := &survey{at: time.Now(), self: c.node.Info()}
 	known := c.nodes()
@@ -110,7 +116,7 @@ func (c *Console) queryMember(ctx context.Context, n kv.NodeInfo) member {
 	}
 	switch id := kv.NodeID(a.GetStatus().GetInfo().GetId()); {
 	case status.Code(err) == codes.DeadlineExceeded:
-		m.failure = "no response within one second"
+		m.failure = "no response in time"
 	case status.Code(err) == codes.Unavailable && !wire.Answered(err):
 		m.failure = "no connection"
 	case err != nil:

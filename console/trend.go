@@ -51,7 +51,7 @@ func (s *service) Trend(context.Context, *consolepb.TrendRequest) (*consolepb.Tr
 
 func (c *Console) trend() *trend {
 	return c.trends.get(trendFresh, func(*trend) *trend {
-		ctx, cancel := surveyContext()
+		ctx, cancel := c.surveyContext()
 		defer cancel()
 		now, nodes := time.Now(), c.nodes()
 		answers := each(nodes, func(n kv.NodeInfo) *consolepb.TrendResponse {

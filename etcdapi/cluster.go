@@ -97,7 +97,7 @@ func (s *Server) describe(ctx context.Context) *kv.Error {
 // askCore makes one attempt to send a request to the core's leader.
 func (s *Server) askCore(ctx context.Context, q *kv.AdminRequest) (*kv.MembersAnswer, *kv.Error) {
 	const timeout = 2 * time.Second // longer than it takes to replace a frozen leader
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout+s.options.roundTrips(4))
 	defer cancel()
 	a, err := s.options.Membership.Ask(ctx, q)
 	if err == nil {

@@ -21,6 +21,14 @@ const (
 	probeEvery   = 500 * time.Millisecond
 )
 
+// roundTrips returns the time to add to a timeout for n round trips to other nodes (rule L120).
+func (o *Options) roundTrips(n time.Duration) time.Duration {
+	if o.Farthest == nil {
+		return 0
+	}
+	return n * o.Farthest()
+}
+
 // leaderMonitor tracks whether the keyspace has a leader. That is the case if this node's replica
 // knows of a leader, or if a leader responds to a probe. The first criterion is independent of
 // latency, so a leader with a slow disk never counts as missing.
@@ -43,7 +51,7 @@ func (m *leaderMonitor) run(ctx context.Context, o *Options) {
 		leader, hasReplica := o.knownLeader(ctx)
 		pause, timeout := probeEvery, kv.RequestTimeoutDefault
 		if hasReplica { // poll often: a new leader is known before it serves requests
-			pause, timeout = observeEvery, probeEvery
+			pause, timeout = observeEvery, probeEvery+o.roundTrips(1)
 		}
 		if leader != 0 || m.probe(ctx, o.Store, timeout) {
 			m.present()

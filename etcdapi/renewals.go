@@ -96,7 +96,7 @@ func (r *renewals) renewBatch(all []renewal, timeout time.Duration) bool {
 	for i := range all {
 		ids[i] = all[i].id
 	}
-	ctx, cancel := context.WithTimeout(r.stop, timeout)
+	ctx, cancel := context.WithTimeout(r.stop, timeout+r.server.options.roundTrips(3)) // the request, a timestamp and a commit
 	defer cancel()
 	a, err := r.server.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Renew: ids}})
 	switch {

@@ -18,8 +18,14 @@ type addresses struct {
 	registry atomic.Pointer[[]kv.NodeInfo] // latest registry received since startup, or nil
 }
 
-// peerCallTimeout limits a call on a connection that is usually open.
-const peerCallTimeout = time.Second
+// An admin call to another node may take peerCallTimeout, and peerCallRoundTrips on top: five for a new
+// connection with TLS through a relay, and one each for the call, its forwarding and a commit.
+const (
+	peerCallTimeout    = time.Second
+	peerCallRoundTrips = 8
+)
+
+func (h *Host) callTimeout() time.Duration { return peerCallTimeout + peerCallRoundTrips*h.Farthest() }
 
 // sleep waits for d and returns true, or returns false as soon as ctx is done.
 func sleep(ctx context.Context, d time.Duration) bool {
@@ -52,7 +58,7 @@ func (h *Host) registeredAddress() string {
 // each connected peer, starting with the presumed leader.
 func (h *Host) askCore(ctx context.Context, r *running, req *kv.AdminRequest) (*kv.AdminResponse, error) {
 	ask := func(call func(context.Context) (*kv.AdminResponse, error)) (a *kv.AdminResponse, err error, final bool) {
-		one, cancel := context.WithTimeout(ctx, peerCallTimeout)
+		one, cancel := context.WithTimeout(ctx, h.callTimeout())
 		defer cancel()
 		a, err = call(one)
 		return a, err, err == nil || !lifecycle.RetriesElsewhere(err)

@@ -10,7 +10,7 @@ import (
 )
 
 // gatherWait is how long a request across partitions waits for its slowest portion. It allows for a
-// round trip to the oracle between regions. A portion that takes longer is waiting for a leader or a
+// round trip to the oracle between most regions. A portion that takes longer is waiting for a leader or a
 // lock, and must not delay a client that may not need it.
 const gatherWait = 250 * time.Millisecond
 

@@ -117,6 +117,9 @@ func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 		return &kv.AdminResponse{Status: &s}, nil
 	case q.Topology != nil && q.Topology.Local:
 		if t := h.staleTopology(ctx); t != nil && narrow(t, q.Topology.Keyspace) {
+			if !q.Topology.Time {
+				t.Time = nil
+			}
 			return &kv.AdminResponse{Topology: t}, nil
 		}
 	}
@@ -135,7 +138,7 @@ func (h *Host) staleTopology(ctx context.Context) *kv.Topology {
 	t := mergeTopology(replica, h.lastKnown.newest())
 	if t != nil {
 		t.Heard, t.Nodes = h.Observed(), h.withCurrentAddresses(t.Nodes)
-		t.Drawn = h.drawn(ctx)
+		t.Drawn, t.Farthest = h.drawn(ctx), h.Farthest()
 	}
 	return t
 }

@@ -85,6 +85,7 @@ type scratch struct {
 // published holds the values that the loop publishes to other goroutines after each iteration.
 type published struct {
 	observed   atomic.Uint64
+	farthest   atomic.Int64 // see Host.Farthest
 	answered   atomic.Int64 // time of the oracle's last response; 0 if none
 	iterations atomic.Uint64
 	inputs     atomic.Uint64
@@ -266,6 +267,7 @@ func (l *loop) answer(c *openRequest, resp *kv.Response, admin *kv.AdminResponse
 // dispatch hands the effects of an iteration to the executors, the most latency-sensitive first.
 func (l *loop) dispatch(e *node.Effects) {
 	l.published.observed.Store(uint64(l.node.Observed()))
+	l.published.farthest.Store(int64(l.node.Farthest()))
 	l.published.answered.Store(int64(l.node.Answered()))
 	l.send(e)
 	if len(e.Appends) > 0 || e.ReleaseLog != 0 {

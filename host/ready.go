@@ -310,7 +310,7 @@ func (c *readinessCheck) nodeStatus(ctx context.Context, id kv.NodeID) (*kv.Node
 	case !x.State().Up || c.host.options.Admin == nil:
 		return nil, kv.Errorf(kv.Unavailable, "node %d is unreachable", id)
 	}
-	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.host.callTimeout())
 	defer cancel()
 	// PassOn marks the call as coming from a node, which exempts it from the limit on client
 	// connections. The target serves this request itself, so it needs no forwarding.

@@ -37,6 +37,15 @@ func (h *Host) CutOff(id kv.NodeID) bool {
 	return r != nil && r.peers.CutOff(id)
 }
 
+// Farthest returns the time to add to a timeout for each round trip to another node. It is 0 within a
+// region (rule L120).
+func (h *Host) Farthest() time.Duration {
+	if r := h.running.Load(); r != nil {
+		return time.Duration(r.loops[0].published.farthest.Load())
+	}
+	return 0
+}
+
 // optionsThrough returns the settings of a gRPC connection to a node whose sockets connect opens.
 func (h *Host) optionsThrough(address string, connect certs.Connect) (credentials.TransportCredentials, []grpc.DialOption) {
 	// With TLS, a tunnel takes six round trips on each leg. A dead machine still fails at connect's own timeout.

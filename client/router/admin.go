@@ -83,7 +83,7 @@ func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) 
 		if orAll && failures%2 == 1 {
 			asked = ""
 		}
-		f, joined := r.refresher.start(refreshKey{keyspace: asked})
+		f, joined := r.refresher.start(refreshKey{keyspace: asked, local: orAll && ctx.Value(localMapKey{}) != nil})
 		select {
 		case <-f.done:
 		case <-ctx.Done():

@@ -190,6 +190,9 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 		_ = conn.Close()
 		return nil, err
 	}
+	if replies {
+		rt.noteExchange(time.Since(connected))
+	}
 	if direct {
 		rt.noteDirect()
 		g.roundTrip = kernelRTT(socket)

@@ -28,6 +28,8 @@ const (
 	// probeTimeout is the timeout of a probe. A replica without a leader responds once it has one,
 	// or after half of this time.
 	probeTimeout = time.Second
+	// probeRoundTrips is added to it: two for the election, and one for the probe.
+	probeRoundTrips = 3
 )
 
 // quiet reports whether nothing has been received from a node for quietAfter, with or without
@@ -119,7 +121,7 @@ func (p *leaderProbe) queryLeader() {
 	} else if r.IsUser() {
 		q.Read, q.Scan = nil, emptyScan(d.Span.Start)
 	}
-	ctx, cancel := context.WithTimeout(r.stop, probeTimeout)
+	ctx, cancel := context.WithTimeout(r.stop, probeTimeout+probeRoundTrips*Distance(r))
 	defer cancel()
 	a, err := p.sendOnce(ctx, node, q)
 	switch {
@@ -214,7 +216,7 @@ func (c *ClientCall) awaitLateRefusal(ctx context.Context) (delivery, bool) {
 	select {
 	case d := <-c.delivered:
 		return d, true
-	case <-time.After(probeTimeout):
+	case <-time.After(probeTimeout + probeRoundTrips*Distance(c.router)):
 	case <-c.router.stop.Done():
 	}
 	return delivery{}, false

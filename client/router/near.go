@@ -90,6 +90,9 @@ func (n *nearReplicas) nearest(p *session.Location, bound kv.Timestamp, tried []
 	if local := n.router.config.Local; local != nil {
 		q.local = local.Info().ID
 	}
+	if source := n.router.distances.source.Load(); source != nil {
+		q.source = *source
+	}
 	return n.next(&q)
 }
 
@@ -101,6 +104,7 @@ type search struct {
 	now      time.Time
 	node     func(kv.NodeID) (kv.NodeInfo, bool)
 	local    kv.NodeID // the node in this process, or 0
+	source   string    // the address that responded first, or ""
 }
 
 // choice is a candidate for the nearest replica.
@@ -130,6 +134,9 @@ func (n *nearReplicas) next(q *search) kv.NodeID {
 		}
 		l := n.of(x.Node)
 		c := choice{node: x.Node, common: n.common(info.Locality), due: q.now.Sub(l.at) > latencyAge, smooth: l.smooth}
+		if c.smooth == 0 && q.source != "" && info.Address == q.source {
+			c.smooth = -1 // of the nodes that no read has measured, it is the most likely to be near
+		}
 		if x.Node == q.local {
 			c.common = math.MaxInt
 		}

@@ -80,6 +80,7 @@ func (p *pin) survey(ctx context.Context, addresses []string, enough func(census
 	for _, address := range addresses {
 		asking.Go(func() {
 			if id, err := p.dialer(address, nil).Ask(ctx, address); err == nil {
+				p.router.distances.source.CompareAndSwap(nil, &address)
 				mu.Lock()
 				defer mu.Unlock()
 				if found[id] = append(found[id], address); enough(found) {

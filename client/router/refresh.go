@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,7 +19,8 @@ import (
 )
 
 const (
-	// refreshTryMax is the timeout of a topology request to one node.
+	// refreshTryMax is the timeout of a topology request to one node, apart from its round trips: four
+	// for the connection, the request and its forwarding.
 	refreshTryMax = time.Second
 	// refreshNextAfter is the delay before the next node is queried in parallel. At most four
 	// requests are in flight.
@@ -37,6 +39,7 @@ type refreshKey struct {
 	// precaution means that requests have failed, but nothing shows that the map is stale. Such a
 	// refresh leaves out the nodes that are hard to connect to (link.spared).
 	precaution bool
+	local      bool // the map of the nearest node will do
 }
 
 // refresher keeps the map current, with at most one topology request in flight per key.
@@ -62,11 +65,12 @@ func (rf *refresher) start(key refreshKey) (_ *refresh, joined bool) {
 	rf.inFlight[key] = f
 	q := r.session.Map.Ask(key.keyspace)
 	r.running.Go(func() {
-		t, err := rf.fetch(r.stop, &q.TopologyQuery, key.precaution)
+		t, err := rf.fetch(r.stop, &q.TopologyQuery, key)
 		r.mu.Lock()
 		switch {
 		case err == nil:
 			r.note(t.Heard)
+			r.distances.within.Store(int64(t.Farthest))
 			r.session.LearnAnswer(q, t)
 		case err.Kind == kv.NotFound && !r.session.Map.LearnNotFound(q):
 			err = nil // a newer response showed that the keyspace exists
@@ -96,17 +100,17 @@ func prepareNames(nodes []kv.NodeInfo) {
 }
 
 // fetch queries all known nodes until one responds. The first pass requests the core's
-// authoritative topology, and the second a node's local view. On return, q.Local tells which pass
-// succeeded.
-func (rf *refresher) fetch(ctx context.Context, q *kv.TopologyQuery, precaution bool) (*kv.Topology, *kv.Error) {
+// authoritative topology, and the second a node's local view, unless the key reverses that order. On
+// return, q.Local tells which pass succeeded.
+func (rf *refresher) fetch(ctx context.Context, q *kv.TopologyQuery, key refreshKey) (*kv.Topology, *kv.Error) {
 	r := rf.router
 	if err := r.pin.choose(ctx); err != nil {
 		return nil, err
 	}
 	last := errNoAddresses()
-	for _, local := range []bool{false, true} {
+	for _, local := range []bool{key.local, !key.local} {
 		q.Local = local
-		t, mismatched, err := rf.queryNodes(ctx, *q, precaution)
+		t, mismatched, err := rf.queryNodes(ctx, *q, key.precaution)
 		switch {
 		case ctx.Err() != nil:
 			return nil, r.whyClosed()
@@ -145,6 +149,11 @@ func (rf *refresher) queryNodes(ctx context.Context, q kv.TopologyQuery, precaut
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	left := r.addresses()
+	if source := r.distances.source.Load(); q.Local && source != nil && r.config.Local == nil {
+		if i := slices.Index(left, *source); i > 0 {
+			left[0], left[i] = left[i], left[0]
+		}
+	}
 	results := make(chan result, len(left))
 	for inFlight := 0; inFlight+len(left) > 0 && ctx.Err() == nil; {
 		var next <-chan time.Time
@@ -159,7 +168,7 @@ func (rf *refresher) queryNodes(ctx context.Context, q kv.TopologyQuery, precaut
 					results <- result{err: notConnected(address, nil)}
 					return
 				}
-				ctx, cancel := context.WithTimeout(ctx, refreshTryMax)
+				ctx, cancel := context.WithTimeout(ctx, refreshTryMax+6*Distance(r))
 				defer cancel()
 				asked := time.Now()
 				a, err := r.adminAt(ctx, address, &kv.AdminRequest{Topology: &q})
@@ -237,7 +246,11 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 	if !l.connect(ctx) {
 		return nil, l.whyNotConnected()
 	}
+	began := time.Now()
 	a, err := wire.CallAdmin(ctx, l.admin, q)
+	if err == nil && q.Topology != nil {
+		l.route.noteExchange(time.Since(began))
+	}
 	// Behind a proxy, the cluster can change while the connection stays open.
 	cluster := identity.OfRefusal(wire.FromStatus(err))
 	if err == nil && a.Topology != nil {
@@ -267,9 +280,10 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 	return nil, markEncryptedOnly(address, e)
 }
 
-// connect waits up to connectMax for the gRPC connection, and reports whether it is ready.
+// connect waits for the gRPC connection, up to connectMax and the round trips of the handshakes, and
+// reports whether it is ready.
 func (l *link) connect(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, connectMax)
+	ctx, cancel := context.WithTimeout(ctx, connectMax+4*Distance(l.router))
 	defer cancel()
 	for {
 		state := l.conn.GetState()

@@ -48,6 +48,7 @@ type route struct {
 	seed    bool
 
 	relayed     atomic.Bool           // new connections use tunnels, and regain is running
+	quickest    atomic.Int64          // see noteExchange; 0 before the first
 	reached     atomic.Bool           // the node has responded directly at some time
 	misdirected atomic.Bool           // the latest direct response came from another node
 	failure     atomic.Pointer[error] // why the latest tunnel failed; nil after any success

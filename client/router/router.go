@@ -128,6 +128,8 @@ type Router struct {
 	pin     pin
 	routes  sync.Map // a *route for each address
 
+	distances distances
+
 	across   acrossSender
 	newest   newestSwitch
 	changing changing

@@ -47,6 +47,7 @@ export function nodes(overview, unfolded) {
   const live = (n) => n.state === "live";
   const told = (cell) => (n) => (tellsActivity(n) ? cell(n) : unknown);
   const measured = (cell) => (n) => (n.answers && n.diskSize ? cell(n) : unknown);
+  const roundTrips = (t) => [duration(t.majority), muted(" majority"), el("small", `${duration(t.core)} core · ${duration(t.farthest)} max`)];
   const facts = (n) => [n.core && (n.id === overview.coreLeader ? "leads the core" : "core"), n.locality].filter(Boolean).join(" · ");
   return table({
     unfolded,
@@ -60,6 +61,7 @@ export function nodes(overview, unfolded) {
       ["Writes/s", told((n) => number(n.writes)), "number"],
       ["CPU", measured((n) => [percent(n.cpu / 1000), fullness(n.cpu / 1000)]), "number"],
       ["Disk", measured((n) => [bytes(n.diskFree), muted(" free"), fullness(1 - n.diskFree / n.diskSize)]), "number"],
+      ["Round trip", (n) => (n.roundTrips ? roundTrips(n.roundTrips) : unknown), "number"],
       ["Version", (n) => (n.older ? "older release" : n.version || unknown), "version"],
     ],
   });
