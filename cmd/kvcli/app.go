@@ -156,6 +156,8 @@ type invocation struct {
 	started    bool     // the flags and arguments passed validation
 	note       string   // summary for the prompt, such as "3 rows"
 	completing bool     // this invocation only computes tab completions
+
+	connectErr error // the result of connectEarly, until the command has received it
 }
 
 // execute runs one command and returns its summary for the prompt. The error is ready to be passed
@@ -203,6 +205,10 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 
 // store returns the command's store. The time to connect counts against the deadline of ctx.
 func (c *invocation) store(ctx context.Context) (store.Store, error) {
+	if err := c.connectErr; err != nil {
+		c.connectErr = nil
+		return nil, err
+	}
 	return c.app.open(ctx, &c.globals)
 }
 

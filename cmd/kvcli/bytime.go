@@ -6,12 +6,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// timeCheckMax limits the wait for the core's leader, because a stale read must work when the core
-// has no leader. It allows for a few intercontinental round trips.
+// timeCheckMax limits the wait for the state of cluster time, because a read by time must work when the
+// core has no leader. It allows for a few intercontinental round trips.
 const timeCheckMax = 2 * time.Second
 
 // warnOfTime warns if a read at a wall-clock time may miss writes that were acknowledged before
@@ -30,13 +31,20 @@ func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duratio
 	} else if err != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(timeCheckMax, c.globals.timeout))
+	if ago > 0 { // a stale read does not wait for the core's leader
+		ctx = router.PreferLocalMap(ctx)
+	}
+	s := c.connectEarly(ctx)
+	checker, ok := s.(store.TimeChecker)
+	if !ok {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(timeCheckMax+store.Distance(s), c.globals.timeout))
 	defer cancel()
-	s, err := c.store(ctx)
-	if checker, ok := s.(store.TimeChecker); ok {
+	if ago > 0 {
+		err = store.CheckRecordedTime(ctx, checker, from, to)
+	} else {
 		err = checker.CheckTime(ctx, from, to)
-	} else if ctx.Err() == nil {
-		return // the read will report the connection error
 	}
 	switch {
 	case err == nil:
@@ -45,6 +53,19 @@ func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duratio
 	case kv.KindOf(err) == kv.Unavailable || kv.KindOf(err) == kv.Invalid: // the read will report other errors
 		c.printNotice("warning: this read by time may miss writes: " + kv.AsError(err).Message)
 	}
+}
+
+// connectEarly opens the store ahead of the command. If the cluster does not respond, it returns nil,
+// and the command gets that error instead of waiting again.
+func (c *invocation) connectEarly(ctx context.Context) store.Store {
+	ctx, cancel := c.within(ctx)
+	defer cancel()
+	s, err := c.store(ctx)
+	if err != nil {
+		c.connectErr = cause(ctx, err)
+		return nil
+	}
+	return s
 }
 
 func warnOfAncient(c *invocation, version string) {

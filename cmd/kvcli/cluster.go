@@ -125,7 +125,11 @@ func newNodes(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "nodes",
 		Short: "List the nodes",
-		Args:  exactly(),
+		Long: `List the nodes, with their state, their load and their round trips.
+
+rtt_core is a node's round trip to the core's leader, rtt_majority to the nearest majority of the live nodes, and
+rtt_max to the farthest of them. They include any relay, and are empty below cluster version 12.`,
+		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
 				st, lost, err := clusterStatus(ctx, s)
@@ -134,7 +138,7 @@ func newNodes(c *invocation) *cobra.Command {
 				}
 				l := c.list()
 				for _, n := range st.Nodes {
-					if err := l.Row(c.markStale(nodeRecord(n), st.Stale, st.Age)); err != nil {
+					if err := l.Row(append(c.markStale(nodeRecord(n), st.Stale, st.Age), roundTripFields(n)...)); err != nil {
 						return err
 					}
 				}
@@ -174,6 +178,16 @@ func nodeRecord(n kv.NodeReport) output.Record {
 		{Name: "cpu_percent", Value: cpu},
 		{Name: "left", Value: n.Left},
 	}
+}
+
+// roundTripFields returns the round trips of a node. They come last, so that the released columns keep
+// their positions.
+func roundTripFields(n kv.NodeReport) output.Record {
+	var core, majority, farthest *time.Duration
+	if t := n.RoundTrips; t != nil && n.Liveness == kv.NodeLive {
+		core, majority, farthest = &t.Core, &t.Majority, &t.Farthest
+	}
+	return output.Record{{Name: "rtt_core", Value: core}, {Name: "rtt_majority", Value: majority}, {Name: "rtt_max", Value: farthest}}
 }
 
 // topology calls ask for the topology of the keyspace given by --keyspace, or of all keyspaces if

@@ -14,6 +14,8 @@ import (
 const (
 	// linksTimeout limits a survey. A node that misses it is judged by the reports of its peers.
 	linksTimeout = time.Second
+	// linksRoundTrips is added to it, for a new connection with TLS and the query.
+	linksRoundTrips = 7
 	// linksSettle is the pause before a second survey. Within it, a node that has just started opens
 	// its links, and the links to a node that has just vanished all time out.
 	linksSettle = time.Second
@@ -27,7 +29,7 @@ func surveyLinks(ctx context.Context, s store.Store, st *kv.Status) linkmap.Map 
 	if native == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, linksTimeout)
+	ctx, cancel := context.WithTimeout(ctx, linksTimeout+linksRoundTrips*store.Distance(s))
 	defer cancel()
 	reports := make([]*kv.NodeStatus, len(st.Nodes))
 	var asking sync.WaitGroup

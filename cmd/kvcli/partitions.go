@@ -112,7 +112,7 @@ const closedTimeout = 2 * time.Second
 // fetchClosedAges queries all live nodes for their closed timestamps. It skips nodes that do not
 // respond.
 func fetchClosedAges(ctx context.Context, s store.Store) closedAges {
-	ctx, cancel := context.WithTimeout(ctx, closedTimeout)
+	ctx, cancel := context.WithTimeout(ctx, closedTimeout+linksRoundTrips*store.Distance(s))
 	defer cancel()
 	st, err := s.Status(ctx)
 	if err != nil {

@@ -18,7 +18,7 @@ func Pin(ctx context.Context, s Store) (Store, error) {
 	if !ok {
 		return s, nil
 	}
-	soon, cancel := context.WithTimeout(ctx, refreshTimeout)
+	soon, cancel := context.WithTimeout(ctx, refreshTimeout+2*Distance(s))
 	defer cancel()
 	_ = c.Router().Refresh(soon, c.Keyspace()) // a stale ID only makes the calls fail
 	ks, err := c.Router().Keyspace(ctx, c.Keyspace())
