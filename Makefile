@@ -56,7 +56,7 @@ LONG          = ^Test($(LONG_TESTS))$$|^Test($(LONG_SUBTESTS))$$/^long$$
 LONG_PACKAGES = $$(grep -rlE --include='*_test.go' '^func Test($(LONG_TESTS)|$(LONG_SUBTESTS))\(' . | xargs -n 1 dirname | sort -u)
 # The packages that `make test` leaves to `make test-long` as a whole. The first mostly wait for faults and
 # timers, or build earlier releases. The others fill disks and memory, or move much data.
-WAITING = ./test/upgrade ./test/slow ./test/chaos ./test/health ./test/transactions ./test/engine ./test/conformance ./test/console ./test/secure ./test/oneport ./test/names ./test/embedding ./test/sharing ./test/backup ./test/clocks ./test/links
+WAITING = ./test/upgrade ./test/slow ./test/chaos ./test/health ./test/transactions ./test/engine ./test/conformance ./test/console ./test/secure ./test/oneport ./test/names ./test/embedding ./test/sharing ./test/backup ./test/clocks ./test/links ./test/distance
 HEAVY   = ./test/badinput ./test/elastic ./test/memory ./test/mistakes ./test/limits/run
 
 # The longest packages start first. Go's test cache is disabled, because it does not know that the tests on
@@ -285,6 +285,9 @@ bench-placement: ## measure how rebuilding, moving and splitting a 256 MiB parti
 
 bench-links: ## measure requests under broken links, and the gap after a leader is killed, against release 0.5.0; needs root on Linux, ip and nft; ARGS="-from 5s -until 15s"
 	$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 2h ./test/links -rounds $(ROUNDS) $(ARGS)
+
+bench-regions: ## measure puts after restarts, the gap after the loss of a region, and requests from each region; needs Linux
+	cd test/distance && $(GO) test -run Measure -parallel 8 -timeout 30m -rounds $(ROUNDS)
 
 bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS=-bounds, ARGS=-growth, ARGS=-contention, ARGS="-orders -scale 0.05", ARGS="-baseline BINARY"
 	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd $(ARGS)

@@ -19,7 +19,7 @@ type delayedChunk struct {
 }
 
 // delayed reads from a connection until it fails or stop is closed.
-func (n *Network) delayed(from io.Reader, stop <-chan struct{}) io.Reader {
+func (n *Network) delayed(from io.Reader, delay time.Duration, stop <-chan struct{}) io.Reader {
 	const chunksMax, chunkBytes = 1024, 4 << 10
 	r := &delayedReader{chunks: make(chan delayedChunk, chunksMax)}
 	n.group.Go(func() {
@@ -27,7 +27,7 @@ func (n *Network) delayed(from io.Reader, stop <-chan struct{}) io.Reader {
 			b, size := make([]byte, chunkBytes), 0
 			size, err = from.Read(b)
 			select {
-			case r.chunks <- delayedChunk{b[:size], err, time.Now().Add(n.Delay)}:
+			case r.chunks <- delayedChunk{b[:size], err, time.Now().Add(delay)}:
 			case <-stop:
 				return
 			}

@@ -31,6 +31,10 @@ type Way struct{ From, To int }
 type Network struct {
 	// Delay is added to all traffic, in each direction. It must be set before a node starts.
 	Delay time.Duration
+	// RoundTrip, if set, replaces Delay. It returns the round trip of a new connection, whose setup it
+	// delays too. All connections of a node then count as that node's, and not only its links. It must
+	// be set before a node starts, and requires NeedOwners.
+	RoundTrip func(from, to int) time.Duration
 
 	proxies []*net.TCPListener
 	group   sync.WaitGroup
@@ -42,6 +46,7 @@ type Network struct {
 	conns   map[*net.TCPConn]bool
 	quota   quota
 	thin    map[Way]*bandwidth
+	pids    map[int]int // by node
 }
 
 // quota is the traffic that remains until CutAfter cuts its ways.
@@ -54,7 +59,7 @@ type quota struct {
 // newNetwork creates a proxy for each node. A proxy forwards nothing until open is called.
 func newNetwork(t testing.TB, nodes int) *Network {
 	t.Helper()
-	n := &Network{cut: map[Way]bool{}, changed: make(chan struct{}), conns: map[*net.TCPConn]bool{}, thin: map[Way]*bandwidth{}}
+	n := &Network{cut: map[Way]bool{}, changed: make(chan struct{}), conns: map[*net.TCPConn]bool{}, thin: map[Way]*bandwidth{}, pids: map[int]int{}}
 	t.Cleanup(n.close)
 	for range nodes {
 		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -176,7 +181,7 @@ func (n *Network) serve(node int, target string, in *net.TCPConn) {
 		return
 	}
 	defer n.drop(in)
-	first, from, err := n.identify(in)
+	first, from, delay, err := n.accept(node, in)
 	if err != nil {
 		return
 	}
@@ -192,10 +197,23 @@ func (n *Network) serve(node int, target string, in *net.TCPConn) {
 	back := make(chan struct{})
 	go func() {
 		defer close(back)
-		n.pass(Way{node, from}, in, out, nil)
+		n.pass(Way{node, from}, in, out, nil, delay)
 	}()
-	n.pass(Way{from, node}, out, in, first)
+	n.pass(Way{from, node}, out, in, first, delay)
 	<-back
+}
+
+// accept determines which endpoint opened a connection to a node, and the delay in each direction. It
+// also returns the bytes that it consumed.
+func (n *Network) accept(node int, in *net.TCPConn) (first []byte, from int, delay time.Duration, err error) {
+	if n.RoundTrip == nil {
+		first, from, err = n.identify(in)
+		return first, from, n.Delay, err
+	}
+	from = n.owner(in)
+	roundTrip := n.RoundTrip(from, node)
+	time.Sleep(roundTrip) // TCP's handshake
+	return nil, from, roundTrip / 2, nil
 }
 
 // linkMagic is the preamble of a link between nodes, whose first frame holds the sender's address
@@ -227,14 +245,14 @@ func (n *Network) identify(in io.Reader) (first []byte, from int, err error) {
 }
 
 // pass copies one direction of a connection, and half-closes the destination when the source ends.
-func (n *Network) pass(w Way, to, from *net.TCPConn, first []byte) {
+func (n *Network) pass(w Way, to, from *net.TCPConn, first []byte, delay time.Duration) {
 	const chunkBytes = 32 << 10
 	b := append(make([]byte, 0, chunkBytes), first...)
 	source := io.Reader(from)
-	if n.Delay > 0 {
+	if delay > 0 {
 		stop := make(chan struct{})
 		defer close(stop)
-		source = n.delayed(from, stop)
+		source = n.delayed(from, delay, stop)
 	}
 	for err := error(nil); ; {
 		n.charge(w, len(b))

@@ -29,6 +29,7 @@ type Node struct {
 	Address string   // advertised address
 	Data    string   // the data directory
 	Flags   []string // flags for the next start, which override the cluster's
+	Env     []string // additional environment variables for the next start
 	KVD     string   // binary for the next start; empty means the cluster's
 	Certs   string   // --certs for the next start, if any
 	AsEtcd  bool     // the next start runs kvd etcd, and Flags are those of etcd
@@ -67,12 +68,15 @@ func (n *Node) Launch(t testing.TB) {
 		inside = n.cluster.Inside
 	}
 	inside(func() {
-		p, err = launch(cmp.Or(n.KVD, n.cluster.Binaries.KVD), append(args, n.Flags...), env, n.logPath)
+		p, err = launch(cmp.Or(n.KVD, n.cluster.Binaries.KVD), append(args, n.Flags...), append(env, n.Env...), n.logPath)
 	})
 	if err != nil {
 		t.Fatalf("starting node %d: %v", n.Index, err)
 	}
 	n.process = p
+	if n.cluster.Network != nil {
+		n.cluster.Network.started(n.Index, p.PID())
+	}
 }
 
 func (n *Node) adminAddress() string { return cmp.Or(n.adminListen, "127.0.0.1:0") }
