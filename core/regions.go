@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/placement"
 )
 
 // This file limits how often the planner moves a leader between regions (rule Z18). Whatever sends
@@ -42,12 +41,6 @@ func (c crossings) patience(now kv.Instant) time.Duration {
 		return math.MaxInt64
 	}
 	return wait
-}
-
-// crossesRegions reports whether a step moves a leader between regions by the planner's own choice.
-func (nt *nodeTable) crossesRegions(x *placement.Operator) bool {
-	trip, _ := nt.roundTrip(x.Old, x.Node)
-	return x.Cause == placement.ForRegion || x.Cause != placement.ForDrain && trip > placement.RegionGap
 }
 
 // presence tracks the interruptions of a node that are too short to make it suspected, but long

@@ -20,28 +20,6 @@ func (r roundTrips) to(n kv.NodeID) (time.Duration, bool) {
 	return r[i].Time, true
 }
 
-// roundTrip returns the round trip between two nodes, and whether either of them has reported it.
-// Both measure the same path, and errors only add to it, so the smaller figure counts. A node that
-// has stopped keeps its last figures.
-func (nt *nodeTable) roundTrip(a, b kv.NodeID) (time.Duration, bool) {
-	if a == b {
-		return 0, true
-	}
-	there, okThere := nt.reportedTrip(a, b)
-	back, okBack := nt.reportedTrip(b, a)
-	if okThere && okBack {
-		return min(there, back), true
-	}
-	return max(there, back), okThere || okBack
-}
-
-func (nt *nodeTable) reportedTrip(from, to kv.NodeID) (time.Duration, bool) {
-	if ns := nt.byID[from]; ns != nil {
-		return ns.roundTrips.to(to)
-	}
-	return 0, false
-}
-
 // farthest returns the longest round trip from a node with a replica of d to any live node. It is 0
 // within a region, where the fixed timeouts suffice.
 func (nt *nodeTable) farthest(d *kv.Descriptor) (longest time.Duration) {

@@ -13,9 +13,9 @@ import (
 // one is that voter's distance (rule Z16).
 
 const (
-	// RegionGap is the least round trip between two regions. Smaller differences move nothing.
-	RegionGap = 10 * time.Millisecond
-	// doubtfulGap replaces RegionGap where queueing is a likelier cause than distance: for a busy
+	// regionGap is the least round trip between two regions. Smaller differences move nothing.
+	regionGap = 10 * time.Millisecond
+	// doubtfulGap replaces regionGap where queueing is a likelier cause than distance: for a busy
 	// node, and for two nodes whose localities name the same region.
 	doubtfulGap = 50 * time.Millisecond
 	// unmeasured stands for a round trip or a distance that is not known.
@@ -33,7 +33,7 @@ const leaveMargin, enterMargin margin = 50, 25
 // spansRegions reports whether any two nodes are far enough apart for distances to matter.
 func spansRegions(nodes []Node) bool {
 	return slices.ContainsFunc(nodes, func(n Node) bool {
-		return slices.ContainsFunc(n.RoundTrips, func(t kv.RoundTrip) bool { return t.Time > RegionGap/2 })
+		return slices.ContainsFunc(n.RoundTrips, func(t kv.RoundTrip) bool { return t.Time > regionGap/2 })
 	})
 }
 
@@ -44,9 +44,9 @@ func namedRegion(c Candidate) string {
 	return strings.Join(all[:i+1], ",")
 }
 
-// RoundTrip returns the round trip between two nodes, and whether either has reported it. Both
+// roundTrip returns the round trip between two nodes, and whether either has reported it. Both
 // measure the same path, and errors only add to it, so the smaller figure counts.
-func (n *Node) RoundTrip(o *Node) (time.Duration, bool) {
+func (n *Node) roundTrip(o *Node) (time.Duration, bool) {
 	if n.Node == o.Node {
 		return 0, true
 	}
@@ -70,12 +70,12 @@ func (n *Node) gapTo(o *Node) time.Duration {
 	if n.Load.CPU > cpuBusy || n.Load.Overloaded || n.region != "" && n.region == o.region {
 		return doubtfulGap
 	}
-	return RegionGap
+	return regionGap
 }
 
 // apart reports whether the measured round trip puts two nodes in different regions.
 func (n *Node) apart(o *Node) bool {
-	trip, _ := n.RoundTrip(o)
+	trip, _ := n.roundTrip(o)
 	return trip > max(n.gapTo(o), o.gapTo(n))
 }
 
@@ -86,7 +86,7 @@ func (part *partition) measure() {
 	for i, n := range part.voters {
 		trips := make([]time.Duration, 0, 8) // allocated on the stack
 		for _, o := range part.voters {
-			if trip, ok := n.RoundTrip(o); ok && o.Liveness == kv.NodeLive {
+			if trip, ok := n.roundTrip(o); ok && o.Liveness == kv.NodeLive {
 				trips = append(trips, trip)
 			}
 		}

@@ -122,5 +122,6 @@ func (p *planner) moveLeader(part *partition, to *Node, cause Cause, why string)
 	to.Load.Coming += work
 	from.requests -= part.Load.Requests
 	to.requests += part.Load.Requests
-	p.emit(part, Operator{Kind: MoveLeader, Cause: cause, Node: to.Node, Old: from.Node, Work: work, Reason: why})
+	crosses := cause == ForRegion || cause != ForDrain && from.apart(to)
+	p.emit(part, Operator{Kind: MoveLeader, Cause: cause, Node: to.Node, Old: from.Node, Work: work, Crosses: crosses, Reason: why})
 }

@@ -156,6 +156,7 @@ type Operator struct {
 	Old       kv.NodeID // ReplaceReplica: node that loses its replica; MoveLeader: current leader
 	Cause     Cause
 	Work      int    // MoveLeader: CPU load that moves, in thousandths; 0 if idle
+	Crosses   bool   // MoveLeader: an optional move between regions, which raises the partition's patience
 	Reason    string // human-readable explanation
 }
 

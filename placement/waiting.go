@@ -40,13 +40,13 @@ func (p *planner) totalWait(oracle *Node) (sum float64) {
 // Every request travels to the leader, and a write also waits for the oracle and for a majority. The
 // result is infinite if a round trip is not known.
 func (part *partition) wait(writers []writer, leader, oracle *Node) float64 {
-	timestamp, known := leader.RoundTrip(oracle)
+	timestamp, known := leader.roundTrip(oracle)
 	if !known || part.distance(leader) == unmeasured {
 		return math.Inf(1)
 	}
 	travel := 0.0
 	for _, w := range writers {
-		trip, known := leader.RoundTrip(w.nearest)
+		trip, known := leader.roundTrip(w.nearest)
 		if !known {
 			return math.Inf(1)
 		}
