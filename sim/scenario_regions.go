@@ -19,6 +19,9 @@ func regionScenarios() []*Scenario {
 	}
 }
 
+// regionalAttempt is the shortest timeout of an attempt. It exceeds two of the longest round trips.
+const regionalAttempt = 500 * ms
+
 // unequalRegions returns three regions, of which a and b are neighbors.
 func unequalRegions(regions string) geography {
 	return geography{regions: regions, roundTrips: map[string]ns{"ab": 20 * ms, "ac": 110 * ms, "bc": 100 * ms}, jitter: 0.2, clients: 'a'}
@@ -34,6 +37,7 @@ func regional(name, about, regions string, duration ns, script func(*regionWatch
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us, Spike: 0.002, SpikeMax: 60 * ms}
 	c.Clients, c.Process.Flush = ClientFaults{}, 20*time.Second
 	c.Load.Clients, c.Load.Think, c.Load.Mix = 1, s, []Share{{"transfer", 1}, {"register", 1}}
+	c.Load.copyTimeoutMin = regionalAttempt
 	c.Script.Act = func(w *World) {
 		g := &w.cfg.geography
 		near, far := w.between(12*ms, 30*ms), w.between(80*ms, 150*ms)
@@ -120,7 +124,8 @@ func regionsNear() *Scenario {
 				x.checkSettles("a", localWork)
 			})
 		})
-	c.geography.unnamed, c.Partitions = true, 4
+	c.geography.unnamed, c.Partitions = true, 2
+	c.HashPartitions = 6 // these are idle, so their leaders are placed by count
 	return c
 }
 
@@ -260,7 +265,7 @@ func regionsStopping() *Scenario {
 func lastingRegions() *Scenario {
 	c := lastingOn(5, "lasting-regions", "the scenario lasting-five in three regions at unequal distances")
 	c.geography, c.Capacity = unequalRegions("aabbc"), 100_000
-	c.Lasting.settling = placedMax
+	c.Lasting.settling, c.Load.copyTimeoutMin = placedMax, regionalAttempt
 	return c
 }
 
