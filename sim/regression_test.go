@@ -51,6 +51,7 @@ var regressions = []struct {
 	{"nodes that share one name in --join do not each found a cluster", "boot-founding", 0, 0, 1, 0, plantedAs("OwnEchoFounds")},
 	{"a restored majority imports its snapshot although another list has taken a founder", "boot-restoring", 0, 0, 138, 0, plantedAs("TakenFounderAwaited")},
 	{"restored members break a tie between two unfinished clusters", "boot-restoring", 0, 0, 1142, 0, plantedAs("TieStallsRestore")},
+	{"a restarted node refuses a namesake while its registry is still old", "boot-grown", 0, 0, 5013, 0, plantedAs("NamesakeLinked")},
 	{"two clones of an empty store are not listed as one founder", "boot-founding", 0, 0, 43, 0, plantedAs("ClonesCountOnce")},
 	{"an intact leader opens no link to the node that has its peer's ID from a copy", "boot-grown", 0, 0, 28, 0, plantedAs("NamesakeLinked")},
 }

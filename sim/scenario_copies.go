@@ -1,6 +1,10 @@
 package sim
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
 
 // mistake is a cluster in which one machine, the victim, gets the wrong directory.
 type mistake struct {
@@ -222,6 +226,13 @@ func operateGrown(x *site) {
 		restarted = append(restarted, side[:pick(x.World, 0, 1, len(side), len(side))]...)
 	}
 	x.stop(restarted...)
+	for _, m := range grown[1:] {
+		d := m.service.dir
+		if !slices.ContainsFunc(k.old.store.Peers, func(n kv.NodeInfo) bool { return n.Nonce == d.store.Nonce }) {
+			x.note("copy has not stored a new node") // it can then take the intact node for that one
+			d.stale, d.copied = true, true
+		}
+	}
 	x.net.heal()
 	x.startInAnyOrder(restarted...)
 	x.sleep(4 * s)

@@ -28,6 +28,8 @@ var (
 // continuity is the state with which a node verifies that its data directory and those of its peers
 // continue where they left off (rules L94 to L100).
 type continuity struct {
+	startedWith Store // as of the beginning of the current run
+
 	// halted is set when the running node must stop, because its directory was rolled back or
 	// contradicts the cluster. No more messages may be delivered to it.
 	halted  bool
@@ -48,6 +50,7 @@ type continuity struct {
 // beginRun durably starts a run at the end of the recovered log, and returns the replicas that the
 // directory has given up.
 func (p *Process) beginRun(t Task, end uint64, held map[kv.PartitionID]kv.ReplicaID) (outdated map[kv.PartitionID]kv.ReplicaID, err error) {
+	p.continuity.startedWith = *p.Machine.Store()
 	alone := servesAlone(p.Machine.Store()) && !p.isRolledBack()
 	p.Machine.Witness(func(s *witness.State) {
 		if s.RolledBack {

@@ -32,7 +32,7 @@ func (p *Process) Screen(peer Peer) error {
 	c := &p.continuity
 	var err error
 	switch {
-	case peer.Nonce != 0 && isNamesake(p.Machine.Store(), peer.Node, peer.Nonce):
+	case p.knowsNamesake(peer):
 		err = errForked // its history proves nothing if it, or the node with its ID, has written no record
 	case p.judge(peer.Node, peer.History) == witness.Forked:
 		if c.sides == nil {
@@ -48,6 +48,12 @@ func (p *Process) Screen(peer Peer) error {
 		p.doubt(peer.Address)
 	}
 	return err
+}
+
+// knowsNamesake reports whether this node knows another store by a peer's ID. A node that has just started
+// publishes an old registry until it has applied its log, so the registry from before the start counts too.
+func (p *Process) knowsNamesake(peer Peer) bool {
+	return peer.Nonce != 0 && (isNamesake(p.Machine.Store(), peer.Node, peer.Nonce) || isNamesake(&p.continuity.startedWith, peer.Node, peer.Nonce))
 }
 
 // opposes reports whether a survey has found a peer on the other side of a fork.
