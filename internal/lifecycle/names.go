@@ -139,7 +139,7 @@ func silence(heard []contact) (missing, why string) {
 // listedFounders returns the nodes that the --join addresses stand for one by one. If those cannot found
 // a cluster, it returns what the node is waiting for instead.
 func (p *Process) listedFounders(heard []contact) (founders []*introduction, waits string) {
-	const remedy = "; waiting for a cluster to join there; to found one, list each founder's own address in --join on all nodes, or start exactly one node without --join"
+	const remedy = "; waiting for a cluster to join there; to found one, list the addresses of all founders in --join on every node, or start exactly one node without --join"
 	for _, c := range heard {
 		if c.shared() && c.found[0].GetAddress() == c.address {
 			return c.found, "" // foundCluster refuses nodes that advertise one address
@@ -152,10 +152,16 @@ func (p *Process) listedFounders(heard []contact) (founders []*introduction, wai
 	if len(founders) == 0 {
 		return nil, fmt.Sprintf("%s in --join leads to %d empty nodes, and may lead to more, so it cannot name the founders of a cluster", heard[0].address, len(heard[0].found)) + remedy
 	}
-	// Each of several nodes may reach only itself at a shared name or a load balancer.
-	isOwn := func(address string) bool { return address == p.Address || p.Machine.IsLocal(address) }
-	if len(founders) == 1 && p.isSelf(founders[0]) && !slices.ContainsFunc(p.Join, isOwn) {
-		return nil, fmt.Sprintf("--join %s leads only to this node, but is not its own address %s, so it may stand for other nodes too", strings.Join(p.Join, ","), p.Address) + remedy
+	// Each of several nodes may reach only itself at a shared name or a load balancer. Its own address beside
+	// that name proves nothing, because each of the others may list its own too.
+	if len(founders) == 1 && p.isSelf(founders[0]) {
+		if others := slices.DeleteFunc(slices.Clone(p.Join), p.isOwnAddress); len(others) > 0 {
+			return nil, fmt.Sprintf("this node is the only founder in --join, but %s is not its own address %s, and may stand for other nodes", strings.Join(others, ","), p.Address) + remedy
+		}
 	}
 	return founders, ""
+}
+
+func (p *Process) isOwnAddress(address string) bool {
+	return address == p.Address || p.Machine.IsLocal(address)
 }

@@ -31,7 +31,7 @@ func clustersOf(nodes []*villager) (ids []uint64) {
 // TestChangingAnswers gives every step another part of the name's addresses, in another order, and then
 // all of them.
 func TestChangingAnswers(t *testing.T) {
-	for join, forms := range map[string]bool{"all:1": false, "all:1,2:1": true, "1:1,all:1,2:1,3:1": true} {
+	for join, forms := range map[string]bool{"all:1": false, "all:1,2:1,3:1": true, "1:1,all:1,2:1,3:1": true} {
 		for seed := range uint64(300) {
 			v, rng := newVillage(t), rand.New(rand.NewPCG(seed, 0))
 			nodes := v.startNamed(4, strings.Split(join, ",")...)
@@ -52,6 +52,29 @@ func TestChangingAnswers(t *testing.T) {
 			}
 			if waits := nodes[0].Waits(); !forms && !strings.Contains(waits, "start exactly one node without --join") {
 				t.Fatalf("--join %s: the node says %q", join, waits)
+			}
+		}
+	}
+}
+
+// TestOwnAddressBesideASharedName lets each node list itself, and the others only by the shared name.
+func TestOwnAddressBesideASharedName(t *testing.T) {
+	for _, published := range []bool{false, true} {
+		v := newVillage(t)
+		var nodes []*villager
+		for _, ip := range []string{"1", "2", "3"} {
+			nodes = append(nodes, v.start(v.empty(), ip+":1", ip+":1", "all:1"))
+		}
+		for _, n := range nodes {
+			v.names["all"] = []string{strings.TrimSuffix(n.Address, ":1")}
+			if published {
+				v.names["all"] = []string{"1", "2", "3"}
+			}
+			if err := n.step(n); err != nil {
+				t.Fatal(err)
+			}
+			if n.store.Cluster != 0 || !strings.Contains(n.Waits(), "start exactly one node without --join") {
+				t.Errorf("published: %v: %s has %v, and says %q", published, n.Address, n.store, n.Waits())
 			}
 		}
 	}

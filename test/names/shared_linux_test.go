@@ -37,7 +37,7 @@ func TestOneNameForAllNodes(t *testing.T) {
 		n.Flags = []string{"--join", "all.kvd.test:7411", "--admin-listen", n.Admin}
 		dns.Set("all.kvd.test", ips[i])
 		n.Launch(t)
-		says(n, "leads only to this node")
+		says(n, "is not its own address")
 	}
 	dns.Set("all.kvd.test", ips...)
 	for _, n := range c.Nodes {
