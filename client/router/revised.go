@@ -50,10 +50,9 @@ func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv
 	return a, err
 }
 
-// importHalves sends a page of an import that exceeds the leader's memory budget as two pages. Only a
-// very large revision makes such a page, and it loses the order of its changes.
+// importHalves sends a page of an import that exceeds the leader's memory budget as two pages.
 func (r *Router) importHalves(ctx context.Context, k kv.Keyspace, p *kv.Import) (*kv.Response, *kv.Error) {
-	half := len(p.Changes) / 2
+	half := halfOf(p.Changes)
 	first := kv.Import{ID: p.ID, First: p.First, Changes: p.Changes[:half]}
 	if _, err := r.Revised(ctx, k, &kv.Revised{Import: &first}); err != nil {
 		return nil, err
@@ -61,6 +60,20 @@ func (r *Router) importHalves(ctx context.Context, k kv.Keyspace, p *kv.Import) 
 	rest := *p
 	rest.First, rest.Changes = false, p.Changes[half:]
 	return r.Revised(ctx, k, &kv.Revised{Import: &rest})
+}
+
+// halfOf returns the index at which to divide two or more changes. A revision loses the order of its
+// changes if it is divided, so that happens only if there is no other.
+func halfOf(changes []kv.Change) int {
+	half := len(changes) / 2
+	for distance := range half + 1 {
+		for _, i := range []int{half - distance, half + 1 + distance} {
+			if i > 0 && i < len(changes) && changes[i].ModRevision != changes[i-1].ModRevision {
+				return i
+			}
+		}
+	}
+	return half
 }
 
 // Versioned is a Backend that knows the cluster version. Writes get IDs only with such a Backend.

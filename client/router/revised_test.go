@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"log/slog"
+	"reflect"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -28,6 +29,43 @@ func TestRevised(t *testing.T) {
 			t.Errorf("an ordinary keyspace: %v", err)
 		}
 	})
+}
+
+// TestImportKeepsRevisionsThatFit sends a page that exceeds the memory budget. Only a revision that
+// exceeds it alone may be divided, because that reorders its changes.
+func TestImportKeepsRevisionsThatFit(t *testing.T) {
+	const budget = 6 // changes
+	for _, sizes := range [][]int{{2, 6}, {6, 2}, {3, 3, 3}, {1, 5, 1}, {5, 20, 3}} {
+		synctest.Test(t, func(t *testing.T) {
+			page := &kv.Import{First: true, Newest: 9}
+			for i, n := range sizes {
+				for range n {
+					x := kv.KeyValue{ModRevision: kv.Revision(i), Version: int64(len(page.Changes))}
+					page.Changes = append(page.Changes, kv.Change{KeyValue: x})
+				}
+			}
+			var got []kv.Change
+			l, r := newLone(t)
+			l.answer = func(q *kv.Request) (*kv.Response, *kv.Error) {
+				p := q.Revised.Import
+				if len(p.Changes) > budget {
+					return nil, &kv.Error{Kind: kv.Limit, What: kv.MemoryLimit}
+				}
+				if at := p.Changes[0].ModRevision; len(got) > 0 && got[len(got)-1].ModRevision == at && sizes[at] <= budget {
+					t.Errorf("%v: revision %d was divided", sizes, at)
+				}
+				first := len(got) == 0
+				got = append(got, p.Changes...)
+				if p.First != first || (p.Newest != 0) != (len(got) == len(page.Changes)) {
+					t.Errorf("%v: the page that ends at change %d has First %v and Newest %d", sizes, len(got), p.First, p.Newest)
+				}
+				return &kv.Response{Revised: &kv.RevisedAnswer{}}, nil
+			}
+			if _, err := r.Revised(t.Context(), revisioned, &kv.Revised{Import: page}); err != nil || !reflect.DeepEqual(got, page.Changes) {
+				t.Errorf("%v: imported %v, %v", sizes, got, err)
+			}
+		})
+	}
 }
 
 // TestRevisedWait: changes that are waited for may come later than any other answer.
