@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/internal/dial"
@@ -24,13 +26,40 @@ type life struct {
 	mu      sync.Mutex
 	process *lifecycle.Process
 	woken   chan struct{} // closed and replaced by machine.Wake
+	output  []func()      // what the running task has logged, and its failure, in order
+}
+
+// unlock releases mu, and then writes the task's output. A log whose reader has stalled thus blocks only
+// the tasks that log, and not the delivery of messages.
+func (l *life) unlock() {
+	output := l.output
+	l.output = nil
+	l.mu.Unlock()
+	for _, write := range output {
+		write()
+	}
+}
+
+// taskLog implements lifecycle.Logger. Its messages are written when the task releases life.mu.
+type taskLog struct {
+	life *life
+	to   hclog.Logger
+}
+
+func (l taskLog) Info(message string, fields ...any)  { l.add(l.to.Info, message, fields) }
+func (l taskLog) Warn(message string, fields ...any)  { l.add(l.to.Warn, message, fields) }
+func (l taskLog) Error(message string, fields ...any) { l.add(l.to.Error, message, fields) }
+
+func (l taskLog) add(write func(string, ...any), message string, fields []any) {
+	l.life.output = append(l.life.output, func() { write(message, fields...) })
 }
 
 // lifecycleConfig describes this process, which advertises the given address.
 func (h *Host) lifecycleConfig(address string) lifecycle.Config {
 	o := &h.options
 	c := lifecycle.Config{
-		Machine: machine{h}, Node: &nodeParts{host: h}, Addresses: h.addresses.book, Log: o.Log, RareLog: h.retryLog,
+		Machine: machine{h}, Node: &nodeParts{host: h}, Addresses: h.addresses.book,
+		Log: taskLog{&h.life, o.Log}, RareLog: taskLog{&h.life, h.retryLog},
 		Data: h.dir.Path(), Address: address, Join: o.joinList(), Locality: o.Locality,
 		ClusterID: o.ClusterID, RecoveredFrom: formerCluster(h.dir), VersionMax: o.ClusterVersionMax,
 		Fresh: h.dir.Fresh(), AssumeSelf: o.Network.AssumeSelf, EtcdMember: o.EtcdMember,
@@ -45,7 +74,7 @@ func (h *Host) lifecycleConfig(address string) lifecycle.Config {
 // decide calls methods of the process that do not wait.
 func (h *Host) decide(f func(*lifecycle.Process)) {
 	h.life.mu.Lock()
-	defer h.life.mu.Unlock()
+	defer h.life.unlock()
 	f(h.life.process)
 }
 
@@ -95,9 +124,13 @@ type machine struct{ host *Host }
 func (machine) Now() time.Duration                 { return cadence.Elapsed() }
 func (machine) RandomID() uint64                   { return datadir.RandomID() }
 func (machine) Confirmed(address string) bool      { return dial.Current(address) }
-func (m machine) Fail(err error)                   { m.host.fail(err) }
 func (m machine) Store() *Store                    { return m.host.dir.Current() }
 func (m machine) Witness(use func(*witness.State)) { m.host.dir.Witness.Use(use) }
+
+// Fail follows the task's earlier messages, because the process exits at once.
+func (m machine) Fail(err error) {
+	m.host.life.output = append(m.host.life.output, func() { m.host.fail(err) })
+}
 
 func (m machine) Wake() {
 	close(m.host.life.woken)

@@ -39,7 +39,7 @@ func (h *Host) openDataDir() (*datadir.Dir, error) {
 
 func (h *Host) addedAgain(dir *datadir.Dir) bool {
 	h.life.mu.Lock()
-	defer h.life.mu.Unlock()
+	defer h.life.unlock()
 	h.dir = dir
 	return lifecycle.AddedAgain(task{host: h, ctx: context.Background()}, h.lifecycleConfig(h.options.Network.Advertise))
 }

@@ -23,7 +23,7 @@ type task struct {
 
 // yield lets the other tasks run until the returned function is called.
 func (t task) yield() (resume func()) {
-	t.host.life.mu.Unlock()
+	t.host.life.unlock()
 	return t.host.life.mu.Lock
 }
 
@@ -53,7 +53,7 @@ func (t task) Parallel(tasks ...func(lifecycle.Task) bool) {
 	for _, run := range tasks {
 		group.Go(func() {
 			t.host.life.mu.Lock()
-			defer t.host.life.mu.Unlock()
+			defer t.host.life.unlock()
 			if run(task{host: t.host, ctx: ctx}) {
 				stopAll()
 			}
