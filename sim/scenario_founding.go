@@ -114,6 +114,12 @@ func foundByLists(x *site, founders, all []*machine) {
 func foundByOneName(x *site, _, all []*machine) {
 	x.note("one name for all nodes")
 	x.setJoin(all, sharedName)
+	if x.chance(0.3) {
+		x.note("own address beside the shared name")
+		for _, m := range all {
+			x.setJoin([]*machine{m}, sharedName, pick(x.World, m.info().Address, m.ip()+port))
+		}
+	}
 	late := pick(x.World, 0, 4*s)
 	for _, m := range all {
 		x.after(x.upTo(late), func() { x.names[sharedName] = append(x.names[sharedName], m.ip()) })
