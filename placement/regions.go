@@ -53,8 +53,9 @@ func (p *planner) suits(part *partition, n *Node) bool {
 	case n.SteadyFor < part.Patience && n.apart(from):
 		return false
 	}
+	measured := part.Load.Draws > 0 // otherwise the share of writes is a guess, which may only keep a leader
 	return !slices.ContainsFunc(part.voters, func(o *Node) bool {
-		return part.isNearer(o, n) && !p.waitsLess(part, n, o, clientGain)
+		return part.isNearer(o, n) && (!measured || !p.waitsLess(part, n, o, clientGain))
 	})
 }
 
