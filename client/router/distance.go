@@ -2,10 +2,12 @@ package router
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -18,10 +20,16 @@ type distances struct {
 // Distance returns the time to add to a timeout for each round trip, whether from the router to a node
 // or between two nodes. It is 0 if the router and the whole cluster are in one region.
 func Distance(r *Router) time.Duration {
-	longest := time.Duration(r.distances.within.Load())
+	nearest, farthest := kv.RoundTripMax, time.Duration(0)
 	for _, rt := range r.routes.Range {
-		longest = max(longest, time.Duration(rt.(*route).quickest.Load()))
+		if trip := time.Duration(rt.(*route).quickest.Load()); trip > 0 {
+			nearest, farthest = min(nearest, trip), max(farthest, trip)
+		}
 	}
+	// A route may have seen only one exchange, while its node was paused. The way through the nearest
+	// node bounds that figure.
+	within := time.Duration(r.distances.within.Load())
+	longest := max(within, min(farthest, nearest+within))
 	if longest < kv.RoundTripDistant {
 		return 0
 	}
@@ -46,7 +54,8 @@ func PreferLocalMap(ctx context.Context) context.Context {
 }
 
 // RecordedTime returns the state of cluster time from the nearest replica of the core, which needs no
-// leader. It returns nil if no node has it, as before release 0.6.0.
+// leader. It returns nil if no node has it, as before release 0.6.0. The router also learns the map of the
+// keyspace from that replica, so that a stale read need not ask the leader for it.
 func RecordedTime(ctx context.Context, r *Router, keyspace string) *kv.ClusterTime {
 	if source := r.distances.source.Load(); source != nil {
 		if t := r.recordedTimeAt(ctx, []string{*source}, keyspace); t != nil {
@@ -66,17 +75,37 @@ func RecordedTime(ctx context.Context, r *Router, keyspace string) *kv.ClusterTi
 func (r *Router) recordedTimeAt(ctx context.Context, addresses []string, keyspace string) *kv.ClusterTime {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var first atomic.Pointer[kv.ClusterTime]
+	r.mu.Lock()
+	q := r.session.Map.Ask(keyspace)
+	r.mu.Unlock()
+	q.Local, q.Time = true, true
+	var first atomic.Pointer[kv.Topology]
 	var asking sync.WaitGroup
 	for _, address := range addresses {
 		asking.Go(func() {
-			a, err := r.AskNode(ctx, address, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: keyspace, Local: true, Time: true}})
+			a, err := r.AskNode(ctx, address, &kv.AdminRequest{Topology: &q.TopologyQuery})
 			if err == nil && a.Topology != nil && a.Topology.Time != nil {
-				first.CompareAndSwap(nil, a.Topology.Time)
+				first.CompareAndSwap(nil, a.Topology)
 				cancel()
 			}
 		})
 	}
 	asking.Wait()
-	return first.Load()
+	t := first.Load()
+	if t == nil {
+		return nil
+	}
+	r.learnIfNewer(q, t)
+	return t.Time
+}
+
+// learnIfNewer applies a node's own map of a keyspace that the router does not know, or that has been
+// created again. Otherwise that map is probably older than the router's.
+func (r *Router) learnIfNewer(q session.Question, t *kv.Topology) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	known, _ := r.session.Map.Keyspace(q.Keyspace)
+	if slices.ContainsFunc(t.Keyspaces, func(k kv.Keyspace) bool { return k.Name == q.Keyspace && k.ID > known.ID }) {
+		r.session.LearnAnswer(q, t)
+	}
 }
