@@ -356,11 +356,11 @@ func sampleCommands() []command {
 		&recordContradiction{Node: 2, Why: "why"},
 		&setReplicas{Keyspace: 300, Replicas: 5}, withReplicas(&createKeyspace{Name: "a", Scheme: kv.SchemeHash}, 5),
 		&reserveMerge{Lower: 2, Upper: 300}, &decideMerge{Merged: 300, Term: 4, Requested: true}, &forgetMerge{mergeTarget{300}}, &keepBoundary{mergeTarget{2}},
+		&restrict{Restriction: kv.Restriction{User: "app", Requests: 1, Bytes: limitMax, Connections: 3, Protected: true}, Fields: restrictBytes},
 		&createInheriting{
 			createKeyspace: createKeyspace{Name: "a", Scheme: kv.SchemeRevisioned, Placement: [][]kv.NodeID{{1}}}, Replicas: 5,
 			Etcd: kv.KeyspaceEtcdAuth{TokenKey: kv.EtcdTokenKey{1}, Auth: kv.EtcdAuth{Enabled: true, Revision: 300}},
 		},
-		&restrict{Restriction: kv.Restriction{User: "app", Requests: 1, Bytes: limitMax, Connections: 3, Protected: true}, Fields: restrictBytes},
 	}
 }
 
@@ -409,6 +409,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x22\x20\x02\x03why", "\x28\x21\xac\x02\x05", "\x29\x22\x01a\x02\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00",
 		"\x23\x23\x02\xac\x02", "\x24\x24\xac\x02\x04\x01", "\x25\x25\xac\x02", "\x26\x26\x02",
 		"\x2a\x27\x02\x03app\x00\x01\x80\x80\x80\x80\x80\x80\x80\x02\x03\x01",
+		"\x32\x28\x01a\x03\x00\x01\x01\x01\x00\x05\x00\x01" + string(make([]byte, 31)) + "\x01\xac\x02\x00\x00",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

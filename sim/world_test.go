@@ -61,7 +61,7 @@ func quietWorld(f NetworkFaults) *World {
 	w := newWorld(c, Config{Seed: 1})
 	for i := range 3 {
 		m := newMachine(w, kv.NodeID(i+1))
-		m.process = &process{w: w, m: m}
+		m.process = &process{w: w, m: m, id: m.id}
 		m.process.pauses.paused = 1 << 60 // nothing leaves the inbox
 		m.process.loops = []*eventLoop{{p: m.process, inbox: make([][]input, m.process.from(3, 1)+1)}}
 		w.machines = append(w.machines, m)
