@@ -77,13 +77,17 @@ func (r *Router) Connect(ctx context.Context, keyspace string) *kv.Error {
 func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) *kv.Error {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
+	local := orAll && ctx.Value(localMapKey{}) != nil
+	if local {
+		defer r.allowDraw()
+	}
 	var last *kv.Error
 	for failures := 0; ; failures++ {
 		asked := keyspace
 		if orAll && failures%2 == 1 {
 			asked = ""
 		}
-		f, joined := r.refresher.start(refreshKey{keyspace: asked, local: orAll && ctx.Value(localMapKey{}) != nil})
+		f, joined := r.refresher.start(refreshKey{keyspace: asked, local: local})
 		select {
 		case <-f.done:
 		case <-ctx.Done():

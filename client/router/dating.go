@@ -99,6 +99,14 @@ func (r *Router) noteDrawn(x kv.Drawn, asked time.Time) {
 	r.dating.Learn(x, momentOf(asked), momentOf(time.Now()))
 }
 
+// allowDraw lets the next stale read wait for the oracle, if the estimate is too vague for it. A map that
+// was requested from the nearest node does not show that the oracle is out of reach.
+func (r *Router) allowDraw() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.dating.tried = time.Time{}
+}
+
 // dated returns the current estimate. r.mu must be held.
 func (r *Router) dated() session.Present {
 	observed := r.observed()

@@ -60,6 +60,23 @@ func TestBoundsAtANodeThatIsCutOff(t *testing.T) {
 	}
 }
 
+// The nearest node may be cut off and know no age, while the client reaches the oracle.
+func TestUndatedLocalMapDoesNotReplaceTheOracle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &cutOff{lone: lone{topology: whole}, since: time.Now().Add(-20 * time.Second), skew: time.Hour, undated: true}
+		r := New(Config{Local: n, Log: slog.New(slog.DiscardHandler)})
+		defer r.Close()
+		if err := r.refreshUntil(PreferLocalMap(t.Context()), "", true); err != nil {
+			t.Fatal(err)
+		}
+		now := kv.MakeTimestamp(time.Now().Add(n.skew).UnixMilli(), 0)
+		p := r.PresentFor(t.Context(), 3*time.Second, "", func(context.Context) (kv.Timestamp, *kv.Error) { return now, nil })
+		if at := p.NotBefore(3 * time.Second); !p.Dated || at != 0 && at <= n.Observed() {
+			t.Errorf("a bound of 3 s admits the state of 20 s ago: %+v", p)
+		}
+	})
+}
+
 // TestAllowanceForDriftStaysSmall reads after a long pause, which must not add to the staleness.
 func TestAllowanceForDriftStaysSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
