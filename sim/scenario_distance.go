@@ -80,13 +80,32 @@ func crashLeaders(terms kv.Term) func(*World) {
 // transferLeaders is a script that keeps moving all leaders. Each move must take one term.
 func transferLeaders(w *World) {
 	for at := 2 * s; w.now+at+5*s < w.phase.endOf; at += 6 * s {
+		w.after(at-100*ms, func() { // the successors miss appends, and need two round trips to catch up
+			for _, from := range w.machines {
+				for _, to := range w.machines {
+					if from != to {
+						w.net.link(from.id, to.id).cutBulk = w.now + 100*ms
+					}
+				}
+			}
+		})
 		w.after(at, func() {
 			w.expectLeaders(1, 4*s)
 			for _, id := range append([]kv.PartitionID{kv.SystemPartition}, w.traps.partitions...) {
-				w.transfer(id, w.anyMachine(false).id)
+				w.expectTransfer(id, w.anyMachine(false).id, 4*s)
 			}
 		})
 	}
+}
+
+// expectTransfer moves a leader to a node, and checks that the node leads after d.
+func (w *World) expectTransfer(id kv.PartitionID, to kv.NodeID, d ns) {
+	w.transfer(id, to)
+	w.after(d, func() {
+		if p, _ := w.leader(id); p != nil && p.m.id != to {
+			w.violate("transfers succeed", "", "node %d leads partition %d %d ms after its transfer to node %d", p.m.id, id, d/ms, to)
+		}
+	})
 }
 
 // expectValidations is a script that checks that leaders keep validating reads without locks. After a
