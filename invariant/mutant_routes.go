@@ -22,6 +22,7 @@ const (
 	CutOffLeads        Mutant = "CutOffLeads"        // a leader stays although another voter is better connected
 	ToTheCutOff        Mutant = "ToTheCutOff"        // a leader transfers to a voter that is less well connected
 	FlappingLeads      Mutant = "FlappingLeads"      // a node that keeps losing its peers is given leaderships
+	RestEndsAnyway     Mutant = "RestEndsAnyway"     // a node's rest ends although one of its links keeps failing
 	FailedTargetKept   Mutant = "FailedTargetKept"   // a repair keeps trying the node on which it has failed
 	HungKeepsReplicas  Mutant = "HungKeepsReplicas"  // the replicas on a disk that hangs are never replaced
 )

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -81,9 +82,10 @@ func (s *Set) compareReach(now kv.Instant) {
 		r.add(p.contact, 1)
 	}
 	s.noteIsolation(now)
-	r.outranked = false
-	for _, p := range s.support.pairs {
-		r.outranked = r.outranked || s.isBetterConnected(p)
+	was := r.outranked
+	r.outranked = slices.ContainsFunc(s.support.pairs, s.isBetterConnected)
+	if r.outranked && !was && now < s.health.restUntil {
+		s.health.rest(now) // its links keep failing, so it would lose new leaderships again (L119)
 	}
 	if !r.outranked || now < r.wakeAt {
 		return

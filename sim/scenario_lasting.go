@@ -18,7 +18,7 @@ func lastingScenarios() []*Scenario {
 	return []*Scenario{
 		lastingOn(3, "lasting", "faults of all kinds become permanent, and all work that has its majorities must progress"),
 		five, bare, seven, lastingStopped(), lastingFlapping(), lastingRefused(),
-		lastingCutOff(), lastingCable(), lastingSpares(), lastingMove(), liveHungLeader(), routedLeases(), routedUpgrade(),
+		lastingCutOff(), lastingCable(), lastingUnsteady(), lastingSpares(), lastingMove(), liveHungLeader(), routedLeases(), routedUpgrade(),
 	}
 }
 
@@ -125,6 +125,18 @@ func lastingCutOff() *Scenario {
 	return c
 }
 
+// lastingUnsteady has two nodes that are worse connected than the third for only moments at a time (L119).
+func lastingUnsteady() *Scenario {
+	c := lastingScripted(3, "lasting-unsteady", "a link without a relay keeps failing for seconds, and leaders must stay away from it")
+	c.Lasting.script = func(d *damage) {
+		a, b := d.w.pair()
+		d.links[a][b], d.rhythm = linkFlaps, flapping{down: 2500 * ms, up: 2 * s}
+		d.noTunnels[1+2+3-a-b] = true
+		d.healthy = without([]kv.NodeID{1, 2, 3}, b)
+	}
+	return c
+}
+
 // lastingCable has a node that is never gone for long enough to be suspected (L119).
 func lastingCable() *Scenario {
 	c := lastingScripted(3, "lasting-cable", "all links of a node keep failing for a second, and it must not attract leaders")
@@ -198,6 +210,7 @@ func lastingMutants() []MutantCase {
 		{Mutant: invariant.CutOffLeads, Scenarios: []string{"lasting-cutoff"}, Seeds: 5},
 		{Mutant: invariant.ToTheCutOff, Scenarios: []string{"lasting-cutoff"}, Seeds: 10},
 		{Mutant: invariant.FlappingLeads, Scenarios: []string{"lasting-cable"}, Seeds: 5},
+		{Mutant: invariant.RestEndsAnyway, Scenarios: []string{"lasting-unsteady"}, Seeds: 40},
 		{Mutant: invariant.FailedTargetKept, Scenarios: []string{"lasting-spares"}, Seeds: 10},
 		{Mutant: invariant.HungKeepsReplicas, Scenarios: []string{"lasting-spares"}, Seeds: 10},
 	}
