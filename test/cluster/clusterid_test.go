@@ -37,7 +37,7 @@ func TestEmptyFoundersKeepToTheirCluster(t *testing.T) {
 		n.Launch(t)
 	}
 	for i, n := range founders {
-		awaitReason(t, n, "waiting for a node of cluster "+before.ClusterID)
+		awaitReason(t, n, before.ClusterID+") in --join, because --cluster-id forbids founding")
 		awaitReason(t, n, founders[(i+1)%3].Address+" is empty")
 		awaitReason(t, n, founders[(i+2)%3].Address+" is empty")
 		if !strings.Contains(n.Log(), "--cluster-id forbids founding") {
