@@ -35,7 +35,6 @@ type operator struct {
 	split     *splitStep
 	cause     placement.Cause
 	coolsDown bool // with moveTo: start leaderCooldown after the move
-	crosses   bool // with moveTo: the move counts toward the partition's patience
 	learner   bool // with add: the new replica gets no vote
 	planned   bool // started by the planner, not by an administrator
 	reason    string
@@ -281,9 +280,6 @@ func (ops *operators) complete(o *operator) {
 	}
 	if !o.planned {
 		ps.pinnedUntil = ops.env.now + manualMovePin
-	}
-	if o.crosses {
-		ps.place.crossings.add(ops.env.now)
 	}
 	if o.coolsDown {
 		ps.place.cooldownUntil = ops.env.now + leaderCooldown

@@ -347,9 +347,8 @@ func (pl *plans) startStep(x *placement.Operator) {
 	case placement.MoveLeader:
 		o.moveTo = x.Node
 		o.coolsDown = x.Work > 0 && x.Cause != placement.ForDrain && x.Cause != placement.ForRegion
-		o.crosses = x.Crosses
-		if o.crosses && x.Partition == kv.SystemPartition {
-			pl.handovers.add(pl.env.now) // this leader will not see the move complete
+		if x.Crosses {
+			pl.countCrossing(x.Partition)
 		}
 		pl.nodes.addWorkMove(x)
 	case placement.Split:

@@ -43,6 +43,16 @@ func (c crossings) patience(now kv.Instant) time.Duration {
 	return wait
 }
 
+// countCrossing counts a move when it starts. This leader never sees its own handover complete, nor a
+// move whose target fails before its next report.
+func (pl *plans) countCrossing(p kv.PartitionID) {
+	if p == kv.SystemPartition {
+		pl.handovers.add(pl.env.now)
+	} else {
+		pl.partitions.edit(p).place.crossings.add(pl.env.now)
+	}
+}
+
 // presence tracks the interruptions of a node that are too short to make it suspected, but long
 // enough to cost it its leaderships. Its times are on the clock leaderEnv.listened.
 type presence struct {
