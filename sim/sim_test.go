@@ -127,6 +127,7 @@ var smoke = []struct {
 	{"refusals-parallel", []uint64{1}, 2 * time.Second, 0},
 	{"regions-stopping", []uint64{1}, 0, 0},
 	{"regions-near", []uint64{2}, 0, 0},
+	{"regions-flapping", []uint64{8510000325}, 0, 0}, // A new leader fails before its next report (Z18).
 }
 
 // TestSeedsTwice checks that each seed passes, and that a second run is identical. Most seeds
