@@ -12,8 +12,20 @@ func operateForeign(x *site) {
 	}
 	pick(x.World, cases...)(x, ours, theirs)
 	x.awaitHealthy(theirs)
-	x.verify(theirs)
-	x.verify(ours)
+	x.verify(x.withJoined(theirs))
+	x.verify(x.withJoined(ours))
+}
+
+// withJoined returns a cluster's founders and the machines that have joined it, which may lead by now.
+func (x *site) withJoined(founders []*machine) []*machine {
+	all := slices.Clone(founders)
+	for _, m := range x.machines {
+		d := m.service.dir
+		if d != nil && d.store.Cluster == founders[0].service.dir.store.Cluster && !slices.Contains(all, m) {
+			all = append(all, m)
+		}
+	}
+	return all
 }
 
 // mountForeign starts one of our machines on a directory of the other cluster, and then corrects that.
