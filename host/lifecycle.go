@@ -26,7 +26,7 @@ type life struct {
 	mu      sync.Mutex
 	process *lifecycle.Process
 	woken   chan struct{} // closed and replaced by machine.Wake
-	output  []func()      // what the running task has logged, and its failure, in order
+	output  []func()      // log and Fail calls of the running task, made once mu is released
 }
 
 // unlock releases mu, and then writes the task's output. A log whose reader has stalled thus blocks only

@@ -43,7 +43,7 @@ type Process struct {
 	continuity continuity
 	foreigners foreigners
 
-	waits    string // what the start is waiting for
+	waits    string // the reason why the node has not started; see Waits
 	progress throttle
 }
 
