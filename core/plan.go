@@ -234,10 +234,10 @@ func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partiti
 		Paused:     t.now < ps.failure.until,
 		Pinned:     t.now < ps.pinnedUntil,
 		Kept:       t.keepsLeader(k, ps),
-		Patience:   ps.place.crossings.patience(t.now),
+		HoldDown:   ps.place.crossings.holdDown(t.now),
 	}
 	if d.Partition == kv.SystemPartition {
-		p.Patience = max(placement.PatienceOfCore, t.handovers.patience(t.now))
+		p.HoldDown = max(placement.SystemHoldDownMin, t.handovers.holdDown(t.now))
 		p.Load.Rests = t.now < t.handoverAt
 	}
 	if led {

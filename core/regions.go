@@ -12,8 +12,8 @@ import (
 // further move waits twice as long.
 
 const (
-	patienceFirst        = 10 * time.Second
-	patienceDoublingsMax = 7
+	holdDownFirst        = 10 * time.Second
+	holdDownDoublingsMax = 7
 	// crossingTTL is the time in which one move is forgotten.
 	crossingTTL = kv.Instant(10 * time.Minute)
 )
@@ -29,14 +29,14 @@ func (c crossings) recent(now kv.Instant) int {
 }
 
 func (c *crossings) add(now kv.Instant) {
-	c.count = min(c.recent(now)+1, patienceDoublingsMax)
+	c.count = min(c.recent(now)+1, holdDownDoublingsMax)
 	c.last = now
 }
 
-// patience returns how long the target of the next move must have been steady. The move also waits
+// holdDown returns how long the target of the next move must have been steady. The move also waits
 // that long after the last one, because a leader can also leave a steady node.
-func (c crossings) patience(now kv.Instant) time.Duration {
-	wait := patienceFirst << c.recent(now)
+func (c crossings) holdDown(now kv.Instant) time.Duration {
+	wait := holdDownFirst << c.recent(now)
 	if c.count > 0 && now < c.last.Add(wait) {
 		return math.MaxInt64
 	}

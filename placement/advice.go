@@ -84,7 +84,7 @@ func (part *partition) obstacle(to *Node) string {
 		return fmt.Sprintf("the leader moves when node %d has recovered from its slow disk or network", to.Node)
 	case slices.Contains(part.Unready, to.Node):
 		return fmt.Sprintf("node %d has failed to take over; see kvcli events for the cause", to.Node)
-	case part.Patience > PatienceOfCore:
+	case part.HoldDown > SystemHoldDownMin:
 		return fmt.Sprintf("the leader has not stayed after earlier moves, so the next one waits: "+
 			"check that node %d keeps running, and that all nodes have the same --prefer-leaders", to.Node)
 	}

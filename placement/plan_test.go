@@ -22,7 +22,7 @@ import (
 //	prefer PREFIXES
 //
 // A node may also have lasting, capacity=N and steady=DURATION, and a partition kept, work=N and
-// patience=DURATION.
+// holddown=DURATION.
 //
 // It is asked by
 //
@@ -223,8 +223,8 @@ func parsePartition(t *testing.T, f []string) Partition {
 			p.Load.LeaderWork = int64(number(t, value))
 		case "kept":
 			p.Kept = true
-		case "patience":
-			p.Patience = duration(t, value)
+		case "holddown":
+			p.HoldDown = duration(t, value)
 		case "rests":
 			p.Load.Rests = true
 		case "damaged":

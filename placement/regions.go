@@ -50,7 +50,7 @@ func (p *planner) suits(part *partition, n *Node) bool {
 		return false
 	case part.distance(n) == unmeasured && part.distance(from) != unmeasured:
 		return false
-	case n.SteadyFor < part.Patience && n.apart(from):
+	case n.SteadyFor < part.HoldDown && n.apart(from):
 		return false
 	}
 	measured := part.Load.Draws > 0 // otherwise the share of writes is a guess, which may only keep a leader
@@ -100,7 +100,7 @@ func (p *planner) returnLeaders() {
 // returnTarget returns the best steady voter that outranks the leader, or nil if there is none.
 func (p *planner) returnTarget(part *partition) (best *Node) {
 	for _, n := range part.voters {
-		if !part.readyToLead(n) || n.Unsteady || n.SteadyFor < part.Patience || !p.outranks(part, n) {
+		if !part.readyToLead(n) || n.Unsteady || n.SteadyFor < part.HoldDown || !p.outranks(part, n) {
 			continue
 		}
 		if best == nil || cmp.Or(part.compareStanding(n, best), part.compareTimestamps(n, best), fewerLeaders(n, best)) < 0 {

@@ -91,14 +91,14 @@ type Partition struct {
 	Failed     []kv.NodeID    // nodes on which a new replica has failed since the last one succeeded
 	Load       PartitionLoad
 	Kept       bool // etcd's MoveLeader chose the leader, so it does not move to even out counts
-	// Patience is how long a voter in another region must have been steady before the leader moves
+	// HoldDown is how long a voter in another region must have been steady before the leader moves
 	// there (rule Z18). Drains ignore it.
-	Patience time.Duration
+	HoldDown time.Duration
 }
 
-// PatienceOfCore is the least patience of the system partition. All writes wait while its leader
-// moves, and an administrator may have just put that leader where it is.
-const PatienceOfCore = time.Minute
+// SystemHoldDownMin is the shortest hold-down time of the system partition. All writes wait while its
+// leader moves, and an administrator may have just put that leader where it is.
+const SystemHoldDownMin = time.Minute
 
 // OperatorKind is the action of an operator.
 type OperatorKind uint8
@@ -156,7 +156,7 @@ type Operator struct {
 	Old       kv.NodeID // ReplaceReplica: node that loses its replica; MoveLeader: current leader
 	Cause     Cause
 	Work      int    // MoveLeader: CPU load that moves, in thousandths; 0 if idle
-	Crosses   bool   // MoveLeader: an optional move between regions, which raises the partition's patience
+	Crosses   bool   // MoveLeader: an optional move between regions, which raises the partition's hold-down time
 	Reason    string // human-readable explanation
 }
 
