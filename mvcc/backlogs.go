@@ -79,11 +79,14 @@ func (c *backlogCache) find(s kv.Span, after kv.Timestamp) *backlog {
 func (c *backlogCache) use(s kv.Span, after, at kv.Timestamp, seen uint64) (b *backlog, state backlog) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if b = c.find(s, after); b == nil || b.batch > seen {
+	b = c.find(s, after)
+	if b == nil || b.batch > seen {
 		return nil, state
 	}
-	if b.idle = 0; b.listed && at >= b.listedTo && after > b.after {
-		b.listed, b.versions = false, nil
+	b.idle = 0
+	if b.listed && at >= b.listedTo && after > b.after {
+		b.listed = false
+		b.versions = nil
 		c.resize(b, 0)
 	}
 	if !b.listed {
@@ -91,7 +94,8 @@ func (c *backlogCache) use(s kv.Span, after, at kv.Timestamp, seen uint64) (b *b
 		if c.bytes+share > c.bytesMax {
 			return nil, state
 		}
-		b.after, b.batch = after, changing
+		b.after = after
+		b.batch = changing
 		c.resize(b, share)
 	}
 	return b, *b
@@ -120,7 +124,9 @@ func (c *backlogCache) publish(b *backlog, listing *backlog) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if slices.Contains(c.all, b) {
-		b.listed, b.versions, b.listedTo = true, listing.versions, listing.listedTo
+		b.listed = true
+		b.versions = listing.versions
+		b.listedTo = listing.listedTo
 		b.batch = c.batch // an older view may have versions that GC had deleted from the listing's view
 		c.resize(b, listing.bytes)
 	}
@@ -129,7 +135,8 @@ func (c *backlogCache) publish(b *backlog, listing *backlog) {
 func (c *backlogCache) resize(b *backlog, bytes int) {
 	b.release()
 	c.bytes += bytes - b.bytes
-	b.bytes, b.release = bytes, c.reserve(bytes)
+	b.bytes = bytes
+	b.release = c.reserve(bytes)
 }
 
 func (c *backlogCache) remove(which func(*backlog) bool) {
@@ -164,7 +171,8 @@ func (c *backlogCache) age() {
 func (c *backlogCache) begin(n uint64, newest kv.Timestamp) (tracked kv.Timestamp) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.batch, c.newest = n, newest
+	c.batch = n
+	c.newest = newest
 	for _, b := range c.all {
 		tracked = max(tracked, b.upTo)
 	}

@@ -62,7 +62,8 @@ func (e *Engine) NewBatchOf(bytes int) *Batch {
 func (e *Engine) newBatch(p *pebble.Batch) *Batch {
 	b := &Batch{e: e, b: p}
 	if invariant.Expensive {
-		b.written, b.outcomes = make(map[string]Version), make(map[kv.TxID]kv.Timestamp)
+		b.written = make(map[string]Version)
+		b.outcomes = make(map[kv.TxID]kv.Timestamp)
 		b.holders = make(map[string]kv.TxID)
 	}
 	return b
@@ -78,7 +79,8 @@ func (b *Batch) Empty() bool {
 
 // TakeTally returns the versions that were written to the batch since the last call.
 func (b *Batch) TakeTally() (t Tally) {
-	t, b.tally = b.tally, Tally{}
+	t = b.tally
+	b.tally = Tally{}
 	return t
 }
 
@@ -428,7 +430,9 @@ func (b *Batch) set(key, value []byte) error {
 func (b *Batch) Discard() {
 	_ = b.b.Close() // Close only releases memory
 	b.b = nil
-	b.locks, b.records, b.rows = pendingRows{}, pendingRows{}, pendingRows{}
+	b.locks = pendingRows{}
+	b.records = pendingRows{}
+	b.rows = pendingRows{}
 }
 
 // Commit makes the batch visible and releases it. The writes are not durable until the next flush;

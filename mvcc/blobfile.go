@@ -71,10 +71,13 @@ func (f *blobFile) Write(p []byte) (n int, err error) {
 	if len(p) >= blobTailBytes {
 		end += blobTailBytes
 	}
-	for err = f.reserve(end); n < len(p) && err == nil; {
+	err = f.reserve(end)
+	for n < len(p) && err == nil {
 		m := min(len(p)-n, blobPieceBytes-len(f.buffer))
 		f.buffer = append(f.buffer, p[n:n+m]...)
-		if n, f.size = n+m, f.size+int64(m); len(f.buffer) == blobPieceBytes {
+		n += m
+		f.size += int64(m)
+		if len(f.buffer) == blobPieceBytes {
 			err = f.flush()
 		}
 	}
@@ -88,7 +91,8 @@ func (f *blobFile) flush() error {
 	f.buffer = f.buffer[:0]
 	if f.direct && len(rest) == blobPieceBytes {
 		n, err := f.writeDirect(rest)
-		if rest = rest[n:]; err != nil || len(rest) == 0 {
+		rest = rest[n:]
+		if err != nil || len(rest) == 0 {
 			return err
 		}
 		f.direct = false

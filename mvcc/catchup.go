@@ -70,7 +70,8 @@ func (c *changeScan) findBehind(s kv.Span) error {
 	if err := c.find(); err != nil {
 		return err
 	}
-	if c.drop(); c.looked > scannedPerLookup*(len(c.found)+1) {
+	c.drop()
+	if c.looked > scannedPerLookup*(len(c.found)+1) {
 		cache.announce(s, from, asked, c.looked)
 	}
 	return nil
@@ -92,7 +93,8 @@ func (c *changeScan) list(b *backlog) error {
 	if bytesMax < 3*c.bytes { // the part that is kept might not fill a page
 		copiedMax = 0
 	}
-	b.bytes, b.listedTo = 0, b.upTo
+	b.bytes = 0
+	b.listedTo = b.upTo
 	for ok, looked := it.First(), 1; ok; ok, looked = it.Next(), looked+1 {
 		if looked%yieldEvery == 0 && c.r.yield != nil {
 			c.r.yield()
@@ -112,7 +114,8 @@ func (c *changeScan) list(b *backlog) error {
 			}
 		}
 		v := backlogVersion{ts, slices.Concat(k, stored), int32(len(k)), int32(len(k) + value.Len())}
-		b.versions, b.bytes = append(b.versions, v), b.bytes+v.memory()
+		b.versions = append(b.versions, v)
+		b.bytes += v.memory()
 		for b.bytes > bytesMax { // give up the newest third
 			slices.SortFunc(b.versions, byTime)
 			b.listedTo = b.versions[len(b.versions)*2/3].ts - 1
@@ -137,25 +140,30 @@ func (b *backlog) between(after, upTo kv.Timestamp) []backlogVersion {
 
 // takeBacklog keeps the oldest of the versions from a backlog, until the page is full.
 func (c *changeScan) takeBacklog(rest []backlogVersion) error {
-	for lookups := 0; len(rest) > 0 && rest[0].ts <= c.upTo; c.drop() {
+	lookups := 0
+	for len(rest) > 0 && rest[0].ts <= c.upTo {
 		var named []backlogVersion
 		room := max(c.bytes-c.size, c.size-c.bytes)
 		for ; len(rest) > 0 && rest[0].ts <= c.upTo && room >= 0; rest = rest[1:] {
 			v := &rest[0]
-			if room -= int(v.size) + c.overhead; v.copied() {
+			room -= int(v.size) + c.overhead
+			if v.copied() {
 				if _, err := c.keepStored(v.key(), v.ts, v.data[v.keyBytes:]); err != nil {
 					return err
 				}
 				continue
 			}
 			named = append(named, *v)
-			if lookups++; lookups == pageLookupsMax && v.ts < c.upTo {
-				c.upTo, c.dropped = v.ts, true
+			lookups++
+			if lookups == pageLookupsMax && v.ts < c.upTo {
+				c.upTo = v.ts
+				c.dropped = true
 			}
 		}
 		if err := c.lookUpNamed(named); err != nil {
 			return err
 		}
+		c.drop()
 	}
 	return nil
 }
@@ -178,8 +186,11 @@ func (c *changeScan) lookUpNamed(all []backlogVersion) error {
 			c.r.yield()
 		}
 		ek = appendDataKey(ek[:0], v.key(), v.ts)
-		if v.ts <= c.upTo && it.SeekGE(ek) && compareKeys(it.Key(), ek) == 0 {
-			_, err = c.keep(it, v.key(), v.ts)
+		if v.ts <= c.upTo {
+			found := it.SeekGE(ek)
+			if found && compareKeys(it.Key(), ek) == 0 {
+				_, err = c.keep(it, v.key(), v.ts)
+			}
 		}
 		if err = cmp.Or(err, wrapError("reading changes", it.Error())); err != nil {
 			return err

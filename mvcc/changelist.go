@@ -57,10 +57,13 @@ func (w *changeListWriter) add(b *Batch, k kv.Key, ts kv.Timestamp, stored []byt
 			}
 		}
 		if len(w.value) == 0 {
-			w.keyspace, w.after = k.Keyspace(), ts-1
+			w.keyspace = k.Keyspace()
+			w.after = ts - 1
 			w.value = binary.BigEndian.AppendUint64(w.value, uint64(w.after))
 		}
-		w.last, w.lastAt, w.unlisted = ts, len(w.value), false
+		w.last = ts
+		w.lastAt = len(w.value)
+		w.unlisted = false
 	}
 	if w.unlisted {
 		return nil
@@ -72,16 +75,19 @@ func (w *changeListWriter) add(b *Batch, k kv.Key, ts kv.Timestamp, stored []byt
 	if len(w.value) <= changeListBytesMax {
 		return nil
 	}
-	w.value, w.last = w.value[:w.lastAt], ts-1
+	w.value = w.value[:w.lastAt]
+	w.last = ts - 1
 	err := w.finish(b)
-	w.last, w.unlisted = ts, true
+	w.last = ts
+	w.unlisted = true
 	return err
 }
 
 // finish writes the current list, if there is one.
 func (w *changeListWriter) finish(b *Batch) error {
 	value := w.value
-	if w.value = value[:0]; len(value) == 0 || w.last == w.after {
+	w.value = value[:0]
+	if len(value) == 0 || w.last == w.after {
 		return nil
 	}
 	var key [changeListKeyBytes]byte
@@ -96,7 +102,8 @@ type changeList struct {
 
 func decodeChangeList(ek, value []byte) (changeList, error) {
 	l := changeList{entries: codec.NewReader(value)}
-	if l.after = kv.Timestamp(l.entries.Uint64()); len(ek) == changeListKeyBytes {
+	l.after = kv.Timestamp(l.entries.Uint64())
+	if len(ek) == changeListKeyBytes {
 		l.last = kv.Timestamp(binary.BigEndian.Uint64(ek[1+kv.KeyspacePrefixBytes:]))
 	}
 	if l.entries.Failed() || l.after >= l.last {
@@ -167,7 +174,8 @@ func (c *changeScan) findListed(s kv.Span) error {
 				return err
 			}
 			trial := *c
-			trial.found, trial.lookedMax = append([]foundVersion(nil), c.found...), c.looked+allowed/listedPerScanned
+			trial.found = append([]foundVersion(nil), c.found...)
+			trial.lookedMax = c.looked + allowed/listedPerScanned
 			if err := trial.find(); err != nil || trial.looked <= trial.lookedMax {
 				*c = trial
 				return err
@@ -233,7 +241,8 @@ func (x *listedScan) takeList(lists *pebble.Iterator, upTo kv.Timestamp) error {
 	if err := l.each(x.take); err != nil {
 		return err
 	}
-	if x.listed = l.last; len(x.pending)+x.copied < x.batch {
+	x.listed = l.last
+	if len(x.pending)+x.copied < x.batch {
 		return nil
 	}
 	return x.lookUp()
@@ -241,10 +250,12 @@ func (x *listedScan) takeList(lists *pebble.Iterator, upTo kv.Timestamp) error {
 
 func (x *listedScan) take(ts kv.Timestamp, key, stored []byte) error {
 	c := x.c
-	if x.passed++; x.passed%yieldEvery == 0 && c.r.yield != nil {
+	x.passed++
+	if x.passed%yieldEvery == 0 && c.r.yield != nil {
 		c.r.yield()
 	}
-	if x.key = append(x.key[:kv.KeyspacePrefixBytes], key...); ts <= c.after || ts > c.upTo || !x.span.Contains(x.key) {
+	x.key = append(x.key[:kv.KeyspacePrefixBytes], key...)
+	if ts <= c.after || ts > c.upTo || !x.span.Contains(x.key) {
 		return nil
 	}
 	if len(stored) == 0 {
@@ -277,7 +288,10 @@ func (x *listedScan) lookUp() error {
 			return err
 		}
 	}
-	if x.pending, x.copied, c.after = x.pending[:0], 0, x.listed; c.size > max(c.kept, c.bytes) {
+	x.pending = x.pending[:0]
+	x.copied = 0
+	c.after = x.listed
+	if c.size > max(c.kept, c.bytes) {
 		c.drop()
 	}
 	if c.size > 0 {

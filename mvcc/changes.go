@@ -147,7 +147,8 @@ func (c *changeScan) find() error {
 		if err != nil {
 			return err
 		}
-		if c.looked++; c.looked%yieldEvery == 0 && c.r.yield != nil {
+		c.looked++
+		if c.looked%yieldEvery == 0 && c.r.yield != nil {
 			c.r.yield()
 		}
 		switch {
@@ -176,7 +177,8 @@ func (c *changeScan) open(at []byte) error {
 	if c.it != nil {
 		_ = c.it.Close() // the iterator was valid, so it has no error
 	}
-	c.it, c.passes = it, c.upTo
+	c.it = it
+	c.passes = c.upTo
 	c.it.SeekGE(at)
 	return nil
 }
@@ -233,20 +235,23 @@ func (c *changeScan) keepStored(k kv.Key, ts kv.Timestamp, stored []byte) (bool,
 	}
 	x := foundVersion{Changed: Changed{Version: v}, size: len(k) + len(v.Value)}
 	both := append(append(make([]byte, 0, x.size), k...), v.Value...)
-	if x.Key = both[:len(k):len(k)]; !v.Tombstone {
+	x.Key = both[:len(k):len(k)]
+	if !v.Tombstone {
 		x.Value = both[len(k):]
 	}
 	return c.add(x, ts), nil
 }
 
 func (c *changeScan) add(x foundVersion, ts kv.Timestamp) (dropped bool) {
-	x.Timestamp, x.size = ts, x.size+c.overhead
+	x.Timestamp = ts
+	x.size += c.overhead
 	if c.piece && c.size > 0 && c.size+x.size > c.bytes {
 		c.resume = x.Key
 		return false
 	}
 	c.found = append(c.found, x)
-	if c.size += x.size; c.size <= max(c.kept, c.bytes)+c.bytes {
+	c.size += x.size
+	if c.size <= max(c.kept, c.bytes)+c.bytes {
 		return false
 	}
 	c.drop()
@@ -268,11 +273,13 @@ func (c *changeScan) drop() {
 			sum += c.sizes[next].size
 		}
 		if sum > c.bytes && (i > 0 || c.strict && next > 1) {
-			c.dropped, c.upTo = true, c.sizes[i].ts-1
+			c.dropped = true
+			c.upTo = c.sizes[i].ts - 1
 			c.found = slices.DeleteFunc(c.found, func(x foundVersion) bool { return x.Timestamp > c.upTo })
 			break
 		}
-		i, c.size = next, sum
+		i = next
+		c.size = sum
 	}
 	c.kept = c.size
 }
@@ -291,7 +298,9 @@ func (c *changeScan) fetch() error {
 		if !ok || v.Timestamp != x.Timestamp {
 			return kv.Errorf(kv.Corruption, "the version of key %x at %d disappeared during a read; replace this replica", x.Key, x.Timestamp)
 		}
-		x.Version, x.size, x.later = v, len(x.Key)+len(v.Value)+c.overhead, false
+		x.Version = v
+		x.size = len(x.Key) + len(v.Value) + c.overhead
+		x.later = false
 	}
 	return nil
 }

@@ -94,7 +94,9 @@ func (t *snapshotTotals) append(dst []byte) []byte {
 
 func decodeTotals(b []byte) (t snapshotTotals, err error) {
 	c := codec.NewReader(b)
-	t.entries, t.bytes, t.sums = c.Uint64(), c.Uint64(), c.Uint32()
+	t.entries = c.Uint64()
+	t.bytes = c.Uint64()
+	t.sums = c.Uint32()
 	return t, decoded(&c, "the snapshot trailer")
 }
 
@@ -121,7 +123,8 @@ func decodeSnapshotHeader(b []byte) (a SnapshotArgs, s ReplicaState, err error) 
 	a.Span.Start = c.BytesCopy()
 	a.Span.End = c.BytesCopy()
 	a.SystemPrefix = string(c.Bytes())
-	s.Applied, s.AppliedTerm = kv.LogIndex(c.Uint64()), kv.Term(c.Uint64())
+	s.Applied = kv.LogIndex(c.Uint64())
+	s.AppliedTerm = kv.Term(c.Uint64())
 	s.Counters = readCounters(&c)
 	if c.Failed() {
 		return a, s, decoded(&c, "the snapshot header")

@@ -136,12 +136,15 @@ func (c *countCache) put(s kv.Span, ts kv.Timestamp, n cachedCount, seen uint64)
 		delete(c.counts, c.order[0])
 		c.order = slices.Delete(c.order, 0, 1)
 	}
-	c.order, c.counts[at] = append(c.order, at), n
+	c.order = append(c.order, at)
+	c.counts[at] = n
 }
 
 // forget empties the cache. It must be called before batch n becomes visible.
 func (c *countCache) forget(n uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.replaced, c.counts, c.order = n, nil, nil
+	c.replaced = n
+	c.counts = nil
+	c.order = nil
 }

@@ -65,7 +65,8 @@ func (d *deadRuns) cut(s kv.Span, reverse bool, seen uint64, ts kv.Timestamp) (n
 	defer d.mu.Unlock()
 	i, step := d.after(s.Start), 1
 	if reverse {
-		i, step = sort.Search(len(d.runs), func(i int) bool { return len(s.End) > 0 && bytes.Compare(d.runs[i].span.Start, s.End) >= 0 })-1, -1
+		i = sort.Search(len(d.runs), func(i int) bool { return len(s.End) > 0 && bytes.Compare(d.runs[i].span.Start, s.End) >= 0 }) - 1
+		step = -1
 	}
 	for ; !s.IsEmpty() && i >= 0 && i < len(d.runs) && d.runs[i].span.Overlaps(s); i += step {
 		if x := &d.runs[i]; x.batch <= seen && x.newest <= ts {
@@ -107,7 +108,8 @@ func (d *deadRuns) write(k kv.Key) {
 		lower := d.remove(i)
 		lower.keys /= 2
 		upper := lower
-		lower.span.End, upper.span.Start = slices.Clone(k), k.Next()
+		lower.span.End = slices.Clone(k)
+		upper.span.Start = k.Next()
 		d.insert(lower)
 		d.insert(upper)
 	}
@@ -115,7 +117,8 @@ func (d *deadRuns) write(k kv.Key) {
 
 func (d *deadRuns) remove(i int) deadRun {
 	x := d.runs[i]
-	d.runs, d.bytes = slices.Delete(d.runs, i, i+1), d.bytes-x.size()
+	d.runs = slices.Delete(d.runs, i, i+1)
+	d.bytes -= x.size()
 	return x
 }
 
@@ -125,7 +128,8 @@ func (d *deadRuns) insert(x deadRun) {
 	if x.span.IsEmpty() || x.keys < d.keysMin {
 		return
 	}
-	d.runs, d.bytes = slices.Insert(d.runs, d.after(x.span.Start), x), d.bytes+x.size()
+	d.runs = slices.Insert(d.runs, d.after(x.span.Start), x)
+	d.bytes += x.size()
 	for d.bytes > deadRunsBytesMax {
 		shortest := slices.MinFunc(d.runs, func(a, b deadRun) int { return cmp.Compare(a.keys, b.keys) })
 		d.remove(d.after(shortest.span.Start))
@@ -136,7 +140,10 @@ func (d *deadRuns) insert(x deadRun) {
 func (d *deadRuns) clear(n uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.runs, d.claims, d.bytes, d.written = nil, nil, 0, n
+	d.runs = nil
+	d.claims = nil
+	d.bytes = 0
+	d.written = n
 }
 
 // claim starts tracking writes to s for a scan that has found a run of tombstones there. seen is
@@ -163,7 +170,8 @@ func (d *deadRuns) settle(c *claim, x deadRun) {
 		return
 	}
 	d.claims = slices.Delete(d.claims, at, at+1)
-	if x.span = c.span.Clamp(x.span); x.span.IsEmpty() {
+	x.span = c.span.Clamp(x.span)
+	if x.span.IsEmpty() {
 		return
 	}
 	i := d.after(x.span.Start)
@@ -216,8 +224,11 @@ func (s *runDetector) dead(k kv.Key, ts kv.Timestamp) {
 	case s.broken:
 		s.run.span.Start = slices.Clone(k)
 	}
-	s.broken, s.run.newest, s.last = false, max(s.run.newest, ts), append(s.last[:0], k...)
-	if s.run.keys++; s.run.keys == s.runs.keysMin {
+	s.broken = false
+	s.run.newest = max(s.run.newest, ts)
+	s.last = append(s.last[:0], k...)
+	s.run.keys++
+	if s.run.keys == s.runs.keysMin {
 		s.runs.lookups.misses.Add(1)
 		s.claim = s.runs.claim(s.run.span, s.reverse, s.run.batch)
 	}
@@ -236,5 +247,7 @@ func (s *runDetector) stop() {
 		s.runs.settle(s.claim, x)
 		s.claim = nil
 	}
-	s.broken, s.run.keys, s.run.newest = true, 0, 0
+	s.broken = true
+	s.run.keys = 0
+	s.run.newest = 0
 }

@@ -41,10 +41,12 @@ const (
 
 // read accounts for bytes that were read, whether or not they are hashed.
 func (h *digester) read(bytes int) error {
-	if h.unpaced += bytes; h.pace == nil || h.unpaced < digestStepBytes {
+	h.unpaced += bytes
+	if h.pace == nil || h.unpaced < digestStepBytes {
 		return nil
 	}
-	bytes, h.unpaced = h.unpaced, 0
+	bytes = h.unpaced
+	h.unpaced = 0
 	return h.pace(bytes)
 }
 
@@ -137,11 +139,14 @@ func (r *Reader) digestVersions(s kv.Span, gc, ts kv.Timestamp, d *Digest, h *di
 		if err != nil {
 			return err
 		}
-		if shadowed = t <= gc; shadowed && v.Tombstone {
+		shadowed = t <= gc
+		if shadowed && v.Tombstone {
 			continue
 		}
-		if d.Versions++; !counted {
-			d.Keys, counted = d.Keys+1, true
+		d.Versions++
+		if !counted {
+			d.Keys++
+			counted = true
 		}
 		buf = kv.AppendBytes(buf[:0], k)
 		buf = binary.BigEndian.AppendUint64(buf, uint64(t))

@@ -8,7 +8,8 @@ func setDirect(fd uintptr, direct bool) error {
 	if err != nil {
 		return err
 	}
-	if flags &^= unix.O_DIRECT; direct {
+	flags &^= unix.O_DIRECT
+	if direct {
 		flags |= unix.O_DIRECT
 	}
 	_, err = unix.FcntlInt(fd, unix.F_SETFL, flags)

@@ -114,7 +114,8 @@ func Open(opts Options) (*Engine, error) {
 func (e *Engine) Close() error {
 	e.pace.end()
 	err := e.Flush()
-	if err2 := e.Abandon(); err == nil {
+	err2 := e.Abandon()
+	if err == nil {
 		err = err2
 	}
 	return err

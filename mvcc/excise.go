@@ -78,11 +78,17 @@ func (e *Engine) checkEnds(path string, r pebble.KeyRange, left, right bool) err
 		return wrapError("reading "+path, err)
 	}
 	defer it.Close()
-	if left && it.SeekLT(r.Start, 0) == nil && it.Error() != nil {
-		return damagedEnd(path, it.Error())
+	if left {
+		entry := it.SeekLT(r.Start, 0)
+		if entry == nil && it.Error() != nil {
+			return damagedEnd(path, it.Error())
+		}
 	}
-	if right && it.SeekGE(r.End, 0) == nil && it.Error() != nil {
-		return damagedEnd(path, it.Error())
+	if right {
+		entry := it.SeekGE(r.End, 0)
+		if entry == nil && it.Error() != nil {
+			return damagedEnd(path, it.Error())
+		}
 	}
 	return nil
 }

@@ -59,7 +59,8 @@ func (e *Engine) Flush() error {
 	if !e.opts.Deterministic {
 		return nil
 	}
-	if e.flushes++; e.flushes < compactEvery {
+	e.flushes++
+	if e.flushes < compactEvery {
 		return nil
 	}
 	// Ignore DiskFull and Corruption. Health reports them, as it does for the background
@@ -91,9 +92,15 @@ const (
 // does not count toward the next check, so that the small batches that overtake it do not stall. A
 // large batch also waits while flushes are merely behind, so that it does not stall all writes.
 func (e *Engine) waitForCapacity(bytes int, pause func()) error {
-	part := int64(e.opts.MemTableBytes / capacityCheckDivisor)
-	if e.opts.Deterministic || pause == nil && e.uncheckedBytes.Add(int64(bytes)) < part {
+	if e.opts.Deterministic {
 		return nil
+	}
+	part := int64(e.opts.MemTableBytes / capacityCheckDivisor)
+	if pause == nil {
+		unchecked := e.uncheckedBytes.Add(int64(bytes))
+		if unchecked < part {
+			return nil
+		}
 	}
 	for stalled := false; ; {
 		m, memTable := e.pebbleMetrics.newest(e), uint64(e.opts.MemTableBytes)
@@ -120,7 +127,8 @@ func (e *Engine) waitForCapacity(bytes int, pause func()) error {
 			return kv.Errorf(kv.Closed, "committing a batch: the store is closed")
 		}
 		for range capacityCheckInterval / time.Millisecond {
-			if time.Sleep(time.Millisecond); pause != nil {
+			time.Sleep(time.Millisecond)
+			if pause != nil {
 				pause()
 			}
 		}

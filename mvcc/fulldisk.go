@@ -84,13 +84,15 @@ func (f fullDiskFile) Write(p []byte) (n int, err error) {
 func (h *health) retryWhileFull(do func() error) error {
 	var failed *kv.Error // nil until an attempt fails
 	defer func() { h.clearFailure(failed) }()
-	for waits := false; ; time.Sleep(fullRetryPause) {
+	waits := false
+	for {
 		err := do()
 		full := noSpace(err)
 		if full != waits && h.waits != nil {
 			h.waits(full)
 		}
-		if waits = full; !full && !resourceShortage(err) {
+		waits = full
+		if !full && !resourceShortage(err) {
 			return err
 		}
 		if failed == nil {
@@ -104,6 +106,7 @@ func (h *health) retryWhileFull(do func() error) error {
 			default:
 			}
 		}
+		time.Sleep(fullRetryPause)
 	}
 }
 

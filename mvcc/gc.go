@@ -80,7 +80,8 @@ func (e *Engine) collectOnce(a GCArgs) (GCResult, error) {
 		if !ok {
 			return GCResult{}, err
 		}
-		a.Span, a.Threshold = own.Descriptor.Span.Clamp(a.Span), min(a.Threshold, own.GC)
+		a.Span = own.Descriptor.Span.Clamp(a.Span)
+		a.Threshold = min(a.Threshold, own.GC)
 	}
 	if a.Span.IsEmpty() || a.Threshold == 0 || a.Threshold == MaxTimestamp {
 		return GCResult{}, nil
@@ -148,7 +149,8 @@ func (g *collector) atKey(it *pebble.Iterator) bool {
 func (g *collector) skipRetained(it *pebble.Iterator) (skipped bool, err error) {
 	for steps := 0; g.atKey(it); steps++ {
 		_, ts, err := splitDataKey(it.Key())
-		if g.res.Examined++; err != nil || ts <= g.a.Threshold {
+		g.res.Examined++
+		if err != nil || ts <= g.a.Threshold {
 			return steps > 0, err
 		}
 		if steps < versionStepsMax {

@@ -36,7 +36,8 @@ func (r *Reader) head() (Version, bool, error) {
 		return Version{}, false, err
 	}
 	v, err := splitStored(stored)
-	v.Timestamp, v.Cut = ts, true
+	v.Timestamp = ts
+	v.Cut = true
 	return v, err == nil, err
 }
 
@@ -81,8 +82,17 @@ func (h *headReader) valueAt(versions *pebble.Iterator) (stored []byte, err erro
 // seek moves to the head at h.key, and reports whether it exists. In a forward scan it is usually
 // that of the next key, and a step is cheaper than a seek.
 func (h *headReader) seek() bool {
-	return h.it.Valid() && h.r.nextPrefix(h.it) && bytes.Equal(h.it.Key(), h.key) ||
-		h.it.Error() == nil && h.it.SeekGE(h.key) && bytes.Equal(h.it.Key(), h.key)
+	if h.it.Valid() {
+		found := h.r.nextPrefix(h.it)
+		if found && bytes.Equal(h.it.Key(), h.key) {
+			return true
+		}
+	}
+	if h.it.Error() != nil {
+		return false
+	}
+	found := h.it.SeekGE(h.key)
+	return found && bytes.Equal(h.it.Key(), h.key)
 }
 
 func (h *headReader) close() {

@@ -77,7 +77,8 @@ func (h *health) listener(log Logger) *pebble.EventListener {
 		},
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			h.failedReads.Add(1)
-			if h.firstReport(i.Path) {
+			first := h.firstReport(i.Path)
+			if first {
 				log.Errorf("storage corruption detected: %v", i)
 			} else if h.barrier == nil {
 				time.Sleep(damagePause)
@@ -168,7 +169,8 @@ func (h *health) flushFailed(err error) {
 func (h *health) clearFailure(failed *kv.Error) {
 	if failed != nil {
 		h.failed.CompareAndSwap(failed, nil)
-		if h.flush.CompareAndSwap(failed, nil) {
+		cleared := h.flush.CompareAndSwap(failed, nil)
+		if cleared {
 			h.barrier.set(true)
 		}
 	}

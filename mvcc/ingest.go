@@ -184,7 +184,8 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 		s.index.rollback(indexWas)
 		return err
 	}
-	s.tables.paths, s.index.paths = nil, nil
+	s.tables.paths = nil
+	s.index.paths = nil
 	s.e.HoldSpan(s.args.Partition, s.args.Span)
 	return nil
 }

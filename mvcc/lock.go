@@ -48,7 +48,8 @@ func splitLockKey(ek []byte) (k kv.Key, s Strength, id kv.TxID, err error) {
 	if n < 2 || ek[0] != kindLock || ek[len(ek)-1] != lockSuffixBytes || ek[n-1] != sentinel {
 		return nil, 0, id, kv.Errorf(kv.Corruption, "engine key %x is not a valid lock key; replace this replica", ek)
 	}
-	if s = Strength(ek[n]); s != Exclusive && s != Shared {
+	s = Strength(ek[n])
+	if s != Exclusive && s != Shared {
 		return nil, 0, id, unknownFormat("the strength of a lock", byte(s), byte(Shared))
 	}
 	copy(id[:], ek[n+1:])
@@ -72,7 +73,8 @@ func decodeLock(b []byte, l *Lock) error {
 		return unknownFormat("the format of a lock", f, lockFormat)
 	}
 	readAttempt(&c, &l.Attempt)
-	if l.Write = kv.WriteKind(c.Byte()); l.Write > kv.WriteAdd {
+	l.Write = kv.WriteKind(c.Byte())
+	if l.Write > kv.WriteAdd {
 		return unknownFormat("the kind of write in a lock", byte(l.Write), byte(kv.WriteAdd))
 	}
 	l.Staged = kv.Timestamp(c.Uint64())

@@ -89,7 +89,8 @@ func (c *Census) count(e *Engine, end kv.Key, rest func()) (done bool, err error
 		if err := c.add(r.it); err != nil {
 			return false, err
 		}
-		if c.Examined++; c.Examined%yieldEvery == 0 && rest != nil {
+		c.Examined++
+		if c.Examined%yieldEvery == 0 && rest != nil {
 			rest()
 		}
 	}

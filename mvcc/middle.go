@@ -40,7 +40,8 @@ func (r *Reader) walkToMiddle() (middle, lone kv.Key, err error) {
 			return nil, nil, err
 		}
 		if total >= next {
-			stones, next = append(stones, milestone{slices.Clone(k), total}), total+total/growth
+			stones = append(stones, milestone{slices.Clone(k), total})
+			next = total + total/growth
 		}
 		value := r.it.LazyValue()
 		total += int64(len(k) + value.Len())

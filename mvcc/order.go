@@ -24,7 +24,11 @@ func (c *versionCache) commit(b *Batch) error {
 		return b.b.Commit(pebble.NoSync)
 	}, func(n uint64) {
 		outdated = b.basis != nil && b.basis.lastBatch < c.replaced
-		if !outdated && !c.write(n, b.b, b.late) {
+		if outdated {
+			return
+		}
+		updated := c.write(n, b.b, b.late)
+		if !updated {
 			c.clear(n)
 		}
 	})

@@ -82,7 +82,8 @@ func newPace(o *Options, h *health) *pace {
 
 // end interrupts all pauses and disables pacing permanently.
 func (p *pace) end() {
-	if !p.ending.Swap(true) {
+	already := p.ending.Swap(true)
+	if !already {
 		close(p.ended)
 	}
 }
@@ -123,7 +124,11 @@ func (p *pace) urgent(now kv.Instant) bool {
 		return true
 	}
 	last := p.checkedAt.Load()
-	if last != 0 && time.Duration(int64(now)-last) < shareCheckInterval || !p.checkedAt.CompareAndSwap(last, int64(now)) {
+	if last != 0 && time.Duration(int64(now)-last) < shareCheckInterval {
+		return false
+	}
+	claimed := p.checkedAt.CompareAndSwap(last, int64(now))
+	if !claimed {
 		return false
 	}
 	m := db.Metrics()

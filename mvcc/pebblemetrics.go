@@ -50,7 +50,8 @@ func (l *metricsReader) read(db *pebble.DB, done chan struct{}) {
 	m := db.Metrics()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.last, l.done = m, nil
+	l.last = m
+	l.done = nil
 	close(done)
 }
 

@@ -81,7 +81,8 @@ func (b *Batch) DeleteLock(k kv.Key, s Strength, id kv.TxID) error {
 }
 
 func (b *Batch) deleteLock(ek []byte) error {
-	if b.locks.remove(ek) {
+	neverWritten := b.locks.remove(ek)
+	if neverWritten {
 		return nil
 	}
 	return wrapError("deleting a lock", b.deleteKey(ek))

@@ -78,7 +78,8 @@ func (r *reclaiming) settled() (spans []freedSpan) {
 	defer r.mu.Unlock()
 	r.freed = slices.DeleteFunc(r.freed, func(f freedSpan) bool { return f.age > 0 && !f.dropped && f.bytes < reclaimBytesMin })
 	for i := range r.freed {
-		if r.freed[i].age++; r.freed[i].age == 2 {
+		r.freed[i].age++
+		if r.freed[i].age == 2 {
 			spans = append(spans, r.freed[i])
 		}
 	}
@@ -133,7 +134,8 @@ func (e *Engine) noteDropped(s kv.Span) {
 func (e *Engine) Reclaim(ctx context.Context) error {
 	return e.compacting(ctx, func(ctx context.Context) error {
 		e.versionCache.backlogs.age()
-		if r := &e.reclaiming; r.committed.Swap(0) > reclaimBusyBytes && r.skips < reclaimSkipsMax {
+		committed := e.reclaiming.committed.Swap(0)
+		if r := &e.reclaiming; committed > reclaimBusyBytes && r.skips < reclaimSkipsMax {
 			r.skips++
 			return nil
 		}

@@ -73,7 +73,8 @@ func decodeRecord(b []byte, r *Record) error {
 	if f := c.Byte(); f != recordFormat {
 		return unknownFormat("the format of a transaction record", f, recordFormat)
 	}
-	if r.State = RecordState(c.Byte()); r.State != RecordCommitted && r.State != RecordStaging {
+	r.State = RecordState(c.Byte())
+	if r.State != RecordCommitted && r.State != RecordStaging {
 		return unknownFormat("the state in a transaction record", byte(r.State), byte(max(RecordCommitted, RecordStaging)))
 	}
 	readAttempt(&c, &r.Attempt)
@@ -126,7 +127,8 @@ func (b *Batch) checkRecord(r *Record) ([]byte, error) {
 // DeleteRecord removes a transaction record.
 func (b *Batch) DeleteRecord(anchor kv.Key, id kv.TxID) error {
 	ek := appendRecordKey(nil, anchor, id)
-	if b.records.remove(ek) {
+	neverWritten := b.records.remove(ek)
+	if neverWritten {
 		return nil
 	}
 	return wrapError("deleting a record", b.deleteKey(ek))

@@ -48,7 +48,8 @@ func (p *pendingRows) row(ek []byte) *pendingRow {
 // set defers a put until the batch is committed.
 func (p *pendingRows) set(ek, stored []byte) {
 	r := p.row(ek)
-	r.stored, r.unwritten = stored, true
+	r.stored = stored
+	r.unwritten = true
 	p.put = append(p.put, r)
 	p.bytes += len(ek) + len(stored)
 }
@@ -58,7 +59,8 @@ func (p *pendingRows) set(ek, stored []byte) {
 func (p *pendingRows) remove(ek []byte) (never bool) {
 	r := p.row(ek)
 	never = r.unwritten
-	r.stored, r.unwritten = nil, false
+	r.stored = nil
+	r.unwritten = false
 	return never
 }
 
@@ -73,7 +75,8 @@ func (p *pendingRows) write(set func(ek, stored []byte) error) error {
 		}
 		r.unwritten = false
 	}
-	p.put, p.bytes = nil, 0
+	p.put = nil
+	p.bytes = 0
 	return nil
 }
 

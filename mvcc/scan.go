@@ -109,8 +109,10 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 		return nil
 	}
 	cache := &r.e.versionCache.scans
-	if s.gap = nil; cache.serves(&s.a) {
-		if done, err := s.fromCache(cache, r.lastBatch); done {
+	s.gap = nil
+	if cache.serves(&s.a) {
+		done, err := s.fromCache(cache, r.lastBatch)
+		if done {
 			cache.lookups.hits.Add(1)
 			return err
 		}
@@ -185,12 +187,14 @@ func (s *scan) forward(r *Reader) error {
 			return err
 		}
 		s.note(k, ts)
-		if s.left--; s.left < 0 {
+		s.left--
+		if s.left < 0 {
 			s.resume = slices.Clone(k)
 			return nil
 		}
 		s.maybeYield()
-		if s.hidden = ts > s.a.Timestamp; s.hidden {
+		s.hidden = ts > s.a.Timestamp
+		if s.hidden {
 			s.runDetector.stop()
 			found, err := s.olderForward()
 			if err != nil {
@@ -275,7 +279,10 @@ func (s *scan) candidate(k kv.Key, ts kv.Timestamp, stored []byte) (more bool, e
 		if !s.hidden && !s.shared {
 			s.runDetector.dead(k, ts)
 		}
-		return s.a.After == 0 || s.row(k, 0, nil), nil
+		if s.a.After == 0 {
+			return true, nil
+		}
+		return s.row(k, 0, nil), nil
 	}
 	if n := s.a.ValueBytes; n > 0 && len(v.Value) > n {
 		v.Value = v.Value[:n]

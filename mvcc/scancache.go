@@ -80,9 +80,11 @@ func (c *scanCache) add(x *cachedSpan) {
 		c.cachedSpans = btree.NewG(16, func(a, b *cachedSpan) bool { return bytes.Compare(a.span.End, b.span.End) < 0 })
 	}
 	c.cachedSpans.ReplaceOrInsert(x)
-	for c.bytes += x.size(); c.bytes > c.max; {
+	c.bytes += x.size()
+	for c.bytes > c.max {
 		old := c.from(c.hand)
-		if c.hand = nil; old != nil {
+		c.hand = nil
+		if old != nil {
 			c.hand = old.span.End
 			c.drop(old)
 		}
@@ -108,7 +110,9 @@ func (c *scanCache) write(n uint64, k kv.Key) {
 func (c *scanCache) clear(n uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.cachedSpans, c.bytes, c.written = nil, 0, n
+	c.cachedSpans = nil
+	c.bytes = 0
+	c.written = n
 }
 
 // serves reports whether a scan is eligible for the cache. Filling the cache reads whole values, so
@@ -151,7 +155,8 @@ func (s *scan) readCachedSpan(x *cachedSpan) error {
 			continue
 		}
 		s.observe(ts)
-		if more, err := s.candidate(k, ts, stored); !more {
+		more, err := s.candidate(k, ts, stored)
+		if !more {
 			s.resume = slices.Clone(k)
 			return err
 		}
@@ -185,7 +190,9 @@ func (s *scan) fillGap(c *scanCache) {
 		x.span.End = s.resume.Next()
 	}
 	if !x.span.IsEmpty() {
-		x.span.Start, x.span.End, x.rows = slices.Clone(x.span.Start), slices.Clone(x.span.End), append([]byte(nil), x.rows...)
+		x.span.Start = slices.Clone(x.span.Start)
+		x.span.End = slices.Clone(x.span.End)
+		x.rows = append([]byte(nil), x.rows...)
 		c.add(x)
 	}
 }

@@ -291,11 +291,13 @@ func decodeStateRecord(b []byte, s *ReplicaState) error {
 	}
 	if len(c.Rest()) > 0 && c.Rest()[0] == stateFrozen {
 		c.Byte()
-		if s.MergingInto = kv.PartitionID(c.Uint64()); s.MergingInto == 0 {
+		s.MergingInto = kv.PartitionID(c.Uint64())
+		if s.MergingInto == 0 {
 			c.Fail("a frozen replica has no partition to merge into")
 		}
 	}
-	if s.Sealed = len(c.Rest()) == 1 && c.Rest()[0] == stateSealed; s.Sealed {
+	s.Sealed = len(c.Rest()) == 1 && c.Rest()[0] == stateSealed
+	if s.Sealed {
 		c.Byte()
 	}
 	return decoded(&c, "the state of a replica")

@@ -180,7 +180,9 @@ func (t *tables) rollback(was received) {
 	for _, p := range t.paths[was.paths:] {
 		_ = t.e.opts.FS.Remove(p) // if this fails, the next Open removes the file
 	}
-	t.sections, t.paths, t.from = was.sections, t.paths[:was.paths], nil
+	t.sections = was.sections
+	t.paths = t.paths[:was.paths]
+	t.from = nil
 }
 
 func (t *tables) finishSections() (err error) {

@@ -36,7 +36,8 @@ func (h *garbageAges) add(at kv.Timestamp, t Tally) {
 	h.buckets[i] = ageBucket{max(h.buckets[i].newest, at), h.buckets[i].Plus(t)}
 	if len(h.buckets) > ageBucketsMax {
 		narrow := h.buckets
-		h.shift, h.buckets = h.shift+1, nil
+		h.shift++
+		h.buckets = nil
 		for _, b := range narrow {
 			h.add(b.newest, b.Tally)
 		}

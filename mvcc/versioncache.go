@@ -68,7 +68,8 @@ func newVersionCache(maxBytes int64) *versionCache {
 	if maxBytes <= 0 {
 		return c
 	}
-	c.scans.max, c.dead.keysMin = int(maxBytes/sizing.VersionsPerScans), deadRunKeysMin
+	c.scans.max = int(maxBytes / sizing.VersionsPerScans)
+	c.dead.keysMin = deadRunKeysMin
 	c.backlogs.bytesMax = 2 * int(maxBytes) // taken from the blocks, which the scans of a lagging feed would evict anyway
 	n := 1
 	for n < shardsMax && int64(2*n)*shardBytes <= maxBytes {
@@ -127,7 +128,9 @@ func (c *versionCache) get(k kv.Key, ts kv.Timestamp, seen uint64, beginning boo
 	if err != nil {
 		return Version{}, cacheMiss // the read from Pebble will report the error
 	}
-	v.Timestamp, v.Value, v.Cut = e.timestamp(), clone(v.Value, v.Tombstone), e.cut()
+	v.Timestamp = e.timestamp()
+	v.Value = clone(v.Value, v.Tombstone)
+	v.Cut = e.cut()
 	return v, cacheHit
 }
 
@@ -173,7 +176,8 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 		if runs && kind == pebble.InternalKeyKindSet {
 			c.dead.write(k)
 		}
-		if c.newest = max(c.newest, ts); ts <= tracked && kind == pebble.InternalKeyKindSet {
+		c.newest = max(c.newest, ts)
+		if ts <= tracked && kind == pebble.InternalKeyKindSet {
 			c.backlogs.write(k, ts)
 		}
 		hash := hashKey(k)
@@ -301,7 +305,9 @@ func (s *cacheShard) put(hash uint64, k kv.Key, batch uint64, ts kv.Timestamp, s
 func (s *cacheShard) room(need int) int {
 	if s.next+need > s.max {
 		s.evict(s.end)
-		s.end, s.next, s.oldest = s.next, 0, 0
+		s.end = s.next
+		s.next = 0
+		s.oldest = 0
 	}
 	at := s.next
 	s.next += need
@@ -330,7 +336,9 @@ func (s *cacheShard) clear(n uint64) {
 	defer s.mu.Unlock()
 	s.written = n
 	clear(s.offsets)
-	s.next, s.oldest, s.end = 0, 0, 0
+	s.next = 0
+	s.oldest = 0
+	s.end = 0
 }
 
 func isTombstone(stored []byte) bool { return len(stored) > 0 && stored[0]&flagTombstone != 0 }
