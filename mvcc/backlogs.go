@@ -60,14 +60,22 @@ func (c *backlogCache) announce(s kv.Span, after, upTo kv.Timestamp, scanned int
 	}
 	if after < upTo && c.bytesMax > 0 && len(c.all) < backlogsMax && c.find(s, after) == nil {
 		own := kv.Span{Start: slices.Clone(s.Start), End: slices.Clone(s.End)}
-		c.all = append(c.all, &backlog{span: own, after: after, upTo: upTo, batch: c.batch, scanned: scanned, release: func() {}})
+		c.all = append(c.all, &backlog{
+			span:    own,
+			after:   after,
+			upTo:    upTo,
+			batch:   c.batch,
+			scanned: scanned,
+			release: func() {},
+		})
 	}
 }
 
 // find returns the backlog of a feed. One that is far ahead of a listing does not take it from its feed.
 func (c *backlogCache) find(s kv.Span, after kv.Timestamp) *backlog {
 	for _, b := range c.all {
-		if b.after <= after && after < b.upTo && (!b.listed || after <= b.listedTo) && b.span.ContainsSpan(s) && s.ContainsSpan(b.span) {
+		if b.after <= after && after < b.upTo && (!b.listed || after <= b.listedTo) && b.span.ContainsSpan(s) &&
+			s.ContainsSpan(b.span) {
 			return b
 		}
 	}

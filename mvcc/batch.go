@@ -218,14 +218,16 @@ func checkVersion(k kv.Key, ts kv.Timestamp, value []byte) error {
 		return err
 	}
 	if ts == 0 || ts == MaxTimestamp {
-		return kv.Errorf(kv.Invalid, "cannot write key %x at the reserved timestamp %d; use a timestamp from the oracle", k, uint64(ts))
+		return kv.Errorf(kv.Invalid,
+			"cannot write key %x at the reserved timestamp %d; use a timestamp from the oracle", k, uint64(ts))
 	}
 	return nil
 }
 
 func checkLengths(k kv.Key, value []byte) error {
 	if len(value) > valueBytesMax {
-		return kv.LimitError("the length of a value in bytes", kv.ValueBytesMax, int64(len(value)), "split the value across several keys")
+		return kv.LimitError("the length of a value in bytes",
+			kv.ValueBytesMax, int64(len(value)), "split the value across several keys")
 	}
 	if len(k) > fullKeyBytesMax {
 		return kv.LimitError("the length of a full key in bytes", fullKeyBytesMax, int64(len(k)), "use a shorter key")
@@ -275,7 +277,8 @@ func (b *Batch) checkOrder(k kv.Key, v Version) error {
 			return err
 		}
 		invariant.Check(found && same.Timestamp == v.Timestamp && same.ID == v.ID,
-			"versions of key %x must be written in timestamp order, but %v by %v follows %v by %v (rule B4)", k, v.Timestamp, v.ID, newest.Timestamp, newest.ID)
+			"versions of key %x must be written in timestamp order, but %v by %v follows %v by %v (rule B4)",
+			k, v.Timestamp, v.ID, newest.Timestamp, newest.ID)
 		return nil
 	}
 	invariant.Check(!ok || newest.Timestamp < v.Timestamp || newest.ID == v.ID,
@@ -298,7 +301,8 @@ func (b *Batch) checkResolved(k kv.Key, v Version) error {
 		return err
 	}
 	invariant.Check(!ok || there.Timestamp != v.Timestamp || there.ID == v.ID,
-		"key %x already has a version at %v by %v, which conflicts with resolving transaction %v (rule B4)", k, v.Timestamp, there.ID, v.ID)
+		"key %x already has a version at %v by %v, which conflicts with resolving transaction %v (rule B4)",
+		k, v.Timestamp, there.ID, v.ID)
 	w, both := b.written[string(k)]
 	invariant.Check(!both || w.Timestamp != v.Timestamp || w.ID == v.ID,
 		"two transactions write the key %x at %v: %v and %v (rule B4)", k, v.Timestamp, w.ID, v.ID)
@@ -335,7 +339,9 @@ func (b *Batch) CheckOutcome(anchor kv.Key, id kv.TxID, asOf, ts kv.Timestamp) e
 // SetReplicaState writes the complete state of a replica.
 func (b *Batch) SetReplicaState(p kv.PartitionID, s *ReplicaState) error {
 	if s.Descriptor.Partition != p {
-		return kv.Errorf(kv.Internal, "the replica state for partition %d has the descriptor of partition %d; report this as a bug", p, s.Descriptor.Partition)
+		return kv.Errorf(kv.Internal,
+			"the replica state for partition %d has the descriptor of partition %d; report this as a bug",
+			p, s.Descriptor.Partition)
 	}
 	b.changeReplica(p, retainedOf(s))
 	if err := b.set(appendStateKey(nil, p, stateRecord), appendStateRecord(nil, s)); err != nil {

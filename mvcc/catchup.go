@@ -82,7 +82,11 @@ func (c *changeScan) findBehind(s kv.Span) error {
 // A copied value takes the place of other versions, and so costs its share of another scan. It is copied
 // where that is cheaper than a lookup, which after random writes loads a block for each version.
 func (c *changeScan) list(b *backlog) error {
-	it, err := c.r.clone(&pebble.IterOptions{LowerBound: c.lo, UpperBound: c.hi, PointKeyFilters: filters(versionsBetween(b.after, b.upTo))})
+	it, err := c.r.clone(&pebble.IterOptions{
+		LowerBound:      c.lo,
+		UpperBound:      c.hi,
+		PointKeyFilters: filters(versionsBetween(b.after, b.upTo)),
+	})
 	if err != nil {
 		return err
 	}
@@ -174,12 +178,18 @@ func (c *changeScan) lookUpNamed(all []backlogVersion) error {
 	if len(all) == 0 {
 		return nil
 	}
-	it, err := c.r.clone(&pebble.IterOptions{LowerBound: c.lo, UpperBound: c.hi, PointKeyFilters: filters(versionsBetween(all[0].ts-1, all[len(all)-1].ts))})
+	it, err := c.r.clone(&pebble.IterOptions{
+		LowerBound:      c.lo,
+		UpperBound:      c.hi,
+		PointKeyFilters: filters(versionsBetween(all[0].ts-1, all[len(all)-1].ts)),
+	})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = it.Close() }() // the iterator's error is checked below
-	slices.SortFunc(all, func(x, y backlogVersion) int { return cmp.Or(bytes.Compare(x.data, y.data), cmp.Compare(y.ts, x.ts)) })
+	slices.SortFunc(all, func(x, y backlogVersion) int {
+		return cmp.Or(bytes.Compare(x.data, y.data), cmp.Compare(y.ts, x.ts))
+	})
 	var ek []byte
 	for _, v := range all {
 		if c.r.yield != nil {

@@ -107,7 +107,8 @@ func decodeChangeList(ek, value []byte) (changeList, error) {
 		l.last = kv.Timestamp(binary.BigEndian.Uint64(ek[1+kv.KeyspacePrefixBytes:]))
 	}
 	if l.entries.Failed() || l.after >= l.last {
-		return l, kv.Errorf(kv.Corruption, "cannot decode the change list with the engine key %x; replace this replica", ek)
+		return l, kv.Errorf(kv.Corruption, "cannot decode the change list with the engine key %x; replace this replica",
+			ek)
 	}
 	return l, nil
 }
@@ -155,7 +156,10 @@ const (
 // findListed is like find for a span within one revisioned keyspace.
 func (c *changeScan) findListed(s kv.Span) error {
 	k, upTo := s.Start.Keyspace(), c.upTo
-	lists, err := c.r.clone(&pebble.IterOptions{LowerBound: appendChangeListKey(nil, k, c.after+1), UpperBound: appendChangeListKey(nil, k, MaxTimestamp)})
+	lists, err := c.r.clone(&pebble.IterOptions{
+		LowerBound: appendChangeListKey(nil, k, c.after+1),
+		UpperBound: appendChangeListKey(nil, k, MaxTimestamp),
+	})
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,9 @@ type Changed struct {
 // ChangesAfter reads the change lists or a cached backlog where there are any. Otherwise it makes one
 // pass over the span and skips blocks without versions in the interval. It uses about twice as much
 // memory as it returns.
-func (r *Reader) ChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (changes []Changed, complete kv.Timestamp, err error) {
+func (r *Reader) ChangesAfter(
+	s kv.Span, after, upTo kv.Timestamp, bytes int,
+) (changes []Changed, complete kv.Timestamp, err error) {
 	c := changeScan{r: r, after: after, bytes: bytes}
 	return c.read(s, upTo)
 }
@@ -35,7 +37,9 @@ func (r *Reader) ChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (c
 // BoundedChangesAfter is like ChangesAfter, but with a strict limit that only a single version may
 // exceed. Each version counts an additional kv.ChangeOverheadBytes. If the result is empty and
 // complete is below upTo, the versions of the next timestamp do not fit; read them with ChangesAt.
-func (r *Reader) BoundedChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (changes []Changed, complete kv.Timestamp, err error) {
+func (r *Reader) BoundedChangesAfter(
+	s kv.Span, after, upTo kv.Timestamp, bytes int,
+) (changes []Changed, complete kv.Timestamp, err error) {
 	c := changeScan{r: r, after: after, bytes: bytes, overhead: kv.ChangeOverheadBytes, strict: true}
 	return c.read(s, upTo)
 }
@@ -170,7 +174,11 @@ func (c *changeScan) find() error {
 // open creates an iterator whose block filter uses the current upTo, and seeks to the engine key
 // at.
 func (c *changeScan) open(at []byte) error {
-	it, err := c.r.clone(&pebble.IterOptions{LowerBound: c.lo, UpperBound: c.hi, PointKeyFilters: filters(versionsBetween(c.after, c.upTo))})
+	it, err := c.r.clone(&pebble.IterOptions{
+		LowerBound:      c.lo,
+		UpperBound:      c.hi,
+		PointKeyFilters: filters(versionsBetween(c.after, c.upTo)),
+	})
 	if err != nil {
 		return err
 	}
@@ -207,7 +215,8 @@ func (c *changeScan) take(k kv.Key, ts kv.Timestamp) error {
 	if err != nil {
 		return err
 	}
-	if dropped && c.upTo > c.after && c.upTo-c.after <= (c.passes-c.after)/2 { // upTo has halved the interval, so reopen with a filter that skips more blocks
+	if dropped && c.upTo > c.after && c.upTo-c.after <= (c.passes-c.after)/2 {
+		// upTo has halved the interval, so reopen with a filter that skips more blocks.
 		return c.open(appendDataKey(nil, k, ts-1))
 	}
 	c.it.Next()
@@ -218,7 +227,8 @@ func (c *changeScan) take(k kv.Key, ts kv.Timestamp) error {
 // has called drop.
 func (c *changeScan) keep(it *pebble.Iterator, k kv.Key, ts kv.Timestamp) (bool, error) {
 	if lv := it.LazyValue(); lv.Len() > copyBytesMax {
-		return c.add(foundVersion{Changed: Changed{Key: bytes.Clone(k)}, size: len(k) + lv.Len() - 1 - idBytes, later: true}, ts), nil
+		x := foundVersion{Changed: Changed{Key: bytes.Clone(k)}, size: len(k) + lv.Len() - 1 - idBytes, later: true}
+		return c.add(x, ts), nil
 	}
 	stored, err := it.ValueAndErr()
 	if err != nil {
@@ -296,7 +306,8 @@ func (c *changeScan) fetch() error {
 			return err
 		}
 		if !ok || v.Timestamp != x.Timestamp {
-			return kv.Errorf(kv.Corruption, "the version of key %x at %d disappeared during a read; replace this replica", x.Key, x.Timestamp)
+			return kv.Errorf(kv.Corruption,
+				"the version of key %x at %d disappeared during a read; replace this replica", x.Key, x.Timestamp)
 		}
 		x.Version = v
 		x.size = len(x.Key) + len(v.Value) + c.overhead

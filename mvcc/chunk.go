@@ -55,14 +55,17 @@ func sealChunk(b []byte) ([]byte, uint32) {
 func decodeChunk(b []byte) (chunk, error) {
 	n := len(b) - chunkTrailerBytes
 	if n < chunkHeaderBytes {
-		return chunk{}, kv.Errorf(kv.Corruption, "snapshot chunk has %d bytes, expected at least %d; send the snapshot again", len(b), chunkHeaderBytes+chunkTrailerBytes)
+		return chunk{}, kv.Errorf(kv.Corruption,
+			"snapshot chunk has %d bytes, expected at least %d; send the snapshot again",
+			len(b), chunkHeaderBytes+chunkTrailerBytes)
 	}
 	sum := binary.BigEndian.Uint32(b[n:])
 	if crc32.Checksum(b[:n], castagnoli) != sum {
 		return chunk{}, kv.Errorf(kv.Corruption, "snapshot chunk has a checksum mismatch; send the snapshot again")
 	}
 	if b[0] != chunkFormat {
-		return chunk{}, kv.Errorf(kv.Invalid, "snapshot chunk has format %d, but this binary supports format %d; run the same or adjacent releases on all nodes", b[0], chunkFormat)
+		return chunk{}, kv.Errorf(kv.Invalid,
+			"snapshot chunk has format %d, but this binary supports format %d; run the same or adjacent releases on all nodes", b[0], chunkFormat)
 	}
 	return chunk{
 		kind:      b[1],

@@ -111,7 +111,8 @@ func (c *countCache) nearest(s kv.Span, ts kv.Timestamp, seen uint64) (start kv.
 	best := -1
 	for i := range c.order {
 		x := &c.order[i]
-		if x.ts == ts && x.start <= string(s.Start) && x.end == string(s.End) && (best < 0 || x.start > c.order[best].start) &&
+		if x.ts == ts && x.start <= string(s.Start) && x.end == string(s.End) &&
+			(best < 0 || x.start > c.order[best].start) &&
 			c.counts[*x].batch <= seen {
 			best = i
 		}

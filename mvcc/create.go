@@ -25,7 +25,8 @@ func (e *Engine) changesOwnership(changes replicaChanges) bool {
 		if !ok || to.Descriptor == nil || to.Replica != old.Replica {
 			return true
 		}
-		if a, b := old.Descriptor.Span, to.Descriptor.Span; !bytes.Equal(a.Start, b.Start) || !bytes.Equal(a.End, b.End) {
+		a, b := old.Descriptor.Span, to.Descriptor.Span
+		if !bytes.Equal(a.Start, b.Start) || !bytes.Equal(a.End, b.End) {
 			return true
 		}
 	}

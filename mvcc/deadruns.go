@@ -65,7 +65,9 @@ func (d *deadRuns) cut(s kv.Span, reverse bool, seen uint64, ts kv.Timestamp) (n
 	defer d.mu.Unlock()
 	i, step := d.after(s.Start), 1
 	if reverse {
-		i = sort.Search(len(d.runs), func(i int) bool { return len(s.End) > 0 && bytes.Compare(d.runs[i].span.Start, s.End) >= 0 }) - 1
+		i = sort.Search(len(d.runs), func(i int) bool {
+			return len(s.End) > 0 && bytes.Compare(d.runs[i].span.Start, s.End) >= 0
+		}) - 1
 		step = -1
 	}
 	for ; !s.IsEmpty() && i >= 0 && i < len(d.runs) && d.runs[i].span.Overlaps(s); i += step {
@@ -196,7 +198,8 @@ func (d *deadRuns) merge(i int) {
 		return
 	}
 	a, b := d.remove(i), d.remove(i)
-	d.insert(deadRun{kv.Span{Start: a.span.Start, End: b.span.End}, max(a.newest, b.newest), max(a.batch, b.batch), a.keys + b.keys})
+	span := kv.Span{Start: a.span.Start, End: b.span.End}
+	d.insert(deadRun{span, max(a.newest, b.newest), max(a.batch, b.batch), a.keys + b.keys})
 }
 
 // runDetector observes one pass of a scan, which reads the keys between two cached runs, and adds

@@ -25,11 +25,14 @@ func wrapError(what string, err error) error {
 	switch {
 	case errors.As(err, &bad), pebble.IsCorruptionError(err):
 		text, _, _ := strings.Cut(err.Error(), "\n") // further lines hold Pebble's internal details
-		return kv.Errorf(kv.Corruption, "%s: %s: damaged data is never served; replace the replicas on this store", what, text)
+		return kv.Errorf(kv.Corruption, "%s: %s: damaged data is never served; replace the replicas on this store",
+			what, text)
 	case noSpace(err):
-		return kv.Errorf(kv.DiskFull, "%s: %v: free space on the disk of the data directory, or raise its quota", what, err)
+		return kv.Errorf(kv.DiskFull, "%s: %v: free space on the disk of the data directory, or raise its quota",
+			what, err)
 	case resourceShortage(err):
-		return kv.Errorf(kv.Unavailable, "%s: %v: raise the process's limits on open files (ulimit -n) and memory, then try again", what, err)
+		return kv.Errorf(kv.Unavailable,
+			"%s: %v: raise the process's limits on open files (ulimit -n) and memory, then try again", what, err)
 	case errors.Is(err, pebble.ErrClosed), errors.Is(err, os.ErrClosed):
 		return kv.Errorf(kv.Closed, "%s: the store is closed", what)
 	}
@@ -44,7 +47,8 @@ func noSpace(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.I
 // resourceShortage reports whether err is a transient failure, such as a lack of file descriptors
 // or memory, that does not indicate a disk problem.
 func resourceShortage(err error) bool {
-	for _, e := range [...]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN, syscall.EINTR} {
+	shortages := [...]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.EAGAIN, syscall.EINTR}
+	for _, e := range shortages {
 		if errors.Is(err, e) {
 			return true
 		}

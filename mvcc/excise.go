@@ -98,5 +98,6 @@ func damagedEnd(path string, err error) error {
 	if kv.KindOf(err) != kv.Corruption {
 		return err
 	}
-	return kv.Errorf(kv.Corruption, "cannot ingest a snapshot because an sstable shared with other replicas is damaged: %v", err)
+	return kv.Errorf(kv.Corruption,
+		"cannot ingest a snapshot because an sstable shared with other replicas is damaged: %v", err)
 }

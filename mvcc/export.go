@@ -25,7 +25,8 @@ type SnapshotSource struct {
 // the replica ID set to zero.
 func (e *Engine) NewSnapshotSource(a SnapshotArgs) (*SnapshotSource, error) {
 	if a.Span.IsEmpty() {
-		return nil, kv.Errorf(kv.Internal, "snapshot of partition %d requested with an empty span; report this as a bug", a.Partition)
+		return nil, kv.Errorf(kv.Internal,
+			"snapshot of partition %d requested with an empty span; report this as a bug", a.Partition)
 	}
 	r, err := e.NewReader()
 	if err != nil {

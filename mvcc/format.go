@@ -36,7 +36,9 @@ func decodeFormat(b []byte) (uint32, error) {
 	n := formatFileBytes - 4
 	if len(b) != formatFileBytes || string(b[:len(formatMagic)]) != formatMagic ||
 		crc32.Checksum(b[:n], castagnoli) != binary.BigEndian.Uint32(b[n:]) {
-		return 0, kv.Errorf(kv.Corruption, "format file %s (%d bytes) is damaged; restore it from a node that runs the same version, or replace this store", formatFileName, len(b))
+		return 0, kv.Errorf(kv.Corruption,
+			"format file %s (%d bytes) is damaged; restore it from a node that runs the same version, or replace this store",
+			formatFileName, len(b))
 	}
 	return binary.BigEndian.Uint32(b[len(formatMagic):]), nil
 }
@@ -58,9 +60,11 @@ func checkFormat(fs vfs.FS, dir string) error {
 	}
 	switch {
 	case v > FormatVersion:
-		return kv.Errorf(kv.Denied, "store %s has format version %d, but this binary supports only versions up to %d; start the newer binary that wrote it", dir, v, FormatVersion)
+		return kv.Errorf(kv.Denied,
+			"store %s has format version %d, but this binary supports only versions up to %d; start the newer binary that wrote it", dir, v, FormatVersion)
 	case v < FormatVersion:
-		return kv.Errorf(kv.Invalid, "store %s has format version %d, but this binary requires version %d and cannot convert it; export the data with the binary that wrote it, then import it", dir, v, FormatVersion)
+		return kv.Errorf(kv.Invalid,
+			"store %s has format version %d, but this binary requires version %d and cannot convert it; export the data with the binary that wrote it, then import it", dir, v, FormatVersion)
 	}
 	return nil
 }
@@ -74,7 +78,9 @@ func createFormat(fs vfs.FS, dir, path string) error {
 	tmp := path + ".tmp"
 	for _, name := range names {
 		if name != fs.PathBase(tmp) && !kv.Litter(name) {
-			return kv.Errorf(kv.Invalid, "directory %s is not a kvd store: it contains %s but no %s; use an empty directory", dir, name, formatFileName)
+			return kv.Errorf(kv.Invalid,
+				"directory %s is not a kvd store: it contains %s but no %s; use an empty directory",
+				dir, name, formatFileName)
 		}
 	}
 	if err := fs.MkdirAll(dir, 0o755); err != nil {

@@ -83,7 +83,8 @@ func (h *health) listener(log Logger) *pebble.EventListener {
 			} else if h.barrier == nil {
 				time.Sleep(damagePause)
 			}
-			h.report(kv.Errorf(kv.Corruption, "store file %s is damaged (%v): damaged data is never served; replace the replicas on this store", i.Path, i.Details))
+			h.report(kv.Errorf(kv.Corruption,
+				"store file %s is damaged (%v): damaged data is never served; replace the replicas on this store", i.Path, i.Details))
 		},
 		FlushBegin: func(pebble.FlushInfo) {
 			h.written.flushBegan()

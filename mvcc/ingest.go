@@ -33,7 +33,8 @@ type SnapshotSink struct {
 // with a different partition, span or system prefix.
 func (e *Engine) NewSnapshotSink(a SnapshotArgs) (*SnapshotSink, error) {
 	if a.Span.IsEmpty() {
-		return nil, kv.Errorf(kv.Internal, "cannot receive a snapshot of partition %d with an empty span; report this as a bug", a.Partition)
+		return nil, kv.Errorf(kv.Internal,
+			"cannot receive a snapshot of partition %d with an empty span; report this as a bug", a.Partition)
 	}
 	lo, hi := spanBounds(kindData, a.Span)
 	return &SnapshotSink{
@@ -64,8 +65,10 @@ func (s *SnapshotSink) Add(b []byte) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if c.partition != s.args.Partition || c.number != s.number || s.ended || (c.number == 0) != (c.kind == chunkHeader) {
-		return false, kv.Errorf(kv.Invalid, "received snapshot chunk %d (type %d) of partition %d, expected chunk %d of partition %d; send the snapshot again",
+	if c.partition != s.args.Partition || c.number != s.number || s.ended ||
+		(c.number == 0) != (c.kind == chunkHeader) {
+		return false, kv.Errorf(kv.Invalid,
+			"received snapshot chunk %d (type %d) of partition %d, expected chunk %d of partition %d; send the snapshot again",
 			c.number, c.kind, c.partition, s.number, s.args.Partition)
 	}
 	switch c.kind {
@@ -76,7 +79,8 @@ func (s *SnapshotSink) Add(b []byte) (done bool, err error) {
 	case chunkEnd:
 		err = s.end(c.body)
 	default:
-		err = kv.Errorf(kv.Invalid, "snapshot chunk has unknown type %d; run the same or adjacent releases on all nodes", c.kind)
+		err = kv.Errorf(kv.Invalid,
+			"snapshot chunk has unknown type %d; run the same or adjacent releases on all nodes", c.kind)
 	}
 	if err != nil {
 		return false, err
@@ -91,8 +95,10 @@ func (s *SnapshotSink) header(body []byte) error {
 	if err != nil {
 		return err
 	}
-	if a.Partition != s.args.Partition || !bytes.Equal(a.Span.Start, s.args.Span.Start) || !bytes.Equal(a.Span.End, s.args.Span.End) || a.SystemPrefix != s.args.SystemPrefix {
-		return kv.Errorf(kv.Invalid, "received a snapshot of partition %d with span [%x, %x), expected partition %d with span [%x, %x); send the snapshot again",
+	if a.Partition != s.args.Partition || !bytes.Equal(a.Span.Start, s.args.Span.Start) ||
+		!bytes.Equal(a.Span.End, s.args.Span.End) || a.SystemPrefix != s.args.SystemPrefix {
+		return kv.Errorf(kv.Invalid,
+			"received a snapshot of partition %d with span [%x, %x), expected partition %d with span [%x, %x); send the snapshot again",
 			a.Partition, a.Span.Start, a.Span.End, s.args.Partition, s.args.Span.Start, s.args.Span.End)
 	}
 	s.state = state
@@ -107,7 +113,9 @@ func (s *SnapshotSink) entries(body []byte) error {
 			break
 		}
 		if len(k) == 0 || validateKey(k) != nil || s.last != nil && compareKeys(s.last, k) >= 0 {
-			return kv.Errorf(kv.Corruption, "snapshot of partition %d has an invalid or out-of-order key %x after %x; send it again from another replica", s.args.Partition, k, s.last)
+			return kv.Errorf(kv.Corruption,
+				"snapshot of partition %d has an invalid or out-of-order key %x after %x; send it again from another replica",
+				s.args.Partition, k, s.last)
 		}
 		if err := s.tables.set(k, v); err != nil {
 			return err
@@ -130,7 +138,9 @@ func (s *SnapshotSink) end(body []byte) error {
 		return err
 	}
 	if t != s.totals {
-		return kv.Errorf(kv.Corruption, "snapshot of partition %d declares %d entries (%d bytes), but %d entries (%d bytes) were received; send the snapshot again", s.args.Partition, t.entries, t.bytes, s.totals.entries, s.totals.bytes)
+		return kv.Errorf(kv.Corruption,
+			"snapshot of partition %d declares %d entries (%d bytes), but %d entries (%d bytes) were received; send the snapshot again",
+			s.args.Partition, t.entries, t.bytes, s.totals.entries, s.totals.bytes)
 	}
 	// Finish the last sstables now, so that a full disk is detected while the snapshot can still be
 	// rejected.
@@ -155,10 +165,13 @@ func (s *SnapshotSink) State() ReplicaState { return s.state }
 // the last chunk. If Ingest returns DiskFull, the store is unchanged and the call may be retried.
 func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	if !s.ended {
-		return kv.Errorf(kv.Internal, "snapshot of partition %d ingested before its last chunk; report this as a bug", s.args.Partition)
+		return kv.Errorf(kv.Internal, "snapshot of partition %d ingested before its last chunk; report this as a bug",
+			s.args.Partition)
 	}
 	if state.Descriptor.Partition != s.args.Partition {
-		return kv.Errorf(kv.Internal, "snapshot of partition %d ingested with the state of partition %d; report this as a bug", s.args.Partition, state.Descriptor.Partition)
+		return kv.Errorf(kv.Internal,
+			"snapshot of partition %d ingested with the state of partition %d; report this as a bug",
+			s.args.Partition, state.Descriptor.Partition)
 	}
 	if err := s.e.flushBeforeIngest(s.args.Partition); err != nil {
 		return err
@@ -199,7 +212,8 @@ func (s *SnapshotSink) ingestTables() error {
 			return err
 		}
 		defer s.e.frozen.thaw()
-		_, err := s.e.db.IngestAndExcise(context.Background(), slices.Concat(s.tables.paths, s.index.paths), nil, nil, s.excise)
+		paths := slices.Concat(s.tables.paths, s.index.paths)
+		_, err := s.e.db.IngestAndExcise(context.Background(), paths, nil, nil, s.excise)
 		s.e.opts.Interleave.At(interleave.Committing)
 		return wrapError("ingesting a snapshot", err)
 	})

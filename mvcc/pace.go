@@ -215,7 +215,8 @@ func (p *pace) paced(f vfs.File, category vfs.DiskWriteCategory) vfs.File {
 	}
 	switch category {
 	case categoryFlush:
-		return pacedFile{f, p.begin(Background{Flush: true, Share: p.flushShare, Ended: p.ended, Deferrable: p.deferrable})}
+		flush := Background{Flush: true, Share: p.flushShare, Ended: p.ended, Deferrable: p.deferrable}
+		return pacedFile{f, p.begin(flush)}
 	case categoryCompaction, categoryBlobRewrite:
 		return pacedFile{f, p.begin(Background{Share: p.compactionShare, Ended: p.ended, Deferrable: p.deferrable})}
 	}

@@ -59,7 +59,9 @@ func (r *recentLocks) clear() {
 // PutLock writes a lock.
 func (b *Batch) PutLock(l *Lock) error {
 	if l.Strength != Exclusive && l.Strength != Shared || l.Write > kv.WriteAdd {
-		return kv.Errorf(kv.Internal, "lock on key %x has an invalid strength (%d) or write kind (%d); report this as a bug", l.Key, l.Strength, l.Write)
+		return kv.Errorf(kv.Internal,
+			"lock on key %x has an invalid strength (%d) or write kind (%d); report this as a bug",
+			l.Key, l.Strength, l.Write)
 	}
 	if invariant.Expensive && l.Strength == Exclusive {
 		if err := b.checkExclusive(l); err != nil {
@@ -147,7 +149,8 @@ func (b *Batch) checkExclusive(l *Lock) error {
 	}
 	if last, ok := b.holders[string(l.Key)]; ok {
 		var o Lock
-		if stored, _ := b.locks.get(appendLockKey(nil, l.Key, Exclusive, last), l.Key); stored != nil && (decodeLock(stored, &o) != nil || !commutes(&o)) {
+		stored, _ := b.locks.get(appendLockKey(nil, l.Key, Exclusive, last), l.Key)
+		if stored != nil && (decodeLock(stored, &o) != nil || !commutes(&o)) {
 			holder = last
 		}
 	}

@@ -76,7 +76,9 @@ func (r *reclaiming) add(f freedSpan) {
 func (r *reclaiming) settled() (spans []freedSpan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.freed = slices.DeleteFunc(r.freed, func(f freedSpan) bool { return f.age > 0 && !f.dropped && f.bytes < reclaimBytesMin })
+	r.freed = slices.DeleteFunc(r.freed, func(f freedSpan) bool {
+		return f.age > 0 && !f.dropped && f.bytes < reclaimBytesMin
+	})
 	for i := range r.freed {
 		r.freed[i].age++
 		if r.freed[i].age == 2 {
@@ -91,7 +93,9 @@ func (r *reclaiming) settled() (spans []freedSpan) {
 func (r *reclaiming) forget(f freedSpan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.freed = slices.DeleteFunc(r.freed, func(o freedSpan) bool { return o.age > 0 && o.dropped == f.dropped && bytes.Equal(o.lo, f.lo) })
+	r.freed = slices.DeleteFunc(r.freed, func(o freedSpan) bool {
+		return o.age > 0 && o.dropped == f.dropped && bytes.Equal(o.lo, f.lo)
+	})
 }
 
 // postpone makes a span whose compaction has failed settle again later. The usual cause is a full
@@ -153,7 +157,9 @@ func (e *Engine) Reclaim(ctx context.Context) error {
 		// Pebble looks for blob files to rewrite only after a flush or a compaction.
 		m, before := e.pebbleMetrics.newest(e), e.reclaiming.activity
 		e.reclaiming.activity = m.Flush.Count + m.Compact.Count
-		if b := &m.BlobFiles; e.reclaiming.activity == before && float64(b.ValueSize-b.ReferencedValueSize) > blobGarbageRatio*float64(b.ValueSize) {
+		b := &m.BlobFiles
+		if e.reclaiming.activity == before &&
+			float64(b.ValueSize-b.ReferencedValueSize) > blobGarbageRatio*float64(b.ValueSize) {
 			return e.FlushAsync()
 		}
 		return nil

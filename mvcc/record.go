@@ -48,7 +48,8 @@ func appendRecordKey(dst []byte, anchor kv.Key, id kv.TxID) []byte {
 func splitRecordKey(ek []byte) (anchor kv.Key, id kv.TxID, err error) {
 	n := len(ek) - recordSuffixBytes
 	if n < 2 || ek[0] != kindRecord || ek[len(ek)-1] != recordSuffixBytes || ek[n-1] != sentinel {
-		return nil, id, kv.Errorf(kv.Corruption, "engine key %x is not a valid transaction record key; replace this replica", ek)
+		return nil, id, kv.Errorf(kv.Corruption,
+			"engine key %x is not a valid transaction record key; replace this replica", ek)
 	}
 	copy(id[:], ek[n:])
 	return append(kv.Key{}, ek[1:n-1]...), id, nil
@@ -75,7 +76,8 @@ func decodeRecord(b []byte, r *Record) error {
 	}
 	r.State = RecordState(c.Byte())
 	if r.State != RecordCommitted && r.State != RecordStaging {
-		return unknownFormat("the state in a transaction record", byte(r.State), byte(max(RecordCommitted, RecordStaging)))
+		return unknownFormat("the state in a transaction record",
+			byte(r.State), byte(max(RecordCommitted, RecordStaging)))
 	}
 	readAttempt(&c, &r.Attempt)
 	r.Timestamp = kv.Timestamp(c.Uint64())
@@ -119,7 +121,8 @@ func (b *Batch) ReplaceRecord(r *Record) error {
 // checkRecord validates r and returns its engine key.
 func (b *Batch) checkRecord(r *Record) ([]byte, error) {
 	if r.State != RecordCommitted && r.State != RecordStaging {
-		return nil, kv.Errorf(kv.Internal, "transaction record at key %x has invalid state %d; report this as a bug", r.Anchor, r.State)
+		return nil, kv.Errorf(kv.Internal, "transaction record at key %x has invalid state %d; report this as a bug",
+			r.Anchor, r.State)
 	}
 	return appendRecordKey(nil, r.Anchor, r.ID), nil
 }

@@ -32,7 +32,8 @@ func splitRowKey(ek []byte) (kv.Key, error) {
 // PutRow writes a row.
 func (b *Batch) PutRow(k kv.Key, value []byte) error {
 	if len(k) > rowKeyBytesMax || len(value) > valueBytesMax {
-		return kv.LimitError("the length of a row's key and value in bytes", rowKeyBytesMax+valueBytesMax, int64(len(k)+len(value)), "use a shorter key")
+		return kv.LimitError("the length of a row's key and value in bytes",
+			rowKeyBytesMax+valueBytesMax, int64(len(k)+len(value)), "use a shorter key")
 	}
 	b.rows.set(appendRowKey(nil, k), clone(value, false))
 	return nil

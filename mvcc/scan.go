@@ -126,7 +126,9 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 	if lo, hi := spanBounds(kindData, s.a.Span); s.a.After == 0 {
 		r.setBounds(lo, hi)
 	} else { // skip blocks without newer versions
-		if s.it, err = r.clone(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, PointKeyFilters: filters(newerThan(s.a.After))}); err != nil {
+		newer := filters(newerThan(s.a.After))
+		s.it, err = r.clone(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, PointKeyFilters: newer})
+		if err != nil {
 			return err
 		}
 		defer func() { _ = s.it.Close() }() // the iterator's error is checked below

@@ -81,7 +81,8 @@ func (x *spans) overlapping(span kv.Span) (p kv.PartitionID) {
 		if h.span.Overlaps(span) {
 			p = h.partition
 		}
-		return len(span.End) != 0 && bytes.Equal(h.span.Start, span.End) // the entry starts at span.End, so check the previous one
+		// The entry starts at span.End, so check the previous one.
+		return len(span.End) != 0 && bytes.Equal(h.span.Start, span.End)
 	}
 	if len(span.End) == 0 {
 		x.bySpan.Descend(look)

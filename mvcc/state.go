@@ -73,7 +73,9 @@ func (r *Reader) ReplicaState(p kv.PartitionID) (ReplicaState, bool, error) {
 		}
 	}
 	if s.Descriptor.Partition != p {
-		return s, false, kv.Errorf(kv.Corruption, "the replica state for partition %d has the descriptor of partition %d; replace this replica", p, s.Descriptor.Partition)
+		return s, false, kv.Errorf(kv.Corruption,
+			"the replica state for partition %d has the descriptor of partition %d; replace this replica",
+			p, s.Descriptor.Partition)
 	}
 	return s, true, nil
 }
@@ -215,7 +217,8 @@ func appendApplied(dst []byte, index kv.LogIndex, term kv.Term) []byte {
 
 func decodeApplied(b []byte) (kv.LogIndex, kv.Term, error) {
 	if len(b) != appliedBytes {
-		return 0, 0, kv.Errorf(kv.Corruption, "the applied index record has %d bytes, expected %d; replace this replica", len(b), appliedBytes)
+		return 0, 0, kv.Errorf(kv.Corruption,
+			"the applied index record has %d bytes, expected %d; replace this replica", len(b), appliedBytes)
 	}
 	return kv.LogIndex(binary.BigEndian.Uint64(b)), kv.Term(binary.BigEndian.Uint64(b[8:])), nil
 }
@@ -228,7 +231,8 @@ func appendCounters(dst []byte, c Counters) []byte {
 
 func decodeCounters(b []byte) (Counters, error) {
 	if len(b) != countersBytes {
-		return Counters{}, kv.Errorf(kv.Corruption, "the replica counters have %d bytes, expected %d; replace this replica", len(b), countersBytes)
+		return Counters{}, kv.Errorf(kv.Corruption,
+			"the replica counters have %d bytes, expected %d; replace this replica", len(b), countersBytes)
 	}
 	c := codec.NewReader(b)
 	return readCounters(&c), nil
@@ -287,7 +291,11 @@ func decodeStateRecord(b []byte, s *ReplicaState) error {
 	d.Span.End = c.BytesCopy()
 	const replicaBytes = 17
 	for range c.Count(replicaBytes) {
-		d.Replicas = append(d.Replicas, kv.Replica{ID: kv.ReplicaID(c.Uint64()), Node: kv.NodeID(c.Uint64()), Role: kv.Role(c.Byte())})
+		d.Replicas = append(d.Replicas, kv.Replica{
+			ID:   kv.ReplicaID(c.Uint64()),
+			Node: kv.NodeID(c.Uint64()),
+			Role: kv.Role(c.Byte()),
+		})
 	}
 	if len(c.Rest()) > 0 && c.Rest()[0] == stateFrozen {
 		c.Byte()

@@ -37,7 +37,8 @@ const tableBytesMax = 64 << 20
 func (t *tables) set(k, v []byte) error {
 	for {
 		if len(t.sections) == 0 || compareKeys(k, t.sections[0].lo) < 0 {
-			return kv.Errorf(kv.Corruption, "snapshot contains engine key %x, which is outside its span; send it again from another replica", k)
+			return kv.Errorf(kv.Corruption,
+				"snapshot contains engine key %x, which is outside its span; send it again from another replica", k)
 		}
 		if compareKeys(k, t.sections[0].hi) < 0 {
 			break
@@ -95,9 +96,11 @@ func (t *tables) openTable() error {
 	if err != nil {
 		return wrapError("creating "+path, err)
 	}
-	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: 512 << 10}) // syncing a whole sstable at once would delay log syncs
+	// Syncing a whole sstable at once would delay log syncs.
+	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: 512 << 10})
 	t.paths = append(t.paths, path)
-	t.w = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.e.pebble.MakeWriterOptions(0, t.e.db.TableFormat()))
+	t.w = sstable.NewWriter(objstorageprovider.NewFileWritable(f),
+		t.e.pebble.MakeWriterOptions(0, t.e.db.TableFormat()))
 	t.bytes = 0
 	if t.from == nil && len(t.sections) > 0 {
 		t.from = t.sections[0].lo

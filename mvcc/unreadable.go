@@ -86,7 +86,8 @@ func (f *checkedFile) openBlob() error {
 	f.size = i.Size()
 	r, err := sstable.NewSimpleReadable(f.File)
 	if err == nil {
-		_, err = blob.NewFileReader(context.Background(), r, blob.FileReaderOptions{}) // the reader holds no resource other than f
+		// The reader holds no resource other than f.
+		_, err = blob.NewFileReader(context.Background(), r, blob.FileReaderOptions{})
 	}
 	return err
 }
@@ -134,7 +135,9 @@ func (e *Engine) checkBlobs() error {
 		}
 	}
 	if live := e.db.Metrics().BlobFiles.LiveCount; there < live {
-		return kv.Errorf(kv.Corruption, "expected %d blob files in store %s but found only %d; restore the missing files, or replace the replicas on this store", live, e.opts.Dir, there)
+		return kv.Errorf(kv.Corruption,
+			"expected %d blob files in store %s but found only %d; restore the missing files, or replace the replicas on this store",
+			live, e.opts.Dir, there)
 	}
 	return nil
 }

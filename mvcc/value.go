@@ -60,7 +60,8 @@ func splitStored(b []byte) (v Version, err error) {
 	}
 	if flags&flagID != 0 {
 		if len(rest) < idBytes {
-			return v, kv.Errorf(kv.Corruption, "stored value is truncated after %d bytes of its transaction ID; replace this replica", len(rest))
+			return v, kv.Errorf(kv.Corruption,
+				"stored value is truncated after %d bytes of its transaction ID; replace this replica", len(rest))
 		}
 		rest = rest[copy(v.ID[:], rest):]
 		if v.ID.IsZero() {
@@ -69,7 +70,8 @@ func splitStored(b []byte) (v Version, err error) {
 	}
 	if flags&flagTombstone != 0 {
 		if len(rest) != 0 {
-			return v, kv.Errorf(kv.Corruption, "stored tombstone has an unexpected value of %d bytes; replace this replica", len(rest))
+			return v, kv.Errorf(kv.Corruption,
+				"stored tombstone has an unexpected value of %d bytes; replace this replica", len(rest))
 		}
 		v.Tombstone = true
 		return v, nil

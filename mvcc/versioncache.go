@@ -70,7 +70,8 @@ func newVersionCache(maxBytes int64) *versionCache {
 	}
 	c.scans.max = int(maxBytes / sizing.VersionsPerScans)
 	c.dead.keysMin = deadRunKeysMin
-	c.backlogs.bytesMax = 2 * int(maxBytes) // taken from the blocks, which the scans of a lagging feed would evict anyway
+	// Taken from the blocks, which the scans of a lagging feed would evict anyway.
+	c.backlogs.bytesMax = 2 * int(maxBytes)
 	n := 1
 	for n < shardsMax && int64(2*n)*shardBytes <= maxBytes {
 		n *= 2
@@ -181,7 +182,8 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 			c.backlogs.write(k, ts)
 		}
 		hash := hashKey(k)
-		c.shard(hash).write(n, hash, k, ts, stored, kind == pebble.InternalKeyKindSet, k.Keyspace().Revisioned() && !late)
+		c.shard(hash).write(n, hash, k, ts, stored, kind == pebble.InternalKeyKindSet,
+			k.Keyspace().Revisioned() && !late)
 	}
 }
 
