@@ -5,10 +5,11 @@
 // attempt that started it, and the process keeps the last result for each name. That result is used
 // while lookups are slow or fail. It may be out of date, so callers must verify whom they reach.
 //
-//	dial.go   connects to the IP addresses of a name
-//	table.go  runs lookups and keeps their results
-//	names.go  the other uses of those results
-//	file.go   keeps them across a restart
+//	dial.go     connects to the IP addresses of a name
+//	table.go    runs lookups and keeps their results
+//	names.go    the other uses of those results
+//	file.go     keeps them across a restart
+//	timeout.go  fits the timeout of a single call to the distance of its peer
 package dial
 
 import (

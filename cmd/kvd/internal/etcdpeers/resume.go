@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdflags"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/internal/dial"
@@ -121,9 +122,10 @@ func (l *List) askMembers(o *host.Options, s *host.Store) []kv.Member {
 			continue
 		}
 		group.Go(func() {
-			one, end := dial.WithTimeout(ctx, n.Address, timeout)
+			dial.Await(ctx, n.Address)
+			one, connect, end := dial.WithAdaptiveTimeout(ctx, timeout, certs.TCP)
 			defer end()
-			a, err := server.AskAdminWith(o.Network.Dialer())(one, n.Address, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
+			a, err := server.AskAdminThrough(o.Network.Dialer(), connect)(one, n.Address, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
 			if err == nil && first.CompareAndSwap(nil, a.Members) {
 				cancel()
 			}
