@@ -13,7 +13,7 @@ const (
 	QueriesStayEager Mutant = "QueriesStayEager" // a node that stays silent is asked for at every tick
 )
 
-// Mutants of the rules for other faults that last (L115 to L119, Z14 and Z15).
+// Mutants of the rules for other faults that last (L115 to L119, L122, Z14 and Z15).
 const (
 	ReleasePostponed   Mutant = "ReleasePostponed"   // a former leader releases its followers only when its campaign is due
 	LearnersKept       Mutant = "LearnersKept"       // a former leader releases only the voters of its own configuration (L82)
@@ -23,6 +23,8 @@ const (
 	ToTheCutOff        Mutant = "ToTheCutOff"        // a leader transfers to a voter that is less well connected
 	FlappingLeads      Mutant = "FlappingLeads"      // a node that keeps losing its peers is given leaderships
 	RestEndsAnyway     Mutant = "RestEndsAnyway"     // a node's rest ends although one of its links keeps failing
+	FlappingCounts     Mutant = "FlappingCounts"     // a peer that keeps failing counts as steady as soon as any other
+	FlappingHides      Mutant = "FlappingHides"      // a peer that flaps for all nodes makes up for one that a leader has lost
 	FailedTargetKept   Mutant = "FailedTargetKept"   // a repair keeps trying the node on which it has failed
 	HungKeepsReplicas  Mutant = "HungKeepsReplicas"  // the replicas on a disk that hangs are never replaced
 )

@@ -43,7 +43,7 @@ func appendHealth(b []byte, h *replication.Health) []byte {
 		b = words(b, uint64(h.Room))
 	}
 	if h.Reach != (replication.Reach{}) {
-		b = words(b, uint64(h.Reach.Steady), uint64(h.Reach.Recent))
+		b = words(b, uint64(h.Reach.Steady), uint64(h.Reach.Recent), uint64(h.Reach.Flapping))
 	}
 	return b
 }
@@ -65,7 +65,9 @@ func decodeHealth(d *kv.Decoder) *replication.Health {
 		h.Room = int64(d.Uvarint(unlimitedRoom))
 	}
 	if d.More() {
-		h.Reach = replication.Reach{Steady: int(d.Uvarint(replication.ReachMax)), Recent: int(d.Uvarint(replication.ReachMax))}
+		for _, field := range [...]*int{&h.Reach.Steady, &h.Reach.Recent, &h.Reach.Flapping} {
+			*field = int(d.Uvarint(replication.ReachMax))
+		}
 		if h.Reach.Recent == 0 {
 			d.Fail("the node does not reach itself")
 		}

@@ -84,7 +84,7 @@ func samples() []Message {
 		{ClockReply: &core.ClockReply{Query: core.ClockQuery{Incarnation: 3, Sent: 5}, Wall: 1 << 40, Term: 2, Age: time.Second, Steady: 1 << 39, Trust: 1, Jump: -7, JumpAge: time.Minute}},
 		{Health: &replication.Health{Disk: delay.Times{Median: time.Millisecond, Pending: time.Second, Recent: 2 * time.Second, Worst: time.Minute}, Resting: true}},
 		{Health: &replication.Health{Stopping: true}},
-		{Health: &replication.Health{Room: 7, RoomKnown: true, Reach: replication.Reach{Steady: 3, Recent: 8196}}},
+		{Health: &replication.Health{Room: 7, RoomKnown: true, Reach: replication.Reach{Steady: 3, Recent: 8196, Flapping: 1}}},
 		{Health: &replication.Health{Lagging: true, Pressure: 5}},
 		{Report: &core.Report{Loops: 1, DiskSlow: true, Resting: true}},
 		{Order: &core.Order{Seal: &core.SealOrder{Partition: 7, Generation: 2}}},

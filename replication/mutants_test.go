@@ -10,7 +10,8 @@ import (
 )
 
 // TestTestsShowMutants covers the bugs that only delay an election by less than the simulator's
-// variation between seeds, and one that shows only after writes were lost.
+// variation between seeds, one that shows only after writes were lost, and those that need a rare
+// rhythm of faults.
 func TestTestsShowMutants(t *testing.T) {
 	planted.Each(t, map[invariant.Mutant]func(testing.TB){
 		invariant.EarlyVoteDropped: earlyPreVoteIsKept,
@@ -22,5 +23,8 @@ func TestTestsShowMutants(t *testing.T) {
 
 		invariant.TransferForgotten:    transferAwaitsTheApplier,
 		invariant.ContradictionIgnored: leaderLacksACommittedEntry,
+
+		invariant.FlappingCounts: flappingPeerMovesNoLeader,
+		invariant.FlappingHides:  flappingPeerHidesNoLostPeer,
 	})
 }

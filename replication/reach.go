@@ -12,13 +12,16 @@ import (
 //
 // Invariant: a leadership moves only to a strictly higher score, and a contact that has just come or
 // gone counts against the move. Leaderships therefore do not go back and forth, and an outage that
-// all nodes see moves none.
+// all nodes see moves none. Nodes can regain a peer seconds apart, however, so a contact that keeps
+// failing must work for longer and longer before it counts (L122).
 
 // Reach scores how well a node is connected: one point for each peer that supports it, and more than
 // all of those together for the oracle. The zero value means that it is unknown.
 type Reach struct {
 	Steady int // counts the contacts that have worked without interruption for a while
 	Recent int // counts the contacts that have worked at some time during that period
+	// Flapping counts those peers in Recent that are not in Steady and have failed repeatedly.
+	Flapping int
 }
 
 // ReachMax limits the scores.
@@ -26,11 +29,27 @@ const ReachMax = 2 * oracleScore
 
 const oracleScore = 1 << 13 // above the number of nodes in any cluster
 
-// outranks reports whether a node is certainly better connected than another.
-func (r Reach) outranks(other Reach) bool { return other.Recent != 0 && r.Steady > other.Recent }
+const (
+	// probationDoublingsMax limits a probation to 32 s by default, which exceeds the longest delays of
+	// a handshake (L88) and of a relay (L105).
+	probationDoublingsMax = 4
+	// failuresForgottenAfter is how long a peer must respond before its next failure counts as the first.
+	failuresForgottenAfter = 10 * time.Minute
+)
+
+// outranks reports whether a node is certainly better connected than another. Peers that flap for
+// both nodes cancel out, because each would otherwise hide a peer that only the other node has lost.
+func (r Reach) outranks(other Reach) bool {
+	shared := min(r.Flapping, other.Flapping)
+	return other.Recent != 0 && r.Steady+shared > other.Recent
+}
 
 // contact records when another node, or the oracle, was last seen to respond and not to respond.
-type contact struct{ upAt, downAt kv.Instant }
+type contact struct {
+	upAt, downAt kv.Instant
+	failed       bool // the peer has stopped responding at least once
+	doublings    int  // how often the peer's probation has been doubled; 0 unless it fails repeatedly
+}
 
 func (c *contact) note(now kv.Instant, up bool) {
 	if up || c.upAt == 0 { // a new contact gets time to come up
@@ -39,6 +58,25 @@ func (c *contact) note(now kv.Instant, up bool) {
 	if !up {
 		c.downAt = now
 	}
+}
+
+// notePeer is like note, and also lengthens the probation of a peer that fails again. The oracle has
+// no such probation: it fails at each election in the core, and no leader can work without it.
+func (c *contact) notePeer(now kv.Instant, up bool, period time.Duration) {
+	if !up && c.upAt > c.downAt {
+		switch {
+		case !c.failed || now > c.downAt.Add(failuresForgottenAfter):
+			c.failed, c.doublings = true, 0
+		case c.doublings == 0 || c.steady(now, period):
+			c.doublings = min(c.doublings+1, probationDoublingsMax)
+		}
+	}
+	c.note(now, up)
+}
+
+// steady reports whether the contact has worked for its whole probation, which is at least one period.
+func (c *contact) steady(now kv.Instant, period time.Duration) bool {
+	return now > c.downAt.Add(period<<c.doublings)
 }
 
 // reach is the connectivity of the local node.
@@ -61,25 +99,27 @@ func (p *Params) contactPeriod() time.Duration { return max(2*time.Second, 2*p.S
 // each Tick.
 func (s *Set) OracleResponds(responds bool) { s.reach.oracle.note(s.env.Now(), responds) }
 
-func (r *reach) add(c contact, points int) {
-	if c.upAt < r.since {
+func (r *Reach) add(c contact, points int, now kv.Instant, period time.Duration) {
+	if now > c.upAt.Add(period) {
 		return
 	}
-	r.score.Recent += points
-	if c.downAt < r.since {
-		r.score.Steady += points
+	r.Recent += points
+	if c.steady(now, period) {
+		r.Steady += points
+	} else if c.doublings > 0 {
+		r.Flapping += points
 	}
 }
 
 // compareReach updates the node's score, and wakes the leaders that have a better connected voter.
 func (s *Set) compareReach(now kv.Instant) {
-	r := &s.reach
-	r.since = now.Add(-s.params.contactPeriod())
+	r, period := &s.reach, s.params.contactPeriod()
+	r.since = now.Add(-period)
 	r.score = Reach{Steady: 1, Recent: 1} // the node itself
-	r.add(r.oracle, oracleScore)
+	r.score.add(r.oracle, oracleScore, now, period)
 	for _, p := range s.support.pairs {
-		p.contact.note(now, p.responding(now))
-		r.add(p.contact, 1)
+		p.contact.notePeer(now, p.responding(now), period)
+		r.score.add(p.contact, 1, now, period)
 	}
 	s.noteIsolation(now)
 	was := r.outranked
