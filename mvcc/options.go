@@ -210,12 +210,26 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 	}
 	if o.Deterministic {
 		o.makeDeterministic(p, h)
+	} else {
+		p.Experimental.SpanPolicyFunc = cutAroundVersions
 	}
 	if o.tune != nil {
 		o.tune(p)
 	}
 	p.EnsureDefaults()
 	return p
+}
+
+// cutAroundVersions ends an sstable before the first version and after the last. Every flush has an
+// applied index, which sorts before all versions, and most have deleted locks, which sort after
+// them. A file that mixed them would overlap all older versions, and be compacted with them.
+func cutAroundVersions(start []byte) (_ pebble.SpanPolicy, end []byte, _ error) {
+	for _, kind := range [...]byte{kindData, kindLock} {
+		if len(start) == 0 || start[0] < kind {
+			return pebble.SpanPolicy{}, appendPrefix(nil, kind, nil), nil
+		}
+	}
+	return pebble.SpanPolicy{}, nil, nil
 }
 
 // sizeLevels makes the level below L0 as large as the memtables that one compaction merges into it. If the

@@ -2,9 +2,12 @@ package mvcc
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // TestMemTablesLeaveTheBlockCache checks that blocks stay cached although the memtables are larger
@@ -33,5 +36,33 @@ func TestMemTablesLeaveTheBlockCache(t *testing.T) {
 	scan()
 	if cached, total := scan(); total == 0 || cached < total {
 		t.Errorf("a repeated scan found %d of %d bytes in the block cache", cached, total)
+	}
+}
+
+// TestVersionsHaveTheirOwnTables checks that a flush of newer keys does not overlap the older ones.
+func TestVersionsHaveTheirOwnTables(t *testing.T) {
+	e := openTest(t, Options{FS: NewMemFS(), tune: func(p *pebble.Options) { p.DisableAutomaticCompactions = true }})
+	defer e.Close()
+	for _, key := range []string{"", "a", "b"} {
+		b := e.NewBatch()
+		must(t, b.SetApplied(1, 2, 3))
+		must(t, b.Put(kv.Key(key), 1, kv.TxID{}, nil))
+		must(t, b.set(appendPrefix(nil, kindRow, []byte(key)), nil))
+		must(t, b.Commit())
+		must(t, e.Flush())
+	}
+	levels, err := e.db.SSTables()
+	must(t, err)
+	withVersions := 0
+	for _, table := range slices.Concat(levels...) {
+		first, last := table.Smallest.UserKey[0], table.Largest.UserKey[0]
+		if first == kindData && last == kindData {
+			withVersions++
+		} else if first <= kindData && last >= kindData {
+			t.Errorf("an sstable reaches from %x to %x", table.Smallest.UserKey, table.Largest.UserKey)
+		}
+	}
+	if withVersions != 3 {
+		t.Errorf("%d sstables have only versions", withVersions)
 	}
 }
