@@ -191,7 +191,7 @@ func (mg *merges) driveRequest(w *pendingRequest) {
 		mg.refuse(w, why)
 	case limit > 0 && mg.liveBytes(lower, d) > limit:
 		mg.admin.reply(w, nil, kv.LimitError("the size of the merged partition in bytes", limit, mg.liveBytes(lower, d),
-			"it would split again at once; delete keys first, or raise --partition-size"))
+			"it would split again, at the latest when the cluster grows; delete keys first, or raise --partition-size"))
 	case !mg.env.ticked || !mg.ready(lower, mg.state.voterTargets()) || !mg.ready(d, mg.state.voterTargets()):
 		w.delay = "the merge has not started, because a partition has no leader or is being changed; see kvcli operators, and try again"
 	default:

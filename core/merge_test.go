@@ -42,6 +42,7 @@ func (f *fakeCluster) defaultPartitions() []kv.PartitionInfo {
 // swell makes partition 2 split for its size until the keyspace has n partitions, and then empties
 // them.
 func (f *fakeCluster) swell(n int) {
+	f.m.lead.env.opts.PartitionBytesEverywhere = 0
 	f.parts[2].bytes = int64(n-len(f.defaultPartitions())+1) * PartitionBytesDefault
 	f.until(5*time.Minute, "the splits", func() bool { return len(f.defaultPartitions()) == n })
 	for _, p := range f.parts {

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -30,6 +31,10 @@ const DeadAfterDefault = 5 * time.Minute
 
 // PartitionBytesDefault is the default for Options.PartitionBytes.
 const PartitionBytesDefault = 512 << 20
+
+// PartitionBytesEverywhereDefault is the default for Options.PartitionBytesEverywhere. A node with
+// partitions of this size is still replaced under full write load (make saturation).
+const PartitionBytesEverywhereDefault = 4 << 30
 
 // DefaultKeyspace is the name of the keyspace that is created with the cluster. It uses the range
 // scheme and starts with one partition.
@@ -93,6 +98,10 @@ type Options struct {
 	// PartitionBytes is the size above which a partition is split. The default is
 	// PartitionBytesDefault. A negative value disables automatic splits, both by size and by load.
 	PartitionBytes int64
+	// PartitionBytesEverywhere is the size up to which a split is postponed while every node stores
+	// the partition. The default is PartitionBytesEverywhereDefault if PartitionBytes is 0, and
+	// otherwise not to postpone splits.
+	PartitionBytesEverywhere int64
 	// MergeAfter is how long small neighbors must be idle before they merge. The default is 10 min.
 	// A negative value disables automatic merges.
 	MergeAfter time.Duration
@@ -145,6 +154,7 @@ func (o Options) withDefaults() Options {
 	}
 	if o.PartitionBytes == 0 {
 		o.PartitionBytes = PartitionBytesDefault
+		o.PartitionBytesEverywhere = cmp.Or(o.PartitionBytesEverywhere, PartitionBytesEverywhereDefault)
 	}
 	return o
 }

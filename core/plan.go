@@ -124,6 +124,8 @@ func (pl *plans) limits() placement.View {
 		Settled:        pl.env.now >= pl.settlesAt,
 		ReturnsMax:     o.DrainMovesMax,
 		Prefer:         pl.env.prefer,
+
+		PartitionBytesEverywhere: o.PartitionBytesEverywhere,
 	}
 	if o.LeaderMovesMax < 0 {
 		v.LoadMovesMax = 0

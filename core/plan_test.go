@@ -91,6 +91,33 @@ func TestOnePartitionBecomesHundreds(t *testing.T) {
 	}
 }
 
+// TestSmallClustersSplitLater shows rule X20.
+func TestSmallClustersSplitLater(t *testing.T) {
+	cramped := kv.DiskSpace{Free: 6 << 30, Total: 10 << 30}
+	for name, x := range map[string]struct {
+		nodes int
+		opts  Options
+		disk  kv.DiskSpace
+		want  int
+	}{
+		"three nodes":       {nodes: 3, want: 1},
+		"one node":          {nodes: 1, want: 1},
+		"four nodes":        {nodes: 4, want: 8},
+		"an explicit limit": {nodes: 3, opts: Options{PartitionBytes: PartitionBytesDefault}, want: 8},
+		"a small disk":      {nodes: 3, disk: cramped, want: 2},
+	} {
+		f := newest(t, x.nodes, x.opts)
+		f.parts[2].bytes = PartitionBytesEverywhereDefault
+		for range 120 {
+			f.m.LoadReport(1, &LoadReport{Disk: x.disk})
+			f.run(500 * time.Millisecond)
+		}
+		if got := len(f.defaultPartitions()); got != x.want {
+			t.Errorf("%s: %d partitions, want %d", name, got, x.want)
+		}
+	}
+}
+
 func TestStaleSizeSplitsNothing(t *testing.T) {
 	f := newest(t, 3, Options{PartitionBytes: 1000})
 	f.parts[2].bytes = 1500
@@ -130,7 +157,7 @@ func TestSkewIsNamedAndLapses(t *testing.T) {
 }
 
 func TestSequentialInsertsAreSplitBySize(t *testing.T) {
-	f := newest(t, 3, Options{})
+	f := newest(t, 3, Options{PartitionBytes: PartitionBytesDefault})
 	f.parts[2].skew = kv.SkewSequential
 	f.heat(15, 900)
 	f.parts[2].bytes = PartitionBytesDefault + 1

@@ -54,6 +54,7 @@ func TestScripts(t *testing.T) {
 				v.RepairsMax, v.LeaderMovesMax, v.DrainMovesMax = argument(t, d, "repairs", 4), argument(t, d, "moves", 1), argument(t, d, "drains", 4)
 				v.LoadMovesMax = argument(t, d, "gather", 0)
 				v.ReplicaMovesMax, v.SplitsMax, v.PartitionBytes = argument(t, d, "balance", 0), 2, int64(argument(t, d, "mib", 0))<<20
+				v.PartitionBytesEverywhere = int64(argument(t, d, "everywhere", 0)) << 20
 				if d.HasArg("balance") {
 					v.Count()
 				}

@@ -23,18 +23,35 @@ func (p *planner) splits(part *partition) bool {
 	return p.view.PartitionBytes > 0 && p.used.splits < p.view.SplitsMax && part.changeable() && part.learners == 0
 }
 
-// splitBySize splits the partitions that exceed the size limit, largest first.
+// sizeLimit returns the size above which a partition is split, in a cluster of so many nodes. While all
+// of them store it, a split adds no space, and only makes transactions distributed. However, each disk
+// must be able to take a snapshot of it, with its old versions, beside the replica (rule X20).
+func (p *planner) sizeLimit(part *partition, nodes int) int64 {
+	cramped := func(n *Node) bool { return n.Disk.Total != 0 && n.spare(part.Partition) < part.Bytes }
+	if nodes > part.Want || slices.ContainsFunc(part.voters, cramped) {
+		return p.view.PartitionBytes
+	}
+	return max(p.view.PartitionBytes, p.view.PartitionBytesEverywhere)
+}
+
+// splitBySize splits the partitions that exceed their size limits, largest first.
 func (p *planner) splitBySize() {
+	nodes := 0
+	for i := range p.nodes {
+		if n := &p.nodes[i]; !n.lost() && !n.Leaving {
+			nodes++
+		}
+	}
 	var large []*partition
 	for _, part := range p.parts {
-		if part.Split.BySize && part.Bytes > p.view.PartitionBytes && p.splits(part) {
+		if part.Split.BySize && part.Bytes > p.sizeLimit(part, nodes) && p.splits(part) {
 			large = append(large, part)
 		}
 	}
 	slices.SortFunc(large, func(a, b *partition) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.id, b.id)) })
 	for _, part := range large {
 		if p.splits(part) {
-			why := fmt.Sprintf("it holds %s, more than %s", bytesString(part.Bytes), bytesString(p.view.PartitionBytes))
+			why := fmt.Sprintf("it holds %s, more than %s", bytesString(part.Bytes), bytesString(p.sizeLimit(part, nodes)))
 			p.emit(part, Operator{Kind: Split, Cause: ForSize, Node: part.Leader, Reason: why})
 		}
 	}

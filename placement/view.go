@@ -28,6 +28,9 @@ type View struct {
 	Settled         bool  // no replica move or split has started lately, so the next one needs a larger imbalance
 	ReturnsMax      int   // limit on leader moves to a nearer or more preferred voter
 	Prefer          Preferences
+	// PartitionBytesEverywhere replaces PartitionBytes for a partition that every node stores, if it is
+	// larger.
+	PartitionBytesEverywhere int64
 }
 
 // Count sets the Replicas, Leaders and Bytes of each node from the view's partitions.

@@ -235,6 +235,9 @@ func (l *layers) build() (*config, error) {
 			return nil, kv.Errorf(e.Kind, "%s (from %s)", e.Message, l.placeOf(s.key))
 		}
 	}
+	if l.source["partition-size"] == "default" {
+		c.host.Timing.Core.PartitionBytes = 0 // only the default may be exceeded in a small cluster
+	}
 	if c.host.Network.AdminListen == "none" {
 		c.host.Network.AdminListen = ""
 	}
