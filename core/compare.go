@@ -39,6 +39,9 @@ const (
 	// nodes can catch up first. It is also the time for which an alarm stays at least, and the
 	// first backoff. A short interval shortens it.
 	compareDelayMax = 20 * time.Second
+	// compareGrowingMax is how long the first comparison after a split waits for a partition to stop
+	// growing. A short interval shortens it.
+	compareGrowingMax = 10 * time.Minute
 	// alarmRecheck is the longest time between two comparisons of a partition that has an alarm.
 	alarmRecheck = time.Hour
 	// compareLookahead limits the queued partitions that one tick examines.
@@ -189,7 +192,8 @@ func (cs *comparisons) due(d *kv.Descriptor) bool {
 	last, tried := cs.unsettled[p]
 	switch {
 	case !tried:
-		return true
+		_, compared := cs.state.compared.agreedAt[p]
+		return compared || alarmed || cs.suspected[p] || !cs.growing(&ps.split)
 	case last.generation != d.Generation || !slices.Equal(last.expected, cs.reachable(d)):
 		wait = cs.delay()
 	case last.timeouts > 0:
@@ -198,6 +202,13 @@ func (cs *comparisons) due(d *kv.Descriptor) bool {
 		wait = min(wait, alarmRecheck)
 	}
 	return time.Duration(cs.env.listened-last.at) >= wait
+}
+
+// growing reports whether a partition that a split has created is still being loaded. A comparison
+// would slow the load, and miss most of its data (rule Y1).
+func (cs *comparisons) growing(h *splitHistory) bool {
+	until := h.uncomparedAt.Add(min(compareGrowingMax, cs.env.opts.CompareEvery))
+	return h.uncomparedAt != 0 && h.grewAt != 0 && cs.env.now < min(h.grewAt.Add(cs.delay()), until)
 }
 
 // busy reports whether one of d's nodes takes part in a running comparison (rule Y2).

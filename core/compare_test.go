@@ -62,6 +62,28 @@ func (c *comparing) restart() {
 	c.elect()
 }
 
+// TestComparisonWaitsForALoad shows rule Y1.
+func TestComparisonWaitsForALoad(t *testing.T) {
+	for _, lasts := range []time.Duration{3 * time.Minute, time.Hour} {
+		c := newComparing(t, 3, 24*time.Hour, kv.VersionNewest)
+		c.run(time.Minute)
+		c.parts[2].bytes = PartitionBytesEverywhereDefault + 1
+		c.until(10*time.Second, "a split", func() bool { return c.parts[3] != nil })
+		compared := func() bool { return c.m.state.compared.agreedAt[3] != 0 }
+		began := c.now
+		for size := int64(1 << 20); !compared() && c.now < began.Add(lasts); size += size / 32 {
+			c.parts[3].bytes = size
+			c.run(5 * time.Second)
+		}
+		if took := time.Duration(c.now - began); compared() != (lasts > compareGrowingMax) || took < min(lasts, compareGrowingMax) {
+			t.Errorf("in a load of %v, the comparison has run after %v: %v", lasts, took, compared())
+		}
+		if c.run(time.Minute); !compared() {
+			t.Errorf("no comparison follows a load of %v", lasts)
+		}
+	}
+}
+
 func TestOnlyAMajorityOutvotes(t *testing.T) {
 	for name, x := range map[string]struct {
 		nodes         int

@@ -25,6 +25,8 @@ const (
 	skewTTL = 2 * splitPause
 	// sizeSettleTime is the time after a split by which both halves have been measured.
 	sizeSettleTime = kv.Instant(10 * time.Second)
+	// A partition counts as growing if two reports of its size differ by more than 1/growthShare.
+	growthShare = 64
 	// partitionsPerSplit limits concurrent planned splits to one, plus one for each
 	// partitionsPerSplit partitions in the cluster. Two splits stall each other if a transaction
 	// has keys in both partitions, which is likely only when there are few partitions.
@@ -72,6 +74,10 @@ type splitHistory struct {
 	skew        kv.Skew
 	skewKey     kv.Key
 	skewUntil   kv.Instant
+	grewAt      kv.Instant // when the reported size last rose noticeably
+	// uncomparedAt is when a split created the partition, or an ancestor that was never compared; 0 if
+	// none did in this term.
+	uncomparedAt kv.Instant
 }
 
 func (sp *splits) request(id RequestID, r *kv.Split) {
@@ -228,6 +234,9 @@ func (sp *splits) applied(p, upperID kv.PartitionID) {
 		bytesBefore: lower.size.bytes,
 		loadAfter:   now + splitPause,
 		sampleAt:    lower.split.sampleAt,
+		grewAt:      lower.split.grewAt,
+
+		uncomparedAt: lower.split.uncomparedAt,
 	}
 	lower.merge = mergeHistory{busyAt: sp.env.listened}
 	lower.size = size{
@@ -238,6 +247,9 @@ func (sp *splits) applied(p, upperID kv.PartitionID) {
 		history: lower.size.history / 2,
 	}
 	upper.split = lower.split
+	if _, compared := sp.state.compared.agreedAt[p]; compared || lower.split.uncomparedAt == 0 {
+		upper.split.uncomparedAt = max(now, 1)
+	}
 	upper.merge = lower.merge
 	upper.size = lower.size
 	upper.pinnedUntil = lower.pinnedUntil
@@ -281,6 +293,9 @@ func (sp *splits) keepEarly(from kv.NodeID, r LeaderReport) {
 func (ps *partitionState) measured(s size, now kv.Instant) {
 	h := &ps.split
 	if h.bytesBefore == 0 || now >= h.lastSplitAt+sizeSettleTime || s.bytes != 0 && s.bytes != h.bytesBefore {
+		if s.bytes > ps.size.bytes+ps.size.bytes/growthShare {
+			h.grewAt = now
+		}
 		ps.size = s
 		h.bytesBefore = 0
 	}
