@@ -32,6 +32,7 @@ type Batch struct {
 	resolved map[string]bool
 	deletes  int   // number of point deletions that count toward unflushedDeletesMax
 	tally    Tally // versions written since the last call of TakeTally
+	sampler  *Sampler
 	changes  changeListWriter
 	// late is set if the batch may write versions below existing versions of the same keys.
 	late bool
@@ -83,6 +84,9 @@ func (b *Batch) TakeTally() (t Tally) {
 	b.tally = Tally{}
 	return t
 }
+
+// SampleWith offers the versions that are written from now on to s, which may be nil.
+func (b *Batch) SampleWith(s *Sampler) { b.sampler = s }
 
 // Late declares that the batch may write versions that are older than existing versions of the same
 // keys. The version cache then does not assume that the batch's versions are the newest.
@@ -249,7 +253,11 @@ func (b *Batch) setVersion(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, 
 	}
 	putStored(op.Value, id, value, tombstone)
 	stored := op.Value
-	b.tally = b.tally.Plus(Tally{1, int64(len(k) + len(stored))})
+	size := int64(len(k) + len(stored))
+	b.tally = b.tally.Plus(Tally{1, size})
+	if !tombstone {
+		b.sampler.add(k, ts, size)
+	}
 	if err := op.Finish(); err != nil || !b.e.indexes(k) {
 		return wrapError("writing a version", err)
 	}

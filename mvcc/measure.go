@@ -38,6 +38,8 @@ type Census struct {
 	Measured
 	// Until is the lowest threshold at which GC deletes all the garbage; 0 if there is none.
 	Until kv.Timestamp
+	// Sampler is offered the live versions.
+	Sampler Sampler
 
 	ages      garbageAges
 	squares   float64 // sum of the squared sizes of the live versions
@@ -55,6 +57,14 @@ func NewCensus(s kv.Span, threshold kv.Timestamp) *Census {
 
 // Step counts up to GCExaminedDefault further versions, and reports whether it has reached end.
 func (c *Census) Step(e *Engine, end kv.Key) (done bool, err error) { return c.count(e, end, nil) }
+
+// LastKey returns the last key that was counted, or nil. It is valid until the next step.
+func (c *Census) LastKey() kv.Key {
+	if len(c.prefix) == 0 {
+		return nil
+	}
+	return kv.Key(c.prefix[1 : len(c.prefix)-1])
+}
 
 // DueAt returns a lower bound on the counted garbage that GC at a threshold deletes. It is exact from
 // Until on.
@@ -119,6 +129,7 @@ func (c *Census) add(it *pebble.Iterator) error {
 		c.Keys++
 		c.Bytes += size
 		c.squares += float64(size * size)
+		c.Sampler.add(k, ts, size)
 	}
 	return err
 }

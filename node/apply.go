@@ -47,6 +47,7 @@ type Apply struct {
 	reached   reached
 	summary   applied          // the applied state; on input, it holds the latest Counters
 	written   mvcc.Tally       // counts an entry twice if it was rerun; the next pass corrects that
+	samples   []mvcc.Sample    // of the written versions
 	damage    error            // why the entries after reached could not be applied
 	digests   []*DigestTask    // consistency checks that the entries requested
 	fromSplit []*kv.Descriptor // partitions that the entries split off
@@ -403,8 +404,11 @@ func (a *Apply) entry(i int, e *raftpb.Entry, b *mvcc.Batch) ([]uint64, error) {
 		// Configuration changes and core commands were already processed in the event loop.
 		data = nil
 	}
+	b.SampleWith(&a.rep.sampler)
 	res, err := m.Apply(index, term, data, b)
+	b.SampleWith(nil)
 	a.written = a.written.Plus(b.TakeTally())
+	a.samples = append(a.samples, a.rep.sampler.Take()...)
 	if err == nil && e.GetType() != raftpb.EntryNormal {
 		err = reconfigure(m, a.confs[i], e)
 	}

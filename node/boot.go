@@ -104,7 +104,7 @@ func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birt
 		x.damage.add(s, errOutdated())
 		return nil
 	case g == nil && justSplitOff(s) && !(b.Again && x.logOnly.recordsLost):
-		x.initLog(s, b.First)
+		x.initLog(s, b)
 		return nil
 	case g == nil:
 		x.damage.add(s, kv.Errorf(kv.Corruption,

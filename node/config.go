@@ -69,6 +69,9 @@ type Config struct {
 	// RetainInterval is the interval between checks for old versions to collect. 0 means
 	// RetainIntervalDefault.
 	RetainInterval time.Duration
+	// EstimateAbove is the number of versions above which a replica's size is estimated while it is
+	// being written, instead of counted again and again. 0 means 100,000.
+	EstimateAbove int64
 	// ReadEntry reads an old entry from the log; it is normally wal.Log.Read. It serves lagging
 	// followers and is the only blocking read in the event loop.
 	ReadEntry func(p wal.Position, e *wal.Entry) error

@@ -55,7 +55,7 @@ type creation struct {
 	view      *wal.View          // set once the log has recorded the replica's creation
 	claiming  bool               // waiting for its key span to be reserved
 	fromSplit *mvcc.ReplicaState // set if a split has already written the state to the engine
-	first     bool               // after a split: this replica campaigns first
+	birth     *Birth             // set with fromSplit
 }
 
 // formCore creates this founding node's replica of the system partition.
@@ -179,12 +179,16 @@ func (x *creations) created(s *mvcc.ReplicaState) {
 	}
 	x.loop.replicas[p].applied.flushed = s.Applied
 	if c.fromSplit != nil {
-		x.loop.replicas[p].group.Born(c.first)
+		x.loop.replicas[p].group.Born(c.birth.First)
 	}
 	if c.from != 0 {
 		x.loop.send(c.from, Message{OrderDone: &core.OrderDone{Partition: p, Replica: c.replica}})
 	}
-	x.sizes.hurry(x.loop.replicas[p])
+	if c.fromSplit != nil && c.birth.portion != nil {
+		x.sizes.inherit(x.loop.replicas[p], c.birth.portion)
+	} else {
+		x.sizes.hurry(x.loop.replicas[p])
+	}
 	x.reports.changed(x.loop.replicas[p])
 }
 
@@ -200,6 +204,7 @@ func (x *creations) open(s *mvcc.ReplicaState, view *wal.View, h wal.HardState) 
 		applier:     applier{machine: machine.New(s)},
 		applied:     summaryOf(s),
 	}
+	r.sampler = x.sizes.sampler(r)
 	x.loop.replicas[p] = r
 	g, err := x.loop.groups.Open(replication.OpenGroup{
 		Descriptor: s.Descriptor.Clone(), Replica: s.Replica, View: view, HardState: h,

@@ -50,6 +50,7 @@
 //	│ core.orders      coreorders.go       executes the core's orders           │
 //	│ maintenance      sizes.go            accounts for sizes, starts passes    │
 //	│                  pass.go             collects and counts one replica      │
+//	│                  estimates.go        follows sizes between the passes     │
 //	│                  garbage.go          raises the GC thresholds             │
 //	│                  truncation.go       truncates the log                    │
 //	│                  checks.go           checks replicas for consistency      │

@@ -259,6 +259,10 @@ func (n *Node) Collected(now kv.Instant, t *CollectTask) {
 		n.leading.splits.middleFound(t.middle, t.err)
 		return
 	}
+	if t.probe != nil {
+		n.maintenance.sizes.probed(r, t)
+		return
+	}
 	n.maintenance.sizes.stepped(r, t)
 	if t.err != nil && t.pass.collecting { // a mere count must not stop what may be the only replica
 		n.lifecycle.damage.stopIfDamaged(t.partition, t.err)

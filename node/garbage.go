@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/kvd-db/kvd/core"
@@ -90,15 +91,9 @@ func (x *retention) update(r *core.Retain) {
 	}
 }
 
-// retentionOf returns how long a keyspace retains old versions.
-func (k *garbageCollection) retentionOf(id kv.KeyspaceID) time.Duration {
-	if d := k.retention.own[id]; d != 0 {
-		return d
-	}
-	if k.loop.cfg.Retention != 0 {
-		return k.loop.cfg.Retention
-	}
-	return RetentionDefault
+// of returns how long a keyspace retains old versions, given the node's Config.Retention.
+func (x *retention) of(id kv.KeyspaceID, configured time.Duration) time.Duration {
+	return cmp.Or(x.own[id], configured, RetentionDefault)
 }
 
 // gcState is the garbage collection state of one replica.
@@ -150,7 +145,7 @@ func (k *garbageCollection) tick() {
 // until it has passed the latest write, and the threshold until it has passed all garbage. After
 // that it proposes nothing, so the partition can sleep. The garbage arose from since to until.
 func (k *garbageCollection) advance(r *replica, since, until kv.Timestamp) (raise bool) {
-	keep := k.retentionOf(r.group.Descriptor().Keyspace)
+	keep := k.retention.of(r.group.Descriptor().Keyspace, k.loop.cfg.Retention)
 	stride := kv.MakeTimestamp(max(keep/strides, time.Second).Milliseconds(), 0)
 	g := min(k.ago(keep), k.retention.ceiling)
 	raise = g > r.applied.gc+stride && since <= g && until > r.applied.gc

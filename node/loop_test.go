@@ -14,6 +14,9 @@ import (
 // trio is three nodes with reliable disks and a reliable network, for tests and benchmarks. Package
 // sim simulates faults.
 type trio struct {
+	plans           bool // the core plans splits and moves
+	examined, walks int  // versions that passes have counted; splits that have read all keys
+
 	t       testing.TB
 	nodes   []*Node
 	logs    []*wal.Log
@@ -34,11 +37,14 @@ type mail struct {
 	from, to int
 	m        []byte
 	guard    *replication.Guard
+	birth    *Birth // stays within its node, where no message is encoded
 }
 
 func newTrio(t testing.TB) *trio { return newTrioWith(t, func(*Config) {}) }
 
-func newTrioWith(t testing.TB, change func(*Config)) *trio {
+func newTrioWith(t testing.TB, change func(*Config)) *trio { return newTrioAt(t, Versions{}, change) }
+
+func newTrioAt(t testing.TB, v Versions, change func(*Config)) *trio {
 	w := &trio{t: t, replies: map[RequestID]Reply{}, admin: map[RequestID]AdminReply{}}
 	var founders []kv.NodeInfo
 	for i := range 3 {
@@ -57,7 +63,7 @@ func newTrioWith(t testing.TB, change func(*Config)) *trio {
 		t.Cleanup(func() { _ = e.Close() })
 		cfg := Config{Replication: replication.DefaultParams(), Seed: 1, LogKeepBytes: 64 << 20, EntryCacheBytes: 16 << 20, ReadEntry: log.Read}
 		change(&cfg)
-		n, err := New(0, cfg, Identity{Cluster: 42, Node: kv.NodeID(i + 1), Incarnation: 1, Fresh: true, Info: founders[i], Founders: founders, Peers: founders}, Boot{Log: rec})
+		n, err := New(0, cfg, Identity{Cluster: 42, Node: kv.NodeID(i + 1), Incarnation: 1, Fresh: true, Info: founders[i], Founders: founders, Peers: founders, Versions: v}, Boot{Log: rec})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +78,7 @@ func (w *trio) turn(i int) {
 	for {
 		e := n.Flush(w.now)
 		for _, s := range e.Sends {
-			w.mail = append(w.mail, mail{i, int(s.To) - 1, AppendMessage(nil, &s.Message), s.Guard})
+			w.mail = append(w.mail, mail{i, int(s.To) - 1, AppendMessage(nil, &s.Message), s.Guard, s.Message.Birth})
 		}
 		for _, r := range e.Replies {
 			w.replies[r.ID] = r
@@ -119,7 +125,17 @@ func (w *trio) turn(i int) {
 				w.passes = append(w.passes, c.pass.gc)
 			}
 			c.Run(w.engines[i])
+			if c.pass != nil && c.pass.done && c.partition != kv.SystemPartition {
+				w.examined += c.pass.census.Examined
+			}
+			if m := c.middle; m != nil && (m.probe == nil || middleOf(m.probe.live()) == nil) {
+				w.walks++
+			}
 			n.Collected(w.now, c)
+		}
+		if e.Plan != nil && w.plans {
+			e.Plan.Run()
+			n.Planned(w.now, e.Plan)
 		}
 		if e.FlushEngine {
 			w.flush(i)
@@ -157,6 +173,7 @@ func (w *trio) deliver() bool {
 		if err != nil {
 			w.t.Fatal(err)
 		}
+		msg.Birth = m.birth
 		if w.lose != nil && w.lose(&msg) {
 			continue
 		}

@@ -6,13 +6,14 @@ import (
 )
 
 // CollectTask is background work on one replica's data: one bounded step of a pass that collects
-// garbage and counts the rest, or a search for a split key. Garbage collection deletes only
-// versions that no permitted read can see, so each replica runs it independently.
+// garbage and counts the rest, a probe of its samples, or a search for a split key. Garbage collection
+// deletes only versions that no permitted read can see, so each replica runs it independently.
 type CollectTask struct {
 	partition kv.PartitionID
 	rep       *replica
 	pass      *pass
 	middle    *middleSearch // if set, the task searches for a split key
+	probe     *probe        // if set, the task looks up samples
 	behind    bool
 	err       error
 }
@@ -26,11 +27,14 @@ func (t *CollectTask) Behind() bool { return t.behind }
 
 // Run executes the task. Call it outside the event loop.
 func (t *CollectTask) Run(e *mvcc.Engine) {
-	if m := t.middle; m != nil {
-		m.key, m.onlyKey, t.err = e.MiddleKey(m.span)
-		return
+	switch {
+	case t.middle != nil:
+		t.err = t.middle.run(e)
+	case t.probe != nil:
+		t.err = t.probe.run(e)
+	default:
+		t.err = t.pass.step(e)
 	}
-	t.err = t.pass.step(e)
 }
 
 // pass goes through a replica in key order. It collects a stretch of keys, and then counts what is
@@ -45,6 +49,10 @@ type pass struct {
 
 	freed int64 // bytes that the last step has deleted
 	done  bool
+
+	// These fields belong to the event loop, also while a step runs.
+	reached kv.Key        // the last key that was counted
+	missed  []mvcc.Sample // of the versions that were written before that key meanwhile
 }
 
 func newPass(id kv.PartitionID, span kv.Span, c gcState) *pass {

@@ -34,6 +34,7 @@ type replica struct {
 type applier struct {
 	machine *machine.Machine // applied state
 	damage  error            // if not nil, the reason why no more entries can be applied
+	sampler mvcc.Sampler     // picks among the versions that the entries write
 }
 
 // leadership is the state of a replica that is the leader or is about to be.

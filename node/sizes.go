@@ -61,6 +61,8 @@ type sizing struct {
 	known bool        // the replica has been counted since it started
 	found mvcc.Census // result of the last pass
 	unversioned
+
+	estimate estimate
 }
 
 // unversioned is the data that counts against quotas although it is not stored as versions of the
@@ -74,7 +76,7 @@ type unversioned struct {
 // stored returns the size of all versions and leases in a replica.
 func (r *replica) stored() int64 { return r.sizing.stored + r.sizing.leaseBytes }
 
-// versions returns the number of versions in a replica at its last count.
+// versions returns the number of versions in a replica at its last count or probe.
 func (r *replica) versions() int64 { return r.applied.Keys + r.applied.Garbage }
 
 // share returns the part of a replica that t makes up, by versions or by bytes.
@@ -107,20 +109,28 @@ func (m *sizes) reset(r *replica) {
 }
 
 // grew records an apply. A replica that may now exceed the partition size limit is counted early,
-// so that it can be split promptly.
+// so that it can be split promptly, unless its samples tell. One that is above the limit already may
+// have a higher one (rule X20), so the interval grows with its size.
 func (m *sizes) grew(r *replica, a *Apply) {
 	s, limit := &r.sizing, cmp.Or(m.loop.cfg.Core.PartitionBytes, core.PartitionBytesDefault)
 	s.stored += a.written.Bytes
 	s.written = s.written.Plus(a.written)
 	s.logged += a.Bytes()
-	if r.leading && r.timestamped != nil && limit > 0 && s.written.Bytes > max(limit/8, limit-r.applied.Bytes) {
+	m.sampled(r, a.samples)
+	mayExceed := limit > 0 && s.written.Bytes > max(limit/8, r.applied.Bytes/8, limit-r.applied.Bytes)
+	if mayExceed && r.leading && r.timestamped != nil && !m.estimates(r) {
 		s.urgent = true
 	}
 	m.changed(r)
 }
 
-// halve estimates a replica's size after a split, until a new pass has counted it.
-func (m *sizes) halve(r *replica) {
+// halve estimates a replica's size after it has split off upper, until a new pass has counted it.
+func (m *sizes) halve(r *replica, upper *kv.Descriptor) {
+	lower := kv.Span{Start: r.group.Descriptor().Span.Start, End: upper.Span.Start}
+	if p := m.portion(r, lower); p != nil {
+		m.inherit(r, p)
+		return
+	}
 	stored := r.sizing.stored
 	r.applied.Counters = halved(r.applied.Counters)
 	m.reset(r)
@@ -140,7 +150,11 @@ func (m *sizes) tick() {
 		if m.loop.replicas[r.group.Partition()] != r {
 			return true
 		}
-		if r.sizing.pass != nil || !m.admit(r) {
+		if r.sizing.pass != nil {
+			return false
+		}
+		if !m.admit(r) {
+			m.beginProbe(r)
 			return false
 		}
 		r.sizing.stale = false
@@ -152,13 +166,16 @@ func (m *sizes) tick() {
 // admit reports whether a pass should start now. It charges one that could wait to its allowance.
 func (m *sizes) admit(r *replica) bool {
 	s, age := &r.sizing, m.loop.now-r.sizing.passed
+	if !s.urgent && m.postponed(r) {
+		return false
+	}
 	changed := max(r.share(mvcc.Tally{Versions: s.written.Versions, Bytes: s.logged}), r.share(r.dueGarbage()))
 	due := changed*float64(age) >= float64(changedFor)
 	if s.urgent || due && changed*neededShare >= 1 {
 		return true
 	}
 	used := &m.large
-	if r.versions() <= smallVersions {
+	if r.versions() <= m.estimateAbove() {
 		used = &m.small
 		due = due || age >= min(measureInterval+kv.Instant(s.found.Examined)*measurePerVersion, measureIntervalMax)
 	}
@@ -182,6 +199,9 @@ func (m *sizes) begin(r *replica) {
 	s.written = mvcc.Tally{}
 	s.logged = 0
 	s.pass = newPass(r.group.Partition(), span, r.garbage)
+	s.estimate.firstAt = 0
+	s.estimate.lastAt = 0
+	s.pass.census.Sampler = m.sampler(r)
 	s.pass.charged = m.retention.charges(r)
 	m.step(&CollectTask{partition: r.group.Partition(), rep: r, pass: s.pass})
 }
@@ -202,6 +222,7 @@ func (m *sizes) stepped(r *replica, t *CollectTask) {
 	s.stored = max(s.stored-p.freed, 0)
 	s.freed += p.freed
 	if t.err == nil && !p.done {
+		p.reached = append(p.reached[:0], p.census.LastKey()...)
 		m.step(t)
 		return
 	}
@@ -210,6 +231,7 @@ func (m *sizes) stepped(r *replica, t *CollectTask) {
 	s.passed = m.loop.now
 	if t.err != nil {
 		s.known = false // the next pass must not wait for further writes
+		s.estimate.giveUp()
 		m.changed(r)
 		return
 	}
@@ -228,6 +250,13 @@ func (m *sizes) counted(r *replica, p *pass) {
 		m.reports.changed(r)
 	}
 	s.known = true
+	s.estimate = estimate{
+		valid:   r.timestamped != nil,
+		probed:  c.Sampler.Take(),
+		pending: p.missed,
+		firstAt: s.estimate.firstAt,
+		lastAt:  s.estimate.lastAt,
+	}
 	s.found = *c
 	s.unversioned = p.unversioned
 	r.applied.Counters = c.Counters

@@ -21,6 +21,8 @@ type Birth struct {
 	Partition kv.PartitionID
 	First     bool // this node led the parent partition, so its new replica campaigns first
 	Again     bool // the split entry may also have been applied before a restart
+
+	portion *portion // the new replica's size, if it need not be counted first
 }
 
 // logOnly holds the replicas that, at startup, existed in the log with a term past the initial one
@@ -90,10 +92,10 @@ func (x *creations) adopted(a *Apply) {
 // initLog starts the log of a replica created by a split. Its terms continue from the term of the
 // split entry, so no commit from before the split can carry the term of one of its leaders (rule
 // X8).
-func (x *creations) initLog(s *mvcc.ReplicaState, first bool) {
+func (x *creations) initLog(s *mvcc.ReplicaState, b *Birth) {
 	p := s.Descriptor.Partition
 	m := wal.Mark{Kind: wal.MarkCreate, Replica: s.Replica, Index: s.Applied, Term: s.AppliedTerm}
-	c := &creation{desc: &s.Descriptor, replica: s.Replica, fromSplit: s, first: first}
+	c := &creation{desc: &s.Descriptor, replica: s.Replica, fromSplit: s, birth: b}
 	c.record = replication.MarkAppend(p, m, &wal.HardState{Term: s.AppliedTerm, Commit: s.Applied})
 	x.creating[p] = c
 	x.loop.out.Appends = append(x.loop.out.Appends, c.record)

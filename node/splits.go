@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/replication"
 )
 
@@ -68,9 +69,11 @@ func (s *splits) begin(from kv.NodeID, o *core.SplitOrder) {
 		x.phase = splitSampling
 		x.until = s.loop.now + sampleTime
 	default:
-		s.loop.out.Collects = append(s.loop.out.Collects, &CollectTask{
-			partition: o.Partition, rep: x.rep, middle: &middleSearch{split: x, span: x.rep.group.Descriptor().Span},
-		})
+		m := &middleSearch{split: x, span: x.rep.group.Descriptor().Span}
+		if s.sizes.estimates(x.rep) {
+			m.probe = x.rep.sizing.estimate.newProbe()
+		}
+		s.loop.out.Collects = append(s.loop.out.Collects, &CollectTask{partition: o.Partition, rep: x.rep, middle: m})
 	}
 }
 
@@ -108,7 +111,21 @@ func (s *splits) admit(from kv.NodeID, o *core.SplitOrder) *split {
 type middleSearch struct {
 	split        *split
 	span         kv.Span
+	probe        *probe // nil unless the replica's samples may save reading all its keys
 	key, onlyKey kv.Key
+}
+
+func (m *middleSearch) run(e *mvcc.Engine) (err error) {
+	if m.probe != nil {
+		if err := m.probe.run(e); err != nil {
+			return err
+		}
+		m.key = middleOf(m.probe.live())
+	}
+	if m.key == nil {
+		m.key, m.onlyKey, err = e.MiddleKey(m.span)
+	}
+	return err
 }
 
 // middleFound continues a split after the engine has searched for the middle key.
@@ -204,6 +221,7 @@ func (s *splits) announce(r *replica, fromSplit []*kv.Descriptor) {
 			Partition: d.Partition,
 			First:     r.group.Leads(),
 			Again:     r.group.Replaying(),
+			portion:   s.sizes.portion(r, d.Span),
 		}})
 	}
 }
@@ -212,7 +230,7 @@ func (s *splits) announce(r *replica, fromSplit []*kv.Descriptor) {
 // progress.
 func (s *splits) applied(r *replica, fromSplit []*kv.Descriptor) {
 	for _, d := range fromSplit {
-		s.sizes.halve(r)
+		s.sizes.halve(r, d)
 		if x := r.split; x != nil && x.New == d.Partition {
 			s.end(x, d)
 		}

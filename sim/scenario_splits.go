@@ -26,6 +26,15 @@ func splitScenarios() []*Scenario {
 	sizes.Load.Keys, sizes.Load.ValueBytes = 40, 1000
 	sizes.configure(func(n *node.Config) { n.Core.PartitionBytes = 8 << 10 })
 
+	estimates := splitting("split-estimates", "partitions that split on estimates of their sizes, while nodes crash and restart", moving())
+	estimates.Process.Split, estimates.Duration, estimates.LoopsMax = 5*time.Second, 30*time.Second, 3
+	estimates.Load.Keys, estimates.Load.ValueBytes = 2000, 100
+	estimates.configure(func(n *node.Config) {
+		n.Core.PartitionBytes = 8 << 10
+		n.Core.PartitionBytesEverywhere = 16 << 10
+		n.EstimateAbove = 32
+	})
+
 	births := splitting("split-births", "crashes during splits, while the new replica exists in the engine but not yet in the log", storage())
 	births.Disk.SyncTime, births.Process.Flush, births.Process.Split = 30*ms, 20*time.Millisecond, 300*time.Millisecond
 	births.Process.LogDiskFaults, births.Process.CrashAll, births.Process.DownMax, births.Links.Cut = LogDiskFaults{}, 0, 60*time.Millisecond, 0
@@ -43,7 +52,7 @@ func splitScenarios() []*Scenario {
 	lost.Clients.LoseAnswer, lost.Network.Drop, lost.Process.Split = 0.3, 0.03, 300*time.Millisecond
 
 	return []*Scenario{
-		all, crashes, births, missed, lost, sizes, splitBehind(), splitGap(), overtaking(),
+		all, crashes, births, missed, lost, sizes, estimates, splitBehind(), splitGap(), overtaking(),
 		splitting("split-crossing", "splits under transactions over several partitions, and feeds", feedScenarios()[0]),
 		splitting("split-parallel", "splits under transactions that commit in parallel, and feeds", feedScenarios()[2]),
 		splitting("split-followers", "splits under reads at any replica", followers()),
