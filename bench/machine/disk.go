@@ -42,3 +42,14 @@ func DiskCounters(path string) (written, flushes uint64, err error) {
 	}
 	return written * sectorBytes, flushes, err
 }
+
+// DiskRead returns the bytes read from a block device. path comes from DiskPath.
+func DiskRead(path string) (uint64, error) {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return 0, err
+	}
+	const sectorsRead = 2
+	sectors, err := sumFields(strings.Fields(string(b)), sectorsRead)
+	return sectors * sectorBytes, err
+}

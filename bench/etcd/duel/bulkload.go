@@ -44,29 +44,38 @@ func record(i int) (key, value []byte) {
 	return key, bench.AppendValue(nil, key, bench.Stamp{Sequence: uint64(i) + 1}, bulkValueBytes)
 }
 
-var loadCostNames = []string{"Rows loaded per second", "MiB on one server after the load, with its log", "Bytes that a server writes to disk for each loaded byte"}
+var loadCostNames = []string{
+	"Rows loaded per second", "Server CPU in µs for a loaded row, until idle",
+	"MiB on one server after the load, with its log", "Bytes that a server writes to disk for each loaded byte",
+}
 
 // loadLarge loads the records, waits for the background work that follows, and records the costs.
 func (d *duel) loadLarge(ctx context.Context, s bulkLoader, c contender) error {
 	keys, before, began := d.keysOf(c), d.deviceWritten(), time.Now()
-	if err := s.bulkLoad(ctx, c.space, keys); err != nil {
-		return fmt.Errorf("%s: loading %d keys: %w", c.side, keys, err)
-	}
-	took := time.Since(began)
-	if err := s.tidy(ctx); err != nil {
+	var took time.Duration
+	loading, err := cpuDuring(s.processes(), func() error {
+		if err := s.bulkLoad(ctx, c.space, keys); err != nil {
+			return fmt.Errorf("%s: loading %d keys: %w", c.side, keys, err)
+		}
+		took = time.Since(began)
+		return s.tidy(ctx)
+	})
+	if err != nil {
 		return err
 	}
-	if err := awaitSettled(ctx, s.processes()); err != nil {
+	left, err := awaitSettled(ctx, s.processes())
+	if err != nil {
 		return err
 	}
+	cpu := float64((loading+left)/time.Microsecond) / float64(keys)
 	size, err := fileBytes(filepath.Join(d.dir, s.processes().processes[0].name))
 	key, value := record(0)
 	rate, amplification := float64(keys)/took.Seconds(), (d.deviceWritten()-before)/nodes/float64(keys*(len(key)+len(value)))
 	if d.loadCosts != nil {
-		d.loadCosts[c.variant] = []float64{rate, float64(size >> 20), amplification}
+		d.loadCosts[c.variant] = []float64{rate, cpu, float64(size >> 20), amplification}
 	}
-	fmt.Fprintf(d.out, "  loaded %d keys into %s at %.0f per second; it settled %.0f s later; one server has %d MiB, and wrote each byte %.2f times\n",
-		keys, c.place(), rate, (time.Since(began) - took).Seconds(), size>>20, amplification)
+	fmt.Fprintf(d.out, "  loaded %d keys into %s at %.0f per second; it settled %.0f s later; the servers used %.1f s of CPU, and %.1f s afterwards; one server has %d MiB, and wrote each byte %.2f times\n",
+		keys, c.place(), rate, (time.Since(began) - took).Seconds(), loading.Seconds(), left.Seconds(), size>>20, amplification)
 	return err
 }
 
@@ -80,15 +89,16 @@ func (d *duel) deviceWritten() float64 {
 	return float64(written)
 }
 
-// awaitSettled waits until a cluster's background work has ended.
-func awaitSettled(ctx context.Context, c *cluster) error {
+// awaitSettled waits until a cluster's background work has ended, and returns its CPU time.
+func awaitSettled(ctx context.Context, c *cluster) (sum time.Duration, _ error) {
 	for began := time.Now(); time.Since(began) < settledMax; {
 		used, err := cpuDuring(c, func() error { pause(ctx, settledFor); return ctx.Err() })
+		sum += used
 		if err != nil || used <= settledFor/10 {
-			return err
+			return sum, err
 		}
 	}
-	return fmt.Errorf("%s is still busy after %v without requests", c.side, settledMax)
+	return sum, fmt.Errorf("%s is still busy after %v without requests", c.side, settledMax)
 }
 
 // fileBytes returns the size of the files under the directory of a running server.

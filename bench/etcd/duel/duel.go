@@ -380,6 +380,9 @@ func (d *duel) drive(ctx context.Context, p point, c contender, number int) (*be
 	if p.absent {
 		t = absentTarget{t}
 	}
+	if p.group == groupLarge {
+		return d.workLarge(ctx, p, c, t, d.options(p, c, number, s))
+	}
 	return d.work(ctx, p, c, t, d.options(p, c, number, s))
 }
 

@@ -24,6 +24,8 @@ const (
 	attemptsPerTx   // 0 without transactions
 	stageMicros     // CPU time of the busiest serial stage; only with -stages
 	scanMS          // median time of a background scan
+	deviceReadBytes // only for large data
+	wholeCPUMicros  // the same; serverCPUMicros with the background work that follows the round
 	residentMiB     // only trials measure this and the following metrics
 	startSeconds
 	stallMS
@@ -34,7 +36,7 @@ const (
 var metricNames = [metricCount]string{
 	"ops/s", "p50 ms", "p99 ms", "server CPU µs/op", "client CPU µs/op",
 	"dev bytes/op", "flushes/op", "others %", "background ops/s", "attempts/tx", "busiest stage µs/op",
-	"scan p50 ms", "resident MiB", "start s", "longest put ms",
+	"scan p50 ms", "dev bytes read/op", "whole server CPU µs/op", "resident MiB", "start s", "longest put ms",
 }
 
 // figures holds the metrics of one round, or their medians over rounds. An unavailable metric is
@@ -46,7 +48,7 @@ func figuresOf(r *bench.Result, beside float64) figures {
 	if r.Total.Ops == 0 {
 		f[p50MS], f[p99MS] = math.NaN(), math.NaN()
 	}
-	for _, m := range []metric{serverCPUMicros, clientCPUMicros, deviceBytes, deviceFlushes, othersPercent, stageMicros, scanMS} {
+	for _, m := range []metric{serverCPUMicros, clientCPUMicros, deviceBytes, deviceFlushes, othersPercent, stageMicros, scanMS, deviceReadBytes, wholeCPUMicros} {
 		f[m] = math.NaN()
 	}
 	if u := r.Resources; u != nil && r.Total.Ops > 0 {

@@ -90,7 +90,8 @@ func (d *duel) restartWithin(ctx context.Context, c contender, limit int64) erro
 	if err := s.connect(ctx); err != nil {
 		return err
 	}
-	return awaitSettled(ctx, s.processes())
+	_, err = awaitSettled(ctx, s.processes())
+	return err
 }
 
 // limitMemory gives a stopped server its own control group. It evicts the server's files from the page

@@ -227,7 +227,11 @@ func (d *duel) prepareTurns(ctx context.Context, p point, c contender) (turnFunc
 	turn := func(c contender, number int) (figures, int64, int64, error) {
 		o := d.options(p, c, number, s)
 		o.Warmup = -1
-		r, f, err := d.work(ctx, p, c, t, o)
+		work := d.work
+		if p.group == groupLarge {
+			work = d.workLarge
+		}
+		r, f, err := work(ctx, p, c, t, o)
 		if err != nil {
 			return f, 0, 0, err
 		}

@@ -35,12 +35,16 @@ func largePoints() (all []point) {
 	p.contenders = append(p.contenders, contender{label: "kvd, few keys", side: "kvd", space: spaceRange, variant: variantSmall})
 	p.comparisons = append(p.comparisons, comparison{text: "the same against kvd with 100,000 keys", metric: opsPerSecond, of: 1, to: 2})
 	add("absent", "get", "gets/s of absent keys", 64).absent = true
-	add("scan", "scan", "scans/s of 100 keys", 16)
+	p = add("scan", "scan", "scans/s of 100 keys", 16)
+	p.comparisons = append(p.comparisons, comparison{text: "bytes that all servers read from disk for a scan", metric: deviceReadBytes, of: 1})
 	for _, letter := range "cbdeaf" { // the fewest writes first, so that their compactions disturb the fewest rounds
 		add(fmt.Sprintf("ycsb-%c", letter), fmt.Sprintf("ycsb-%c", letter), fmt.Sprintf("YCSB %c operations/s", letter-'a'+'A'), 64)
 	}
 	p = add("tx", "tx", "transfers/s between uniform keys", 64)
-	p.comparisons = append(p.comparisons, comparison{text: "bytes that all servers write to disk for a transfer", metric: deviceBytes, of: 1})
+	p.comparisons = append(p.comparisons,
+		comparison{text: "server CPU in µs for a transfer, until idle", metric: wholeCPUMicros, of: 1},
+		comparison{text: "bytes that all servers read from disk for a transfer", metric: deviceReadBytes, of: 1},
+		comparison{text: "bytes that all servers write to disk for a transfer", metric: deviceBytes, of: 1})
 	add("limited", "get", "uniform gets/s with 512 MiB for each server", 64).memory = littleMemory // last, because the limit stays
 	return all
 }

@@ -19,6 +19,9 @@ import (
 func writeRound(w io.Writer, label string, number int, f figures, r *bench.Result, leaders string) {
 	fmt.Fprintf(w, "  round %d  %-23s %9s ops/s  p50 %s ms  p99 %s ms  server %s µs/op  others %s %%  leaders %s  errors %d\n", number, label,
 		format(f[opsPerSecond]), format(f[p50MS]), format(f[p99MS]), format(f[serverCPUMicros]), format(f[othersPercent]), leaders, r.Total.Errors)
+	if !math.IsNaN(f[deviceReadBytes]) {
+		fmt.Fprintf(w, "           %s bytes/op were read from disk\n", format(f[deviceReadBytes]))
+	}
 	if e := r.Total.Effort; e.Attempts > 0 {
 		fmt.Fprintf(w, "           %d transactions in %d attempts, %d aborted\n", e.Transactions, e.Attempts, e.Aborts)
 	}
