@@ -23,6 +23,7 @@ type LastingFaults struct {
 
 	script   func(*damage) // if set, chooses all faults, and may choose the healthy set
 	settling ns            // added to steadyMax for leaders, which wait before they move between regions
+	long     bool          // every seed waits for steadyLong, unless its faults are sporadic
 }
 
 // The deadlines of the phase. All but requestMax count from its beginning.
@@ -144,7 +145,8 @@ func (w *World) endure() {
 	}
 	x.begin()
 	steady := steadyFor
-	if w.rng.IntN(longEvery) == 0 && !x.damage.sporadic {
+	long := w.rng.IntN(longEvery) == 0 || w.cfg.Lasting.long
+	if long && !x.damage.sporadic {
 		steady = steadyLong
 	}
 	w.run(w.now + recoveryMax)

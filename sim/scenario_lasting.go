@@ -18,7 +18,7 @@ func lastingScenarios() []*Scenario {
 	return []*Scenario{
 		lastingOn(3, "lasting", "faults of all kinds become permanent, and all work that has its majorities must progress"),
 		five, bare, seven, lastingStopped(), lastingFlapping(), lastingRefused(),
-		lastingCutOff(), lastingCable(), lastingUnsteady(), lastingSpares(), lastingMove(), liveHungLeader(), routedLeases(), routedUpgrade(),
+		lastingCutOff(), lastingCable(), lastingUnsteady(), lastingBystanders(), lastingSpares(), lastingMove(), liveHungLeader(), routedLeases(), routedUpgrade(),
 	}
 }
 
@@ -145,6 +145,30 @@ func lastingCable() *Scenario {
 		d.healthy, d.rhythm = without([]kv.NodeID{1, 2, 3}, a), flapping{down: s, up: 3 * s}
 		for _, b := range d.healthy {
 			d.links[a][b] = linkFlaps
+		}
+	}
+	return c
+}
+
+// lastingBystanders has nodes that the others regain at different times after each outage, above all
+// those that need a relay. That must not move the leaders of the others (L122).
+func lastingBystanders() *Scenario {
+	c := lastingScripted(7, "lasting-bystanders", "the links of one or two nodes keep failing for seconds, and the leaders on other nodes must stay")
+	c.Lasting.long = true
+	c.Lasting.script = func(d *damage) {
+		a, b := d.w.pair()
+		flapping := pick(d.w, []kv.NodeID{a}, []kv.NodeID{a, b})
+		d.healthy = []kv.NodeID{1, 2, 3, 4, 5, 6, 7}
+		for _, id := range flapping {
+			d.healthy = without(d.healthy, id)
+		}
+		for _, id := range flapping {
+			for _, m := range d.w.machines {
+				if m.id != id {
+					d.links[id][m.id] = linkFlaps
+				}
+			}
+			d.links[id][pick(d.w, d.healthy...)] = linkCut
 		}
 	}
 	return c
