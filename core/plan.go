@@ -160,8 +160,9 @@ func (nt *nodeTable) view(n kv.NodeInfo) placement.Node {
 		Disk:     ns.usableDisk(),
 		Load:     nt.estimatedLoad(n.ID, ns),
 
-		SteadyFor:  nt.steadyFor(ns),
-		RoundTrips: ns.roundTrips,
+		SteadyFor:   nt.steadyFor(ns),
+		Interrupted: nt.interrupted(ns),
+		RoundTrips:  ns.roundTrips,
 	}
 }
 

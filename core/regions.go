@@ -56,10 +56,15 @@ func (pl *plans) countCrossing(p kv.PartitionID) {
 // presence tracks the interruptions of a node that are too short to make it suspected, but long
 // enough to cost it its leaderships. Its times are on the clock leaderEnv.listened.
 type presence struct {
-	incarnation uint64 // 0 until the first heartbeat
-	heardAt     kv.Instant
+	incarnation uint64     // 0 until the first heartbeat
+	dueAt       kv.Instant // a later heartbeat ends an interruption
 	since       kv.Instant // end of the last interruption
+	resumed     bool       // that interruption was not a restart
 }
+
+// interruptedIntervals is how long an interruption counts against a node, in multiples of SuspectAfter.
+// By default, that is the period in which a second one makes the node rest (rule L119).
+const interruptedIntervals = 10
 
 // Heartbeat records a heartbeat from an incarnation of another node. support is the support duration.
 func (m *Machine) Heartbeat(from kv.NodeID, incarnation uint64, support time.Duration) {
@@ -67,11 +72,20 @@ func (m *Machine) Heartbeat(from kv.NodeID, incarnation uint64, support time.Dur
 		return
 	}
 	p, now := &m.lead.nodes.byID[from].presence, m.lead.env.listened
-	if p.incarnation != incarnation || now > p.heardAt.Add(support*3/2) {
+	if p.incarnation != incarnation || now > p.dueAt {
 		p.since = now
+		p.resumed = p.incarnation == incarnation
 	}
 	p.incarnation = incarnation
-	p.heardAt = now
+	p.dueAt = now.Add(support * 3 / 2)
+}
+
+// interrupted reports whether a node's heartbeats are overdue, or were lately although it kept running
+// (rule Z20).
+func (nt *nodeTable) interrupted(ns *nodeState) bool {
+	p, now := &ns.presence, nt.env.listened
+	overdue := p.incarnation != 0 && now > p.dueAt
+	return overdue || p.resumed && now < p.since.Add(interruptedIntervals*nt.env.opts.SuspectAfter)
 }
 
 // steadyFor returns how long this leader has seen a node live and able to lead, without interruption.

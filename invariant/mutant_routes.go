@@ -13,7 +13,7 @@ const (
 	QueriesStayEager Mutant = "QueriesStayEager" // a node that stays silent is asked for at every tick
 )
 
-// Mutants of the rules for other faults that last (L115 to L119, L122, Z14 and Z15).
+// Mutants of the rules for other faults that last (L115 to L119, L122, Z14, Z15 and Z20).
 const (
 	ReleasePostponed   Mutant = "ReleasePostponed"   // a former leader releases its followers only when its campaign is due
 	LearnersKept       Mutant = "LearnersKept"       // a former leader releases only the voters of its own configuration (L82)
@@ -26,5 +26,6 @@ const (
 	FlappingCounts     Mutant = "FlappingCounts"     // a peer that keeps failing counts as steady as soon as any other
 	FlappingHides      Mutant = "FlappingHides"      // a peer that flaps for all nodes makes up for one that a leader has lost
 	FailedTargetKept   Mutant = "FailedTargetKept"   // a repair keeps trying the node on which it has failed
+	FlappingFilled     Mutant = "FlappingFilled"     // replicas move to a node whose links keep failing
 	HungKeepsReplicas  Mutant = "HungKeepsReplicas"  // the replicas on a disk that hangs are never replaced
 )

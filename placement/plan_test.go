@@ -162,6 +162,8 @@ func parseNode(t *testing.T, f []string) Node {
 			n.Avoid = true
 		case "resting":
 			n.Resting = true
+		case "interrupted":
+			n.Interrupted = true
 		case "slow":
 			n.Slow = true
 		case "hung":

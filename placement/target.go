@@ -41,7 +41,7 @@ func (n *Node) Takes(part *Partition, cause Cause) bool {
 		return false
 	}
 	if cause == ForBalance {
-		return !n.Unsteady && !n.Slow && n.spare(part) >= 0
+		return !n.Unsteady && !n.Interrupted && !n.Slow && n.spare(part) >= 0
 	}
 	return n.spare(part) >= -reserve(n.Disk)/2
 }
@@ -91,9 +91,9 @@ func (part *partition) crowding(n, without *Node) uint64 {
 
 // target returns the best node for a new replica, or nil if no node can take it. old is the node
 // whose replica is replaced, or nil. The criteria are, in order: earlier failures of a repair,
-// failure domains, the disk's speed and free space, and load. The result may be saturated for the
-// given cause, in which case the move waits. Only a node that is saturated even for repairs, or
-// occupied during an evacuation, is passed over in favor of a more loaded node.
+// failure domains, recent interruptions, the disk's speed and free space, and load. The result may be
+// saturated for the given cause, in which case the move waits. Only a node that is saturated even for
+// repairs, or occupied during an evacuation, is passed over in favor of a more loaded node.
 func (p *planner) target(part *partition, old *Node, cause Cause) (best *Node) {
 	var least uint64
 	for i := range p.nodes {
@@ -107,6 +107,7 @@ func (p *planner) target(part *partition, old *Node, cause Cause) (best *Node) {
 		}
 		if best == nil || cmp.Or(
 			cmp.Compare(c, least),
+			compareFlags(n.Interrupted, best.Interrupted),
 			compareFlags(n.Slow, best.Slow),
 			compareFlags(n.spare(part.Partition) < 0, best.spare(part.Partition) < 0),
 			compareFlags(p.saturated(n, ForRepair), p.saturated(best, ForRepair)),

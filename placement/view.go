@@ -68,6 +68,9 @@ type Node struct {
 	Hung     bool // its disk has stalled for so long that its replicas count as lost
 	Disk     kv.DiskSpace
 	Load     NodeLoad
+	// Interrupted is set if the node has lately been cut off or paused, however briefly. It gets
+	// replicas only as a last resort (rule Z20).
+	Interrupted bool
 	// SteadyFor is how long the core's leader has seen the node live and able to lead.
 	SteadyFor  time.Duration
 	RoundTrips []kv.RoundTrip // as the node has reported them, sorted by peer

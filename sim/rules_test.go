@@ -90,7 +90,7 @@ func TestRulesHaveMutants(t *testing.T) {
 		"../replication/mutants_test.go", "../etcdapi/mutants_test.go", "../client/kvtest/mutants_test.go", "../cmd/kvcli/backup/mutants_test.go",
 		"../test/conformance/mutants_test.go", "../node/mutants_test.go", "../client/session/mutants_test.go",
 		"../partition/view/mutants_test.go", "../internal/witness/mutants_test.go", "../test/endurance/mutants_test.go",
-		"../cmd/kvcli/mutants_test.go", "../expiry/sweep/mutants_test.go",
+		"../cmd/kvcli/mutants_test.go", "../expiry/sweep/mutants_test.go", "../core/mutants_test.go",
 	} {
 		for _, m := range regexp.MustCompile(`invariant\.(\w+)[:,]\s`).FindAllStringSubmatch(read(t, tests), -1) {
 			shown[m[1]] = true
