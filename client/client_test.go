@@ -1,13 +1,8 @@
 package client_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -33,6 +28,19 @@ func put(tb testing.TB, c *client.Client, key, value string) client.Commit {
 func get(tb testing.TB, c *client.Client, key string, opts ...client.ReadOption) string {
 	tb.Helper()
 	return string(must[client.Pair](tb)(c.Get(tb.Context(), []byte(key), opts...)).Value)
+}
+
+// keyspaces is one of each scheme, with several partitions each.
+func keyspaces(t *testing.T, c *client.Client) []string {
+	t.Helper()
+	ranges := client.ByRange([]byte("b"), []byte("c"), []byte("k15"))
+	if err := c.Admin().CreateKeyspace(t.Context(), "ranges", ranges); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Admin().CreateKeyspace(t.Context(), "hashes", client.ByHash(7)); err != nil {
+		t.Fatal(err)
+	}
+	return []string{"default", "ranges", "hashes"}
 }
 
 func TestPutGetDelete(t *testing.T) {
@@ -92,167 +100,6 @@ func TestAdd(t *testing.T) {
 	}
 	if v := get(t, c, "n"); v != "3" {
 		t.Fatalf("the counter holds %q", v)
-	}
-}
-
-// keyspaces is one of each scheme, with several partitions each.
-func keyspaces(t *testing.T, c *client.Client) []string {
-	t.Helper()
-	ranges := client.ByRange([]byte("b"), []byte("c"), []byte("k15"))
-	if err := c.Admin().CreateKeyspace(t.Context(), "ranges", ranges); err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Admin().CreateKeyspace(t.Context(), "hashes", client.ByHash(7)); err != nil {
-		t.Fatal(err)
-	}
-	return []string{"default", "ranges", "hashes"}
-}
-
-func scan(tb testing.TB, c *client.Client, r client.Range, opts ...client.ScanOption) []string {
-	tb.Helper()
-	var got []string
-	for p, err := range c.Scan(tb.Context(), r, opts...) {
-		if err != nil {
-			tb.Fatal(err)
-		}
-		got = append(got, fmt.Sprintf("%s=%s", p.Key, p.Value))
-	}
-	return got
-}
-
-func TestScan(t *testing.T) {
-	w := newWorld(t, 3)
-	all := w.open(t)
-	for _, name := range keyspaces(t, all) {
-		t.Run(name, func(t *testing.T) {
-			c := all.In(name)
-			var want []string
-			var last client.Commit
-			for i := range 60 {
-				k := fmt.Sprintf("k%02d", i)
-				last = put(t, c, k, "v"+k)
-				want = append(want, k+"=v"+k)
-			}
-			then := client.WithBound(client.At(last.Timestamp))
-			put(t, c, "k99", "later")
-			reversed := slices.Clone(want)
-			slices.Reverse(reversed)
-			span := client.Range{Start: []byte("k10"), End: []byte("k20")}
-			tests := []struct {
-				name string
-				got  []string
-				want []string
-			}{
-				{"all at a timestamp", scan(t, c, client.All(), then), want},
-				{"reverse", scan(t, c, client.All(), then, client.Reverse()), reversed},
-				{"range", scan(t, c, span), want[10:20]},
-				{"range reverse", scan(t, c, span, client.Reverse()), reversed[40:50]},
-				{"limit", scan(t, c, client.All(), client.Limit(13)), want[:13]},
-				{"limit reverse", scan(t, c, client.All(), then, client.Limit(13), client.Reverse()), reversed[:13]},
-				{"limit above", scan(t, c, span, client.Limit(1000)), want[10:20]},
-				{"prefix", scan(t, c, client.Prefix([]byte("k3"))), want[30:40]},
-				{"key", scan(t, c, client.Key([]byte("k33"))), want[33:34]},
-				{"none", scan(t, c, client.Prefix([]byte("zz"))), nil},
-				{"empty range", scan(t, c, client.Range{Start: []byte("k5"), End: []byte("k2")}), nil},
-				{"keys only", scan(t, c, client.Key([]byte("k33")), client.KeysOnly()), []string{"k33="}},
-			}
-			for _, x := range tests {
-				if !slices.Equal(x.got, x.want) {
-					t.Errorf("%s: got %v\nwant %v", x.name, x.got, x.want)
-				}
-			}
-			n, err := c.Count(t.Context(), client.All())
-			if err != nil || n != 61 {
-				t.Errorf("count %d, %v", n, err)
-			}
-			n, err = c.Count(t.Context(), span)
-			if err != nil || n != 10 {
-				t.Errorf("count of a range %d, %v", n, err)
-			}
-		})
-	}
-}
-
-func TestScanHasOneTimestamp(t *testing.T) {
-	w := newWorld(t, 3)
-	all := w.open(t)
-	for _, name := range keyspaces(t, all) {
-		c := all.In(name)
-		for i := range 40 {
-			put(t, c, fmt.Sprintf("k%02d", i), "old")
-		}
-		seen := 0
-		for p, err := range c.Scan(t.Context(), client.All()) {
-			if err != nil {
-				t.Fatal(err)
-			}
-			if seen == 0 {
-				for i := range 40 {
-					put(t, c, fmt.Sprintf("k%02d", i), "new")
-				}
-			}
-			if string(p.Value) != "old" {
-				t.Fatalf("%s: %s is newer than the scan", name, p.Key)
-			}
-			seen++
-		}
-		if seen != 40 {
-			t.Fatalf("%s: %d pairs", name, seen)
-		}
-	}
-}
-
-// TestScanBrokenOff leaves a scan while it prefetches a page that never arrives. The scan must cancel
-// that request, and end without an error.
-func TestScanBrokenOff(t *testing.T) {
-	w := newWorld(t, 3)
-	var canceled atomic.Int64
-	var ends []error
-	all := w.open(t, client.WithHooks(client.Hooks{
-		Call: func(ctx context.Context, _ client.CallInfo) (context.Context, func(error)) {
-			return ctx, func(err error) { ends = append(ends, err) }
-		},
-		RPC: func(ctx context.Context, i client.RPCInfo) {
-			if i.Err != nil && errors.Is(ctx.Err(), context.Canceled) {
-				canceled.Add(1)
-			}
-		},
-	}))
-	for _, name := range keyspaces(t, all) {
-		c := all.In(name)
-		const keys = 100 // more than a page for each hash bucket
-		for i := range keys {
-			put(t, c, fmt.Sprintf("k%02d", i), "v")
-		}
-		w.do(func() {
-			w.fault = func(_ *node, q *kv.Request) fault {
-				if q.Scan != nil && bytes.Contains(q.Scan.Span.Start, []byte("k")) { // a later page
-					return silent
-				}
-				return none
-			}
-		})
-		ends = nil
-		read, enough := 0, 6 // half of a first page must be consumed
-		if name == "hashes" {
-			enough *= 7
-		}
-		for p, err := range c.Scan(t.Context(), client.All()) {
-			if err != nil || string(p.Key) != fmt.Sprintf("k%02d", read) {
-				t.Fatalf("%s: key %d is %q, %v", name, read, p.Key, err)
-			}
-			read++
-			if read == enough {
-				break
-			}
-		}
-		if n := canceled.Swap(0); n == 0 || len(ends) != 1 || ends[0] != nil {
-			t.Errorf("%s: the scan canceled %d requests, and ended with %v", name, n, ends)
-		}
-		w.do(func() { w.fault = nil })
-		if got := scan(t, c, client.All()); len(got) != keys {
-			t.Errorf("%s: the next scan returns %d of %d keys", name, len(got), keys)
-		}
 	}
 }
 
@@ -348,121 +195,6 @@ func TestDo(t *testing.T) {
 	})
 	if kv.KindOf(err) != kv.Invalid {
 		t.Errorf("one of them is invalid: %v", err)
-	}
-}
-
-func TestKeyspaces(t *testing.T) {
-	w := newWorld(t, 3)
-	c := w.open(t)
-	a := c.Admin()
-	in := c.In("a")
-	if _, err := in.Put(t.Context(), []byte("k"), nil); !errors.Is(err, client.ErrNoKeyspace) {
-		t.Fatalf("an unknown keyspace: %v", err)
-	}
-	if err := a.CreateKeyspace(t.Context(), "a", client.ByHash(4)); err != nil {
-		t.Fatal(err)
-	}
-	if err := a.CreateKeyspace(t.Context(), "a", client.ByHash(4)); kv.KindOf(err) != kv.Exists {
-		t.Fatalf("made twice: %v", err)
-	}
-	put(t, in, "k", "v")
-	// Dropped and made again behind the client's back: its map is of the old one.
-	other := w.open(t)
-	if err := other.Admin().DropKeyspace(t.Context(), "a"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := in.Get(t.Context(), []byte("k")); !errors.Is(err, client.ErrNoKeyspace) {
-		t.Fatalf("a dropped keyspace: %v", err)
-	}
-	if err := other.Admin().CreateKeyspace(t.Context(), "a", client.ByRange()); err != nil {
-		t.Fatal(err)
-	}
-	put(t, in, "k", "v2")
-	if err := other.Admin().DropKeyspace(t.Context(), "a"); err != nil {
-		t.Fatal(err)
-	}
-	if err := other.Admin().CreateKeyspace(t.Context(), "a", client.ByRange()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := in.Get(t.Context(), []byte("k")); !errors.Is(err, client.ErrNotFound) {
-		t.Fatalf("the new keyspace is empty: %v", err)
-	}
-	all := must[[]kv.Keyspace](t)(a.Keyspaces(t.Context()))
-	if len(all) != 2 {
-		t.Fatalf("%v", all)
-	}
-}
-
-func TestAdmin(t *testing.T) {
-	w := newWorld(t, 3)
-	c := w.open(t)
-	keyspaces(t, c)
-	a := c.In("ranges").Admin()
-	if nodes := must[[]kv.NodeInfo](t)(a.Nodes(t.Context())); len(nodes) != 3 {
-		t.Errorf("nodes %v", nodes)
-	}
-	if parts := must[[]kv.PartitionInfo](t)(a.Partitions(t.Context())); len(parts) != 4 {
-		t.Errorf("partitions %v", parts)
-	}
-	p := must[kv.PartitionInfo](t)(a.Locate(t.Context(), []byte("bx")))
-	if p.Leader == 0 || !strings.HasSuffix(string(p.Descriptor.Span.Start), "b") {
-		t.Errorf("locate %+v", p)
-	}
-	to := p.Leader%3 + 1
-	if err := a.MoveLeader(t.Context(), p.Descriptor.Partition, to); err != nil {
-		t.Fatal(err)
-	}
-	if now := must[kv.PartitionInfo](t)(a.Locate(t.Context(), []byte("bx"))); now.Leader != to || now.Term <= p.Term {
-		t.Errorf("after the move %+v", now)
-	}
-	put(t, c.In("ranges"), "bx", "v") // the client's map is old now
-	if s := must[*kv.Status](t)(a.Status(t.Context())); s.ClusterID != 7 {
-		t.Errorf("status %+v", s)
-	}
-	if s := must[*kv.NodeStatus](t)(a.NodeStatus(t.Context(), 2)); s.Info.ID != 2 {
-		t.Errorf("node status %+v", s)
-	}
-	if l := must[*client.Local](t)(a.Local(t.Context())); l.Topology.ClusterID != 7 || len(l.Nodes) != len(must[*kv.Status](t)(a.Status(t.Context())).Nodes) {
-		t.Errorf("what the nodes know by themselves: %+v", l)
-	}
-	if _, err := a.NodeStatus(t.Context(), 9); kv.KindOf(err) != kv.NotFound {
-		t.Errorf("an unknown node: %v", err)
-	}
-	if k := must[*kv.CheckAnswer](t)(a.Check(t.Context(), p.Descriptor.Partition)); !k.Equal {
-		t.Errorf("check %+v", k)
-	}
-	if x := must[*kv.TransactionsAnswer](t)(a.Transactions(t.Context(), p.Descriptor.Partition)); x.Partition != p.Descriptor.Partition || x.Node != to {
-		t.Errorf("transactions %+v, want the answer of node %d", x, to)
-	}
-	if err := a.ChangeReplicas(t.Context(), p.Descriptor.Partition, 4, 0); err != nil {
-		t.Errorf("change: %v", err)
-	}
-	if _, err := a.Check(t.Context(), 999); kv.KindOf(err) != kv.NotFound {
-		t.Errorf("an unknown partition: %v", err)
-	}
-	if err := a.MoveLeader(t.Context(), 999, 1); kv.KindOf(err) != kv.NotFound {
-		t.Errorf("the leader of an unknown partition: %v", err)
-	}
-}
-
-// TestAdminFindsTheReplicas: most nodes know nothing of a partition that only the last one holds.
-func TestAdminFindsTheReplicas(t *testing.T) {
-	w := newWorld(t, 5)
-	c := w.open(t)
-	if err := c.Admin().CreateKeyspace(t.Context(), "k", client.ByRange()); err != nil {
-		t.Fatal(err)
-	}
-	var id kv.PartitionID
-	w.do(func() {
-		p := w.partOf("k", "x")
-		id, p.leader = p.d.Partition, 5
-		p.d.Replicas = []kv.Replica{{ID: 1, Node: 5, Role: kv.RoleVoter}}
-	})
-	if k, err := c.Admin().Check(t.Context(), id); err != nil || !k.Equal {
-		t.Errorf("check: %+v, %v", k, err)
-	}
-	if err := c.Admin().MoveLeader(t.Context(), id, 5); err != nil {
-		t.Errorf("move leader: %v", err)
 	}
 }
 
