@@ -3,7 +3,6 @@ package vm
 import (
 	"bufio"
 	"flag"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -23,6 +22,7 @@ const patience = 15 * time.Minute
 
 // guest is a virtual machine whose disk lasts for one test.
 type guest struct {
+	shell
 	dir, kernel string
 	devices     string    // further arguments for QEMU
 	enter       []string  // the prefix of QEMU's command
@@ -68,6 +68,7 @@ func await(t *testing.T, what string, done func() bool) {
 func newGuest(t *testing.T) *guest {
 	image := onHost(t, "test/vm/image.sh")
 	g := &guest{dir: t.TempDir(), kernel: filepath.Join(image, "kernel")}
+	g.shell = shell{on: g, retrySeconds: 2}
 	self, err := os.Executable()
 	check(t, err)
 	onHost(t, `umask 022
@@ -165,29 +166,6 @@ func (g *guest) try(t *testing.T, script string) (string, bool) {
 	}
 	code, out, _ := strings.Cut(strings.TrimSuffix(response, "\x00"), " ")
 	return out, code == "0"
-}
-
-func (g *guest) run(t *testing.T, script string) string {
-	t.Helper()
-	out, ok := g.try(t, script)
-	if !ok {
-		g.fail(t, "%s failed:\n%s", script, out)
-	}
-	return out
-}
-
-// expect compares the output of a script with want, word by word.
-func (g *guest) expect(t *testing.T, script, want string) {
-	t.Helper()
-	if got := strings.Join(strings.Fields(g.run(t, script)), " "); got != want {
-		g.fail(t, "%s printed %q, want %q", script, got, want)
-	}
-}
-
-// until repeats a command until it succeeds.
-func (g *guest) until(t *testing.T, command string) {
-	t.Helper()
-	g.run(t, fmt.Sprintf("until %s; do sleep 2; done", command))
 }
 
 // fail ends the test, and prints the guest's logs.

@@ -19,6 +19,7 @@ const volumes = 8
 // node. It runs on the host, in a network namespace whose only link leads to the guest. Its fixed
 // addresses and ports therefore belong to the test.
 type plane struct {
+	shell
 	g     *guest
 	dir   string
 	enter []string // the prefix of a command that runs in the network namespace
@@ -26,6 +27,7 @@ type plane struct {
 
 func startKubernetes(t *testing.T) *plane {
 	p := &plane{g: newGuest(t), dir: t.TempDir()}
+	p.shell = shell{on: p, retrySeconds: 5}
 	p.isolate(t)
 	p.startAPIServer(t)
 	p.startControllers(t)
@@ -167,7 +169,7 @@ func background(t *testing.T, c *exec.Cmd) {
 
 // try runs a script on the host, and returns its output and whether it succeeded. One script may
 // wait for several pods in turn.
-func (p *plane) try(script string) (string, bool) {
+func (p *plane) try(_ *testing.T, script string) (string, bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
 	defer cancel()
 	c := p.command(ctx, "bash", "-e", "-o", "pipefail", "-c", script)
@@ -180,33 +182,10 @@ func (p *plane) try(script string) (string, bool) {
 	return strings.TrimSpace(string(out)), true
 }
 
-func (p *plane) run(t *testing.T, script string) string {
-	t.Helper()
-	out, ok := p.try(script)
-	if !ok {
-		p.fail(t, "%s failed:\n%s", script, out)
-	}
-	return out
-}
-
-// expect compares the output of a script with want, word by word.
-func (p *plane) expect(t *testing.T, script, want string) {
-	t.Helper()
-	if got := strings.Join(strings.Fields(p.run(t, script)), " "); got != want {
-		p.fail(t, "%s printed %q, want %q", script, got, want)
-	}
-}
-
-// until repeats a command until it succeeds.
-func (p *plane) until(t *testing.T, command string) {
-	t.Helper()
-	p.run(t, fmt.Sprintf("until %s; do sleep 5; done", command))
-}
-
 // fail ends the test, and prints the state of the cluster.
 func (p *plane) fail(t *testing.T, format string, args ...any) {
 	t.Helper()
-	state, _ := p.try("tail -n 5 *.log; kubectl get pods,pvc -o wide; kubectl events | tail -n 30")
+	state, _ := p.try(t, "tail -n 5 *.log; kubectl get pods,pvc -o wide; kubectl events | tail -n 30")
 	t.Log(state)
 	if p.g.qemu == nil {
 		t.Fatalf(format, args...)
