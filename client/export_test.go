@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/poll"
 )
 
 // Holds is how many timestamps a client has open.
@@ -12,11 +14,10 @@ func Holds(c *Client) int { return c.router.Holds() }
 // CollectUntil runs the garbage collector until it is done.
 func CollectUntil(t *testing.T, done func() bool) {
 	t.Helper()
-	for end := time.Now().Add(30 * time.Second); !done(); time.Sleep(time.Millisecond) {
-		if runtime.GC(); time.Now().After(end) {
-			t.Fatal("the garbage collector has not found it")
-		}
-	}
+	poll.Within(30*time.Second).Until(t, "the garbage collector finds it", func() bool {
+		runtime.GC()
+		return done()
+	})
 }
 
 // SettledMax is how many outcomes a client remembers.

@@ -8,23 +8,22 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // heldBy waits for the cluster to be told of timestamps, and forgets what it was told before.
 func (w *world) heldBy(t *testing.T, what string, ok func(held []kv.Timestamp) bool) {
 	t.Helper()
-	for end := time.Now().Add(30 * time.Second); ; time.Sleep(20 * time.Millisecond) {
-		var held []kv.Timestamp
+	var held []kv.Timestamp
+	err := poll.Within(30 * time.Second).Wait(func() bool {
 		w.do(func() { held = slices.Clone(w.held) })
-		if ok(held) {
-			w.do(func() { w.held = nil })
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("%s: held are %v", what, held)
-		}
+		return ok(held)
+	})
+	if err != nil {
+		t.Fatalf("%s: held are %v", what, held)
 	}
+	w.do(func() { w.held = nil })
 }
 
 // TestHolds: what is old and open is held, the oldest of it, until it ends.

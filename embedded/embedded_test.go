@@ -17,6 +17,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs/certstest"
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
@@ -38,15 +39,6 @@ func patient(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
-}
-
-func eventually(t *testing.T, check func() error) {
-	t.Helper()
-	for ctx, err := patient(t), check(); err != nil; err = check() {
-		if time.Sleep(20 * time.Millisecond); ctx.Err() != nil {
-			t.Fatal(err)
-		}
-	}
 }
 
 // openAll opens targets concurrently, with a context that ends before it returns.
@@ -107,7 +99,7 @@ func TestOrdinaryClient(t *testing.T) {
 	must(t, err)
 	_, err = db.Put(ctx, key, key, client.WithTTL(time.Second))
 	must(t, err)
-	eventually(t, func() error {
+	poll.NoError(t, "the key expires", func() error {
 		if n, err := db.Count(ctx, client.Range{}); n != 11 {
 			return fmt.Errorf("%d keys, want 11 after the expiry: %v", n, err)
 		}
@@ -146,7 +138,7 @@ func TestGrowWithCertificatesAndRemove(t *testing.T) {
 	remote, err := Open(patient(t), addresses[1], quiet, client.WithCerts(ca.Client(kv.UserAdmin)))
 	must(t, err)
 	defer remote.Close()
-	eventually(t, func() error { return remote.Admin().Decommission(patient(t), 1) })
+	poll.NoError(t, "the decommission", func() error { return remote.Admin().Decommission(patient(t), 1) })
 	awaitStop(t, all[0], "permanently removed")
 	count(t, remote, 6)
 	if _, err := Open(patient(t), targets[0], quiet); !errors.Is(err, client.ErrDenied) {
@@ -157,7 +149,7 @@ func TestGrowWithCertificatesAndRemove(t *testing.T) {
 // awaitStop waits until a node has stopped by itself, and checks that calls and Close name the cause.
 func awaitStop(t *testing.T, db *client.Client, cause string) {
 	t.Helper()
-	eventually(t, func() error {
+	poll.NoError(t, "the node stops", func() error {
 		if _, err := db.Put(patient(t), key, make([]byte, 256<<10)); !errors.Is(err, client.ErrClosed) || !strings.Contains(err.Error(), cause) {
 			return fmt.Errorf("a write returned %v, want %q", err, cause)
 		}
@@ -205,8 +197,8 @@ func TestDeletedDirectoryStopsTheNode(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	db := open(t, dir)
-	eventually(t, func() error { return os.RemoveAll(dir) }) // the node may be creating a file
-	eventually(t, func() error {
+	poll.NoError(t, "removing the directory", func() error { return os.RemoveAll(dir) }) // the node may be creating a file
+	poll.NoError(t, "the node stops", func() error {
 		if _, _, err := db.Add(patient(t), key, 1); !errors.Is(err, client.ErrClosed) { // too small to fill a log segment
 			return fmt.Errorf("a write returned %v", err)
 		}

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/poll"
 )
 
 // descriptors returns the name behind each open descriptor of this process.
@@ -92,7 +93,7 @@ func checkLeaks(t *testing.T, rounds int, targets ...string) {
 			}
 		}
 	}
-	eventually(t, func() error {
+	poll.NoError(t, "the resources are released", func() error {
 		if g, f, h := runtime.NumGoroutine(), len(descriptors(t)), heap(); g > goroutines || f > files || h > live+2<<20 {
 			stacks := make([]byte, 16<<10)
 			return fmt.Errorf("goroutines %d to %d, descriptors %d to %d, heap %d to %d\n%s", goroutines, g, files, f, live, h, stacks[:runtime.Stack(stacks, true)])
@@ -190,7 +191,7 @@ func TestCloseReturnsWhileTheDiskHangs(t *testing.T) {
 	if _, err := Open(patient(t), dir); !errors.Is(err, client.ErrUnavailable) {
 		t.Errorf("Open while the node is stopping: %v", err)
 	}
-	eventually(t, func() error { // the directory cannot be removed while files are being created
+	poll.NoError(t, "the flush begins", func() error { // the directory cannot be removed while files are being created
 		if tables, _ := filepath.Glob(dir + "/state/*.sst"); len(tables) == 0 {
 			return errors.New("the flush has not begun")
 		}
@@ -226,7 +227,7 @@ func TestOpenReportsAHangingDisk(t *testing.T) {
 	must(t, os.Remove(options[0]))
 	must(t, os.WriteFile(options[0], nil, 0o600))
 	must(t, (<-writer).Close())
-	eventually(t, func() error {
+	poll.NoError(t, "opening the directory again", func() error {
 		db, err := Open(patient(t), dir, quiet)
 		if err != nil {
 			return err

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -20,6 +19,7 @@ import (
 	"github.com/kvd-db/kvd/etcdapi/recipespb"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -149,15 +149,6 @@ func (p *paged) removeAll(keys []string) {
 	}
 }
 
-func (p *paged) await(what string, done func() bool) {
-	p.t.Helper()
-	for end := time.Now().Add(time.Minute); !done(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			p.t.Fatalf("timeout waiting until %s", what)
-		}
-	}
-}
-
 func bigKeys(r *pb.WatchCreateRequest) *pb.WatchCreateRequest {
 	r.Key, r.RangeEnd = []byte("big/"), []byte("big0")
 	return r
@@ -231,7 +222,7 @@ func TestPieceIsChargedBeforeItIsRead(t *testing.T) {
 	defer others.Release()
 	l := listen(t, p.dial())
 	l.create(bigKeys(&pb.WatchCreateRequest{StartRevision: 10, PrevKv: true}))
-	p.await("the watcher waits for memory", func() bool { return p.budget.Usage().Waiting > 0 })
+	poll.Until(p.t, "the watcher waits for memory", func() bool { return p.budget.Usage().Waiting > 0 })
 	if n := p.pieces.Load(); n > 0 {
 		t.Errorf("%d pieces were read without memory for them", n)
 	}
@@ -318,7 +309,7 @@ func TestUnreadWatchesAreEvicted(t *testing.T) {
 		l.ask(bigKeys(&pb.WatchCreateRequest{StartRevision: 2}))
 		unread = append(unread, l)
 	}
-	p.await("memory is short", func() bool { return p.budget.Usage().Refused > 0 })
+	poll.Until(p.t, "memory is short", func() bool { return p.budget.Usage().Refused > 0 })
 	l := listen(t, p.dial())
 	l.create(bigKeys(&pb.WatchCreateRequest{StartRevision: 2}))
 	for _, k := range keys {
@@ -326,7 +317,7 @@ func TestUnreadWatchesAreEvicted(t *testing.T) {
 			t.Fatalf("got %v, want %s", got, k)
 		}
 	}
-	p.await("the unread streams have ended", func() bool {
+	poll.Until(p.t, "the unread streams have ended", func() bool {
 		streams, _, _ := p.server.hub.counts()
 		return streams == 1
 	})
@@ -347,7 +338,7 @@ func TestSlowStreamKeepsPosition(t *testing.T) {
 	l.create(bigKeys(&pb.WatchCreateRequest{}))
 	keys := p.fill(60, 50<<10)
 	l.requestProgress()
-	p.await("the watcher is behind", func() bool {
+	poll.Until(p.t, "the watcher is behind", func() bool {
 		_, _, behind := p.server.hub.counts()
 		return behind == 1
 	})
@@ -369,7 +360,7 @@ func TestUnreadStreamHoldsFewSmallMessages(t *testing.T) {
 	l := listen(t, p.dial(grpc.WithStaticStreamWindowSize(window)))
 	l.create(bigKeys(&pb.WatchCreateRequest{}))
 	puts := 0
-	p.await("the watcher is behind", func() bool {
+	poll.Until(p.t, "the watcher is behind", func() bool {
 		puts++
 		put(t, p.kv, "big/k", strings.Repeat("v", messageBytesMin))
 		_, _, behind := h.counts()
@@ -408,7 +399,7 @@ func TestWaitersShareOnePoll(t *testing.T) {
 	for i := 1; i < 50; i++ {
 		observe(i)
 	}
-	p.await("all wait on the hub", func() bool {
+	poll.Until(p.t, "all wait on the hub", func() bool {
 		p.server.hub.mu.Lock()
 		defer p.server.hub.mu.Unlock()
 		return len(p.server.hub.waiters) == 50

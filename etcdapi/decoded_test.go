@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/poll"
 )
 
 func nested(r *pb.TxnRequest, times int) *pb.TxnRequest {
@@ -44,7 +45,7 @@ func TestDecodedRequestsAreCharged(t *testing.T) {
 		body := `{"compare":[` + strings.Repeat("{},", c.compares) + `{}]}`
 		w.want(w.ask("POST /v3/kv/txn", strings.Repeat(`{"failure":[{"request_txn":`, c.depth)+body+strings.Repeat("}]}", c.depth)), c.json)
 	}
-	w.await("all memory is released", func() bool { return budget.Usage().Used == memory.Usage{}.Used })
+	poll.Until(w, "all memory is released", func() bool { return budget.Usage().Used == memory.Usage{}.Used })
 }
 
 // FuzzMeasureTxn checks that no request decodes to more than was measured.

@@ -18,6 +18,7 @@ import (
 	"github.com/kvd-db/kvd/certs/certstest"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -107,15 +108,6 @@ func (w web) stream(path string, body io.Reader, header ...string) (next func() 
 	}
 }
 
-func (w web) await(what string, holds func() bool) {
-	w.Helper()
-	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			w.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 const watchK = `{"create_request":{"key":"aw=="}}`
 
 // putK returns a request that puts a value of the given size under the key "k".
@@ -192,7 +184,7 @@ func TestGatewayNoticesDisconnect(t *testing.T) {
 		t.Error("two clients hold the lock")
 	}
 	w.model.waitFor(t, 1)
-	w.await("all memory is released", func() bool { return budget.Usage().Used == memory.Usage{}.Used })
+	poll.Until(w, "all memory is released", func() bool { return budget.Usage().Used == memory.Usage{}.Used })
 }
 
 func TestGatewayDrains(t *testing.T) {
@@ -224,7 +216,7 @@ func TestGatewayLimits(t *testing.T) {
 		all, _ := budget.Take(t.Context(), nil, budget.Max())
 		done := make(chan string, 1)
 		go func() { done <- w.ask("POST /v3/kv/put", putK(100<<10)) }()
-		w.await("the request waits for memory", func() bool { return budget.Usage().Waiting == 1 })
+		poll.Until(w, "the request waits for memory", func() bool { return budget.Usage().Waiting == 1 })
 		w.want(w.ask("POST /v3/kv/put", putK(1)), `"revision":"2"`)
 		all.Release()
 		w.want(<-done, `"revision":"3"`)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/poll"
 )
 
 // packer compresses a client's requests. It is not registered, because that would reach the server.
@@ -76,6 +77,6 @@ func TestCompressedRequests(t *testing.T) {
 			t.Errorf("%+v: the watch returned %v", c, err)
 		}
 		_ = conn.Close()
-		w.await("all memory is released", func() bool { return budget.Usage().Used == memory.Usage{}.Used })
+		poll.Until(w, "all memory is released", func() bool { return budget.Usage().Used == memory.Usage{}.Used })
 	}
 }

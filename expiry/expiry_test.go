@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -37,14 +38,7 @@ func present(t *testing.T, c *client.Client, key string) bool {
 // patience is longer than anything here takes, and shorter than the time between two looks at a whole shard.
 const patience = time.Minute
 
-func eventually(t *testing.T, what string, is func() bool) {
-	t.Helper()
-	for begun := time.Now(); !is(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(begun) > patience {
-			t.Fatalf("after %v it is not so that %s", patience, what)
-		}
-	}
-}
+var eventually = poll.Within(patience).Until
 
 func gone(t *testing.T, c *client.Client, keys ...string) {
 	t.Helper()

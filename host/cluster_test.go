@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -100,19 +101,14 @@ func (c *cluster) stop(i int) {
 	c.hosts[i] = nil
 }
 
-// eventually tries until it works; the test fails if it does not within a minute.
-func eventually[T any](t testing.TB, what string, try func() (T, error)) T {
+// eventually is poll.NoError for a call that returns a value.
+func eventually[T any](t testing.TB, what string, try func() (T, error)) (v T) {
 	t.Helper()
-	var last error
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		v, err := try()
-		if err == nil {
-			return v
-		}
-		last = err
-	}
-	t.Fatalf("%s: %v", what, last)
-	panic("unreachable")
+	poll.NoError(t, what, func() (err error) {
+		v, err = try()
+		return err
+	})
+	return v
 }
 
 // admin asks running nodes in turn until one answers.

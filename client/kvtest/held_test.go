@@ -9,21 +9,16 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// until tries again until it is done, and fails the test if that takes too long.
+// until is poll.Until for a condition that sends requests, which end at the timeout.
 func until(t *testing.T, what string, done func(ctx context.Context) bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	for !done(ctx) {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%s: not within a minute", what)
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
+	poll.Until(t, what, func() bool { return done(ctx) })
 }
 
 // TestHeldSnapshot: what open snapshots and transactions read is kept, over changes of all leaders, until they

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/internal/testenv"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
@@ -164,16 +165,11 @@ func (s *daemon) http(t *testing.T, path string) (int, string) {
 // until retries a step until it succeeds. Each attempt has a deadline of its own.
 func until(t *testing.T, what string, step func(context.Context) error) {
 	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
+	poll.Within(2*time.Minute).NoError(t, what, func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		err := step(ctx)
-		if cancel(); err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", what, err)
-		}
-	}
+		defer cancel()
+		return step(ctx)
+	})
 }
 
 // awaitServing waits until /readyz succeeds. The ready line can precede the elections of the data
@@ -188,21 +184,21 @@ func (s *daemon) awaitServing(t *testing.T) {
 	})
 }
 
-// topology asks until the cluster has nodes of these addresses.
-func (s *daemon) topology(t *testing.T, want func(*kv.Topology) bool) *kv.Topology {
+// topology waits until the cluster's topology satisfies want.
+func (s *daemon) topology(t *testing.T, want func(*kv.Topology) bool) {
 	t.Helper()
-	var last error
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	err := poll.Within(30 * time.Second).Retry(func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
 		a, err := server.AskAdmin(ctx, s.Address, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
-		cancel()
-		if err == nil && want(a.Topology) {
-			return a.Topology
+		if err == nil && !want(a.Topology) {
+			return fmt.Errorf("the topology is %+v", a.Topology)
 		}
-		last = err
+		return err
+	})
+	if err != nil {
+		t.Fatalf("%v\n%s", err, s.said())
 	}
-	t.Fatalf("the cluster's map is not as it should be: %v\n%s", last, s.said())
-	return nil
 }
 
 func TestOneNodeFromStartToStop(t *testing.T) {

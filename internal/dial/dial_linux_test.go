@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/internal/testdns"
 )
 
@@ -75,14 +76,7 @@ func (w *world) mustReach(want string) {
 	}
 }
 
-func (w *world) eventually(what string, done func() bool) {
-	w.Helper()
-	for end := time.Now().Add(generous); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			w.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
+var eventually = poll.Within(generous).Until
 
 func TestTimeoutExcludesTheLookup(t *testing.T) {
 	t.Parallel()
@@ -109,7 +103,7 @@ func TestShortAttemptsProfitFromASlowLookup(t *testing.T) {
 	if _, err := w.reach(time.Millisecond, 0); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "name server") {
 		t.Fatalf("the first attempt returned %v", err)
 	}
-	w.eventually("an attempt succeeds", func() bool {
+	eventually(w, "an attempt succeeds", func() bool {
 		_, err := w.reach(100*time.Millisecond, 0)
 		return err == nil
 	})
@@ -144,7 +138,7 @@ func TestChangedAddressReplacesOneThatStillAccepts(t *testing.T) {
 		w.mustReach("127.0.0.1")
 		w.dns.SetFault(testdns.Fault{Delay: delay})
 		w.dns.Set(host, "127.0.0.2")
-		w.eventually("the new address is used", func() bool {
+		eventually(w, "the new address is used", func() bool {
 			ip, _ := w.reach(generous, 0)
 			return ip == "127.0.0.2"
 		})
@@ -173,7 +167,7 @@ func TestDeadAddresses(t *testing.T) {
 	w.dns.Set(host, append(dead, "127.0.0.1")...)
 	before := runtime.NumGoroutine()
 	w.mustReach("127.0.0.1")
-	w.eventually("the other connects have ended", func() bool { return runtime.NumGoroutine() <= before })
+	eventually(w, "the other connects have ended", func() bool { return runtime.NumGoroutine() <= before })
 
 	w.dns.Set(host, dead[:3]...)
 	w.restart(nil)
@@ -248,10 +242,10 @@ func TestHasName(t *testing.T) {
 		}
 		w.dns.SetFault(testdns.Fault{Delay: slow})
 		w.dns.Set(host, "127.0.0.3")
-		w.eventually("only the new address matches", func() bool { return has("127.0.0.3") && !has("127.0.0.2") })
+		eventually(w, "only the new address matches", func() bool { return has("127.0.0.3") && !has("127.0.0.2") })
 		w.dns.SetFault(testdns.Fault{})
 		w.dns.Set(host)
-		w.eventually("a deleted name no longer matches", func() bool { return !has("127.0.0.3") })
+		eventually(w, "a deleted name no longer matches", func() bool { return !has("127.0.0.3") })
 		w.dns.SetFault(testdns.Fault{Failing: true})
 		w.restart(w.export())
 		if has("127.0.0.3") {

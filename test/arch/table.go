@@ -13,6 +13,7 @@ var floors = []struct {
 	{0, "kv/codec", nil, true},
 	{0, "kv", []string{"kv/codec"}, true},
 	{0, "invariant", nil, true},
+	{0, "internal/poll", nil, false},
 	{0, "internal/testenv", nil, false},
 	{0, "proto", nil, false},
 	{0, "proto/kvpb", nil, false},

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -141,14 +142,7 @@ func endWith(p *child.Process, s syscall.Signal) int {
 	return p.State().ExitCode()
 }
 
-func eventually(t testing.TB, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(3 * cluster.Patience); !holds(); time.Sleep(200 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("never: %s", what)
-		}
-	}
-}
+var eventually = poll.Within(3 * cluster.Patience).Until
 
 // awaitRestorable waits until the cluster has been told that the present can be restored.
 func awaitRestorable(t testing.TB, c *cluster.Cluster) {

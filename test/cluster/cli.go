@@ -11,9 +11,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -87,21 +87,16 @@ func (c *Cluster) MustCLI(t testing.TB, args ...string) string {
 // unexpectedly in the meantime.
 func (c *Cluster) Eventually(t testing.TB, what string, f func() error) {
 	t.Helper()
-	const pollEvery = 50 * time.Millisecond
-	for end := time.Now().Add(Patience); ; time.Sleep(pollEvery) {
+	poll.Within(Patience).NoError(t, what, func() error {
+		t.Helper()
 		err := f()
-		if err == nil {
-			return
-		}
 		for _, n := range c.Nodes {
-			if n.EndedByItself() {
+			if err != nil && n.EndedByItself() {
 				t.Fatalf("%s: not yet, and node %d has ended: %v", what, n.Index, err)
 			}
 		}
-		if time.Now().After(end) {
-			t.Fatalf("%s: still not after %s: %v", what, Patience, err)
-		}
-	}
+		return err
+	})
 }
 
 // Status is the output of kvcli status.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -245,9 +246,7 @@ func (p *program) same(what string, got, want any) {
 
 // await polls for something that the cluster does in the background.
 func (p *program) await(what string, done func() bool) {
-	for end := time.Now().Add(cluster.Patience); !done(); time.Sleep(25 * time.Millisecond) {
-		if time.Now().After(end) {
-			p.doubtf("%s has not happened after %v", what, cluster.Patience)
-		}
+	if err := poll.Within(cluster.Patience).Wait(done); err != nil {
+		p.doubtf("%s has not happened after %v", what, cluster.Patience)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -177,15 +178,14 @@ func (b *browser) awaitText(selector string, texts ...string) {
 
 func (b *browser) poll(expression, want string, ok func(string) bool) {
 	b.t.Helper()
-	for end := time.Now().Add(cluster.Patience); ; time.Sleep(100 * time.Millisecond) {
-		got := b.eval(expression)
-		if ok(got) {
-			return
-		}
-		if time.Now().After(end) {
-			b.screenshot("failure")
-			b.t.Fatalf("%s\n  is: %s\nwant: %s", expression, got, want)
-		}
+	var got string
+	err := poll.Within(cluster.Patience).Wait(func() bool {
+		got = b.eval(expression)
+		return ok(got)
+	})
+	if err != nil {
+		b.screenshot("failure")
+		b.t.Fatalf("%s\n  is: %s\nwant: %s", expression, got, want)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/poll"
 )
 
 // programsVariable names a directory with the programs etcd/etcd and kvd/etcd.
@@ -52,14 +53,7 @@ func freeAddresses(t *testing.T, n int) (all []string) {
 	return all
 }
 
-func await(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(200 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
+var await = poll.Within(2 * time.Minute).Until
 
 // command prepares a program that inherits no settings, such as endpoints or proxies.
 func command(program string, args ...string) *exec.Cmd {

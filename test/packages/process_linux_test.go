@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/poll"
 )
 
 // patience bounds every wait.
@@ -101,11 +102,4 @@ func (p process) stop(t *testing.T) {
 	}
 }
 
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
+var await = poll.Within(patience).Until

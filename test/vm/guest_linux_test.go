@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/poll"
 )
 
 var hold = flag.Duration("hold", 0, "how long to keep the guest running after a failure")
@@ -54,14 +56,7 @@ func onHost(t *testing.T, script string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !done(); time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
+var await = poll.Within(patience).Until
 
 // newGuest prepares the disks. The guest's /mnt has the packaged part of the repository, the files
 // of an unpacked archive in "archive", and this test's executable as "probe".

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -56,7 +57,7 @@ func TestSumHoldsUnderTransfers(t *testing.T) {
 	var dir string
 	for round := range 4 {
 		before := transfers.Load()
-		w.eventually("transfers", func() bool { return transfers.Load() > before+20 })
+		poll.Until(w.t, "transfers", func() bool { return transfers.Load() > before+20 })
 		var s Summary
 		dir, s = w.take(What{Since: dir})
 		sum := 0
@@ -200,7 +201,7 @@ func TestMomentsOfThePast(t *testing.T) {
 	refused(t, w.try(t.TempDir(), What{At: then / 2}, small), kv.TooOld, "later time")
 	refused(t, w.try(t.TempDir(), What{At: then - 1, Since: dir}, small), kv.Invalid, "older backup")
 
-	w.eventually("old versions are collected", func() bool {
+	poll.Until(w.t, "old versions are collected", func() bool {
 		w.nodes.Advance(time.Hour)
 		w.put("default", "a", "later")
 		_, err := w.Get(w.ctx, []byte("a"), client.WithBound(client.At(then)))
@@ -228,14 +229,14 @@ func TestKeysStillExpire(t *testing.T) {
 
 	to.create("clock", client.ByRange())
 	to.nodes.Advance(2 * time.Hour)
-	to.eventually("it is later", func() bool {
+	poll.Until(to.t, "it is later", func() bool {
 		return to.put("clock", "a", "").UnixMillis() > now.UnixMillis()+2*time.Hour.Milliseconds()
 	})
 	must(t, to.restore(dir, "", "", small))
 	to.has("default", map[string]string{"leased": "", "stays": "", "first": "", "second": ""})
 	to.nodes.Advance(61 * time.Minute)
 	must(t, to.RevokeLease(w.ctx, lease.ID()))
-	to.eventually("keys expire", func() bool { return len(to.content("default")) <= 1 })
+	poll.Until(to.t, "keys expire", func() bool { return len(to.content("default")) <= 1 })
 	to.has("default", map[string]string{"stays": ""})
 	must(t, to.restore(dir, "default", "late", small))
 	to.has("late", map[string]string{"stays": ""})
@@ -302,7 +303,7 @@ func TestRevisionsBelongToTheMoment(t *testing.T) {
 		return err
 	})
 	exact := 0
-	w.eventually("20 exact backups", func() bool {
+	poll.Until(w.t, "20 exact backups", func() bool {
 		dir, s := w.take(What{})
 		m, err := newRun(small).openManifest(w.ctx, dirAt(t, dir))
 		must(t, err)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -75,7 +76,7 @@ func (x stepper) full() kv.Timestamp {
 	x.during(func(ctx context.Context) error { return x.upkeep.takeFull(ctx, 1<<40) })
 	must(x.w.t, x.chain.listFulls(x.w.ctx))
 	ready := x.chain.fulls[len(x.chain.fulls)-1].ready
-	x.w.eventually("the log reaches the full backup", func() bool { return x.step() >= ready })
+	poll.Until(x.w.t, "the log reaches the full backup", func() bool { return x.step() >= ready })
 	return ready
 }
 
@@ -174,7 +175,7 @@ func TestExpiryIsInTheLog(t *testing.T) {
 	to.has("default", w.content("default"))
 	must(t, to.RevokeLease(w.ctx, lease.ID()))
 	to.nodes.Advance(61 * time.Minute)
-	to.eventually("keys expire", func() bool { return len(to.content("default")) <= 1 })
+	poll.Until(to.t, "keys expire", func() bool { return len(to.content("default")) <= 1 })
 	to.has("default", map[string]string{"k00007": "stays"})
 	_, err = to.tryAttach(dest, small)
 	refused(t, err, kv.Exists, "another cluster")
@@ -199,7 +200,7 @@ func revisionsKeepTheirTime(t testing.TB) {
 		written := w.put("default", "clock", "")
 		points[written] = revision
 		w.nodes.Advance(3 * time.Second)
-		w.eventually("it is later", func() bool { return w.put("default", "clock", "") > written+recopySpan })
+		poll.Until(w.t, "it is later", func() bool { return w.put("default", "clock", "") > written+recopySpan })
 	}
 	x = w.attach(dest, small)
 	x.stride = 1 << 50
@@ -243,7 +244,7 @@ func droppedKeyspacesAreKept(t testing.TB) {
 	x.Workers, x.Progress = 1, at(1, func() { close(reached); <-dropped }).Progress
 	done := make(chan error, 1)
 	go func() { done <- x.upkeep.takeFull(w.ctx, 1<<40) }()
-	w.eventually("the backup begins", func() bool {
+	poll.Until(w.t, "the backup begins", func() bool {
 		select {
 		case <-reached:
 			return true
@@ -256,7 +257,7 @@ func droppedKeyspacesAreKept(t testing.TB) {
 	must(t, w.Admin().DropKeyspace(w.ctx, "gone"))
 	before := x.step()
 	close(dropped)
-	w.eventually("the backup ends", func() bool { return x.step() != 0 && len(done) > 0 })
+	poll.Until(w.t, "the backup ends", func() bool { return x.step() != 0 && len(done) > 0 })
 	must(t, <-done)
 	refused(t, w.restoreAt(dest, "gone", "", before, small), kv.NotFound, fmt.Sprint("--at ", uint64(last)))
 	var notes string
@@ -299,7 +300,7 @@ func TestLongRunningFollower(t *testing.T) {
 
 	_, err := x.admin(w.ctx, &kv.AdminRequest{Split: &kv.Split{Keyspace: "default", Key: []byte("m")}})
 	must(t, err)
-	w.eventually("the follower learns of the split", func() bool {
+	poll.Until(w.t, "the follower learns of the split", func() bool {
 		x.step()
 		return len(x.catalog.find(w.keyspace("default").ID).Bounds) == 1
 	})
@@ -317,7 +318,7 @@ func TestLongRunningFollower(t *testing.T) {
 	}
 	refused(t, w.restore(dest, "default", "copy", small), kv.Corruption, path)
 	x.during(x.upkeep.round)
-	w.eventually("the end is restorable", func() bool { return x.step() != 0 && w.restore(dest, "default", "copy", small) == nil })
+	poll.Until(w.t, "the end is restorable", func() bool { return x.step() != 0 && w.restore(dest, "default", "copy", small) == nil })
 	w.has("copy", w.content("default"))
 }
 
@@ -375,7 +376,7 @@ func damagedLogsAreNamed(t testing.TB) {
 	must(t, os.Remove(path))
 	refused(t, open(), kv.Corruption, path+" is missing", timeOf(ready))
 	x.during(x.upkeep.round) // it notices the hole
-	w.eventually("a second interval", func() bool { return x.step() != 0 && len(w.intervals(dest)) == 2 })
+	poll.Until(w.t, "a second interval", func() bool { return x.step() != 0 && len(w.intervals(dest)) == 2 })
 	must(t, w.restore(dest, "default", "copy", small))
 	w.has("copy", w.content("default"))
 }
@@ -404,7 +405,7 @@ func pruningKeepsEveryKeptPoint(t testing.TB) {
 	if all := w.intervals(dest); len(all) != 2 {
 		t.Fatalf("after a jump of the clock: %+v", all)
 	}
-	w.eventually("this machine's clock passes the cluster's", func() bool { return time.Now().UnixMilli() > points[2].UnixMillis() })
+	poll.Until(w.t, "this machine's clock passes the cluster's", func() bool { return time.Now().UnixMilli() > points[2].UnixMillis() })
 	x.Keep = time.Duration(points[2].UnixMillis()-ready[2].UnixMillis()+1) * time.Millisecond
 	must(t, x.upkeep.prune(w.ctx, chains, points[2]))
 	if all := w.intervals(dest); len(all) != 1 || all[0] != (Interval{ready[1], points[2], 2, true}) {
@@ -429,14 +430,14 @@ func TestFollowerFallsBehind(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- Follow(ctx, w.Admin().Router(), dest, Schedule{tick: 20 * time.Millisecond}, o) }()
 		defer func() { cancel(); must(t, <-done) }()
-		w.eventually("the cluster learns of the point", func() bool {
+		poll.Until(w.t, "the cluster learns of the point", func() bool {
 			s, err := w.Admin().Status(w.ctx)
 			return len(done) > 0 || err == nil && s.Backup != nil && s.Backup.Restorable >= point && s.Backup.Continuous
 		})
 	}
 	followUntil(w.put("default", "a", "then"))
 	end := w.put("default", "a", "lost")
-	w.eventually("old versions are collected", func() bool {
+	poll.Until(w.t, "old versions are collected", func() bool {
 		w.nodes.Advance(time.Hour)
 		w.put("default", "a", "later")
 		_, err := w.Get(w.ctx, []byte("a"), client.WithBound(client.At(end)))

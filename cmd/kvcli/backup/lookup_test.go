@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/poll"
 )
 
 // TestSmallKeyspaceReadsNoIndex restores the TTLs and leases that a full and an incremental backup have
@@ -30,13 +31,13 @@ func TestSmallKeyspaceReadsNoIndex(t *testing.T) {
 	if lookedUp(What{Keyspace: "default"}) {
 		t.Error("the lifetimes of a large keyspace were looked up")
 	}
-	w.eventually("the size of the index is known", func() bool { return lookedUp(What{Keyspace: "small"}) })
+	poll.Until(w.t, "the size of the index is known", func() bool { return lookedUp(What{Keyspace: "small"}) })
 	w.put("small", "stays", "")
 	w.put("small", "second", "", client.WithTTL(3*time.Hour))
 	_, err = w.In("small").Delete(w.ctx, []byte("deleted"))
 	must(t, err)
 	base := dir
-	w.eventually("an incremental backup reads no index", func() bool { return lookedUp(What{Keyspace: "small", Since: base}) })
+	poll.Until(w.t, "an incremental backup reads no index", func() bool { return lookedUp(What{Keyspace: "small", Since: base}) })
 
 	must(t, w.restore(dir, "small", "copy", small))
 	w.has("copy", map[string]string{"leased": "", "first": "", "stays": "", "second": ""})
@@ -47,5 +48,5 @@ func TestSmallKeyspaceReadsNoIndex(t *testing.T) {
 		}
 	}
 	must(t, w.RevokeLease(w.ctx, lease.ID()))
-	w.eventually("the leased key ends", func() bool { return len(w.content("copy")) == 3 })
+	poll.Until(w.t, "the leased key ends", func() bool { return len(w.content("copy")) == 3 })
 }

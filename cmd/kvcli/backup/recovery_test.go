@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -97,7 +98,7 @@ func TestSameCommandResumesItsPoint(t *testing.T) {
 		t.Fatal("it was not interrupted")
 	}
 	w.nodes.Advance(time.Minute)
-	w.eventually("the key expires", func() bool { return len(w.content("copy")) == 1 })
+	poll.Until(w.t, "the key expires", func() bool { return len(w.content("copy")) == 1 })
 	w.put("default", "a", "later")
 	refused(t, run(w, "-2s", small), kv.Exists, "not empty")
 	var notes string

@@ -66,15 +66,6 @@ func refused(t testing.TB, err error, kind kv.Kind, words ...string) {
 	}
 }
 
-func (w *world) eventually(what string, holds func() bool) {
-	w.t.Helper()
-	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			w.t.Fatalf("never: %s", what)
-		}
-	}
-}
-
 func (w *world) create(name string, s client.Scheme, opts ...client.KeyspaceOption) {
 	w.t.Helper()
 	must(w.t, w.Admin().CreateKeyspace(w.ctx, name, s, opts...))

@@ -54,12 +54,12 @@ func TestExpiry(t *testing.T) {
 			want[Expired] += 200
 		}
 		w.revoke(ended)
-		w.eventually("the keys expire", func() bool { return len(w.rows("p/")) == 1 })
+		eventually(w, "the keys expire", func() bool { return len(w.rows("p/")) == 1 })
 		u := w.open(w.options("p/", after, w.del("p/live")))
 		w.apply(u, want)
 		w.expect("p/", map[string]row{"p/plain": {value: "v"}, "p/live": {value: "v", lease: live}})
 		w.revoke(live)
-		w.eventually("the restored key expires", func() bool { return len(w.rows("p/")) == 1 })
+		eventually(w, "the restored key expires", func() bool { return len(w.rows("p/")) == 1 })
 		w.apply(u, Counts{Done: 1, Expired: want[Expired] + 1})
 	})
 }
@@ -73,7 +73,7 @@ func TestLeaseEndsJustBeforeTheCommit(t *testing.T) {
 		u.keys = intercepted{u.keys, func(write func() *kv.Error) *kv.Error { revoke(); return write() }}
 		_, err := u.Apply(w.Context(), ignore)
 		w.ok(err)
-		w.eventually("the leased key is gone", func() bool { return len(w.rows("p/b")) == 0 })
+		eventually(w, "the leased key is gone", func() bool { return len(w.rows("p/b")) == 0 })
 		w.expect("p/", map[string]row{"p/a": {value: "v"}})
 	})
 }
@@ -234,7 +234,7 @@ func TestRetention(t *testing.T) {
 		for i, retention := range []time.Duration{kv.RetentionMax, time.Hour} {
 			w.ok(w.client.Admin().SetRetention(w.Context(), w.ks.Name, retention))
 			lacking := []string{kv.KeyspaceExpiry, `"range"`}[i]
-			w.eventually(lacking+" lacks the versions", func() bool {
+			eventually(w, lacking+" lacks the versions", func() bool {
 				w.cluster.Advance(time.Hour)
 				w.put("v", "other")
 				err := w.try(o)
@@ -263,7 +263,7 @@ func TestDroppedExpiryIndex(t *testing.T) {
 			w.Skip("an etcd keyspace stores its own leases")
 		}
 		after := w.write(row{value: "v"}, time.Millisecond, "p/a")
-		w.eventually("the key expires", func() bool { return len(w.rows("p/")) == 0 })
+		eventually(w, "the key expires", func() bool { return len(w.rows("p/")) == 0 })
 		o := w.options("p/", after, w.put("v", "other"))
 		_, _, err := w.client.Admin().Restrict(w.Context(), kv.RestrictionChange{Keyspace: kv.KeyspaceExpiry, Protected: new(false)})
 		w.ok(err)

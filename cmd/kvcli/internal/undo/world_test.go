@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
+	"github.com/kvd-db/kvd/internal/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -155,14 +156,7 @@ func (w *world) expect(prefix string, want map[string]row) {
 	}
 }
 
-func (w *world) eventually(what string, holds func() bool) {
-	w.Helper()
-	for end := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			w.Fatal("timed out waiting until " + what)
-		}
-	}
-}
+var eventually = poll.Within(2 * time.Minute).Until
 
 func (w *world) options(prefix string, after, until Point) Options {
 	return Options{Keyspace: w.ks, Prefix: []byte(prefix), After: after, Until: until, Timeout: time.Minute}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/poll"
 )
 
 type member struct {
@@ -25,14 +26,13 @@ type member struct {
 }
 
 // retry repeats a call while it fails as it may during a change of members or of leaders.
-func retry(t *testing.T, call func() error) error {
+func retry(t *testing.T, call func() error) (err error) {
 	t.Helper()
-	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		err := call()
-		if status.Code(err) != codes.Unavailable && !errors.Is(err, rpctypes.ErrGRPCLearnerNotReady) || time.Now().After(end) {
-			return err
-		}
-	}
+	_ = poll.Within(2 * time.Minute).Wait(func() bool { // at the timeout, the caller gets the last error
+		err = call()
+		return status.Code(err) != codes.Unavailable && !errors.Is(err, rpctypes.ErrGRPCLearnerNotReady)
+	})
+	return err
 }
 
 func wantError(t *testing.T, want error, call func() error) {
