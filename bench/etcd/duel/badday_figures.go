@@ -95,6 +95,20 @@ func progressDuring(faults []span, acks []time.Time) (gaps []float64, perSecond 
 	return gaps, ratio(count, seconds)
 }
 
+// longestGap returns the longest interval between consecutive times in the sequence of from and all
+// later moments. moments must be ascending. The time after the last moment does not count, because
+// it is not known to be a gap.
+func longestGap(from time.Time, moments []time.Time) (longest time.Duration) {
+	last := from
+	for _, m := range moments {
+		if m.After(last) {
+			longest = max(longest, m.Sub(last))
+			last = m
+		}
+	}
+	return longest
+}
+
 // p99Of returns the p99 latency in ms of the requests that began in s, including failed requests.
 func p99Of(requests []request, s span) float64 {
 	var ms []float64

@@ -13,6 +13,8 @@ const (
 	writesPerRead   = 3
 	// requestDeadline matches the request timeout of the Kubernetes API server.
 	requestDeadline = 34 * time.Second
+	// failurePause is the pause of a closed loop after a failed write.
+	failurePause = 100 * time.Millisecond
 )
 
 // request records a read or write. The load never retries a request.
@@ -53,7 +55,7 @@ func (l *load) start(ctx context.Context, workers int) {
 		l.group.Go(func() {
 			for running() {
 				if !l.write(ctx, nil) {
-					pause(ctx, probeEvery)
+					pause(ctx, failurePause)
 				}
 			}
 		})

@@ -17,6 +17,8 @@ import (
 // hanging.
 const recoverMax = 2 * time.Minute
 
+const pollInterval = 20 * time.Millisecond
+
 // faultRun is a plannedRun in progress.
 type faultRun struct {
 	plannedRun
@@ -115,12 +117,13 @@ func (r *faultRun) connect(ctx context.Context, name string, endpoints []string)
 		r.cleanup = append(r.cleanup, func() { _ = opened.Close() })
 		c = etcdLoadClient{opened}
 	} else {
-		opened, err := r.cluster.(*kvdSide).newClient(ctx, "")
+		side := r.cluster.(*kvdSide)
+		opened, err := side.newClient(ctx, "")
 		if err != nil {
 			return nil, err
 		}
 		r.cleanup = append(r.cleanup, func() { _ = opened.Close() })
-		c = kvdLoadClient{opened.In(spaceHash1)}
+		c = kvdLoadClient{opened.In(side.loadSpace)}
 	}
 	return c, retry(ctx, "the first read", func(ctx context.Context) error {
 		_, err := c.read(ctx, 0)

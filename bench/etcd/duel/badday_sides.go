@@ -46,8 +46,27 @@ func (s *etcdSide) terms(ctx context.Context) (map[kv.PartitionID]uint64, error)
 	return terms, nil
 }
 
+func (s *etcdSide) caughtUp(ctx context.Context, process int) error {
+	leader, err := s.leaderIndex(ctx)
+	if err != nil {
+		return err
+	}
+	want, err := s.client.Status(ctx, s.endpoints[leader])
+	if err != nil {
+		return err
+	}
+	got, err := s.client.Status(ctx, s.endpoints[process])
+	if err != nil {
+		return err
+	}
+	if got.RaftAppliedIndex < want.RaftAppliedIndex {
+		return fmt.Errorf("the member has applied %d of %d entries", got.RaftAppliedIndex, want.RaftAppliedIndex)
+	}
+	return nil
+}
+
 func (s *kvdSide) prepareFaults(ctx context.Context) error {
-	if err := s.makeSpace(ctx, spaceHash1, 0); err != nil && kv.KindOf(err) != kv.Exists {
+	if err := s.makeSpace(ctx, s.loadSpace, 0); err != nil && kv.KindOf(err) != kv.Exists {
 		return err
 	}
 	status, err := s.client.Admin().Status(ctx)
@@ -87,10 +106,48 @@ func (s *kvdSide) terms(ctx context.Context) (map[kv.PartitionID]uint64, error) 
 	return terms, err
 }
 
+// caughtUp compares the applied indexes of the node's replicas with those of the others.
+func (s *kvdSide) caughtUp(ctx context.Context, process int) error {
+	status, err := s.client.Admin().Status(ctx)
+	if err != nil {
+		return err
+	}
+	if len(status.Unhealthy) > 0 {
+		return errors.New(status.Unhealthy[0])
+	}
+	want := map[kv.PartitionID]kv.LogIndex{}
+	for i, m := range s.members {
+		if i == process {
+			continue
+		}
+		n, err := s.client.Admin().NodeStatus(ctx, m.Node)
+		if err != nil {
+			return err
+		}
+		for _, r := range n.Replicas {
+			want[r.Partition] = max(want[r.Partition], r.Applied)
+		}
+	}
+	n, err := s.client.Admin().NodeStatus(ctx, s.members[process].Node)
+	if err != nil {
+		return err
+	}
+	for _, r := range n.Replicas {
+		if r.Applied < want[r.Partition] {
+			return fmt.Errorf("partition %d has applied %d of %d", r.Partition, r.Applied, want[r.Partition])
+		}
+		delete(want, r.Partition)
+	}
+	if len(want) > 0 {
+		return fmt.Errorf("%d replicas are missing", len(want))
+	}
+	return nil
+}
+
 // gatherLeaders uses the core's leader, which also serves the timestamps. Losing that node is the
 // worst case, and it is where kvd gathers the leaders itself if the nodes are in several zones.
 func (s *kvdSide) gatherLeaders(ctx context.Context) (process int, err error) {
-	return s.gatherSpaces(ctx, spaceEtcd, spaceHash1)
+	return s.gatherSpaces(ctx, spaceEtcd, s.loadSpace)
 }
 
 // gatherSpaces is like gatherLeaders, for the given keyspaces.

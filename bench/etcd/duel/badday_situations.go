@@ -37,6 +37,9 @@ const (
 	// recoveryAllowed is how long after the start of a fault the second p99 begins.
 	recoveryAllowed = 5 * time.Second
 	rollingPasses   = 2 // restarts of each node
+
+	afterwards  = 500 * time.Millisecond // extra observation once writes succeed without the leader
+	betweenKill = 2 * time.Second        // pause after a restarted node has caught up
 )
 
 var situations = []*situation{
@@ -261,6 +264,15 @@ func (r *faultRun) stopLeader(ctx context.Context, index int, signal syscall.Sig
 	return awaitCaughtUp(ctx, r.cluster.caughtUp, index)
 }
 
+// awaitCaughtUp waits until a node has caught up, and then pauses for betweenKill.
+func awaitCaughtUp(ctx context.Context, caughtUp func(context.Context, int) error, index int) error {
+	if err := retry(ctx, "waiting for a node to catch up", func(ctx context.Context) error { return caughtUp(ctx, index) }); err != nil {
+		return err
+	}
+	pause(ctx, betweenKill)
+	return ctx.Err()
+}
+
 // awaitServed waits until every client has finished the requests that began before t and has
 // completed a write that began after t.
 func (r *faultRun) awaitServed(ctx context.Context, t time.Time) error {
@@ -362,7 +374,7 @@ func restartAll(ctx context.Context, r *faultRun) error {
 	for i, c := range crowd {
 		group.Go(func() {
 			resumed[i] = math.Inf(1)
-			for ; ctx.Err() == nil && time.Since(began) < recoverMax; pause(ctx, probeEvery) {
+			for ; ctx.Err() == nil && time.Since(began) < recoverMax; pause(ctx, failurePause) {
 				if l.write(ctx, c) {
 					resumed[i] = time.Since(began).Seconds()
 					return

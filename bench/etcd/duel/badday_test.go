@@ -186,6 +186,15 @@ func TestPlanBadDay(t *testing.T) {
 	}
 }
 
+func TestFailoverIsTheKillRow(t *testing.T) {
+	for args, rounds := range map[string]int{"": 1, "-rounds 2": 2, "-delay 0.5ms": 1, "-baseline old": 1} {
+		s, err := parse(strings.Fields("-failover 20 -partitions 7 " + args))
+		if err != nil || !s.badDay || s.paired() || !slices.Equal(s.rows, []string{"kill"}) || s.stops != 20 || s.rounds != rounds {
+			t.Errorf("%q: %+v, %v", args, s, err)
+		}
+	}
+}
+
 func TestBadDayWithoutStrace(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	s, err := parse([]string{"-bad-day", "-rows", "leader-hung"})

@@ -79,7 +79,9 @@ type modes struct {
 }
 
 // paired reports whether kvd is compared with itself, in alternating turns.
-func (s settings) paired() bool { return s.snapshotCost || s.baseline != "" && !s.badDay }
+func (s settings) paired() bool {
+	return s.snapshotCost || s.baseline != "" && !s.badDay && s.failovers == 0
+}
 
 // duel holds the state of one run: the running sides and the loaded keyspaces.
 type duel struct {

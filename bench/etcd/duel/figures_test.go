@@ -124,13 +124,3 @@ func TestLongestGap(t *testing.T) {
 		}
 	}
 }
-
-func TestSummarizeGaps(t *testing.T) {
-	s := summarizeGaps([]time.Duration{3 * time.Second, time.Second, 2 * time.Second})
-	if s != (gapSummary{count: 3, p50: 2, p99: 3, max: 3}) {
-		t.Errorf("%+v", s)
-	}
-	if s := summarizeGaps(nil); s.count != 0 || !math.IsNaN(s.p99) {
-		t.Errorf("of nothing: %+v", s)
-	}
-}

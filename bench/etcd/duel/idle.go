@@ -15,6 +15,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
+// createMax is the timeout for creating a keyspace with many partitions.
+const createMax = 5 * time.Minute
+
 // Parameters of the wait for a cluster to become idle.
 const (
 	asleepShare    = 0.99 // fraction of groups that must sleep before the measurement

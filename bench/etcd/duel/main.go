@@ -46,7 +46,7 @@ func parse(args []string) (settings, error) {
 	var sides, rows, clients, only string
 	f := flag.NewFlagSet("duel", flag.ContinueOnError)
 	f.StringVar(&s.kvd, "kvd", "../../bin/kvd", "the kvd binary")
-	f.StringVar(&s.baseline, "baseline", "", "mode: compare kvd with the `BINARY` of another build, in short turns. With -bad-day: also measure that build's failovers")
+	f.StringVar(&s.baseline, "baseline", "", "mode: compare kvd with the `BINARY` of another build, in short turns. With -bad-day or -failover: also measure that build's failovers")
 	f.BoolVar(&s.snapshotCost, "snapshot-cost", false, "mode, alone or with -baseline: compare the default snapshots of kvd's client with lazy ones, in short turns")
 	f.StringVar(&s.etcdnode, "etcdnode", "", "the etcdnode binary (default: built by go build)")
 	f.StringVar(&s.postgres, "postgres", "postgres", "the server binary of PostgreSQL 15 or newer; that side is skipped if it is missing")
@@ -65,8 +65,8 @@ func parse(args []string) (settings, error) {
 	f.BoolVar(&s.tls, "tls", false, "use TLS with client certificates on all connections of etcd and kvd, and skip PostgreSQL")
 	f.BoolVar(&s.keep, "keep", false, "keep the directory with data and logs; with -bad-day, only the logs")
 	f.DurationVar(&s.delay, "delay", 0, "run the client and each server on its own simulated host, with this one-way link delay, such as 0.5ms; needs Linux and root")
-	f.IntVar(&s.failovers, "failover", 0, "mode: kill the leader `N` times on each side, and measure the gaps in writes")
-	f.IntVar(&s.partitions, "partitions", 300, "with -failover: hash partitions of kvd")
+	f.IntVar(&s.failovers, "failover", 0, "mode: run the row kill of -bad-day with `N` kills, by default in one round")
+	f.IntVar(&s.partitions, "partitions", 300, "with -failover: hash partitions of the keyspace of kvd's client")
 	f.IntVar(&s.idle, "idle", 0, "mode: measure the cost of `N` idle partitions")
 	f.Float64Var(&s.size, "size", 0, "mode: compare a store of this many `GB`, including history, with a tenth of that, through etcd's client")
 	f.Func("regions", "mode: put each kvd node in its own region, and measure the latency of a client in each. The one-way `DELAYS` are between regions 1 and 2, 1 and 3, and 2 and 3, such as 1ms,15ms,15ms; "+
@@ -118,13 +118,31 @@ func parse(args []string) (settings, error) {
 			s.seconds = 30
 		}
 	}
-	return s, s.validate(f.Args())
+	err := s.validate(f.Args())
+	if s.failovers > 0 {
+		s.selectKillRow(f)
+	}
+	return s, err
+}
+
+// selectKillRow turns -failover into the settings of -bad-day.
+func (s *settings) selectKillRow(f *flag.FlagSet) {
+	s.badDay, s.rows, s.stops = true, []string{"kill"}, s.failovers
+	if !givenFlags(f)["rounds"] {
+		s.rounds = 1
+	}
+}
+
+// givenFlags returns the names of the flags on the command line.
+func givenFlags(f *flag.FlagSet) map[string]bool {
+	given := map[string]bool{}
+	f.Visit(func(x *flag.Flag) { given[x.Name] = true })
+	return given
 }
 
 // pairedDefaults replaces the defaults of the flags that were not given.
 func (s *settings) pairedDefaults(f *flag.FlagSet) {
-	given := map[string]bool{}
-	f.Visit(func(x *flag.Flag) { given[x.Name] = true })
+	given := givenFlags(f)
 	if !given["rounds"] {
 		s.rounds = pairedRounds
 	}
@@ -178,7 +196,7 @@ func (s settings) validate(rest []string) error {
 	case s.modes.given() > 1:
 		return errors.New("-failover, -idle, -regions, -size, -bad-day, -bounds, -growth, -scaling, -contention and -orders are separate modes: choose one")
 	case s.paired() && s.modes.given() > 0:
-		return errors.New("-baseline and -snapshot-cost compare points, and cannot be combined with another mode, except -baseline with -bad-day")
+		return errors.New("-baseline and -snapshot-cost compare points, and cannot be combined with another mode, except -baseline with -bad-day or -failover")
 	case s.failovers < 0 || s.idle < 0 || s.size < 0:
 		return errors.New("-failover, -idle and -size must not be negative")
 	case s.delay < 0 || s.delay > delayMax:
@@ -284,8 +302,6 @@ func runMode(ctx context.Context, s settings, about string, chosen []point, out 
 		summary, err = runContests(ctx, s, about, out)
 	case s.scaling != "":
 		err = runScaling(ctx, s, about, out)
-	case s.failovers > 0:
-		err = runFailover(ctx, s, about, out)
 	case s.idle > 0:
 		err = runIdle(ctx, s, about, out)
 	case s.regions != nil:
@@ -307,7 +323,7 @@ func (s *settings) selectSides(out io.Writer) ([]point, error) {
 	if s.bounds && !s.measures(rowDelete) || s.growth && !s.measures(rowLists) || s.scaling != "" && !s.measures("etcd") {
 		s.sides = without("etcd")
 	}
-	if s.failovers > 0 || s.idle > 0 || s.size > 0 || s.badDay || s.bounds || s.growth || s.scaling != "" {
+	if s.idle > 0 || s.size > 0 || s.badDay || s.bounds || s.growth || s.scaling != "" {
 		s.sides = without("postgres")
 		return nil, nil
 	}

@@ -191,11 +191,9 @@ func TestMarkdown(t *testing.T) {
 }
 
 func TestKeys(t *testing.T) {
-	for _, n := range []int{1, 7, 300} {
-		for i, k := range bucketKeys(n) {
-			if b := kv.Bucket(k, n); int(b) != i {
-				t.Errorf("key %d of %d lies in bucket %d", i, n, b)
-			}
+	for space, want := range map[string]int{spaceHash1: 1, spaceHash16: 16, hashSpace(300): 300, spaceRange8: 0, spaceEtcd: 0} {
+		if got := bucketsOf(space); got != want {
+			t.Errorf("%s has %d hash partitions, want %d", space, got, want)
 		}
 	}
 	splits := evenSplits(8, 1000)
@@ -229,6 +227,8 @@ func TestParseFlags(t *testing.T) {
 		{"-keys", "1"},
 		{"-seconds", "-1"},
 		{"-idle", "1", "-failover", "1"},
+		{"-bad-day", "-failover", "1"},
+		{"-failover", "1", "-rows", "freeze"},
 		{"-partitions", "5000"},
 		{"-delay", "0.5"},
 		{"-regions", "1ms,1ms"},
@@ -267,7 +267,7 @@ func TestSelectSides(t *testing.T) {
 		{"failover", "", "/does/not/exist", 3, []string{"etcd", "kvd"}, 0, false},
 	} {
 		var message strings.Builder
-		s := settings{points: c.points, postgres: c.postgres, sides: all, modes: modes{failovers: c.failovers}}
+		s := settings{points: c.points, postgres: c.postgres, sides: all, modes: modes{failovers: c.failovers, badDay: c.failovers > 0}}
 		chosen, err := s.selectSides(&message)
 		if err != nil || !slices.Equal(s.sides, c.want) || strings.Contains(message.String(), "skipped") != c.says || strings.Count(message.String(), "\n") > 1 {
 			t.Errorf("%s: %v, %v, message %q", c.name, s.sides, err, message.String())

@@ -25,6 +25,7 @@ type kvdSide struct {
 	certs   certificates
 	members []child.Ready // the ready line of each process
 
+	loadSpace string   // the keyspace of kvd's client during faults
 	addresses []string // addresses of the etcd ports
 	client    *client.Client
 	lazy      *client.Client // with WithLazySnapshots; nil until it is needed
@@ -47,6 +48,10 @@ func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, er
 	peers, endpoints := all[:n], all[n:]
 	side = settings.variant.cluster(side)
 	s := &kvdSide{cluster: cluster{side: side}, members: make([]child.Ready, n), addresses: endpoints, certs: g.certs}
+	s.loadSpace = spaceHash1
+	if settings.failovers > 0 {
+		s.loadSpace = hashSpace(settings.partitions)
+	}
 	configure := settings.configureStart
 	if settings.variant.asEtcd() {
 		configure = settings.configureEtcd

@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"strconv"
+	"strings"
 
 	"github.com/kvd-db/kvd/bench/ycsb"
 	"github.com/kvd-db/kvd/client"
@@ -35,9 +37,13 @@ func schemeOf(space string, keys int) (client.Scheme, error) {
 	return client.Scheme{}, fmt.Errorf("unknown keyspace %q", space)
 }
 
+// hashSpace returns the name of the keyspace with n hash partitions.
+func hashSpace(n int) string { return fmt.Sprint("hash", n) }
+
 // bucketsOf returns the number of hash partitions of a keyspace, or 0 if it is not hashed.
 func bucketsOf(space string) int {
-	return map[string]int{spaceHash1: 1, spaceHash2: 2, spaceHash8: 8, spaceHash16: 16, spaceHash64: 64}[space]
+	n, _ := strconv.Atoi(strings.TrimPrefix(space, "hash")) // 0 for any other name
+	return n
 }
 
 // evenSplits returns the split keys that divide the records into n equal ranges.
