@@ -35,6 +35,7 @@ func TestPage(t *testing.T) {
 	checkCoordination(t, b, db)
 	checkKeys(t, b, db)
 	checkCharts(b)
+	checkNavigation(b)
 	checkNarrowAndDark(b)
 	stop()
 	checkSections(b, c)
@@ -118,6 +119,22 @@ func checkHeatMap(b *browser) {
 	b.press("ArrowLeft", 37)
 	b.awaitText("#readout", "in default "+hotKeyPrinted)
 	b.screenshot("wide")
+}
+
+// checkNavigation wants all links in view in a window of 1,300 pixels, with either label of the button
+// beside them.
+func checkNavigation(b *browser) {
+	b.t.Helper()
+	b.emulate(1300, "light")
+	for _, label := range []string{"Resume", "Pause"} {
+		b.click("#pause")
+		b.awaitText("#pause", label)
+		hidden := b.eval(`$("nav").scrollWidth - $("nav").clientWidth`)
+		if hidden != "0" {
+			b.t.Errorf("beside %q, the navigation is %s pixels too wide", label, hidden)
+		}
+	}
+	b.screenshot("navigation")
 }
 
 // lowContrast lists the texts whose contrast is below what WCAG 2 asks at level AA.
