@@ -25,9 +25,9 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdflags"
-	"github.com/kvd-db/kvd/host/child"
 	"github.com/kvd-db/kvd/internal/testpki"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
 // namedEtcd prepares a run of the program under the name etcd, with a small store.
@@ -38,27 +38,6 @@ func namedEtcd(t *testing.T, args ...string) *exec.Cmd {
 	c.Env = slices.DeleteFunc(c.Env, func(e string) bool { return strings.HasPrefix(e, "ETCD_") })
 	c.Env = append(c.Env, "KVD_MEMTABLE_BYTES=8MiB", "KVD_LOG_SEGMENT_BYTES=4MiB", "KVD_RESERVE_BYTES=1MiB")
 	return c
-}
-
-func freeAddresses(t *testing.T, n int) []string {
-	t.Helper()
-	at, err := child.FreeAddresses(n)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return at
-}
-
-func (s *daemon) awaitLog(t *testing.T, text string) {
-	t.Helper()
-	until(t, "waiting for "+text, func(context.Context) error {
-		if running := s.Running(); strings.Contains(s.said(), text) {
-			return nil
-		} else if !running {
-			t.Fatalf("it ended: %s", s.said())
-		}
-		return fmt.Errorf("the log is %s", s.said())
-	})
 }
 
 // dialEtcd connects to a gRPC target, without TLS if config is nil.
@@ -139,31 +118,49 @@ func checkRejected(t *testing.T, who, address string, config *tls.Config) {
 	})
 }
 
-// etcdMembers prepares the members of a new cluster. flags returns the further flags of one member.
-func etcdMembers(t *testing.T, scheme string, peers []string, flags func(i int) []string) (all []*exec.Cmd) {
-	var initial []string
-	for i, a := range peers {
-		initial = append(initial, fmt.Sprintf("m%d=%s://%s", i, scheme, a))
+// etcdMember is a member that runs this program.
+type etcdMember struct {
+	*cluster.Member
+	flags []string         // further flags of every run
+	conn  *grpc.ClientConn // without TLS; each run has a new one
+}
+
+// newEtcdMembers prepares the members of a new cluster. They derive their advertised peer URLs from
+// --initial-cluster.
+func newEtcdMembers(t *testing.T, n int, peerScheme string, flags ...string) (all []*etcdMember) {
+	if testing.Short() {
+		t.Skip("it starts nodes")
 	}
-	for i, a := range peers {
-		all = append(all, namedEtcd(t, append([]string{
-			"--name", fmt.Sprint("m", i), "--data-dir", t.TempDir(), "--listen-peer-urls", scheme + "://" + a, "--initial-cluster", strings.Join(initial, ","),
-		}, flags(i)...)...))
+	members := cluster.NewMembers(t, n)
+	for _, m := range members {
+		m.PeerURL = peerScheme + "://" + m.PeerAddress()
+	}
+	for _, m := range members {
+		m.Initial = []string{"--initial-cluster", cluster.InitialCluster(members...)}
+		all = append(all, &etcdMember{Member: m, flags: flags})
 	}
 	return all
 }
 
+// launch starts the member with additional environment variables, and does not wait.
+func (m *etcdMember) launch(t *testing.T, environ ...string) {
+	t.Helper()
+	c := namedEtcd(t, m.Args(m.flags...)...)
+	c.Env = append(c.Env, environ...)
+	m.Launch(t, c)
+	m.conn = dialEtcd(t, m.ClientAddress(), nil)
+}
+
 const etcdReady = "ready to serve client requests"
 
-func startAll(t *testing.T, members []*exec.Cmd) (all []*daemon) {
+func startAll(t *testing.T, members []*etcdMember) {
 	t.Helper()
-	for _, c := range members {
-		all = append(all, startDaemon(t, c, filepath.Join(t.TempDir(), "log")))
+	for _, m := range members {
+		m.launch(t)
 	}
-	for _, s := range all {
-		s.awaitLog(t, etcdReady)
+	for _, m := range members {
+		m.AwaitLog(t, etcdReady)
 	}
-	return all
 }
 
 func TestEtcdVersion(t *testing.T) {
@@ -198,12 +195,14 @@ func TestEtcdSingleMember(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a node")
 	}
-	at, dir, socket, notify := freeAddresses(t, 2), t.TempDir(), socketPath(t), socketPath(t)
+	at, dir, socket, notify := cluster.FreeAddresses(t, 2), t.TempDir(), socketPath(t), socketPath(t)
 	m, file := listenAsManager(t, notify), filepath.Join(dir, "etcd.log")
-	launch := func(env ...string) *daemon {
+	launch := func(env ...string) *cluster.Daemon {
 		c := namedEtcd(t, "-listen-client-urls", "unix://"+socket+",http://"+at[0], "-listen-peer-urls=http://127.0.0.1:0", "--initial-advertise-peer-urls=http://"+at[1])
 		c.Env = slices.Concat(c.Env, env, []string{"ETCD_DATA_DIR=" + dir, "ETCD_SNAPSHOT_COUNT=5", "ETCD_LOG_OUTPUTS=stderr," + file, "NOTIFY_SOCKET=" + notify})
-		return startAll(t, []*exec.Cmd{c})[0]
+		s := cluster.StartDaemon(t, c)
+		s.AwaitLog(t, etcdReady)
+		return s
 	}
 	s := launch("ETCD_MAX_TXN_OPS=1", "ETCD_ENABLE_GRPC_GATEWAY=false")
 	m.await(t, "READY=1")
@@ -230,21 +229,14 @@ func TestEtcdSingleMember(t *testing.T) {
 }
 
 func TestEtcdClusterSizes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	for _, n := range []int{2, 5} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			at := freeAddresses(t, 2*n)
-			commands := etcdMembers(t, "https", at[n:], func(i int) []string {
-				return []string{"--listen-client-urls=http://" + at[i], "--peer-auto-tls", "--strict-reconfig-check=false"}
-			})
-			var members []etcdMember
-			for i, s := range startAll(t, commands) {
-				members = append(members, etcdMember{s, commands[i], dialEtcd(t, at[i], nil)})
-				putAt(t, members[i].conn, at[i])
-				s.awaitLog(t, `"status":"SERVING"`)
-				s.awaitLog(t, "established TCP streaming connection with remote peer")
+			members := newEtcdMembers(t, n, "https", "--peer-auto-tls", "--strict-reconfig-check=false")
+			startAll(t, members)
+			for _, m := range members {
+				putAt(t, m.conn, m.Name)
+				m.AwaitLog(t, `"status":"SERVING"`)
+				m.AwaitLog(t, "established TCP streaming connection with remote peer")
 			}
 			if n == 2 {
 				members[1].checkRemoval(t, members[0].conn)
@@ -258,13 +250,7 @@ func TestEtcdClusterSizes(t *testing.T) {
 	}
 }
 
-type etcdMember struct {
-	*daemon
-	command *exec.Cmd
-	conn    *grpc.ClientConn
-}
-
-func (m etcdMember) id(t *testing.T) (id uint64) {
+func (m *etcdMember) id(t *testing.T) (id uint64) {
 	until(t, "the status", func(ctx context.Context) error {
 		s, err := pb.NewMaintenanceClient(m.conn).Status(ctx, &pb.StatusRequest{})
 		id = s.GetHeader().GetMemberId()
@@ -274,7 +260,7 @@ func (m etcdMember) id(t *testing.T) (id uint64) {
 }
 
 // checkRemoval removes the member through another one. It must exit, and do so again after a restart.
-func (m etcdMember) checkRemoval(t *testing.T, through *grpc.ClientConn) {
+func (m *etcdMember) checkRemoval(t *testing.T, through *grpc.ClientConn) {
 	id := m.id(t)
 	until(t, "the removal", func(ctx context.Context) error {
 		_, err := pb.NewClusterClient(through).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: id})
@@ -283,18 +269,20 @@ func (m etcdMember) checkRemoval(t *testing.T, through *grpc.ClientConn) {
 		}
 		return err
 	})
-	awaitExit := func(s *daemon) {
-		if code, err := s.Wait(2 * time.Minute); code != 0 || err != nil || !strings.Contains(s.said(), "the member has been permanently removed from the cluster") {
-			t.Fatalf("exit code %d, %v: %s", code, err, s.said())
+	awaitExit := func() {
+		code, err := m.Wait(2 * time.Minute)
+		if code != 0 || err != nil || !strings.Contains(m.Log(), "the member has been permanently removed from the cluster") {
+			t.Fatalf("%s exits with code %d, %v", m.Name, code, err)
 		}
 	}
-	awaitExit(m.daemon)
-	awaitExit(startDaemon(t, namedEtcd(t, m.command.Args[1:]...), filepath.Join(t.TempDir(), "log")))
+	awaitExit()
+	m.launch(t)
+	awaitExit()
 }
 
 // killTwoVoters makes the first two members lead in turn, which shows that both vote, and kills
 // them. It returns the others.
-func killTwoVoters(t *testing.T, members []etcdMember) []etcdMember {
+func killTwoVoters(t *testing.T, members []*etcdMember) []*etcdMember {
 	for _, to := range members[:2] {
 		request := &pb.MoveLeaderRequest{TargetID: to.id(t)}
 		until(t, "moving the leader", func(ctx context.Context) (failed error) {
@@ -314,23 +302,25 @@ func killTwoVoters(t *testing.T, members []etcdMember) []etcdMember {
 
 // TestEtcdWithCertificates has the settings of kubeadm, but separate CAs for clients and peers.
 func TestEtcdWithCertificates(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
+	members := newEtcdMembers(t, 3, "https")
 	clientCA, peerCA := testpki.NewCA(t), testpki.NewCA(t)
 	server, peer, user := clientCA.Issue("server", "127.0.0.1"), peerCA.Issue("peer", "127.0.0.1"), trusting(t, clientCA, clientCA.Issue("user"))
-	at := freeAddresses(t, 15)
-	clients, peers, secondPeers, metrics, events := at[:3], at[3:6], at[6:9], at[9:12], at[12:]
-	startAll(t, etcdMembers(t, "https", peers, func(i int) []string {
-		return []string{
-			"--listen-client-urls=https://" + clients[i], "--advertise-client-urls=https://" + clients[i] + ",https://proxy.example:2379",
+	at := cluster.FreeAddresses(t, 9)
+	secondPeers, metrics, events := at[:3], at[3:6], at[6:]
+	var clients, peers []string
+	for i, m := range members {
+		clients, peers = append(clients, m.ClientAddress()), append(peers, m.PeerAddress())
+		m.ClientURL = "https://" + clients[i]
+		m.flags = []string{
+			"--advertise-client-urls=" + m.ClientURL + ",https://proxy.example:2379",
 			"--listen-metrics-urls=http://" + metrics[i], "--listen-keyspace-urls=events=https://" + events[i],
-			"--listen-peer-urls=https://" + peers[i] + ",https://" + secondPeers[i],
+			"--listen-peer-urls=" + m.PeerURL + ",https://" + secondPeers[i],
 			"--cert-file=" + server.Cert, "--key-file=" + server.Key, "--trusted-ca-file=" + clientCA.Cert, "--client-cert-auth=true",
 			"--peer-cert-file=" + peer.Cert, "--peer-key-file=" + peer.Key, "--peer-trusted-ca-file=" + peerCA.Cert, "--peer-cert-allowed-cn=peer",
 			"--auto-compaction-retention=3", "--quota-backend-bytes=1073741824",
 		}
-	}))
+	}
+	startAll(t, members)
 	conn := dialEtcd(t, clients[0], user)
 	putAt(t, conn, "a")
 	if main, other := countAt(t, dialEtcd(t, clients[2], user)), countAt(t, dialEtcd(t, events[1], user)); main != 1 || other != 0 {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -16,44 +17,31 @@ import (
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// growingCluster runs etcd members that join member 0 one at a time.
-type growingCluster struct {
-	t              *testing.T
-	dir            string
-	clients, peers []string
-}
-
-func newGrowingCluster(t *testing.T, size int) *growingCluster {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
+// newGrowingCluster prepares members that join the first one, one at a time.
+func newGrowingCluster(t *testing.T, size int) []*etcdMember {
+	all := newEtcdMembers(t, size, "http", "--strict-reconfig-check=false")
 	t.Parallel()
-	at := freeAddresses(t, 2*size)
-	return &growingCluster{t, t.TempDir(), at[:size], at[size:]}
-}
-
-func (c *growingCluster) start(i int, environ ...string) etcdMember {
-	name, initial, state := fmt.Sprint("m", i), "m0=http://"+c.peers[0], "new"
-	if i > 0 {
-		initial, state = initial+","+name+"=http://"+c.peers[i], "existing"
+	first := all[0].Member
+	first.Initial = []string{"--initial-cluster", cluster.InitialCluster(first), "--initial-cluster-state", "new"}
+	for _, m := range all[1:] {
+		m.Initial = []string{"--initial-cluster", cluster.InitialCluster(first, m.Member), "--initial-cluster-state", "existing"}
 	}
-	command := namedEtcd(c.t, "--name", name, "--data-dir", filepath.Join(c.dir, name), "--strict-reconfig-check=false",
-		"--listen-client-urls=http://"+c.clients[i], "--listen-peer-urls=http://"+c.peers[i], "--initial-cluster", initial, "--initial-cluster-state", state)
-	command.Env = append(command.Env, environ...)
-	return etcdMember{startDaemon(c.t, command, filepath.Join(c.t.TempDir(), "log")), command, dialEtcd(c.t, c.clients[i], nil)}
+	return all
 }
 
-func (c *growingCluster) add(through etcdMember, i int, learner bool) etcdMember {
-	until(c.t, "adding a member", func(ctx context.Context) error {
-		_, err := pb.NewClusterClient(through.conn).MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://" + c.peers[i]}, IsLearner: learner})
+// join adds the member through another one, and starts it.
+func (m *etcdMember) join(t *testing.T, through *etcdMember, learner bool) {
+	until(t, "adding a member", func(ctx context.Context) error {
+		_, err := pb.NewClusterClient(through.conn).MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{m.PeerURL}, IsLearner: learner})
 		if errors.Is(err, rpctypes.ErrGRPCPeerURLExist) { // an attempt that timed out has had its effect
 			return nil
 		}
 		return err
 	})
-	return c.start(i)
+	m.launch(t)
 }
 
 // wantVotes checks that the node at an address has a vote in every partition.
@@ -74,23 +62,23 @@ func wantVotes(t *testing.T, address string) {
 }
 
 func TestHealthyMembersHaveTheirVotes(t *testing.T) {
-	c := newGrowingCluster(t, 4)
-	first := c.start(0)
+	all := newGrowingCluster(t, 4)
+	first, second := all[0], all[1]
+	first.launch(t)
 	putAt(t, first.conn, "k")
-	join := func(i int) etcdMember {
-		m := c.add(first, i, false)
+	join := func(m *etcdMember) {
+		m.join(t, first, false)
 		countAt(t, m.conn)
-		wantVotes(t, c.peers[i])
-		return m
+		wantVotes(t, m.PeerAddress())
 	}
-	second := join(1)
-	join(2)
-	join(3)
+	for _, m := range all[1:] {
+		join(m)
+	}
 
 	// A member that is added again joins despite its old store.
 	second.checkRemoval(t, first.conn)
-	second = join(1)
-	if aside, _ := filepath.Glob(filepath.Join(c.dir, "m1", "kvd.removed-2-*", "store")); len(aside) != 1 {
+	join(second)
+	if aside, _ := filepath.Glob(filepath.Join(second.Dir, "kvd.removed-2-*", "store")); len(aside) != 1 {
 		t.Errorf("the stores that were set aside are %q", aside)
 	}
 	first.Kill()
@@ -102,8 +90,9 @@ func TestHealthyMembersHaveTheirVotes(t *testing.T) {
 // TestLearnerIsUnhealthyUntilItHasTheData first limits the copy to a rate at which it cannot finish.
 func TestLearnerIsUnhealthyUntilItHasTheData(t *testing.T) {
 	const keys = 8
-	c := newGrowingCluster(t, 2)
-	first, value := c.start(0, "KVD_SNAPSHOT_BYTES_PER_SECOND=16KiB"), make([]byte, 1<<20)
+	all := newGrowingCluster(t, 2)
+	first, learner, value := all[0], all[1], make([]byte, 1<<20)
+	first.launch(t, "KVD_SNAPSHOT_BYTES_PER_SECOND=16KiB")
 	for i := range keys {
 		rand.Read(value)
 		until(t, "a put", func(ctx context.Context) error {
@@ -111,7 +100,7 @@ func TestLearnerIsUnhealthyUntilItHasTheData(t *testing.T) {
 			return err
 		})
 	}
-	learner := c.add(first, 1, true)
+	learner.join(t, first, true)
 	readSerializable := func() {
 		until(t, "a serializable read", func(ctx context.Context) error {
 			r, err := pb.NewKVClient(learner.conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true, Serializable: true})
@@ -123,9 +112,9 @@ func TestLearnerIsUnhealthyUntilItHasTheData(t *testing.T) {
 	}
 	readSerializable()
 	learner.Kill() // it is still new after a restart
-	learner = c.start(1)
+	learner.launch(t)
 	readSerializable()
-	if code := httpStatus("GET", "http://"+c.clients[1]+"/health"); code != http.StatusServiceUnavailable {
+	if code := httpStatus("GET", learner.ClientURL+"/health"); code != http.StatusServiceUnavailable {
 		t.Errorf("/health returns %d", code)
 	}
 	if r, err := healthpb.NewHealthClient(learner.conn).Check(t.Context(), &healthpb.HealthCheckRequest{}); r.GetStatus() != healthpb.HealthCheckResponse_NOT_SERVING {
@@ -134,35 +123,39 @@ func TestLearnerIsUnhealthyUntilItHasTheData(t *testing.T) {
 	readSerializable()
 
 	first.Kill()
-	first = c.start(0)
-	learner.awaitLog(t, etcdReady)
+	first.launch(t)
+	learner.AwaitLog(t, etcdReady)
 	first.Kill()
 	readSerializable()
 }
 
 // TestReadyNodeHasItsVotes replaces a node of kvd start, at another address.
 func TestReadyNodeHasItsVotes(t *testing.T) {
-	c := newGrowingCluster(t, 4)
-	start := func(i int) *daemon {
-		command := smallServer(t, "--data", filepath.Join(c.dir, fmt.Sprint(i)), "--listen", c.peers[i], "--admin-listen", c.clients[i], "--dead-after", "10s", "--join", c.peers[0]+","+c.peers[1]+","+c.peers[2])
-		return startDaemon(t, command, filepath.Join(t.TempDir(), "log"))
+	if testing.Short() {
+		t.Skip("it starts nodes")
+	}
+	t.Parallel()
+	dir, peers, admins := t.TempDir(), cluster.FreeAddresses(t, 4), cluster.FreeAddresses(t, 4)
+	start := func(i int) *cluster.Daemon {
+		return cluster.StartDaemon(t, smallServer(t, "--data", filepath.Join(dir, fmt.Sprint(i)), "--listen", peers[i],
+			"--admin-listen", admins[i], "--dead-after", "10s", "--join", strings.Join(peers[:3], ",")))
 	}
 	awaitReady := func(i int) {
 		until(t, "/readyz", func(context.Context) error {
-			if code := httpStatus("GET", "http://"+c.clients[i]+"/readyz"); code != http.StatusOK {
+			if code := httpStatus("GET", "http://"+admins[i]+"/readyz"); code != http.StatusOK {
 				return fmt.Errorf("status %d", code)
 			}
 			return nil
 		})
-		wantVotes(t, c.peers[i])
+		wantVotes(t, peers[i])
 	}
-	founders := []*daemon{start(0), start(1), start(2)}
+	founders := []*cluster.Daemon{start(0), start(1), start(2)}
 	for i := range founders {
 		awaitReady(i)
 	}
 	founders[2].Kill()
 	replacement := start(3)
-	replacement.awaitLog(t, "ready listen=")
+	replacement.AwaitLog(t, "ready listen=")
 	replacement.Kill() // it is still new after a restart
 	start(3)
 	awaitReady(3)

@@ -191,20 +191,10 @@ func (n *Node) Wipe(t testing.TB) {
 }
 
 // Log returns the log output of all the node's runs.
-func (n *Node) Log() string {
-	b, err := os.ReadFile(n.logPath)
-	if err != nil {
-		return fmt.Sprintf("(no log: %v)", err)
-	}
-	return string(b)
-}
+func (n *Node) Log() string { return readLog(n.logPath) }
 
 // LogTail returns the last lines of the log.
-func (n *Node) LogTail() string {
-	const linesMax = 40
-	lines := strings.Split(strings.TrimRight(n.Log(), "\n"), "\n")
-	return strings.Join(lines[max(0, len(lines)-linesMax):], "\n")
-}
+func (n *Node) LogTail() string { return tail(n.Log()) }
 
 // File returns a path inside the data directory.
 func (n *Node) File(parts ...string) string {

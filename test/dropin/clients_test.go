@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
 func TestOpenStack(t *testing.T) {
@@ -16,7 +18,7 @@ func TestOpenStack(t *testing.T) {
 			t.Fatal("install python3-etcd3gw and python3-tooz")
 		}
 		c := startCluster(t, program, serverCerts{})
-		if out, err := command(python, append([]string{"testdata/openstack.py"}, c.addresses...)...).CombinedOutput(); err != nil {
+		if out, err := command(python, append([]string{"testdata/openstack.py"}, c.addresses()...)...).CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	})
@@ -33,7 +35,7 @@ func TestNodeClient(t *testing.T) {
 	onBoth(t, func(t *testing.T, program string) {
 		dir := filepath.Join(checkout, "src/test/certs")
 		c := startCluster(t, program, serverCerts{dir + "/certs/ca.crt", dir + "/certs/etcd0.localhost.crt", dir + "/private/etcd0.localhost.key"})
-		passed, failed := runMocha(t, checkout, c.addresses[(c.leader()+1)%len(c.addresses)])
+		passed, failed := runMocha(t, checkout, c.addresses()[(c.leader()+1)%len(c.members)])
 		t.Logf("%d tests passed, and %d failed", len(passed), len(failed))
 		if control == nil {
 			control = passed
@@ -60,7 +62,7 @@ type mochaTest struct {
 // runMocha runs a copy of the compiled suite. The suite expects that nothing listens on port 1, so
 // the copy uses a port that is known to be free instead.
 func runMocha(t *testing.T, checkout, address string) (passed []string, failed []mochaTest) {
-	dir, unused := t.TempDir(), freeAddresses(t, 1)[0]
+	dir, unused := t.TempDir(), cluster.FreeAddresses(t, 1)[0]
 	noError(t, os.CopyFS(filepath.Join(dir, "lib"), os.DirFS(filepath.Join(checkout, "lib"))))
 	for _, name := range []string{"node_modules", "proto", "src", ".mocharc.js"} {
 		noError(t, os.Symlink(filepath.Join(checkout, name), filepath.Join(dir, name)))

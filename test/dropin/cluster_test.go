@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -15,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/host/child"
 	"github.com/kvd-db/kvd/internal/poll"
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
 // programsVariable names a directory with the programs etcd/etcd and kvd/etcd.
@@ -42,17 +41,6 @@ func noError(t *testing.T, err error) {
 	}
 }
 
-// freeAddresses returns distinct loopback addresses on which nothing listens.
-func freeAddresses(t *testing.T, n int) (all []string) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		noError(t, err)
-		defer l.Close()
-		all = append(all, l.Addr().String())
-	}
-	return all
-}
-
 var await = poll.Within(2 * time.Minute).Until
 
 // command prepares a program that inherits no settings, such as endpoints or proxies.
@@ -62,82 +50,80 @@ func command(program string, args ...string) *exec.Cmd {
 	return c
 }
 
-// start starts a process, and returns a function that kills it. The test's cleanup does that too,
-// and logs the end of the process's output if the test failed.
-func start(t *testing.T, c *exec.Cmd) (kill func()) {
-	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
-	noError(t, err)
-	defer log.Close()
-	c.Stdout, c.Stderr = log, log
-	p, err := child.Start(c, child.Options{})
-	noError(t, err)
-	t.Cleanup(func() {
-		if p.Kill(); t.Failed() {
-			text, _ := os.ReadFile(log.Name())
-			t.Logf("%s:\n%s", c, text[max(len(text)-2000, 0):])
-		}
-	})
-	return p.Kill
+// launch starts a member, and does not wait.
+func launch(t *testing.T, m *cluster.Member, program string, flags ...string) {
+	t.Helper()
+	m.Launch(t, command(program, m.Args(flags...)...))
 }
+
+func secured(url string) string { return strings.Replace(url, "http:", "https:", 1) }
 
 // serverCerts names the files for TLS between clients and members. The zero value means no TLS.
 type serverCerts struct{ ca, cert, key string }
 
-// cluster is three members, and a client of their JSON gateways.
-type cluster struct {
-	t         *testing.T
-	scheme    string
-	addresses []string // for clients
-	commands  [][]string
-	kill      [3]func()
-	http      *http.Client
-	token     string
+// gateways is a client of the JSON gateways of some members.
+type gateways struct {
+	t       *testing.T
+	members []*cluster.Member
+	http    *http.Client
+	token   string
 }
 
-func startCluster(t *testing.T, program string, certs serverCerts) *cluster {
-	free, transport := freeAddresses(t, 6), &http.Transport{}
-	c := &cluster{t: t, scheme: "http://", addresses: free[:3], http: &http.Client{Transport: transport, Timeout: 30 * time.Second}}
-	var shared []string
+func newGateways(t *testing.T, transport *http.Transport, members ...*cluster.Member) *gateways {
+	return &gateways{t: t, members: members, http: &http.Client{Transport: transport, Timeout: 30 * time.Second}}
+}
+
+// store is a running cluster of three members.
+type store struct {
+	*gateways
+	program string
+	flags   []string // for every member
+}
+
+func startCluster(t *testing.T, program string, certs serverCerts) *store {
+	transport := &http.Transport{}
+	c := &store{gateways: newGateways(t, transport, cluster.NewMembers(t, 3)...), program: program}
 	if certs.ca != "" {
 		roots, err := os.ReadFile(certs.ca)
 		noError(t, err)
 		transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
 		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(roots)
-		c.scheme, shared = "https://", []string{"--cert-file", certs.cert, "--key-file", certs.key}
+		c.flags = []string{"--cert-file", certs.cert, "--key-file", certs.key}
+		for _, m := range c.members {
+			m.ClientURL = secured(m.ClientURL)
+		}
 	}
-	shared = append(shared, "--initial-cluster", fmt.Sprintf("m0=http://%s,m1=http://%s,m2=http://%s", free[3], free[4], free[5]))
-	for i, address := range c.addresses {
-		client, peer := c.scheme+address, "http://"+free[3+i]
-		c.commands = append(c.commands, append([]string{
-			program, "--name", fmt.Sprint("m", i), "--data-dir", t.TempDir(), "--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-		}, shared...))
-		c.launch(i)
+	for _, m := range c.members {
+		launch(t, m, program, c.flags...)
 	}
-	for i := range c.addresses {
+	for i := range c.members {
 		await(t, "every member lists all members", func() bool {
 			_, body := c.post(i, "/v3/cluster/member/list", "{}")
-			return strings.Count(body, `"clientURLs"`) == len(c.addresses)
+			return strings.Count(body, `"clientURLs"`) == len(c.members)
 		})
 	}
 	return c
 }
 
-func (c *cluster) launch(member int) {
-	c.kill[member] = start(c.t, command(c.commands[member][0], c.commands[member][1:]...))
+// addresses returns the addresses for clients.
+func (c *store) addresses() (all []string) {
+	for _, m := range c.members {
+		all = append(all, m.ClientAddress())
+	}
+	return all
 }
 
 // restart starts a killed member, and waits until it serves reads.
-func (c *cluster) restart(member int) {
-	c.launch(member)
+func (c *store) restart(member int) {
+	launch(c.t, c.members[member], c.program, c.flags...)
 	await(c.t, "the member serves reads", func() bool {
 		code, _ := c.post(member, "/v3/auth/status", "{}")
 		return code != 0 && code < http.StatusInternalServerError
 	})
 }
 
-func (c *cluster) open(member int, path, body string) (*http.Response, error) {
-	r, err := http.NewRequestWithContext(c.t.Context(), http.MethodPost, c.scheme+c.addresses[member]+path, strings.NewReader(body))
+func (c *gateways) open(member int, path, body string) (*http.Response, error) {
+	r, err := http.NewRequestWithContext(c.t.Context(), http.MethodPost, c.members[member].ClientURL+path, strings.NewReader(body))
 	noError(c.t, err)
 	if c.token != "" {
 		r.Header.Set("Authorization", c.token)
@@ -146,7 +132,7 @@ func (c *cluster) open(member int, path, body string) (*http.Response, error) {
 }
 
 // post returns the status and the body of a response, or 0 and an error's text.
-func (c *cluster) post(member int, path, body string) (int, string) {
+func (c *gateways) post(member int, path, body string) (int, string) {
 	r, err := c.open(member, path, body)
 	if err != nil {
 		return 0, err.Error()
@@ -160,7 +146,7 @@ func (c *cluster) post(member int, path, body string) (int, string) {
 }
 
 // call makes a call that must succeed, and decodes its response into the given value.
-func (c *cluster) call(member int, path, body string, into any) {
+func (c *gateways) call(member int, path, body string, into any) {
 	c.t.Helper()
 	code, response := c.post(member, path, body)
 	if code != http.StatusOK {
@@ -171,7 +157,7 @@ func (c *cluster) call(member int, path, body string, into any) {
 
 // enableAuth adds the user root, and a user app that may use the keys below /service/. The password
 // of both is "secret". Later calls are made as root.
-func (c *cluster) enableAuth() {
+func (c *gateways) enableAuth() {
 	for _, step := range [][2]string{
 		{"user/add", `{"name":"root","password":"secret"}`},
 		{"user/grant", `{"user":"root","role":"root"}`},
@@ -186,7 +172,7 @@ func (c *cluster) enableAuth() {
 	c.logIn("root")
 }
 
-func (c *cluster) logIn(user string) {
+func (c *gateways) logIn(user string) {
 	var session struct{ Token string }
 	c.token = ""
 	c.call(0, "/v3/auth/authenticate", fmt.Sprintf(`{"name":%q,"password":"secret"}`, user), &session)
@@ -194,7 +180,7 @@ func (c *cluster) logIn(user string) {
 }
 
 // leader returns the index of the member that leads.
-func (c *cluster) leader() (member int) {
+func (c *gateways) leader() (member int) {
 	await(c.t, "a member leads", func() bool {
 		var status struct {
 			Header struct {
@@ -202,7 +188,7 @@ func (c *cluster) leader() (member int) {
 			}
 			Leader string
 		}
-		member = (member + 1) % len(c.addresses)
+		member = (member + 1) % len(c.members)
 		c.call(member, "/v3/maintenance/status", "{}", &status)
 		return status.Leader == status.Header.Member
 	})

@@ -59,7 +59,7 @@ func TestGateway(t *testing.T) {
 	var control []string
 	onBoth(t, func(t *testing.T, program string) {
 		c := startCluster(t, program, serverCerts{})
-		follower := (c.leader() + 1) % len(c.addresses)
+		follower := (c.leader() + 1) % len(c.members)
 		got := c.transcript(follower, gatewayRequests)
 		c.enableAuth()
 		for _, user := range []string{"app", "root"} {
@@ -81,7 +81,7 @@ func TestGateway(t *testing.T) {
 }
 
 // transcript sends each request, and returns it with the status and the messages of its response.
-func (c *cluster) transcript(member int, requests string) (all []string) {
+func (c *gateways) transcript(member int, requests string) (all []string) {
 	for line := range strings.SplitSeq(strings.TrimSpace(requests), "\n") {
 		path, body, _ := strings.Cut(line[2:], " ")
 		r, err := c.open(member, path, body)

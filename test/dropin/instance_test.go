@@ -1,17 +1,13 @@
 package dropin
 
 import (
-	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
-	"time"
 
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
 // programAt returns a program below the directory that programsVariable names.
@@ -26,62 +22,25 @@ const etcd34, etcdctl34 = "3.4/usr/bin/etcd", "3.4/usr/bin/etcdctl"
 
 // instance is one member whose program, settings and way of stopping a test chooses.
 type instance struct {
-	*child.Process
-	api                           *cluster // has only this member
-	name, dir, peer, initial, log string
+	*cluster.Member
+	api *gateways // has only this member
+}
+
+func newInstance(t *testing.T, m *cluster.Member) *instance {
+	return &instance{m, newGateways(t, &http.Transport{DisableKeepAlives: true}, m)}
 }
 
 // newInstances prepares the members of a cluster.
 func newInstances(t *testing.T, n int) (all []*instance) {
-	free, err := child.FreeAddresses(2 * n)
-	noError(t, err)
-	var initial []string
-	for i := range n {
-		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 30 * time.Second}
-		m := &instance{
-			api:  &cluster{t: t, scheme: "http://", addresses: free[i : i+1], http: client},
-			name: fmt.Sprint("m", i), dir: filepath.Join(t.TempDir(), "data"), peer: "http://" + free[n+i],
-		}
-		all, initial = append(all, m), append(initial, m.name+"="+m.peer)
-	}
-	for _, m := range all {
-		m.initial = strings.Join(initial, ",")
+	for _, m := range cluster.NewMembers(t, n) {
+		all = append(all, newInstance(t, m))
 	}
 	return all
 }
 
-func (m *instance) url() string { return m.api.scheme + m.api.addresses[0] }
-
-// identity returns the flags that a start and a restore share.
-func (m *instance) identity(more ...string) []string {
-	return append([]string{"--name", m.name, "--data-dir", m.dir, "--initial-advertise-peer-urls", m.peer, "--initial-cluster", m.initial}, more...)
-}
-
-func (m *instance) command(program string, flags ...string) *exec.Cmd {
-	return command(program, append(m.identity("--listen-client-urls", m.url(), "--advertise-client-urls", m.url(), "--listen-peer-urls", m.peer), flags...)...)
-}
-
-func (m *instance) run(c *exec.Cmd) {
-	t := m.api.t
-	c.Dir = t.TempDir()
-	log, err := os.Create(filepath.Join(c.Dir, "log"))
-	noError(t, err)
-	defer log.Close()
-	m.log, c.Stdout, c.Stderr = log.Name(), log, log
-	m.Process, err = child.Start(c, child.Options{})
-	noError(t, err)
-	t.Cleanup(m.Kill)
-}
-
-func (m *instance) said() string {
-	text, err := os.ReadFile(m.log)
-	noError(m.api.t, err)
-	return string(text)
-}
-
 // serves waits until the member responds to a read, or exits.
 func (m *instance) serves() bool {
-	await(m.api.t, m.name+" serves or exits", func() bool {
+	await(m.api.t, m.Name+" serves or exits", func() bool {
 		code, _ := m.api.post(0, "/v3/kv/range", `{"key":"aw=="}`)
 		return code == http.StatusOK || !m.Running()
 	})
@@ -90,11 +49,11 @@ func (m *instance) serves() bool {
 
 func runInstances(all []*instance, program string, flags ...string) {
 	for _, m := range all {
-		m.run(m.command(program, flags...))
+		launch(m.api.t, m.Member, program, flags...)
 	}
 	for _, m := range all {
 		if !m.serves() {
-			m.api.t.Fatalf("%s has exited:\n%s", m.name, m.said())
+			m.api.t.Fatalf("%s has exited:\n%s", m.Name, m.Log())
 		}
 	}
 }
@@ -104,7 +63,7 @@ func stopInstances(signal syscall.Signal, all ...*instance) {
 		noError(m.api.t, m.Signal(signal))
 	}
 	for _, m := range all {
-		await(m.api.t, m.name+" exits", func() bool { return !m.Running() })
+		await(m.api.t, m.Name+" exits", func() bool { return !m.Running() })
 	}
 }
 

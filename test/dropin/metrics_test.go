@@ -24,12 +24,12 @@ func TestMetrics(t *testing.T) {
 	onBoth(t, func(t *testing.T, program string) {
 		c := startCluster(t, program, serverCerts{})
 		leader := c.leader()
-		c.kill[(leader+1)%len(c.addresses)]()
+		c.members[(leader+1)%len(c.members)].Kill()
 		for _, series := range strings.Fields(monitoredSeries) {
 			positive := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(series) + `\S* [1-9]`)
 			await(t, series+" is positive", func() bool {
 				c.post(leader, "/v3/kv/put", `{"key":"aw=="}`)
-				r, err := c.http.Get(c.scheme + c.addresses[leader] + "/metrics")
+				r, err := c.http.Get(c.members[leader].ClientURL + "/metrics")
 				noError(t, err)
 				defer r.Body.Close()
 				text, err := io.ReadAll(r.Body)

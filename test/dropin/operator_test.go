@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/host/child"
 	"github.com/kvd-db/kvd/internal/testpki"
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
 // operator follows a runbook with etcdctl and etcdutl, and records the outcomes.
@@ -24,14 +24,6 @@ type operator struct {
 	aliases  map[string]string // names for the addresses, which differ between runs
 	writes   int
 	outcomes []string
-}
-
-// machine holds the configuration of one member, and its process.
-type machine struct {
-	name, dir, log string
-	client, peer   string   // the URLs on which it listens
-	initial        []string // its --initial-* flags
-	process        *child.Process
 }
 
 // compare follows a runbook on etcd and on kvd, and compares the outcomes.
@@ -60,44 +52,29 @@ func (o *operator) record(what string, outcome any) {
 	o.outcomes = append(o.outcomes, text)
 }
 
+// newURL returns a URL on which nothing listens.
 func (o *operator) newURL() string {
-	free, err := child.FreeAddresses(1)
-	noError(o.t, err)
-	o.aliases[free[0]] = fmt.Sprint("address", len(o.aliases))
-	return "http://" + free[0]
+	address := cluster.FreeAddresses(o.t, 1)[0]
+	o.alias(address)
+	return "http://" + address
 }
 
-func secured(url string) string { return strings.Replace(url, "http:", "https:", 1) }
+func (o *operator) alias(address string) { o.aliases[address] = fmt.Sprint("address", len(o.aliases)) }
 
-// machines prepares n machines with the flags of one new cluster.
-func (o *operator) machines(n int) (all []*machine) {
-	for range n {
-		dir, name := o.t.TempDir(), fmt.Sprint("m", len(o.aliases)/2)
-		m := &machine{name: name, dir: filepath.Join(dir, "data"), log: filepath.Join(dir, "log"), client: o.newURL(), peer: o.newURL()}
-		o.t.Cleanup(func() {
-			if text, _ := os.ReadFile(m.log); o.t.Failed() {
-				o.t.Logf("%s:\n%s", m.name, text[max(len(text)-3000, 0):])
-			}
-		})
-		all = append(all, m)
+// machines prepares the n members of a new cluster. Their names are unique within the runbook.
+func (o *operator) machines(n int) []*cluster.Member {
+	all := cluster.NewMembers(o.t, n)
+	for _, m := range all {
+		m.Name = fmt.Sprint("m", len(o.aliases)/2)
+		o.alias(m.ClientAddress())
+		o.alias(m.PeerAddress())
 	}
-	configure(all...)
+	cluster.Configure(all...)
 	return all
 }
 
-// configure sets the --initial-* flags of a cluster of these machines.
-func configure(all ...*machine) {
-	var list []string
-	for _, m := range all {
-		list = append(list, m.name+"="+m.peer)
-	}
-	for _, m := range all {
-		m.initial = []string{"--initial-advertise-peer-urls", m.peer, "--initial-cluster", strings.Join(list, ",")}
-	}
-}
-
 // found starts a new cluster with some data.
-func (o *operator) found(n int) []*machine {
+func (o *operator) found(n int) []*cluster.Member {
 	all := o.machines(n)
 	o.start(all...)
 	o.check(all...)
@@ -105,7 +82,7 @@ func (o *operator) found(n int) []*machine {
 }
 
 // foundOnEtcd is like found, but always runs etcd.
-func (o *operator) foundOnEtcd(n int, then func([]*machine)) []*machine {
+func (o *operator) foundOnEtcd(n int, then func([]*cluster.Member)) []*cluster.Member {
 	defer func(program string) { o.program = program }(o.program)
 	o.program = tool("etcd/etcd")
 	all := o.found(n)
@@ -124,16 +101,12 @@ func (o *operator) certificates() (ca, members *testpki.Pair) {
 	return ca, members
 }
 
-func (o *operator) launch(m *machine, flags ...string) {
-	own := []string{"--name", m.name, "--data-dir", m.dir, "--listen-client-urls", m.client, "--advertise-client-urls", m.client, "--listen-peer-urls", m.peer}
-	p, err := child.Start(command(o.program, slices.Concat(own, m.initial, o.flags, flags)...), child.Options{Log: m.log})
-	noError(o.t, err)
-	o.t.Cleanup(p.Kill)
-	m.process = p
+func (o *operator) launch(m *cluster.Member, flags ...string) {
+	launch(o.t, m, o.program, slices.Concat(o.flags, flags)...)
 }
 
 // start starts the members, and waits until they are healthy.
-func (o *operator) start(all ...*machine) {
+func (o *operator) start(all ...*cluster.Member) {
 	o.t.Helper()
 	for _, m := range all {
 		o.launch(m)
@@ -143,23 +116,23 @@ func (o *operator) start(all ...*machine) {
 	}
 }
 
-func (o *operator) stop(all ...*machine) {
+func (o *operator) stop(all ...*cluster.Member) {
 	o.t.Helper()
 	for _, m := range all {
-		noError(o.t, m.process.Signal(syscall.SIGTERM))
+		noError(o.t, m.Signal(syscall.SIGTERM))
 	}
 	for _, m := range all {
 		o.awaitExit(m)
 	}
 }
 
-func (o *operator) awaitExit(m *machine) {
+func (o *operator) awaitExit(m *cluster.Member) {
 	o.t.Helper()
-	await(o.t, m.name+" exits", func() bool { return !m.process.Running() })
+	await(o.t, m.Name+" exits", func() bool { return !m.Running() })
 }
 
 // roll restarts the members one at a time.
-func (o *operator) roll(all ...*machine) {
+func (o *operator) roll(all ...*cluster.Member) {
 	o.t.Helper()
 	for _, m := range all {
 		o.stop(m)
@@ -168,17 +141,17 @@ func (o *operator) roll(all ...*machine) {
 }
 
 // lose kills the members and deletes their data.
-func (o *operator) lose(all ...*machine) {
+func (o *operator) lose(all ...*cluster.Member) {
 	for _, m := range all {
-		m.process.Kill()
-		noError(o.t, os.RemoveAll(m.dir))
+		m.Kill()
+		noError(o.t, os.RemoveAll(m.Dir))
 	}
 }
 
 // try runs etcdctl once. The error is the last line of its standard error.
-func (o *operator) try(m *machine, args ...string) (string, error) {
+func (o *operator) try(m *cluster.Member, args ...string) (string, error) {
 	var said strings.Builder
-	c := command(tool("etcdctl"), slices.Concat([]string{"--endpoints", m.client, "--dial-timeout=10s", "--command-timeout=20s"}, o.ctlFlags, args)...)
+	c := command(tool("etcdctl"), slices.Concat([]string{"--endpoints", m.ClientURL, "--dial-timeout=10s", "--command-timeout=20s"}, o.ctlFlags, args)...)
 	c.Stderr = &said
 	out, err := c.Output()
 	if text := strings.TrimSpace(said.String()); err != nil {
@@ -188,20 +161,20 @@ func (o *operator) try(m *machine, args ...string) (string, error) {
 }
 
 // ctl repeats etcdctl until it succeeds, as the tools that automate these runbooks do.
-func (o *operator) ctl(m *machine, args ...string) string {
+func (o *operator) ctl(m *cluster.Member, args ...string) string {
 	o.t.Helper()
 	for end := time.Now().Add(90 * time.Second); ; time.Sleep(time.Second) {
 		out, err := o.try(m, args...)
 		if err == nil {
 			return out
 		}
-		if time.Now().After(end) || !m.process.Running() {
-			o.t.Fatalf("etcdctl %q at %s: %v", args, m.name, err)
+		if time.Now().After(end) || !m.Running() {
+			o.t.Fatalf("etcdctl %q at %s: %v", args, m.Name, err)
 		}
 	}
 }
 
-func (o *operator) decode(m *machine, into any, args ...string) {
+func (o *operator) decode(m *cluster.Member, into any, args ...string) {
 	o.t.Helper()
 	noError(o.t, json.Unmarshal([]byte(o.ctl(m, append(args, "-w", "json")...)), into))
 }
@@ -213,7 +186,7 @@ type listedMember struct {
 	IsLearner            bool
 }
 
-func (o *operator) members(at *machine) []listedMember {
+func (o *operator) members(at *cluster.Member) []listedMember {
 	var list struct{ Members []listedMember }
 	o.decode(at, &list, "member", "list")
 	slices.SortFunc(list.Members, func(a, b listedMember) int { return strings.Compare(a.Name, b.Name) })
@@ -221,29 +194,29 @@ func (o *operator) members(at *machine) []listedMember {
 }
 
 // id returns the ID of m in etcdctl's notation.
-func (o *operator) id(at, m *machine) string {
+func (o *operator) id(at, m *cluster.Member) string {
 	o.t.Helper()
 	for _, l := range o.members(at) {
-		if l.Name == m.name || slices.Contains(l.PeerURLs, m.peer) {
+		if l.Name == m.Name || slices.Contains(l.PeerURLs, m.PeerURL) {
 			return fmt.Sprintf("%x", l.ID)
 		}
 	}
-	o.t.Fatalf("%s does not list %s", at.name, m.name)
+	o.t.Fatalf("%s does not list %s", at.Name, m.Name)
 	return ""
 }
 
-func (o *operator) update(at, m *machine, url string) {
+func (o *operator) update(at, m *cluster.Member, url string) {
 	o.t.Helper()
 	o.ctl(at, "member", "update", o.id(at, m), "--peer-urls", url)
 }
 
 // add adds a member, and starts it with the settings that etcdctl prints.
-func (o *operator) add(at, m *machine, flags ...string) {
+func (o *operator) add(at, m *cluster.Member, flags ...string) {
 	o.t.Helper()
-	m.initial = nil
-	for line := range strings.Lines(o.ctl(at, append([]string{"member", "add", m.name, "--peer-urls", m.peer}, flags...)...)) {
+	m.Initial = nil
+	for line := range strings.Lines(o.ctl(at, append([]string{"member", "add", m.Name, "--peer-urls", m.PeerURL}, flags...)...)) {
 		if name, value, _ := strings.Cut(line, "="); strings.HasPrefix(name, "ETCD_INITIAL_") {
-			m.initial = append(m.initial, "-"+strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, "ETCD"), "_", "-")), strings.Trim(value, "\"\n"))
+			m.Initial = append(m.Initial, "-"+strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, "ETCD"), "_", "-")), strings.Trim(value, "\"\n"))
 		}
 	}
 	if slices.Contains(flags, "--learner") { // etcd's learners fail the health check
@@ -253,31 +226,31 @@ func (o *operator) add(at, m *machine, flags ...string) {
 	}
 }
 
-func (o *operator) save(m *machine) string {
+func (o *operator) save(m *cluster.Member) string {
 	file := filepath.Join(o.t.TempDir(), "snapshot.db")
 	o.ctl(m, "snapshot", "save", file)
 	return file
 }
 
-func (o *operator) restore(m *machine, file string, flags ...string) {
+func (o *operator) restore(m *cluster.Member, file string, flags ...string) {
 	o.t.Helper()
-	args := slices.Concat([]string{"snapshot", "restore", file, "--name", m.name, "--data-dir", m.dir}, m.initial, flags)
+	args := append([]string{"snapshot", "restore", file}, m.Identity(flags...)...)
 	if out, err := command(tool("etcdutl"), args...).CombinedOutput(); err != nil {
 		o.t.Fatalf("etcdutl: %v: %s", err, out)
 	}
 }
 
 // check writes a key through each member, and records the keys that each has, and the member list.
-func (o *operator) check(all ...*machine) {
+func (o *operator) check(all ...*cluster.Member) {
 	o.t.Helper()
 	for _, m := range all {
 		o.writes++
-		o.ctl(m, "put", fmt.Sprint("key", o.writes), m.name)
+		o.ctl(m, "put", fmt.Sprint("key", o.writes), m.Name)
 	}
 	for _, m := range all {
 		keys := o.ctl(m, "get", "key", "--prefix")
-		await(o.t, m.name+" has its own copy", func() bool { return o.ctl(m, "get", "key", "--prefix", "--consistency=s") == keys })
-		o.record("the keys at "+m.name, strings.Fields(keys))
+		await(o.t, m.Name+" has its own copy", func() bool { return o.ctl(m, "get", "key", "--prefix", "--consistency=s") == keys })
+		o.record("the keys at "+m.Name, strings.Fields(keys))
 	}
 	for _, l := range o.members(all[0]) {
 		l.ID = 0
@@ -286,13 +259,13 @@ func (o *operator) check(all ...*machine) {
 }
 
 // leads reports whether a member says that it is the leader.
-func (o *operator) leads(m *machine) bool {
+func (o *operator) leads(m *cluster.Member) bool {
 	var all []struct{ Status struct{ Leader uint64 } }
 	o.decode(m, &all, "endpoint", "status")
 	return fmt.Sprintf("%x", all[0].Status.Leader) == o.id(m, m)
 }
 
-func (o *operator) revision(m *machine) int64 {
+func (o *operator) revision(m *cluster.Member) int64 {
 	var r struct{ Header struct{ Revision int64 } }
 	o.decode(m, &r, "get", "key")
 	return r.Header.Revision

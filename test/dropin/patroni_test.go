@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/certs/certstest"
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
 // patroniTTL is how long the leader key outlives its holder.
@@ -76,21 +77,21 @@ func databaseDir(t *testing.T) (string, *syscall.SysProcAttr) {
 	return dir, &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
 }
 
-func startDatabase(t *testing.T, name, bin, ca string, store *cluster) *database {
+func startDatabase(t *testing.T, name, bin, ca string, c *store) *database {
 	dir, owner := databaseDir(t)
-	free := freeAddresses(t, 2)
+	free := cluster.FreeAddresses(t, 2)
 	roots, err := os.ReadFile(ca)
 	noError(t, err)
 	noError(t, os.WriteFile(filepath.Join(dir, "ca.crt"), roots, 0o644))
-	config := fmt.Sprintf(patroniConfig, name, free[0], free[1], strings.Join(store.addresses, ","), dir, bin, patroniTTL/time.Second, patroniIsOld(t))
+	config := fmt.Sprintf(patroniConfig, name, free[0], free[1], strings.Join(c.addresses(), ","), dir, bin, patroniTTL/time.Second, patroniIsOld(t))
 	noError(t, os.WriteFile(filepath.Join(dir, "patroni.yml"), []byte(config), 0o644))
 	inDir := func(c *exec.Cmd) *exec.Cmd {
 		c.Dir, c.SysProcAttr = dir, owner
 		return c
 	}
-	killPatroni := start(t, inDir(command("patroni", "patroni.yml")))
+	patroni := cluster.StartDaemon(t, inDir(command("patroni", "patroni.yml")))
 	d := &database{bin: bin, address: free[1], kill: func() {
-		killPatroni()
+		patroni.Kill()
 		_ = inDir(command(filepath.Join(bin, "pg_ctl"), "stop", "-D", "data", "-m", "immediate")).Run() // fails if it is not running
 	}}
 	t.Cleanup(d.kill)
@@ -124,25 +125,25 @@ func TestPatroni(t *testing.T) {
 		}
 		node, bin := certstest.New(t).Node(), filepath.Dir(servers[0])
 		files := serverCerts{filepath.Join(node, certs.CAFile), filepath.Join(node, certs.CertFile), filepath.Join(node, certs.KeyFile)}
-		store := startCluster(t, program, files)
-		store.enableAuth()
-		primary := startDatabase(t, "first", bin, files.ca, store)
+		c := startCluster(t, program, files)
+		c.enableAuth()
+		primary := startDatabase(t, "first", bin, files.ca, c)
 		primary.await(t, "create table t (n int)", "CREATE TABLE")
-		standby := startDatabase(t, "second", bin, files.ca, store)
+		standby := startDatabase(t, "second", bin, files.ca, c)
 		standby.await(t, "select count(*) from t", "0")
 
 		started := primary.query("select pg_postmaster_start_time()")
-		leader := store.leader()
-		store.kill[leader]()
+		leader := c.leader()
+		c.members[leader].Kill()
 		time.Sleep(patroniTTL + 5*time.Second)
 		if got := primary.query("insert into t values (1) returning pg_postmaster_start_time()"); got != started+"\nINSERT 0 1" {
 			t.Fatalf("the primary that started at %s was demoted or restarted: %s", started, got)
 		}
 		standby.await(t, "select count(*) from t", "1")
 
-		store.restart(leader)
-		store.logIn("root")
-		store.kill[store.leader()]()
+		c.restart(leader)
+		c.logIn("root")
+		c.members[c.leader()].Kill()
 		primary.kill()
 		standby.await(t, "insert into t values (2)", "INSERT 0 1")
 		standby.await(t, "select sum(n) from t", "3")

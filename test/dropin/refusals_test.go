@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
 // onKVD takes steps that kvd refuses, because they can lose writes. etcd does not check them.
@@ -15,19 +17,18 @@ func onKVD(t *testing.T) *operator {
 }
 
 // refused starts a member, which must exit with the given reason.
-func (o *operator) refused(m *machine, reason string, flags ...string) {
+func (o *operator) refused(m *cluster.Member, reason string, flags ...string) {
 	o.t.Helper()
-	noError(o.t, os.RemoveAll(m.log))
 	o.launch(m, flags...)
 	o.awaitExit(m)
-	if said, _ := os.ReadFile(m.log); m.process.State().Success() || !strings.Contains(string(said), reason) {
-		o.t.Fatalf("%s was not refused with %q", m.name, reason)
+	if m.State().Success() || !strings.Contains(m.Log(), reason) {
+		o.t.Fatalf("%s was not refused with %q", m.Name, reason)
 	}
 }
 
 func TestRunbookRefusesSecondCluster(t *testing.T) {
 	o := onKVD(t)
-	all := o.foundOnEtcd(3, func(all []*machine) { o.stop(all[0]) })
+	all := o.foundOnEtcd(3, func(all []*cluster.Member) { o.stop(all[0]) })
 	o.refused(all[0], "still responds", "--force-new-cluster")
 	o.stop(all[1:]...)
 	o.start(all...)
@@ -54,7 +55,7 @@ func TestRunbookRefusesSecondRestore(t *testing.T) {
 	o.lose(all[2])
 	o.restore(all[2], first)
 	o.start(all[2])
-	for _, m := range []*machine{all[2], all[1]} { // the second finds no leader
+	for _, m := range []*cluster.Member{all[2], all[1]} { // the second finds no leader
 		o.lose(m)
 		o.restore(m, first)
 		o.refused(m, "did not import it")

@@ -1,7 +1,6 @@
 package dropin
 
 import (
-	"os"
 	"strings"
 	"testing"
 )
@@ -21,8 +20,8 @@ func TestRunbookRestoreDifferentSnapshots(t *testing.T) {
 	}
 	for _, m := range all {
 		o.awaitExit(m)
-		if text, err := os.ReadFile(m.log); !strings.Contains(string(text), "restored from different snapshots") {
-			t.Errorf("%s does not name the cause (%v)", m.name, err)
+		if !strings.Contains(m.Log(), "restored from different snapshots") {
+			t.Errorf("%s does not name the cause", m.Name)
 		}
 	}
 }

@@ -12,17 +12,18 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/internal/testpki"
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
 // Each test in this file is a row of the table in docs/etcd/runbooks.md.
 
 func TestRunbookOutdatedFlags(t *testing.T) {
 	compare(t, func(o *operator) {
-		changePort := func(at, m *machine) {
-			m.peer = o.newURL()
-			o.update(at, m, m.peer)
+		changePort := func(at, m *cluster.Member) {
+			m.PeerURL = o.newURL()
+			o.update(at, m, m.PeerURL)
 		}
-		all := o.foundOnEtcd(3, func(all []*machine) {
+		all := o.foundOnEtcd(3, func(all []*cluster.Member) {
 			changePort(all[0], all[0])
 			o.roll(all[0])
 			o.stop(all...)
@@ -37,7 +38,7 @@ func TestRunbookOutdatedFlags(t *testing.T) {
 		o.check(all...)
 
 		o.stop(all...)
-		all[0].initial = nil
+		all[0].Initial = nil
 		o.start(all...)
 		o.check(all...)
 	})
@@ -48,7 +49,7 @@ func TestRunbookReuseMachine(t *testing.T) {
 		all := o.found(4)
 		o.ctl(all[0], "member", "remove", o.id(all[0], all[3]))
 		o.lose(all[3])
-		configure(all[3]) // another cluster, at an address that the others' flags still list
+		cluster.Configure(all[3]) // another cluster, at an address that the others' flags still list
 		o.start(all[3])
 		o.roll(all[:3]...)
 		o.check(all...)
@@ -60,10 +61,10 @@ func TestRunbookPeerTLS(t *testing.T) {
 		o.certificates()
 		all := o.found(3)
 		for i, m := range all {
-			m.peer = secured(m.peer)
-			o.update(all[(i+1)%3], m, m.peer)
+			m.PeerURL = secured(m.PeerURL)
+			o.update(all[(i+1)%3], m, m.PeerURL)
 			if i == 1 { // the flags are outdated for the first and the last, and mixed for this one
-				configure(all...)
+				cluster.Configure(all...)
 			}
 			o.roll(m)
 			o.check(all...)
@@ -76,12 +77,12 @@ func TestRunbookSecondPeerPort(t *testing.T) {
 		all := o.found(3)
 		o.certificates()
 		for _, m := range all {
-			m.peer += "," + secured(o.newURL())
+			m.PeerURL += "," + secured(o.newURL())
 		}
 		o.roll(all...)
 		for _, m := range all {
-			_, m.peer, _ = strings.Cut(m.peer, ",")
-			o.update(all[0], m, m.peer)
+			_, m.PeerURL, _ = strings.Cut(m.PeerURL, ",")
+			o.update(all[0], m, m.PeerURL)
 		}
 		o.roll(all...)
 		o.check(all...)
@@ -111,7 +112,7 @@ func TestRunbookForceNewCluster(t *testing.T) {
 
 func TestRunbookForceOnEtcdData(t *testing.T) {
 	compare(t, func(o *operator) {
-		all := o.foundOnEtcd(3, func(all []*machine) {
+		all := o.foundOnEtcd(3, func(all []*cluster.Member) {
 			o.lose(all[1:]...)
 			o.stop(all[0])
 		})
@@ -162,7 +163,7 @@ func TestRunbookMoveLeader(t *testing.T) {
 func TestRunbookReplaceMember(t *testing.T) {
 	compare(t, func(o *operator) {
 		all := o.found(3)
-		for _, next := range []*machine{all[2], o.machines(1)[0]} { // at the same address, and at another
+		for _, next := range []*cluster.Member{all[2], o.machines(1)[0]} { // at the same address, and at another
 			o.lose(all[2])
 			o.ctl(all[0], "member", "remove", o.id(all[0], all[2]))
 			o.add(all[0], next)
@@ -178,10 +179,10 @@ func TestRunbookMigrateMember(t *testing.T) {
 	compare(t, func(o *operator) {
 		all, next := o.found(3), o.machines(1)[0]
 		o.stop(all[2])
-		noError(o.t, os.CopyFS(next.dir, os.DirFS(all[2].dir)))
-		o.update(all[0], all[2], next.peer)
-		next.name, all[2] = all[2].name, next
-		configure(all...)
+		noError(o.t, os.CopyFS(next.Dir, os.DirFS(all[2].Dir)))
+		o.update(all[0], all[2], next.PeerURL)
+		next.Name, all[2] = all[2].Name, next
+		cluster.Configure(all...)
 		o.start(next)
 		o.lose(all[0])
 		o.check(all[1:]...)
@@ -215,12 +216,12 @@ func TestRunbookLostQuorum(t *testing.T) {
 		o.lose(all[1:]...)
 		file := o.save(all[0])
 		o.lose(all[0])
-		configure(all[0])
+		cluster.Configure(all[0])
 		o.restore(all[0], file, "--initial-cluster-token=k8s_etcd")
 		o.start(all[0])
 		o.add(all[0], all[1])
 		o.add(all[0], all[2])
-		configure(all...)
+		cluster.Configure(all...)
 		o.flags = []string{"--initial-cluster-state=existing"}
 		o.roll(all...)
 		o.check(all...)
@@ -265,7 +266,7 @@ func TestRunbookPowerFailure(t *testing.T) {
 	compare(t, func(o *operator) {
 		all := o.found(3)
 		for _, m := range all {
-			m.process.Kill()
+			m.Kill()
 		}
 		o.start(all[1:]...)
 		o.check(all[1:]...)
@@ -282,7 +283,7 @@ func TestRunbookAuthentication(t *testing.T) {
 		}
 		o.ctlFlags = []string{"--user=root:secret"}
 		o.stop(all[0])
-		o.update(all[1], all[0], all[0].peer) // Bitnami's image does so at a restart
+		o.update(all[1], all[0], all[0].PeerURL) // Bitnami's image does so at a restart
 		o.start(all[0])
 		o.check(all...)
 		id := o.id(all[0], all[2])
@@ -299,9 +300,9 @@ func TestRunbookJoinAndReset(t *testing.T) {
 		o.certificates()
 		all := o.machines(3)
 		for _, m := range all {
-			m.client, m.peer = secured(m.client), secured(m.peer)
+			m.ClientURL, m.PeerURL = secured(m.ClientURL), secured(m.PeerURL)
 		}
-		configure(all[0])
+		cluster.Configure(all[0])
 		o.start(all[0])
 		for i, m := range all[1:] {
 			o.check(all[:i+1]...)
@@ -323,18 +324,18 @@ func TestRunbookCertificates(t *testing.T) {
 		ca, pair := o.certificates()
 		all := o.machines(3)
 		for _, m := range all {
-			m.peer = secured(m.peer)
+			m.PeerURL = secured(m.PeerURL)
 		}
-		configure(all...)
+		cluster.Configure(all...)
 		o.start(all...)
 		for _, m := range all {
-			m.client = secured(m.client)
+			m.ClientURL = secured(m.ClientURL)
 			o.roll(m)
 		}
 		o.check(all...)
 		pair.Replace(ca.Issue("renewed", "127.0.0.1"))
 		config := clientTLS(o.t, ca)
-		for _, url := range []string{all[1].client, all[1].peer} {
+		for _, url := range []string{all[1].ClientURL, all[1].PeerURL} {
 			await(o.t, "the new certificate is served", func() bool {
 				c, err := tls.Dial("tcp", strings.TrimPrefix(url, "https://"), config)
 				noError(o.t, err)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/testpki"
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
 // settingChoices has one setting per line, with its values. kvd must warn of those marked with "!".
@@ -104,7 +105,7 @@ func (g *generatedSettings) addTLS(t *testing.T, r *rand.Rand, m *instance, ca, 
 	noError(t, err)
 	config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{pair}}
 	config.RootCAs.AppendCertsFromPEM(roots)
-	m.api.scheme, m.api.http.Transport = "https://", &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}
+	m.ClientURL, m.api.http.Transport = secured(m.ClientURL), &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}
 	g.file += "client-transport-security:\n  ca-file:\n  comment: text\n"
 	for _, s := range [][2]string{{"cert-file", own.Cert}, {"key-file", own.Key}, {"trusted-ca-file", ca.Cert}, {"client-cert-auth", "true"}, {"auto-tls", "true"}}[:2+r.IntN(4)] {
 		g.addOutsideFile(s[0], s[1])
@@ -128,18 +129,18 @@ func startGenerated(t *testing.T, seed uint64, program, help string) (*instance,
 		stopInstances(syscall.SIGTERM, m)
 		g.add("discovery", server.URL+"/token")
 	} else {
-		g.add("initial-cluster", m.initial)
+		g.add("initial-cluster", cluster.InitialCluster(m.Member))
 	}
 	if r.IntN(3) == 0 {
 		g.addTLS(t, r, m, ca, own)
 	}
 	for _, s := range [][2]string{
-		{"name", m.name},
-		{"data-dir", m.dir},
-		{"listen-client-urls", m.url()},
-		{"advertise-client-urls", m.url()},
-		{"listen-peer-urls", m.peer},
-		{"initial-advertise-peer-urls", m.peer},
+		{"name", m.Name},
+		{"data-dir", m.Dir},
+		{"listen-client-urls", m.ClientURL},
+		{"advertise-client-urls", m.ClientURL},
+		{"listen-peer-urls", m.PeerURL},
+		{"initial-advertise-peer-urls", m.PeerURL},
 		{"enable-grpc-gateway", "true"},
 	} {
 		g.add(s[0], s[1])
@@ -169,7 +170,7 @@ func startGenerated(t *testing.T, seed uint64, program, help string) (*instance,
 		noError(t, os.WriteFile(path, []byte(g.file), 0o600))
 		c = command(program, "--config-file", path)
 	}
-	m.run(c)
+	m.Launch(t, c)
 	return m, g
 }
 
@@ -184,7 +185,7 @@ func TestGeneratedSettings(t *testing.T) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			outcome := func(m *instance) string {
 				code, _ := m.api.post(0, "/v3/kv/put", putBody("k", "v"))
-				return fmt.Sprint(code, strings.ReplaceAll(m.contents(), m.peer, "PEER"))
+				return fmt.Sprint(code, strings.ReplaceAll(m.contents(), m.PeerURL, "PEER"))
 			}
 			etcd := releases[seed%2]
 			help, err := command(etcd, "--help").CombinedOutput()
@@ -192,20 +193,20 @@ func TestGeneratedSettings(t *testing.T) {
 			m, _ := startGenerated(t, seed, etcd, string(help))
 			if !m.serves() {
 				rejected++
-				t.Logf("etcd rejects the settings: %s", m.said()[max(len(m.said())-300, 0):])
+				t.Logf("etcd rejects the settings: %s", m.Log()[max(len(m.Log())-300, 0):])
 				return
 			}
 			want := outcome(m)
 			m.Kill()
 			m, g := startGenerated(t, seed, programAt(t, "kvd/etcd"), string(help))
 			if !m.serves() {
-				t.Fatalf("kvd does not start with\n%s\n%s", g.file, m.said())
+				t.Fatalf("kvd does not start with\n%s\n%s", g.file, m.Log())
 			}
 			if got := outcome(m); got != want {
 				t.Errorf("kvd has %s, but etcd has %s, with\n%s", got, want, g.file)
 			}
 			for _, name := range g.warned {
-				await(t, "kvd warns of "+name, func() bool { return strings.Contains(m.said(), name) })
+				await(t, "kvd warns of "+name, func() bool { return strings.Contains(m.Log(), name) })
 			}
 		})
 	}

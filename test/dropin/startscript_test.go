@@ -21,9 +21,9 @@ func TestStartScripts(t *testing.T) {
 		m := all[2]
 		expect := func(text string, absent ...string) {
 			t.Helper()
-			await(t, "the log has "+text, func() bool { return strings.Contains(m.said(), text) })
+			await(t, "the log has "+text, func() bool { return strings.Contains(m.Log(), text) })
 			for _, other := range absent {
-				if strings.Contains(m.said(), other) {
+				if strings.Contains(m.Log(), other) {
 					t.Errorf("the log has both %s and %s", text, other)
 				}
 			}
@@ -37,7 +37,7 @@ func TestStartScripts(t *testing.T) {
 		}
 		id := m.id()
 		stopInstances(syscall.SIGTERM, m)
-		m.run(m.command(program))
+		launch(t, m.Member, program)
 		expect(connected, removed, foreign)
 
 		stopInstances(syscall.SIGTERM, m)
@@ -46,7 +46,7 @@ func TestStartScripts(t *testing.T) {
 			return strings.Contains(body, "member not found")
 		})
 		all[1].serves() // a read waits until the member has applied the removal
-		m.run(m.command(program))
+		launch(t, m.Member, program)
 		expect(removed, connected, foreign)
 		m.Kill()
 		stopInstances(syscall.SIGKILL, all[:2]...)
@@ -57,12 +57,12 @@ func TestStartScripts(t *testing.T) {
 		runInstances(all, program)
 		stopInstances(syscall.SIGKILL, all...)
 		for _, m := range all {
-			noError(t, os.Rename(m.dir, m.dir+".old"))
+			noError(t, os.Rename(m.Dir, m.Dir+".old"))
 		}
 		runInstances(all, program, "--initial-cluster-token=new")
 		stopInstances(syscall.SIGTERM, m)
-		m.dir += ".old"
-		m.run(m.command(program))
+		m.Dir += ".old"
+		launch(t, m.Member, program)
 		if program == programAt(t, "kvd/etcd") { // a difference that docs/etcd/flags.md describes
 			expect("belongs to cluster", connected, foreign)
 		} else {

@@ -42,10 +42,10 @@ func compareTakeover(t *testing.T, all ...*instance) {
 	var copies []*instance
 	for _, m := range all {
 		m.wantDryRun(true, "stopped")
-		c := *m
-		c.dir += ".copy"
-		noError(t, command("cp", "-a", m.dir, c.dir).Run())
-		copies = append(copies, &c)
+		c := *m.Member
+		c.Dir += ".copy"
+		noError(t, command("cp", "-a", m.Dir, c.Dir).Run())
+		copies = append(copies, newInstance(t, &c))
 	}
 	runInstances(copies, programAt(t, etcd34))
 	want := copies[0].contents()
@@ -62,7 +62,7 @@ func compareTakeover(t *testing.T, all ...*instance) {
 func (m *instance) wantDryRun(ready bool, texts string, flags ...string) {
 	t := m.api.t
 	t.Helper()
-	out, err := m.command(programAt(t, "kvd/etcd"), append(flags, "--dry-run")...).CombinedOutput()
+	out, err := command(programAt(t, "kvd/etcd"), m.Args(append(flags, "--dry-run")...)...).CombinedOutput()
 	for text := range strings.SplitSeq(texts, "|") {
 		if (err == nil) != ready || !strings.Contains(string(out), text) {
 			t.Fatalf("the dry run ends with %v, want ready=%v and %q:\n%s", err, ready, text, out)
@@ -72,8 +72,9 @@ func (m *instance) wantDryRun(ready bool, texts string, flags ...string) {
 
 func (m *instance) wantRefusal(text string, flags ...string) {
 	m.wantDryRun(false, text, flags...)
-	if m.run(m.command(programAt(m.api.t, "kvd/etcd"), flags...)); m.serves() || !strings.Contains(m.said(), text) {
-		m.api.t.Fatalf("kvd does not refuse with %q:\n%s", text, m.said())
+	launch(m.api.t, m.Member, programAt(m.api.t, "kvd/etcd"), flags...)
+	if m.serves() || !strings.Contains(m.Log(), text) {
+		m.api.t.Fatalf("kvd does not refuse with %q:\n%s", text, m.Log())
 	}
 }
 
@@ -82,7 +83,7 @@ func TestTakeoverAfterRestore(t *testing.T) {
 	source, snapshot := newInstances(t, 1), filepath.Join(t.TempDir(), "snapshot")
 	runInstances(source, old)
 	source[0].insist("/v3/kv/put", putBody("before", "1"))
-	noError(t, command(ctl, "--endpoints", source[0].url(), "snapshot", "save", snapshot).Run())
+	noError(t, command(ctl, "--endpoints", source[0].ClientURL, "snapshot", "save", snapshot).Run())
 	for name, then := range map[string]func(all []*instance) (running []*instance){
 		"never started": nil,
 		"unchanged":     func(all []*instance) []*instance { return all },
@@ -100,7 +101,7 @@ func TestTakeoverAfterRestore(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			all := newInstances(t, 3)
 			for _, m := range all {
-				noError(t, command(ctl, append([]string{"snapshot", "restore", snapshot}, m.identity()...)...).Run())
+				noError(t, command(ctl, append([]string{"snapshot", "restore", snapshot}, m.Identity()...)...).Run())
 			}
 			if then != nil {
 				runInstances(all, old)
@@ -115,7 +116,7 @@ func TestTakeoverAfterRestore(t *testing.T) {
 
 func TestTakeoverAfterCrash(t *testing.T) {
 	old, all := programAt(t, etcd34), newInstances(t, 1)
-	m, leftover := all[0], filepath.Join(all[0].dir, "member/wal/1.tmp")
+	m, leftover := all[0], filepath.Join(all[0].Dir, "member/wal/1.tmp")
 	runInstances(all, old, "--max-request-bytes=10000000")
 	await(t, "the log has a second segment", func() bool {
 		m.api.post(0, "/v3/kv/put", `{"key":"eA==","lease":1,"value":"`+strings.Repeat("A", 8<<20)+`"}`)
@@ -135,10 +136,10 @@ func TestTakeoverAfterCrash(t *testing.T) {
 		stopInstances(syscall.SIGKILL, m)
 		m.wantRefusal("may lack acknowledged writes")
 		// Without these files, it looks as if etcd was killed between closing its log and its database.
-		noError(t, os.Remove(filepath.Join(m.dir, "member/wal/0.tmp")))
-		noError(t, os.Rename(leftover, m.dir+".tmp"))
+		noError(t, os.Remove(filepath.Join(m.Dir, "member/wal/0.tmp")))
+		noError(t, os.Rename(leftover, m.Dir+".tmp"))
 		m.wantRefusal("may lack acknowledged writes")
-		noError(t, os.Rename(m.dir+".tmp", leftover))
+		noError(t, os.Rename(m.Dir+".tmp", leftover))
 		runInstances(all, old)
 		stopInstances(syscall.SIGTERM, m)
 	}
@@ -189,7 +190,7 @@ func TestDryRunUnderLoad(t *testing.T) {
 			m.insist("/v3/kv/put", putBody("k", "v"))
 			stopInstances(syscall.SIGKILL, all[2])
 			m.wantDryRun(false, `keys are limited|"m2" cannot be reached|--proxy`, "--proxy=on")
-			if files, err := os.ReadDir(m.dir); err != nil || len(files) != 1 {
+			if files, err := os.ReadDir(m.Dir); err != nil || len(files) != 1 {
 				t.Errorf("the data directory has %v, %v", files, err)
 			}
 		})
