@@ -111,66 +111,45 @@ func BenchmarkCosts(b *testing.B) {
 	}
 }
 
-// measureCost runs an operation for one turn. It returns the increase of each metric per operation,
-// and the operations per second as "rate".
+// measureCost runs an operation for one turn, and takes CPU profiles if they are requested. It returns
+// the increase of each metric per operation, and the operations per second as "rate".
 func measureCost(b *testing.B, c *cluster.Cluster, name string, do func(context.Context) (client.Commit, error)) map[string]float64 {
-	m := beginMeasuring(b, c, name, *costTurn)
-	m.run(do, *costTurn)
-	time.Sleep(1200 * time.Millisecond) // the nodes write the locators of expiring keys once a second
-	return m.costs()
-}
-
-// measurement adds up the operations on one cluster, and all that its nodes do meanwhile.
-type measurement struct {
-	b         *testing.B
-	cluster   *cluster.Cluster
-	before    map[string]float64
-	done      atomic.Int64
-	took      time.Duration
-	profilers sync.WaitGroup
-}
-
-// beginMeasuring also starts CPU profiles of the given length, if they are requested.
-func beginMeasuring(b *testing.B, c *cluster.Cluster, name string, length time.Duration) *measurement {
-	m := &measurement{b: b, cluster: c, before: sumMetrics(b, c)}
+	before := sumMetrics(b, c)
+	var profilers, workers sync.WaitGroup
 	if *profiles != "" {
 		for _, n := range c.Nodes {
-			m.profilers.Go(func() {
-				data := adminPage(b, n, fmt.Sprint("/debug/pprof/profile?seconds=", length.Seconds()))
-				if err := os.WriteFile(filepath.Join(*profiles, fmt.Sprint(name, "_", n.ID, ".pprof")), data, 0o644); err != nil {
-					b.Error(err)
-				}
-			})
+			profilers.Go(func() { saveProfile(b, n, name) })
 		}
 	}
-	return m
-}
-
-func (m *measurement) run(do operation, length time.Duration) {
-	var workers sync.WaitGroup
+	var done atomic.Int64
 	start := time.Now()
 	for range costWorkers {
 		workers.Go(func() {
-			for ; time.Since(start) < length; m.done.Add(1) {
-				if _, err := do(m.b.Context()); err != nil {
-					m.b.Error(err)
+			for ; time.Since(start) < *costTurn; done.Add(1) {
+				if _, err := do(b.Context()); err != nil {
+					b.Error(err)
 					return
 				}
 			}
 		})
 	}
 	workers.Wait()
-	m.took += time.Since(start)
-}
-
-func (m *measurement) costs() map[string]float64 {
-	m.profilers.Wait()
-	done := float64(m.done.Load())
-	cost := map[string]float64{"rate": done / m.took.Seconds()}
-	for metric, after := range sumMetrics(m.b, m.cluster) {
-		cost[metric] = (after - m.before[metric]) / done
+	operations := float64(done.Load())
+	cost := map[string]float64{"rate": operations / time.Since(start).Seconds()}
+	time.Sleep(1200 * time.Millisecond) // the nodes write the locators of expiring keys once a second
+	profilers.Wait()
+	for metric, after := range sumMetrics(b, c) {
+		cost[metric] = (after - before[metric]) / operations
 	}
 	return cost
+}
+
+// saveProfile profiles a node's CPU for one turn.
+func saveProfile(b *testing.B, n *cluster.Node, name string) {
+	data := adminPage(b, n, fmt.Sprint("/debug/pprof/profile?seconds=", costTurn.Seconds()))
+	if err := os.WriteFile(filepath.Join(*profiles, fmt.Sprint(name, "_", n.ID, ".pprof")), data, 0o644); err != nil {
+		b.Error(err)
+	}
 }
 
 // sumMetrics sums each metric over all nodes and labels.

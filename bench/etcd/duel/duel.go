@@ -457,7 +457,7 @@ func (d *duel) options(p point, c contender, number int, s side) bench.Options {
 	o := bench.Options{
 		Workload: cmp.Or(c.workload, p.workload), Workers: p.workers, Keys: min(d.keysOf(c), cmp.Or(p.keys, d.keys)), ValueBytes: cmp.Or(p.valueBytes, 100),
 		SkipLoad: p.workload != workloadBank, Duration: measured, Warmup: warmupOf(measured), Seed: uint64(number) + 1, Ordered: true,
-		Tx: p.txOptions(c), Rate: p.rate,
+		Tx: p.txOptions(c), Rate: p.rate, Orders: bench.OrderOptions(oneWarehouse(d.scale)),
 		Bank:    bench.BankOptions{StaleBy: -1, Accounts: p.accounts, Unread: c.unread}, // PostgreSQL keeps no older state that an audit could read
 		Observe: bench.Observe{PIDs: s.processes().pids(), Carriers: d.network.carriers(), Device: d.dir},
 	}

@@ -28,6 +28,10 @@ func (d *duel) awaitLeaders(ctx context.Context, s side, c contender) error {
 	if !ok || c.connections > 0 || c.watchers > 0 || c.space == spaceRange || d.paired() || d.network.regions != nil {
 		return nil
 	}
+	if c.variant == variantSpread && (c.space == spaceHash2 || c.space == spaceOrders) {
+		// kvd evens out the leaders of all keyspaces together, so it may leave these two on one node.
+		return retry(ctx, "spreading the leaders", func(ctx context.Context) error { return k.spreadSpace(ctx, c.space) })
+	}
 	if c.variant == variantSpread || slices.Contains(environmentOf(d.kvdFlags), "KVD_LEADERS=spread") {
 		return retry(ctx, "waiting for the leaders to spread", func(ctx context.Context) error { return k.checkSpread(ctx, c.space) })
 	}

@@ -32,6 +32,9 @@ func (d *duel) load(ctx context.Context, p point, c contender) error {
 	if err != nil {
 		return err
 	}
+	if p.workload == workloadOrders {
+		return d.loadWarehouse(ctx, s.(*kvdSide), c)
+	}
 	began := time.Now()
 	if p.group == groupLarge {
 		if err = d.loadLarge(ctx, s.(bulkLoader), c); err == nil {

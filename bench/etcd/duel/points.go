@@ -98,12 +98,13 @@ const (
 	groupCloud        = "cloud"
 	groupEtcd         = "etcd"
 	groupLarge        = "large"
+	groupCosts        = "costs"
 )
 
-var groups = []string{groupSpeed, groupTransactions, groupCloud, groupEtcd, groupScans, groupLarge}
+var groups = []string{groupSpeed, groupTransactions, groupCloud, groupEtcd, groupScans, groupLarge, groupCosts}
 
 // points lists all points in report order.
-var points = slices.Concat(speedPoints, transactionPoints(), cloudPoints, etcdPoints(), scanPoints, largePoints())
+var points = slices.Concat(speedPoints, transactionPoints(), cloudPoints, etcdPoints(), scanPoints, largePoints(), costPoints)
 
 var speedPoints = []point{
 	{

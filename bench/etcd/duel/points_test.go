@@ -72,7 +72,7 @@ func TestChoose(t *testing.T) {
 	if err != nil || len(etcd) != 13 || etcd[0].name != "etcd-put64" || etcd[1].name != "etcd-put256" {
 		t.Errorf("%v, %v; want the thirteen points of etcd", etcd, err)
 	}
-	if all, err := choose("transactions,speed,cloud,etcd,scans,large", both); err != nil || len(all) != len(points) {
+	if all, err := choose("transactions,speed,cloud,etcd,scans,large,costs", both); err != nil || len(all) != len(points) {
 		t.Errorf("%d points, %v; want all %d", len(all), err, len(points))
 	}
 	if mixed, err := choose("transactions,put64", both); err != nil || len(mixed) != 16 || mixed[0].name != "put64" {

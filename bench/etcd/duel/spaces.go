@@ -17,7 +17,8 @@ const (
 	spaceHash64 = "hash64"
 	spaceHash16 = "hash16"
 	spaceRange8 = "range8"
-	spaceRange  = "range" // splits as it grows
+	spaceRange  = "range"  // splits as it grows
+	spaceOrders = "orders" // the items and one warehouse, in a partition each
 )
 
 // schemeOf returns the partitioning scheme for a keyspace that holds the records 0..keys-1.
@@ -30,6 +31,9 @@ func schemeOf(space string, keys int) (client.Scheme, error) {
 	}
 	if space == spaceRange {
 		return client.ByRange(), nil
+	}
+	if space == spaceOrders {
+		return client.ByRange(oneWarehouse(1).Splits()...), nil
 	}
 	if space == spaceRange8 {
 		return client.ByRange(evenSplits(8, keys)...), nil

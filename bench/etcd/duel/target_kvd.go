@@ -31,6 +31,9 @@ func (t *kvdTarget) Describe() bench.Description {
 	}
 }
 
+// Client implements bench.Native.
+func (t *kvdTarget) Client() *client.Client { return t.client }
+
 // Get implements bench.Target.
 func (t *kvdTarget) Get(ctx context.Context, key []byte) (bench.Record, error) {
 	p, err := t.client.Get(ctx, key, t.gets...)

@@ -14,6 +14,7 @@ type variant string
 
 const (
 	variantSpread variant = "spread" // kvd start --leaders spread
+	variantAudit  variant = "audit"  // kvd start --audit-log
 	variantEtcd   variant = "etcd"   // kvd etcd with its defaults, which include quorum reads
 	variantLease  variant = "lease"  // kvd etcd with lease reads
 	variantLarge  variant = "large"  // kvd start, with no other data beside that of the group large
@@ -46,6 +47,9 @@ func (s settings) configureStart(p *process, i int, peers []string, endpoint str
 	}
 	if s.variant == variantSpread {
 		p.args = append(p.args, "--leaders", "spread")
+	}
+	if s.variant == variantAudit {
+		p.args = append(p.args, "--audit-log", filepath.Join(s.dir, p.name+".audit"))
 	}
 	p.args = append(p.args, strings.Fields(s.kvdFlags)...)
 }
