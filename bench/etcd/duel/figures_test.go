@@ -88,7 +88,7 @@ func TestFiguresOf(t *testing.T) {
 	r := &bench.Result{Total: bench.Total{Ops: 10, OpsPerSecond: 5, Latency: bench.Latency{P50MS: 1, P99MS: 2}, Effort: bench.Effort{AttemptsPerTx: 9}}, Resources: &bench.Resources{
 		ServerCPUMicrosOp: 3, ClientCPUMicrosOp: 4, DeviceBytesPerOp: 5, DeviceFlushesPerOp: 6, OthersPercent: 7,
 	}}
-	if got, want := figuresOf(r, 8), (figures{5, 1, 2, 3, 4, 5, 6, 7, 8, 9, math.NaN(), math.NaN()}); !slices.EqualFunc(got[:], want[:], same) {
+	if got, want := figuresOf(r, 8), (figures{5, 1, 2, 3, 4, 5, 6, 7, 8, 9, math.NaN(), math.NaN(), math.NaN(), math.NaN()}); !slices.EqualFunc(got[:], want[:], same) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	r.Resources = nil
