@@ -42,6 +42,16 @@ func (g *Group) FollowerLogs(fn func(FollowerLog)) {
 	})
 }
 
+// settled returns the index up to which this replica has applied its log and, if it leads, has
+// replicated it to every follower.
+func (g *Group) settled() kv.LogIndex {
+	index := g.applied
+	if g.Leads() {
+		g.FollowerLogs(func(f FollowerLog) { index = min(index, f.Has) })
+	}
+	return index
+}
+
 // Copying reports whether this leader has a snapshot pending for the given replica.
 func (g *Group) Copying(to kv.ReplicaID) (copying bool) {
 	g.FollowerLogs(func(f FollowerLog) { copying = copying || f.Replica == to && f.Copying })

@@ -355,6 +355,7 @@ func (s *Set) Applied(g *Group, index kv.LogIndex, term kv.Term, done Responses)
 		g.applied = index
 		g.appliedTerm = term
 		g.log.dropLarge(index)
+		g.log.view.Settle(g.settled())
 	}
 	for _, m := range done {
 		_ = g.rn.Step(m)

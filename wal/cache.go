@@ -1,6 +1,9 @@
 package wal
 
-import "github.com/kvd-db/kvd/invariant"
+import (
+	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/kv"
+)
 
 // Cache limits the memory that a set of Views uses for their newest entries. All Views that share a
 // Cache must belong to the same event loop. When it exceeds its budget, the Cache evicts the oldest
@@ -14,11 +17,31 @@ type Cache struct {
 // entryOverheadBytes is the memory that a cached entry uses in addition to its Data.
 const entryOverheadBytes = 48
 
+// cacheSettledBytes is the size up to which a Cache also keeps entries that no replica is known to
+// need. A new leader may need them for a follower that was slightly behind.
+const cacheSettledBytes = 4 << 20
+
 // NewCache returns a cache with a budget of bytesMax bytes.
 func NewCache(bytesMax int64) *Cache { return &Cache{bytesMax: bytesMax} }
 
 // Bytes returns the memory used by the cached entries.
 func (c *Cache) Bytes() int64 { return c.bytes }
+
+// Settle tells the View's cache that the entries up to index are unlikely to be read again. The cache
+// evicts them, oldest first, while it holds more than a few MiB. It thus grows only with the entries
+// that are still to be applied or replicated.
+func (v *View) Settle(index kv.LogIndex) {
+	t := &v.tail
+	if t.cache == nil {
+		return
+	}
+	n, over := 0, t.cache.bytes-cacheSettledBytes
+	for over > 0 && n < len(t.entries) && t.entries[n].Index <= index {
+		over -= costOf(&t.entries[n])
+		n++
+	}
+	t.keep(len(t.entries) - n)
+}
 
 // tail holds one View's cached entries, which are always a contiguous suffix of the View's entries.
 type tail struct {
