@@ -111,8 +111,9 @@ type reached struct {
 }
 
 // applyBatchBytesMax is the size at which an engine batch is committed early. The engine keeps a
-// batch in memory, temporarily in two copies, and limits its size.
-const applyBatchBytesMax = 32 << 20
+// batch in memory, temporarily in two copies. A batch that takes half of a small store's memtable
+// would also enlarge all later memtables (rule M8).
+const applyBatchBytesMax = 4 << 20
 
 // RunApplies executes applies against the engine, in order. All entries go into one batch, which is
 // split only where an operation must be committed separately or the batch grows too large. A
@@ -153,9 +154,8 @@ type runner struct {
 	flush   bool
 	wait    func(error) bool
 	pause   func()
-	// unapplied is the size of the current apply's remaining entries, for which a new batch is
-	// sized.
-	unapplied int64
+	// unapplied holds the current apply's remaining entries, for which a new batch is sized.
+	unapplied []*raftpb.Entry
 }
 
 func (r *runner) all() error {
@@ -216,13 +216,21 @@ func (r *runner) open() *mvcc.Batch {
 		return r.batch
 	}
 	const large = 64 << 10
-	if r.unapplied > large {
-		r.batch = r.engine.NewBatchOf(int(r.unapplied))
+	if bytes := nextBatchBytes(r.unapplied); bytes > large {
+		r.batch = r.engine.NewBatchOf(bytes)
 	} else {
 		r.batch = r.engine.NewBatch()
 	}
 	r.batch.SetPause(r.pause)
 	return r.batch
+}
+
+// nextBatchBytes returns the size of the first entries, up to the one that fills a batch.
+func nextBatchBytes(entries []*raftpb.Entry) (bytes int) {
+	for i := 0; i < len(entries) && bytes <= applyBatchBytesMax; i++ {
+		bytes += len(entries[i].GetData())
+	}
+	return bytes
 }
 
 func (r *runner) commit() error {
@@ -290,10 +298,9 @@ func (r *runner) entries(a *Apply) error {
 		a.deferred = false
 		return nil
 	}
-	m, left := a.rep.machine, a.Bytes()
+	m := a.rep.machine
 	for i, e := range a.entries {
-		r.unapplied = left
-		left -= int64(len(e.GetData()))
+		r.unapplied = a.entries[i:]
 		index := kv.LogIndex(e.GetIndex())
 		if index <= m.State().Applied {
 			continue // already applied before a restart (rule 49)
@@ -327,7 +334,7 @@ func (r *runner) entries(a *Apply) error {
 			}
 		}
 	}
-	r.unapplied = 0
+	r.unapplied = nil
 	m.SetCounters(a.summary.Counters)
 	if err := m.Finish(r.open()); err != nil {
 		return err
