@@ -30,7 +30,8 @@ type Batch struct {
 	holders map[string]kv.TxID
 	// resolved holds the engine keys of the versions that lock resolution wrote in this batch.
 	resolved map[string]bool
-	deletes  int   // number of point deletions that count toward unflushedDeletesMax
+	deletes  int // number of point deletions that count toward unflushedDeletesMax
+	grown    grown
 	tally    Tally // versions written since the last call of TakeTally
 	sampler  *Sampler
 	changes  changeListWriter
@@ -258,6 +259,7 @@ func (b *Batch) setVersion(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, 
 	if !tombstone {
 		b.sampler.add(k, ts, size)
 	}
+	b.grown.write(stored)
 	if err := op.Finish(); err != nil || !b.e.indexes(k) {
 		return wrapError("writing a version", err)
 	}
@@ -475,6 +477,9 @@ func (b *Batch) Commit() error {
 	}
 	b.e.health.writes.Add(int64(b.b.Count()))
 	size := b.b.Len() + perEntryBytes*int(b.b.Count())
+	if err := b.e.flushBefore(size); err != nil {
+		return err
+	}
 	if b.e.isLarge(b.Len(), b.pause) {
 		b.e.health.large.committed.Add(int64(size)) // in advance, because the commit starts the flush
 	}
@@ -484,6 +489,7 @@ func (b *Batch) Commit() error {
 	err := b.e.changeReplicas(b.replicas, func() error { return b.e.versionCache.commit(b) })
 	if err == nil {
 		b.e.recent.committed(&b.locks)
+		b.e.growth.add(b.grown)
 	}
 	b.Discard()
 	if err != nil {

@@ -90,7 +90,7 @@ func (c *changeScan) list(b *backlog) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = it.Close() }() // the iterator's error is checked below
+	defer c.r.closeIterator(it)
 	byTime := func(x, y backlogVersion) int { return cmp.Compare(x.ts, y.ts) }
 	bytesMax := b.bytes
 	copiedMax := min(scannedPerColdLookup*bytesMax/b.scanned, BlobValueBytesDefault-1)
@@ -186,7 +186,7 @@ func (c *changeScan) lookUpNamed(all []backlogVersion) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = it.Close() }() // the iterator's error is checked below
+	defer c.r.closeIterator(it)
 	slices.SortFunc(all, func(x, y backlogVersion) int {
 		return cmp.Or(bytes.Compare(x.data, y.data), cmp.Compare(y.ts, x.ts))
 	})

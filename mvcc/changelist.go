@@ -163,13 +163,13 @@ func (c *changeScan) findListed(s kv.Span) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = lists.Close() }() // the iterator's error is checked below
+	defer c.r.closeIterator(lists)
 	// With the filter, a lookup does not load the blocks that hold a key's older versions.
 	versions, err := c.r.clone(&pebble.IterOptions{PointKeyFilters: filters(versionsBetween(c.after, upTo))})
 	if err != nil {
 		return err
 	}
-	defer func() { _ = versions.Close() }() // lookUp checks the iterator's error
+	defer c.r.closeIterator(versions)
 	x := listedScan{c: c, span: s, versions: versions, key: kv.MakeKey(k, nil), listed: c.after, batch: lookupsFirst}
 	allowed := c.r.e.opts.listedFirst
 	for ok := lists.First(); ok && !c.dropped && x.listed < upTo; ok = lists.Next() {

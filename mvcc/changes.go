@@ -143,7 +143,7 @@ func (c *changeScan) find() error {
 		return err
 	}
 	defer func() {
-		_ = c.it.Close() // the iterator's error is checked below
+		c.r.closeIterator(c.it)
 		c.it = nil
 	}()
 	for c.it.Valid() && c.upTo > c.after && c.resume == nil && (c.lookedMax == 0 || c.looked <= c.lookedMax) {
@@ -183,7 +183,7 @@ func (c *changeScan) open(at []byte) error {
 		return err
 	}
 	if c.it != nil {
-		_ = c.it.Close() // the iterator was valid, so it has no error
+		c.r.closeIterator(c.it)
 	}
 	c.it = it
 	c.passes = c.upTo

@@ -111,6 +111,7 @@ func (r *Reader) digestKind(kind byte, s kv.Span, h *digester) (n int64, err err
 }
 
 func (r *Reader) digestVersions(s kv.Span, gc, ts kv.Timestamp, d *Digest, h *digester) error {
+	r.background = true
 	r.setBounds(spanBounds(kindData, s))
 	var prefix, buf []byte
 	counted, shadowed := false, false

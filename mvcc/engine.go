@@ -22,6 +22,7 @@ type Engine struct {
 	staging string // directory for the sstables of incoming snapshots
 	caches
 	flushing      flushing
+	growth        growth
 	pebbleMetrics metricsReader
 	closed        chan error // receives the result of closing db
 	stepped
@@ -87,12 +88,21 @@ func Open(opts Options) (*Engine, error) {
 	}
 	e.versionCache = newVersionCache(opts.versionCacheBytes())
 	e.versionCache.interleave = opts.Interleave
+	if !opts.Deterministic {
+		e.versionCache.unreadBytesMax = unreadBytesMax
+	}
 	if d := &e.versionCache.dead; opts.Deterministic {
 		d.keysMin = min(d.keysMin, 2) // simulations have few keys, so cache even short tombstone runs
 	}
 	e.pebble = opts.pebbleOptions(e.health, e.pace)
 	defer e.pebble.Cache.Unref() // Pebble holds its own reference
-	e.versionCache.backlogs.reserve = e.pebble.Cache.Reserve
+	e.growth = growth{opts: &e.opts, keys: &e.keys, pace: e.pace, cache: e.pebble.Cache}
+	if x := &e.pebble.Experimental; opts.GrowMemTables {
+		x.SpanPolicyFunc = e.growth.inlineOldVersions(x.SpanPolicyFunc)
+	} else {
+		e.growth.memTable.Store(int64(opts.MemTableBytes))
+	}
+	e.versionCache.backlogs.reserve = e.growth.lend
 	db, err := pebble.Open(opts.Dir, e.pebble)
 	if err != nil {
 		return nil, wrapError("opening the store "+opts.Dir, err)
@@ -107,6 +117,7 @@ func Open(opts Options) (*Engine, error) {
 		_ = e.Abandon()
 		return nil, err
 	}
+	e.growth.observe(e.pebbleMetrics.last)
 	return e, nil
 }
 

@@ -28,7 +28,7 @@ func (e *Engine) NewSnapshotSource(a SnapshotArgs) (*SnapshotSource, error) {
 		return nil, kv.Errorf(kv.Internal,
 			"snapshot of partition %d requested with an empty span; report this as a bug", a.Partition)
 	}
-	r, err := e.NewReader()
+	r, err := e.newBackgroundReader()
 	if err != nil {
 		return nil, err
 	}

@@ -70,7 +70,7 @@ func (e *Engine) CollectGarbage(a GCArgs) (GCResult, error) {
 }
 
 func (e *Engine) collectOnce(a GCArgs) (GCResult, error) {
-	r, err := e.NewReader()
+	r, err := e.newBackgroundReader()
 	if err != nil {
 		return GCResult{}, err
 	}
@@ -207,6 +207,7 @@ func (g *collector) collect(it *pebble.Iterator) (done bool, err error) {
 func (g *collector) delete(ek []byte, storedBytes int) error {
 	g.res.Examined++
 	g.res.Versions++
+	g.b.grown.added--
 	g.res.Bytes += int64(len(ek) + storedBytes)
 	err := g.b.b.DeleteSized(ek, uint32(storedBytes), nil) // the size tells Pebble which compactions free space
 	if err == nil && storedBytes >= headFromBytes && g.b.e.indexes(ek[1:]) {

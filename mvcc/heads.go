@@ -97,6 +97,6 @@ func (h *headReader) seek() bool {
 
 func (h *headReader) close() {
 	if h.it != nil {
-		_ = h.it.Close() // valueAt has returned any error
+		h.r.closeIterator(h.it)
 	}
 }

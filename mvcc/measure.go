@@ -84,7 +84,7 @@ func (c *Census) count(e *Engine, end kv.Key, rest func()) (done bool, err error
 	if compareKeys(c.next, hi) >= 0 {
 		return true, nil
 	}
-	r, err := e.NewReader()
+	r, err := e.newBackgroundReader()
 	if err != nil {
 		return false, err
 	}

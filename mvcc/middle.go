@@ -10,7 +10,7 @@ import (
 // MiddleKey returns the key that splits s most evenly by size and has at least one key before it.
 // If there is no such key, middle is nil, and lone is the only key in s, or nil if s has no keys.
 func (e *Engine) MiddleKey(s kv.Span) (middle, lone kv.Key, err error) {
-	r, err := e.NewReader()
+	r, err := e.newBackgroundReader()
 	if err != nil {
 		return nil, nil, err
 	}

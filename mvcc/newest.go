@@ -30,7 +30,7 @@ func (r *Reader) newestIn(s kv.Span, after kv.Timestamp) (kv.Key, kv.Timestamp, 
 	if err != nil {
 		return nil, 0, false, err
 	}
-	defer func() { _ = it.Close() }()
+	defer r.closeIterator(it)
 	for ok := it.First(); ok; ok = r.nextPrefix(it) {
 		// The filter hides only versions at or below after. So either this is the key's newest
 		// version, or the key has no version newer than after.

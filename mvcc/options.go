@@ -35,6 +35,9 @@ type Options struct {
 	FS            FS    // nil means the operating system's filesystem
 	CacheBytes    int64 // sum of the version, scan and block caches
 	MemTableBytes int
+	// GrowMemTables and GrowBlockCache make a small store use only a part of MemTableBytes and of the
+	// block cache. A deterministic store ignores them.
+	GrowMemTables, GrowBlockCache bool
 	// BlobValueBytes is the minimum size of a value that is stored in a blob file. A negative value
 	// disables value separation.
 	BlobValueBytes int
@@ -82,6 +85,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.listedFirst == 0 {
 		o.listedFirst = listedFirst
+	}
+	if o.Deterministic {
+		o.GrowMemTables, o.GrowBlockCache = false, false
 	}
 	if o.FS == nil {
 		o.FS = vfs.Default

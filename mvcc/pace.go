@@ -58,7 +58,7 @@ const (
 type pace struct {
 	begin     func(Background) func() // Options.Pace; nil disables pacing
 	large     *writtenBytes           // bytes in large batches
-	memTable  uint64                  // size of a full memtable in bytes
+	memTable  atomic.Uint64           // current size of a memtable in bytes
 	ended     chan struct{}
 	ending    atomic.Bool
 	db        atomic.Pointer[pebble.DB] // nil while the store is opening
@@ -73,7 +73,8 @@ type pace struct {
 }
 
 func newPace(o *Options, h *health) *pace {
-	p := &pace{begin: o.Pace, large: &h.large, memTable: uint64(o.MemTableBytes), ended: make(chan struct{})}
+	p := &pace{begin: o.Pace, large: &h.large, ended: make(chan struct{})}
+	p.memTable.Store(uint64(o.MemTableBytes))
 	if o.Deterministic {
 		p.begin = nil
 	}
@@ -106,7 +107,7 @@ func (p *pace) flushShare(now kv.Instant) float64 {
 	// A large batch alone can fill several memtables. The flush is not behind because of it, since
 	// the next large batch waits (see Engine.waitForCapacity).
 	queued := p.queuedBytes.Load()
-	return flushShareFor(queued-min(queued, uint64(p.large.unflushed())), p.memTable)
+	return flushShareFor(queued-min(queued, uint64(p.large.unflushed())), p.memTable.Load())
 }
 
 func (p *pace) compactionShare(now kv.Instant) float64 {

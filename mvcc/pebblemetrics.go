@@ -23,7 +23,7 @@ func (l *metricsReader) newest(e *Engine) *pebble.Metrics {
 	}
 	failed := e.health.nextFailure()
 	select {
-	case <-l.begin(e.db):
+	case <-l.begin(e):
 	case <-failed:
 	}
 	l.mu.Lock()
@@ -32,7 +32,7 @@ func (l *metricsReader) newest(e *Engine) *pebble.Metrics {
 }
 
 // begin starts reading Pebble's metrics in the background, unless a read is already in progress.
-func (l *metricsReader) begin(db *pebble.DB) (done <-chan struct{}) {
+func (l *metricsReader) begin(e *Engine) (done <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.done == nil {
@@ -40,14 +40,15 @@ func (l *metricsReader) begin(db *pebble.DB) (done <-chan struct{}) {
 		if l.ended {
 			close(l.done)
 		} else {
-			go l.read(db, l.done)
+			go l.read(e, l.done)
 		}
 	}
 	return l.done
 }
 
-func (l *metricsReader) read(db *pebble.DB, done chan struct{}) {
-	m := db.Metrics()
+func (l *metricsReader) read(e *Engine, done chan struct{}) {
+	m := e.db.Metrics()
+	e.growth.observe(m)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.last = m

@@ -17,14 +17,15 @@ import (
 // Reader uses a Pebble iterator rather than a Pebble snapshot, because the excise that ingests a
 // replica snapshot removes data from open Pebble snapshots but not from open iterators.
 type Reader struct {
-	e         *Engine
-	it        *pebble.Iterator
-	lastBatch uint64 // number of the newest committed batch that the view surely includes
-	key       []byte // current seek key
-	bounded   bool
-	yield     func()
-	meter     Meter
-	room      [readerKeyBytes]byte // initial buffer for key
+	e          *Engine
+	it         *pebble.Iterator
+	lastBatch  uint64 // number of the newest committed batch that the view surely includes
+	key        []byte // current seek key
+	bounded    bool
+	background bool // the view serves no request, so its reads do not enlarge the block cache
+	yield      func()
+	meter      Meter
+	room       [readerKeyBytes]byte // initial buffer for key
 }
 
 // readerKeyBytes is large enough for most engine keys, so a Reader usually needs only one
@@ -34,6 +35,15 @@ const readerKeyBytes = 96
 // NewReader returns a view of the store's current state.
 func (e *Engine) NewReader() (*Reader, error) {
 	return e.newReader(&pebble.IterOptions{UseL6Filters: e.filtersFit()})
+}
+
+// newBackgroundReader is like NewReader, for a job that reads each block once.
+func (e *Engine) newBackgroundReader() (*Reader, error) {
+	r, err := e.NewReader()
+	if err == nil {
+		r.background = true
+	}
+	return r, err
 }
 
 func (e *Engine) newReader(o *pebble.IterOptions) (*Reader, error) {
@@ -57,8 +67,7 @@ func (r *Reader) Close() {
 	if r.e.opts.Deterministic {
 		delete(r.e.readers, r)
 	}
-	// Any iterator error was already returned by the call that caused it.
-	_ = r.it.Close()
+	r.closeIterator(r.it)
 	r.it = nil
 }
 
@@ -142,7 +151,7 @@ func (r *Reader) get(k kv.Key, ts kv.Timestamp, mayCut bool) (Version, bool, err
 	}
 	if ts == MaxTimestamp {
 		r.e.opts.Interleave.At(interleave.Reading)
-		r.e.versionCache.add(k, v.Timestamp, stored, r.lastBatch)
+		r.e.versionCache.add(k, v.Timestamp, stored, r.lastBatch, mayCut)
 	}
 	v.Value = clone(v.Value, v.Tombstone)
 	return v, true, nil

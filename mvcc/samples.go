@@ -67,7 +67,7 @@ const (
 
 // Standings looks up each sample. It reads no large value.
 func (e *Engine) Standings(samples []Sample) ([]Standing, error) {
-	r, err := e.NewReader()
+	r, err := e.newBackgroundReader()
 	if err != nil {
 		return nil, err
 	}

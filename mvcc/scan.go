@@ -131,7 +131,7 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 		if err != nil {
 			return err
 		}
-		defer func() { _ = s.it.Close() }() // the iterator's error is checked below
+		defer r.closeIterator(s.it)
 	}
 	s.runDetector = runDetector{runs: runs, reverse: s.a.Reverse, run: deadRun{span: s.a.Span, batch: r.lastBatch}}
 	if s.a.Reverse {

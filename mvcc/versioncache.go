@@ -18,8 +18,9 @@ import (
 //
 // Reads add entries. Writes only update existing entries, because most keys that a replica writes
 // are not read soon afterward. Revisioned keyspaces are the exception: every write there first
-// reads its key, and keys are often rewritten, so writes add entries too. For a large value in such
-// a keyspace the cache keeps only a prefix, which is all that a write needs.
+// reads its key, and keys are often rewritten, so writes add entries too. In such a keyspace the
+// cache keeps only a prefix of a large value, or of a medium one that has not been read. The prefix
+// is all that a write needs.
 //
 // Batches are numbered in the order in which their commits begin. A view (a Reader or Newest) records the newest batch that
 // it is guaranteed to include. An entry records the first batch at which it is known to be the
@@ -43,6 +44,8 @@ type versionCache struct {
 	backlogs backlogCache
 	newest   kv.Timestamp // the newest version written since the store was opened; guarded by commits
 
+	unreadBytesMax int // see the constant; 0 means no limit
+
 	interleave   interleave.Hook
 	hits, misses atomic.Int64 // keys read from the cache and from Pebble
 }
@@ -58,6 +61,9 @@ const (
 	// valuePrefixBytes is the length to which a stored value is truncated if it is too large for an
 	// entry.
 	valuePrefixBytes = 64
+	// unreadBytesMax is the length above which a stored value is also truncated until a request reads
+	// it. Otherwise every replica would keep a copy of all values that were written.
+	unreadBytesMax = 256
 	// shardEntriesMin is the minimum number of maximum-size entries that fit in a shard.
 	shardEntriesMin = 8
 )
@@ -136,8 +142,8 @@ func (c *versionCache) get(k kv.Key, ts kv.Timestamp, seen uint64, beginning boo
 }
 
 // add caches the newest version of k. seen is the number of the newest batch in the view from which
-// it was read.
-func (c *versionCache) add(k kv.Key, ts kv.Timestamp, stored []byte, seen uint64) {
+// it was read. beginning is set if the reader needed only a prefix of the value.
+func (c *versionCache) add(k kv.Key, ts kv.Timestamp, stored []byte, seen uint64, beginning bool) {
 	if len(c.shards) == 0 || isTombstone(stored) {
 		return // tombstones are not cached, because GC may delete even the newest one
 	}
@@ -148,7 +154,12 @@ func (c *versionCache) add(k kv.Key, ts kv.Timestamp, stored []byte, seen uint64
 	if s.written > seen {
 		return
 	}
-	s.put(hash, k, seen, ts, stored)
+	s.put(hash, k, seen, ts, stored, beginning && c.cutsUnread(stored))
+}
+
+// cutsUnread reports whether a value is too long to be cached before a request has read it.
+func (c *versionCache) cutsUnread(stored []byte) bool {
+	return c.unreadBytesMax > 0 && len(stored) > c.unreadBytesMax
 }
 
 // write updates the caches with batch n. It returns false if the batch has a range deletion or
@@ -183,7 +194,7 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 		}
 		hash := hashKey(k)
 		c.shard(hash).write(n, hash, k, ts, stored, kind == pebble.InternalKeyKindSet,
-			k.Keyspace().Revisioned() && !late)
+			k.Keyspace().Revisioned() && !late, c.cutsUnread(stored))
 	}
 }
 
@@ -261,8 +272,8 @@ func (s *cacheShard) find(hash uint64, k kv.Key) cacheEntry {
 
 // write updates the shard for batch n, which writes a version of k if set is true and deletes one
 // otherwise. If fresh is true, the version is known to be the newest and is cached even if k has no
-// entry.
-func (s *cacheShard) write(n, hash uint64, k kv.Key, ts kv.Timestamp, stored []byte, set, fresh bool) {
+// entry. If long is true, the whole value is cached only in place of another whole value.
+func (s *cacheShard) write(n, hash uint64, k kv.Key, ts kv.Timestamp, stored []byte, set, fresh, long bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.written = n
@@ -271,16 +282,17 @@ func (s *cacheShard) write(n, hash uint64, k kv.Key, ts kv.Timestamp, stored []b
 	case e == nil && !fresh:
 	case e != nil && ts < e.timestamp(): // a lock was resolved below the cached version, which stays the newest
 	case set && !isTombstone(stored):
-		s.put(hash, k, n, ts, stored)
+		s.put(hash, k, n, ts, stored, long && (e == nil || e.cut()))
 	default:
 		delete(s.offsets, hash)
 	}
 }
 
-// put stores an entry, replacing any entry with the same hash.
-func (s *cacheShard) put(hash uint64, k kv.Key, batch uint64, ts kv.Timestamp, stored []byte) {
+// put stores an entry, replacing any entry with the same hash. In a revisioned keyspace, it
+// truncates the value if prefix is set or the entry would be too large.
+func (s *cacheShard) put(hash uint64, k kv.Key, batch uint64, ts kv.Timestamp, stored []byte, prefix bool) {
 	cut, most := uint32(0), min(cacheEntryBytesMax, s.max/shardEntriesMin)
-	if cacheEntryHeader+len(k)+len(stored) > most && k.Keyspace().Revisioned() {
+	if (prefix || cacheEntryHeader+len(k)+len(stored) > most) && k.Keyspace().Revisioned() {
 		stored, cut = stored[:min(len(stored), valuePrefixBytes)], cacheEntryCut
 	}
 	need := cacheEntryHeader + len(k) + len(stored)

@@ -208,11 +208,11 @@ func TestShard(t *testing.T) {
 		k := fmt.Sprint("key", rng.IntN(keys))
 		hash := hashKey(kv.Key(k))
 		if rng.IntN(10) == 0 {
-			s.write(uint64(i), hash, kv.Key(k), MaxTimestamp-1, nil, false, false)
+			s.write(uint64(i), hash, kv.Key(k), MaxTimestamp-1, nil, false, false, false)
 			delete(want, k)
 		} else {
 			stored := fmt.Sprint(i, string(make([]byte, rng.IntN(maxBytes/shardEntriesMin/2))))
-			s.put(hash, kv.Key(k), uint64(i), kv.Timestamp(i), []byte(stored))
+			s.put(hash, kv.Key(k), uint64(i), kv.Timestamp(i), []byte(stored), false)
 			want[k] = stored
 		}
 		last = append(last, k)
@@ -232,15 +232,15 @@ func TestShard(t *testing.T) {
 			t.Fatalf("the ring has %d bytes of %d", len(s.ring), maxBytes)
 		}
 	}
-	if s.put(1, kv.Key("k"), 1, 1, make([]byte, maxBytes)); s.find(1, kv.Key("k")) != nil {
+	if s.put(1, kv.Key("k"), 1, 1, make([]byte, maxBytes), false); s.find(1, kv.Key("k")) != nil {
 		t.Error("what is as large as the shard is kept")
 	}
 	s = &cacheShard{max: 1 << 20}
 	longest := make([]byte, cacheEntryBytesMax-cacheEntryHeader-1)
-	if s.put(1, kv.Key("k"), 1, 1, longest); s.find(1, kv.Key("k")) == nil {
+	if s.put(1, kv.Key("k"), 1, 1, longest, false); s.find(1, kv.Key("k")) == nil {
 		t.Error("the longest entry is not kept")
 	}
-	if s.put(1, kv.Key("k"), 1, 1, append(longest, 0)); s.find(1, kv.Key("k")) != nil {
+	if s.put(1, kv.Key("k"), 1, 1, append(longest, 0), false); s.find(1, kv.Key("k")) != nil {
 		t.Error("a longer entry than the longest is kept, or what was there before it")
 	}
 }
