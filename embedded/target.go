@@ -129,5 +129,6 @@ func divideMemory(o *host.Options, bytes int64) {
 	o.Storage = host.Storage{
 		CacheBytes: c.Engine, MemTableBytes: c.MemTable, EntryCacheBytes: c.Entries,
 		LogKeepBytes: 4 * c.MemTable, LogSegmentBytes: segmentBytes, ReserveBytes: segmentBytes,
+		GrowMemTables: true, GrowBlockCache: true,
 	}
 }

@@ -24,6 +24,15 @@ const (
 	busyAllocMin = 128 << 20
 )
 
+// StoreWeight returns the measure of the stored data by which the node's memory grows (see
+// mvcc.Engine.Weight), or 0 while the node is not running. It never blocks.
+func (h *Host) StoreWeight() int64 {
+	if r := h.running.Load(); r != nil {
+		return r.engine.Weight()
+	}
+	return 0
+}
+
 // idleDetector recognizes the end of a busy period from the total number of bytes allocated.
 type idleDetector struct {
 	last, collected uint64 // the totals at the last check, and at the last forced collection

@@ -62,6 +62,7 @@ func (n *nodeParts) OpenEngine(t lifecycle.Task, rolledBack bool) (_ map[kv.Part
 	engine, err := mvcc.Open(mvcc.Options{
 		Dir: h.dir.File(datadir.StateDirName), CacheBytes: h.options.Storage.CacheBytes, MemTableBytes: int(h.options.Storage.MemTableBytes),
 		FilesMax: sizing.EngineFiles(filesMax(), h.options.Storage.CacheBytes), Pace: paceEngine(h.pacing), CompactionBytes: h.compactionBytes(), Track: o.engineFiles.Track,
+		GrowMemTables: h.options.Storage.GrowMemTables, GrowBlockCache: h.options.Storage.GrowBlockCache,
 		Logger: logging.Engine{To: h.options.Log.Named("engine"), Fail: h.fail},
 		Waits:  func(forSpace bool) { logEngineWait(h.options.Log, h.options.Data, forSpace) },
 	})

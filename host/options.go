@@ -145,6 +145,9 @@ type Storage struct {
 	LogSegmentBytes int64
 	ReserveBytes    int64 // size of the reserve file, which is deleted when the disk is full
 	HeadroomBytes   int64 // disk space that new data must leave free, or Off
+	// GrowMemTables and GrowBlockCache make a small store use only a part of MemTableBytes and of the
+	// cache of blocks.
+	GrowMemTables, GrowBlockCache bool
 }
 
 // Timing holds the timeouts and intervals of a node. Tests shorten them.

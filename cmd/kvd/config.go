@@ -238,6 +238,7 @@ func (l *layers) build() (*config, error) {
 	if l.source["partition-size"] == "default" {
 		c.host.Timing.Core.PartitionBytes = 0 // only the default may be exceeded in a small cluster
 	}
+	l.allowGrowth(c)
 	if c.host.Network.AdminListen == "none" {
 		c.host.Network.AdminListen = ""
 	}

@@ -83,12 +83,24 @@ func (l *layers) deriveSizesOn(machine, heap int64) error {
 	derived := map[string]any{}
 	for key, size := range sizes {
 		current, err := units.ParseBytes(l.merged.String(key))
-		free := slices.Contains([]string{"default", memoryLimit, fromMachine, fromHeap}, l.source[key]) || err == nil && current == 0
+		free := !l.explicit(key) || err == nil && current == 0
 		if free && size != current {
 			derived[key] = kv.FormatBytes(size)
 		}
 	}
 	return l.load(derived, source)
+}
+
+// explicit reports whether a setting was given, and is neither a default nor derived from the memory.
+func (l *layers) explicit(key string) bool {
+	return !slices.Contains([]string{"default", memoryLimit, fromMachine, fromHeap}, l.source[key])
+}
+
+// allowGrowth lets the sizes that were not set explicitly follow the stored data (rule M8).
+func (l *layers) allowGrowth(c *config) {
+	c.host.Storage.GrowMemTables = !l.explicit("memtable-bytes")
+	c.host.Storage.GrowBlockCache = !l.explicit("cache-bytes")
+	c.growGarbage = !l.explicit("gc-percent")
 }
 
 // engineBytes returns the memory that the engine allocates for blocks and memtables. It comes from

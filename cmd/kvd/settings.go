@@ -29,6 +29,7 @@ type config struct {
 	httpHosts    []string
 	consoleData  console.DataAccess
 	gcPercent    int
+	growGarbage  bool // gcPercent is only a limit, because it was not set explicitly
 	memoryLimit  int64
 	memorySource string // the source of memoryLimit
 	listeners    listeners
@@ -84,9 +85,9 @@ var settings = []setting{
 	size("request-bytes-max", host.RequestBytesMaxDefault, "maximum total size of in-flight writes on this node", func(c *config, n int64) { c.host.Limits.RequestBytesMax = n }),
 	sizeOrOff("partition-size", core.PartitionBytesDefault, "size above which a partition is split automatically, at least 64KiB; \"off\" allows only manual splits. Unless this is set, a partition that every node stores may grow to 4GiB. The value on the core's leader applies", func(c *config, n int64) { c.host.Timing.Core.PartitionBytes = n }),
 	sizeOrOff("snapshot-bytes-per-second", host.SnapshotBytesPerSecondDefault, "rate limit for sending replica snapshots to other nodes; \"off\" removes the limit", func(c *config, n int64) { c.host.Limits.SnapshotBytesPerSecond = n }),
-	size("cache-bytes", 0, "size of the storage engine's caches of blocks, newest versions and short scans; 0, the default, derives it from the memory", func(c *config, n int64) { c.host.Storage.CacheBytes = n }),
-	size("memtable-bytes", 0, "size of a memtable, in which the storage engine buffers writes before it flushes them to disk; 0, the default, derives it from the memory", func(c *config, n int64) { c.host.Storage.MemTableBytes = n }),
-	size("entry-cache-bytes", host.EntryCacheBytesDefault, "size of the in-memory cache of recent write-ahead log entries", func(c *config, n int64) { c.host.Storage.EntryCacheBytes = n }),
+	size("cache-bytes", 0, "size of the storage engine's caches of blocks, newest versions and short scans; 0, the default, lets it grow with the data, up to a size that is derived from the memory", func(c *config, n int64) { c.host.Storage.CacheBytes = n }),
+	size("memtable-bytes", 0, "size of a memtable, in which the storage engine buffers writes before it flushes them to disk; 0, the default, lets it grow with the data, up to a size that is derived from the memory", func(c *config, n int64) { c.host.Storage.MemTableBytes = n }),
+	size("entry-cache-bytes", host.EntryCacheBytesDefault, "maximum size of the in-memory cache of write-ahead log entries that are still to be applied or replicated", func(c *config, n int64) { c.host.Storage.EntryCacheBytes = n }),
 	size("log-keep-bytes", host.LogKeepBytesDefault, "size of the write-ahead log that triggers a flush of the storage engine, so that the log can be truncated", func(c *config, n int64) { c.host.Storage.LogKeepBytes = n }),
 	size("log-segment-bytes", 64<<20, "size of one segment file of the write-ahead log", func(c *config, n int64) { c.host.Storage.LogSegmentBytes = n }),
 	size("reserve-bytes", host.ReserveBytesDefault, "size of a reserve file that is deleted to free space when the disk is full", func(c *config, n int64) { c.host.Storage.ReserveBytes = n }),
@@ -103,7 +104,7 @@ var settings = []setting{
 	durationOrOff("compare-interval", "24h", "interval of the background consistency check, which compares the replicas of each partition and rebuilds one that differs from the majority; \"off\" disables it. The value on the core's leader applies", func(c *config, d time.Duration) { c.host.Timing.Core.CompareEvery = d }),
 	duration("retention", "1h", "how long old versions are kept in keyspaces that set no retention of their own; at least 10m", func(c *config, d time.Duration) { c.host.Retention = d }),
 	duration("hold-max", "24h", "longest time for which an open snapshot protects its versions from garbage collection. The value on the core's leader applies", func(c *config, d time.Duration) { c.host.Timing.Core.HoldMax = d }),
-	number("gc-percent", gcPercentDefault, "percentage by which the heap may grow between garbage collections, like GOGC, but excluding the storage engine's blocks and memtables", func(c *config, n int64) { c.gcPercent = int(min(n, math.MaxInt32)) }),
+	number("gc-percent", gcPercentDefault, "percentage by which the heap may grow between garbage collections, like GOGC, but excluding the storage engine's blocks and memtables; unless it is set, a small store uses less", func(c *config, n int64) { c.gcPercent = int(min(n, math.MaxInt32)) }),
 	size(memoryLimit, 0, "soft limit on the memory of the process, including its caches but not the OS page cache; also determines the memory budget for requests and the cache sizes that are not set. The default is the cgroup's limit; 0 means no limit", func(c *config, n int64) { c.memoryLimit = n }),
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -97,7 +98,8 @@ func start(cfg *config, out *logWriter) error {
 		cfg.announce(log)
 	}
 	tuneMemory(cfg, log)
-	defer followLiveHeap(cfg)()
+	var opened atomic.Pointer[host.Host]
+	defer followLiveHeap(cfg, &opened)()
 	cfg.host.Limits.MemoryBytes = budgetBytes(cfg)
 	logging.Adopt(log, out.close)
 	if err := cfg.listeners.listen(); err != nil {
@@ -115,6 +117,7 @@ func start(cfg *config, out *logWriter) error {
 		return err
 	}
 	n.host = n.node.Host
+	opened.Store(n.host)
 	n.host.AddMetrics(buildInfo())
 	defer followGroupLimit(cfg, n.host, log)()
 	n.console = newConsole(n.host, cfg)
