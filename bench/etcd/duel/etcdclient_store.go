@@ -16,14 +16,14 @@ import (
 	"github.com/kvd-db/kvd/bench/ycsb"
 )
 
-// measureStore measures the resident memory, restart time and compaction stall of a large store
+// measureStore measures the peak memory, restart time and compaction stall of a large store
 // that has served traffic. The compaction may take minutes.
 func measureStore(ctx context.Context, v *trialRun) (f figures, err error) {
 	f = unknown()
 	if err := v.use(ctx); err != nil {
 		return f, err
 	}
-	if f[residentMiB], err = resident(v.side.processes()); err != nil {
+	if f[residentMiB], err = peakResident(v.side.processes()); err != nil {
 		return f, err
 	}
 	if f[startSeconds], err = v.restart(ctx); err != nil {
@@ -46,10 +46,10 @@ func (v *trialRun) use(ctx context.Context) error {
 	return err
 }
 
-// resident returns the highest resident memory of any server, in MiB.
-func resident(c *cluster) (most float64, err error) {
+// peakResident returns the highest resident memory that any server has had since its start, in MiB.
+func peakResident(c *cluster) (most float64, err error) {
 	for _, pid := range c.pids() {
-		n, err := machine.ResidentBytes(pid)
+		n, err := machine.PeakResidentBytes(pid)
 		if err != nil {
 			return 0, err
 		}

@@ -36,7 +36,7 @@ const (
 var metricNames = [metricCount]string{
 	"ops/s", "p50 ms", "p99 ms", "server CPU µs/op", "client CPU µs/op",
 	"dev bytes/op", "flushes/op", "others %", "background ops/s", "attempts/tx", "busiest stage µs/op",
-	"scan p50 ms", "dev bytes read/op", "whole server CPU µs/op", "resident MiB", "start s", "longest put ms",
+	"scan p50 ms", "dev bytes read/op", "whole server CPU µs/op", "peak MiB", "start s", "longest put ms",
 }
 
 // figures holds the metrics of one round, or their medians over rounds. An unavailable metric is

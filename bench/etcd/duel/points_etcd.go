@@ -83,7 +83,7 @@ func largeEtcdPoints() []point {
 			name: "etcd-store", title: "memory, restart and compaction of a large store", trial: measureStore, workers: 64, objects: 1_000_000, valueBytes: 1000, dedicated: true,
 			contenders: etcdClientPair(64, contender{}),
 			comparisons: []comparison{
-				{text: "resident MiB", metric: residentMiB, of: 1},
+				{text: "peak resident MiB", metric: residentMiB, of: 1},
 				{text: "seconds to restart", metric: startSeconds, of: 1},
 				{text: "longest put in ms during compaction and defragmentation", metric: stallMS, of: 1},
 			},
