@@ -9,5 +9,5 @@
 // restore them afterward.
 //
 // This is a separate module, so that kvd does not depend on etcd's client and tools. README.md
-// lists what is tested.
+// has the commands.
 package etcd
