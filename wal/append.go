@@ -114,7 +114,8 @@ func (s *state) apply(a *Append) bool {
 	case MarkInstall:
 		s.install = point{m.Index, m.Term}
 	case MarkReset:
-		s.low, s.install = point{m.Index, m.Term}, point{}
+		s.low = point{m.Index, m.Term}
+		s.install = point{}
 	case MarkTombstone:
 		s.setTombstone(m.Replica)
 	case MarkCheckpoint:

@@ -79,7 +79,8 @@ func (t *tail) push(v *View, e *Entry) {
 
 // truncate removes the newest n entries.
 func (t *tail) truncate(n int) {
-	if n = min(n, len(t.entries)); n > 0 {
+	n = min(n, len(t.entries))
+	if n > 0 {
 		t.release(t.entries[len(t.entries)-n:])
 		t.entries = t.entries[:len(t.entries)-n]
 	}
@@ -131,7 +132,8 @@ func (c *Cache) touch(v *View) {
 	if v.tail.linked {
 		c.unlink(v)
 	}
-	v.tail.linked, v.tail.prev = true, c.last
+	v.tail.linked = true
+	v.tail.prev = c.last
 	if c.last != nil {
 		c.last.tail.next = v
 	} else {
@@ -152,5 +154,7 @@ func (c *Cache) unlink(v *View) {
 	} else {
 		c.last = t.prev
 	}
-	t.prev, t.next, t.linked = nil, nil, false
+	t.prev = nil
+	t.next = nil
+	t.linked = false
 }

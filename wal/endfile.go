@@ -79,7 +79,8 @@ func decodeDurableEnd(b []byte) (f durableEnd, version uint32, store uint64, ok 
 	}
 	f = durableEnd{segment: binary.BigEndian.Uint64(b[24:]), next: binary.BigEndian.Uint64(b[32:])}
 	if c := b[endSlotBytes:]; len(c) >= endClosedBytes && binary.BigEndian.Uint32(c[12:]) == checksum(0, b[:endSlotBytes+12]) {
-		f.off, f.run = binary.BigEndian.Uint32(c), binary.BigEndian.Uint64(c[4:])
+		f.off = binary.BigEndian.Uint32(c)
+		f.run = binary.BigEndian.Uint64(c[4:])
 	}
 	return f, binary.BigEndian.Uint32(b[8:]), binary.BigEndian.Uint64(b[16:]), true
 }
@@ -106,7 +107,8 @@ func (l *Log) openEndFile(names []string) error {
 		case store != l.files.store:
 			return kv.Errorf(kv.Invalid, "%s belongs to store %x, not to store %x; the directory contains the log of another store", path, store, l.files.store)
 		case f.after(k.written):
-			k.written, k.slot = f, (slot+1)%endSlots
+			k.written = f
+			k.slot = (slot + 1) % endSlots
 		}
 	}
 	return nil
@@ -127,7 +129,8 @@ func (l *Log) writeEnd() error {
 func (l *Log) writeClosed() error {
 	now := durableEnd{segment: l.end.segment.number, next: l.end.next}
 	if l.run != nil {
-		now.off, now.run = l.end.off, l.run()
+		now.off = l.end.off
+		now.run = l.run()
 	}
 	return l.noteEnd(now)
 }
@@ -171,7 +174,8 @@ func (k *endFile) write(l *Log, f durableEnd) error {
 	if err := k.file.Sync(); err != nil {
 		return l.fault.set(path, err)
 	}
-	k.written, k.slot = f, (k.slot+1)%endSlots
+	k.written = f
+	k.slot = (k.slot + 1) % endSlots
 	return nil
 }
 
@@ -187,7 +191,9 @@ func (k *endFile) create(l *Log, f durableEnd) error {
 		_ = s.fs.Remove(s.path(temporary)) // if this fails, the next attempt overwrites the file
 		return err
 	}
-	k.file, k.written, k.slot = file, f, 1
+	k.file = file
+	k.written = f
+	k.slot = 1
 	return nil
 }
 
@@ -220,7 +226,8 @@ func (k *endFile) close() error {
 // so that the gap remains detectable in the log itself.
 func (r *replay) checkEnd(known durableEnd) {
 	if !r.pos.nextKnown {
-		r.pos.next, r.pos.nextKnown = 1, true
+		r.pos.next = 1
+		r.pos.nextKnown = true
 	}
 	if known.next <= r.pos.next {
 		return

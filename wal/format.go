@@ -123,7 +123,8 @@ func (f *frame) isDirectory() bool { return f.typ == frameOpening || f.typ == fr
 
 // encode writes the header to the first frameHeaderBytes of b and sets f.crc.
 func (f *frame) encode(b []byte, seed uint32) {
-	b[4], b[5] = byte(f.typ), 0
+	b[4] = byte(f.typ)
+	b[5] = 0
 	binary.BigEndian.PutUint16(b[6:], frameMagic)
 	binary.BigEndian.PutUint32(b[8:], f.bodyBytes)
 	binary.BigEndian.PutUint32(b[12:], f.count)

@@ -34,14 +34,19 @@ const neverTrusted = kv.LogIndex(math.MaxUint64)
 
 // lose records that one of the group's records is missing or corrupt at this point.
 func (c *groupReplay) lose(damage int) {
-	c.stateKnown, c.trustedFrom = false, neverTrusted
-	c.damage, c.lastGood = damage, c.view.LastIndex()
+	c.stateKnown = false
+	c.trustedFrom = neverTrusted
+	c.damage = damage
+	c.lastGood = c.view.LastIndex()
 }
 
 // apply replays a record whose head is valid, and reports whether all its entries were valid too.
 func (c *groupReplay) apply(m *image, off uint32, r *record, verify bool) bool {
 	if restarts(r.mark, &r.state) {
-		c.stateKnown, c.trustedFrom, c.damage, c.flagged = true, 0, -1, false
+		c.stateKnown = true
+		c.trustedFrom = 0
+		c.damage = -1
+		c.flagged = false
 	}
 	first := true
 	ok := m.entrySlots(off, r, verify, func(e *Entry, p Position) {

@@ -33,7 +33,8 @@ func (m *image) read(f File, size int, buf []byte) {
 		return
 	}
 	const chunkBytes = 2 << 20 // large, because an uncached file has no readahead
-	m.data, m.zeroTail = make([]byte, size), size
+	m.data = make([]byte, size)
+	m.zeroTail = size
 	chunk := make([]byte, min(size, chunkBytes))
 	for off := 0; off < size; off += chunkBytes {
 		b := chunk[:min(size-off, chunkBytes)]
@@ -91,7 +92,8 @@ func (m *image) lastFrame() (last frame, found bool) {
 	for off := uint32(headerBytes); ; {
 		f, ok := m.frameAt(off)
 		if !ok {
-			if f, ok = m.scan(off + alignBytes); !ok {
+			f, ok = m.scan(off + alignBytes)
+			if !ok {
 				return last, found
 			}
 		}

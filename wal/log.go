@@ -131,7 +131,9 @@ func (l *Log) Stats() Stats {
 	l.stats.mu.Unlock()
 	l.files.mu.RLock()
 	defer l.files.mu.RUnlock()
-	s.OldestSegment, s.Segments, s.Spares = s.Segment, len(l.files.files), len(l.files.spares.names)
+	s.OldestSegment = s.Segment
+	s.Segments = len(l.files.files)
+	s.Spares = len(l.files.spares.names)
 	for n, f := range l.files.files {
 		s.OldestSegment = min(s.OldestSegment, n)
 		s.FileBytes += f.size
@@ -227,7 +229,8 @@ func (l *Log) Close() error {
 	}
 	l.fault.close()
 	cerr := l.files.close()
-	if kerr := l.endFile.close(); cerr == nil {
+	kerr := l.endFile.close()
+	if cerr == nil {
 		cerr = kerr
 	}
 	if err == nil && cerr != nil {

@@ -247,7 +247,8 @@ func (w *memWrite) apply(content *[]byte) {
 // room returns how many bytes of a write succeed, and the injected error if the write fails.
 func (m *MemFS) room(n *memNode, p []byte, off int64) (int, error) {
 	if m.faults.writes > 0 {
-		if m.faults.writes--; m.faults.writes == 0 {
+		m.faults.writes--
+		if m.faults.writes == 0 {
 			return min(m.faults.writeKeep, len(p)), m.faults.writeErr
 		}
 	}
@@ -294,7 +295,8 @@ func (f *memFile) Sync() error {
 
 func (m *MemFS) syncFault() error {
 	if m.faults.syncs > 0 {
-		if m.faults.syncs--; m.faults.syncs == 0 {
+		m.faults.syncs--
+		if m.faults.syncs == 0 {
 			return syscall.EIO
 		}
 	}

@@ -61,7 +61,8 @@ func (m *MemFS) Crash(rng *rand.Rand, mode CrashMode) {
 	for _, n := range nodes {
 		for i := range n.pending {
 			for _, s := range n.pending[i].sectors() {
-				if limit--; limit >= 0 && (chance == 1 || rng.Float64() < chance) {
+				limit--
+				if limit >= 0 && (chance == 1 || rng.Float64() < chance) {
 					s.apply(&n.disk)
 				}
 			}
@@ -173,7 +174,8 @@ func (m *MemFS) Used() int64 {
 func (m *MemFS) FailSync(n int) (left int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	left, m.faults.syncs = m.faults.syncs, n
+	left = m.faults.syncs
+	m.faults.syncs = n
 	return left
 }
 
@@ -181,7 +183,9 @@ func (m *MemFS) FailSync(n int) (left int) {
 func (m *MemFS) FailWrite(n, keep int, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.faults.writes, m.faults.writeKeep, m.faults.writeErr = n, keep, err
+	m.faults.writes = n
+	m.faults.writeKeep = keep
+	m.faults.writeErr = err
 }
 
 // FileSize returns the size of a file, or -1 if it does not exist.
@@ -218,7 +222,8 @@ func (m *MemFS) Truncate(path string, size int64) error {
 	if n == nil || size > int64(len(n.disk)) {
 		return notExist("truncate", path)
 	}
-	n.view, n.disk = n.view[:size], n.disk[:size]
+	n.view = n.view[:size]
+	n.disk = n.disk[:size]
 	return nil
 }
 

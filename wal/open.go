@@ -73,7 +73,8 @@ func Create(o Options) (*Log, *Recovered, error) {
 	}
 	l.base = 1
 	l.end = end{segment: l.files.take(), off: headerBytes, fresh: true, next: 1, synced: 1}
-	l.stats.s.Segment, l.stats.s.Durable = 1, 1
+	l.stats.s.Segment = 1
+	l.stats.s.Durable = 1
 	return l, &Recovered{}, l.openReserve(inv.names)
 }
 
@@ -148,7 +149,8 @@ func (s *segments) adopt(name string) error {
 		return err
 	}
 	size, err := f.Size()
-	if cerr := f.Close(); err == nil {
+	cerr := f.Close()
+	if err == nil {
 		err = cerr
 	}
 	if err != nil {
@@ -175,10 +177,13 @@ func (l *Log) recover(inv *inventory) (*Recovered, error) {
 			return nil, kv.Errorf(kv.Corruption, "the log is lost: no segment in %s has a readable frame, and the oldest segment is %d; start this node with an empty data directory to rejoin as a new node", l.files.dir, inv.segments[0])
 		}
 		last, empty = empty[len(empty)-1], empty[:len(empty)-1]
-		r.lastSegment, l.base = 1, 1
+		r.lastSegment = 1
+		l.base = 1
 	} else {
 		f, _ := last.lastFrame()
-		r.lastSegment, r.synced, l.base = last.segment, f.synced, f.base
+		r.lastSegment = last.segment
+		r.synced = f.synced
+		l.base = f.base
 	}
 	r.synced = max(r.synced, l.endFile.written.next)
 	if err := l.replay(r, inv, last); err != nil {
@@ -235,7 +240,9 @@ func (l *Log) loadNewest(inv *inventory, bytesMax int64) (last *image, empty []*
 func (l *Log) replay(r *replay, inv *inventory, last *image) error {
 	if l.base == 1 {
 		r.baseKnown = true
-		r.pos.next, r.pos.nextKnown, r.pos.prevKnown = 1, true, true
+		r.pos.next = 1
+		r.pos.nextKnown = true
+		r.pos.prevKnown = true
 	}
 	present := make(map[uint64]bool, len(inv.segments))
 	for _, n := range inv.segments {
@@ -408,7 +415,8 @@ func (l *Log) wipe(m *image, from uint32) error {
 func (l *Log) recovered(r *replay, last *image) *Recovered {
 	rec := &Recovered{}
 	rec.Groups, rec.Unaccounted = r.finish()
-	rec.Damage, rec.Missing = r.damage, r.short
+	rec.Damage = r.damage
+	rec.Missing = r.short
 	l.short = r.short > 0
 	if r.pos.torn {
 		rec.Torn = Position{Segment: r.lastSegment, Offset: r.pos.off, Len: last.validDataEnd(r.pos.off) - r.pos.off}
@@ -418,6 +426,8 @@ func (l *Log) recovered(r *replay, last *image) *Recovered {
 		l.groups[g] = t
 		l.damageUnlisted = l.damageUnlisted || t.damaged && !c.flagged
 	}
-	l.stats.s.Segment, l.stats.s.Groups, l.stats.s.Durable = r.lastSegment, len(l.groups), l.end.synced
+	l.stats.s.Segment = r.lastSegment
+	l.stats.s.Groups = len(l.groups)
+	l.stats.s.Durable = l.end.synced
 	return rec
 }

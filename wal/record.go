@@ -28,7 +28,11 @@ type encoder struct {
 	seed uint32 // the segment's checksum seed
 }
 
-func (e *encoder) reset(base, seed uint32) { e.buf, e.base, e.seed = e.buf[:0], base, seed }
+func (e *encoder) reset(base, seed uint32) {
+	e.buf = e.buf[:0]
+	e.base = base
+	e.seed = seed
+}
 
 // offset returns the segment offset of the next byte.
 func (e *encoder) offset() uint32 { return e.base + uint32(len(e.buf)) }
@@ -94,7 +98,8 @@ func putRecordHead(h []byte, a *Append, sequence uint64, hasState bool, total, s
 	binary.BigEndian.PutUint64(h[16:], sequence)
 	binary.BigEndian.PutUint32(h[24:], uint32(len(a.Entries)))
 	binary.BigEndian.PutUint32(h[28:], total)
-	h[32], h[33] = byte(a.Mark.Kind), 0
+	h[32] = byte(a.Mark.Kind)
+	h[33] = 0
 	if hasState {
 		h[33] = recordHasState
 	}

@@ -66,19 +66,24 @@ func newReplay() *replay {
 // segment reads one segment, from its start to its closing directory or its end.
 func (r *replay) segment(m *image) {
 	start := r.pos
-	r.pos.off, r.pos.sealed, r.pos.torn = headerBytes, false, false
+	r.pos.off = headerBytes
+	r.pos.sealed = false
+	r.pos.torn = false
 	if m.headerBad {
 		r.damaged(m.segment, 0, headerBytes, "the segment header has a checksum mismatch")
 	}
 	opened := false
 	for !r.pos.sealed {
 		f, ok := m.frameAt(r.pos.off)
-		if ok = ok && r.follows(&f); !ok {
-			if f, ok = r.resume(m); !ok {
+		ok = ok && r.follows(&f)
+		if !ok {
+			f, ok = r.resume(m)
+			if !ok {
 				break
 			}
 		}
-		if !r.frame(m, &f) {
+		ok = r.frame(m, &f)
+		if !ok {
 			break
 		}
 		r.pos.off = f.end()
@@ -87,7 +92,10 @@ func (r *replay) segment(m *image) {
 	}
 	if m.segment == r.lastSegment && !opened && !m.incomplete {
 		// At most the initial mark frame survived, so the segment is written again from its start.
-		r.pos.off, r.pos.fresh, r.pos.prev, r.pos.prevKnown = headerBytes, true, start.prev, start.prevKnown
+		r.pos.off = headerBytes
+		r.pos.fresh = true
+		r.pos.prev = start.prev
+		r.pos.prevKnown = start.prevKnown
 	}
 	if m.incomplete && m.segment == r.lastSegment {
 		d := r.damaged(m.segment, r.pos.off, 0, "the file is truncated or unreadable")
@@ -173,8 +181,10 @@ func (r *replay) frame(m *image, f *frame) bool {
 			r.damaged(m.segment, f.off, f.end()-f.off, "the directory frame has a checksum mismatch")
 		}
 	}
-	r.pos.next, r.pos.nextKnown = f.next(), true
-	r.pos.prev, r.pos.prevKnown = f.crc, true
+	r.pos.next = f.next()
+	r.pos.nextKnown = true
+	r.pos.prev = f.crc
+	r.pos.prevKnown = true
 	r.pos.fresh = false
 	return true
 }
@@ -234,12 +244,14 @@ func (r *replay) record(m *image, off uint32, rec *record, verify bool) {
 	if rec.sequence != c.sequence+1 {
 		r.gap(m, off, c, rec.sequence-1)
 	}
-	c.sequence, c.seen = rec.sequence, r.loss.count
+	c.sequence = rec.sequence
+	c.seen = r.loss.count
 	if rec.mark == MarkForget {
 		delete(r.groups, rec.group)
 		return
 	}
-	if !c.apply(m, off, rec, verify) {
+	applied := c.apply(m, off, rec, verify)
+	if !applied {
 		c.lose(r.lastDamage(m, off, "an entry has a checksum mismatch"))
 	}
 }
@@ -293,11 +305,15 @@ func (r *replay) directory(m *image, f *frame, ds []directoryEntry) {
 			}
 			c.lose(flagged)
 		}
-		c.seen, c.replica, c.tombstone = r.loss.count, d.replica, d.tombstone
+		c.seen = r.loss.count
+		c.replica = d.replica
+		c.tombstone = d.tombstone
 	}
 	maps.DeleteFunc(r.groups, func(g kv.PartitionID, _ *groupReplay) bool { return !listed[g] })
 	r.baseKnown = true
-	r.loss.lost, r.loss.accounted, r.loss.uncounted = 0, 0, false
+	r.loss.lost = 0
+	r.loss.accounted = 0
+	r.loss.uncounted = false
 }
 
 // missing records that a segment file is missing.
@@ -342,7 +358,8 @@ func (r *replay) finish() (groups []*GroupState, unaccounted bool) {
 		gs := &GroupState{Group: g, View: c.view}
 		if !c.healthy() {
 			st := &c.view.state
-			st.replica, st.tombstone = max(st.replica, c.directoryReplica()), max(st.tombstone, c.tombstone)
+			st.replica = max(st.replica, c.directoryReplica())
+			st.tombstone = max(st.tombstone, c.tombstone)
 			gs.Fault = r.fault(g, c)
 		}
 		groups = append(groups, gs)

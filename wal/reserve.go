@@ -67,7 +67,8 @@ func (l *Log) openReserve(names []string) error {
 		}
 		size, err := f.Size()
 		_ = f.Close()
-		if l.reserve.held = err == nil && size == l.reserve.bytes; l.reserve.held {
+		l.reserve.held = err == nil && size == l.reserve.bytes
+		if l.reserve.held {
 			return nil
 		}
 		if err := l.files.fs.Remove(l.files.path(reserveName)); err != nil {

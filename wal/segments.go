@@ -119,7 +119,8 @@ func (s *segments) discardNext() error {
 // blank returns a spare or newly zero-filled file of the given size, with its name and size.
 func (s *segments) blank(size int64) (File, string, int64, error) {
 	if size == s.size {
-		if name, ok := s.takeSpare(); ok {
+		name, ok := s.takeSpare()
+		if ok {
 			file, err := s.fs.Open(s.path(name))
 			if err == nil {
 				return file, name, size, nil
@@ -220,7 +221,10 @@ func (s *segments) wrote(n int) { s.writeBytes.Add((int64(n) - s.writeBytes.Load
 // filesystem supports it. It returns the number of bytes that now read as zeros.
 func (s *segments) allocate(file File, size int64) int64 {
 	a, ok := file.(interface{ Allocate(size int64) error })
-	if !ok || s.writeBytes.Load() < largeWriteBytes || a.Allocate(size) != nil {
+	if !ok || s.writeBytes.Load() < largeWriteBytes {
+		return 0
+	}
+	if err := a.Allocate(size); err != nil {
 		return 0
 	}
 	return size
@@ -231,7 +235,8 @@ func (s *segments) take() *segment {
 	s.preparing.Lock()
 	defer s.preparing.Unlock()
 	n := s.next
-	s.next, s.current = nil, n.number
+	s.next = nil
+	s.current = n.number
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.files[n.number] = n
@@ -302,11 +307,14 @@ func (s *segments) close() error {
 		first = s.next.file.Close()
 	}
 	for _, f := range s.files {
-		if err := f.file.Close(); first == nil {
+		err := f.file.Close()
+		if first == nil {
 			first = err
 		}
 	}
-	s.next, s.files, s.closed = nil, nil, true
+	s.next = nil
+	s.files = nil
+	s.closed = true
 	return first
 }
 

@@ -121,7 +121,8 @@ func (s *Staged) Fill(pause func()) {
 	s.body.bodyCRC = w.crc
 	w.zeros(s.size)
 	w.flush()
-	if w.sync(file.Sync); w.failed {
+	w.sync(file.Sync)
+	if w.failed {
 		s.abandon()
 	}
 }
@@ -160,7 +161,10 @@ func (l *Log) WriteStaged(s *Staged) ([][]Position, error) {
 
 	f := l.frame(frameBatch, l.beginBuffer().crc)
 	at := l.enc.beginFrame()
-	f.off, f.count, f.bodyBytes, f.bodyCRC = l.enc.base+uint32(at), 1, s.body.bodyBytes, s.body.bodyCRC
+	f.off = l.enc.base + uint32(at)
+	f.count = 1
+	f.bodyBytes = s.body.bodyBytes
+	f.bodyCRC = s.body.bodyCRC
 	f.encode(l.enc.buf[at:], seedAt(l.enc.seed, f.off))
 	if err := l.writeBuffer(&f); err != nil {
 		l.end.wipe = f.end()
@@ -168,7 +172,8 @@ func (l *Log) WriteStaged(s *Staged) ([][]Position, error) {
 	}
 	l.end.off = f.end()
 	l.files.wrote(int(f.bodyBytes))
-	if t.apply(&s.append) {
+	withState := t.apply(&s.append)
+	if withState {
 		t.stateSegment = s.segment
 	}
 	l.stats.add(func(st *Stats) {
@@ -215,8 +220,11 @@ type stepWriter struct {
 func (w *stepWriter) write(b []byte) {
 	for len(b) > 0 && !w.failed {
 		n := min(len(b), cap(w.step)-len(w.step))
-		w.step, w.off, w.crc = append(w.step, b[:n]...), w.off+int64(n), checksum(w.crc, b[:n])
-		if b = b[n:]; len(w.step) == cap(w.step) {
+		w.step = append(w.step, b[:n]...)
+		w.off += int64(n)
+		w.crc = checksum(w.crc, b[:n])
+		b = b[n:]
+		if len(w.step) == cap(w.step) {
 			w.flush()
 		}
 	}

@@ -24,7 +24,8 @@ func (t *tracker) apply(a *Append) bool {
 	t.sequence++
 	changed := t.state.apply(a)
 	if restarts(a.Mark.Kind, &t.state) {
-		t.last, t.damaged = t.restartPoint(a), false
+		t.last = t.restartPoint(a)
+		t.damaged = false
 	}
 	if n := len(a.Entries); n > 0 {
 		t.last = point{a.Entries[n-1].Index, a.Entries[n-1].Term}

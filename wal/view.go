@@ -176,7 +176,8 @@ func (v *View) Stored(a *Append, pos []Position) {
 func (v *View) begin(k MarkKind, st *state, first kv.LogIndex) {
 	if restarts(k, st) {
 		v.truncate(0)
-		v.base, v.pinned = st.low, 0
+		v.base = st.low
+		v.pinned = 0
 	}
 	if first == 0 {
 		return
@@ -206,7 +207,8 @@ func (v *View) push(p Position, t kv.Term) {
 }
 
 func (v *View) setState(st state, segment uint64) {
-	v.state, v.stateSegment = st, segment
+	v.state = st
+	v.stateSegment = segment
 	if st == (state{}) { // an empty state means that MarkForget has removed the group
 		v.stateSegment = 0
 	}

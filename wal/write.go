@@ -104,7 +104,8 @@ func newPositions(batch []Append) ([][]Position, int) {
 	out := make([][]Position, len(batch))
 	for i := range batch {
 		n := len(batch[i].Entries) + 1
-		out[i], flat = flat[:n:n], flat[n:]
+		out[i] = flat[:n:n]
+		flat = flat[n:]
 	}
 	return out, entries
 }
@@ -255,8 +256,12 @@ func (l *Log) seal() error {
 // enterNext moves the end of the log to the start of the prepared segment.
 func (l *Log) enterNext() {
 	s := l.files.take()
-	l.end.segment, l.end.off, l.end.wipe = s, headerBytes, 0
-	l.end.fresh, l.end.sealed, l.damageUnlisted = true, false, false
+	l.end.segment = s
+	l.end.off = headerBytes
+	l.end.wipe = 0
+	l.end.fresh = true
+	l.end.sealed = false
+	l.damageUnlisted = false
 	l.stats.add(func(st *Stats) { st.Segment = s.number })
 }
 
@@ -308,8 +313,11 @@ func (l *Log) writeBuffer(f *frame) error {
 	}
 	e.off += n
 	l.files.wrote(int(n))
-	e.prev, e.next = f.crc, f.next()
-	e.fresh, e.wipe, l.short = false, 0, false
+	e.prev = f.crc
+	e.next = f.next()
+	e.fresh = false
+	e.wipe = 0
+	l.short = false
 	l.stats.add(func(s *Stats) {
 		s.Writes++
 		s.WrittenBytes += uint64(n)
@@ -326,6 +334,9 @@ func (l *Log) sync() error {
 		return l.fault.set(fmt.Sprintf("log segment %d", l.end.segment.number), err)
 	}
 	l.end.synced = l.end.next
-	l.stats.add(func(s *Stats) { s.Syncs, s.Durable = s.Syncs+1, l.end.synced })
+	l.stats.add(func(s *Stats) {
+		s.Syncs++
+		s.Durable = l.end.synced
+	})
 	return l.writeEnd()
 }
