@@ -202,12 +202,15 @@ func (x *previousLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		if err := readPrevious(r, c, gc); err != nil {
 			return view.Failed(err)
 		}
-		switch left -= changeBytes(x.q, c); {
+		left -= changeBytes(x.q, c)
+		switch {
 		case left >= 0 || i == 0:
 		case x.q.Piece:
-			p.changes, p.resume = p.changes[:i], c.Key
+			p.changes = p.changes[:i]
+			p.resume = c.Key
 		case first > 0:
-			p.changes, p.upTo = p.changes[:first], c.ModRevision-1
+			p.changes = p.changes[:first]
+			p.upTo = c.ModRevision - 1
 		case x.q.Bounded:
 			for i < len(p.changes) && p.changes[i].ModRevision == c.ModRevision {
 				i++
@@ -220,7 +223,8 @@ func (x *previousLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 
 func readPrevious(r *mvcc.Reader, c *kv.Change, gc kv.Timestamp) error {
 	before := kv.Timestamp(c.ModRevision - 1)
-	if c.Previous = nil; before < gc {
+	c.Previous = nil
+	if before < gc {
 		return nil // the previous value has been compacted
 	}
 	v, ok, err := r.Get(c.Key, before)

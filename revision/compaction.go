@@ -33,7 +33,9 @@ func (l *leader) compact(id RequestID, write kv.WriteID, at kv.Revision) {
 		return
 	}
 	e := l.compaction(at)
-	e.id, e.ticket, e.answer = write, &w.ticket, a
+	e.id = write
+	e.ticket = &w.ticket
+	e.answer = a
 	l.sequencer.propose(e)
 }
 
@@ -70,7 +72,8 @@ func (l *leader) raiseThreshold() kv.Timestamp {
 
 // release proposes a higher GC threshold if revisions below the compacted one are no longer pinned.
 func (l *leader) release() {
-	if t := l.raiseThreshold(); t != 0 {
+	t := l.raiseThreshold()
+	if t != 0 {
 		l.sequencer.propose(&entry{leader: l, gc: t})
 	}
 }

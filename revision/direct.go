@@ -64,7 +64,8 @@ func (d *direct) eachKey(s kv.Span, fn func(kv.KeyValue) error) error {
 				err = fn(kv.KeyValue{Key: rows[i].Key})
 			}
 		}
-		if s.Start = resume; err != nil || resume == nil {
+		s.Start = resume
+		if err != nil || resume == nil {
 			return err
 		}
 	}
@@ -135,7 +136,8 @@ func (e *evaluation) readCounted(q *kv.Range) (r kv.Result, err error) {
 		return r, err
 	}
 	args := scanOf(q.Span(), d.timestamp(q.Revision), q.KeysOnly)
-	args.Reverse, args.Keys = q.Descending, int(min(q.Limit, kv.ScanPageKeysMax))
+	args.Reverse = q.Descending
+	args.Keys = int(min(q.Limit, kv.ScanPageKeysMax))
 	err = pages(d.reader, args, func(x kv.KeyValue) error {
 		if q.KeysOnly {
 			x.Value = nil
@@ -145,7 +147,8 @@ func (e *evaluation) readCounted(q *kv.Range) (r kv.Result, err error) {
 		}
 		return errEnough
 	})
-	if r.More = r.Count > int64(len(r.Rows)); err == errEnough {
+	r.More = r.Count > int64(len(r.Rows))
+	if err == errEnough {
 		err = nil
 	}
 	return r, err

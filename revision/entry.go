@@ -76,7 +76,9 @@ func (e *entry) Append(dst []byte) []byte {
 
 // Taken frees the versions and rows once they have been copied into a log entry.
 func (e *entry) Taken() {
-	if e.versions, e.rows = nil, nil; e.large != nil {
+	e.versions = nil
+	e.rows = nil
+	if e.large != nil {
 		e.large.encoded = nil
 	}
 }
@@ -105,7 +107,8 @@ func (e *entry) Committed() (waits bool) {
 func (e *entry) response() *kv.Response {
 	room := e.room.reply
 	r, p := &room.response, e.leader.partition
-	r.Revised, r.Term = e.answer, e.leader.term
+	r.Revised = e.answer
+	r.Term = e.leader.term
 	if p.opts.TimeAll {
 		r.Timing = &room.timing
 		*r.Timing = kv.Timing{Node: p.opts.Node, Spent: kv.Spent{

@@ -63,7 +63,9 @@ func (e *evaluation) compare(t *kv.Transaction) (c choice, err error) {
 	}
 	before, after, branch := 0, countLookups(t.Else), t.Then
 	if !c.succeeded {
-		before, after, branch = countLookups(t.Then), 0, t.Else
+		before = countLookups(t.Then)
+		after = 0
+		branch = t.Else
 	}
 	e.next += before
 	for i := range branch {
@@ -84,7 +86,8 @@ func (e *evaluation) compare(t *kv.Transaction) (c choice, err error) {
 func (e *evaluation) holds(c *kv.Compare) (bool, error) {
 	holds := c.Target != kv.CompareValue && compares(c, &kv.KeyValue{}) // the result if no key matches
 	err := e.each(c.Keys, 0, c.Target != kv.CompareValue, func(x kv.KeyValue) error {
-		if holds = compares(c, &x); !holds {
+		holds = compares(c, &x)
+		if !holds {
 			return errEnough
 		}
 		return nil
@@ -130,7 +133,8 @@ func (e *evaluation) branches(t *kv.Transaction, c choice) (r kv.TransactionResu
 		after, branch = 0, t.Else
 	}
 	if len(branch) > 0 {
-		r.Results, e.results = append(e.results, make([]kv.Result, len(branch))...), nil
+		r.Results = append(e.results, make([]kv.Result, len(branch))...)
+		e.results = nil
 	}
 	for i := range branch {
 		o := &branch[i]
@@ -139,7 +143,8 @@ func (e *evaluation) branches(t *kv.Transaction, c choice) (r kv.TransactionResu
 			if err != nil {
 				return r, err
 			}
-			r.Results[i].Transaction, c.within = &within, c.within[1:]
+			r.Results[i].Transaction = &within
+			c.within = c.within[1:]
 			continue
 		}
 		if r.Results[i], err = e.operation(o); err != nil {
@@ -217,7 +222,8 @@ func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err error) {
 	case before == nil:
 		err = e.checkErased(q.Key)
 	default:
-		x.CreateRevision, x.Version = before.CreateRevision, before.Version+1
+		x.CreateRevision = before.CreateRevision
+		x.Version = before.Version + 1
 	}
 	if q.KeepValue {
 		x.Value = before.Value
@@ -239,7 +245,8 @@ func (e *evaluation) delete(q *kv.RevisionDelete) (r kv.Result, err error) {
 	values := e.direct == nil && !e.gathered.lookups[e.next].heads
 	erases := e.direct != nil && len(q.End) != 0
 	remove := func(x kv.KeyValue) error {
-		if r.Count++; q.Previous {
+		r.Count++
+		if q.Previous {
 			if err := e.keep(&r, x); err != nil {
 				return err
 			}

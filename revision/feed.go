@@ -52,7 +52,8 @@ func (f *feed) add(r kv.Revision, changes []change, unlisted *kv.Span) {
 		f.ring = ring{from: r}
 		return
 	}
-	if f.added++; f.added >= busyRevisions {
+	f.added++
+	if f.added >= busyRevisions {
 		f.busyUntil = f.leader.partition.sink.Now().Add(time.Second)
 	}
 	f.ring.add(r, changes, unlisted, f.leader.partition.opts.RecentBytesMax)
@@ -175,7 +176,8 @@ func (f *feed) tick() {
 		}
 	}
 	if f.lastRequest != 0 && len(f.waiting) == 0 && now-f.lastRequest > feedIdleTimeout {
-		f.lastRequest, f.previous = 0, false
+		f.lastRequest = 0
+		f.previous = false
 		f.ring = ring{from: f.leader.history.committed}
 	}
 }

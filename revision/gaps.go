@@ -83,7 +83,8 @@ func appliedReadable(r *mvcc.Reader, k kv.KeyspaceID, newest kv.Revision) (shown
 	}
 	v, _, err := r.Row(rowKey(k, rowGaps))
 	value := codec.NewReader(v)
-	if shown.gaps = readGaps(&value); err == nil && value.Failed() {
+	shown.gaps = readGaps(&value)
+	if err == nil && value.Failed() {
 		err = kv.Errorf(kv.Corruption, "the stored revision gaps of keyspace %d are damaged; replace this replica", k)
 	}
 	return shown, err

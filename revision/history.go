@@ -69,8 +69,11 @@ func newHistory() history {
 
 func (h *history) begin(newest, compacted kv.Revision, gaps kv.RevisionGaps) {
 	h.gaps = gaps
-	h.proposed, h.committed, h.applied = newest, newest, newest
-	h.compacted, h.compacting = compacted, compacted
+	h.proposed = newest
+	h.committed = newest
+	h.applied = newest
+	h.compacted = compacted
+	h.compacting = compacted
 }
 
 // add records a proposed change. Changes to one key must be added in revision order.
@@ -86,12 +89,14 @@ func (h *history) add(c *change) {
 
 // sort extends h.sorted to the first n changes.
 func (h *history) sort(n int) {
-	for ; h.indexed < n; h.indexed++ {
+	for h.indexed < n {
 		r := *h.order.At(h.indexed)
-		if replaced, ok := h.sorted.ReplaceOrInsert(r); ok {
+		replaced, ok := h.sorted.ReplaceOrInsert(r)
+		if ok {
 			replaced.inSorted = false
 		}
 		r.inSorted = true
+		h.indexed++
 	}
 }
 
@@ -100,7 +105,8 @@ func (h *history) trim(upTo kv.Revision) {
 	upTo = min(upTo, h.applied)
 	for h.order.Len() > 0 && (*h.order.At(0)).ModRevision <= upTo {
 		r, _ := h.order.Pop()
-		if h.indexed = max(h.indexed-1, 0); r.inSorted {
+		h.indexed = max(h.indexed-1, 0)
+		if r.inSorted {
 			h.sorted.Delete(r)
 		}
 		if r.newer == nil {
@@ -131,7 +137,8 @@ func (h *history) in(s kv.Span, at kv.Revision, fn func(*recent)) {
 		if len(s.End) != 0 && bytes.Compare(r.Key, s.End) >= 0 {
 			return false
 		}
-		if r = r.atOrBelow(at); r != nil {
+		r = r.atOrBelow(at)
+		if r != nil {
 			fn(r)
 		}
 		return true

@@ -54,7 +54,9 @@ func (s *imports) admit(id RequestID, q *kv.Import) {
 	if q.Newest != 0 {
 		x.gc = thresholdOf(q.Compacted)
 	}
-	s.inProgress, s.id, s.ends = true, q.ID, q.Newest != 0
+	s.inProgress = true
+	s.id = q.ID
+	s.ends = q.Newest != 0
 	l.requests.Add(&x.ticket, id, x)
 	l.proposals.Add(x)
 }
@@ -113,7 +115,10 @@ func (x *importEntry) Append(dst []byte) []byte {
 }
 
 // Taken frees the page's data once it has been copied into a log entry.
-func (x *importEntry) Taken() { x.versions, x.rows = nil, nil }
+func (x *importEntry) Taken() {
+	x.versions = nil
+	x.rows = nil
+}
 
 // Committed asks for the entry to be applied immediately, because the response waits for that.
 func (x *importEntry) Committed() (waits bool) { return true }

@@ -63,11 +63,14 @@ func (w *largeWrite) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if _, ok := r.GCThreshold(t.Partition); !ok {
 		return view.Failed(replicaRemoved(t.Partition))
 	}
-	w.encoded, w.leased, w.moves = &command.ReviseBuilder{}, nil, nil
+	w.encoded = &command.ReviseBuilder{}
+	w.leased = nil
+	w.moves = nil
 	at := w.readable.newest
 	e := evaluation{direct: &direct{reader: r, at: at, out: w}, readable: w.readable, oldest: at, revision: at + 1}
 	w.result, w.err = e.transaction(w.of.t)
-	w.oldest, w.written = e.oldest, e.direct.erased
+	w.oldest = e.oldest
+	w.written = e.direct.erased
 	for i := range e.changes {
 		w.written = append(w.written, kv.Keys{Key: e.changes[i].Key}.Span())
 	}
@@ -101,7 +104,8 @@ func (w *largeWrite) add(c *change) int {
 
 // read handles the result of Execute on the event loop.
 func (w *largeWrite) read(r *view.Result) {
-	if w.phase = largeEvaluated; r.Err != nil {
+	w.phase = largeEvaluated
+	if r.Err != nil {
 		w.of.err = r.Err
 	}
 }
@@ -136,7 +140,9 @@ func (s *sequencer) advanceLarge() bool {
 	case w.phase == largeWaiting && h.applied < h.proposed:
 		l.partition.sink.Hasten(l.partition)
 	case w.phase == largeWaiting:
-		w.phase, w.readable, w.leasedKeys = largeRunning, s.readable(), l.leases.span()
+		w.phase = largeRunning
+		w.readable = s.readable()
+		w.leasedKeys = l.leases.span()
 		l.partition.sink.Read(&view.Task{Request: w.of.ticket.ID, Partition: l.partition.id, Term: l.term, Look: w, Owner: w})
 	case w.phase == largeEvaluated:
 		s.decideLarge(w)
@@ -156,7 +162,8 @@ func (s *sequencer) advanceLarge() bool {
 func (s *sequencer) decideLarge(w *largeWrite) {
 	l, x := s.leader, w.of
 	s.large = nil
-	if s.refuse(x) {
+	refused := s.refuse(x)
+	if refused {
 		return
 	}
 	err := w.err
@@ -165,9 +172,14 @@ func (s *sequencer) decideLarge(w *largeWrite) {
 			err = refused
 		}
 	}
-	x.entry.oldest, x.entry.large, x.entry.unlisted = w.oldest, w, boundingSpan(w.written)
-	if s.conclude(x, w.result, err, w.encoded.Versions() > 0) {
-		s.large, w.phase, w.result = w, largeProposed, kv.TransactionResult{}
+	x.entry.oldest = w.oldest
+	x.entry.large = w
+	x.entry.unlisted = boundingSpan(w.written)
+	proposed := s.conclude(x, w.result, err, w.encoded.Versions() > 0)
+	if proposed {
+		s.large = w
+		w.phase = largeProposed
+		w.result = kv.TransactionResult{}
 	}
 }
 
@@ -186,7 +198,8 @@ func (s *sequencer) moveKeys(w *largeWrite) {
 		c := change{KeyValue: kv.KeyValue{Key: m.key, Lease: m.to}, previous: previous{value: &kv.KeyValue{Lease: m.from}}}
 		s.leader.leases.changed(nil, &c) // the entry already contains the lease rows
 	}
-	if w.moves = w.moves[n:]; len(w.moves) == 0 && w.phase == largeApplied {
+	w.moves = w.moves[n:]
+	if len(w.moves) == 0 && w.phase == largeApplied {
 		s.large = nil
 	}
 }

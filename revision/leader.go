@@ -64,7 +64,9 @@ func (l *leader) read(r *view.Result) {
 	l.history.threshold = found.threshold
 	l.receipts.begin(found.writers)
 	l.endpoints = found.endpoints
-	l.imports.inProgress, l.imports.id, l.imports.ends = found.importing, found.importID, false
+	l.imports.inProgress = found.importing
+	l.imports.id = found.importID
+	l.imports.ends = false
 	l.unpark()
 }
 

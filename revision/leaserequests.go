@@ -193,7 +193,8 @@ func (s *leases) renew(id RequestID, ids []kv.LeaseID) {
 			x.end = s.time + x.ttl
 			list[i] = kv.LeaseState{ID: l, TTL: x.ttl, Left: x.ttl}
 		} else {
-			list[i], ended = kv.LeaseState{ID: l}, true
+			list[i] = kv.LeaseState{ID: l}
+			ended = true
 		}
 	}
 	if ended { // the end of the lease may not be committed yet

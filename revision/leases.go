@@ -84,7 +84,8 @@ func (found *restored) indexLeases() {
 }
 
 func (s *leases) begin(found *restored) {
-	found.indexed.leader, found.indexed.ticked = s.leader, s.leader.partition.sink.Now()
+	found.indexed.leader = s.leader
+	found.indexed.ticked = s.leader.partition.sink.Now()
 	*s = found.indexed
 }
 
@@ -224,7 +225,8 @@ func (h expiryHeap) Less(i, j int) bool {
 
 func (h expiryHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].at, h[j].at = i, j
+	h[i].at = i
+	h[j].at = j
 }
 
 func (h *expiryHeap) Push(x any) {

@@ -33,7 +33,8 @@ func appendOutline(dst []byte, succeeded bool, results []kv.Result) (_ []byte, o
 		case len(r.Rows) > 0 || len(dst) > outlineBytesMax:
 			return nil, false
 		case r.Transaction != nil:
-			if dst, ok = appendOutline(append(dst, outlineNested), r.Transaction.Succeeded, r.Transaction.Results); !ok {
+			dst, ok = appendOutline(append(dst, outlineNested), r.Transaction.Succeeded, r.Transaction.Results)
+			if !ok {
 				return nil, false
 			}
 		case r.More:

@@ -66,8 +66,12 @@ func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, _, _ kv.Timestamp) {
 		requests: lead.NewRequests(p.sink), proposals: lead.NewProposals(func() { p.sink.Propose(p) }),
 		history: newHistory(),
 	}
-	l.sequencer.leader, l.reads.leader, l.leases.leader, l.feed.leader = l, l, l, l
-	l.imports.leader, l.receipts.leader = l, l
+	l.sequencer.leader = l
+	l.reads.leader = l
+	l.leases.leader = l
+	l.feed.leader = l
+	l.imports.leader = l
+	l.receipts.leader = l
 	p.lead = l
 	l.restore()
 }
@@ -112,8 +116,11 @@ func (p *Partition) RequestPrepared(id RequestID, req *kv.Request, prepared *Pre
 // Cancel abandons a request, which then gets no reply. An entry that is already proposed still
 // takes effect.
 func (p *Partition) Cancel(id RequestID) {
-	if l := p.lead; l != nil && l.requests.Cancel(id) {
-		l.run()
+	if l := p.lead; l != nil {
+		canceled := l.requests.Cancel(id)
+		if canceled {
+			l.run()
+		}
 	}
 }
 
@@ -236,7 +243,9 @@ func (p *Partition) Load() lead.Load {
 
 func (p *Partition) notLeader(leader kv.NodeID, term kv.Term) *kv.Error {
 	e := kv.Errorf(kv.NotLeader, "this node does not lead partition %d; send the request to its leader", p.id)
-	e.Partition, e.Leader, e.Term = p.id, leader, term
+	e.Partition = p.id
+	e.Leader = leader
+	e.Term = term
 	return e
 }
 

@@ -166,7 +166,8 @@ func (g *gather) read(r *mvcc.Reader) error {
 	left := gatherBudget{keys: g.rangeKeys, bytes: gatherBytesMax}
 	for i := range g.lookups {
 		w := &g.lookups[i]
-		if w.skipped = left.bytes < 0; w.skipped || w.same != 0 {
+		w.skipped = left.bytes < 0
+		if w.skipped || w.same != 0 {
 			continue
 		}
 		if len(w.End) != 0 {
@@ -183,7 +184,8 @@ func (g *gather) read(r *mvcc.Reader) error {
 		if err == nil && ok {
 			err = g.take(i, &v)
 		}
-		if left.bytes -= len(v.Value); err == nil {
+		left.bytes -= len(v.Value)
+		if err == nil {
 			err = r.Keep(gatherBytesMax - left.bytes)
 		}
 		if err != nil {
@@ -195,7 +197,8 @@ func (g *gather) read(r *mvcc.Reader) error {
 
 // take stores v as the result of the single-key lookup i.
 func (g *gather) take(i int, v *mvcc.Version) error {
-	if g.lookups[i].cut = v.Cut; v.Tombstone {
+	g.lookups[i].cut = v.Cut
+	if v.Tombstone {
 		return nil
 	}
 	x, err := decodeKeyValue(g.lookups[i].Key, v.Timestamp, v.Value)
@@ -223,14 +226,17 @@ func (g *gather) scan(r *mvcc.Reader, i int, left *gatherBudget) error {
 	args.Keys = max(left.keys, 0) + 1
 	err := pages(r, args, func(x kv.KeyValue) error {
 		left.keys--
-		if left.bytes -= len(x.Key) + len(x.Value); left.keys < 0 || left.bytes < 0 {
+		left.bytes -= len(x.Key) + len(x.Value)
+		if left.keys < 0 || left.bytes < 0 {
 			return errEnough
 		}
 		g.found[i] = append(g.found[i], x)
 		return r.Keep(gatherBytesMax - left.bytes)
 	})
 	if err == errEnough { // over budget: skip this lookup, but still count its keys, which bounds later scans
-		w.skipped, g.found[i], left.bytes = true, nil, before
+		w.skipped = true
+		g.found[i] = nil
+		left.bytes = before
 		return nil
 	}
 	return err

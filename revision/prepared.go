@@ -43,8 +43,13 @@ func Prepare(q *kv.Revised, view mvcc.Newest) *Prepared {
 
 func (p *Prepared) read(view mvcc.Newest) {
 	r, ok := p.gather.ExecuteAtHand(nil, view)
-	p.view, p.cached = view, ok && r.Err == nil // the usual read-ahead reports an error to the node
-	p.gather.evaluated = p.cached && p.evaluate()
+	p.view = view
+	p.cached = ok && r.Err == nil // the usual read-ahead reports an error to the node
+	evaluated := false
+	if p.cached {
+		evaluated = p.evaluate()
+	}
+	p.gather.evaluated = evaluated
 }
 
 // noHistory has no changes, and is never modified.
@@ -73,7 +78,8 @@ func usesLease(o kv.Operation) bool { return o.Transaction != nil || o.Put != ni
 // number completes the result of Prepared.evaluate with a revision.
 func (x *transaction) number(r kv.Revision) kv.TransactionResult {
 	c, reply := &x.entry.changes[0], x.entry.room.reply
-	c.ModRevision, x.entry.oldest = r, r-1
+	c.ModRevision = r
+	x.entry.oldest = r - 1
 	return kv.TransactionResult{Succeeded: reply.answer.Succeeded, Results: reply.results[:]}
 }
 

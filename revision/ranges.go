@@ -43,7 +43,8 @@ func (x *rangeLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 			return view.Failed(compacted(x.at, oldest))
 		}
 		x.growth = growth{}
-		x.at, x.newest = oldest, max(x.newest, oldest) // compacted since the request arrived; read the oldest revision left
+		x.at = oldest
+		x.newest = max(x.newest, oldest) // compacted since the request arrived; read the oldest revision left
 	}
 	result, err := x.read(r)
 	if err != nil {
@@ -141,7 +142,8 @@ func (x *rangeLook) single(v *mvcc.Version, ok bool) (kv.Result, error) {
 // page reads one page in key order.
 func (x *rangeLook) page(r *mvcc.Reader, span kv.Span) (res kv.Result, err error) {
 	args := scanOf(span, kv.Timestamp(x.at), x.q.KeysOnly)
-	args.Reverse, args.Bytes = x.q.Descending, x.q.Bytes
+	args.Reverse = x.q.Descending
+	args.Bytes = x.q.Bytes
 	args.Fill = true // callers take an empty page for an empty range, and More for another key
 	if n := x.q.Limit; n > 0 && n < kv.ScanPageKeysMax {
 		args.Keys = int(n)
@@ -167,7 +169,8 @@ func (x *rangeLook) page(r *mvcc.Reader, span kv.Span) (res kv.Result, err error
 		res.Count = int64(len(rows))
 		return res, nil
 	}
-	if res.More = full; !x.q.Uncounted {
+	res.More = full
+	if !x.q.Uncounted {
 		err = x.count(r, span, &res)
 	}
 	return res, err
@@ -191,7 +194,8 @@ func (x *rangeLook) count(r *mvcc.Reader, span kv.Span, res *kv.Result) error {
 	if err != nil {
 		return err
 	}
-	res.Count, res.More = n, res.Resume == nil && n > int64(len(res.Rows))
+	res.Count = n
+	res.More = res.Resume == nil && n > int64(len(res.Rows))
 	if last := len(res.Rows) - 1; last >= 0 && !x.q.Descending {
 		r.RememberCount(kv.Span{Start: res.Rows[last].Key.Next(), End: span.End}, at, n-int64(len(res.Rows)))
 	}

@@ -18,7 +18,8 @@ func (l *leader) admitQuery(id RequestID, q *kv.ReceiptQuery) {
 	switch w := q.Write; {
 	case len(r.outline) > 0:
 		t, _ := decodeOutline(r.outline) // validated when the receipt was loaded
-		a.Succeeded, a.Results = t.Succeeded, t.Results
+		a.Succeeded = t.Succeeded
+		a.Results = t.Results
 	case w.Transaction != nil: // the wait for its revision also ensures that the receipt is committed
 		l.reads.await(id, r.revision, &rebuild{t: w.Transaction, revision: r.revision})
 		return

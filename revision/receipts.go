@@ -55,7 +55,8 @@ func (s *receipts) begin(stored map[kv.NodeID]*writer) {
 		return
 	}
 	p, h := s.leader.partition, &s.leader.history
-	s.writers, s.swept = stored, p.sink.Now()
+	s.writers = stored
+	s.swept = p.sink.Now()
 	for _, w := range stored { // the order does not matter
 		w.used = s.swept
 		for _, x := range w.slots {
@@ -116,13 +117,15 @@ func (s *receipts) record(e *entry) {
 		return
 	}
 	_, x := s.use(e.id)
-	x.closed, x.receipt = e.id.Seq, receipt{seq: e.id.Seq, revision: s.leader.history.proposed}
+	x.closed = e.id.Seq
+	x.receipt = receipt{seq: e.id.Seq, revision: s.leader.history.proposed}
 	switch a := e.answer; {
 	case len(a.Leases) > 0:
 		x.receipt.lease = a.Leases[0].ID
 	case e.oldest != 0:
 		var ok bool
-		if x.receipt.outline, ok = appendOutline(x.room[:0], a.Succeeded, a.Results); !ok {
+		x.receipt.outline, ok = appendOutline(x.room[:0], a.Succeeded, a.Results)
+		if !ok {
 			x.receipt.oldest = e.oldest
 			s.leader.partition.pin(e.oldest)
 		}
@@ -170,7 +173,8 @@ func (s *receipts) discard(n kv.NodeID, w *writer) {
 	var rows []command.Row
 	for _, i := range slices.Sorted(maps.Keys(w.slots)) {
 		x := w.slots[i]
-		w.closed, w.discarded = max(w.closed, x.closed), max(w.discarded, x.receipt.seq)
+		w.closed = max(w.closed, x.closed)
+		w.discarded = max(w.discarded, x.receipt.seq)
 		if x.receipt.seq != 0 {
 			rows = append(rows, command.Row{Key: appendSlotKey(nil, keyspace, n, i)})
 		}
@@ -184,7 +188,8 @@ func (s *receipts) discard(n kv.NodeID, w *writer) {
 
 func (l *leader) otherTerm(id kv.WriteID) *kv.Error {
 	e := kv.Errorf(kv.StaleTerm, "the write is for term %d, but this node leads partition %d in term %d", id.Term, l.partition.id, l.term)
-	e.Partition, e.Term = l.partition.id, l.term
+	e.Partition = l.partition.id
+	e.Term = l.term
 	return e
 }
 

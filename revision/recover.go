@@ -16,7 +16,8 @@ func Jump(b *mvcc.Batch, s *mvcc.ReplicaState, to kv.Revision) error {
 	if _, importing, err := b.Row(rowKey(k, rowImport)); err != nil || importing {
 		return err // an import sets its own revisions
 	}
-	s.GC, s.Horizon = thresholdOf(to), thresholdOf(to)
+	s.GC = thresholdOf(to)
+	s.Horizon = thresholdOf(to)
 	value := binary.BigEndian.AppendUint64(nil, uint64(to))
 	if err := b.PutRow(command.RevisionRow(k), value); err != nil {
 		return err

@@ -114,7 +114,8 @@ func (x *replicaLook) rows(r *mvcc.Reader, kind byte, visit func(id uint64, valu
 	prefix := rowKey(x.keyspace, kind)
 	return r.Rows(kv.Span{Start: prefix, End: kv.PrefixEnd(prefix)}, func(k kv.Key, v []byte) error {
 		id, value := codec.NewReader(k[len(prefix):]), codec.NewReader(v)
-		if visit(id.Uint64(), &value); id.Failed() || value.Failed() {
+		visit(id.Uint64(), &value)
+		if id.Failed() || value.Failed() {
 			return kv.Errorf(kv.Corruption, "row %x of a revisioned keyspace is damaged; replace this replica", []byte(k))
 		}
 		return nil

@@ -34,7 +34,8 @@ func attachedPrefix(k kv.KeyspaceID, id kv.LeaseID) kv.Key {
 
 // widen extends the range from x.first to x.last to include key.
 func (x *lease) widen(key string) {
-	if x.last = max(x.last, key); x.first == "" || key < x.first {
+	x.last = max(x.last, key)
+	if x.first == "" || key < x.first {
 		x.first = key
 	}
 }
@@ -58,7 +59,9 @@ func (s *leases) endsUnlisted(x *lease) bool {
 func (s *leases) revoke(x *lease, e *entry) {
 	l := s.leader
 	if s.endsUnlisted(x) {
-		e.revision, e.attached, e.admitted = l.history.proposed+1, attachedPrefix(l.desc.Keyspace, x.id), x.size
+		e.revision = l.history.proposed + 1
+		e.attached = attachedPrefix(l.desc.Keyspace, x.id)
+		e.admitted = x.size
 		e.unlisted = &kv.Span{Start: kv.Key(x.first), End: kv.Key(x.last).Next()}
 		s.unapplied = append(s.unapplied, x)
 		l.sequencer.admitted += x.size
@@ -76,9 +79,12 @@ func (s *leases) revoke(x *lease, e *entry) {
 func (s *leases) list(x *lease, e *entry) {
 	s.listed += x.size
 	keys := slices.Sorted(maps.Keys(x.keys))
-	for keys = s.deleteSome(x, e, keys); len(keys) > 0; keys = s.deleteSome(x, e, keys) {
+	keys = s.deleteSome(x, e, keys)
+	for len(keys) > 0 {
 		s.leader.sequencer.propose(&entry{leader: s.leader, revision: e.revision, changes: e.changes})
-		e.revision, e.changes = 0, nil
+		e.revision = 0
+		e.changes = nil
+		keys = s.deleteSome(x, e, keys)
 	}
 }
 
@@ -95,7 +101,8 @@ func (s *leases) deleteSome(x *lease, e *entry, keys []string) []string {
 			KeyValue: kv.KeyValue{Key: key, ModRevision: e.revision}, deleted: true,
 			previous: previous{value: &kv.KeyValue{Key: key, Lease: x.id}},
 		}
-		if bytes += c.bytesWritten(); bytes > entryBytesMax {
+		bytes += c.bytesWritten()
+		if bytes > entryBytesMax {
 			return keys[i:]
 		}
 		e.changes = append(e.changes, c)
@@ -152,7 +159,9 @@ func (s *sequencer) outdated() bool {
 	}
 	for i := range s.queue.Len() {
 		if x := *s.queue.At(i); x.state == ready && x.since < leases.unlisted {
-			x.state, x.since, x.gather = reading, leases.unlisted, nil
+			x.state = reading
+			x.since = leases.unlisted
+			x.gather = nil
 			s.readAhead(x)
 		}
 	}

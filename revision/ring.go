@@ -58,10 +58,13 @@ func (r *ring) add(revision kv.Revision, changes []change, unlisted *kv.Span, by
 // push is like add, but does not copy the changes.
 func (r *ring) push(x ringEntry, bytesMax int) {
 	r.entries.Push(x)
-	r.bytes, r.items = r.bytes+x.bytes, r.items+x.items()
+	r.bytes += x.bytes
+	r.items += x.items()
 	for (r.bytes > bytesMax || r.items > ringItemsMax) && r.entries.Len() > 1 {
 		x, _ := r.entries.Pop()
-		r.from, r.bytes, r.items = x.revision, r.bytes-x.bytes, r.items-x.items()
+		r.from = x.revision
+		r.bytes -= x.bytes
+		r.items -= x.items()
 	}
 }
 
@@ -100,11 +103,13 @@ func copyChanges(changes []change) (copies []change, bytes int) {
 		copies, previous = make([]change, len(changes)), make([]kv.KeyValue, len(changes))
 	}
 	for i, c := range changes {
-		c.Key, c.Value = own(c.Key), own(c.Value)
+		c.Key = own(c.Key)
+		c.Value = own(c.Value)
 		if c.previous.value != nil {
 			before := &previous[i]
 			*before = *c.previous.value
-			before.Key, before.Value = c.Key, own(before.Value)
+			before.Key = c.Key
+			before.Value = own(before.Value)
 			c.previous.value = before
 		}
 		copies[i] = c
@@ -139,7 +144,8 @@ func (r *ring) page(q *kv.Changes, seen, newest kv.Revision) page {
 		absent := e.span != nil && e.span.Overlaps(span)
 		switch {
 		case before > 0 && (left < 0 || absent):
-			p.changes, p.upTo = p.changes[:before], e.revision-1
+			p.changes = p.changes[:before]
+			p.upTo = e.revision - 1
 			return p
 		case absent:
 			omitted := e.span.Clamp(span)

@@ -42,7 +42,10 @@ type transaction struct {
 }
 
 func (x *transaction) init(q *kv.Revised) {
-	x.id, x.scope, x.t, x.size = q.ID, q.Scope, q.Transaction, q.Transaction.WriteBytes()
+	x.id = q.ID
+	x.scope = q.Scope
+	x.t = q.Transaction
+	x.size = q.Transaction.WriteBytes()
 	x.entry.room.reply = &responseRoom{}
 }
 
@@ -83,13 +86,18 @@ func (s *sequencer) admit(id RequestID, q *kv.Revised, prepared *Prepared) {
 		l.partition.sink.Reply(id, nil, l.overloaded("bytes of transactions that are not applied", most))
 		return
 	}
-	x.in, x.since = s, l.history.applied
+	x.in = s
+	x.since = l.history.applied
 	s.admitted += x.size
 	l.requests.Add(&x.ticket, id, x)
 	s.queue.Push(x)
-	if prepared != nil && prepared.complete(l.feed.previous) {
-		x.gather, x.state = &prepared.gather, ready
-		return
+	if prepared != nil {
+		complete := prepared.complete(l.feed.previous)
+		if complete {
+			x.gather = &prepared.gather
+			x.state = ready
+			return
+		}
 	}
 	s.readAhead(x)
 }
@@ -115,7 +123,8 @@ func writes(t *kv.Transaction) bool {
 
 // read stores the result of the read-ahead.
 func (x *transaction) read(r *view.Result) {
-	if x.err = r.Err; r.Err == nil {
+	x.err = r.Err
+	if r.Err == nil {
 		x.gather = r.Found.(*gather)
 	}
 	if x.state == reading {
@@ -126,9 +135,18 @@ func (x *transaction) read(r *view.Result) {
 // run decides the queued transactions in order, as far as their read-ahead has finished. It then
 // trims the history, and sends the deferred replies that are due.
 func (s *sequencer) run() {
-	for open := s.advanceLarge(); open && s.queue.Len() > 0 && (*s.queue.At(0)).state != reading && !s.paused() && !s.outdated(); {
+	open := s.advanceLarge()
+	for open && s.queue.Len() > 0 && (*s.queue.At(0)).state != reading && !s.paused() {
+		outdated := s.outdated()
+		if outdated {
+			break
+		}
 		x := *s.queue.At(0)
-		if x.state != ready || s.decide(x) {
+		done := x.state != ready
+		if !done {
+			done = s.decide(x)
+		}
+		if done {
 			s.queue.Pop()
 			continue
 		}
@@ -136,7 +154,8 @@ func (s *sequencer) run() {
 			break
 		}
 		s.queue.Pop()
-		x.gather, s.large = nil, &largeWrite{of: x}
+		x.gather = nil
+		s.large = &largeWrite{of: x}
 		open = s.advanceLarge()
 	}
 	upTo := s.leader.history.applied
@@ -156,7 +175,8 @@ func (s *sequencer) run() {
 // decide evaluates a transaction and proposes its changes. It returns false, and has no effect, if
 // the transaction needs more rows than were read ahead.
 func (s *sequencer) decide(x *transaction) bool {
-	if s.refuse(x) {
+	refused := s.refuse(x)
+	if refused {
 		return true
 	}
 	h := &s.leader.history
@@ -175,9 +195,11 @@ func (s *sequencer) decide(x *transaction) bool {
 
 // evaluate runs e on the transaction, and leaves the changes in its entry.
 func (x *transaction) evaluate(e *evaluation) (kv.TransactionResult, *kv.Error) {
-	e.changes, e.results = x.entry.room.changes[:0], x.entry.room.reply.results[:0]
+	e.changes = x.entry.room.changes[:0]
+	e.results = x.entry.room.reply.results[:0]
 	done, err := e.transaction(x.t)
-	x.entry.oldest, x.entry.changes = e.oldest, e.changes
+	x.entry.oldest = e.oldest
+	x.entry.changes = e.changes
 	return done, err
 }
 
@@ -207,7 +229,9 @@ func (s *sequencer) readable() readable {
 func (s *sequencer) conclude(x *transaction, done kv.TransactionResult, err *kv.Error, changed bool) bool {
 	x.gather = nil // the history keeps x in memory
 	e, a := &x.entry, &x.entry.room.reply.answer
-	a.Revision, a.Succeeded, a.Results = s.leader.history.proposed, done.Succeeded, done.Results
+	a.Revision = s.leader.history.proposed
+	a.Succeeded = done.Succeeded
+	a.Results = done.Results
 	if err != nil || !changed {
 		x.state = unchanged
 		s.admitted -= x.size
@@ -216,8 +240,14 @@ func (s *sequencer) conclude(x *transaction, done kv.TransactionResult, err *kv.
 	}
 	a.Revision++
 	x.state = proposed
-	e.leader, e.id, e.revision, e.ticket, e.answer, e.admitted = s.leader, x.id, a.Revision, &x.ticket, a, x.size
-	e.versions, e.rows = e.room.versions[:0], e.room.rows[:0]
+	e.leader = s.leader
+	e.id = x.id
+	e.revision = a.Revision
+	e.ticket = &x.ticket
+	e.answer = a
+	e.admitted = x.size
+	e.versions = e.room.versions[:0]
+	e.rows = e.room.rows[:0]
 	s.propose(e)
 	return true
 }
@@ -239,7 +269,8 @@ func (s *sequencer) propose(e *entry) {
 	for i := range e.changes {
 		c := &e.changes[i]
 		h.add(c)
-		e.versions, head = append(e.versions, version(head, c)), nil
+		e.versions = append(e.versions, version(head, c))
+		head = nil
 		e.rows = s.leader.leases.changed(e.rows, c)
 	}
 	s.leader.receipts.record(e)

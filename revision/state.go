@@ -81,7 +81,8 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		case rowEndpoint:
 			found.endpoints = append(found.endpoints, kv.Endpoint{Node: kv.NodeID(id.Uint64()), URL: string(value.Rest())})
 		case rowImport:
-			found.importing, found.importID = true, value.Uint64()
+			found.importing = true
+			found.importID = value.Uint64()
 		case rowReceipt:
 			x := writerOf(found.writers, kv.NodeID(id.Uint64())).slot(uint16(id.Uvarint()))
 			x.receipt = readReceipt(&value)
@@ -157,6 +158,8 @@ func (x *stateLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	case !ok:
 		return view.Failed(replicaRemoved(t.Partition))
 	}
-	x.answer.State.Keys, x.answer.State.Live, x.answer.State.Bytes = s.Counters.Keys, s.Counters.Bytes, s.Counters.Bytes
+	x.answer.State.Keys = s.Counters.Keys
+	x.answer.State.Live = s.Counters.Bytes
+	x.answer.State.Bytes = s.Counters.Bytes
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: x.answer}}
 }

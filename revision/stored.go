@@ -92,7 +92,8 @@ func receiptRow(room []byte, k kv.KeyspaceID, n kv.NodeID, slot uint16, r receip
 
 func readReceipt(value *codec.Reader) receipt {
 	r := receipt{seq: value.Uint64(), revision: kv.Revision(value.Uvarint()), lease: kv.LeaseID(value.Uvarint())}
-	r.oldest, r.outline = kv.Revision(value.Uvarint()), slices.Clone(value.Rest())
+	r.oldest = kv.Revision(value.Uvarint())
+	r.outline = slices.Clone(value.Rest())
 	if _, ok := decodeOutline(r.outline); !ok && len(r.outline) > 0 {
 		value.Fail("a receipt has a malformed outline")
 	}

@@ -84,7 +84,8 @@ func (t *Tail) Add(index kv.LogIndex, data []byte) bool {
 			t.link(&changes[n])
 		}
 		x := ringEntry{revision: revision, changes: changes[:n]}
-		if changes = changes[n:]; len(changes) == 0 {
+		changes = changes[n:]
+		if len(changes) == 0 {
 			x.bytes = e.bytes // the entry stays in memory as long as its last revision
 		}
 		t.ring.push(x, t.bytesMax)
@@ -110,11 +111,13 @@ var errNotListed = kv.Errorf(kv.Internal, "the entry does not list its changes, 
 // decodeChanges returns the changes of a log entry. It returns false if they take more than bytesMax,
 // if the entry may have changes that it does not list, or if it is corrupt, which the applier reports.
 func decodeChanges(data []byte, bytesMax int) (changes []change, ok bool) {
-	if bytesMax -= len(data); bytesMax < 0 {
+	bytesMax -= len(data)
+	if bytesMax < 0 {
 		return nil, false
 	}
 	err := command.Each(data, func(c *command.Command) *kv.Error {
-		if bytesMax -= len(c.Versions) * kv.ChangeOverheadBytes; bytesMax < 0 || c.Kind != command.KindRevise {
+		bytesMax -= len(c.Versions) * kv.ChangeOverheadBytes
+		if bytesMax < 0 || c.Kind != command.KindRevise {
 			return errNotListed
 		}
 		for _, v := range c.Versions {
@@ -196,8 +199,10 @@ func (x *tailLook) complete(t *view.Task, gc kv.Timestamp, get func(kv.Key, kv.T
 			}
 		}
 		whole = c.Previous != notRead
-		if left -= changeBytes(x.q, c); left < 0 || !whole {
-			p.changes, p.upTo = p.changes[:first], c.ModRevision-1
+		left -= changeBytes(x.q, c)
+		if left < 0 || !whole {
+			p.changes = p.changes[:first]
+			p.upTo = c.ModRevision - 1
 		}
 	}
 	var compacted kv.Revision
