@@ -62,7 +62,8 @@ func (a *Adder) Add(ctx context.Context, additions ...Addition) (Commit, error) 
 	}
 	call := &adderCall{ctx: ctx, client: *a.client.bind(ctx), additions: additions, done: make(chan struct{})}
 	a.mu.Lock()
-	if a.queue = append(a.queue, call); !a.running {
+	a.queue = append(a.queue, call)
+	if !a.running {
 		a.running = true
 		go a.run()
 	}
@@ -79,7 +80,8 @@ func (a *Adder) Add(ctx context.Context, additions ...Addition) (Commit, error) 
 }
 
 func (c *adderCall) finish(commit Commit, err error) {
-	c.commit, c.err = commit, err
+	c.commit = commit
+	c.err = err
 	close(c.done)
 }
 
@@ -103,7 +105,8 @@ func (a *Adder) run() {
 			return
 		}
 		// If a commit failed and it is not known which call caused that, try the first half alone.
-		if again = a.commit(calls, net); len(again) == len(calls) {
+		again = a.commit(calls, net)
+		if len(again) == len(calls) {
 			limit = max(len(calls)/2, 1)
 		} else {
 			limit = adderCallsMax
@@ -119,11 +122,16 @@ func (a *Adder) take(again []*adderCall, limit int) ([]*adderCall, *netAdditions
 	a.queue = slices.Insert(a.queue, 0, again...)
 	a.dropEnded()
 	net, n := &netAdditions{}, 0
-	for n < min(len(a.queue), limit) && a.queue[n].client.shared == a.queue[0].client.shared && net.combine(a.queue[n].additions) {
+	for n < min(len(a.queue), limit) && a.queue[n].client.shared == a.queue[0].client.shared {
+		combined := net.combine(a.queue[n].additions)
+		if !combined {
+			break
+		}
 		n++
 	}
 	calls := slices.Clone(a.queue[:n])
-	a.queue, a.running = slices.Delete(a.queue, 0, n), n > 0
+	a.queue = slices.Delete(a.queue, 0, n)
+	a.running = n > 0
 	return calls, net
 }
 
@@ -225,7 +233,8 @@ func (a *Adder) settle(calls []*adderCall, done Commit, unknown *AmbiguousError)
 		case outcome == Aborted:
 			return calls
 		case outcome == Committed:
-			done.Timestamp, err = at, nil
+			done.Timestamp = at
+			err = nil
 		case interrupted:
 			continue
 		}

@@ -49,7 +49,8 @@ func (n *netAdditions) combine(additions []Addition) bool {
 	additions = slices.Clone(additions)
 	for i, x := range additions {
 		if j, ok := n.byKey[string(x.Key)]; ok {
-			if additions[i], ok = n.list[j].then(x); !ok {
+			additions[i], ok = n.list[j].then(x)
+			if !ok {
 				return false
 			}
 		}
@@ -61,7 +62,8 @@ func (n *netAdditions) combine(additions []Addition) bool {
 		if j, ok := n.byKey[string(x.Key)]; ok {
 			n.list[j] = x
 		} else {
-			n.byKey[string(x.Key)], n.list = len(n.list), append(n.list, x)
+			n.byKey[string(x.Key)] = len(n.list)
+			n.list = append(n.list, x)
 		}
 	}
 	return true

@@ -22,7 +22,8 @@ func (t *Tx) Again(ctx context.Context) (*Tx, error) {
 	case t.run.over:
 		return nil, ErrTxDone
 	}
-	if t.close() {
+	wasOpen := t.close()
+	if wasOpen {
 		t.view.close()
 		_, _ = t.run.end(ctx, t.attempt, Commit{ID: t.ID()}, errRolledBack) // only to notify the hooks
 	}

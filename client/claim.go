@@ -50,7 +50,8 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key) Timestam
 	began := time.Now()
 	if c.all != nil {
 		at, err := v.protect(ctx)
-		if c.protected = err == nil; c.protected {
+		c.protected = err == nil
+		if c.protected {
 			v.noteClaimed(nil, began)
 			return at
 		}
@@ -80,7 +81,8 @@ func (v *view) noteClaimed(keys []kv.Key, began time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	c := &v.claims
-	c.taken, c.takenAt = append(c.taken, keys[:min(len(keys), claimKeysMax-len(c.taken))]...), time.Now()
+	c.taken = append(c.taken, keys[:min(len(keys), claimKeysMax-len(c.taken))]...)
+	c.takenAt = time.Now()
 	c.working = c.working.Add(c.takenAt.Sub(began))
 }
 
@@ -89,7 +91,8 @@ func (v *view) noteClaimed(keys []kv.Key, began time.Time) {
 func (v *view) takeClaimed() (keys []kv.Key, since, worked time.Duration) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	keys, v.claims.taken = v.claims.taken, nil
+	keys = v.claims.taken
+	v.claims.taken = nil
 	return keys, time.Since(v.claims.takenAt), time.Since(v.claims.working)
 }
 
@@ -100,7 +103,8 @@ func (a *attempt) commitClaims(plan *kv.Commit) time.Duration {
 	a.client.hot.forget(slices.DeleteFunc(keys, func(k kv.Key) bool { return writesKey(plan, k) }))
 	if all := a.unreleased; all != nil {
 		p := protectionOf(plan)
-		if p.For = all.For; reflect.DeepEqual(p, *all) {
+		p.For = all.For
+		if reflect.DeepEqual(p, *all) {
 			a.unreleased = nil
 		}
 	}

@@ -28,7 +28,9 @@ func init() {
 func (delegate) Resume(tx *Tx, at Timestamp, age kv.Age, lost int) {
 	tx.view.found(at)
 	if !age.IsZero() && tx.number == 1 {
-		tx.run.age, tx.view.claims.age, tx.run.losses.count = age, age, lost
+		tx.run.age = age
+		tx.view.claims.age = age
+		tx.run.losses.count = lost
 		tx.view.claims.protected = at != 0 && lost >= 2 // by ClaimReads
 	}
 }

@@ -73,7 +73,8 @@ func (d delegate) turnOf(c nodeonly.Contender) *lockWaiter {
 	t := &lockWaiter{shared: d.shared, prefix: g.locks()}
 	name := leaseName(c.Lease)
 	if c.Member != "" {
-		t.prefix, name = g.elections(), name+"-"+url.PathEscape(c.Member)
+		t.prefix = g.elections()
+		name = name + "-" + url.PathEscape(c.Member)
 	}
 	t.key = t.prefix + name
 	return t
@@ -130,7 +131,8 @@ func (d delegate) Acquire(ctx, waiting context.Context, c nodeonly.Contender, st
 		case waiting.Err() == nil:
 			poll, cancel := context.WithCancel(waiting)
 			timer := time.AfterFunc(recheckEvery, cancel)
-			if err = t.waitFor(poll, space, a.Results[0].Rows[0].Key, a.Revision); poll.Err() != nil {
+			err = t.waitFor(poll, space, a.Results[0].Rows[0].Key, a.Revision)
+			if poll.Err() != nil {
 				err = nil
 			}
 			timer.Stop()
@@ -139,7 +141,8 @@ func (d delegate) Acquire(ctx, waiting context.Context, c nodeonly.Contender, st
 			return 0, nil
 		default:
 			var left bool
-			if left, err = t.withdraw(ctx, &a.Results[0].Rows[0]); left {
+			left, err = t.withdraw(ctx, &a.Results[0].Rows[0])
+			if left {
 				return 0, nil
 			}
 		}

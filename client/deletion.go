@@ -41,7 +41,9 @@ func (c *Client) DeleteInBatches(ctx context.Context, r Range, progress func(del
 		if err != nil || b.keys == 0 {
 			return deleted, err
 		}
-		deleted, r.Start, more = deleted+b.keys, b.last.Next(), b.full()
+		deleted += b.keys
+		r.Start = b.last.Next()
+		more = b.full()
 		if progress != nil {
 			progress(deleted, r.clone())
 		}
@@ -64,7 +66,8 @@ func deleteBatch(ctx context.Context, tx *Tx, r Range) (d deletion, _ error) {
 			return d, err
 		}
 		tx.Delete(p.Key)
-		if d = (deletion{d.keys + 1, d.bytes + int64(len(p.Key)), p.Key}); d.full() {
+		d = (deletion{d.keys + 1, d.bytes + int64(len(p.Key)), p.Key})
+		if d.full() {
 			break
 		}
 	}

@@ -64,7 +64,8 @@ func (a *attempt) expire(ctx context.Context) *kv.Error {
 		}
 		expires = expires || slices.ContainsFunc(s.writes.in(Range{}, false), func(b *buffered) bool { return b.life != lifetime{} })
 	}
-	if a.expiring.any = expires; !expires {
+	a.expiring.any = expires
+	if !expires {
 		return nil
 	}
 	index, err := a.client.expiryKeyspace(ctx)
@@ -177,7 +178,11 @@ func (s *shared) expiryKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
 		}
 		_, err = s.router.Admin(ctx, "", q)
 		switch {
-		case err == nil || err.Kind == kv.Exists && s.router.Wait(ctx, s.router.Jitter(failures)):
+		case err == nil:
+		case err.Kind == kv.Exists:
+			if !s.router.Wait(ctx, s.router.Jitter(failures)) {
+				return ks, err
+			}
 		case err.Kind == kv.Invalid: // the core's leader runs an older release
 			return ks, kv.Errorf(kv.Unavailable, "expiring keys need version %d of the cluster: upgrade all nodes first", kv.VersionRevisioned)
 		default:

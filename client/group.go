@@ -83,7 +83,8 @@ func (g *Group) Join(ctx context.Context, m Member, ttl time.Duration) (*Members
 		lease.release()
 		return nil, typed(err)
 	}
-	m.Epoch, m.Data = uint64(epoch), slices.Clone(m.Data)
+	m.Epoch = uint64(epoch)
+	m.Data = slices.Clone(m.Data)
 	return &Membership{member: m, group: g, lease: lease, electing: make(chan struct{}, 1)}, nil
 }
 
@@ -260,7 +261,8 @@ func (g *Group) read(ctx context.Context) (*groupState, *kv.Error) {
 		for i := range a.Result.Rows {
 			s.put(&a.Result.Rows[i])
 		}
-		if from = bytes.Clone(a.Result.Resume); len(from) == 0 {
+		from = bytes.Clone(a.Result.Resume)
+		if len(from) == 0 {
 			return s, nil
 		}
 	}
@@ -278,7 +280,8 @@ const (
 func (s *shared) changes(ctx context.Context, space kv.Keyspace, keys kv.Keys, after kv.Revision) (a *kv.RevisedAnswer, ok bool, err *kv.Error) {
 	same := true
 	a, err = s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
-		if same = ks.ID == space.ID; !same {
+		same = ks.ID == space.ID
+		if !same {
 			return &kv.Revised{State: &kv.StateQuery{}}
 		}
 		return &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after, Wait: changesWait, Bytes: changesBytes}}

@@ -68,7 +68,10 @@ func (c *Client) ownKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
 // recreated reports whether a call failed with NotFound because its keyspace was dropped and
 // created again. If so, the call can be retried.
 func (c *Client) recreated(ctx context.Context, was kv.Keyspace, err *kv.Error) bool {
-	if err == nil || err.Kind != kv.NotFound || c.pin.name == c.keyspace || c.router.Refresh(ctx, c.keyspace) != nil {
+	if err == nil || err.Kind != kv.NotFound || c.pin.name == c.keyspace {
+		return false
+	}
+	if err := c.router.Refresh(ctx, c.keyspace); err != nil {
 		return false
 	}
 	now, bad := c.router.Keyspace(ctx, c.keyspace)
@@ -96,7 +99,8 @@ func following[T any](ctx context.Context, c *Client, opts []ScanOption, all ite
 				all(yield)
 				return
 			}
-			if fresh = false; !yield(x, err) {
+			fresh = false
+			if !yield(x, err) {
 				return
 			}
 		}

@@ -28,8 +28,10 @@ func (g *Group) WatchLeader(ctx context.Context) iter.Seq2[*Member, error] {
 	return func(yield func(*Member, error) bool) {
 		s, err := g.readLeader(ctx)
 		for changed := true; err == nil; {
-			if changed && !yield(s.member(), nil) {
-				return
+			if changed {
+				if !yield(s.member(), nil) {
+					return
+				}
 			}
 			before := s.leader
 			if err = g.awaitLeaderChange(ctx, s); err == nil {
@@ -63,13 +65,15 @@ func (g *Group) readLeader(ctx context.Context) (s leaderState, err *kv.Error) {
 		return s, err
 	}
 	a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
-		s.space, s.keys = ks, []kv.Keys{withPrefix(ks, g.elections())}
+		s.space = ks
+		s.keys = []kv.Keys{withPrefix(ks, g.elections())}
 		return &kv.Revised{Range: &kv.Range{Keys: s.keys[0], Sort: kv.SortCreateRevision, Limit: 1, Uncounted: true}}
 	})
 	if err != nil {
 		return s, err
 	}
-	if s.revision = a.Revision; len(a.Result.Rows) == 0 {
+	s.revision = a.Revision
+	if len(a.Result.Rows) == 0 {
 		return s, nil
 	}
 	first := &a.Result.Rows[0]

@@ -85,7 +85,8 @@ func (s *shared) keep(a *kv.RevisedAnswer, sent time.Time) (*Lease, *kv.Error) {
 	}
 	l := &Lease{id: state.ID, shared: s, marking: make(chan struct{}, 1)}
 	ctx, end := context.WithCancelCause(context.Background())
-	l.ctx, l.end = leaseContext{ctx, l}, end
+	l.ctx = leaseContext{ctx, l}
+	l.end = end
 	s.leases.add(s, l, state.TTL, sent)
 	return l, nil
 }

@@ -18,7 +18,8 @@ func (l *Lease) RenewEvery(interval time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sooner := t.ttl/3 - min(max(interval, t.ttl/20), t.ttl/3)
-	t.due, t.sooner = t.due.Add(t.sooner-sooner), sooner
+	t.due = t.due.Add(t.sooner - sooner)
+	t.sooner = sooner
 	s.poke()
 }
 

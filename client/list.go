@@ -33,7 +33,9 @@ func StartAfter(key []byte) ScanOption {
 // last element.
 func (c *Client) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
 	c = c.bind(ctx)
-	prefix, delimiter, opts = slices.Clone(prefix), slices.Clone(delimiter), slices.Clone(opts)
+	prefix = slices.Clone(prefix)
+	delimiter = slices.Clone(delimiter)
+	opts = slices.Clone(opts)
 	return following(ctx, c, opts, func(yield func(Entry, error) bool) {
 		settings := scanSettingsOf(opts)
 		s, err := c.snapshotFor(ctx, &settings)
@@ -48,7 +50,9 @@ func (c *Client) List(ctx context.Context, prefix, delimiter []byte, opts ...Sca
 
 // List is like Client.List, at the snapshot's timestamp.
 func (s *Snapshot) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
-	prefix, delimiter, opts = slices.Clone(prefix), slices.Clone(delimiter), slices.Clone(opts)
+	prefix = slices.Clone(prefix)
+	delimiter = slices.Clone(delimiter)
+	opts = slices.Clone(opts)
 	return func(yield func(Entry, error) bool) {
 		s.list(ctx, &listing{prefix: prefix, delimiter: delimiter, settings: scanSettingsOf(opts), yield: yield})
 	}
@@ -58,7 +62,8 @@ func (s *Snapshot) list(ctx context.Context, l *listing) {
 	var failure error
 	ctx, call := s.hooks.begin(ctx, CallInfo{Method: "list", Keyspace: s.keyspace}, l.prefix)
 	defer call.end(&failure)
-	if failure = ErrTxDone; !s.closed.Load() {
+	failure = ErrTxDone
+	if !s.closed.Load() {
 		failure = l.run(ctx, s.merge)
 	}
 	if failure != nil {
@@ -76,13 +81,16 @@ func (s *Snapshot) merge(ctx context.Context, r Range, settings *scanSettings) (
 // with Scan, the part of the range that was iterated counts as read. That includes the keys that were
 // skipped below a prefix, so a change to one of them is a conflict.
 func (t *Tx) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
-	prefix, delimiter, opts = slices.Clone(prefix), slices.Clone(delimiter), slices.Clone(opts)
+	prefix = slices.Clone(prefix)
+	delimiter = slices.Clone(delimiter)
+	opts = slices.Clone(opts)
 	return func(yield func(Entry, error) bool) {
 		var failure error
 		ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "list", Keyspace: t.space.name, Within: t.within}, prefix)
 		defer call.end(&failure)
 		l := listing{prefix: prefix, delimiter: delimiter, settings: scanSettingsOf(opts), yield: yield}
-		if failure = l.run(ctx, t.merge); failure != nil {
+		failure = l.run(ctx, t.merge)
+		if failure != nil {
 			yield(Entry{}, failure)
 		}
 	}
@@ -111,7 +119,8 @@ type listing struct {
 
 func (l *listing) run(ctx context.Context, open func(context.Context, Range, *scanSettings) (*merge, error)) error {
 	after := l.settings.after
-	l.rest, l.settings.after = Prefix(l.prefix), nil
+	l.rest = Prefix(l.prefix)
+	l.settings.after = nil
 	switch {
 	case len(l.delimiter) == 0:
 		return typed(kv.Errorf(kv.Invalid, "the delimiter must not be empty: use Scan to list all keys with a prefix"))
@@ -157,12 +166,15 @@ func (l *listing) page(ctx context.Context, m *merge, limit int) error {
 			l.done = true
 		case !rangesContain([]Range{l.rest}, key):
 			waste += len(key) + len(value)
-		case !m.reach(key):
-			return ErrTxDone
 		default:
+			open := m.reach(key)
+			if !open {
+				return ErrTxDone
+			}
 			name, isPrefix := l.entryOf(key)
 			e := Entry{Pair: copies.pair(name, nil, 0), IsPrefix: true}
-			if waste = len(value); !isPrefix {
+			waste = len(value)
+			if !isPrefix {
 				e, waste = Entry{Pair: copies.pair(key, value, version)}, 0
 			}
 			l.pass(name, isPrefix)

@@ -28,7 +28,8 @@ type lockWaiter struct {
 // takeTurn creates the key prefix+name and waits until it is first in the queue, or until ctx or
 // the lease ends. name must never be reused.
 func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) (*lockWaiter, error) {
-	if !l.shared.leases.addWaiter() {
+	added := l.shared.leases.addWaiter()
+	if !added {
 		return nil, ErrClosed
 	}
 	defer l.shared.leases.removeWaiter()

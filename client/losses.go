@@ -25,7 +25,8 @@ type losses struct {
 func (l *losses) note(plan *kv.Commit, key kv.Key, worked time.Duration) {
 	l.count++
 	l.worked = worked
-	l.key, l.reads = slices.Clone(key), protectionOf(plan)
+	l.key = slices.Clone(key)
+	l.reads = protectionOf(plan)
 	// A further loss may mean that the claims were too short.
 	l.reads.For = min(max(2*worked, kv.ClaimTimeout)<<min(max(l.count-3, 0), 4), kv.ClaimTimeoutMax)
 }
@@ -65,7 +66,8 @@ func protectionOf(plan *kv.Commit) (p kv.Protection) {
 		}
 	}
 	const comparisonsMax = 1 << 20
-	if p.Spans = plan.Spans; len(p.Spans)*len(plan.Writes) <= comparisonsMax {
+	p.Spans = plan.Spans
+	if len(p.Spans)*len(plan.Writes) <= comparisonsMax {
 		for i := range plan.Writes {
 			if key := plan.Writes[i].Key; slices.ContainsFunc(p.Spans, func(s kv.Span) bool { return s.Contains(key) }) {
 				p.Writes = append(p.Writes, kv.Write{Kind: kv.WritePut, Key: key})

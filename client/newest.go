@@ -40,7 +40,10 @@ func (v *view) readNewest(ctx context.Context, ks kv.Keyspace, keys []kv.Key, cl
 		found, held, err = v.router.ReadNewest(ctx, keys, v.meter)
 	}
 	held.Since = max(held.Since, ks.Recreated) // a missing key says nothing about the keyspace's predecessor
-	return found, err == nil && v.join(keys, held, fixed), err
+	if err != nil {
+		return found, false, err
+	}
+	return found, v.join(keys, held, fixed), nil
 }
 
 // needsFixing reports whether the next read must also obtain an upper bound for the view's

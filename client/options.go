@@ -33,12 +33,22 @@ type settings struct {
 // its address, and authenticates as the user named in tls.crt. A client that uses a token needs
 // only ca.crt. The files are reloaded for each new connection, so they can be renewed while the
 // program runs.
-func WithCerts(dir string) Option { return func(s *settings) { s.tls, s.certs = nil, &dir } }
+func WithCerts(dir string) Option {
+	return func(s *settings) {
+		s.tls = nil
+		s.certs = &dir
+	}
+}
 
 // WithTLS encrypts all connections with the given configuration. Use it where WithCerts does not
 // fit, such as for keys that are not in files or for a proxy that terminates TLS. If both options
 // are given, the last one wins.
-func WithTLS(c *tls.Config) Option { return func(s *settings) { s.tls, s.certs = c, nil } }
+func WithTLS(c *tls.Config) Option {
+	return func(s *settings) {
+		s.tls = c
+		s.certs = nil
+	}
+}
 
 // dialer returns the TLS dialer that the options specify, or nil for plaintext connections.
 func (s *settings) dialer() (*certs.Dialer, *kv.Error) {
@@ -163,7 +173,8 @@ func WithTTL(d time.Duration) WriteOption {
 // A later write of the key replaces the binding, unless it has KeepTTL.
 func WithLease(l *Lease) WriteOption {
 	return func(s *writeSettings) {
-		if s.life.lease = l; l == nil {
+		s.life.lease = l
+		if l == nil {
 			s.bad = kv.Errorf(kv.Invalid, "WithLease was given a nil lease: create one with GrantLease")
 		}
 	}

@@ -26,7 +26,8 @@ func newOutage(all []nodeAnswer) *outage {
 	var newest time.Duration
 	for _, a := range all {
 		if age := a.mapAge(); a.topology != nil && (x.Topology == nil || age < newest) {
-			x.Topology, newest = a.topology, age
+			x.Topology = a.topology
+			newest = age
 		}
 		if s := a.last; s != nil && s.Stale && (x.last == nil || s.Age < x.last.Age) {
 			x.last = s
@@ -36,7 +37,8 @@ func newOutage(all []nodeAnswer) *outage {
 		}
 		if n := a.node; n != nil && x.answers[n.Info.ID] == nil { // a seed may be a second address of a known node
 			x.Nodes = append(x.Nodes, n)
-			x.answers[n.Info.ID], x.reached[n.Info.ID] = n, true
+			x.answers[n.Info.ID] = n
+			x.reached[n.Info.ID] = true
 			for _, p := range n.Peers {
 				x.reached[p.Node] = x.reached[p.Node] || p.Reached
 			}
@@ -165,13 +167,16 @@ func (x *outage) status() *kv.Status {
 	}
 	for _, n := range x.Topology.Nodes {
 		r := reported[n.ID]
-		r.Info, r.Leaders, r.LastHeard = n, leaders[n.ID], -1
+		r.Info = n
+		r.Leaders = leaders[n.ID]
+		r.LastHeard = -1
 		switch {
 		case r.Liveness == kv.NodeRemoved:
 		case n.Replaced:
 			r.Liveness = kv.NodeReplaced
 		case x.reached[n.ID]:
-			r.Liveness, r.LastHeard = kv.NodeLive, 0
+			r.Liveness = kv.NodeLive
+			r.LastHeard = 0
 		case r.Liveness != kv.NodeDead: // only the core's leader declares a node dead
 			r.Liveness = kv.NodeSuspected
 		}
@@ -242,16 +247,21 @@ func (x *outage) leader(d *kv.Descriptor) kv.NodeID {
 // topology returns the map of one keyspace, or of all keyspaces if the name is empty.
 func (x *outage) topology(keyspace string) *kv.Topology {
 	t := *x.Topology
-	t.Keyspaces, t.Partitions, t.CoreLeader, t.Stale = nil, nil, 0, true
+	t.Keyspaces = nil
+	t.Partitions = nil
+	t.CoreLeader = 0
+	t.Stale = true
 	wanted := map[kv.KeyspaceID]bool{}
 	for _, k := range x.Topology.Keyspaces {
 		if keyspace == "" || k.Name == keyspace {
-			t.Keyspaces, wanted[k.ID] = append(t.Keyspaces, k), true
+			t.Keyspaces = append(t.Keyspaces, k)
+			wanted[k.ID] = true
 		}
 	}
 	for _, p := range x.Topology.Partitions {
 		if keyspace == "" || wanted[p.Descriptor.Keyspace] {
-			p.Leader, p.Detail = x.leader(p.Descriptor), &kv.PartitionDetail{Trouble: x.trouble(p.Descriptor)}
+			p.Leader = x.leader(p.Descriptor)
+			p.Detail = &kv.PartitionDetail{Trouble: x.trouble(p.Descriptor)}
 			t.Partitions = append(t.Partitions, p)
 		}
 	}

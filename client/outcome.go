@@ -73,8 +73,11 @@ func parseToken(s string) (c commitRef, err *kv.Error) {
 	if b[0] == tokenBound {
 		c.cluster = r.Uvarint()
 	}
-	c.term, c.asOf, c.partition = kv.Term(r.Uvarint()), Timestamp(r.Uvarint()), kv.PartitionID(r.Uvarint())
-	c.keyspace, c.key = string(r.Bytes()), r.Rest()
+	c.term = kv.Term(r.Uvarint())
+	c.asOf = Timestamp(r.Uvarint())
+	c.partition = kv.PartitionID(r.Uvarint())
+	c.keyspace = string(r.Bytes())
+	c.key = r.Rest()
 	// Check the name too, so that a random idempotency key is rarely mistaken for a token.
 	if r.Failed() || !nameLike.MatchString(c.keyspace) {
 		return commitRef{}, bad
@@ -127,9 +130,11 @@ func (s *settled) add(id TxID, o Outcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ids == nil {
-		s.ids, s.outcomes = make([]TxID, settledMax), make([]Outcome, settledMax)
+		s.ids = make([]TxID, settledMax)
+		s.outcomes = make([]Outcome, settledMax)
 	}
-	s.ids[s.next], s.outcomes[s.next] = id, o
+	s.ids[s.next] = id
+	s.outcomes[s.next] = o
 	s.next = (s.next + 1) % settledMax
 }
 

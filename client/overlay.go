@@ -43,7 +43,8 @@ func addTo(key, base []byte, found bool, delta int64) ([]byte, *kv.Error) {
 	n := int64(0)
 	if found {
 		var bad error
-		if n, bad = strconv.ParseInt(string(base), 10, 64); bad != nil {
+		n, bad = strconv.ParseInt(string(base), 10, 64)
+		if bad != nil {
 			return nil, kv.Errorf(kv.Invalid, "key %q: cannot add to a value that is not a 64-bit decimal integer", key)
 		}
 	}
@@ -81,7 +82,8 @@ func (o *overlay) set(b *buffered) {
 		o.writes = btree.NewG(overlayDegree, func(a, b *buffered) bool { return bytes.Compare(a.key, b.key) < 0 })
 	}
 	o.bytes += len(b.key) + len(b.value)
-	if old, was := o.writes.ReplaceOrInsert(b); was {
+	old, was := o.writes.ReplaceOrInsert(b)
+	if was {
 		o.bytes -= len(old.key) + len(old.value)
 	}
 }

@@ -20,7 +20,8 @@ const ProtectionMax = kv.ClaimExtendedMax
 // needs a write grant for what it reads. Nodes before release 0.5.0 protect an attempt for only a second.
 func WithProtection(d time.Duration) TxOption {
 	return func(s *txSettings) {
-		s.protection, s.bad = d, nil
+		s.protection = d
+		s.bad = nil
 		if d <= 0 || d > ProtectionMax {
 			s.bad = kv.Errorf(kv.Invalid, "WithProtection needs a positive duration of at most %v, got %v; divide longer work into several transactions", ProtectionMax, d)
 		}
@@ -40,7 +41,8 @@ func (v *view) protect(ctx context.Context) (Timestamp, *kv.Error) {
 	granted := make(chan time.Time, 1)
 	extending, stop := context.WithCancel(context.Background())
 	v.mu.Lock()
-	if c.stopExtending(); v.closed {
+	c.stopExtending()
+	if v.closed {
 		stop()
 	}
 	c.stop = stop

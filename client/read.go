@@ -208,17 +208,23 @@ func (c *Client) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq
 		var copies arena
 		for first := true; ; first = false {
 			row, ok, err := s.Next()
-			if first && c.follow(ctx, &q, err) {
-				s.Close()
-				s = c.router.Scan(ctx, q)
-				row, ok, err = s.Next()
+			if first {
+				followed := c.follow(ctx, &q, err)
+				if followed {
+					s.Close()
+					s = c.router.Scan(ctx, q)
+					row, ok, err = s.Next()
+				}
 			}
 			if err != nil {
 				failure = typed(err)
 				yield(Pair{}, failure)
 				return
 			}
-			if !ok || !yield(copies.pair(q.Keyspace.UserKey(row.Key), row.Value, row.Version), nil) {
+			if !ok {
+				return
+			}
+			if !yield(copies.pair(q.Keyspace.UserKey(row.Key), row.Value, row.Version), nil) {
 				return
 			}
 		}
@@ -256,7 +262,8 @@ func (c *Client) Count(ctx context.Context, r Range, opts ...ScanOption) (_ int6
 		return 0, typed(err)
 	}
 	n, _, err := c.router.Count(ctx, q)
-	if c.follow(ctx, &q, err) {
+	followed := c.follow(ctx, &q, err)
+	if followed {
 		n, _, err = c.router.Count(ctx, q)
 	}
 	return n, typed(err)

@@ -66,7 +66,8 @@ func (r *readSet) noteSpan(s Range) {
 		r.spans = mergeRanges(r.spans)
 		r.merged = len(r.spans)
 		if r.merged > kv.CommitKeysMax {
-			r.spans, r.over = r.spans[:kv.CommitKeysMax], true
+			r.spans = r.spans[:kv.CommitKeysMax]
+			r.over = true
 		}
 	}
 }

@@ -166,7 +166,9 @@ func (t *leaseTerm) renewed(ttl time.Duration, sent, now time.Time) {
 	if until.Before(t.until) {
 		return
 	}
-	t.ttl, t.until, t.due = ttl, until, sent.Add(ttl/3-t.sooner)
+	t.ttl = ttl
+	t.until = until
+	t.due = sent.Add(ttl/3 - t.sooner)
 	t.refusal = nil
 	t.timer.Reset(until.Sub(now))
 }

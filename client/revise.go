@@ -23,7 +23,13 @@ func (s *shared) leaseKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
 			return ks, err
 		}
 		bad := s.createLeaseKeyspace(ctx)
-		if bad != nil && (bad.Kind != kv.Exists || !s.router.Wait(ctx, s.router.Jitter(failures))) {
+		if bad == nil {
+			continue
+		}
+		if bad.Kind != kv.Exists {
+			return ks, bad
+		}
+		if !s.router.Wait(ctx, s.router.Jitter(failures)) {
 			return ks, bad
 		}
 	}
@@ -54,7 +60,8 @@ func (s *shared) revise(ctx context.Context, attempt time.Duration, question fun
 		switch err.Kind {
 		case kv.Unavailable, kv.Timeout, kv.Ambiguous:
 		case kv.NotFound: // the keyspace was dropped, with all its leases
-			if s.router.Refresh(ctx, kv.KeyspaceLeases) != nil && ctx.Err() != nil {
+			refreshErr := s.router.Refresh(ctx, kv.KeyspaceLeases)
+			if refreshErr != nil && ctx.Err() != nil {
 				return nil, err
 			}
 		default:

@@ -83,7 +83,8 @@ func (c *Client) Snapshot(ctx context.Context, opts ...SnapshotOption) (*Snapsho
 		err = s.view.draw(ctx, c.keyspace)
 	}
 	if err != nil {
-		if s.end(); c.recreated(ctx, ks, err) {
+		s.end()
+		if c.recreated(ctx, ks, err) {
 			return c.Snapshot(ctx, opts...)
 		}
 		return nil, typed(err)
@@ -101,7 +102,8 @@ func (c *Client) snapshot(ctx context.Context, opts []SnapshotOption) (*Snapshot
 		return nil, err
 	}
 	v := newView(c, nil, at)
-	v.stale, v.opened = at != 0, router.Keyspaces(c.router)
+	v.stale = at != 0
+	v.opened = router.Keyspaces(c.router)
 	return &Snapshot{keyspace: c.keyspace, snapshotState: &snapshotState{hooks: &c.hooks, view: v, drawIn: ctx}}, nil
 }
 

@@ -43,7 +43,8 @@ func (t *lockWaiter) finish(ctx context.Context, stop func(cause error), release
 	var unverified error
 	t.finishing.Do(func() {
 		err := t.checkLocally()
-		if stop(nil); err == nil {
+		stop(nil)
+		if err == nil {
 			err = t.checkInCluster(ctx)
 		}
 		switch {

@@ -46,7 +46,8 @@ func (t *userToken) configure(c *router.Config) *kv.Error {
 	if c.Certs == nil {
 		return kv.Errorf(kv.Invalid, "a token is never sent over a plain connection: pass the directory with the cluster's ca.crt to --certs or client.WithCerts, or add certs=DIR to the target")
 	}
-	if c.PerCall = t; t.file == nil {
+	c.PerCall = t
+	if t.file == nil {
 		return wire.CheckToken(t.user, t.token)
 	}
 	if abs, err := filepath.Abs(*t.file); err == nil && *t.file != "" { // the working directory may change

@@ -54,7 +54,8 @@ func (c *Client) Renew(ctx context.Context, key []byte, ttl time.Duration) (_ Co
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "renew", Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
 	var s writeSettings
-	if WithTTL(ttl)(&s); s.bad != nil {
+	WithTTL(ttl)(&s)
+	if s.bad != nil {
 		return Commit{}, typed(s.bad)
 	}
 	return c.updateOne(ctx, func(ctx context.Context, tx *Tx) error { return tx.renew(ctx, key, s) })
@@ -130,7 +131,8 @@ func (l lifetime) after(before kv.Lifetime) lifetime {
 	if before.Over && l != (lifetime{}) {
 		return l
 	}
-	if l.kept = before; before.End != 0 {
+	l.kept = before
+	if before.End != 0 {
 		l.ttl = 0
 	}
 	if l.lease != nil {
@@ -197,7 +199,8 @@ func (v *view) lifetimeOf(ctx context.Context, keyspace string, key []byte, vers
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		a, err := v.router.Admin(attempt, "", q)
 		late := attempt.Err() != nil && ctx.Err() == nil
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return *a.Lifetime, nil
 		}
 		if !late {

@@ -367,7 +367,8 @@ func (t *Tx) get(ctx context.Context, claim kv.Age, keys ...[]byte) ([]Pair, err
 		return nil, ErrTxDone
 	}
 	for i, k := range keys {
-		if all[i] = t.lookup(k); !all[i].ok {
+		all[i] = t.lookup(k)
+		if !all[i].ok {
 			missing, places = append(missing, k), append(places, i)
 		}
 	}

@@ -18,7 +18,8 @@ func (t *Tx) Commit(ctx context.Context) (Commit, error) {
 	if t.run.managed {
 		return Commit{}, typed(kv.Errorf(kv.Invalid, "Commit cannot be used inside Update, which commits when its function returns nil; it is for transactions from Begin"))
 	}
-	if !t.close() {
+	wasOpen := t.close()
+	if !wasOpen {
 		return Commit{}, ErrTxDone
 	}
 	ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "commit", Keyspace: t.space.name, Within: t.within}, nil)
@@ -36,7 +37,8 @@ func (t *Tx) Rollback(ctx context.Context) error {
 	if t.run.managed {
 		return typed(kv.Errorf(kv.Invalid, "Rollback cannot be used inside Update: return an error from the function to roll back"))
 	}
-	if !t.close() {
+	wasOpen := t.close()
+	if !wasOpen {
 		return ErrTxDone
 	}
 	t.view.close()
@@ -72,7 +74,8 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 		return done, err
 	}
 	if a.anchor == nil { // no writes, and the reads already form a consistent state
-		done.Timestamp, done.Stats.ReadKeys = a.view.start(), a.readKeys()
+		done.Timestamp = a.view.start()
+		done.Stats.ReadKeys = a.readKeys()
 		return done, a.checkOwners(ctx)
 	}
 	if a.expiring.any {
@@ -90,7 +93,8 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	if err != nil {
 		return done, err
 	}
-	done.Stats.ReadKeys, done.Stats.WrittenKeys = a.readKeys(), len(plan.Writes)
+	done.Stats.ReadKeys = a.readKeys()
+	done.Stats.WrittenKeys = len(plan.Writes)
 	if done, err = a.send(ctx, plan, done); err == nil && a.expiring.any {
 		a.refile(ctx, done.Timestamp)
 	}
@@ -201,9 +205,11 @@ func (a *attempt) send(ctx context.Context, plan *kv.Commit, done Commit) (Commi
 	named, anchor := call.Named()
 	if named != nil {
 		a.mu.Lock()
-		a.id, done.ID = named.ID, named.ID
+		a.id = named.ID
+		done.ID = named.ID
 		a.mu.Unlock()
-		done.Stats.Partitions, done.Stats.OnePhase = 1+len(named.Parts), len(named.Parts) == 0
+		done.Stats.Partitions = 1 + len(named.Parts)
+		done.Stats.OnePhase = len(named.Parts) == 0
 	}
 	switch {
 	case err == nil:
@@ -219,7 +225,8 @@ func (a *attempt) send(ctx context.Context, plan *kv.Commit, done Commit) (Commi
 // settle determines the outcome of a commit whose response was lost.
 func (a *attempt) settle(ctx context.Context, lost *kv.Error, of commitRef) (Timestamp, *kv.Error) {
 	if ctx.Err() == nil {
-		switch outcome, at, _ := a.client.ask(ctx, of); outcome {
+		outcome, at, _ := a.client.ask(ctx, of)
+		switch outcome {
 		case Committed:
 			return at, nil
 		case Aborted:
@@ -245,7 +252,8 @@ func (a *attempt) commitError(err *kv.Error) error {
 	case kv.Expectation:
 		e := &ExpectationError{Key: slices.Clone(err.Key), cause: err}
 		if r := err.Actual; r != nil {
-			e.Found, e.Actual = true, pairOf(r.Key, r.Value, r.Version)
+			e.Found = true
+			e.Actual = pairOf(r.Key, r.Value, r.Version)
 		}
 		return e
 	case kv.Conflict, kv.Aborted:

@@ -43,7 +43,9 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 			case key == nil:
 				m.reach(nil)
 				return
-			case !m.reach(key):
+			}
+			open := m.reach(key)
+			if !open {
 				failure = ErrTxDone
 				yield(Pair{}, failure)
 				return
@@ -98,7 +100,8 @@ func (m *merge) seek(ctx context.Context, rest Range, limit int) error {
 		return typed(err)
 	}
 	m.store.close()
-	q.Limit, m.used = limit, false
+	q.Limit = limit
+	m.used = false
 	for len(m.writes) > 0 && !rangesContain([]Range{rest}, m.writes[0].key) {
 		m.writes = m.writes[1:]
 	}
@@ -142,7 +145,8 @@ func (m *merge) reach(key []byte) bool {
 	if m.last == nil {
 		t.scans = append(t.scans, m)
 	}
-	m.last, m.finished = append(m.last[:0], key...), key == nil
+	m.last = append(m.last[:0], key...)
+	m.finished = key == nil
 	return true
 }
 

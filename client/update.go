@@ -153,7 +153,8 @@ func (r *run) try(whole context.Context, tx *Tx, fn func(context.Context, *Tx) e
 	returned := false
 	defer tx.view.close()
 	defer func() {
-		if tx.close(); !returned {
+		tx.close()
+		if !returned {
 			_, _ = r.end(whole, tx.attempt, Commit{ID: tx.id}, errPanicked) // only to notify the hooks
 		}
 	}()
@@ -221,10 +222,12 @@ func (r *run) pause(ctx context.Context, tx *Tx, err error) error {
 	}
 	r.client.settle(tx.id, err)
 	r.backoff += wait
-	switch {
-	case wait == 0 && ctx.Err() == nil:
+	if wait == 0 && ctx.Err() == nil {
 		return nil
-	case r.client.router.Wait(ctx, wait):
+	}
+	waited := r.client.router.Wait(ctx, wait)
+	switch {
+	case waited:
 		return nil
 	case ctx.Err() != nil:
 		return typed(ended(ctx))
@@ -251,10 +254,13 @@ func (r *run) jitter(err error) time.Duration {
 func (r *run) end(ctx context.Context, a *attempt, done Commit, err error) (Commit, error) {
 	defer r.call.end(&err)
 	a.releaseClaims(ctx)
-	done.Stats.Attempts, done.Stats.RPCs = r.attempts, r.meter.Sends()
-	done.Stats.Backoff, done.Stats.Elapsed = r.backoff, time.Since(r.began)
+	done.Stats.Attempts = r.attempts
+	done.Stats.RPCs = r.meter.Sends()
+	done.Stats.Backoff = r.backoff
+	done.Stats.Elapsed = time.Since(r.began)
 	if t := r.settings.trace; t != nil {
-		t.Attempts, t.Spans = r.attempts, nil
+		t.Attempts = r.attempts
+		t.Spans = nil
 		for _, s := range r.spans {
 			t.add(rpcInfo(s))
 		}

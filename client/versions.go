@@ -31,7 +31,8 @@ func (c *Client) History(ctx context.Context, key []byte, opts ...ScanOption) it
 		ctx, call := c.hooks.begin(ctx, CallInfo{Method: "history", Keyspace: c.keyspace}, key)
 		defer call.end(&failure)
 		h := history{settings: scanSettingsOf(opts), yield: yield}
-		if failure = typed(h.run(ctx, c, key)); failure != nil {
+		failure = typed(h.run(ctx, c, key))
+		if failure != nil {
 			yield(Version{}, failure)
 		}
 	})
@@ -103,11 +104,13 @@ func (h *history) walk(ctx context.Context, v *view, key kv.Key) *kv.Error {
 		}
 		size := 0
 		for _, c := range slices.Backward(changes) {
-			if size += len(c.Key) + len(c.Value); !h.emit(Version{Timestamp: c.Version, Value: c.Value, Deleted: c.Deleted}) {
+			size += len(c.Key) + len(c.Value)
+			if !h.emit(Version{Timestamp: c.Version, Value: c.Value, Deleted: c.Deleted}) {
 				return nil
 			}
 		}
-		if upTo -= window; !shrunk && size < router.ChangesPageBytes/8 {
+		upTo -= window
+		if !shrunk && size < router.ChangesPageBytes/8 {
 			window *= 8
 		}
 		shrunk = false

@@ -114,7 +114,8 @@ func (v *view) keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Erro
 	if ok {
 		return ks, nil
 	}
-	if ks, ok = v.opened[name]; !ok || name == v.pin.name || ks.Scheme == kv.SchemeRevisioned {
+	ks, ok = v.opened[name]
+	if !ok || name == v.pin.name || ks.Scheme == kv.SchemeRevisioned {
 		var err *kv.Error
 		if ks, err = v.pin.resolve(ctx, v.router, name); err != nil {
 			return ks, err
@@ -211,7 +212,8 @@ func (v *view) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, claim
 // getAt reads keys into all and returns the read timestamp, which is newly allocated if at is 0.
 // Keys that were read while claiming are not fetched again.
 func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, claim kv.Age, all []seen) (Timestamp, *kv.Error) {
-	if at = v.claim(ctx, at, full); v.claims.protected {
+	at = v.claim(ctx, at, full)
+	if v.claims.protected {
 		claim = kv.Age{} // another claim would replace those that overlap it
 	}
 	if len(v.claims.found) == 0 || v.claims.at != at {
@@ -239,7 +241,8 @@ func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, claim kv.
 
 func (v *view) fetch(ctx context.Context, at Timestamp, full []kv.Key, claim kv.Age, all []seen) (_ Timestamp, err *kv.Error) {
 	from := v.from(at)
-	if from.Claim = claim; !claim.IsZero() {
+	from.Claim = claim
+	if !claim.IsZero() {
 		defer v.noteClaimed(full, time.Now())
 	}
 	if len(full) == 1 {

@@ -182,10 +182,12 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 		defer s.end()
 		kept = s.end
 		var bad *kv.Error
-		if w.keyspace, bad = s.view.keyspace(ctx, w.client.keyspace); bad != nil {
+		w.keyspace, bad = s.view.keyspace(ctx, w.client.keyspace)
+		if bad != nil {
 			return bad
 		}
-		if after = s.Timestamp(); w.settings.initial {
+		after = s.Timestamp()
+		if w.settings.initial {
 			if more, err := w.scan(ctx, s); !more || err != nil {
 				return err
 			}
@@ -289,7 +291,8 @@ func (w *watch) transaction(changes []kv.Changed) (more bool) {
 	for i := range changes {
 		e := Event{Kind: Put, Pair: w.pair(&changes[i].Row), TxID: id}
 		if changes[i].Deleted {
-			e.Kind, e.Pair.Value = Delete, nil
+			e.Kind = Delete
+			e.Pair.Value = nil
 		}
 		if p := changes[i].Previous; p != nil {
 			prev := w.pair(p)

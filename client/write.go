@@ -119,7 +119,8 @@ func (c *Client) commitOne(ctx context.Context, ks kv.Keyspace, key []byte, w *k
 	var sums []int64
 	switch {
 	case err == nil:
-		done.Timestamp, sums = a.Timestamp, a.Sums
+		done.Timestamp = a.Timestamp
+		sums = a.Sums
 	case err.Kind == kv.Ambiguous:
 		c.unsettled.add(commitRef{id: named.ID, term: named.Term, asOf: named.AsOf, partition: anchor, keyspace: ks.Name, key: key})
 	}
@@ -146,7 +147,8 @@ func (c *Client) writeError(ks kv.Keyspace, key []byte, err *kv.Error, done Comm
 	case kv.Expectation:
 		e := &ExpectationError{Key: append([]byte(nil), key...), cause: err}
 		if a := err.Actual; a != nil {
-			e.Found, e.Actual = true, pairOf(key, a.Value, a.Version)
+			e.Found = true
+			e.Actual = pairOf(key, a.Value, a.Version)
 		}
 		return e
 	case kv.Conflict:

@@ -56,7 +56,9 @@ const (
 func (n *node) stop() error {
 	n.proxy.pointTo("")
 	parts := n.parts
-	n.parts, n.host, n.server = nil, nil, nil
+	n.parts = nil
+	n.host = nil
+	n.server = nil
 	return parts.Close()
 }
 
@@ -74,11 +76,13 @@ func (b backend) Submit(batch []*kv.Submission) {
 	passed := make([]*kv.Submission, 0, len(batch))
 	for _, s := range batch {
 		if q := s.Request.Commit; q != nil {
-			switch {
-			case b.faults.next.CompareAndSwap(int32(BeforeCommitPoint), 0):
+			failBefore := b.faults.next.CompareAndSwap(int32(BeforeCommitPoint), 0)
+			if failBefore {
 				s.Caller.Answer(nil, &kv.Error{Kind: kv.Conflict, Key: firstKey(q), Message: "FailNextCommit: before the commit point"})
 				continue
-			case b.faults.next.CompareAndSwap(int32(AfterCommitPoint), 0):
+			}
+			failAfter := b.faults.next.CompareAndSwap(int32(AfterCommitPoint), 0)
+			if failAfter {
 				s.Caller = &lostAnswer{Caller: s.Caller, faults: b.faults}
 			}
 		}

@@ -49,12 +49,20 @@ func (f *proxy) pass(in net.Conn) {
 	f.mu.Lock()
 	target := f.target
 	f.mu.Unlock()
-	if target == "" || !f.track(in, "") {
+	if target == "" {
+		return
+	}
+	tracked := f.track(in, "")
+	if !tracked {
 		return
 	}
 	defer f.untrack(in)
 	out, err := net.Dial("tcp", target)
-	if err != nil || !f.track(out, "") {
+	if err != nil {
+		return
+	}
+	tracked = f.track(out, "")
+	if !tracked {
 		return
 	}
 	defer f.untrack(out)
@@ -97,7 +105,8 @@ func (f *proxy) dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !f.track(c, address) {
+	tracked := f.track(c, address)
+	if !tracked {
 		return nil, kv.Errorf(kv.Unavailable, "the node is cut off")
 	}
 	return &trackedConn{Conn: c, proxy: f}, nil

@@ -58,10 +58,13 @@ func (x *acrossSender) bundles(all []kv.Portion) (found []*bundle) {
 		b := open[at.Leader]
 		if b == nil || len(b.portions) == kv.PortionsMax || b.keys+len(p.Keys) > kv.GetManyKeysMax {
 			b = &bundle{}
-			open[at.Leader], found = b, append(found, b)
+			open[at.Leader] = b
+			found = append(found, b)
 		}
 		p.Partition = at.Descriptor.Partition
-		b.portions, b.index, b.keys = append(b.portions, p), append(b.index, i), b.keys+len(p.Keys)
+		b.portions = append(b.portions, p)
+		b.index = append(b.index, i)
+		b.keys += len(p.Keys)
 	}
 	return slices.DeleteFunc(found, func(b *bundle) bool { return len(b.portions) < portionsMin })
 }
@@ -75,7 +78,8 @@ func (x *acrossSender) ask(ctx context.Context, all []kv.Portion, meter *Meter, 
 		calls := make([]*ClientCall, len(some))
 		for i, b := range some {
 			calls[i] = x.router.NewCall()
-			calls[i].Op, calls[i].Meter = request(b.portions), meter
+			calls[i].Op = request(b.portions)
+			calls[i].Meter = meter
 			calls[i].Start(ctx)
 		}
 		for i, c := range calls {
@@ -96,7 +100,8 @@ func (x *acrossSender) findEmpty(ctx context.Context, all []kv.Portion, at kv.Ti
 	x.ask(ctx, all, meter, func(some []kv.Portion) session.Op {
 		q := &kv.Scan{Span: some[0].Span, Timestamp: at, Keys: 1, Bytes: 1, Across: some}
 		if feed {
-			q.Keys, q.Feed = 0, &kv.Feed{After: some[0].After}
+			q.Keys = 0
+			q.Feed = &kv.Feed{After: some[0].After}
 		}
 		return session.Op{Key: q.Span.Start, Request: kv.Request{Scan: q}}
 	}, func(b *bundle, a *kv.Response) {
@@ -127,9 +132,11 @@ func (m *multiRead) readAcross(ctx context.Context, groups [][]int) [][]int {
 		for _, i := range b.index {
 			keys = append(keys, groups[i]...)
 		}
-		if len(a.Found) == len(keys) && m.takeRows(a, keys) == nil {
-			for _, i := range b.index {
-				groups[i] = nil
+		if len(a.Found) == len(keys) {
+			if err := m.takeRows(a, keys); err == nil {
+				for _, i := range b.index {
+					groups[i] = nil
+				}
 			}
 		}
 	})
@@ -185,7 +192,8 @@ func (c *cursor) lookAhead() {
 
 // skipEmpty advances the cursor past the partitions that are known to be empty.
 func (c *cursor) skipEmpty() {
-	for a := &c.ahead; len(a.spans) > 0 && !c.rest.IsEmpty(); a.spans, a.empty = a.spans[1:], a.empty[1:] {
+	a := &c.ahead
+	for len(a.spans) > 0 && !c.rest.IsEmpty() {
 		switch {
 		case !a.spans[0].Overlaps(c.rest): // already read
 		case a.empty[0]:
@@ -193,6 +201,8 @@ func (c *cursor) skipEmpty() {
 		default:
 			return
 		}
+		a.spans = a.spans[1:]
+		a.empty = a.empty[1:]
 	}
 }
 
@@ -228,7 +238,8 @@ func (f *Feed) passQuiet(places []*session.FeedPlace, upTo kv.Timestamp) (others
 		if p := quiet[i]; empty {
 			f.merged.Answered(p, &kv.Scan{Span: p.Span}, &kv.Response{Timestamp: upTo})
 		} else {
-			others, f.busy[p] = append(others, p), true
+			others = append(others, p)
+			f.busy[p] = true
 		}
 	}
 	return others

@@ -98,7 +98,8 @@ func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) 
 			// may have been created since.
 			continue
 		}
-		if last = f.err; last == nil || last.Kind != kv.Unavailable {
+		last = f.err
+		if last == nil || last.Kind != kv.Unavailable {
 			return last
 		}
 		if !r.pause(ctx, failures) {
@@ -183,7 +184,8 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			return a, nil
 		}
 		mismatched.note(err)
-		if next = address; address != "" && err.Kind == kv.Unavailable {
+		next = address
+		if address != "" && err.Kind == kv.Unavailable {
 			r.learnAddress(ctx, address)
 		}
 		if p := q.Partition(); p != 0 && address == "" && err.Kind == kv.WrongPartition {
@@ -211,7 +213,11 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 		if maybeDone && !q.Idempotent() {
 			return nil, unknownOutcome(ctx, err.Message)
 		}
-		if ctx.Err() != nil || !r.pause(ctx, failures) {
+		retry := ctx.Err() == nil
+		if retry {
+			retry = r.pause(ctx, failures)
+		}
+		if !retry {
 			if maybeDone && q.Split != nil {
 				return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the split or merge has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request"}
 			}

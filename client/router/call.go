@@ -128,8 +128,17 @@ func (c *ClientCall) Release() {
 	if r == nil || r.config.Local != nil && !c.Op.Kept {
 		return
 	}
-	c.Op, c.Read, c.Keys, c.Commit, c.Writes = session.Op{}, kv.Read{}, [1]kv.Key{}, kv.Commit{}, [1]kv.Write{}
-	c.router, c.reply, c.at, c.started, c.OnRetry, c.Meter = nil, wire.Reply{}, queuePosition{}, started{}, nil, nil
+	c.Op = session.Op{}
+	c.Read = kv.Read{}
+	c.Keys = [1]kv.Key{}
+	c.Commit = kv.Commit{}
+	c.Writes = [1]kv.Write{}
+	c.router = nil
+	c.reply = wire.Reply{}
+	c.at = queuePosition{}
+	c.started = started{}
+	c.OnRetry = nil
+	c.Meter = nil
 	c.end.timeout = 0
 	r.calls.Put(c)
 }
@@ -203,7 +212,8 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 			if c.OnRetry != nil {
 				c.OnRetry(c.commitID(), c.retrier.Stats().Sends, c.retrier.Last(), a.Delay)
 			}
-			if a = c.wait(ctx, a.Delay); a.Kind == session.Refresh {
+			a = c.wait(ctx, a.Delay)
+			if a.Kind == session.Refresh {
 				a = c.refresh(ctx, refreshKey{keyspace: a.Keyspace, precaution: true})
 			}
 		case session.Refresh:
@@ -395,12 +405,14 @@ func (c *ClientCall) await(ctx context.Context, l *link) (delivery, bool) {
 	case d := <-c.delivered:
 		return d, true
 	case <-ctx.Done():
-		if d, ok := c.awaitLateRefusal(ctx); ok {
+		d, ok := c.awaitLateRefusal(ctx)
+		if ok {
 			return d, true
 		}
 	case <-c.end.expired:
 	}
-	switch l.abandon(c) {
+	how := l.abandon(c)
+	switch how {
 	case answered:
 		return <-c.delivered, true
 	case withdrawn:

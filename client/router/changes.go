@@ -17,7 +17,8 @@ const ChangesPageBytes = 1 << 20
 // choose a recent timestamp.
 func Changes(ctx context.Context, r *Router, spans []kv.Span, f kv.Feed, upTo kv.Timestamp) (all []kv.Changed, complete kv.Timestamp, first *kv.Error) {
 	complete = ^kv.Timestamp(0)
-	for spans = slices.Clone(spans); len(spans) > 0 && first == nil; {
+	spans = slices.Clone(spans)
+	for len(spans) > 0 && first == nil {
 		calls := make([]*ClientCall, min(len(spans), parallelMax))
 		for i := range calls {
 			q := &kv.Scan{Span: spans[i], Timestamp: upTo, Bytes: ChangesPageBytes, Feed: &f}

@@ -57,7 +57,8 @@ func (r *Router) ReleaseClaims(ctx context.Context, keys []kv.Key, age kv.Age, m
 	for i, k := range keys {
 		c := r.NewCall()
 		c.Writes[0] = kv.Write{Kind: kv.WriteDelete, Key: k, Expect: never}
-		c.Commit, c.Meter = kv.Commit{Age: age, Writes: c.Writes[:]}, meter
+		c.Commit = kv.Commit{Age: age, Writes: c.Writes[:]}
+		c.Meter = meter
 		c.Op = session.Op{Key: k, Request: kv.Request{Commit: &c.Commit}}
 		c.Start(ctx)
 		calls[i] = c
@@ -86,12 +87,14 @@ func Protect(ctx context.Context, r *Router, p *kv.Protection, age kv.Age, meter
 		case len(part.Reads) > 0:
 			c.Keys[0] = part.Reads[0].Key
 		default:
-			if c.Keys[0] = part.Spans[0].Start; len(c.Keys[0]) == kv.KeyspacePrefixBytes {
+			c.Keys[0] = part.Spans[0].Start
+			if len(c.Keys[0]) == kv.KeyspacePrefixBytes {
 				c.Keys[0] = c.Keys[0].Next() // nodes reject the empty key
 			}
 		}
 		c.ReadOne(From{Claim: age}, true)
-		c.Meter, c.Read.Protect = meter, &kv.Protection{}
+		c.Meter = meter
+		c.Read.Protect = &kv.Protection{}
 		if p.Extend {
 			*c.Read.Protect = kv.Protection{For: p.For, Extend: true}
 		} else if p.For > 0 {
@@ -102,7 +105,8 @@ func Protect(ctx context.Context, r *Router, p *kv.Protection, age kv.Age, meter
 	}
 	for _, c := range calls {
 		a, err := c.Finish(ctx)
-		if failure = cmp.Or(failure, err); err == nil {
+		failure = cmp.Or(failure, err)
+		if err == nil {
 			at = max(at, a.Timestamp)
 		}
 		c.Release()

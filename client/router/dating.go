@@ -89,7 +89,8 @@ func (r *Router) redate(keyspace string, draw DrawFunc) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	close(r.dating.inFlight)
-	r.dating.inFlight, r.dating.tried = nil, time.Now()
+	r.dating.inFlight = nil
+	r.dating.tried = time.Now()
 }
 
 // noteDrawn records the response to a request that was sent at asked. r.mu must be held.

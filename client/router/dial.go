@@ -92,8 +92,11 @@ func (l *link) refuseQueued() (stop func()) {
 func (l *link) openGRPC(ctx context.Context, cut func()) (stream, error) {
 	late := time.AfterFunc(handshakeTimeout, cut)
 	s, err := l.kv.Stream(ctx)
-	if err == nil && !late.Stop() {
-		err = context.DeadlineExceeded
+	if err == nil {
+		inTime := late.Stop()
+		if !inTime {
+			err = context.DeadlineExceeded
+		}
 	}
 	return &overGRPC{stream: s}, err
 }
@@ -117,7 +120,8 @@ func (l *link) connectGRPC(ctx context.Context, address string) (net.Conn, error
 		}
 		return connect(ctx, address)
 	})
-	if l.tunneled.Store(err == nil && rt.relayed.Load()); err != nil && rejected.Load() {
+	l.tunneled.Store(err == nil && rt.relayed.Load())
+	if err != nil && rejected.Load() {
 		return connectTCP(ctx, address) // gRPC would drop the reason, which its own checks find again
 	}
 	return conn, err
@@ -164,7 +168,8 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 	t, encrypted := conn.(*certs.Conn)
 	if encrypted {
 		protocol := t.ConnectionState().NegotiatedProtocol
-		if replies = protocol == identity.Protocol; !replies && protocol != certs.ProtocolKVD {
+		replies = protocol == identity.Protocol
+		if !replies && protocol != certs.ProtocolKVD {
 			return g, nil
 		}
 		socket = t.Conn
@@ -173,7 +178,8 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 	keep := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	g.pipe = wire.NewPipe(conn, 0)                         // no idle timeout; the link's watchdog detects a silent node
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // if this fails, the write fails too
-	switch _, err = conn.Write([]byte(wire.PipeMagic)); {
+	_, err = conn.Write([]byte(wire.PipeMagic))
+	switch {
 	case err != nil:
 	case encrypted:
 		err = rt.verifyPipe(ctx, conn, replies, direct)
@@ -183,7 +189,8 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 		_ = g.pipe.Send(identity.Question()) // if this fails, the read fails too, or finds the node's refusal
 		err = rt.verifyPipe(ctx, conn, replies, direct)
 	}
-	if !keep() {
+	kept := keep()
+	if !kept {
 		err = ctx.Err()
 	}
 	if err != nil {
@@ -256,7 +263,8 @@ func (l *link) authenticate(conn net.Conn, p *wire.Pipe) error {
 	if bad != nil {
 		return bad
 	}
-	if f, ok := b.Next(); ok {
+	f, ok := b.Next()
+	if ok {
 		return wire.DecodeError(f.Body)
 	}
 	l.router.observe(b.Heard)

@@ -78,7 +78,8 @@ func (r *Router) recordedTimeAt(ctx context.Context, addresses []string, keyspac
 	r.mu.Lock()
 	q := r.session.Map.Ask(keyspace)
 	r.mu.Unlock()
-	q.Local, q.Time = true, true
+	q.Local = true
+	q.Time = true
 	var first atomic.Pointer[kv.Topology]
 	var asking sync.WaitGroup
 	for _, address := range addresses {

@@ -52,10 +52,12 @@ func (c *ClientCall) sendEarlyPrepares(ctx context.Context, commit session.Actio
 // endEarlyPrepares abandons the early Prepares when the commit has finished.
 func (c *ClientCall) endEarlyPrepares() {
 	for _, x := range c.ahead.sent {
-		if x.link.abandon(x.call) != answered {
+		how := x.link.abandon(x.call)
+		if how != answered {
 			continue
 		}
-		if d := <-x.call.delivered; d.how == errored && wire.DecodeError(d.body).Kind == kv.Invalid {
+		d := <-x.call.delivered
+		if d.how == errored && wire.DecodeError(d.body).Kind == kv.Invalid {
 			c.router.mu.Lock()
 			c.router.session.SendAlone()
 			c.router.mu.Unlock()

@@ -94,7 +94,8 @@ func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
 		return nil, kv.Errorf(kv.Invalid, "cannot watch an empty range: the end must be after the start")
 	}
 	for {
-		if all := f.merged.Next(); all != nil {
+		all := f.merged.Next()
+		if all != nil {
 			f.keep(all[0].Version)
 			return all, nil
 		}
@@ -139,7 +140,8 @@ func (f *Feed) keep(at kv.Timestamp) {
 		return
 	}
 	before := f.hold
-	f.hold, f.held = f.router.Hold(at), at
+	f.hold = f.router.Hold(at)
+	f.held = at
 	before.Release()
 }
 
@@ -152,7 +154,8 @@ func (f *Feed) catchUp(places []*session.FeedPlace, upTo kv.Timestamp) *kv.Error
 		return f.wait(t.C)
 	}
 	f.asked = time.Now()
-	for places = f.passQuiet(places, upTo); len(places) > 0; {
+	places = f.passQuiet(places, upTo)
+	for len(places) > 0 {
 		n := min(len(places), parallelMax)
 		calls := make([]*ClientCall, n)
 		for i, p := range places[:n] {
@@ -192,7 +195,8 @@ func (f *Feed) finish(p *session.FeedPlace, c *ClientCall) feedAnswer {
 // It requests the changes alone, and then gets the previous values with ordinary reads.
 func (f *Feed) fetchPreviousSeparately(p *session.FeedPlace, q kv.Scan) feedAnswer {
 	// A limit of 1 byte makes the node return exactly one transaction.
-	q.Feed, q.Bytes = &kv.Feed{After: q.Feed.After}, 1
+	q.Feed = &kv.Feed{After: q.Feed.After}
+	q.Bytes = 1
 	c := f.router.NewCall()
 	c.Op = session.Op{Key: q.Span.Start, Request: kv.Request{Scan: &q}}
 	c.Start(f.ctx)
@@ -218,7 +222,8 @@ func (f *Feed) readPrevious(changes []kv.Changed) *kv.Error {
 		}
 		size := 0
 		for i := range found {
-			if size += len(found[i].Row.Value); found[i].Ok {
+			size += len(found[i].Row.Value)
+			if found[i].Ok {
 				changes[i].Previous = &found[i].Row
 			}
 		}

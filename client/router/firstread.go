@@ -175,15 +175,19 @@ func (d *timestampRequest) submitAlone(ctx context.Context) {
 		return
 	}
 	s := &d.call.started
-	if d.link, s.refused = d.router.linkTo(ctx, s.action); s.refused == nil {
+	d.link, s.refused = d.router.linkTo(ctx, s.action)
+	if s.refused == nil {
 		s.refused = d.link.submit(d.call, s.action.Request, d.sent, 0)
 	}
 }
 
 // abandon cancels a timestamp request whose response is no longer needed.
 func (d *timestampRequest) abandon() {
-	if d.link != nil && d.call.started.refused == nil && d.link.abandon(d.call) == answered {
-		<-d.call.delivered
+	if d.link != nil && d.call.started.refused == nil {
+		how := d.link.abandon(d.call)
+		if how == answered {
+			<-d.call.delivered
+		}
 	}
 }
 
@@ -243,10 +247,14 @@ func (d *timestampRequest) await(ctx context.Context, meter *Meter) (kv.Timestam
 		err = wire.DecodeError(x.body)
 	}
 	meter.add(1)
-	if c.router, c.Meter = d.router, meter; c.watched() {
+	c.router = d.router
+	c.Meter = meter
+	if c.watched() {
 		c.report(ctx, c.started.action, d.link.address, d.sent, len(x.body), err)
 	}
 	drawn := c.reply.Response.Timestamp
-	c.router, c.Meter, c.reply = nil, nil, wire.Reply{}
+	c.router = nil
+	c.Meter = nil
+	c.reply = wire.Reply{}
 	return drawn, err
 }

@@ -20,7 +20,8 @@ func (c *ClientCall) submitGated(ctx context.Context, a session.Action, observed
 	if err != nil {
 		return sentAttempt{}, c.refused(err)
 	}
-	c.pass, a.Request = pass, pass.Request()
+	c.pass = pass
+	a.Request = pass.Request()
 	f, next := c.dispatch(ctx, a, observed)
 	if !f.inFlight() {
 		c.endPass()

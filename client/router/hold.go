@@ -166,11 +166,15 @@ func (x *openHolds) lowest(now time.Time, observed kv.Timestamp) (q kv.Hold) {
 
 // number gives a request its holder and sequence. A release is sent only once. x.mu must be held.
 func (x *openHolds) number(q *kv.Hold) {
-	if x.sequence++; x.holder == 0 {
+	x.sequence++
+	if x.holder == 0 {
 		x.holder = rand.Uint64()
 	}
-	if q.Holder, q.Sequence = x.holder, x.sequence; q.Timestamp == 0 {
-		x.holder, x.held = 0, 0
+	q.Holder = x.holder
+	q.Sequence = x.sequence
+	if q.Timestamp == 0 {
+		x.holder = 0
+		x.held = 0
 	}
 }
 
@@ -210,7 +214,8 @@ func (x *openHolds) send(q kv.Hold, timeout time.Duration) {
 		if x.held == 0 && x.oldest != 0 && at < a.Hold.Oldest && a.Hold.Oldest < at+margin {
 			x.oldest = max(x.oldest, a.Hold.Oldest+margin)
 		}
-		if x.oldest = max(x.oldest, a.Hold.Oldest); at >= a.Hold.Oldest {
+		x.oldest = max(x.oldest, a.Hold.Oldest)
+		if at >= a.Hold.Oldest {
 			x.held = at
 		}
 		for h := range x.open {

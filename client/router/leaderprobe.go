@@ -117,9 +117,11 @@ func (p *leaderProbe) queryLeader() {
 	r.mu.Unlock()
 	q := &kv.Request{Partition: p.partition, Generation: d.Generation, Read: &kv.Read{Keys: []kv.Key{d.Span.Start.Next()}}}
 	if p.revised {
-		q.Read, q.Revised = nil, &kv.Revised{State: &kv.StateQuery{}}
+		q.Read = nil
+		q.Revised = &kv.Revised{State: &kv.StateQuery{}}
 	} else if r.IsUser() {
-		q.Read, q.Scan = nil, emptyScan(d.Span.Start)
+		q.Read = nil
+		q.Scan = emptyScan(d.Span.Start)
 	}
 	ctx, cancel := context.WithTimeout(r.stop, probeTimeout+probeRoundTrips*Distance(r))
 	defer cancel()
@@ -196,7 +198,8 @@ func (p *leaderProbe) sendOnce(ctx context.Context, node kv.NodeID, q *kv.Reques
 	if err != nil {
 		return nil, err
 	}
-	switch d, _ := x.await(ctx, l); d.how {
+	d, _ := x.await(ctx, l)
+	switch d.how {
 	case responded:
 		err = wire.DecodeResponse(d.body, &x.reply)
 		return &x.reply.Response, err

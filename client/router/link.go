@@ -169,7 +169,8 @@ func (q *queue) tail(observed kv.Timestamp) *batch {
 	if b == nil {
 		b = &batch{}
 	}
-	b.frames, b.named = wire.AppendHead(b.frames[:0], observed), false
+	b.frames = wire.AppendHead(b.frames[:0], observed)
+	b.named = false
 	q.batches = append(q.batches, b)
 	return b
 }
@@ -212,7 +213,8 @@ func (l *link) submitAll(calls []*ClientCall, now time.Time) {
 	defer l.work.Signal()
 	var before *ClientCall
 	for _, c := range calls {
-		if c.started.refused = l.add(c, c.started.action.Request, now, c.started.observed); c.started.refused != nil {
+		c.started.refused = l.add(c, c.started.action.Request, now, c.started.observed)
+		if c.started.refused != nil {
 			continue
 		}
 		if before != nil && before.at.batch == c.at.batch {
@@ -247,7 +249,9 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 		l.queue.batches = append(l.queue.batches, c.at.batch)
 	} else {
 		b := l.queue.tail(observed)
-		c.at.batch, c.at.offset, b.last = b, len(b.frames), c.at.id
+		c.at.batch = b
+		c.at.offset = len(b.frames)
+		b.last = c.at.id
 		b.frames = wire.AppendRequest(b.frames, c.at.id, c.end.at.Sub(now), q)
 	}
 	l.queue.bytes += c.at.batch.bytes() - c.at.offset
@@ -364,7 +368,8 @@ func (l *link) arm() {
 	if untilProbe := l.watchdog.received.Add(probeAfter).Sub(now); untilProbe > 0 {
 		wait = min(wait, untilProbe) // a later probe could miss the end of the election
 	}
-	l.watchdog.armed, l.watchdog.due = true, now.Add(wait)
+	l.watchdog.armed = true
+	l.watchdog.due = now.Add(wait)
 	if l.watchdog.timer == nil {
 		l.watchdog.timer = time.AfterFunc(wait, l.checkTimeouts)
 	} else {
@@ -388,7 +393,8 @@ func (l *link) checkTimeouts() {
 		silent = min(silent, SilenceMax)
 	}
 	if limit := l.watchdog.limit(now); silent > limit && l.watchdog.cut != nil {
-		l.watchdog.tolerance, l.watchdog.cutAt = min(2*limit, toleranceMax), now
+		l.watchdog.tolerance = min(2*limit, toleranceMax)
+		l.watchdog.cutAt = now
 		l.watchdog.cut()
 		return
 	}
@@ -406,7 +412,8 @@ func (l *link) checkTimeouts() {
 // lose fails the attempt of a pending call. l.mu must be held.
 func (l *link) lose(c *ClientCall, why *kv.Error) {
 	d := delivery{how: lost, err: why}
-	if l.drop(c) == withdrawn {
+	outcome := l.drop(c)
+	if outcome == withdrawn {
 		d.how = refused
 	}
 	c.delivered <- d // never blocks: see ClientCall.delivered

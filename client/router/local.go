@@ -29,9 +29,12 @@ func ownerOf(ctx context.Context) string {
 // nameOwner tells the other node for whom the next request is. Each batch repeats the name, because it may
 // be the first on a new connection. The caller must hold l.mu.
 func (l *link) nameOwner(owner string, observed kv.Timestamp) {
-	if b := l.queue.tail(observed); !b.named || b.owner != owner {
+	b := l.queue.tail(observed)
+	if !b.named || b.owner != owner {
 		before := len(b.frames)
-		b.frames, b.named, b.owner = wire.AppendOwner(b.frames, owner), true, owner
+		b.frames = wire.AppendOwner(b.frames, owner)
+		b.named = true
+		b.owner = owner
 		b.last = l.lastID // the request may go into the next batch
 		l.queue.bytes += len(b.frames) - before
 	}

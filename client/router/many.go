@@ -30,8 +30,11 @@ func (r *Router) ReadManyMetered(ctx context.Context, keys []kv.Key, from From, 
 	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: from, at: from.At, meter: meter}
 	left := positions(len(keys))
 	for failures := 0; len(left) > 0; failures++ {
-		if failures > 0 && !r.pause(ctx, failures-1) {
-			return nil, 0, r.contextError(ctx, nil)
+		if failures > 0 {
+			waited := r.pause(ctx, failures-1)
+			if !waited {
+				return nil, 0, r.contextError(ctx, nil)
+			}
 		}
 		var err *kv.Error
 		if left, err = m.round(ctx, m.group(left)); err != nil {
@@ -106,7 +109,8 @@ func (m *multiRead) round(ctx context.Context, groups [][]int) (again []int, err
 		again = append(again, wrong...)
 		groups = groups[1:]
 	}
-	for groups = m.readAcross(ctx, groups); len(groups) > 0; {
+	groups = m.readAcross(ctx, groups)
+	for len(groups) > 0 {
 		n := min(len(groups), parallelMax)
 		wrong, err := m.together(ctx, groups[:n])
 		if err != nil {

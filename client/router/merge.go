@@ -222,7 +222,9 @@ func (r *Router) Count(ctx context.Context, q ScanQuery) (int64, kv.Timestamp, *
 			if p.err != nil {
 				return 0, 0, p.err
 			}
-			at, total, span = p.at, p.count, p.rest
+			at = p.at
+			total = p.count
+			span = p.rest
 		}
 		if i == 0 {
 			hold := r.Hold(at)

@@ -65,7 +65,8 @@ type mismatches struct {
 }
 
 func (m *mismatches) note(e *kv.Error) {
-	if m.asked++; e.What == mismatchMark || e.What == etcdPortMark {
+	m.asked++
+	if e.What == mismatchMark || e.What == etcdPortMark {
 		m.found++
 		m.last = e
 	} else if e.What == identity.Mark {

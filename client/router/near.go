@@ -73,7 +73,8 @@ func newNear(r *Router) nearReplicas {
 
 func tiersOf(locality string) (all []string) {
 	for part := range strings.SplitSeq(locality, ",") {
-		if part = strings.TrimSpace(part); part != "" {
+		part = strings.TrimSpace(part)
+		if part != "" {
 			all = append(all, part)
 		}
 	}
@@ -204,7 +205,8 @@ func (n *nearReplicas) behind(at replicaOn, closed, observed kv.Timestamp, now t
 	switch old := n.lags[at]; {
 	case old == nil:
 	case old.closed == closed:
-		x.at, x.stalled = old.at, now.Sub(old.at) >= stalledAfter
+		x.at = old.at
+		x.stalled = now.Sub(old.at) >= stalledAfter
 	case closed < old.closed && now.Sub(old.at) < lagFresh:
 		return
 	}
@@ -254,7 +256,8 @@ func (n *nearReplicas) measured(node kv.NodeID, took time.Duration) {
 	} else {
 		l.smooth += (took - l.smooth) / 8
 	}
-	l.at, l.lost = now, time.Time{}
+	l.at = now
+	l.lost = time.Time{}
 }
 
 // missed records that a node did not respond to a read.

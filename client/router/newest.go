@@ -127,7 +127,8 @@ func (r *Router) Unchanged(ctx context.Context, keys []kv.Key, read, latest kv.T
 	_, until, err := r.ReadManyMetered(ctx, keys, From{At: latest, Unchanged: read}, meter)
 	if err != nil && err.Kind == kv.Invalid {
 		r.newest.pause()
-		if until, err = r.compare(ctx, keys, read, meter); latest != 0 {
+		until, err = r.compare(ctx, keys, read, meter)
+		if latest != 0 {
 			until = min(until, latest)
 		}
 	}

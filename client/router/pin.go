@@ -83,7 +83,8 @@ func (p *pin) survey(ctx context.Context, addresses []string, enough func(census
 				p.router.distances.source.CompareAndSwap(nil, &address)
 				mu.Lock()
 				defer mu.Unlock()
-				if found[id] = append(found[id], address); enough(found) {
+				found[id] = append(found[id], address)
+				if enough(found) {
 					cancel()
 				}
 			}
@@ -115,7 +116,8 @@ func (p *pin) choose(ctx context.Context) *kv.Error {
 	seeds = slices.DeleteFunc(seeds, dial.Missing)
 	began, responses := time.Now(), 0
 	found := p.survey(ctx, seeds, func(c census) bool {
-		if responses++; responses == 1 { // a seed that is much slower than the first must not delay the start
+		responses++
+		if responses == 1 { // a seed that is much slower than the first must not delay the start
 			time.AfterFunc(refreshNextAfter/2+2*time.Since(began), cancel)
 		}
 		return c.majority(len(seeds)) != 0
@@ -150,7 +152,8 @@ func AwaitReplacement(ctx context.Context, r *Router) {
 	if connected {
 		return
 	}
-	if checked := r.pin.startCheck(); checked != nil {
+	checked := r.pin.startCheck()
+	if checked != nil {
 		ctx, cancel := withDeadline(ctx)
 		defer cancel()
 		end, _ := ctx.Deadline()
@@ -195,7 +198,8 @@ func (p *pin) checkReplaced() {
 	// An outdated IP address of a seed may have passed to a cluster that replaces nothing.
 	ignored := func(a string) bool { return !slices.Contains(r.config.Seeds, a) || !dial.Current(a) }
 	for id, addresses := range found {
-		if found[id] = slices.DeleteFunc(addresses, ignored); len(found[id]) == 0 {
+		found[id] = slices.DeleteFunc(addresses, ignored)
+		if len(found[id]) == 0 {
 			delete(found, id)
 		}
 	}

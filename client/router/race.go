@@ -24,14 +24,16 @@ func race[C io.Closer](ctx context.Context, n int, interval time.Duration, overd
 			}()
 		}
 	}
-	for next(); running > 0; {
+	next()
+	for running > 0 {
 		select {
 		case <-time.After(interval):
 			if overdue() {
 				next()
 			}
 		case i := <-ended:
-			switch running--; {
+			running--
+			switch {
 			case errs[i] != nil:
 				next()
 			case winner >= 0:

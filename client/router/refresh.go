@@ -72,8 +72,11 @@ func (rf *refresher) start(key refreshKey) (_ *refresh, joined bool) {
 			r.note(t.Heard)
 			r.distances.within.Store(int64(t.Farthest))
 			r.session.LearnAnswer(q, t)
-		case err.Kind == kv.NotFound && !r.session.Map.LearnNotFound(q):
-			err = nil // a newer response showed that the keyspace exists
+		case err.Kind == kv.NotFound:
+			learned := r.session.Map.LearnNotFound(q)
+			if !learned {
+				err = nil // a newer response showed that the keyspace exists
+			}
 		}
 		f.err = err
 		delete(rf.inFlight, key)
@@ -159,7 +162,9 @@ func (rf *refresher) queryNodes(ctx context.Context, q kv.TopologyQuery, precaut
 		var next <-chan time.Time
 		if len(left) > 0 {
 			address := left[0]
-			left, inFlight, next = left[1:], inFlight+1, time.After(refreshNextAfter)
+			left = left[1:]
+			inFlight++
+			next = time.After(refreshNextAfter)
 			asking.Go(func() {
 				r.mu.Lock()
 				l := r.links[linkKey{address: address}]
@@ -187,7 +192,8 @@ func (rf *refresher) queryNodes(ctx context.Context, q kv.TopologyQuery, precaut
 			if x.err == nil {
 				return x.response.Topology, mismatched, nil
 			}
-			if inFlight, last = inFlight-1, x.err; endsRound(last, q.Local) {
+			inFlight, last = inFlight-1, x.err
+			if endsRound(last, q.Local) {
 				return nil, mismatched, last
 			}
 			mismatched.note(last)
@@ -243,7 +249,8 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 	}
 	l.calls.Add(1)
 	defer l.calls.Add(-1)
-	if !l.connect(ctx) {
+	connected := l.connect(ctx)
+	if !connected {
 		return nil, l.whyNotConnected()
 	}
 	began := time.Now()
@@ -261,17 +268,22 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 			return nil, bad
 		}
 	}
-	if err == nil && a.Node != nil && l.route.seed && !l.tunneled.Load() && l.route.checkNode(a.Node.Info.ID) != nil {
-		l.route.startRelaying() // the connection to a seed is older than the map, so its node was not checked
-		l.route.retireLinks()
-		return r.adminAt(ctx, address, q)
+	if err == nil && a.Node != nil && l.route.seed && !l.tunneled.Load() {
+		if wrong := l.route.checkNode(a.Node.Info.ID); wrong != nil {
+			l.route.startRelaying() // the connection to a seed is older than the map, so its node was not checked
+			l.route.retireLinks()
+			return r.adminAt(ctx, address, q)
+		}
 	}
 	if err == nil {
 		l.verified.Store(true)
 		return a, nil
 	}
-	if q.Topology != nil && status.Code(err) == codes.Unimplemented && l.servesEtcd(ctx) {
-		return nil, etcdPortError(address)
+	if q.Topology != nil && status.Code(err) == codes.Unimplemented {
+		etcd := l.servesEtcd(ctx)
+		if etcd {
+			return nil, etcdPortError(address)
+		}
 	}
 	e := wire.FromStatus(err)
 	if e.Kind == kv.Unavailable && !wire.Answered(err) {

@@ -18,7 +18,8 @@ func (c *ClientCall) report(ctx context.Context, a session.Action, address strin
 	}
 	timing := c.reply.Response.Timing
 	if err != nil {
-		info.Err, timing = err, err.Timing
+		info.Err = err
+		timing = err.Timing
 	} else {
 		info.Timestamp = c.reply.Response.Timestamp
 	}
@@ -46,7 +47,8 @@ func (r *Router) others(parts []kv.Part, timing *kv.Timing, refused *kv.Error) [
 		if timing != nil && i < len(timing.Parts) && timing.Parts[i].Partition == p.Partition {
 			x.PartTiming = timing.Parts[i]
 		}
-		if x.Node = r.address(x.PartTiming.Node); x.Node == "" {
+		x.Node = r.address(x.PartTiming.Node)
+		if x.Node == "" {
 			x.Node = r.leaderAddress(p.Partition)
 		}
 		switch {

@@ -26,8 +26,12 @@ func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv
 	}
 	c := r.NewCall()
 	defer c.Release()
+	receipts := false
+	if q.TakesID() {
+		receipts = r.startWriter()
+	}
 	switch {
-	case q.TakesID() && r.startWriter():
+	case receipts:
 		c.end.timeout = kv.ReceiptWindow
 	case q.Changes != nil && q.Changes.Wait > 0:
 		c.end.timeout = min(q.Changes.Wait, kv.ChangesWaitMax) + kv.RequestTimeoutDefault
@@ -58,7 +62,8 @@ func (r *Router) importHalves(ctx context.Context, k kv.Keyspace, p *kv.Import) 
 		return nil, err
 	}
 	rest := *p
-	rest.First, rest.Changes = false, p.Changes[half:]
+	rest.First = false
+	rest.Changes = p.Changes[half:]
 	return r.Revised(ctx, k, &kv.Revised{Import: &rest})
 }
 
@@ -103,7 +108,8 @@ func (r *Router) startWriter() bool {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.writer.Swap(true) {
+	started := r.writer.Swap(true)
+	if !started {
 		r.session.Writer = session.NewWriter(node, uint64(max(time.Now().UnixNano(), 0)), session.WriteSlotsDefault)
 	}
 	return true

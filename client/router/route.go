@@ -233,15 +233,19 @@ func (rt *route) noteDirect() {
 	rt.failure.Store(nil)
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
-	rt.pause, rt.notBefore = 0, time.Time{}
+	rt.pause = 0
+	rt.notBefore = time.Time{}
 }
 
 func (rt *route) startRelaying() {
 	r := rt.router
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.closed && !rt.relayed.Swap(true) {
-		r.running.Go(rt.regain)
+	if !r.closed {
+		already := rt.relayed.Swap(true)
+		if !already {
+			r.running.Go(rt.regain)
+		}
 	}
 }
 
@@ -249,7 +253,10 @@ func (rt *route) startRelaying() {
 func (rt *route) regain() {
 	r := rt.router
 	r.log.Debug("relaying the connections to an unreachable address", "node", rt.address)
-	for pause := directPauses.Min; r.Wait(r.stop, backoff.Jitter(pause)) && r.advertised(rt.address); pause = directPauses.Next(pause) {
+	for pause := directPauses.Min; r.Wait(r.stop, backoff.Jitter(pause)); pause = directPauses.Next(pause) {
+		if !r.advertised(rt.address) {
+			break
+		}
 		if g, err := rt.greet(r.stop, connectTCP, true); err == nil {
 			_ = g.Close()
 			r.log.Debug("the address is reachable again", "node", rt.address)
@@ -271,7 +278,11 @@ func (rt *route) retireLinks() {
 		if l := r.links[key]; l != nil {
 			delete(r.links, key)
 			r.running.Go(func() {
-				for r.Wait(r.stop, checkEvery) && !l.retireIfIdle() {
+				for r.Wait(r.stop, checkEvery) {
+					retired := l.retireIfIdle()
+					if retired {
+						break
+					}
 				}
 				l.close()
 			})
@@ -302,8 +313,11 @@ func Forwarded(r *Router) bool { return len(r.entrances()) > 0 }
 func Probe(ctx context.Context, r *Router, address string) (relayed bool, _ *kv.Error) {
 	rt := r.routeTo(address)
 	g, err := reach(ctx, rt, rt.greet)
-	if err != nil && r.learnAddress(ctx, address) {
-		g, err = reach(ctx, rt, rt.greet)
+	if err != nil {
+		learned := r.learnAddress(ctx, address)
+		if learned {
+			g, err = reach(ctx, rt, rt.greet)
+		}
 	}
 	if err != nil {
 		return false, rt.explain(notConnected(address, err))

@@ -162,13 +162,17 @@ func New(c Config) *Router {
 	r := &Router{config: c, log: c.Log, session: session.New(source{}), links: map[linkKey]*link{}}
 	r.refresher = refresher{router: r, inFlight: map[refreshKey]*refresh{}}
 	r.reported = map[string]time.Time{}
-	r.pin.router, r.holds.router, r.across.router, r.oracle.router = r, r, r, r
+	r.pin.router = r
+	r.holds.router = r
+	r.across.router = r
+	r.oracle.router = r
 	r.pin.cluster.Store(c.Cluster)
 	if r.log == nil {
 		r.log = slog.Default()
 	}
 	r.near = newNear(r)
-	r.session.Nearest, r.session.Quiet = r.near.nearest, r.quiet
+	r.session.Nearest = r.near.nearest
+	r.session.Quiet = r.quiet
 	r.calls.New = func() any { return newClientCall() }
 	r.stop, r.cancel = context.WithCancel(context.Background())
 	r.endWithNode()
@@ -301,7 +305,9 @@ func (r *Router) newLink(address string) (*link, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.conn, l.kv, l.admin = conn, kvpb.NewKVClient(conn), kvpb.NewAdminClient(conn)
+	l.conn = conn
+	l.kv = kvpb.NewKVClient(conn)
+	l.admin = kvpb.NewAdminClient(conn)
 	l.work.L = &l.mu
 	return l, nil
 }

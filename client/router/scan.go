@@ -116,7 +116,8 @@ func (r *Router) prepareFetch(q *ScanQuery, s kv.Span, at kv.Timestamp, rows int
 		}},
 	}
 	if q.Reverse {
-		c.Op.Key, c.Op.Before = s.End, true
+		c.Op.Key = s.End
+		c.Op.Before = true
 	}
 	return fetch{call: c, span: s, reverse: q.Reverse}
 }
@@ -210,11 +211,15 @@ func (c *cursor) finish() *kv.Error {
 	if p.err != nil {
 		return p.err
 	}
-	c.rows, c.rest, c.prefetchAt = p.rows, p.rest, len(p.rows)
+	c.rows = p.rows
+	c.rest = p.rest
+	c.prefetchAt = len(p.rows)
 	if c.small && len(c.rows) > 0 {
-		c.small, c.prefetchAt = false, len(c.rows)/2 // the caller may stop before that
+		c.small = false
+		c.prefetchAt = len(c.rows) / 2 // the caller may stop before that
 	}
-	if c.ahead.emptyPages++; len(c.rows) > 0 {
+	c.ahead.emptyPages++
+	if len(c.rows) > 0 {
 		c.ahead.emptyPages = 0
 	}
 	c.skipEmpty()

@@ -45,7 +45,8 @@ func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	}
 	s.at = held.Until
 	for _, c := range s.all {
-		c.rows, c.rest.End = c.newest, c.rest.Start // nothing is left to fetch
+		c.rows = c.newest
+		c.rest.End = c.rest.Start // nothing is left to fetch
 	}
 	return true, nil
 }
@@ -83,7 +84,9 @@ func (s *Scan) newestPages(of []*cursor, held session.Held) (_ session.Held, err
 		if len(c.newest) > 0 {
 			p.rows = append(c.newest, p.rows...)
 		}
-		c.next, c.newest, c.unread = fetch{}, p.rows, p.rest
+		c.next = fetch{}
+		c.newest = p.rows
+		c.unread = p.rest
 		held, err = held.And(p.held), cmp.Or(err, p.err)
 	}
 	return held, err

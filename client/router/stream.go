@@ -88,7 +88,8 @@ func (l *link) begin(cut func()) (heartbeat *time.Timer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.watchdog.cut = cut
-	l.watchdog.received, l.watchdog.missing = time.Now(), false
+	l.watchdog.received = time.Now()
+	l.watchdog.missing = false
 	if l.ended {
 		cut()
 	}
@@ -224,7 +225,8 @@ func (l *link) takePending(b *wire.Batch, to []taken) ([]taken, *kv.Error) {
 	l.heard.Store(now.UnixNano())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.watchdog.received, l.watchdog.missing = now, false
+	l.watchdog.received = now
+	l.watchdog.missing = false
 	l.dropAbandonedParts()
 	for {
 		f, ok := b.Next()

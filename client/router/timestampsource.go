@@ -42,9 +42,11 @@ func (s *timestampSource) timeout(now time.Time) time.Duration {
 
 // slow records a response that the client had to wait for.
 func (s *timestampSource) slow(now time.Time, waited time.Duration) {
-	s.avoidedUntil, s.late = time.Time{}, nil
+	s.avoidedUntil = time.Time{}
+	s.late = nil
 	if wait := min(timestampWaitFactor*waited, timestampWaitMax); wait >= s.timeout(now) {
-		s.wait, s.slowUntil = wait, now.Add(oracleBackoff)
+		s.wait = wait
+		s.slowUntil = now.Add(oracleBackoff)
 	}
 }
 
@@ -54,9 +56,12 @@ func (s *timestampSource) avoid(now time.Time, d *timestampRequest) {
 	if s.avoided(now) {
 		return
 	}
-	s.avoidedUntil, s.late = now.Add(oracleBackoff), nil
+	s.avoidedUntil = now.Add(oracleBackoff)
+	s.late = nil
 	if d != nil && d.overdue {
-		s.late, s.batched, d.kept = d.call.delivered, d.batched(), true
+		s.late = d.call.delivered
+		s.batched = d.batched()
+		d.kept = true
 	}
 }
 

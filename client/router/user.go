@@ -68,8 +68,14 @@ func (r *Router) expiryEntriesAt(ctx context.Context, address string, at kv.Time
 	pages, err := kvpb.NewKVClient(l.conn).Scan(ctx, &kvpb.ScanRequest{Keyspace: kv.KeyspaceExpiry, Timestamp: uint64(at)})
 	for err == nil {
 		var page *kvpb.ScanPage
-		if page, err = pages.Recv(); errors.Is(err, io.EOF) || err == nil && !yield(page.GetPairs(), nil) {
+		page, err = pages.Recv()
+		if errors.Is(err, io.EOF) {
 			return nil
+		}
+		if err == nil {
+			if !yield(page.GetPairs(), nil) {
+				return nil
+			}
 		}
 	}
 	return wire.FromStatus(err)

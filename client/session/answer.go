@@ -29,7 +29,8 @@ func (c *Retrier) Lost(why *kv.Error) Action {
 	if c.state != stateSent {
 		return c.misused("Lost")
 	}
-	c.attempt.inFlight, c.attempt.maybeExecuted = false, true
+	c.attempt.inFlight = false
+	c.attempt.maybeExecuted = true
 	if c.Once() && !c.hasID() { // this call cannot try the next replica, so the next call must
 		c.s.Map.searchAfter(c.req.Partition, c.node)
 	}
@@ -50,8 +51,11 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		return c.misused("Refused")
 	}
 	c.attempt.inFlight = false
-	if c.Near() && c.refusedNear(e) {
-		return c.nextNear(e)
+	if c.Near() {
+		refused := c.refusedNear(e)
+		if refused {
+			return c.nextNear(e)
+		}
 	}
 	switch e.Kind {
 	case kv.NotLeader:
@@ -116,7 +120,8 @@ func (c *Retrier) overLimit(e *kv.Error) Action {
 
 // notLeader handles NotLeader, which means that the node did not execute the request.
 func (c *Retrier) notLeader(e *kv.Error) Action {
-	if c.learnLeader(e) {
+	learned := c.learnLeader(e)
+	if learned {
 		return c.redirect(e)
 	}
 	return c.backoff(e)
@@ -150,7 +155,8 @@ func (c *Retrier) learnLeader(e *kv.Error) bool {
 func (c *Retrier) wrongPartition(e *kv.Error) Action {
 	news := false
 	for _, d := range e.Descriptors {
-		if !c.s.Map.LearnDescriptor(d) {
+		learned := c.s.Map.LearnDescriptor(d)
+		if !learned {
 			continue
 		}
 		news = true
@@ -163,7 +169,8 @@ func (c *Retrier) wrongPartition(e *kv.Error) Action {
 		return c.redirect(e)
 	}
 	c.tries.last = e
-	if c.tries.redirects++; c.tries.redirects > redirectsMax {
+	c.tries.redirects++
+	if c.tries.redirects > redirectsMax {
 		return c.backoff(e)
 	}
 	return c.refresh()
@@ -223,7 +230,8 @@ func (c *Retrier) learnTerm(e *kv.Error) {
 	if e.Leader != 0 {
 		leader = e.Leader
 	}
-	if !c.s.Map.LearnLeader(c.req.Partition, leader, e.Term) {
+	learned := c.s.Map.LearnLeader(c.req.Partition, leader, e.Term)
+	if !learned {
 		// The map already has this term, or a later one that is wrong. Use the node's term for the
 		// next attempt.
 		c.s.Map.correctTerm(c.req.Partition, leader, e.Term)
@@ -264,10 +272,12 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 			why = &kv.Error{Kind: kv.Unavailable, Late: true, Partition: last.Partition, Message: why.Message + "; last error: " + last.Message}
 		case kv.DiskFull:
 			full := *last
-			full.Late, why = true, &full
+			full.Late = true
+			why = &full
 		default:
 			late := *why
-			late.Message, why = why.Message+"; last error: "+last.Message, &late
+			late.Message = why.Message + "; last error: " + last.Message
+			why = &late
 		}
 	}
 	return c.end(why)
@@ -292,7 +302,8 @@ func (c *Retrier) end(e *kv.Error) Action {
 	ambiguous := &kv.Error{Kind: kv.Ambiguous, Late: e.Late || e.Kind == kv.Timeout, Partition: c.req.Partition}
 	cause := verdict.Remove(e.Error()) // e describes only the last attempt
 	if q := c.req.Commit; q != nil {
-		ambiguous.ID, ambiguous.Message = q.ID, "the commit may or may not have happened; last error: "+cause
+		ambiguous.ID = q.ID
+		ambiguous.Message = "the commit may or may not have happened; last error: " + cause
 	} else {
 		ambiguous.Message = "the request may or may not have been executed; check before retrying: " + cause
 	}

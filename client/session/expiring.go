@@ -27,14 +27,17 @@ func (x *Expiring) Add(key kv.Key, lease kv.LeaseID, ttl time.Duration) {
 		x.add(e)
 	}
 	if ttl != 0 {
-		e.Lease, e.Due, e.TTL = 0, after(x.AsOf, ttl), ttl
+		e.Lease = 0
+		e.Due = after(x.AsOf, ttl)
+		e.TTL = ttl
 		x.add(e)
 	}
 }
 
 // Keep adds the entries for a key that keeps the lifetime of its previous version.
 func (x *Expiring) Keep(key kv.Key, l kv.Lifetime) {
-	if x.Add(key, l.Lease, 0); l.End != 0 {
+	x.Add(key, l.Lease, 0)
+	if l.End != 0 {
 		x.add(kv.Expiry{Shard: x.Shard, ID: x.ID, Key: key, No: kv.ExpiryKept, Due: l.End, TTL: l.Left})
 	}
 }
@@ -61,7 +64,8 @@ func (x *Expiring) Refiled(index kv.Keyspace, at kv.Timestamp) (writes []kv.Writ
 		if kept { // its time ran out during the commit, or cluster time has jumped
 			e.No &^= kv.ExpiryKept
 		}
-		e.Version, e.Due = at, after(at, e.TTL)
+		e.Version = at
+		e.Due = after(at, e.TTL)
 		right, value := e.Encode()
 		writes = append(writes, kv.Write{Kind: kv.WriteDelete, Key: index.FullKey(wrong)}, kv.Write{Kind: kv.WritePut, Key: index.FullKey(right), Value: value})
 	}

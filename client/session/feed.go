@@ -63,7 +63,8 @@ func (f *Feed) Places() []*FeedPlace { return f.places }
 func (f *Feed) Op(p *FeedPlace, upTo kv.Timestamp) Op {
 	feed, bytes := &kv.Feed{After: p.mark, Previous: f.previous}, f.bytes
 	if upTo == 0 {
-		feed.Wait, bytes = kv.FeedWaitMax, p.page
+		feed.Wait = kv.FeedWaitMax
+		bytes = p.page
 	}
 	return Op{Key: p.Span.Start, Request: kv.Request{Scan: &kv.Scan{Span: p.Span, Timestamp: upTo, Bytes: bytes, Feed: feed}}}
 }

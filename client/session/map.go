@@ -87,7 +87,8 @@ func (m *Map) Cut(s kv.Span) []kv.Span {
 			piece.Start = s.Start
 		}
 		pieces = append(pieces, piece)
-		if s.Start = piece.End; len(s.Start) == 0 || s.IsEmpty() {
+		s.Start = piece.End
+		if len(s.Start) == 0 || s.IsEmpty() {
 			return pieces
 		}
 	}
@@ -226,7 +227,9 @@ func (m *Map) LearnDescriptor(d *kv.Descriptor) bool {
 	}
 	location := &Location{Descriptor: d}
 	if old != nil {
-		location.Leader, location.Term, location.led = old.Leader, old.Term, old.led
+		location.Leader = old.Leader
+		location.Term = old.Term
+		location.led = old.led
 	}
 	if _, ok := d.ReplicaOn(location.Leader); !ok {
 		location.Leader = 0
@@ -263,7 +266,9 @@ func (m *Map) LearnLeader(id kv.PartitionID, node kv.NodeID, term kv.Term) bool 
 	if p.led == m.core && node != m.core && m.core != 0 {
 		m.coreDoubt = true
 	}
-	p.Leader, p.Term, p.led = node, term, node
+	p.Leader = node
+	p.Term = term
+	p.led = node
 	return true
 }
 
@@ -286,7 +291,9 @@ func (m *Map) searchAfter(id kv.PartitionID, node kv.NodeID) {
 // term.
 func (m *Map) correctTerm(id kv.PartitionID, node kv.NodeID, term kv.Term) {
 	if p := m.byID[id]; p != nil {
-		p.Leader, p.Term, p.led = node, term, node
+		p.Leader = node
+		p.Term = term
+		p.led = node
 	}
 }
 

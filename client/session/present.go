@@ -30,7 +30,8 @@ type Dating struct {
 // delay in the network.
 func (d *Dating) Learn(x kv.Drawn, asked, now Moment) {
 	if x.Timestamp != 0 && (d.drawn.Timestamp == 0 || x.Age+now.since(asked) <= d.age(now)) {
-		d.drawn, d.asked = x, asked
+		d.drawn = x
+		d.asked = asked
 	}
 }
 
@@ -41,7 +42,8 @@ func (d *Dating) age(now Moment) time.Duration { return d.drawn.Age + now.since(
 func (d *Dating) Present(now Moment, observed kv.Timestamp, held time.Duration) Present {
 	p := Present{Observed: observed, millis: now.WallMillis}
 	if d.drawn.Timestamp != 0 {
-		p.Dated, p.Age = true, d.age(now)
+		p.Dated = true
+		p.Age = d.age(now)
 		p.millis = d.drawn.Timestamp.UnixMillis() + p.Age.Milliseconds()
 	}
 	if observed != 0 { // cluster time may have stepped forward

@@ -148,7 +148,8 @@ func (c *Retrier) Begin(s *Session, op Op) Action {
 			c.op.Key = q.Commit.Writes[0].Key
 		}
 		if op.Named {
-			c.attempt.commit, c.attempt.anchor = q.Commit, q.Partition
+			c.attempt.commit = q.Commit
+			c.attempt.anchor = q.Partition
 			c.attempt.maybeExecuted = true // the caller chose the ID and may have sent it before
 		}
 	case q.Outcome != nil:
@@ -212,16 +213,19 @@ func (c *Retrier) route() Action {
 		return c.refreshOrBackoff(kv.Errorf(kv.Unavailable, "partition %d has no known voter", location.Descriptor.Partition))
 	}
 	if c.op.Split && !c.attempt.split {
-		if missing := c.splitCommit(location); missing != nil {
+		missing := c.splitCommit(location)
+		if missing != nil {
 			return c.noPartition(missing)
 		}
 	}
-	if !c.takeSlot(location.Descriptor.Keyspace) {
+	taken := c.takeSlot(location.Descriptor.Keyspace)
+	if !taken {
 		return c.backoff(kv.Errorf(kv.Unavailable, "this node has %d writes to the keyspace in flight, which is the limit: try again", c.s.Writer.slots))
 	}
 	c.node = node
 	c.addressTo(location)
-	c.state, c.attempt.inFlight = stateSent, true
+	c.state = stateSent
+	c.attempt.inFlight = true
 	c.stats.Sends++
 	return Action{Kind: Send, Node: c.node, Request: c.req}
 }
@@ -317,7 +321,8 @@ func (c *Retrier) addressTo(p *Location) {
 		q = new(kv.Request)
 	}
 	*q = c.op.Request
-	q.Partition, q.Generation = d.Partition, d.Generation
+	q.Partition = d.Partition
+	q.Generation = d.Generation
 	switch {
 	case q.Scan != nil:
 		s := *q.Scan
@@ -356,9 +361,11 @@ func (c *Retrier) commitFor(p *Location) *kv.Commit {
 		return c.attempt.commit
 	}
 	question := *c.attempt.commit
-	question.Term, question.Parts = 0, nil
+	question.Term = 0
+	question.Parts = nil
 	if c.op.Split { // send only the first write, as other keys may be in other partitions
-		question.Reads, question.Spans = nil, nil
+		question.Reads = nil
+		question.Spans = nil
 		question.Writes = question.Writes[:1]
 	}
 	return &question
@@ -366,7 +373,9 @@ func (c *Retrier) commitFor(p *Location) *kv.Commit {
 
 // assignID sets the ID, term and as-of timestamp of a new commit attempt.
 func (c *Retrier) assignID(m *kv.Commit, p *Location) {
-	m.ID, m.Term, m.AsOf = c.op.FirstID, p.Term, c.s.observed
+	m.ID = c.op.FirstID
+	m.Term = p.Term
+	m.AsOf = c.s.observed
 	if c.stats.Attempts > 1 || m.ID.IsZero() {
 		m.ID = c.s.NewID()
 	}
@@ -380,7 +389,8 @@ func (c *Retrier) resetAttempt() {
 }
 
 func (c *Retrier) refresh() Action {
-	c.state, c.tries.refreshed = stateRefreshing, true
+	c.state = stateRefreshing
+	c.tries.refreshed = true
 	return Action{Kind: Refresh, Keyspace: c.keyspaceToRefresh()}
 }
 
@@ -398,7 +408,8 @@ func (c *Retrier) backoff(why *kv.Error) Action {
 // redirect retries immediately with the updated map, or backs off after too many consecutive
 // redirects.
 func (c *Retrier) redirect(why *kv.Error) Action {
-	if c.tries.redirects++; c.tries.redirects > redirectsMax {
+	c.tries.redirects++
+	if c.tries.redirects > redirectsMax {
 		return c.backoff(why)
 	}
 	c.tries.last = why

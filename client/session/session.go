@@ -67,7 +67,8 @@ func (s *Session) NewID() (id kv.TxID) {
 	for id.IsZero() { // the zero ID means "no ID"
 		a, b := s.rand.Uint64(), s.rand.Uint64()
 		for i := range 8 {
-			id[i], id[8+i] = byte(a>>(8*i)), byte(b>>(8*i))
+			id[i] = byte(a >> (8 * i))
+			id[8+i] = byte(b >> (8 * i))
 		}
 	}
 	return id

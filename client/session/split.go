@@ -22,7 +22,8 @@ func (m *Map) split(c *kv.Commit) (parts []kv.Part, missing kv.Key) {
 		p.Reads = append(p.Reads, r)
 	}
 	for _, r := range c.Spans {
-		if missing = s.span(r); missing != nil {
+		missing = s.span(r)
+		if missing != nil {
 			return nil, missing
 		}
 	}
@@ -93,11 +94,15 @@ func (c *Retrier) splitCommit(anchor *Location) (missing kv.Key) {
 	if !c.op.Named {
 		c.assignID(&m, anchor)
 	}
-	m.Reads, m.Spans, m.Writes, m.Parts = parts[0].Reads, parts[0].Spans, parts[0].Writes, nil
+	m.Reads = parts[0].Reads
+	m.Spans = parts[0].Spans
+	m.Writes = parts[0].Writes
+	m.Parts = nil
 	if len(parts) > 1 {
 		m.Parts = parts[1:]
 	}
-	c.attempt.commit, c.attempt.split = &m, true
+	c.attempt.commit = &m
+	c.attempt.split = true
 	return nil
 }
 

@@ -42,7 +42,8 @@ func (m *Map) Forget(keyspace string) { m.LearnNotFound(m.Ask(keyspace)) }
 
 // LearnAnswer applies the response to a query.
 func (m *Map) LearnAnswer(q Question, t *kv.Topology) {
-	m.cluster, m.local = t.ClusterID, q.Local
+	m.cluster = t.ClusterID
+	m.local = q.Local
 	if t.CoreLeader != 0 {
 		m.core = t.CoreLeader
 	}

@@ -55,7 +55,8 @@ func (c *Retrier) takeSlot(k kv.KeyspaceID) bool {
 	}
 	switch n := len(p.free); {
 	case n > 0:
-		c.write.id.Slot, p.free = p.free[n-1], p.free[:n-1]
+		c.write.id.Slot = p.free[n-1]
+		p.free = p.free[:n-1]
 	case p.used < w.slots:
 		c.write.id.Slot = uint16(p.used)
 		p.used++
@@ -70,7 +71,8 @@ func (c *Retrier) takeSlot(k kv.KeyspaceID) bool {
 // receipt of the slot's next write, whose sequence number is higher.
 func (c *Retrier) freeSlot() {
 	if p := c.write.pool; p != nil {
-		p.free, c.write.pool = append(p.free, c.write.id.Slot), nil
+		p.free = append(p.free, c.write.id.Slot)
+		c.write.pool = nil
 	}
 }
 
@@ -92,11 +94,15 @@ func (c *Retrier) addressWrite(p *Location) {
 	} else {
 		w := c.s.Writer
 		w.seq++
-		id.Node, id.Seq, id.Term = w.node, w.seq, p.Term
+		id.Node = w.node
+		id.Seq = w.seq
+		id.Term = p.Term
 		x.revised = *c.op.Request.Revised
 		x.revised.ID = *id
 	}
-	x.request.Partition, x.request.Generation, x.request.Revised = p.Descriptor.Partition, p.Descriptor.Generation, &x.revised
+	x.request.Partition = p.Descriptor.Partition
+	x.request.Generation = p.Descriptor.Generation
+	x.request.Revised = &x.revised
 	c.req = &x.request
 }
 

@@ -84,7 +84,8 @@ func appendElement(b []byte, e any) []byte {
 	case Tuple:
 		b = append(b, codeNested)
 		for _, inner := range x {
-			if b = appendElement(b, inner); inner == nil {
+			b = appendElement(b, inner)
+			if inner == nil {
 				b = append(b, escape)
 			}
 		}
@@ -127,7 +128,8 @@ func appendBasic(b []byte, v reflect.Value) []byte {
 
 func appendString[S string | []byte](b []byte, s S) []byte {
 	for i := range len(s) {
-		if b = append(b, s[i]); s[i] == 0 {
+		b = append(b, s[i])
+		if s[i] == 0 {
 			b = append(b, escape)
 		}
 	}
@@ -146,10 +148,12 @@ func appendInteger(b, magnitude []byte, negative bool) []byte {
 		panic(fmt.Sprintf("tuple: an integer has %d bytes, the limit is %d", len(magnitude), math.MaxUint8))
 	}
 	start, n := len(b), byte(min(len(magnitude), longInteger))
-	if b = append(b, codeZero+n); n == longInteger {
+	b = append(b, codeZero+n)
+	if n == longInteger {
 		b = append(b, byte(len(magnitude)))
 	}
-	if b = append(b, magnitude...); negative {
+	b = append(b, magnitude...)
+	if negative {
 		b[start] = codeZero - n
 		invert(b[start+1:])
 	}

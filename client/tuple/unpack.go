@@ -20,7 +20,8 @@ func Unpack(key []byte) (Tuple, error) {
 	t := Tuple{}
 	for len(d.rest) > 0 {
 		at := len(key) - len(d.rest)
-		if t = append(t, d.element(0)); d.problem != "" {
+		t = append(t, d.element(0))
+		if d.problem != "" {
 			return nil, kv.Errorf(kv.Invalid, "%.64q is not a valid tuple: the element at offset %d %s", key, at, d.problem)
 		}
 	}
@@ -34,14 +35,18 @@ type decoder struct {
 	problem string
 }
 
-func (d *decoder) fail(problem string) { d.rest, d.problem = nil, cmp.Or(d.problem, problem) }
+func (d *decoder) fail(problem string) {
+	d.rest = nil
+	d.problem = cmp.Or(d.problem, problem)
+}
 
 const cutOff = "is truncated"
 
 // take consumes the next n bytes and returns a copy.
 func (d *decoder) take(n int) []byte {
 	b := make([]byte, n)
-	if copy(b, d.rest) < n {
+	copied := copy(b, d.rest)
+	if copied < n {
 		d.fail(cutOff)
 		return b
 	}
@@ -87,10 +92,13 @@ func (d *decoder) element(depth int) any {
 func (d *decoder) bytes() []byte {
 	for b := []byte{}; ; b = append(b, 0) {
 		part, rest, ended := bytes.Cut(d.rest, []byte{0})
-		if b, d.rest = append(b, part...), rest; !ended {
+		b = append(b, part...)
+		d.rest = rest
+		if !ended {
 			d.fail(cutOff)
 		}
-		if !d.skip(escape) {
+		escaped := d.skip(escape)
+		if !escaped {
 			return b
 		}
 	}
@@ -102,8 +110,11 @@ func (d *decoder) nested(depth int) Tuple {
 	}
 	for t := (Tuple{}); ; {
 		e := d.element(depth)
-		if e == nil && !d.skip(escape) {
-			return t
+		if e == nil {
+			escaped := d.skip(escape)
+			if !escaped {
+				return t
+			}
 		}
 		t = append(t, e)
 	}
