@@ -94,8 +94,11 @@ func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, er
 		return context.WithValue(ctx, userCallKey{}, c), nil // checked later, in awaitPolicy
 	}
 	// A caller that may authenticate needs a connection without the limits of an anonymous one.
-	if from, ok := peer.FromContext(ctx); ok && (rights.Etcd() || rights.Known() == nil) && !mux.Admit(from.Addr, false) {
-		return ctx, errTooManyConnections
+	if from, ok := peer.FromContext(ctx); ok && (rights.Etcd() || rights.Known() == nil) {
+		admitted := mux.Admit(from.Addr, false)
+		if !admitted {
+			return ctx, errTooManyConnections
+		}
 	}
 	if err := c.checkMethod(rights); err != nil {
 		if err.What != kv.EtcdAuthRule { // see report
@@ -138,7 +141,7 @@ func (s *Server) revisionInOutage(ctx context.Context, c *userCall) kv.Revision 
 	absent := s.leader.absent.signal()
 	waiting, release := until(ctx, absent)
 	defer release()
-	if c.await(waiting, c.provisional) == nil || absent.Err() == nil {
+	if err := c.await(waiting, c.provisional); err == nil || absent.Err() == nil {
 		return 0
 	}
 	a, err := s.askReplica(asNode(ctx), &kv.Revised{State: &kv.StateQuery{}})
@@ -220,7 +223,8 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 		}
 	}
 	rights := c.Rights()
-	if rights.NameLease(q, s.keyspace); !rights.Etcd() && (s.version == nil || s.version() < kv.VersionLeaseScopes) {
+	rights.NameLease(q, s.keyspace)
+	if !rights.Etcd() && (s.version == nil || s.version() < kv.VersionLeaseScopes) {
 		q.Scope = nil
 	}
 	p := access.Permit{Rights: rights, Request: &kv.Request{Revised: q}, Revisioned: s.keyspace}
@@ -270,8 +274,10 @@ func (s *watchStream) authorizeEvents(events []*event) error {
 	if s.user == nil || len(events) == 0 {
 		return nil
 	}
-	if s.user.provisional() && events[len(events)-1].revision > s.user.storedUpTo && s.user.await(s.ctx, s.user.provisional) != nil {
-		return errPolicyOutdated
+	if s.user.provisional() && events[len(events)-1].revision > s.user.storedUpTo {
+		if err := s.user.await(s.ctx, s.user.provisional); err != nil {
+			return errPolicyOutdated
+		}
 	}
 	rights := s.user.Rights()
 	for _, e := range events {

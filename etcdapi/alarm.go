@@ -25,7 +25,8 @@ type alarmLatch struct {
 func (l *alarmLatch) rejected(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.raised, l.disarmed = now, false
+	l.raised = now
+	l.disarmed = false
 }
 
 // listed reports whether the alarm is listed, given whether the keyspace is full. If disarm is set,
@@ -33,12 +34,14 @@ func (l *alarmLatch) rejected(now time.Time) {
 func (l *alarmLatch) listed(now time.Time, full, disarm bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.disarmed = l.disarmed && full; full && !l.disarmed {
+	l.disarmed = l.disarmed && full
+	if full && !l.disarmed {
 		l.raised = now
 	}
 	listed := now.Sub(l.raised) < alarmLinger
 	if disarm {
-		l.raised, l.disarmed = time.Time{}, full
+		l.raised = time.Time{}
+		l.disarmed = full
 	}
 	return listed
 }
@@ -51,7 +54,9 @@ func (s *Server) alarmsFor(ctx context.Context, r *pb.AlarmRequest) []*pb.AlarmM
 		return nil
 	case !s.options.DisarmAlarms:
 		return s.alarms(ctx)
-	case s.alarm.listed(time.Now(), s.staysFull(ctx, disarm), disarm):
+	}
+	listed := s.alarm.listed(time.Now(), s.staysFull(ctx, disarm), disarm)
+	if listed {
 		return []*pb.AlarmMember{{MemberID: uint64(s.options.Member), Alarm: pb.AlarmType_NOSPACE}}
 	}
 	return nil
@@ -61,10 +66,12 @@ func (s *Server) alarmsFor(ctx context.Context, r *pb.AlarmRequest) []*pb.AlarmM
 // follows a disarm must find the space that was freed before it, so a disarm waits for newer figures.
 func (s *Server) staysFull(ctx context.Context, disarm bool) bool {
 	const waitMax, pollInterval = 3 * time.Second, 50 * time.Millisecond // etcdctl waits for 5 s
-	for began := time.Now(); s.alarms(ctx) != nil; time.Sleep(pollInterval) {
+	began := time.Now()
+	for s.alarms(ctx) != nil {
 		if !disarm || time.Since(began) > waitMax || ctx.Err() != nil {
 			return true
 		}
+		time.Sleep(pollInterval)
 	}
 	return false
 }

@@ -49,13 +49,15 @@ func (s *authService) change(ctx context.Context, c kv.EtcdAuthChange) (*pb.Resp
 	if o.ChangeAuth == nil || o.Guard == nil {
 		return nil, refused("manage users", "it is not configured for this server")
 	}
-	c.Keyspace, c.ByAdmin = o.Keyspace, true
+	c.Keyspace = o.Keyspace
+	c.ByAdmin = true
 	if call := userCallOf(ctx); call != nil {
 		r := call.Rights()
 		if err := call.checkMethod(r); err != nil { // hashing a password takes time
 			return nil, s.server.refusal(usage.FromContext(ctx).Denied(err))
 		}
-		if c.ByAdmin = !r.Etcd(); r != access.EtcdOpen {
+		c.ByAdmin = !r.Etcd()
+		if r != access.EtcdOpen {
 			c.Actor = r.User()
 		}
 	}

@@ -83,11 +83,14 @@ func (a *authority) newUserCall(ctx context.Context, method string, header metad
 	c := &userCall{authority: a, method: method, forUsers: userMethods[method], plain: !peer.Encrypted, name: peer.Name}
 	token, ofCluster := tokenOf(header, o.Anonymous)
 	if ofCluster {
-		c.own, c.name = o.Guard.CallerOf(ctx), ""
+		c.own = o.Guard.CallerOf(ctx)
+		c.name = ""
 		return c
 	}
-	c.own, c.token = o.Guard.Caller(peer, "", ""), token
-	if c.open = o.Anonymous || c.plain && c.own.Unchecked(); !c.open && token == "" && c.own.Unchecked() {
+	c.own = o.Guard.Caller(peer, "", "")
+	c.token = token
+	c.open = o.Anonymous || c.plain && c.own.Unchecked()
+	if !c.open && token == "" && c.own.Unchecked() {
 		return nil
 	}
 	c.verifyToken()
@@ -101,7 +104,8 @@ func tokenOf(header metadata.MD, anonymous bool) (token string, ofCluster bool) 
 	if len(values) > 0 {
 		return strings.TrimPrefix(values[0], "Bearer "), false
 	}
-	if values = header[rpctypes.TokenFieldNameSwagger]; len(values) == 0 {
+	values = header[rpctypes.TokenFieldNameSwagger]
+	if len(values) == 0 {
 		return "", false
 	}
 	token = strings.TrimPrefix(values[0], "Bearer ")
@@ -127,7 +131,8 @@ func (c *userCall) Rights() *access.Rights {
 	var own *access.Rights
 	if !c.open {
 		// The cluster's users keep their grants, and a caller without a certificate stays refused.
-		if own = c.own.Rights(); c.name == "" || c.token == "" && own.Known() == nil {
+		own = c.own.Rights()
+		if c.name == "" || c.token == "" && own.Known() == nil {
 			return own
 		}
 	}

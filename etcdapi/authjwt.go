@@ -68,7 +68,8 @@ func parseJWT(spec string) (_ *JWT, err error) {
 	switch j.method.(type) {
 	case *jwt.SigningMethodHMAC:
 		if len(private) > 0 {
-			j.signing, j.verifying = private, private
+			j.signing = private
+			j.verifying = private
 		}
 	case *jwt.SigningMethodRSA, *jwt.SigningMethodRSAPSS:
 		err = setKeys(j, private, public, jwt.ParseRSAPrivateKeyFromPEM, jwt.ParseRSAPublicKeyFromPEM)

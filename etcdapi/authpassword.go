@@ -101,7 +101,8 @@ func (p *passwords) leave(names [3]string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, name := range names {
-		if p.queues[name].calls--; p.queues[name].calls == 0 {
+		p.queues[name].calls--
+		if p.queues[name].calls == 0 {
 			delete(p.queues, name)
 		}
 	}
@@ -109,7 +110,8 @@ func (p *passwords) leave(names [3]string) {
 
 // hash returns the bcrypt hash of a new password. A cost of 0 selects bcrypt's default.
 func (p *passwords) hash(ctx context.Context, password string, cost int) (hash []byte, err error) {
-	if refused := p.inTurn(ctx, func() { hash, err = bcrypt.GenerateFromPassword([]byte(password), min(cost, PasswordCostMax)) }); refused != nil {
+	refused := p.inTurn(ctx, func() { hash, err = bcrypt.GenerateFromPassword([]byte(password), min(cost, PasswordCostMax)) })
+	if refused != nil {
 		return nil, refused
 	}
 	return hash, err
@@ -129,7 +131,8 @@ func (p *passwords) matches(ctx context.Context, hash []byte, password string) (
 		p.mu.Lock()
 		known := p.known[string(hash)]
 		p.mu.Unlock()
-		if ok = hmac.Equal(known[:], digest[:]) || bcrypt.CompareHashAndPassword(hash, []byte(password)) == nil; ok {
+		ok = hmac.Equal(known[:], digest[:]) || bcrypt.CompareHashAndPassword(hash, []byte(password)) == nil
+		if ok {
 			p.remember(hash, digest)
 		}
 	})

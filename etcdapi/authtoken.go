@@ -73,7 +73,11 @@ func (x *signedTokens) verify(t *access.EtcdTable, token string, now time.Time) 
 	body := b[sha256.Size:]
 	s := newSession(t, string(body[expiryBytes:]))
 	signed := sign(s, body)
-	if !hmac.Equal(signed[:], b[:sha256.Size]) || s.refusal != nil || !x.use(signed, int64(binary.BigEndian.Uint64(body)), now) {
+	if !hmac.Equal(signed[:], b[:sha256.Size]) || s.refusal != nil {
+		return invalidSession
+	}
+	valid := x.use(signed, int64(binary.BigEndian.Uint64(body)), now)
+	if !valid {
 		return invalidSession
 	}
 	return s
@@ -84,7 +88,9 @@ func (x *signedTokens) use(token signature, expiry int64, now time.Time) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if now.Sub(x.rotated) >= x.ttl {
-		x.used, x.before, x.rotated = map[signature]time.Time{}, x.used, now
+		x.before = x.used
+		x.used = map[signature]time.Time{}
+		x.rotated = now
 	}
 	last, recorded := x.used[token]
 	if !recorded {

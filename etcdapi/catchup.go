@@ -109,15 +109,19 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 		return err
 	case a.Omitted != nil && w.yielded < yieldsMax && s.othersBehind():
 		w.yielded++
-	case a.Omitted != nil && c.cover(pageBytesMax) != nil:
-		s.page = pageBytesMax // wait for the memory of a piece before reading it
 	case a.Omitted != nil:
+		if refused := c.cover(pageBytesMax); refused != nil {
+			s.page = pageBytesMax // wait for the memory of a piece before reading it
+			break
+		}
 		w.yielded = 0
 		h.advance(w, a.Revision-1, true)
 		err = s.catchUpInPieces(w, c)
-	case c.cover(sizeOfEvents(events)) != nil:
-		w.needs = sizeOfEvents(events)
 	default:
+		if refused := c.cover(sizeOfEvents(events)); refused != nil {
+			w.needs = sizeOfEvents(events)
+			break
+		}
 		c.settle(sizeOfEvents(events))
 		s.sendRead(w, events, a.Revision)
 	}
@@ -139,7 +143,8 @@ func (s *watchStream) othersBehind() bool {
 func (s *watchStream) sendRead(w *watcher, events []*event, upTo kv.Revision) {
 	s.sending.Lock()
 	defer s.sending.Unlock()
-	if s.server.hub.advance(w, upTo, len(events) == 0) {
+	advanced := s.server.hub.advance(w, upTo, len(events) == 0)
+	if advanced {
 		s.sendFetched(w, events, upTo, false)
 	}
 }
@@ -151,7 +156,9 @@ func (s *watchStream) sendFetched(w *watcher, events []*event, upTo kv.Revision,
 		return
 	}
 	n := s.events(w, events, upTo)
-	n.own, n.fragment, n.oldest = true, fragment, kv.Revision(s.server.newest.compacted.Load())
+	n.own = true
+	n.fragment = fragment
+	n.oldest = kv.Revision(s.server.newest.compacted.Load())
 	if err := s.sendSplit(n); err != nil {
 		s.end(err)
 	}
@@ -174,9 +181,11 @@ func (s *watchStream) catchUpInPieces(w *watcher, c *claim) *kv.Error {
 		if size > math.MaxInt32 {
 			return tooLarge(w, size, "a gRPC message is limited to 2 GiB")
 		}
-		if fits && c.cover(size) != nil {
-			fits, events = false, nil
-			c.keepOnePiece()
+		if fits {
+			if refused := c.cover(size); refused != nil {
+				fits, events = false, nil
+				c.keepOnePiece()
+			}
 		}
 		if fits {
 			events = append(events, piece...)
@@ -207,12 +216,14 @@ func (s *watchStream) sendFragments(w *watcher, c *claim, events []*event, rest 
 	s.sending.Lock()
 	defer s.sending.Unlock()
 	h, revision := s.server.hub, w.next
-	if !h.advance(w, revision-1, false) {
+	advanced := h.advance(w, revision-1, false)
+	if !advanced {
 		return
 	}
 	for rest != nil {
 		piece, next, err := s.readPiece(w, *rest)
-		if rest = next; err == nil && len(piece) > 0 { // the last fragment must not be empty
+		rest = next
+		if err == nil && len(piece) > 0 { // the last fragment must not be empty
 			s.sendFetched(w, inOrder(events), revision, true)
 			events, err = piece, c.cover(sizeOfEvents(piece))
 		}
@@ -271,7 +282,8 @@ func (s *watchStream) read(w *watcher, q *kv.Changes) (events []*event, _ *kv.Re
 		defer func() { <-s.connection.reads }()
 	case <-s.ctx.Done(): // the store call below reports the cancellation
 	}
-	q.After, q.Previous = w.next-1, w.previous
+	q.After = w.next - 1
+	q.Previous = w.previous
 	ctx, cancel := w.timeout.begin(s.ctx, kv.RequestTimeoutDefault)
 	defer cancel()
 	a, err := s.server.leaderFirst(ctx, &kv.Revised{Changes: q})
@@ -302,7 +314,9 @@ func (s *watchStream) handleFetchError(w *watcher, err *kv.Error) {
 		sleep(s.ctx, fetchRetry)
 	default:
 		n := s.notice(w.id, kv.Revision(s.server.newest.revision.Load()))
-		if n.canceled, n.compacted = true, kv.Revision(err.Oldest); err.Kind != kv.TooOld {
+		n.canceled = true
+		n.compacted = kv.Revision(err.Oldest)
+		if err.Kind != kv.TooOld {
 			n.reason = fmt.Sprint("etcdserver: ", err.Message)
 		}
 		s.server.hub.drop(w, n)

@@ -55,7 +55,10 @@ func (s *Server) announce(ctx context.Context) {
 			if r, ok := o.Store.(retryReporter); ok {
 				r.ReportRetry("adding this node to etcd's member list", err)
 			}
-			if err == nil || !sleep(ctx, pause) {
+			if err == nil {
+				return
+			}
+			if !sleep(ctx, pause) {
 				return
 			}
 		}
@@ -123,7 +126,10 @@ func (s *Server) nodes(ctx context.Context) ([]kv.Member, error) {
 		if err == nil {
 			return a.Members, nil
 		}
-		if !transient(err) || time.Now().After(end) || !sleep(ctx, memberPollEvery) {
+		if !transient(err) || time.Now().After(end) {
+			return nil, status(err)
+		}
+		if !sleep(ctx, memberPollEvery) {
 			return nil, status(err)
 		}
 	}

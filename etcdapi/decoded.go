@@ -47,15 +47,18 @@ func inspectRequest(request any, data mem.BufferSlice) (int64, *kv.Error) {
 // measureTxn returns the number of messages in an encoded TxnRequest at the given depth, and the
 // greatest depth in it. It does not descend beyond decodedDepthMax.
 func measureTxn(b []byte, depth int) (messages, deepest int) {
-	if deepest = depth; depth > decodedDepthMax {
+	deepest = depth
+	if depth > decodedDepthMax {
 		return 0, deepest
 	}
 	eachMessage(b, func(field protowire.Number, op []byte) {
-		if messages++; field != fieldSuccess && field != fieldFailure {
+		messages++
+		if field != fieldSuccess && field != fieldFailure {
 			return
 		}
 		eachMessage(op, func(field protowire.Number, txn []byte) {
-			if messages++; field == fieldRequestTxn {
+			messages++
+			if field == fieldRequestTxn {
 				n, d := measureTxn(txn, depth+1)
 				messages, deepest = messages+n, max(deepest, d)
 			}

@@ -39,7 +39,12 @@ func (c *changes) add(branch []*pb.RequestOp) bool {
 		return true
 	case len(branch) > 1:
 		var rest changes
-		if !c.add(branch[:len(branch)/2]) || !rest.add(branch[len(branch)/2:]) || c.conflictsWith(&rest) {
+		distinct := c.add(branch[:len(branch)/2])
+		if !distinct {
+			return false
+		}
+		distinct = rest.add(branch[len(branch)/2:])
+		if !distinct || c.conflictsWith(&rest) {
 			return false
 		}
 		c.merge(&rest)
@@ -62,7 +67,12 @@ func (c *changes) addOne(op *pb.RequestOp) {
 
 func (c *changes) addTxn(r *pb.TxnRequest) bool {
 	var other changes
-	if !c.add(r.Success) || !other.add(r.Failure) {
+	distinct := c.add(r.Success)
+	if !distinct {
+		return false
+	}
+	distinct = other.add(r.Failure)
+	if !distinct {
 		return false
 	}
 	c.merge(&other)
@@ -139,7 +149,8 @@ func (s spans) with(o spans) spans {
 		}
 		if n := len(out); n > 0 && (out[n-1].open || bytes.Compare(x.start, out[n-1].end) <= 0) {
 			if last := &out[n-1]; !last.open && (x.open || bytes.Compare(x.end, last.end) > 0) {
-				last.end, last.open = x.end, x.open
+				last.end = x.end
+				last.open = x.open
 			}
 			continue
 		}

@@ -92,7 +92,8 @@ func (r *encodedRange) appendEnd(b []byte) []byte {
 func (r *encodedRange) copiedBytes() (size, long int) {
 	const around = 48 // tags, lengths and numbers of the header or of a typical row
 	for _, x := range r.Kvs {
-		if size += around + len(x.Key); len(x.Value) < pieceBytesMin {
+		size += around + len(x.Key)
+		if len(x.Value) < pieceBytesMin {
 			size += len(x.Value)
 		} else {
 			long++

@@ -192,10 +192,15 @@ func (n *notice) byRevisions(bytesMax int) (out []*notice) {
 		if e.revision != n.events[start].revision {
 			start = i
 		}
-		if size += sizeOfBytes(fieldEvents, len(n.body(e))); size > bytesMax && start > first {
+		size += sizeOfBytes(fieldEvents, len(n.body(e)))
+		if size > bytesMax && start > first {
 			part := *n
-			part.events, part.revision = n.events[first:start], e.revision-1
-			out, first, size, i = append(out, &part), start, 0, start-1
+			part.events = n.events[first:start]
+			part.revision = e.revision - 1
+			out = append(out, &part)
+			first = start
+			size = 0
+			i = start - 1
 		}
 	}
 	rest := *n
@@ -211,7 +216,8 @@ func (n *notice) parts(bytesMax int) []*notice {
 	var out []*notice
 	for events := n.events; len(events) > 0; {
 		part := *n
-		part.events, part.fragment = nil, true
+		part.events = nil
+		part.fragment = true
 		size, i := part.EncodedLen(), 0
 		for ; i < len(events); i++ {
 			size += sizeOfBytes(fieldEvents, len(n.body(events[i])))
@@ -219,7 +225,8 @@ func (n *notice) parts(bytesMax int) []*notice {
 				break
 			}
 		}
-		part.events, events = events[:i], events[i:]
+		part.events = events[:i]
+		events = events[i:]
 		out = append(out, &part)
 	}
 	out[len(out)-1].fragment = n.fragment

@@ -125,7 +125,8 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeStatus(w, err)
 		return
 	}
-	if origin.Share(w, r); r.Method == http.MethodOptions {
+	origin.Share(w, r)
+	if r.Method == http.MethodOptions {
 		return
 	}
 	c := &gatewayCall{gateway: g, ResponseWriter: w, http: http.NewResponseController(w)}
@@ -134,9 +135,11 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r = r.Clone(context.WithValue(callContext(r), gatewayCallKey{}, c))
 	// The generated code gets only the header that it needs, and logs nothing about the others. It
 	// skips the hook that calls begin if a request has no host.
-	r.Header, r.Host = http.Header{"Grpc-Timeout": r.Header["Grpc-Timeout"]}, "kvd"
+	r.Header = http.Header{"Grpc-Timeout": r.Header["Grpc-Timeout"]}
+	r.Host = "kvd"
 	if rest, ok := strings.CutPrefix(r.URL.Path, "/v3beta/"); ok {
-		r.URL.Path, r.URL.RawPath = "/v3/"+rest, ""
+		r.URL.Path = "/v3/" + rest
+		r.URL.RawPath = ""
 	}
 	g.routes.ServeHTTP(c, r)
 }

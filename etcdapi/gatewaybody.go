@@ -37,11 +37,13 @@ func (b *requestBody) open(r *http.Request) error {
 	c, length := b.call, r.ContentLength
 	budget, streams := c.gateway.port.Budget, c.method.stream != nil
 	// Base64 adds a third to the size of a message, and the rest is for names and white space.
-	b.from, b.limit = r.Body, int(min(2*int64(c.gateway.port.MessageBytes), budget.Max()/memory.BodyCopies))
+	b.from = r.Body
+	b.limit = int(min(2*int64(c.gateway.port.MessageBytes), budget.Max()/memory.BodyCopies))
 	b.duplex = streams && c.method.stream.ClientStreams && (length < 0 || length > shortBodyBytes)
 	switch {
 	case b.duplex:
-		_, _ = c.http.EnableFullDuplex(), c.http.SetReadDeadline(time.Time{})
+		_ = c.http.EnableFullDuplex()
+		_ = c.http.SetReadDeadline(time.Time{})
 		c.Header().Set("Connection", "close") // the stream may end in the middle of the body
 	case length > int64(b.limit):
 		return b.tooLarge()
@@ -50,10 +52,12 @@ func (b *requestBody) open(r *http.Request) error {
 		if err != nil {
 			return invalidBody(err)
 		}
-		if b.from = bytes.NewReader(head); len(head) <= shortBodyBytes {
+		b.from = bytes.NewReader(head)
+		if len(head) <= shortBodyBytes {
 			return nil
 		}
-		b.from, length = io.MultiReader(b.from, r.Body), int64(b.limit)
+		b.from = io.MultiReader(b.from, r.Body)
+		length = int64(b.limit)
 	}
 	if streams {
 		b.buffered = budget.Open(memory.Standing)
@@ -89,7 +93,8 @@ func (b *requestBody) Read(p []byte) (int, error) {
 		return 0, io.EOF
 	}
 	n, err := b.from.Read(p)
-	if b.read += n; b.read > b.limit {
+	b.read += n
+	if b.read > b.limit {
 		return 0, b.tooLarge()
 	}
 	// A zero charge always grows.
@@ -99,8 +104,10 @@ func (b *requestBody) Read(p []byte) (int, error) {
 			return 0, status(refused)
 		}
 	}
-	if more := int64(b.read-shortBodyBytes)*jsonExpansion - b.buffered.Bytes(); more > 0 && b.buffered.Grow(more) != nil {
-		return 0, errNoMemory
+	if more := int64(b.read-shortBodyBytes)*jsonExpansion - b.buffered.Bytes(); more > 0 {
+		if refused := b.buffered.Grow(more); refused != nil {
+			return 0, errNoMemory
+		}
 	}
 	return n, err
 }
@@ -131,7 +138,8 @@ func (j *jsonCodec) NewDecoder(r io.Reader) runtime.Decoder {
 	b, d := r.(*requestBody), j.JSONPb.NewDecoder(r)
 	return runtime.DecoderFunc(func(v any) error {
 		err := d.Decode(v)
-		if b.read = 0; errors.Is(err, io.EOF) {
+		b.read = 0
+		if errors.Is(err, io.EOF) {
 			return io.EOF
 		}
 		if size, most := proto.Size(v.(proto.Message)), b.call.gateway.port.MessageBytes; err == nil && size > most {

@@ -52,7 +52,8 @@ func gatewayCallOf(ctx context.Context) *gatewayCall {
 // that is refused reads an empty body, and fails before its handler runs.
 func (c *gatewayCall) begin(ctx context.Context, r *http.Request) {
 	c.name, _ = runtime.RPCMethod(ctx)
-	c.method, c.body.call = c.gateway.methods[c.name], c
+	c.method = c.gateway.methods[c.name]
+	c.body.call = c
 	ctx = grpc.NewContextWithServerTransportStream(ctx, transportStream(c.name))
 	admitted, err := c.admit(ctx)
 	if err == nil {
@@ -65,7 +66,8 @@ func (c *gatewayCall) begin(ctx context.Context, r *http.Request) {
 	if err == nil {
 		err = c.body.open(r)
 	}
-	if r.Body = &c.body; err != nil {
+	r.Body = &c.body
+	if err != nil {
 		c.Header().Set("Connection", "close") // otherwise net/http reads the body before it responds
 		c.fail(err)
 	}
@@ -76,8 +78,11 @@ func (c *gatewayCall) admit(ctx context.Context) (context.Context, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	ctx, err := c.gateway.server.tap(ctx, &tap.Info{FullMethodName: c.name, Header: md})
 	// A connection that began as a probe needs a client's slot, even if its caller is not checked.
-	if err == nil && userCallOf(ctx) == nil && !mux.Admit(from.Addr, false) {
-		err = errTooManyConnections
+	if err == nil && userCallOf(ctx) == nil {
+		admitted := mux.Admit(from.Addr, false)
+		if !admitted {
+			err = errTooManyConnections
+		}
 	}
 	return ctx, err
 }
@@ -137,7 +142,8 @@ type gatewayConn struct{}
 // Invoke implements grpc.ClientConnInterface.
 func (gatewayConn) Invoke(ctx context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
 	c := gatewayCallOf(ctx)
-	if c.body.received(); c.ctx.Err() != nil {
+	c.body.received()
+	if c.ctx.Err() != nil {
 		return c.outcome(nil)
 	}
 	decode := func(into any) error { return share(into, request) }

@@ -96,7 +96,8 @@ func (h *hub) open(s *watchStream) {
 // start starts the polling goroutine unless it is running. The caller must hold h.mu.
 func (h *hub) start() {
 	if !h.polling && h.stop.Err() == nil {
-		h.polling, h.ready = true, make(chan struct{})
+		h.polling = true
+		h.ready = make(chan struct{})
 		h.group.Go(h.poll)
 	}
 }
@@ -106,7 +107,8 @@ func (h *hub) close(s *watchStream) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.streams, s)
-	if s.connection.streams--; s.connection.streams == 0 {
+	s.connection.streams--
+	if s.connection.streams == 0 {
 		delete(h.connections, s.connection.address)
 	}
 	delete(h.progressWanted, s)
@@ -226,7 +228,9 @@ func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 	all := kv.Keys{Key: h.server.space.full(nil), End: h.server.space.end}
 	q := kv.Changes{Keys: all, After: h.dispatched, Wait: pollWait, Bounded: h.server.hasPieces()}
 	h.mu.Lock()
-	if q.Previous, h.interrupt = h.previous > 0, nil; !q.Previous {
+	q.Previous = h.previous > 0
+	h.interrupt = nil
+	if !q.Previous {
 		h.interrupt = interrupt
 	}
 	h.mu.Unlock()
@@ -254,7 +258,8 @@ func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 	} else {
 		h.dispatch(events, q.Previous)
 	}
-	if h.recent.add(events, q.Previous, h.recentBytesMax, h.memory) {
+	shrunk := h.recent.add(events, q.Previous, h.recentBytesMax, h.memory)
+	if shrunk {
 		for s := range h.streams {
 			s.rewind(h.recent.from)
 		}
@@ -313,7 +318,14 @@ func (h *hub) dispatch(events []*event, previous bool) {
 		g.events = nil
 		for w := range g.watchers {
 			chosen := w.choose(found)
-			if len(chosen) > 0 && (w.stream == nil || w.previous && !previous || !w.stream.deliver(w, chosen, h.dispatched)) {
+			if len(chosen) == 0 {
+				continue
+			}
+			delivered := false
+			if w.stream != nil && (previous || !w.previous) {
+				delivered = w.stream.deliver(w, chosen, h.dispatched)
+			}
+			if !delivered {
 				h.leaveBehind(w, chosen[0].revision)
 			}
 		}
@@ -396,7 +408,8 @@ func (h *hub) admit(ctx context.Context, w *watcher) bool {
 				w.next = h.now() + 1
 			}
 			if w.previous {
-				if h.previous++; h.interrupt != nil {
+				h.previous++
+				if h.interrupt != nil {
 					h.interrupt()
 				}
 			}
@@ -462,10 +475,12 @@ func (h *hub) catchUp(w *watcher, c *claim) (events []*event, upTo kv.Revision, 
 	if !h.isReady() || uint64(w.next) < h.server.newest.compacted.Load() {
 		return nil, 0, false
 	}
-	if events, upTo, ok = h.recent.read(w, h.dispatched, c.bytes); !ok {
+	events, upTo, ok = h.recent.read(w, h.dispatched, c.bytes)
+	if !ok {
 		return nil, 0, false
 	}
-	if size := sizeOfEvents(events); c.cover(size) != nil {
+	size := sizeOfEvents(events)
+	if refused := c.cover(size); refused != nil {
 		w.needs = size
 		w.stream.readFor(w)
 		return nil, 0, true

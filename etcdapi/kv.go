@@ -89,7 +89,9 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 	} else if err != nil {
 		return err
 	}
-	last.end.Header, last.end.More, last.end.Count = s.server.header(head), more, head.Revised.Result.Count
+	last.end.Header = s.server.header(head)
+	last.end.More = more
+	last.end.Count = head.Revised.Result.Count
 	return stream.SendMsg(last)
 }
 

@@ -62,7 +62,10 @@ func (o *Options) position(ctx context.Context, leader kv.LogIndex) (logPosition
 func (o *Options) awaitApplied(ctx context.Context, leader kv.LogIndex, deadline time.Time) (logPosition, *kv.Error) {
 	for pause := time.Millisecond; ; pause = min(2*pause, lagPollMax) {
 		own, err := o.position(ctx, leader)
-		if err != nil || own.applied >= leader || time.Now().After(deadline) || !sleep(ctx, pause) {
+		if err != nil || own.applied >= leader || time.Now().After(deadline) {
+			return own, err
+		}
+		if !sleep(ctx, pause) {
 			return own, err
 		}
 	}

@@ -53,7 +53,11 @@ func (m *leaderMonitor) run(ctx context.Context, o *Options) {
 		if hasReplica { // poll often: a new leader is known before it serves requests
 			pause, timeout = observeEvery, probeEvery+o.roundTrips(1)
 		}
-		if leader != 0 || m.probe(ctx, o.Store, timeout) {
+		found := leader != 0
+		if !found {
+			found = m.probe(ctx, o.Store, timeout)
+		}
+		if found {
 			m.present()
 		}
 		if !sleep(ctx, pause) {
@@ -105,8 +109,11 @@ func (a *alarm) arm() {
 }
 
 func (a *alarm) reset() {
-	if a.timer != nil && !a.timer.Stop() {
-		a.renew()
+	if a.timer != nil {
+		stopped := a.timer.Stop()
+		if !stopped {
+			a.renew()
+		}
 	}
 	a.timer = nil
 }

@@ -155,14 +155,18 @@ func (x *leaseStream) receive(r *renewals) {
 		}
 		if errors.Is(err, io.EOF) {
 			for range renewalsOpenMax { // acquire all slots, to wait for the pending responses
-				if !x.admit() {
+				admitted := x.admit()
+				if !admitted {
 					break
 				}
 			}
 			err = nil
-		} else if err == nil && x.admit() {
-			r.add(renewal{id: kv.LeaseID(m.ID), stream: x, until: time.Now().Add(kv.RequestTimeoutDefault)})
-			continue
+		} else if err == nil {
+			admitted := x.admit()
+			if admitted {
+				r.add(renewal{id: kv.LeaseID(m.ID), stream: x, until: time.Now().Add(kv.RequestTimeoutDefault)})
+				continue
+			}
 		}
 		x.ended <- cmp.Or(err, x.grpc.Context().Err())
 		return

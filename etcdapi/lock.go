@@ -14,7 +14,8 @@ import (
 // registerRecipes registers the Lock and Election services under etcd's service names.
 func registerRecipes(g grpc.ServiceRegistrar, s *Server) {
 	lock, election := recipespb.Lock_ServiceDesc, recipespb.Election_ServiceDesc
-	lock.ServiceName, election.ServiceName = "v3lockpb.Lock", "v3electionpb.Election"
+	lock.ServiceName = "v3lockpb.Lock"
+	election.ServiceName = "v3electionpb.Election"
 	g.RegisterService(&lock, &lockService{server: s})
 	g.RegisterService(&election, &electionService{server: s})
 }

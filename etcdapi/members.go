@@ -135,7 +135,9 @@ func (c *memberCall) poll(ctx context.Context, q *kv.MemberChange) (outcome kv.M
 		a, err := c.server.askCore(ctx, &kv.AdminRequest{SetDuty: &kv.SetDuty{Member: q}})
 		switch {
 		case err == nil:
-			c.nodes, c.added, outcome = a.Members, a.Added, a.Outcome
+			c.nodes = a.Members
+			c.added = a.Added
+			outcome = a.Outcome
 			if begun && (q.Action == kv.MemberRemove && outcome == kv.MemberNotFound || q.Action == kv.MemberPromote && outcome == kv.MemberNotLearner) {
 				outcome = kv.MemberDone // an earlier attempt has had its effect
 			}
@@ -146,7 +148,8 @@ func (c *memberCall) poll(ctx context.Context, q *kv.MemberChange) (outcome kv.M
 		case !transient(err):
 			return outcome, begun, err
 		case err.Kind != kv.NotLeader && err.Kind != kv.Unavailable:
-			if begun = true; q.Action == kv.MemberAdd { // a second attempt could not report the ID
+			begun = true
+			if q.Action == kv.MemberAdd { // a second attempt could not report the ID
 				return outcome, begun, err
 			}
 		}

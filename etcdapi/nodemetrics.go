@@ -21,7 +21,8 @@ var nodeMetrics = map[string]struct{ name, peer string }{
 // collectNode exports the node's metrics under etcd's names. It returns the free space of the data
 // directory's disk, or -1 if that is unknown.
 func collectNode(node prometheus.Gatherer, out chan<- prometheus.Metric) (freeBytes float64) {
-	if freeBytes = -1; node == nil {
+	freeBytes = -1
+	if node == nil {
 		return freeBytes
 	}
 	families, _ := node.Gather() // after an error, it still returns the other metrics

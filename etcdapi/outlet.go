@@ -36,7 +36,8 @@ func (o *outlet) sendNotice(n *notice) error {
 		body := n.body(e)
 		tag = protowire.AppendVarint(protowire.AppendTag(tag[:0], fieldEvents, protowire.BytesType), uint64(len(body)))
 		m.write(tag)
-		if m.write(body); n.own {
+		m.write(body)
+		if n.own {
 			n.events[i] = nil // avoid holding a large revision in memory twice
 		}
 	}
@@ -101,7 +102,8 @@ func (m *chunked) write(b []byte) {
 		}
 		last := m.chunks[len(m.chunks)-1]
 		n := min(len(b), chunkBytes-len(*last))
-		*last, b = append(*last, b[:n]...), b[n:]
+		*last = append(*last, b[:n]...)
+		b = b[n:]
 	}
 }
 
@@ -127,7 +129,8 @@ func (m *chunked) Get(length int) *[]byte {
 func (m *chunked) Put(b *[]byte) {
 	freeChunks.Put(b)
 	m.outlet.steps.Add(1)
-	if m.left.Add(-1) == 0 {
+	left := m.left.Add(-1)
+	if left == 0 {
 		close(m.gone)
 	}
 }

@@ -40,9 +40,11 @@ func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, ea
 		q := &rangeRequest{} // not reused, because the node may still be reading the previous request
 		if head == nil {
 			s.server.space.fillRange(&q.keys, r)
-			if q.keys.Bytes = bytes; bytes == 0 && q.mayBeLong() {
+			q.keys.Bytes = bytes
+			if bytes == 0 && q.mayBeLong() {
 				defer s.listings.Add(-1)
-				if s.listings.Add(1) > fullFirstPagesMax && !memory.CallOf(ctx).HoldsBulk() {
+				listings := s.listings.Add(1)
+				if listings > fullFirstPagesMax && !memory.CallOf(ctx).HoldsBulk() {
 					q.keys.Bytes = samplePageBytes
 				}
 			}
@@ -54,7 +56,8 @@ func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, ea
 		if q.keys.Bytes == 0 && q.mayBeLong() && memory.CallOf(ctx).HoldsBulk() {
 			q.keys.Bytes = kv.ScanPageBytesMax
 		}
-		q.Range, q.Local = &q.keys, r.Serializable
+		q.Range = &q.keys
+		q.Local = r.Serializable
 		a, err := s.page(ctx, q, head != nil)
 		if err != nil {
 			return nil, false, err
@@ -74,7 +77,9 @@ func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, ea
 			return head, page.More || page.Resume != nil, nil
 		}
 		at = q.keys
-		at.Limit, at.Bytes, at.Uncounted = max(left, 0), bytes, true
+		at.Limit = max(left, 0)
+		at.Bytes = bytes
+		at.Uncounted = true
 		if at.Descending {
 			at.End = page.Resume
 		} else {
@@ -101,11 +106,15 @@ func (s *kvService) short(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	}
 	q := &rangeRequest{}
 	k := &q.keys
-	if s.server.space.fillRange(k, r); !q.plain() {
+	s.server.space.fillRange(k, r)
+	if !q.plain() {
 		return nil, nil
 	}
-	q.Range, q.Local = k, r.Serializable
-	k.Limit, k.Bytes, k.Uncounted = shortKeysMax, shortBytesMax, true
+	q.Range = k
+	q.Local = r.Serializable
+	k.Limit = shortKeysMax
+	k.Bytes = shortBytesMax
+	k.Uncounted = true
 	a, err := s.server.ask(ctx, &q.Revised)
 	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCCompacted) || err == nil && (a.Revised.Result.Resume != nil || a.Revised.Result.More) {
 		return nil, nil
@@ -162,7 +171,9 @@ func (s *kvService) page(ctx context.Context, q *rangeRequest, checked bool) (*k
 		return s.server.ask(ctx, &q.Revised)
 	}
 	rows := &rangeRequest{keys: q.keys}
-	rows.Range, rows.Local, rows.keys.Uncounted = &rows.keys, true, true
+	rows.Range = &rows.keys
+	rows.Local = true
+	rows.keys.Uncounted = true
 	var here *kv.Response
 	var missing *kv.Error
 	var reading sync.WaitGroup
@@ -171,7 +182,8 @@ func (s *kvService) page(ctx context.Context, q *rangeRequest, checked bool) (*k
 	var err error
 	if !checked {
 		count := &rangeRequest{keys: q.keys}
-		count.Range, count.keys.CountOnly = &count.keys, true
+		count.Range = &count.keys
+		count.keys.CountOnly = true
 		a, err = s.server.ask(unmetered(ctx), &count.Revised) // the client has asked only for a page
 	}
 	reading.Wait()
@@ -185,7 +197,8 @@ func (s *kvService) page(ctx context.Context, q *rangeRequest, checked bool) (*k
 	}
 	answer := *a.Revised
 	found := &here.Revised.Result
-	answer.Result.Rows, answer.Result.Resume = found.Rows, found.Resume
+	answer.Result.Rows = found.Rows
+	answer.Result.Resume = found.Resume
 	answer.Result.More = found.Resume == nil && answer.Result.Count > int64(len(found.Rows))
 	return &kv.Response{Term: a.Term, Revised: &answer}, nil
 }

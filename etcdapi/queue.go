@@ -47,7 +47,8 @@ func (q queue) enter(ctx context.Context, lease int64, value []byte) (*queueEntr
 		if err != nil {
 			return nil, err
 		}
-		p.lease, p.ownsLease = a.Revised.Leases[0].ID, true
+		p.lease = a.Revised.Leases[0].ID
+		p.ownsLease = true
 	}
 	p.key = strconv.AppendInt(slices.Clone(q.prefix), int64(p.lease), 16)
 	key := kv.Keys{Key: q.server.space.full(p.key)}
@@ -59,10 +60,12 @@ func (q queue) enter(ctx context.Context, lease int64, value []byte) (*queueEntr
 	if err != nil {
 		return nil, err
 	}
-	p.answer, p.revision = a, a.Revised.Revision
+	p.answer = a
+	p.revision = a.Revised.Revision
 	if !a.Revised.Succeeded {
 		was := &a.Revised.Results[0].Rows[0]
-		p.revision, p.value = was.CreateRevision, was.Value
+		p.revision = was.CreateRevision
+		p.value = was.Value
 	}
 	return p, nil
 }

@@ -48,16 +48,22 @@ func (r *recent) add(events []*event, previous bool, bytesMax int, m *watchMemor
 	b := batch{events: len(events), bytes: sizeOfEvents(events)}
 	keep := bytesMax
 	var err *kv.Error
-	if b.charge, err = m.node.TryTake(int64(b.bytes)); err != nil || m.crowded() {
+	b.charge, err = m.node.TryTake(int64(b.bytes))
+	if err != nil || m.crowded() {
 		keep = 0
 	}
-	r.events, r.batches, r.bytes = append(r.events, events...), append(r.batches, b), r.bytes+b.bytes
+	r.events = append(r.events, events...)
+	r.batches = append(r.batches, b)
+	r.bytes += b.bytes
 	for r.bytes > keep {
 		b := r.batches[0]
 		b.charge.Release()
-		r.from, r.bytes, r.dropped = r.events[b.events-1].revision, r.bytes-b.bytes, r.dropped+b.bytes
+		r.from = r.events[b.events-1].revision
+		r.bytes -= b.bytes
+		r.dropped += b.bytes
 		clear(r.events[:b.events])
-		r.events, r.batches = r.events[b.events:], r.batches[1:]
+		r.events = r.events[b.events:]
+		r.batches = r.batches[1:]
 	}
 	if r.dropped <= bytesMax/8 {
 		return false
@@ -78,7 +84,8 @@ func (r *recent) read(w *watcher, dispatched kv.Revision, bytesMax int) (events 
 	earlier := 0 // number of events from revisions before the current one
 	for i, e := range rest {
 		if i > 0 && e.revision != rest[i-1].revision {
-			if earlier = len(events); i >= joinEventsMax {
+			earlier = len(events)
+			if i >= joinEventsMax {
 				return events, e.revision - 1, true
 			}
 		}
@@ -86,7 +93,8 @@ func (r *recent) read(w *watcher, dispatched kv.Revision, bytesMax int) (events 
 		case e.omitted != nil && e.omitted.Overlaps(span):
 			return events, e.revision - 1, e.revision > w.next
 		case e.omitted == nil && span.Contains(e.key) && w.wants(e):
-			if bytesMax -= e.size(); bytesMax < 0 && earlier > 0 {
+			bytesMax -= e.size()
+			if bytesMax < 0 && earlier > 0 {
 				return events[:earlier], e.revision - 1, true
 			}
 			events = append(events, e)

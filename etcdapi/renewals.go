@@ -64,7 +64,8 @@ func (r *renewals) run() {
 		if len(all) == 0 {
 			return
 		}
-		if r.renewBatch(all, renewalTimeout<<min(late/timeoutsPerDoubling, 4)) {
+		done := r.renewBatch(all, renewalTimeout<<min(late/timeoutsPerDoubling, 4))
+		if done {
 			late = 0
 		} else {
 			late++
@@ -82,8 +83,10 @@ func (r *renewals) take() []renewal {
 	defer r.mu.Unlock()
 	n := min(len(r.waiting), kv.CommitKeysMax)
 	all := r.waiting[:n]
-	if r.waiting = r.waiting[n:]; n == 0 {
-		r.waiting, r.running = nil, false
+	r.waiting = r.waiting[n:]
+	if n == 0 {
+		r.waiting = nil
+		r.running = false
 	}
 	return all
 }

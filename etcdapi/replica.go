@@ -55,7 +55,8 @@ func (s *Server) replicaFirst(ctx context.Context, q *kv.Revised) (*kv.Response,
 	}
 	if q.Local && s.options.replicaIncomplete() { // the store would choose this node's replica too
 		forwarded := *q
-		forwarded.Local, q = false, &forwarded
+		forwarded.Local = false
+		q = &forwarded
 	}
 	return s.options.Store.Ask(ctx, q)
 }
@@ -113,7 +114,8 @@ func (s *Server) knownState(ctx context.Context) (*kv.Response, *kv.KeyspaceStat
 	}
 	a, err := s.askReplica(ctx, &kv.Revised{State: &kv.StateQuery{}})
 	if err == errNoReplica {
-		if a, err = s.leader.state.Load(), nil; a == nil {
+		a, err = s.leader.state.Load(), nil
+		if a == nil {
 			return s.state(ctx)
 		}
 	}

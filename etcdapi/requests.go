@@ -15,7 +15,8 @@ func (s space) fillRange(q *kv.Range, r *pb.RangeRequest) {
 	q.Keys = s.keys(r.Key, r.RangeEnd)
 	q.Revision = revision(r.Revision)
 	q.Limit = max(r.Limit, 0)
-	q.KeysOnly, q.CountOnly = r.KeysOnly, r.CountOnly
+	q.KeysOnly = r.KeysOnly
+	q.CountOnly = r.CountOnly
 	q.Sort = kv.SortTarget(r.SortTarget)
 	q.Descending = r.SortOrder == pb.RangeRequest_DESCEND
 	q.ModMin, q.ModMax = between(r.MinModRevision, r.MaxModRevision)
@@ -88,7 +89,8 @@ func (s space) operations(ops []*pb.RequestOp) ([]kv.Operation, error) {
 // compare converts an etcd comparison into q. If the operand does not match the target, it is zero.
 func (s space) compare(q *kv.Compare, c *pb.Compare) error {
 	q.Keys = s.keys(c.Key, c.RangeEnd)
-	q.Target, q.Result = kv.CompareTarget(c.Target), kv.CompareResult(c.Result)
+	q.Target = kv.CompareTarget(c.Target)
+	q.Result = kv.CompareResult(c.Result)
 	switch c.Target {
 	case pb.Compare_VERSION:
 		q.Number = c.GetVersion()

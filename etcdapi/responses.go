@@ -22,7 +22,9 @@ type rangeResponse struct {
 
 func newRangeResponse(r *kv.Result) *rangeResponse {
 	a := &rangeResponse{}
-	a.response.Header, a.response.Count, a.response.More = &a.header, r.Count, r.More
+	a.response.Header = &a.header
+	a.response.Count = r.Count
+	a.response.More = r.More
 	if len(r.Rows) == 1 {
 		fillRow(&a.row, &r.Rows[0])
 		a.rows[0] = &a.row
@@ -34,8 +36,11 @@ func newRangeResponse(r *kv.Result) *rangeResponse {
 }
 
 func fillRow(m *mvccpb.KeyValue, r *kv.KeyValue) {
-	m.Key, m.Value = user(r.Key), r.Value
-	m.CreateRevision, m.ModRevision, m.Version = int64(r.CreateRevision), int64(r.ModRevision), r.Version
+	m.Key = user(r.Key)
+	m.Value = r.Value
+	m.CreateRevision = int64(r.CreateRevision)
+	m.ModRevision = int64(r.ModRevision)
+	m.Version = r.Version
 	m.Lease = int64(r.Lease)
 }
 
@@ -137,7 +142,8 @@ func (a *txnResponses) one(op *pb.RequestOp, x *kv.Result) *pb.ResponseOp {
 	case *pb.RequestOp_RequestTxn:
 		m := &pb.TxnResponse{Header: &pb.ResponseHeader{}}
 		if t := x.Transaction; t != nil {
-			m.Succeeded, m.Responses = t.Succeeded, a.list(o.RequestTxn, t.Succeeded, t.Results)
+			m.Succeeded = t.Succeeded
+			m.Responses = a.list(o.RequestTxn, t.Succeeded, t.Results)
 		}
 		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: m}}
 	}

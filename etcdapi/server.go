@@ -193,7 +193,9 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	s.newest.term.Store(1)
 	ctx, cancel := context.WithCancel(context.Background())
 	gateway := newGateway(s)
-	s.cancel, s.http, s.hub = cancel, s.newHTTP(ctx, gateway), newHub(s, ctx)
+	s.cancel = cancel
+	s.http = s.newHTTP(ctx, gateway)
+	s.hub = newHub(s, ctx)
 	s.arrivals = admission.NewTap(o.Memory, o.Pacing, waitingMethods, s.hub.memory.rejecting)
 	s.draining, s.beginDrain = context.WithCancel(ctx)
 	services := gateway.registrar(gateway.port.Registrar(s.grpc))
@@ -208,7 +210,8 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	s.delayServing(ctx)
 	healthpb.RegisterHealthServer(services, s.health)
 	s.calls.register(s.grpc)
-	s.roster.since, s.roster.announced = time.Now(), make(chan struct{})
+	s.roster.since = time.Now()
+	s.roster.announced = make(chan struct{})
 	s.group.Go(func() {
 		defer close(s.roster.announced)
 		s.announce(ctx)
@@ -283,7 +286,11 @@ func (n *newest) note(a *kv.Response) {
 }
 
 func raise(a *atomic.Uint64, to uint64) {
-	for old := a.Load(); old < to && !a.CompareAndSwap(old, to); old = a.Load() {
+	for old := a.Load(); old < to; old = a.Load() {
+		raised := a.CompareAndSwap(old, to)
+		if raised {
+			return
+		}
 	}
 }
 
@@ -318,7 +325,8 @@ var errIncompleteResponse = kv.Errorf(kv.Internal, "the response from the revisi
 
 // fill sets a response header from the store's response.
 func (s *Server) fill(h *pb.ResponseHeader, a *kv.Response) {
-	h.ClusterId, h.MemberId = s.options.Cluster, uint64(s.options.Member)
+	h.ClusterId = s.options.Cluster
+	h.MemberId = uint64(s.options.Member)
 	h.Revision = int64(a.Revised.Revision)
 	h.RaftTerm = uint64(a.Term)
 	if a.Term == 0 { // a follower's response may have no term

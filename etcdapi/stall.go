@@ -21,7 +21,8 @@ type pollHealth struct {
 func (p *pollHealth) polled(err *kv.Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.cause = err; err == nil {
+	p.cause = err
+	if err == nil {
 		p.since = time.Now()
 	}
 }

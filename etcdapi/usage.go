@@ -30,7 +30,8 @@ func (s *Server) addUsage(ctx context.Context, r *pb.StatusResponse) {
 		return
 	}
 	if stored, onDisk, ok := storage.Bytes(ctx); ok {
-		r.DbSizeInUse, r.DbSize = stored, max(stored, onDisk, 1)
+		r.DbSizeInUse = stored
+		r.DbSize = max(stored, onDisk, 1)
 	}
 	if q, ok := storage.Quota(); ok {
 		r.DbSizeQuota = q.BytesMax

@@ -11,14 +11,16 @@ import (
 // user has lost read access to the keys. The caller must therefore read the store afterward.
 func (s *Server) awaitEvent(ctx context.Context, w *watcher) error {
 	w.woken = make(chan struct{})
-	if !s.hub.addWaiter(w) {
+	added := s.hub.addWaiter(w)
+	if !added {
 		return nil
 	}
 	defer s.hub.removeWaiter(w)
 	for c := userCallOf(ctx); ; {
 		var changed <-chan struct{}
 		if c != nil {
-			if changed = c.Changed(); c.Rights().Keys(kv.VerbRead, w.keys) != nil {
+			changed = c.Changed()
+			if c.Rights().Keys(kv.VerbRead, w.keys) != nil {
 				return nil
 			}
 		}
@@ -37,7 +39,8 @@ func (s *Server) awaitEvent(ctx context.Context, w *watcher) error {
 func (h *hub) addWaiter(w *watcher) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.start(); h.isReady() && w.next <= h.dispatched { // if the hub is not ready, begin checks the waiter
+	h.start()
+	if h.isReady() && w.next <= h.dispatched { // if the hub is not ready, begin checks the waiter
 		if events, upTo, ok := h.recent.read(w, h.dispatched, 0); !ok || len(events) > 0 || upTo < h.dispatched {
 			return false
 		}

@@ -80,7 +80,8 @@ func (m *watchMemory) admit(ctx context.Context, bytes int) (release func(), _ e
 		charge.Release()
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if m.held[address] -= bytes; m.held[address] == 0 {
+		m.held[address] -= bytes
+		if m.held[address] == 0 {
 			delete(m.held, address)
 		}
 	}, nil

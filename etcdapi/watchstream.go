@@ -62,7 +62,9 @@ const (
 func newWatchStream(s *Server, g pb.Watch_WatchServer) *watchStream {
 	w := &watchStream{server: s, outlet: outlet{grpc: g}, watchers: map[int64]*watcher{}, wake: make(chan struct{}, 1), page: pageBytesMin}
 	w.ctx, w.cancel = context.WithCancel(unmetered(g.Context())) // events are metered when they are sent
-	w.change.L, w.user, w.client = &w.mu, userCallOf(g.Context()), usage.FromContext(g.Context())
+	w.change.L = &w.mu
+	w.user = userCallOf(g.Context())
+	w.client = usage.FromContext(g.Context())
 	return w
 }
 
@@ -112,7 +114,9 @@ func (s *watchStream) push(n *notice) {
 // refuse notifies the client that a watcher could not be created.
 func (s *watchStream) refuse(reason string) {
 	n := s.notice(allWatchers, kv.Revision(s.server.newest.revision.Load()))
-	n.created, n.canceled, n.reason = true, true, reason
+	n.created = true
+	n.canceled = true
+	n.reason = reason
 	s.push(n)
 }
 
@@ -137,7 +141,9 @@ func (s *watchStream) progressed(id int64, at kv.Revision) { s.push(s.notice(id,
 // events returns a notice with a watcher's events, which are complete up to revision upTo.
 func (s *watchStream) events(w *watcher, events []*event, upTo kv.Revision) *notice {
 	n := s.notice(w.id, upTo)
-	n.watcher, n.events, n.previous = w, events, w.previous
+	n.watcher = w
+	n.events = events
+	n.previous = w.previous
 	return n
 }
 
@@ -217,7 +223,8 @@ func (s *watchStream) rewindAll() {
 			w.next = min(w.next, n.events[0].revision)
 		}
 	}
-	s.queue, s.bytes = kept, 0
+	s.queue = kept
+	s.bytes = 0
 	s.change.Broadcast()
 	s.wakeSender()
 }
@@ -227,8 +234,10 @@ func (s *watchStream) take() (n *notice, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.queue) > 0 {
-		n, s.queue[0] = s.queue[0], nil
-		s.queue, s.bytes = s.queue[1:], s.bytes-n.queuedBytes()
+		n = s.queue[0]
+		s.queue[0] = nil
+		s.queue = s.queue[1:]
+		s.bytes -= n.queuedBytes()
 		s.change.Signal()
 	}
 	return n, s.err
