@@ -72,7 +72,8 @@ func (h *Host) admitConnection(ctx context.Context, from *grpcpeer.Peer, rights 
 	if ofNode := rights.Node() && (access.ForNodes(method) || wire.WasPassedOn(ctx)); !ofNode {
 		return h.meter.Caller(rights, from.Addr).Calling(method).Connect(from.LocalAddr, from.Addr)
 	}
-	if !mux.Admit(from.Addr, true) {
+	admitted := mux.Admit(from.Addr, true)
+	if !admitted {
 		return kv.Errorf(kv.Unavailable, "%s", mux.TooMany)
 	}
 	return nil

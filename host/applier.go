@@ -50,7 +50,8 @@ type applier struct {
 
 // startApplier starts the applier's goroutines, with one lane for each event loop.
 func startApplier(a *applier, loops int) {
-	a.wanted, a.end = make(chan struct{}, 1), make(chan struct{})
+	a.wanted = make(chan struct{}, 1)
+	a.end = make(chan struct{})
 	a.plans = newQueue[*core.PlanTask]()
 	for i := range loops {
 		l := newApplyLane(a)
@@ -113,7 +114,8 @@ func isTransient(err error) bool {
 func (a *applier) startWaiting(err error) {
 	a.notifying.Lock()
 	defer a.notifying.Unlock()
-	if a.waiting.Add(1) == 1 {
+	waiting := a.waiting.Add(1)
+	if waiting == 1 {
 		a.logger.Error("storage engine rejects writes; transferring leaderships and refusing writes until it recovers", "error", err)
 		a.full(true)
 	}
@@ -123,7 +125,8 @@ func (a *applier) startWaiting(err error) {
 func (a *applier) stopWaiting() {
 	a.notifying.Lock()
 	defer a.notifying.Unlock()
-	if a.waiting.Add(-1) == 0 {
+	waiting := a.waiting.Add(-1)
+	if waiting == 0 {
 		a.logger.Info("storage engine accepts writes again")
 		a.full(false)
 	}
@@ -263,7 +266,8 @@ func (s *healthLog) note(now time.Time, err error) {
 		s.logger.Info("storage engine healthy again", "was", s.kind)
 		s.kind = 0
 	case err != nil:
-		if s.seen = now; kind != s.kind {
+		s.seen = now
+		if kind != s.kind {
 			s.kind = kind
 			s.logger.Error("storage engine unhealthy", "error", err)
 		}

@@ -47,7 +47,14 @@ func newApplyLane(a *applier) *applyLane {
 // next applies the next batch. It returns false if the lane must stop.
 func (l *applyLane) next() bool {
 	work, ok := l.work.take(nil)
-	return ok && l.apply(l.admit(work), nil) && l.applyLarge()
+	if !ok {
+		return false
+	}
+	ok = l.apply(l.admit(work), nil)
+	if !ok {
+		return false
+	}
+	return l.applyLarge()
 }
 
 func (l *applyLane) admit(work []*node.Apply) []*node.Apply {
@@ -120,11 +127,14 @@ func (l *applyLane) wait(err error) bool {
 // them. It returns false if the lane must stop.
 func (l *applyLane) applyLarge() bool {
 	for large, due := l.line.Start(); due; large, due = l.line.Start() {
-		if !l.applyInSteps(large) {
+		ok := l.applyInSteps(large)
+		if !ok {
 			return false
 		}
 		waiting := l.line.Finish()
-		if l.held.Store(l.line.Bytes()); !l.apply(waiting, nil) {
+		l.held.Store(l.line.Bytes())
+		ok = l.apply(waiting, nil)
+		if !ok {
 			return false
 		}
 	}
@@ -135,7 +145,11 @@ func (l *applyLane) applyLarge() bool {
 // the entries of other partitions on the same goroutine.
 func (l *applyLane) applyInSteps(large *node.Apply) bool {
 	a, ok := l.applier, true
-	others := func() { ok = ok && l.apply(l.admit(l.work.poll()), nil) }
+	others := func() {
+		if ok {
+			ok = l.apply(l.admit(l.work.poll()), nil)
+		}
+	}
 	for !a.large.TryLock() {
 		time.Sleep(time.Millisecond)
 		others()
@@ -148,5 +162,9 @@ func (l *applyLane) applyInSteps(large *node.Apply) bool {
 		others()
 		p.Resume()
 	}
-	return ok && l.apply([]*node.Apply{large}, pause) && ok
+	if !ok {
+		return false
+	}
+	applied := l.apply([]*node.Apply{large}, pause) // pause may clear ok
+	return applied && ok
 }

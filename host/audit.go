@@ -23,7 +23,8 @@ func (h *Host) watchDenials() {
 	h.AddMetrics(count)
 	h.guard.OnDenied = func(err *kv.Error) {
 		count.Inc()
-		if n := h.net.refusals.due(refusalCause{reason: "denied"}, time.Now()); n > 0 {
+		n := h.net.refusals.due(refusalCause{reason: "denied"}, time.Now())
+		if n > 0 {
 			h.options.Log.Named("audit").Warn("requests denied", "denied", n, "newest", err.What)
 		}
 	}

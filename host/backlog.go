@@ -31,7 +31,10 @@ func (r *running) receive(from kv.NodeID, messages []node.Message, bytes int) bo
 	if r.behind() {
 		messages = slices.DeleteFunc(messages, func(m node.Message) bool { return hasEntries(&m) })
 	}
-	return len(messages) == 0 || r.loops.receive(from, messages, bytes)
+	if len(messages) == 0 {
+		return true
+	}
+	return r.loops.receive(from, messages, bytes)
 }
 
 func hasEntries(m *node.Message) bool {

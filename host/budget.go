@@ -49,10 +49,12 @@ func memoryCheck(b *memory.Budget) func() []kv.Problem {
 	short, refused := 0, uint64(0)
 	return func() []kv.Problem {
 		u := b.Usage()
-		if short++; u.Waiting == 0 && u.Refused == refused {
+		short++
+		if u.Waiting == 0 && u.Refused == refused {
 			short = 0
 		}
-		if refused = u.Refused; short < shortChecks {
+		refused = u.Refused
+		if short < shortChecks {
 			return nil
 		}
 		return []kv.Problem{{Sort: kv.ProblemMemory, Text: fmt.Sprintf(

@@ -27,7 +27,8 @@ func (h *Host) collectFrom(ctx context.Context, from kv.Key, within time.Duratio
 	end, deleted := time.Now().Add(within), 0
 	for ; len(replicas) > 0 && next == nil; replicas = replicas[1:] {
 		d := &replicas[0].Descriptor
-		for next = d.Span.Clamp(kv.Span{Start: from}).Start; next != nil && time.Now().Before(end) && ctx.Err() == nil; {
+		next = d.Span.Clamp(kv.Span{Start: from}).Start
+		for next != nil && time.Now().Before(end) && ctx.Err() == nil {
 			// The step confines itself to the replica's span and threshold.
 			res, err := r.engine.CollectGarbage(mvcc.GCArgs{Partition: d.Partition, Span: kv.Span{Start: next}, Threshold: mvcc.MaxTimestamp})
 			if err != nil {
@@ -49,7 +50,10 @@ const raiseTimeout = time.Second
 func (r *running) raiseThresholds(ctx context.Context, replicas []mvcc.ReplicaState) {
 	ctx, cancel := context.WithTimeout(ctx, raiseTimeout)
 	defer cancel()
-	for len(replicas) > 0 && sleep(ctx, 2*time.Millisecond) {
+	for len(replicas) > 0 {
+		if !sleep(ctx, 2*time.Millisecond) {
+			return
+		}
 		replicas = slices.DeleteFunc(replicas, func(s mvcc.ReplicaState) bool {
 			p := s.Descriptor.Partition
 			return askLoop(ctx, r, p, func(n *node.Node) bool { return n.RaiseThreshold(p) })

@@ -44,7 +44,8 @@ func (h *Host) startMeter() error {
 	if err != nil {
 		return err
 	}
-	h.meter.Audit, h.meter.AuditReads = log, o.Reads
+	h.meter.Audit = log
+	h.meter.AuditReads = o.Reads
 	h.AddCheck(auditCheck(log))
 	h.AddCheck(auditSizeCheck(log))
 	return nil

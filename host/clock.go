@@ -42,7 +42,8 @@ func (c *Clock) Now() kv.Instant {
 		if now <= last {
 			return kv.Instant(last)
 		}
-		if c.last.CompareAndSwap(last, now) {
+		advanced := c.last.CompareAndSwap(last, now)
+		if advanced {
 			return kv.Instant(now)
 		}
 	}

@@ -67,7 +67,8 @@ func filesMax() int {
 
 // perPort returns the shares of one port when clients are spread over the given number of ports.
 func (s fileShares) perPort(ports int) fileShares {
-	s.clients, s.undecided = max(s.clients/ports, 1), max(s.undecided/ports, 1)
+	s.clients = max(s.clients/ports, 1)
+	s.undecided = max(s.undecided/ports, 1)
 	return s
 }
 
@@ -108,7 +109,8 @@ func (p *ports) openMain(l net.Listener, protocols mux.Protocols, serveLink func
 	protocols[link.Magic] = mux.Protocol{ServeKinds: serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
 	protocols[urgentLaneKind] = mux.Protocol{ConnsMax: s.lanes}
 	o := p.clientOptions(s)
-	o.SpareMax, o.ALPN = s.spare, []string{identity.Protocol, certs.ProtocolKVD, certs.ProtocolHTTP1, certs.ProtocolGRPC} // in the order of OpenPort
+	o.SpareMax = s.spare
+	o.ALPN = []string{identity.Protocol, certs.ProtocolKVD, certs.ProtocolHTTP1, certs.ProtocolGRPC} // in the order of OpenPort
 	o.PlainAt = p.options.Network.PlainAt
 	return p.open("listen", l, protocols, o)
 }
@@ -118,7 +120,8 @@ func (p *ports) openMain(l net.Listener, protocols mux.Protocols, serveLink func
 // closed port may be reused. The caller must close the returned listener.
 func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *mux.Listener {
 	o := h.ports.clientOptions(portShares(&h.options.Limits))
-	o.SpareMax, o.ALPN = -1, []string{certs.ProtocolHTTP1, certs.ProtocolGRPC} // mux.Protocol.HTTP2 reverses this order
+	o.SpareMax = -1
+	o.ALPN = []string{certs.ProtocolHTTP1, certs.ProtocolGRPC} // mux.Protocol.HTTP2 reverses this order
 	// A paused client acknowledges no data once its socket is full. The port's server decides how
 	// long to wait for it, and TCP keepalive still detects a vanished machine.
 	o.SilenceMax = 0
@@ -146,7 +149,9 @@ func (p *ports) clientOptions(s fileShares) mux.Options {
 	const anonymousMax = 1024
 	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: mux.ClientSilenceMax, EncryptedOnly: !p.options.Network.acceptsPlaintext()}
 	if p.tls.folder != nil {
-		o.TLS, o.Knows, o.AnonymousMax = p.tls.acceptor, p.knows, min(s.undecided, anonymousMax)
+		o.TLS = p.tls.acceptor
+		o.Knows = p.knows
+		o.AnonymousMax = min(s.undecided, anonymousMax)
 		o.IsAdmin = p.isAdmin
 		o.ClientsMax = max(s.clients-o.AnonymousMax, (s.clients+1)/2)
 	}

@@ -89,7 +89,9 @@ func startDisk(d *disk, probePath string) error {
 	if d.low == nil {
 		d.low = node.NewLowWater(1)
 	}
-	d.probeFile, d.work, d.end = f, newSizedQueue(diskWork.bytes, diskBatchBytesMax), make(chan struct{})
+	d.probeFile = f
+	d.work = newSizedQueue(diskWork.bytes, diskBatchBytesMax)
+	d.end = make(chan struct{})
 	d.line = overtake.Line[diskWork]{Classify: d.classify, Size: diskWork.bytes}
 	d.advanced = make(chan struct{}, 1)
 	d.health.started = time.Now()
@@ -125,7 +127,12 @@ func (d *disk) run() {
 			work = d.work.takeMore(work)
 		}
 		several = len(work) > 1 || work[0].severalCommands()
-		if !d.do(d.line.Admit(work)) || !d.advance(false) {
+		ok = d.do(d.line.Admit(work))
+		if !ok {
+			return
+		}
+		ok = d.advance(false)
+		if !ok {
 			return
 		}
 		clear(work)
@@ -157,10 +164,16 @@ func (d *disk) do(work []diskWork) bool {
 			return false
 		}
 	}
-	if release != 0 && !d.release(release) {
-		return false
+	if release != 0 {
+		ok := d.release(release)
+		if !ok {
+			return false
+		}
 	}
-	return !probe || sync || d.probe()
+	if probe && !sync {
+		return d.probe()
+	}
+	return true
 }
 
 // written reports the result of a write. It returns false if the writer must stop, because the disk
@@ -217,7 +230,8 @@ func (d *disk) write(appends int, bytes int64, sync bool, write func() ([][]wal.
 // transfer its leaderships (rule S7).
 func (d *disk) becameFull(err error) {
 	d.health.fullAt.Store(int64(d.health.now()))
-	if !d.health.full.Swap(true) {
+	already := d.health.full.Swap(true)
+	if !already {
 		d.logger.Error("disk full; transferring leaderships and refusing writes until space is available", "error", err)
 		d.report(true)
 	}

@@ -111,7 +111,8 @@ func (h *diskHealth) end(w *writing, synced bool) (took time.Duration) {
 	hung := took > h.allowedTime(w.bytes) // without the extra time granted after a large write
 	h.stalled = hung || h.stalled && large
 	if large && !h.stalled {
-		h.large, h.largeAt = w.bytes, now
+		h.large = w.bytes
+		h.largeAt = now
 	}
 	if !synced {
 		return took
@@ -130,10 +131,12 @@ func (h *diskHealth) end(w *writing, synced bool) (took time.Duration) {
 // hanging returns the write in progress and its duration so far if it is stalled, and nil
 // otherwise.
 func (h *diskHealth) hanging() (w *writing, took time.Duration) {
-	if w = h.writing.Load(); w == nil {
+	w = h.writing.Load()
+	if w == nil {
 		return nil, 0
 	}
-	if took = h.now() - w.since; took <= w.slow {
+	took = h.now() - w.since
+	if took <= w.slow {
 		return nil, 0
 	}
 	return w, took

@@ -73,7 +73,8 @@ func (l *pairListener) connect(ctx context.Context, _ string) (net.Conn, error) 
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
-	_, _ = near.Close(), far.Close()
+	_ = near.Close()
+	_ = far.Close()
 	return nil, err
 }
 

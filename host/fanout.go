@@ -55,8 +55,10 @@ func (g *gathering) start(all []kv.Portion) {
 	batch := make([]*kv.Submission, len(all))
 	for i := range all {
 		p := &g.portions[i]
-		p.in, p.request = g, requestOfPortion(g.whole.Request, &all[i])
-		p.Request, p.Caller = &p.request, p
+		p.in = g
+		p.request = requestOfPortion(g.whole.Request, &all[i])
+		p.Request = &p.request
+		p.Caller = p
 		batch[i] = &p.Submission
 	}
 	g.mu.Lock()
@@ -72,7 +74,10 @@ func requestOfPortion(whole *kv.Request, p *kv.Portion) kv.Request {
 	}
 	s := &kv.Scan{Span: p.Span, Timestamp: whole.Scan.Timestamp, KeysOnly: true, Keys: 1}
 	if whole.Scan.Feed != nil {
-		s.KeysOnly, s.Keys, s.Bytes, s.Feed = false, 0, 1, &kv.Feed{After: p.After}
+		s.KeysOnly = false
+		s.Keys = 0
+		s.Bytes = 1
+		s.Feed = &kv.Feed{After: p.After}
 	}
 	return kv.Request{Partition: p.Partition, Scan: s}
 }
@@ -82,7 +87,8 @@ func (p *portion) Answer(a *kv.Response, err *kv.Error) {
 	g := p.in
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if p.answered = true; g.left == 0 {
+	p.answered = true
+	if g.left == 0 {
 		return
 	}
 	switch s := p.request.Scan; {
@@ -91,11 +97,13 @@ func (p *portion) Answer(a *kv.Response, err *kv.Error) {
 		p.empty = len(a.Rows)+len(a.Changes) == 0 && a.Resume == nil && a.Timestamp == s.Timestamp
 	default:
 		// The rows are charged only with the whole response, so a large read is left to the client.
-		if g.cost += memory.ResponseCost(a); g.cost <= memory.SmallBytesMax {
+		g.cost += memory.ResponseCost(a)
+		if g.cost <= memory.SmallBytesMax {
 			p.response = a
 		}
 	}
-	if g.left--; g.left == 0 {
+	g.left--
+	if g.left == 0 {
 		g.timer.Stop()
 		g.respond()
 	}
@@ -122,12 +130,15 @@ func (g *gathering) respond() {
 	for i := range g.portions {
 		switch p := &g.portions[i]; {
 		case p.request.Scan != nil:
-			a.Timestamp, a.Found = p.request.Scan.Timestamp, append(a.Found, !p.empty)
+			a.Timestamp = p.request.Scan.Timestamp
+			a.Found = append(a.Found, !p.empty)
 		case p.response == nil:
 			g.metrics.answer(g.whole, &kv.Response{}, nil)
 			return
 		default:
-			a.Timestamp, a.Found, a.Rows = p.response.Timestamp, append(a.Found, p.response.Found...), append(a.Rows, p.response.Rows...)
+			a.Timestamp = p.response.Timestamp
+			a.Found = append(a.Found, p.response.Found...)
+			a.Rows = append(a.Rows, p.response.Rows...)
 		}
 	}
 	g.metrics.answer(g.whole, a, nil)

@@ -25,7 +25,10 @@ func (h *Host) gateLinks(o *link.Options, r *running) {
 	}
 	o.Deliver = func(from kv.NodeID, messages []node.Message, bytes int) (ok bool) {
 		h.decide(func(p *lifecycle.Process) { messages, ok = p.Receive(from, messages) })
-		return ok && r.receive(from, messages, bytes)
+		if !ok {
+			return false
+		}
+		return r.receive(from, messages, bytes)
 	}
 	o.RolledBack = func(by kv.NodeID) { h.decide(func(p *lifecycle.Process) { p.RolledBack(by) }) }
 	o.RenewIncarnation = func() {

@@ -50,7 +50,8 @@ func (h *Host) measureRoom(r *running) (least *diskUse) {
 			continue
 		}
 		u := &diskUse{headroom: h.options.Storage.headroom(total)}
-		if u.room = max(free-pending-u.headroom, 0); r.disk.health.full.Load() {
+		u.room = max(free-pending-u.headroom, 0)
+		if r.disk.health.full.Load() {
 			u.room = 0 // any free space comes only from deleting the reserve file
 		}
 		if least == nil || u.room < least.room {

@@ -109,7 +109,8 @@ func Open(o Options) (*Host, error) {
 	h.AddCheck(h.checkLinks)
 	h.AddCheck(func() []kv.Problem { return h.tls.clients.problems(h.Version()) })
 	h.AddCheck(h.versionMaxCheck())
-	h.guard, h.meter = access.NewGuard(o.Network.acceptsPlaintext()), usage.New()
+	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
+	h.meter = usage.New()
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dial.Recall(o.Data)
 	dir, err := h.openDataDir()
@@ -320,7 +321,8 @@ func (h *Host) Close() error {
 	h.draining.Store(true)
 	h.stop()
 	var err error
-	if r := h.running.Swap(nil); r != nil {
+	r := h.running.Swap(nil)
+	if r != nil {
 		err = r.stop(h.abandoned)
 	}
 	if h.net.server != nil {

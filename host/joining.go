@@ -33,7 +33,8 @@ func (r *readiness) open(dir *datadir.Dir) error {
 		return r.markNew(dir)
 	}
 	content, err := os.ReadFile(dir.File(joiningName))
-	if r.again.Store(len(content) > 0); errors.Is(err, fs.ErrNotExist) {
+	r.again.Store(len(content) > 0)
+	if errors.Is(err, fs.ErrNotExist) {
 		close(*r.joined.Load())
 	}
 	return nil

@@ -101,10 +101,14 @@ func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 			return nil, kv.Errorf(kv.Unavailable, "this node has not received a status from the core's leader yet; try another node")
 		}
 		s := *r.status
-		s.Stale, s.Age, s.CoreLeader = true, ageOf(r.at), 0
-		s.Problems, s.Losses = nil, nil
+		s.Stale = true
+		s.Age = ageOf(r.at)
+		s.CoreLeader = 0
+		s.Problems = nil
+		s.Losses = nil
 		if s.Rollback != kv.RollbackImpossible && s.Upgrade != "" { // a store may have been marked since
-			s.Rollback, s.Upgrade = kv.RollbackUnknown, "an upgrade was pending; only the core's leader knows whether a rollback is still possible"
+			s.Rollback = kv.RollbackUnknown
+			s.Upgrade = "an upgrade was pending; only the core's leader knows whether a rollback is still possible"
 		}
 		if b := s.Backup; b != nil {
 			s.Backup = &kv.BackupStatus{BackupReport: b.BackupReport, Age: b.Age + s.Age}
@@ -116,11 +120,14 @@ func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 		s.Unhealthy = append([]string{"this status is stale: it does not come from the core's leader"}, s.Unhealthy...)
 		return &kv.AdminResponse{Status: &s}, nil
 	case q.Topology != nil && q.Topology.Local:
-		if t := h.staleTopology(ctx); t != nil && narrow(t, q.Topology.Keyspace) {
-			if !q.Topology.Time {
-				t.Time = nil
+		if t := h.staleTopology(ctx); t != nil {
+			found := narrow(t, q.Topology.Keyspace)
+			if found {
+				if !q.Topology.Time {
+					t.Time = nil
+				}
+				return &kv.AdminResponse{Topology: t}, nil
 			}
-			return &kv.AdminResponse{Topology: t}, nil
 		}
 	}
 	return nil, nil
@@ -131,14 +138,17 @@ func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 func (h *Host) staleTopology(ctx context.Context) *kv.Topology {
 	var replica *kv.Topology
 	if a, err := h.CoreState(ctx, 1); err == nil {
-		if replica = a.Topology; replica.CoreLeader == h.Info().ID {
+		replica = a.Topology
+		if replica.CoreLeader == h.Info().ID {
 			return nil
 		}
 	}
 	t := mergeTopology(replica, h.lastKnown.newest())
 	if t != nil {
-		t.Heard, t.Nodes = h.Observed(), h.withCurrentAddresses(t.Nodes)
-		t.Drawn, t.Farthest = h.drawn(ctx), h.Farthest()
+		t.Heard = h.Observed()
+		t.Nodes = h.withCurrentAddresses(t.Nodes)
+		t.Drawn = h.drawn(ctx)
+		t.Farthest = h.Farthest()
 	}
 	return t
 }
@@ -167,7 +177,8 @@ func mergeTopology(replica *kv.Topology, r *clusterRecord) *kv.Topology {
 	case r == nil && replica == nil:
 		return nil
 	case r == nil:
-		if replica.Stale = true; replica.Heard != 0 {
+		replica.Stale = true
+		if replica.Heard != 0 {
 			replica.Age = ageOf(time.UnixMilli(replica.Heard.UnixMillis()))
 		}
 		return replica
@@ -183,10 +194,12 @@ func mergeTopology(replica *kv.Topology, r *clusterRecord) *kv.Topology {
 	}
 	for i, p := range t.Partitions {
 		info := reported[p.Descriptor.Partition]
-		info.Descriptor, info.Leader = p.Descriptor, 0 // the recorded leader may be outdated
+		info.Descriptor = p.Descriptor
+		info.Leader = 0 // the recorded leader may be outdated
 		t.Partitions[i] = info
 	}
-	t.Stale, t.Age = true, ageOf(r.at)
+	t.Stale = true
+	t.Age = ageOf(r.at)
 	return t
 }
 

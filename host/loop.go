@@ -113,7 +113,8 @@ func (l *loop) run() {
 			l.endRequests()
 			return
 		}
-		if !l.trySleep() {
+		idle := l.trySleep()
+		if !idle {
 			continue
 		}
 		l.usage.sleep()
@@ -129,7 +130,10 @@ func (l *loop) run() {
 
 // trySleep reports whether the loop has no work and may block.
 func (l *loop) trySleep() bool {
-	return l.carried.empty() && l.inbox.trySleep()
+	if !l.carried.empty() {
+		return false
+	}
+	return l.inbox.trySleep()
 }
 
 // iterate runs one iteration. now must have been read after the inputs were taken.
@@ -139,7 +143,8 @@ func (l *loop) iterate(now kv.Instant) {
 	if ticks {
 		l.tickAt = now.Add(tickInterval)
 		l.learnFromLoops(now)
-		if used, ok := l.usage.measure(now); ok {
+		used, ok := l.usage.measure(now)
+		if ok {
 			n.InUse(now, used)
 			n.Capacity(now, l.usage.capacity)
 		}
@@ -258,8 +263,11 @@ func (l *loop) admit(now kv.Instant) {
 func (l *loop) answer(c *openRequest, resp *kv.Response, admin *kv.AdminResponse, err *kv.Error) {
 	if c.admin == nil {
 		c.answer(resp, err)
-	} else if c.answered.CompareAndSwap(false, true) {
-		c.admin <- adminAnswer{admin, err}
+	} else {
+		first := c.answered.CompareAndSwap(false, true)
+		if first {
+			c.admin <- adminAnswer{admin, err}
+		}
 	}
 	l.requests.end(c)
 }
@@ -387,11 +395,13 @@ func (l *loop) startReads(e *node.Effects) {
 	for _, r := range e.Reads {
 		w := readWork{read: r}
 		if r.Task.Serve && r.Task.Request&node.InboundRequest == 0 {
-			if w.request = l.requests.get(uint64(r.Task.Request)); w.request == nil {
+			w.request = l.requests.get(uint64(r.Task.Request))
+			if w.request == nil {
 				continue // the request has ended
 			}
 		}
-		if r.RunAtHand(view) {
+		done := r.RunAtHand(view)
+		if done {
 			here = append(here, w)
 			continue
 		}
@@ -415,7 +425,8 @@ func (l *loop) startReads(e *node.Effects) {
 	l.finishReads(here)
 	clear(work)
 	clear(here)
-	l.scratch.reads, l.scratch.cachedReads = work[:0], here[:0]
+	l.scratch.reads = work[:0]
+	l.scratch.cachedReads = here[:0]
 }
 
 // finishReads responds to the reads that ran in the loop. It checks the lease against a clock
@@ -431,7 +442,8 @@ func (l *loop) finishReads(here []readWork) {
 			if l.requests.get(uint64(w.read.Task.Request)) != w.request {
 				continue // another read in this iteration has responded
 			}
-			if reply, ok := w.read.Finish(fresh); ok {
+			reply, ok := w.read.Finish(fresh)
+			if ok {
 				l.answer(w.request, reply.Response, nil, reply.Err)
 				continue
 			}

@@ -103,8 +103,11 @@ func (ls loops) receive(from kv.NodeID, messages []node.Message, bytes int) bool
 		}
 	}
 	for i, part := range parts {
-		if len(part) > 0 && !ls[i].inbox.receive(from, part, bytes*len(part)/len(messages)) {
-			return false
+		if len(part) > 0 {
+			accepted := ls[i].inbox.receive(from, part, bytes*len(part)/len(messages))
+			if !accepted {
+				return false
+			}
 		}
 	}
 	return true
@@ -119,7 +122,8 @@ func (ls loops) stored(s stored) {
 	parts := make([]stored, len(ls))
 	for i, a := range s.appends {
 		part := &parts[a.Partition().Loop(len(ls))]
-		part.appends, part.positions = append(part.appends, a), append(part.positions, s.positions[i])
+		part.appends = append(part.appends, a)
+		part.positions = append(part.positions, s.positions[i])
 	}
 	for i, part := range parts {
 		if len(part.appends) > 0 {

@@ -41,7 +41,8 @@ type idleDetector struct {
 
 // check reports whether memory should be returned now.
 func (d *idleDetector) check(allocated uint64, cpus float64) bool {
-	if d.quiet++; float64(allocated-d.last) >= quietAllocMax*min(cpus, 1) {
+	d.quiet++
+	if float64(allocated-d.last) >= quietAllocMax*min(cpus, 1) {
 		d.quiet = 0
 	}
 	d.last = allocated
@@ -68,7 +69,8 @@ func returnMemory(ctx context.Context) {
 		case <-tick.C:
 		}
 		runtimemetrics.Read(sample)
-		if idle.check(sample[0].Value.Uint64(), limits.CPUs()) {
+		due := idle.check(sample[0].Value.Uint64(), limits.CPUs())
+		if due {
 			debug.FreeOSMemory()
 		}
 	}

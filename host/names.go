@@ -24,8 +24,10 @@ func (h *Host) keepNames(ctx context.Context, _ *running) {
 	saved, _ := os.ReadFile(path) // a missing file is written below
 	save := func() {
 		// A failure is retried and not logged: the log and the engine already report disk problems.
-		if b := dial.Export(); b != nil && !bytes.Equal(b, saved) && datadir.WriteDurably(path, b) == nil {
-			saved = b
+		if b := dial.Export(); b != nil && !bytes.Equal(b, saved) {
+			if err := datadir.WriteDurably(path, b); err == nil {
+				saved = b
+			}
 		}
 	}
 	save()

@@ -69,7 +69,8 @@ func (n *nodeParts) OpenEngine(t lifecycle.Task, rolledBack bool) (_ map[kv.Part
 	if err != nil {
 		return nil, err
 	}
-	o.engine, o.boot.System = engine, o.scanSystem
+	o.engine = engine
+	o.boot.System = o.scanSystem
 	if o.boot.Replicas, err = engine.Replicas(); err != nil {
 		return nil, err
 	}
@@ -96,7 +97,8 @@ func (n *nodeParts) Start(t lifecycle.Task, id node.Identity, outdated map[kv.Pa
 	if err != nil {
 		return err
 	}
-	n.opening, n.started = nil, r
+	n.opening = nil
+	n.started = r
 	n.host.running.Store(r)
 	return nil
 }

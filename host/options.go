@@ -368,7 +368,8 @@ func (o *Options) partitionOptions() partition.Options {
 func (o *Options) joinList() []string {
 	var list []string
 	for _, a := range o.Join {
-		if a = strings.TrimSpace(a); a != "" && !slices.Contains(list, a) {
+		a = strings.TrimSpace(a)
+		if a != "" && !slices.Contains(list, a) {
 			list = append(list, a)
 		}
 	}

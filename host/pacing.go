@@ -29,7 +29,8 @@ func paceEngine(c *pace.Controller) func(mvcc.Background) func() {
 			class = pace.Flush
 		}
 		p := c.Pacer(class, w.Ended)
-		p.Urgency, p.Deferrable = w.Share, w.Deferrable
+		p.Urgency = w.Share
+		p.Deferrable = w.Deferrable
 		return p.Pause
 	}
 }

@@ -20,7 +20,11 @@ func (h *Host) profiles() http.HandlerFunc {
 		}
 		switch err := h.guard.CheckAdmin(certs.PeerOf(r.TLS), user, token); {
 		case err == nil:
-			if r.TLS != nil || hostname.Admit(w, r, names) {
+			admitted := r.TLS != nil
+			if !admitted {
+				admitted = hostname.Admit(w, r, names)
+			}
+			if admitted {
 				profiles.Serve(w, r)
 			}
 		case r.TLS == nil: // a prompt would make the client send its token unencrypted

@@ -29,7 +29,8 @@ func newQueue[T any]() *queue[T] {
 // newSizedQueue returns a queue whose batches are limited to max bytes.
 func newSizedQueue[T any](size func(T) int64, max int64) *queue[T] {
 	q := newQueue[T]()
-	q.size, q.max = size, max
+	q.size = size
+	q.max = max
 	return q
 }
 
@@ -87,7 +88,8 @@ func (q *queue[T]) takeLocked(buf []T) (items []T) {
 	if q.bytes.Load() > q.max {
 		return q.takeFirst(buf)
 	}
-	items, q.items = q.items, buf[:0]
+	items = q.items
+	q.items = buf[:0]
 	q.taken.Store(q.bytes.Swap(0))
 	return items
 }

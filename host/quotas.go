@@ -50,8 +50,11 @@ func (q *quotas) next(all []kv.Quota, p *kv.Policy, now time.Time) *quotas {
 		if q != nil && q.byID[figure.Keyspace] != nil {
 			k = *q.byID[figure.Keyspace]
 		}
-		if k.Quota = figure; now.Sub(k.markedAt) >= countedAfter {
-			k.counted, k.mark, k.markedAt = k.mark, k.admitted.Load(), now
+		k.Quota = figure
+		if now.Sub(k.markedAt) >= countedAfter {
+			k.counted = k.mark
+			k.mark = k.admitted.Load()
+			k.markedAt = now
 		}
 		n.byID[k.Keyspace] = &k
 		if k.Partition != 0 {

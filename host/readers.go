@@ -186,7 +186,8 @@ func (r *readers) take(chunk []readWork, w *worker) []readWork {
 		r.readTime += (min(w.readTime, readChunkTime) - r.readTime) / 8
 	}
 	for {
-		if chunk = r.dequeue(chunk, w.lane); len(chunk) > 0 {
+		chunk = r.dequeue(chunk, w.lane)
+		if len(chunk) > 0 {
 			return chunk
 		}
 		if r.closed {
@@ -205,14 +206,16 @@ func (r *readers) dequeue(chunk []readWork, l lane) []readWork {
 		n := min(len(q), readChunkMax, int(readChunkTime/max(r.readTime, 1)))
 		chunk = append(chunk, q[:n]...)
 		clear(q[:n])
-		if r.queues[l] = q[:0]; n < len(q) {
+		r.queues[l] = q[:0]
+		if n < len(q) {
 			r.queues[l] = q[n:]
 			r.filled[laneShort].Signal()
 		}
 	default:
 		chunk = append(chunk, q[0])
 		q[0] = readWork{}
-		if r.queues[l] = q[1:]; len(q) == 1 {
+		r.queues[l] = q[1:]
+		if len(q) == 1 {
 			r.queues[l] = nil
 		}
 	}
@@ -237,7 +240,8 @@ func (w *worker) work(r *readers) {
 		if len(chunk) == 0 {
 			return
 		}
-		w.chunk, w.asked = chunk, chunk[0].at
+		w.chunk = chunk
+		w.asked = chunk[0].at
 		w.run(r)
 	}
 }
@@ -259,7 +263,8 @@ func (w *worker) run(r *readers) {
 		case x.refused:
 		default:
 			w.meters[i].begin(r.memory, x, w.pace)
-			if x.read.Meter = &w.meters[i]; x.lane() != laneShort {
+			x.read.Meter = &w.meters[i]
+			if x.lane() != laneShort {
 				x.read.Clock = r
 			}
 			w.reads = append(w.reads, x.read)
@@ -274,23 +279,29 @@ func (w *worker) run(r *readers) {
 		if x.read == nil {
 			continue
 		}
-		if m := &w.meters[i]; !x.refused && !m.end() {
-			if m.outgrown {
-				x.large = true
-				r.put([]readWork{*x})
-			} else {
-				r.awaitMemory(*x, m.want)
+		if m := &w.meters[i]; !x.refused {
+			finished := m.end()
+			if !finished {
+				if m.outgrown {
+					x.large = true
+					r.put([]readWork{*x})
+				} else {
+					r.awaitMemory(*x, m.want)
+				}
+				continue
 			}
-			continue
 		}
 		if result := x.read.Result; result != nil && result.Reached != 0 {
 			r.reached(feedPosition{x.read.Task.Partition, uint64(result.Response.Revised.Revision)}, result.Reached)
 		}
 		d := readDone{read: x.read, request: x.request, charge: x.charge, back: true}
 		if x.request != nil {
-			if reply, ok := x.read.Finish(fresh); ok {
+			reply, ok := x.read.Finish(fresh)
+			if ok {
 				// An idle loop takes the read only at its next tick, and must not keep the rows until then.
-				d.back, d.charge, x.read.Result = false, nil, nil
+				d.back = false
+				d.charge = nil
+				x.read.Result = nil
 				if id, _ := x.recipient(); id == nil {
 					x.charge.Release() // release first: a caller on this node charges the response again
 				}

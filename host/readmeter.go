@@ -71,7 +71,8 @@ func (m *readMeter) Keep(total int) error {
 		m.outgrown = true
 		return errOutgrown
 	}
-	m.kept, m.rows = total, m.rows+1
+	m.kept = total
+	m.rows++
 	if m.pace != nil {
 		m.pace.Pause()
 	}
@@ -174,7 +175,8 @@ func (r *readers) awaitMemory(x readWork, bytes int64) {
 		defer cancel()
 		client, _ := x.recipient()
 		c := r.memory.Open(r.memory.Serving(bytes))
-		x.charge, x.refused = &c, c.Wait(ctx, memory.ForRead, client, bytes) != nil
+		x.charge = &c
+		x.refused = c.Wait(ctx, memory.ForRead, client, bytes) != nil
 		r.put([]readWork{x})
 	})
 }

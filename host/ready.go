@@ -94,12 +94,14 @@ func untilNextCheck(pause, took time.Duration) time.Duration {
 // notReady returns an error that says what the node is waiting for, or nil if the node becomes
 // ready within readyWaitMax.
 func (h *Host) notReady() error {
-	for end := time.Now().Add(readyWaitMax); ; time.Sleep(readyCheckMin) {
+	end := time.Now().Add(readyWaitMax)
+	for {
 		waits := h.readiness.waits.Load()
 		switch {
 		case waits != nil && *waits == "":
 			return nil
 		case time.Now().Before(end):
+			time.Sleep(readyCheckMin)
 		case waits == nil:
 			return kv.Errorf(kv.Unavailable, "the node has just started")
 		default:
@@ -113,7 +115,10 @@ func (h *Host) notReady() error {
 func (r *running) awaitCore(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	for r.coreAnswered() == 0 && sleep(ctx, readyCheckMin) {
+	for r.coreAnswered() == 0 {
+		if !sleep(ctx, readyCheckMin) {
+			return
+		}
 	}
 }
 
@@ -174,7 +179,8 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	// The core's count comes first, so that the topology has every replica that it no longer counts.
 	counted := h.dir.Current().Oldest() >= kv.VersionMemberCopies
 	if counted || !c.settled && h.options.EtcdMember && h.Version() >= kv.VersionMembers {
-		if waits := c.askRoster(ctx); waits != "" {
+		waits := c.askRoster(ctx)
+		if waits != "" {
 			return waits
 		}
 	}
@@ -185,7 +191,8 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	if c.settled && c.starting && slices.ContainsFunc(a.Topology.Nodes, func(n kv.NodeInfo) bool {
 		return n.ID != h.Info().ID && n.Address == h.address && !n.Replaced && n.Nonce != 0
 	}) {
-		c.settled, c.begun = false, time.Now() // rule L93
+		c.settled = false // rule L93
+		c.begun = time.Now()
 		if err := h.readiness.markNew(h.dir); err != nil {
 			return err.Error()
 		}
@@ -207,7 +214,8 @@ func (c *readinessCheck) run(ctx context.Context) string {
 			continue
 		}
 		member = true
-		if why := c.replicaShortfall(&p, own, before); why != "" {
+		why := c.replicaShortfall(&p, own, before)
+		if why != "" {
 			lacks = append(lacks, why)
 		}
 	}
@@ -240,7 +248,8 @@ func (c *readinessCheck) askRoster(ctx context.Context) string {
 	if i := slices.IndexFunc(a.Members.Members, func(m kv.Member) bool { return m.ID == id }); i >= 0 {
 		self = a.Members.Members[i]
 	}
-	switch c.learner = self.Learner; {
+	c.learner = self.Learner
+	switch {
 	case c.settled:
 	case !self.Joined || c.host.options.EtcdMember && self.Name == "": // the first name raises the numbers of voters
 		return "waiting until the cluster lists this node as a member"

@@ -95,7 +95,8 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 		Node: kv.NodeInfo{ID: st.Node, Address: st.Address, Nonce: st.Nonce},
 	}
 	if i := slices.IndexFunc(st.Peers, func(n kv.NodeInfo) bool { return n.ID == st.Node }); i >= 0 {
-		d.Node.Address, d.Node.Locality = st.Peers[i].Address, st.Peers[i].Locality
+		d.Node.Address = st.Peers[i].Address
+		d.Node.Locality = st.Peers[i].Locality
 	}
 	stopped, err := s.openLog(wal.DryFS{FS: wal.OSFS{}})
 	if err != nil {
@@ -130,7 +131,8 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 // rolled back or contradicts the cluster. Their data may still be the best that is left.
 func (s *Survivor) outdated(stopped *node.Stopped) (replicas map[kv.PartitionID]kv.ReplicaID, err error) {
 	s.dir.Witness.Use(func(w *witness.State) {
-		if replicas = w.Outdated; w.RolledBack || w.Contradiction != "" {
+		replicas = w.Outdated
+		if w.RolledBack || w.Contradiction != "" {
 			boot := node.Boot{Log: stopped.Groups}
 			boot.Replicas, err = stopped.Engine.Replicas()
 			replicas = boot.Held()
@@ -247,7 +249,9 @@ func (s *Survivor) Apply() error {
 	// Clear Founders, because a founder without a replica of the core would recreate its initial
 	// replica.
 	err = s.dir.Update(func(st *Store) {
-		st.Cluster, st.Founders, st.Peers = plan.Core.Cluster, nil, plan.Core.Nodes
+		st.Cluster = plan.Core.Cluster
+		st.Founders = nil
+		st.Peers = plan.Core.Nodes
 		st.Versions = st.Join(node.Versions{Reached: plan.Core.Version})
 	})
 	if err == nil {

@@ -29,7 +29,8 @@ const fullLasts = 10 * time.Second
 func (l *refusalLog) noteFull(text string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.full, l.fullAt = text, time.Now()
+	l.full = text
+	l.fullAt = time.Now()
 }
 
 // check is a health check that reports a port at its connection limit.
@@ -58,7 +59,8 @@ func (l *refusalLog) due(cause refusalCause, now time.Time) (refused int) {
 		l.lines = map[refusalCause]refusalLine{}
 	}
 	line := l.lines[cause]
-	if line.unlogged++; now.Sub(line.loggedAt) >= refusalsEvery {
+	line.unlogged++
+	if now.Sub(line.loggedAt) >= refusalsEvery {
 		refused, line = line.unlogged, refusalLine{loggedAt: now}
 	}
 	l.lines[cause] = line
@@ -75,7 +77,8 @@ func (p *ports) noteRefusal(port string, r mux.Report) {
 		}
 		p.refusals.noteFull(fmt.Sprintf("its %s port refuses clients; %s", port, r.Why))
 	}
-	if n := p.refusals.due(refusalCause{port, r.Reason}, time.Now()); n > 0 {
+	n := p.refusals.due(refusalCause{port, r.Reason}, time.Now())
+	if n > 0 {
 		why := strings.Map(printable, fmt.Sprintf("%.400s", r.Why)) // may quote an untrusted TLS hello or certificate
 		p.options.Log.Named("connections").Warn("connections refused", "port", port, "kind", kind, "reason", r.Reason, "why", why, "from", fmt.Sprint(r.From), "refused", n, "error", why)
 	}

@@ -63,7 +63,7 @@ func serveRelay(h *Host, c net.Conn) (refusal *kv.Error) {
 // ends.
 func extendTunnel(h *Host, c net.Conn, magic, address string, q relay.Request) (refusal *kv.Error) {
 	q.Forwarded = true
-	if !mux.Forward(c, func(ctx context.Context) net.Conn {
+	forwarded := mux.Forward(c, func(ctx context.Context) net.Conn {
 		target, err := tunnelDialer(h, magic).Open(ctx, address, q)
 		if err != nil {
 			refusal = noTarget("node %d cannot connect to it either: %v", h.Info().ID, err)
@@ -71,7 +71,8 @@ func extendTunnel(h *Host, c net.Conn, magic, address string, q relay.Request) (
 		}
 		relay.Reply(c, nil)
 		return target
-	}) {
+	})
+	if !forwarded {
 		return kv.Errorf(kv.Unavailable, "%s", mux.TooMany)
 	}
 	return refusal

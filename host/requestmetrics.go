@@ -151,7 +151,8 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 	case timing == nil || s.Request.Trace:
 	case err != nil:
 		bare := *err // the error may be shared by several requests
-		bare.Timing, err = nil, &bare
+		bare.Timing = nil
+		err = &bare
 	default:
 		resp.Timing = nil
 	}

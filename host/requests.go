@@ -27,7 +27,8 @@ type adminAnswer struct {
 
 // answer delivers the response unless another goroutine has already responded.
 func (r *openRequest) answer(resp *kv.Response, err *kv.Error) {
-	if r.answered.CompareAndSwap(false, true) {
+	first := r.answered.CompareAndSwap(false, true)
+	if first {
 		r.metrics.answer(r.submission, resp, err)
 	}
 }
@@ -50,11 +51,13 @@ type budget struct {
 // take reserves capacity for one request and reports whether it fits. A request that exceeds
 // bytesMax by itself is admitted when no other writes are in flight.
 func (b *budget) take(bytes int64) bool {
-	if b.open.Add(1) > b.max {
+	open := b.open.Add(1)
+	if open > b.max {
 		b.open.Add(-1)
 		return false
 	}
-	if all := b.bytes.Add(bytes); all > b.bytesMax && all > bytes {
+	all := b.bytes.Add(bytes)
+	if all > b.bytesMax && all > bytes {
 		b.give(bytes)
 		return false
 	}
@@ -76,7 +79,8 @@ type requestIDs struct {
 
 // take allocates an ID if the budget admits a request of the given size.
 func (s *requestIDs) take(bytes int64) (id uint64, ok bool) {
-	if !s.budget.take(bytes) {
+	taken := s.budget.take(bytes)
+	if !taken {
 		return 0, false
 	}
 	var slot uint32
@@ -120,12 +124,16 @@ func (t *requestTable) add(id uint64, asked *kv.Submission, admin chan adminAnsw
 	}
 	var r *openRequest
 	if n := len(t.pool); n > 0 {
-		r, t.pool = t.pool[n-1], t.pool[:n-1]
+		r = t.pool[n-1]
+		t.pool = t.pool[:n-1]
 		r.answered.Store(false)
 	} else {
 		r = &openRequest{metrics: t.metrics}
 	}
-	r.id, r.submission, r.admin, r.bytes = id, asked, admin, bytes
+	r.id = id
+	r.submission = asked
+	r.admin = admin
+	r.bytes = bytes
 	if asked != nil {
 		t.metrics.watches.Begin(asked.Request)
 	}
@@ -163,7 +171,10 @@ func (t *requestTable) end(r *openRequest) {
 	t.bySlot[r.id&slotMask] = nil
 	t.ended = append(t.ended, endedRequest{r.id, r.bytes})
 	r.charge.Release()
-	r.id, r.submission, r.admin, r.charge = 0, nil, nil, nil
+	r.id = 0
+	r.submission = nil
+	r.admin = nil
+	r.charge = nil
 	t.pool = append(t.pool, r)
 	t.open--
 }

@@ -57,7 +57,8 @@ func (l *loop) respond(replies []node.Reply) {
 		case len(replies) < responderBatchMin || r.work == nil || c.submission == nil || c.charge != nil:
 			l.answer(c, x.Response, nil, x.Err)
 		default:
-			if c.answered.CompareAndSwap(false, true) {
+			first := c.answered.CompareAndSwap(false, true)
+			if first {
 				r.batch = append(r.batch, response{c.submission, x.Response, x.Err})
 			}
 			l.requests.end(c)

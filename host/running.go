@@ -140,7 +140,8 @@ func (h *Host) handshakeSource(s *Store) func() link.Handshake {
 	self := link.Handshake{Protocol: PeerProtocol, Cluster: s.Cluster, Node: s.Node, Nonce: s.Nonce, Incarnation: s.Incarnation, Support: s.Support, Address: h.address, Instance: datadir.RandomID()}
 	return func() link.Handshake {
 		now, s := self, h.dir.Current()
-		now.Oldest, now.Incarnation = uint32(s.Oldest()), s.Incarnation
+		now.Oldest = uint32(s.Oldest())
+		now.Incarnation = s.Incarnation
 		h.dir.Witness.Use(func(w *witness.State) { now.History = w.Own })
 		return now
 	}
@@ -256,7 +257,8 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 // connectDisk connects the log writer to the loops that share it.
 func (h *Host) connectDisk(r *running) {
 	d, ls := r.disk, r.loops
-	d.stored, d.low = ls.stored, node.NewLowWater(len(ls))
+	d.stored = ls.stored
+	d.low = node.NewLowWater(len(ls))
 	d.report = func(full bool) {
 		ls.every(func(n *node.Node, now kv.Instant) {
 			n.DiskFull(now, full)
@@ -293,7 +295,8 @@ func (r *running) stop(abandoned func() bool) error {
 		return r.engine.Abandon()
 	}
 	err := r.engine.Close()
-	if lerr := r.disk.log.Close(); err == nil {
+	lerr := r.disk.log.Close()
+	if err == nil {
 		err = lerr
 	}
 	return err

@@ -32,7 +32,9 @@ type slowLog struct {
 }
 
 func (l *slowLog) open(from time.Duration, logger hclog.Logger) {
-	l.from, l.logger, l.failed = from, logger, logging.Rare(logger)
+	l.from = from
+	l.logger = logger
+	l.failed = logging.Rare(logger)
 }
 
 func (l *slowLog) takes(elapsed time.Duration) bool { return elapsed >= l.from && l.from > 0 }
@@ -41,7 +43,8 @@ func (l *slowLog) add(s kv.SlowRequest) {
 	l.count.Inc()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.newest = append(l.newest, s); len(l.newest) > kv.SlowRequestsMax {
+	l.newest = append(l.newest, s)
+	if len(l.newest) > kv.SlowRequestsMax {
 		l.newest = l.newest[1:]
 	}
 	if time.Duration(s.UnixNanos-l.logged).Abs() < slowLineEvery {
@@ -54,7 +57,8 @@ func (l *slowLog) add(s kv.SlowRequest) {
 	}
 	log.Info("slow request", "request", s.Request, "client", s.Client, "partition", s.Partition, "elapsed", s.Elapsed, "lock_wait", s.LockWait, "draw", s.Draw,
 		"consensus", s.Consensus, "storage", s.Storage, "participants", s.Participants, "other", s.Other(), "not_logged", l.unlogged)
-	l.logged, l.unlogged = s.UnixNanos, 0
+	l.logged = s.UnixNanos
+	l.unlogged = 0
 }
 
 func (l *slowLog) all() []kv.SlowRequest {

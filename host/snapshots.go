@@ -74,7 +74,8 @@ func (s *snapshots) close() {
 }
 
 func (s *snapshots) send(x node.SendSnapshot) {
-	if !s.sending.add(&x) {
+	added := s.sending.add(&x)
+	if !added {
 		s.sent(x, false)
 	}
 }
@@ -183,7 +184,8 @@ func (s *snapshots) pump(w *idleTimeout, x *node.SendSnapshot, stream grpc.Clien
 	paced := s.pace(w.ctx)
 	for err == nil {
 		var data []byte
-		if paced(func() { data, err = source.Next() }); err != nil || data == nil {
+		paced(func() { data, err = source.Next() })
+		if err != nil || data == nil {
 			s.unreadable(x, err)
 			break
 		}
@@ -207,7 +209,8 @@ func (s *snapshots) pump(w *idleTimeout, x *node.SendSnapshot, stream grpc.Clien
 
 func (s *snapshots) header(x *node.SendSnapshot, protocol uint32) ([]byte, error) {
 	h := s.self()
-	h.To, h.Protocol = x.To, protocol
+	h.To = x.To
+	h.Protocol = protocol
 	raw, err := proto.Marshal(x.Message)
 	if err != nil {
 		return nil, err
@@ -233,7 +236,8 @@ func (s *snapshots) decodeHeader(b []byte) (bulkHeader, error) {
 	hello := d.Bytes(1 << 10)
 	x := bulkHeader{args: mvcc.SnapshotArgs{Partition: kv.PartitionID(d.Uint64())}, message: &raftpb.Message{}}
 	const keyMax = kv.KeyspacePrefixBytes + kv.BucketBytes + kv.KeyBytesMax + 1
-	x.args.Span.Start, x.args.Span.End = d.Bytes(keyMax), d.Bytes(keyMax)
+	x.args.Span.Start = d.Bytes(keyMax)
+	x.args.Span.End = d.Bytes(keyMax)
 	x.args.SystemPrefix = d.String(1 << 10)
 	raw := d.Bytes(messageBytesMax)
 	if err := d.Finish(); err != nil {
@@ -340,7 +344,8 @@ func fill(sink *mvcc.SnapshotSink, paced func(func()), recv func() (*peerpb.Chun
 		if c.GetOffset() != uint64(bytes) {
 			return bytes, kv.Errorf(kv.Invalid, "a snapshot chunk has offset %d, expected %d", c.GetOffset(), bytes)
 		}
-		if paced(func() { done, err = sink.Add(c.GetData()) }); err != nil {
+		paced(func() { done, err = sink.Add(c.GetData()) })
+		if err != nil {
 			return bytes, err
 		}
 		bytes += int64(len(c.GetData()))

@@ -45,7 +45,8 @@ func (d *disk) syncsAreCheap(bytes int64) bool {
 func (d *disk) advance(drain bool) bool {
 	defer func() { d.held.Store(d.line.Bytes()) }()
 	for d.line.Busy() {
-		if w, ok := d.line.Start(); ok {
+		w, ok := d.line.Start()
+		if ok {
 			d.stage(w)
 		}
 		s := &d.staging
@@ -60,7 +61,8 @@ func (d *disk) advance(drain bool) bool {
 			return false
 		}
 		*s = staging{}
-		if !d.doInBatches(d.line.Finish()) {
+		ok = d.doInBatches(d.line.Finish())
+		if !ok {
 			return false
 		}
 	}
@@ -75,7 +77,8 @@ func (d *disk) doInBatches(work []diskWork) bool {
 		for ; n < len(work) && bytes+work[n].bytes() <= d.work.max; n++ {
 			bytes += work[n].bytes()
 		}
-		if !d.do(work[:n]) {
+		ok := d.do(work[:n])
+		if !ok {
 			return false
 		}
 		work = work[n:]

@@ -54,7 +54,8 @@ func (t task) Parallel(tasks ...func(lifecycle.Task) bool) {
 		group.Go(func() {
 			t.host.life.mu.Lock()
 			defer t.host.life.unlock()
-			if run(task{host: t.host, ctx: ctx}) {
+			done := run(task{host: t.host, ctx: ctx})
+			if done {
 				stopAll()
 			}
 		})

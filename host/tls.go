@@ -83,7 +83,9 @@ func (c *certificates) reload(folder *certs.Folder, name string) {
 // start sets up the TLS acceptor, and watches the node's own certificates.
 func (c *certificates) start(metrics prometheus.Registerer) {
 	ctx, cancel := context.WithCancel(context.Background())
-	c.metrics, c.stopped, c.cancel = metrics, ctx.Done(), cancel
+	c.metrics = metrics
+	c.stopped = ctx.Done()
+	c.cancel = cancel
 	if c.folder == nil {
 		return
 	}

@@ -106,7 +106,8 @@ func serveNodeTunnel(h *Host, c net.Conn) (refusal *kv.Error) {
 	case id != self:
 		return extendNodeTunnel(h, r, c, q, kv.NodeID(id))
 	}
-	if !mux.ReenterAsNode(c, q.Plain) {
+	entered := mux.ReenterAsNode(c, q.Plain)
+	if !entered {
 		return noTarget("%s", certs.EncryptedOnly)
 	}
 	relay.Reply(c, nil)

@@ -54,7 +54,9 @@ func (t *throttling) frequent(used float64) bool {
 	if t.periods != 0 && periods > t.periods {
 		latest = float64(throttled-t.throttled) / float64(periods-t.periods)
 	}
-	t.periods, t.throttled, t.share = periods, throttled, t.share+(latest-t.share)/16
+	t.periods = periods
+	t.throttled = throttled
+	t.share += (latest - t.share) / 16
 	share := min(latest, t.share)
 	return share > 0.1 && 2*used >= share
 }
@@ -86,8 +88,11 @@ func (u *cpuUsage) measure(now kv.Instant) (share int, ok bool) {
 	u.wake()
 	if u.capacity > 0 && now < u.limitsAt.Add(idleLimitsEvery) {
 		process := (cpu - u.cpu) * 1000 / time.Duration(u.capacity)
-		if share = int(1000 * max(process, u.awake) / span); share < idleShare {
-			u.at, u.cpu, u.awake = now, cpu, 0
+		share = int(1000 * max(process, u.awake) / span)
+		if share < idleShare {
+			u.at = now
+			u.cpu = cpu
+			u.awake = 0
 			return share, true
 		}
 	}
@@ -96,9 +101,13 @@ func (u *cpuUsage) measure(now kv.Instant) (share int, ok bool) {
 	process := time.Duration(float64(cpu-u.cpu) / cpus)
 	first := u.at == 0
 	share = int(1000 * max(process, u.awake) / span)
-	if u.throttling.frequent(float64(process) / float64(span)) {
+	frequent := u.throttling.frequent(float64(process) / float64(span))
+	if frequent {
 		share = 1000
 	}
-	u.at, u.cpu, u.awake, u.capacity = now, cpu, 0, int(1000*cpus)
+	u.at = now
+	u.cpu = cpu
+	u.awake = 0
+	u.capacity = int(1000 * cpus)
 	return share, !first
 }

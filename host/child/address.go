@@ -30,7 +30,9 @@ func freeAddresses(n, first, last int) ([]string, error) {
 		if tries == triesMax {
 			return nil, fmt.Errorf("found only %d of %d free ports between %d and %d after %d attempts", len(out), n, first, last, triesMax)
 		}
-		if address := fmt.Sprintf("127.0.0.1:%d", first+rand.IntN(last-first)); reserve(address) {
+		address := fmt.Sprintf("127.0.0.1:%d", first+rand.IntN(last-first))
+		reserved := reserve(address)
+		if reserved {
 			out = append(out, address)
 		}
 	}

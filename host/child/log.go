@@ -28,7 +28,8 @@ func (w *logWriter) Write(b []byte) (int, error) {
 			w.ready <- strings.TrimSpace(line)
 			w.ready = nil
 		}
-		w.line, rest = w.line[:0], after
+		w.line = w.line[:0]
+		rest = after
 	}
 	return len(b), nil
 }

@@ -42,7 +42,8 @@ func anyWrite(c *kv.Commit) kv.Key {
 	chosen, seen := c.Writes, len(c.Writes)
 	for i := range c.Parts {
 		part := c.Parts[i].Writes
-		if seen += len(part); rand.IntN(seen) < len(part) {
+		seen += len(part)
+		if rand.IntN(seen) < len(part) {
 			chosen = part
 		}
 	}

@@ -104,7 +104,8 @@ func (r *reservoir) add(number int64, q *kv.Request) {
 	if r.number.Load() != number {
 		r.begin(number)
 	}
-	if rand.Int64N(r.count.Add(1)) < KeysMax {
+	count := r.count.Add(1)
+	if rand.Int64N(count) < KeysMax {
 		key := anyKey(q)
 		r.keep(string(key[:min(len(key), KeyBytesMax)]))
 	}

@@ -42,9 +42,11 @@ func Claim(local net.Addr, name string, open func(first bool) (release func())) 
 		return
 	}
 	first := len(c.release) == 0
-	switch release := open(first); {
+	release := open(first)
+	switch {
 	case release != nil && first:
-		if c.release = map[string]func(){name: release}; c.closer != nil {
+		c.release = map[string]func(){name: release}
+		if c.closer != nil {
 			c.closer.Stop()
 		}
 	case release != nil:
@@ -60,5 +62,6 @@ func (c *claims) releaseAll() {
 	for _, release := range c.release {
 		release()
 	}
-	c.release, c.released = nil, true
+	c.release = nil
+	c.released = true
 }

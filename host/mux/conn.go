@@ -85,8 +85,7 @@ func (c *conn) known() bool {
 // available.
 func (c *conn) reserveSlot(public bool) bool {
 	l := c.listener
-	switch {
-	case !public && !c.known():
+	if !public && !c.known() {
 		oldest, ok := l.conns.setAnonymous(c)
 		if oldest != nil {
 			oldest.report(Anonymous, ReasonAnonymous, "too many connections have not presented a user certificate or token yet; closed the oldest")
@@ -96,13 +95,16 @@ func (c *conn) reserveSlot(public bool) bool {
 			c.endAfter(sniffTimeout)
 		}
 		return ok
-	case l.conns.setKind(c, c.protocol):
-		return true
-	case c.protocol == Calls && l.conns.setKind(c, Spare):
-		c.endAfter(callTimeout)
-		return true
 	}
-	return false
+	reserved := l.conns.setKind(c, c.protocol)
+	if reserved || c.protocol != Calls {
+		return reserved
+	}
+	reserved = l.conns.setKind(c, Spare)
+	if reserved {
+		c.endAfter(callTimeout)
+	}
+	return reserved
 }
 
 func (c *conn) endAfter(d time.Duration) {
@@ -127,20 +129,26 @@ func Admit(from net.Addr, ofNode bool) bool {
 	c := a.conn
 	if c.ending == nil { // a Public connection
 		ok := c.listener.conns.setKind(c, HTTP)
-		if c.provisional.Store(!ok); !ok {
+		c.provisional.Store(!ok)
+		if !ok {
 			c.report(HTTP, ReasonTooMany, TooMany)
 		} else {
 			c.decide()
 		}
 		return ok
 	}
-	if ofNode && !c.anonymous || c.listener.conns.setKind(c, c.protocol) {
+	admitted := ofNode && !c.anonymous
+	if !admitted {
+		admitted = c.listener.conns.setKind(c, c.protocol)
+	}
+	if admitted {
 		c.ending.stop()
 		c.provisional.Store(false)
 		c.decide()
 		return true
 	}
-	if !c.refused.Swap(true) { // further calls do not extend the timeout
+	already := c.refused.Swap(true)
+	if !already { // further calls do not extend the timeout
 		c.report(c.protocol, ReasonTooMany, TooMany)
 		c.ending.restart(refuseTimeout)
 	}
@@ -197,7 +205,8 @@ func (c *conn) present(s tls.ConnectionState) {
 }
 
 func (c *conn) withdrawCertificate() {
-	if withdraw := c.withdraw.Swap(nil); withdraw != nil {
+	withdraw := c.withdraw.Swap(nil)
+	if withdraw != nil {
 		(*withdraw)()
 	}
 }
@@ -237,8 +246,11 @@ func DelayRead(local net.Addr, wait func()) {
 func (c *conn) delay(b []byte) []byte {
 	c.delaying.Lock()
 	waits, limit := c.waits, delayedReadBytes
-	if c.waits = nil; len(waits) > readWaitsMax {
-		waits, c.waits, limit = waits[:readWaitsMax], waits[readWaitsMax:], backlogReadBytes
+	c.waits = nil
+	if len(waits) > readWaitsMax {
+		c.waits = waits[readWaitsMax:]
+		waits = waits[:readWaitsMax]
+		limit = backlogReadBytes
 	}
 	c.delaying.Unlock()
 	for ; len(waits) > 0 && !c.ended.Load(); waits = waits[1:] {

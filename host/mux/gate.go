@@ -35,19 +35,23 @@ func (g *gate) read(b []byte) (int, error) {
 		return c.Read(b)
 	}
 	if len(g.idle) > 0 || g.requests > gateRequestsMax || g.bytes > gateBytesMax {
-		if g.wait(); c.ended.Load() {
+		g.wait()
+		if c.ended.Load() {
 			return 0, net.ErrClosed // TLS may have buffered further requests
 		}
 	}
 	if g.payload > 0 {
 		n, err := c.Read(b[:min(len(b), g.payload)])
-		g.payload, g.bytes = g.payload-n, g.bytes+n
+		g.payload -= n
+		g.bytes += n
 		return n, err
 	}
 	n, err := c.Read(b[:min(len(b), frameHeadBytes-len(g.header))])
-	if g.header = append(g.header, b[:n]...); len(g.header) == frameHeadBytes {
+	g.header = append(g.header, b[:n]...)
+	if len(g.header) == frameHeadBytes {
 		h := g.header
-		g.header, g.payload = h[:0], int(h[0])<<16|int(h[1])<<8|int(h[2])
+		g.header = h[:0]
+		g.payload = int(h[0])<<16 | int(h[1])<<8 | int(h[2])
 		if h[3] == frameHeaders {
 			g.requests++
 		}
@@ -61,7 +65,8 @@ func (g *gate) wait() {
 	defer g.conn.listener.delays.after(sniffTimeout, g.conn.end).stop()
 	select {
 	case <-g.idle:
-		g.requests, g.bytes = 0, 0
+		g.requests = 0
+		g.bytes = 0
 	case <-g.conn.decided:
 	}
 }

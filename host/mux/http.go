@@ -39,7 +39,8 @@ type connKey struct{}
 // HTTP2.
 func NewHTTPServer(s *http.Server) *HTTPServer {
 	h := &HTTPServer{Server: s}
-	s.Protocols, s.HTTP2 = new(http.Protocols), mixedConfig()
+	s.Protocols = new(http.Protocols)
+	s.HTTP2 = mixedConfig()
 	s.Protocols.SetHTTP1(true)
 	s.Protocols.SetUnencryptedHTTP2(true) // see mixedConn
 	next := s.Handler

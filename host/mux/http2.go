@@ -57,11 +57,16 @@ func (c *conn) isMixed(first []byte) bool {
 // so it is treated like a GET unless it can have a client's slot.
 func (c *conn) mixedProtocol() (kind string, p Protocol) {
 	l := c.listener
-	if kind, p = l.protocols.find("GET "); p.Public && c.known() && l.conns.setKind(c, HTTP) {
-		kind, p = HTTP, l.protocols[HTTP]
+	kind, p = l.protocols.find("GET ")
+	if p.Public && c.known() {
+		reserved := l.conns.setKind(c, HTTP)
+		if reserved {
+			kind, p = HTTP, l.protocols[HTTP]
+		}
 	}
 	serve := p.Serve
-	p.Replay, p.Refuse = true, asHTTP2(p.Refuse)
+	p.Replay = true
+	p.Refuse = asHTTP2(p.Refuse)
 	p.Serve = func(served net.Conn) {
 		m := newMixedConn(served.(encryptedConn))
 		defer m.finish()
@@ -128,7 +133,8 @@ func (m *mixedConn) serve(w http.ResponseWriter, r *http.Request, next http.Hand
 	if r.ContentLength > AnonymousBytesMax/2 && w.Header().Get("Connection") == "close" {
 		// net/http resets the stream of a refused upload, and curl 7 drops a response that arrives
 		// together with the reset.
-		_, _ = r.Body.Close(), http.NewResponseController(w).Flush()
+		_ = r.Body.Close()
+		_ = http.NewResponseController(w).Flush()
 		select {
 		case <-r.Context().Done():
 		case <-time.After(refuseTimeout):
@@ -139,21 +145,28 @@ func (m *mixedConn) serve(w http.ResponseWriter, r *http.Request, next http.Hand
 // forward runs a gRPC call.
 func (m *mixedConn) forward(w http.ResponseWriter, r *http.Request) {
 	h, control := w.Header(), http.NewResponseController(w)
-	_, _ = control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Time{}) // a call has its own deadline
-	h["Content-Type"], h["Content-Length"] = []string{"application/grpc"}, nil
+	_ = control.SetReadDeadline(time.Time{}) // a call has its own deadline
+	_ = control.SetWriteDeadline(time.Time{})
+	h["Content-Type"] = []string{"application/grpc"}
+	h["Content-Length"] = nil
 	unavailable := func(prefix, why string) {
 		h.Set(prefix+"Grpc-Status", "14")
 		h.Set(prefix+"Grpc-Message", why)
 	}
 	// The gRPC server calls Admit only for the callers that it authenticates.
-	if m.client.known() && !Admit(m.RemoteAddr(), false) {
-		h.Set("Connection", "close")
-		unavailable("", TooMany)
-		return
+	if m.client.known() {
+		admitted := Admit(m.RemoteAddr(), false)
+		if !admitted {
+			h.Set("Connection", "close")
+			unavailable("", TooMany)
+			return
+		}
 	}
 	const lost = "the node ended the call without a status, and may be stopping: try another node"
 	call := r.Clone(r.Context())
-	call.RequestURI, call.URL.Scheme, call.URL.Host = "", "http", "kvd"
+	call.RequestURI = ""
+	call.URL.Scheme = "http"
+	call.URL.Host = "kvd"
 	response, err := m.calls.RoundTrip(call)
 	if err != nil {
 		unavailable("", lost)
@@ -161,10 +174,15 @@ func (m *mixedConn) forward(w http.ResponseWriter, r *http.Request) {
 	}
 	defer response.Body.Close()
 	maps.Copy(h, response.Header)
-	if w.WriteHeader(response.StatusCode); h.Get("Grpc-Status") != "" {
+	w.WriteHeader(response.StatusCode)
+	if h.Get("Grpc-Status") != "" {
 		return // these headers must end the stream, so they are not flushed
 	}
-	for buffer := make([]byte, frameBytesMax); err == nil && control.Flush() == nil; {
+	buffer := make([]byte, frameBytesMax)
+	for err == nil {
+		if err := control.Flush(); err != nil {
+			break
+		}
 		var n int
 		n, err = response.Body.Read(buffer)
 		_, _ = w.Write(buffer[:n]) // after an error, Flush fails too

@@ -220,12 +220,14 @@ func (l *Listener) take(socket net.Conn, outer *conn) {
 		time.Sleep(pollInterval)
 	}
 	c := &conn{Conn: socket, socket: socket, listener: l, outer: outer, protocol: Undecided, decided: make(chan struct{})}
-	if !l.conns.add(c) {
+	added := l.conns.add(c)
+	if !added {
 		_ = socket.Close()
 		return
 	}
 	l.group.Go(func() {
-		if handedOut := l.dispatch(c); c.inner != nil {
+		handedOut := l.dispatch(c)
+		if c.inner != nil {
 			l.conns.forget(c)
 			c.withdrawCertificate()
 			l.take(socket, c)
@@ -260,7 +262,8 @@ func (l *Listener) sniff(c *conn) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.Conn, c.peer = t, certs.PeerOfConn(t)
+		c.Conn = t
+		c.peer = certs.PeerOfConn(t)
 		c.admin.Store(l.options.IsAdmin != nil && l.options.IsAdmin(c.peer))
 		c.present(t.ConnectionState())
 		if _, err := io.ReadFull(t, first); err != nil {
@@ -287,8 +290,10 @@ func (l *Listener) dispatch(c *conn) (handedOut bool) {
 	if c.isMixed(first) {
 		kind, p = c.mixedProtocol()
 	}
-	if c.protocol = kind; kind == Calls {
-		p.Replay, p.Refuse = true, l.options.Refuse
+	c.protocol = kind
+	if kind == Calls {
+		p.Replay = true
+		p.Refuse = l.options.Refuse
 	}
 	if p.Replay {
 		c.first = first
@@ -301,7 +306,17 @@ func (l *Listener) dispatch(c *conn) (handedOut bool) {
 		c.refuse(ReasonNotNode, clientsOnly, p.Refuse)
 	case p.NodesOnly && c.peer.Encrypted && !c.peer.Node:
 		c.refuse(ReasonNotNode, nodesOnly, p.Refuse)
-	case !c.reserveSlot(p.Public):
+	default:
+		return l.serve(c, p)
+	}
+	return false
+}
+
+// serve reserves a slot for c and passes it to its protocol. It reports whether c was handed out.
+func (l *Listener) serve(c *conn, p Protocol) bool {
+	reserved := c.reserveSlot(p.Public)
+	switch {
+	case !reserved:
 		c.refuse(ReasonTooMany, TooMany, p.Refuse)
 	case c.protocol == Calls:
 		return l.handOut(c)

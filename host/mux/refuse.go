@@ -60,13 +60,19 @@ const refusedBytesMax = 1 << 20
 // connection.
 func (c *conn) refuse(reason, why string, sendRefusal Refusal) {
 	c.report(c.protocol, reason, why)
-	if sendRefusal == nil || !c.listener.conns.setKind(c, Refused) {
+	if sendRefusal == nil {
+		return
+	}
+	reserved := c.listener.conns.setKind(c, Refused)
+	if !reserved {
 		return
 	}
 	_ = c.SetDeadline(time.Now().Add(refuseTimeout))
 	sendRefusal(c.Conn, why)
-	if t, ok := c.socket.(interface{ CloseWrite() error }); ok && t.CloseWrite() == nil {
-		_, _ = io.CopyN(io.Discard, c.socket, refusedBytesMax) // closing with unread data would discard the refusal
+	if t, ok := c.socket.(interface{ CloseWrite() error }); ok {
+		if err := t.CloseWrite(); err == nil {
+			_, _ = io.CopyN(io.Discard, c.socket, refusedBytesMax) // closing with unread data would discard the refusal
+		}
 	}
 }
 
@@ -192,7 +198,8 @@ func writeFrame(c net.Conn, kind, flags byte, stream uint32, body []byte) {
 // appendLiteral appends an HPACK string literal (RFC 7541, section 5.2).
 func appendLiteral(b []byte, s string) []byte {
 	const short = 127
-	if b = append(b, byte(min(len(s), short))); len(s) >= short {
+	b = append(b, byte(min(len(s), short)))
+	if len(s) >= short {
 		b = binary.AppendUvarint(b, uint64(len(s)-short))
 	}
 	return append(b, s...)

@@ -41,9 +41,13 @@ func (d *delays) observe(delay time.Duration) time.Duration {
 	defer d.mu.Unlock()
 	switch age := time.Since(d.since); {
 	case age >= 2*delayWindow:
-		d.since, d.current, d.previous = time.Now(), 0, 0
+		d.since = time.Now()
+		d.current = 0
+		d.previous = 0
 	case age >= delayWindow:
-		d.since, d.current, d.previous = d.since.Add(delayWindow), 0, d.current
+		d.since = d.since.Add(delayWindow)
+		d.previous = d.current
+		d.current = 0
 	}
 	d.current = max(d.current, delay)
 	return max(d.current, d.previous)
@@ -72,8 +76,10 @@ func (t *timeout) restart(base time.Duration) {
 	t.stop()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.base, t.began = base, time.Now()
-	t.due, t.timer = t.began.Add(base), time.AfterFunc(base, t.fire)
+	t.base = base
+	t.began = time.Now()
+	t.due = t.began.Add(base)
+	t.timer = time.AfterFunc(base, t.fire)
 }
 
 func (t *timeout) stop() {
@@ -86,7 +92,8 @@ func (t *timeout) stop() {
 }
 
 func (t *timeout) fire() {
-	if t.isOver() {
+	over := t.isOver()
+	if over {
 		t.expired()
 	}
 }

@@ -67,11 +67,16 @@ func Forward(served net.Conn, open func(context.Context) net.Conn) bool {
 	slot := &conn{socket: c.socket, listener: l, peer: c.peer, decided: make(chan struct{})}
 	slot.admin.Store(c.admin.Load())
 	defer l.conns.forget(slot)
-	if !l.conns.add(slot) || !l.conns.setKind(slot, c.protocol) {
+	reserved := l.conns.add(slot)
+	if reserved {
+		reserved = l.conns.setKind(slot, c.protocol)
+	}
+	if !reserved {
 		c.report(c.protocol, ReasonTooMany, TooMany)
 		return false
 	}
-	if target := open(l.accepting); target != nil {
+	target := open(l.accepting)
+	if target != nil {
 		defer context.AfterFunc(l.accepting, func() { _ = target.Close() })()
 		_ = c.SetDeadline(time.Time{}) // if this fails, so does the next read
 		copyBothWays(c.socket, target)
@@ -98,7 +103,8 @@ func copyBothWays(client, target net.Conn) {
 			_ = client.SetWriteDeadline(renewed.Add(tunnelSilenceMax))
 		}
 		var n int
-		if n, err = target.Read(b); n > 0 {
+		n, err = target.Read(b)
+		if n > 0 {
 			_, err = client.Write(b[:n])
 		}
 	}

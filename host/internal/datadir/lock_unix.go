@@ -42,7 +42,8 @@ func lockDirectory(dir string) (_ lock, err error) {
 		return lock{}, kv.Errorf(kv.Invalid, "cannot open the data directory %s: %v; give this user read access, or choose another directory with --data", dir, err)
 	}
 	// Other programs lock directories too, such as a wrapper that starts the node with flock(1).
-	if errors.Is(tryLock(l.dir), unix.EWOULDBLOCK) && l.fileWasDeleted(dir) {
+	dirErr := tryLock(l.dir)
+	if errors.Is(dirErr, unix.EWOULDBLOCK) && l.fileWasDeleted(dir) {
 		return lock{}, kv.Errorf(kv.Unavailable, "the data directory %s is locked by another process, and its lock file was deleted; stop that process, or start once without the wrapper that locks it", dir)
 	}
 	if n, err := l.file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0); err == nil {

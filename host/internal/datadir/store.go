@@ -107,7 +107,8 @@ func (d *Dir) load(support time.Duration) error {
 	if support != 0 && support != s.Support {
 		return kv.Errorf(kv.Invalid, "the data directory %s belongs to a cluster with a support duration of %s, but %s is configured; remove support-duration from the configuration", d.path, s.Support, support)
 	}
-	if d.store = s; !s.Formatted { // a witness file can only be left over from another store
+	d.store = s
+	if !s.Formatted { // a witness file can only be left over from another store
 		return nil
 	}
 	return d.Witness.load()
@@ -259,7 +260,8 @@ func WriteDurably(path string, content []byte) error {
 	if err == nil {
 		err = f.Sync()
 	}
-	if cerr := f.Close(); err == nil {
+	cerr := f.Close()
+	if err == nil {
 		err = cerr
 	}
 	if err == nil {

@@ -64,7 +64,8 @@ func (f *bulkQueue) part(b []byte) []byte {
 		now := min(n, len(piece))
 		b = append(b, piece[:now]...)
 		n -= now
-		if f.rest[0] = piece[now:]; now == len(piece) {
+		f.rest[0] = piece[now:]
+		if now == len(piece) {
 			f.rest = f.rest[1:]
 		}
 	}
@@ -85,7 +86,8 @@ func (f *bulkQueue) encoded(pieces [][]byte) {
 // sent removes the first message from the queue.
 func (f *bulkQueue) sent() {
 	f.bytes -= f.waiting[0].Bulk()
-	f.waiting[0], f.rest = nil, nil
+	f.waiting[0] = nil
+	f.rest = nil
 	f.waiting = f.waiting[1:]
 }
 
@@ -142,16 +144,19 @@ func (a *assembly) add(frame []byte) (whole []byte, err error) {
 	}
 	left, part := int(binary.BigEndian.Uint32(frame[1:])), frame[partHeadBytes:]
 	if a.left == 0 && left <= MessageBytesMax {
-		a.whole, a.left = make([]byte, 0, left), left
+		a.whole = make([]byte, 0, left)
+		a.left = left
 	}
 	if left != a.left || len(part) > left {
 		return nil, kv.Errorf(kv.Corruption, "received a message part of %d bytes from a peer that claims %d remaining bytes, expected %d", len(part), left, a.left)
 	}
 	a.whole = append(a.whole, part...)
-	if a.left -= len(part); a.left > 0 {
+	a.left -= len(part)
+	if a.left > 0 {
 		return nil, nil
 	}
-	whole, a.whole = a.whole, nil
+	whole = a.whole
+	a.whole = nil
 	return whole, nil
 }
 

@@ -24,7 +24,8 @@ func instanceOf(h *Handshake) peering.Instance {
 func decodeReleasedDuplicate(why, self string) *peering.Duplicate {
 	e := &peering.Duplicate{Self: self}
 	var mine uint64
-	if n, _ := fmt.Sscanf(why, "node %d has been started again since (incarnation %d, this is %d)", &e.Node, &e.Other.Incarnation, &mine); n != 3 {
+	n, _ := fmt.Sscanf(why, "node %d has been started again since (incarnation %d, this is %d)", &e.Node, &e.Other.Incarnation, &mine)
+	if n != 3 {
 		return nil
 	}
 	return e

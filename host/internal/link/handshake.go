@@ -67,7 +67,8 @@ func (h *Handshake) Append(b []byte) []byte {
 	if fixed {
 		return b
 	}
-	if b = binary.BigEndian.AppendUint64(b, h.Instance); h.Protocol < kv.VersionIdentities {
+	b = binary.BigEndian.AppendUint64(b, h.Instance)
+	if h.Protocol < kv.VersionIdentities {
 		return b
 	}
 	b = h.History.Append(b)
@@ -87,14 +88,19 @@ func decodeHandshake(b []byte) (Handshake, error) {
 		return h, kv.Errorf(kv.Invalid, "a node uses peer protocol version %d, but this node supports versions %d to %d; start a newer kvd there", h.Protocol, protocolFixed, Protocol)
 	}
 	d := kv.NewDecoder("the handshake", b[head:])
-	h.Cluster, h.Node, h.Incarnation, h.Support = d.Uint64(), kv.NodeID(d.Uint64()), d.Uint64(), time.Duration(d.Uint64())
+	h.Cluster = d.Uint64()
+	h.Node = kv.NodeID(d.Uint64())
+	h.Incarnation = d.Uint64()
+	h.Support = time.Duration(d.Uint64())
 	oldest := d.Uint64()
-	h.To, h.Address = kv.NodeID(d.Uint64()), d.String(kv.AddressBytesMax)
+	h.To = kv.NodeID(d.Uint64())
+	h.Address = d.String(kv.AddressBytesMax)
 	if h.Protocol == protocolFixed {
 		h.Oldest = protocolFixed
 		return h, d.Finish()
 	}
-	h.Oldest, h.Instance = uint32(min(oldest, math.MaxUint32)), d.Uint64()
+	h.Oldest = uint32(min(oldest, math.MaxUint32))
+	h.Instance = d.Uint64()
 	if h.Protocol >= kv.VersionIdentities {
 		h.History = witness.DecodeHistory(d)
 	}

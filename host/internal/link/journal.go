@@ -51,10 +51,16 @@ func (j *journal) isDue(subject string) bool {
 
 func (j *journal) opened(via kv.NodeID) {
 	log := j.log.With("node", j.peer.id, "address", *j.peer.address.Load())
+	due := false
+	if via != route.Direct {
+		due = j.isDue(fmt.Sprint("relay ", via))
+	} else if j.via != route.Direct {
+		due = j.isDue("direct")
+	}
 	switch {
-	case via != route.Direct && j.isDue(fmt.Sprint("relay ", via)):
+	case due && via != route.Direct:
 		log.Warn("the direct link to a node is broken, so another node relays it; check the network and firewalls between the two", "relay", via)
-	case via == route.Direct && j.via != route.Direct && j.isDue("direct"):
+	case due:
 		log.Info("the direct link to a node works again")
 	default:
 		log.Debug("link open", "relay", via)
@@ -74,7 +80,11 @@ func (j *journal) closed() {
 var sockets = regexp.MustCompile(`(read|write) \w+ \S+->\S+ (read: |write: )?`)
 
 func (j *journal) failed(via kv.NodeID, err error) {
-	if time.Since(j.changed) <= quietFor || !j.isDue(sockets.ReplaceAllString(err.Error(), "")) {
+	if time.Since(j.changed) <= quietFor {
+		return
+	}
+	due := j.isDue(sockets.ReplaceAllString(err.Error(), ""))
+	if !due {
 		return
 	}
 	fields := []any{"node", j.peer.id, "address", *j.peer.address.Load(), "error", err.Error()}

@@ -60,7 +60,8 @@ func (o *outbox) add(m *node.Message) {
 		return
 	}
 	if o.bulk.carries(m) {
-		if !o.bulk.add(m) {
+		added := o.bulk.add(m)
+		if !added {
 			o.lost = true
 			o.unsent.Add(1)
 		}
@@ -128,7 +129,8 @@ func (o *outbox) flush() (lost bool) {
 		o.idle = false
 	}
 	lost = o.lost
-	o.fresh, o.lost = false, false
+	o.fresh = false
+	o.lost = false
 	o.mu.Unlock()
 	if wake {
 		o.filled.Signal()
@@ -210,7 +212,9 @@ func (o *outbox) bulkEncoded(pieces [][]byte) {
 func (o *outbox) opened(version uint32) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.open, o.parts, o.signals = !o.closed, version >= partsSince, version >= kv.VersionRoutes
+	o.open = !o.closed
+	o.parts = version >= partsSince
+	o.signals = version >= kv.VersionRoutes
 	return o.open
 }
 
@@ -219,8 +223,13 @@ func (o *outbox) opened(version uint32) bool {
 func (o *outbox) shut() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.open, o.fresh, o.lost = false, false, false
-	o.urgent, o.chunks, o.bytes, o.bulk = nil, nil, 0, bulkQueue{}
+	o.open = false
+	o.fresh = false
+	o.lost = false
+	o.urgent = nil
+	o.chunks = nil
+	o.bytes = 0
+	o.bulk = bulkQueue{}
 	o.filled.Broadcast()
 }
 

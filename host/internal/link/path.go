@@ -92,9 +92,11 @@ func (p *Peers) Open(ctx context.Context, address string, direct certs.Connect) 
 		stop()
 		cancel()
 		switch {
-		case err == nil && on.adopt(conn):
-			return conn, nil
 		case err == nil:
+			adopted := on.adopt(conn)
+			if adopted {
+				return conn, nil
+			}
 			_ = conn.Close()
 		case on.ctx.Err() == nil || ctx.Err() != nil:
 			return nil, err

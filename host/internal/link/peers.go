@@ -79,7 +79,9 @@ type Peer struct {
 func NewPeers(o Options) *Peers {
 	o.setDefaults()
 	p := &Peers{self: o.Self, lost: o.Lost, roundTrip: o.RoundTrip, log: o.Log, dial: o.Dial, dialer: o.Dialer, follow: o.Follow, screen: o.Screen, addresses: o.Addresses}
-	p.rolledBack, p.witness, p.pacing = o.RolledBack, o.CheckWitness, o.Pacing
+	p.rolledBack = o.RolledBack
+	p.witness = o.CheckWitness
+	p.pacing = o.Pacing
 	if o.Fail != nil {
 		p.duplicates = &duplicateWatch{self: o.Self, fail: o.Fail, renewIncarnation: o.RenewIncarnation}
 	}
@@ -242,8 +244,11 @@ func (p *Peers) Send(x *Peer, m *node.Message) {
 	if uint32(m.Since()) > x.version.Load() {
 		return
 	}
-	if m.TakesUrgentLane() && x.urgent.addIfOpen(m) {
-		return
+	if m.TakesUrgentLane() {
+		added := x.urgent.addIfOpen(m)
+		if added {
+			return
+		}
 	}
 	x.out.add(m)
 }
@@ -261,7 +266,8 @@ func (p *Peers) DropOlder(oldest uint32) {
 // Flush starts sending the messages queued for a peer, and calls Options.Lost if any were dropped.
 func (p *Peers) Flush(x *Peer) {
 	x.urgent.flush()
-	if x.out.flush() {
+	lost := x.out.flush()
+	if lost {
 		x.drops.Add(1)
 		p.lost(x.id)
 	}

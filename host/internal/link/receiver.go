@@ -90,7 +90,8 @@ func (r *Receiver) serveMain(l *link, h *Handshake) error {
 	if err := r.verify(h); err != nil {
 		return l.refuse(h.Protocol, err)
 	}
-	if x.verified(serial) {
+	again := x.verified(serial)
+	if again {
 		// The peer may have changed its route, and lost responses for which this node is waiting.
 		r.lost(h.Node)
 	}
@@ -100,7 +101,8 @@ func (r *Receiver) serveMain(l *link, h *Handshake) error {
 
 // serveUrgent serves a second connection as a part of the sender's current link.
 func (r *Receiver) serveUrgent(l *link, h *Handshake, reserve func() bool) error {
-	if !reserve() {
+	reserved := reserve()
+	if !reserved {
 		return l.refuse(h.Protocol, kv.Errorf(kv.Unavailable, "the node has too few open files for a second connection from each peer; raise ulimit -n"))
 	}
 	x := r.sender(h.Node)
@@ -118,7 +120,8 @@ func (r *Receiver) receive(l *link, h *Handshake, accept func(messages []node.Me
 	if err := h.checkProtocol(&back); err != nil { // an upgrade may have begun since Admit
 		return l.refuse(h.Protocol, err)
 	}
-	back.To, back.Protocol = h.Node, h.common(&back)
+	back.To = h.Node
+	back.Protocol = h.common(&back)
 	if err := l.welcome(&back); err != nil {
 		return err
 	}
@@ -134,8 +137,11 @@ func (r *Receiver) receive(l *link, h *Handshake, accept func(messages []node.Me
 		if err != nil {
 			return err
 		}
-		if len(messages) > 0 && !accept(messages, bytes) {
-			return nil
+		if len(messages) > 0 {
+			accepted := accept(messages, bytes)
+			if !accepted {
+				return nil
+			}
 		}
 		if len(parts.asked) > 0 {
 			if err := l.offer(r.offer(parts.asked)); err != nil {
@@ -167,7 +173,8 @@ func (x *sender) verified(serial uint64) (again bool) {
 		return false
 	}
 	again = x.joinable != 0 && x.instance.Same(x.verifiedInstance)
-	x.joinable, x.verifiedInstance = serial, x.instance
+	x.joinable = serial
+	x.verifiedInstance = x.instance
 	return again
 }
 
@@ -262,7 +269,10 @@ func (r *Receiver) begin(h *Handshake, now time.Time) (x *sender, serial uint64,
 	if x.serial > 0 && instanceOf(h).Duplicates(x.instance, x.open && now.Sub(x.heard) < h.Support) {
 		return nil, 0, &peering.Duplicate{Node: h.Node, Self: h.Address, Other: x.instance}
 	}
-	x.instance, x.open, x.heard, x.version = instanceOf(h), true, now, h.Protocol
+	x.instance = instanceOf(h)
+	x.open = true
+	x.heard = now
+	x.version = h.Protocol
 	x.incarnation.Store(h.Incarnation)
 	x.serial++
 	r.learn(h.Node, h.Address)

@@ -110,7 +110,9 @@ func (p *Peers) open(ctx context.Context, x *Peer, on *path, lane lane, protocol
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	l, h := newLink(conn), p.self()
-	h.To, h.Protocol, h.lane = x.id, protocol, lane
+	h.To = x.id
+	h.Protocol = protocol
+	h.lane = lane
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	back, err := l.greet(&h)
 	if err == ErrRolledBack || errors.As(err, new(*peering.Duplicate)) {

@@ -78,13 +78,19 @@ func (p *Peers) CutOff(id kv.NodeID) (cut bool) {
 
 // askForRelays sends the table's queries until p is closed.
 func (p *Peers) askForRelays() {
-	for p.tunnel != nil && cadence.Wait(p.ctx, p.routes.timing.Tick()) {
+	if p.tunnel == nil {
+		return
+	}
+	for cadence.Wait(p.ctx, p.routes.timing.Tick()) {
 		var queries []route.Query
 		p.routes.use(func(t *route.Table, now kv.Instant) { queries = t.Tick(now) })
 		for _, q := range queries {
 			x, frame := p.Get(q.Relay), queryFrame(q.Targets, 0)
-			if x != nil && !x.urgent.signal(frame) {
-				x.out.signal(frame)
+			if x != nil {
+				queued := x.urgent.signal(frame)
+				if !queued {
+					x.out.signal(frame)
+				}
 			}
 		}
 	}

@@ -34,7 +34,8 @@ type session struct {
 // begin starts sending a peer's messages on a new link. It closes the link if it returns an error.
 func (p *Peers) begin(x *Peer, on *path, l *link) (*session, error) {
 	x.version.Store(l.version)
-	if !x.out.opened(l.version) {
+	open := x.out.opened(l.version)
+	if !open {
 		_ = l.conn.Close()
 		return nil, context.Canceled
 	}
@@ -143,7 +144,8 @@ func (s *session) openSide(on *path, lane lane) *link {
 }
 
 func (s *session) runUrgentLane() {
-	if l := s.openSide(s.path, laneUrgent); l != nil {
+	l := s.openSide(s.path, laneUrgent)
+	if l != nil {
 		s.peer.urgent.opened(l.version)
 		s.send(l, s.peer.urgent)
 	}

@@ -160,7 +160,8 @@ func change(p *pprof.Profile, during func()) (*profile.Profile, error) {
 	before.Scale(-1)
 	delta, err := profile.Merge([]*profile.Profile{after, before})
 	if err == nil {
-		delta.TimeNanos, delta.DurationNanos = after.TimeNanos, after.TimeNanos-before.TimeNanos
+		delta.TimeNanos = after.TimeNanos
+		delta.DurationNanos = after.TimeNanos - before.TimeNanos
 	}
 	return delta, err
 }
