@@ -53,7 +53,8 @@ const (
 
 // after reports whether f was written later than g.
 func (f durableEnd) after(g durableEnd) bool {
-	return cmp.Or(cmp.Compare(f.next, g.next), cmp.Compare(f.run, g.run), cmp.Compare(f.segment, g.segment), cmp.Compare(f.off, g.off)) > 0
+	return cmp.Or(cmp.Compare(f.next, g.next), cmp.Compare(f.run, g.run), cmp.Compare(f.segment, g.segment),
+		cmp.Compare(f.off, g.off)) > 0
 }
 
 func (f durableEnd) encode(store uint64) []byte {
@@ -78,7 +79,8 @@ func decodeDurableEnd(b []byte) (f durableEnd, version uint32, store uint64, ok 
 		return f, 0, 0, false
 	}
 	f = durableEnd{segment: binary.BigEndian.Uint64(b[24:]), next: binary.BigEndian.Uint64(b[32:])}
-	if c := b[endSlotBytes:]; len(c) >= endClosedBytes && binary.BigEndian.Uint32(c[12:]) == checksum(0, b[:endSlotBytes+12]) {
+	c := b[endSlotBytes:]
+	if len(c) >= endClosedBytes && binary.BigEndian.Uint32(c[12:]) == checksum(0, b[:endSlotBytes+12]) {
 		f.off = binary.BigEndian.Uint32(c)
 		f.run = binary.BigEndian.Uint64(c[4:])
 	}
@@ -103,9 +105,12 @@ func (l *Log) openEndFile(names []string) error {
 		switch {
 		case !ok:
 		case version > endVersion:
-			return kv.Errorf(kv.Denied, "%s has format %d, but this binary supports only formats up to %d; upgrade kvd", path, version, endVersion)
+			return kv.Errorf(kv.Denied, "%s has format %d, but this binary supports only formats up to %d; upgrade kvd",
+				path, version, endVersion)
 		case store != l.files.store:
-			return kv.Errorf(kv.Invalid, "%s belongs to store %x, not to store %x; the directory contains the log of another store", path, store, l.files.store)
+			return kv.Errorf(kv.Invalid,
+				"%s belongs to store %x, not to store %x; the directory contains the log of another store",
+				path, store, l.files.store)
 		case f.after(k.written):
 			k.written = f
 			k.slot = (slot + 1) % endSlots
@@ -232,7 +237,9 @@ func (r *replay) checkEnd(known durableEnd) {
 	if known.next <= r.pos.next {
 		return
 	}
-	d := r.damaged(known.segment, 0, 0, fmt.Sprintf("the newest part of the log is missing: it ends before record %d, but had reached record %d in this segment", r.pos.next, known.next-1))
+	d := r.damaged(known.segment, 0, 0, fmt.Sprintf(
+		"the newest part of the log is missing: it ends before record %d, but had reached record %d in this segment",
+		r.pos.next, known.next-1))
 	r.lose(d, known.next-r.pos.next, false)
 	r.short = known.next - r.pos.next
 	r.pos.next = known.next

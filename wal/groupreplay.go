@@ -76,7 +76,8 @@ func (c *groupReplay) begin(r *record, first kv.LogIndex) {
 
 // healthy reports whether all records that the group needs were recovered.
 func (c *groupReplay) healthy() bool {
-	return c.stateKnown && (c.trustedFrom == 0 || c.trustedFrom != neverTrusted && c.trustedFrom <= c.view.state.low.Index+1)
+	return c.stateKnown &&
+		(c.trustedFrom == 0 || c.trustedFrom != neverTrusted && c.trustedFrom <= c.view.state.low.Index+1)
 }
 
 // tracker returns the initial state of the log writer for this group.

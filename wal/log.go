@@ -51,7 +51,8 @@ func (o Options) withDefaults() (Options, error) {
 		return o, kv.Errorf(kv.Invalid, "the log options must specify a filesystem, a directory and a store ID")
 	}
 	if o.SegmentBytes < SegmentBytesMin || o.SegmentBytes > SegmentBytesMax || o.SegmentBytes%headerBytes != 0 {
-		return o, kv.Errorf(kv.Invalid, "invalid log segment size of %d bytes; choose a multiple of %d from %d to %d", o.SegmentBytes, headerBytes, SegmentBytesMin, SegmentBytesMax)
+		return o, kv.Errorf(kv.Invalid, "invalid log segment size of %d bytes; choose a multiple of %d from %d to %d",
+			o.SegmentBytes, headerBytes, SegmentBytesMin, SegmentBytesMax)
 	}
 	return o, nil
 }
@@ -181,7 +182,8 @@ func (l *Log) raiseBase(segment uint64) error {
 		return err
 	}
 	if segment > l.end.segment.number {
-		return kv.Errorf(kv.Invalid, "cannot release log segment %d: the current segment is %d", segment-1, l.end.segment.number)
+		return kv.Errorf(kv.Invalid, "cannot release log segment %d: the current segment is %d",
+			segment-1, l.end.segment.number)
 	}
 	if segment <= l.base {
 		return nil
@@ -215,7 +217,9 @@ func (l *Log) checkRelease(segment uint64) error {
 	if holder == 0 {
 		return nil
 	}
-	return kv.Errorf(kv.Invalid, "cannot release log segment %d: it holds the newest state of group %d; write a checkpoint of the group first", l.groups[holder].stateSegment, holder)
+	return kv.Errorf(kv.Invalid,
+		"cannot release log segment %d: it holds the newest state of group %d; write a checkpoint of the group first",
+		l.groups[holder].stateSegment, holder)
 }
 
 // Close syncs the log and closes its files. After a clean close, recovery detects corruption even

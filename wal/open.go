@@ -86,7 +86,8 @@ func Open(o Options) (*Log, *Recovered, error) {
 		return nil, nil, err
 	}
 	if len(inv.segments) == 0 {
-		return nil, nil, kv.Errorf(kv.NotFound, "%s contains no log segment; a lost log cannot be replaced by an empty one", o.Dir)
+		return nil, nil, kv.Errorf(kv.NotFound,
+			"%s contains no log segment; a lost log cannot be replaced by an empty one", o.Dir)
 	}
 	var rec *Recovered
 	if err = l.openEndFile(inv.names); err == nil {
@@ -174,7 +175,9 @@ func (l *Log) recover(inv *inventory) (*Recovered, error) {
 	}
 	if last == nil {
 		if inv.segments[0] != 1 {
-			return nil, kv.Errorf(kv.Corruption, "the log is lost: no segment in %s has a readable frame, and the oldest segment is %d; start this node with an empty data directory to rejoin as a new node", l.files.dir, inv.segments[0])
+			return nil, kv.Errorf(kv.Corruption,
+				"the log is lost: no segment in %s has a readable frame, and the oldest segment is %d; start this node with an empty data directory to rejoin as a new node",
+				l.files.dir, inv.segments[0])
 		}
 		last, empty = empty[len(empty)-1], empty[:len(empty)-1]
 		r.lastSegment = 1
@@ -308,7 +311,8 @@ func (l *Log) load(n uint64, buf []byte, bytesMax int64) (*image, error) {
 		return nil, l.fault.set("log segment "+path, err)
 	}
 	if !l.closed() {
-		if bytesMax > peekBytes { // an unused segment has seen no failed sync, and its cached pages speed up the appends
+		if bytesMax > peekBytes {
+			// An unused segment has seen no failed sync, and its cached pages speed up the appends.
 			err = f.Evict()
 		}
 		f = uncached(f)
@@ -320,7 +324,8 @@ func (l *Log) load(n uint64, buf []byte, bytesMax int64) (*image, error) {
 		return nil, kv.Errorf(kv.Internal, "log segment %s: %v", path, err)
 	}
 	if s.size > segmentMax {
-		return nil, kv.Errorf(kv.Invalid, "%s is not a valid log segment: it has %d bytes, and the limit is %d", path, s.size, segmentMax)
+		return nil, kv.Errorf(kv.Invalid, "%s is not a valid log segment: it has %d bytes, and the limit is %d",
+			path, s.size, segmentMax)
 	}
 	m := &image{segment: n, seed: s.seed}
 	m.read(f, int(min(l.used(n, s.size), bytesMax)), buf)
@@ -351,9 +356,12 @@ func (l *Log) checkHeader(m *image, size int64, path string) error {
 	case !ok || h.segment != m.segment:
 		m.headerBad = true
 	case h.version > formatVersion:
-		return kv.Errorf(kv.Denied, "%s has log format %d, but this binary supports only formats up to %d; upgrade kvd", path, h.version, formatVersion)
+		return kv.Errorf(kv.Denied, "%s has log format %d, but this binary supports only formats up to %d; upgrade kvd",
+			path, h.version, formatVersion)
 	case h.store != l.files.store:
-		return kv.Errorf(kv.Invalid, "%s belongs to store %x, not to store %x; the directory contains the log of another store", path, h.store, l.files.store)
+		return kv.Errorf(kv.Invalid,
+			"%s belongs to store %x, not to store %x; the directory contains the log of another store",
+			path, h.store, l.files.store)
 	case uint64(size) < h.size:
 		m.incomplete = true
 	}

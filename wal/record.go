@@ -182,7 +182,8 @@ func decodeRecord(b []byte, seed uint32) (record, bool) {
 		headLen:  uint32(headLen),
 	}
 	least := uint64(headLen) + uint64(r.entries)*entryHeaderBytes
-	if r.sequence == 0 || uint64(r.totalLen) < least || uint64(r.totalLen) > uint64(len(b)) || r.mark > MarkForget || b[33] > recordHasState {
+	if r.sequence == 0 || uint64(r.totalLen) < least || uint64(r.totalLen) > uint64(len(b)) || r.mark > MarkForget ||
+		b[33] > recordHasState {
 		return record{}, false
 	}
 	if !r.hasState {

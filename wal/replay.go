@@ -20,7 +20,8 @@ type Damage struct {
 }
 
 func (d Damage) String() string {
-	return fmt.Sprintf("log segment %d, offset %d, %d bytes: %s; groups damaged: %v", d.Segment, d.Offset, d.Length, d.Reason, d.Groups)
+	return fmt.Sprintf("log segment %d, offset %d, %d bytes: %s; groups damaged: %v",
+		d.Segment, d.Offset, d.Length, d.Reason, d.Groups)
 }
 
 // replay reads the segments in order, distinguishes a torn tail from corruption, and determines
@@ -385,6 +386,7 @@ func (r *replay) fault(g kv.PartitionID, c *groupReplay) error {
 	if i, found := slices.BinarySearchFunc(d.Groups, g, cmp.Compare); !found {
 		d.Groups = slices.Insert(d.Groups, i, g)
 	}
-	return kv.Errorf(kv.Corruption, "group %d, replica %d: required log records are lost or damaged (segment %d, offset %d: %s); the last good index is %d; the replica must be replaced by one with a new ID",
+	return kv.Errorf(kv.Corruption,
+		"group %d, replica %d: required log records are lost or damaged (segment %d, offset %d: %s); the last good index is %d; the replica must be replaced by one with a new ID",
 		g, c.view.state.replica, d.Segment, d.Offset, d.Reason, c.lastGood)
 }

@@ -24,7 +24,8 @@ func (l *Log) ReleaseReserve() (bool, error) {
 		return false, nil
 	}
 	if err := l.files.fs.Remove(l.files.path(reserveName)); err != nil {
-		return false, kv.Errorf(kv.Internal, "removing %s, the file that reserves disk space for the log: %v", l.files.path(reserveName), err)
+		return false, kv.Errorf(kv.Internal, "removing %s, the file that reserves disk space for the log: %v",
+			l.files.path(reserveName), err)
 	}
 	r.held = false
 	return true, nil

@@ -329,7 +329,8 @@ func (f *fault) set(what string, err error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.err == nil {
-		f.err = kv.Errorf(kv.Internal, "%s: sync failed: %v: the log rejects all further writes; check the disk and restart the node", what, err)
+		f.err = kv.Errorf(kv.Internal,
+			"%s: sync failed: %v: the log rejects all further writes; check the disk and restart the node", what, err)
 	}
 	return f.err
 }

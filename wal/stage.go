@@ -100,7 +100,13 @@ func (s *Staged) Fill(pause func()) {
 	s.file = file
 	start := s.positions[len(s.append.Entries)].Offset
 	end := int64(start + s.body.bodyBytes)
-	w := stepWriter{file: file, fault: s.files.fault, pause: pause, uncached: end, step: make([]byte, 0, stageStepBytes)}
+	w := stepWriter{
+		file:     file,
+		fault:    s.files.fault,
+		pause:    pause,
+		uncached: end,
+		step:     make([]byte, 0, stageStepBytes),
+	}
 	w.zeros(int64(start))
 	w.crc = s.seedAt(start)
 	w.write(s.head)

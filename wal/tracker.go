@@ -49,7 +49,9 @@ func (t *tracker) check(a *Append) error {
 		return kv.Errorf(kv.Invalid, "log write has no group ID")
 	}
 	if t.damaged && a.Mark.Kind != MarkCreate && (a.Mark.Kind != MarkTombstone || a.Mark.Replica < t.state.replica) {
-		return kv.Errorf(kv.Corruption, "group %d: replica %d has lost log records and accepts no more writes; write its tombstone and create a replica with a new ID", a.Group, t.state.replica)
+		return kv.Errorf(kv.Corruption,
+			"group %d: replica %d has lost log records and accepts no more writes; write its tombstone and create a replica with a new ID",
+			a.Group, t.state.replica)
 	}
 	if err := t.checkMark(a); err != nil {
 		return err
@@ -75,14 +77,18 @@ func (t *tracker) checkMark(a *Append) error {
 	case MarkNone:
 	case MarkCreate:
 		if gone := max(t.state.replica, t.state.tombstone); m.Replica <= gone {
-			return kv.Errorf(kv.Invalid, "group %d: replica ID %d cannot be reused; IDs up to %d are taken", a.Group, m.Replica, gone)
+			return kv.Errorf(kv.Invalid, "group %d: replica ID %d cannot be reused; IDs up to %d are taken",
+				a.Group, m.Replica, gone)
 		}
 	case MarkInstall, MarkReset:
 		if t.state.replica == 0 || m.Index == 0 {
-			return kv.Errorf(kv.Invalid, "group %d: a %v mark at index %d requires a current replica (have %d) and a nonzero index", a.Group, m.Kind, m.Index, t.state.replica)
+			return kv.Errorf(kv.Invalid,
+				"group %d: a %v mark at index %d requires a current replica (have %d) and a nonzero index",
+				a.Group, m.Kind, m.Index, t.state.replica)
 		}
 		if m.Kind == MarkInstall && len(a.Entries) > 0 {
-			return kv.Errorf(kv.Invalid, "group %d: a write with an install mark cannot have entries; append them after the reset mark", a.Group)
+			return kv.Errorf(kv.Invalid,
+				"group %d: a write with an install mark cannot have entries; append them after the reset mark", a.Group)
 		}
 	case MarkTombstone:
 		if m.Replica == 0 {
@@ -92,7 +98,9 @@ func (t *tracker) checkMark(a *Append) error {
 		return t.checkCheckpoint(a)
 	case MarkForget:
 		if t.sequence == 0 || t.state.replica != 0 {
-			return kv.Errorf(kv.Invalid, "group %d: only an existing group without a current replica can be forgotten (current replica %d)", a.Group, t.state.replica)
+			return kv.Errorf(kv.Invalid,
+				"group %d: only an existing group without a current replica can be forgotten (current replica %d)",
+				a.Group, t.state.replica)
 		}
 	default:
 		return kv.Errorf(kv.Invalid, "group %d: log record has the unknown marker type %d", a.Group, m.Kind)
@@ -107,9 +115,12 @@ func (t *tracker) checkCheckpoint(a *Append) error {
 	if n := len(a.Entries); n > 0 {
 		end = point{a.Entries[n-1].Index, a.Entries[n-1].Term}
 	}
-	same := a.HardState != nil && *a.HardState == t.state.hard && a.Mark.Replica == t.state.replica && t.state.replica != 0
-	if !same || end.Index != t.last.Index || (end.Term != t.last.Term && end.Term != 0 && t.last.Term != 0) || a.Mark.Index < t.state.low.Index {
-		return kv.Errorf(kv.Invalid, "group %d: the checkpoint (replica %d, entries %d to %d) does not match the log (replica %d, low-water mark %d, last index %d) because another write was in flight",
+	same := a.HardState != nil && *a.HardState == t.state.hard && a.Mark.Replica == t.state.replica &&
+		t.state.replica != 0
+	if !same || end.Index != t.last.Index || (end.Term != t.last.Term && end.Term != 0 && t.last.Term != 0) ||
+		a.Mark.Index < t.state.low.Index {
+		return kv.Errorf(kv.Invalid,
+			"group %d: the checkpoint (replica %d, entries %d to %d) does not match the log (replica %d, low-water mark %d, last index %d) because another write was in flight",
 			a.Group, a.Mark.Replica, a.Mark.Index, end.Index, t.state.replica, t.state.low.Index, t.last.Index)
 	}
 	return nil
@@ -121,10 +132,12 @@ func checkHardState(a *Append, st *state) error {
 		return nil
 	}
 	if h.Term < st.hard.Term {
-		return kv.Errorf(kv.Invalid, "group %d: the term must not decrease from %d to %d", a.Group, st.hard.Term, h.Term)
+		return kv.Errorf(kv.Invalid, "group %d: the term must not decrease from %d to %d",
+			a.Group, st.hard.Term, h.Term)
 	}
 	if h.Term == st.hard.Term && st.hard.Vote != 0 && h.Vote != st.hard.Vote {
-		return kv.Errorf(kv.Invalid, "group %d: the vote in term %d must not change from %d to %d", a.Group, h.Term, st.hard.Vote, h.Vote)
+		return kv.Errorf(kv.Invalid, "group %d: the vote in term %d must not change from %d to %d",
+			a.Group, h.Term, st.hard.Vote, h.Vote)
 	}
 	return nil
 }
@@ -133,17 +146,21 @@ func checkEntries(a *Append, st *state, last point) error {
 	if n := len(a.Entries); n > 0 {
 		first := a.Entries[0].Index
 		if first > last.Index+1 || first <= st.low.Index {
-			return kv.Errorf(kv.Invalid, "group %d: entries starting at index %d are not contiguous with the log, whose live entries are %d to %d", a.Group, first, st.low.Index+1, last.Index)
+			return kv.Errorf(kv.Invalid,
+				"group %d: entries starting at index %d are not contiguous with the log, whose live entries are %d to %d",
+				a.Group, first, st.low.Index+1, last.Index)
 		}
 		for i := range a.Entries {
 			if a.Entries[i].Index != first+kv.LogIndex(i) {
-				return kv.Errorf(kv.Invalid, "group %d: entries are not consecutive: entry %d follows entry %d", a.Group, a.Entries[i].Index, first+kv.LogIndex(i)-1)
+				return kv.Errorf(kv.Invalid, "group %d: entries are not consecutive: entry %d follows entry %d",
+					a.Group, a.Entries[i].Index, first+kv.LogIndex(i)-1)
 			}
 		}
 		last.Index = a.Entries[n-1].Index
 	}
 	if a.LowWater > last.Index {
-		return kv.Errorf(kv.Invalid, "group %d: low-water mark %d is above the last entry %d", a.Group, a.LowWater, last.Index)
+		return kv.Errorf(kv.Invalid, "group %d: low-water mark %d is above the last entry %d",
+			a.Group, a.LowWater, last.Index)
 	}
 	return nil
 }

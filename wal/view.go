@@ -146,7 +146,9 @@ func (v *View) FirstSegment() uint64 {
 // FirstIn returns the index of the first entry in the given segment or a later one, or LastIndex+1
 // if there is none.
 func (v *View) FirstIn(segment uint64) kv.LogIndex {
-	i, _ := slices.BinarySearchFunc(v.slots, segment, func(s slot, n uint64) int { return cmp.Compare(s.pos.Segment, n) })
+	i, _ := slices.BinarySearchFunc(v.slots, segment, func(s slot, n uint64) int {
+		return cmp.Compare(s.pos.Segment, n)
+	})
 	return v.FirstIndex() + kv.LogIndex(i)
 }
 
@@ -154,7 +156,8 @@ func (v *View) FirstIn(segment uint64) kv.LogIndex {
 // be made in the order of the writes.
 func (v *View) Stored(a *Append, pos []Position) {
 	invariant.Check(a.Group == v.group, "the view of group %d received a write of group %d", v.group, a.Group)
-	invariant.Check(len(pos) == len(a.Entries)+1, "a write of %d entries has %d positions, expected one per entry plus one", len(a.Entries), len(pos))
+	invariant.Check(len(pos) == len(a.Entries)+1,
+		"a write of %d entries has %d positions, expected one per entry plus one", len(a.Entries), len(pos))
 	st := v.state
 	changed := st.apply(a)
 	first := kv.LogIndex(0)
@@ -221,7 +224,8 @@ func (v *View) setState(st state, segment uint64) {
 // Compact discards the entries at or below index to and retains the term of entry to. The caller
 // must also persist the index with Append.LowWater. Until then, OldestSegment does not advance.
 func (v *View) Compact(to kv.LogIndex) {
-	invariant.Check(to <= v.LastIndex(), "group %d: cannot compact to index %d, the last index is %d", v.group, to, v.LastIndex())
+	invariant.Check(to <= v.LastIndex(), "group %d: cannot compact to index %d, the last index is %d",
+		v.group, to, v.LastIndex())
 	if to <= v.base.Index {
 		return
 	}
@@ -235,10 +239,13 @@ func (v *View) Compact(to kv.LogIndex) {
 // the engine's applied index and term. Rebase returns Corruption if they contradict the log.
 func (v *View) Rebase(index kv.LogIndex, term kv.Term) error {
 	if index < v.base.Index || index > v.LastIndex() {
-		return kv.Errorf(kv.Corruption, "group %d: synced log records are missing: the applied index is %d, but the log starts after %d and ends at %d", v.group, index, v.base.Index, v.LastIndex())
+		return kv.Errorf(kv.Corruption,
+			"group %d: synced log records are missing: the applied index is %d, but the log starts after %d and ends at %d",
+			v.group, index, v.base.Index, v.LastIndex())
 	}
 	if have, err := v.Term(index); err == nil && have != term {
-		return kv.Errorf(kv.Corruption, "group %d: entry %d has term %d in the log but was applied with term %d", v.group, index, have, term)
+		return kv.Errorf(kv.Corruption, "group %d: entry %d has term %d in the log but was applied with term %d",
+			v.group, index, have, term)
 	}
 	v.Compact(index)
 	v.base.Term = term
@@ -318,7 +325,9 @@ func (v *View) fetch(index kv.LogIndex, s slot, e *Entry, read func(Position, *E
 		return err
 	}
 	if e.Index != index || e.Term != s.term {
-		return kv.Errorf(kv.Corruption, "group %d: segment %d has entry (%d, term %d) at offset %d, expected (%d, term %d)", v.group, s.pos.Segment, e.Index, e.Term, s.pos.Offset, index, s.term)
+		return kv.Errorf(kv.Corruption,
+			"group %d: segment %d has entry (%d, term %d) at offset %d, expected (%d, term %d)",
+			v.group, s.pos.Segment, e.Index, e.Term, s.pos.Offset, index, s.term)
 	}
 	return nil
 }

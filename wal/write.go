@@ -74,7 +74,8 @@ func (l *Log) write(batch []Append) ([][]Position, error) {
 		l.rollback()
 		if err = l.roll(len(l.enc.buf) + 2*l.directoryBytes(len(batch))); err == nil {
 			last, err = l.encode(batch, out)
-			invariant.Check(err != nil || l.fits(), "a batch of %d bytes does not fit in a new segment of %d", len(l.enc.buf), l.end.segment.size)
+			invariant.Check(err != nil || l.fits(), "a batch of %d bytes does not fit in a new segment of %d",
+				len(l.enc.buf), l.end.segment.size)
 		}
 	}
 	if err == nil {
@@ -142,7 +143,8 @@ func (l *Log) stage(a *Append) (*tracker, error) {
 	t := l.groups[a.Group]
 	if t == nil {
 		if len(l.groups) >= GroupsMax {
-			return nil, kv.LimitError("GroupsMax", GroupsMax, int64(len(l.groups))+1, "remove deleted groups with MarkForget")
+			return nil, kv.LimitError("GroupsMax", GroupsMax, int64(len(l.groups))+1,
+				"remove deleted groups with MarkForget")
 		}
 		t = new(tracker)
 		if err := t.check(a); err != nil {
