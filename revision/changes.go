@@ -21,7 +21,13 @@ type page struct {
 func (p *page) empty() bool { return len(p.changes) == 0 && p.omitted == nil }
 
 func (p *page) answer(compacted kv.Revision) *kv.RevisedAnswer {
-	return &kv.RevisedAnswer{Revision: p.upTo, Compacted: compacted, Changes: p.changes, Omitted: p.omitted, Result: kv.Result{Resume: p.resume}}
+	return &kv.RevisedAnswer{
+		Revision:  p.upTo,
+		Compacted: compacted,
+		Changes:   p.changes,
+		Omitted:   p.omitted,
+		Result:    kv.Result{Resume: p.resume},
+	}
 }
 
 // omit returns a page that reports only the span of a revision's changed keys, because its changes

@@ -14,13 +14,15 @@ func check(q *kv.Revised, keyspace kv.Span) *kv.Error {
 		return kv.Errorf(kv.Invalid, "only a write can have a write ID, and its sequence number must not be 0")
 	case q.Receipt != nil:
 		if w := q.Receipt.Write; q.Receipt.ID.Seq == 0 || w == nil || !w.TakesID() || w.UsesID() {
-			return kv.Errorf(kv.Invalid, "a receipt query, which asks for the outcome of an earlier write, must contain a write ID and the original write")
+			return kv.Errorf(kv.Invalid,
+				"a receipt query, which asks for the outcome of an earlier write, must contain a write ID and the original write")
 		}
 		return check(q.Receipt.Write, keyspace)
 	case q.Range != nil:
 		return checkKeys(q.Range.Keys, keyspace)
 	case q.Changes != nil && q.Changes.Before != 0 && q.Changes.Piece:
-		return kv.Errorf(kv.Invalid, "a request for changes before a timestamp cannot also ask for part of a revision (Piece)")
+		return kv.Errorf(kv.Invalid,
+			"a request for changes before a timestamp cannot also ask for part of a revision (Piece)")
 	case q.Changes != nil:
 		return checkKeys(q.Changes.Keys, keyspace)
 	case q.Transaction != nil:
@@ -69,7 +71,8 @@ func checkImport(q *kv.Import, keyspace kv.Span) *kv.Error {
 			return err
 		}
 		if at := q.Changes[i].ModRevision; q.Newest != 0 && at > q.Newest {
-			return kv.Errorf(kv.Invalid, "the import contains a change at revision %d, above its newest revision %d", at, q.Newest)
+			return kv.Errorf(kv.Invalid, "the import contains a change at revision %d, above its newest revision %d",
+				at, q.Newest)
 		}
 	}
 	for i := range q.Leases {
@@ -80,20 +83,23 @@ func checkImport(q *kv.Import, keyspace kv.Span) *kv.Error {
 		}
 	}
 	if q.Newest != 0 && q.Compacted > q.Newest {
-		return kv.Errorf(kv.Invalid, "the imported history is compacted to revision %d, above its newest revision %d", q.Compacted, q.Newest)
+		return kv.Errorf(kv.Invalid, "the imported history is compacted to revision %d, above its newest revision %d",
+			q.Compacted, q.Newest)
 	}
 	if len(q.Gaps) > kv.RevisionGapsMax {
 		return tooManyGaps(len(q.Gaps))
 	}
 	if _, inside := q.Gaps.Around(q.Compacted); inside || !q.Gaps.Valid(min(q.Newest, revisionMax)) {
-		return kv.Errorf(kv.Invalid, "the revision gaps of an imported history must be in order, end at or before revision %d, and not contain the compacted revision", q.Newest)
+		return kv.Errorf(kv.Invalid,
+			"the revision gaps of an imported history must be in order, end at or before revision %d, and not contain the compacted revision", q.Newest)
 	}
 	return nil
 }
 
 // checkKeys validates keys that are only looked up. It accepts overlong keys, which match nothing.
 func checkKeys(k kv.Keys, keyspace kv.Span) *kv.Error {
-	if len(k.End) == 0 && keyspace.Contains(k.Key) || len(k.End) != 0 && keyspace.ContainsSpan(kv.Span{Start: k.Key, End: k.End}) {
+	if len(k.End) == 0 && keyspace.Contains(k.Key) ||
+		len(k.End) != 0 && keyspace.ContainsSpan(kv.Span{Start: k.Key, End: k.End}) {
 		return nil
 	}
 	return outside(k.Key)
@@ -112,5 +118,7 @@ func checkWrite(k kv.Key, value []byte, keyspace kv.Span) *kv.Error {
 }
 
 func outside(k kv.Key) *kv.Error {
-	return kv.Errorf(kv.Invalid, "key %x is outside the requested keyspace; send the request to the partition that holds the key", []byte(k[:min(len(k), 64)]))
+	return kv.Errorf(kv.Invalid,
+		"key %x is outside the requested keyspace; send the request to the partition that holds the key",
+		[]byte(k[:min(len(k), 64)]))
 }

@@ -42,7 +42,10 @@ func (l *leader) compact(id RequestID, write kv.WriteID, at kv.Revision) {
 // compaction returns the entry for a compaction, which the caller must propose.
 func (l *leader) compaction(at kv.Revision) *entry {
 	l.history.compacting = at
-	row := command.Row{Key: rowKey(l.desc.Keyspace, rowCompacted), Value: binary.BigEndian.AppendUint64(nil, uint64(at))}
+	row := command.Row{
+		Key:   rowKey(l.desc.Keyspace, rowCompacted),
+		Value: binary.BigEndian.AppendUint64(nil, uint64(at)),
+	}
 	return &entry{leader: l, gc: l.raiseThreshold(), compacted: at, rows: []command.Row{row}}
 }
 
@@ -129,7 +132,8 @@ func appliedCompaction(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) {
 	case err != nil || !ok:
 		return 0, err
 	case len(v) != 8:
-		return 0, kv.Errorf(kv.Corruption, "the stored compacted revision of keyspace %d is %d bytes long instead of 8; replace this replica", k, len(v))
+		return 0, kv.Errorf(kv.Corruption,
+			"the stored compacted revision of keyspace %d is %d bytes long instead of 8; replace this replica", k, len(v))
 	}
 	return kv.Revision(binary.BigEndian.Uint64(v)), nil
 }

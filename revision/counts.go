@@ -82,7 +82,8 @@ func (c *counts) add(e *entry) {
 		} else if x.Version != 1 {
 			continue
 		}
-		if after := sort.Search(len(c.intervals), func(i int) bool { return c.intervals[i].start > string(x.Key) }); after > 0 {
+		after := sort.Search(len(c.intervals), func(i int) bool { return c.intervals[i].start > string(x.Key) })
+		if after > 0 {
 			c.intervals[after-1].net += by
 		}
 	}

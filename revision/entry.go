@@ -112,7 +112,8 @@ func (e *entry) response() *kv.Response {
 	if p.opts.TimeAll {
 		r.Timing = &room.timing
 		*r.Timing = kv.Timing{Node: p.opts.Node, Spent: kv.Spent{
-			Storage: time.Duration(room.decided - e.ticket.Arrived), Consensus: time.Duration(p.sink.Now() - room.decided),
+			Storage:   time.Duration(room.decided - e.ticket.Arrived),
+			Consensus: time.Duration(p.sink.Now() - room.decided),
 		}}
 	}
 	return r

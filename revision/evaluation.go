@@ -165,7 +165,8 @@ func (e *evaluation) operation(o *kv.Operation) (kv.Result, error) {
 	case o.Delete != nil:
 		return e.delete(o.Delete)
 	}
-	return kv.Result{}, kv.Errorf(kv.Invalid, "a transaction operation is empty; set a range, put, delete or nested transaction")
+	return kv.Result{}, kv.Errorf(kv.Invalid,
+		"a transaction operation is empty; set a range, put, delete or nested transaction")
 }
 
 func (e *evaluation) read(q *kv.Range) (kv.Result, error) {
@@ -213,12 +214,20 @@ func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err error) {
 		out.leased = append(out.leased, q)
 	}
 	before, err := e.one(q.Key)
-	x := kv.KeyValue{Key: q.Key, Value: q.Value, Lease: q.Lease, CreateRevision: e.revision, ModRevision: e.revision, Version: 1}
+	x := kv.KeyValue{
+		Key:            q.Key,
+		Value:          q.Value,
+		Lease:          q.Lease,
+		CreateRevision: e.revision,
+		ModRevision:    e.revision,
+		Version:        1,
+	}
 	switch {
 	case err != nil:
 		return r, err
 	case before == nil && (q.KeepValue || q.KeepLease):
-		return r, kv.Errorf(kv.NotFound, "key %q does not exist, so the put cannot keep its value or lease", []byte(q.Key[kv.KeyspacePrefixBytes:]))
+		return r, kv.Errorf(kv.NotFound, "key %q does not exist, so the put cannot keep its value or lease",
+			[]byte(q.Key[kv.KeyspacePrefixBytes:]))
 	case before == nil:
 		err = e.checkErased(q.Key)
 	default:
@@ -281,7 +290,8 @@ func (e *evaluation) write(c *change) error {
 		e.bytes = e.direct.out.add(c)
 	}
 	if e.bytes > entryBytesMax {
-		return kv.LimitError("bytes written by one transaction", entryBytesMax, int64(e.bytes), "split the writes or deletions into several transactions")
+		return kv.LimitError("bytes written by one transaction", entryBytesMax, int64(e.bytes),
+			"split the writes or deletions into several transactions")
 	}
 	// The log entry counts double against the memory budget, because it is copied twice as often as
 	// a response.
@@ -397,7 +407,9 @@ func (e *evaluation) newer(s kv.Span, at kv.Revision) (newer []*change) {
 	if at == 0 {
 		for i := range e.changes {
 			if c := &e.changes[i]; s.Contains(c.Key) {
-				j, found := slices.BinarySearchFunc(newer, c.Key, func(x *change, k kv.Key) int { return bytes.Compare(x.Key, k) })
+				j, found := slices.BinarySearchFunc(newer, c.Key, func(x *change, k kv.Key) int {
+					return bytes.Compare(x.Key, k)
+				})
 				if found {
 					newer[j] = c
 				} else {

@@ -48,7 +48,8 @@ func (f *feed) add(r kv.Revision, changes []change, unlisted *kv.Span) {
 		f.ring.from = r
 		return
 	}
-	if len(changes) == 0 && unlisted == nil { // revisions were skipped; empty the ring, whose revisions must be consecutive
+	if len(changes) == 0 && unlisted == nil {
+		// Revisions were skipped; empty the ring, whose revisions must be consecutive.
 		f.ring = ring{from: r}
 		return
 	}
@@ -69,7 +70,8 @@ func (f *feed) admit(id RequestID, q *kv.Changes) {
 		f.leader.replyUnderLease(id, nil, compacted(q.After+1, h.compacted))
 		return
 	}
-	if q.After < f.ring.from || q.Before != 0 || q.Piece { // skipped revisions are all older than the ring, so check them only here
+	if q.After < f.ring.from || q.Before != 0 || q.Piece {
+		// Skipped revisions are all older than the ring, so check them only here.
 		if err := checkWatchStart(h.gaps.Between(0, h.committed), q.After); err != nil {
 			f.leader.replyUnderLease(id, nil, err)
 			return

@@ -41,7 +41,8 @@ func tooManyGaps(n int) *kv.Error {
 // skipped returns the error for a revision that the keyspace skipped, for example in a restore.
 // Clients handle it like a compaction, and read the keys again.
 func skipped(at kv.Revision, g kv.RevisionGap) *kv.Error {
-	e := kv.Errorf(kv.TooOld, "revision %d was skipped by a restore, which jumped from revision %d to %d; read the keys again", at, g.After, g.To)
+	e := kv.Errorf(kv.TooOld,
+		"revision %d was skipped by a restore, which jumped from revision %d to %d; read the keys again", at, g.After, g.To)
 	e.Oldest = kv.Timestamp(g.To)
 	return e
 }

@@ -23,7 +23,8 @@ func (s *imports) validate(q *kv.Revised) *kv.Error {
 	if !s.inProgress || q.Import != nil && !s.ends || q.State != nil {
 		return nil
 	}
-	e := kv.Errorf(kv.Unavailable, "the keyspace is being imported; wait until the import finishes, or if it has failed, drop the keyspace and import it again")
+	e := kv.Errorf(kv.Unavailable,
+		"the keyspace is being imported; wait until the import finishes, or if it has failed, drop the keyspace and import it again")
 	e.Partition = s.leader.partition.id
 	return e
 }
@@ -31,7 +32,8 @@ func (s *imports) validate(q *kv.Revised) *kv.Error {
 func (s *imports) admit(id RequestID, q *kv.Import) {
 	l := s.leader
 	if !s.inProgress && (l.history.proposed != firstRevision || l.leases.len() > 0 || l.history.compacting != 0) {
-		l.replyUnderLease(id, nil, kv.Errorf(kv.Exists, "the keyspace is at revision %d; a history can be imported only into a keyspace that was never written to", l.history.proposed))
+		l.replyUnderLease(id, nil, kv.Errorf(kv.Exists,
+			"the keyspace is at revision %d; a history can be imported only into a keyspace that was never written to", l.history.proposed))
 		return
 	}
 	if err := s.checkSameImport(q); err != nil {
@@ -39,7 +41,8 @@ func (s *imports) admit(id RequestID, q *kv.Import) {
 		return
 	}
 	if l.sequencer.queue.Len() > 0 { // queued transactions arrived first and may write
-		e := kv.Errorf(kv.Unavailable, "the keyspace has transactions in progress; a history can be imported only into a keyspace that was never written to")
+		e := kv.Errorf(kv.Unavailable,
+			"the keyspace has transactions in progress; a history can be imported only into a keyspace that was never written to")
 		e.Partition = l.partition.id
 		l.partition.sink.Reply(id, nil, e)
 		return
@@ -66,7 +69,8 @@ func (s *imports) admit(id RequestID, q *kv.Import) {
 func (s *imports) checkSameImport(q *kv.Import) *kv.Error {
 	switch {
 	case s.inProgress && s.id != q.ID:
-		return kv.Errorf(kv.Exists, "another import into the keyspace is in progress; wait until it finishes, or drop the keyspace and import it again")
+		return kv.Errorf(kv.Exists,
+			"another import into the keyspace is in progress; wait until it finishes, or drop the keyspace and import it again")
 	case !s.inProgress && !q.First:
 		return kv.Errorf(kv.Exists, "the keyspace was recreated after the import began; start the import again")
 	}
@@ -79,16 +83,25 @@ func (s *imports) rows(q *kv.Import) (rows []command.Row) {
 	keyspace := s.leader.desc.Keyspace
 	for i := range q.Leases {
 		x := &q.Leases[i]
-		rows = append(rows, command.Row{Key: leaseRow(keyspace, x.ID), Value: append(binary.AppendUvarint(nil, uint64(x.TTL.Milliseconds())), leaseImported)})
+		rows = append(rows, command.Row{
+			Key:   leaseRow(keyspace, x.ID),
+			Value: append(binary.AppendUvarint(nil, uint64(x.TTL.Milliseconds())), leaseImported),
+		})
 		for _, k := range x.Keys {
 			rows = append(rows, command.Row{Key: leaseKeyRow(x.ID, k), Value: []byte{}})
 		}
 	}
 	if q.Newest == 0 {
-		return append(rows, command.Row{Key: rowKey(keyspace, rowImport), Value: binary.BigEndian.AppendUint64(nil, q.ID)})
+		return append(rows, command.Row{
+			Key:   rowKey(keyspace, rowImport),
+			Value: binary.BigEndian.AppendUint64(nil, q.ID),
+		})
 	}
 	if q.Compacted != 0 {
-		rows = append(rows, command.Row{Key: rowKey(keyspace, rowCompacted), Value: binary.BigEndian.AppendUint64(nil, uint64(q.Compacted))})
+		rows = append(rows, command.Row{
+			Key:   rowKey(keyspace, rowCompacted),
+			Value: binary.BigEndian.AppendUint64(nil, uint64(q.Compacted)),
+		})
 	}
 	if len(q.Gaps) > 0 {
 		rows = append(rows, gapsRow(keyspace, q.Gaps))

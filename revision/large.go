@@ -143,7 +143,13 @@ func (s *sequencer) advanceLarge() bool {
 		w.phase = largeRunning
 		w.readable = s.readable()
 		w.leasedKeys = l.leases.span()
-		l.partition.sink.Read(&view.Task{Request: w.of.ticket.ID, Partition: l.partition.id, Term: l.term, Look: w, Owner: w})
+		l.partition.sink.Read(&view.Task{
+			Request:   w.of.ticket.ID,
+			Partition: l.partition.id,
+			Term:      l.term,
+			Look:      w,
+			Owner:     w,
+		})
 	case w.phase == largeEvaluated:
 		s.decideLarge(w)
 	}
@@ -195,7 +201,10 @@ func (s *sequencer) moveKeys(w *largeWrite) {
 	}
 	w.moved = now
 	for _, m := range w.moves[:n] {
-		c := change{KeyValue: kv.KeyValue{Key: m.key, Lease: m.to}, previous: previous{value: &kv.KeyValue{Lease: m.from}}}
+		c := change{
+			KeyValue: kv.KeyValue{Key: m.key, Lease: m.to},
+			previous: previous{value: &kv.KeyValue{Lease: m.from}},
+		}
 		s.leader.leases.changed(nil, &c) // the entry already contains the lease rows
 	}
 	w.moves = w.moves[n:]

@@ -46,7 +46,12 @@ type parked struct {
 // restore starts loading the term's initial state from the engine.
 func (l *leader) restore() {
 	l.failed = false
-	l.partition.sink.Read(&view.Task{Partition: l.partition.id, Term: l.term, Look: &restore{keyspace: l.desc.Keyspace}, Owner: l})
+	l.partition.sink.Read(&view.Task{
+		Partition: l.partition.id,
+		Term:      l.term,
+		Look:      &restore{keyspace: l.desc.Keyspace},
+		Owner:     l,
+	})
 }
 
 // read installs the state loaded by restore, and admits the parked requests.
@@ -160,13 +165,15 @@ func (l *leader) response(a *kv.RevisedAnswer) *kv.Response {
 }
 
 func (l *leader) overloaded(what string, limit int) *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: %s have reached the limit of %d; try again later", l.partition.id, what, limit)
+	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: %s have reached the limit of %d; try again later",
+		l.partition.id, what, limit)
 	e.Partition = l.partition.id
 	return e
 }
 
 func (l *leader) waitedTooLong() *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "the request reached the wait limit of %v in partition %d; try again later", l.partition.opts.WaitMax, l.partition.id)
+	e := kv.Errorf(kv.Unavailable, "the request reached the wait limit of %v in partition %d; try again later",
+		l.partition.opts.WaitMax, l.partition.id)
 	e.Partition = l.partition.id
 	return e
 }

@@ -72,7 +72,8 @@ func (s *leases) validateRequest(scope *kv.LeaseScope, q *kv.LeaseRequest) *kv.E
 // reply responds with the current proposed state, once that state is committed.
 func (s *leases) reply(id RequestID, list []kv.LeaseState, err *kv.Error) {
 	w := s.wait(id, false)
-	s.leader.sequencer.replyAfterCommit(&w.ticket, &kv.RevisedAnswer{Revision: s.leader.history.proposed, Leases: list}, err)
+	a := &kv.RevisedAnswer{Revision: s.leader.history.proposed, Leases: list}
+	s.leader.sequencer.replyAfterCommit(&w.ticket, a, err)
 }
 
 func (s *leases) wait(id RequestID, proposed bool) *leaseRequest {
@@ -151,10 +152,12 @@ func (s *leases) grant(id RequestID, write kv.WriteID, q *kv.LeaseGrant) {
 	x := &lease{id: q.ID, ttl: grantedTTL(q)}
 	switch {
 	case q.TTL > leaseTTLMax:
-		s.reply(id, nil, kv.LimitError("lease TTL in seconds", int64(leaseTTLMax/time.Second), int64(q.TTL/time.Second), "choose a shorter TTL"))
+		s.reply(id, nil, kv.LimitError("lease TTL in seconds",
+			int64(leaseTTLMax/time.Second), int64(q.TTL/time.Second), "choose a shorter TTL"))
 		return
 	case x.id != 0 && s.has(x.id):
-		s.reply(id, nil, kv.Errorf(kv.Exists, "lease %s already exists; choose another ID, or omit the ID", kv.DescribeLease(x.id)))
+		s.reply(id, nil, kv.Errorf(kv.Exists, "lease %s already exists; choose another ID, or omit the ID",
+			kv.DescribeLease(x.id)))
 		return
 	}
 	for x.id == 0 || s.has(x.id) {
@@ -163,8 +166,17 @@ func (s *leases) grant(id RequestID, write kv.WriteID, q *kv.LeaseGrant) {
 	s.add(x)
 	w := s.wait(id, true)
 	a := &kv.RevisedAnswer{Revision: s.leader.history.proposed, Leases: []kv.LeaseState{s.state(x)}}
-	row := command.Row{Key: leaseRow(s.leader.desc.Keyspace, x.id), Value: binary.AppendUvarint(nil, uint64(x.ttl.Milliseconds()))}
-	s.leader.sequencer.propose(&entry{leader: s.leader, id: write, rows: []command.Row{row}, ticket: &w.ticket, answer: a})
+	row := command.Row{
+		Key:   leaseRow(s.leader.desc.Keyspace, x.id),
+		Value: binary.AppendUvarint(nil, uint64(x.ttl.Milliseconds())),
+	}
+	s.leader.sequencer.propose(&entry{
+		leader: s.leader,
+		id:     write,
+		rows:   []command.Row{row},
+		ticket: &w.ticket,
+		answer: a,
+	})
 }
 
 // end handles a client's request to revoke a lease.
@@ -174,7 +186,8 @@ func (s *leases) end(id RequestID, write kv.WriteID, lease kv.LeaseID) {
 		s.reply(id, nil, noLease(lease))
 		return
 	}
-	if q, most := &s.leader.sequencer, s.leader.partition.opts.CommitBytesMax; q.admitted > 0 && q.admitted+x.size > most {
+	q, most := &s.leader.sequencer, s.leader.partition.opts.CommitBytesMax
+	if q.admitted > 0 && q.admitted+x.size > most {
 		s.leader.partition.sink.Reply(id, nil, s.leader.overloaded("bytes of unapplied transactions", most))
 		return
 	}

@@ -123,14 +123,17 @@ func (s *leases) validate(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.
 		return nil
 	}
 	if !x.imported && !scope.Shared && !scope.Owns(id) {
-		return kv.Errorf(kv.Denied, "the user may not use lease %s: using another user's lease, or a lease with a chosen ID, requires a grant without a prefix", kv.DescribeLease(id))
+		return kv.Errorf(kv.Denied,
+			"the user may not use lease %s: using another user's lease, or a lease with a chosen ID, requires a grant without a prefix", kv.DescribeLease(id))
 	}
-	if len(x.keys) == 0 || scope.CoversBetween([]byte(x.first[kv.KeyspacePrefixBytes:]), []byte(x.last[kv.KeyspacePrefixBytes:])) {
+	if len(x.keys) == 0 ||
+		scope.CoversBetween([]byte(x.first[kv.KeyspacePrefixBytes:]), []byte(x.last[kv.KeyspacePrefixBytes:])) {
 		return nil
 	}
 	for k := range x.keys {
 		if !scope.Covers(id, []byte(k[kv.KeyspacePrefixBytes:])) {
-			return kv.Errorf(kv.Denied, "the user may not write every key that is attached to lease %s, and this request requires write access to all of them", kv.DescribeLease(id))
+			return kv.Errorf(kv.Denied,
+				"the user may not write every key that is attached to lease %s, and this request requires write access to all of them", kv.DescribeLease(id))
 		}
 	}
 	return nil
@@ -144,7 +147,8 @@ func (s *leases) validateAttach(scope *kv.LeaseScope, id kv.LeaseID, key kv.Key)
 	}
 	if x := s.get(id); x != nil && x.size >= leaseBytesMax {
 		if _, attached := x.keys[string(key)]; !attached {
-			return kv.LimitError("bytes of keys attached to one lease", leaseBytesMax, int64(x.size+attachedBytes(len(key))), "attach further keys to another lease")
+			return kv.LimitError("bytes of keys attached to one lease",
+				leaseBytesMax, int64(x.size+attachedBytes(len(key))), "attach further keys to another lease")
 		}
 	}
 	return nil

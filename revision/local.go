@@ -14,7 +14,8 @@ import (
 // partition.
 func Local(q *kv.Revised, d *kv.Descriptor) (*view.Task, *kv.Error) {
 	if q.Range == nil && q.Digest == nil {
-		return nil, kv.Errorf(kv.Invalid, "only ranges and digests can be read from any replica; send this request to the leader")
+		return nil, kv.Errorf(kv.Invalid,
+			"only ranges and digests can be read from any replica; send this request to the leader")
 	}
 	if err := check(q, d.Span); err != nil {
 		return nil, err
@@ -89,7 +90,8 @@ func appliedRevision(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) {
 	case !ok:
 		return firstRevision, nil
 	case len(v) != 8:
-		return 0, kv.Errorf(kv.Corruption, "the stored newest revision of keyspace %d is %d bytes long instead of 8; replace this replica", k, len(v))
+		return 0, kv.Errorf(kv.Corruption,
+			"the stored newest revision of keyspace %d is %d bytes long instead of 8; replace this replica", k, len(v))
 	}
 	return kv.Revision(binary.BigEndian.Uint64(v)), nil
 }

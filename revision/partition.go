@@ -102,7 +102,8 @@ func (p *Partition) RequestPrepared(id RequestID, req *kv.Request, prepared *Pre
 	case l == nil:
 		p.sink.Reply(id, nil, p.notLeader(0, 0))
 	case req.Revised == nil:
-		p.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "partition %d belongs to a revisioned keyspace; use etcd's API, or a keyspace with another scheme", p.id))
+		p.sink.Reply(id, nil, kv.Errorf(kv.Invalid,
+			"partition %d belongs to a revisioned keyspace; use etcd's API, or a keyspace with another scheme", p.id))
 	case l.requests.Len() >= p.opts.RequestsMax:
 		p.sink.Reply(id, nil, l.overloaded("requests in flight", p.opts.RequestsMax))
 	case l.restoring, l.sequencer.large.holdsBack(req.Revised):

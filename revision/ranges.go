@@ -54,7 +54,10 @@ func (x *rangeLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 }
 
 func (x *rangeLook) answer(t *view.Task, result kv.Result) *view.Result {
-	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: &kv.RevisedAnswer{Revision: x.newest, Result: result}}}
+	return &view.Result{Response: &kv.Response{
+		Term:    t.Term,
+		Revised: &kv.RevisedAnswer{Revision: x.newest, Result: result},
+	}}
 }
 
 // ExecuteAtHand reads a single key from the version cache. It returns false for a range or on a
@@ -101,7 +104,8 @@ func oldestStored(r *mvcc.Reader, p kv.PartitionID) (kv.Revision, *kv.Error) {
 }
 
 func replicaRemoved(p kv.PartitionID) *kv.Error {
-	return kv.Errorf(kv.Unavailable, "this node no longer has a replica of partition %d; send the request to another node", p)
+	return kv.Errorf(kv.Unavailable,
+		"this node no longer has a replica of partition %d; send the request to another node", p)
 }
 
 func (x *rangeLook) read(r *mvcc.Reader) (kv.Result, error) {

@@ -73,7 +73,8 @@ func (s *reads) admitTransaction(id RequestID, t *kv.Transaction) {
 	g, h := newGather(t, false, 0), &s.leader.history
 	look := &transactionLook{t: t, length: g.Length(), at: s.current(), readable: h.readable()}
 	for i := range g.lookups {
-		if at := g.lookups[i].at; look.readable.check(at) == nil { // an unreadable revision fails only if its branch is taken
+		if at := g.lookups[i].at; look.readable.check(at) == nil {
+			// An unreadable revision fails only if its branch is taken.
 			look.at = max(look.at, at)
 		}
 	}
@@ -88,7 +89,8 @@ func (s *reads) state(at kv.Revision) (kv.Revision, *kv.Error) {
 	if at == 0 {
 		return s.current(), nil
 	}
-	if g, ok := h.gaps.Around(at); ok && g.To > h.committed { // the entry that skips this revision is not committed and may be lost
+	if g, ok := h.gaps.Around(at); ok && g.To > h.committed {
+		// The entry that skips this revision is not committed and may be lost.
 		return at, readable{newest: h.committed}.check(at)
 	}
 	return at, h.readable().check(at)
@@ -101,7 +103,12 @@ func (s *reads) admitDigest(id RequestID, q *kv.RevisionDigest) {
 		s.leader.replyUnderLease(id, nil, err)
 		return
 	}
-	s.await(id, at, &digestLook{span: s.leader.desc.Span, at: at, newest: max(at, s.leader.history.committed), stable: q.Stable})
+	s.await(id, at, &digestLook{
+		span:   s.leader.desc.Span,
+		at:     at,
+		newest: max(at, s.leader.history.committed),
+		stable: q.Stable,
+	})
 }
 
 // await runs an engine read once revision upTo is applied.
@@ -168,7 +175,10 @@ func (x *transactionLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		return view.Failed(err)
 	}
 	at := max(x.at, oldest) // if compacted since the request arrived, read the oldest revision left
-	e := evaluation{direct: &direct{reader: r, at: at}, readable: readable{oldest: max(x.readable.oldest, oldest), newest: at, gaps: x.readable.gaps}}
+	e := evaluation{
+		direct:   &direct{reader: r, at: at},
+		readable: readable{oldest: max(x.readable.oldest, oldest), newest: at, gaps: x.readable.gaps},
+	}
 	done, err := e.transaction(x.t)
 	if err != nil {
 		return view.Failed(err)

@@ -55,7 +55,8 @@ func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	}
 	e := evaluation{direct: &direct{reader: r, at: stored.newest}, readable: stored, revision: x.revision}
 	done, err := e.transaction(x.t)
-	if err != nil && (err.Kind == kv.Corruption || err.Kind == kv.Internal || err.Kind == kv.Unavailable) { // a local failure; the sender retries the query
+	if err != nil && (err.Kind == kv.Corruption || err.Kind == kv.Internal || err.Kind == kv.Unavailable) {
+		// A local failure; the sender retries the query.
 		return view.Failed(err)
 	}
 	if err != nil {

@@ -181,22 +181,28 @@ func (s *receipts) discard(n kv.NodeID, w *writer) {
 	}
 	w.slots = map[uint16]*slot{}
 	if len(rows) > 0 {
-		rows = append(rows, command.Row{Key: discardedRow(keyspace, n), Value: binary.BigEndian.AppendUint64(nil, w.discarded)})
+		rows = append(rows, command.Row{
+			Key:   discardedRow(keyspace, n),
+			Value: binary.BigEndian.AppendUint64(nil, w.discarded),
+		})
 		s.leader.sequencer.propose(&entry{leader: s.leader, rows: rows})
 	}
 }
 
 func (l *leader) otherTerm(id kv.WriteID) *kv.Error {
-	e := kv.Errorf(kv.StaleTerm, "the write is for term %d, but this node leads partition %d in term %d", id.Term, l.partition.id, l.term)
+	e := kv.Errorf(kv.StaleTerm, "the write is for term %d, but this node leads partition %d in term %d",
+		id.Term, l.partition.id, l.term)
 	e.Partition = l.partition.id
 	e.Term = l.term
 	return e
 }
 
 func notExecuted(id kv.WriteID) *kv.Error {
-	return kv.Errorf(kv.Aborted, "write %d of node %d was not executed and never will be: retry it with a new ID", id.Seq, id.Node)
+	return kv.Errorf(kv.Aborted, "write %d of node %d was not executed and never will be: retry it with a new ID",
+		id.Seq, id.Node)
 }
 
 func outcomeUnknown(why string) *kv.Error {
-	return kv.Errorf(kv.Expired, "the outcome of the write is no longer known because %s; read the keys to determine it", why)
+	return kv.Errorf(kv.Expired,
+		"the outcome of the write is no longer known because %s; read the keys to determine it", why)
 }

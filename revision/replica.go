@@ -116,7 +116,8 @@ func (x *replicaLook) rows(r *mvcc.Reader, kind byte, visit func(id uint64, valu
 		id, value := codec.NewReader(k[len(prefix):]), codec.NewReader(v)
 		visit(id.Uint64(), &value)
 		if id.Failed() || value.Failed() {
-			return kv.Errorf(kv.Corruption, "row %x of a revisioned keyspace is damaged; replace this replica", []byte(k))
+			return kv.Errorf(kv.Corruption, "row %x of a revisioned keyspace is damaged; replace this replica",
+				[]byte(k))
 		}
 		return nil
 	})

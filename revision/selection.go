@@ -30,7 +30,8 @@ func rowBytes(x *kv.KeyValue) int { return 80 + len(x.Key) + len(x.Value) }
 // on the event loop, where the rows are already charged.
 func checkResponse(r *mvcc.Reader, bytes int) error {
 	if bytes > responseBytesMax {
-		return kv.LimitError("bytes in one response", responseBytesMax, int64(bytes), "use a limit, or read ranges in key order outside of a transaction")
+		return kv.LimitError("bytes in one response", responseBytesMax, int64(bytes),
+			"use a limit, or read ranges in key order outside of a transaction")
 	}
 	return r.Keep(bytes)
 }

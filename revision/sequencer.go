@@ -105,7 +105,13 @@ func (s *sequencer) admit(id RequestID, q *kv.Revised, prepared *Prepared) {
 // readAhead starts the engine reads that a transaction needs.
 func (s *sequencer) readAhead(x *transaction) {
 	l := s.leader
-	l.partition.sink.Read(&view.Task{Request: x.ticket.ID, Partition: l.partition.id, Term: l.term, Look: newGather(x.t, l.feed.previous, l.partition.opts.RangeKeysMax), Owner: x})
+	l.partition.sink.Read(&view.Task{
+		Request:   x.ticket.ID,
+		Partition: l.partition.id,
+		Term:      l.term,
+		Look:      newGather(x.t, l.feed.previous, l.partition.opts.RangeKeysMax),
+		Owner:     x,
+	})
 }
 
 // writes reports whether either branch of a transaction contains a write.
@@ -184,7 +190,15 @@ func (s *sequencer) decide(x *transaction) bool {
 		s.conclude(x, x.number(h.proposed+1), nil, true)
 		return true
 	}
-	done, err := x.evaluate(&evaluation{gathered: x.gather, history: h, readable: s.readable(), oldest: h.proposed, leases: &s.leader.leases, scope: x.scope, revision: h.proposed + 1})
+	done, err := x.evaluate(&evaluation{
+		gathered: x.gather,
+		history:  h,
+		readable: s.readable(),
+		oldest:   h.proposed,
+		leases:   &s.leader.leases,
+		scope:    x.scope,
+		revision: h.proposed + 1,
+	})
 	if err == errNotGathered {
 		x.entry.changes = nil
 		return false
@@ -322,7 +336,8 @@ func (x *transaction) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *k
 }
 
 func (l *leader) unknown() *kv.Error {
-	e := kv.Errorf(kv.Ambiguous, "the outcome is unknown: the leader of partition %d lost its leadership or timed out while the transaction was being replicated; read the keys to determine the outcome", l.partition.id)
+	e := kv.Errorf(kv.Ambiguous,
+		"the outcome is unknown: the leader of partition %d lost its leadership or timed out while the transaction was being replicated; read the keys to determine the outcome", l.partition.id)
 	e.Partition = l.partition.id
 	return e
 }

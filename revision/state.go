@@ -55,7 +55,8 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	keys := map[kv.LeaseID]map[string]struct{}{}
 	err = r.Rows(kv.Keyspace{ID: x.keyspace}.Span(), func(k kv.Key, v []byte) error {
 		if len(k) == kv.KeyspacePrefixBytes {
-			return kv.Errorf(kv.Corruption, "a row of keyspace %d is damaged: its key ends before the byte that gives its kind; replace this replica", x.keyspace)
+			return kv.Errorf(kv.Corruption,
+				"a row of keyspace %d is damaged: its key ends before the byte that gives its kind; replace this replica", x.keyspace)
 		}
 		id := codec.NewReader(k[kv.KeyspacePrefixBytes+1:])
 		value := codec.NewReader(v)
@@ -79,7 +80,10 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 			}
 			keys[l][string(k[:kv.KeyspacePrefixBytes])+string(id.Rest())] = struct{}{}
 		case rowEndpoint:
-			found.endpoints = append(found.endpoints, kv.Endpoint{Node: kv.NodeID(id.Uint64()), URL: string(value.Rest())})
+			found.endpoints = append(found.endpoints, kv.Endpoint{
+				Node: kv.NodeID(id.Uint64()),
+				URL:  string(value.Rest()),
+			})
 		case rowImport:
 			found.importing = true
 			found.importID = value.Uint64()
@@ -95,7 +99,8 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 			return kv.Newer("row %x of a revisioned keyspace has an unknown kind", []byte(k))
 		}
 		if id.Failed() || value.Failed() {
-			return kv.Errorf(kv.Corruption, "row %x of a revisioned keyspace is damaged; replace this replica", []byte(k))
+			return kv.Errorf(kv.Corruption, "row %x of a revisioned keyspace is damaged; replace this replica",
+				[]byte(k))
 		}
 		return nil
 	})
@@ -119,7 +124,8 @@ func (l *leader) admitState(id RequestID, q *kv.StateQuery) {
 	if e := q.Announce; e != nil {
 		i := slices.IndexFunc(l.endpoints, func(x kv.Endpoint) bool { return x.Node == e.Node })
 		if i < 0 || l.endpoints[i].URL != e.URL {
-			l.endpoints = slices.DeleteFunc(slices.Clone(l.endpoints), func(x kv.Endpoint) bool { return x.Node == e.Node })
+			l.endpoints = slices.DeleteFunc(slices.Clone(l.endpoints),
+				func(x kv.Endpoint) bool { return x.Node == e.Node })
 			l.endpoints = append(l.endpoints, *e)
 			slices.SortFunc(l.endpoints, func(a, b kv.Endpoint) int { return cmp.Compare(a.Node, b.Node) })
 			row := command.Row{Key: endpointRow(l.desc.Keyspace, e.Node), Value: []byte(e.URL)}
@@ -136,7 +142,12 @@ func (l *leader) admitState(id RequestID, q *kv.StateQuery) {
 }
 
 func (l *leader) state() *kv.RevisedAnswer {
-	s := &kv.KeyspaceState{Leader: l.partition.opts.Node, Index: l.index, Endpoints: l.endpoints, Importing: l.imports.inProgress}
+	s := &kv.KeyspaceState{
+		Leader:    l.partition.opts.Node,
+		Index:     l.index,
+		Endpoints: l.endpoints,
+		Importing: l.imports.inProgress,
+	}
 	return &kv.RevisedAnswer{Revision: l.history.committed, Compacted: l.history.compacted, State: s}
 }
 

@@ -27,7 +27,8 @@ func decodeKeyValue(k kv.Key, at kv.Timestamp, stored []byte) (kv.KeyValue, erro
 	c := codec.NewReader(stored)
 	since, version, lease := c.Uvarint(), c.Uvarint(), c.Uvarint()
 	if c.Failed() || since >= uint64(at) || int64(version) <= 0 {
-		return kv.KeyValue{}, kv.Errorf(kv.Corruption, "the stored value of key %x at revision %d has an invalid header; replace this replica", []byte(k), at)
+		return kv.KeyValue{}, kv.Errorf(kv.Corruption,
+			"the stored value of key %x at revision %d has an invalid header; replace this replica", []byte(k), at)
 	}
 	return kv.KeyValue{
 		Key: k, Value: c.Rest(), ModRevision: kv.Revision(at), CreateRevision: kv.Revision(uint64(at) - since),
@@ -56,7 +57,9 @@ const (
 	rowEndpoint  byte = 'm' // key: [node 8]; value: URL of its etcd port
 	rowGaps      byte = 'g' // value: [after 8][to 8] for each range of skipped revisions
 	rowImport    byte = 'i' // present during an import; value: [import ID 8]
-	rowReceipt   byte = 'w' // key: [node 8][slot, uvarint]; value: [sequence number 8][revision, uvarint][lease, uvarint][oldest, uvarint][outline]
+	// key: [node 8][slot, uvarint]
+	// value: [sequence number 8][revision, uvarint][lease, uvarint][oldest, uvarint][outline]
+	rowReceipt   byte = 'w'
 	rowDiscarded byte = 'x' // key: [node 8]; value: [highest sequence number of its deleted receipts 8]
 )
 

@@ -121,7 +121,10 @@ func decodeChanges(data []byte, bytesMax int) (changes []change, ok bool) {
 			return errNotListed
 		}
 		for _, v := range c.Versions {
-			x, err := changeOf(&mvcc.Changed{Key: v.Key, Version: mvcc.Version{Timestamp: kv.Timestamp(c.Revision), Value: v.Value, Tombstone: v.Tombstone}})
+			x, err := changeOf(&mvcc.Changed{
+				Key:     v.Key,
+				Version: mvcc.Version{Timestamp: kv.Timestamp(c.Revision), Value: v.Value, Tombstone: v.Tombstone},
+			})
 			if err != nil {
 				return kv.AsError(err)
 			}
@@ -182,7 +185,9 @@ func (x *tailLook) ExecuteAtHand(t *view.Task, n mvcc.Newest) (*view.Result, boo
 
 // complete builds the response. It ends the page before a revision that no longer fits, or whose
 // previous values are compacted or not found. whole is false in the latter case.
-func (x *tailLook) complete(t *view.Task, gc kv.Timestamp, get func(kv.Key, kv.Timestamp) (mvcc.Version, bool, error)) (_ *view.Result, whole bool) {
+func (x *tailLook) complete(
+	t *view.Task, gc kv.Timestamp, get func(kv.Key, kv.Timestamp) (mvcc.Version, bool, error),
+) (_ *view.Result, whole bool) {
 	p, left, whole := x.page, pageBytes(x.q), true
 	for i, first := 0, 0; p.unknown && i < len(p.changes); i++ {
 		c := &p.changes[i]

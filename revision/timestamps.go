@@ -59,7 +59,10 @@ func (s *sequencer) awaitsTime() bool {
 func (s *sequencer) noteObserved(e *entry) {
 	if t := s.leader.partition.sink.Heard(); t > s.observed {
 		s.observed = t
-		e.rows = append(e.rows, command.Row{Key: command.ObservedRow(s.leader.desc.Keyspace), Value: binary.BigEndian.AppendUint64(nil, uint64(t))})
+		e.rows = append(e.rows, command.Row{
+			Key:   command.ObservedRow(s.leader.desc.Keyspace),
+			Value: binary.BigEndian.AppendUint64(nil, uint64(t)),
+		})
 	}
 }
 
