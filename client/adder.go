@@ -164,7 +164,8 @@ func (a *Adder) commit(calls []*adderCall, net *netAdditions) (again []*adderCal
 		return again
 	case interrupted:
 		return calls
-	case errors.As(err, &failure) && (failure.Kind == kv.Invalid || failure.Kind == kv.Limit || failure.Kind == kv.Denied):
+	case errors.As(err, &failure) &&
+		(failure.Kind == kv.Invalid || failure.Kind == kv.Limit || failure.Kind == kv.Denied):
 		return calls // these errors may concern only one call
 	default:
 		// The commit had the timeout of the first call. Later calls with a deadline have time left.

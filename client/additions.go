@@ -20,7 +20,8 @@ func checkAdditions(additions []Addition) *kv.Error {
 			return err
 		}
 		if kind := x.If.expect.Kind; kind != kv.ExpectNothing && kind != kv.ExpectBetween {
-			return kv.Errorf(kv.Invalid, "key %q: an Adder accepts only the conditions Between, AtLeast and AtMost; use Tx.AddIf for others", x.Key)
+			return kv.Errorf(kv.Invalid,
+				"key %q: an Adder accepts only the conditions Between, AtLeast and AtMost; use Tx.AddIf for others", x.Key)
 		}
 		if seen[string(x.Key)] {
 			return kv.Errorf(kv.Invalid, "key %q appears twice in one call of Adder.Add; add the two amounts", x.Key)

@@ -94,7 +94,8 @@ func (s *shared) createKeyspace(ctx context.Context, q *kv.CreateKeyspace) *kv.E
 	}
 	a, bad := s.router.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{}})
 	if bad == nil && a.Status != nil && a.Status.Version < kv.VersionRevisioned {
-		return kv.Errorf(kv.Unavailable, "revisioned keyspaces, leases, groups and locks need version %d of the cluster: upgrade all nodes first", kv.VersionRevisioned)
+		return kv.Errorf(kv.Unavailable,
+			"revisioned keyspaces, leases, groups and locks need version %d of the cluster: upgrade all nodes first", kv.VersionRevisioned)
 	}
 	return err
 }
@@ -179,7 +180,8 @@ func (a *Admin) Locate(ctx context.Context, key []byte) (kv.PartitionInfo, error
 			}
 		}
 	}
-	return kv.PartitionInfo{}, typed(kv.Errorf(kv.NotFound, "keyspace %q has no partition for the key", a.client.keyspace))
+	return kv.PartitionInfo{}, typed(kv.Errorf(kv.NotFound, "keyspace %q has no partition for the key",
+		a.client.keyspace))
 }
 
 // MoveLeader transfers the leadership of a partition to its voting replica on the given node, or to
@@ -243,6 +245,7 @@ func (a *Admin) Transactions(ctx context.Context, p kv.PartitionID) (*kv.Transac
 // ChangeReplicas makes one change to a partition's replica set. It adds a replica on the node add
 // and removes the replica on the node remove. Either may be 0.
 func (a *Admin) ChangeReplicas(ctx context.Context, p kv.PartitionID, add, remove kv.NodeID) error {
-	_, err := a.ask(ctx, "", &kv.AdminRequest{ChangeReplicas: &kv.ChangeReplicas{Partition: p, Add: add, Remove: remove}})
+	change := &kv.ChangeReplicas{Partition: p, Add: add, Remove: remove}
+	_, err := a.ask(ctx, "", &kv.AdminRequest{ChangeReplicas: change})
 	return err
 }

@@ -18,7 +18,11 @@ func (a *Admin) ForceDrop(ctx context.Context, name string) error {
 // with a dropped keyspace. after is the last Seq of the previous page, or 0 for the first page. An
 // empty page marks the end.
 func (a *Admin) LostWrites(ctx context.Context, after uint64) ([]kv.LostWrite, error) {
-	p, err := a.ask(ctx, "", &kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: kv.SystemPartition, Lost: true, LostAfter: after}})
+	p, err := a.ask(ctx, "", &kv.AdminRequest{Transactions: &kv.TransactionsQuery{
+		Partition: kv.SystemPartition,
+		Lost:      true,
+		LostAfter: after,
+	}})
 	if err != nil {
 		return nil, err
 	}

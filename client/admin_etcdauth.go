@@ -47,7 +47,8 @@ func (a *Admin) etcdAuth(ctx context.Context, keyspace string) (*kv.KeyspaceEtcd
 	p := r.Policy.Policy
 	i := slices.IndexFunc(p.Keyspaces, func(k kv.Keyspace) bool { return k.Name == keyspace })
 	if i < 0 {
-		return nil, typed(kv.Errorf(kv.NotFound, "keyspace %q does not exist; list the keyspaces with kvcli keyspace list", keyspace))
+		return nil, typed(kv.Errorf(kv.NotFound,
+			"keyspace %q does not exist; list the keyspaces with kvcli keyspace list", keyspace))
 	}
 	return p.EtcdAuth(p.Keyspaces[i].ID), nil
 }

@@ -18,7 +18,8 @@ import (
 // because a replica is down.
 func (a *Admin) Merge(ctx context.Context, key []byte) (kv.PartitionInfo, error) {
 	if len(key) == 0 {
-		return kv.PartitionInfo{}, typed(kv.Errorf(kv.Invalid, "the key is empty; specify the first key of the second partition"))
+		return kv.PartitionInfo{}, typed(kv.Errorf(kv.Invalid,
+			"the key is empty; specify the first key of the second partition"))
 	}
 	if err := checkKey(key); err != nil {
 		return kv.PartitionInfo{}, typed(err)
@@ -31,11 +32,14 @@ func (a *Admin) Merge(ctx context.Context, key []byte) (kv.PartitionInfo, error)
 	if !slices.ContainsFunc(t.Partitions, func(p kv.PartitionInfo) bool {
 		return bytes.Equal(p.Descriptor.Span.Start, t.Keyspaces[0].FullKey(key))
 	}) {
-		return kv.PartitionInfo{}, typed(kv.Errorf(kv.NotFound, "no partition of keyspace %q begins at %.48q; kvcli partitions lists the boundaries, of which those between hash buckets are permanent", a.client.keyspace, key))
+		return kv.PartitionInfo{}, typed(kv.Errorf(kv.NotFound,
+			"no partition of keyspace %q begins at %.48q; kvcli partitions lists the boundaries, of which those between hash buckets are permanent",
+			a.client.keyspace, key))
 	}
 	p, err := a.ask(ctx, "", &kv.AdminRequest{Split: &kv.Split{Keyspace: a.client.keyspace, MergeAt: key}})
 	if err != nil && strings.Contains(err.Error(), "the split key is empty") { // an earlier release has ignored MergeAt
-		err = typed(kv.Errorf(kv.Invalid, "merges require cluster version %d; upgrade all nodes first", kv.VersionMerges))
+		err = typed(kv.Errorf(kv.Invalid, "merges require cluster version %d; upgrade all nodes first",
+			kv.VersionMerges))
 	}
 	if err != nil {
 		return kv.PartitionInfo{}, err

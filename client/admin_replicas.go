@@ -32,7 +32,8 @@ func (a *Admin) checkReplicas(ctx context.Context, n int) error {
 	}
 	p, err := a.ask(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{}})
 	if err == nil && p.Status.Version < kv.VersionReplicas {
-		return typed(kv.Errorf(kv.TooNew, "five replicas need version %d of the cluster: upgrade all nodes first; kvcli status shows the version", kv.VersionReplicas))
+		return typed(kv.Errorf(kv.TooNew,
+			"five replicas need version %d of the cluster: upgrade all nodes first; kvcli status shows the version", kv.VersionReplicas))
 	}
 	return err
 }

@@ -46,12 +46,24 @@ func (a *Admin) DropUser(ctx context.Context, name string) error {
 
 // Grant adds a permission to a user.
 func (a *Admin) Grant(ctx context.Context, name string, g Grant) error {
-	return a.changeUser(ctx, kv.UserChange{Action: kv.UserGrant, Name: name, Verb: g.Verb, Keyspace: g.Keyspace, Prefix: g.Prefix})
+	return a.changeUser(ctx, kv.UserChange{
+		Action:   kv.UserGrant,
+		Name:     name,
+		Verb:     g.Verb,
+		Keyspace: g.Keyspace,
+		Prefix:   g.Prefix,
+	})
 }
 
 // Revoke removes exactly the given grant. It fails if the user does not have that grant.
 func (a *Admin) Revoke(ctx context.Context, name string, g Grant) error {
-	return a.changeUser(ctx, kv.UserChange{Action: kv.UserRevoke, Name: name, Verb: g.Verb, Keyspace: g.Keyspace, Prefix: g.Prefix})
+	return a.changeUser(ctx, kv.UserChange{
+		Action:   kv.UserRevoke,
+		Name:     name,
+		Verb:     g.Verb,
+		Keyspace: g.Keyspace,
+		Prefix:   g.Prefix,
+	})
 }
 
 // NewToken creates an additional token for a user. The token cannot be retrieved later, because the
@@ -60,7 +72,8 @@ func (a *Admin) NewToken(ctx context.Context, name string) (string, error) {
 	var secret [32]byte
 	rand.Read(secret[:])
 	token := "kvd_" + hex.EncodeToString(secret[:]) // the prefix lets secret scanners recognize it
-	if err := a.changeUser(ctx, kv.UserChange{Action: kv.UserAddToken, Name: name, Token: kv.HashToken(token)}); err != nil {
+	err := a.changeUser(ctx, kv.UserChange{Action: kv.UserAddToken, Name: name, Token: kv.HashToken(token)})
+	if err != nil {
 		return "", err
 	}
 	return token, nil
@@ -131,7 +144,8 @@ func userOf(from kv.User, p *kv.Policy) User {
 // SetQuota limits the total size of a keyspace's keys and values in bytes, including old versions.
 // 0 removes the limit. A full keyspace rejects all writes except deletions with ErrDiskFull.
 func (a *Admin) SetQuota(ctx context.Context, keyspace string, bytesMax int64) error {
-	_, err := a.ask(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: keyspace, BytesMax: bytesMax}}})
+	policy := &kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: keyspace, BytesMax: bytesMax}}
+	_, err := a.ask(ctx, "", &kv.AdminRequest{Policy: policy})
 	return err
 }
 
@@ -148,7 +162,8 @@ func (a *Admin) Quotas(ctx context.Context) ([]kv.Quota, error) {
 // history to retain, and its zero value disables automatic compaction. The change takes effect
 // within a few seconds.
 func (a *Admin) SetAutoCompaction(ctx context.Context, keyspace string, keep kv.AutoCompaction) error {
-	_, err := a.ask(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Compaction: &kv.SetAutoCompaction{Keyspace: keyspace, Keep: keep}}})
+	policy := &kv.PolicyRequest{Compaction: &kv.SetAutoCompaction{Keyspace: keyspace, Keep: keep}}
+	_, err := a.ask(ctx, "", &kv.AdminRequest{Policy: policy})
 	return err
 }
 

@@ -14,7 +14,8 @@ import (
 // Functions registered with OnCommit are not carried over.
 func (t *Tx) Again(ctx context.Context) (*Tx, error) {
 	if t.run.managed {
-		return nil, typed(kv.Errorf(kv.Invalid, "Again cannot be used inside Update, which retries by itself: return the error from the function"))
+		return nil, typed(kv.Errorf(kv.Invalid,
+			"Again cannot be used inside Update, which retries by itself: return the error from the function"))
 	}
 	switch {
 	case ctx.Err() != nil:

@@ -127,7 +127,9 @@ func (a *attempt) releaseClaims(ctx context.Context) {
 	if p := a.unreleased; p != nil {
 		ctx, cancel := context.WithTimeout(ctx, kv.ClaimTimeoutMax)
 		defer cancel()
-		_, _ = router.Protect(ctx, a.client.router, &kv.Protection{Reads: p.Reads, Spans: p.Spans, Writes: p.Writes}, a.run.age, a.run.meter) // claims also expire
+		// An error is harmless, because claims also expire.
+		release := &kv.Protection{Reads: p.Reads, Spans: p.Spans, Writes: p.Writes}
+		_, _ = router.Protect(ctx, a.client.router, release, a.run.age, a.run.meter)
 	}
 }
 

@@ -74,7 +74,8 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	case *s.cluster == 0:
 		return nil, typed(kv.Errorf(kv.Invalid, "0 is not a cluster ID: use the cluster_id that kvcli status prints"))
 	case t.cluster != nil && *t.cluster != *s.cluster:
-		return nil, typed(kv.Errorf(kv.Invalid, "the target names cluster %d, but cluster %d is expected: state only one of them", *t.cluster, *s.cluster))
+		return nil, typed(kv.Errorf(kv.Invalid,
+			"the target names cluster %d, but cluster %d is expected: state only one of them", *t.cluster, *s.cluster))
 	default:
 		config.Cluster = *s.cluster
 	}

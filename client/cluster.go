@@ -67,7 +67,14 @@ func (s *shared) latest() *shared {
 
 // newShared returns the state for one cluster.
 func newShared(config router.Config, o *settings, previous *shared) *shared {
-	s := &shared{log: cmp.Or(o.log, slog.Default()), hooks: o.hooks, lazy: o.lazy, leases: newLeases(), previous: previous, node: o.node}
+	s := &shared{
+		log:      cmp.Or(o.log, slog.Default()),
+		hooks:    o.hooks,
+		lazy:     o.lazy,
+		leases:   newLeases(),
+		previous: previous,
+		node:     o.node,
+	}
 	if o.cluster == nil {
 		config.OnReplaced = func(cluster uint64) {
 			config.Cluster = cluster

@@ -45,7 +45,8 @@ func (g *Group) epochOf(ctx context.Context, name string, lease LeaseID) (uint64
 	}
 	row, err := g.shared.row(ctx, g.members()+url.PathEscape(name))
 	if err == nil && row.Lease != lease {
-		err = kv.Errorf(kv.NoLease, "%q is not a member of group %q with lease %s: join first", name, g.name, kv.DescribeLease(lease))
+		err = kv.Errorf(kv.NoLease, "%q is not a member of group %q with lease %s: join first",
+			name, g.name, kv.DescribeLease(lease))
 	}
 	return uint64(row.CreateRevision), err
 }
@@ -58,7 +59,13 @@ func (s *shared) row(ctx context.Context, key string) (kv.KeyValue, *kv.Error) {
 // oldest is like row, for the key that was created first among several.
 func (s *shared) oldest(ctx context.Context, keys func(kv.Keyspace) kv.Keys) (kv.KeyValue, *kv.Error) {
 	a, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
-		return &kv.Revised{Range: &kv.Range{Keys: keys(ks), Sort: kv.SortCreateRevision, Limit: 1, KeysOnly: true, Uncounted: true}}
+		return &kv.Revised{Range: &kv.Range{
+			Keys:      keys(ks),
+			Sort:      kv.SortCreateRevision,
+			Limit:     1,
+			KeysOnly:  true,
+			Uncounted: true,
+		}}
 	})
 	if err != nil || len(a.Result.Rows) == 0 {
 		return kv.KeyValue{}, err
@@ -161,7 +168,9 @@ func (d delegate) enqueue(ctx context.Context, c nodeonly.Contender) (*lockWaite
 	t := d.turnOf(c)
 	created, found, err := t.shared.create(ctx, t.key, []byte(c.Member), c.Lease)
 	if found != nil {
-		err = kv.Errorf(kv.Invalid, "key %q was written with lease %s by a client that is not taking a turn: use a new lease", t.key, kv.DescribeLease(found.Lease))
+		err = kv.Errorf(kv.Invalid,
+			"key %q was written with lease %s by a client that is not taking a turn: use a new lease",
+			t.key, kv.DescribeLease(found.Lease))
 	}
 	t.created = created
 	return t, err

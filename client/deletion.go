@@ -23,7 +23,9 @@ const (
 // may have been deleted than was reported.
 //
 // The call fails with ErrNoKeyspace if the keyspace is dropped, even if its name is reused.
-func (c *Client) DeleteInBatches(ctx context.Context, r Range, progress func(deleted int64, rest Range)) (deleted int64, failure error) {
+func (c *Client) DeleteInBatches(
+	ctx context.Context, r Range, progress func(deleted int64, rest Range),
+) (deleted int64, failure error) {
 	c = c.bind(ctx)
 	defer func() {
 		// Otherwise the caller would resume with the zero Range, which contains all keys.
@@ -37,7 +39,9 @@ func (c *Client) DeleteInBatches(ctx context.Context, r Range, progress func(del
 	}
 	c, r = c.Pinned(id), r.clone()
 	for more := true; more && !r.empty(); {
-		b, _, err := UpdateValue(ctx, c, func(ctx context.Context, tx *Tx) (deletion, error) { return deleteBatch(ctx, tx, r) })
+		b, _, err := UpdateValue(ctx, c, func(ctx context.Context, tx *Tx) (deletion, error) {
+			return deleteBatch(ctx, tx, r)
+		})
 		if err != nil || b.keys == 0 {
 			return deleted, err
 		}

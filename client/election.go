@@ -27,7 +27,8 @@ type Leadership struct {
 // If the member is already the leader, Elect returns the existing Leadership.
 func (g *Group) Elect(ctx context.Context, m *Membership) (*Leadership, error) {
 	if m.group.name != g.name || m.group.shared.latest() != g.shared.latest() {
-		return nil, typed(kv.Errorf(kv.Invalid, "member %q has joined group %q, not group %q", m.Member().Name, m.group.name, g.name))
+		return nil, typed(kv.Errorf(kv.Invalid, "member %q has joined group %q, not group %q",
+			m.Member().Name, m.group.name, g.name))
 	}
 	g = m.group // in the cluster of the membership
 	select {

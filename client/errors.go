@@ -57,9 +57,20 @@ func (e *Error) Error() string { return "kv: " + e.cause.Error() }
 func (e *Error) Unwrap() error { return e.cause }
 
 var sentinels = map[kv.Kind]error{
-	kv.NotFound: ErrNoKeyspace, kv.Exists: ErrKeyspaceExists, kv.Invalid: ErrInvalid, kv.Unavailable: ErrUnavailable, kv.NotLeader: ErrUnavailable,
-	kv.Closed: ErrClosed, kv.Timeout: context.DeadlineExceeded, kv.Canceled: context.Canceled, kv.Ambiguous: ErrAmbiguous, kv.NoLease: ErrLeaseLost,
-	kv.Future: ErrFuture, kv.DiskFull: ErrDiskFull, kv.Denied: ErrDenied, kv.Corruption: ErrCorruption,
+	kv.NotFound:    ErrNoKeyspace,
+	kv.Exists:      ErrKeyspaceExists,
+	kv.Invalid:     ErrInvalid,
+	kv.Unavailable: ErrUnavailable,
+	kv.NotLeader:   ErrUnavailable,
+	kv.Closed:      ErrClosed,
+	kv.Timeout:     context.DeadlineExceeded,
+	kv.Canceled:    context.Canceled,
+	kv.Ambiguous:   ErrAmbiguous,
+	kv.NoLease:     ErrLeaseLost,
+	kv.Future:      ErrFuture,
+	kv.DiskFull:    ErrDiskFull,
+	kv.Denied:      ErrDenied,
+	kv.Corruption:  ErrCorruption,
 }
 
 // Is reports whether target is the sentinel for the error's kind, or the context error that caused

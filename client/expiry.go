@@ -28,7 +28,8 @@ func (l *lifetime) check() *kv.Error {
 	case l.ttl <= 0:
 		return kv.Errorf(kv.Invalid, "TTL must be positive, got %v; omit the TTL for a key that does not expire", l.ttl)
 	case l.ttl > kv.TTLMax:
-		return kv.Errorf(kv.Invalid, "TTL %v exceeds the maximum of %v; omit the TTL for a key that does not expire", l.ttl, kv.TTLMax)
+		return kv.Errorf(kv.Invalid, "TTL %v exceeds the maximum of %v; omit the TTL for a key that does not expire",
+			l.ttl, kv.TTLMax)
 	}
 	l.ttl = (l.ttl + time.Millisecond - 1).Truncate(time.Millisecond)
 	return nil
@@ -62,7 +63,8 @@ func (a *attempt) expire(ctx context.Context) *kv.Error {
 		if err := a.keepLifetimes(ctx, s); err != nil {
 			return err
 		}
-		expires = expires || slices.ContainsFunc(s.writes.in(Range{}, false), func(b *buffered) bool { return b.life != lifetime{} })
+		expires = expires ||
+			slices.ContainsFunc(s.writes.in(Range{}, false), func(b *buffered) bool { return b.life != lifetime{} })
 	}
 	a.expiring.any = expires
 	if !expires {
@@ -184,7 +186,8 @@ func (s *shared) expiryKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
 				return ks, err
 			}
 		case err.Kind == kv.Invalid: // the core's leader runs an older release
-			return ks, kv.Errorf(kv.Unavailable, "expiring keys need version %d of the cluster: upgrade all nodes first", kv.VersionRevisioned)
+			return ks, kv.Errorf(kv.Unavailable,
+				"expiring keys need version %d of the cluster: upgrade all nodes first", kv.VersionRevisioned)
 		default:
 			return ks, err
 		}

@@ -18,7 +18,8 @@ type FencedError struct {
 
 // Error implements the error interface.
 func (e *FencedError) Error() string {
-	return fmt.Sprintf("%s: token %d is outdated at fence %q, which has seen token %d: another owner has taken over", ErrFenced, e.Token, e.Key, e.Newest)
+	return fmt.Sprintf("%s: token %d is outdated at fence %q, which has seen token %d: another owner has taken over",
+		ErrFenced, e.Token, e.Key, e.Newest)
 }
 
 // Is reports whether target is ErrFenced.
@@ -56,7 +57,8 @@ func (t *Tx) Fence(ctx context.Context, key []byte, token uint64) error {
 		return err
 	default:
 		if newest, err = strconv.ParseUint(string(p.Value), 10, 64); err != nil {
-			return typed(kv.Errorf(kv.Invalid, "key %q is not a fence: its value %.20q is not a fencing token", key, p.Value))
+			return typed(kv.Errorf(kv.Invalid, "key %q is not a fence: its value %.20q is not a fencing token",
+				key, p.Value))
 		}
 	}
 	if token < newest {

@@ -143,7 +143,8 @@ func (g *Group) update(ctx context.Context, m Member, lease LeaseID, data []byte
 		a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 			k := ks.FullKey([]byte(g.members() + url.PathEscape(m.Name)))
 			put := kv.Operation{Put: &kv.RevisionPut{Key: k, Value: data, Lease: lease}}
-			q := ifCreatedAt(k, replaces, []kv.Operation{put}, []kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}, KeysOnly: true}}})
+			q := ifCreatedAt(k, replaces, []kv.Operation{put},
+				[]kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}, KeysOnly: true}}})
 			q.Transaction.Compares[0].Target = kv.CompareModRevision
 			return q
 		})
@@ -153,7 +154,8 @@ func (g *Group) update(ctx context.Context, m Member, lease LeaseID, data []byte
 		case a.Succeeded:
 			g.shared.compact(a.Revision)
 			return nil
-		case len(a.Results) != 1 || len(a.Results[0].Rows) != 1 || uint64(a.Results[0].Rows[0].CreateRevision) != m.Epoch:
+		case len(a.Results) != 1 || len(a.Results[0].Rows) != 1 ||
+			uint64(a.Results[0].Rows[0].CreateRevision) != m.Epoch:
 			return kv.Errorf(kv.NoLease, "member %q has left group %q, or was replaced: join again", m.Name, g.name)
 		}
 		replaces = a.Results[0].Rows[0].ModRevision
@@ -277,7 +279,9 @@ const (
 
 // changes waits for changes to keys after a revision. ok is false if the changes are unavailable
 // because the revision was compacted or the keyspace was recreated.
-func (s *shared) changes(ctx context.Context, space kv.Keyspace, keys kv.Keys, after kv.Revision) (a *kv.RevisedAnswer, ok bool, err *kv.Error) {
+func (s *shared) changes(
+	ctx context.Context, space kv.Keyspace, keys kv.Keys, after kv.Revision,
+) (a *kv.RevisedAnswer, ok bool, err *kv.Error) {
 	same := true
 	a, err = s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		same = ks.ID == space.ID

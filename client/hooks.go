@@ -132,8 +132,17 @@ func rpcInfo(i router.RPC) RPCInfo {
 	for k := range i.Others {
 		p := &i.Others[k]
 		info.Participants = append(info.Participants, RPCInfo{
-			Method: "prepare", Node: p.Node, Role: RoleParticipant, Partition: uint64(p.Partition),
-			Start: i.Start, Elapsed: p.Elapsed, Staged: p.Staged, Bytes: p.Bytes, Timestamp: i.Timestamp, Spent: p.Spent, Err: p.Err,
+			Method:    "prepare",
+			Node:      p.Node,
+			Role:      RoleParticipant,
+			Partition: uint64(p.Partition),
+			Start:     i.Start,
+			Elapsed:   p.Elapsed,
+			Staged:    p.Staged,
+			Bytes:     p.Bytes,
+			Timestamp: i.Timestamp,
+			Spent:     p.Spent,
+			Err:       p.Err,
 		})
 	}
 	return info

@@ -40,7 +40,8 @@ type pin struct {
 
 func (p pin) check(ks kv.Keyspace) *kv.Error {
 	if ks.Name == p.name && ks.ID != p.id {
-		return kv.Errorf(kv.NotFound, "keyspace %q with ID %d has been dropped, and the name now belongs to ID %d: start again", p.name, p.id, ks.ID)
+		return kv.Errorf(kv.NotFound,
+			"keyspace %q with ID %d has been dropped, and the name now belongs to ID %d: start again", p.name, p.id, ks.ID)
 	}
 	return nil
 }

@@ -175,7 +175,9 @@ func (l *Lease) Revoke(ctx context.Context) error {
 
 // revoke ends a lease. It succeeds if the lease has already ended.
 func (s *shared) revoke(ctx context.Context, id LeaseID) *kv.Error {
-	_, err := s.revise(ctx, 0, func(kv.Keyspace) *kv.Revised { return &kv.Revised{Lease: &kv.LeaseRequest{Revoke: id}} })
+	_, err := s.revise(ctx, 0, func(kv.Keyspace) *kv.Revised {
+		return &kv.Revised{Lease: &kv.LeaseRequest{Revoke: id}}
+	})
 	if err != nil && err.Kind == kv.NoLease {
 		return nil
 	}
@@ -214,7 +216,9 @@ func (c *Client) Leases(ctx context.Context) ([]LeaseInfo, error) {
 	c = c.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	a, err := c.revise(ctx, 0, func(kv.Keyspace) *kv.Revised { return &kv.Revised{Lease: &kv.LeaseRequest{List: true}} })
+	a, err := c.revise(ctx, 0, func(kv.Keyspace) *kv.Revised {
+		return &kv.Revised{Lease: &kv.LeaseRequest{List: true}}
+	})
 	if err != nil {
 		return nil, typed(err)
 	}

@@ -86,7 +86,8 @@ func (t *Tx) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOpt
 	opts = slices.Clone(opts)
 	return func(yield func(Entry, error) bool) {
 		var failure error
-		ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "list", Keyspace: t.space.name, Within: t.within}, prefix)
+		info := CallInfo{Method: "list", Keyspace: t.space.name, Within: t.within}
+		ctx, call := t.client.hooks.begin(ctx, info, prefix)
 		defer call.end(&failure)
 		l := listing{prefix: prefix, delimiter: delimiter, settings: scanSettingsOf(opts), yield: yield}
 		failure = l.run(ctx, t.merge)
@@ -126,7 +127,8 @@ func (l *listing) run(ctx context.Context, open func(context.Context, Range, *sc
 		return typed(kv.Errorf(kv.Invalid, "the delimiter must not be empty: use Scan to list all keys with a prefix"))
 	case len(after) == 0:
 	case !bytes.HasPrefix(after, l.prefix):
-		return typed(kv.Errorf(kv.Invalid, "a listing of %q cannot start after %q: pass the key of one of its entries", l.prefix, after))
+		return typed(kv.Errorf(kv.Invalid, "a listing of %q cannot start after %q: pass the key of one of its entries",
+			l.prefix, after))
 	default:
 		l.pass(l.entryOf(after))
 	}

@@ -50,7 +50,8 @@ func (a *Admin) HotKeys(ctx context.Context) (*Local, error) {
 func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
 	a = a.bind(ctx)
 	answers := a.askNodes(ctx, q, false)
-	if router.Forwarded(a.client.router) && slices.ContainsFunc(answers, func(n nodeAnswer) bool { return n.topology == nil }) {
+	if router.Forwarded(a.client.router) &&
+		slices.ContainsFunc(answers, func(n nodeAnswer) bool { return n.topology == nil }) {
 		answers = a.askNodes(ctx, q, false) // opening the tunnels may have used up the time
 	}
 	x := newOutage(answers)
@@ -125,7 +126,8 @@ func (a *Admin) askNodes(ctx context.Context, q *kv.NodeQuery, status bool) []no
 		}
 		if grace == nil && !q.Slow && !q.Hot { // those reports do not list reachable peers
 			x := newOutage(all)
-			if x.Topology != nil && len(x.Nodes) > 0 && !slices.ContainsFunc(pending, func(n kv.NodeID) bool { return x.reached[n] }) {
+			if x.Topology != nil && len(x.Nodes) > 0 &&
+				!slices.ContainsFunc(pending, func(n kv.NodeID) bool { return x.reached[n] }) {
 				break
 			}
 		}

@@ -39,7 +39,8 @@ func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) 
 	t := &lockWaiter{shared: l.shared, prefix: prefix, key: prefix + name, lease: l}
 	created, found, err := t.shared.create(ctx, t.key, value, l.id)
 	if err == nil && found != nil {
-		err = kv.Errorf(kv.Internal, "cannot join the queue of a lock or election: key %q already exists with lease %s", t.key, kv.DescribeLease(found.Lease))
+		err = kv.Errorf(kv.Internal, "cannot join the queue of a lock or election: key %q already exists with lease %s",
+			t.key, kv.DescribeLease(found.Lease))
 	}
 	if err == nil {
 		t.created = created
@@ -102,7 +103,13 @@ func (t *lockWaiter) predecessor(ctx context.Context) (space kv.Keyspace, a *kv.
 	a, err = t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		space = ks
 		before := &kv.Range{
-			Keys: withPrefix(ks, t.prefix), CreateMax: t.created - 1, Sort: kv.SortCreateRevision, Descending: true, Limit: 1, KeysOnly: true, Uncounted: true,
+			Keys:       withPrefix(ks, t.prefix),
+			CreateMax:  t.created - 1,
+			Sort:       kv.SortCreateRevision,
+			Descending: true,
+			Limit:      1,
+			KeysOnly:   true,
+			Uncounted:  true,
 		}
 		return ifCreatedAt(ks.FullKey([]byte(t.key)), t.created, []kv.Operation{{Range: before}}, nil)
 	})

@@ -69,7 +69,8 @@ func protectionOf(plan *kv.Commit) (p kv.Protection) {
 	p.Spans = plan.Spans
 	if len(p.Spans)*len(plan.Writes) <= comparisonsMax {
 		for i := range plan.Writes {
-			if key := plan.Writes[i].Key; slices.ContainsFunc(p.Spans, func(s kv.Span) bool { return s.Contains(key) }) {
+			key := plan.Writes[i].Key
+			if slices.ContainsFunc(p.Spans, func(s kv.Span) bool { return s.Contains(key) }) {
 				p.Writes = append(p.Writes, kv.Write{Kind: kv.WritePut, Key: key})
 			}
 		}

@@ -28,7 +28,9 @@ type overlap struct {
 
 // readNewest reads the newest versions of keys without giving the view a timestamp. ok is false if
 // the keys must be read at a timestamp instead.
-func (v *view) readNewest(ctx context.Context, ks kv.Keyspace, keys []kv.Key, claim kv.Age) (found []router.Found, ok bool, err *kv.Error) {
+func (v *view) readNewest(
+	ctx context.Context, ks kv.Keyspace, keys []kv.Key, claim kv.Age,
+) (found []router.Found, ok bool, err *kv.Error) {
 	if !v.mayReadNewest(keys, claim) {
 		return nil, false, nil
 	}

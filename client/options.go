@@ -150,7 +150,8 @@ func If(e Expect) WriteOption {
 		case s.expect.expect.Kind == kv.ExpectNothing:
 			s.expect = e
 		case e.expect.Kind != kv.ExpectNothing && !reflect.DeepEqual(s.expect, e):
-			s.bad = kv.Errorf(kv.Invalid, "a write can have only one condition: check the others by reading the key in a transaction")
+			s.bad = kv.Errorf(kv.Invalid,
+				"a write can have only one condition: check the others by reading the key in a transaction")
 		}
 	}
 }

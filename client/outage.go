@@ -51,7 +51,9 @@ func newOutage(all []nodeAnswer) *outage {
 // certain reports whether the responses prove that the core cannot elect a leader, because no voter
 // that may be running can reach a majority.
 func (x *outage) certain() bool {
-	i := slices.IndexFunc(x.Topology.Partitions, func(p kv.PartitionInfo) bool { return p.Descriptor.Partition == kv.SystemPartition })
+	i := slices.IndexFunc(x.Topology.Partitions, func(p kv.PartitionInfo) bool {
+		return p.Descriptor.Partition == kv.SystemPartition
+	})
 	if i < 0 || len(x.reached) == 0 { // only a seed has responded, and has not said which nodes it reaches
 		return false
 	}
@@ -90,7 +92,8 @@ func (x *outage) problem() string {
 		}
 	}
 	if damaged := x.damagedCore(); len(silent) == 0 && len(damaged) > 0 && len(x.links().Unrelayed()) == 0 {
-		return fmt.Sprintf("the cluster's core has no leader, and its data is damaged or outdated on %s: put any newer data directory back, or see kvd recover if this lasts", nodesNamed(damaged))
+		return fmt.Sprintf(
+			"the cluster's core has no leader, and its data is damaged or outdated on %s: put any newer data directory back, or see kvd recover if this lasts", nodesNamed(damaged))
 	}
 	if len(silent) == 0 && len(x.links().Unrelayed()) > 0 {
 		return "the cluster's core has no leader: its nodes are running, but some cannot reach each other; repair the links that kvcli status names"
@@ -98,7 +101,8 @@ func (x *outage) problem() string {
 	if len(silent) == 0 {
 		return "the cluster's core has no leader: its nodes are electing one, or cannot reach each other"
 	}
-	return fmt.Sprintf("the cluster's core has no leader, and %s cannot be reached: start the stopped nodes or repair the network", nodesNamed(silent))
+	return fmt.Sprintf(
+		"the cluster's core has no leader, and %s cannot be reached: start the stopped nodes or repair the network", nodesNamed(silent))
 }
 
 // links returns the links of the nodes that have responded.
@@ -115,7 +119,9 @@ func (x *outage) damagedCore() (ids []string) {
 	prefix := fmt.Sprintf("partition %d:", kv.SystemPartition)
 	for _, n := range x.Nodes {
 		if slices.ContainsFunc(n.Faulty, func(s string) bool { return strings.HasPrefix(s, prefix) }) &&
-			!slices.ContainsFunc(n.Replicas, func(r kv.ReplicaStatus) bool { return r.Partition == kv.SystemPartition }) {
+			!slices.ContainsFunc(n.Replicas, func(r kv.ReplicaStatus) bool {
+				return r.Partition == kv.SystemPartition
+			}) {
 			ids = append(ids, fmt.Sprint(n.Info.ID))
 		}
 	}
@@ -128,7 +134,10 @@ func (x *outage) err() error {
 	if age != 0 {
 		stale += fmt.Sprintf(" (last confirmed %v ago)", age.Round(100*time.Millisecond))
 	}
-	return &StaleError{Age: age, cause: &kv.Error{Kind: kv.Unavailable, Late: true, Message: x.problem() + "; " + stale}}
+	return &StaleError{
+		Age:   age,
+		cause: &kv.Error{Kind: kv.Unavailable, Late: true, Message: x.problem() + "; " + stale},
+	}
 }
 
 func nodesNamed(ids []string) string {

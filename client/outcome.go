@@ -187,7 +187,8 @@ func (c *Client) Outcome(ctx context.Context, id TxID) (Outcome, error) {
 	}
 	ref, ok := c.unsettled.find(id)
 	if !ok {
-		return Unknown, typed(kv.Errorf(kv.Invalid, "this client has no record of commit %s: call OutcomeOf with the Token of its AmbiguousError", id))
+		return Unknown, typed(kv.Errorf(kv.Invalid,
+			"this client has no record of commit %s: call OutcomeOf with the Token of its AmbiguousError", id))
 	}
 	return c.outcomeOf(ctx, ref)
 }
@@ -211,7 +212,8 @@ func (c *Client) askAnyCluster(ctx context.Context, of commitRef) (Outcome, Time
 	outcome, at, err := c.ask(ctx, of)
 	if own := c.router.Cluster(); outcome != Committed && of.cluster != 0 && own != 0 && of.cluster != own {
 		return Unknown, 0, kv.Errorf(kv.Invalid, "commit %s was sent to cluster %d, but this is cluster %d: "+
-			"ask that cluster or, after a recovery or a restore, check the keys that the commit wrote", of.id, of.cluster, own)
+			"ask that cluster or, after a recovery or a restore, check the keys that the commit wrote", of.id,
+			of.cluster, own)
 	}
 	return outcome, at, err
 }
@@ -263,7 +265,8 @@ func (c *Client) keyspaceOfCommit(ctx context.Context, of commitRef) (kv.Keyspac
 		if first := router.Keyspaces(c.router)[ks.Name].FirstPartition; first != 0 && first <= of.partition {
 			return ks, nil
 		}
-		err = kv.Errorf(kv.NotFound, "keyspace %q has been dropped since commit %s, so the outcome is lost: check the keys that the commit wrote in other keyspaces", of.keyspace, of.id)
+		err = kv.Errorf(kv.NotFound,
+			"keyspace %q has been dropped since commit %s, so the outcome is lost: check the keys that the commit wrote in other keyspaces", of.keyspace, of.id)
 	}
 	return ks, err
 }

@@ -92,7 +92,8 @@ func (o *overlay) set(b *buffered) {
 // before the transaction, so only a key's first write may have one, and later writes keep it.
 func (o *overlay) checkCondition(key []byte, expect kv.Expect, written bool) *kv.Error {
 	if expect.Kind != kv.ExpectNothing && (written || o.isCleared(key)) {
-		return kv.Errorf(kv.Invalid, "key %q: cannot set a condition on a key that the transaction has already written: read it in the transaction instead", key)
+		return kv.Errorf(kv.Invalid,
+			"key %q: cannot set a condition on a key that the transaction has already written: read it in the transaction instead", key)
 	}
 	return nil
 }

@@ -87,7 +87,8 @@ func (a *attempt) checkOwners(ctx context.Context) *kv.Error {
 	for _, t := range a.owners {
 		if err := t.check(ctx); err != nil {
 			if err.Kind == kv.Ambiguous { // not ambiguous for the caller, as the commit was not sent
-				return kv.Errorf(kv.Unavailable, "cannot verify that %q is still held, so nothing was committed: %s", t.key, err.Message)
+				return kv.Errorf(kv.Unavailable, "cannot verify that %q is still held, so nothing was committed: %s",
+					t.key, err.Message)
 			}
 			return err
 		}

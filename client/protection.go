@@ -23,7 +23,8 @@ func WithProtection(d time.Duration) TxOption {
 		s.protection = d
 		s.bad = nil
 		if d <= 0 || d > ProtectionMax {
-			s.bad = kv.Errorf(kv.Invalid, "WithProtection needs a positive duration of at most %v, got %v; divide longer work into several transactions", ProtectionMax, d)
+			s.bad = kv.Errorf(kv.Invalid,
+				"WithProtection needs a positive duration of at most %v, got %v; divide longer work into several transactions", ProtectionMax, d)
 		}
 	}
 }
@@ -94,9 +95,11 @@ func (r *run) advice() string {
 	case l.worked < kv.ClaimTimeoutMax/2:
 		return ""
 	case l.worked >= ProtectionMax:
-		return fmt.Sprintf("; an attempt took %v, and client.WithProtection can keep other writers away for only %v, so divide the work", took, ProtectionMax)
+		return fmt.Sprintf(
+			"; an attempt took %v, and client.WithProtection can keep other writers away for only %v, so divide the work", took, ProtectionMax)
 	case l.worked >= chosen:
-		return fmt.Sprintf("; an attempt took %v, so pass a longer time to client.WithProtection, which keeps other writers away from its retries", took)
+		return fmt.Sprintf(
+			"; an attempt took %v, so pass a longer time to client.WithProtection, which keeps other writers away from its retries", took)
 	}
 	return "; client.WithProtection helps only a retry that reads the same keys, and whose user may write them"
 }

@@ -280,6 +280,13 @@ func (c *Client) scanQuery(ctx context.Context, r Range, opts []ScanOption) (rou
 	}
 	ks, err := c.ownKeyspace(ctx)
 	return router.ScanQuery{
-		Keyspace: ks, Start: r.Start, End: r.End, From: from, Reverse: s.reverse, KeysOnly: s.keysOnly, Limit: s.limit, Alone: true,
+		Keyspace: ks,
+		Start:    r.Start,
+		End:      r.End,
+		From:     from,
+		Reverse:  s.reverse,
+		KeysOnly: s.keysOnly,
+		Limit:    s.limit,
+		Alone:    true,
 	}, cmp.Or(err, ks.CheckReadAt(from.At))
 }

@@ -41,13 +41,19 @@ func (s *shared) createLeaseKeyspace(ctx context.Context) *kv.Error {
 		ctx, cancel = context.WithTimeout(ctx, createMax)
 		defer cancel()
 	}
-	return s.createKeyspace(ctx, &kv.CreateKeyspace{Name: kv.KeyspaceLeases, Scheme: kv.SchemeRevisioned, Partitions: 1})
+	return s.createKeyspace(ctx, &kv.CreateKeyspace{
+		Name:       kv.KeyspaceLeases,
+		Scheme:     kv.SchemeRevisioned,
+		Partitions: 1,
+	})
 }
 
 // revise sends a request to the lease keyspace, and retries until it gets a response or ctx ends.
 // question builds the request for each attempt, and the request must be safe to execute twice.
 // attempt is the timeout per attempt, or 0 for the default.
-func (s *shared) revise(ctx context.Context, attempt time.Duration, question func(kv.Keyspace) *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
+func (s *shared) revise(
+	ctx context.Context, attempt time.Duration, question func(kv.Keyspace) *kv.Revised,
+) (*kv.RevisedAnswer, *kv.Error) {
 	for failures := 0; ; failures++ {
 		ks, err := s.leaseKeyspace(ctx)
 		if err != nil {
@@ -73,7 +79,9 @@ func (s *shared) revise(ctx context.Context, attempt time.Duration, question fun
 	}
 }
 
-func (s *shared) reviseOnce(ctx context.Context, attempt time.Duration, ks kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
+func (s *shared) reviseOnce(
+	ctx context.Context, attempt time.Duration, ks kv.Keyspace, q *kv.Revised,
+) (*kv.RevisedAnswer, *kv.Error) {
 	if attempt > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, attempt+leaseRoundTrips*router.Distance(s.router))
@@ -100,17 +108,25 @@ func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 // ifCreatedAt returns a transaction that runs then if key has the given create revision (0 means
 // that it is absent), and otherwise if not.
 func ifCreatedAt(key kv.Key, created kv.Revision, then, otherwise []kv.Operation) *kv.Revised {
-	is := kv.Compare{Keys: kv.Keys{Key: key}, Target: kv.CompareCreateRevision, Result: kv.CompareEqual, Number: int64(created)}
+	is := kv.Compare{
+		Keys:   kv.Keys{Key: key},
+		Target: kv.CompareCreateRevision,
+		Result: kv.CompareEqual,
+		Number: int64(created),
+	}
 	return &kv.Revised{Transaction: &kv.Transaction{Compares: []kv.Compare{is}, Then: then, Else: otherwise}}
 }
 
 // create creates a key bound to a lease if it is absent, and returns its create revision. An
 // existing key with the same lease counts as created by an earlier attempt. Any other existing key
 // is returned as found.
-func (s *shared) create(ctx context.Context, key string, value []byte, lease LeaseID) (created kv.Revision, found *kv.KeyValue, err *kv.Error) {
+func (s *shared) create(
+	ctx context.Context, key string, value []byte, lease LeaseID,
+) (created kv.Revision, found *kv.KeyValue, err *kv.Error) {
 	a, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		k := ks.FullKey([]byte(key))
-		return ifCreatedAt(k, 0, []kv.Operation{{Put: &kv.RevisionPut{Key: k, Value: value, Lease: lease}}}, []kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}}}})
+		return ifCreatedAt(k, 0, []kv.Operation{{Put: &kv.RevisionPut{Key: k, Value: value, Lease: lease}}},
+			[]kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}}}})
 	})
 	switch {
 	case err != nil:
@@ -160,7 +176,9 @@ func (s *shared) compact(made kv.Revision) {
 		if err != nil {
 			return // errors are ignored; the next compaction catches up
 		}
-		a, err := kv.StateWithGaps(func(q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) { return s.reviseOnce(ctx, 0, ks, q) })
+		a, err := kv.StateWithGaps(func(q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
+			return s.reviseOnce(ctx, 0, ks, q)
+		})
 		if err != nil || a.State == nil {
 			return
 		}

@@ -44,7 +44,9 @@ type snapshotState struct {
 
 // View runs fn with a snapshot, closes the snapshot, and returns fn's error unchanged. The first
 // read fixes the state: later reads see no commit that began after the first read returned.
-func (c *Client) View(ctx context.Context, fn func(ctx context.Context, s *Snapshot) error, opts ...SnapshotOption) (failure error) {
+func (c *Client) View(
+	ctx context.Context, fn func(ctx context.Context, s *Snapshot) error, opts ...SnapshotOption,
+) (failure error) {
 	c = c.bind(ctx)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "view", Keyspace: c.keyspace}, nil)
 	defer call.end(&failure)
@@ -57,7 +59,9 @@ func (c *Client) View(ctx context.Context, fn func(ctx context.Context, s *Snaps
 }
 
 // ViewValue is like View, for a function that also returns a value.
-func ViewValue[T any](ctx context.Context, c *Client, fn func(ctx context.Context, s *Snapshot) (T, error), opts ...SnapshotOption) (T, error) {
+func ViewValue[T any](
+	ctx context.Context, c *Client, fn func(ctx context.Context, s *Snapshot) (T, error), opts ...SnapshotOption,
+) (T, error) {
 	var value, zero T
 	err := c.View(ctx, func(ctx context.Context, s *Snapshot) (err error) {
 		value, err = fn(ctx, s)

@@ -15,10 +15,12 @@ import (
 // A read at the present time waits until cluster time has reached t.
 func AtTime(t time.Time) FixedBound {
 	if t.UnixMilli() <= 0 {
-		return FixedBound{err: kv.Errorf(kv.Invalid, "%v is before the earliest possible timestamp: use Strong to read the newest state", t)}
+		return FixedBound{err: kv.Errorf(kv.Invalid,
+			"%v is before the earliest possible timestamp: use Strong to read the newest state", t)}
 	}
 	if t.UnixMilli() > (^Timestamp(0)).UnixMillis() { // it would wrap around to the past
-		return FixedBound{err: kv.Errorf(kv.Future, "%v is after the latest possible timestamp: use Strong to read the newest state", t)}
+		return FixedBound{err: kv.Errorf(kv.Future,
+			"%v is after the latest possible timestamp: use Strong to read the newest state", t)}
 	}
 	return FixedBound{at: kv.MakeTimestamp(t.UnixMilli(), 0).EndOfMillisecond(), byTime: true}
 }
@@ -29,7 +31,9 @@ func AtTime(t time.Time) FixedBound {
 // time is unverified, and kv.Invalid if it was unverified during the period.
 func (c *Client) CheckTime(ctx context.Context, from, to time.Time) error {
 	c = c.bind(ctx)
-	return typed(c.checkTime(ctx, kv.MakeTimestamp(max(from.UnixMilli(), 0), 0), kv.MakeTimestamp(max(to.UnixMilli(), 0), 0)))
+	first := kv.MakeTimestamp(max(from.UnixMilli(), 0), 0)
+	last := kv.MakeTimestamp(max(to.UnixMilli(), 0), 0)
+	return typed(c.checkTime(ctx, first, last))
 }
 
 func (c *Client) checkTime(ctx context.Context, from, to Timestamp) *kv.Error {

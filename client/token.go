@@ -44,7 +44,8 @@ func (t *userToken) configure(c *router.Config) *kv.Error {
 		return nil
 	}
 	if c.Certs == nil {
-		return kv.Errorf(kv.Invalid, "a token is never sent over a plain connection: pass the directory with the cluster's ca.crt to --certs or client.WithCerts, or add certs=DIR to the target")
+		return kv.Errorf(kv.Invalid,
+			"a token is never sent over a plain connection: pass the directory with the cluster's ca.crt to --certs or client.WithCerts, or add certs=DIR to the target")
 	}
 	c.PerCall = t
 	if t.file == nil {

@@ -108,9 +108,11 @@ func (t *Tx) addExpiring(ctx context.Context, key []byte, s writeSettings, delta
 		s.life = s.life.after(before)
 		restarts := found && before.Over && !s.life.kept.Over
 		found = found && !restarts
-		if want := s.expect.expect; restarts && want.Kind == kv.ExpectBetween { // the leader would check the expired value
+		if want := s.expect.expect; restarts && want.Kind == kv.ExpectBetween {
+			// The leader would check the expired value.
 			if want.Min > 0 || want.Max < 0 {
-				unmet := kv.Errorf(kv.Expectation, "key %q has expired and counts as 0, which is out of bounds; nothing was written", key)
+				unmet := kv.Errorf(kv.Expectation,
+					"key %q has expired and counts as 0, which is out of bounds; nothing was written", key)
 				unmet.Key = slices.Clone(key)
 				return 0, typed(unmet)
 			}
@@ -181,7 +183,9 @@ const lifetimeAttemptTimeout = time.Second
 
 // lifetimeOf asks a node for the lifetime of a version that the view has read. The version of a
 // missing key is 0.
-func (v *view) lifetimeOf(ctx context.Context, keyspace string, key []byte, version Timestamp) (kv.Lifetime, *kv.Error) {
+func (v *view) lifetimeOf(
+	ctx context.Context, keyspace string, key []byte, version Timestamp,
+) (kv.Lifetime, *kv.Error) {
 	ks, err := v.keyspace(ctx, keyspace)
 	if err != nil {
 		return kv.Lifetime{}, err
@@ -194,7 +198,11 @@ func (v *view) lifetimeOf(ctx context.Context, keyspace string, key []byte, vers
 	}
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{Key: ks.FullKey(key), Version: version, At: v.start()}}}
+	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{
+		Key:     ks.FullKey(key),
+		Version: version,
+		At:      v.start(),
+	}}}
 	for timeout := lifetimeAttemptTimeout; ; timeout *= 2 {
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		a, err := v.router.Admin(attempt, "", q)

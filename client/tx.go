@@ -71,7 +71,13 @@ type anchor struct {
 
 func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 	a := &attempt{
-		client: c, run: r, within: r.hooked, view: newView(c, r.meter, 0), id: id, number: number, spaces: map[string]*space{},
+		client: c,
+		run:    r,
+		within: r.hooked,
+		view:   newView(c, r.meter, 0),
+		id:     id,
+		number: number,
+		spaces: map[string]*space{},
 	}
 	a.view.claims = claims{age: r.age, hot: &c.hot, lasts: r.settings.protection, working: time.Now()}
 	if r.losses.count > 0 {
@@ -174,7 +180,9 @@ func (t *Tx) put(key, value []byte, s writeSettings) {
 // Delete deletes a key. It is not an error if the key does not exist.
 func (t *Tx) Delete(key []byte) {
 	key = slices.Clone(key)
-	t.write(key, checkKey(key), func(o *overlay) *kv.Error { return o.put(key, nil, kv.WriteDelete, kv.Expect{}, lifetime{}) })
+	t.write(key, checkKey(key), func(o *overlay) *kv.Error {
+		return o.put(key, nil, kv.WriteDelete, kv.Expect{}, lifetime{})
+	})
 }
 
 // Add adds delta to a key that holds a decimal integer. A missing key counts as 0. Add does not
@@ -215,7 +223,8 @@ func (t *Tx) DeleteRange(r Range) {
 // DeletePrefix is like DeleteRange(Prefix(p)), but makes the commit fail if p is empty.
 func (t *Tx) DeletePrefix(p []byte) {
 	if len(p) == 0 {
-		t.write(nil, kv.Errorf(kv.Invalid, "the prefix to delete is empty: use DeleteRange(All()) to delete all keys"), nil)
+		t.write(nil, kv.Errorf(kv.Invalid, "the prefix to delete is empty: use DeleteRange(All()) to delete all keys"),
+			nil)
 		return
 	}
 	t.DeleteRange(Prefix(p))
@@ -228,7 +237,8 @@ func (a *attempt) writable() bool {
 		next.mu.Lock()
 		defer next.mu.Unlock()
 		if !next.done && next.invalid == nil {
-			next.invalid = kv.Errorf(kv.Invalid, "attempt %d of the transaction wrote through the Tx of attempt %d: use only the current Tx", next.number, a.number)
+			next.invalid = kv.Errorf(kv.Invalid,
+				"attempt %d of the transaction wrote through the Tx of attempt %d: use only the current Tx", next.number, a.number)
 		}
 	}
 	return !a.done
@@ -344,7 +354,8 @@ func (t *Tx) GetForUpdate(ctx context.Context, key []byte) (Pair, error) {
 // GetMany returns a Pair for each key, in the order of keys. The Pair of a missing key has Version
 // 0.
 func (t *Tx) GetMany(ctx context.Context, keys ...[]byte) (_ []Pair, failure error) {
-	ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "get_many", Keyspace: t.space.name, Size: len(keys), Within: t.within}, nil)
+	info := CallInfo{Method: "get_many", Keyspace: t.space.name, Size: len(keys), Within: t.within}
+	ctx, call := t.client.hooks.begin(ctx, info, nil)
 	defer call.end(&failure)
 	if len(keys) == 0 {
 		return nil, nil

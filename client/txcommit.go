@@ -16,7 +16,8 @@ import (
 // error, because Update commits when its function returns.
 func (t *Tx) Commit(ctx context.Context) (Commit, error) {
 	if t.run.managed {
-		return Commit{}, typed(kv.Errorf(kv.Invalid, "Commit cannot be used inside Update, which commits when its function returns nil; it is for transactions from Begin"))
+		return Commit{}, typed(kv.Errorf(kv.Invalid,
+			"Commit cannot be used inside Update, which commits when its function returns nil; it is for transactions from Begin"))
 	}
 	wasOpen := t.close()
 	if !wasOpen {
@@ -35,7 +36,8 @@ func (t *Tx) Commit(ctx context.Context) (Commit, error) {
 // an error from the function instead.
 func (t *Tx) Rollback(ctx context.Context) error {
 	if t.run.managed {
-		return typed(kv.Errorf(kv.Invalid, "Rollback cannot be used inside Update: return an error from the function to roll back"))
+		return typed(kv.Errorf(kv.Invalid,
+			"Rollback cannot be used inside Update: return an error from the function to roll back"))
 	}
 	wasOpen := t.close()
 	if !wasOpen {
@@ -81,7 +83,11 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	if a.expiring.any {
 		if err := a.expire(ctx); err != nil {
 			if err.Kind == kv.Ambiguous { // not ambiguous for the caller, as the commit was not sent
-				err = &kv.Error{Kind: kv.Unavailable, Late: err.Late, Message: "cannot prepare the expiry of the keys, so nothing was committed: " + err.Message}
+				err = &kv.Error{
+					Kind:    kv.Unavailable,
+					Late:    err.Late,
+					Message: "cannot prepare the expiry of the keys, so nothing was committed: " + err.Message,
+				}
 			}
 			return done, err
 		}
@@ -166,7 +172,8 @@ func (a *attempt) chooseAnchor(c *kv.Commit) {
 }
 
 func tooManyKeys(n int) *kv.Error {
-	return kv.LimitError("keys and ranges of one commit", kv.CommitKeysMax, int64(n), "read and write less in one transaction")
+	return kv.LimitError("keys and ranges of one commit",
+		kv.CommitKeysMax, int64(n), "read and write less in one transaction")
 }
 
 // checkSize rejects a commit that exceeds the nodes' limits.
@@ -216,7 +223,12 @@ func (a *attempt) send(ctx context.Context, plan *kv.Commit, done Commit) (Commi
 		done.Timestamp = answer.Timestamp
 	case err.Kind == kv.Ambiguous:
 		done.Timestamp, err = a.settle(ctx, err, commitRef{
-			id: named.ID, term: named.Term, asOf: named.AsOf, partition: anchor, keyspace: a.anchor.space.name, key: a.anchor.key,
+			id:        named.ID,
+			term:      named.Term,
+			asOf:      named.AsOf,
+			partition: anchor,
+			keyspace:  a.anchor.space.name,
+			key:       a.anchor.key,
 		})
 	}
 	return done, err
@@ -230,7 +242,8 @@ func (a *attempt) settle(ctx context.Context, lost *kv.Error, of commitRef) (Tim
 		case Committed:
 			return at, nil
 		case Aborted:
-			return 0, kv.Errorf(kv.Aborted, "the response to commit %s was lost, and the commit turned out to be aborted", of.id)
+			return 0, kv.Errorf(kv.Aborted,
+				"the response to commit %s was lost, and the commit turned out to be aborted", of.id)
 		}
 	}
 	a.client.unsettled.add(of)
@@ -257,7 +270,13 @@ func (a *attempt) commitError(err *kv.Error) error {
 		}
 		return e
 	case kv.Conflict, kv.Aborted:
-		return &ConflictError{Key: slices.Clone(err.Key), Reason: reason(err) + a.run.advice(), Holder: err.ID, Attempts: a.number, cause: err}
+		return &ConflictError{
+			Key:      slices.Clone(err.Key),
+			Reason:   reason(err) + a.run.advice(),
+			Holder:   err.ID,
+			Attempts: a.number,
+			cause:    err,
+		}
 	}
 	return typed(err)
 }

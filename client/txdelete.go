@@ -55,7 +55,8 @@ func (a *attempt) deleteIn(ctx context.Context, s *space, ranges []Range, limit 
 			}
 			n++
 			if n > limit {
-				return n, kv.LimitError("keys of one commit", kv.CommitKeysMax, int64(kv.CommitKeysMax-limit+n), "delete the range in several transactions")
+				return n, kv.LimitError("keys of one commit", kv.CommitKeysMax, int64(kv.CommitKeysMax-limit+n),
+					"delete the range in several transactions")
 			}
 			s.writes.set(&buffered{key: key, kind: kv.WriteDelete})
 			if a.anchor == nil {

@@ -19,7 +19,8 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 	r, opts = r.clone(), slices.Clone(opts)
 	return func(yield func(Pair, error) bool) {
 		var failure error
-		ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "scan", Keyspace: t.space.name, Within: t.within}, r.Start)
+		info := CallInfo{Method: "scan", Keyspace: t.space.name, Within: t.within}
+		ctx, call := t.client.hooks.begin(ctx, info, r.Start)
 		defer call.end(&failure)
 		s := scanSettingsOf(opts)
 		m, err := t.merge(ctx, r, &s)

@@ -29,7 +29,9 @@ const (
 //
 // Update does not retry a request that has timed out, which takes 10 seconds if the context has no
 // deadline. To wait out a longer outage, set a deadline.
-func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, tx *Tx) error, opts ...TxOption) (Commit, error) {
+func (c *Client) Update(
+	ctx context.Context, fn func(ctx context.Context, tx *Tx) error, opts ...TxOption,
+) (Commit, error) {
 	c = c.bind(ctx)
 	r, id := newRun(c, opts, true)
 	if r.settings.bad != nil {
@@ -49,7 +51,8 @@ func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, tx *Tx
 			return r.end(ctx, tx.attempt, done, err)
 		}
 		if gone := r.pause(ctx, tx, err); gone != nil {
-			return r.end(ctx, tx.attempt, done, fmt.Errorf("%w: attempt %d of the transaction had failed with: %w", gone, r.attempts, err))
+			return r.end(ctx, tx.attempt, done, fmt.Errorf("%w: attempt %d of the transaction had failed with: %w",
+				gone, r.attempts, err))
 		}
 		id, previous = c.router.NewID(), err
 	}
@@ -57,7 +60,9 @@ func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, tx *Tx
 
 // UpdateValue is like Update, for a function that also returns a value. It returns the value from
 // the attempt that committed.
-func UpdateValue[T any](ctx context.Context, c *Client, fn func(ctx context.Context, tx *Tx) (T, error), opts ...TxOption) (T, Commit, error) {
+func UpdateValue[T any](
+	ctx context.Context, c *Client, fn func(ctx context.Context, tx *Tx) (T, error), opts ...TxOption,
+) (T, Commit, error) {
 	var value, zero T
 	done, err := c.Update(ctx, func(ctx context.Context, tx *Tx) (err error) {
 		value, err = fn(ctx, tx)
@@ -149,7 +154,9 @@ func (r *run) start(ctx context.Context, id TxID) context.Context {
 
 // try runs one attempt: fn, followed by the commit. err is the attempt's error, and why is set if
 // another attempt may succeed.
-func (r *run) try(whole context.Context, tx *Tx, fn func(context.Context, *Tx) error) (done Commit, why *kv.Error, err error) {
+func (r *run) try(
+	whole context.Context, tx *Tx, fn func(context.Context, *Tx) error,
+) (done Commit, why *kv.Error, err error) {
 	returned := false
 	defer tx.view.close()
 	defer func() {
@@ -158,7 +165,8 @@ func (r *run) try(whole context.Context, tx *Tx, fn func(context.Context, *Tx) e
 			_, _ = r.end(whole, tx.attempt, Commit{ID: tx.id}, errPanicked) // only to notify the hooks
 		}
 	}()
-	ctx, call := r.client.hooks.begin(whole, CallInfo{Method: "attempt", Keyspace: r.client.keyspace, Attempt: r.attempts}, nil)
+	info := CallInfo{Method: "attempt", Keyspace: r.client.keyspace, Attempt: r.attempts}
+	ctx, call := r.client.hooks.begin(whole, info, nil)
 	defer call.end(&err)
 	err = errPanicked // overwritten unless fn panics
 	err = fn(ctx, tx)

@@ -41,7 +41,14 @@ type holding struct {
 }
 
 func newView(c *Client, m *router.Meter, at Timestamp) *view {
-	v := &view{router: c.router, meter: m, pin: c.pin, lazy: c.lazy, drawing: make(chan struct{}, 1), spaces: map[string]kv.Keyspace{}}
+	v := &view{
+		router:  c.router,
+		meter:   m,
+		pin:     c.pin,
+		lazy:    c.lazy,
+		drawing: make(chan struct{}, 1),
+		spaces:  map[string]kv.Keyspace{},
+	}
 	v.found(at)
 	return v
 }
@@ -211,7 +218,9 @@ func (v *view) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, claim
 
 // getAt reads keys into all and returns the read timestamp, which is newly allocated if at is 0.
 // Keys that were read while claiming are not fetched again.
-func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, claim kv.Age, all []seen) (Timestamp, *kv.Error) {
+func (v *view) getAt(
+	ctx context.Context, at Timestamp, full []kv.Key, claim kv.Age, all []seen,
+) (Timestamp, *kv.Error) {
 	at = v.claim(ctx, at, full)
 	if v.claims.protected {
 		claim = kv.Age{} // another claim would replace those that overlap it
@@ -239,7 +248,9 @@ func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, claim kv.
 	return at, err
 }
 
-func (v *view) fetch(ctx context.Context, at Timestamp, full []kv.Key, claim kv.Age, all []seen) (_ Timestamp, err *kv.Error) {
+func (v *view) fetch(
+	ctx context.Context, at Timestamp, full []kv.Key, claim kv.Age, all []seen,
+) (_ Timestamp, err *kv.Error) {
 	from := v.from(at)
 	from.Claim = claim
 	if !claim.IsZero() {
@@ -342,9 +353,17 @@ func queryOf(ks kv.Keyspace, r Range, s *scanSettings) (router.ScanQuery, *kv.Er
 		return router.ScanQuery{}, err
 	}
 	if s.bound != (anyBound{}) {
-		return router.ScanQuery{}, kv.Errorf(kv.Invalid, "WithBound cannot be used for a scan in a transaction or snapshot, which has its own timestamp")
+		return router.ScanQuery{}, kv.Errorf(kv.Invalid,
+			"WithBound cannot be used for a scan in a transaction or snapshot, which has its own timestamp")
 	}
-	return router.ScanQuery{Keyspace: ks, Start: r.Start, End: r.End, Reverse: s.reverse, KeysOnly: s.keysOnly, Limit: s.limit}, nil
+	return router.ScanQuery{
+		Keyspace: ks,
+		Start:    r.Start,
+		End:      r.End,
+		Reverse:  s.reverse,
+		KeysOnly: s.keysOnly,
+		Limit:    s.limit,
+	}, nil
 }
 
 func scanSettingsOf(opts []ScanOption) (s scanSettings) {

@@ -157,7 +157,9 @@ type watch struct {
 // run delivers events until an error occurs. It returns nil if the consumer stops the iteration.
 func (w *watch) run(ctx context.Context) (err *kv.Error) {
 	if w.keys.empty() {
-		return kv.Errorf(kv.Invalid, "cannot watch the empty range from %.64q to %.64q: the end must be after the start", w.keys.Start, w.keys.End)
+		return kv.Errorf(kv.Invalid,
+			"cannot watch the empty range from %.64q to %.64q: the end must be after the start",
+			w.keys.Start, w.keys.End)
 	}
 	if _, id, _ := parseResume(w.settings.resume); id > router.Keyspaces(w.client.router)[w.client.keyspace].ID {
 		if err := w.client.router.Refresh(ctx, w.client.keyspace); err != nil { // the token is newer than the map
@@ -193,7 +195,13 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 			}
 		}
 	}
-	q := router.FeedQuery{Keyspace: w.keyspace, Start: w.keys.Start, End: w.keys.End, After: after, Previous: w.settings.prev}
+	q := router.FeedQuery{
+		Keyspace: w.keyspace,
+		Start:    w.keys.Start,
+		End:      w.keys.End,
+		After:    after,
+		Previous: w.settings.prev,
+	}
 	if w.settings.onWait != nil {
 		q.OnWait = func(why *kv.Error) { w.settings.onWait(typed(why)) }
 	}
@@ -229,7 +237,8 @@ func forWatch(err *kv.Error) *kv.Error {
 func (w *watch) resumed() (Timestamp, *kv.Error) {
 	o := &w.settings
 	if (len(o.resume) > 0 || o.after != 0) && o.initial || len(o.resume) > 0 && o.after != 0 {
-		return 0, kv.Errorf(kv.Invalid, "a watch can start with an initial scan, after a timestamp, or from a resume token: choose one")
+		return 0, kv.Errorf(kv.Invalid,
+			"a watch can start with an initial scan, after a timestamp, or from a resume token: choose one")
 	}
 	if len(o.resume) == 0 {
 		return o.after, w.keyspace.CheckReadAt(o.after)
@@ -239,7 +248,9 @@ func (w *watch) resumed() (Timestamp, *kv.Error) {
 		return 0, kv.Errorf(kv.Invalid, "%q is not a valid resume token: use one that a watch has returned", o.resume)
 	}
 	if cluster != w.client.router.Cluster() || keyspace != w.keyspace.ID {
-		return 0, kv.Errorf(kv.Invalid, "resume token %q does not belong to the current keyspace %q of this cluster: start a new watch", o.resume, w.client.keyspace)
+		return 0, kv.Errorf(kv.Invalid,
+			"resume token %q does not belong to the current keyspace %q of this cluster: start a new watch",
+			o.resume, w.client.keyspace)
 	}
 	return after, nil
 }
@@ -286,7 +297,9 @@ func (w *watch) transaction(changes []kv.Changed) (more bool) {
 		}
 	}
 	if w.keyspace.Scheme == kv.SchemeHash {
-		slices.SortFunc(changes, func(a, b kv.Changed) int { return bytes.Compare(w.keyspace.UserKey(a.Key), w.keyspace.UserKey(b.Key)) })
+		slices.SortFunc(changes, func(a, b kv.Changed) int {
+			return bytes.Compare(w.keyspace.UserKey(a.Key), w.keyspace.UserKey(b.Key))
+		})
 	}
 	for i := range changes {
 		e := Event{Kind: Put, Pair: w.pair(&changes[i].Row), TxID: id}

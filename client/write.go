@@ -23,13 +23,17 @@ func (c *Client) Delete(ctx context.Context, key []byte, opts ...WriteOption) (C
 
 // CompareAndSet sets a key if it meets the condition want. Otherwise it writes nothing and returns
 // an *ExpectationError, which matches ErrCAS. The zero Expect is no condition, and logs a warning.
-func (c *Client) CompareAndSet(ctx context.Context, key []byte, want Expect, value []byte, opts ...WriteOption) (Commit, error) {
+func (c *Client) CompareAndSet(
+	ctx context.Context, key []byte, want Expect, value []byte, opts ...WriteOption,
+) (Commit, error) {
 	if want.expect.Kind == kv.ExpectNothing && c.log != nil {
 		c.warning.Do(func() {
-			c.log.Warn("CompareAndSet with the zero Expect writes unconditionally: pass Absent() for a new key, or use Put")
+			c.log.Warn(
+				"CompareAndSet with the zero Expect writes unconditionally: pass Absent() for a new key, or use Put")
 		})
 	}
-	done, _, err := c.write(ctx, "compare_and_set", key, kv.Write{Kind: kv.WritePut, Value: value, Expect: want.expect}, opts)
+	w := kv.Write{Kind: kv.WritePut, Value: value, Expect: want.expect}
+	done, _, err := c.write(ctx, "compare_and_set", key, w, opts)
 	return done, err
 }
 
@@ -41,13 +45,16 @@ func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...Write
 		return 0, done, err
 	}
 	if len(sums) != 1 {
-		return 0, done, typed(kv.Errorf(kv.Internal, "the addition was committed at %s, but the response has no sum", done.Timestamp))
+		return 0, done, typed(kv.Errorf(kv.Internal, "the addition was committed at %s, but the response has no sum",
+			done.Timestamp))
 	}
 	return sums[0], done, nil
 }
 
 // write executes a transaction that consists of a single write.
-func (c *Client) write(ctx context.Context, method string, key []byte, w kv.Write, opts []WriteOption) (_ Commit, _ []int64, failure error) {
+func (c *Client) write(
+	ctx context.Context, method string, key []byte, w kv.Write, opts []WriteOption,
+) (_ Commit, _ []int64, failure error) {
 	c = c.bind(ctx)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: method, Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
@@ -55,7 +62,8 @@ func (c *Client) write(ctx context.Context, method string, key []byte, w kv.Writ
 		return Commit{}, nil, typed(err)
 	}
 	if len(w.Value) > kv.ValueBytesMax {
-		return Commit{}, nil, typed(kv.LimitError("value bytes", kv.ValueBytesMax, int64(len(w.Value)), "store the value in parts"))
+		return Commit{}, nil, typed(kv.LimitError("value bytes", kv.ValueBytesMax, int64(len(w.Value)),
+			"store the value in parts"))
 	}
 	if len(opts) > 0 {
 		s := writeSettings{expect: Expect{w.Expect}}
@@ -68,7 +76,8 @@ func (c *Client) write(ctx context.Context, method string, key []byte, w kv.Writ
 			return Commit{}, nil, typed(s.bad)
 		case s.life == lifetime{}:
 		case w.Kind == kv.WriteDelete:
-			return Commit{}, nil, typed(kv.Errorf(kv.Invalid, "a Delete cannot have a TTL or a lease: to delete a key later, use Renew"))
+			return Commit{}, nil, typed(kv.Errorf(kv.Invalid,
+				"a Delete cannot have a TTL or a lease: to delete a key later, use Renew"))
 		case w.Kind == kv.WriteAdd:
 			return c.addExpiring(ctx, key, s, w.Delta)
 		default:
@@ -122,7 +131,14 @@ func (c *Client) commitOne(ctx context.Context, ks kv.Keyspace, key []byte, w *k
 		done.Timestamp = a.Timestamp
 		sums = a.Sums
 	case err.Kind == kv.Ambiguous:
-		c.unsettled.add(commitRef{id: named.ID, term: named.Term, asOf: named.AsOf, partition: anchor, keyspace: ks.Name, key: key})
+		c.unsettled.add(commitRef{
+			id:        named.ID,
+			term:      named.Term,
+			asOf:      named.AsOf,
+			partition: anchor,
+			keyspace:  ks.Name,
+			key:       key,
+		})
 	}
 	if err == nil {
 		c.settled.add(done.ID, Committed)
@@ -152,7 +168,13 @@ func (c *Client) writeError(ks kv.Keyspace, key []byte, err *kv.Error, done Comm
 		}
 		return e
 	case kv.Conflict:
-		return &ConflictError{Key: slices.Clone(key), Reason: reason(err), Holder: err.ID, Attempts: done.Stats.Attempts, cause: err}
+		return &ConflictError{
+			Key:      slices.Clone(key),
+			Reason:   reason(err),
+			Holder:   err.ID,
+			Attempts: done.Stats.Attempts,
+			cause:    err,
+		}
 	}
 	return typed(ks.UserError(err))
 }

@@ -60,7 +60,8 @@ func txStart(ctx context.Context, _ client.TxID, tag string) context.Context {
 
 func txRetry(ctx context.Context, _ client.TxID, attempt int, err error, wait time.Duration) {
 	trace.SpanFromContext(ctx).AddEvent("retry", trace.WithAttributes(
-		attribute.Int("kvd.attempt", attempt), semconv.ErrorTypeKey.String(errorType(err)), attribute.Float64("kvd.wait_seconds", wait.Seconds()),
+		attribute.Int("kvd.attempt", attempt), semconv.ErrorTypeKey.String(errorType(err)),
+		attribute.Float64("kvd.wait_seconds", wait.Seconds()),
 	))
 }
 

@@ -56,7 +56,14 @@ func Hooks(opts ...Option) client.Hooks {
 		s.provider = otel.GetTracerProvider()
 	}
 	t := &tracer{Tracer: s.provider.Tracer(ScopeName, trace.WithSchemaURL(semconv.SchemaURL)), keys: s.keys}
-	return client.Hooks{Call: t.call, TxStart: txStart, TxRetry: txRetry, TxEnd: txEnd, RPC: t.request, Traced: recording}
+	return client.Hooks{
+		Call:    t.call,
+		TxStart: txStart,
+		TxRetry: txRetry,
+		TxEnd:   txEnd,
+		RPC:     t.request,
+		Traced:  recording,
+	}
 }
 
 type tracer struct {

@@ -24,11 +24,13 @@ func (t *tracer) request(ctx context.Context, r client.RPCInfo) {
 	if !recording(ctx) {
 		return
 	}
-	kind, attributes := trace.SpanKindClient, append(server(r.Node), attribute.Int64("kvd.partition", int64(r.Partition)))
+	kind := trace.SpanKindClient
+	attributes := append(server(r.Node), attribute.Int64("kvd.partition", int64(r.Partition)))
 	if r.Role == client.RoleParticipant {
 		kind, attributes = trace.SpanKindInternal, append(attributes, startEstimated)
 	}
-	ctx, span := t.Start(ctx, "kvd."+r.Method, trace.WithTimestamp(r.Start), trace.WithSpanKind(kind), trace.WithAttributes(attributes...))
+	ctx, span := t.Start(ctx, "kvd."+r.Method, trace.WithTimestamp(r.Start), trace.WithSpanKind(kind),
+		trace.WithAttributes(attributes...))
 	if r.Err != nil && kv.KindOf(r.Err) != kv.Canceled { // a scan that stops early cancels its prefetched pages
 		t.fail(span, r.Err)
 	}
@@ -51,7 +53,12 @@ func (t *tracer) parts(ctx context.Context, r client.RPCInfo) {
 	for _, p := range []struct {
 		name string
 		took time.Duration
-	}{{"kvd.consensus", r.Spent.Consensus}, {"kvd.draw", r.Spent.Draw}, {"kvd.storage", r.Spent.Storage}, {"kvd.lock_wait", r.Spent.LockWait}} {
+	}{
+		{"kvd.consensus", r.Spent.Consensus},
+		{"kvd.draw", r.Spent.Draw},
+		{"kvd.storage", r.Spent.Storage},
+		{"kvd.lock_wait", r.Spent.LockWait},
+	} {
 		// The node reports a resent commit's timing from its first send, so a wait can be longer
 		// than this request took.
 		took := min(p.took, r.Elapsed)

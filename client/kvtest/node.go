@@ -33,12 +33,21 @@ func (n *node) open(join []string, c *Cluster) (err error) {
 	o := host.Options{
 		Data: n.dir, Listen: "127.0.0.1:0", Join: join, Locality: n.locality,
 		Network: network,
-		Storage: host.Storage{CacheBytes: 8 << 20, MemTableBytes: 4 << 20, EntryCacheBytes: 4 << 20, LogSegmentBytes: 4 << 20, ReserveBytes: 1 << 20},
-		Timing:  host.Timing{Wall: c.wall, Retain: retainEvery},
+		Storage: host.Storage{
+			CacheBytes:      8 << 20,
+			MemTableBytes:   4 << 20,
+			EntryCacheBytes: 4 << 20,
+			LogSegmentBytes: 4 << 20,
+			ReserveBytes:    1 << 20,
+		},
+		Timing: host.Timing{Wall: c.wall, Retain: retainEvery},
 	}
 	o.Timing.Core.ClockJumpMax = jumpMax
 	o.Timing.Core.PartitionBytes = c.partitionBytes
-	n.parts, err = assembly.Open(assembly.Options{Host: o, Backend: func(h *host.Host) router.Backend { return backend{h, &c.faults} }})
+	n.parts, err = assembly.Open(assembly.Options{
+		Host:    o,
+		Backend: func(h *host.Host) router.Backend { return backend{h, &c.faults} },
+	})
 	if err == nil {
 		n.host = n.parts.Host
 		n.proxy.pointTo(n.host.ListenAddress())
@@ -78,7 +87,11 @@ func (b backend) Submit(batch []*kv.Submission) {
 		if q := s.Request.Commit; q != nil {
 			failBefore := b.faults.next.CompareAndSwap(int32(BeforeCommitPoint), 0)
 			if failBefore {
-				s.Caller.Answer(nil, &kv.Error{Kind: kv.Conflict, Key: firstKey(q), Message: "FailNextCommit: before the commit point"})
+				s.Caller.Answer(nil, &kv.Error{
+					Kind:    kv.Conflict,
+					Key:     firstKey(q),
+					Message: "FailNextCommit: before the commit point",
+				})
 				continue
 			}
 			failAfter := b.faults.next.CompareAndSwap(int32(AfterCommitPoint), 0)
@@ -112,5 +125,6 @@ func (f *lostAnswer) Answer(a *kv.Response, err *kv.Error) {
 		f.Caller.Answer(nil, err)
 		return
 	}
-	f.Caller.Answer(nil, kv.Errorf(kv.Ambiguous, "FailNextCommit: the response to a commit at %s was lost", a.Timestamp))
+	f.Caller.Answer(nil, kv.Errorf(kv.Ambiguous, "FailNextCommit: the response to a commit at %s was lost",
+		a.Timestamp))
 }

@@ -71,7 +71,13 @@ func (x *acrossSender) bundles(all []kv.Portion) (found []*bundle) {
 
 // ask sends the portions to their leaders in parallel, and calls take for each successful
 // response. request builds the request for the portions of one node.
-func (x *acrossSender) ask(ctx context.Context, all []kv.Portion, meter *Meter, request func([]kv.Portion) session.Op, take func(*bundle, *kv.Response)) {
+func (x *acrossSender) ask(
+	ctx context.Context,
+	all []kv.Portion,
+	meter *Meter,
+	request func([]kv.Portion) session.Op,
+	take func(*bundle, *kv.Response),
+) {
 	ctx, cancel := context.WithTimeout(ctx, acrossTimeout)
 	defer cancel()
 	for some := range slices.Chunk(x.bundles(all), parallelMax) {
@@ -95,7 +101,9 @@ func (x *acrossSender) ask(ctx context.Context, all []kv.Portion, meter *Meter, 
 
 // findEmpty reports for each portion whether it is known to have no rows at a timestamp or, with
 // feed, no changes up to that timestamp.
-func (x *acrossSender) findEmpty(ctx context.Context, all []kv.Portion, at kv.Timestamp, feed bool, meter *Meter) []bool {
+func (x *acrossSender) findEmpty(
+	ctx context.Context, all []kv.Portion, at kv.Timestamp, feed bool, meter *Meter,
+) []bool {
 	empty := make([]bool, len(all))
 	x.ask(ctx, all, meter, func(some []kv.Portion) session.Op {
 		q := &kv.Scan{Span: some[0].Span, Timestamp: at, Keys: 1, Bytes: 1, Across: some}
@@ -126,7 +134,10 @@ func (m *multiRead) readAcross(ctx context.Context, groups [][]int) [][]int {
 	}
 	m.router.across.ask(ctx, all, m.meter, func(some []kv.Portion) session.Op {
 		first := some[0].Keys[:1]
-		return session.Op{Key: first[0], Request: kv.Request{Read: &kv.Read{Keys: first, Timestamp: m.at, Across: some}}}
+		return session.Op{
+			Key:     first[0],
+			Request: kv.Request{Read: &kv.Read{Keys: first, Timestamp: m.at, Across: some}},
+		}
 	}, func(b *bundle, a *kv.Response) {
 		var keys []int
 		for _, i := range b.index {

@@ -36,7 +36,8 @@ func (r *Router) Keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Er
 	case err != nil:
 		return kv.Keyspace{}, err
 	}
-	return kv.Keyspace{}, kv.Errorf(kv.NotFound, "keyspace %q does not exist: create it first; kvcli keyspace list shows the existing keyspaces", name)
+	return kv.Keyspace{}, kv.Errorf(kv.NotFound,
+		"keyspace %q does not exist: create it first; kvcli keyspace list shows the existing keyspaces", name)
 }
 
 // OrdinaryKeyspace is like Keyspace, but rejects revisioned keyspaces, which do not support reads,
@@ -44,7 +45,8 @@ func (r *Router) Keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Er
 func (r *Router) OrdinaryKeyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Error) {
 	k, err := r.Keyspace(ctx, name)
 	if err == nil && k.Scheme == kv.SchemeRevisioned {
-		err = kv.Errorf(kv.Invalid, "keyspace %q is revisioned: access it with an etcd client, through a node started with --etcd-listen ADDRESS=%s", name, name)
+		err = kv.Errorf(kv.Invalid,
+			"keyspace %q is revisioned: access it with an etcd client, through a node started with --etcd-listen ADDRESS=%s", name, name)
 	}
 	return k, err
 }
@@ -151,9 +153,17 @@ func (r *Router) contextError(ctx context.Context, last *kv.Error) *kv.Error {
 	case ctx.Err() == nil:
 		return r.whyClosed()
 	case last != nil && last.Kind == kv.Timeout:
-		return &kv.Error{Kind: kv.Unavailable, Late: true, Message: "no node could respond before the deadline: a majority of the nodes that hold the cluster's core are down, or are electing a leader"}
+		return &kv.Error{
+			Kind:    kv.Unavailable,
+			Late:    true,
+			Message: "no node could respond before the deadline: a majority of the nodes that hold the cluster's core are down, or are electing a leader",
+		}
 	case last != nil:
-		return &kv.Error{Kind: kv.Unavailable, Late: true, Message: "no response before the deadline; last error: " + last.Error()}
+		return &kv.Error{
+			Kind:    kv.Unavailable,
+			Late:    true,
+			Message: "no response before the deadline; last error: " + last.Error(),
+		}
 	}
 	return kv.Errorf(kv.Timeout, "no response before the deadline")
 }
@@ -219,7 +229,11 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 		}
 		if !retry {
 			if maybeDone && q.Split != nil {
-				return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the split or merge has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request"}
+				return nil, &kv.Error{
+					Kind:    kv.Ambiguous,
+					Late:    ctx.Err() == context.DeadlineExceeded,
+					Message: "the split or merge has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request",
+				}
 			}
 			err = r.contextError(ctx, mismatched.explain(err))
 			if maybeDone && err.Kind == kv.Unavailable && changesCluster(q) { // that kind promises no effect
@@ -259,7 +273,9 @@ func (r *Router) Addresses() []string { return r.addresses() }
 // replicaAddress returns the address of a node with a replica of p, preferably the leader. It is
 // called after another node reported that it has no such replica. It returns err unchanged, or
 // NotFound if the partition does not exist.
-func (r *Router) replicaAddress(ctx context.Context, p kv.PartitionID, failures int, err *kv.Error) (string, *kv.Error) {
+func (r *Router) replicaAddress(
+	ctx context.Context, p kv.PartitionID, failures int, err *kv.Error,
+) (string, *kv.Error) {
 	if r.Refresh(ctx, "") != nil {
 		return "", err
 	}
@@ -267,7 +283,8 @@ func (r *Router) replicaAddress(ctx context.Context, p kv.PartitionID, failures 
 	location, ok := r.session.Map.Partition(p)
 	if !ok {
 		r.mu.Unlock()
-		return "", kv.Errorf(kv.NotFound, "partition %d does not exist: kvcli partitions lists the existing partitions", p)
+		return "", kv.Errorf(kv.NotFound, "partition %d does not exist: kvcli partitions lists the existing partitions",
+			p)
 	}
 	node := location.Leader
 	if replicas := location.Descriptor.Replicas; node == 0 {
@@ -299,7 +316,8 @@ func (r *Router) matchesExisting(q *kv.CreateKeyspace) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	k, ok := r.session.Map.Keyspace(q.Name)
-	if !ok || k.Scheme != q.Scheme || k.Retention != q.Retention || cmp.Or(k.Replicas, kv.ReplicasDefault) != cmp.Or(q.Replicas, kv.ReplicasDefault) {
+	if !ok || k.Scheme != q.Scheme || k.Retention != q.Retention ||
+		cmp.Or(k.Replicas, kv.ReplicasDefault) != cmp.Or(q.Replicas, kv.ReplicasDefault) {
 		return false
 	}
 	if k.Scheme == kv.SchemeHash {

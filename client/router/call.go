@@ -258,10 +258,16 @@ func (c *ClientCall) step(event func(*session.Retrier) session.Action) session.A
 	}
 	r.mu.Unlock()
 	if doubted {
-		r.refresher.start(refreshKey{keyspace: area, precaution: true}) // in the background; the core's leader may have moved
+		// In the background; the core's leader may have moved.
+		r.refresher.start(refreshKey{keyspace: area, precaution: true})
 	}
 	if after != before && after != 0 {
-		r.config.OnTopology(Change{Kind: "leader", Partition: q.Partition, From: r.address(before), To: r.address(after)})
+		r.config.OnTopology(Change{
+			Kind:      "leader",
+			Partition: q.Partition,
+			From:      r.address(before),
+			To:        r.address(after),
+		})
 	}
 	return a
 }
@@ -329,7 +335,9 @@ func (c *ClientCall) send(ctx context.Context, a session.Action, observed kv.Tim
 
 // submit passes one attempt to the local node or to a link. If that fails, it returns the retrier's
 // next action.
-func (c *ClientCall) submit(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
+func (c *ClientCall) submit(
+	ctx context.Context, a session.Action, observed kv.Timestamp,
+) (sentAttempt, session.Action) {
 	if c.router.gate() != nil {
 		return c.submitGated(ctx, a, observed)
 	}
@@ -337,8 +345,11 @@ func (c *ClientCall) submit(ctx context.Context, a session.Action, observed kv.T
 }
 
 // dispatch is like submit, for an attempt that needs no further authorization.
-func (c *ClientCall) dispatch(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
-	if local := c.router.config.Local; local != nil && local.Info().ID == a.Node && ctx.Err() == nil && c.router.stop.Err() == nil {
+func (c *ClientCall) dispatch(
+	ctx context.Context, a session.Action, observed kv.Timestamp,
+) (sentAttempt, session.Action) {
+	local := c.router.config.Local
+	if local != nil && local.Info().ID == a.Node && ctx.Err() == nil && c.router.stop.Err() == nil {
 		return sentAttempt{local: c.submitLocal(ctx, local, a)}, session.Action{}
 	}
 	l, err := c.router.linkTo(ctx, a)
@@ -363,7 +374,9 @@ func (r *Router) linkTo(ctx context.Context, a session.Action) (*link, *kv.Error
 
 // submitted handles the result of link.submit. It returns the attempt in flight or, on error, the
 // retrier's next action.
-func (c *ClientCall) submitted(ctx context.Context, a session.Action, l *link, err *kv.Error) (sentAttempt, session.Action) {
+func (c *ClientCall) submitted(
+	ctx context.Context, a session.Action, l *link, err *kv.Error,
+) (sentAttempt, session.Action) {
 	switch {
 	case err == nil:
 	case err.Kind == kv.Closed:

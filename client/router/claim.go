@@ -15,7 +15,9 @@ import (
 // It claims the keys (kv.Read.Claim) and reads them at a timestamp allocated afterwards. Partitions
 // are visited sequentially in key order, so that transactions rarely displace each other. keys must
 // not contain duplicates.
-func (r *Router) ReadClaimed(ctx context.Context, keys []kv.Key, age kv.Age, meter *Meter) ([]Found, kv.Timestamp, *kv.Error) {
+func (r *Router) ReadClaimed(
+	ctx context.Context, keys []kv.Key, age kv.Age, meter *Meter,
+) ([]Found, kv.Timestamp, *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: From{Claim: age}, meter: meter}
@@ -72,7 +74,9 @@ func (r *Router) ReleaseClaims(ctx context.Context, keys []kv.Key, age kv.Age, m
 // Protect claims p for the transaction with the given age, in all its partitions at once, and returns
 // a timestamp that was allocated afterwards. If p.For is 0, it releases the claims instead. With p.Extend, it
 // only extends them, and returns no timestamp.
-func Protect(ctx context.Context, r *Router, p *kv.Protection, age kv.Age, meter *Meter) (at kv.Timestamp, failure *kv.Error) {
+func Protect(
+	ctx context.Context, r *Router, p *kv.Protection, age kv.Age, meter *Meter,
+) (at kv.Timestamp, failure *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	r.mu.Lock()

@@ -23,11 +23,14 @@ func (r *Router) ClusterTime(ctx context.Context, keyspace string) (*kv.ClusterT
 func CheckTime(t *kv.ClusterTime, from, to kv.Timestamp) *kv.Error {
 	switch {
 	case t == nil:
-		return kv.Errorf(kv.Unavailable, "the core's leader runs a release that does not verify cluster time: upgrade it, or read at a version")
+		return kv.Errorf(kv.Unavailable,
+			"the core's leader runs a release that does not verify cluster time: upgrade it, or read at a version")
 	case !t.Verified:
-		return kv.Errorf(kv.Unavailable, "cluster time is not verified, because of wrong clocks, an upgrade or a recovery: see kvcli status, or read at a version")
+		return kv.Errorf(kv.Unavailable,
+			"cluster time is not verified, because of wrong clocks, an upgrade or a recovery: see kvcli status, or read at a version")
 	case !t.Verifies(from, to):
-		return kv.Errorf(kv.Invalid, "cluster time was not verified at that time, because of wrong clocks, an upgrade or a recovery: choose another time, or read at a version")
+		return kv.Errorf(kv.Invalid,
+			"cluster time was not verified at that time, because of wrong clocks, an upgrade or a recovery: choose another time, or read at a version")
 	}
 	return nil
 }

@@ -20,7 +20,8 @@ func (c *Config) firstBatch() []byte {
 // retryIfRotated makes a denial retryable if the credentials have changed since the stream was opened.
 // It then returns the error that closes the stream, because a node authenticates a stream only once.
 func (l *link) retryIfRotated(d *delivery) *kv.Error {
-	if d.how != errored || l.presented == nil || wire.DecodeError(d.body).Kind != kv.Denied || bytes.Equal(l.presented, l.router.config.firstBatch()) {
+	if d.how != errored || l.presented == nil || wire.DecodeError(d.body).Kind != kv.Denied ||
+		bytes.Equal(l.presented, l.router.config.firstBatch()) {
 		return nil
 	}
 	*d = delivery{how: refused, err: kv.Errorf(kv.Unavailable, "reconnecting to %s with a new token", l.address)}

@@ -160,7 +160,8 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 	began := time.Now()
 	dialing, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	conn, err := rt.router.config.Certs.Dial(dialing, connect, rt.address, identity.Protocol, certs.ProtocolKVD, certs.ProtocolGRPC)
+	conn, err := rt.router.config.Certs.Dial(dialing, connect, rt.address, identity.Protocol, certs.ProtocolKVD,
+		certs.ProtocolGRPC)
 	if err != nil {
 		return nil, err
 	}

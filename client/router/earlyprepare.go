@@ -25,7 +25,8 @@ type earlyPrepare struct {
 // sendEarlyPrepares queues Prepares for distant participants, on a best-effort basis. The commit
 // must already have been submitted.
 func (c *ClientCall) sendEarlyPrepares(ctx context.Context, commit session.Action) {
-	if q := commit.Request.Commit; q == nil || len(q.Parts) == 0 || c.started.attempt.link != nil && !c.started.attempt.link.open() {
+	q := commit.Request.Commit
+	if q == nil || len(q.Parts) == 0 || c.started.attempt.link != nil && !c.started.attempt.link.open() {
 		return
 	}
 	r := c.router

@@ -73,7 +73,14 @@ func (r *Router) Feed(ctx context.Context, q FeedQuery) *Feed {
 		spans = append(spans, r.session.Map.Cut(s)...)
 	}
 	r.mu.Unlock()
-	f := &Feed{router: r, query: q, told: q.After, merged: session.NewFeed(spans, q.After, q.Previous), waits: map[*session.FeedPlace]bool{}, heard: make(chan feedAnswer)}
+	f := &Feed{
+		router: r,
+		query:  q,
+		told:   q.After,
+		merged: session.NewFeed(spans, q.After, q.Previous),
+		waits:  map[*session.FeedPlace]bool{},
+		heard:  make(chan feedAnswer),
+	}
 	f.busy = map[*session.FeedPlace]bool{}
 	f.ctx, f.cancel = context.WithCancel(ctx)
 	f.keep(q.After)
@@ -248,13 +255,16 @@ func (f *Feed) take(a feedAnswer) *kv.Error {
 	case f.ctx.Err() != nil:
 		return f.router.contextError(f.ctx, nil)
 	case a.err.Kind == kv.NotFound:
-		return kv.Errorf(kv.NotFound, "keyspace %q has been dropped: there will be no more changes", f.query.Keyspace.Name)
+		return kv.Errorf(kv.NotFound, "keyspace %q has been dropped: there will be no more changes",
+			f.query.Keyspace.Name)
 	case a.err.Kind == kv.Invalid:
-		return kv.Errorf(kv.Invalid, "a node rejected the watch: watches need version 8 or later, and kvcli status shows the version (%s)", a.err.Message)
+		return kv.Errorf(kv.Invalid,
+			"a node rejected the watch: watches need version 8 or later, and kvcli status shows the version (%s)", a.err.Message)
 	case !isTransient(a.err):
 		return a.err
 	}
-	f.router.log.Debug("change feed is waiting for a partition", "key", a.place.Span.Start, "err", a.err, "error", a.err)
+	f.router.log.Debug("change feed is waiting for a partition",
+		"key", a.place.Span.Start, "err", a.err, "error", a.err)
 	if f.query.OnWait != nil {
 		f.query.OnWait(a.err)
 	}

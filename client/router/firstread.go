@@ -40,7 +40,9 @@ type timestampRequest struct {
 // for the snapshot's timestamp (rule D13: the first read fixes the state). The bound was allocated
 // before ReadFirst returns, so it is below the timestamp of every commit that begins afterwards. If
 // held is empty, the caller must read again at a timestamp obtained by a partition's leader.
-func (r *Router) ReadFirst(ctx context.Context, keys []kv.Key, meter *Meter) (_ []Found, held session.Held, latest kv.Timestamp, _ *kv.Error) {
+func (r *Router) ReadFirst(
+	ctx context.Context, keys []kv.Key, meter *Meter,
+) (_ []Found, held session.Held, latest kv.Timestamp, _ *kv.Error) {
 	to, request := r.oracle.choose(keys[0])
 	if request == nil {
 		return nil, session.Never, 0, nil
@@ -100,7 +102,9 @@ func (o *oracleFinder) choose(key kv.Key) (kv.NodeID, *kv.Request) {
 
 // bypass asks the presumed leader of the core after the batched request first has failed. Reading
 // again would not help if its node leads the key and is cut off from the oracle.
-func (o *oracleFinder) bypass(ctx context.Context, first *timestampRequest, key kv.Key, meter *Meter) (kv.Timestamp, *kv.Error) {
+func (o *oracleFinder) bypass(
+	ctx context.Context, first *timestampRequest, key kv.Key, meter *Meter,
+) (kv.Timestamp, *kv.Error) {
 	r, node := o.router, first.call.started.action.Node
 	r.mu.Lock()
 	core := r.session.Map.CoreLeader()

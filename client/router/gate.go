@@ -15,7 +15,9 @@ func (r *Router) gate() nodeonly.Gate {
 }
 
 // submitGated submits an attempt if the router's gate admits it.
-func (c *ClientCall) submitGated(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
+func (c *ClientCall) submitGated(
+	ctx context.Context, a session.Action, observed kv.Timestamp,
+) (sentAttempt, session.Action) {
 	pass, err := c.router.gate().Admit(ctx, a.Request, c.Op.Inside().Keyspace())
 	if err != nil {
 		return sentAttempt{}, c.refused(err)

@@ -182,7 +182,8 @@ func (x *openHolds) number(q *kv.Hold) {
 func (x *openHolds) due(at kv.Timestamp, now time.Time, observed kv.Timestamp) bool {
 	a := &x.asked
 	return !a.inFlight &&
-		(at < a.at || a.at == 0 || now.Sub(a.when) >= HoldEvery || observed.UnixMillis()-a.observed.UnixMillis() >= HoldAge.Milliseconds())
+		(at < a.at || a.at == 0 || now.Sub(a.when) >= HoldEvery ||
+			observed.UnixMillis()-a.observed.UnixMillis() >= HoldAge.Milliseconds())
 }
 
 // send sends a request to the core. A failed renewal is retried by the next check.

@@ -37,7 +37,8 @@ const (
 func (r *Router) quiet(n kv.NodeID) bool {
 	info, _ := r.session.Map.Node(n)
 	for lane := range lanes {
-		if l := r.links[linkKey{address: info.Address, lane: lane}]; l != nil && time.Since(time.Unix(0, l.heard.Load())) < quietAfter {
+		l := r.links[linkKey{address: info.Address, lane: lane}]
+		if l != nil && time.Since(time.Unix(0, l.heard.Load())) < quietAfter {
 			return false
 		}
 	}
@@ -53,7 +54,13 @@ func (l *link) probeLeaders() {
 			continue
 		}
 		l.probing[p] = true
-		probe := &leaderProbe{router: l.router, silent: l.address, partition: p, key: bytes.Clone(c.Op.Inside()), revised: c.Op.Request.Revised != nil}
+		probe := &leaderProbe{
+			router:    l.router,
+			silent:    l.address,
+			partition: p,
+			key:       bytes.Clone(c.Op.Inside()),
+			revised:   c.Op.Request.Revised != nil,
+		}
 		l.router.running.Go(func() {
 			moved := probe.moved()
 			l.mu.Lock()
@@ -115,7 +122,11 @@ func (p *leaderProbe) queryLeader() {
 	}
 	d, term, node := location.Descriptor, location.Term, p.otherVoter(location.Descriptor)
 	r.mu.Unlock()
-	q := &kv.Request{Partition: p.partition, Generation: d.Generation, Read: &kv.Read{Keys: []kv.Key{d.Span.Start.Next()}}}
+	q := &kv.Request{
+		Partition:  p.partition,
+		Generation: d.Generation,
+		Read:       &kv.Read{Keys: []kv.Key{d.Span.Start.Next()}},
+	}
 	if p.revised {
 		q.Read = nil
 		q.Revised = &kv.Revised{State: &kv.StateQuery{}}
@@ -152,7 +163,12 @@ func (p *leaderProbe) learnLeader(q *kv.Request, leader kv.NodeID, term kv.Term)
 	after := r.leaderOf(q)
 	r.mu.Unlock()
 	if after != before && r.config.OnTopology != nil {
-		r.config.OnTopology(Change{Kind: "leader", Partition: q.Partition, From: r.address(before), To: r.address(after)})
+		r.config.OnTopology(Change{
+			Kind:      "leader",
+			Partition: q.Partition,
+			From:      r.address(before),
+			To:        r.address(after),
+		})
 	}
 }
 
@@ -213,7 +229,8 @@ func (p *leaderProbe) sendOnce(ctx context.Context, node kv.NodeID, q *kv.Reques
 // of a leader (a context cause of kind Unavailable). The write is then most likely waiting at a
 // replica that is about to reject it. Without that rejection, its outcome would be unknown.
 func (c *ClientCall) awaitLateRefusal(ctx context.Context) (delivery, bool) {
-	if c.router == nil || c.router.config.Local == nil || !c.retrier.Once() || kv.KindOf(context.Cause(ctx)) != kv.Unavailable {
+	if c.router == nil || c.router.config.Local == nil || !c.retrier.Once() ||
+		kv.KindOf(context.Cause(ctx)) != kv.Unavailable {
 		return delivery{}, false
 	}
 	select {

@@ -232,9 +232,11 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 	case l.ended:
 		return errClosed()
 	case len(l.pending) >= OpsInFlightMax:
-		return kv.Errorf(kv.Unavailable, "%d requests to %s are in flight, which is the limit: wait for some to finish", OpsInFlightMax, l.address)
+		return kv.Errorf(kv.Unavailable, "%d requests to %s are in flight, which is the limit: wait for some to finish",
+			OpsInFlightMax, l.address)
 	case l.queue.bytes > QueueBytesMax:
-		return kv.Errorf(kv.Unavailable, "%d bytes are queued for %s: the node is receiving too slowly", l.queue.bytes, l.address)
+		return kv.Errorf(kv.Unavailable, "%d bytes are queued for %s: the node is receiving too slowly",
+			l.queue.bytes, l.address)
 	}
 	if c.router != nil && c.router.config.Local != nil {
 		l.nameOwner(c.owner, observed)

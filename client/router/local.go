@@ -13,7 +13,11 @@ import (
 
 // submitLocal passes one attempt to the node in this process.
 func (c *ClientCall) submitLocal(ctx context.Context, local Backend, a session.Action) *kv.Submission {
-	s := &kv.Submission{Request: a.Request, Client: c.owner, Caller: memory.CallOf(ctx).Credit(localCaller(c.delivered))}
+	s := &kv.Submission{
+		Request: a.Request,
+		Client:  c.owner,
+		Caller:  memory.CallOf(ctx).Credit(localCaller(c.delivered)),
+	}
 	local.Submit([]*kv.Submission{s})
 	return s
 }

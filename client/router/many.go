@@ -24,7 +24,9 @@ func (r *Router) ReadMany(ctx context.Context, keys []kv.Key, from From) ([]Foun
 }
 
 // ReadManyMetered is like ReadMany, and records its requests in meter.
-func (r *Router) ReadManyMetered(ctx context.Context, keys []kv.Key, from From, meter *Meter) ([]Found, kv.Timestamp, *kv.Error) {
+func (r *Router) ReadManyMetered(
+	ctx context.Context, keys []kv.Key, from From, meter *Meter,
+) ([]Found, kv.Timestamp, *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: from, at: from.At, meter: meter}

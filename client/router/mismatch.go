@@ -29,14 +29,19 @@ func mismatchError(message string) *kv.Error {
 const etcdPortMark = "etcd port"
 
 func etcdPortError(address string) *kv.Error {
-	return &kv.Error{Kind: kv.Unavailable, What: etcdPortMark, Message: address + " is an etcd port: use etcdctl or an etcd client there, " +
-		"or connect to the address in the node's --listen, which is " + kv.AddressDefault + " by default"}
+	return &kv.Error{
+		Kind: kv.Unavailable,
+		What: etcdPortMark,
+		Message: address + " is an etcd port: use etcdctl or an etcd client there, " +
+			"or connect to the address in the node's --listen, which is " + kv.AddressDefault + " by default",
+	}
 }
 
 // servesEtcd reports whether the address implements a harmless method of etcd's API. A denial
 // counts, because it shows that the method exists.
 func (l *link) servesEtcd(ctx context.Context) bool {
-	err := l.conn.Invoke(identity.Unverified(ctx), "/etcdserverpb.Cluster/MemberList", &emptypb.Empty{}, &emptypb.Empty{})
+	err := l.conn.Invoke(identity.Unverified(ctx), "/etcdserverpb.Cluster/MemberList",
+		&emptypb.Empty{}, &emptypb.Empty{})
 	return status.Code(err) != codes.Unimplemented && status.Code(err) != codes.Unavailable && ctx.Err() == nil
 }
 

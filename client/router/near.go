@@ -68,7 +68,12 @@ const (
 )
 
 func newNear(r *Router) nearReplicas {
-	return nearReplicas{router: r, tiers: tiersOf(r.config.Locality), nodes: map[kv.NodeID]*latency{}, lags: map[replicaOn]*replicaLag{}}
+	return nearReplicas{
+		router: r,
+		tiers:  tiersOf(r.config.Locality),
+		nodes:  map[kv.NodeID]*latency{},
+		lags:   map[replicaOn]*replicaLag{},
+	}
 }
 
 func tiersOf(locality string) (all []string) {
@@ -325,7 +330,13 @@ func (f From) bound() kv.Timestamp { return max(f.At, f.Stale.NotBefore) }
 // read sets up c to read keys.
 func (f From) read(c *ClientCall, keys []kv.Key, stamped bool) {
 	c.Read = kv.Read{
-		Keys: keys, Timestamp: f.At, Stamped: stamped && !f.Newest, Stale: f.Stale, Claim: f.Claim, Newest: f.Newest, Unchanged: f.Unchanged,
+		Keys:      keys,
+		Timestamp: f.At,
+		Stamped:   stamped && !f.Newest,
+		Stale:     f.Stale,
+		Claim:     f.Claim,
+		Newest:    f.Newest,
+		Unchanged: f.Unchanged,
 	}
 	c.Op = session.Op{Key: keys[0], Request: kv.Request{Read: &c.Read}, Anywhere: f.anywhere(c.router)}
 }

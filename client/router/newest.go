@@ -47,11 +47,20 @@ func (r *Router) ReadNewest(ctx context.Context, keys []kv.Key, meter *Meter) ([
 
 // readNewest implements ReadNewest. If the timestamp request d is not nil, it is sent along with
 // the reads.
-func (r *Router) readNewest(ctx context.Context, keys []kv.Key, meter *Meter, d *timestampRequest) ([]Found, session.Held, *kv.Error) {
+func (r *Router) readNewest(
+	ctx context.Context, keys []kv.Key, meter *Meter, d *timestampRequest,
+) ([]Found, session.Held, *kv.Error) {
 	if !r.newest.enabled() || r.changing.among(keys, time.Now()) {
 		return nil, session.Never, nil
 	}
-	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: From{Newest: true}, meter: meter, draw: d}
+	m := &multiRead{
+		router: r,
+		keys:   keys,
+		found:  make([]Found, len(keys)),
+		from:   From{Newest: true},
+		meter:  meter,
+		draw:   d,
+	}
 	held, err := m.newest(ctx)
 	if err == nil {
 		return m.found, held, nil
@@ -123,7 +132,9 @@ func (m *multiRead) noteChanging(newest kv.Timestamp) {
 // Unchanged returns the timestamp up to which keys have stayed unchanged since the timestamp read.
 // The result is at most latest, or the present if latest is 0. A snapshot that has so far read only
 // newest versions uses it as its timestamp (rule D12).
-func (r *Router) Unchanged(ctx context.Context, keys []kv.Key, read, latest kv.Timestamp, meter *Meter) (kv.Timestamp, *kv.Error) {
+func (r *Router) Unchanged(
+	ctx context.Context, keys []kv.Key, read, latest kv.Timestamp, meter *Meter,
+) (kv.Timestamp, *kv.Error) {
 	_, until, err := r.ReadManyMetered(ctx, keys, From{At: latest, Unchanged: read}, meter)
 	if err != nil && err.Kind == kv.Invalid {
 		r.newest.pause()
@@ -137,7 +148,9 @@ func (r *Router) Unchanged(ctx context.Context, keys []kv.Key, read, latest kv.T
 
 // compare implements Unchanged for partitions that are now led by nodes of the first release. It
 // finds the time of a change by binary search.
-func (r *Router) compare(ctx context.Context, keys []kv.Key, read kv.Timestamp, meter *Meter) (kv.Timestamp, *kv.Error) {
+func (r *Router) compare(
+	ctx context.Context, keys []kv.Key, read kv.Timestamp, meter *Meter,
+) (kv.Timestamp, *kv.Error) {
 	was, _, err := r.ReadManyMetered(ctx, keys, From{At: read}, meter)
 	if err != nil {
 		return 0, err

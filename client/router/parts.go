@@ -62,5 +62,6 @@ func afterExecution(q *kv.Request, err *kv.Error) *kv.Error {
 	if !writes || err.Kind != kv.Limit || err.What != "bytes of one answer" {
 		return err
 	}
-	return kv.Errorf(kv.Ambiguous, "the transaction was executed, but its node cannot send a response of %d bytes: upgrade that node", err.Got)
+	return kv.Errorf(kv.Ambiguous,
+		"the transaction was executed, but its node cannot send a response of %d bytes: upgrade that node", err.Got)
 }

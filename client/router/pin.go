@@ -133,7 +133,9 @@ func (p *pin) choose(ctx context.Context) *kv.Error {
 	for _, id := range slices.Sorted(maps.Keys(found)) {
 		parts = append(parts, fmt.Sprintf("%s to cluster %d", strings.Join(found[id], ","), id))
 	}
-	return kv.Errorf(kv.Invalid, "the addresses belong to different clusters (%s): remove the wrong ones, or state the cluster ID", strings.Join(parts, "; "))
+	return kv.Errorf(kv.Invalid,
+		"the addresses belong to different clusters (%s): remove the wrong ones, or state the cluster ID",
+		strings.Join(parts, "; "))
 }
 
 // AwaitReplacement finds out whether the cluster was replaced while the router was idle and disconnected.
@@ -211,9 +213,11 @@ func (p *pin) checkReplaced() {
 		if found.majority(len(r.config.Seeds)) == 0 && !slices.ContainsFunc(seeds, p.wasMember) {
 			return
 		}
-		r.log.Warn("adopting a new cluster; requests, transactions, watches and leases of the old one fail", "address", seeds[0], "old_cluster", own, "new_cluster", id)
+		r.log.Warn("adopting a new cluster; requests, transactions, watches and leases of the old one fail",
+			"address", seeds[0], "old_cluster", own, "new_cluster", id)
 		p.replaced.Store(&kv.Error{Kind: kv.Closed, What: ClusterChanged, Message: fmt.Sprintf(
-			"cluster %d has replaced cluster %d at %s: check that this is intended, and start again", id, own, seeds[0])})
+			"cluster %d has replaced cluster %d at %s: check that this is intended, and start again",
+			id, own, seeds[0])})
 		r.config.OnReplaced(id)
 	}
 	r.shutDown()

@@ -9,7 +9,9 @@ import (
 // race runs n attempts to open a connection, in order. The next one starts when one has failed, or
 // when overdue returns true, which is asked at every interval. race returns the first connection and
 // its index, after it has ended all other attempts. If all fail, the index is -1.
-func race[C io.Closer](ctx context.Context, n int, interval time.Duration, overdue func() bool, open func(context.Context, int) (C, error)) (conn C, winner int, errs []error) {
+func race[C io.Closer](
+	ctx context.Context, n int, interval time.Duration, overdue func() bool, open func(context.Context, int) (C, error),
+) (conn C, winner int, errs []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conns, ended := make([]C, n), make(chan int)

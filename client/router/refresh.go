@@ -125,8 +125,10 @@ func (rf *refresher) fetch(ctx context.Context, q *kv.TopologyQuery, key refresh
 		if err := mismatched.final(); err != nil && r.config.Local == nil {
 			return nil, err
 		}
-		if mismatched.foreign > 0 && mismatched.foreign == mismatched.asked && r.config.OnReplaced == nil && len(r.Nodes()) == 0 {
-			return nil, kv.Errorf(kv.Invalid, "%s", mismatched.lastForeign.Message) // the seeds or the stated ID are wrong
+		if mismatched.foreign > 0 && mismatched.foreign == mismatched.asked && r.config.OnReplaced == nil &&
+			len(r.Nodes()) == 0 {
+			// The seeds or the stated ID are wrong.
+			return nil, kv.Errorf(kv.Invalid, "%s", mismatched.lastForeign.Message)
 		}
 		last = cmp.Or(mismatched.last, mismatched.lastForeign, err, last)
 	}
@@ -141,7 +143,9 @@ func endsRound(err *kv.Error, local bool) bool {
 
 // queryNodes queries each node once until one returns the map. It moves on as soon as a node fails
 // or is slow, so that the timeouts of hung nodes overlap.
-func (rf *refresher) queryNodes(ctx context.Context, q kv.TopologyQuery, precaution bool) (_ *kv.Topology, mismatched mismatches, last *kv.Error) {
+func (rf *refresher) queryNodes(
+	ctx context.Context, q kv.TopologyQuery, precaution bool,
+) (_ *kv.Topology, mismatched mismatches, last *kv.Error) {
 	r := rf.router
 	type result struct {
 		response *kv.AdminResponse

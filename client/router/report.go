@@ -11,7 +11,9 @@ import (
 // watched reports whether a hook or a trace records the call's attempts.
 func (c *ClientCall) watched() bool { return c.router.config.OnRPC != nil || c.Meter.traces() }
 
-func (c *ClientCall) report(ctx context.Context, a session.Action, address string, start time.Time, n int, err *kv.Error) {
+func (c *ClientCall) report(
+	ctx context.Context, a session.Action, address string, start time.Time, n int, err *kv.Error,
+) {
 	info := RPC{
 		Method: method(a.Request), Node: address, Partition: a.Request.Partition,
 		Start: start, Elapsed: time.Since(start), Bytes: n,

@@ -22,7 +22,8 @@ import (
 // afterwards.
 func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv.Response, *kv.Error) {
 	if k.Scheme != kv.SchemeRevisioned {
-		return nil, kv.Errorf(kv.Invalid, "keyspace %q has the scheme %s: this request requires a revisioned keyspace", k.Name, k.Scheme)
+		return nil, kv.Errorf(kv.Invalid, "keyspace %q has the scheme %s: this request requires a revisioned keyspace",
+			k.Name, k.Scheme)
 	}
 	c := r.NewCall()
 	defer c.Release()
@@ -48,7 +49,8 @@ func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv
 		own := *a
 		a = &own
 	}
-	if p := q.Import; p != nil && err != nil && err.Kind == kv.Limit && err.What == kv.MemoryLimit && len(p.Changes) > 1 {
+	p := q.Import
+	if p != nil && err != nil && err.Kind == kv.Limit && err.What == kv.MemoryLimit && len(p.Changes) > 1 {
 		return r.importHalves(ctx, k, p)
 	}
 	return a, err
@@ -118,7 +120,8 @@ func (r *Router) startWriter() bool {
 // isBulk reports whether the response to q may be large.
 func isBulk(q *kv.Request) bool {
 	r := q.Revised
-	return q.Scan != nil && !q.Scan.Span.IsEmpty() || r != nil && (r.Changes != nil || r.Range != nil && longRange(r.Range))
+	return q.Scan != nil && !q.Scan.Span.IsEmpty() ||
+		r != nil && (r.Changes != nil || r.Range != nil && longRange(r.Range))
 }
 
 func longRange(q *kv.Range) bool {

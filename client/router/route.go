@@ -61,7 +61,11 @@ type route struct {
 func (r *Router) routeTo(address string) *route {
 	rt, ok := r.routes.Load(address)
 	if !ok {
-		rt, _ = r.routes.LoadOrStore(address, &route{router: r, address: address, seed: slices.Contains(r.config.Seeds, address)})
+		rt, _ = r.routes.LoadOrStore(address, &route{
+			router:  r,
+			address: address,
+			seed:    slices.Contains(r.config.Seeds, address),
+		})
 	}
 	return rt.(*route)
 }
@@ -70,7 +74,9 @@ func (r *Router) routeTo(address string) *route {
 func (r *Router) advertised(address string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.ContainsFunc(r.session.Map.Nodes(), func(n kv.NodeInfo) bool { return n.Address == address && !n.Replaced })
+	return slices.ContainsFunc(r.session.Map.Nodes(), func(n kv.NodeInfo) bool {
+		return n.Address == address && !n.Replaced
+	})
 }
 
 // learnAddress refreshes the map if it lacks an address that a caller has named, and reports whether it
@@ -92,7 +98,9 @@ func (rt *route) expected() bool { return (rt.seed || rt.reached.Load()) && !rt.
 
 // reach opens a connection directly or through a tunnel. open runs once for each path that is tried.
 // If both fail, the error is that of the direct one.
-func reach[C io.Closer](ctx context.Context, rt *route, open func(ctx context.Context, connect certs.Connect, direct bool) (C, error)) (C, error) {
+func reach[C io.Closer](
+	ctx context.Context, rt *route, open func(ctx context.Context, connect certs.Connect, direct bool) (C, error),
+) (C, error) {
 	if rt.relayed.Load() {
 		return open(ctx, rt.tunnel, false)
 	}
@@ -102,8 +110,11 @@ func reach[C io.Closer](ctx context.Context, rt *route, open func(ctx context.Co
 		accepted.Store(err == nil)
 		return conn, err
 	}, rt.tunnel}
-	overdue := func() bool { return !accepted.Load() || !rt.expected() } // a tunnel would add to the load of a slow node
-	conn, winner, errs := race(ctx, len(paths), relayAfter, overdue, func(ctx context.Context, i int) (C, error) { return open(ctx, paths[i], i == 0) })
+	// A tunnel would add to the load of a slow node.
+	overdue := func() bool { return !accepted.Load() || !rt.expected() }
+	conn, winner, errs := race(ctx, len(paths), relayAfter, overdue, func(ctx context.Context, i int) (C, error) {
+		return open(ctx, paths[i], i == 0)
+	})
 	if winner == 1 {
 		rt.startRelaying()
 		return conn, nil
@@ -178,22 +189,29 @@ func (rt *route) tunnel(ctx context.Context, address string) (net.Conn, error) {
 	}
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
-	dialer := relay.Dialer{Certs: r.config.Certs, Connect: connectTCP, Token: r.config.firstBatch(), Verify: r.pin.verify}
-	conn, winner, _ := race(ctx, max(len(seeds), tunnelAttemptsMin), connectMax, func() bool { return true }, func(ctx context.Context, i int) (net.Conn, error) {
-		seed := seeds[i%len(seeds)]
-		if i >= len(seeds) && r.advertised(seed) && r.routeTo(seed).expected() {
-			return nil, errNoTunnel // a node's own address is no load balancer
-		}
-		conn, err := dialer.Open(ctx, seed, relay.Request{Target: address})
-		if err == nil || ctx.Err() != nil {
-			return conn, err
-		}
-		rt.failure.Store(new(fmt.Errorf("%s cannot relay: %w", seed, err)))
-		if kv.AsError(err).What == relay.NoTarget || kv.KindOf(err) == kv.Denied || len(seeds) == 1 && errors.Is(err, relay.ErrUnsupported) {
-			giveUp()
-		}
-		return nil, err
-	})
+	dialer := relay.Dialer{
+		Certs:   r.config.Certs,
+		Connect: connectTCP,
+		Token:   r.config.firstBatch(),
+		Verify:  r.pin.verify,
+	}
+	conn, winner, _ := race(ctx, max(len(seeds), tunnelAttemptsMin), connectMax, func() bool { return true },
+		func(ctx context.Context, i int) (net.Conn, error) {
+			seed := seeds[i%len(seeds)]
+			if i >= len(seeds) && r.advertised(seed) && r.routeTo(seed).expected() {
+				return nil, errNoTunnel // a node's own address is no load balancer
+			}
+			conn, err := dialer.Open(ctx, seed, relay.Request{Target: address})
+			if err == nil || ctx.Err() != nil {
+				return conn, err
+			}
+			rt.failure.Store(new(fmt.Errorf("%s cannot relay: %w", seed, err)))
+			if kv.AsError(err).What == relay.NoTarget || kv.KindOf(err) == kv.Denied ||
+				len(seeds) == 1 && errors.Is(err, relay.ErrUnsupported) {
+				giveUp()
+			}
+			return nil, err
+		})
 	if winner < 0 {
 		rt.mu.Lock()
 		defer rt.mu.Unlock()
@@ -211,7 +229,8 @@ func (rt *route) explain(why *kv.Error) *kv.Error {
 		return why
 	}
 	e := *why
-	e.Message += fmt.Sprintf("; this advertised address is unreachable, and %v; check that the node runs, and its --advertise", *failure)
+	e.Message += fmt.Sprintf(
+		"; this advertised address is unreachable, and %v; check that the node runs, and its --advertise", *failure)
 	return &e
 }
 
@@ -221,7 +240,8 @@ func (rt *route) checkNode(id kv.NodeID) *kv.Error {
 	r := rt.router
 	if own := r.address(id); r.config.Local == nil && own != "" && own != rt.address && r.advertised(rt.address) {
 		rt.misdirected.Store(true)
-		return kv.Errorf(kv.Unavailable, "%s leads to node %d, which advertises %s: check the forwarded ports", rt.address, id, own)
+		return kv.Errorf(kv.Unavailable, "%s leads to node %d, which advertises %s: check the forwarded ports",
+			rt.address, id, own)
 	}
 	return nil
 }

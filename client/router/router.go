@@ -284,7 +284,13 @@ func errClosed() *kv.Error { return kv.Errorf(kv.Closed, "the client is closed")
 func (r *Router) whyClosed() *kv.Error { return cmp.Or(Replaced(r), errClosed()) }
 
 func (r *Router) newLink(address string) (*link, error) {
-	l := &link{router: r, address: address, route: r.routeTo(address), pending: map[uint64]*ClientCall{}, probing: map[kv.PartitionID]bool{}}
+	l := &link{
+		router:  r,
+		address: address,
+		route:   r.routeTo(address),
+		pending: map[uint64]*ClientCall{},
+		probing: map[kv.PartitionID]bool{},
+	}
 	dialer := r.pin.dialer(address, l.mismatch.Store)
 	dialer.OnConnect = func() { l.verified.Store(false) }
 	options := wire.ClientOptions()
@@ -295,11 +301,17 @@ func (r *Router) newLink(address string) (*link, error) {
 	options = append(options, grpc.WithContextDialer(connect))
 	conn, err := dialer.NewClient(address, append(options,
 		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.5, MaxDelay: time.Second},
+			Backoff: backoff.Config{
+				BaseDelay:  50 * time.Millisecond,
+				Multiplier: 1.6,
+				Jitter:     0.5,
+				MaxDelay:   time.Second,
+			},
 			MinConnectTimeout: handshakeTimeout,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: SilenceMax}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MessageBytesMax), grpc.MaxCallSendMsgSize(wire.MessageBytesMax)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MessageBytesMax),
+			grpc.MaxCallSendMsgSize(wire.MessageBytesMax)),
 		grpc.WithInitialWindowSize(streamWindowBytes), grpc.WithInitialConnWindowSize(connWindowBytes),
 	)...)
 	if err != nil {

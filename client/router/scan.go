@@ -112,7 +112,15 @@ func (r *Router) prepareFetch(q *ScanQuery, s kv.Span, at kv.Timestamp, rows int
 	c.Op = session.Op{
 		Key: s.Start, Anywhere: from.anywhere(r),
 		Request: kv.Request{Scan: &kv.Scan{
-			Span: s, Timestamp: at, Reverse: q.Reverse, KeysOnly: q.KeysOnly, CountOnly: count, Keys: rows, Bytes: q.pageBytes(), Newest: from.Newest, Stale: from.Stale,
+			Span:      s,
+			Timestamp: at,
+			Reverse:   q.Reverse,
+			KeysOnly:  q.KeysOnly,
+			CountOnly: count,
+			Keys:      rows,
+			Bytes:     q.pageBytes(),
+			Newest:    from.Newest,
+			Stale:     from.Stale,
 		}},
 	}
 	if q.Reverse {
@@ -130,7 +138,13 @@ func (f fetch) page(ctx context.Context) page {
 	if err != nil {
 		return page{err: err}
 	}
-	p := page{rows: a.Rows, count: a.Count, at: a.Timestamp, held: session.HeldBy(a, c.started.observed), rest: rest(f.span, c.Sent().Scan.Span, a.Resume, f.reverse)}
+	p := page{
+		rows:  a.Rows,
+		count: a.Count,
+		at:    a.Timestamp,
+		held:  session.HeldBy(a, c.started.observed),
+		rest:  rest(f.span, c.Sent().Scan.Span, a.Resume, f.reverse),
+	}
 	if len(p.rows) == 1 {
 		p.rows = []kv.Row{a.Rows[0]} // a single row is stored inline in the call
 	}

@@ -25,7 +25,8 @@ const newestRoundsMax = 4
 // while too.
 func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	q := &s.query
-	if !q.Alone || q.From != (From{}) || q.Limit == 0 || q.Limit > newestRowsMax || len(s.all) == 0 || len(s.all) > parallelMax || !s.router.newest.enabled() {
+	if !q.Alone || q.From != (From{}) || q.Limit == 0 || q.Limit > newestRowsMax || len(s.all) == 0 ||
+		len(s.all) > parallelMax || !s.router.newest.enabled() {
 		return false, nil
 	}
 	keyspace := []kv.Key{kv.MakeKey(q.Keyspace.ID, nil)}

@@ -77,7 +77,8 @@ func (l *link) serve() {
 	heartbeat.Stop()
 	<-sender
 	if l.router.stop.Err() == nil {
-		l.router.log.Debug("a stream ended; retrying the requests that were in flight", "node", l.address, "err", why, "error", why)
+		l.router.log.Debug("a stream ended; retrying the requests that were in flight",
+			"node", l.address, "err", why, "error", why)
 	}
 	l.fail(why)
 }
@@ -115,7 +116,8 @@ func notConnected(address string, err error) *kv.Error {
 	if why := dial.Unresolved(address); why != nil {
 		return kv.Errorf(kv.Unavailable, "no connection to %s: %v", address, why)
 	}
-	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, os.ErrDeadlineExceeded) {
 		return kv.Errorf(kv.Unavailable, "no connection to %s within %v", address, connectMax)
 	}
 	if err == nil { // gRPC does not report the cause
@@ -177,7 +179,8 @@ func (l *link) receive(stream stream) *kv.Error {
 	for {
 		m, err := stream.Recv()
 		if err != nil {
-			return kv.Errorf(kv.Unavailable, "the connection to %s was closed: %s", l.address, status.Convert(err).Message())
+			return kv.Errorf(kv.Unavailable, "the connection to %s was closed: %s",
+				l.address, status.Convert(err).Message())
 		}
 		b, bad := wire.OpenBatch(m)
 		if bad != nil {

@@ -21,7 +21,9 @@ func (r *Router) startWithTimestamp(ctx context.Context, calls []*ClientCall, d 
 		c.begin(ctx)
 	}
 	byNode := slices.Clone(calls)
-	slices.SortStableFunc(byNode, func(a, b *ClientCall) int { return cmp.Compare(a.started.action.Node, b.started.action.Node) })
+	slices.SortStableFunc(byNode, func(a, b *ClientCall) int {
+		return cmp.Compare(a.started.action.Node, b.started.action.Node)
+	})
 	for len(byNode) > 0 {
 		a, n := byNode[0].started.action, 1
 		for n < len(byNode) && byNode[n].started.action.Node == a.Node {

@@ -56,7 +56,9 @@ func (r *Router) ExpiryEntries(ctx context.Context, at kv.Timestamp) iter.Seq2[[
 	}
 }
 
-func (r *Router) expiryEntriesAt(ctx context.Context, address string, at kv.Timestamp, yield func([]*kvpb.Pair, *kv.Error) bool) *kv.Error {
+func (r *Router) expiryEntriesAt(
+	ctx context.Context, address string, at kv.Timestamp, yield func([]*kvpb.Pair, *kv.Error) bool,
+) *kv.Error {
 	l, bad := r.link(linkKey{address: address})
 	if bad != nil {
 		return bad
@@ -65,7 +67,10 @@ func (r *Router) expiryEntriesAt(ctx context.Context, address string, at kv.Time
 	defer l.calls.Add(-1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	pages, err := kvpb.NewKVClient(l.conn).Scan(ctx, &kvpb.ScanRequest{Keyspace: kv.KeyspaceExpiry, Timestamp: uint64(at)})
+	pages, err := kvpb.NewKVClient(l.conn).Scan(ctx, &kvpb.ScanRequest{
+		Keyspace:  kv.KeyspaceExpiry,
+		Timestamp: uint64(at),
+	})
 	for err == nil {
 		var page *kvpb.ScanPage
 		page, err = pages.Recv()

@@ -269,7 +269,12 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 	if last := c.tries.last; last != nil && why.Kind == kv.Timeout && (c.readOnly() || !c.attempt.inFlight) {
 		switch last.Kind {
 		case kv.Unavailable, kv.NotLeader:
-			why = &kv.Error{Kind: kv.Unavailable, Late: true, Partition: last.Partition, Message: why.Message + "; last error: " + last.Message}
+			why = &kv.Error{
+				Kind:      kv.Unavailable,
+				Late:      true,
+				Partition: last.Partition,
+				Message:   why.Message + "; last error: " + last.Message,
+			}
 		case kv.DiskFull:
 			full := *last
 			full.Late = true

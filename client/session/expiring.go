@@ -67,7 +67,8 @@ func (x *Expiring) Refiled(index kv.Keyspace, at kv.Timestamp) (writes []kv.Writ
 		e.Version = at
 		e.Due = after(at, e.TTL)
 		right, value := e.Encode()
-		writes = append(writes, kv.Write{Kind: kv.WriteDelete, Key: index.FullKey(wrong)}, kv.Write{Kind: kv.WritePut, Key: index.FullKey(right), Value: value})
+		remove := kv.Write{Kind: kv.WriteDelete, Key: index.FullKey(wrong)}
+		writes = append(writes, remove, kv.Write{Kind: kv.WritePut, Key: index.FullKey(right), Value: value})
 	}
 	return writes
 }

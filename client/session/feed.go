@@ -66,7 +66,10 @@ func (f *Feed) Op(p *FeedPlace, upTo kv.Timestamp) Op {
 		feed.Wait = kv.FeedWaitMax
 		bytes = p.page
 	}
-	return Op{Key: p.Span.Start, Request: kv.Request{Scan: &kv.Scan{Span: p.Span, Timestamp: upTo, Bytes: bytes, Feed: feed}}}
+	return Op{
+		Key:     p.Span.Start,
+		Request: kv.Request{Scan: &kv.Scan{Span: p.Span, Timestamp: upTo, Bytes: bytes, Feed: feed}},
+	}
 }
 
 // Answered merges the response to a request from Op. sent is the request as it was sent. Changes
@@ -102,7 +105,8 @@ func (f *Feed) Answered(p *FeedPlace, sent *kv.Scan, a *kv.Response) {
 func (f *Feed) Join(m *Map) bool {
 	var kept []*FeedPlace
 	for _, p := range f.places {
-		if n := len(kept) - 1; n >= 0 && len(kept[n].changes)+len(p.changes) == 0 && bytes.Equal(kept[n].Span.End, p.Span.Start) {
+		n := len(kept) - 1
+		if n >= 0 && len(kept[n].changes)+len(p.changes) == 0 && bytes.Equal(kept[n].Span.End, p.Span.Start) {
 			both := kv.Span{Start: kept[n].Span.Start, End: p.Span.End}
 			if at, ok := m.Find(both.Start, false); ok && at.Descriptor.Span.ContainsSpan(both) {
 				kept[n] = &FeedPlace{Span: both, mark: min(kept[n].mark, p.mark), page: f.bytes}

@@ -131,7 +131,9 @@ func (m *Map) Cluster() uint64 { return m.cluster }
 
 // Node returns the registry entry of a node.
 func (m *Map) Node(id kv.NodeID) (kv.NodeInfo, bool) {
-	i, ok := slices.BinarySearchFunc(m.nodes, id, func(n kv.NodeInfo, id kv.NodeID) int { return cmp.Compare(n.ID, id) })
+	i, ok := slices.BinarySearchFunc(m.nodes, id, func(n kv.NodeInfo, id kv.NodeID) int {
+		return cmp.Compare(n.ID, id)
+	})
 	if !ok {
 		return kv.NodeInfo{}, false
 	}
@@ -302,7 +304,9 @@ func (m *Map) correctTerm(id kv.PartitionID, node kv.NodeID, term kv.Term) {
 // consensus. choice selects among the candidates. It returns nil if no known partition begins in s.
 func (m *Map) Beside(key kv.Key, s kv.Span, choice uint64) kv.Key {
 	from := func(k kv.Key) int {
-		return sort.Search(len(m.locations), func(i int) bool { return bytes.Compare(m.locations[i].Descriptor.Span.Start, k) >= 0 })
+		return sort.Search(len(m.locations), func(i int) bool {
+			return bytes.Compare(m.locations[i].Descriptor.Span.Start, k) >= 0
+		})
 	}
 	all := m.locations[from(s.Start):from(s.End)]
 	if p, ok := m.Find(key, false); ok && p.Leader != 0 {

@@ -54,10 +54,24 @@ func (x Participant) Prepare(a Action) (Action, bool) {
 	if len(p.Writes)+len(p.Spans) == 0 { // nodes decline it, because the part may need no locks (rule K3)
 		return Action{}, false
 	}
-	attempt := kv.Attempt{ID: q.ID, Term: q.Term, AsOf: q.AsOf, Age: q.Age, Partition: a.Request.Partition, Anchor: q.Writes[0].Key}
+	attempt := kv.Attempt{
+		ID:        q.ID,
+		Term:      q.Term,
+		AsOf:      q.AsOf,
+		Age:       q.Age,
+		Partition: a.Request.Partition,
+		Anchor:    q.Writes[0].Key,
+	}
 	return Action{Kind: Send, Node: x.Node, Request: &kv.Request{
 		Partition: p.Partition, Generation: p.Generation, Trace: a.Request.Trace,
-		Prepare: &kv.Prepare{Ahead: true, Attempt: attempt, Start: q.Start, Reads: p.Reads, Spans: p.Spans, Writes: p.Writes},
+		Prepare: &kv.Prepare{
+			Ahead:   true,
+			Attempt: attempt,
+			Start:   q.Start,
+			Reads:   p.Reads,
+			Spans:   p.Spans,
+			Writes:  p.Writes,
+		},
 	}}, true
 }
 

@@ -15,7 +15,8 @@ type Moment struct {
 // since returns the time that has passed since an earlier moment. The monotonic clock may stop while
 // the machine is suspended, and the wall clock may be set back, so the larger difference counts.
 func (m Moment) since(earlier Moment) time.Duration {
-	return max(time.Duration(m.Monotonic-earlier.Monotonic), time.Duration(m.WallMillis-earlier.WallMillis)*time.Millisecond)
+	return max(time.Duration(m.Monotonic-earlier.Monotonic),
+		time.Duration(m.WallMillis-earlier.WallMillis)*time.Millisecond)
 }
 
 // Dating keeps the youngest timestamp whose age is known, from which bounds on staleness are counted

@@ -210,7 +210,8 @@ func (c *Retrier) route() Action {
 	}
 	node, ok := c.chooseNode(location)
 	if !ok {
-		return c.refreshOrBackoff(kv.Errorf(kv.Unavailable, "partition %d has no known voter", location.Descriptor.Partition))
+		return c.refreshOrBackoff(kv.Errorf(kv.Unavailable, "partition %d has no known voter",
+			location.Descriptor.Partition))
 	}
 	if c.op.Split && !c.attempt.split {
 		missing := c.splitCommit(location)
@@ -220,7 +221,8 @@ func (c *Retrier) route() Action {
 	}
 	taken := c.takeSlot(location.Descriptor.Keyspace)
 	if !taken {
-		return c.backoff(kv.Errorf(kv.Unavailable, "this node has %d writes to the keyspace in flight, which is the limit: try again", c.s.Writer.slots))
+		return c.backoff(kv.Errorf(kv.Unavailable,
+			"this node has %d writes to the keyspace in flight, which is the limit: try again", c.s.Writer.slots))
 	}
 	c.node = node
 	c.addressTo(location)
@@ -451,5 +453,6 @@ func (c *Retrier) Refreshed(err *kv.Error) Action {
 }
 
 func (c *Retrier) misused(event string) Action {
-	return c.fail(kv.Errorf(kv.Internal, "session: unexpected call of Retrier.%s in state %d; please report this bug", event, c.state))
+	return c.fail(kv.Errorf(kv.Internal, "session: unexpected call of Retrier.%s in state %d; please report this bug",
+		event, c.state))
 }

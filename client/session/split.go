@@ -133,7 +133,8 @@ func (c *Retrier) keyspaceToRefresh() string {
 // anchorWasSplit reports whether the anchor's part of an already divided commit no longer fits in
 // the anchor partition.
 func (c *Retrier) anchorWasSplit(anchor *Location) bool {
-	return c.attempt.split && c.attempt.anchor == anchor.Descriptor.Partition && !containsCommit(anchor.Descriptor.Span, c.attempt.commit)
+	return c.attempt.split && c.attempt.anchor == anchor.Descriptor.Partition &&
+		!containsCommit(anchor.Descriptor.Span, c.attempt.commit)
 }
 
 // containsCommit reports whether s contains all keys and spans of m, ignoring m.Parts.

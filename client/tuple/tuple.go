@@ -123,7 +123,8 @@ func appendBasic(b []byte, v reflect.Value) []byte {
 	case kind == reflect.Bool:
 		return append(b, codeFalse)
 	}
-	panic(fmt.Sprintf("tuple: unsupported element type %s: the package documentation lists the supported types", v.Type()))
+	panic(fmt.Sprintf("tuple: unsupported element type %s: the package documentation lists the supported types",
+		v.Type()))
 }
 
 func appendString[S string | []byte](b []byte, s S) []byte {

@@ -22,7 +22,8 @@ func Unpack(key []byte) (Tuple, error) {
 		at := len(key) - len(d.rest)
 		t = append(t, d.element(0))
 		if d.problem != "" {
-			return nil, kv.Errorf(kv.Invalid, "%.64q is not a valid tuple: the element at offset %d %s", key, at, d.problem)
+			return nil, kv.Errorf(kv.Invalid, "%.64q is not a valid tuple: the element at offset %d %s",
+				key, at, d.problem)
 		}
 	}
 	return t, nil
