@@ -23,28 +23,46 @@ import (
 // guardedStore authorizes the store requests that these methods make. Watches and lease renewals
 // share store requests among callers, so they do their own checks.
 var userMethods = map[string]bool{
-	pb.KV_Range_FullMethodName: true, pb.KV_RangeStream_FullMethodName: true, pb.KV_Put_FullMethodName: true,
-	pb.KV_DeleteRange_FullMethodName: true, pb.KV_Txn_FullMethodName: true, pb.KV_Compact_FullMethodName: true,
+	pb.KV_Range_FullMethodName:       true,
+	pb.KV_RangeStream_FullMethodName: true,
+	pb.KV_Put_FullMethodName:         true,
+	pb.KV_DeleteRange_FullMethodName: true,
+	pb.KV_Txn_FullMethodName:         true,
+	pb.KV_Compact_FullMethodName:     true,
 
 	pb.Watch_Watch_FullMethodName: true,
 
-	pb.Lease_LeaseGrant_FullMethodName: true, pb.Lease_LeaseRevoke_FullMethodName: true, pb.Lease_LeaseKeepAlive_FullMethodName: true,
-	pb.Lease_LeaseTimeToLive_FullMethodName: true, pb.Lease_LeaseLeases_FullMethodName: true,
+	pb.Lease_LeaseGrant_FullMethodName:      true,
+	pb.Lease_LeaseRevoke_FullMethodName:     true,
+	pb.Lease_LeaseKeepAlive_FullMethodName:  true,
+	pb.Lease_LeaseTimeToLive_FullMethodName: true,
+	pb.Lease_LeaseLeases_FullMethodName:     true,
 
-	pb.Maintenance_Status_FullMethodName: true, pb.Maintenance_Alarm_FullMethodName: true, pb.Maintenance_Hash_FullMethodName: true,
-	pb.Maintenance_HashKV_FullMethodName: true, pb.Cluster_MemberList_FullMethodName: true,
-	pb.Auth_AuthStatus_FullMethodName: true, pb.Auth_Authenticate_FullMethodName: true,
-	pb.Auth_UserGet_FullMethodName: true, pb.Auth_RoleGet_FullMethodName: true,
+	pb.Maintenance_Status_FullMethodName: true,
+	pb.Maintenance_Alarm_FullMethodName:  true,
+	pb.Maintenance_Hash_FullMethodName:   true,
+	pb.Maintenance_HashKV_FullMethodName: true,
+	pb.Cluster_MemberList_FullMethodName: true,
+	pb.Auth_AuthStatus_FullMethodName:    true,
+	pb.Auth_Authenticate_FullMethodName:  true,
+	pb.Auth_UserGet_FullMethodName:       true,
+	pb.Auth_RoleGet_FullMethodName:       true,
 
-	"/v3lockpb.Lock/Lock": true, "/v3lockpb.Lock/Unlock": true,
+	"/v3lockpb.Lock/Lock":   true,
+	"/v3lockpb.Lock/Unlock": true,
 
-	"/v3electionpb.Election/Campaign": true, "/v3electionpb.Election/Proclaim": true, "/v3electionpb.Election/Resign": true,
-	"/v3electionpb.Election/Leader": true, "/v3electionpb.Election/Observe": true,
+	"/v3electionpb.Election/Campaign": true,
+	"/v3electionpb.Election/Proclaim": true,
+	"/v3electionpb.Election/Resign":   true,
+	"/v3electionpb.Election/Leader":   true,
+	"/v3electionpb.Election/Observe":  true,
 }
 
 // publicMethods need no etcd user, as in etcd. A Watch stream then refuses each watcher.
 var publicMethods = map[string]bool{
-	pb.Auth_Authenticate_FullMethodName: true, pb.Auth_AuthStatus_FullMethodName: true, pb.Watch_Watch_FullMethodName: true,
+	pb.Auth_Authenticate_FullMethodName: true,
+	pb.Auth_AuthStatus_FullMethodName:   true,
+	pb.Watch_Watch_FullMethodName:       true,
 }
 
 // forRoot reports whether etcd's root may always call a method for admins, because the method
@@ -74,7 +92,8 @@ func (c *userCall) checkMethod(r *access.Rights) *kv.Error {
 	}
 	what := fmt.Sprintf("the call %.64q", path.Base(c.method))
 	// Until authentication is enabled, a plain connection keeps the access that it has on kvd's port.
-	if !r.Etcd() || !r.All() || forRoot(c.method) || c.options.RootManages || r == access.EtcdOpen && c.plain && c.own.Unchecked() {
+	if !r.Etcd() || !r.All() || forRoot(c.method) || c.options.RootManages ||
+		r == access.EtcdOpen && c.plain && c.own.Unchecked() {
 		return r.Admin(what)
 	}
 	text := fmt.Sprintf("etcd user %q may not act as an admin: %s affects other keyspaces; use kvcli", r.User(), what)
@@ -265,7 +284,8 @@ func (s *watchStream) authorizeWatch(k kv.Keys) error {
 }
 
 // errPolicyOutdated makes etcd's client resume its watches. After "no leader" it would give up.
-var errPolicyOutdated = grpcstatus.Error(codes.Unavailable, "etcdserver: this node has not received the current users since it started: watch again")
+var errPolicyOutdated = grpcstatus.Error(codes.Unavailable,
+	"etcdserver: this node has not received the current users since it started: watch again")
 
 // authorizeEvents checks events immediately before they are sent, so that access control does not
 // depend on how promptly closeOnRevocation runs. A stored policy is only good enough for the events

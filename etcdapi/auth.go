@@ -29,10 +29,12 @@ type authService struct {
 // authenticateBytesMax limits an Authenticate request, which stays in memory while it waits.
 const authenticateBytesMax = 4 * kv.EtcdNameBytesMax
 
-var errNoPasswordUser = grpcstatus.Error(codes.Unknown, "auth: authentication failed, password was given for no password user")
+var errNoPasswordUser = grpcstatus.Error(codes.Unknown,
+	"auth: authentication failed, password was given for no password user")
 
 func (s *authService) header() *pb.ResponseHeader {
-	return s.server.header(&kv.Response{Revised: &kv.RevisedAnswer{Revision: kv.Revision(s.server.newest.revision.Load())}})
+	newest := kv.Revision(s.server.newest.revision.Load())
+	return s.server.header(&kv.Response{Revised: &kv.RevisedAnswer{Revision: newest}})
 }
 
 // table returns the keyspace's users and roles.
@@ -95,7 +97,10 @@ func (s *authService) Authenticate(ctx context.Context, r *pb.AuthenticateReques
 
 // failed logs and counts a failed authentication, and returns its error.
 func (s *authService) failed(ctx context.Context, who string) error {
-	s.server.options.Guard.Refused(usage.FromContext(ctx).Denied(&kv.Error{Kind: kv.Denied, What: "etcd password authentication failed for " + who}))
+	s.server.options.Guard.Refused(usage.FromContext(ctx).Denied(&kv.Error{
+		Kind: kv.Denied,
+		What: "etcd password authentication failed for " + who,
+	}))
 	return rpctypes.ErrGRPCAuthFailed
 }
 
@@ -148,7 +153,9 @@ func (s *authService) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (_ 
 
 // UserChangePassword implements pb.AuthServer. As in etcd, no password matches after a change to
 // the empty one.
-func (s *authService) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (_ *pb.AuthUserChangePasswordResponse, err error) {
+func (s *authService) UserChangePassword(
+	ctx context.Context, r *pb.AuthUserChangePasswordRequest,
+) (_ *pb.AuthUserChangePasswordResponse, err error) {
 	c := kv.EtcdAuthChange{Action: kv.EtcdUserChangePassword, User: r.Name}
 	if r.Password != "" || r.HashedPassword != "" {
 		if c.PasswordHash, err = s.passwordHash(ctx, r.Password, r.HashedPassword); err != nil {
@@ -166,13 +173,17 @@ func (s *authService) UserDelete(ctx context.Context, r *pb.AuthUserDeleteReques
 }
 
 // UserGrantRole implements pb.AuthServer.
-func (s *authService) UserGrantRole(ctx context.Context, r *pb.AuthUserGrantRoleRequest) (*pb.AuthUserGrantRoleResponse, error) {
+func (s *authService) UserGrantRole(
+	ctx context.Context, r *pb.AuthUserGrantRoleRequest,
+) (*pb.AuthUserGrantRoleResponse, error) {
 	h, err := s.change(ctx, kv.EtcdAuthChange{Action: kv.EtcdUserGrantRole, User: r.User, Role: r.Role})
 	return &pb.AuthUserGrantRoleResponse{Header: h}, err
 }
 
 // UserRevokeRole implements pb.AuthServer.
-func (s *authService) UserRevokeRole(ctx context.Context, r *pb.AuthUserRevokeRoleRequest) (*pb.AuthUserRevokeRoleResponse, error) {
+func (s *authService) UserRevokeRole(
+	ctx context.Context, r *pb.AuthUserRevokeRoleRequest,
+) (*pb.AuthUserRevokeRoleResponse, error) {
 	h, err := s.change(ctx, kv.EtcdAuthChange{Action: kv.EtcdUserRevokeRole, User: r.Name, Role: r.Role})
 	return &pb.AuthUserRevokeRoleResponse{Header: h}, err
 }
@@ -190,18 +201,26 @@ func (s *authService) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteReques
 }
 
 // RoleGrantPermission implements pb.AuthServer.
-func (s *authService) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
+func (s *authService) RoleGrantPermission(
+	ctx context.Context, r *pb.AuthRoleGrantPermissionRequest,
+) (*pb.AuthRoleGrantPermissionResponse, error) {
 	if r.Perm == nil {
 		return nil, rpctypes.ErrGRPCPermissionNotGiven
 	}
 	// An unknown type stays unknown, and the core rejects it.
-	p := kv.EtcdPermission{Access: kv.EtcdAccess(min(uint32(r.Perm.PermType), 255)), Key: r.Perm.Key, End: r.Perm.RangeEnd}
+	p := kv.EtcdPermission{
+		Access: kv.EtcdAccess(min(uint32(r.Perm.PermType), 255)),
+		Key:    r.Perm.Key,
+		End:    r.Perm.RangeEnd,
+	}
 	h, err := s.change(ctx, kv.EtcdAuthChange{Action: kv.EtcdRoleGrantPermission, Role: r.Name, Permission: p})
 	return &pb.AuthRoleGrantPermissionResponse{Header: h}, err
 }
 
 // RoleRevokePermission implements pb.AuthServer.
-func (s *authService) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRevokePermissionRequest) (*pb.AuthRoleRevokePermissionResponse, error) {
+func (s *authService) RoleRevokePermission(
+	ctx context.Context, r *pb.AuthRoleRevokePermissionRequest,
+) (*pb.AuthRoleRevokePermissionResponse, error) {
 	p := kv.EtcdPermission{Key: r.Key, End: r.RangeEnd}
 	h, err := s.change(ctx, kv.EtcdAuthChange{Action: kv.EtcdRoleRevokePermission, Role: r.Role, Permission: p})
 	return &pb.AuthRoleRevokePermissionResponse{Header: h}, err
@@ -235,7 +254,9 @@ func (s *authService) RoleList(context.Context, *pb.AuthRoleListRequest) (*pb.Au
 
 // tableFor returns the keyspace's users and roles if the caller is root, an admin, or an etcd user
 // for which concerns returns true.
-func (s *authService) tableFor(ctx context.Context, concerns func(a *kv.EtcdAuth, user string) bool) (*kv.EtcdAuth, error) {
+func (s *authService) tableFor(
+	ctx context.Context, concerns func(a *kv.EtcdAuth, user string) bool,
+) (*kv.EtcdAuth, error) {
 	t, err := s.table()
 	if err != nil {
 		return nil, err
@@ -277,7 +298,11 @@ func (s *authService) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*p
 	}
 	response := &pb.AuthRoleGetResponse{Header: s.header()}
 	for _, p := range permissions {
-		response.Perm = append(response.Perm, &authpb.Permission{PermType: authpb.Permission_Type(p.Access), Key: p.Key, RangeEnd: p.End})
+		response.Perm = append(response.Perm, &authpb.Permission{
+			PermType: authpb.Permission_Type(p.Access),
+			Key:      p.Key,
+			RangeEnd: p.End,
+		})
 	}
 	return response, nil
 }

@@ -109,7 +109,8 @@ func tokenOf(header metadata.MD, anonymous bool) (token string, ofCluster bool) 
 		return "", false
 	}
 	token = strings.TrimPrefix(values[0], "Bearer ")
-	if hasScheme := strings.Contains(values[0], " "); hasScheme && !anonymous && !strings.HasPrefix(token, tokenPrefix) {
+	hasScheme := strings.Contains(values[0], " ")
+	if hasScheme && !anonymous && !strings.HasPrefix(token, tokenPrefix) {
 		return "", true
 	}
 	return token, false
@@ -186,7 +187,8 @@ func (s *session) rights(t *access.EtcdTable) *access.Rights {
 	case s.refusal != nil:
 		return s.refusal
 	}
-	if i, ok := t.Auth.FindUser(s.user); !ok || s.key != t.TokenKey || !bytes.Equal(s.passwordHash, t.Auth.Users[i].PasswordHash) {
+	i, ok := t.Auth.FindUser(s.user)
+	if !ok || s.key != t.TokenKey || !bytes.Equal(s.passwordHash, t.Auth.Users[i].PasswordHash) {
 		return access.EtcdInvalidToken
 	}
 	return t.Rights(s.user)

@@ -36,7 +36,8 @@ func ParseAuthToken(spec string) (*JWT, error) {
 	}
 	j, err := parseJWT(spec)
 	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "--auth-token: %v; use simple, or jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=DURATION]", err)
+		return nil, kv.Errorf(kv.Invalid,
+			"--auth-token: %v; use simple, or jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=DURATION]", err)
 	}
 	return j, nil
 }
@@ -87,7 +88,12 @@ func parseJWT(spec string) (_ *JWT, err error) {
 }
 
 // setKeys parses a key pair, of which either half may be absent.
-func setKeys[Private, Public any](j *JWT, private, public []byte, parsePrivate func([]byte) (Private, error), parsePublic func([]byte) (Public, error)) (err error) {
+func setKeys[Private, Public any](
+	j *JWT,
+	private, public []byte,
+	parsePrivate func([]byte) (Private, error),
+	parsePublic func([]byte) (Public, error),
+) (err error) {
 	if len(public) > 0 {
 		j.verifying, err = parsePublic(public)
 	}
@@ -109,7 +115,12 @@ func (j *JWT) issue(t *access.EtcdTable, s *session, now time.Time) (string, err
 	if j.signing == nil {
 		return "", grpcstatus.Error(codes.Unknown, "auth: token signing attempted with verify-only key")
 	}
-	claims := jwt.MapClaims{"username": s.user, "revision": t.Auth.Revision, "exp": now.Add(j.ttl).Unix(), keyspaceClaim: t.Keyspace}
+	claims := jwt.MapClaims{
+		"username":    s.user,
+		"revision":    t.Auth.Revision,
+		"exp":         now.Add(j.ttl).Unix(),
+		keyspaceClaim: t.Keyspace,
+	}
 	return jwt.NewWithClaims(j.method, claims).SignedString(j.signing)
 }
 

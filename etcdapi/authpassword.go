@@ -49,7 +49,12 @@ type checkQueue struct {
 }
 
 func newPasswords(slots, waitingMax int) *passwords {
-	p := &passwords{slots: slots, waitingMax: waitingMax, queues: map[string]*checkQueue{}, known: map[string]signature{}}
+	p := &passwords{
+		slots:      slots,
+		waitingMax: waitingMax,
+		queues:     map[string]*checkQueue{},
+		known:      map[string]signature{},
+	}
 	rand.Read(p.secret[:])
 	return p
 }
@@ -110,7 +115,9 @@ func (p *passwords) leave(names [3]string) {
 
 // hash returns the bcrypt hash of a new password. A cost of 0 selects bcrypt's default.
 func (p *passwords) hash(ctx context.Context, password string, cost int) (hash []byte, err error) {
-	refused := p.inTurn(ctx, func() { hash, err = bcrypt.GenerateFromPassword([]byte(password), min(cost, PasswordCostMax)) })
+	refused := p.inTurn(ctx, func() {
+		hash, err = bcrypt.GenerateFromPassword([]byte(password), min(cost, PasswordCostMax))
+	})
 	if refused != nil {
 		return nil, refused
 	}

@@ -208,7 +208,8 @@ func (s *watchStream) catchUpInPieces(w *watcher, c *claim) *kv.Error {
 
 // errFragmentsAborted makes the client restart its watch, which is the only way to make it discard
 // the fragments that it has already received.
-var errFragmentsAborted = grpcstatus.Error(codes.Unavailable, "etcdserver: the rest of a fragmented revision could not be read: watch again")
+var errFragmentsAborted = grpcstatus.Error(codes.Unavailable,
+	"etcdserver: the rest of a fragmented revision could not be read: watch again")
 
 // sendFragments sends the first events of revision w.next, and then the rest as they are read. It
 // holds s.sending throughout, because no other message may come between the fragments.
@@ -243,7 +244,8 @@ func inOrder(events []*event) []*event {
 }
 
 func tooLarge(w *watcher, bytes int, why string) *kv.Error {
-	return kv.Errorf(kv.Limit, "the events of revision %d need at least %d bytes for this watcher (%s): watch with fragments, without prev_kv, or from a later revision", w.next, bytes, why)
+	return kv.Errorf(kv.Limit,
+		"the events of revision %d need at least %d bytes for this watcher (%s): watch with fragments, without prev_kv, or from a later revision", w.next, bytes, why)
 }
 
 // learnCompacted refreshes the compacted revision for a watcher that starts in the past, and for

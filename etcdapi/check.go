@@ -21,7 +21,8 @@ func checkRange(r *pb.RangeRequest) error {
 	if len(r.Key) == 0 {
 		return rpctypes.ErrGRPCEmptyKey
 	}
-	if pb.RangeRequest_SortOrder_name[int32(r.SortOrder)] == "" || pb.RangeRequest_SortTarget_name[int32(r.SortTarget)] == "" {
+	if pb.RangeRequest_SortOrder_name[int32(r.SortOrder)] == "" ||
+		pb.RangeRequest_SortTarget_name[int32(r.SortTarget)] == "" {
 		return rpctypes.ErrGRPCInvalidSortOption
 	}
 	return nil
@@ -84,7 +85,8 @@ func checkDepth(r *pb.TxnRequest) error {
 }
 
 func tooDeep(depth int) *kv.Error {
-	return kv.LimitError("transaction nesting depth", kv.TransactionDepthMax, int64(depth), "nest transactions less deeply")
+	return kv.LimitError("transaction nesting depth",
+		kv.TransactionDepthMax, int64(depth), "nest transactions less deeply")
 }
 
 func depth(r *pb.TxnRequest) int {

@@ -71,7 +71,8 @@ func (s *Server) announce(ctx context.Context) {
 	}
 	if urls != "" && ctx.Err() == nil {
 		retry(func() *kv.Error {
-			_, err := o.Store.Ask(ctx, &kv.Revised{State: &kv.StateQuery{Announce: &kv.Endpoint{Node: o.Member, URL: urls}}})
+			_, err := o.Store.Ask(ctx,
+				&kv.Revised{State: &kv.StateQuery{Announce: &kv.Endpoint{Node: o.Member, URL: urls}}})
 			return err
 		})
 	}
@@ -86,7 +87,8 @@ func (s *Server) describe(ctx context.Context) *kv.Error {
 		if err != nil {
 			return err
 		}
-		if i := slices.IndexFunc(a.Members, func(m kv.Member) bool { return m.ID == o.Member && len(m.PeerURLs) > 0 }); i >= 0 {
+		i := slices.IndexFunc(a.Members, func(m kv.Member) bool { return m.ID == o.Member && len(m.PeerURLs) > 0 })
+		if i >= 0 {
 			if a.Members[i].Name == o.Name { // a write could undo a concurrent member update
 				return nil
 			}
@@ -189,7 +191,13 @@ func (s *Server) members(nodes []kv.Member, state *kv.KeyspaceState) (all []*pb.
 	}
 	scheme, _, _ := strings.Cut(s.options.URL, "://")
 	for _, n := range nodes {
-		m := &pb.Member{ID: uint64(n.ID), Name: n.Name, PeerURLs: n.PeerURLs, ClientURLs: clientURLs[n.ID], IsLearner: n.Learner}
+		m := &pb.Member{
+			ID:         uint64(n.ID),
+			Name:       n.Name,
+			PeerURLs:   n.PeerURLs,
+			ClientURLs: clientURLs[n.ID],
+			IsLearner:  n.Learner,
+		}
 		if m.ClientURLs != nil {
 			m.Name = cmp.Or(m.Name, fmt.Sprint("node", n.ID))
 		} else if len(m.PeerURLs) == 0 {

@@ -27,7 +27,9 @@ var (
 )
 
 // Campaign implements recipespb.ElectionServer.
-func (s *electionService) Campaign(ctx context.Context, r *recipespb.CampaignRequest) (*recipespb.CampaignResponse, error) {
+func (s *electionService) Campaign(
+	ctx context.Context, r *recipespb.CampaignRequest,
+) (*recipespb.CampaignResponse, error) {
 	if err := checkName(r.Name); err != nil {
 		return nil, err
 	}
@@ -81,7 +83,9 @@ func checkLeader(l *recipespb.LeaderKey) error {
 }
 
 // Proclaim implements recipespb.ElectionServer.
-func (s *electionService) Proclaim(ctx context.Context, r *recipespb.ProclaimRequest) (*recipespb.ProclaimResponse, error) {
+func (s *electionService) Proclaim(
+	ctx context.Context, r *recipespb.ProclaimRequest,
+) (*recipespb.ProclaimResponse, error) {
 	if err := checkLeader(r.Leader); err != nil {
 		return nil, err
 	}
@@ -163,7 +167,11 @@ func (s *electionService) observeLeader(out *outlet, a *kv.Response, x *kv.KeyVa
 		if err := s.server.awaitEvent(ctx, &watcher{keys: keys, next: after + 1}); err != nil {
 			return err
 		}
-		a, err := s.server.readQueue(ctx, &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after, Bytes: queuePageBytes}})
+		a, err := s.server.readQueue(ctx, &kv.Revised{Changes: &kv.Changes{
+			Keys:  keys,
+			After: after,
+			Bytes: queuePageBytes,
+		}})
 		if err != nil {
 			return err
 		}

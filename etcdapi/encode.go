@@ -32,7 +32,8 @@ func encoded(response any) any {
 		return response
 	}
 	x := (*encodedRange)(r)
-	if copied, long := x.copiedBytes(); long > 0 && (len(r.Kvs) >= localPageKeysMin || proto.Size(r) >= memory.SmallBytesMax) {
+	copied, long := x.copiedBytes()
+	if long > 0 && (len(r.Kvs) >= localPageKeysMin || proto.Size(r) >= memory.SmallBytesMax) {
 		return x.inPieces(copied, long)
 	}
 	return r

@@ -48,7 +48,8 @@ const (
 
 	fieldClusterID, fieldMemberID, fieldRevision, fieldRaftTerm = 1, 2, 3, 4
 
-	fieldHeader, fieldWatchID, fieldCreated, fieldCanceled, fieldCompactRevision, fieldCancelReason, fieldFragment, fieldEvents = 1, 2, 3, 4, 5, 6, 7, 11
+	fieldHeader, fieldWatchID, fieldCreated, fieldCanceled              = 1, 2, 3, 4
+	fieldCompactRevision, fieldCancelReason, fieldFragment, fieldEvents = 5, 6, 7, 11
 )
 
 const typeDelete = 1 // mvccpb.Event_DELETE

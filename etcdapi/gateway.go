@@ -56,7 +56,14 @@ func newGateway(s *Server) *gateway {
 	g.routes = runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, gatewayJSON),
 		runtime.WithDisablePathLengthFallback(), runtime.WithWriteContentLength(),
-		runtime.WithErrorHandler(func(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
+		runtime.WithErrorHandler(func(
+			_ context.Context,
+			_ *runtime.ServeMux,
+			_ runtime.Marshaler,
+			w http.ResponseWriter,
+			_ *http.Request,
+			err error,
+		) {
 			writeStatus(w, err)
 		}),
 		// This hook is the only one that runs after routing and before the body is read.
@@ -115,7 +122,11 @@ func callContext(r *http.Request) context.Context {
 	}
 	conn := mux.ConnOf(r)
 	_, auth, _ := certs.ServerCredentials().ServerHandshake(conn) // only reads the TLS state
-	return peer.NewContext(metadata.NewIncomingContext(r.Context(), md), &peer.Peer{Addr: conn.RemoteAddr(), LocalAddr: conn.LocalAddr(), AuthInfo: auth})
+	return peer.NewContext(metadata.NewIncomingContext(r.Context(), md), &peer.Peer{
+		Addr:      conn.RemoteAddr(),
+		LocalAddr: conn.LocalAddr(),
+		AuthInfo:  auth,
+	})
 }
 
 // ServeHTTP implements http.Handler.
@@ -152,7 +163,8 @@ func (g *gateway) checkOrigin(r *http.Request) error {
 		return grpcstatus.Error(codes.PermissionDenied, "etcdserver: "+err.Message)
 	}
 	if r.TLS == nil && len(o.Hosts) > 0 && !slices.Contains(o.Hosts, "*") && !hostname.Known(r.Host, o.Hosts) {
-		return grpcstatus.Errorf(codes.PermissionDenied, "etcdserver: the host name %.128q is not in this node's whitelist: use a listed name, an IP address or TLS", r.Host)
+		return grpcstatus.Errorf(codes.PermissionDenied,
+			"etcdserver: the host name %.128q is not in this node's whitelist: use a listed name, an IP address or TLS", r.Host)
 	}
 	return nil
 }

@@ -77,7 +77,8 @@ func (b *requestBody) open(r *http.Request) error {
 }
 
 func (b *requestBody) tooLarge() error {
-	return grpcstatus.Errorf(codes.ResourceExhausted, "etcdserver: request is too large: its JSON may have at most %d bytes", b.limit)
+	return grpcstatus.Errorf(codes.ResourceExhausted,
+		"etcdserver: request is too large: its JSON may have at most %d bytes", b.limit)
 }
 
 func invalidBody(err error) error {
@@ -143,7 +144,8 @@ func (j *jsonCodec) NewDecoder(r io.Reader) runtime.Decoder {
 			return io.EOF
 		}
 		if size, most := proto.Size(v.(proto.Message)), b.call.gateway.port.MessageBytes; err == nil && size > most {
-			err = grpcstatus.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, most)
+			err = grpcstatus.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)",
+				size, most)
 		}
 		if err != nil {
 			b.call.fail(invalidBody(err))

@@ -26,8 +26,11 @@ func addRecipeRoutes(m *runtime.ServeMux) {
 
 // addRoute adds a route that handles a method as the generated code would. call is the method of a
 // generated client.
-func addRoute[Request, Response, Option any](m *runtime.ServeMux, path, method string, call func(context.Context, *Request, ...Option) (Response, error)) {
-	_ = m.HandlePath(http.MethodPost, path, func(w http.ResponseWriter, r *http.Request, _ map[string]string) { // fails only for an invalid path
+func addRoute[Request, Response, Option any](
+	m *runtime.ServeMux, path, method string, call func(context.Context, *Request, ...Option) (Response, error),
+) {
+	// HandlePath fails only for an invalid path.
+	_ = m.HandlePath(http.MethodPost, path, func(w http.ResponseWriter, r *http.Request, _ map[string]string) {
 		ctx, cancel := context.WithCancel(r.Context())
 		defer cancel()
 		ctx, err := runtime.AnnotateContext(ctx, m, r, method)
@@ -48,7 +51,8 @@ func addRoute[Request, Response, Option any](m *runtime.ServeMux, path, method s
 		case proto.Message:
 			runtime.ForwardResponseMessage(ctx, m, gatewayJSON, w, r, response)
 		case recipespb.Election_ObserveClient:
-			runtime.ForwardResponseStream(ctx, m, gatewayJSON, w, r, func() (proto.Message, error) { return response.Recv() })
+			next := func() (proto.Message, error) { return response.Recv() }
+			runtime.ForwardResponseStream(ctx, m, gatewayJSON, w, r, next)
 		}
 	})
 }

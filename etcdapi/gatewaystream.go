@@ -29,11 +29,17 @@ type gatewayStream struct {
 
 // NewStream implements grpc.ClientConnInterface. It never fails, because the generated code would
 // log the error. A refusal is the stream's first response instead.
-func (gatewayConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, _ string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+func (gatewayConn) NewStream(
+	ctx context.Context, _ *grpc.StreamDesc, _ string, _ ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	c := gatewayCallOf(ctx)
 	s := &gatewayStream{
-		call: c, requests: make(chan any), responses: make(chan mem.BufferSlice), done: make(chan struct{}), closed: make(chan struct{}),
-		expanded: c.gateway.port.Budget.Open(memory.Bulk),
+		call:      c,
+		requests:  make(chan any),
+		responses: make(chan mem.BufferSlice),
+		done:      make(chan struct{}),
+		closed:    make(chan struct{}),
+		expanded:  c.gateway.port.Budget.Open(memory.Bulk),
 	}
 	c.stream = s
 	go s.run() // gatewayCall.end waits for it

@@ -89,12 +89,19 @@ func (o *Options) grpcOptions() []grpc.ServerOption {
 		grpc.ConnectionTimeout(mux.PrefaceTimeout),
 		grpc.MaxHeaderListSize(64<<10),
 		grpc.MaxRecvMsgSize(o.messageBytesMax()),
-		//lint:ignore SA1019 Its successor applies to all servers of the process, and compresses responses outside the budget.
+		//lint:ignore SA1019 Its successor applies to all servers, and compresses responses outside the budget.
 		grpc.RPCDecompressor(grpc.NewGZIPDecompressor()),
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.MaxConcurrentStreams(math.MaxUint32),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: o.KeepaliveMinTime, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: o.KeepaliveInterval, Timeout: o.KeepaliveTimeout, MaxConnectionIdle: idleMax}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
+			MinTime:             o.KeepaliveMinTime,
+			PermitWithoutStream: true,
+		}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{
+			Time:              o.KeepaliveInterval,
+			Timeout:           o.KeepaliveTimeout,
+			MaxConnectionIdle: idleMax,
+		}),
 		grpc.InitialWindowSize(windowBytes), grpc.InitialConnWindowSize(4<<20),
 		grpc.WriteBufferSize(writeBytes), grpc.ReadBufferSize(readBytes),
 		grpc.WaitForHandlers(true),

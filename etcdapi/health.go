@@ -90,8 +90,12 @@ type healthChecks []healthCheck
 
 // healthChecks returns the checks of each probe, by path.
 func (s *Server) healthChecks() map[string]healthChecks {
-	serializable := healthCheck{"serializable_read", func(ctx context.Context) *kv.Error { return s.tryRead(ctx, true) }}
-	linearizable := healthCheck{"linearizable_read", func(ctx context.Context) *kv.Error { return s.tryRead(ctx, false) }}
+	serializable := healthCheck{"serializable_read", func(ctx context.Context) *kv.Error {
+		return s.tryRead(ctx, true)
+	}}
+	linearizable := healthCheck{"linearizable_read", func(ctx context.Context) *kv.Error {
+		return s.tryRead(ctx, false)
+	}}
 	// kvd has no CORRUPT alarm, because it stops and replaces a damaged replica. Until then, reads
 	// that reach the damage fail.
 	corruption := healthCheck{"data_corruption", func(ctx context.Context) *kv.Error {

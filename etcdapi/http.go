@@ -44,9 +44,22 @@ func ProtocolsOf(server func() *Server) mux.Protocols {
 			s.http.ServeConn(c)
 		}
 	}
-	all := mux.Protocols{mux.HTTP: {Serve: serve, ConnsMax: gatewayConnsMax, Clients: true, HTTP2: true, Refuse: mux.RefuseHTTP(http.StatusServiceUnavailable)}}
+	all := mux.Protocols{mux.HTTP: {
+		Serve:    serve,
+		ConnsMax: gatewayConnsMax,
+		Clients:  true,
+		HTTP2:    true,
+		Refuse:   mux.RefuseHTTP(http.StatusServiceUnavailable),
+	}}
 	for _, magic := range probeMagics {
-		all[magic] = mux.Protocol{Serve: serve, ConnsMax: probeConnsMax, Reserved: probeConnsReserved, Clients: true, Public: true, Replay: true}
+		all[magic] = mux.Protocol{
+			Serve:    serve,
+			ConnsMax: probeConnsMax,
+			Reserved: probeConnsReserved,
+			Clients:  true,
+			Public:   true,
+			Replay:   true,
+		}
 	}
 	return all
 }
@@ -70,8 +83,13 @@ func (s *Server) newHTTP(ctx context.Context, g *gateway) *mux.HTTPServer {
 		writeJSON(w, http.StatusOK, version.Versions{Server: Version, Cluster: clusterVersion, Storage: clusterVersion})
 	})
 	return mux.NewHTTPServer(&http.Server{
-		Handler: m, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: httpTimeout, WriteTimeout: httpTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
-		BaseContext: func(net.Listener) context.Context { return ctx },
+		Handler:           m,
+		ReadHeaderTimeout: 5 * time.Second,
+		ReadTimeout:       httpTimeout,
+		WriteTimeout:      httpTimeout,
+		IdleTimeout:       time.Minute,
+		MaxHeaderBytes:    16 << 10,
+		BaseContext:       func(net.Listener) context.Context { return ctx },
 	})
 }
 

@@ -75,7 +75,9 @@ func (s *Server) call(ctx context.Context, handle func(context.Context) error) e
 }
 
 // unary is the interceptor for unary calls.
-func (s *Server) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (response any, err error) {
+func (s *Server) unary(
+	ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
+) (response any, err error) {
 	// The info has recipespb's names for Lock and Election calls, not those that clients use.
 	method, _ := grpc.Method(ctx)
 	err = s.calls.count(method, func() error {
@@ -88,7 +90,9 @@ func (s *Server) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo
 }
 
 // unaryEncoded is unary for the gRPC server, whose codec accepts responses that encode themselves.
-func (s *Server) unaryEncoded(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+func (s *Server) unaryEncoded(
+	ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
+) (any, error) {
 	response, err := s.unary(ctx, request, info, handle)
 	return encoded(response), err
 }
@@ -96,12 +100,16 @@ func (s *Server) unaryEncoded(ctx context.Context, request any, info *grpc.Unary
 // endless lists the streams that run until the client closes them. Drain cancels them instead of
 // waiting for them.
 var endless = map[string]bool{
-	pb.Watch_Watch_FullMethodName: true, pb.Lease_LeaseKeepAlive_FullMethodName: true, "/v3electionpb.Election/Observe": true,
-	healthpb.Health_Watch_FullMethodName: true,
+	pb.Watch_Watch_FullMethodName:          true,
+	pb.Lease_LeaseKeepAlive_FullMethodName: true,
+	"/v3electionpb.Election/Observe":       true,
+	healthpb.Health_Watch_FullMethodName:   true,
 }
 
 // stream is the interceptor for streaming calls.
-func (s *Server) stream(service any, g grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
+func (s *Server) stream(
+	service any, g grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler,
+) error {
 	run := func(ctx context.Context) error {
 		return s.call(ctx, func(ctx context.Context) error { return handle(service, boundStream{g, ctx}) })
 	}
@@ -114,7 +122,8 @@ func (s *Server) stream(service any, g grpc.ServerStream, info *grpc.StreamServe
 }
 
 // errDropped has a code after which etcd's client does not resume a watch.
-var errDropped = grpcstatus.Error(codes.NotFound, "etcdserver: the keyspace was dropped, and its revisions and leases are no longer valid: read the keys again")
+var errDropped = grpcstatus.Error(codes.NotFound,
+	"etcdserver: the keyspace was dropped, and its revisions and leases are no longer valid: read the keys again")
 
 // inPolicy reports whether the node's access policy has the keyspace.
 func (o *Options) inPolicy() bool { return o.Guard != nil && o.Guard.Etcd(o.Keyspace) != nil }

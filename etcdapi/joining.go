@@ -19,7 +19,8 @@ const healthKey = "health"
 // cluster, and leaves a client time to try another member within etcdctl's timeout of 5 s.
 const joinWaitMax = 3 * time.Second
 
-var errJoining = kv.Errorf(kv.Unavailable, "this member is new or being rebuilt, and has not received all of its data and votes yet: wait, or use another endpoint")
+var errJoining = kv.Errorf(kv.Unavailable,
+	"this member is new or being rebuilt, and has not received all of its data and votes yet: wait, or use another endpoint")
 
 // joining reports whether this node is new and still lacks replicas or votes (rule O7).
 func (o *Options) joining() bool {

@@ -65,7 +65,8 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 	if err := checkRange(r); err != nil {
 		return err
 	}
-	if r.SortOrder != pb.RangeRequest_NONE && (r.SortTarget != pb.RangeRequest_KEY || r.SortOrder != pb.RangeRequest_ASCEND) {
+	if r.SortOrder != pb.RangeRequest_NONE &&
+		(r.SortTarget != pb.RangeRequest_KEY || r.SortOrder != pb.RangeRequest_ASCEND) {
 		return grpcstatus.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
 	}
 	if r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0 {
@@ -84,7 +85,8 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 		last = &streamPage{rows: page.Rows}
 		return nil
 	})
-	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCFutureRev) { // the replica lacks the revision of the first page
+	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCFutureRev) {
+		// The replica lacks the revision of the first page.
 		return rpctypes.ErrGRPCNoLeader
 	} else if err != nil {
 		return err
@@ -112,7 +114,8 @@ func (s *kvService) write(ctx context.Context, o kv.Operation) (*kv.Response, *k
 		return nil, nil, err
 	}
 	if len(a.Revised.Results) != 1 {
-		return nil, nil, status(kv.Errorf(kv.Internal, "the store returned %d results for a single operation", len(a.Revised.Results)))
+		return nil, nil, status(kv.Errorf(kv.Internal, "the store returned %d results for a single operation",
+			len(a.Revised.Results)))
 	}
 	return a, &a.Revised.Results[0], nil
 }
@@ -137,7 +140,8 @@ func (s *kvService) change(ctx context.Context, q *kv.Revised) (*kv.Response, er
 // transaction, NotFound means that the keyspace was dropped.
 func requiresKey(t *kv.Transaction) bool {
 	requires := func(o kv.Operation) bool {
-		return o.Put != nil && (o.Put.KeepValue || o.Put.KeepLease) || o.Transaction != nil && requiresKey(o.Transaction)
+		return o.Put != nil && (o.Put.KeepValue || o.Put.KeepLease) ||
+			o.Transaction != nil && requiresKey(o.Transaction)
 	}
 	return slices.ContainsFunc(t.Then, requires) || slices.ContainsFunc(t.Else, requires)
 }
@@ -206,14 +210,19 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 	}
 	x := a.Revised
 	ops := newTxnResponses(x.Revision, r, x.Succeeded, x.Results)
-	return &pb.TxnResponse{Header: s.server.header(a), Succeeded: x.Succeeded, Responses: ops.list(r, x.Succeeded, x.Results)}, nil
+	return &pb.TxnResponse{
+		Header:    s.server.header(a),
+		Succeeded: x.Succeeded,
+		Responses: ops.list(r, x.Succeeded, x.Results),
+	}, nil
 }
 
 // serializable reports whether all operations of a transaction are serializable ranges. A
 // transaction with only comparisons has not opted in, and stays linearizable.
 func serializable(r *pb.TxnRequest) bool {
 	other := func(op *pb.RequestOp) bool { return !op.GetRequestRange().GetSerializable() }
-	return len(r.Success)+len(r.Failure) > 0 && !slices.ContainsFunc(r.Success, other) && !slices.ContainsFunc(r.Failure, other)
+	return len(r.Success)+len(r.Failure) > 0 && !slices.ContainsFunc(r.Success, other) &&
+		!slices.ContainsFunc(r.Failure, other)
 }
 
 // Compact implements pb.KVServer. Old versions are removed in the background. A request with

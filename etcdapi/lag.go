@@ -94,7 +94,9 @@ func (o *Options) lag(ctx context.Context) (string, *kv.Error) {
 	case own.applied == 0 && o.Name == "": // placement gives the nodes of kvd start new replicas at any time
 		return "", nil
 	case own.applied < leader:
-		return fmt.Sprintf("this member is catching up, and has applied %d of %d log entries: wait, or use another endpoint", own.applied, leader), nil
+		return fmt.Sprintf(
+			"this member is catching up, and has applied %d of %d log entries: wait, or use another endpoint",
+			own.applied, leader), nil
 	case !o.awaitRejoined(ctx, deadline):
 		return "this member has not caught up with the cluster since its start: wait, or use another endpoint", nil
 	}
@@ -116,7 +118,9 @@ func (o *Options) awaitRejoined(ctx context.Context, deadline time.Time) bool {
 
 // ownState is knownState with the position of this node's replica. If that replica does not reach
 // the leader within wait, the revision and the sizes are its own too.
-func (s *Server) ownState(ctx context.Context, wait time.Duration) (*kv.Response, *kv.KeyspaceState, logPosition, error) {
+func (s *Server) ownState(
+	ctx context.Context, wait time.Duration,
+) (*kv.Response, *kv.KeyspaceState, logPosition, error) {
 	a, state, err := s.knownState(ctx)
 	if err != nil {
 		return nil, nil, logPosition{}, err

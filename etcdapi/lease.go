@@ -51,7 +51,10 @@ func (s *leaseService) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) 
 	if r.TTL > leaseSecondsMax {
 		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
 	}
-	h, l, err := s.askOne(ctx, &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: kv.LeaseID(r.ID), TTL: time.Duration(max(r.TTL, 0)) * time.Second}})
+	h, l, err := s.askOne(ctx, &kv.LeaseRequest{Grant: &kv.LeaseGrant{
+		ID:  kv.LeaseID(r.ID),
+		TTL: time.Duration(max(r.TTL, 0)) * time.Second,
+	}})
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +74,9 @@ func (s *leaseService) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest
 }
 
 // LeaseTimeToLive implements pb.LeaseServer.
-func (s *leaseService) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+func (s *leaseService) LeaseTimeToLive(
+	ctx context.Context, r *pb.LeaseTimeToLiveRequest,
+) (*pb.LeaseTimeToLiveResponse, error) {
 	h, l, err := s.askOne(ctx, &kv.LeaseRequest{Look: &kv.LeaseLook{ID: kv.LeaseID(r.ID), Keys: r.Keys}})
 	switch {
 	case err != nil:
@@ -134,7 +139,12 @@ type leaseStream struct {
 const renewalsOpenMax = 256
 
 func newLeaseStream(g pb.Lease_LeaseKeepAliveServer) *leaseStream {
-	return &leaseStream{grpc: g, open: make(chan struct{}, renewalsOpenMax), answers: make(chan renewed, renewalsOpenMax), ended: make(chan error, 1)}
+	return &leaseStream{
+		grpc:    g,
+		open:    make(chan struct{}, renewalsOpenMax),
+		answers: make(chan renewed, renewalsOpenMax),
+		ended:   make(chan error, 1),
+	}
 }
 
 // admit blocks until another renewal may start, and returns false if the stream ends first.

@@ -26,10 +26,17 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	}
 	h := s.server.header(a)
 	r := &pb.StatusResponse{
-		Header: h, Version: Version, StorageVersion: clusterVersion,
-		Leader: uint64(state.Leader), RaftTerm: h.RaftTerm, RaftIndex: uint64(own.commit), RaftAppliedIndex: uint64(own.applied),
-		DbSize: max(state.Bytes, 1), DbSizeInUse: state.Live, // etcdctl divides by DbSize
-		DowngradeInfo: &pb.DowngradeInfo{}, IsLearner: s.server.isLearner(ctx),
+		Header:           h,
+		Version:          Version,
+		StorageVersion:   clusterVersion,
+		Leader:           uint64(state.Leader),
+		RaftTerm:         h.RaftTerm,
+		RaftIndex:        uint64(own.commit),
+		RaftAppliedIndex: uint64(own.applied),
+		DbSize:           max(state.Bytes, 1), // etcdctl divides by it
+		DbSizeInUse:      state.Live,
+		DowngradeInfo:    &pb.DowngradeInfo{},
+		IsLearner:        s.server.isLearner(ctx),
 	}
 	if state.Leader == 0 {
 		r.Errors = []string{rpctypes.ErrNoLeader.Error()}
@@ -48,7 +55,8 @@ func (s *maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb
 		return nil, err
 	}
 	if r.Action == pb.AlarmRequest_ACTIVATE {
-		return nil, refused("raise alarms", "NOSPACE is raised automatically when the keyspace's quota or the disks are full")
+		return nil, refused("raise alarms",
+			"NOSPACE is raised automatically when the keyspace's quota or the disks are full")
 	}
 	a, _, err := s.server.state(ctx)
 	if err != nil {
@@ -77,8 +85,12 @@ func (s *maintenanceService) digest(ctx context.Context, at kv.Revision) (*kv.Re
 	version := s.server.options.Version
 	stable := version != nil && version() >= kv.VersionStableDigest // all nodes must compute the same hash
 	for end := time.Now().Add(timeout); ; {
-		a, err := s.server.observeResponse(s.server.replicaFirst(ctx, &kv.Revised{Digest: &kv.RevisionDigest{Revision: at, Stable: stable}, Local: true}))
-		if !errors.Is(err, rpctypes.ErrGRPCFutureRev) || uint64(at) > s.server.newest.revision.Load() || time.Now().After(end) {
+		a, err := s.server.observeResponse(s.server.replicaFirst(ctx, &kv.Revised{
+			Digest: &kv.RevisionDigest{Revision: at, Stable: stable},
+			Local:  true,
+		}))
+		if !errors.Is(err, rpctypes.ErrGRPCFutureRev) || uint64(at) > s.server.newest.revision.Load() ||
+			time.Now().After(end) {
 			return a, err
 		}
 		select {
@@ -109,7 +121,10 @@ func (s *maintenanceService) HashKV(ctx context.Context, r *pb.HashKVRequest) (*
 		at = a.Revised.Revision
 	}
 	return &pb.HashKVResponse{
-		Header: s.server.header(a), Hash: hash32(a.Revised.Digest), CompactRevision: int64(a.Revised.Compacted), HashRevision: int64(at),
+		Header:          s.server.header(a),
+		Hash:            hash32(a.Revised.Digest),
+		CompactRevision: int64(a.Revised.Compacted),
+		HashRevision:    int64(at),
 	}, nil
 }
 

@@ -52,7 +52,8 @@ type memberCall struct {
 // begin reads the current members. It fails if the cluster does not support member changes.
 func (s *clusterService) begin(ctx context.Context) (*memberCall, error) {
 	if !s.server.hasMembership() {
-		return nil, refused("change members", fmt.Sprintf("that needs cluster version %d; use kvd start --join and kvcli decommission", kv.VersionMembers))
+		return nil, refused("change members", fmt.Sprintf(
+			"that needs cluster version %d; use kvd start --join and kvcli decommission", kv.VersionMembers))
 	}
 	a, state, err := s.server.state(ctx)
 	if err != nil {
@@ -138,7 +139,8 @@ func (c *memberCall) poll(ctx context.Context, q *kv.MemberChange) (outcome kv.M
 			c.nodes = a.Members
 			c.added = a.Added
 			outcome = a.Outcome
-			if begun && (q.Action == kv.MemberRemove && outcome == kv.MemberNotFound || q.Action == kv.MemberPromote && outcome == kv.MemberNotLearner) {
+			if begun && (q.Action == kv.MemberRemove && outcome == kv.MemberNotFound ||
+				q.Action == kv.MemberPromote && outcome == kv.MemberNotLearner) {
 				outcome = kv.MemberDone // an earlier attempt has had its effect
 			}
 			if outcome != kv.MemberPending {
@@ -161,7 +163,8 @@ func (c *memberCall) poll(ctx context.Context, q *kv.MemberChange) (outcome kv.M
 
 // transient reports whether a request to the core may succeed when it is repeated.
 func transient(err *kv.Error) bool {
-	return slices.Contains([]kv.Kind{kv.NotLeader, kv.Unavailable, kv.Timeout, kv.Canceled, kv.Ambiguous, kv.Closed}, err.Kind)
+	return slices.Contains([]kv.Kind{kv.NotLeader, kv.Unavailable, kv.Timeout, kv.Canceled, kv.Ambiguous, kv.Closed},
+		err.Kind)
 }
 
 // peerURLs validates peer URLs by etcd's rules, and returns them sorted.
@@ -210,12 +213,18 @@ func (s *clusterService) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) 
 	if err := c.run(ctx, "MemberAdd", q); err != nil {
 		return nil, err
 	}
-	return &pb.MemberAddResponse{Header: c.header, Member: &pb.Member{ID: uint64(c.added), PeerURLs: urls, IsLearner: r.IsLearner}, Members: c.members()}, nil
+	return &pb.MemberAddResponse{
+		Header:  c.header,
+		Member:  &pb.Member{ID: uint64(c.added), PeerURLs: urls, IsLearner: r.IsLearner},
+		Members: c.members(),
+	}, nil
 }
 
 // MemberRemove implements pb.ClusterServer. It succeeds once the member's node has no replicas, so
 // the node can then be shut down. After a timeout, the removal continues.
-func (s *clusterService) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
+func (s *clusterService) MemberRemove(
+	ctx context.Context, r *pb.MemberRemoveRequest,
+) (*pb.MemberRemoveResponse, error) {
 	c, m, err := s.beginFor(ctx, r.ID)
 	if err != nil {
 		return nil, err
@@ -234,7 +243,9 @@ func (s *clusterService) MemberRemove(ctx context.Context, r *pb.MemberRemoveReq
 }
 
 // MemberUpdate implements pb.ClusterServer.
-func (s *clusterService) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
+func (s *clusterService) MemberUpdate(
+	ctx context.Context, r *pb.MemberUpdateRequest,
+) (*pb.MemberUpdateResponse, error) {
 	urls, err := peerURLs(r.PeerURLs)
 	if err != nil {
 		return nil, err
@@ -243,7 +254,8 @@ func (s *clusterService) MemberUpdate(ctx context.Context, r *pb.MemberUpdateReq
 	if err != nil {
 		return nil, err
 	}
-	if err := c.run(ctx, "MemberUpdate", &kv.MemberChange{Action: kv.MemberDescribe, Node: kv.NodeID(r.ID), PeerURLs: urls}); err != nil {
+	q := &kv.MemberChange{Action: kv.MemberDescribe, Node: kv.NodeID(r.ID), PeerURLs: urls}
+	if err := c.run(ctx, "MemberUpdate", q); err != nil {
 		return nil, err
 	}
 	return &pb.MemberUpdateResponse{Header: c.header, Members: c.members()}, nil
@@ -251,12 +263,15 @@ func (s *clusterService) MemberUpdate(ctx context.Context, r *pb.MemberUpdateReq
 
 // MemberPromote implements pb.ClusterServer. The first call starts to give the learner votes. A
 // call succeeds once all partitions have their voters.
-func (s *clusterService) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
+func (s *clusterService) MemberPromote(
+	ctx context.Context, r *pb.MemberPromoteRequest,
+) (*pb.MemberPromoteResponse, error) {
 	c, _, err := s.beginFor(ctx, r.ID)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.run(ctx, "MemberPromote", &kv.MemberChange{Action: kv.MemberPromote, Node: kv.NodeID(r.ID)}); err != nil {
+	q := &kv.MemberChange{Action: kv.MemberPromote, Node: kv.NodeID(r.ID)}
+	if err := c.run(ctx, "MemberPromote", q); err != nil {
 		return nil, err
 	}
 	return &pb.MemberPromoteResponse{Header: c.header, Members: c.members()}, nil

@@ -34,7 +34,9 @@ func (q *rangeRequest) mayBeLong() bool {
 
 // pages reads a range page by page at a single revision, and calls each for every page. It returns
 // the first response, which has the total count, and whether more keys exist beyond the limit.
-func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, each func(*kv.Result) error) (head *kv.Response, more bool, err error) {
+func (s *kvService) pages(
+	ctx context.Context, r *pb.RangeRequest, bytes int, each func(*kv.Result) error,
+) (head *kv.Response, more bool, err error) {
 	left, found := r.Limit, int64(0)
 	for at := (kv.Range{}); ; {
 		q := &rangeRequest{} // not reused, because the node may still be reading the previous request
@@ -116,7 +118,8 @@ func (s *kvService) short(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	k.Bytes = shortBytesMax
 	k.Uncounted = true
 	a, err := s.server.ask(ctx, &q.Revised)
-	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCCompacted) || err == nil && (a.Revised.Result.Resume != nil || a.Revised.Result.More) {
+	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCCompacted) ||
+		err == nil && (a.Revised.Result.Resume != nil || a.Revised.Result.More) {
 		return nil, nil
 	}
 	if err != nil {
@@ -159,7 +162,8 @@ const localPageKeysMin = 100
 // an explicit revision, whose rows never change.
 func (q *rangeRequest) canReadLocally() bool {
 	k := &q.keys
-	return !q.Local && k.Revision != 0 && len(k.End) > 0 && !k.CountOnly && (k.Limit == 0 || k.Limit >= localPageKeysMin) && q.plain()
+	return !q.Local && k.Revision != 0 && len(k.End) > 0 && !k.CountOnly &&
+		(k.Limit == 0 || k.Limit >= localPageKeysMin) && q.plain()
 }
 
 // page reads one page. If possible, it takes the rows from this node's replica, which avoids

@@ -111,12 +111,22 @@ func (q queue) await(ctx context.Context, p *queueEntry) error {
 
 func (q queue) awaitTurn(ctx context.Context, p *queueEntry) error {
 	for {
-		a, before, err := q.one(ctx, &kv.Range{Keys: q.all(), Sort: kv.SortCreateRevision, Descending: true, Limit: 1, CreateMax: p.revision - 1})
+		a, before, err := q.one(ctx, &kv.Range{
+			Keys:       q.all(),
+			Sort:       kv.SortCreateRevision,
+			Descending: true,
+			Limit:      1,
+			CreateMax:  p.revision - 1,
+		})
 		if err != nil || before == nil {
 			return err
 		}
 		err = q.server.untilDrain(ctx, func(ctx context.Context) error {
-			return q.server.awaitEvent(ctx, &watcher{keys: kv.Keys{Key: before.Key}, next: a.Revised.Revision + 1, noPuts: true})
+			return q.server.awaitEvent(ctx, &watcher{
+				keys:   kv.Keys{Key: before.Key},
+				next:   a.Revised.Revision + 1,
+				noPuts: true,
+			})
 		})
 		if err != nil {
 			return err
@@ -131,7 +141,8 @@ func (s *Server) keep(ctx context.Context, lease kv.LeaseID) {
 	for {
 		select {
 		case <-every.C:
-			_, _ = s.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{lease}}}) // retried at the next tick
+			// A failure is retried at the next tick.
+			_, _ = s.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{lease}}})
 		case <-ctx.Done():
 			return
 		}

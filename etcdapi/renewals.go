@@ -99,7 +99,8 @@ func (r *renewals) renewBatch(all []renewal, timeout time.Duration) bool {
 	for i := range all {
 		ids[i] = all[i].id
 	}
-	ctx, cancel := context.WithTimeout(r.stop, timeout+r.server.options.roundTrips(3)) // the request, a timestamp and a commit
+	// The round trips are the request, a timestamp and a commit.
+	ctx, cancel := context.WithTimeout(r.stop, timeout+r.server.options.roundTrips(3))
 	defer cancel()
 	a, err := r.server.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Renew: ids}})
 	switch {
@@ -115,7 +116,11 @@ func (r *renewals) renewBatch(all []renewal, timeout time.Duration) bool {
 	}
 	for i, x := range all {
 		l := &a.Revised.Leases[i]
-		x.stream.answers <- renewed{message: &pb.LeaseKeepAliveResponse{Header: r.server.header(a), ID: int64(x.id), TTL: seconds(l.TTL)}}
+		x.stream.answers <- renewed{message: &pb.LeaseKeepAliveResponse{
+			Header: r.server.header(a),
+			ID:     int64(x.id),
+			TTL:    seconds(l.TTL),
+		}}
 	}
 	return true
 }

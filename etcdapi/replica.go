@@ -41,7 +41,8 @@ func (s *Server) askReplica(ctx context.Context, q *kv.Revised) (*kv.Response, *
 		return nil, errNoReplica
 	}
 	a, err := guardedStore{o.Replica, o.Guard, o.Keyspace, o.Version, true}.Ask(ctx, q)
-	if err != nil && (err.Kind == kv.WrongPartition || err.Kind == kv.NotLeader || err.Kind == kv.Unavailable || err.Kind == kv.Closed) {
+	if err != nil && (err.Kind == kv.WrongPartition || err.Kind == kv.NotLeader || err.Kind == kv.Unavailable ||
+		err.Kind == kv.Closed) {
 		return nil, errNoReplica
 	}
 	return a, err

@@ -105,7 +105,8 @@ func changed(r *pb.TxnRequest, succeeded bool, results []kv.Result) bool {
 		if op.GetRequestPut() != nil || op.GetRequestDeleteRange() != nil && x.Count > 0 {
 			return true
 		}
-		if t := op.GetRequestTxn(); t != nil && x.Transaction != nil && changed(t, x.Transaction.Succeeded, x.Transaction.Results) {
+		t := op.GetRequestTxn()
+		if t != nil && x.Transaction != nil && changed(t, x.Transaction.Succeeded, x.Transaction.Results) {
 			return true
 		}
 	}

@@ -188,7 +188,8 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace, o.Version, false}
 	s := &Server{options: o, space: newSpace(o.Keyspace), calls: newCalls(), leader: newLeaderMonitor(lostAfter)}
 	s.authority = newAuthority(&s.options)
-	s.grpc = grpc.NewServer(append(s.options.grpcOptions(), grpc.InTapHandle(s.tap), grpc.UnaryInterceptor(s.unaryEncoded), grpc.StreamInterceptor(s.stream))...)
+	s.grpc = grpc.NewServer(append(s.options.grpcOptions(), grpc.InTapHandle(s.tap),
+		grpc.UnaryInterceptor(s.unaryEncoded), grpc.StreamInterceptor(s.stream))...)
 	s.newest.revision.Store(1) // the revision of an empty keyspace
 	s.newest.term.Store(1)
 	ctx, cancel := context.WithCancel(context.Background())

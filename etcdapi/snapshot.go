@@ -29,7 +29,11 @@ type snapshots struct {
 }
 
 func newSnapshots(s *Server) *snapshots {
-	x := &snapshots{server: s, prefix: fmt.Sprintf("etcd-snapshot-%d-", s.options.Keyspace), turn: make(chan struct{}, 1)}
+	x := &snapshots{
+		server: s,
+		prefix: fmt.Sprintf("etcd-snapshot-%d-", s.options.Keyspace),
+		turn:   make(chan struct{}, 1),
+	}
 	if s.options.Scratch != "" {
 		left, _ := filepath.Glob(filepath.Join(s.options.Scratch, x.prefix+"*")) // the pattern is valid
 		for _, path := range left {
@@ -81,7 +85,12 @@ func (x *snapshots) make(ctx context.Context) (*etcdfile.Writer, error) {
 // attempt omits the history, which is the part that a compaction removes first.
 func (x *snapshots) makeFrom(ctx context.Context, store Store) (*etcdfile.Writer, error) {
 	const attempts = 3
-	source := snapshotSource{store: store, space: x.server.space, authority: x.server.authority, bounded: x.server.hasPieces()}
+	source := snapshotSource{
+		store:     store,
+		space:     x.server.space,
+		authority: x.server.authority,
+		bounded:   x.server.hasPieces(),
+	}
 	for i := 1; ; i++ {
 		file, err := etcdfile.Create(x.server.options.Scratch, x.prefix)
 		if err != nil {

@@ -47,5 +47,9 @@ func (s *Server) Problems() []kv.Problem {
 	if p.cause != nil {
 		cause = p.cause.Message
 	}
-	return []kv.Problem{{Sort: kv.ProblemFeeds, Text: fmt.Sprintf("the watches of its etcd port have made no progress for %v: %s", stalled.Round(time.Second), cause)}}
+	return []kv.Problem{{
+		Sort: kv.ProblemFeeds,
+		Text: fmt.Sprintf("the watches of its etcd port have made no progress for %v: %s",
+			stalled.Round(time.Second), cause),
+	}}
 }

@@ -37,7 +37,8 @@ const (
 	stallTimeout = 2 * time.Second
 )
 
-var errNoMemory = grpcstatus.Error(codes.Unavailable, "etcdserver: this node has no memory for more watches or waiting calls: try again, or use another endpoint")
+var errNoMemory = grpcstatus.Error(codes.Unavailable,
+	"etcdserver: this node has no memory for more watches or waiting calls: try again, or use another endpoint")
 
 // watchMemory accounts for the memory of watches and waiting calls.
 type watchMemory struct {

@@ -60,7 +60,13 @@ const (
 )
 
 func newWatchStream(s *Server, g pb.Watch_WatchServer) *watchStream {
-	w := &watchStream{server: s, outlet: outlet{grpc: g}, watchers: map[int64]*watcher{}, wake: make(chan struct{}, 1), page: pageBytesMin}
+	w := &watchStream{
+		server:   s,
+		outlet:   outlet{grpc: g},
+		watchers: map[int64]*watcher{},
+		wake:     make(chan struct{}, 1),
+		page:     pageBytesMin,
+	}
 	w.ctx, w.cancel = context.WithCancel(unmetered(g.Context())) // events are metered when they are sent
 	w.change.L = &w.mu
 	w.user = userCallOf(g.Context())
@@ -101,7 +107,13 @@ func (s *watchStream) hasRoom() bool {
 
 func (s *watchStream) notice(id int64, at kv.Revision) *notice {
 	o := &s.server.options
-	return &notice{cluster: o.Cluster, member: uint64(o.Member), term: s.server.newest.term.Load(), revision: at, id: id}
+	return &notice{
+		cluster:  o.Cluster,
+		member:   uint64(o.Member),
+		term:     s.server.newest.term.Load(),
+		revision: at,
+		id:       id,
+	}
 }
 
 func (s *watchStream) push(n *notice) {
@@ -180,7 +192,8 @@ func (s *watchStream) deliver(w *watcher, events []*event, at kv.Revision) bool 
 func (s *watchStream) rewind(dropped kv.Revision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.bytes <= unchargedBytes || !slices.ContainsFunc(s.queue, func(n *notice) bool { return len(n.events) > 0 && n.events[0].revision <= dropped }) {
+	holdsDropped := func(n *notice) bool { return len(n.events) > 0 && n.events[0].revision <= dropped }
+	if s.bytes <= unchargedBytes || !slices.ContainsFunc(s.queue, holdsDropped) {
 		return
 	}
 	s.rewindAll()
