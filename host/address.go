@@ -85,7 +85,9 @@ func (h *Host) isAdvertised(address string) bool {
 	if latest := h.addresses.registry.Load(); latest != nil {
 		nodes = slices.Concat(nodes, *latest)
 	}
-	return slices.ContainsFunc(h.withCurrentAddresses(nodes), func(n kv.NodeInfo) bool { return n.Address == address && !n.Replaced })
+	return slices.ContainsFunc(h.withCurrentAddresses(nodes), func(n kv.NodeInfo) bool {
+		return n.Address == address && !n.Replaced
+	})
 }
 
 // withCurrentAddresses returns a copy of the registry for clients, with each node's most recently

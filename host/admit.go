@@ -40,8 +40,11 @@ func callChecks(h *Host) []grpc.ServerOption {
 
 // waitingMethods are the methods for clients whose calls may stay open indefinitely.
 var waitingMethods = map[string]bool{
-	apipb.Keys_Watch_FullMethodName: true, apipb.Locks_Lock_FullMethodName: true, apipb.Groups_Elect_FullMethodName: true,
-	apipb.Groups_WatchMembers_FullMethodName: true, apipb.Groups_WatchLeader_FullMethodName: true,
+	apipb.Keys_Watch_FullMethodName:          true,
+	apipb.Locks_Lock_FullMethodName:          true,
+	apipb.Groups_Elect_FullMethodName:        true,
+	apipb.Groups_WatchMembers_FullMethodName: true,
+	apipb.Groups_WatchLeader_FullMethodName:  true,
 }
 
 // admitHeaders rejects a call before its body is read if it is meant for another cluster, if the caller
@@ -68,7 +71,9 @@ func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Contex
 }
 
 // admitConnection applies the limits on connections to an authenticated caller.
-func (h *Host) admitConnection(ctx context.Context, from *grpcpeer.Peer, rights *access.Rights, method string) *kv.Error {
+func (h *Host) admitConnection(
+	ctx context.Context, from *grpcpeer.Peer, rights *access.Rights, method string,
+) *kv.Error {
 	if ofNode := rights.Node() && (access.ForNodes(method) || wire.WasPassedOn(ctx)); !ofNode {
 		return h.meter.Caller(rights, from.Addr).Calling(method).Connect(from.LocalAddr, from.Addr)
 	}
@@ -82,7 +87,9 @@ func (h *Host) admitConnection(ctx context.Context, from *grpcpeer.Peer, rights 
 // admitMessage authorizes a call again once its message has arrived, because the caller may have
 // delayed the message until after its grant was revoked. A call that changes the cluster is written
 // to the audit log of the node that the user contacted.
-func (h *Host) admitMessage(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+func (h *Host) admitMessage(
+	ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
+) (any, error) {
 	rights := h.guard.CallerOf(ctx).Rights()
 	refusal := rights.Method(info.FullMethod)
 	if refusal == nil {
@@ -93,7 +100,8 @@ func (h *Host) admitMessage(ctx context.Context, request any, info *grpc.UnarySe
 	}
 	answer, err := handle(ctx, request)
 	if access.Changes(info.FullMethod) && (!rights.Node() || !wire.WasPassedOn(ctx)) {
-		h.Audit(h.meter.CallerOf(ctx, rights).Context(ctx), rights.User(), path.Base(info.FullMethod), describeMessage(request.(proto.Message).ProtoReflect()), wire.FromStatus(err))
+		h.Audit(h.meter.CallerOf(ctx, rights).Context(ctx), rights.User(), path.Base(info.FullMethod),
+			describeMessage(request.(proto.Message).ProtoReflect()), wire.FromStatus(err))
 	}
 	return answer, err
 }

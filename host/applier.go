@@ -116,7 +116,8 @@ func (a *applier) startWaiting(err error) {
 	defer a.notifying.Unlock()
 	waiting := a.waiting.Add(1)
 	if waiting == 1 {
-		a.logger.Error("storage engine rejects writes; transferring leaderships and refusing writes until it recovers", "error", err)
+		a.logger.Error("storage engine rejects writes; transferring leaderships and refusing writes until it recovers",
+			"error", err)
 		a.full(true)
 	}
 }

@@ -18,7 +18,8 @@ import (
 // denies. It must be called before any request is served.
 func (h *Host) watchDenials() {
 	count := prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "kvd_denied_total", Help: "Requests and calls that were refused because the caller is unknown or lacks a grant.",
+		Name: "kvd_denied_total",
+		Help: "Requests and calls that were refused because the caller is unknown or lacks a grant.",
 	})
 	h.AddMetrics(count)
 	h.guard.OnDenied = func(err *kv.Error) {
@@ -47,7 +48,8 @@ func (h *Host) Audit(ctx context.Context, user, call, request string, err *kv.Er
 	if p, ok := grpcpeer.FromContext(ctx); ok {
 		from = p.Addr.String()
 	}
-	h.options.Log.Named("audit").Info("admin call", "user", user, "from", from, "call", call, "request", request, "result", result)
+	h.options.Log.Named("audit").Info("admin call", "user", user, "from", from, "call", call, "request", request,
+		"result", result)
 }
 
 // describeMessage formats the fields of a message as one line. It omits tokens, and it hides all
@@ -78,5 +80,10 @@ func describeMessage(m protoreflect.Message) string {
 
 // userActions maps the action codes of a ChangeUserRequest to their names.
 var userActions = map[kv.UserAction]string{
-	kv.UserAdd: "add", kv.UserDrop: "drop", kv.UserGrant: "grant", kv.UserRevoke: "revoke", kv.UserAddToken: "add-token", kv.UserRevokeToken: "revoke-token",
+	kv.UserAdd:         "add",
+	kv.UserDrop:        "drop",
+	kv.UserGrant:       "grant",
+	kv.UserRevoke:      "revoke",
+	kv.UserAddToken:    "add-token",
+	kv.UserRevokeToken: "revoke-token",
 }

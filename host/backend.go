@@ -42,7 +42,8 @@ func (h *Host) notRunning() *kv.Error {
 	if h.draining.Load() {
 		return errStopping
 	}
-	return kv.Errorf(kv.Unavailable, "the node at %s is starting or waiting for the rest of its cluster; try again", h.address)
+	return kv.Errorf(kv.Unavailable, "the node at %s is starting or waiting for the rest of its cluster; try again",
+		h.address)
 }
 
 // Cancel reports that the caller no longer waits for a submission. The submission still receives
@@ -63,10 +64,17 @@ func (h *Host) Admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminRespon
 		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Slow: h.metrics.requests.slow.all()}}, nil
 	}
 	if req.NodeStatus != nil && req.NodeStatus.Hot {
-		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Hot: h.metrics.requests.keys.Hot(steadyUnixNanos(stopwatch()))}}, nil
+		return &kv.AdminResponse{Node: &kv.NodeStatus{
+			Info: h.Info(),
+			Hot:  h.metrics.requests.keys.Hot(steadyUnixNanos(stopwatch())),
+		}}, nil
 	}
 	if req.NodeStatus != nil && req.NodeStatus.Clients {
-		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Clients: h.meter.Clients(), Audited: h.meter.Audit != nil}}, nil
+		return &kv.AdminResponse{Node: &kv.NodeStatus{
+			Info:    h.Info(),
+			Clients: h.meter.Clients(),
+			Audited: h.meter.Audit != nil,
+		}}, nil
 	}
 	if req.NodeStatus != nil && req.NodeStatus.Peers {
 		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Peers: r.peers.Status()}}, nil

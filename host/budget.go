@@ -13,14 +13,22 @@ import (
 // Port returns the settings with which this module's gRPC services charge their calls to the node's
 // memory budget.
 func (h *Host) Port() admission.Port {
-	return admission.Port{Budget: h.memory, Pacing: h.pacing, MessageBytes: PeerMessageBytesMax, WindowBytes: streamWindowBytes}
+	return admission.Port{
+		Budget:       h.memory,
+		Pacing:       h.pacing,
+		MessageBytes: PeerMessageBytesMax,
+		WindowBytes:  streamWindowBytes,
+	}
 }
 
 var (
-	budgetBytes   = prometheus.NewDesc("kvd_memory_budget_bytes", "Size of the memory budget for requests, responses and watches.", nil, nil)
-	budgetUsed    = prometheus.NewDesc("kvd_memory_used_bytes", "Bytes charged to the memory budget, by class.", []string{"class"}, nil)
+	budgetBytes = prometheus.NewDesc("kvd_memory_budget_bytes",
+		"Size of the memory budget for requests, responses and watches.", nil, nil)
+	budgetUsed = prometheus.NewDesc("kvd_memory_used_bytes", "Bytes charged to the memory budget, by class.",
+		[]string{"class"}, nil)
 	budgetWaiting = prometheus.NewDesc("kvd_memory_waiting", "Requests waiting for memory.", nil, nil)
-	budgetRefused = prometheus.NewDesc("kvd_memory_refused_total", "Reservations refused because the memory budget was exhausted.", nil, nil)
+	budgetRefused = prometheus.NewDesc("kvd_memory_refused_total",
+		"Reservations refused because the memory budget was exhausted.", nil, nil)
 )
 
 // budgetCollector exports the state of a memory budget.
@@ -34,7 +42,8 @@ func (c budgetCollector) Collect(out chan<- prometheus.Metric) {
 	u := c.budget.Usage()
 	out <- prometheus.MustNewConstMetric(budgetBytes, prometheus.GaugeValue, float64(u.Bytes))
 	for class, used := range u.Used {
-		out <- prometheus.MustNewConstMetric(budgetUsed, prometheus.GaugeValue, float64(used), memory.Class(class).String())
+		out <- prometheus.MustNewConstMetric(budgetUsed, prometheus.GaugeValue, float64(used),
+			memory.Class(class).String())
 	}
 	out <- prometheus.MustNewConstMetric(budgetWaiting, prometheus.GaugeValue, float64(u.Waiting))
 	out <- prometheus.MustNewConstMetric(budgetRefused, prometheus.CounterValue, float64(u.Refused))

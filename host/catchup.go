@@ -19,7 +19,9 @@ func (h *Host) collectFrom(ctx context.Context, from kv.Key, within time.Duratio
 	if err != nil {
 		return from, err
 	}
-	replicas = slices.DeleteFunc(replicas, func(s mvcc.ReplicaState) bool { return s.Descriptor.Span.Clamp(kv.Span{Start: from}).IsEmpty() })
+	replicas = slices.DeleteFunc(replicas, func(s mvcc.ReplicaState) bool {
+		return s.Descriptor.Span.Clamp(kv.Span{Start: from}).IsEmpty()
+	})
 	slices.SortFunc(replicas, func(a, b mvcc.ReplicaState) int {
 		return bytes.Compare(a.Descriptor.Span.Start, b.Descriptor.Span.Start)
 	})
@@ -30,7 +32,11 @@ func (h *Host) collectFrom(ctx context.Context, from kv.Key, within time.Duratio
 		next = d.Span.Clamp(kv.Span{Start: from}).Start
 		for next != nil && time.Now().Before(end) && ctx.Err() == nil {
 			// The step confines itself to the replica's span and threshold.
-			res, err := r.engine.CollectGarbage(mvcc.GCArgs{Partition: d.Partition, Span: kv.Span{Start: next}, Threshold: mvcc.MaxTimestamp})
+			res, err := r.engine.CollectGarbage(mvcc.GCArgs{
+				Partition: d.Partition,
+				Span:      kv.Span{Start: next},
+				Threshold: mvcc.MaxTimestamp,
+			})
 			if err != nil {
 				return from, err
 			}

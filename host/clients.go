@@ -38,9 +38,14 @@ func (h *Host) startMeter() error {
 	case o.Path == "":
 		return nil
 	case o.BytesMax != 0 && o.BytesMax < auditLogBytesMin:
-		return kv.Errorf(kv.Invalid, "--audit-log-bytes is %d, but must be at least %s", o.BytesMax, kv.FormatBytes(auditLogBytesMin))
+		return kv.Errorf(kv.Invalid, "--audit-log-bytes is %d, but must be at least %s",
+			o.BytesMax, kv.FormatBytes(auditLogBytesMin))
 	}
-	log, err := audit.Open(audit.Options{Path: o.Path, BytesMax: cmp.Or(o.BytesMax, AuditLogBytesDefault), Keyspace: h.meter.Keyspace})
+	log, err := audit.Open(audit.Options{
+		Path:     o.Path,
+		BytesMax: cmp.Or(o.BytesMax, AuditLogBytesDefault),
+		Keyspace: h.meter.Keyspace,
+	})
 	if err != nil {
 		return err
 	}
@@ -64,9 +69,13 @@ func auditCheck(log *audit.Log) func() []kv.Problem {
 		}
 		why := "its file is too slow, or callers are denied too often: kvcli clients shows the load"
 		if err := log.Err(); err != nil {
-			why = fmt.Sprintf("%v: check that the directory of --audit-log exists and has room, or that its reader runs", err)
+			why = fmt.Sprintf(
+				"%v: check that the directory of --audit-log exists and has room, or that its reader runs", err)
 		}
-		return []kv.Problem{{Sort: kv.ProblemBacklogs, Text: fmt.Sprintf("the audit log has dropped %d records; %s", dropped, why)}}
+		return []kv.Problem{{
+			Sort: kv.ProblemBacklogs,
+			Text: fmt.Sprintf("the audit log has dropped %d records; %s", dropped, why),
+		}}
 	}
 }
 
@@ -94,15 +103,23 @@ func clientDesc(name, help string) *prometheus.Desc {
 }
 
 var (
-	clientRequestsDesc    = clientDesc("kvd_client_requests_total", "Requests of the 100 busiest pairs of a client and a keyspace. A client has an address only if it has no user.")
-	clientErrorsDesc      = clientDesc("kvd_client_errors_total", "Requests of a client that failed.")
-	clientLimitedDesc     = clientDesc("kvd_client_limited_total", "Requests and connections of a client that a limit delayed or refused.")
-	clientReadDesc        = clientDesc("kvd_client_read_bytes_total", "Bytes of the keys and values that a client received.")
-	clientWrittenDesc     = clientDesc("kvd_client_written_bytes_total", "Bytes of the keys and values that a client sent in writes.")
-	clientConnectionsDesc = clientDesc("kvd_client_connections", "Open connections of a client. Only those of etcd ports have a keyspace.")
-	auditRecordsDesc      = prometheus.NewDesc("kvd_audit_records_total", "Records written to the audit log. It stays 0 without --audit-log.", nil, nil)
-	auditDroppedDesc      = prometheus.NewDesc("kvd_audit_dropped_total", "Records that the audit log could not write.", nil, nil)
-	auditLossDesc         = prometheus.NewDesc("kvd_audit_loss_recent", "1 if the audit log dropped a record or started after an unclean end within the last hour, otherwise 0.", nil, nil)
+	clientRequestsDesc = clientDesc("kvd_client_requests_total",
+		"Requests of the 100 busiest pairs of a client and a keyspace. A client has an address only if it has no user.")
+	clientErrorsDesc  = clientDesc("kvd_client_errors_total", "Requests of a client that failed.")
+	clientLimitedDesc = clientDesc("kvd_client_limited_total",
+		"Requests and connections of a client that a limit delayed or refused.")
+	clientReadDesc = clientDesc("kvd_client_read_bytes_total",
+		"Bytes of the keys and values that a client received.")
+	clientWrittenDesc = clientDesc("kvd_client_written_bytes_total",
+		"Bytes of the keys and values that a client sent in writes.")
+	clientConnectionsDesc = clientDesc("kvd_client_connections",
+		"Open connections of a client. Only those of etcd ports have a keyspace.")
+	auditRecordsDesc = prometheus.NewDesc("kvd_audit_records_total",
+		"Records written to the audit log. It stays 0 without --audit-log.", nil, nil)
+	auditDroppedDesc = prometheus.NewDesc("kvd_audit_dropped_total",
+		"Records that the audit log could not write.", nil, nil)
+	auditLossDesc = prometheus.NewDesc("kvd_audit_loss_recent",
+		"1 if the audit log dropped a record or started after an unclean end within the last hour, otherwise 0.", nil, nil)
 )
 
 // clientCollector exports the counts of a meter.
@@ -111,7 +128,8 @@ type clientCollector struct{ meter *usage.Meter }
 // Describe implements prometheus.Collector.
 func (clientCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		clientRequestsDesc, clientErrorsDesc, clientLimitedDesc, clientReadDesc, clientWrittenDesc, clientConnectionsDesc, auditRecordsDesc, auditDroppedDesc,
+		clientRequestsDesc, clientErrorsDesc, clientLimitedDesc, clientReadDesc, clientWrittenDesc,
+		clientConnectionsDesc, auditRecordsDesc, auditDroppedDesc,
 		auditLossDesc,
 	} {
 		out <- d
@@ -131,7 +149,8 @@ func (c clientCollector) Collect(out chan<- prometheus.Metric) {
 		counter(clientLimitedDesc, u.Limited, labels...)
 		counter(clientReadDesc, u.ReadBytes, labels...)
 		counter(clientWrittenDesc, u.WrittenBytes, labels...)
-		out <- prometheus.MustNewConstMetric(clientConnectionsDesc, prometheus.GaugeValue, float64(u.Connections), labels...)
+		out <- prometheus.MustNewConstMetric(clientConnectionsDesc, prometheus.GaugeValue,
+			float64(u.Connections), labels...)
 	}
 	var written, dropped int64
 	var lost float64

@@ -29,7 +29,12 @@ type comparer struct {
 }
 
 func newComparer(done func(*node.DigestTask)) *comparer {
-	return &comparer{limit: limiter{perSecond: compareBytesPerSecond}, done: done, cancel: func() {}, open: map[*node.DigestTask]bool{}}
+	return &comparer{
+		limit:  limiter{perSecond: compareBytesPerSecond},
+		done:   done,
+		cancel: func() {},
+		open:   map[*node.DigestTask]bool{},
+	}
 }
 
 // opened records the tasks that completed applies have created.
@@ -88,11 +93,14 @@ func (c collector) comparisons(r *running, out scrape) {
 	if s == nil {
 		return
 	}
-	out.gauge("kvd_partitions_unverified", "Partitions whose replicas were not found identical within twice --compare-interval. Reported only by the core's leader.", float64(s.Unverified))
-	out.gauge("kvd_replica_mismatches", "Times that the replicas of a partition were found to differ, in the life of the cluster. Reported only by the core's leader.", float64(s.Mismatches))
+	out.gauge("kvd_partitions_unverified",
+		"Partitions whose replicas were not found identical within twice --compare-interval. Reported only by the core's leader.", float64(s.Unverified))
+	out.gauge("kvd_replica_mismatches",
+		"Times that the replicas of a partition were found to differ, in the life of the cluster. Reported only by the core's leader.", float64(s.Mismatches))
 	recent := 0.0
 	if s.Mismatches > 0 && s.MismatchAge < 24*time.Hour {
 		recent = 1
 	}
-	out.gauge("kvd_replica_mismatch_recent", "1 if that happened within the last day, even if the replica has been rebuilt, otherwise 0.", recent)
+	out.gauge("kvd_replica_mismatch_recent",
+		"1 if that happened within the last day, even if the replica has been rebuilt, otherwise 0.", recent)
 }

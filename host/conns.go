@@ -104,13 +104,16 @@ type ports struct {
 const urgentLaneKind = "heartbeats"
 
 // openMain starts accepting nodes and clients on the main port.
-func (p *ports) openMain(l net.Listener, protocols mux.Protocols, serveLink func(net.Conn, func(string) bool)) *mux.Listener {
+func (p *ports) openMain(
+	l net.Listener, protocols mux.Protocols, serveLink func(net.Conn, func(string) bool),
+) *mux.Listener {
 	s := portShares(&p.options.Limits)
 	protocols[link.Magic] = mux.Protocol{ServeKinds: serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
 	protocols[urgentLaneKind] = mux.Protocol{ConnsMax: s.lanes}
 	o := p.clientOptions(s)
 	o.SpareMax = s.spare
-	o.ALPN = []string{identity.Protocol, certs.ProtocolKVD, certs.ProtocolHTTP1, certs.ProtocolGRPC} // in the order of OpenPort
+	// In the order of OpenPort.
+	o.ALPN = []string{identity.Protocol, certs.ProtocolKVD, certs.ProtocolHTTP1, certs.ProtocolGRPC}
 	o.PlainAt = p.options.Network.PlainAt
 	return p.open("listen", l, protocols, o)
 }
@@ -131,7 +134,9 @@ func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *m
 // OpenPortWith is like Host.OpenPort, but the port has its own security instead of the node's. It
 // accepts TLS if acceptor is not nil, and plaintext if plain is set. The server behind the port must
 // authorize its callers, because no connection counts as anonymous.
-func OpenPortWith(h *Host, name string, l net.Listener, protocols mux.Protocols, acceptor *certs.Acceptor, plain bool) *mux.Listener {
+func OpenPortWith(
+	h *Host, name string, l net.Listener, protocols mux.Protocols, acceptor *certs.Acceptor, plain bool,
+) *mux.Listener {
 	s := portShares(&h.options.Limits)
 	return h.ports.open(name, l, protocols, mux.Options{
 		ClientsMax: s.clients, UndecidedMax: s.undecided, SpareMax: -1,
@@ -147,7 +152,12 @@ func OpenAnonymousPort(h *Host, name string, l net.Listener, protocols mux.Proto
 
 func (p *ports) clientOptions(s fileShares) mux.Options {
 	const anonymousMax = 1024
-	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: mux.ClientSilenceMax, EncryptedOnly: !p.options.Network.acceptsPlaintext()}
+	o := mux.Options{
+		ClientsMax:    s.clients,
+		UndecidedMax:  s.undecided,
+		SilenceMax:    mux.ClientSilenceMax,
+		EncryptedOnly: !p.options.Network.acceptsPlaintext(),
+	}
 	if p.tls.folder != nil {
 		o.TLS = p.tls.acceptor
 		o.Knows = p.knows
@@ -184,7 +194,8 @@ func (p *ports) openAdmin(l net.Listener) *mux.Listener {
 // open starts a multiplexing listener on a port and reports its connections and refusals as
 // metrics.
 func (p *ports) open(port string, l net.Listener, protocols mux.Protocols, o mux.Options) *mux.Listener {
-	p.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany) // export the series before the first refusal
+	// Export the series before the first refusal.
+	p.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany)
 	o.Refused = func(r mux.Report) { p.noteRefusal(port, r) }
 	o.Presented = p.tls.clients.presented
 	d := mux.OpenWith(l, protocols, o)
@@ -219,7 +230,9 @@ func (c *connections) opened(port string, l *mux.Listener) {
 	c.ports[port] = l
 }
 
-var connectionsDesc = prometheus.NewDesc("kvd_connections", "Open connections to this node, by port, kind (calls means gRPC or HTTP) and use of TLS.", []string{"port", "kind", "tls"}, nil)
+var connectionsDesc = prometheus.NewDesc("kvd_connections",
+	"Open connections to this node, by port, kind (calls means gRPC or HTTP) and use of TLS.",
+	[]string{"port", "kind", "tls"}, nil)
 
 // Describe implements prometheus.Collector.
 func (c *connections) Describe(out chan<- *prometheus.Desc) { out <- connectionsDesc }
@@ -231,10 +244,12 @@ func (c *connections) Collect(out chan<- prometheus.Metric) {
 	for port, l := range c.ports {
 		all, encrypted := l.Counts()
 		for kind, n := range all {
-			out <- prometheus.MustNewConstMetric(connectionsDesc, prometheus.GaugeValue, float64(n-encrypted[kind]), port, connectionKind(kind), "no")
+			out <- prometheus.MustNewConstMetric(connectionsDesc, prometheus.GaugeValue, float64(n-encrypted[kind]),
+				port, connectionKind(kind), "no")
 		}
 		for kind, n := range encrypted {
-			out <- prometheus.MustNewConstMetric(connectionsDesc, prometheus.GaugeValue, float64(n), port, connectionKind(kind), "yes")
+			out <- prometheus.MustNewConstMetric(connectionsDesc, prometheus.GaugeValue, float64(n), port,
+				connectionKind(kind), "yes")
 		}
 	}
 }

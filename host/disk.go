@@ -159,7 +159,9 @@ func (d *disk) do(work []diskWork) bool {
 		}
 	}
 	if len(batch) > 0 {
-		positions, err := d.write(len(batch), bytes, sync, func() ([][]wal.Position, error) { return d.log.Write(batch, sync) })
+		positions, err := d.write(len(batch), bytes, sync, func() ([][]wal.Position, error) {
+			return d.log.Write(batch, sync)
+		})
 		if !d.written(appends, positions, err) {
 			return false
 		}
@@ -205,7 +207,9 @@ func (d *disk) reportGrowth(segment uint64) {
 
 // write writes a batch, and retries for as long as the disk is full. It returns nil, nil if the
 // disk is closed in the meantime.
-func (d *disk) write(appends int, bytes int64, sync bool, write func() ([][]wal.Position, error)) ([][]wal.Position, error) {
+func (d *disk) write(
+	appends int, bytes int64, sync bool, write func() ([][]wal.Position, error),
+) ([][]wal.Position, error) {
 	for {
 		w := d.health.begin(bytes)
 		positions, err := write()
@@ -273,7 +277,9 @@ func (d *disk) probe() bool {
 	}
 	d.health.end(w, err == nil)
 	if err != nil {
-		d.fail(kv.Errorf(kv.Internal, "failed to sync the file %q in the data directory: %v; the disk is unreliable, replace it", datadir.ProbeName, err))
+		d.fail(kv.Errorf(kv.Internal,
+			"failed to sync the file %q in the data directory: %v; the disk is unreliable, replace it",
+			datadir.ProbeName, err))
 	}
 	return err == nil
 }

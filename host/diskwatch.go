@@ -182,9 +182,11 @@ func (d *disk) watch() {
 // logHanging logs that w is stalled or, if w is nil, that the stall of hung has ended.
 func (d *disk) logHanging(log hclog.Logger, w, hung *writing, took time.Duration) {
 	if w != nil {
-		log.Warn("disk write stalled", "hangs", true, "for", took.Round(time.Millisecond), "bytes", w.bytes, "allowed", w.slow.Round(time.Millisecond))
+		log.Warn("disk write stalled", "hangs", true, "for", took.Round(time.Millisecond), "bytes", w.bytes, "allowed",
+			w.slow.Round(time.Millisecond))
 	} else {
 		took = d.health.now() - hung.since // accurate to one or two watch intervals
-		log.Warn("disk write no longer stalled", "hangs", false, "after", took.Round(diskWatchEvery), "bytes", hung.bytes)
+		log.Warn("disk write no longer stalled",
+			"hangs", false, "after", took.Round(diskWatchEvery), "bytes", hung.bytes)
 	}
 }

@@ -36,8 +36,13 @@ func (h *Host) listenInProcess() error {
 	if s.Forming() {
 		nodes = s.Founders
 	}
-	if i := slices.IndexFunc(nodes, func(n kv.NodeInfo) bool { return n.ID != s.Node && n.Nonce != s.Nonce && !n.Replaced }); i >= 0 {
-		return kv.Errorf(kv.Invalid, "the data directory %s belongs to a cluster with other nodes, such as %s; connect to that cluster, or add the options listen and join", h.dir.Path(), nodes[i].Address)
+	i := slices.IndexFunc(nodes, func(n kv.NodeInfo) bool {
+		return n.ID != s.Node && n.Nonce != s.Nonce && !n.Replaced
+	})
+	if i >= 0 {
+		return kv.Errorf(kv.Invalid,
+			"the data directory %s belongs to a cluster with other nodes, such as %s; connect to that cluster, or add the options listen and join",
+			h.dir.Path(), nodes[i].Address)
 	}
 	h.net.listener = &pairListener{accepted: make(chan net.Conn), closed: make(chan struct{})}
 	return nil

@@ -98,7 +98,8 @@ func (f *feedStalls) stalled(now kv.Instant) (found []kv.Problem) {
 	}
 	f.tracked.Store(len(f.failing) > 0)
 	for _, p := range slices.Sorted(maps.Keys(longest)) {
-		x, remedy := longest[p], "check that the partition has a leader, and run kvcli locks to find a transaction that blocks the watch"
+		x := longest[p]
+		remedy := "check that the partition has a leader, and run kvcli locks to find a transaction that blocks the watch"
 		if at, ok := f.searched[p]; ok && at > x.first+(x.last-x.first)/4 {
 			remedy = "the search for its backlog takes too long; check this node's disk, CPUs and memory"
 		}

@@ -88,9 +88,13 @@ func (u *diskUse) problems() []kv.Problem {
 	case u == nil:
 	case u.room == 0:
 		return []kv.Problem{{Sort: kv.ProblemSpace, Text: fmt.Sprintf(
-			"its disk is full except for the headroom of %d MiB, and partitions with a majority of replicas on full disks reject new data; %s", u.headroom>>20, remedy)}}
+			"its disk is full except for the headroom of %d MiB, and partitions with a majority of replicas on full disks reject new data; %s",
+			u.headroom>>20, remedy)}}
 	case u.room < u.headroom/2:
-		return []kv.Problem{{Sort: kv.ProblemNodes, Text: fmt.Sprintf("its disk is nearly full, with space for %d MiB of new data; %s", u.room>>20, remedy)}}
+		return []kv.Problem{{
+			Sort: kv.ProblemNodes,
+			Text: fmt.Sprintf("its disk is nearly full, with space for %d MiB of new data; %s", u.room>>20, remedy),
+		}}
 	}
 	return nil
 }

@@ -92,7 +92,13 @@ func Open(o Options) (*Host, error) {
 		return nil, err
 	}
 	o.setDefaults()
-	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: peering.NewAddressBook()}, stop: func() {}}
+	h := &Host{
+		options:   o,
+		failed:    make(chan struct{}),
+		metrics:   newMetrics(),
+		addresses: addresses{book: peering.NewAddressBook()},
+		stop:      func() {},
+	}
 	h.retryLog = logging.Rare(o.Log)
 	h.tls = certificates{folder: o.Network.Certs, insecure: o.Network.Insecure, log: o.Log}
 	h.tls.clients = &clientCerts{log: o.Log.Named("certs"), uses: map[clientCert]*certUse{}}
@@ -131,7 +137,14 @@ func Open(o Options) (*Host, error) {
 		return nil, err
 	}
 	h.lastKnown.dir = dir
-	h.ports = ports{options: &h.options, tls: &h.tls, guard: h.guard, policy: h.Policy, metrics: h.metrics, refusals: &h.net.refusals}
+	h.ports = ports{
+		options:  &h.options,
+		tls:      &h.tls,
+		guard:    h.guard,
+		policy:   h.Policy,
+		metrics:  h.metrics,
+		refusals: &h.net.refusals,
+	}
 	h.life.process = lifecycle.New(h.lifecycleConfig(h.address))
 	return h, nil
 }
@@ -149,7 +162,8 @@ func (h *Host) listen() error {
 	if a := h.options.Network.AdminListen; a != "" {
 		if h.net.admin, err = dial.Listen(a); err != nil {
 			_ = h.net.listener.Close()
-			return kv.Errorf(kv.Unavailable, "cannot listen on %s: %v; stop the process that uses the address, or choose another with --admin-listen", a, err)
+			return kv.Errorf(kv.Unavailable,
+				"cannot listen on %s: %v; stop the process that uses the address, or choose another with --admin-listen", a, err)
 		}
 	}
 	h.address = h.options.Network.Advertise
@@ -212,7 +226,8 @@ func (h *Host) Start(ctx context.Context) error {
 	h.metrics.registry.MustRegister(collector{h}, budgetCollector{h.memory}, quotaCollector{&h.quotas})
 	h.net.mux = h.ports.openMain(h.net.listener, plain, h.serveLink)
 	h.group.Go(func() {
-		if err := h.net.server.Serve(h.net.mux.Graceful()); err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, grpc.ErrServerStopped) {
+		err := h.net.server.Serve(h.net.mux.Graceful())
+		if err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, grpc.ErrServerStopped) {
 			h.fail(kv.Errorf(kv.Internal, "failed to serve on %s: %v", h.address, err))
 		}
 	})
@@ -290,7 +305,8 @@ func (h *Host) Drain(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
-	h.options.Log.Warn("some leaderships were not transferred before the drain timeout", "waited", h.options.Timing.Drain)
+	h.options.Log.Warn("some leaderships were not transferred before the drain timeout",
+		"waited", h.options.Timing.Drain)
 }
 
 // FinishCalls closes the node's port to new connections and waits until the gRPC calls in flight

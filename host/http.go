@@ -44,7 +44,14 @@ func startHTTP(h *Host, listener net.Listener) *http.Server {
 	if hostname.OnLoopback(listener.Addr().String()) {
 		mux.Handle("/debug/pprof/", h.profiles())
 	}
-	s := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: headerBytesMax}
+	s := &http.Server{
+		Handler:           mux,
+		ReadHeaderTimeout: 5 * time.Second,
+		ReadTimeout:       30 * time.Second,
+		WriteTimeout:      30 * time.Second,
+		IdleTimeout:       time.Minute,
+		MaxHeaderBytes:    headerBytesMax,
+	}
 	s.ErrorLog = h.options.Log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Warn})
 	d := h.ports.openAdmin(listener)
 	h.group.Go(func() {

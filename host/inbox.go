@@ -83,7 +83,11 @@ const inboxMessageBytesMax = 64 << 20
 
 // newInbox returns the inbox of one loop. Its requests count against a budget that all loops share.
 func newInbox(loop int, shared *budget, metrics *requestMetrics) *inbox {
-	b := &inbox{metrics: metrics, wake: make(chan struct{}, 1), ids: requestIDs{budget: shared, loop: uint64(loop) << loopShift}}
+	b := &inbox{
+		metrics: metrics,
+		wake:    make(chan struct{}, 1),
+		ids:     requestIDs{budget: shared, loop: uint64(loop) << loopShift},
+	}
 	b.room.L = &b.mu
 	return b
 }
@@ -139,7 +143,8 @@ func (b *inbox) wokenByTimer() {
 }
 
 func (in *inputs) empty() bool {
-	return len(in.requests)+len(in.admins)+len(in.cancels)+len(in.received)+len(in.stored)+len(in.applied)+len(in.reads)+len(in.functions) == 0
+	return len(in.requests)+len(in.admins)+len(in.cancels)+len(in.received)+
+		len(in.stored)+len(in.applied)+len(in.reads)+len(in.functions) == 0
 }
 
 // reset empties the lists and drops their references, but keeps their capacity.
@@ -206,7 +211,8 @@ func (b *inbox) prepare(dst []request, batch []*kv.Submission) []request {
 
 func (b *inbox) overloaded() *kv.Error {
 	x := b.ids.budget
-	return kv.Errorf(kv.Unavailable, "this node is overloaded with %d requests and %d bytes of writes in flight, and the limits are %d (requests-max) and %d (request-bytes-max); try again later",
+	return kv.Errorf(kv.Unavailable,
+		"this node is overloaded with %d requests and %d bytes of writes in flight, and the limits are %d (requests-max) and %d (request-bytes-max); try again later",
 		x.open.Load(), x.bytes.Load(), x.max, x.bytesMax)
 }
 

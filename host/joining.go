@@ -61,7 +61,8 @@ func (r *readiness) markNew(dir *datadir.Dir) error {
 		content = []byte("again\n")
 	}
 	if err := datadir.WriteDurably(dir.File(joiningName), content); err != nil {
-		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart", dir.File(joiningName), err)
+		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart",
+			dir.File(joiningName), err)
 	}
 	return nil
 }

@@ -98,7 +98,8 @@ func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 	case q.Status != nil && q.Status.Local:
 		r := h.lastKnown.newest()
 		if r == nil {
-			return nil, kv.Errorf(kv.Unavailable, "this node has not received a status from the core's leader yet; try another node")
+			return nil, kv.Errorf(kv.Unavailable,
+				"this node has not received a status from the core's leader yet; try another node")
 		}
 		s := *r.status
 		s.Stale = true
@@ -156,7 +157,8 @@ func (h *Host) staleTopology(ctx context.Context) *kv.Topology {
 // isBehind reports whether a replica's map is older than a recorded one. If their times are too close
 // to tell, the partition IDs decide, which only grow. A restarted replica may lack its last entries.
 func isBehind(replica, recorded *kv.Topology) bool {
-	if lead := time.Duration(recorded.Heard.UnixMillis()-replica.Heard.UnixMillis()) * time.Millisecond; lead.Abs() > replicaTimeSlack {
+	lead := time.Duration(recorded.Heard.UnixMillis()-replica.Heard.UnixMillis()) * time.Millisecond
+	if lead.Abs() > replicaTimeSlack {
 		return lead > 0
 	}
 	newest := func(t *kv.Topology) (id kv.PartitionID) {
@@ -186,7 +188,12 @@ func mergeTopology(replica *kv.Topology, r *clusterRecord) *kv.Topology {
 	t := replica
 	if t == nil || isBehind(t, r.topology) {
 		old := r.topology
-		t = &kv.Topology{ClusterID: old.ClusterID, Keyspaces: slices.Clone(old.Keyspaces), Partitions: slices.Clone(old.Partitions), Nodes: old.Nodes}
+		t = &kv.Topology{
+			ClusterID:  old.ClusterID,
+			Keyspaces:  slices.Clone(old.Keyspaces),
+			Partitions: slices.Clone(old.Partitions),
+			Nodes:      old.Nodes,
+		}
 	}
 	reported := make(map[kv.PartitionID]kv.PartitionInfo, len(r.topology.Partitions))
 	for _, p := range r.topology.Partitions {
@@ -213,7 +220,9 @@ func narrow(t *kv.Topology, keyspace string) bool {
 	if len(t.Keyspaces) == 0 {
 		return false
 	}
-	t.Partitions = slices.DeleteFunc(t.Partitions, func(p kv.PartitionInfo) bool { return p.Descriptor.Keyspace != t.Keyspaces[0].ID })
+	t.Partitions = slices.DeleteFunc(t.Partitions, func(p kv.PartitionInfo) bool {
+		return p.Descriptor.Keyspace != t.Keyspaces[0].ID
+	})
 	return true
 }
 
@@ -245,10 +254,15 @@ func decodeClusterRecord(b []byte) *clusterRecord {
 	n := uint64(binary.BigEndian.Uint32(header[8:]))
 	var status kvpb.StatusResponse
 	var topology kvpb.TopologyResponse
-	if n > uint64(len(body)) || proto.Unmarshal(body[:n], &status) != nil || proto.Unmarshal(body[n:], &topology) != nil {
+	if n > uint64(len(body)) || proto.Unmarshal(body[:n], &status) != nil ||
+		proto.Unmarshal(body[n:], &topology) != nil {
 		return nil
 	}
-	r := &clusterRecord{at: time.Unix(0, int64(binary.BigEndian.Uint64(header))), status: wire.StatusOf(&status), topology: wire.TopologyOf(&topology)}
+	r := &clusterRecord{
+		at:       time.Unix(0, int64(binary.BigEndian.Uint64(header))),
+		status:   wire.StatusOf(&status),
+		topology: wire.TopologyOf(&topology),
+	}
 	if slices.ContainsFunc(r.topology.Partitions, func(p kv.PartitionInfo) bool { return p.Descriptor == nil }) {
 		return nil
 	}

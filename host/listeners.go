@@ -17,7 +17,8 @@ func listenOnAll(addresses []string) (net.Listener, error) {
 		l, err := dial.Listen(a)
 		if err != nil {
 			_ = j.Close()
-			return nil, kv.Errorf(kv.Unavailable, "cannot listen on %s: %v; stop the process that uses the address, or choose another with --listen", a, err)
+			return nil, kv.Errorf(kv.Unavailable,
+				"cannot listen on %s: %v; stop the process that uses the address, or choose another with --listen", a, err)
 		}
 		j.all = append(j.all, l)
 	}

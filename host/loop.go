@@ -255,7 +255,8 @@ func (l *loop) admit(now kv.Instant) {
 			p = c.submission.Request.Partition
 		}
 		l.node.Cancel(now, node.RequestID(id), p)
-		l.answer(c, nil, nil, kv.Errorf(kv.Timeout, "the deadline passed or the caller canceled before the response was ready"))
+		l.answer(c, nil, nil, kv.Errorf(kv.Timeout,
+			"the deadline passed or the caller canceled before the response was ready"))
 	}
 }
 
@@ -470,9 +471,11 @@ func shutdownError(s *kv.Submission) *kv.Error {
 	case s == nil || !s.Request.Writes():
 		return errStopping
 	case s.Request.Commit != nil:
-		err := kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of commit %v was known; query another node for the outcome", s.Request.Commit.ID)
+		err := kv.Errorf(kv.Ambiguous,
+			"this node stopped before the outcome of commit %v was known; query another node for the outcome", s.Request.Commit.ID)
 		err.ID = s.Request.Commit.ID
 		return err
 	}
-	return kv.Errorf(kv.Ambiguous, "this node stopped before the outcome of a write was known; read the keys to find out whether it was applied")
+	return kv.Errorf(kv.Ambiguous,
+		"this node stopped before the outcome of a write was known; read the keys to find out whether it was applied")
 }

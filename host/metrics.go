@@ -77,7 +77,8 @@ func newMetrics() *metrics {
 	}, []string{"port", "kind", "reason"})}
 	m.connections.ports = map[string]*mux.Listener{}
 	m.roundTrip = prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "kvd_peer_round_trip_seconds", Help: "Smoothed round-trip time of the TCP connection to the peer, sampled every second on Linux.",
+		Name:    "kvd_peer_round_trip_seconds",
+		Help:    "Smoothed round-trip time of the TCP connection to the peer, sampled every second on Linux.",
 		Buckets: prometheus.ExponentialBuckets(100e-6, 2, 16),
 	}, []string{"peer"})
 	m.registry.MustRegister(m.refused, &m.connections)
@@ -97,23 +98,28 @@ func newMetrics() *metrics {
 		return v
 	}
 	m.disk = diskMetrics{
-		syncSeconds:  histogram("kvd_log_sync_seconds", "Duration of a log write, including its sync.", prometheus.ExponentialBuckets(50e-6, 2, 16)),
-		batchAppends: histogram("kvd_log_batch_appends", "Raft group appends per log batch.", prometheus.ExponentialBuckets(1, 2, 14)),
-		writes:       counter("kvd_log_batches_total", "Batches written to the log."),
+		syncSeconds: histogram("kvd_log_sync_seconds", "Duration of a log write, including its sync.",
+			prometheus.ExponentialBuckets(50e-6, 2, 16)),
+		batchAppends: histogram("kvd_log_batch_appends", "Raft group appends per log batch.",
+			prometheus.ExponentialBuckets(1, 2, 14)),
+		writes: counter("kvd_log_batches_total", "Batches written to the log."),
 	}
 	m.apply = applyMetrics{
 		batches: counter("kvd_apply_batches_total", "Batches applied to the storage engine."),
 		applies: counter("kvd_apply_total", "Runs of committed entries applied to the storage engine."),
 		seconds: counter("kvd_apply_seconds_total", "Time spent applying committed entries to the storage engine."),
-		batch:   histogram("kvd_apply_batch_seconds", "Duration of applying one batch to the storage engine.", prometheus.ExponentialBuckets(50e-6, 2, 18)),
+		batch: histogram("kvd_apply_batch_seconds", "Duration of applying one batch to the storage engine.",
+			prometheus.ExponentialBuckets(50e-6, 2, 18)),
 	}
 	m.snapshots = snapshotMetrics{
 		count: vector("kvd_snapshots_total", "Completed replica snapshot transfers, by direction.", "direction"),
-		bytes: vector("kvd_snapshot_bytes_total", "Bytes of replica snapshots transferred, including transfers in progress, by direction.", "direction"),
+		bytes: vector("kvd_snapshot_bytes_total",
+			"Bytes of replica snapshots transferred, including transfers in progress, by direction.", "direction"),
 	}
 	m.snapshots.moved("sent", 0) // rate() needs a sample from before the first increase
 	m.snapshots.moved("received", 0)
 	m.requests.register(m.registry)
-	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	m.registry.MustRegister(collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }

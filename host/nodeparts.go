@@ -60,11 +60,17 @@ func (n *nodeParts) OpenEngine(t lifecycle.Task, rolledBack bool) (_ map[kv.Part
 	}
 	o.clock = NewClock()
 	engine, err := mvcc.Open(mvcc.Options{
-		Dir: h.dir.File(datadir.StateDirName), CacheBytes: h.options.Storage.CacheBytes, MemTableBytes: int(h.options.Storage.MemTableBytes),
-		FilesMax: sizing.EngineFiles(filesMax(), h.options.Storage.CacheBytes), Pace: paceEngine(h.pacing), CompactionBytes: h.compactionBytes(), Track: o.engineFiles.Track,
-		GrowMemTables: h.options.Storage.GrowMemTables, GrowBlockCache: h.options.Storage.GrowBlockCache,
-		Logger: logging.Engine{To: h.options.Log.Named("engine"), Fail: h.fail},
-		Waits:  func(forSpace bool) { logEngineWait(h.options.Log, h.options.Data, forSpace) },
+		Dir:             h.dir.File(datadir.StateDirName),
+		CacheBytes:      h.options.Storage.CacheBytes,
+		MemTableBytes:   int(h.options.Storage.MemTableBytes),
+		FilesMax:        sizing.EngineFiles(filesMax(), h.options.Storage.CacheBytes),
+		Pace:            paceEngine(h.pacing),
+		CompactionBytes: h.compactionBytes(),
+		Track:           o.engineFiles.Track,
+		GrowMemTables:   h.options.Storage.GrowMemTables,
+		GrowBlockCache:  h.options.Storage.GrowBlockCache,
+		Logger:          logging.Engine{To: h.options.Log.Named("engine"), Fail: h.fail},
+		Waits:           func(forSpace bool) { logEngineWait(h.options.Log, h.options.Data, forSpace) },
 	})
 	if err != nil {
 		return nil, err
@@ -124,7 +130,8 @@ func (n *nodeParts) Run(t lifecycle.Task) {
 	defer t.(task).yield()()
 	var group sync.WaitGroup
 	for _, work := range []func(context.Context, *running){
-		h.reclaimSpace, h.watchRoom, h.watchBacklogs, h.watchReadiness, h.checks.watch, h.announceProgress, h.watchDirectory, h.keepNames,
+		h.reclaimSpace, h.watchRoom, h.watchBacklogs, h.watchReadiness, h.checks.watch, h.announceProgress,
+		h.watchDirectory, h.keepNames,
 	} {
 		group.Go(func() { work(ctx, r) })
 	}

@@ -213,7 +213,10 @@ func (o *Options) setDefaults() {
 
 // Validate checks the options. The error names the invalid option.
 func (o *Options) Validate() error {
-	for _, c := range []func() error{o.validateAddresses, o.validateLocality, o.validateLimits, o.validateRetention, o.validateVersionMax} {
+	checks := []func() error{
+		o.validateAddresses, o.validateLocality, o.validateLimits, o.validateRetention, o.validateVersionMax,
+	}
+	for _, c := range checks {
 		if err := c(); err != nil {
 			return err
 		}
@@ -240,7 +243,9 @@ func (o *Options) validateAddresses() error {
 	if o.Listen == "" && !o.embedded {
 		return kv.Errorf(kv.Invalid, "no address to listen on; specify one with --listen, for example 127.0.0.1:7411")
 	}
-	addresses := []struct{ name, address string }{{"listen", o.Listen}, {"advertise", o.Network.Advertise}, {"admin-listen", o.Network.AdminListen}}
+	addresses := []struct{ name, address string }{
+		{"listen", o.Listen}, {"advertise", o.Network.Advertise}, {"admin-listen", o.Network.AdminListen},
+	}
 	for _, a := range o.Join {
 		addresses = append(addresses, struct{ name, address string }{"join", a})
 	}
@@ -249,7 +254,8 @@ func (o *Options) validateAddresses() error {
 			continue
 		}
 		if _, _, err := net.SplitHostPort(a.address); err != nil || len(a.address) > kv.AddressBytesMax {
-			return kv.Errorf(kv.Invalid, "--%s %q must have the form HOST:PORT and be at most %d bytes long", a.name, a.address, kv.AddressBytesMax)
+			return kv.Errorf(kv.Invalid, "--%s %q must have the form HOST:PORT and be at most %d bytes long",
+				a.name, a.address, kv.AddressBytesMax)
 		}
 	}
 	for _, a := range o.Network.AlsoListen {
@@ -272,10 +278,12 @@ func (o *Options) validateAddresses() error {
 // address, and a non-loopback address unless Certs or Insecure is set.
 func (n *Network) CheckListen(name, address string) error {
 	if _, _, err := net.SplitHostPort(address); err != nil || len(address) > kv.AddressBytesMax {
-		return kv.Errorf(kv.Invalid, "--%s %q must have the form HOST:PORT and be at most %d bytes long", name, address, kv.AddressBytesMax)
+		return kv.Errorf(kv.Invalid, "--%s %q must have the form HOST:PORT and be at most %d bytes long",
+			name, address, kv.AddressBytesMax)
 	}
 	if n.Certs == nil && !n.Insecure && !hostname.OnLoopback(address) {
-		return kv.Errorf(kv.Invalid, "--%s %s is reachable from other machines; use --certs (create them with kvd cert), listen on 127.0.0.1, or pass --insecure if the network is trusted", name, address)
+		return kv.Errorf(kv.Invalid,
+			"--%s %s is reachable from other machines; use --certs (create them with kvd cert), listen on 127.0.0.1, or pass --insecure if the network is trusted", name, address)
 	}
 	return nil
 }
@@ -288,7 +296,8 @@ func (o *Options) validateLocality() error {
 		return kv.Errorf(kv.Invalid, "invalid --locality %q; use a list such as region=eu,zone=a", o.Locality)
 	}
 	if p := o.Timing.Core.PreferLeaders; !isListOfTiers(p) {
-		return kv.Errorf(kv.Invalid, "invalid --prefer-leaders %q; give the first tiers of a locality, such as region=eu", p)
+		return kv.Errorf(kv.Invalid,
+			"invalid --prefer-leaders %q; give the first tiers of a locality, such as region=eu", p)
 	}
 	return nil
 }
@@ -308,7 +317,8 @@ func (o *Options) validateRetention() error {
 		return err
 	}
 	if d := o.Timing.Core.HoldMax; d != 0 && d < kv.RetentionMin {
-		return kv.Errorf(kv.Invalid, "hold-max %v is too short; the minimum is %v, because all versions are kept at least that long", d, kv.RetentionMin)
+		return kv.Errorf(kv.Invalid,
+			"hold-max %v is too short; the minimum is %v, because all versions are kept at least that long", d, kv.RetentionMin)
 	}
 	return nil
 }
@@ -332,13 +342,16 @@ func (o *Options) validateLimits() error {
 		}
 	}
 	if n := o.Limits.SnapshotBytesPerSecond; n < Off {
-		return kv.Errorf(kv.Invalid, "snapshot-bytes-per-second is %d; it must be positive, 0 for the default, or off", n)
+		return kv.Errorf(kv.Invalid, "snapshot-bytes-per-second is %d; it must be positive, 0 for the default, or off",
+			n)
 	}
 	if n := o.Storage.HeadroomBytes; n < Off {
 		return kv.Errorf(kv.Invalid, "headroom-bytes is %d; it must be positive, 0 for the default, or off", n)
 	}
 	if n := o.Timing.Core.PartitionBytes; n > 0 && n < PartitionBytesMin {
-		return kv.Errorf(kv.Invalid, "partition-size is %d bytes; it must be at least %dKiB (for example 512MiB), or off", n, PartitionBytesMin>>10)
+		return kv.Errorf(kv.Invalid,
+			"partition-size is %d bytes; it must be at least %dKiB (for example 512MiB), or off",
+			n, PartitionBytesMin>>10)
 	}
 	if o.Limits.RequestsMax > slotMask {
 		return kv.LimitError("requests-max", slotMask, int64(o.Limits.RequestsMax), "lower it")
@@ -361,7 +374,11 @@ func (o *Options) params(d time.Duration) *replication.Params {
 // partitionOptions returns the options for each partition, whose request limit is capped by the
 // node's.
 func (o *Options) partitionOptions() partition.Options {
-	return partition.Options{RequestsMax: min(o.Limits.RequestsMax, partition.RequestsMaxDefault), Commit: commitModes[o.Commit], TimeAll: true}
+	return partition.Options{
+		RequestsMax: min(o.Limits.RequestsMax, partition.RequestsMaxDefault),
+		Commit:      commitModes[o.Commit],
+		TimeAll:     true,
+	}
 }
 
 // joinList returns the distinct --join addresses.

@@ -14,7 +14,8 @@ func newPacing(m *metrics) *pace.Controller {
 	c := pace.NewController(u.cpus())
 	for class := range pace.Classes {
 		m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
-			Name: "kvd_pacing_paused_seconds_total", Help: "Time that workers paused to leave CPU time for short requests, by class.",
+			Name:        "kvd_pacing_paused_seconds_total",
+			Help:        "Time that workers paused to leave CPU time for short requests, by class.",
 			ConstLabels: prometheus.Labels{"class": class.String()},
 		}, func() float64 { return c.Paused(class).Seconds() }))
 	}

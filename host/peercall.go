@@ -20,7 +20,9 @@ import (
 
 // callPeer makes one call on a connection of its own, with the TLS settings of n. It connects through
 // tunnel unless that is nil. If the TLS settings are why it fails, the error is a *certs.Mismatch.
-func (n *Network) callPeer(ctx context.Context, call lifecycle.Call, tunnel certs.Connect, send func(context.Context, peerpb.PeerClient) error) error {
+func (n *Network) callPeer(
+	ctx context.Context, call lifecycle.Call, tunnel certs.Connect, send func(context.Context, peerpb.PeerClient) error,
+) error {
 	connect := tunnel
 	if connect == nil {
 		dial.Await(ctx, call.Address)

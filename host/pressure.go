@@ -37,11 +37,13 @@ func (h *Host) watchBacklogs(ctx context.Context, r *running) {
 		}
 		if pressure > 0 {
 			sum.Problems = append(sum.Problems, kv.Problem{Sort: kv.ProblemBacklogs, Text: fmt.Sprintf(
-				"its compactions are behind, and the writes that need it are slowed down (level %d of %d); add nodes, CPUs or faster disks", pressure, mvcc.PressureMax)})
+				"its compactions are behind, and the writes that need it are slowed down (level %d of %d); add nodes, CPUs or faster disks",
+				pressure, mvcc.PressureMax)})
 		}
 		if sum.GarbageBytes > max(garbageBytesHealthy, sum.StoredBytes/2) {
 			sum.Problems = append(sum.Problems, kv.Problem{Sort: kv.ProblemBacklogs, Text: fmt.Sprintf(
-				"it has yet to collect %d MiB of old versions; if that does not shrink, add nodes, CPUs or faster disks", sum.GarbageBytes>>20)})
+				"it has yet to collect %d MiB of old versions; if that does not shrink, add nodes, CPUs or faster disks",
+				sum.GarbageBytes>>20)})
 		}
 		r.backlogs.Store(&sum)
 	}

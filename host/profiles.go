@@ -28,7 +28,8 @@ func (h *Host) profiles() http.HandlerFunc {
 				profiles.Serve(w, r)
 			}
 		case r.TLS == nil: // a prompt would make the client send its token unencrypted
-			http.Error(w, "profiles require admin rights; use https with a certificate or a token", http.StatusForbidden)
+			http.Error(w, "profiles require admin rights; use https with a certificate or a token",
+				http.StatusForbidden)
 		case err.Kind == kv.Unavailable:
 			http.Error(w, err.Message, http.StatusServiceUnavailable)
 		default:

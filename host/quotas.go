@@ -44,7 +44,11 @@ func (q *quotas) next(all []kv.Quota, p *kv.Policy, now time.Time) *quotas {
 	if len(all) == 0 {
 		return nil
 	}
-	n := &quotas{all: all, byID: make(map[kv.KeyspaceID]*quota, len(all)), revisioned: map[kv.PartitionID]kv.KeyspaceID{}}
+	n := &quotas{
+		all:        all,
+		byID:       make(map[kv.KeyspaceID]*quota, len(all)),
+		revisioned: map[kv.PartitionID]kv.KeyspaceID{},
+	}
 	for _, figure := range all {
 		k := quota{name: p.KeyspaceName(figure.Keyspace), admitted: new(atomic.Int64)}
 		if q != nil && q.byID[figure.Keyspace] != nil {
@@ -114,18 +118,28 @@ func (g growth) check() *kv.Error {
 	case !g.puts && k.Bytes-k.BytesMax < max(k.BytesMax, deletionBytesMin):
 		return nil
 	case k.Full() || g.bytes > k.BytesMax:
-		return &kv.Error{Kind: kv.DiskFull, What: kv.QuotaLimit, LimitValue: k.BytesMax, Got: k.Bytes + g.bytes, Message: fmt.Sprintf(
-			"keyspace %q would hold %d bytes including old versions, and its quota is %s; raise the quota (kvcli keyspace set --quota), or delete keys and wait until old versions are collected",
-			k.name, k.Bytes+g.bytes, kv.FormatBytes(k.BytesMax))}
+		return &kv.Error{
+			Kind:       kv.DiskFull,
+			What:       kv.QuotaLimit,
+			LimitValue: k.BytesMax,
+			Got:        k.Bytes + g.bytes,
+			Message: fmt.Sprintf(
+				"keyspace %q would hold %d bytes including old versions, and its quota is %s; raise the quota (kvcli keyspace set --quota), or delete keys and wait until old versions are collected",
+				k.name, k.Bytes+g.bytes, kv.FormatBytes(k.BytesMax)),
+		}
 	case k.Bytes+k.admitted.Load()-k.counted >= k.BytesMax:
-		return kv.Errorf(kv.Unavailable, "keyspace %q may have reached its quota of %s; try again in a second, when recent writes have been counted", k.name, kv.FormatBytes(k.BytesMax))
+		return kv.Errorf(kv.Unavailable,
+			"keyspace %q may have reached its quota of %s; try again in a second, when recent writes have been counted",
+			k.name, kv.FormatBytes(k.BytesMax))
 	}
 	return nil
 }
 
 var (
-	quotaBytes     = prometheus.NewDesc("kvd_keyspace_quota_bytes", "Quota of the keyspace, if it has one.", []string{"keyspace"}, nil)
-	quotaUsedBytes = prometheus.NewDesc("kvd_keyspace_used_bytes", "Bytes that count against the quota of the keyspace.", []string{"keyspace"}, nil)
+	quotaBytes = prometheus.NewDesc("kvd_keyspace_quota_bytes", "Quota of the keyspace, if it has one.",
+		[]string{"keyspace"}, nil)
+	quotaUsedBytes = prometheus.NewDesc("kvd_keyspace_used_bytes",
+		"Bytes that count against the quota of the keyspace.", []string{"keyspace"}, nil)
 )
 
 // quotaCollector exports quotas and their usage as metrics.

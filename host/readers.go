@@ -98,7 +98,13 @@ func startReaders(r *readers) {
 			r.group.Go(func() { w.work(r) })
 		}
 	}
-	for l, class := range map[lane]pace.Class{laneScan: pace.Scan, laneFeed: pace.Scan, laneListing: pace.Listing, laneLarge: pace.Listing} {
+	classes := map[lane]pace.Class{
+		laneScan:    pace.Scan,
+		laneFeed:    pace.Scan,
+		laneListing: pace.Listing,
+		laneLarge:   pace.Listing,
+	}
+	for l, class := range classes {
 		for range n.Readers {
 			w := &worker{lane: l, pace: r.pacing.Pacer(class, r.ending.Done())}
 			w.pace.Urgency = func(kv.Instant) float64 { return r.urgency(l, w.asked) }
@@ -112,7 +118,8 @@ func (r *readers) Now() kv.Instant { return r.now() }
 
 // urgency implements pace.Pacer.Urgency for a read that entered a lane at the given time.
 func (r *readers) urgency(l lane, asked kv.Instant) float64 {
-	if age := time.Duration(r.now() - asked); l == laneScan && age < unpacedFor || l != laneLarge && age > overdueAfter {
+	age := time.Duration(r.now() - asked)
+	if l == laneScan && age < unpacedFor || l != laneLarge && age > overdueAfter {
 		return 1
 	}
 	return 0

@@ -43,7 +43,15 @@ const meterStep = 512 << 10
 
 // begin prepares the meter for a read. p is the pacer of its worker.
 func (m *readMeter) begin(b *memory.Budget, x *readWork, p *pace.Pacer) {
-	*m = readMeter{budget: b, work: x, charge: x.charge, held: x.charge.Bytes(), urgent: x.request == nil, free: memory.SmallBytesMax, credit: x.credit}
+	*m = readMeter{
+		budget: b,
+		work:   x,
+		charge: x.charge,
+		held:   x.charge.Bytes(),
+		urgent: x.request == nil,
+		free:   memory.SmallBytesMax,
+		credit: x.credit,
+	}
 	m.short = !m.urgent && x.lane() == laneShort
 	if x.large {
 		m.pace = p
@@ -129,7 +137,8 @@ func (m *readMeter) Executed() {
 	x := m.work
 	res := x.read.Result
 	// The response to a write with an ID may report a commit, so it must not be rejected.
-	if x.request != nil && res.Response != nil && x.read.Task.Known == nil && !x.request.submission.Request.UsesWriteID() {
+	if x.request != nil && res.Response != nil && x.read.Task.Known == nil &&
+		!x.request.submission.Request.UsesWriteID() {
 		if err := m.cover(memory.ResponseCost(res.Response)); err != nil {
 			x.read.Result = view.Failed(err)
 		}

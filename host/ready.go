@@ -165,7 +165,14 @@ type readinessCheck struct {
 
 func newReadinessCheck(h *Host, r *running, settledBefore bool) *readinessCheck {
 	now := time.Now()
-	return &readinessCheck{host: h, running: r, begun: now, incompleteAt: now, settled: settledBefore, leaderless: map[kv.PartitionID]time.Time{}}
+	return &readinessCheck{
+		host:         h,
+		running:      r,
+		begun:        now,
+		incompleteAt: now,
+		settled:      settledBefore,
+		leaderless:   map[kv.PartitionID]time.Time{},
+	}
 }
 
 // run performs one check. It returns what the node is waiting for, or "" if the node is ready.
@@ -174,7 +181,8 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	early := time.Since(c.begun) < max(missingNodeWait, h.options.Timing.Core.SuspectAfter)
 	listed := h.registeredAddress()
 	if listed != "" && listed != h.address {
-		return fmt.Sprintf("waiting until the cluster's registry has this node's address %s instead of %s", h.address, listed)
+		return fmt.Sprintf("waiting until the cluster's registry has this node's address %s instead of %s",
+			h.address, listed)
 	}
 	// The core's count comes first, so that the topology has every replica that it no longer counts.
 	counted := h.dir.Current().Oldest() >= kv.VersionMemberCopies
@@ -229,7 +237,8 @@ func (c *readinessCheck) run(ctx context.Context) string {
 		return "waiting until this node may vote again after its restart"
 	case c.settled || !others:
 	case early && len(c.running.peers.Missing()) > 0:
-		return fmt.Sprintf("waiting for nodes %v: this node is new and may have to take over their replicas", c.running.peers.Missing())
+		return fmt.Sprintf("waiting for nodes %v: this node is new and may have to take over their replicas",
+			c.running.peers.Missing())
 	case !counted && !c.learner && c.awaitsMore(member):
 		return c.awaitsReplicas(ctx)
 	}
@@ -274,7 +283,9 @@ func summary(lacks []string) string {
 
 // askLeaders queries the partitions' leaders. It returns the commit index of each partition whose
 // leader responded, and the leaders that did not respond although the core considers them live.
-func (c *readinessCheck) askLeaders(ctx context.Context, t *kv.Topology) (map[kv.PartitionID]kv.LogIndex, map[kv.NodeID]bool, error) {
+func (c *readinessCheck) askLeaders(
+	ctx context.Context, t *kv.Topology,
+) (map[kv.PartitionID]kv.LogIndex, map[kv.NodeID]bool, error) {
 	commits, asked, silent := map[kv.PartitionID]kv.LogIndex{}, map[kv.NodeID]bool{}, map[kv.NodeID]bool{}
 	for _, p := range t.Partitions {
 		if p.Leader == 0 || asked[p.Leader] {
@@ -323,7 +334,8 @@ func (c *readinessCheck) nodeStatus(ctx context.Context, id kv.NodeID) (*kv.Node
 	defer cancel()
 	// PassOn marks the call as coming from a node, which exempts it from the limit on client
 	// connections. The target serves this request itself, so it needs no forwarding.
-	a, err := c.host.options.Admin(wire.PassOn(ctx), c.host.addresses.book.Find(id), &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
+	a, err := c.host.options.Admin(wire.PassOn(ctx), c.host.addresses.book.Find(id),
+		&kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
 	if err != nil {
 		return nil, err
 	}
@@ -333,10 +345,14 @@ func (c *readinessCheck) nodeStatus(ctx context.Context, id kv.NodeID) (*kv.Node
 // replicaShortfall describes why this node's replica of a partition is not ready, or returns "". A
 // replica has caught up if it has applied its leader's commit index from this check or from the
 // previous one; under load it always lags slightly.
-func (c *readinessCheck) replicaShortfall(info *kv.PartitionInfo, own *kv.NodeStatus, before map[kv.PartitionID]kv.LogIndex) string {
+func (c *readinessCheck) replicaShortfall(
+	info *kv.PartitionInfo, own *kv.NodeStatus, before map[kv.PartitionID]kv.LogIndex,
+) string {
 	p := info.Descriptor.Partition
 	mine, _ := info.Descriptor.ReplicaOn(own.Info.ID)
-	i := slices.IndexFunc(own.Replicas, func(r kv.ReplicaStatus) bool { return r.Partition == p && r.Replica == mine.ID })
+	i := slices.IndexFunc(own.Replicas, func(r kv.ReplicaStatus) bool {
+		return r.Partition == p && r.Replica == mine.ID
+	})
 	hasRole := mine.Role == kv.RoleVoter || c.learner
 	commit, led := c.commits[p]
 	if !led && c.silent[info.Leader] {

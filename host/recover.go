@@ -40,7 +40,9 @@ func refuseRecovering(d *datadir.Dir) error {
 	if _, err := os.Stat(d.File(recoveringName)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return kv.Errorf(kv.Denied, "the recovery of the data directory %s was interrupted; run the same kvd recover command again (its plan is in %s)", d.Path(), d.File(recoveringName))
+	return kv.Errorf(kv.Denied,
+		"the recovery of the data directory %s was interrupted; run the same kvd recover command again (its plan is in %s)",
+		d.Path(), d.File(recoveringName))
 }
 
 // formerCluster returns the cluster that a directory belonged to before its last recovery, or 0. The
@@ -64,7 +66,8 @@ type Survivor struct{ dir *datadir.Dir }
 // OpenSurvivor locks an existing data directory. Unlike Open, it never creates one.
 func OpenSurvivor(path string) (*Survivor, error) {
 	if _, err := os.Stat(filepath.Join(path, datadir.StoreName)); err != nil {
-		return nil, kv.Errorf(kv.Invalid, "%s is not a kvd data directory (%v); specify the directory that the node used as --data", path, err)
+		return nil, kv.Errorf(kv.Invalid,
+			"%s is not a kvd data directory (%v); specify the directory that the node used as --data", path, err)
 	}
 	d, err := datadir.Open(datadir.Options{Path: path})
 	if err != nil {
@@ -72,7 +75,8 @@ func OpenSurvivor(path string) (*Survivor, error) {
 	}
 	if st := d.Current(); !st.IsMember() || !st.Formatted {
 		d.Close()
-		return nil, kv.Errorf(kv.Invalid, "the data directory %s has never been part of a cluster; leave it out of the recovery", path)
+		return nil, kv.Errorf(kv.Invalid,
+			"the data directory %s has never been part of a cluster; leave it out of the recovery", path)
 	}
 	dial.Recall(path) // for CheckLost
 	return &Survivor{d}, nil
@@ -91,8 +95,12 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 	}
 	st := s.Store()
 	d := &recovery.Description{
-		Cluster: st.Cluster, Incarnation: st.Incarnation, Version: st.Version(), Clock: wallTimestamp(), Peers: st.Peers,
-		Node: kv.NodeInfo{ID: st.Node, Address: st.Address, Nonce: st.Nonce},
+		Cluster:     st.Cluster,
+		Incarnation: st.Incarnation,
+		Version:     st.Version(),
+		Clock:       wallTimestamp(),
+		Peers:       st.Peers,
+		Node:        kv.NodeInfo{ID: st.Node, Address: st.Address, Nonce: st.Nonce},
 	}
 	if i := slices.IndexFunc(st.Peers, func(n kv.NodeInfo) bool { return n.ID == st.Node }); i >= 0 {
 		d.Node.Address = st.Peers[i].Address
@@ -122,7 +130,9 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 		return stopped.Describe(d)
 	})
 	if err != nil {
-		return nil, kv.Errorf(kv.KindOf(err), "cannot describe %s: %s; if it is damaged, recover without it or restore a backup", s.dir.Path(), kv.AsError(err).Message)
+		return nil, kv.Errorf(kv.KindOf(err),
+			"cannot describe %s: %s; if it is damaged, recover without it or restore a backup",
+			s.dir.Path(), kv.AsError(err).Message)
 	}
 	return d, nil
 }
@@ -158,13 +168,19 @@ func wallTimestamp() kv.Timestamp { return kv.MakeTimestamp(time.Now().UnixMilli
 
 func (s *Survivor) openLog(files wal.FS) (*node.Stopped, error) {
 	log, groups, err := wal.Open(wal.Options{
-		FS: files, Dir: s.dir.File(datadir.LogDirName), StoreID: s.Store().StoreID, Run: func() uint64 { return s.Store().Incarnation },
+		FS:      files,
+		Dir:     s.dir.File(datadir.LogDirName),
+		StoreID: s.Store().StoreID,
+		Run:     func() uint64 { return s.Store().Incarnation },
 	})
 	return &node.Stopped{Node: s.Store().Node, Log: log, Groups: groups}, err
 }
 
 func (s *Survivor) engineOptions() mvcc.Options {
-	return mvcc.Options{Dir: s.dir.File(datadir.StateDirName), FilesMax: sizing.EngineFiles(filesMax(), mvcc.CacheBytesDefault)}
+	return mvcc.Options{
+		Dir:      s.dir.File(datadir.StateDirName),
+		FilesMax: sizing.EngineFiles(filesMax(), mvcc.CacheBytesDefault),
+	}
 }
 
 // Begun returns the plan that was begun but not finished in this directory, or nil if there is
@@ -201,15 +217,20 @@ func (s *Survivor) Check(plan *recovery.Plan, restarted bool) error {
 	case begun != nil || s.Has(plan):
 		return nil
 	case st.Cluster != plan.Cluster:
-		return kv.Errorf(kv.Denied, "the plan is for cluster %s, but %s is %v; specify the right plan or the right --data", kv.DescribeCluster(plan.Cluster), path, st)
+		return kv.Errorf(kv.Denied,
+			"the plan is for cluster %s, but %s is %v; specify the right plan or the right --data",
+			kv.DescribeCluster(plan.Cluster), path, st)
 	case !ok || described.Node.Nonce != st.Nonce:
-		return kv.Errorf(kv.Denied, "%s is %v, which the plan counts as lost; describe it too and make a new plan", path, st)
+		return kv.Errorf(kv.Denied, "%s is %v, which the plan counts as lost; describe it too and make a new plan",
+			path, st)
 	case described.Incarnation != st.Incarnation && !restarted:
-		return kv.Errorf(kv.Denied, "node %d has run since %s was described; describe all survivors again and make a new plan, or add --restarted if other survivors have already applied this plan", st.Node, path)
+		return kv.Errorf(kv.Denied,
+			"node %d has run since %s was described; describe all survivors again and make a new plan, or add --restarted if other survivors have already applied this plan", st.Node, path)
 	}
 	now, err := s.Describe()
 	if err == nil && now.Content() != described.Content {
-		return kv.Errorf(kv.Denied, "the data in %s has changed since it was described; describe all survivors again and make a new plan (survivors that have applied this plan must first be restored from copies of their directories)", path)
+		return kv.Errorf(kv.Denied,
+			"the data in %s has changed since it was described; describe all survivors again and make a new plan (survivors that have applied this plan must first be restored from copies of their directories)", path)
 	}
 	return err
 }
@@ -278,7 +299,9 @@ func (s *Survivor) incompleteError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return kv.Errorf(kv.KindOf(err), "the recovery of %s is not finished: %s; fix the cause and run the same command again", s.dir.Path(), kv.AsError(err).Message)
+	return kv.Errorf(kv.KindOf(err),
+		"the recovery of %s is not finished: %s; fix the cause and run the same command again",
+		s.dir.Path(), kv.AsError(err).Message)
 }
 
 // CheckLost returns an error if a node that the plan counts as lost still responds at its address.
@@ -297,9 +320,12 @@ func CheckLost(ctx context.Context, plan *recovery.Plan, own *certs.Folder) erro
 				return err
 			})
 			if errors.As(err, new(*certs.Mismatch)) {
-				alive[i] = kv.Errorf(kv.Denied, "the node at %q may not be lost: a server responds there but cannot be identified; pass a survivor's --certs, or stop that server (%v)", n.Address, err)
+				alive[i] = kv.Errorf(kv.Denied,
+					"the node at %q may not be lost: a server responds there but cannot be identified; pass a survivor's --certs, or stop that server (%v)", n.Address, err)
 			} else if r.GetFrom().GetClusterId() == plan.Cluster {
-				alive[i] = kv.Errorf(kv.Denied, "node %d is not lost: it responds at %q; if the cluster needs a recovery, stop that node and include it as a survivor", r.GetFrom().GetNodeId(), n.Address)
+				alive[i] = kv.Errorf(kv.Denied,
+					"node %d is not lost: it responds at %q; if the cluster needs a recovery, stop that node and include it as a survivor",
+					r.GetFrom().GetNodeId(), n.Address)
 			}
 		})
 	}

@@ -31,9 +31,12 @@ func (h *Host) openDataDir() (*datadir.Dir, error) {
 		err = durable.MkdirAll(path, 0o750)
 	}
 	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "member %d was removed and added again, but its old store cannot be set aside: %v; move the contents of %s away", old.Node, err, o.Data)
+		return nil, kv.Errorf(kv.Invalid,
+			"member %d was removed and added again, but its old store cannot be set aside: %v; move the contents of %s away", old.Node, err, o.Data)
 	}
-	o.Log.Warn("this member was removed and added again; its old store was set aside, and can be deleted once the member is healthy", "node", old.Node, "path", aside)
+	o.Log.Warn(
+		"this member was removed and added again; its old store was set aside, and can be deleted once the member is healthy",
+		"node", old.Node, "path", aside)
 	return datadir.Open(options)
 }
 
@@ -41,5 +44,6 @@ func (h *Host) addedAgain(dir *datadir.Dir) bool {
 	h.life.mu.Lock()
 	defer h.life.unlock()
 	h.dir = dir
-	return lifecycle.AddedAgain(task{host: h, ctx: context.Background()}, h.lifecycleConfig(h.options.Network.Advertise))
+	return lifecycle.AddedAgain(task{host: h, ctx: context.Background()},
+		h.lifecycleConfig(h.options.Network.Advertise))
 }

@@ -18,11 +18,17 @@ import (
 const relaySocketsMax = 16 << 10
 
 func relayProtocol(h *Host) mux.Protocol {
-	return mux.Protocol{ConnsMax: relaySocketsMax, Clients: true, Replay: true, Refuse: relay.Refusal(relay.Magic), Serve: func(c net.Conn) {
-		if refusal := serveRelay(h, c); refusal != nil {
-			relay.Reply(c, h.guard.Refused(refusal))
-		}
-	}}
+	return mux.Protocol{
+		ConnsMax: relaySocketsMax,
+		Clients:  true,
+		Replay:   true,
+		Refuse:   relay.Refusal(relay.Magic),
+		Serve: func(c net.Conn) {
+			if refusal := serveRelay(h, c); refusal != nil {
+				relay.Reply(c, h.guard.Refused(refusal))
+			}
+		},
+	}
 }
 
 // serveRelay connects an authenticated caller to this node or to another one. The caller gains no

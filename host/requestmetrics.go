@@ -35,7 +35,9 @@ const (
 	kindWatch // waits for changes, so its latency is not recorded
 )
 
-var requestKindNames = [kindWatch]string{"get", "scan", "commit", "transaction", "outcome", "range", "revise", "lease", "other"}
+var requestKindNames = [kindWatch]string{
+	"get", "scan", "commit", "transaction", "outcome", "range", "revise", "lease", "other",
+}
 
 func kindOf(q *kv.Request) requestKind {
 	switch r := q.Revised; {
@@ -78,7 +80,10 @@ type requestMetrics struct {
 }
 
 func (m *requestMetrics) register(r prometheus.Registerer) {
-	answers := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kvd_requests_total", Help: "Completed requests, by error kind; ok means success."}, []string{"kind"})
+	answers := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "kvd_requests_total",
+		Help: "Completed requests, by error kind; ok means success.",
+	}, []string{"kind"})
 	m.byError[0] = answers.WithLabelValues("ok")
 	for k := kv.Kind(1); k <= kv.KindMax; k++ {
 		m.byError[k] = answers.WithLabelValues(k.String())
@@ -90,8 +95,14 @@ func (m *requestMetrics) register(r prometheus.Registerer) {
 	for k, name := range requestKindNames {
 		m.seconds[k] = seconds.WithLabelValues(name)
 	}
-	m.refused = prometheus.NewCounter(prometheus.CounterOpts{Name: "kvd_requests_refused_total", Help: "Requests rejected immediately because the node was overloaded, starting or stopping."})
-	m.slow.count = prometheus.NewCounter(prometheus.CounterOpts{Name: "kvd_slow_requests_total", Help: "Requests that took --slow-request or longer."})
+	m.refused = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "kvd_requests_refused_total",
+		Help: "Requests rejected immediately because the node was overloaded, starting or stopping.",
+	})
+	m.slow.count = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "kvd_slow_requests_total",
+		Help: "Requests that took --slow-request or longer.",
+	})
 	r.MustRegister(answers, seconds, m.refused, m.slow.count)
 }
 
@@ -129,7 +140,8 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 	m.byError[failed].Inc()
 	if kind := kindOf(s.Request); kind != kindWatch {
 		now := stopwatch()
-		if failed != kv.NotLeader && failed != kv.WrongPartition { // redirected requests are sampled at their new target
+		if failed != kv.NotLeader && failed != kv.WrongPartition {
+			// Redirected requests are sampled at their new target.
 			m.keys.Add(steadyUnixNanos(now), s.Request)
 		}
 		elapsed := time.Duration(now - s.Arrived)

@@ -55,8 +55,12 @@ func (h *Host) openLog(files *datadir.Inventory) (*wal.Log, *wal.Recovered, erro
 	}
 	s := h.dir.Current()
 	o := wal.Options{
-		FS: files.LogFS(dir), Dir: dir, StoreID: s.StoreID, SegmentBytes: int(h.options.Storage.LogSegmentBytes), SpareBytes: h.options.Storage.ReserveBytes,
-		Run: func() uint64 { return h.dir.Current().Incarnation }, // incremented before the first write
+		FS:           files.LogFS(dir),
+		Dir:          dir,
+		StoreID:      s.StoreID,
+		SegmentBytes: int(h.options.Storage.LogSegmentBytes),
+		SpareBytes:   h.options.Storage.ReserveBytes,
+		Run:          func() uint64 { return h.dir.Current().Incarnation }, // incremented before the first write
 	}
 	open := wal.Create // datadir.Open has already rejected a lost log
 	if found, err := wal.Exists(o.FS, dir); err != nil {
@@ -70,8 +74,9 @@ func (h *Host) openLog(files *datadir.Inventory) (*wal.Log, *wal.Recovered, erro
 	}
 	logRecovered(h.options.Log, recovered)
 	if recovered.Missing > 0 {
-		h.options.Log.Error("the newest part of the log is missing; replicas that may have lost data stay stopped and are rebuilt from other nodes. "+
-			"If it is missing on all nodes, for example after a restore from incomplete copies, stop all nodes, remove this file and the file \"witness\" from each and restart them; the most recent writes are then lost",
+		h.options.Log.Error(
+			"the newest part of the log is missing; replicas that may have lost data stay stopped and are rebuilt from other nodes. "+
+				"If it is missing on all nodes, for example after a restore from incomplete copies, stop all nodes, remove this file and the file \"witness\" from each and restart them; the most recent writes are then lost",
 			"records", recovered.Missing, "file", filepath.Join(dir, wal.EndName))
 	}
 	return log, recovered, nil
@@ -100,7 +105,14 @@ func logEngineWait(log hclog.Logger, dir string, forSpace bool) {
 
 // assemble creates the loops and the components around them, and starts them all.
 func (h *Host) assemble(o *opening, id node.Identity) (*running, error) {
-	r := &running{engine: o.engine, pacing: h.pacing, clock: o.clock, ended: make(chan struct{}), sizing: make(chan struct{}, 1), backlogBytesMax: h.options.Limits.RequestBytesMax}
+	r := &running{
+		engine:          o.engine,
+		pacing:          h.pacing,
+		clock:           o.clock,
+		ended:           make(chan struct{}),
+		sizing:          make(chan struct{}, 1),
+		backlogBytesMax: h.options.Limits.RequestBytesMax,
+	}
 	inPlace, logFiles, engineFiles := h.dir.PlaceCheck(), o.logFiles, o.engineFiles
 	r.checkFiles = func(idle bool) error {
 		if idle {
@@ -108,7 +120,13 @@ func (h *Host) assemble(o *opening, id node.Identity) (*running, error) {
 		}
 		return cmp.Or(inPlace(), logFiles.Check(), engineFiles.Check())
 	}
-	r.disk = &disk{log: o.log, pacing: h.pacing, fail: h.fail, logger: h.options.Log.Named("disk"), metrics: &h.metrics.disk}
+	r.disk = &disk{
+		log:     o.log,
+		pacing:  h.pacing,
+		fail:    h.fail,
+		logger:  h.options.Log.Named("disk"),
+		metrics: &h.metrics.disk,
+	}
 	r.disk.lull.portless = h.options.portless()
 	if err := h.makeLoops(r, o, id); err != nil {
 		return nil, err
@@ -137,7 +155,16 @@ func (h *Host) assemble(o *opening, id node.Identity) (*running, error) {
 
 // handshakeSource returns a function that builds this process's current handshake.
 func (h *Host) handshakeSource(s *Store) func() link.Handshake {
-	self := link.Handshake{Protocol: PeerProtocol, Cluster: s.Cluster, Node: s.Node, Nonce: s.Nonce, Incarnation: s.Incarnation, Support: s.Support, Address: h.address, Instance: datadir.RandomID()}
+	self := link.Handshake{
+		Protocol:    PeerProtocol,
+		Cluster:     s.Cluster,
+		Node:        s.Node,
+		Nonce:       s.Nonce,
+		Incarnation: s.Incarnation,
+		Support:     s.Support,
+		Address:     h.address,
+		Instance:    datadir.RandomID(),
+	}
 	return func() link.Handshake {
 		now, s := self, h.dir.Current()
 		now.Oldest = uint32(s.Oldest())
@@ -155,21 +182,42 @@ func (h *Host) makeLoops(r *running, o *opening, id node.Identity) error {
 	coreOptions := h.options.Timing.Core
 	coreOptions.NoEarlierClients = h.options.portless()
 	cryptorand.Read(coreOptions.Secret[:])
-	limits := &budget{loops: id.Loops, max: int64(h.options.Limits.RequestsMax), bytesMax: h.options.Limits.RequestBytesMax}
+	limits := &budget{
+		loops:    id.Loops,
+		max:      int64(h.options.Limits.RequestsMax),
+		bytesMax: h.options.Limits.RequestBytesMax,
+	}
 	for id.Loop = range id.Loops {
 		n, err := node.New(r.clock.Now(), node.Config{
-			Replication: *h.options.params(s.Support), QuorumReads: h.options.ReadMode == ReadQuorum, Seed: rand.Uint64(),
-			Partition: h.options.partitionOptions(), Core: coreOptions,
-			LogKeepBytes: h.options.Storage.LogKeepBytes, LogSegmentBytes: h.options.Storage.LogSegmentBytes,
-			EntryCacheBytes: h.options.Storage.EntryCacheBytes / int64(id.Loops), ReadEntry: o.log.Read, DataDir: h.options.Data,
-			Retention: h.options.Retention, RetainInterval: h.options.Timing.Retain, Replicas: h.options.Replicas,
+			Replication:     *h.options.params(s.Support),
+			QuorumReads:     h.options.ReadMode == ReadQuorum,
+			Seed:            rand.Uint64(),
+			Partition:       h.options.partitionOptions(),
+			Core:            coreOptions,
+			LogKeepBytes:    h.options.Storage.LogKeepBytes,
+			LogSegmentBytes: h.options.Storage.LogSegmentBytes,
+			EntryCacheBytes: h.options.Storage.EntryCacheBytes / int64(id.Loops),
+			ReadEntry:       o.log.Read,
+			DataDir:         h.options.Data,
+			Retention:       h.options.Retention,
+			RetainInterval:  h.options.Timing.Retain,
+			Replicas:        h.options.Replicas,
 		}, id, o.boot)
 		if err := cmp.Or(err, o.scanErr); err != nil {
 			return err
 		}
 		r.loops = append(r.loops, &loop{
-			node: n, self: s.Node, inbox: newInbox(id.Loop, limits, &h.metrics.requests), clock: r.clock, wall: h.options.Timing.Wall, logger: h.options.Log,
-			requests: requestTable{metrics: &h.metrics.requests}, index: id.Loop, support: kv.Instant(s.Support), usage: newUsage(), pacing: h.pacing,
+			node:     n,
+			self:     s.Node,
+			inbox:    newInbox(id.Loop, limits, &h.metrics.requests),
+			clock:    r.clock,
+			wall:     h.options.Timing.Wall,
+			logger:   h.options.Log,
+			requests: requestTable{metrics: &h.metrics.requests},
+			index:    id.Loop,
+			support:  kv.Instant(s.Support),
+			usage:    newUsage(),
+			pacing:   h.pacing,
 		})
 		r.loops[id.Loop].inbox.engine = r.engine
 		r.loops[id.Loop].usage.embedded = h.options.embedded
@@ -190,24 +238,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	comparer := newComparer(func(t *node.DigestTask) {
 		ls.of(t.Partition()).do(func(n *node.Node, now kv.Instant) { n.DigestDone(now, t) })
 	})
-	applied := func(work []*node.Apply) {
-		comparer.opened(work)
-		ls.applied(work)
-	}
-	r.applier = &applier{
-		engine: r.engine, pacing: h.pacing, applied: applied, fail: h.fail, logger: log.Named("engine"), metrics: &h.metrics.apply,
-		flushed: func(f []node.Flushed) { ls.every(func(n *node.Node, now kv.Instant) { n.Flushed(now, f) }) },
-		full:    func(full bool) { ls.every(func(n *node.Node, now kv.Instant) { n.EngineFull(now, full) }) },
-		planned: func(t *core.PlanTask) { ls[0].do(func(n *node.Node, now kv.Instant) { n.Planned(now, t) }) },
-		measureDisk: func() {
-			if free, total, known := datadir.DiskSpace(h.dir.File(datadir.StateDirName)); known {
-				ls.every(func(n *node.Node, now kv.Instant) { n.DiskSpace(now, kv.DiskSpace{Free: free, Total: total}) })
-			}
-		},
-		collected: func(t *node.CollectTask) {
-			ls.of(t.Partition()).do(func(n *node.Node, now kv.Instant) { n.Collected(now, t) })
-		},
-	}
+	h.connectApplier(r, comparer)
 	r.readers = &readers{
 		engine: r.engine, memory: h.memory, now: r.clock.Now, done: ls.readsDone,
 		comparer: comparer, pacing: h.pacing, searching: h.checks.feeds.searching,
@@ -228,22 +259,17 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	r.peers = link.NewPeers(links)
 	links.Offer = r.peers.Offer
 	r.receiver = link.NewReceiver(links)
-	r.snapshots = &snapshots{
-		engine: r.engine, self: self, limit: &limiter{perSecond: h.options.Limits.SnapshotBytesPerSecond}, logger: log.Named("snapshots"), metrics: &h.metrics.snapshots,
-		admit: r.receiver.Admit, peer: r.peers.Get, dial: h.dialRouted, pacing: h.pacing, full: func() bool { return r.disk.health.full.Load() },
-		sent: func(s node.SendSnapshot, ok bool) {
-			ls.of(s.Args.Partition).do(func(n *node.Node, now kv.Instant) { n.SnapshotSent(now, s.Args.Partition, s.ToReplica, ok) })
-		},
-		damaged: func(p kv.PartitionID, err error) {
-			ls.of(p).do(func(n *node.Node, now kv.Instant) { n.Damaged(now, p, err) })
-		},
-		received: func(from kv.NodeID, s *node.Snapshot) {
-			ls.of(s.Partition).do(func(n *node.Node, now kv.Instant) { n.SnapshotReceived(now, from, s) })
-		},
-	}
+	h.connectSnapshots(r, self)
 	for _, l := range ls {
 		l.all = ls
-		l.executors = executors{disk: r.disk, applier: r.applier, readers: r.readers, peers: r.peers, snapshots: r.snapshots, fail: h.fail}
+		l.executors = executors{
+			disk:      r.disk,
+			applier:   r.applier,
+			readers:   r.readers,
+			peers:     r.peers,
+			snapshots: r.snapshots,
+			fail:      h.fail,
+		}
 		l.executors.registry = func(info kv.NodeInfo, nodes []kv.NodeInfo) {
 			r.info.Store(&info)
 			r.peers.Connect(nodes)
@@ -251,6 +277,64 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 		}
 		l.executors.contradict = func(why string) { h.decide(func(p *lifecycle.Process) { p.Contradict(why) }) }
 		l.executors.versions = func(v node.Versions) { h.group.Go(func() { _ = h.markVersions(r, v) }) }
+	}
+}
+
+// connectApplier creates the applier, which reports to the loops and to the comparer.
+func (h *Host) connectApplier(r *running, comparer *comparer) {
+	log, ls := h.options.Log, r.loops
+	applied := func(work []*node.Apply) {
+		comparer.opened(work)
+		ls.applied(work)
+	}
+	r.applier = &applier{
+		engine:  r.engine,
+		pacing:  h.pacing,
+		applied: applied,
+		fail:    h.fail,
+		logger:  log.Named("engine"),
+		metrics: &h.metrics.apply,
+		flushed: func(f []node.Flushed) { ls.every(func(n *node.Node, now kv.Instant) { n.Flushed(now, f) }) },
+		full:    func(full bool) { ls.every(func(n *node.Node, now kv.Instant) { n.EngineFull(now, full) }) },
+		planned: func(t *core.PlanTask) { ls[0].do(func(n *node.Node, now kv.Instant) { n.Planned(now, t) }) },
+		measureDisk: func() {
+			if free, total, known := datadir.DiskSpace(h.dir.File(datadir.StateDirName)); known {
+				ls.every(func(n *node.Node, now kv.Instant) {
+					n.DiskSpace(now, kv.DiskSpace{Free: free, Total: total})
+				})
+			}
+		},
+		collected: func(t *node.CollectTask) {
+			ls.of(t.Partition()).do(func(n *node.Node, now kv.Instant) { n.Collected(now, t) })
+		},
+	}
+}
+
+// connectSnapshots creates the snapshot transfers. The links must exist.
+func (h *Host) connectSnapshots(r *running, self func() link.Handshake) {
+	log, ls := h.options.Log, r.loops
+	r.snapshots = &snapshots{
+		engine:  r.engine,
+		self:    self,
+		limit:   &limiter{perSecond: h.options.Limits.SnapshotBytesPerSecond},
+		logger:  log.Named("snapshots"),
+		metrics: &h.metrics.snapshots,
+		admit:   r.receiver.Admit,
+		peer:    r.peers.Get,
+		dial:    h.dialRouted,
+		pacing:  h.pacing,
+		full:    func() bool { return r.disk.health.full.Load() },
+		sent: func(s node.SendSnapshot, ok bool) {
+			ls.of(s.Args.Partition).do(func(n *node.Node, now kv.Instant) {
+				n.SnapshotSent(now, s.Args.Partition, s.ToReplica, ok)
+			})
+		},
+		damaged: func(p kv.PartitionID, err error) {
+			ls.of(p).do(func(n *node.Node, now kv.Instant) { n.Damaged(now, p, err) })
+		},
+		received: func(from kv.NodeID, s *node.Snapshot) {
+			ls.of(s.Partition).do(func(n *node.Node, now kv.Instant) { n.SnapshotReceived(now, from, s) })
+		},
 	}
 }
 

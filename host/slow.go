@@ -55,8 +55,9 @@ func (l *slowLog) add(s kv.SlowRequest) {
 	if s.Error != 0 {
 		log = l.failed
 	}
-	log.Info("slow request", "request", s.Request, "client", s.Client, "partition", s.Partition, "elapsed", s.Elapsed, "lock_wait", s.LockWait, "draw", s.Draw,
-		"consensus", s.Consensus, "storage", s.Storage, "participants", s.Participants, "other", s.Other(), "not_logged", l.unlogged)
+	log.Info("slow request", "request", s.Request, "client", s.Client, "partition", s.Partition, "elapsed", s.Elapsed,
+		"lock_wait", s.LockWait, "draw", s.Draw, "consensus", s.Consensus, "storage", s.Storage,
+		"participants", s.Participants, "other", s.Other(), "not_logged", l.unlogged)
 	l.logged = s.UnixNanos
 	l.unlogged = 0
 }
@@ -70,8 +71,12 @@ func (l *slowLog) all() []kv.SlowRequest {
 func slowRequest(q *kv.Request, elapsed time.Duration, t *kv.Timing, failed kv.Kind) kv.SlowRequest {
 	key := q.FirstKey()
 	s := kv.SlowRequest{
-		UnixNanos: time.Now().UnixNano(), Request: requestKindNames[kindOf(q)], Partition: q.Partition, Elapsed: elapsed, Error: failed,
-		Key: slices.Clone(key[:min(len(key), slowKeyBytesMax)]),
+		UnixNanos: time.Now().UnixNano(),
+		Request:   requestKindNames[kindOf(q)],
+		Partition: q.Partition,
+		Elapsed:   elapsed,
+		Error:     failed,
+		Key:       slices.Clone(key[:min(len(key), slowKeyBytesMax)]),
 	}
 	if t != nil {
 		s.Spent = t.Spent

@@ -96,7 +96,8 @@ func withIdleTimeout(ctx context.Context, limit time.Duration) *idleTimeout {
 	w := &idleTimeout{limit: limit}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 	w.timer = time.AfterFunc(limit, func() {
-		w.cancel(kv.Errorf(kv.Timeout, "the snapshot transfer made no progress for %s; check whether the disk or process of either node is stalled", limit))
+		w.cancel(kv.Errorf(kv.Timeout,
+			"the snapshot transfer made no progress for %s; check whether the disk or process of either node is stalled", limit))
 	})
 	return w
 }

@@ -107,7 +107,8 @@ func (s *snapshots) stream(ctx context.Context, x *node.SendSnapshot) {
 	}
 	seconds := time.Since(begun).Seconds()
 	if err != nil {
-		s.attempts.Warn("failed to send a snapshot", "partition", x.Args.Partition, "to", x.To, "bytes", bytes, "seconds", seconds, "error", err)
+		s.attempts.Warn("failed to send a snapshot",
+			"partition", x.Args.Partition, "to", x.To, "bytes", bytes, "seconds", seconds, "error", err)
 	} else {
 		s.logger.Info("sent a snapshot", "partition", x.Args.Partition, "to", x.To, "bytes", bytes, "seconds", seconds)
 		s.metrics.done("sent")
@@ -134,7 +135,8 @@ func (s *snapshots) transfer(ctx context.Context, x *node.SendSnapshot) (bytes i
 		return 0, err
 	}
 	// On a thin link, a ping would time out behind the data. The peer's link shows whether it is alive.
-	conn, err := s.dial(to.State().Address, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Hour, Timeout: snapshotSilenceMax}))
+	conn, err := s.dial(to.State().Address,
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Hour, Timeout: snapshotSilenceMax}))
 	if err != nil {
 		return 0, err
 	}
@@ -179,7 +181,13 @@ func (s *snapshots) pace(ctx context.Context) func(work func()) {
 }
 
 // pump sends the header and all chunks.
-func (s *snapshots) pump(w *idleTimeout, x *node.SendSnapshot, stream grpc.ClientStreamingClient[peerpb.Chunk, peerpb.BulkAck], source *mvcc.SnapshotSource, header []byte) (bytes int64, err error) {
+func (s *snapshots) pump(
+	w *idleTimeout,
+	x *node.SendSnapshot,
+	stream grpc.ClientStreamingClient[peerpb.Chunk, peerpb.BulkAck],
+	source *mvcc.SnapshotSource,
+	header []byte,
+) (bytes int64, err error) {
 	err = stream.Send(&peerpb.Chunk{Header: header})
 	paced := s.pace(w.ctx)
 	for err == nil {
@@ -261,7 +269,8 @@ func (s *snapshots) bulk(in grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bulk
 	case s.receiving <- struct{}{}:
 		defer func() { <-s.receiving }()
 	default:
-		return status.Errorf(codes.Unavailable, "this node is already receiving the maximum of %d snapshots; try again", snapshotsReceivedMax)
+		return status.Errorf(codes.Unavailable, "this node is already receiving the maximum of %d snapshots; try again",
+			snapshotsReceivedMax)
 	}
 	first, err := in.Recv()
 	if err != nil {
@@ -292,10 +301,12 @@ func (s *snapshots) bulk(in grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bulk
 	})
 	if err != nil {
 		sink.Close()
-		s.attempts.Warn("failed to receive a snapshot", "partition", header.args.Partition, "from", header.from, "bytes", bytes, "error", err)
+		s.attempts.Warn("failed to receive a snapshot",
+			"partition", header.args.Partition, "from", header.from, "bytes", bytes, "error", err)
 		return refusal(err)
 	}
-	s.logger.Info("received a snapshot", "partition", header.args.Partition, "from", header.from, "bytes", bytes, "seconds", time.Since(begun).Seconds())
+	s.logger.Info("received a snapshot",
+		"partition", header.args.Partition, "from", header.from, "bytes", bytes, "seconds", time.Since(begun).Seconds())
 	s.metrics.done("received")
 	s.received(header.from, &node.Snapshot{Partition: header.args.Partition, Message: header.message, Sink: sink})
 	return in.SendAndClose(&peerpb.BulkAck{Bytes: uint64(bytes)})
@@ -321,7 +332,9 @@ func (c *incomingSnapshots) begin(h *bulkHeader) (arrived func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if from, ok := c.from[to]; ok {
-		return nil, kv.Errorf(kv.Unavailable, "replica %d of partition %d is already receiving a snapshot from node %d, and accepts only one at a time", to.replica, to.partition, from)
+		return nil, kv.Errorf(kv.Unavailable,
+			"replica %d of partition %d is already receiving a snapshot from node %d, and accepts only one at a time",
+			to.replica, to.partition, from)
 	}
 	if c.from == nil {
 		c.from = map[replicaKey]kv.NodeID{}
@@ -339,7 +352,8 @@ func fill(sink *mvcc.SnapshotSink, paced func(func()), recv func() (*peerpb.Chun
 	for done := false; !done; {
 		c, err := recv()
 		if err != nil {
-			return bytes, kv.Errorf(kv.Unavailable, "the snapshot transfer was interrupted after %d bytes: %v", bytes, err)
+			return bytes, kv.Errorf(kv.Unavailable, "the snapshot transfer was interrupted after %d bytes: %v",
+				bytes, err)
 		}
 		if c.GetOffset() != uint64(bytes) {
 			return bytes, kv.Errorf(kv.Invalid, "a snapshot chunk has offset %d, expected %d", c.GetOffset(), bytes)

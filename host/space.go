@@ -33,7 +33,8 @@ func (h *Host) Defragment(ctx context.Context, k kv.Keyspace, p kv.PartitionID) 
 	var c node.Collection
 	for !askLoop(ctx, r, p, func(n *node.Node) bool { return n.CollectNow(p, &c) }) {
 		if !sleep(ctx, pollEvery) || r.engine.Health() != nil {
-			return kv.Errorf(kv.Timeout, "old versions were not collected in time; run the defragmentation again with a longer timeout")
+			return kv.Errorf(kv.Timeout,
+				"old versions were not collected in time; run the defragmentation again with a longer timeout")
 		}
 	}
 	return kv.AsError(r.engine.Defragment(ctx, k.Span()))

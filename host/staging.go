@@ -55,7 +55,9 @@ func (d *disk) advance(drain bool) bool {
 		}
 		<-s.filled
 		throughput := d.health.pace
-		positions, err := d.write(1, s.work.bytes(), true, func() ([][]wal.Position, error) { return d.log.WriteStaged(s.staged) })
+		positions, err := d.write(1, s.work.bytes(), true, func() ([][]wal.Position, error) {
+			return d.log.WriteStaged(s.staged)
+		})
 		d.health.pace = throughput // only the headers were timed
 		if !d.written([]*replication.Append{s.work.append}, positions, err) {
 			return false

@@ -80,10 +80,11 @@ func (t task) Resolve(address string) []string {
 
 func (t task) Hello(call lifecycle.Call, req *peerpb.HelloRequest) (reply *peerpb.HelloReply, err error) {
 	defer t.yield()()
-	err = t.host.options.Network.callPeer(t.ctx, call, t.tunnel, func(ctx context.Context, peer peerpb.PeerClient) error {
-		reply, err = peer.Hello(ctx, req)
-		return err
-	})
+	err = t.host.options.Network.callPeer(t.ctx, call, t.tunnel,
+		func(ctx context.Context, peer peerpb.PeerClient) error {
+			reply, err = peer.Hello(ctx, req)
+			return err
+		})
 	if errors.As(err, new(*certs.Mismatch)) {
 		return nil, &lifecycle.MismatchError{Cause: err}
 	}
@@ -92,10 +93,11 @@ func (t task) Hello(call lifecycle.Call, req *peerpb.HelloRequest) (reply *peerp
 
 func (t task) Form(call lifecycle.Call, req *peerpb.FormRequest) (reply *peerpb.FormReply, err error) {
 	defer t.yield()()
-	err = t.host.options.Network.callPeer(t.ctx, call, t.tunnel, func(ctx context.Context, peer peerpb.PeerClient) error {
-		reply, err = peer.Form(ctx, req)
-		return err
-	})
+	err = t.host.options.Network.callPeer(t.ctx, call, t.tunnel,
+		func(ctx context.Context, peer peerpb.PeerClient) error {
+			reply, err = peer.Form(ctx, req)
+			return err
+		})
 	return reply, err
 }
 

@@ -73,7 +73,8 @@ type expiring struct {
 func (c *certificates) reload(folder *certs.Folder, name string) {
 	log := c.log.Named("certs")
 	if changed, err := folder.Reload(); err != nil {
-		log.Error("failed to reload certificates; keeping the old ones", "why", kv.AsError(err).Message, "error", kv.AsError(err).Message, "certificate", name)
+		log.Error("failed to reload certificates; keeping the old ones",
+			"why", kv.AsError(err).Message, "error", kv.AsError(err).Message, "certificate", name)
 	} else if changed {
 		own, _ := folder.Expires()
 		log.Info("loaded new certificates", "expires", own.Format(time.RFC3339), "certificate", name)
@@ -90,7 +91,8 @@ func (c *certificates) start(metrics prometheus.Registerer) {
 		return
 	}
 	if c.insecure {
-		c.log.Warn("plaintext connections are also accepted and have full access; remove --insecure once all nodes and clients have certificates")
+		c.log.Warn(
+			"plaintext connections are also accepted and have full access; remove --insecure once all nodes and clients have certificates")
 	}
 	c.acceptor = certs.NewAcceptor(c.folder)
 	c.add(c.folder, "node", "")
@@ -110,7 +112,8 @@ func (c *certificates) add(f *certs.Folder, name, prefix string) {
 	}
 	for _, x := range all {
 		c.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "kvd_certificate_expires_seconds", Help: "Seconds until a certificate that this node presents or trusts expires; negative once it has expired.",
+			Name:        "kvd_certificate_expires_seconds",
+			Help:        "Seconds until a certificate that this node presents or trusts expires; negative once it has expired.",
 			ConstLabels: prometheus.Labels{"certificate": x.name},
 		}, func() float64 { end, _ := x.expiry(); return time.Until(end).Seconds() }))
 	}
@@ -126,7 +129,8 @@ func (c *certificates) watch(f *certs.Folder, name string, all []expiring) {
 			end, remedy := x.expiry()
 			switch due := now.Sub(warned[i]) >= expiryWarnEvery; {
 			case now.After(end) && (due || warned[i].Before(end)):
-				log.Error("a certificate has expired, so new connections fail; "+remedy, "expired", end.Format(time.RFC3339))
+				log.Error("a certificate has expired, so new connections fail; "+remedy, "expired",
+					end.Format(time.RFC3339))
 				warned[i] = now
 			case end.Sub(now) < expiryWarnBefore && due:
 				log.Warn("a certificate expires soon; "+remedy, "expires", end.Format(time.RFC3339))
@@ -161,7 +165,8 @@ func (c *certificates) problems(version kv.Version) (found []kv.Problem) {
 		switch left := time.Until(end); {
 		case left < 0:
 			found = append(found, kv.Problem{Sort: kv.ProblemCertificates, Text: fmt.Sprintf(
-				"its %s certificate expired at %s, so new connections fail; %s", x.name, end.UTC().Format(time.RFC3339), remedy)})
+				"its %s certificate expired at %s, so new connections fail; %s",
+				x.name, end.UTC().Format(time.RFC3339), remedy)})
 		case left < expiryWarnBefore && version >= kv.VersionAdvice:
 			found = append(found, kv.Problem{Sort: kv.SortAdvice, Text: fmt.Sprintf(
 				"its %s certificate expires at %s; %s", x.name, end.UTC().Format(time.RFC3339), remedy)})

@@ -47,7 +47,9 @@ func (h *Host) Farthest() time.Duration {
 }
 
 // optionsThrough returns the settings of a gRPC connection to a node whose sockets connect opens.
-func (h *Host) optionsThrough(address string, connect certs.Connect) (credentials.TransportCredentials, []grpc.DialOption) {
+func (h *Host) optionsThrough(
+	address string, connect certs.Connect,
+) (credentials.TransportCredentials, []grpc.DialOption) {
 	// With TLS, a tunnel takes six round trips on each leg. A dead machine still fails at connect's own timeout.
 	options := append(peerOptions(), grpc.WithContextDialer(connect), connectWithin(relay.Timeout))
 	return h.options.Network.Dialer().Through(connect).Credentials(address, nil), options
@@ -68,14 +70,18 @@ func (h *Host) dialThrough(address string, connect certs.Connect, more ...grpc.D
 // tunnelTo opens a tunnel to a node. It names the node by its ID, because the fault may be that this
 // node has a wrong address for it.
 func (h *Host) tunnelTo(ctx context.Context, through string, to kv.NodeID) (net.Conn, error) {
-	return tunnelDialer(h, relay.NodeMagic).Open(ctx, through, relay.Request{Target: strconv.FormatUint(uint64(to), 10)})
+	return tunnelDialer(h, relay.NodeMagic).Open(ctx, through,
+		relay.Request{Target: strconv.FormatUint(uint64(to), 10)})
 }
 
 // nodeTunnelProtocol admits the same callers as links do. The listener has thus checked the certificate
 // of the opening node and its source, for which the destination sees only the relay's address.
 func nodeTunnelProtocol(h *Host) mux.Protocol {
 	return mux.Protocol{
-		ConnsMax: divideFiles(filesMax()).tunnels, NodesOnly: true, Replay: true, Refuse: relay.Refusal(relay.NodeMagic),
+		ConnsMax:  divideFiles(filesMax()).tunnels,
+		NodesOnly: true,
+		Replay:    true,
+		Refuse:    relay.Refusal(relay.NodeMagic),
 		Serve: func(c net.Conn) {
 			if refusal := serveNodeTunnel(h, c); refusal != nil {
 				relay.Reply(c, refusal)

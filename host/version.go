@@ -20,13 +20,15 @@ func (h *Host) markVersions(r *running, v node.Versions) error {
 		return nil
 	}
 	if err := h.dir.Update(func(s *Store) { s.Versions = s.Join(v) }); err != nil {
-		h.retryLog.Error("failed to mark the store for the next cluster version; will retry", "version", v.Marked, "error", err)
+		h.retryLog.Error("failed to mark the store for the next cluster version; will retry",
+			"version", v.Marked, "error", err)
 		return err
 	}
 	if now.Oldest() > was.Oldest() {
 		r.peers.DropOlder(uint32(now.Oldest()))
 		r.receiver.DropOlder(uint32(now.Oldest()))
-		h.options.Log.Info("cluster is upgrading to the next version; an older kvd can no longer open this node's store", "version", now.Marked)
+		h.options.Log.Info(
+			"cluster is upgrading to the next version; an older kvd can no longer open this node's store", "version", now.Marked)
 	}
 	if now.Version() > was.Version() {
 		h.options.Log.Info("cluster version upgraded", "version", now.Reached)
@@ -43,7 +45,8 @@ const ClusterVersionMaxMin = 10
 // otherwise let the upgrade complete.
 func (o *Options) validateVersionMax() error {
 	if v := o.ClusterVersionMax; v != 0 && (v < ClusterVersionMaxMin || v > kv.VersionNewest) {
-		return kv.Errorf(kv.Invalid, "cluster-version-max is %d, but this release can hold only versions %d to %d; use the version that kvcli status shows, or 0 to let it advance",
+		return kv.Errorf(kv.Invalid,
+			"cluster-version-max is %d, but this release can hold only versions %d to %d; use the version that kvcli status shows, or 0 to let it advance",
 			v, ClusterVersionMaxMin, kv.VersionNewest)
 	}
 	return nil
@@ -63,7 +66,9 @@ func (h *Host) versionMaxCheck() func() []kv.Problem {
 		}
 		if !logged {
 			logged = true
-			h.options.Log.Warn("the store is marked for a version above --cluster-version-max, so a kvd without that version cannot open it", "marked", s.Oldest(), "max", limit)
+			h.options.Log.Warn(
+				"the store is marked for a version above --cluster-version-max, so a kvd without that version cannot open it",
+				"marked", s.Oldest(), "max", limit)
 		}
 		if s.Version() < kv.VersionAdvice {
 			return nil

@@ -46,7 +46,8 @@ func peerOptions() []grpc.DialOption {
 		grpc.WithContextDialer(connectPeer),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithUserAgent("kvd"),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(PeerMessageBytesMax), grpc.MaxCallSendMsgSize(PeerMessageBytesMax)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(PeerMessageBytesMax),
+			grpc.MaxCallSendMsgSize(PeerMessageBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: peerSilenceMax}),
 		connectWithin(link.ConnectTimeout),
 	}
@@ -74,7 +75,14 @@ func newServer(admission ...grpc.ServerOption) *grpc.Server {
 		grpc.MaxConcurrentStreams(1<<16),
 		grpc.WaitForHandlers(true),
 		grpc.ConnectionTimeout(mux.PrefaceTimeout),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: mux.ClientSilenceMax, MaxConnectionIdle: idleMax}),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{
+			Time:              20 * time.Second,
+			Timeout:           mux.ClientSilenceMax,
+			MaxConnectionIdle: idleMax,
+		}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
+			MinTime:             5 * time.Second,
+			PermitWithoutStream: true,
+		}),
 	)...)
 }

@@ -28,7 +28,8 @@ func freeAddresses(n, first, last int) ([]string, error) {
 	var out []string
 	for tries := 0; len(out) < n; tries++ {
 		if tries == triesMax {
-			return nil, fmt.Errorf("found only %d of %d free ports between %d and %d after %d attempts", len(out), n, first, last, triesMax)
+			return nil, fmt.Errorf("found only %d of %d free ports between %d and %d after %d attempts",
+				len(out), n, first, last, triesMax)
 		}
 		address := fmt.Sprintf("127.0.0.1:%d", first+rand.IntN(last-first))
 		reserved := reserve(address)

@@ -38,7 +38,12 @@ func (s *Sampler) Hot(unixNanos int64) (hot []kv.HotKey) {
 	}
 	for key, t := range tallies {
 		if t.samples >= hotSamplesMin {
-			hot = append(hot, kv.HotKey{Key: kv.Key(key), Truncated: len(key) == KeyBytesMax, Reads: t.rates[0], Writes: t.rates[1]})
+			hot = append(hot, kv.HotKey{
+				Key:       kv.Key(key),
+				Truncated: len(key) == KeyBytesMax,
+				Reads:     t.rates[0],
+				Writes:    t.rates[1],
+			})
 		}
 	}
 	return hot

@@ -84,7 +84,12 @@ func (s *Sampler) Samples(unixNanos int64, r Resolution, keysMax int) []Sample {
 		elapsed := min(max(time.Duration(unixNanos)-time.Duration(number)*r.Interval(), time.Second), r.Interval())
 		for _, rings := range [...]*[Resolutions][Intervals]reservoir{&s.reads, &s.writes} {
 			if count, keys := rings[r][number%Intervals].read(number, keysMax); count > 0 {
-				all = append(all, Sample{Number: number, Write: rings == &s.writes, PerSecond: float64(count) / elapsed.Seconds(), Keys: keys})
+				all = append(all, Sample{
+					Number:    number,
+					Write:     rings == &s.writes,
+					PerSecond: float64(count) / elapsed.Seconds(),
+					Keys:      keys,
+				})
 			}
 		}
 	}

@@ -88,7 +88,8 @@ func (c *conn) reserveSlot(public bool) bool {
 	if !public && !c.known() {
 		oldest, ok := l.conns.setAnonymous(c)
 		if oldest != nil {
-			oldest.report(Anonymous, ReasonAnonymous, "too many connections have not presented a user certificate or token yet; closed the oldest")
+			oldest.report(Anonymous, ReasonAnonymous,
+				"too many connections have not presented a user certificate or token yet; closed the oldest")
 		}
 		if ok {
 			c.anonymous = true

@@ -54,7 +54,9 @@ func NewHTTPServer(s *http.Server) *HTTPServer {
 			next.ServeHTTP(w, r)
 		}
 	})
-	s.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) }
+	s.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		return context.WithValue(ctx, connKey{}, c)
+	}
 	s.ConnState = func(c net.Conn, state http.ConnState) {
 		if m, ok := c.(*mixedConn); ok && state == http.StateIdle {
 			m.gate.noteIdle()

@@ -33,7 +33,9 @@ const (
 
 func mixedConfig() *http.HTTP2Config {
 	return &http.HTTP2Config{
-		MaxConcurrentStreams: mixedStreamsMax, MaxReadFrameSize: frameBytesMax, MaxReceiveBufferPerStream: HTTP2WindowBytes,
+		MaxConcurrentStreams:      mixedStreamsMax,
+		MaxReadFrameSize:          frameBytesMax,
+		MaxReceiveBufferPerStream: HTTP2WindowBytes,
 		// With less, the requests that wait for memory could block the one that holds it.
 		MaxReceiveBufferPerConnection: mixedStreamsMax * HTTP2WindowBytes,
 	}
@@ -93,7 +95,13 @@ func newMixedConn(c encryptedConn) *mixedConn {
 	m := &mixedConn{Conn: c, client: c, state: c.ConnectionState(), probes: make(chan struct{}, mixedProbesMax)}
 	m.gate = gate{conn: c.conn, idle: make(chan struct{}, 1), payload: len(http2Preface)}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
-	m.calls = &http.Transport{DialContext: m.dial, MaxConnsPerHost: 1, DisableCompression: true, Protocols: new(http.Protocols), HTTP2: mixedConfig()}
+	m.calls = &http.Transport{
+		DialContext:        m.dial,
+		MaxConnsPerHost:    1,
+		DisableCompression: true,
+		Protocols:          new(http.Protocols),
+		HTTP2:              mixedConfig(),
+	}
 	m.calls.Protocols.SetUnencryptedHTTP2(true)
 	return m
 }
@@ -117,7 +125,8 @@ func (m *mixedConn) serve(w http.ResponseWriter, r *http.Request, next http.Hand
 	defer r.Body.Close() // frees its buffer even if the client never reads the response
 	r.TLS = &m.state
 	switch kind := r.Header.Get("Content-Type"); {
-	case r.Method == http.MethodPost && strings.HasPrefix(kind, "application/grpc") && !strings.HasPrefix(kind, "application/grpc-"):
+	case r.Method == http.MethodPost && strings.HasPrefix(kind, "application/grpc") &&
+		!strings.HasPrefix(kind, "application/grpc-"):
 		m.forward(w, r)
 		return
 	case r.Method != http.MethodPost && m.client.listener.protocols["GET "].Public:

@@ -173,8 +173,18 @@ func OpenWith(l net.Listener, protocols Protocols, o Options) *Listener {
 		bounds[magic] = bound{max: p.ConnsMax, clients: p.Clients, reserved: p.Reserved}
 	}
 	m := &Listener{
-		Listener: l, options: o, protocols: maps.Clone(protocols), accepted: make(chan net.Conn), stopped: make(chan struct{}),
-		conns: connTable{bounds: bounds, clientsMax: o.ClientsMax, conns: map[*conn]*entry{}, count: map[string]int{}, encrypted: map[string]int{}},
+		Listener:  l,
+		options:   o,
+		protocols: maps.Clone(protocols),
+		accepted:  make(chan net.Conn),
+		stopped:   make(chan struct{}),
+		conns: connTable{
+			bounds:     bounds,
+			clientsMax: o.ClientsMax,
+			conns:      map[*conn]*entry{},
+			count:      map[string]int{},
+			encrypted:  map[string]int{},
+		},
 	}
 	m.accepting, m.end = context.WithCancel(context.Background())
 	m.group.Go(m.run)
@@ -212,14 +222,22 @@ func (l *Listener) take(socket net.Conn, outer *conn) {
 	for {
 		closed, ok := l.conns.hasRoom()
 		if closed != nil {
-			closed.report(Undecided, ReasonTooMany, "too many connections have not sent any data yet; closed the oldest")
+			closed.report(Undecided, ReasonTooMany,
+				"too many connections have not sent any data yet; closed the oldest")
 		}
 		if ok {
 			break
 		}
 		time.Sleep(pollInterval)
 	}
-	c := &conn{Conn: socket, socket: socket, listener: l, outer: outer, protocol: Undecided, decided: make(chan struct{})}
+	c := &conn{
+		Conn:     socket,
+		socket:   socket,
+		listener: l,
+		outer:    outer,
+		protocol: Undecided,
+		decided:  make(chan struct{}),
+	}
 	added := l.conns.add(c)
 	if !added {
 		_ = socket.Close()
@@ -242,7 +260,8 @@ func (l *Listener) take(socket net.Conn, outer *conn) {
 func (l *Listener) sniff(c *conn) ([]byte, error) {
 	began := time.Now()
 	silent := l.delays.after(sniffTimeout, func() {
-		c.report(Undecided, ReasonSilent, fmt.Sprintf("a connection did not identify its protocol within %v", time.Since(began).Round(time.Second)))
+		c.report(Undecided, ReasonSilent, fmt.Sprintf("a connection did not identify its protocol within %v",
+			time.Since(began).Round(time.Second)))
 		c.end()
 	})
 	defer silent.stop()
@@ -283,7 +302,8 @@ func (l *Listener) dispatch(c *conn) (handedOut bool) {
 		return false
 	}
 	if certs.IsHello(first) {
-		c.refuse(ReasonNoCerts, noCerts, RefuseHTTP(http.StatusBadRequest)) // any non-TLS response tells the client that TLS is off
+		// Any non-TLS response tells the client that TLS is off.
+		c.refuse(ReasonNoCerts, noCerts, RefuseHTTP(http.StatusBadRequest))
 		return false
 	}
 	kind, p := l.protocols.find(string(first))
@@ -331,7 +351,8 @@ func (l *Listener) serve(c *conn, p Protocol) bool {
 // needsTLS reports whether the port, the local address or the tunnel of a connection forbids plaintext.
 func (l *Listener) needsTLS(c *conn) bool {
 	o := &l.options
-	return o.EncryptedOnly || o.PlainAt != nil && !o.PlainAt(c.socket.LocalAddr()) || c.outer != nil && c.outer.inner.encryptedOnly
+	return o.EncryptedOnly || o.PlainAt != nil && !o.PlainAt(c.socket.LocalAddr()) ||
+		c.outer != nil && c.outer.inner.encryptedOnly
 }
 
 func (l *Listener) handOut(c *conn) bool {

@@ -80,7 +80,8 @@ func (c *conn) refuse(reason, why string, sendRefusal Refusal) {
 func (c *conn) refuseUndecided(err error) {
 	alreadySent := func(net.Conn, string) {} // the TLS alert carried the reason
 	switch {
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET): // the peer disconnected, as port probes do
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET):
+		// The peer disconnected, as port probes do.
 	case errors.Is(err, net.ErrClosed): // already reported by the goroutine that closed it
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		c.refuse(ReasonCertificate, err.Error(), alreadySent)
@@ -104,7 +105,9 @@ func plainRefusal(first []byte, p Protocol) Refusal {
 // RefuseHTTP returns a Refusal that sends an HTTP/1.1 response with the given status.
 func RefuseHTTP(status int) Refusal {
 	return func(c net.Conn, why string) {
-		_, _ = fmt.Fprintf(c, "HTTP/1.1 %d %s\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s\n", status, http.StatusText(status), len(why)+1, why)
+		_, _ = fmt.Fprintf(c,
+			"HTTP/1.1 %d %s\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n%s\n",
+			status, http.StatusText(status), len(why)+1, why)
 	}
 }
 
@@ -124,7 +127,9 @@ const (
 // refuseGRPC responds to every call with the code Unauthenticated until the connection's deadline.
 // The connection never reaches the gRPC server, but any gRPC client can still display the reason.
 func refuseGRPC(c net.Conn, why string) {
-	refuseHTTP2(c, [][2]string{{":status", "200"}, {"content-type", "application/grpc"}, {"grpc-status", "16"}, {"grpc-message", why}}, nil)
+	refuseHTTP2(c, [][2]string{
+		{":status", "200"}, {"content-type", "application/grpc"}, {"grpc-status", "16"}, {"grpc-message", why},
+	}, nil)
 }
 
 // asHTTP2 converts a Refusal that sends a short HTTP/1 response. gRPC clients treat the status 503
@@ -187,7 +192,8 @@ func refuseHTTP2(c net.Conn, fields [][2]string, body []byte) {
 		}
 	}
 	_ = c.SetDeadline(time.Now().Add(evictionGrace))
-	writeFrame(c, frameGoAway, 0, 0, binary.BigEndian.AppendUint64(nil, uint64(answered)<<32)) // later calls were not processed
+	// Later calls were not processed.
+	writeFrame(c, frameGoAway, 0, 0, binary.BigEndian.AppendUint64(nil, uint64(answered)<<32))
 }
 
 func writeFrame(c net.Conn, kind, flags byte, stream uint32, body []byte) {

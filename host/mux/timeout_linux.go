@@ -20,6 +20,7 @@ func setUserTimeout(c net.Conn, d time.Duration) {
 		return // the connection is closed
 	}
 	_ = raw.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds())) // fails only for non-TCP sockets
+		// Fails only for non-TCP sockets.
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds()))
 	})
 }

@@ -89,10 +89,13 @@ func (v *Inventory) check(files int) error {
 			continue
 		}
 		now, err := os.Stat(path)
-		lost := errors.Is(err, fs.ErrNotExist) || err == nil && (!os.SameFile(before, now) || now.Size() < before.Size())
+		lost := errors.Is(err, fs.ErrNotExist) ||
+			err == nil && (!os.SameFile(before, now) || now.Size() < before.Size())
 		if lost && v.lookUp(path) == before { // otherwise the node has just removed the file itself
 			if err == nil && now.Size() >= before.Size() {
-				return kv.Errorf(kv.Denied, "%s; if nothing touched it, the filesystem renumbers inodes, so move the directory to a local one", kv.AsError(takenError(path)).Message)
+				return kv.Errorf(kv.Denied,
+					"%s; if nothing touched it, the filesystem renumbers inodes, so move the directory to a local one",
+					kv.AsError(takenError(path)).Message)
 			}
 			return takenError(path)
 		}
@@ -104,7 +107,8 @@ func (v *Inventory) check(files int) error {
 }
 
 func takenError(path string) error {
-	return kv.Errorf(kv.Denied, "%s was deleted, moved or replaced while the node was running; put it back, or start with an empty directory to join as a new node", path)
+	return kv.Errorf(kv.Denied,
+		"%s was deleted, moved or replaced while the node was running; put it back, or start with an empty directory to join as a new node", path)
 }
 
 // LogFS adds the segments in a log's directory, and returns a filesystem that keeps them current. The

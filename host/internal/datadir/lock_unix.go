@@ -30,21 +30,26 @@ func lockDirectory(dir string) (_ lock, err error) {
 	}()
 	path := filepath.Join(dir, lockName)
 	if l.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o640); err != nil {
-		return lock{}, kv.Errorf(kv.Invalid, "cannot open the lock file %s: %v; give this user write access, or choose another directory with --data", path, err)
+		return lock{}, kv.Errorf(kv.Invalid,
+			"cannot open the lock file %s: %v; give this user write access, or choose another directory with --data", path, err)
 	}
 	if err := tryLock(l.file); errors.Is(err, unix.EWOULDBLOCK) {
 		owner, _ := io.ReadAll(io.LimitReader(l.file, 32))
-		return lock{}, kv.Errorf(kv.Unavailable, "the data directory locked by %s is in use by process %s; stop that process, or choose another directory with --data", path, strings.TrimSpace(string(owner)))
+		return lock{}, kv.Errorf(kv.Unavailable,
+			"the data directory locked by %s is in use by process %s; stop that process, or choose another directory with --data",
+			path, strings.TrimSpace(string(owner)))
 	} else if err != nil {
 		return lock{}, kv.Errorf(kv.Internal, "cannot lock %s: %v; use a local file system", path, err)
 	}
 	if l.dir, err = os.Open(filepath.Dir(path)); err != nil {
-		return lock{}, kv.Errorf(kv.Invalid, "cannot open the data directory %s: %v; give this user read access, or choose another directory with --data", dir, err)
+		return lock{}, kv.Errorf(kv.Invalid,
+			"cannot open the data directory %s: %v; give this user read access, or choose another directory with --data", dir, err)
 	}
 	// Other programs lock directories too, such as a wrapper that starts the node with flock(1).
 	dirErr := tryLock(l.dir)
 	if errors.Is(dirErr, unix.EWOULDBLOCK) && l.fileWasDeleted(dir) {
-		return lock{}, kv.Errorf(kv.Unavailable, "the data directory %s is locked by another process, and its lock file was deleted; stop that process, or start once without the wrapper that locks it", dir)
+		return lock{}, kv.Errorf(kv.Unavailable,
+			"the data directory %s is locked by another process, and its lock file was deleted; stop that process, or start once without the wrapper that locks it", dir)
 	}
 	if n, err := l.file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0); err == nil {
 		_ = l.file.Truncate(int64(n)) // afterwards, so that the file is never empty

@@ -61,7 +61,8 @@ type Options struct {
 func Open(o Options) (*Dir, error) {
 	path := o.Path
 	if err := durable.MkdirAll(path, 0o750); err != nil {
-		return nil, kv.Errorf(kv.Invalid, "cannot create the data directory %s: %v; choose another with --data", path, err)
+		return nil, kv.Errorf(kv.Invalid, "cannot create the data directory %s: %v; choose another with --data",
+			path, err)
 	}
 	lock, err := lockDirectory(path)
 	if err != nil {
@@ -105,7 +106,9 @@ func (d *Dir) load(support time.Duration) error {
 		}
 	}
 	if support != 0 && support != s.Support {
-		return kv.Errorf(kv.Invalid, "the data directory %s belongs to a cluster with a support duration of %s, but %s is configured; remove support-duration from the configuration", d.path, s.Support, support)
+		return kv.Errorf(kv.Invalid,
+			"the data directory %s belongs to a cluster with a support duration of %s, but %s is configured; remove support-duration from the configuration",
+			d.path, s.Support, support)
 	}
 	d.store = s
 	if !s.Formatted { // a witness file can only be left over from another store
@@ -131,7 +134,8 @@ func lostError(d *Dir, what, name string, err error) error {
 	if err != nil {
 		why = err.Error()
 	}
-	return kv.Errorf(kv.Corruption, "the data directory %s has lost its %s (%s: %s); if that is on a separate disk, mount it; if the data is gone, the node cannot rejoin safely: start it with an empty directory, and it joins as a new node",
+	return kv.Errorf(kv.Corruption,
+		"the data directory %s has lost its %s (%s: %s); if that is on a separate disk, mount it; if the data is gone, the node cannot rejoin safely: start it with an empty directory, and it joins as a new node",
 		d.path, what, d.File(name), why)
 }
 
@@ -139,10 +143,13 @@ func (d *Dir) create(support time.Duration) error {
 	for _, name := range []string{LogDirName, StateDirName} {
 		held, err := firstEntry(d.File(name))
 		if err != nil {
-			return kv.Errorf(kv.Invalid, "cannot read the directory %s: %v; give this user read access, or choose another directory with --data", d.File(name), err)
+			return kv.Errorf(kv.Invalid,
+				"cannot read the directory %s: %v; give this user read access, or choose another directory with --data", d.File(name), err)
 		}
 		if held != "" {
-			return kv.Errorf(kv.Corruption, "the data directory %s contains %s but no file %s, so its owner cannot be identified; restore that file, or start with an empty directory to join as a new node", d.path, filepath.Join(d.File(name), held), StoreName)
+			return kv.Errorf(kv.Corruption,
+				"the data directory %s contains %s but no file %s, so its owner cannot be identified; restore that file, or start with an empty directory to join as a new node",
+				d.path, filepath.Join(d.File(name), held), StoreName)
 		}
 	}
 	if err := d.checkNotEtcd(); err != nil {
@@ -160,7 +167,8 @@ func (d *Dir) create(support time.Duration) error {
 func (d *Dir) checkNotEtcd() error {
 	for _, name := range []string{"member/snap", "member/wal", "kvd/" + StoreName} {
 		if _, err := os.Lstat(d.File(name)); err == nil {
-			return kv.Errorf(kv.Invalid, "%s is a data directory of etcd or of kvd etcd, because it contains %s; run kvd etcd with etcd's flags to serve its data, or choose another directory with --data", d.path, name)
+			return kv.Errorf(kv.Invalid,
+				"%s is a data directory of etcd or of kvd etcd, because it contains %s; run kvd etcd with etcd's flags to serve its data, or choose another directory with --data", d.path, name)
 		}
 	}
 	return nil
@@ -195,7 +203,8 @@ func (d *Dir) Update(change func(*Store)) error {
 		return nil
 	}
 	if err := WriteDurably(d.File(StoreName), encoded); err != nil {
-		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart", d.File(StoreName), err)
+		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart",
+			d.File(StoreName), err)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

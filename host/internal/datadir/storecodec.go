@@ -80,7 +80,8 @@ func appendNodes(b []byte, nodes []kv.NodeInfo) []byte {
 // decodeStore decodes a store file. Its error messages are predicates, to be appended to the file's
 // name.
 func decodeStore(b []byte) (Store, error) {
-	damaged := kv.Errorf(kv.Corruption, "is damaged; start this node with an empty directory, and it joins as a new node")
+	damaged := kv.Errorf(kv.Corruption,
+		"is damaged; start this node with an empty directory, and it joins as a new node")
 	if len(b) < storeHeaderBytes+storeTailBytes || len(b) > storeBytesMax || string(b[:len(storeMagic)]) != storeMagic {
 		return Store{}, damaged
 	}
@@ -94,7 +95,14 @@ func decodeStore(b []byte) (Store, error) {
 	if err != nil {
 		return Store{}, err
 	}
-	s := Store{StoreID: d.Uint64(), Nonce: d.Uint64(), Cluster: d.Uint64(), Node: kv.NodeID(d.Uint64()), Incarnation: d.Uint64(), Versions: versions}
+	s := Store{
+		StoreID:     d.Uint64(),
+		Nonce:       d.Uint64(),
+		Cluster:     d.Uint64(),
+		Node:        kv.NodeID(d.Uint64()),
+		Incarnation: d.Uint64(),
+		Versions:    versions,
+	}
 	s.Support = time.Duration(d.Uint64())
 	flags := d.Byte()
 	s.Formatted = flags&flagFormatted != 0
@@ -112,14 +120,18 @@ func decodeStore(b []byte) (Store, error) {
 func decodeVersions(format uint32, d *kv.Decoder) (node.Versions, error) {
 	switch {
 	case format > StoreFormat:
-		return node.Versions{}, kv.Errorf(kv.Denied, "has format %d, but this kvd supports formats up to %d; run the newer kvd that wrote it", format, StoreFormat)
+		return node.Versions{}, kv.Errorf(kv.Denied,
+			"has format %d, but this kvd supports formats up to %d; run the newer kvd that wrote it",
+			format, StoreFormat)
 	case format <= storeFormatFirst:
 		return node.Versions{}, nil
 	}
 	both := d.Uint64()
 	v := node.Versions{Marked: kv.Version(both >> 32), Reached: kv.Version(both & math.MaxUint32)}
 	if v.Marked > kv.VersionNewest {
-		return v, kv.Errorf(kv.Denied, "belongs to a cluster that is at or upgrading to version %d, but this kvd supports versions up to %d; run the newer kvd", v.Marked, kv.VersionNewest)
+		return v, kv.Errorf(kv.Denied,
+			"belongs to a cluster that is at or upgrading to version %d, but this kvd supports versions up to %d; run the newer kvd",
+			v.Marked, kv.VersionNewest)
 	}
 	return v, nil
 }

@@ -33,7 +33,9 @@ func (w *Witness) load() (err error) {
 		return kv.Errorf(kv.Internal, "cannot read %s: %v", w.path, err)
 	}
 	if w.state, err = witness.Decode(w.saved); err != nil {
-		return kv.Errorf(kv.Corruption, "the file %s is damaged (%s); start this node with an empty directory, and it joins as a new node; if its data is needed for kvd recover, delete only that file, which records whether the directory may still vote", w.path, kv.AsError(err).Message)
+		return kv.Errorf(kv.Corruption,
+			"the file %s is damaged (%s); start this node with an empty directory, and it joins as a new node; if its data is needed for kvd recover, delete only that file, which records whether the directory may still vote",
+			w.path, kv.AsError(err).Message)
 	}
 	return nil
 }
@@ -55,7 +57,8 @@ func (w *Witness) Save() error {
 		return nil
 	}
 	if err := WriteDurably(w.path, encoded); err != nil {
-		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart", w.path, err)
+		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart",
+			w.path, err)
 	}
 	w.saved = encoded
 	return nil

@@ -39,7 +39,8 @@ type bulkQueue struct {
 // Raft log as a queued message.
 func (f *bulkQueue) carries(m *node.Message) bool {
 	log := m.AppendsTo()
-	return m.Bulk() >= bulkBytesMin || log != 0 && slices.ContainsFunc(f.waiting, func(w *node.Message) bool { return w.AppendsTo() == log })
+	return m.Bulk() >= bulkBytesMin ||
+		log != 0 && slices.ContainsFunc(f.waiting, func(w *node.Message) bool { return w.AppendsTo() == log })
 }
 
 // add queues a message. It returns false if the queue is full.
@@ -148,7 +149,9 @@ func (a *assembly) add(frame []byte) (whole []byte, err error) {
 		a.left = left
 	}
 	if left != a.left || len(part) > left {
-		return nil, kv.Errorf(kv.Corruption, "received a message part of %d bytes from a peer that claims %d remaining bytes, expected %d", len(part), left, a.left)
+		return nil, kv.Errorf(kv.Corruption,
+			"received a message part of %d bytes from a peer that claims %d remaining bytes, expected %d",
+			len(part), left, a.left)
 	}
 	a.whole = append(a.whole, part...)
 	a.left -= len(part)

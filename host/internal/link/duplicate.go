@@ -24,7 +24,8 @@ func instanceOf(h *Handshake) peering.Instance {
 func decodeReleasedDuplicate(why, self string) *peering.Duplicate {
 	e := &peering.Duplicate{Self: self}
 	var mine uint64
-	n, _ := fmt.Sscanf(why, "node %d has been started again since (incarnation %d, this is %d)", &e.Node, &e.Other.Incarnation, &mine)
+	n, _ := fmt.Sscanf(why, "node %d has been started again since (incarnation %d, this is %d)",
+		&e.Node, &e.Other.Incarnation, &mine)
 	if n != 3 {
 		return nil
 	}
@@ -61,7 +62,9 @@ func decodeDuplicate(b []byte, self string) error {
 		return errors.New("cannot decode the handshake response")
 	}
 	return &peering.Duplicate{Node: kv.NodeID(binary.BigEndian.Uint64(b[16:])), Self: self, Other: peering.Instance{
-		Incarnation: binary.BigEndian.Uint64(b), ID: binary.BigEndian.Uint64(b[8:]), Address: string(b[duplicateHeadBytes:]),
+		Incarnation: binary.BigEndian.Uint64(b),
+		ID:          binary.BigEndian.Uint64(b[8:]),
+		Address:     string(b[duplicateHeadBytes:]),
 	}}
 }
 

@@ -81,11 +81,14 @@ func (h *Handshake) Append(b []byte) []byte {
 func decodeHandshake(b []byte) (Handshake, error) {
 	const head = len(handshakeMagic) + 4
 	if len(b) < head || string(b[:len(handshakeMagic)]) != handshakeMagic {
-		return Handshake{}, kv.Errorf(kv.Invalid, "a peer connection starts with %q instead of a kvd handshake; list only kvd nodes in --join", b[:min(len(b), 4)])
+		return Handshake{}, kv.Errorf(kv.Invalid,
+			"a peer connection starts with %q instead of a kvd handshake; list only kvd nodes in --join", b[:min(len(b), 4)])
 	}
 	h := Handshake{Protocol: binary.BigEndian.Uint32(b[len(handshakeMagic):])}
 	if h.Protocol < protocolFixed {
-		return h, kv.Errorf(kv.Invalid, "a node uses peer protocol version %d, but this node supports versions %d to %d; start a newer kvd there", h.Protocol, protocolFixed, Protocol)
+		return h, kv.Errorf(kv.Invalid,
+			"a node uses peer protocol version %d, but this node supports versions %d to %d; start a newer kvd there",
+			h.Protocol, protocolFixed, Protocol)
 	}
 	d := kv.NewDecoder("the handshake", b[head:])
 	h.Cluster = d.Uint64()
@@ -119,14 +122,19 @@ func (h *Handshake) common(self *Handshake) uint32 { return min(h.Protocol, self
 func (h *Handshake) check(self *Handshake) *kv.Error {
 	switch {
 	case h.Cluster != self.Cluster:
-		return kv.Errorf(kv.Denied, "node %d at %s belongs to cluster %s, but the node at %s belongs to cluster %s; correct --join, or use a data directory of this cluster",
+		return kv.Errorf(kv.Denied,
+			"node %d at %s belongs to cluster %s, but the node at %s belongs to cluster %s; correct --join, or use a data directory of this cluster",
 			h.Node, h.Address, kv.DescribeCluster(h.Cluster), self.Address, kv.DescribeCluster(self.Cluster))
 	case h.To != self.Node:
 		return kv.Errorf(kv.NotFound, "expected node %d at %s, but found node %d", h.To, self.Address, self.Node)
 	case h.Node == self.Node || h.Node == 0:
-		return kv.Errorf(kv.Denied, "two nodes use node ID %d, at %s and at %s: one of the data directories is a copy; remove it", h.Node, h.Address, self.Address)
+		return kv.Errorf(kv.Denied,
+			"two nodes use node ID %d, at %s and at %s: one of the data directories is a copy; remove it",
+			h.Node, h.Address, self.Address)
 	case h.Support != self.Support:
-		return kv.Errorf(kv.Denied, "node %d has a support duration of %s, but node %d has %s; configure the same value on all nodes", h.Node, h.Support, self.Node, self.Support)
+		return kv.Errorf(kv.Denied,
+			"node %d has a support duration of %s, but node %d has %s; configure the same value on all nodes",
+			h.Node, h.Support, self.Node, self.Support)
 	}
 	return h.checkProtocol(self)
 }
@@ -136,9 +144,13 @@ func (h *Handshake) check(self *Handshake) *kv.Error {
 func (h *Handshake) checkProtocol(self *Handshake) *kv.Error {
 	switch {
 	case h.Protocol < self.Oldest:
-		return kv.Errorf(kv.Denied, "the cluster is at version %d, but the kvd of node %d at %s supports versions up to %d; start a newer kvd there", self.Oldest, h.Node, h.Address, h.Protocol)
+		return kv.Errorf(kv.Denied,
+			"the cluster is at version %d, but the kvd of node %d at %s supports versions up to %d; start a newer kvd there",
+			self.Oldest, h.Node, h.Address, h.Protocol)
 	case h.Oldest > self.Protocol:
-		return kv.Errorf(kv.Denied, "the cluster is at version %d, but the kvd of node %d at %s supports versions up to %d; start a newer kvd there", h.Oldest, self.Node, self.Address, self.Protocol)
+		return kv.Errorf(kv.Denied,
+			"the cluster is at version %d, but the kvd of node %d at %s supports versions up to %d; start a newer kvd there",
+			h.Oldest, self.Node, self.Address, self.Protocol)
 	}
 	return nil
 }

@@ -59,7 +59,8 @@ func (j *journal) opened(via kv.NodeID) {
 	}
 	switch {
 	case due && via != route.Direct:
-		log.Warn("the direct link to a node is broken, so another node relays it; check the network and firewalls between the two", "relay", via)
+		log.Warn(
+			"the direct link to a node is broken, so another node relays it; check the network and firewalls between the two", "relay", via)
 	case due:
 		log.Info("the direct link to a node works again")
 	default:

@@ -98,7 +98,8 @@ func (l *link) frame(bytesMax int) ([]byte, error) {
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if uint64(n) > uint64(bytesMax) {
-		return nil, kv.Errorf(kv.Corruption, "a frame from a peer claims to have %d bytes, but the limit is %d", n, bytesMax)
+		return nil, kv.Errorf(kv.Corruption, "a frame from a peer claims to have %d bytes, but the limit is %d",
+			n, bytesMax)
 	}
 	b := make([]byte, n)
 	_, err := io.ReadFull(l.in, b)
@@ -114,7 +115,8 @@ func (l *link) read() ([]byte, error) {
 	}
 	total := frameHeadBytes + int(binary.BigEndian.Uint32(head))
 	if total > MessageBytesMax {
-		return nil, kv.Errorf(kv.Corruption, "a frame from a peer claims to have %d bytes, but the limit is %d", total, MessageBytesMax)
+		return nil, kv.Errorf(kv.Corruption, "a frame from a peer claims to have %d bytes, but the limit is %d",
+			total, MessageBytesMax)
 	}
 	if come := l.in.Buffered(); total <= come {
 		b, _ := l.in.Peek(come)
@@ -208,7 +210,9 @@ func (l *link) greet(h *Handshake) (Handshake, error) {
 			return Handshake{}, e
 		}
 		return Handshake{}, &refusedError{
-			why: string(answer[1:]), permanent: answer[0] != verdictLater, older: answer[0] == verdictRefused && h.Protocol > protocolFixed,
+			why:       string(answer[1:]),
+			permanent: answer[0] != verdictLater,
+			older:     answer[0] == verdictRefused && h.Protocol > protocolFixed,
 		}
 	}
 	_ = l.conn.SetDeadline(time.Time{})

@@ -78,7 +78,17 @@ type Peer struct {
 // NewPeers returns an empty set of outgoing links. Connect adds nodes to it, and Close stops it.
 func NewPeers(o Options) *Peers {
 	o.setDefaults()
-	p := &Peers{self: o.Self, lost: o.Lost, roundTrip: o.RoundTrip, log: o.Log, dial: o.Dial, dialer: o.Dialer, follow: o.Follow, screen: o.Screen, addresses: o.Addresses}
+	p := &Peers{
+		self:      o.Self,
+		lost:      o.Lost,
+		roundTrip: o.RoundTrip,
+		log:       o.Log,
+		dial:      o.Dial,
+		dialer:    o.Dialer,
+		follow:    o.Follow,
+		screen:    o.Screen,
+		addresses: o.Addresses,
+	}
 	p.rolledBack = o.RolledBack
 	p.witness = o.CheckWitness
 	p.pacing = o.Pacing

@@ -51,8 +51,15 @@ type sender struct {
 func NewReceiver(o Options) *Receiver {
 	o.setDefaults()
 	return &Receiver{
-		self: o.Self, deliver: o.Deliver, learn: o.Addresses.Announce, follow: o.Follow, screen: o.Screen, verify: o.Verify,
-		offer: o.Offer, lost: o.Lost, peers: map[kv.NodeID]*sender{},
+		self:    o.Self,
+		deliver: o.Deliver,
+		learn:   o.Addresses.Announce,
+		follow:  o.Follow,
+		screen:  o.Screen,
+		verify:  o.Verify,
+		offer:   o.Offer,
+		lost:    o.Lost,
+		peers:   map[kv.NodeID]*sender{},
 	}
 }
 
@@ -96,21 +103,26 @@ func (r *Receiver) serveMain(l *link, h *Handshake) error {
 		r.lost(h.Node)
 	}
 	l.enlargeBuffer()
-	return r.receive(l, h, func(messages []node.Message, bytes int) bool { return r.accept(x, serial, h.Node, messages, bytes) })
+	return r.receive(l, h, func(messages []node.Message, bytes int) bool {
+		return r.accept(x, serial, h.Node, messages, bytes)
+	})
 }
 
 // serveUrgent serves a second connection as a part of the sender's current link.
 func (r *Receiver) serveUrgent(l *link, h *Handshake, reserve func() bool) error {
 	reserved := reserve()
 	if !reserved {
-		return l.refuse(h.Protocol, kv.Errorf(kv.Unavailable, "the node has too few open files for a second connection from each peer; raise ulimit -n"))
+		return l.refuse(h.Protocol, kv.Errorf(kv.Unavailable,
+			"the node has too few open files for a second connection from each peer; raise ulimit -n"))
 	}
 	x := r.sender(h.Node)
 	serial, ok := x.current(h)
 	if !ok {
 		return l.refuse(h.Protocol, kv.Errorf(kv.Unavailable, "node %d has no open link from this process", h.To))
 	}
-	return r.receive(l, h, func(messages []node.Message, bytes int) bool { return r.accept(x, serial, h.Node, messages, bytes) })
+	return r.receive(l, h, func(messages []node.Message, bytes int) bool {
+		return r.accept(x, serial, h.Node, messages, bytes)
+	})
 }
 
 // receive completes the handshake. It then responds to queries and passes messages to accept, until

@@ -100,7 +100,9 @@ func (p *Peers) openMain(x *Peer, on *path, timeout time.Duration) (*link, error
 
 // open dials a peer, offers the given protocol version, and verifies the peer's identity. The peer
 // may choose an older version.
-func (p *Peers) open(ctx context.Context, x *Peer, on *path, lane lane, protocol uint32, timeout time.Duration) (*link, error) {
+func (p *Peers) open(
+	ctx context.Context, x *Peer, on *path, lane lane, protocol uint32, timeout time.Duration,
+) (*link, error) {
 	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := p.dialer.Dial(dialing, p.connector(x, on, p.dial), *x.address.Load(), certs.ProtocolKVD)
@@ -123,7 +125,8 @@ func (p *Peers) open(ctx context.Context, x *Peer, on *path, lane lane, protocol
 		p.rolledBack(x.id)
 	case err != nil:
 	case back.Cluster != h.Cluster || back.Node != x.id:
-		err = kv.Errorf(kv.NotFound, "expected node %d, but found node %d of cluster %s", x.id, back.Node, kv.DescribeCluster(back.Cluster))
+		err = kv.Errorf(kv.NotFound, "expected node %d, but found node %d of cluster %s",
+			x.id, back.Node, kv.DescribeCluster(back.Cluster))
 	case lane != laneMain && back.common(&h) < kv.VersionRoutes:
 		err = kv.Errorf(kv.Unavailable, "node %d has restarted with an older release", x.id)
 	default:

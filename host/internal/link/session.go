@@ -42,7 +42,9 @@ func (p *Peers) begin(x *Peer, on *path, l *link) (*session, error) {
 	if self := p.self(); l.version < self.Oldest { // an upgrade began during the handshake
 		x.out.shut()
 		_ = l.conn.Close()
-		return nil, kv.Errorf(kv.Denied, "the cluster is at version %d, but node %d supports versions up to %d; start a newer kvd there", self.Oldest, x.id, l.version)
+		return nil, kv.Errorf(kv.Denied,
+			"the cluster is at version %d, but node %d supports versions up to %d; start a newer kvd there",
+			self.Oldest, x.id, l.version)
 	}
 	x.via.Store(uint64(on.via()))
 	x.up.Store(true)

@@ -63,7 +63,8 @@ func readNodes(from io.Reader) ([]kv.NodeID, error) {
 		return nil, err
 	}
 	if count > route.TargetsMax {
-		return nil, kv.Errorf(kv.Corruption, "a peer lists %d nodes for relaying, but the limit is %d", count, route.TargetsMax)
+		return nil, kv.Errorf(kv.Corruption, "a peer lists %d nodes for relaying, but the limit is %d",
+			count, route.TargetsMax)
 	}
 	ids := make([]kv.NodeID, count)
 	return ids, binary.Read(from, binary.BigEndian, ids)

@@ -69,7 +69,8 @@ func duration(r *http.Request, otherwise time.Duration) time.Duration {
 
 // wait lets a measurement run for d, which may exceed the server's write timeout, or until the client leaves.
 func wait(w http.ResponseWriter, r *http.Request, d time.Duration) {
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(d).Add(sendTimeout)) // fails if the client has left
+	// Fails if the client has left.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(d).Add(sendTimeout))
 	select {
 	case <-r.Context().Done():
 	case <-time.After(d):
@@ -80,7 +81,8 @@ func index(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	fmt.Fprintln(w, "<!doctype html><title>/debug/pprof/</title><ul>")
 	for _, p := range pprof.Profiles() {
-		fmt.Fprintf(w, "<li><a href=\"./%s?debug=1\">%s</a> (%d)\n", url.PathEscape(p.Name()), html.EscapeString(p.Name()), p.Count())
+		fmt.Fprintf(w, "<li><a href=\"./%s?debug=1\">%s</a> (%d)\n",
+			url.PathEscape(p.Name()), html.EscapeString(p.Name()), p.Count())
 	}
 	for _, page := range []string{"goroutine?debug=2", "cmdline", "profile", "symbol", "trace"} {
 		fmt.Fprintf(w, "<li><a href=%q>%[1]s</a>\n", page)
@@ -94,7 +96,8 @@ func symbols(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodPost {
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, symbolBytesMax))
 		if err != nil {
-			refuse(w, http.StatusBadRequest, fmt.Sprintf("cannot read the addresses: %v; send at most %d bytes", err, symbolBytesMax))
+			refuse(w, http.StatusBadRequest, fmt.Sprintf("cannot read the addresses: %v; send at most %d bytes",
+				err, symbolBytesMax))
 			return
 		}
 		addresses = string(body)
@@ -109,7 +112,9 @@ func symbols(w http.ResponseWriter, r *http.Request) {
 }
 
 // record streams a measurement of which the process can run only one at a time.
-func record(w http.ResponseWriter, r *http.Request, name string, d time.Duration, start func(io.Writer) error, stop func()) {
+func record(
+	w http.ResponseWriter, r *http.Request, name string, d time.Duration, start func(io.Writer) error, stop func(),
+) {
 	asFile(w, name)
 	if err := start(w); err != nil {
 		refuse(w, http.StatusInternalServerError, fmt.Sprintf("cannot start the %s: %v; try again later", name, err))
