@@ -128,3 +128,13 @@ const (
 	largeFilesMax    = 0
 	functionLinesMax = 80
 )
+
+// styledTrees lists the directories whose product code style_test.go checks. It may only grow.
+var styledTrees = []string{
+	"client", "core", "etcdapi", "host", "mvcc", "node", "partition", "replication", "revision", "txn", "wal",
+}
+
+const (
+	columnsMax      = 120 // a tab counts as four
+	messageBytesMin = 60  // a literal of this length may make its line wider
+)
