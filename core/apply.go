@@ -9,7 +9,8 @@ import (
 
 func (c *initCluster) apply(s *state) result {
 	if s.cluster != nil {
-		return result{err: kv.Errorf(kv.Exists, "the cluster is already initialized with ID %s", kv.DescribeCluster(s.cluster.ID))}
+		return result{err: kv.Errorf(kv.Exists, "the cluster is already initialized with ID %s",
+			kv.DescribeCluster(s.cluster.ID))}
 	}
 	if err := c.check(); err != nil {
 		return result{err: err}

@@ -28,7 +28,11 @@ func (m *Machine) RecordedTime() *kv.ClusterTime {
 	if !r.exists {
 		return nil
 	}
-	return &kv.ClusterTime{Steps: slices.Clone(r.steps), Unverified: slices.Clone(r.unverified), Verified: r.open() == nil}
+	return &kv.ClusterTime{
+		Steps:      slices.Clone(r.steps),
+		Unverified: slices.Clone(r.unverified),
+		Verified:   r.open() == nil,
+	}
 }
 
 // timeStatus adds a problem if the wall clocks do not confirm cluster time, and a problem for each

@@ -57,7 +57,12 @@ func (e *leaderEnv) propose(c command) { e.sink.Propose(encodeCommand(proposed{c
 func (m *Machine) newLeadership(term kv.Term) *leadership {
 	s := m.state
 	l := &leadership{
-		env:    leaderEnv{opts: m.opts, prefer: placement.ParsePreferences(m.opts.PreferLeaders), sink: m.sink, term: term},
+		env: leaderEnv{
+			opts:   m.opts,
+			prefer: placement.ParsePreferences(m.opts.PreferLeaders),
+			sink:   m.sink,
+			term:   term,
+		},
 		oracle: newOracle(s.bound),
 		time:   timeKeeping{founder: s.bound == 0},
 	}

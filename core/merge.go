@@ -202,7 +202,9 @@ func (mg *merges) nearest(add, remove []kv.NodeID) (to, from kv.NodeID) {
 				n++
 			}
 			if n > best {
-				best, to, from = n, a, r
+				best = n
+				to = a
+				from = r
 			}
 		}
 	}

@@ -129,7 +129,8 @@ func (vs *versions) countReport(ns *nodeState, loop int) {
 	v := &ns.versions
 	v.reportsWithout++
 	if v.reportsWithout > abilityReports {
-		v.ability, v.known = Ability{}, true
+		v.ability = Ability{}
+		v.known = true
 		vs.founding = false
 	}
 }

@@ -29,7 +29,12 @@ type upgradeSurvey struct {
 }
 
 func (vs *versions) survey() *upgradeSurvey {
-	u := &upgradeSurvey{version: vs.state.version, deadAfter: vs.env.opts.DeadAfter, heldAt: kv.VersionNewest, expiring: true}
+	u := &upgradeSurvey{
+		version:   vs.state.version,
+		deadAfter: vs.env.opts.DeadAfter,
+		heldAt:    kv.VersionNewest,
+		expiring:  true,
+	}
 	if u.version == kv.VersionNewest {
 		return u
 	}
@@ -52,7 +57,8 @@ func (u *upgradeSurvey) addRelease(n kv.NodeID, a Ability, liveness kv.Liveness)
 		u.ready = append(u.ready, n)
 		return
 	case a.Held:
-		u.held, u.heldAt = append(u.held, n), min(u.heldAt, a.Speaks)
+		u.held = append(u.held, n)
+		u.heldAt = min(u.heldAt, a.Speaks)
 	default:
 		u.behind = append(u.behind, n)
 	}
@@ -128,7 +134,8 @@ func (u *upgradeSurvey) rollbackClause() string {
 
 // addTo describes the upgrade in a status.
 func (u *upgradeSurvey) addTo(problems *problemList) {
-	problems.status.Upgrade, problems.status.Rollback = u.sentence(), u.rollback()
+	problems.status.Upgrade = u.sentence()
+	problems.status.Rollback = u.rollback()
 	switch {
 	case len(u.marked) > 0 && len(u.held)+len(u.behind) > 0:
 		problems.addf(kv.SortAdvice, "the upgrade cannot be undone; to finish it, start the new release without --cluster-version-max on these nodes: %s",

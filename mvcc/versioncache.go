@@ -22,14 +22,15 @@ import (
 // cache keeps only a prefix of a large value, or of a medium one that has not been read. The prefix
 // is all that a write needs.
 //
-// Batches are numbered in the order in which their commits begin. A view (a Reader or Newest) records the newest batch that
-// it is guaranteed to include. An entry records the first batch at which it is known to be the
-// newest version of its key.
+// Batches are numbered in the order in which their commits begin. A view (a Reader or Newest)
+// records the newest batch that it is guaranteed to include. An entry records the first batch at
+// which it is known to be the newest version of its key.
 //
 // Invariants:
 //   - The shards are updated for batch n before n is visible in Pebble, and the visible counter
-//     advances to n only after all batches up to n are. An entry that is not newer than a view is therefore the newest
-//     version in that view, since any later write of the key would have updated the entry.
+//     advances to n only after all batches up to n are. An entry that is not newer than a view is
+//     therefore the newest version in that view, since any later write of the key would have
+//     updated the entry.
 //   - A read adds an entry only if no batch after its view can have written the key.
 type versionCache struct {
 	shards   []cacheShard  // the length is a power of two, or 0 if the cache is disabled

@@ -157,7 +157,8 @@ func (q *windowedMin) add(now, took kv.Instant) {
 		q.now = 0
 		q.since = now
 	}
-	if took = max(took, 1); q.now == 0 || took < q.now {
+	took = max(took, 1)
+	if q.now == 0 || took < q.now {
 		q.now = took
 	}
 }

@@ -401,7 +401,8 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 			if x.find {
 				except = 0
 			}
-			if node = c.voterOf(d, except); node == 0 {
+			node = c.voterOf(d, except)
+			if node == 0 {
 				err = outboundError(kv.Unavailable, p, "no known node has a replica of it")
 			}
 			return node, false, err
@@ -410,7 +411,8 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 	if x.find {
 		return 0, false, e
 	}
-	if node, find = c.pickTarget(p); node == 0 {
+	node, find = c.pickTarget(p)
+	if node == 0 {
 		err = outboundError(kv.Unavailable, p, "no known node can locate its leader")
 	}
 	return node, find, err

@@ -159,7 +159,8 @@ func (s *space) admit(g *replication.Group, req *kv.Request) *kv.Error {
 		s.windowEnd = now.Add(roomWindow)
 	}
 	if room := s.least; !s.fits(bytes, room) || s.spent(room) {
-		switch room = s.roomFor(g); {
+		room = s.roomFor(g)
+		switch {
 		case !s.fits(bytes, room):
 			return &kv.Error{
 				Kind:       kv.DiskFull,

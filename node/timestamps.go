@@ -164,7 +164,8 @@ func (t *timestampRequests) receive(from kv.NodeID, resp *core.Grant) {
 func (t *timestampRequests) distribute(b timestampBatch) {
 	t.receivedAt = max(t.loop.now, 1)
 	ts := b.response.First
-	t.loop.drawn, t.loop.drawnAt = ts, b.at
+	t.loop.drawn = ts
+	t.loop.drawnAt = b.at
 	t.loop.observe(ts + kv.Timestamp(b.response.Count) - 1)
 	for _, w := range b.requests {
 		if w.rep != nil && w.rep.leading && w.rep.term == w.term {

@@ -60,7 +60,8 @@ func (l *loop) sendAbility(to kv.NodeID) {
 	}
 	plain := core.Ability{Speaks: id.offered(), Marked: id.Marked}
 	full := plain
-	full.Held, full.Marking = plain.Speaks < id.Speaks, l.firstMark > id.Marked
+	full.Held = plain.Speaks < id.Speaks
+	full.Marking = l.firstMark > id.Marked
 	if full.Marking {
 		l.recordVersions(Versions{Marked: l.firstMark}) // the write may have failed
 	} else if plain.Speaks > id.Version() {
@@ -100,13 +101,15 @@ func appendAbility(b []byte, a *core.Ability) []byte {
 	if !hasFlags(a) {
 		return words(append(b, wireAbility), uint64(a.Speaks), uint64(a.Marked))
 	}
-	return words(append(b, wireFullAbility), uint64(a.Speaks), uint64(a.Marked), uint64(flag(a.Held)|flag(a.Marking)<<1))
+	return words(append(b, wireFullAbility), uint64(a.Speaks), uint64(a.Marked),
+		uint64(flag(a.Held)|flag(a.Marking)<<1))
 }
 
 func decodeFullAbility(d *kv.Decoder) *core.Ability {
 	a := &core.Ability{Speaks: version(d), Marked: version(d)}
 	flags := d.Uvarint(3)
-	a.Held, a.Marking = flags&1 != 0, flags&2 != 0
+	a.Held = flags&1 != 0
+	a.Marking = flags&2 != 0
 	if !hasFlags(a) {
 		d.Fail("the ability has no flags")
 	}

@@ -247,7 +247,8 @@ func (s *Set) campaigns() {
 func (e *election) releaseIfPostponed() {
 	g := e.group
 	now := g.set.env.Now()
-	if e.hasLed && g.status.role == Follower && g.status.leader == 0 && now >= e.calledAt.Add(g.set.params.SupportDuration) {
+	if e.hasLed && g.status.role == Follower && g.status.leader == 0 &&
+		now >= e.calledAt.Add(g.set.params.SupportDuration) {
 		e.calledAt = now
 		g.releaseFollowers()
 	}

@@ -115,7 +115,8 @@ func (c *rawNode) ReportSnapshot(id uint64, s raft.SnapshotStatus) {
 // Ready returns Raft's pending work. ok is false if there is none.
 func (c *rawNode) Ready() (rd raft.Ready, ok bool) {
 	err := c.do(func(n *raft.RawNode) error {
-		if ok = n.HasReady(); ok {
+		ok = n.HasReady()
+		if ok {
 			rd = n.Ready()
 		}
 		return nil

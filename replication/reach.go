@@ -66,7 +66,8 @@ func (c *contact) notePeer(now kv.Instant, up bool, period time.Duration) {
 	if !up && c.upAt > c.downAt {
 		switch {
 		case !c.failed || now > c.downAt.Add(failuresForgottenAfter):
-			c.failed, c.doublings = true, 0
+			c.failed = true
+			c.doublings = 0
 		case c.doublings == 0 || c.steady(now, period):
 			c.doublings = min(c.doublings+1, probationDoublingsMax)
 		}

@@ -89,7 +89,9 @@ func (t *transfer) bestSuccessor() (best kv.ReplicaID) {
 			return
 		}
 		if d := t.drawbacks(f.Replica); best == 0 || d < least || d == least && f.Match > longest {
-			best, least, longest = f.Replica, d, f.Match
+			best = f.Replica
+			least = d
+			longest = f.Match
 		}
 	})
 	return best

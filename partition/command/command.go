@@ -124,7 +124,8 @@ const (
 )
 
 func UvarintLen(x uint64) (n int) {
-	for n = 1; x >= 0x80; n++ {
+	n = 1
+	for ; x >= 0x80; n++ {
 		x >>= 7
 	}
 	return n
