@@ -16,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/witness"
+	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -40,6 +41,14 @@ func (l *life) unlock() {
 	}
 }
 
+// checkHeld asserts that some goroutine holds mu, which catches most calls of the process without it.
+func (l *life) checkHeld() {
+	if invariant.Expensive && l.mu.TryLock() {
+		l.mu.Unlock()
+		invariant.Violated("the lifecycle process runs without its mutex")
+	}
+}
+
 // taskLog implements lifecycle.Logger. Its messages are written when the task releases life.mu.
 type taskLog struct {
 	life *life
@@ -51,6 +60,7 @@ func (l taskLog) Warn(message string, fields ...any)  { l.add(l.to.Warn, message
 func (l taskLog) Error(message string, fields ...any) { l.add(l.to.Error, message, fields) }
 
 func (l taskLog) add(write func(string, ...any), message string, fields []any) {
+	l.life.checkHeld()
 	l.life.output = append(l.life.output, func() { write(message, fields...) })
 }
 
@@ -129,10 +139,12 @@ func (m machine) Witness(use func(*witness.State)) { m.host.dir.Witness.Use(use)
 
 // Fail follows the task's earlier messages, because the process exits at once.
 func (m machine) Fail(err error) {
+	m.host.life.checkHeld()
 	m.host.life.output = append(m.host.life.output, func() { m.host.fail(err) })
 }
 
 func (m machine) Wake() {
+	m.host.life.checkHeld()
 	close(m.host.life.woken)
 	m.host.life.woken = make(chan struct{})
 }

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -66,7 +67,10 @@ func (b *budget) take(bytes int64) bool {
 
 func (b *budget) give(bytes int64) {
 	b.bytes.Add(-bytes)
-	b.open.Add(-1)
+	open := b.open.Add(-1)
+	if invariant.Expensive {
+		invariant.Check(open >= 0, "a request returned its capacity twice, so the limit on requests no longer holds")
+	}
 }
 
 // requestIDs allocates the request IDs of one loop. The inbox's lock guards it.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -205,6 +206,11 @@ func (g *collector) collect(it *pebble.Iterator) (done bool, err error) {
 }
 
 func (g *collector) delete(ek []byte, storedBytes int) error {
+	if invariant.Expensive {
+		k, ts, err := splitDataKey(ek) // a key that cannot be decoded is damage, not a broken invariant
+		invariant.Check(err != nil || ts <= g.a.Threshold,
+			"garbage collection deletes the version of key %x at %v, above the threshold %v", k, ts, g.a.Threshold)
+	}
 	g.res.Examined++
 	g.res.Versions++
 	g.b.grown.added--

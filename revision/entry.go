@@ -3,6 +3,7 @@ package revision
 import (
 	"time"
 
+	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/lead"
@@ -89,6 +90,11 @@ func (e *entry) Committed() (waits bool) {
 	l := e.leader
 	l.sequencer.settled++
 	if e.revision != 0 {
+		if invariant.Expensive {
+			invariant.Check(l.history.committed < e.revision && e.revision <= l.history.proposed,
+				"revision %d is committed out of order: %d is committed and %d proposed",
+				e.revision, l.history.committed, l.history.proposed)
+		}
 		l.history.committed = e.revision
 		l.feed.add(e.revision, e.changes, e.unlisted)
 		l.counts.add(e)

@@ -2,6 +2,7 @@ package revision
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/google/btree"
 
@@ -74,6 +75,11 @@ func (h *history) begin(newest, compacted kv.Revision, gaps kv.RevisionGaps) {
 	h.applied = newest
 	h.compacted = compacted
 	h.compacting = compacted
+}
+
+// isNext reports whether r follows the newest proposed revision, directly or across a recorded gap.
+func (h *history) isNext(r kv.Revision) bool {
+	return r == h.proposed+1 || slices.Contains(h.gaps, kv.RevisionGap{After: h.proposed, To: r})
 }
 
 // add records a proposed change. Changes to one key must be added in revision order.

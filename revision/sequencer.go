@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/lead"
@@ -276,6 +277,9 @@ func (s *sequencer) replyAfterCommit(t *lead.Ticket, a *kv.RevisedAnswer, err *k
 func (s *sequencer) propose(e *entry) {
 	h := &s.leader.history
 	if e.revision != 0 {
+		if !h.isNext(e.revision) {
+			invariant.Violated("revision %d follows revision %d without a recorded gap", e.revision, h.proposed)
+		}
 		h.proposed = e.revision
 		s.noteObserved(e)
 	}

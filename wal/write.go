@@ -257,6 +257,8 @@ func (l *Log) seal() error {
 
 // enterNext moves the end of the log to the start of the prepared segment.
 func (l *Log) enterNext() {
+	invariant.Check(l.end.sealed && l.end.synced == l.end.next,
+		"log segment %d must be sealed and durable before the next one receives writes", l.end.segment.number)
 	s := l.files.take()
 	l.end.segment = s
 	l.end.off = headerBytes

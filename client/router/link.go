@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -289,6 +290,9 @@ func (l *link) abandon(c *ClientCall) abandonment {
 
 // drop abandons a pending call. l.mu must be held.
 func (l *link) drop(c *ClientCall) abandonment {
+	if invariant.Expensive {
+		invariant.Check(l.pending[c.at.id] == c, "attempt %d at %s gets a second result", c.at.id, l.address)
+	}
 	delete(l.pending, c.at.id)
 	if c.at.id > l.queue.sentUpTo {
 		if b := c.at.batch; b.upload != nil {

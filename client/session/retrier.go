@@ -3,6 +3,7 @@ package session
 import (
 	"time"
 
+	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -226,10 +227,25 @@ func (c *Retrier) route() Action {
 	}
 	c.node = node
 	c.addressTo(location)
+	if invariant.Expensive {
+		c.checkAttempt()
+	}
 	c.state = stateSent
 	c.attempt.inFlight = true
 	c.stats.Sends++
 	return Action{Kind: Send, Node: c.node, Request: c.req}
+}
+
+// checkAttempt asserts that the next send of a commit carries the ID, as-of timestamp and term of its
+// attempt. With term 0, it only queries the outcome.
+func (c *Retrier) checkAttempt() {
+	sent, attempt := c.req.Commit, c.attempt.commit
+	if sent == nil {
+		return
+	}
+	invariant.Check(sent.ID == attempt.ID && sent.AsOf == attempt.AsOf && (sent.Term == attempt.Term || sent.Term == 0),
+		"attempt %v of term %d as of %v is sent as %v of term %d as of %v (rules A1, I6)",
+		attempt.ID, attempt.Term, attempt.AsOf, sent.ID, sent.Term, sent.AsOf)
 }
 
 // noPartition handles a key for which the map has no partition.

@@ -63,7 +63,7 @@ var floors = []struct {
 	{2, "txn", []string{"kv", "invariant"}, true},
 	{2, "placement", []string{"kv", "invariant"}, true},
 	{2, "core", []string{"internal/delay", "kv", "invariant", "placement"}, true},
-	{3, "client/session", []string{"internal/verdict", "kv", "placement"}, true},
+	{3, "client/session", []string{"internal/verdict", "kv", "invariant", "placement"}, true},
 	{2, "partition/command", []string{"kv", "kv/codec", "mvcc"}, true},
 	{2, "partition/lead", []string{"kv", "invariant", "txn", "partition/command"}, true},
 	{2, "partition/limits", []string{"kv"}, true},
