@@ -30,6 +30,13 @@
 //   - tunnels.go relays that traffic around broken links, and relay.go relays clients.
 //   - mux serves several protocols on one port; conns.go and refusals.go limit its connections.
 //   - tls.go reloads certificates, and http.go serves the admin port.
+//   - loops.go routes inputs among the loops, and applylane.go applies each loop's entries. A large
+//     entry yields to other partitions there, and a large append does so in staging.go.
+//   - fanout.go serves a request that covers several of this node's partitions.
+//   - requests.go bounds the requests in flight, readmeter.go the memory of reads, and quotas.go the
+//     size of keyspaces.
+//   - lastknown.go and inspect.go describe the cluster during an outage, and recover.go applies a
+//     recovery plan to a stopped node.
 //   - ready.go decides whether this node is ready, so that the next node may be stopped.
 //   - requestmetrics.go and slow.go record every response.
 //
