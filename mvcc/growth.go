@@ -90,7 +90,8 @@ func (g *growth) lend(bytes int) (release func()) {
 // reserve replaces the reservation in Pebble's cache. g.mu must be held.
 func (g *growth) reserve(withheld, lent int64) {
 	before, after := max(g.withheld, g.lent), max(withheld, lent)
-	g.withheld, g.lent = withheld, lent
+	g.withheld = withheld
+	g.lent = lent
 	if after == before {
 		return
 	}

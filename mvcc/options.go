@@ -87,7 +87,8 @@ func (o *Options) setDefaults() {
 		o.listedFirst = listedFirst
 	}
 	if o.Deterministic {
-		o.GrowMemTables, o.GrowBlockCache = false, false
+		o.GrowMemTables = false
+		o.GrowBlockCache = false
 	}
 	if o.FS == nil {
 		o.FS = vfs.Default

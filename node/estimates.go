@@ -108,7 +108,11 @@ func (m *sizes) beginProbe(r *replica) {
 		return
 	}
 	e.probe = e.newProbe()
-	m.loop.out.Collects = append(m.loop.out.Collects, &CollectTask{partition: r.group.Partition(), rep: r, probe: e.probe})
+	m.loop.out.Collects = append(m.loop.out.Collects, &CollectTask{
+		partition: r.group.Partition(),
+		rep:       r,
+		probe:     e.probe,
+	})
 }
 
 func (e *estimate) newProbe() *probe {
