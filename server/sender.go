@@ -76,7 +76,7 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 	}
 	var err error
 	sent, reserved, rights := 0, 0, s.caller.Load().Rights()
-	buf = wire.AppendHead(wire.Reserve(buf[:0], s.sender.lastBytes), 0)
+	buf = wire.AppendHead(wire.Grow(buf[:0], s.sender.lastBytes), 0)
 	for i := range s.sender.replies {
 		r := &s.sender.replies[i]
 		if len(buf) >= wire.BatchBytes {
@@ -113,13 +113,14 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 // appendReply appends the frame of a reply. whole is false if the reply will be sent in parts
 // instead.
 func (s *stream) appendReply(b []byte, r *reply) (_ []byte, whole bool) {
-	if r.err == nil && wire.ResponseBytes(r.response) > wholeBytesMax {
-		return s.appendLong(b, r)
-	}
 	if r.err != nil {
 		return wire.AppendError(b, r.id, r.err), true
 	}
-	return wire.AppendResponse(b, r.id, r.response), true
+	size := wire.ResponseBytes(r.response)
+	if size > wholeBytesMax {
+		return s.appendLong(b, r)
+	}
+	return wire.AppendResponse(wire.Grow(b, size), r.id, r.response), true
 }
 
 // sendBatch sends one batch. It reads the backend's observed timestamp only now, when all replies

@@ -177,6 +177,19 @@ func Reserve(b []byte, n int) []byte {
 // incrementally.
 const reserveBytesMin = 64 << 10
 
+// Grow prepares b for appending n more bytes. If they do not fit, it moves b to a pooled buffer and
+// recycles the old one, so nothing else may refer to b.
+func Grow(b []byte, n int) []byte {
+	if n <= cap(b)-len(b) {
+		return b
+	}
+	grown := kv.AppendInSteps((*buffers.Get(len(b) + n))[:0], b)
+	if b != nil {
+		Recycle(b)
+	}
+	return grown
+}
+
 // Recycle returns b to the pool. b must not be used afterward.
 func Recycle(b []byte) { buffers.Put(&b) }
 
