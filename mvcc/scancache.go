@@ -26,6 +26,7 @@ type scanCache struct {
 	hand        kv.Key // eviction cursor; the span after it is evicted next
 	written     uint64 // number of the last batch that wrote a version, even if still committing
 	bytes, max  int
+	gaps        uint // gaps that scans have met while the cache was full
 	lookups     lookupCounter
 }
 
@@ -42,6 +43,9 @@ const (
 	cachedScanKeysMax  = 128      // scans with a higher key limit bypass the cache
 	cachedSpanBytesMax = 16 << 10 // maximum size of cachedSpan.rows
 	cachedSpanOverhead = 128      // bytes charged per span in addition to its bounds and rows
+	// A full cache admits one span in this many. Copying and evicting spans costs a tenth of a scan,
+	// and gains nothing if the scanned data is far larger than the cache.
+	cachedSpanAdmitEvery = 8
 )
 
 // spanBufferPool holds buffers in which rows are collected until their total size is known.
@@ -68,6 +72,17 @@ func (c *scanCache) find(k kv.Key) *cachedSpan {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.from(k)
+}
+
+// admits reports whether a scan should collect a span that the cache lacks.
+func (c *scanCache) admits() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.bytes < c.max-c.max/16 {
+		return true
+	}
+	c.gaps++
+	return c.gaps%cachedSpanAdmitEvery == 0
 }
 
 func (c *scanCache) add(x *cachedSpan) {
@@ -129,6 +144,9 @@ func (s *scan) fromCache(c *scanCache, seen uint64) (done bool, err error) {
 	for left := &s.a.Span; !left.IsEmpty(); {
 		x := c.find(left.Start)
 		if x == nil || !x.span.Contains(left.Start) {
+			if !c.admits() {
+				return false, nil
+			}
 			s.gap = &cachedSpan{span: *left, batch: seen}
 			if x != nil && left.Contains(x.span.Start) {
 				s.gap.span.End = x.span.Start
@@ -151,7 +169,10 @@ func (s *scan) readCachedSpan(x *cachedSpan) error {
 	defer func() { s.shared = false }()
 	for in := codec.NewReader(x.rows); len(in.Rest()) > 0; {
 		k, ts, stored := kv.Key(in.Bytes()), kv.Timestamp(in.Uint64()), in.Bytes()
-		if !s.a.Span.Contains(k) {
+		if bytes.Compare(k, s.a.Span.End) >= 0 {
+			break
+		}
+		if bytes.Compare(k, s.a.Span.Start) < 0 {
 			continue
 		}
 		s.observe(ts)

@@ -77,6 +77,46 @@ func TestScanCacheShowsWhatTheEngineHas(t *testing.T) {
 	}
 }
 
+// TestFullScanCacheAdmitsFewSpans reads far more spans than fit, and then one span repeatedly.
+func TestFullScanCacheAdmitsFewSpans(t *testing.T) {
+	const spans, rows = 400, 10
+	e := openTest(t, Options{FS: NewMemFS(), Deterministic: true})
+	c := &e.versionCache.scans
+	c.max = 64 << 10
+	b := e.NewBatch()
+	for i := range spans * rows {
+		must(t, b.Put(cacheTestKey(i), 1, kv.TxID{}, make([]byte, 100)))
+	}
+	must(t, b.Commit())
+	r, err := e.NewReader()
+	must(t, err)
+	defer r.Close()
+	admitted := func(i int) bool {
+		span := kv.Span{Start: cacheTestKey(i * rows), End: cacheTestKey((i + 1) * rows)}
+		_, _, _, err := r.Scan(ScanArgs{Span: span, Timestamp: MaxTimestamp, Keys: rows})
+		must(t, err)
+		x := c.find(span.Start)
+		return x != nil && x.span.Contains(span.Start)
+	}
+	early, late := 0, 0
+	for i := range spans - 1 {
+		switch ok := admitted(i); {
+		case ok && i < 20:
+			early++
+		case ok && i >= spans/2:
+			late++
+		}
+	}
+	if early != 20 || late == 0 || late > spans/2/cachedSpanAdmitEvery+1 {
+		t.Errorf("admitted %d of the first 20 spans, and %d of the last %d", early, late, spans/2)
+	}
+	for tries := 1; !admitted(spans - 1); tries++ {
+		if tries == 2*cachedSpanAdmitEvery {
+			t.Fatalf("a span is not cached after %d scans", tries)
+		}
+	}
+}
+
 func TestScanCacheBesideWrites(t *testing.T) {
 	e, done := openTest(t, Options{FS: NewMemFS()}), make(chan struct{})
 	var scanners sync.WaitGroup
