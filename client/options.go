@@ -106,6 +106,7 @@ type scanSettings struct {
 	reverse  bool
 	keysOnly bool
 	after    []byte // for List only
+	borrow   bool   // each row is copied before the scan advances (router.ScanQuery.Borrow)
 }
 
 // check rejects settings that no scan accepts.

@@ -288,5 +288,6 @@ func (c *Client) scanQuery(ctx context.Context, r Range, opts []ScanOption) (rou
 		KeysOnly: s.keysOnly,
 		Limit:    s.limit,
 		Alone:    true,
+		Borrow:   true,
 	}, cmp.Or(err, ks.CheckReadAt(from.At))
 }

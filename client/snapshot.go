@@ -223,6 +223,7 @@ func (s *Snapshot) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.S
 		ctx, call := s.hooks.begin(ctx, CallInfo{Method: "scan", Keyspace: s.keyspace}, r.Start)
 		defer call.end(&failure)
 		settings := scanSettingsOf(opts)
+		settings.borrow = true
 		if s.closed.Load() {
 			failure = ErrTxDone
 			yield(Pair{}, failure)

@@ -23,6 +23,7 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 		ctx, call := t.client.hooks.begin(ctx, info, r.Start)
 		defer call.end(&failure)
 		s := scanSettingsOf(opts)
+		s.borrow = true
 		m, err := t.merge(ctx, r, &s)
 		if err == nil {
 			err = m.seek(ctx, r, s.limit)

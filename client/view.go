@@ -363,6 +363,7 @@ func queryOf(ks kv.Keyspace, r Range, s *scanSettings) (router.ScanQuery, *kv.Er
 		Reverse:  s.reverse,
 		KeysOnly: s.keysOnly,
 		Limit:    s.limit,
+		Borrow:   s.borrow,
 	}, nil
 }
 

@@ -27,6 +27,8 @@ type ClientCall struct {
 	router    *Router
 	retrier   session.Retrier
 	reply     wire.Reply
+	borrows   bool          // the reply may be stored in a pooled buffer
+	borrowed  []byte        // that buffer, which the caller may recycle; nil if there is none
 	delivered chan delivery // capacity 1: at most one attempt is in flight
 	end       end
 	started   started
@@ -88,24 +90,6 @@ func (c *ClientCall) attemptTimeout() time.Duration {
 	return wait + attemptTimeoutMin<<min(max(c.retrier.Stats().Sends-1-c.retrier.NearTries(), 0), 6)
 }
 
-// delivery is the result of one attempt.
-type delivery struct {
-	how      attemptResult
-	body     []byte       // frame body, if how is responded or errored
-	response *kv.Response // set if the node in this process responded
-	err      *kv.Error    // set if the attempt was refused or lost
-}
-
-type attemptResult uint8
-
-const (
-	responded       attemptResult = iota + 1 // the node sent a response frame
-	errored                                  // the node sent an error frame
-	refused                                  // the attempt never left this process
-	lost                                     // possibly sent, but no reply will arrive
-	answeredLocally                          // the local node set response or err
-)
-
 func newClientCall() *ClientCall {
 	t := time.NewTimer(time.Hour)
 	t.Stop()
@@ -135,6 +119,8 @@ func (c *ClientCall) Release() {
 	c.Writes = [1]kv.Write{}
 	c.router = nil
 	c.reply = wire.Reply{}
+	c.borrows = false
+	c.borrowed = nil
 	c.at = queuePosition{}
 	c.started = started{}
 	c.OnRetry = nil
@@ -446,6 +432,9 @@ func (c *ClientCall) decode(ctx context.Context, d delivery, ok bool) (session.A
 	err := d.err
 	switch d.how {
 	case responded:
+		if d.pooled {
+			c.borrowed = d.body
+		}
 		if err = wire.DecodeResponse(d.body, &c.reply); err == nil {
 			return c.answered(&c.reply.Response), nil
 		}

@@ -292,7 +292,7 @@ func (g *overGRPC) SendFrom(r io.Reader, n int) error {
 	return g.stream.Send(&kvpb.OpBatch{Frames: batch})
 }
 
-func (g *overGRPC) Recv() ([]byte, error) {
+func (g *overGRPC) RecvPooled() (batch []byte, pooled bool, err error) {
 	m, err := g.stream.Recv()
-	return m.GetFrames(), err
+	return m.GetFrames(), false, err
 }

@@ -201,6 +201,7 @@ func (s *Scan) Close() {
 		if c.next.call != nil {
 			_ = c.finish()
 		}
+		c.release()
 	}
 }
 

@@ -19,6 +19,9 @@ type ScanQuery struct {
 	Alone    bool   // no other read will use the scan's timestamp
 	Urgent   bool   // use few, large pages, because a busy node throttles each page for a second
 	Meter    *Meter // optional
+	// Borrow lets the scan reuse the memory of its pages. A row is then valid only until the next call
+	// of Next or Close, and Next must not be called after Close.
+	Borrow bool
 }
 
 // scanPageBytes is the size of a scan page. It is large enough to amortize the cost of a request,
@@ -82,12 +85,13 @@ func (q *ScanQuery) Spans() []kv.Span {
 
 // page is one scan response. Its rows alias the message buffer.
 type page struct {
-	rows  []kv.Row
-	count int64
-	at    kv.Timestamp
-	held  session.Held // when the rows were valid, if read without a timestamp
-	rest  kv.Span      // the remaining span; empty at the end
-	err   *kv.Error
+	rows   []kv.Row
+	buffer []byte // the message buffer, if it is pooled
+	count  int64
+	at     kv.Timestamp
+	held   session.Held // when the rows were valid, if read without a timestamp
+	rest   kv.Span      // the remaining span; empty at the end
+	err    *kv.Error
 }
 
 // fetch is a page request in flight.
@@ -108,6 +112,7 @@ func (r *Router) fetch(ctx context.Context, q *ScanQuery, s kv.Span, at kv.Times
 func (r *Router) prepareFetch(q *ScanQuery, s kv.Span, at kv.Timestamp, rows int, count bool) fetch {
 	c := r.NewCall()
 	c.Meter = q.Meter
+	c.borrows = q.Borrow
 	from := q.From.Known(at)
 	c.Op = session.Op{
 		Key: s.Start, Anywhere: from.anywhere(r),
@@ -139,11 +144,12 @@ func (f fetch) page(ctx context.Context) page {
 		return page{err: err}
 	}
 	p := page{
-		rows:  a.Rows,
-		count: a.Count,
-		at:    a.Timestamp,
-		held:  session.HeldBy(a, c.started.observed),
-		rest:  rest(f.span, c.Sent().Scan.Span, a.Resume, f.reverse),
+		rows:   a.Rows,
+		buffer: c.borrowed,
+		count:  a.Count,
+		at:     a.Timestamp,
+		held:   session.HeldBy(a, c.started.observed),
+		rest:   rest(f.span, c.Sent().Scan.Span, a.Resume, f.reverse),
 	}
 	if len(p.rows) == 1 {
 		p.rows = []kv.Row{a.Rows[0]} // a single row is stored inline in the call
@@ -169,11 +175,12 @@ func rest(whole, sent kv.Span, resume kv.Key, reverse bool) kv.Span {
 
 // cursor iterates over one span, and prefetches the next page while the current page is consumed.
 type cursor struct {
-	scan  *Scan
-	rows  []kv.Row
-	rest  kv.Span
-	next  fetch // next.call is nil if no request is in flight
-	ahead lookahead
+	scan    *Scan
+	rows    []kv.Row
+	rest    kv.Span
+	next    fetch // next.call is nil if no request is in flight
+	ahead   lookahead
+	buffers [][]byte // the pooled buffers that rows and newest alias
 
 	// small is set until a scan without a limit has received rows of this span.
 	small bool
@@ -225,6 +232,8 @@ func (c *cursor) finish() *kv.Error {
 	if p.err != nil {
 		return p.err
 	}
+	c.release()
+	c.keep(p)
 	c.rows = p.rows
 	c.rest = p.rest
 	c.prefetchAt = len(p.rows)
@@ -241,6 +250,21 @@ func (c *cursor) finish() *kv.Error {
 		c.scan.at = p.at
 	}
 	return nil
+}
+
+// keep takes over the buffer of a page.
+func (c *cursor) keep(p page) {
+	if p.buffer != nil {
+		c.buffers = append(c.buffers, p.buffer)
+	}
+}
+
+// release recycles the buffers of all pages received so far.
+func (c *cursor) release() {
+	for _, b := range c.buffers {
+		recycle(b)
+	}
+	c.buffers = nil
 }
 
 // fill fetches pages until c.rows is not empty or the span is exhausted.

@@ -19,6 +19,7 @@ func TestScanStartsWithASmallPage(t *testing.T) {
 		{0, 5, []int{small}},
 		{0, 6, []int{small, full}},
 		{0, 11, []int{small, full, full}},
+		{10, 10, []int{full}},
 		{1000, 1, []int{full, full}},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -82,6 +82,7 @@ func (s *Scan) newestPages(of []*cursor, held session.Held) (_ session.Held, err
 	s.router.startAll(s.ctx, calls)
 	for _, c := range of {
 		p := c.next.page(s.ctx)
+		c.keep(p)
 		if len(c.newest) > 0 {
 			p.rows = append(c.newest, p.rows...)
 		}

@@ -43,8 +43,8 @@ type stream interface {
 	Send(batch []byte) error
 	// SendFrom sends a batch of n bytes that it reads from r.
 	SendFrom(r io.Reader, n int) error
-	// Recv returns the next batch in a new buffer, because replies alias it.
-	Recv() ([]byte, error)
+	// RecvPooled returns the next batch. Replies may alias it only if it is not pooled.
+	RecvPooled() (batch []byte, pooled bool, err error)
 }
 
 // serve opens one stream, runs it until it closes, and then fails the pending calls.
@@ -177,7 +177,7 @@ func (l *link) receive(stream stream) *kv.Error {
 	l.assembling = map[uint64]*wire.Assembly{}
 	defer clear(l.assembling)
 	for {
-		m, err := stream.Recv()
+		m, pooled, err := stream.RecvPooled()
 		if err != nil {
 			return kv.Errorf(kv.Unavailable, "the connection to %s was closed: %s",
 				l.address, status.Convert(err).Message())
@@ -194,6 +194,8 @@ func (l *link) receive(stream stream) *kv.Error {
 			t := &taken[i]
 			if t.part.Left > 0 {
 				bad = cmp.Or(l.assemble(t), bad)
+			} else if pooled {
+				t.delivery.copyBody(t.call.borrows)
 			}
 			if t.call != nil {
 				bad = cmp.Or(bad, l.retryIfRotated(&t.delivery))
@@ -201,6 +203,9 @@ func (l *link) receive(stream stream) *kv.Error {
 			}
 		}
 		clear(taken)
+		if pooled {
+			recycle(m)
+		}
 		if bad != nil {
 			return bad
 		}

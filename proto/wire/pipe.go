@@ -115,6 +115,31 @@ func (p *Pipe) Recv() ([]byte, error) {
 	return p.body(n)
 }
 
+// The sizes of the batches that RecvPooled reads into pooled buffers. A smaller batch is cheaper to
+// allocate than its frames are to copy.
+const (
+	pooledBytesMin = 8 << 10
+	pooledBytesMax = 2 * BatchBytes
+)
+
+// RecvPooled is like Recv, but may return a pooled buffer. The caller should then copy the frames
+// that it needs, and pass the batch to Recycle.
+func (p *Pipe) RecvPooled() (batch []byte, pooled bool, err error) {
+	n, err := p.length()
+	if err != nil {
+		return nil, false, err
+	}
+	if n < pooledBytesMin || n > pooledBytesMax {
+		batch, err = p.body(n)
+		return batch, false, err
+	}
+	batch = *buffers.Get(n)
+	if _, err := io.ReadFull(p.in, batch); err != nil {
+		return nil, false, unexpected(err)
+	}
+	return batch, true, nil
+}
+
 // length reads the length of the next batch.
 func (p *Pipe) length() (int, error) {
 	if err := p.renew(); err != nil {
