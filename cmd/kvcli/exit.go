@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
@@ -142,6 +143,10 @@ func remedy(err error, e *kv.Error) string {
 			return fmt.Sprintf("%s may or may not have been written; to find out, run: kvcli outcome %s", a.Cause.ID, a.Token)
 		}
 	case kv.Unavailable, kv.NotLeader, kv.WrongPartition, kv.StaleTerm:
+		var stale *client.StaleError
+		if errors.As(err, &stale) { // the message already says what kvcli status would
+			return "try again once the core has a leader"
+		}
 		return "nothing was changed, try again; kvcli status shows what is wrong with the cluster"
 	case kv.Timeout:
 		if refused != nil {

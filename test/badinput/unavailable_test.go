@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,7 +30,6 @@ func TestLostMajority(t *testing.T) {
 		{"del", "k"},
 		{"--keyspace", "spread", "get", "k"},
 		{"--keyspace", "spread", "put", "k", "w"},
-		{"status"},
 	} {
 		r := c.CLI(t, append([]string{"--timeout", "2s"}, args...)...)
 		if r.Code == exitAmbiguous {
@@ -41,6 +41,14 @@ func TestLostMajority(t *testing.T) {
 		if err := judge(r, exitUnavailable, "try again", "kvcli status"); err != nil {
 			t.Error(err)
 		}
+	}
+	// The status gives the remedy itself, and does not refer the reader to the same command.
+	r := c.CLI(t, "status")
+	if err := judge(r, exitUnavailable, "start the stopped nodes", "try again"); err != nil {
+		t.Error(err)
+	}
+	if strings.Contains(r.Stderr, "kvcli status") {
+		t.Errorf("the status refers to itself:\n%s", r)
 	}
 	c.Restart(t)
 	c.WaitHealthy(t)

@@ -70,7 +70,10 @@ func translate(key []byte, err error) error {
 	}
 	var expectation *client.ExpectationError
 	var ambiguous *client.AmbiguousError
+	var stale *client.StaleError
 	switch {
+	case errors.As(err, &stale):
+		return stale // it wraps a *kv.Error, and its type selects the remedy
 	case errors.Is(err, client.ErrNotFound):
 		return NotFound(key)
 	case errors.As(err, &ambiguous):
