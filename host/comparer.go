@@ -10,9 +10,8 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// compareBytesPerSecond limits the reads of the background comparison. A partition of the default
-// size then pins its view of the engine for about half a minute, and a node covers over a terabyte
-// per day.
+// compareBytesPerSecond limits the reads of the background comparison. Each GiB of a partition
+// then pins its view of the engine for about a minute, and a node covers over a terabyte per day.
 const compareBytesPerSecond = 16 << 20
 
 // comparer computes the checksums of the background comparison, one at a time and outside the reader

@@ -34,7 +34,8 @@ type digester struct {
 }
 
 const (
-	digestStepBytes = 64 << 10
+	// digestStepBytes is about a millisecond of work. In smaller steps, waking up costs more than that.
+	digestStepBytes = 1 << 20
 	// digestEntryBytes is added to the size of each entry, because small entries cost CPU time.
 	digestEntryBytes = 64
 )
