@@ -9,3 +9,10 @@ const (
 
 // BulkOutrunsApplier admits commits of many keys however far the applier is behind (rule S23).
 const BulkOutrunsApplier Mutant = "BulkOutrunsApplier"
+
+// Mutants of the estimates that stand in for passes (rule S24).
+const (
+	OverwritesGrow Mutant = "OverwritesGrow" // every sample adds to the size, not only those of new keys
+	DriftIgnored   Mutant = "DriftIgnored"   // an estimate stays in use although the live samples contradict it
+	PassPostponed  Mutant = "PassPostponed"  // a pass waits for as long as writes continue
+)

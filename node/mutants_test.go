@@ -27,6 +27,9 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 
 	invariant.ValidationNoLease:  validationNeedsTheLease,
 	invariant.BulkOutrunsApplier: bulkWritesWaitForTheApplier,
+	invariant.OverwritesGrow:     overwritesSplitNothing,
+	invariant.DriftIgnored:       estimatesNoticeOtherChanges,
+	invariant.PassPostponed:      passesWaitForABoundedTime,
 
 	// These restore bugs that the simulator found.
 	invariant.ForgottenTwice:     forgottenOnce,
