@@ -8,6 +8,7 @@
 // comparing its peak rate of puts with that of a new cluster. On two CPUs, run nothing beside them: a
 // compilation, even at the lowest priority, slows requests and garbage collection beyond the bounds.
 //
-// `make saturation` writes as fast as the cluster allows, and replaces a node meanwhile. It fails if a
-// request fails, or if the new node does not get its replicas before the writes end.
+// `make saturation` writes as fast as the cluster allows, and meanwhile replaces a node and adds a
+// fourth. It fails if a request fails, if the replacement does not get its replicas before the writes end,
+// or if the fourth node does not get its share. ARGS="-keys 12000000" tests partitions of nearly 4 GiB.
 package endurance

@@ -38,6 +38,7 @@ type run struct {
 	ctx     context.Context // ends the load
 	workers sync.WaitGroup
 	cluster *cluster.Cluster
+	spare   *cluster.Node // not in the cluster at first
 	db      *client.Client
 	etcd    []string // the nodes' etcd ports
 	admins  []string // their admin ports
@@ -117,9 +118,10 @@ func start(t *testing.T) *run {
 	if period == kv.RetentionMin {
 		cluster.SmallFlags = nil
 	}
-	c := cluster.New(t, 3, "--retention", period.String())
+	c := cluster.New(t, 4, "--retention", period.String())
 	ports := cluster.FreeAddresses(t, 6)
-	r := &run{T: t, ctx: t.Context(), cluster: c, etcd: ports[:3], admins: ports[3:]}
+	r := &run{T: t, ctx: t.Context(), cluster: c, spare: c.Nodes[3], etcd: ports[:3], admins: ports[3:]}
+	c.Nodes = c.Nodes[:3:3]
 	for i, n := range c.Nodes {
 		n.Flags = []string{"--etcd-listen", r.etcd[i], "--admin-listen", r.admins[i]}
 	}

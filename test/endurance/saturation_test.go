@@ -3,12 +3,16 @@ package endurance
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // Single puts are limited by the event loop, so it takes batches to outrun the storage engine.
@@ -18,7 +22,8 @@ const (
 )
 
 // TestSaturation checks that writers without any limit are slowed down instead of failed, and that they
-// cannot keep a new node from getting its replicas.
+// cannot keep a new node from getting its replicas. With ten million keys or more, it does so for the
+// largest partitions of rule X20.
 func TestSaturation(t *testing.T) {
 	if *saturate == 0 {
 		t.Skip("make saturation runs this test")
@@ -49,16 +54,60 @@ func TestSaturation(t *testing.T) {
 			return err
 		}
 		s := &r.samples[i]
-		r.Logf("%5.0f puts/s with a p99 of %4.0f ms, %5.0f rows/s in batches; %2.0f sublevels, pressure %.0f, engine %.0f MiB, log %.0f MiB, versions %.0f MiB, garbage due %.0f MiB",
+		r.Logf("%5.0f puts/s with a p99 of %4.0f ms, %5.0f rows/s in batches; %2.0f sublevels, pressure %.0f, engine %.0f MiB, log %.0f MiB, versions %.0f MiB, garbage due %.0f MiB, resident %.0f MiB",
 			float64(puts.Swap(0))/interval.Seconds(), s.get("latency"), float64(rows.Swap(0))/interval.Seconds(),
 			s.get("kvd_engine_l0_sublevels"), s.get("kvd_write_pressure"),
-			s.get("kvd_engine_disk_bytes")/mib, s.get("kvd_log_bytes")/mib, s.get("kvd_stored_bytes")/mib, s.get("kvd_garbage_due_bytes")/mib)
+			s.get("kvd_engine_disk_bytes")/mib, s.get("kvd_log_bytes")/mib, s.get("kvd_stored_bytes")/mib, s.get("kvd_garbage_due_bytes")/mib,
+			s.get("process_resident_memory_bytes")/mib)
 		return nil
 	})
 	time.Sleep(*saturate / 5)
+	r.shares()
 	r.replaceNode(*saturate * 4 / 5)
+	r.shares()
+	r.addNode(*saturate)
 	r.workers.Wait()
 	r.checkReplicas()
+}
+
+// shares logs the partitions of the default keyspace. It returns the size of all of them and of the
+// largest, and the bytes that each node holds as a voter.
+func (r *run) shares() (total, largest int64, held map[kv.NodeID]int64) {
+	topology, err := r.db.Admin().Topology(r.ctx, "default")
+	r.must(err)
+	held = map[kv.NodeID]int64{}
+	for _, p := range topology.Partitions {
+		total += p.Bytes
+		largest = max(largest, p.Bytes)
+		for _, replica := range p.Descriptor.Replicas {
+			if replica.Role == kv.RoleVoter {
+				held[replica.Node] += p.Bytes
+			}
+		}
+	}
+	r.Logf("%d partitions hold %d MiB, the largest %d MiB; the nodes hold %v bytes", len(topology.Partitions), total/mib, largest/mib, held)
+	return total, largest, held
+}
+
+// addNode starts a fourth node, and waits until the postponed splits have happened and the nodes
+// differ by no more than two partitions.
+func (r *run) addNode(timeout time.Duration) {
+	began := time.Now()
+	r.cluster.Nodes = append(r.cluster.Nodes, r.spare)
+	r.spare.Restart(r)
+	for {
+		time.Sleep(10 * time.Second)
+		total, largest, held := r.shares()
+		least := slices.Min(slices.Collect(maps.Values(held)))
+		even := len(held) == 4 && least >= total*3/4-2*largest || total == largest
+		if even && largest <= core.PartitionBytesDefault {
+			break
+		}
+		if time.Since(began) > timeout {
+			r.Fatalf("the fourth node has not got its share after %v", timeout)
+		}
+	}
+	r.Logf("a fourth node got its share in %.0f s", time.Since(began).Seconds())
 }
 
 // repeat calls step in a closed loop until ctx ends. Its first failure fails the test.
