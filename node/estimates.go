@@ -52,6 +52,9 @@ type portion struct {
 	counters mvcc.Counters
 	stored   int64
 	estimate estimate
+	// littered is set if so much was garbage that stored needs a count. Samples do not tell where the
+	// garbage is, and quotas include it.
+	littered bool
 }
 
 // estimateAbove returns the number of versions above which a replica is worth estimating.
@@ -168,12 +171,12 @@ func (m *sizes) probed(r *replica, t *CollectTask) {
 // giveUp leaves a replica's size to its passes, until the next one has ended.
 func (e *estimate) giveUp() { *e = estimate{firstAt: e.firstAt, lastAt: e.lastAt} }
 
-// portion returns the part of a replica's account that belongs to a span. It returns nil if the
-// span must be counted: the samples do not tell where garbage is, and quotas include it.
+// portion returns the part of a replica's account that belongs to a span, or nil if its samples
+// cannot tell.
 func (m *sizes) portion(r *replica, span kv.Span) *portion {
 	e, c := &r.sizing.estimate, r.applied.Counters
 	probed, pending := total(e.probed).Bytes, total(e.pending).Bytes
-	if !m.estimates(r) || probed == 0 || r.sizing.stored > c.Bytes+c.Bytes/driftShare+pending {
+	if !m.estimates(r) || probed == 0 {
 		return nil
 	}
 	x := estimate{
@@ -193,6 +196,7 @@ func (m *sizes) portion(r *replica, span kv.Span) *portion {
 		},
 		stored:   int64(storedShare * float64(r.sizing.stored)),
 		estimate: x,
+		littered: r.sizing.stored > c.Bytes+c.Bytes/driftShare+pending,
 	}
 }
 
@@ -202,6 +206,7 @@ func (m *sizes) inherit(r *replica, p *portion) {
 	m.reset(r)
 	r.sizing.stored = p.stored
 	r.sizing.estimate = p.estimate
+	r.sizing.urgent = p.littered
 }
 
 // middleOf returns the key that halves the bytes of live samples, or nil if they are too few or too

@@ -138,6 +138,27 @@ func TestLoadIsCountedOnce(t *testing.T) {
 	}
 }
 
+// TestGarbageIsLocatedAfterASplit shows rule S24. The lower half has all the garbage, and the upper
+// one keeps growing.
+func TestGarbageIsLocatedAfterASplit(t *testing.T) {
+	w := newLoaded(t, 0)
+	for range 3 {
+		w.load(ascending(0, 1000), 100)
+	}
+	for k := 1000; k < 6000; k += loadedRows {
+		w.load(ascending(k, k+loadedRows), 100)
+	}
+	if len(w.partitions()) != 2 || w.walks > 0 {
+		t.Fatalf("the partitions are %+v, and %d splits have read all keys", w.partitions(), w.walks)
+	}
+	for _, p := range w.partitions() {
+		m, err := w.engines[0].Measure(p.Descriptor.Span, 0)
+		if _, stored, _ := w.nodes[0].StoredBytes(p.Descriptor.Partition); err != nil || stored != m.Bytes+m.OldBytes {
+			t.Errorf("partition %d accounts for %d bytes, but has %+v, %v", p.Descriptor.Partition, stored, m, err)
+		}
+	}
+}
+
 func TestOverwritesSplitNothing(t *testing.T) { overwritesSplitNothing(t) }
 
 // overwritesSplitNothing shows rule S24 for a partition that is just below the limit.
