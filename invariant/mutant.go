@@ -1,5 +1,7 @@
 package invariant
 
+// This file declares the mutants of replication, membership and placement.
+
 // Mutant identifies a planted bug, which disables one design rule. The rules in docs/design cite
 // these names, so an undetected mutant points to an untested rule. The comment on a mutant
 // describes the faulty behavior.
@@ -56,110 +58,6 @@ const (
 	ReleaseByOneLoop  Mutant = "ReleaseByOneLoop"  // log segments are deleted while another loop needs them
 )
 
-// Mutants of single-partition transactions (rules A to D, I).
-const (
-	NoTerm           Mutant = "NoTerm"
-	SelfRestart      Mutant = "SelfRestart"
-	EvalSurvives     Mutant = "EvalSurvives"
-	ServeEarly       Mutant = "ServeEarly"
-	DrawRide         Mutant = "DrawRide"
-	DrawFirst        Mutant = "DrawFirst"
-	ReadNoAwait      Mutant = "ReadNoAwait"
-	UndecidedNoWait  Mutant = "UndecidedNoWait"
-	NoSeen           Mutant = "NoSeen"
-	NoHorizon        Mutant = "NoHorizon"
-	LatchToPropose   Mutant = "LatchToPropose"
-	PipeNoValidate   Mutant = "PipeNoValidate"
-	PipeEarly        Mutant = "PipeEarly"
-	ReplyEarly       Mutant = "ReplyEarly" // a client gets its response before a majority has logged the commit
-	AwaitBeforeDraw  Mutant = "AwaitBeforeDraw"
-	StrongNoAwait    Mutant = "StrongNoAwait"
-	SnapBeforeAwait  Mutant = "SnapBeforeAwait"
-	NoGCRead         Mutant = "NoGCRead"
-	NoGCCommit       Mutant = "NoGCCommit"
-	OutcomeNoMark    Mutant = "OutcomeNoMark"
-	OutcomeForgotten Mutant = "OutcomeForgotten"
-	WindowForgets    Mutant = "WindowForgets"
-	WindowWaits      Mutant = "WindowWaits"
-	HeardInvented    Mutant = "HeardInvented" // a node reports a timestamp that the oracle never allocated
-	HeardUnproven    Mutant = "HeardUnproven" // a read's timestamp is not verified to be in the past (rule D1)
-	DrawSeqRestarts  Mutant = "DrawSeqRestarts"
-)
-
-// Mutants of two-phase commit (rules D to H).
-const (
-	StrongNoAwaitCoord Mutant = "StrongNoAwaitCoord"
-	DrawFirst2         Mutant = "DrawFirst2"
-	NoWound            Mutant = "NoWound"
-	AnchorLatch        Mutant = "AnchorLatch"
-	Unilateral         Mutant = "Unilateral"
-	ResolveAny         Mutant = "ResolveAny"
-	WoundProposed      Mutant = "WoundProposed"
-	LockIsAnswer       Mutant = "LockIsAnswer"
-	NoRecAborted       Mutant = "NoRecAborted"
-	UndecidedCache     Mutant = "UndecidedCache"
-	AckEarly           Mutant = "AckEarly"
-	DupAck             Mutant = "DupAck"
-	SharedVolatile     Mutant = "SharedVolatile"
-	NoShared           Mutant = "NoShared"
-	ConfirmEarly       Mutant = "ConfirmEarly"
-	ConfirmUnproved    Mutant = "ConfirmUnproved" // a participant confirms a Resolve without proving leadership (rule H7)
-	AbortOnDepose      Mutant = "AbortOnDepose"
-	GhostNoTerm        Mutant = "GhostNoTerm"
-	ResolveBelowGC     Mutant = "ResolveBelowGC"
-	GCApplied          Mutant = "GCApplied"
-	FirstUnproven      Mutant = "FirstUnproven"  // resolving locks skips the check for existing versions without proof (rule F3)
-	StageOver          Mutant = "StageOver"      // a late duplicate of a resolved transaction is staged (rule P2)
-	LockUnapplied      Mutant = "LockUnapplied"  // a read does not wait for a lock that it must see to be applied (docs/adr/0025)
-	HandOnUnqueued     Mutant = "HandOnUnqueued" // locks are handed on while their resolution is still deferred (rule F8)
-	HandOnUnread       Mutant = "HandOnUnread"   // reads overlook the locks that were handed on (rule F8)
-	HandOnLate         Mutant = "HandOnLate"     // the locks of a late duplicate are handed on as the newest versions (rule F8)
-	HandOnStaged       Mutant = "HandOnStaged"   // a parallel commit hands on its locks while it can still abort (rule F8)
-	BoundSkipped       Mutant = "BoundSkipped"   // the upper bound of a condition is not checked (rule C3)
-	AheadAcked         Mutant = "AheadAcked"     // a Prepare is acknowledged while its locks are being removed (rule H10)
-)
-
-// Mutants of parallel commit (rules P).
-const (
-	PCNoTerm       Mutant = "PCNoTerm"
-	PCClosedNoHold Mutant = "PCClosedNoHold"
-	PCAckEarly     Mutant = "PCAckEarly"
-	PCReplyEarly   Mutant = "PCReplyEarly"
-	PCResolveEarly Mutant = "PCResolveEarly"
-	PCTellEarly    Mutant = "PCTellEarly"
-	PCNoPrevent    Mutant = "PCNoPrevent"
-	PCWound        Mutant = "PCWound"
-	PCPresume      Mutant = "PCPresume"
-	PCIgnoreStage  Mutant = "PCIgnoreStage"
-	PCIgnoreMem    Mutant = "PCIgnoreMem"
-	PCTimeout      Mutant = "PCTimeout" // harmless: a coordinator that lacks acknowledgments aborts through the log
-)
-
-// Mutants of closed timestamps and follower reads (rules G).
-const (
-	ClosedNoWait        Mutant = "ClosedNoWait"
-	ClosedAppliedIdx    Mutant = "ClosedAppliedIdx"
-	ClosedGhost         Mutant = "ClosedGhost"
-	ClosedKeepsIndex    Mutant = "ClosedKeepsIndex" // a follower pairs an old log index with a new closed timestamp (rule G5)
-	FollowerIgnoresLock Mutant = "FollowerIgnoresLock"
-	NoRecAbortedF       Mutant = "NoRecAbortedF"
-)
-
-// These bugs let a read exceed its bound on staleness (rule T13).
-const (
-	ArrivalIsPresent  Mutant = "ArrivalIsPresent"  // a client takes a timestamp for the time of its arrival
-	AgeUnreported     Mutant = "AgeUnreported"     // a node reports its last timestamp as new
-	UnknownAgeTrusted Mutant = "UnknownAgeTrusted" // a client ignores its wall clock if no age is known
-)
-
-// VerdictQuoted makes the error for an unknown outcome repeat a node's claim that the last attempt had
-// no effect.
-const VerdictQuoted Mutant = "VerdictQuoted"
-
-// HoldForgotten makes a new leader of the core allow garbage collection before open snapshots have
-// renewed their GC holds (docs/adr/0015).
-const HoldForgotten Mutant = "HoldForgotten"
-
 // GatherBlind moves leaders to the oracle's node whether or not that node has spare capacity.
 const GatherBlind Mutant = "GatherBlind"
 
@@ -186,139 +84,10 @@ const RemovalOnOldReports Mutant = "RemovalOnOldReports"
 // that has the data of both.
 const TwinsHeard Mutant = "TwinsHeard"
 
-// OvertakesOwnPartition lets a small log write or apply overtake an earlier, large one of the same
-// partition.
-const OvertakesOwnPartition Mutant = "OvertakesOwnPartition"
-
-// StagedMoved keeps a large log record that was written ahead into the next segment's file,
-// although the log has moved to another segment since.
-const StagedMoved Mutant = "StagedMoved"
-
-// Mutants of storage.
-const (
-	NoSyncBeforeAnswer  Mutant = "NoSyncBeforeAnswer"
-	AnswersOutOfOrder   Mutant = "AnswersOutOfOrder"
-	TornMiddleCut       Mutant = "TornMiddleCut"
-	ShortLogAccepted    Mutant = "ShortLogAccepted" // a log that lacks its newest segments is accepted as a shorter log
-	ClosingTrusted      Mutant = "ClosingTrusted"   // the log end recorded at a clean shutdown is trusted despite later writes
-	LostLogIgnored      Mutant = "LostLogIgnored"   // a replica continues although it has lost entries that it acknowledged
-	LongestWaits        Mutant = "LongestWaits"     // a replica lets replicas with shorter logs campaign first
-	VanishedIgnored     Mutant = "VanishedIgnored"  // a node does not notice a missing replica, so it is never replaced
-	RecycledAccepted    Mutant = "RecycledAccepted"
-	PebbleAheadAccepted Mutant = "PebbleAheadAccepted"
-	FaultyRejoins       Mutant = "FaultyRejoins"
-	LogCutPastFlushed   Mutant = "LogCutPastFlushed"
-	LogCutUnderCopy     Mutant = "LogCutUnderCopy"
-	LogCutAtOnce        Mutant = "LogCutAtOnce" // replicas keep no log entries for briefly absent peers
-	ApplyWithoutIndex   Mutant = "ApplyWithoutIndex"
-	CommitAboveLog      Mutant = "CommitAboveLog"
-	FullDropsApply      Mutant = "FullDropsApply"
-	IngestErrorIgnored  Mutant = "IngestErrorIgnored"
-	DamageServed        Mutant = "DamageServed"
-	ReadErrorPasses     Mutant = "ReadErrorPasses"    // an unreadable sector is treated as an ordinary error
-	PanicSpreads        Mutant = "PanicSpreads"       // an unreadable log entry stops the process instead of the replica
-	AtHandEarly         Mutant = "AtHandEarly"        // a cached version is served to a snapshot that should not see it
-	AtHandLate          Mutant = "AtHandLate"         // a snapshot caches a version that was overwritten after it was opened
-	AtHandKept          Mutant = "AtHandKept"         // versions remain cached after their replica is removed
-	AtHandUnder         Mutant = "AtHandUnder"        // a lock resolved late, below newer versions, is cached as the newest
-	AtHandStale         Mutant = "AtHandStale"        // a version remains cached after it is overwritten
-	AtHandIngest        Mutant = "AtHandIngest"       // a version remains cached after a replica snapshot is installed
-	ShortRowsStay       Mutant = "ShortRowsStay"      // a stored lock or record survives a batch that overwrites and then deletes it
-	LocksSurviveIngest  Mutant = "LocksSurviveIngest" // a replica snapshot without locks keeps locks written during its transfer
-)
-
-// Mutants of reads that request no timestamp (rules D11, D12).
-const (
-	NewestLate      Mutant = "NewestLate"      // the leader records its observed timestamp at the response, not at arrival
-	NewestDeleted   Mutant = "NewestDeleted"   // tombstones do not limit a response's validity interval
-	NewestCollected Mutant = "NewestCollected" // the GC threshold does not limit a response's validity interval
-	NewestAnyway    Mutant = "NewestAnyway"    // the client combines responses whose validity intervals do not overlap
-	NewestGoesOn    Mutant = "NewestGoesOn"    // a snapshot continues reading at the upper end of its first read's validity interval
-	BoundIgnored    Mutant = "BoundIgnored"    // the timestamp requested with the first read does not bound the snapshot
-	BoundPrefetched Mutant = "BoundPrefetched" // the node keeps a timestamp of one grant for a later client
-	BoundObserved   Mutant = "BoundObserved"   // the node returns its observed timestamp instead of a fresh one
-)
-
 // Mutants of bounded queues.
 const (
 	QueueUnbounded Mutant = "QueueUnbounded"
 	ReadLeak       Mutant = "ReadLeak"
-)
-
-// Mutants of revisioned keyspaces.
-const (
-	OverlayEarly          Mutant = "OverlayEarly"          // a proposed change is discarded while earlier engine reads still need it
-	NothingUnlogged       Mutant = "NothingUnlogged"       // a transaction without changes reveals uncommitted state
-	ReadUnapplied         Mutant = "ReadUnapplied"         // a range read does not wait for committed writes to be applied
-	FollowersOverlooked   Mutant = "FollowersOverlooked"   // a linearizable read is older than a revision that a follower has already returned
-	CountMissesDeletion   Mutant = "CountMissesDeletion"   // a repeated count includes keys that were deleted since the first one
-	CountOutlivesUnlisted Mutant = "CountOutlivesUnlisted" // a range stays tracked after a revision that does not list its changes
-	RevisionApart         Mutant = "RevisionApart"         // the newest revision is not written in the same batch as its changes
-	CompactionEatsDelete  Mutant = "CompactionEatsDelete"  // compaction removes a deletion at exactly the compacted revision
-	PreparedStale         Mutant = "PreparedStale"         // a prepared transaction keeps its rows although the engine has changed
-	PreparedOvertaken     Mutant = "PreparedOvertaken"     // a prepared evaluation is used although its key has a newer change
-	RingGap               Mutant = "RingGap"               // a change is missed between the engine's history and the in-memory history
-	MarkAhead             Mutant = "MarkAhead"             // changes are reported as complete up to a revision that they omit
-	OmittedSpanShort      Mutant = "OmittedSpanShort"      // the span of an omitted revision excludes its last key
-	PieceSkipsKeys        Mutant = "PieceSkipsKeys"        // a page of changes that is cut short to fit previous values keeps its old resume key
-	PreviousEarly         Mutant = "PreviousEarly"         // a change's previous value is read before it is applied
-	RenewUnproven         Mutant = "RenewUnproven"         // a lease is renewed by a leader that may have been deposed
-	PauseExpires          Mutant = "PauseExpires"          // time during which the leader was paused counts against leases
-	LeaseKept             Mutant = "LeaseKept"             // a new leader does not restart leases with their full TTL
-	OldLeaseDeletes       Mutant = "OldLeaseDeletes"       // a key is deleted with a lease that it is no longer attached to
-	UnlistedOverlooked    Mutant = "UnlistedOverlooked"    // a transaction is evaluated on keys that an ended lease has deleted
-	UnlistedStillRead     Mutant = "UnlistedStillRead"     // a read does not wait until the keys of an ended lease are deleted
-	LargeUnapplied        Mutant = "LargeUnapplied"        // a large write is evaluated before the revisions ahead of it are applied
-	LargeOverlooked       Mutant = "LargeOverlooked"       // requests do not wait for the changes of a large write
-	LargeKeepsLeases      Mutant = "LargeKeepsLeases"      // the leader's leases keep keys that a large write has deleted
-	ImportsMix            Mutant = "ImportsMix"            // an import in progress accepts pages from another import
-	ImportForgotten       Mutant = "ImportForgotten"       // a new leader does not know that an import is in progress
-	LatePageShown         Mutant = "LatePageShown"         // a late duplicate of an import page puts old versions into the version cache
-	ListSkipsEntry        Mutant = "ListSkipsEntry"        // a change list leaves out all but the first key of a revision
-	RevisedTwice          Mutant = "RevisedTwice"          // the client resends a write whose response was lost
-	WriteRepeated         Mutant = "WriteRepeated"         // a node retries a write with a new ID without querying its receipt
-	IDLeftOpen            Mutant = "IDLeftOpen"            // a leader responds "not executed" but executes the write when it arrives
-	OlderTermExecuted     Mutant = "OlderTermExecuted"     // a leader executes a write that specifies an earlier term
-	DeposedDenies         Mutant = "DeposedDenies"         // a leader responds "not executed" for a write that specifies a later term
-	ReceiptUnlogged       Mutant = "ReceiptUnlogged"       // receipts are kept in memory only
-	ReceiptUncommitted    Mutant = "ReceiptUncommitted"    // a query is served from an uncommitted receipt
-	ReceiptOverwritten    Mutant = "ReceiptOverwritten"    // a late write replaces a newer write's receipt in its slot
-	RebuiltAtNewest       Mutant = "RebuiltAtNewest"       // a response is rebuilt from the newest state
-	CollectedAtOnce       Mutant = "CollectedAtOnce"       // a compaction removes the versions needed to rebuild a response
-	PinsForgotten         Mutant = "PinsForgotten"         // a new leader does not keep the versions that stored receipts need
-	DiscardedDenied       Mutant = "DiscardedDenied"       // a write whose receipt was deleted counts as not executed
-)
-
-// Mutants of automatic compaction.
-const (
-	CompactedYoung     Mutant = "CompactedYoung"     // a revision sample is used at half the required age
-	CompactedWhileHeld Mutant = "CompactedWhileHeld" // a request to hold off automatic compaction is ignored
-	HoldLostWithLeader Mutant = "HoldLostWithLeader" // a new leader does not honor its predecessor's compaction holds
-)
-
-// Mutants of key expiration.
-const (
-	ExpiredByGuess   Mutant = "ExpiredByGuess"   // a sweeper uses its local time estimate instead of the oracle's time
-	RewrittenExpires Mutant = "RewrittenExpires" // a key is deleted although it was rewritten
-	EntryWithoutKey  Mutant = "EntryWithoutKey"  // an index entry is deleted although deleting its key failed
-	KeptUnseen       Mutant = "KeptUnseen"       // the next sweep starts after entries that this one failed to process
-	NoLookBack       Mutant = "NoLookBack"       // the next sweep starts exactly where this one ended
-	SweptByGuess     Mutant = "SweptByGuess"     // the next sweep starts at a local time estimate, which may be ahead of the oracle
-	MovedUnseen      Mutant = "MovedUnseen"      // the next sweep starts after an entry that this one moved
-	LeaseUnasked     Mutant = "LeaseUnasked"     // a key is deleted although its lease is still active
-	MisfiledStays    Mutant = "MisfiledStays"    // a client does not correct expiry index entries that it wrote with a wrong due time
-	MarkIgnored      Mutant = "MarkIgnored"      // a lookup trusts the locators of a shard whose mark has not passed the version
-	MovedUnlocated   Mutant = "MovedUnlocated"   // an entry that moves within the expiry index loses its locator
-	NewestPruned     Mutant = "NewestPruned"     // the expiry index entry of a key's current version is pruned
-)
-
-// Mutants of change feeds (rules W).
-const (
-	FeedAhead       Mutant = "FeedAhead"       // a response does not wait for in-flight writes
-	MarkPastLock    Mutant = "MarkPastLock"    // a response does not wait for the outcome of locks
-	FeedGap         Mutant = "FeedGap"         // the leader's in-memory list of recent writes is assumed to include all older writes
-	FeedParts       Mutant = "FeedParts"       // a page ends in the middle of a transaction
-	FeedMergedEarly Mutant = "FeedMergedEarly" // a client delivers merged changes without waiting for all partitions
 )
 
 // Mutants of splits (rules X).
@@ -337,11 +106,185 @@ const (
 	SplitStillborn Mutant = "SplitStillborn" // a replica whose creation by a split was interrupted by a crash counts as damaged
 )
 
-// Mutants of users and permissions (rules U).
+// Mutants of the timeouts between regions (rules L120 and L121).
 const (
-	RevokeVolatile Mutant = "RevokeVolatile" // a revoked grant reappears after a restart
-	PolicyStale    Mutant = "PolicyStale"    // the core's leader keeps distributing the policy from before a revocation
-	PolicyGoesBack Mutant = "PolicyGoesBack" // a deposed leader replaces a newer policy
+	DistanceIgnored   Mutant = "DistanceIgnored"   // the timeouts of elections do not allow for the round trip
+	NoGivingWay       Mutant = "NoGivingWay"       // two voters whose pre-vote requests have crossed both campaign
+	TransferHurried   Mutant = "TransferHurried"   // Raft's election timeout, which ends a transfer, does not allow for the round trip
+	ValidationHurried Mutant = "ValidationHurried" // a commit takes locks because a distant partition validates its reads too late
+)
 
-	EtcdActorUnchecked Mutant = "EtcdActorUnchecked" // the core trusts the node that authorized a change of etcd users
+// Mutants of dropping keyspaces (rules Q1 to Q7).
+const (
+	SealVolatile     Mutant = "SealVolatile"     // a new leader does not know that its partition is sealed
+	FollowerUnsealed Mutant = "FollowerUnsealed" // a follower serves reads of a sealed partition
+	DropUnawaited    Mutant = "DropUnawaited"    // a drop is acknowledged before its partitions are sealed
+	DrainedEarly     Mutant = "DrainedEarly"     // a sealed partition counts as drained while a record remains
+	SealingIsGone    Mutant = "SealingIsGone"    // a keyspace counts as deleted while its partitions are still draining
+	GoneAwaited      Mutant = "GoneAwaited"      // a transaction record keeps waiting for a deleted participant
+	LostUnsaved      Mutant = "LostUnsaved"      // a lock whose outcome is lost is removed without saving its value
+	StagingLost      Mutant = "StagingLost"      // recovery aborts a parallel commit whose participant was force-dropped (rule Q7)
+)
+
+// Mutants of the guards against careless drops, and of repeated drops (rules Q11, Q12 and 53).
+const (
+	SuccessorOpen       Mutant = "SuccessorOpen"       // the successor of a keyspace with etcd's authentication has none
+	TokenKeyReused      Mutant = "TokenKeyReused"      // successors share the key that signs etcd's tokens
+	InternalUnprotected Mutant = "InternalUnprotected" // an internal keyspace is dropped like any other
+	UnfinishedKept      Mutant = "UnfinishedKept"      // a replica whose creation a crash interrupted outlives its keyspace (rule 53)
+)
+
+// Mutants of the estimates that stand in for passes (rule S24).
+const (
+	OverwritesGrow Mutant = "OverwritesGrow" // every sample adds to the size, not only those of new keys
+	DriftIgnored   Mutant = "DriftIgnored"   // an estimate stays in use although the live samples contradict it
+	PassPostponed  Mutant = "PassPostponed"  // a pass waits for as long as writes continue
+)
+
+// Mutants of node health and adaptive timeouts (rules L83 to L87, L91), and of failover (L32, L34, L89, L90).
+const (
+	YieldToAnyone    Mutant = "YieldToAnyone"    // a leader transfers leadership after a fixed stall, regardless of its peers' health
+	StallsForgotten  Mutant = "StallsForgotten"  // a leader compares its disk with its peers' current writes, not their recent worst
+	SlowLeads        Mutant = "SlowLeads"        // a leader transfers leadership only if its disk stalls, not if it is merely slow
+	LaggardLeads     Mutant = "LaggardLeads"     // a new leader keeps its leadership although it is far behind in applying the log
+	LagUnreported    Mutant = "LagUnreported"    // placement moves leaders to a node that is far behind in applying the log
+	FollowersKept    Mutant = "FollowersKept"    // an unhealthy leader steps down without releasing its followers
+	RestIgnored      Mutant = "RestIgnored"      // placement moves leaders to a node that recently gave some up for health reasons
+	NoBackoff        Mutant = "NoBackoff"        // a slow leader transfers leadership to nodes that have just given it up
+	NoDiskSlack      Mutant = "NoDiskSlack"      // election timeouts do not allow for slow disks
+	NoGrace          Mutant = "NoGrace"          // election timeouts do not allow for recently delayed heartbeats
+	FreezeCounts     Mutant = "FreezeCounts"     // missed heartbeats from a frozen node lengthen the grace period
+	ResetEndsPromise Mutant = "ResetEndsPromise" // a broken connection ends a node's promise not to vote, not just the extra wait for its leader
+	ToTheStopping    Mutant = "ToTheStopping"    // a node that is shutting down transfers leadership to another such node
+	StopsInElection  Mutant = "StopsInElection"  // a node that is shutting down does not wait for an election that it may win
+	StopsTooSoon     Mutant = "StopsTooSoon"     // a node that is shutting down starts a transfer that its restarted successor ignores
+	TurnAwaited      Mutant = "TurnAwaited"      // a voter waits for the turn of a candidate that cannot win
+	EarlyVoteDropped Mutant = "EarlyVoteDropped" // a follower drops a pre-vote request that arrives just before its promise expires
+	OverdueNamed     Mutant = "OverdueNamed"     // a follower redirects requests to a leader whose heartbeats have stopped
+	EarlyDrawDropped Mutant = "EarlyDrawDropped" // a newly elected oracle drops timestamp requests until it has started
+)
+
+// Mutants of a catch-up over a thin link (rules L8, L113 and L114).
+const (
+	BeatsQueued     Mutant = "BeatsQueued"     // Raft's heartbeats wait behind appends
+	ProbesRepeated  Mutant = "ProbesRepeated"  // every heartbeat response repeats a probe with all its entries
+	QuorumAbandoned Mutant = "QuorumAbandoned" // a leader transfers its leadership while it waits for a follower that every quorum needs
+)
+
+// Planted bugs of the identity of nodes and directories (docs/design/identity.md).
+const (
+	DisplacedEvicted     Mutant = "DisplacedEvicted"     // a displaced node loses its ID while partitions list it
+	DisplacedStays       Mutant = "DisplacedStays"       // a displaced node that has returned still does not count
+	WitnessVolatile      Mutant = "WitnessVolatile"      // a restart forgets the progress of the peers' logs
+	OutdatedVotes        Mutant = "OutdatedVotes"        // the replicas of a rolled-back directory keep running
+	BranchesMixed        Mutant = "BranchesMixed"        // the intact directory is judged by what its copy has written
+	ContradictionIgnored Mutant = "ContradictionIgnored" // a replica follows a leader that lacks a committed entry
+	CopyStopsWitness     Mutant = "CopyStopsWitness"     // one copy that has served stops every witness
+	DisputedCopyRuns     Mutant = "DisputedCopyRuns"     // a served copy runs until a majority refuses it
+)
+
+// Planted bugs of the start of a node (package internal/lifecycle).
+const (
+	AcceptedListDropped  Mutant = "AcceptedListDropped"  // a step overwrites a list of founders that was accepted meanwhile
+	OwnListAccepted      Mutant = "OwnListAccepted"      // a restored node 1 accepts its own list if that has all members
+	RefuserBelieved      Mutant = "RefuserBelieved"      // a node yields to the refusal of a copy that has grown
+	GrownCopyMute        Mutant = "GrownCopyMute"        // a copy that has grown states no history to the intact nodes
+	NamesakesCount       Mutant = "NamesakesCount"       // a served copy's memories of third nodes count against them
+	NamesakeLinked       Mutant = "NamesakeLinked"       // a link opens to a node that has an intact node's ID from a copy
+	SharedNameFounds     Mutant = "SharedNameFounds"     // the nodes that respond at one name found a cluster
+	OwnEchoFounds        Mutant = "OwnEchoFounds"        // a node that reaches only itself at a name founds a cluster alone
+	WantedClusterIgnored Mutant = "WantedClusterIgnored" // empty nodes found a cluster despite --cluster-id
+	LoneCopyUncalled     Mutant = "LoneCopyUncalled"     // only the periodic survey calls the address of a lost node
+	ClonesCountOnce      Mutant = "ClonesCountOnce"      // two clones of an empty store are listed as one founder
+	TakenFounderAwaited  Mutant = "TakenFounderAwaited"  // a restored node 1 waits for a founder that another list has taken
+	TieStallsRestore     Mutant = "TieStallsRestore"     // a restored node accepts no list while two clusters have one founder each
+	OwnAddressHidesJoin  Mutant = "OwnAddressHidesJoin"  // a single node that lists itself and a foreign node starts
+	AnyPeerRecovered     Mutant = "AnyPeerRecovered"     // the copy from before a recovery counts as the recovered cluster
+	LostByPlanOnly       Mutant = "LostByPlanOnly"       // a lost node starts beside survivors that do not state its cluster
+	LoneCopyUnrelated    Mutant = "LoneCopyUnrelated"    // a lone copy starts beside survivors that joined after it was made
+)
+
+// HealthyEarly lets a new member be healthy before it has its replicas and votes.
+const HealthyEarly Mutant = "HealthyEarly"
+
+// EmptyReplicaAnswers serves local reads from a replica that has not received its first snapshot.
+const EmptyReplicaAnswers Mutant = "EmptyReplicaAnswers"
+
+// FourthMemberEmpty keeps three voters in a cluster of four etcd members.
+const FourthMemberEmpty Mutant = "FourthMemberEmpty"
+
+// Planted bugs of merges (docs/design/merges.md).
+const (
+	MergeMajority   Mutant = "MergeMajority"   // a merge commits once a majority of the replicas is frozen
+	MergeUnflushed  Mutant = "MergeUnflushed"  // a replica confirms a freeze that a crash can undo
+	MergeThawTimer  Mutant = "MergeThawTimer"  // a frozen leader thaws after a timeout of its own
+	MergeVolatile   Mutant = "MergeVolatile"   // a freeze does not bind later leaders
+	MergeClosesOn   Mutant = "MergeClosesOn"   // a frozen leader keeps publishing closed timestamps
+	MergeLowHorizon Mutant = "MergeLowHorizon" // the merged partition takes the lower GC threshold and outcome horizon
+	MergeOrphans    Mutant = "MergeOrphans"    // replicas that are due to be converted are deleted as orphans
+	MergeAwaited    Mutant = "MergeAwaited"    // transactions wait for a partition that was merged
+)
+
+// Mutants of the placement of leaders across regions (Z16 to Z19).
+const (
+	DistantLeads        Mutant = "DistantLeads"        // a partition's leader stays on a node that is far from a majority
+	DistantCoreStays    Mutant = "DistantCoreStays"    // the core's leader stays there
+	CountsIgnoreRegions Mutant = "CountsIgnoreRegions" // balancing moves leaders to a distant or less preferred voter
+	ReturnsAtOnce       Mutant = "ReturnsAtOnce"       // an administrator's move to a distant node is undone within its minute
+	SuccessorDistant    Mutant = "SuccessorDistant"    // a node that shuts down hands over to any region
+	ClientsIgnored      Mutant = "ClientsIgnored"      // no leader is on a distant node, although its clients would wait less there
+	PreferenceIgnored   Mutant = "PreferenceIgnored"   // leaders do not return to the preferred region
+	ReturnsEagerly      Mutant = "ReturnsEagerly"      // a leader's moves between regions do not back off
+	ShortOutagesUnseen  Mutant = "ShortOutagesUnseen"  // a node counts as steady through a quick restart or a short cut
+	CountsCrossEagerly  Mutant = "CountsCrossEagerly"  // moves that even out counts ignore that backoff
+	KeptLeaderMoves     Mutant = "KeptLeaderMoves"     // balancing undoes etcd's MoveLeader
+)
+
+// Mutants that restore bugs which the simulator found, but which few of its seeds reach.
+const (
+	ForgottenTwice     Mutant = "ForgottenTwice"     // the log forgets a group once for each destroyed replica
+	CheckIDShared      Mutant = "CheckIDShared"      // the consistency checks of different nodes have the same IDs
+	SumNeedsLeader     Mutant = "SumNeedsLeader"     // a follower that knows no leader drops its checksum
+	DrawsOutliveTerm   Mutant = "DrawsOutliveTerm"   // timestamp requests stay queued after their leadership ends
+	TimeRequestsPileUp Mutant = "TimeRequestsPileUp" // each new leadership queues another request for the current time
+	ExciseUnchecked    Mutant = "ExciseUnchecked"    // a snapshot is ingested beside an unreadable block
+	ResolvedAgain      Mutant = "ResolvedAgain"      // a second resolve overwrites the version of the first
+	SpareCountedTwice  Mutant = "SpareCountedTwice"  // a segment and the spare that it became count as two spares
+	LocalMapProvesDrop Mutant = "LocalMapProvesDrop" // a keyspace counts as dropped if one node's copy of the core lacks it
+)
+
+// DependenciesKeepThree leaves the internal keyspaces at three replicas when a keyspace has five.
+const DependenciesKeepThree Mutant = "DependenciesKeepThree"
+
+// ShrinkOnOldReports removes surplus voters without first hearing from the voters that remain.
+const ShrinkOnOldReports Mutant = "ShrinkOnOldReports"
+
+// Mutants of the routes between nodes (docs/design/routes.md).
+const (
+	NoRerouting      Mutant = "NoRerouting"      // a node never leaves a direct route, and no leader moves because of its links
+	NoReturnToDirect Mutant = "NoReturnToDirect" // a route keeps its relay for as long as that works
+	NoProbation      Mutant = "NoProbation"      // a route becomes direct at the first pulse of its probe
+	ProbationFixed   Mutant = "ProbationFixed"   // the probation does not grow when a direct link fails again
+	OfferUnheard     Mutant = "OfferUnheard"     // a relay offers a node from which it has no recent pulse
+	RelayNotShunned  Mutant = "RelayNotShunned"  // a relay that has failed is asked again at once
+	RelayKept        Mutant = "RelayKept"        // a route keeps a relay whose tunnel cannot be opened
+	QueriesToAll     Mutant = "QueriesToAll"     // each round of queries goes to all nodes
+	QueriesStayEager Mutant = "QueriesStayEager" // a node that stays silent is asked for at every tick
+)
+
+// Mutants of the rules for other faults that last (L115 to L119, L122, Z14, Z15 and Z20).
+const (
+	ReleasePostponed   Mutant = "ReleasePostponed"   // a former leader releases its followers only when its campaign is due
+	LearnersKept       Mutant = "LearnersKept"       // a former leader releases only the voters of its own configuration (L82)
+	MissingWithoutCore Mutant = "MissingWithoutCore" // a replica counts as lost although the order to create it cannot arrive
+	UnfitAwaited       Mutant = "UnfitAwaited"       // a membership change waits for a node that cannot store the new replica
+	CutOffLeads        Mutant = "CutOffLeads"        // a leader stays although another voter is better connected
+	ToTheCutOff        Mutant = "ToTheCutOff"        // a leader transfers to a voter that is less well connected
+	FlappingLeads      Mutant = "FlappingLeads"      // a node that keeps losing its peers is given leaderships
+	RestEndsAnyway     Mutant = "RestEndsAnyway"     // a node's rest ends although one of its links keeps failing
+	FlappingCounts     Mutant = "FlappingCounts"     // a peer that keeps failing counts as steady as soon as any other
+	FlappingHides      Mutant = "FlappingHides"      // a peer that flaps for all nodes makes up for one that a leader has lost
+	FailedTargetKept   Mutant = "FailedTargetKept"   // a repair keeps trying the node on which it has failed
+	FlappingFilled     Mutant = "FlappingFilled"     // replicas move to a node whose links keep failing
+	HungKeepsReplicas  Mutant = "HungKeepsReplicas"  // the replicas on a disk that hangs are never replaced
 )
