@@ -165,6 +165,7 @@ func (m *sizes) probed(r *replica, t *CollectTask) {
 	e.probed = live
 	e.pending = slices.Clone(e.pending[len(p.samples)-p.probed:])
 	r.applied.Counters = c
+	r.sizing.known = false // one small write may stand for a whole stride, and would cause no pass
 	m.reports.changed(r)
 }
 

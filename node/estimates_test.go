@@ -218,3 +218,21 @@ func passesWaitForABoundedTime(t testing.TB) {
 		}
 	}
 }
+
+// TestSlowWritesLeaveNoEstimate shows rule S24 for a single write that is picked as a sample, and so
+// stands for far more than has been written since the last pass.
+func TestSlowWritesLeaveNoEstimate(t *testing.T) {
+	w := newLoaded(t, 0)
+	w.load(ascending(0, 3000), 1)
+	p := w.partitions()[0].Descriptor.Partition
+	leader, _ := w.leads(p)
+	n := w.nodes[leader]
+	r := n.loop.replicas[p]
+	for k, sampled := 3000, false; !sampled; k++ {
+		n.maintenance.sizes.hurry(r)
+		w.run(time.Second)
+		w.write([]int{k}, 20)
+		sampled = r.sizing.estimate.lastAt != 0
+	}
+	w.wantExact()
+}

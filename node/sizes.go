@@ -58,7 +58,7 @@ type sizing struct {
 	freed  int64      // bytes that it has deleted so far
 	passed kv.Instant // when the last one ended
 
-	known bool        // the replica has been counted since it started
+	known bool        // the replica has been counted since it started, or since its last probe
 	found mvcc.Census // result of the last pass
 	unversioned
 
