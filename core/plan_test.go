@@ -169,6 +169,7 @@ func TestSequentialInsertsAreSplitBySize(t *testing.T) {
 // The backoff doubles with each failure, and a repair does not wait for the backoff of a split.
 func TestPausesDouble(t *testing.T) {
 	f := newest(t, 4, Options{LeaderMovesMax: -1, ReplicaMovesMax: -1, DeadAfter: 5 * time.Second})
+	f.run(10 * time.Second) // until all four nodes are steady
 	p := f.parts[2]
 	p.bytes, f.lossy = PartitionBytesDefault+1, 1
 	for _, want := range []time.Duration{0, 10 * time.Second, 20 * time.Second, 40 * time.Second} {
@@ -234,5 +235,18 @@ func TestNoLeaderMovesToASilentNode(t *testing.T) {
 	f.trace = nil
 	if f.run(5 * time.Second); f.said("to 3: node") {
 		t.Errorf("a leader was moved to the unresponsive node: %q", f.trace)
+	}
+}
+
+// TestReplacementSplitsNothing shows rule X20 for a new node that joins before the failed one is dead.
+func TestReplacementSplitsNothing(t *testing.T) {
+	f := newest(t, 3, Options{DeadAfter: time.Minute})
+	f.parts[2].bytes = PartitionBytesEverywhereDefault
+	f.nodes[3].alive = false
+	f.run(10 * time.Second)
+	f.joinNode(4)
+	f.run(2 * time.Minute)
+	if all := f.defaultPartitions(); len(all) != 1 {
+		t.Errorf("three working nodes have %d partitions", len(all))
 	}
 }

@@ -38,7 +38,7 @@ func (p *planner) sizeLimit(part *partition, nodes int) int64 {
 func (p *planner) splitBySize() {
 	nodes := 0
 	for i := range p.nodes {
-		if n := &p.nodes[i]; !n.lost() && !n.Leaving {
+		if n := &p.nodes[i]; !n.lost() && !n.Leaving && !n.Unsteady {
 			nodes++
 		}
 	}
