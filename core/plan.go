@@ -124,8 +124,10 @@ func (pl *plans) limits() placement.View {
 		Settled:        pl.env.now >= pl.settlesAt,
 		ReturnsMax:     o.DrainMovesMax,
 		Prefer:         pl.env.prefer,
-
-		PartitionBytesEverywhere: o.PartitionBytesEverywhere,
+	}
+	// Older releases count a partition above their limit again after every 64 MiB of writes.
+	if pl.state.version >= kv.VersionLaterSplits {
+		v.PartitionBytesEverywhere = o.PartitionBytesEverywhere
 	}
 	if o.LeaderMovesMax < 0 {
 		v.LoadMovesMax = 0

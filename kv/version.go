@@ -148,6 +148,10 @@ const VersionUnfinished = 12
 // version, or is marking its store.
 const VersionHolds = 12
 
+// VersionLaterSplits is the first version in which a partition that every node stores may exceed the
+// default size limit.
+const VersionLaterSplits = 12
+
 // Rollback says whether all nodes can still return to an older release that supports the cluster's
 // current version. It is empty if the status comes from a node of 0.5.0 or earlier.
 type Rollback string
