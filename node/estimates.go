@@ -52,9 +52,9 @@ type portion struct {
 	counters mvcc.Counters
 	stored   int64
 	estimate estimate
-	// littered is set if so much was garbage that stored needs a count. Samples do not tell where the
-	// garbage is, and quotas include it.
-	littered bool
+	// recount is set if stored must be counted at once. Samples do not tell where the garbage is, which
+	// matters if there is much of it, or for quotas.
+	recount bool
 }
 
 // estimateAbove returns the number of versions above which a replica is worth estimating.
@@ -197,7 +197,7 @@ func (m *sizes) portion(r *replica, span kv.Span) *portion {
 		},
 		stored:   int64(storedShare * float64(r.sizing.stored)),
 		estimate: x,
-		littered: r.sizing.stored > c.Bytes+c.Bytes/driftShare+pending,
+		recount:  m.retention.quotas || r.sizing.stored > c.Bytes+c.Bytes/driftShare+pending,
 	}
 }
 
@@ -207,7 +207,7 @@ func (m *sizes) inherit(r *replica, p *portion) {
 	m.reset(r)
 	r.sizing.stored = p.stored
 	r.sizing.estimate = p.estimate
-	r.sizing.urgent = p.littered
+	r.sizing.urgent = p.recount
 }
 
 // middleOf returns the key that halves the bytes of live samples, or nil if they are too few or too

@@ -236,3 +236,35 @@ func TestSlowWritesLeaveNoEstimate(t *testing.T) {
 	}
 	w.wantExact()
 }
+
+// TestSplitHidesNothingFromQuotas shows rule S24 for garbage that is all in the half that stays busy.
+func TestSplitHidesNothingFromQuotas(t *testing.T) {
+	const keys, hot = 4000, 3600
+	w := newLoaded(t, 0)
+	leader, _ := w.leads(kv.SystemPartition)
+	ask := func(req *kv.AdminRequest) {
+		if r := w.tell(leader, req); r.Err != nil {
+			t.Fatal(r.Err)
+		}
+	}
+	ask(&kv.AdminRequest{Policy: &kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: core.DefaultKeyspace, BytesMax: 1 << 30}}})
+	w.load(ascending(0, keys), 100)
+	w.run(40 * time.Second)
+	w.load(ascending(hot, keys), 100)
+	ask(&kv.AdminRequest{Split: &kv.Split{Keyspace: core.DefaultKeyspace, Key: fmt.Appendf(nil, "key%06d", hot)}})
+	for range 120 {
+		w.load(ascending(hot, hot+loadedRows), 100)
+	}
+	var stored, actual int64
+	for _, p := range w.partitions() {
+		m, err := w.engines[0].Measure(p.Descriptor.Span, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, own, _ := w.nodes[0].StoredBytes(p.Descriptor.Partition)
+		stored, actual = stored+own, actual+m.Bytes+m.OldBytes
+	}
+	if stored < actual {
+		t.Errorf("a minute after the split, %d of %d bytes count for the quota", stored, actual)
+	}
+}
