@@ -102,6 +102,7 @@ func TestSmallClustersSplitLater(t *testing.T) {
 	}{
 		"three nodes":       {nodes: 3, want: 1},
 		"one node":          {nodes: 1, want: 1},
+		"two nodes":         {nodes: 2, want: 1},
 		"four nodes":        {nodes: 4, want: 8},
 		"an explicit limit": {nodes: 3, opts: Options{PartitionBytes: PartitionBytesDefault}, want: 8},
 		"a small disk":      {nodes: 3, disk: cramped, want: 2},

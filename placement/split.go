@@ -23,12 +23,16 @@ func (p *planner) splits(part *partition) bool {
 	return p.view.PartitionBytes > 0 && p.used.splits < p.view.SplitsMax && part.changeable() && part.learners == 0
 }
 
+// passingNodes is the size of a cluster on its way from one node to three. Its partitions have one
+// voter, so the second node would otherwise trigger the postponed splits.
+const passingNodes = 2
+
 // sizeLimit returns the size above which a partition is split, in a cluster of so many nodes. While all
 // of them store it, a split adds no space, and only makes transactions distributed. However, each disk
 // must be able to take a snapshot of it, with its old versions, beside the replica (rule X20).
 func (p *planner) sizeLimit(part *partition, nodes int) int64 {
 	cramped := func(n *Node) bool { return n.Disk.Total != 0 && n.spare(part.Partition) < part.Bytes }
-	if nodes > part.Want || slices.ContainsFunc(part.voters, cramped) {
+	if nodes > max(part.Want, passingNodes) || slices.ContainsFunc(part.voters, cramped) {
 		return p.view.PartitionBytes
 	}
 	return max(p.view.PartitionBytes, p.view.PartitionBytesEverywhere)
