@@ -50,12 +50,13 @@ func (e *Engine) Weight() int64 { return e.growth.weight.Load() }
 
 // observe adapts the sizes to Pebble's metrics. Calls must not be concurrent.
 func (g *growth) observe(m *pebble.Metrics) {
-	files := m.Total().TablesSize + int64(m.BlobFiles.LiveSize)
+	blobs := int64(m.BlobFiles.LiveSize)
+	files := m.Total().TablesSize + blobs
 	// The replicas' counters lag behind a load, and added lacks the versions of earlier runs.
 	weight := sizing.Weight(files, max(g.keys.sum.Load(), g.added.Load()))
 	g.weight.Store(weight)
 	if g.opts.GrowMemTables {
-		size := max(g.memTable.Load(), sizing.MemTable(weight, int64(g.opts.MemTableBytes)))
+		size := max(g.memTable.Load(), sizing.MemTable(weight, blobs, int64(g.opts.MemTableBytes)))
 		if m.MemTable.Count == 1 { // a large batch may have made Pebble allocate more
 			size = max(size, int64(m.MemTable.Size))
 		}

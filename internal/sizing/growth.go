@@ -16,8 +16,11 @@ const (
 func Weight(fileBytes, versions int64) int64 { return max(fileBytes, versions*versionWeight) }
 
 // MemTable returns the size of the memtables of a store, which is a power of two or the limit. It is
-// proportional to the weight, because each compaction of a small store rewrites all of it.
-func MemTable(weight, limit int64) int64 {
+// proportional to the weight, because each compaction of a small store rewrites all of it. The bytes
+// in blob files count four times: each flush adds such a file, and their number forces the rewriting
+// of all large values.
+func MemTable(weight, blobBytes, limit int64) int64 {
+	weight += 3 * blobBytes
 	size := int64(16 * mib)
 	for 2*size <= weight/8 {
 		size *= 2
