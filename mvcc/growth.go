@@ -56,7 +56,8 @@ func (g *growth) observe(m *pebble.Metrics) {
 	weight := sizing.Weight(files, max(g.keys.sum.Load(), g.added.Load()))
 	g.weight.Store(weight)
 	if g.opts.GrowMemTables {
-		size := max(g.memTable.Load(), sizing.MemTable(weight, blobs, int64(g.opts.MemTableBytes)))
+		flushWeight := sizing.FlushWeight(weight, blobs, g.excess.Load() < -shortBytesMin)
+		size := max(g.memTable.Load(), sizing.MemTable(flushWeight, int64(g.opts.MemTableBytes)))
 		if m.MemTable.Count == 1 { // a large batch may have made Pebble allocate more
 			size = max(size, int64(m.MemTable.Size))
 		}
@@ -123,6 +124,10 @@ func (e *Engine) flushBefore(bytes int) error {
 	e.pebbleMetrics.begin(e)
 	return err
 }
+
+// shortBytesMin is the deficit of growth.excess from which a store counts as one of short values. It
+// takes tens of thousands of them, so that a few after a restart do not enlarge the memtables for good.
+const shortBytesMin = 16 << 20
 
 // inlineBytesMin is the average size of the values from which a small store keeps old versions inline.
 const inlineBytesMin = 512

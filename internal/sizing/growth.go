@@ -15,12 +15,19 @@ const (
 // number of versions in it.
 func Weight(fileBytes, versions int64) int64 { return max(fileBytes, versions*versionWeight) }
 
+// FlushWeight returns the weight by which memtables grow. Two kinds of values count four times, because
+// frequent flushes cost them most. Short ones cause compactions that take as long as writing them.
+// Large ones get a blob file with each flush, and the number of those forces their rewriting.
+func FlushWeight(weight, blobBytes int64, shortValues bool) int64 {
+	if shortValues {
+		return 4 * weight
+	}
+	return weight + 3*blobBytes
+}
+
 // MemTable returns the size of the memtables of a store, which is a power of two or the limit. It is
-// proportional to the weight, because each compaction of a small store rewrites all of it. The bytes
-// in blob files count four times: each flush adds such a file, and their number forces the rewriting
-// of all large values.
-func MemTable(weight, blobBytes, limit int64) int64 {
-	weight += 3 * blobBytes
+// proportional to the weight, because each compaction of a small store rewrites all of it.
+func MemTable(weight, limit int64) int64 {
 	size := int64(16 * mib)
 	for 2*size <= weight/8 {
 		size *= 2
@@ -52,8 +59,10 @@ func Garbage(weight int64, h Heap, limit int64) int64 {
 	if weight >= WeightLarge {
 		return limit
 	}
-	const least = 32 * mib
+	// A heap of smallHeap costs little beside the program itself, and halves the collections of a
+	// nearly empty store.
+	const least, smallHeap = 32 * mib, 96 * mib
 	// The share of the live heap makes it grow geometrically during a burst of large requests, and
 	// therefore in few collections.
-	return min(max(least, 2*h.Scannable, h.Live/4, weight/4), limit)
+	return min(max(least, smallHeap-h.Live, 2*h.Scannable, h.Live/4, weight/4), limit)
 }

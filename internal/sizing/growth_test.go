@@ -5,7 +5,7 @@ import "testing"
 func TestSizesGrowWithTheWeightUpToTheirLimits(t *testing.T) {
 	heap := Heap{Live: 50 * mib, Scannable: 5 * mib}
 	for name, size := range map[string]func(weight, limit int64) int64{
-		"memtable": func(weight, limit int64) int64 { return MemTable(weight, 0, limit) },
+		"memtable": MemTable,
 		"blocks":   func(weight, limit int64) int64 { return BlocksInUse(weight, 0, limit) },
 		"garbage":  func(weight, limit int64) int64 { return Garbage(weight, heap, limit) },
 	} {
@@ -29,7 +29,7 @@ func TestSmallStoreIsSmallOnAnyMachine(t *testing.T) {
 	weight := Weight(135*mib, 130_000)
 	for _, memory := range []int64{gib, 8 * gib, 256 * gib} {
 		c := Server(memory)
-		live := 2*MemTable(weight, 0, c.MemTable) + BlocksInUse(weight, 50*mib, Blocks(c.Engine))
+		live := 2*MemTable(weight, c.MemTable) + BlocksInUse(weight, 50*mib, Blocks(c.Engine))
 		if all := live + Garbage(weight, Heap{Live: live}, memory); all > 100*mib {
 			t.Errorf("with %d GiB, its memtables, blocks and garbage take %d MiB", memory/gib, all/mib)
 		}
@@ -49,8 +49,11 @@ func TestGarbageFollowsTheCostOfCollections(t *testing.T) {
 	}
 }
 
-func TestLargeValuesEnlargeMemTablesSooner(t *testing.T) {
-	if inline, blobs := MemTable(160*mib, 0, 64*mib), MemTable(160*mib, 160*mib, 64*mib); inline != 16*mib || blobs != 64*mib {
-		t.Errorf("160 MiB get memtables of %d MiB, and of %d MiB if they are in blob files", inline/mib, blobs/mib)
+func TestShortAndLargeValuesEnlargeMemTablesSooner(t *testing.T) {
+	size := func(blobBytes int64, short bool) int64 {
+		return MemTable(FlushWeight(160*mib, blobBytes, short), 64*mib) / mib
+	}
+	if medium, short, large := size(0, false), size(0, true), size(160*mib, false); medium != 16 || short != 64 || large != 64 {
+		t.Errorf("medium, short and large values get memtables of %d, %d and %d MiB", medium, short, large)
 	}
 }
