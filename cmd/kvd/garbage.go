@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
@@ -54,12 +55,15 @@ func followLiveHeap(c *config, node *atomic.Pointer[host.Host]) (stop func()) {
 		{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"},
 	}
 	var heap sizing.Heap
-	return every(garbageCheckEvery, func() {
+	collected := make(chan struct{}, 1)
+	signalCollection(collected)
+	return every(garbageCheckEvery, collected, func() {
 		metrics.Read(samples)
 		// The scannable heap includes the garbage since the last collection, so only the first sample
 		// after each collection counts.
 		if n := samples[0].Value.Uint64(); n != cycles {
 			cycles = n
+			signalCollection(collected)
 			heap = sizing.Heap{Live: int64(samples[1].Value.Uint64()), Scannable: int64(samples[2].Value.Uint64())}
 		}
 		var weight int64
@@ -73,8 +77,20 @@ func followLiveHeap(c *config, node *atomic.Pointer[host.Host]) (stop func()) {
 	})
 }
 
-// every calls f on another goroutine, at once and then at each interval, until stop is called.
-func every(interval time.Duration, f func()) (stop func()) {
+// signalCollection usually sends to c soon after the next collection. A percentage that suited the
+// previous live heap would otherwise apply to a larger one, and raise the peak.
+func signalCollection(c chan<- struct{}) {
+	runtime.AddCleanup(new(*int), func(c chan<- struct{}) {
+		select {
+		case c <- struct{}{}:
+		default:
+		}
+	}, c)
+}
+
+// every calls f on another goroutine, until stop is called: at once, at each interval, and whenever
+// early receives. early may be nil.
+func every(interval time.Duration, early <-chan struct{}, f func()) (stop func()) {
 	done := make(chan struct{})
 	var calling sync.WaitGroup
 	calling.Go(func() {
@@ -83,6 +99,7 @@ func every(interval time.Duration, f func()) (stop func()) {
 			select {
 			case <-done:
 				return
+			case <-early:
 			case <-cadence.Next(interval):
 			}
 		}

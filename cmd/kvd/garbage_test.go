@@ -26,8 +26,8 @@ func TestGarbageAllowanceNeverExceedsThatOfFullCaches(t *testing.T) {
 
 func TestGarbageAllowanceFollowsTheStore(t *testing.T) {
 	c, heap := configOn(t, 32<<30), sizing.Heap{Live: 64 << 20, Scannable: 4 << 20}
-	if got := gcPercentWith(c, 0, heap); got != 50 {
-		t.Errorf("the heap of an empty store may grow by %d%%, want 50%%", got)
+	if got := gcPercentWith(c, 0, heap); got != 38 {
+		t.Errorf("the heap of an empty store may grow by %d%%, want 24 of 64 MiB", got)
 	}
 	for live := int64(0); live < 4<<30; live += 7<<20 + 1 {
 		h, most := sizing.Heap{Live: live}, gcPercentFor(c, live)

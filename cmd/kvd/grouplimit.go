@@ -33,7 +33,7 @@ func followGroupLimit(c *config, h *host.Host, log hclog.Logger) (stop func()) {
 	g, own := &groupLimit{config: c, log: log}, cgroup.Self()
 	g.current.Store(c.memoryLimit)
 	h.AddCheck(g.problems)
-	return every(groupCheckEvery, func() { g.observe(own.Memory()) })
+	return every(groupCheckEvery, nil, func() { g.observe(own.Memory()) })
 }
 
 func (g *groupLimit) observe(limit int64) {

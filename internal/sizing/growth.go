@@ -61,7 +61,7 @@ func Garbage(weight int64, h Heap, limit int64) int64 {
 	}
 	// A heap of smallHeap costs little beside the program itself, and halves the collections of a
 	// nearly empty store.
-	const least, smallHeap = 32 * mib, 96 * mib
+	const least, smallHeap = 24 * mib, 80 * mib
 	// The share of the live heap makes it grow geometrically during a burst of large requests, and
 	// therefore in few collections.
 	return min(max(least, smallHeap-h.Live, 2*h.Scannable, h.Live/4, weight/4), limit)
