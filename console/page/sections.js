@@ -47,7 +47,7 @@ export function nodes(overview, unfolded) {
   const live = (n) => n.state === "live";
   const told = (cell) => (n) => (tellsActivity(n) ? cell(n) : unknown);
   const measured = (cell) => (n) => (n.answers && n.diskSize ? cell(n) : unknown);
-  const roundTrips = (t) => [duration(t.majority), muted(" majority"), el("small", `${duration(t.core)} core · ${duration(t.farthest)} max`)];
+  const roundTrips = (t) => [duration(t.majority), muted(" majority"), el("small", `${duration(t.core)} core`), el("small", `${duration(t.farthest)} max`)];
   const facts = (n) => [n.core && (n.id === overview.coreLeader ? "leads the core" : "core"), n.locality].filter(Boolean).join(" · ");
   return table({
     unfolded,
