@@ -266,6 +266,7 @@ const (
 	NoProbation      Mutant = "NoProbation"      // a route becomes direct at the first pulse of its probe
 	ProbationFixed   Mutant = "ProbationFixed"   // the probation does not grow when a direct link fails again
 	OfferUnheard     Mutant = "OfferUnheard"     // a relay offers a node from which it has no recent pulse
+	CrowdedKept      Mutant = "CrowdedKept"      // a relay that refuses all further tunnels keeps its route
 	RelayNotShunned  Mutant = "RelayNotShunned"  // a relay that has failed is asked again at once
 	RelayKept        Mutant = "RelayKept"        // a route keeps a relay whose tunnel cannot be opened
 	QueriesToAll     Mutant = "QueriesToAll"     // each round of queries goes to all nodes

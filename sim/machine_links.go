@@ -261,11 +261,16 @@ func (n *network) reset(matches func(leg) bool) {
 	}
 }
 
-// connects reports whether the process can open a connection to a node on its current route.
+// connects tries to open a connection to a node on its current route, and reports whether it can.
 func (t *links) connects(to kv.NodeID) bool {
 	w, via := t.p.w, t.table.Via(to)
 	if via != route.Direct {
-		if relay := w.machine(via).alive(); relay == nil || relay.frozen() || !relay.relays() {
+		relay := w.machine(via).alive()
+		if relay == nil || relay.frozen() {
+			return false
+		}
+		if !relay.relays() {
+			t.table.Refused(t.now(), to, via)
 			return false
 		}
 	}

@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/kvd-db/kvd/internal/route"
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
@@ -17,7 +18,7 @@ func lastingScenarios() []*Scenario {
 	seven := lastingOn(7, "lasting-seven", "the scenario lasting on seven nodes, two of which are outside the core")
 	return []*Scenario{
 		lastingOn(3, "lasting", "faults of all kinds become permanent, and all work that has its majorities must progress"),
-		five, bare, seven, lastingStopped(), lastingFlapping(), lastingRefused(),
+		five, bare, seven, lastingStopped(), lastingFlapping(), lastingRefused(), lastingCrowded(),
 		lastingCutOff(), lastingCable(), lastingUnsteady(), lastingBystanders(), lastingSpares(), lastingMove(), liveHungLeader(), routedLeases(), routedUpgrade(),
 	}
 }
@@ -105,6 +106,26 @@ func lastingRefused() *Scenario {
 		for _, id := range without(relays, pick(d.w, relays...)) {
 			d.noTunnels[id] = true
 		}
+	}
+	return c
+}
+
+// lastingCrowded has a relay run out of slots once it carries a link, over which a repair may later
+// need to send a snapshot (L123).
+func lastingCrowded() *Scenario {
+	c := lastingScripted(5, "lasting-crowded", "a node is dead, and the relay of a cut link refuses all further tunnels")
+	c.Partitions = 8
+	c.Lasting.script = func(d *damage) {
+		w, all := d.w, []kv.NodeID{1, 2, 3, 4, 5}
+		a, b := w.pair()
+		dead := pick(w, without(without(all, a), b)...)
+		d.healthy = without(all, dead)
+		d.nodes[dead], d.links[a][b] = nodeDead, linkCut
+		w.after(3*s, func() {
+			if via := w.machine(a).alive().links.table.Via(b); via != route.Direct {
+				w.machine(via).noTunnels = true
+			}
+		})
 	}
 	return c
 }
@@ -229,6 +250,7 @@ func lastingMutants() []MutantCase {
 		{Mutant: invariant.QueriesStayEager, Scenarios: stopped, Seeds: 2},
 		{Mutant: invariant.RelayNotShunned, Scenarios: []string{"lasting-cutoff"}, Seeds: 3},
 		{Mutant: invariant.RelayKept, Scenarios: refused, Seeds: 10},
+		{Mutant: invariant.CrowdedKept, Scenarios: []string{"lasting-crowded"}, Seeds: 20},
 		{Mutant: invariant.ReleasePostponed, Scenarios: []string{"live-hung"}, Seeds: 5},
 		{Mutant: invariant.UnfitAwaited, Scenarios: []string{"lasting-move"}, Seeds: 3},
 		{Mutant: invariant.CutOffLeads, Scenarios: []string{"lasting-cutoff"}, Seeds: 5},

@@ -117,7 +117,8 @@ var smoke = []struct {
 	{"lasting", []uint64{2}, 0, 0},
 	// A leader's disk hangs during a move (L82), and a sweep moves an entry behind its own progress.
 	{"lasting-five", []uint64{1799077802, 7200000038}, 0, 0},
-	{"lasting-bare", []uint64{1, 8310000592}, 0, 0},    // A link without a relay flaps (L119).
+	// A link without a relay flaps (L119), and a relay refuses the tunnel of a snapshot (L123).
+	{"lasting-bare", []uint64{1, 8310000592, 9200000022}, 0, 0},
 	{"lasting-seven", []uint64{1, 8410000207}, 0, 0},   // Nodes regain a flapping peer seconds apart (L122).
 	{"lasting-bystanders", []uint64{9100000028}, 0, 0}, // Two flapping nodes have few replicas (Z20).
 	{"routed-leases", []uint64{1}, 8 * time.Second, 0},

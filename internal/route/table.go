@@ -52,6 +52,8 @@ type peer struct {
 	link     pulses // of the link
 	probe    pulses
 	rounds   int // queries since the route was last heard
+	// crowdedUntil is how long another relay is sought, because the present one has refused a connection.
+	crowdedUntil kv.Instant
 
 	tried  bool                   // the direct route has worked since its last failure
 	direct failures               // of the direct link
@@ -181,6 +183,14 @@ func (t *Table) Failed(now kv.Instant, id, via kv.NodeID) {
 	}
 }
 
+// Refused records that a connection beside the link could not be opened. If the route has a relay, that
+// may have run out of slots. The link still works, so it stays until another relay offers (rule L123).
+func (t *Table) Refused(now kv.Instant, id, via kv.NodeID) {
+	if p := t.on(id, via); p != nil && p.open && via != Direct {
+		p.crowdedUntil = now.Add(t.timing.silent())
+	}
+}
+
 // Probed records a pulse of the direct probe to a peer. The route becomes direct once the probe has
 // passed its probation, or at once if the relay is silent.
 func (t *Table) Probed(now kv.Instant, id kv.NodeID) {
@@ -201,12 +211,12 @@ func (t *Table) Probed(now kv.Instant, id kv.NodeID) {
 	p.opening = true
 }
 
-// Tick returns the queries to send for the peers whose routes are silent.
+// Tick returns the queries to send for the peers that need another route.
 func (t *Table) Tick(now kv.Instant) []Query {
 	t.ticks++
 	var wanted []*peer
 	for _, p := range t.peers {
-		if t.isSilent(now, p) && (p.rounds < eagerRounds || t.ticks%patientTicks == 0) {
+		if t.needsRoute(now, p) && (p.rounds < eagerRounds || t.ticks%patientTicks == 0) {
 			wanted = append(wanted, p)
 		}
 	}
@@ -269,7 +279,7 @@ func (t *Table) Offered(now kv.Instant, relay kv.NodeID, targets []kv.NodeID) {
 	}
 	for _, id := range targets {
 		p := t.peer(id)
-		if p == nil || !t.isSilent(now, p) || t.shuns(now, p, relay) {
+		if p == nil || !t.needsRoute(now, p) || t.shuns(now, p, relay) {
 			continue
 		}
 		t.blame(now, p)
@@ -281,6 +291,10 @@ func (t *Table) Offered(now kv.Instant, relay kv.NodeID, targets []kv.NodeID) {
 // isLeg reports whether the link to a peer may be a part of a route through a relay.
 func (t *Table) isLeg(now kv.Instant, p *peer) bool {
 	return p.via == Direct && p.open && p.relaying && p.link.isSteady(now, t.timing) && now >= p.link.since.Add(t.timing.settled())
+}
+
+func (t *Table) needsRoute(now kv.Instant, p *peer) bool {
+	return now < p.crowdedUntil || t.isSilent(now, p)
 }
 
 // isSilent reports whether the route to a peer has failed. One that is opening has not, unless its
@@ -327,5 +341,6 @@ func (t *Table) move(p *peer, via kv.NodeID) {
 	p.open = false
 	p.opening = false
 	p.link.steady = false
+	p.crowdedUntil = 0
 	t.moved(p.id, via)
 }

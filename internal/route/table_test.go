@@ -84,6 +84,25 @@ func (m *mesh) transmit(a, b kv.NodeID) {
 	}
 }
 
+// TestCrowdedRelayIsLeftOnlyForAnother shows rule L123.
+func TestCrowdedRelayIsLeftOnlyForAnother(t *testing.T) {
+	for nodes, moves := range map[int]int{3: 0, 4: 1} {
+		m := newMesh(nodes)
+		m.cut[[2]kv.NodeID{1, 2}] = true
+		m.run(5 * time.Second)
+		table, before := m.tables[1], m.moves
+		table.Refused(m.now, 2, table.Via(2))
+		table.Refused(m.now, 3, Direct)
+		m.run(2 * time.Second)
+		queries := m.queries
+		m.run(5 * time.Second)
+		if m.moves-before != moves || table.Via(2) == Direct || m.queries != queries {
+			t.Errorf("with %d nodes, %d routes changed, the relay is %d, and %d late queries were sent",
+				nodes, m.moves-before, table.Via(2), m.queries-queries)
+		}
+	}
+}
+
 // TestRoutesFollowTheNetwork cuts random links. Every pair that has a route must find one and keep
 // it, and all routes must become direct after the repair.
 func TestRoutesFollowTheNetwork(t *testing.T) {

@@ -98,7 +98,10 @@ func (p *Peers) Open(ctx context.Context, address string, direct certs.Connect) 
 				return conn, nil
 			}
 			_ = conn.Close()
-		case on.ctx.Err() == nil || ctx.Err() != nil:
+		case ctx.Err() != nil:
+			return nil, err
+		case on.ctx.Err() == nil:
+			p.routes.report(on, func(t *route.Table, now kv.Instant) { t.Refused(now, x.id, on.via()) })
 			return nil, err
 		}
 	}

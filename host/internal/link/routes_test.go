@@ -234,6 +234,31 @@ func TestLinksAreRelayedAndReturn(t *testing.T) {
 	})
 }
 
+// TestCrowdedRelayIsLeft shows rule L123.
+func TestCrowdedRelayIsLeft(t *testing.T) {
+	var crowded atomic.Value
+	withMeshOf(t, 4, func(o *Options) {
+		open := o.Tunnel
+		o.Tunnel = func(ctx context.Context, relay string, to kv.NodeID) (net.Conn, error) {
+			if crowded.Load() == relay {
+				return nil, errors.New("no slot is free")
+			}
+			return open(ctx, relay, to)
+		}
+	}, func(t *testing.T, m *mesh) {
+		m.blocked.Store(leg{1, 2}, true)
+		time.Sleep(10 * time.Second)
+		peers := m.nodes[1].peers
+		first := peers.Get(2).State().Via
+		crowded.Store(fmt.Sprint(first))
+		if _, err := peers.Open(t.Context(), "2", nil); err == nil {
+			t.Fatal("a crowded relay has opened a tunnel")
+		}
+		time.Sleep(meshSupport + ConnectTimeout) // the mesh cannot cancel the old probe
+		m.expectRoute(t, 1, 2, 3+4-first)
+	})
+}
+
 // TestRelayedLinkLearnsTheAddress: a tunnel opens whichever candidate address is next, but the probe and
 // snapshots need the right one.
 func TestRelayedLinkLearnsTheAddress(t *testing.T) {
