@@ -98,8 +98,12 @@ func (r *run) addNode(timeout time.Duration) {
 	for {
 		time.Sleep(10 * time.Second)
 		total, largest, held := r.shares()
+		if total <= core.PartitionBytesDefault {
+			r.Log("a fourth node has joined, but there is too little data to share")
+			return
+		}
 		least := slices.Min(slices.Collect(maps.Values(held)))
-		even := len(held) == 4 && least >= total*3/4-2*largest || total == largest
+		even := len(held) == 4 && least >= total*3/4-2*largest
 		if even && largest <= core.PartitionBytesDefault {
 			break
 		}
