@@ -21,6 +21,8 @@ type task struct {
 	within ns        // deadline for all attempts together
 	needs  []kv.Span // a lock here whose anchor is not covered suspends the deadline (F4)
 	try    func(c *client, done func(ok bool))
+	// achieved, if set, reports whether the running attempt of a client has succeeded and only lingers.
+	achieved func(*client) bool
 }
 
 // probe performs its tasks in turn, and repeats each until it succeeds.
@@ -111,7 +113,7 @@ func (p *probe) next() {
 // the probe may wait.
 func (p *probe) judge() bool {
 	w, t := p.x.w, p.task()
-	if p.finished() || w.now <= p.since+t.within {
+	if p.finished() || w.now <= p.since+t.within || t.achieved != nil && t.achieved(p.c) {
 		return p.done >= len(p.tasks)
 	}
 	for _, span := range t.needs {
@@ -158,14 +160,21 @@ func (x *lasting) transactionTask(a, b kv.Key) task {
 	}}
 }
 
-// feedTask writes a key, and follows its changes until they include that write.
+// feedTask writes a key, and follows its changes for a second. They must include that write.
 func (x *lasting) feedTask(k kv.Key) task {
 	w, span := x.w, kv.Span{Start: k, End: k.Next()}
-	return task{name: x.named("a watch", k), within: requestMax, try: func(c *client, done func(bool)) {
+	following := map[*client]*check.Feed{}
+	told := func(c *client) bool { return following[c] != nil && len(following[c].Told) > 0 }
+	return task{name: x.named("a watch", k), within: requestMax, achieved: told, try: func(c *client, done func(bool)) {
 		c.put(k, done, func(o *check.Op) {
 			seen := &check.Feed{Client: c.id, After: o.Timestamp - 1, Upto: o.Timestamp - 1, Spans: []kv.Span{span}}
 			f := &feeder{c: c, seen: seen, waits: map[*session.FeedPlace]bool{}, until: w.now + s}
-			f.merged, f.then = session.NewFeed(c.s.Map.Cut(span), seen.After, false), func() { done(len(seen.Told) > 0) }
+			f.merged = session.NewFeed(c.s.Map.Cut(span), seen.After, false)
+			f.then = func() {
+				delete(following, c)
+				done(len(seen.Told) > 0)
+			}
+			following[c] = seen
 			w.hist.feeds = append(w.hist.feeds, seen)
 			w.after(s, f.goOn)
 			f.goOn()
