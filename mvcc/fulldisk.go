@@ -41,7 +41,7 @@ func (fs fullDiskFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 		if err != nil {
 			return nil, err
 		}
-		return fs.pace.paced(f, category), nil
+		return fs.pace.paced(bufferTable(f, name), category), nil
 	}
 	err := fs.health.retryWhileFull(func() (err error) {
 		f, err = fs.FS.Create(name, category)
