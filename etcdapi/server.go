@@ -20,6 +20,7 @@ import (
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/internal/usage"
+	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -332,6 +333,10 @@ func (s *Server) fill(h *pb.ResponseHeader, a *kv.Response) {
 	h.RaftTerm = uint64(a.Term)
 	if a.Term == 0 { // a follower's response may have no term
 		h.RaftTerm = s.newest.term.Load()
+	}
+	if invariant.Expensive {
+		invariant.Check(h.Revision > 0 && h.RaftTerm > 0,
+			"a response header has revision %d and term %d", h.Revision, h.RaftTerm)
 	}
 }
 
