@@ -117,6 +117,18 @@ var needed = []struct{ scenarios, limit string }{
 	{"live-turns", "node.outboundMax"},
 	{"live-wide", "node.inboundMax"},
 	{"live-wide", "node.outboundMax"},
+	// Their 24 clients also exceed a partition's smallest limits for transactions and for add locks.
+	{"live-additions", "partition.PreparedMaxDefault"},
+	{"live-additions", "partition.holdersMax"},
+	{"live-wide", "partition.PreparedMaxDefault"},
+	{"live-wide", "partition.holdersMax"},
+	// They must not queue for the oracle, or for a log that has one small message in flight.
+	{"live-additions", "core.DrawsWaitingMax"},
+	{"live-additions", "replication.inflightMessagesDefault"},
+	// With one order per tick, the last leader is elected just before the load begins. The first
+	// transactions then spend their time on finding it.
+	{"live-additions", "core.ordersPerTickMax"},
+	{"live-wide", "core.ordersPerTickMax"},
 	// The simulated clients of these scenarios send and renew their GC holds at the production intervals.
 	{"held", "/retention"},
 	{"time-steps", "/retention"},
