@@ -265,6 +265,7 @@ const (
 	NoReturnToDirect Mutant = "NoReturnToDirect" // a route keeps its relay for as long as that works
 	NoProbation      Mutant = "NoProbation"      // a route becomes direct at the first pulse of its probe
 	ProbationFixed   Mutant = "ProbationFixed"   // the probation does not grow when a direct link fails again
+	ProbationDoubles Mutant = "ProbationDoubles" // the probation grows too slowly for a link that fails briefly
 	OfferUnheard     Mutant = "OfferUnheard"     // a relay offers a node from which it has no recent pulse
 	CrowdedKept      Mutant = "CrowdedKept"      // a relay that refuses all further tunnels keeps its route
 	RelayNotShunned  Mutant = "RelayNotShunned"  // a relay that has failed is asked again at once

@@ -14,7 +14,7 @@ type tunnel struct{ from, via, to kv.NodeID }
 
 const (
 	// A node tries one relay for one peer at most tunnelsAtOnce times, plus once per tunnelEvery. That
-	// allows for the doubling of the delay after a failed relay, and of the probation of a direct link.
+	// allows for the growth of the delay after a failed relay, and of the probation of a direct link.
 	tunnelsAtOnce = 16
 	tunnelEvery   = 10 * s
 	// queriesPerSecond limits a node's queries while only stopped nodes are silent. It is a quarter

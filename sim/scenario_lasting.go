@@ -18,7 +18,7 @@ func lastingScenarios() []*Scenario {
 	seven := lastingOn(7, "lasting-seven", "the scenario lasting on seven nodes, two of which are outside the core")
 	return []*Scenario{
 		lastingOn(3, "lasting", "faults of all kinds become permanent, and all work that has its majorities must progress"),
-		five, bare, seven, lastingStopped(), lastingFlapping(), lastingRefused(), lastingCrowded(),
+		five, bare, seven, lastingStopped(), lastingFlapping(), lastingBrief(), lastingRefused(), lastingCrowded(),
 		lastingCutOff(), lastingCable(), lastingUnsteady(), lastingBystanders(), lastingSpares(), lastingMove(), liveHungLeader(), routedLeases(), routedUpgrade(),
 	}
 }
@@ -91,6 +91,21 @@ func lastingFlapping() *Scenario {
 		a, b := d.w.pair()
 		d.links[a][b], d.rhythm = linkFlaps, flapping{down: s, up: d.w.between(6*s, 9*s)}
 		d.healthy = []kv.NodeID{1, 2, 3}
+	}
+	return c
+}
+
+// lastingBrief has links that fail so briefly that only some of the failures, with their
+// retransmissions, outlast the support duration. A probe therefore often passes a short probation.
+func lastingBrief() *Scenario {
+	c := lastingScripted(5, "lasting-brief", "three links of a node keep failing for a fraction of a second, and their routes must settle")
+	c.Lasting.script = func(d *damage) {
+		d.healthy = []kv.NodeID{1, 2, 3, 4, 5}
+		a, spared := d.w.pair()
+		for _, b := range without(without(d.healthy, a), spared) {
+			d.links[a][b] = linkFlaps
+		}
+		d.rhythm = flapping{down: d.w.between(100*ms, 400*ms), up: d.w.between(3*s, 8*s)}
 	}
 	return c
 }
@@ -245,6 +260,7 @@ func lastingMutants() []MutantCase {
 		{Mutant: invariant.NoReturnToDirect, Scenarios: three, Seeds: 10},
 		{Mutant: invariant.NoProbation, Scenarios: flapping, Seeds: 2},
 		{Mutant: invariant.ProbationFixed, Scenarios: flapping, Seeds: 5},
+		{Mutant: invariant.ProbationDoubles, Scenarios: []string{"lasting-brief"}, Seeds: 60},
 		{Mutant: invariant.OfferUnheard, Scenarios: stopped, Seeds: 2},
 		{Mutant: invariant.QueriesToAll, Scenarios: stopped, Seeds: 2},
 		{Mutant: invariant.QueriesStayEager, Scenarios: stopped, Seeds: 2},

@@ -120,6 +120,7 @@ var smoke = []struct {
 	// A link without a relay flaps (L119), and a relay refuses the tunnel of a snapshot (L123).
 	{"lasting-bare", []uint64{1, 8310000592, 9200000022}, 0, 0},
 	{"lasting-seven", []uint64{1, 8410000207}, 0, 0},   // Nodes regain a flapping peer seconds apart (L122).
+	{"lasting-brief", []uint64{5}, 0, 0},               // Probes pass between brief failures (L106).
 	{"lasting-bystanders", []uint64{9100000028}, 0, 0}, // Two flapping nodes have few replicas (Z20).
 	{"routed-leases", []uint64{1}, 8 * time.Second, 0},
 	{"version-held", []uint64{1}, 8 * time.Second, 0},

@@ -35,9 +35,10 @@ func (t Timing) gap() time.Duration { return 2 * t.Support / 3 }
 func (t Timing) settled() time.Duration { return 5 * t.Support / 2 }
 
 // probation is how long a direct probe must be steady after the given number of recent failures of
-// the direct link. With the default D, it doubles from 4.8 s to about 5 minutes.
+// the direct link. With the default D, it grows fourfold from 4.8 s to about 5 minutes. Doubling is too
+// slow for a link whose brief failures only sometimes outlast D, because its probes often pass.
 func (t Timing) probation(failures int) time.Duration {
-	return 8 * t.Support << min(max(failures-1, 0), doublingsMax)
+	return 8 * t.Support << min(2*max(failures-1, 0), doublingsMax)
 }
 
 // shunned is how long a relay is not asked again after the given number of recent failures. With the

@@ -106,7 +106,7 @@ var floors = []struct {
 	{0, "internal/etcdimport", []string{"etcdfile", "kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
 	{6, "etcdapi", []string{"internal/cgroup", "internal/usage", "internal/backoff", "internal/pace", "internal/admission", "internal/hold", "internal/pieces", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "invariant", "proto/wire"}, false}, // optional: only cmd/kvd/internal/etcdport imports it
-	{6, "cmd/kvd/internal/etcdport", []string{"internal/dial", "certs", "host/logging", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                                                                        // optional: only cmd/kvd/etcd.go imports it
+	{6, "cmd/kvd/internal/etcdport", []string{"internal/dial", "certs", "host/logging", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                                                                                     // optional: only cmd/kvd/etcd.go imports it
 	{6, "cmd/kvd/internal/etcdmove", []string{"internal/dial", "client/router", "etcdfile", "internal/durable", "internal/etcdimport", "kv"}, false},
 	{6, "internal/assembly", []string{"certs", "client/router", "expiry", "host", "host/logging", "host/mux", "kv", "server"}, false},
 	{7, "embedded", []string{"internal/sizing", "certs", "client", "host", "internal/assembly", "internal/nodeonly", "internal/target", "internal/units", "kv"}, false},
