@@ -28,6 +28,7 @@ const (
 	NoWakeOnResume     Mutant = "NoWakeOnResume"
 	TransferForgotten  Mutant = "TransferForgotten"
 	SuccessorDeposed   Mutant = "SuccessorDeposed"
+	SuccessorOvertaken Mutant = "SuccessorOvertaken"
 	NoIncRelease       Mutant = "NoIncRelease"
 	HeldDropped        Mutant = "HeldDropped"   // a leader that is no longer a voter does not release its followers (rules L23, L82)
 	TransferBlind      Mutant = "TransferBlind" // leadership is transferred however far the target's log lags

@@ -80,6 +80,11 @@ func (e *election) noteStatus(was, now raftStatus) {
 		// would depose a successor that is still collecting its votes.
 		e.at = max(e.at, s.env.Now().Add(s.params.CampaignWait))
 		e.led = now.term
+		// In a transfer, a near follower can report the new term before a distant successor's vote
+		// request arrives.
+		if now.term > was.term && e.group.lead.lease.givenUpIn == was.term && !e.voting {
+			e.awaitVote(s.env.Now())
+		}
 	case now.wonSince(was):
 		e.cancel()
 	case now.role == Candidate && !now.pre && (was.role != Candidate || was.pre):

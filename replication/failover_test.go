@@ -203,15 +203,24 @@ func TestStopEndsAWaitingTransfer(t *testing.T) {
 // not win the leadership back in the meantime (L33).
 func TestFormerLeaderAwaitsItsSuccessor(t *testing.T) { formerLeaderAwaitsItsSuccessor(t) }
 
-func formerLeaderAwaitsItsSuccessor(t testing.TB) {
+func formerLeaderAwaitsItsSuccessor(t testing.TB) { transferWithLateMessages(t, false) }
+
+// TestFormerLeaderAwaitsADistantSuccessor also delays the successor's messages to the leader, which
+// therefore learns of the new term from the third voter.
+func TestFormerLeaderAwaitsADistantSuccessor(t *testing.T) { formerLeaderAwaitsADistantSuccessor(t) }
+
+func formerLeaderAwaitsADistantSuccessor(t testing.TB) { transferWithLateMessages(t, true) }
+
+func transferWithLateMessages(t testing.TB, alsoToLeader bool) {
 	w, leader, successor, _ := beforeFailover(t)
 	var delayed []*raftpb.Message
 	w.drop = func(to kv.NodeID, m *raftpb.Message) bool {
-		busy := to == successor.id && m.GetType() != raftpb.MsgTimeoutNow
-		if busy {
+		late := to == successor.id && m.GetType() != raftpb.MsgTimeoutNow ||
+			alsoToLeader && to == leader.id && kv.NodeID(m.GetFrom()) == successor.id
+		if late {
 			delayed = append(delayed, m)
 		}
-		return busy
+		return late
 	}
 	if err := leader.set.Group(1).Transfer(successor.set.Group(1).Replica()); err != nil {
 		t.Fatal(err)
@@ -219,7 +228,7 @@ func formerLeaderAwaitsItsSuccessor(t testing.TB) {
 	w.run(leader.set.params.CandidateRetry - 10*time.Millisecond)
 	w.drop = nil
 	for _, m := range delayed {
-		w.nodes[m.GetFrom()-1].Send(successor.id, Frame{Partition: 1, Message: m})
+		w.nodes[m.GetFrom()-1].Send(kv.NodeID(m.GetTo()), Frame{Partition: 1, Message: m})
 	}
 	w.run(time.Second)
 	if w.leader(1) != successor {

@@ -21,6 +21,7 @@ func TestTestsShowMutants(t *testing.T) {
 		invariant.LearnersKept:     releaseReachesEveryReplica,
 		invariant.TurnAwaited:      shorterLogYieldsItsTurn,
 
+		invariant.SuccessorOvertaken:   formerLeaderAwaitsADistantSuccessor,
 		invariant.TransferForgotten:    transferAwaitsTheApplier,
 		invariant.ContradictionIgnored: leaderLacksACommittedEntry,
 

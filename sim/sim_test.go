@@ -129,6 +129,7 @@ var smoke = []struct {
 	{"refusals", []uint64{1}, 3 * time.Second, 0},
 	{"refusals-parallel", []uint64{1}, 2 * time.Second, 0},
 	{"regions-stopping", []uint64{1}, 0, 0},
+	{"regions-preferred", []uint64{9800000004}, 0, 0}, // The new term overtakes the successor's vote request (L33).
 	{"regions-near", []uint64{2}, 0, 0},
 	{"regions-flapping", []uint64{8510000325}, 0, 0}, // A new leader fails before its next report (Z18).
 }
