@@ -11,7 +11,7 @@ func operateForeign(x *site) {
 		cases = append(cases, joinWithData)
 	}
 	pick(x.World, cases...)(x, ours, theirs)
-	x.awaitHealthy(theirs)
+	x.awaitHealthy(x.withJoined(theirs))
 	x.verify(x.withJoined(theirs))
 	x.verify(x.withJoined(ours))
 }
