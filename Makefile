@@ -356,6 +356,7 @@ test-runbooks: ## follow etcd's runbooks on etcd and on kvd, and compare the out
 
 test-kubernetes: build ## run the tests of the Kubernetes storage layer against three kvd nodes; ARGS="-run TestWatch"
 	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C bench/etcd -o "$(CURDIR)/$(BIN)/" ./etcdnode)
+	$(GO) build -C test/etcd -o "$(CURDIR)/$(BIN)/" go.etcd.io/etcd/etcdctl/v3
 	$(OUTSIDE) $(GO) run -C test/kubernetes ./storagetests $(ARGS)
 	$(OUTSIDE) $(GO) test -C test/kubernetes -count=1 $(ARGS) ./controlplane
 
