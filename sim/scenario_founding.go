@@ -116,7 +116,9 @@ func foundByLists(x *site, founders, all []*machine) {
 func foundByOneName(x *site, _, all []*machine) {
 	x.note("one name for all nodes")
 	x.setJoin(all, sharedName)
-	if x.chance(0.3) {
+	// With four nodes, the name could show each only one partner, and two pairs would found two
+	// clusters. That is a limit of rule L130.
+	if x.chance(0.3) && len(all) < 4 {
 		x.note("own address beside the shared name")
 		for _, m := range all {
 			x.setJoin([]*machine{m}, sharedName, pick(x.World, m.info().Address, m.ip()+port))
