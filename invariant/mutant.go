@@ -201,6 +201,7 @@ const (
 	TieStallsRestore     Mutant = "TieStallsRestore"     // a restored node accepts no list while two clusters have one founder each
 	OwnAddressHidesJoin  Mutant = "OwnAddressHidesJoin"  // a single node that lists itself and a foreign node starts
 	FirstAddressUnknown  Mutant = "FirstAddressUnknown"  // a node that has saved no registry yet does not notice that it has moved
+	MuteRefuserBelieved  Mutant = "MuteRefuserBelieved"  // a node obeys the refusal of a copy that is exiting
 	AnyPeerRecovered     Mutant = "AnyPeerRecovered"     // the copy from before a recovery counts as the recovered cluster
 	LostByPlanOnly       Mutant = "LostByPlanOnly"       // a lost node starts beside survivors that do not state its cluster
 	LoneCopyUnrelated    Mutant = "LoneCopyUnrelated"    // a lone copy starts beside survivors that joined after it was made

@@ -53,6 +53,7 @@ var regressions = []struct {
 	{"restored members break a tie between two unfinished clusters", "boot-restoring", 0, 0, 1142, 0, plantedAs("TieStallsRestore")},
 	{"a restarted node refuses a namesake while its registry is still old", "boot-grown", 0, 0, 5013, 0, plantedAs("NamesakeLinked")},
 	{"a directory that is mounted elsewhere right after the founding is refused", "boot-foreign", 0, 0, 9900000539, 0, plantedAs("FirstAddressUnknown")},
+	{"an intact node ignores the refusal of a copy that is exiting", "boot-grown", 0, 0, 9910000449, 0, plantedAs("MuteRefuserBelieved")},
 	{"two clones of an empty store are not listed as one founder", "boot-founding", 0, 0, 43, 0, plantedAs("ClonesCountOnce")},
 	{"an intact leader opens no link to the node that has its peer's ID from a copy", "boot-grown", 0, 0, 28, 0, plantedAs("NamesakeLinked")},
 }
