@@ -276,6 +276,7 @@ func (e *election) due() bool {
 	}
 	if g.status.leader != 0 || g.status.role == Leader || !g.isVoter(g.replica) && e.led != g.status.term {
 		e.cancel()
+		e.voting = false // a vote request can arrive after the election that it was meant for
 		return false
 	}
 	return true

@@ -203,16 +203,35 @@ func TestStopEndsAWaitingTransfer(t *testing.T) {
 // not win the leadership back in the meantime (L33).
 func TestFormerLeaderAwaitsItsSuccessor(t *testing.T) { formerLeaderAwaitsItsSuccessor(t) }
 
-func formerLeaderAwaitsItsSuccessor(t testing.TB) { transferWithLateMessages(t, false) }
+func formerLeaderAwaitsItsSuccessor(t testing.TB) {
+	w, leader, successor, _ := beforeFailover(t)
+	transferWithLateMessages(t, w, leader, successor, false)
+}
 
 // TestFormerLeaderAwaitsADistantSuccessor also delays the successor's messages to the leader, which
 // therefore learns of the new term from the third voter.
 func TestFormerLeaderAwaitsADistantSuccessor(t *testing.T) { formerLeaderAwaitsADistantSuccessor(t) }
 
-func formerLeaderAwaitsADistantSuccessor(t testing.TB) { transferWithLateMessages(t, true) }
-
-func transferWithLateMessages(t testing.TB, alsoToLeader bool) {
+func formerLeaderAwaitsADistantSuccessor(t testing.TB) {
 	w, leader, successor, _ := beforeFailover(t)
+	transferWithLateMessages(t, w, leader, successor, true)
+}
+
+// TestLateVoteRequestIsForgotten lets a rival's vote request reach the winner of the same term. That
+// vote is long over when the leader transfers its leadership.
+func TestLateVoteRequestIsForgotten(t *testing.T) {
+	w, leader, successor, rival := beforeFailover(t)
+	g := leader.set.Group(1)
+	term := uint64(g.status.term)
+	rival.Send(leader.id, Frame{Partition: 1, Message: &raftpb.Message{
+		Type: new(raftpb.MsgVote), From: new(uint64(rival.id)), To: new(uint64(leader.id)),
+		Term: &term, LogTerm: &term, Index: new(uint64(g.log.view.LastIndex())),
+	}})
+	w.run(3 * time.Second)
+	transferWithLateMessages(t, w, leader, successor, true)
+}
+
+func transferWithLateMessages(t testing.TB, w *world, leader, successor *machine, alsoToLeader bool) {
 	var delayed []*raftpb.Message
 	w.drop = func(to kv.NodeID, m *raftpb.Message) bool {
 		late := to == successor.id && m.GetType() != raftpb.MsgTimeoutNow ||
