@@ -70,7 +70,7 @@ func (p *Process) CheckWitness(t Task, peer kv.NodeID, address string) error {
 	reply, _ := t.Hello(Call{Address: address, Timeout: aloneSurveyTimeout}, &peerpb.HelloRequest{From: p.introduce(nil)})
 	in := reply.GetFrom()
 	p.noteAddresses(in, reply.GetOthers())
-	// A node that is exiting as an old copy withholds its history.
+	// A node that has been contradicted withholds its history while it exits.
 	withheld := len(in.GetHistory()) == 0 && in.GetSpeaks() >= kv.VersionIdentities
 	if kv.NodeID(in.GetNodeId()) != peer || withheld && !isForeign(p.Machine.Store(), in) {
 		return kv.Errorf(kv.Unavailable, "node %d has refused this node, but has not stated its own history yet", peer)

@@ -42,8 +42,8 @@ func (p *Process) findDuplicate(t Task, answers []*introduction) error {
 // duplicateOf returns the introduction of another process that has this node's store, or nil if
 // none responds.
 func (p *Process) duplicateOf(t Task, s *Store, answers []*introduction) *introduction {
-	if s.Address != "" && s.Address != p.Address && !slices.Contains(p.Join, s.Address) {
-		answers = append(slices.Clone(answers), p.contact(t, s.Address, callTimeout).found...)
+	if last := s.lastAddress(); last != "" && last != p.Address && !slices.Contains(p.Join, last) {
+		answers = append(slices.Clone(answers), p.contact(t, last, callTimeout).found...)
 	}
 	for _, in := range answers {
 		if in.GetNonce() == s.Nonce && in.GetAddress() != p.Address && !isForeign(s, in) {
@@ -56,7 +56,7 @@ func (p *Process) duplicateOf(t Task, s *Store, answers []*introduction) *introd
 // checkTwins decides whether a member may start beside other processes on copies of its directory. If
 // they are old copies, which will exit, it returns what the node is waiting for.
 func (p *Process) checkTwins(t Task, s *survey) (waits string, err error) {
-	if _, asked := s.answers[s.store.Address]; !asked && len(s.twins) == 0 {
+	if _, asked := s.answers[s.store.lastAddress()]; !asked && len(s.twins) == 0 {
 		return "", p.findDuplicate(t, nil) // this asks at the node's previous address
 	}
 	own := s.self.State.Own

@@ -1,7 +1,6 @@
 package lifecycle
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -84,8 +83,7 @@ func (p *Process) encounter(t Task, s *survey, f respondent) encounter {
 	formerPeer := len(members) == 0 || hasNonce(s.store.Peers, f.GetNonce())
 	// A survivor does not state this cluster's ID after a second recovery, without its plan, or in 0.4.0.
 	declaredLost := slices.ContainsFunc(registry, func(n kv.NodeInfo) bool { return n.Replaced && n.Nonce == s.store.Nonce })
-	// Until the core has sent its registry, only the list from the founding or the join has the address.
-	registered := cmp.Or(s.store.Address, AddressIn(s.store.Peers, s.store.Node))
+	registered := s.store.lastAddress()
 	e := encounter{
 		starting: !s.self.Running, serving: p.coreResponds(), moved: registered != "" && registered != p.Address,
 		members: 1 + len(members), running: 1, listed: 1,

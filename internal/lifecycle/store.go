@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -33,6 +34,10 @@ func (s *Store) IsMember() bool { return s.Node != 0 }
 // Forming reports whether this node has started to found a cluster but the other founders have not
 // all acknowledged it yet.
 func (s *Store) Forming() bool { return s.Cluster != 0 && s.Node == 0 }
+
+// lastAddress returns the address at which the cluster last knew this node, or "". Until the core has
+// sent its registry, only the list from the founding or the join has it.
+func (s *Store) lastAddress() string { return cmp.Or(s.Address, AddressIn(s.Peers, s.Node)) }
 
 // String describes the store for use in messages.
 func (s *Store) String() string {
