@@ -18,6 +18,7 @@ import (
 	"github.com/kvd-db/kvd/host/child"
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
 // deafEars are standard errors that take nothing, or soon will not.
@@ -96,11 +97,13 @@ func TestNohup(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := smallServer(t, "--data", t.TempDir(), "--listen", "127.0.0.1:0")
-	c.Args = append([]string{sh, "-c", `trap "" HUP; exec "$0" "$@"`}, c.Args...)
+	// The test binary cannot stand in for kvd here, because package cluster handles ignored signals.
+	c.Args = append([]string{sh, "-c", `trap "" HUP; exec "$0" "$@"`, cluster.Build(t).KVD}, c.Args[1:]...)
 	c.Path = sh
 	s := waitReady(t, c)
 	s.awaitServing(t)
 	s.signal(t, syscall.SIGHUP)
+	time.Sleep(200 * time.Millisecond) // a request could otherwise overtake the signal's handler
 	if code, body := s.http(t, "/readyz"); code != http.StatusOK {
 		t.Errorf("after the end of the terminal: %d, %q", code, body)
 	}
