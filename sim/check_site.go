@@ -13,7 +13,8 @@ import (
 // write is an acknowledged write of a key that is never written again.
 type write struct {
 	key     string
-	at      ns
+	sent    ns
+	at      ns // when its response arrived
 	cluster uint64
 	by      *directory // of the leader
 	apart   bool       // directory.apart at that time
@@ -60,7 +61,7 @@ func (x *site) writeTo(p *process) {
 	commit := &kv.Commit{AsOf: p.heard(), Writes: []kv.Write{{Kind: kv.WritePut, Key: key}}}
 	commit.Term, _, _ = p.lease(d.Partition)
 	copy(commit.ID[:], key)
-	pending := write{key: string(key), cluster: dir.store.Cluster, by: dir, apart: dir.apart}
+	pending := write{key: string(key), sent: x.now, cluster: dir.store.Cluster, by: dir, apart: dir.apart}
 	x.send(p.m.id, &kv.Request{Partition: d.Partition, Generation: d.Generation, Commit: commit}, nil, func(a answer) {
 		if a.err == nil {
 			x.hist.counts["writes"]++
@@ -121,7 +122,8 @@ func (x *site) awaitRefusal(since ns, machines ...*machine) {
 	for _, m := range machines {
 		d := m.service.dir
 		x.await("wrong directories are refused", fmt.Sprintf("%v to exit", d), func() bool {
-			if len(x.acknowledged(since, m)) > 0 {
+			// A response of the directory's previous process may still have been in flight.
+			if slices.ContainsFunc(x.acknowledged(since, m), func(w write) bool { return w.sent >= since }) {
 				x.fail("refused directories acknowledge nothing", "%v has acknowledged a write on machine %d", d, m.id)
 			}
 			return d.exit != nil
