@@ -109,6 +109,9 @@ var needed = []struct{ scenarios, limit string }{
 	// only pipelining lets the core's log keep up with messages of one entry.
 	{"gray-disks", "replication.inflightMessagesDefault"},
 	{"gray-election", "replication.inflightMessagesDefault"},
+	// With a few small messages per round trip of 400 ms, a follower catches up too slowly for the final
+	// comparison.
+	{"distant", "replication.inflightMessagesDefault"},
 	// These scenarios can have more than 32 requests between partitions in flight. An overloaded node
 	// refuses some, and one retry takes longer than the scenarios allow for a transaction.
 	{"live-additions", "node.inboundMax"},
