@@ -71,6 +71,7 @@ import (
 //	depose [survive=N]    end the term; N entries in flight are still committed
 //	leads P...            set the other partitions that this node leads
 //	heard TS              set the observed timestamp
+//	farthest SECONDS      set the round trip to the farthest node
 //	close TS              close a timestamp
 //	tick [now=SECONDS]    tick the partition
 //	time SECONDS          advance the clock without a tick
@@ -152,6 +153,8 @@ func (s *story) run(d *datadriven.TestData) {
 		s.depose(s.number(d, "survive", 0))
 	case "heard":
 		s.heard = s.stamp(d.CmdArgs[0].Key)
+	case "farthest":
+		s.farthest = time.Duration(s.atoi(d.CmdArgs[0].Key)) * time.Second
 	case "commit":
 		s.p.Request(s.request(d), &kv.Request{Commit: s.parseCommit(d)})
 	case "get", "newest":

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -22,9 +23,10 @@ type world struct {
 	engine  *mvcc.Engine
 	desc    *kv.Descriptor
 
-	now   kv.Instant
-	heard kv.Timestamp
-	trace []string
+	now      kv.Instant
+	heard    kv.Timestamp
+	farthest time.Duration
+	trace    []string
 
 	draws    []uint64 // tokens of the timestamp requests in flight
 	reads    []*view.Task
@@ -138,6 +140,8 @@ func (w *world) Closed(_ *Partition, t kv.Timestamp) { w.say("closed at %s", sta
 func (w *world) Leads(p kv.PartitionID) bool { return slices.Contains(w.ledHere, p) }
 
 func (w *world) Version() kv.Version { return w.version }
+
+func (w *world) Farthest() time.Duration { return w.farthest }
 
 func (w *world) Propose(*Partition)  { w.say("propose") }
 func (w *world) Hasten(*Partition)   { w.say("hasten") }
