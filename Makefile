@@ -91,7 +91,7 @@ lint:
 	$(TOOL) staticcheck ./...
 	$(call lint-module,client/kvotel)
 
-api: ## check with apidiff that programs written for a release still compile
+api: ## check with apidiff that programs written for the last release still compile
 	$(GO) run -C tools ./api
 
 GOVULNCHECK = $(GO) run golang.org/x/vuln/cmd/govulncheck@v1.11.0
@@ -273,7 +273,7 @@ mutants: ## check that the tests or the simulator detect every planted bug in te
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/kvd-mutants ./cmd/kvd
 	names=$$($(BIN)/kvd-mutants sim mutants --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd-mutants sim mutants
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/_mutants/ ./cmd/kvd ./cmd/kvcli
-	KVD_TEST_BINARIES="$(abspath $(BIN))/_mutants" $(GO) test $(PLANTED) -tags mutants -count=1 -timeout 20m -run Mutant ./test/conformance
+	KVD_TEST_BINARIES="$(abspath $(BIN))/_mutants" $(GO) test $(PLANTED) -tags mutants -count=1 -timeout 20m -run Mutant ./test/conformance ./test/upgrade
 	$(LIMITS) -bin $(BIN)/_limits-mutants -mutant FollowerLocksCut -scenario parallel-scans -seed 1 -seeds 100 sim
 
 bench: ## run the Go benchmarks of all packages

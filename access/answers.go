@@ -24,7 +24,7 @@ func (r *Rights) Recheck(p Permit) *kv.Error {
 // Review returns the result of a request as the caller is allowed to see it. r must have been
 // fetched after the result was produced. The arguments are not modified.
 func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
-	if r.all {
+	if r.all && (r.locks == nil || r.Recheck(p) == nil) {
 		return a, err
 	}
 	q := p.Request

@@ -7,7 +7,9 @@
 //	(per connection or call)       (current)├─► Request           keys and spans (requests.go, revised.go, expiry.go, leases.go)
 //	                                        └─► Review            the response, before it is sent (answers.go)
 //
-// The users and roles of etcd's Auth API are compiled into Rights too (etcd.go).
+// The users and roles of etcd's Auth API are compiled into Rights too (etcd.go). They also lock their
+// keyspace for callers without a verified certificate (unverified.go, locks.go). boundaries.go hides the
+// partition boundaries that a user may not read.
 //
 // Invariants:
 //   - Anything that no rule allows is denied. Tests fail if a method or a request field has no

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/proof"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -16,13 +17,15 @@ type Guard struct {
 	// OnDenied is called with each denial that is passed to Refused. It must be set before the
 	// guard is used, and must not block.
 	OnDenied func(*kv.Error)
+	// Cluster must be set before the guard is used. Without it, no keyspace is ever locked.
+	Cluster Cluster
 
 	plain bool
 	table atomic.Pointer[table]
 }
 
 // NewGuard returns a Guard that has no policy yet. If plain is set, the node accepts unencrypted
-// connections, and their callers may do everything.
+// connections, and their callers may do everything that etcd's authentication does not protect.
 func NewGuard(plain bool) *Guard {
 	g := &Guard{plain: plain}
 	g.table.Store(&table{replaced: make(chan struct{})})
@@ -61,12 +64,16 @@ type Caller struct {
 	name     string  // may be empty if there is a token
 	token    kv.TokenHash
 	hasToken bool
+
+	unverified bool   // the caller has the rights in fixed although nothing has identified it
+	lockable   bool   // it is also a caller of the node's own port; see Proving
+	login      *login // nil unless it is lockable and has presented a proof
 }
 
 // Rights that do not depend on the policy.
 var (
 	nodeRights  = &Rights{user: "(node)", all: true, node: true}
-	plainRights = &Rights{user: "(plain connection)", all: true, node: true}
+	plainRights = &Rights{user: "(plain connection)", all: true, node: true, plain: true}
 	adminRights = &Rights{user: kv.UserAdmin, all: true}
 
 	plainTokenRights = unauthenticated("", "tokens are not accepted over a plain connection, which is unencrypted: connect with TLS, and replace the token, because it may have been intercepted")
@@ -90,11 +97,11 @@ func (g *Guard) Caller(peer certs.Peer, user, token string) Caller {
 	case token != "":
 		return Caller{guard: g, name: user, token: kv.HashToken(token), hasToken: true}
 	case !peer.Encrypted && g.plain:
-		return Caller{fixed: plainRights}
+		return Caller{guard: g, fixed: plainRights, unverified: true}
 	case !peer.Encrypted:
 		return Caller{fixed: plainPeerRights}
 	case peer.Node:
-		return Caller{fixed: nodeRights}
+		return Caller{guard: g, fixed: nodeRights, unverified: peer.Unverified}
 	case peer.Name == kv.UserAdmin:
 		return Caller{fixed: adminRights}
 	case peer.Name == "":
@@ -103,8 +110,18 @@ func (g *Guard) Caller(peer certs.Peer, user, token string) Caller {
 	return Caller{guard: g, name: peer.Name}
 }
 
-// CallerOf returns the identity behind the gRPC call to which ctx belongs.
+// CallerOf returns the caller of the gRPC call to which ctx belongs.
 func (g *Guard) CallerOf(ctx context.Context) Caller {
+	c := g.IdentityOf(ctx)
+	if !c.unverified {
+		return c
+	}
+	return c.Proving(ctx, proof.OfCall(ctx))
+}
+
+// IdentityOf is like CallerOf, but the rights of its result have no locks, and never wait for a password
+// check. They suffice only for a first check of a call.
+func (g *Guard) IdentityOf(ctx context.Context) Caller {
 	user, token, err := wire.TokenOfCall(ctx)
 	if err != nil && g != nil {
 		return Caller{fixed: unauthenticated("", err.Message)}
@@ -112,12 +129,15 @@ func (g *Guard) CallerOf(ctx context.Context) Caller {
 	return g.Caller(certs.PeerOfCall(ctx), user, token)
 }
 
-// Unchecked reports whether the caller may do everything regardless of the policy.
+// Unchecked reports whether the caller may do everything regardless of the cluster's users.
 func (c Caller) Unchecked() bool { return c.fixed != nil && c.fixed.all }
 
 // Rights returns the caller's current rights. For an authenticated caller it returns the same
-// pointer until the policy changes.
+// pointer until the policy changes. If the caller has presented a password, it may wait for its check.
 func (c Caller) Rights() *Rights {
+	if c.lockable {
+		return c.unverifiedRights()
+	}
 	if c.fixed != nil {
 		return c.fixed
 	}
@@ -152,7 +172,7 @@ func (c Caller) unauthenticatedBy(t *table) *Rights {
 // Changed returns a channel that is closed at the next policy change. Call it before Rights, so
 // that no change is missed.
 func (c Caller) Changed() <-chan struct{} {
-	if c.fixed != nil {
+	if c.fixed != nil && !c.lockable {
 		return nil
 	}
 	return c.guard.table.Load().replaced

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -77,6 +78,9 @@ var rules = map[string]rule{
 	"/kvd.console.v1.Console/CoreState": {who: admins},
 }
 
+// consoleServices starts the names of the services through which consoles collect keys of all keyspaces.
+const consoleServices = "/kvd.console."
+
 // userServices lists the services whose methods are all open to every authenticated user. Those of
 // kvd.api.v1 pass each request that they make through Rights.Request.
 var userServices = map[string]bool{
@@ -121,6 +125,8 @@ func Changes(method string) bool { return rules[method].changes }
 // Method authorizes a gRPC call by its full method name, before its message is read.
 func (r *Rights) Method(method string) *kv.Error {
 	switch rule, _ := ruleOf(method); {
+	case r.locks != nil && strings.HasPrefix(path.Join("/", method), consoleServices):
+		return r.Unlocked()
 	case r.node, r.all && rule.who != nodes:
 		return nil
 	case rule.who == users:

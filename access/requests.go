@@ -12,6 +12,8 @@ func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 	switch {
 	case q.UsesWriteID() && !r.node:
 		return r.refuse("act as a node", "only nodes may use write IDs or query receipts")
+	case r.locks != nil:
+		return r.unlockedRequest(q, revisioned)
 	case r.all:
 		return nil
 	case q.Read != nil:

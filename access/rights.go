@@ -16,6 +16,8 @@ type Rights struct {
 	unknown   *kv.Error // why authentication failed; if set, nothing is allowed
 	all       bool      // all client operations are allowed
 	node      bool      // requests between nodes are allowed too
+	plain     bool      // the connection is not encrypted
+	locks     *locks    // the exceptions from all; nil if there are none
 	etcd      bool      // the rules of etcd's Auth API apply
 	writer    bool      // the caller may write at least one key
 	leaseTag  kv.LeaseID
@@ -48,9 +50,9 @@ func (l *records) has(k kv.Key) bool { return l != nil && (bytes.Equal(k, l.key)
 func (r *Rights) User() string { return r.user }
 
 // Anonymous reports whether the caller has proved no identity, whether or not it needs one.
-func (r *Rights) Anonymous() bool { return r.unknown != nil || r == plainRights || r == EtcdOpen }
+func (r *Rights) Anonymous() bool { return r.unknown != nil || r.plain || r == EtcdOpen }
 
-// All reports whether the caller may perform all client operations.
+// All reports whether the caller may perform all client operations, apart from its locks.
 func (r *Rights) All() bool { return r.all }
 
 // Node reports whether the caller may act as another node. Every caller on an unencrypted

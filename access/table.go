@@ -17,6 +17,8 @@ type table struct {
 	keyspaces      map[kv.KeyspaceID]kv.Keyspace
 	etcd           map[kv.KeyspaceID]func() *EtcdTable // compiled on first use
 	expiry, leases kv.KeyspaceID                       // kvd's internal keyspaces; 0 if not yet created
+	protected      []*kv.KeyspaceEtcdAuth              // the keyspaces in which etcd's authentication is enabled
+	unproven       sync.Map                            // the results of anonymous, by its argument
 	replaced       chan struct{}                       // closed when a newer table is installed
 }
 
@@ -35,6 +37,11 @@ func compile(p *kv.Policy) *table {
 			t.expiry = k.ID
 		case kv.KeyspaceLeases:
 			t.leases = k.ID
+		}
+	}
+	for i := range p.Etcd {
+		if record := &p.Etcd[i]; record.Auth.Enabled && t.etcd[record.Keyspace] != nil {
+			t.protected = append(t.protected, record)
 		}
 	}
 	for _, u := range p.Users {

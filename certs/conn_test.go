@@ -73,10 +73,10 @@ func TestWhoIsWho(t *testing.T) {
 	ca, further, foreign := certstest.New(t), certstest.New(t), certstest.New(t)
 	address := node(t, must(certs.OpenNode(with(ca.Node(), certs.ClientCAFile, read(further.Dir, certs.CAFile)))))
 	for dir, want := range map[string]string{
-		ca.Node():               "{true true kvd-node}",
-		ca.Client("admin"):      "{true false admin}",
-		ca.Client(""):           "{true false }",
-		further.Client("app"):   "{true false app}",
+		ca.Node():               "{true true kvd-node false}",
+		ca.Client("admin"):      "{true false admin false}",
+		ca.Client(""):           "{true false  false}",
+		further.Client("app"):   "{true false app false}",
 		further.Client("admin"): "rejected our certificate",
 		further.Node():          "rejected our certificate",
 		foreign.Client("app"):   "rejected our certificate",

@@ -223,6 +223,9 @@ func (f *foreignIdentity) vouch(s tls.ConnectionState) *tls.ConnectionState {
 	}
 	if f.Role == RoleNode {
 		standIn.DNSNames = []string{NodeName}
+		if len(s.VerifiedChains) == 0 {
+			standIn.DNSNames = append(standIn.DNSNames, unverifiedName)
+		}
 	}
 	s.VerifiedChains = [][]*x509.Certificate{{standIn}}
 	return &s

@@ -60,7 +60,9 @@ func meet(t *testing.T, server *certs.Folder, d *certs.Dialer) (certs.Peer, stri
 func TestFilesDecideWhoConnects(t *testing.T) {
 	ca := testpki.NewCA(t)
 	own, alice, local, remote := ca.Issue("own", "127.0.0.1"), ca.Issue("alice"), ca.Issue("local", "localhost"), ca.Issue("remote", "192.0.2.1")
-	node := func(name string) certs.Peer { return certs.Peer{Encrypted: true, Node: true, Name: name} }
+	node := func(name string) certs.Peer {
+		return certs.Peer{Encrypted: true, Node: true, Name: name, Unverified: name == ""}
+	}
 	for _, c := range []struct {
 		name    string
 		rules   certs.Files

@@ -194,6 +194,9 @@ func (in files) parse(node bool) (_ *identity, err error) {
 		return nil, kv.Errorf(kv.Invalid, "%s is missing or does not match %s (%v): copy both from the same directory", KeyFile, CertFile, err)
 	}
 	id.own.Leaf = chain[0]
+	if node && time.Now().Before(chain[0].NotBefore) {
+		return id, tooEarly(CertFile, chain[0])
+	}
 	if err := checkDates(CertFile, chain[0]); err != nil || !node {
 		return id, err
 	}
@@ -208,7 +211,10 @@ func (id *identity) checkNode(chain []*x509.Certificate) error {
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		paths, err := chain[0].Verify(x509.VerifyOptions{Roots: id.roots, Intermediates: poolOf(chain[1:]), KeyUsages: []x509.ExtKeyUsage{usage}})
 		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
-			return kv.Errorf(kv.Denied, "the CA of %s has expired or is not valid yet: check this machine's clock, or replace the CA", CertFile)
+			if time.Now().Before(invalid.Cert.NotBefore) {
+				return tooEarly("the CA of "+CertFile, invalid.Cert)
+			}
+			return kv.Errorf(kv.Denied, "the CA of %s has expired: check this machine's clock, or replace the CA", CertFile)
 		}
 		if err != nil {
 			return kv.Errorf(kv.Invalid, "%s cannot verify %s for both server and client authentication (%v): create the files with kvd cert node", CAFile, CertFile, err)
@@ -222,6 +228,12 @@ func (id *identity) checkNode(chain []*x509.Certificate) error {
 		}
 	}
 	return nil
+}
+
+// tooEarly returns a transient error, because a machine may boot before its clock is set. A service
+// manager then starts the node again.
+func tooEarly(name string, c *x509.Certificate) error {
+	return kv.Errorf(kv.Unavailable, "%s is not valid before %s: check this machine's clock", name, c.NotBefore.Format(time.RFC3339))
 }
 
 func checkDates(name string, c *x509.Certificate) error {

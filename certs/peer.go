@@ -15,11 +15,16 @@ import (
 // no client certificate does.
 const NodeName = "kvd-node"
 
+// unverifiedName is the DNS name that marks the stand-in certificate of an unverified peer.
+const unverifiedName = "kvd-unverified"
+
 // Peer is the identity of the other end of a connection, as verified by TLS.
 type Peer struct {
 	Encrypted bool
 	Node      bool   // the certificate has the DNS name NodeName
 	Name      string // the certificate's common name, or "" without a certificate
+	// Unverified says that the peer counts as a node only because the port has no CA to check it with.
+	Unverified bool
 }
 
 // PeerOf returns the peer that a handshake verified. A nil state means a plain connection.
@@ -31,7 +36,7 @@ func PeerOf(s *tls.ConnectionState) Peer {
 		return Peer{Encrypted: true}
 	}
 	leaf := s.VerifiedChains[0][0]
-	return Peer{Encrypted: true, Node: isNode(leaf), Name: leaf.Subject.CommonName}
+	return Peer{Encrypted: true, Node: isNode(leaf), Name: leaf.Subject.CommonName, Unverified: slices.Contains(leaf.DNSNames, unverifiedName)}
 }
 
 // PeerOfConn returns the peer of a connection. A wrapper around a *tls.Conn must forward

@@ -60,7 +60,7 @@ func (a *Adder) Add(ctx context.Context, additions ...Addition) (Commit, error) 
 	if err := checkAdditions(additions); err != nil {
 		return Commit{}, typed(err)
 	}
-	call := &adderCall{ctx: ctx, client: *a.client.bind(ctx), additions: additions, done: make(chan struct{})}
+	call := &adderCall{ctx: ctx, client: *a.client, additions: additions, done: make(chan struct{})}
 	a.mu.Lock()
 	a.queue = append(a.queue, call)
 	if !a.running {
@@ -189,7 +189,7 @@ func (a *Adder) update(calls []*adderCall, net *netAdditions) (Commit, error) {
 	defer cancel()
 	return calls[0].client.Update(ctx, func(_ context.Context, tx *Tx) error {
 		for _, x := range net.list {
-			tx.AddIf(x.Key, x.If, x.Delta)
+			tx.add(x.Key, x.If.expect, x.Delta, nil)
 		}
 		return nil
 	})

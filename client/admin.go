@@ -43,7 +43,6 @@ func ByHash(n int) Scheme { return Scheme{scheme: kv.SchemeHash, partitions: n} 
 func Revisioned() Scheme { return Scheme{scheme: kv.SchemeRevisioned, partitions: 1} }
 
 func (a *Admin) ask(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
-	a = a.bind(ctx)
 	p, err := a.client.router.Admin(ctx, address, q)
 	return p, typed(err)
 }
@@ -60,7 +59,6 @@ func WithRetention(d time.Duration) KeyspaceOption {
 
 // CreateKeyspace creates a keyspace. It returns once all its partitions have a leader.
 func (a *Admin) CreateKeyspace(ctx context.Context, name string, s Scheme, opts ...KeyspaceOption) error {
-	a = a.bind(ctx)
 	q := &kv.CreateKeyspace{Name: name, Scheme: s.scheme, Partitions: s.partitions, SplitAt: s.splitAt}
 	for _, o := range opts {
 		o(q)
@@ -79,7 +77,6 @@ func (a *Admin) CreateKeyspace(ctx context.Context, name string, s Scheme, opts 
 
 // refreshCached updates the client's entry for a keyspace that it has dropped or created, if it has one.
 func (a *Admin) refreshCached(ctx context.Context, name string) {
-	a = a.bind(ctx)
 	if _, ok := router.Keyspaces(a.client.router)[name]; ok {
 		_ = a.client.router.Refresh(ctx, name) // otherwise the next request finds out
 	}
@@ -207,7 +204,6 @@ func (a *Admin) Status(ctx context.Context) (*kv.Status, error) {
 
 // NodeStatus returns a node's own report of its state.
 func (a *Admin) NodeStatus(ctx context.Context, node kv.NodeID) (*kv.NodeStatus, error) {
-	a = a.bind(ctx)
 	s, err := a.Status(ctx)
 	if s == nil { // ignore a *StaleError: its status still has the node's address
 		return nil, err

@@ -15,6 +15,11 @@ func (a *Admin) EtcdAuth(ctx context.Context, keyspace string) (*kv.EtcdAuth, er
 	if err != nil {
 		return nil, err
 	}
+	if k.Auth.Enabled && len(k.Auth.Users) == 0 { // the node has withheld them
+		return nil, typed(kv.Errorf(kv.Denied,
+			"etcd's authentication protects keyspace %q: give the password of its user root with --etcd-root-password-file or client.WithEtcdRootPassword",
+			keyspace))
+	}
 	return &k.Auth, nil
 }
 
@@ -22,7 +27,6 @@ func (a *Admin) EtcdAuth(ctx context.Context, keyspace string) (*kv.EtcdAuth, er
 // or disables authentication. It ends all sessions, and returns once every reachable node enforces
 // the change. The auth revision never decreases. A nil auth removes all users and roles.
 func (a *Admin) SetEtcdAuth(ctx context.Context, keyspace string, auth *kv.EtcdAuth) error {
-	a = a.bind(ctx)
 	k, err := a.etcdAuth(ctx, keyspace)
 	if err != nil || auth.Empty() && k.Auth.Empty() {
 		return err

@@ -16,7 +16,6 @@ func WithReplicas(n int) KeyspaceOption {
 //
 // It returns before the replicas are copied. kv.Status.Tolerances tells when that has happened.
 func (a *Admin) SetReplicas(ctx context.Context, name string, n int) error {
-	a = a.bind(ctx)
 	if err := a.checkReplicas(ctx, n); err != nil {
 		return err
 	}

@@ -57,7 +57,6 @@ func (b *Batch) Delete(key []byte) *Result[Commit] {
 // returns the joined errors of the failed operations. A Get of a missing key does not count as a
 // failure.
 func (c *Client) Do(ctx context.Context, fn func(b *Batch)) (failure error) {
-	c = c.bind(ctx)
 	b := &Batch{client: c}
 	fn(b)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "batch", Keyspace: c.keyspace, Size: len(b.ops)}, nil)

@@ -16,17 +16,13 @@ import (
 type Client struct {
 	keyspace string
 	pin      pin
-	fixed    *Client // the same handle, tied to the cluster of shared; nil if this one is tied to it
 	*shared
 }
 
-// shared is the state for one cluster, shared by all Clients derived from one call of Open.
+// shared is the state that is shared by all Clients derived from one call of Open.
 type shared struct {
 	router    *router.Router
-	next      atomic.Pointer[shared] // set once another cluster has been adopted
-	previous  *shared
 	log       *slog.Logger
-	warning   sync.Once // of a CompareAndSet without a condition
 	hooks     Hooks
 	lazy      bool // views choose their timestamps late (WithLazySnapshots)
 	unsettled unsettled
@@ -47,11 +43,10 @@ type shared struct {
 // WithCerts, WithTokenFile and WithClusterID, and tls=system trusts the system's root certificates.
 // Certificates and tokens in opts override those in the target.
 //
-// The client uses only nodes of the cluster that the target's addresses report. If they later lead to
-// another cluster, and no node of the first one responds, the client logs a warning and adopts the new
-// cluster for new calls. Calls in flight, transactions, snapshots and watches then fail with
-// ErrClusterChanged, or ErrAmbiguous for a commit that was sent, and leases and locks are lost.
-// WithClusterID, or the option cluster_id=ID in the target, rules that out.
+// The client stays with the cluster that the target's addresses report first. If they later lead to
+// another cluster, such as one that a node has founded on an empty directory, calls fail with
+// ErrClusterChanged until the first cluster is back. To use the other cluster, call Open again.
+// WithClusterID, or the option cluster_id=ID in the target, also rules out a wrong cluster at the start.
 func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	t, err := parseTarget(target)
 	if err != nil {
@@ -65,9 +60,6 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, typed(err)
 	}
-	if t.warning != "" && dialer == nil {
-		cmp.Or(s.log, slog.Default()).Warn(t.warning)
-	}
 	config := router.Config{Seeds: t.seeds, Certs: dialer, Log: s.log, Locality: s.locality, FarFrom: s.farFrom}
 	switch {
 	case s.cluster == nil:
@@ -79,12 +71,19 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	default:
 		config.Cluster = *s.cluster
 	}
-	if err := s.token.configure(&config); err != nil {
+	if err := cmp.Or(s.token.configure(&config), s.etcdPasswords.configure(&config)); err != nil {
 		return nil, typed(err)
 	}
 	s.hooks.configure(&config)
 	nodeonly.EmbedRouter(&config, s.node)
-	c := newShared(config, &s, nil).adopting(t.keyspace)
+	c := &Client{keyspace: t.keyspace, shared: &shared{
+		router: router.New(config),
+		log:    cmp.Or(s.log, slog.Default()),
+		hooks:  s.hooks,
+		lazy:   s.lazy,
+		leases: newLeases(),
+		node:   s.node,
+	}}
 	if err := c.router.Connect(ctx, t.keyspace); err != nil && err.Kind != kv.NotFound {
 		c.close()
 		return nil, typed(err)
@@ -95,9 +94,6 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 // In returns a client for another keyspace. It is cheap: both clients share their connections and
 // routing cache, and closing either closes both.
 func (c *Client) In(keyspace string) *Client {
-	if c.fixed != nil {
-		return c.latest().adopting(keyspace)
-	}
 	return &Client{keyspace: keyspace, pin: c.pin, shared: c.shared}
 }
 
@@ -112,18 +108,12 @@ func (c *Client) Close() error {
 }
 
 func (c *Client) close() {
-	s := c.shared
-	for s.previous != nil {
-		s = s.previous
-	}
-	for ; s != nil; s = s.next.Load() { // next is final once the router is closed
-		s.closed.Store(true)
-		s.closing.Do(func() {
-			s.leases.end()
-			_ = s.router.Close() // never fails
-			s.leases.running.Wait()
-		})
-	}
+	c.closed.Store(true)
+	c.closing.Do(func() {
+		c.leases.end()
+		_ = c.router.Close() // never fails
+		c.leases.running.Wait()
+	})
 }
 
 // checkKey rejects keys that no node would accept.

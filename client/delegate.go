@@ -93,6 +93,22 @@ func (delegate) NoteRange(tx *Tx, r Range) {
 	tx.space.reads.noteSpan(r)
 }
 
+// ValidateReads fails with a conflict if anything that an attempt has read has changed. It writes
+// nothing, and needs no write grant. The attempt must not be used afterward.
+func (d delegate) ValidateReads(ctx context.Context, tx *Tx) error {
+	tx.close()
+	plan, err := tx.plan(ctx)
+	if err != nil {
+		return typed(err)
+	}
+	_, err = router.Validate(ctx, d.router, kv.Commit{Start: plan.Start, Reads: plan.Reads, Spans: plan.Spans})
+	if tx.anchor == nil {
+		plan.Writes = nil // plan has reserved a place for the anchor
+	}
+	tx.learn(plan, err, tx.commitClaims(plan))
+	return tx.commitError(err)
+}
+
 // AddIn is like Tx.Add, with the options of Client.Add that make the key expire. With any of them,
 // it reads the key.
 func (delegate) AddIn(ctx context.Context, tx *Tx, key []byte, delta int64, opts ...WriteOption) error {

@@ -14,8 +14,8 @@ const (
 
 // DeleteInBatches deletes a range of any size, in key order, and returns the number of keys deleted.
 // Unlike Tx.DeleteRange, it is not atomic: it commits many transactions, readers see the range shrink,
-// and a key that is written during the call may or may not be deleted. The zero Range and the Prefix of
-// no bytes contain all keys.
+// and a key that is written during the call may or may not be deleted. It refuses the zero Range, an
+// empty prefix and an empty bound (see Range).
 //
 // Unless progress is nil, it is called after each commit with the count so far and the part of the range
 // that remains. If the first commit is not reached or fails, it is called once with 0 and r. To resume
@@ -26,13 +26,15 @@ const (
 func (c *Client) DeleteInBatches(
 	ctx context.Context, r Range, progress func(deleted int64, rest Range),
 ) (deleted int64, failure error) {
-	c = c.bind(ctx)
 	defer func() {
-		// Otherwise the caller would resume with the zero Range, which contains all keys.
+		// Otherwise the caller would have no range to resume with.
 		if failure != nil && deleted == 0 && progress != nil {
 			progress(0, r.clone())
 		}
 	}()
+	if err := r.checkDeletion(); err != nil {
+		return 0, typed(err)
+	}
 	id, err := c.KeyspaceID(ctx)
 	if err != nil {
 		return 0, err

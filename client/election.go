@@ -26,11 +26,13 @@ type Leadership struct {
 // which they called Elect. It fails when ctx ends, or with ErrLeaseLost when the membership ends.
 // If the member is already the leader, Elect returns the existing Leadership.
 func (g *Group) Elect(ctx context.Context, m *Membership) (*Leadership, error) {
-	if m.group.name != g.name || m.group.shared.latest() != g.shared.latest() {
+	if m == nil {
+		return nil, typed(kv.Errorf(kv.Invalid, "Elect was given no membership: call Join first"))
+	}
+	if m.group.name != g.name || m.group.shared != g.shared {
 		return nil, typed(kv.Errorf(kv.Invalid, "member %q has joined group %q, not group %q",
 			m.Member().Name, m.group.name, g.name))
 	}
-	g = m.group // in the cluster of the membership
 	select {
 	case m.electing <- struct{}{}:
 		defer func() { <-m.electing }()
@@ -88,7 +90,6 @@ type Lock struct {
 // the order in which they requested it, and do not have to join the group. The lock is lost if this
 // process dies or cannot reach the cluster for ttl, whose minimum is 2 seconds.
 func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
-	g = g.bind(ctx)
 	if err := g.check(); err != nil {
 		return nil, typed(err)
 	}
@@ -108,7 +109,6 @@ func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 // TryLock is like Lock, but returns ErrLocked instead of waiting if the lock is held. It never joins
 // the queue of waiters, so of several concurrent calls for a free lock, exactly one succeeds.
 func (g *Group) TryLock(ctx context.Context, ttl time.Duration) (*Lock, error) {
-	g = g.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	if err := g.check(); err != nil {

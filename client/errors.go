@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -42,8 +42,8 @@ const (
 	ErrDenied         = sentinel("kv: not allowed")
 	ErrCorruption     = sentinel("kv: damaged data")
 
-	// ErrClusterChanged ends the work that began before the client adopted another cluster (see Open).
-	// The error also matches ErrUnavailable and not ErrClosed, because new calls can succeed.
+	// ErrClusterChanged marks a call that gave up, and had found another cluster at an address of its own
+	// (see Open). The error also matches ErrUnavailable, because the client's cluster may return.
 	ErrClusterChanged = sentinel("kv: cluster changed")
 )
 
@@ -76,8 +76,8 @@ var sentinels = map[kv.Kind]error{
 // Is reports whether target is the sentinel for the error's kind, or the context error that caused
 // it.
 func (e *Error) Is(target error) bool {
-	if e.cause.What == router.ClusterChanged {
-		return target == ErrClusterChanged || target == ErrUnavailable
+	if (target == ErrClusterChanged || target == ErrUnavailable) && identity.Mismatched(e.cause) {
+		return true
 	}
 	return target == sentinels[e.cause.Kind] || isLate(e.cause, target)
 }

@@ -64,7 +64,7 @@ func (a *attempt) expire(ctx context.Context) *kv.Error {
 			return err
 		}
 		expires = expires ||
-			slices.ContainsFunc(s.writes.in(Range{}, false), func(b *buffered) bool { return b.life != lifetime{} })
+			slices.ContainsFunc(s.writes.in(Range{}), func(b *buffered) bool { return b.life != lifetime{} })
 	}
 	a.expiring.any = expires
 	if !expires {
@@ -85,7 +85,7 @@ func (a *attempt) expire(ctx context.Context) *kv.Error {
 		x.Shard = locator.Home(key)
 	}
 	for _, s := range a.sorted() {
-		for _, b := range s.writes.in(Range{}, false) {
+		for _, b := range s.writes.in(Range{}) {
 			if b.life == (lifetime{}) {
 				continue
 			}

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 
@@ -31,7 +30,8 @@ func (e *FencedError) Is(target error) bool { return target == ErrFenced }
 // For an older token, Fence returns a *FencedError, which matches ErrFenced. The function passed to
 // Update should return that error.
 //
-// A range that the transaction deletes, before or after this call, spares the fence. To remove the
+// The token is compared with the stored fence, whatever the transaction has written to that key. A
+// range that the transaction deletes, before or after this call, spares the fence. To remove the
 // fence, call Delete afterward.
 //
 // Fence only compares tokens, so a former owner still passes until a later owner has. See
@@ -44,28 +44,56 @@ func (t *Tx) Fence(ctx context.Context, key []byte, token uint64) error {
 	if err := checkKey(key); err != nil {
 		return typed(err)
 	}
-	t.mu.Lock()
-	if !t.done {
-		t.space.writes.spare(key)
+	if token == 0 {
+		return typed(kv.Errorf(kv.Invalid,
+			"the fence %.64q has no token: pass the token of an acquired lock or leadership", key))
 	}
-	t.mu.Unlock()
-	newest := uint64(0)
-	p, err := t.Get(ctx, key)
-	switch {
-	case errors.Is(err, ErrNotFound):
-	case err != nil:
+	stored, err := t.storedToken(ctx, key)
+	if err != nil {
 		return err
-	default:
-		if newest, err = strconv.ParseUint(string(p.Value), 10, 64); err != nil {
-			return typed(kv.Errorf(kv.Invalid, "key %q is not a fence: its value %.20q is not a fencing token",
-				key, p.Value))
-		}
 	}
+	t.mu.Lock()
+	if t.done {
+		t.mu.Unlock()
+		return ErrTxDone
+	}
+	newest := t.space.writes.spare(key, max(stored, token))
+	_, written := t.space.writes.find(key)
+	t.mu.Unlock()
 	if token < newest {
 		return &FencedError{Key: append([]byte(nil), key...), Token: token, Newest: newest}
 	}
-	if token > newest {
+	if token > stored || written {
 		t.Put(key, strconv.AppendUint(nil, token, 10))
 	}
 	return nil
+}
+
+// storedToken reads a fence without the transaction's own writes. It returns 0 if there is none.
+func (t *Tx) storedToken(ctx context.Context, key []byte) (_ uint64, failure error) {
+	ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "get", Keyspace: t.space.name, Within: t.within}, key)
+	defer call.end(&failure)
+	t.mu.Lock()
+	done := t.done
+	stored, cached := t.space.reads.key(key)
+	t.mu.Unlock()
+	if done {
+		return 0, ErrTxDone
+	}
+	if !cached {
+		found, err := t.fetch(ctx, [][]byte{key}, kv.Age{})
+		if err != nil {
+			return 0, t.failed(err)
+		}
+		stored = found[0]
+	}
+	if !stored.found {
+		return 0, nil
+	}
+	token, err := strconv.ParseUint(string(stored.value), 10, 64)
+	if err != nil {
+		return 0, typed(kv.Errorf(kv.Invalid, "key %q is not a fence: its value %.20q is not a fencing token",
+			key, stored.value))
+	}
+	return token, nil
 }

@@ -14,7 +14,7 @@ func TestDeletedRangeSparesFence(t *testing.T) {
 	c := newWorld(t, 3).open(t)
 	longest := "job/" + strings.Repeat("f", kv.KeyBytesMax-4)
 	for _, fence := range []string{"job/fence", "job/", longest} {
-		// Each step is f for the fence, r for the range, or d for deleting the fence by name.
+		// Each step is f for the fence, r for the range, or d or p for a deletion or a put of the fence.
 		for _, x := range []struct {
 			steps  string
 			token  uint64
@@ -30,6 +30,12 @@ func TestDeletedRangeSparesFence(t *testing.T) {
 			{"fdr", 9, false, ""},
 			{"rfd", 7, false, ""},
 			{"r", 0, false, ""},
+			{"prf", 6, true, "7"},
+			{"prf", 7, false, "7"},
+			{"pfr", 6, true, "7"},
+			{"pfr", 7, false, "7"},
+			{"dfr", 6, true, "7"},
+			{"dfr", 9, false, "9"},
 		} {
 			for _, key := range []string{"job/a", "job/z", fence + "\x00"[:min(1, kv.KeyBytesMax-len(fence))], fence} {
 				if _, err := c.Put(t.Context(), []byte(key), []byte("7")); err != nil {
@@ -43,6 +49,8 @@ func TestDeletedRangeSparesFence(t *testing.T) {
 						tx.DeletePrefix([]byte("job/"))
 					case 'd':
 						tx.Delete([]byte(fence))
+					case 'p':
+						tx.Put([]byte(fence), []byte("1"))
 					default:
 						if err := tx.Fence(ctx, []byte(fence), x.token); err != nil {
 							return err

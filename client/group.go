@@ -20,13 +20,12 @@ import (
 type Group struct {
 	shared *shared
 	name   string
-	adopts bool // new calls go to an adopted cluster
 }
 
 // Group returns the group with the given name, which may be any non-empty string. Groups do not
 // have to be created.
 func (c *Client) Group(name string) *Group {
-	return &Group{shared: c.shared, name: name, adopts: c.fixed != nil}
+	return &Group{shared: c.shared, name: name}
 }
 
 // Member describes one process in a group.
@@ -68,7 +67,6 @@ type Membership struct {
 // Its leadership is released immediately, and its Context is canceled at its next lease renewal
 // (see RevokeLease). Processes that run concurrently must therefore use different names.
 func (g *Group) Join(ctx context.Context, m Member, ttl time.Duration) (*Membership, error) {
-	g = g.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	if err := g.checkMember(m.Name); err != nil {
@@ -175,7 +173,6 @@ func (m *Membership) Leave(ctx context.Context) error { return m.lease.Revoke(ct
 // Members returns the current members, sorted by name. A member that has died stays listed until
 // its TTL expires.
 func (g *Group) Members(ctx context.Context) ([]Member, error) {
-	g = g.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	s, err := g.read(ctx)
@@ -189,7 +186,6 @@ func (g *Group) Members(ctx context.Context) ([]Member, error) {
 // succession may be coalesced. It keeps running while the cluster is unreachable. When ctx ends, it
 // yields an error and stops.
 func (g *Group) Watch(ctx context.Context) iter.Seq2[[]Member, error] {
-	g = g.bind(ctx)
 	return func(yield func([]Member, error) bool) {
 		s, err := g.read(ctx)
 		for err == nil {

@@ -21,6 +21,9 @@ func (a *Admin) History(ctx context.Context) (*kv.RevisedAnswer, error) {
 // last can safely be resent. All pages must carry the same import ID, preferably a random one.
 // Pages of a different import are rejected.
 func (a *Admin) ImportHistory(ctx context.Context, page *kv.Import) error {
+	if page == nil {
+		return typed(kv.Errorf(kv.Invalid, "ImportHistory was given no page"))
+	}
 	_, err := a.revised(ctx, func(ks kv.Keyspace) *kv.Revised {
 		own := *page
 		own.Changes = make([]kv.Change, len(page.Changes))
@@ -44,7 +47,6 @@ func (a *Admin) ImportHistory(ctx context.Context, page *kv.Import) error {
 // revised sends a request to the client's keyspace. After NotFound it retries once, because the
 // keyspace may have been dropped and recreated since it was cached.
 func (a *Admin) revised(ctx context.Context, question func(kv.Keyspace) *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
-	a = a.bind(ctx)
 	s := a.client.shared
 	for again := false; ; again = true {
 		ks, err := s.router.Keyspace(ctx, a.client.keyspace)

@@ -12,7 +12,6 @@ import (
 // KeyspaceID queries the cluster for the ID of the client's keyspace. A keyspace that is dropped and
 // created again keeps its name and gets a new ID.
 func (c *Client) KeyspaceID(ctx context.Context) (kv.KeyspaceID, error) {
-	c = c.bind(ctx)
 	if err := c.router.Refresh(ctx, c.keyspace); err != nil {
 		return 0, typed(err)
 	}
@@ -28,7 +27,6 @@ func (c *Client) KeyspaceID(ctx context.Context) (kv.KeyspaceID, error) {
 // for work that spans several calls, such as reading pages at one timestamp. Of the calls of Admin,
 // it affects only History and ImportHistory.
 func (c *Client) Pinned(id kv.KeyspaceID) *Client {
-	c = c.current()
 	return &Client{keyspace: c.keyspace, pin: pin{c.keyspace, id}, shared: c.shared}
 }
 

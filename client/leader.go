@@ -13,7 +13,6 @@ import (
 // Leader returns the current leader, or nil if there is none. The Epoch of the result is the Token
 // of its leadership. The leader may have changed by the time the call returns.
 func (g *Group) Leader(ctx context.Context) (*Member, error) {
-	g = g.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	s, err := g.readLeader(ctx)
@@ -24,7 +23,6 @@ func (g *Group) Leader(ctx context.Context) (*Member, error) {
 // or its Data changes. Changes in quick succession may be coalesced. It keeps running while the
 // cluster is unreachable. When ctx ends, it yields an error and stops.
 func (g *Group) WatchLeader(ctx context.Context) iter.Seq2[*Member, error] {
-	g = g.bind(ctx)
 	return func(yield func(*Member, error) bool) {
 		s, err := g.readLeader(ctx)
 		for changed := true; err == nil; {

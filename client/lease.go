@@ -41,7 +41,6 @@ type leaseTerm struct {
 // minimum TTL is 2 seconds. The client renews the lease until it is revoked or the client is
 // closed.
 func (c *Client) GrantLease(ctx context.Context, ttl time.Duration) (*Lease, error) {
-	c = c.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	l, err := c.grant(ctx, ttl)
@@ -116,7 +115,6 @@ func noLease(id LeaseID) *kv.Error {
 // KeepAlive starts renewing an existing lease, which any client may have granted. If this client
 // already holds the lease, it is renewed until the last handle is detached.
 func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (*Lease, error) {
-	c = c.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	if c.node != nil {
@@ -195,7 +193,6 @@ func (l *Lease) release() {
 // lease notices at its next renewal, normally within a third of the TTL. Until then, it may believe
 // that it holds a lock that another process has acquired.
 func (c *Client) RevokeLease(ctx context.Context, id LeaseID) error {
-	c = c.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	if id == 0 {
@@ -213,7 +210,6 @@ type LeaseInfo struct {
 
 // Leases returns the leases of all clients.
 func (c *Client) Leases(ctx context.Context) ([]LeaseInfo, error) {
-	c = c.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	a, err := c.revise(ctx, 0, func(kv.Keyspace) *kv.Revised {

@@ -32,7 +32,6 @@ func StartAfter(key []byte) ScanOption {
 // The options Limit, Reverse, KeysOnly, StartAfter and WithBound apply. An error is yielded as the
 // last element.
 func (c *Client) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
-	c = c.bind(ctx)
 	prefix = slices.Clone(prefix)
 	delimiter = slices.Clone(delimiter)
 	opts = slices.Clone(opts)
@@ -77,20 +76,21 @@ func (s *Snapshot) merge(ctx context.Context, r Range, settings *scanSettings) (
 	return &merge{view: s.view, whole: r, settings: settings, ks: ks}, typed(err)
 }
 
-// List is like Client.List, and sees the transaction's own writes as of the start of the listing. As
+// List is like Client.List, and sees the writes that the transaction has made before the call. As
 // with Scan, the part of the range that was iterated counts as read. That includes the keys that were
 // skipped below a prefix, so a change to one of them is a conflict.
 func (t *Tx) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
 	prefix = slices.Clone(prefix)
 	delimiter = slices.Clone(delimiter)
 	opts = slices.Clone(opts)
+	open := t.merger(Prefix(prefix))
 	return func(yield func(Entry, error) bool) {
 		var failure error
 		info := CallInfo{Method: "list", Keyspace: t.space.name, Within: t.within}
 		ctx, call := t.client.hooks.begin(ctx, info, prefix)
 		defer call.end(&failure)
 		l := listing{prefix: prefix, delimiter: delimiter, settings: scanSettingsOf(opts), yield: yield}
-		failure = l.run(ctx, t.merge)
+		failure = l.run(ctx, open)
 		if failure != nil {
 			yield(Entry{}, failure)
 		}
@@ -118,7 +118,7 @@ type listing struct {
 	stopped bool // by the caller or the limit
 }
 
-func (l *listing) run(ctx context.Context, open func(context.Context, Range, *scanSettings) (*merge, error)) error {
+func (l *listing) run(ctx context.Context, open opener) error {
 	after := l.settings.after
 	l.rest = Prefix(l.prefix)
 	l.settings.after = nil

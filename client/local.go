@@ -48,7 +48,6 @@ func (a *Admin) HotKeys(ctx context.Context) (*Local, error) {
 }
 
 func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
-	a = a.bind(ctx)
 	answers := a.askNodes(ctx, q, false)
 	if router.Forwarded(a.client.router) &&
 		slices.ContainsFunc(answers, func(n nodeAnswer) bool { return n.topology == nil }) {

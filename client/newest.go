@@ -36,10 +36,10 @@ func (v *view) readNewest(
 	}
 	var held session.Held
 	var fixed Timestamp
-	if v.needsFixing() {
+	if until, needed := v.upperBound(); needed {
 		found, held, fixed, err = v.router.ReadFirst(ctx, keys, v.meter)
 	} else {
-		found, held, err = v.router.ReadNewest(ctx, keys, v.meter)
+		found, held, err = v.router.ReadNewest(ctx, keys, until, v.meter)
 	}
 	held.Since = max(held.Since, ks.Recreated) // a missing key says nothing about the keyspace's predecessor
 	if err != nil {
@@ -48,12 +48,12 @@ func (v *view) readNewest(
 	return found, v.join(keys, held, fixed), nil
 }
 
-// needsFixing reports whether the next read must also obtain an upper bound for the view's
-// timestamp, so that later commits stay invisible.
-func (v *view) needsFixing() bool {
+// upperBound returns the bound that the first read has set for the view's timestamp, or 0. needed
+// reports whether the next read must obtain one, so that later commits stay invisible.
+func (v *view) upperBound() (fixed Timestamp, needed bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return !v.lazy && v.overlap.fixed == 0
+	return v.overlap.fixed, !v.lazy && v.overlap.fixed == 0
 }
 
 // mayReadNewest reports whether keys may be read without a timestamp. A read that claims keys
@@ -80,9 +80,7 @@ func (v *view) join(keys []kv.Key, held session.Held, fixed Timestamp) bool {
 	if len(o.keys) > 0 {
 		held = held.And(o.held)
 	}
-	if latest := o.latest(); latest != 0 {
-		held.Until = min(held.Until, latest)
-	}
+	held = held.UpTo(o.latest())
 	// If another read is choosing the view's timestamp, that choice does not cover these keys.
 	if held.Empty() || v.at != 0 || len(v.drawing) > 0 {
 		return false

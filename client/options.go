@@ -26,6 +26,9 @@ type settings struct {
 	hooks    Hooks
 	lazy     bool // views choose their timestamps late (WithLazySnapshots)
 	node     *nodeonly.Embedded
+	bad      *kv.Error // set by an invalid option
+
+	etcdPasswords etcdPasswords
 }
 
 // WithCerts encrypts all connections using a certificate directory created by `kvd cert client`.
@@ -47,13 +50,16 @@ func WithTLS(c *tls.Config) Option {
 	return func(s *settings) {
 		s.tls = c
 		s.certs = nil
+		if c == nil {
+			s.bad = kv.Errorf(kv.Invalid, "WithTLS was given no configuration: leave it out for a plain connection")
+		}
 	}
 }
 
 // dialer returns the TLS dialer that the options specify, or nil for plaintext connections.
 func (s *settings) dialer() (*certs.Dialer, *kv.Error) {
 	if s.certs == nil {
-		return certs.DialerOf(s.tls), nil
+		return certs.DialerOf(s.tls), s.bad
 	}
 	folder, err := certs.OpenClient(*s.certs)
 	if err != nil {
@@ -143,14 +149,15 @@ type writeSettings struct {
 }
 
 // If makes a Put or Delete conditional. If the key does not meet the condition, the write has no
-// effect and fails with an *ExpectationError. A write can have only one condition. The zero Expect is
-// no condition.
+// effect and fails with an *ExpectationError. A write can have only one condition.
 func If(e Expect) WriteOption {
 	return func(s *writeSettings) {
-		switch {
+		switch err := e.check(); {
+		case err != nil:
+			s.bad = err
 		case s.expect.expect.Kind == kv.ExpectNothing:
 			s.expect = e
-		case e.expect.Kind != kv.ExpectNothing && !reflect.DeepEqual(s.expect, e):
+		case !reflect.DeepEqual(s.expect, e):
 			s.bad = kv.Errorf(kv.Invalid,
 				"a write can have only one condition: check the others by reading the key in a transaction")
 		}

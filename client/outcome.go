@@ -181,7 +181,6 @@ func (s *shared) settle(id TxID, err error) {
 // the Commit or the error. It does not remember IDs that a transaction abandoned along the way. For
 // any other ID, Outcome fails; use OutcomeOf instead.
 func (c *Client) Outcome(ctx context.Context, id TxID) (Outcome, error) {
-	c = c.senderOf(id)
 	if o := c.settled.find(id); o != Unknown {
 		return o, nil
 	}
@@ -202,7 +201,7 @@ func (c *Client) OutcomeOf(ctx context.Context, token string) (Outcome, error) {
 	if err != nil {
 		return Unknown, typed(err)
 	}
-	outcome, _, err := c.senderOf(ref.id).askAnyCluster(ctx, ref)
+	outcome, _, err := c.askAnyCluster(ctx, ref)
 	return outcome, typed(err)
 }
 

@@ -3,7 +3,6 @@ package client
 import (
 	"bytes"
 	"math"
-	"slices"
 	"strconv"
 
 	"github.com/google/btree"
@@ -64,8 +63,10 @@ type overlay struct {
 	// cleared holds the ranges deleted by DeleteRange. A later write takes precedence over them. A
 	// later Add becomes a Put there, because its result is known.
 	cleared rangeSet
-	fences  map[string]bool // keys passed to Tx.Fence, which no range in cleared contains
-	bytes   int             // total size of the keys and values in writes
+	// fences has the keys passed to Tx.Fence, which no range in cleared contains, with the highest
+	// token that has passed in this transaction.
+	fences map[string]uint64
+	bytes  int // total size of the keys and values in writes
 }
 
 func (o *overlay) find(key []byte) (*buffered, bool) {
@@ -152,8 +153,8 @@ func (o *overlay) add(key []byte, delta int64, expect kv.Expect) *kv.Error {
 // clear deletes a range, except for its fences. Buffered writes in it become deletions instead of being
 // dropped, because the key whose partition decides the commit (the anchor) must remain a written key.
 func (o *overlay) clear(r Range) {
-	for _, b := range o.in(r, false) {
-		if !o.fences[string(b.key)] {
+	for _, b := range o.in(r) {
+		if _, spared := o.fences[string(b.key)]; !spared {
 			o.set(&buffered{key: b.key, kind: kv.WriteDelete, expect: b.expect})
 		}
 	}
@@ -164,17 +165,19 @@ func (o *overlay) clear(r Range) {
 }
 
 // spare exempts a fence from the deleted ranges, both earlier and later ones. Without its fence, a
-// former owner could write again.
-func (o *overlay) spare(key []byte) {
+// former owner could write again. It returns the highest token that has passed so far.
+func (o *overlay) spare(key []byte, passed uint64) uint64 {
 	if o.fences == nil {
-		o.fences = map[string]bool{}
+		o.fences = map[string]uint64{}
 	}
-	o.fences[string(key)] = true
+	passed = max(passed, o.fences[string(key)])
+	o.fences[string(key)] = passed
 	o.cleared.remove(key)
+	return passed
 }
 
-// in returns the writes in a range, in ascending or, with reverse, descending key order.
-func (o *overlay) in(r Range, reverse bool) []*buffered {
+// in returns the writes in a range, in key order.
+func (o *overlay) in(r Range) []*buffered {
 	if o.writes == nil || r.empty() {
 		return nil
 	}
@@ -184,9 +187,6 @@ func (o *overlay) in(r Range, reverse bool) []*buffered {
 		o.writes.AscendGreaterOrEqual(&buffered{key: r.Start}, take)
 	} else {
 		o.writes.AscendRange(&buffered{key: r.Start}, &buffered{key: r.End}, take)
-	}
-	if reverse {
-		slices.Reverse(all)
 	}
 	return all
 }

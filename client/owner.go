@@ -24,8 +24,19 @@ func (l *Lock) Check(ctx context.Context) error { return typed(l.waiter.check(ct
 // Check queries the cluster and returns ErrLeaseLost if the leadership has ended (see Owner).
 func (l *Leadership) Check(ctx context.Context) error { return typed(l.waiter.check(ctx)) }
 
-func (l *Lock) ownTurn() *lockWaiter       { return l.waiter }
-func (l *Leadership) ownTurn() *lockWaiter { return l.waiter }
+func (l *Lock) ownTurn() *lockWaiter {
+	if l == nil {
+		return nil
+	}
+	return l.waiter
+}
+
+func (l *Leadership) ownTurn() *lockWaiter {
+	if l == nil {
+		return nil
+	}
+	return l.waiter
+}
 
 func (t *lockWaiter) check(ctx context.Context) *kv.Error {
 	if err := t.checkLocally(); err != nil {
@@ -74,6 +85,9 @@ func (c *Client) TakeFence(ctx context.Context, key []byte, o Owner) error {
 // It is then either rejected, or ordered before the next owner's TakeFence and visible to that
 // owner.
 func (t *Tx) FenceOwner(ctx context.Context, key []byte, o Owner) error {
+	if o == nil || o.ownTurn() == nil {
+		return typed(kv.Errorf(kv.Invalid, "the fence %.64q has no owner: pass an acquired lock or leadership", key))
+	}
 	waiter := o.ownTurn()
 	t.mu.Lock()
 	t.owners = append(t.owners, waiter)

@@ -12,6 +12,18 @@ import (
 // empty reports whether the range contains no key.
 func (r Range) empty() bool { return len(r.End) != 0 && bytes.Compare(r.Start, r.End) >= 0 }
 
+// checkDeletion refuses a range that an unset variable may have widened.
+func (r Range) checkDeletion() *kv.Error {
+	switch {
+	case r.Start == nil && r.End == nil:
+		return kv.Errorf(kv.Invalid, "the range to delete has no bounds: pass All() to delete every key")
+	case r.Start != nil && len(r.Start) == 0, r.End != nil && len(r.End) == 0:
+		return kv.Errorf(kv.Invalid,
+			"the prefix or a bound of the range to delete is empty: pass nil for an open side, or All() for every key")
+	}
+	return nil
+}
+
 // endsAfter reports whether key is below the end of the range.
 func (r Range) endsAfter(key []byte) bool { return len(r.End) == 0 || bytes.Compare(key, r.End) < 0 }
 

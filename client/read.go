@@ -12,7 +12,6 @@ import (
 
 // Get reads one key. It returns ErrNotFound if the key does not exist.
 func (c *Client) Get(ctx context.Context, key []byte, opts ...ReadOption) (_ Pair, failure error) {
-	c = c.bind(ctx)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "get", Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
 	from, err := c.readFrom(ctx, key, opts)
@@ -132,7 +131,6 @@ func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Erro
 // GetMany reads several keys from one consistent state. It returns a Pair for each key, in the
 // order of keys. The Pair of a missing key has Version 0.
 func (c *Client) GetMany(ctx context.Context, keys [][]byte, opts ...ReadOption) (_ []Pair, failure error) {
-	c = c.bind(ctx)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "get_many", Keyspace: c.keyspace, Size: len(keys)}, nil)
 	defer call.end(&failure)
 	for _, k := range keys {
@@ -191,7 +189,6 @@ func (c *Client) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, fro
 // Scan iterates over a range in key order, across all partitions and at a single timestamp. It
 // takes no locks. An error is yielded as the last element. Breaking out of the loop ends the scan.
 func (c *Client) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
-	c = c.bind(ctx)
 	r, opts = r.clone(), slices.Clone(opts)
 	return func(yield func(Pair, error) bool) {
 		var failure error
@@ -254,7 +251,6 @@ func (a *arena) pair(key, value []byte, version Timestamp) Pair {
 
 // Count returns the number of keys in a range, counted at a single timestamp. It ignores Limit.
 func (c *Client) Count(ctx context.Context, r Range, opts ...ScanOption) (_ int64, failure error) {
-	c = c.bind(ctx)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "count", Keyspace: c.keyspace}, r.Start)
 	defer call.end(&failure)
 	q, err := c.scanQuery(ctx, r, opts)

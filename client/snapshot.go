@@ -47,7 +47,6 @@ type snapshotState struct {
 func (c *Client) View(
 	ctx context.Context, fn func(ctx context.Context, s *Snapshot) error, opts ...SnapshotOption,
 ) (failure error) {
-	c = c.bind(ctx)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "view", Keyspace: c.keyspace}, nil)
 	defer call.end(&failure)
 	s, err := c.snapshot(ctx, opts)
@@ -76,7 +75,6 @@ func ViewValue[T any](
 // Snapshot opens a snapshot and fixes its timestamp immediately. The caller must close it. Until
 // then, the cluster retains the old versions that it needs, for at most a day.
 func (c *Client) Snapshot(ctx context.Context, opts ...SnapshotOption) (*Snapshot, error) {
-	c = c.bind(ctx)
 	s, err := c.snapshot(ctx, opts)
 	if err != nil {
 		return nil, typed(err)

@@ -33,7 +33,6 @@ const outageCheckEvery = 250 * time.Millisecond
 // askCore sends a request to the core's leader. If there is no leader, it returns an outage built
 // from the nodes' reports instead.
 func (a *Admin) askCore(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, *outage, error) {
-	a = a.bind(ctx)
 	left := kv.RequestTimeoutDefault
 	if end, ok := ctx.Deadline(); ok {
 		left = time.Until(end)

@@ -15,7 +15,6 @@ const KeyspaceDefault = "default"
 type parsedTarget struct {
 	seeds    []string
 	keyspace string
-	warning  string // applies unless an option turns TLS on
 	settings
 }
 
@@ -27,9 +26,6 @@ func parseTarget(s string) (parsedTarget, *kv.Error) {
 	p := parsedTarget{seeds: t.Addresses, keyspace: cmp.Or(t.Keyspace, KeyspaceDefault)}
 	if t.SystemTLS {
 		p.tls = &tls.Config{MinVersion: tls.VersionTLS13}
-	}
-	if t.EmptyTLS {
-		p.warning = target.EmptyTLSWarning
 	}
 	if t.Certs != "" {
 		p.certs = &t.Certs

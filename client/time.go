@@ -30,7 +30,6 @@ func AtTime(t time.Time) FixedBound {
 // now. CheckTime queries the core's leader. The error has the kind kv.Unavailable while cluster
 // time is unverified, and kv.Invalid if it was unverified during the period.
 func (c *Client) CheckTime(ctx context.Context, from, to time.Time) error {
-	c = c.bind(ctx)
 	first := kv.MakeTimestamp(max(from.UnixMilli(), 0), 0)
 	last := kv.MakeTimestamp(max(to.UnixMilli(), 0), 0)
 	return typed(c.checkTime(ctx, first, last))

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"fmt"
 	"reflect"
 	"testing"
 
@@ -34,10 +33,10 @@ func FuzzToken(f *testing.F) {
 func FuzzResumeToken(f *testing.F) {
 	f.Add("w1.7de525d7a56f002c.1.471418508673286144")
 	f.Add("w1.7.4294967296.1")
+	f.Add("w1.7.1.471418508673286144.9f86d081884c7d65")
 	f.Fuzz(func(t *testing.T, s string) {
-		cluster, keyspace, after := parseResume(ResumeToken(s))
-		if c, k, a := parseResume(fmt.Appendf(nil, resumeFormat, cluster, keyspace, uint64(after))); c != cluster || k != keyspace || a != after {
-			t.Fatalf("%q became %x, %d, %d", s, c, k, a)
+		if p := parseResume(ResumeToken(s)); parseResume(p.token()) != p {
+			t.Fatalf("%q became %q", s, p.token())
 		}
 	})
 }

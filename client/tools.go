@@ -3,6 +3,5 @@ package client
 import "github.com/kvd-db/kvd/client/router"
 
 // Router returns the client's routing layer. It is meant for kvd's own tools, which work with full
-// keys and whole pages. Its API may change in any release, and it is closed with the client. It stays
-// with its cluster if the client adopts another one.
-func (a *Admin) Router() *router.Router { return a.client.current().router }
+// keys and whole pages. Its API may change in any release, and it is closed with the client.
+func (a *Admin) Router() *router.Router { return a.client.router }

@@ -27,7 +27,6 @@ func KeepTTL() WriteOption { return func(s *writeSettings) { s.life.keep = true 
 // time can be in the past for a key that is about to be deleted. A lease does not count as a TTL.
 // ExpiresAt returns ErrNotFound if the key does not exist. It requires cluster version 9.
 func (c *Client) ExpiresAt(ctx context.Context, key []byte) (_ time.Time, _ bool, failure error) {
-	c = c.bind(ctx)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "expires_at", Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
 	s := &Snapshot{keyspace: c.keyspace, snapshotState: &snapshotState{hooks: &c.hooks, view: newView(c, nil, 0)}}
@@ -50,7 +49,6 @@ func (c *Client) ExpiresAt(ctx context.Context, key []byte) (_ time.Time, _ bool
 // its lease, but gets a new version, which watches report. Renew returns ErrNotFound if the key does
 // not exist or its time is up. It requires cluster version 9.
 func (c *Client) Renew(ctx context.Context, key []byte, ttl time.Duration) (_ Commit, failure error) {
-	c = c.bind(ctx)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "renew", Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
 	var s writeSettings
@@ -156,7 +154,7 @@ func (l lifetime) or(next lifetime) lifetime {
 // read set, so the lifetimes are still those of the keys when the commit succeeds.
 func (a *attempt) keepLifetimes(ctx context.Context, s *space) *kv.Error {
 	tx := &Tx{attempt: a, space: s}
-	for _, b := range s.writes.in(Range{}, false) {
+	for _, b := range s.writes.in(Range{}) {
 		next := *b
 		if b.life.keep {
 			found, err := tx.fetch(ctx, [][]byte{b.key}, kv.Age{})

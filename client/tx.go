@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -188,7 +189,7 @@ func (t *Tx) Delete(key []byte) {
 // Add adds delta to a key that holds a decimal integer. A missing key counts as 0. Add does not
 // read the key, so transactions that only add to a key do not conflict. Reading the sum within the
 // transaction counts as an ordinary read, and can conflict.
-func (t *Tx) Add(key []byte, delta int64) { t.AddIf(key, Expect{}, delta) }
+func (t *Tx) Add(key []byte, delta int64) { t.add(key, kv.Expect{}, delta, nil) }
 
 // AddIf is like Add, but the commit fails with an *ExpectationError, and writes nothing, unless the
 // key meets the condition want. The key's leader checks the condition, so a transfer needs no read:
@@ -198,8 +199,12 @@ func (t *Tx) Add(key []byte, delta int64) { t.AddIf(key, Expect{}, delta) }
 //
 // The condition refers to the key before the transaction, so AddIf must be the key's first write.
 func (t *Tx) AddIf(key []byte, want Expect, delta int64) {
+	t.add(key, want.expect, delta, want.check())
+}
+
+func (t *Tx) add(key []byte, expect kv.Expect, delta int64, invalid *kv.Error) {
 	key = slices.Clone(key)
-	t.write(key, checkKey(key), func(o *overlay) *kv.Error { return o.add(key, delta, want.expect) })
+	t.write(key, cmp.Or(checkKey(key), invalid), func(o *overlay) *kv.Error { return o.add(key, delta, expect) })
 }
 
 // DeleteRange deletes all keys in a range, except for the fences that the transaction passes (see
@@ -207,8 +212,12 @@ func (t *Tx) AddIf(key []byte, want Expect, delta int64) {
 // a read of the range. It fails with a LimitError if there are more than kv.CommitKeysMax;
 // Client.DeleteInBatches has no limit.
 //
-// The zero Range and the Prefix of no bytes contain all keys. Use DeletePrefix for a computed prefix.
+// The zero Range, an empty prefix and an empty bound make the commit fail (see Range).
 func (t *Tx) DeleteRange(r Range) {
+	if err := r.checkDeletion(); err != nil {
+		t.write(nil, err, nil)
+		return
+	}
 	if r.empty() {
 		return
 	}
@@ -220,15 +229,8 @@ func (t *Tx) DeleteRange(r Range) {
 	}
 }
 
-// DeletePrefix is like DeleteRange(Prefix(p)), but makes the commit fail if p is empty.
-func (t *Tx) DeletePrefix(p []byte) {
-	if len(p) == 0 {
-		t.write(nil, kv.Errorf(kv.Invalid, "the prefix to delete is empty: use DeleteRange(All()) to delete all keys"),
-			nil)
-		return
-	}
-	t.DeleteRange(Prefix(p))
-}
+// DeletePrefix is short for DeleteRange(Prefix(p)).
+func (t *Tx) DeletePrefix(p []byte) { t.DeleteRange(Prefix(p)) }
 
 // writable reports whether the attempt is open. If a later attempt is open instead, it makes that one
 // fail, because it would commit without the write. a.mu must be held.

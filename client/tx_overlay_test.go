@@ -43,6 +43,9 @@ func ownWrites(t *testing.T, c *client.Client, rng *rand.Rand) {
 		if rng.IntN(3) == 0 {
 			r.Start = nil
 		}
+		if r.Start == nil && r.End == nil {
+			return client.All()
+		}
 		return r
 	}
 	update(t, c, func(_ context.Context, tx *client.Tx) error {

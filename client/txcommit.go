@@ -94,6 +94,7 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	}
 	plan, err := a.plan(ctx)
 	if err == nil {
+		a.chooseAnchor(plan)
 		err = a.checkOwners(ctx)
 	}
 	if err != nil {
@@ -128,7 +129,7 @@ func (a *attempt) plan(ctx context.Context) (*kv.Commit, *kv.Error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, b := range s.writes.in(Range{}, false) {
+		for _, b := range s.writes.in(Range{}) {
 			w := kv.Write{Kind: b.kind, Key: ks.FullKey(b.key), Value: b.value, Delta: b.delta, Expect: b.expect}
 			if s == a.anchor.space && bytes.Equal(b.key, a.anchor.key) {
 				c.Writes[0] = w
@@ -151,7 +152,6 @@ func (a *attempt) plan(ctx context.Context) (*kv.Commit, *kv.Error) {
 	if len(c.Reads)+len(c.Spans) > 0 {
 		c.Start = a.view.start()
 	}
-	a.chooseAnchor(c)
 	return c, checkSize(c)
 }
 

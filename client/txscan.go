@@ -10,13 +10,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Scan iterates over a range in key order, across all partitions. It sees the transaction's own
-// writes as of the start of the scan, so the loop body may write. An error is yielded as the last
-// element. Only the part of the range that was actually iterated counts as read: with a limit or an
-// early break, that part ends at the last pair returned. The same holds for a scan that is still open
-// at the commit, which then yields ErrTxDone in place of its next pair.
+// Scan iterates over a range in key order, across all partitions. It sees the writes that the
+// transaction has made before the call, and no later ones, so the loop body may write. An error is
+// yielded as the last element. Only the part of the range that was actually iterated counts as read:
+// with a limit or an early break, that part ends at the last pair returned. The same holds for a scan
+// that is still open at the commit, which then yields ErrTxDone in place of its next pair.
 func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
 	r, opts = r.clone(), slices.Clone(opts)
+	open := t.merger(r)
 	return func(yield func(Pair, error) bool) {
 		var failure error
 		info := CallInfo{Method: "scan", Keyspace: t.space.name, Within: t.within}
@@ -24,7 +25,7 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 		defer call.end(&failure)
 		s := scanSettingsOf(opts)
 		s.borrow = true
-		m, err := t.merge(ctx, r, &s)
+		m, err := open(ctx, r, &s)
 		if err == nil {
 			err = m.seek(ctx, r, s.limit)
 		}
@@ -46,8 +47,7 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 				m.reach(nil)
 				return
 			}
-			open := m.reach(key)
-			if !open {
+			if !m.reach(key) {
 				failure = ErrTxDone
 				yield(Pair{}, failure)
 				return
@@ -76,22 +76,36 @@ type merge struct {
 	finished bool   // the whole range was iterated
 }
 
-// merge prepares a scan with the writes made so far.
-func (t *Tx) merge(ctx context.Context, r Range, s *scanSettings) (*merge, error) {
-	m := &merge{t: t, view: t.view, whole: r, settings: s}
+// opener prepares a scan of a range.
+type opener func(context.Context, Range, *scanSettings) (*merge, error)
+
+// merger returns an opener for the parts of a range, whose scans see the writes made so far.
+func (t *Tx) merger(whole Range) opener {
 	t.mu.Lock()
-	done := t.done
-	m.writes = t.space.writes.in(r, s.reverse)
-	m.cleared = t.space.writes.cleared.overlapping(r)
-	t.mu.Unlock()
-	if done {
-		return nil, ErrTxDone
+	defer t.mu.Unlock()
+	var writes []*buffered
+	var cleared []Range
+	if !t.done { // the commit uses the overlay without the mutex
+		writes, cleared = t.space.writes.in(whole), t.space.writes.cleared.overlapping(whole)
 	}
-	var err *kv.Error
-	if m.ks, err = t.view.keyspace(ctx, t.space.name); err != nil {
-		return nil, t.failed(err)
+	return func(ctx context.Context, r Range, s *scanSettings) (*merge, error) {
+		t.mu.Lock()
+		done := t.done
+		t.mu.Unlock()
+		if done {
+			return nil, ErrTxDone
+		}
+		m := &merge{t: t, view: t.view, whole: r, settings: s, writes: writes, cleared: cleared}
+		if s.reverse {
+			m.writes = slices.Clone(writes)
+			slices.Reverse(m.writes)
+		}
+		var err *kv.Error
+		if m.ks, err = t.view.keyspace(ctx, t.space.name); err != nil {
+			return nil, t.failed(err)
+		}
+		return m, nil
 	}
-	return m, nil
 }
 
 // seek starts to read rest, which must follow all pairs returned so far. If limit is not 0, the caller

@@ -32,7 +32,6 @@ const (
 func (c *Client) Update(
 	ctx context.Context, fn func(ctx context.Context, tx *Tx) error, opts ...TxOption,
 ) (Commit, error) {
-	c = c.bind(ctx)
 	r, id := newRun(c, opts, true)
 	if r.settings.bad != nil {
 		return Commit{}, typed(r.settings.bad)
@@ -78,7 +77,6 @@ func UpdateValue[T any](
 // retried: after one, continue with Tx.Again, because a new Begin loses the transaction's age.
 // Prefer Update wherever the transaction fits in a function.
 func (c *Client) Begin(ctx context.Context, opts ...TxOption) (*Tx, error) {
-	c = c.bind(ctx)
 	switch {
 	case ctx.Err() != nil:
 		return nil, typed(ended(ctx))

@@ -21,19 +21,21 @@ type Pair struct {
 	Version    Timestamp // timestamp of the commit that wrote it; 0 if the key does not exist
 }
 
-// Range is the half-open key range [Start, End). An empty End means no upper bound.
+// Range is the half-open key range [Start, End). A nil bound leaves that side open. Reads treat an
+// empty bound as nil. Deletions refuse it, because an unset variable produces one, and they also refuse
+// the zero Range: use All.
 type Range struct{ Start, End []byte }
 
 func (r Range) clone() Range { return Range{Start: slices.Clone(r.Start), End: slices.Clone(r.End)} }
 
 // Prefix returns the range of all keys that begin with p.
-func Prefix(p []byte) Range { return Range{Start: slices.Clone(p), End: kv.PrefixEnd(p)} }
+func Prefix(p []byte) Range { return Range{Start: append([]byte{}, p...), End: kv.PrefixEnd(p)} }
 
 // Key returns the range that contains only k.
-func Key(k []byte) Range { return Range{Start: slices.Clone(k), End: kv.Key(k).Next()} }
+func Key(k []byte) Range { return Range{Start: append([]byte{}, k...), End: kv.Key(k).Next()} }
 
-// All returns the range of all keys.
-func All() Range { return Range{} }
+// All returns the range of all keys. It starts at the lowest possible key.
+func All() Range { return Range{Start: []byte{0}} }
 
 // Commit describes a finished transaction.
 type Commit struct {
@@ -79,8 +81,16 @@ func (o Outcome) String() string {
 	return "unknown"
 }
 
-// Expect is a condition on the newest value of a key.
+// Expect is a condition on the newest value of a key. Calls that take one refuse the zero Expect.
 type Expect struct{ expect kv.Expect }
+
+func (e Expect) check() *kv.Error {
+	if e.expect.Kind == kv.ExpectNothing {
+		return kv.Errorf(kv.Invalid,
+			"the condition is the zero Expect: pass Absent() for a new key, or write without a condition")
+	}
+	return nil
+}
 
 // Absent expects that the key does not exist.
 func Absent() Expect { return Expect{kv.Expect{Kind: kv.ExpectAbsent}} }

@@ -24,7 +24,6 @@ type Version struct {
 // was current at t, and fails with ErrTooOld if neither t nor that version is retained. To continue
 // after the version v, pass At(v.Timestamp-1); ErrTooOld then means that v is the oldest one left.
 func (c *Client) History(ctx context.Context, key []byte, opts ...ScanOption) iter.Seq2[Version, error] {
-	c = c.bind(ctx)
 	key, opts = slices.Clone(key), slices.Clone(opts)
 	return following(ctx, c, opts, func(yield func(Version, error) bool) {
 		var failure error

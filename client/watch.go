@@ -50,15 +50,12 @@ func (k EventKind) String() string {
 	return fmt.Sprintf("kind %d", uint8(k))
 }
 
-// ResumeToken is a position in the change stream of a keyspace. It is printable text, and stays
+// ResumeToken is a position in the changes to one range of a keyspace. It is printable text, and stays
 // valid for as long as the keyspace retains old versions.
 type ResumeToken []byte
 
 // ResumePrefix is the prefix of every ResumeToken.
 const ResumePrefix = "w1."
-
-// resumeFormat is the layout of a ResumeToken: cluster ID, keyspace ID and timestamp.
-const resumeFormat = ResumePrefix + "%x.%d.%d"
 
 // WatchOption is an option for Watch.
 type WatchOption func(*watchSettings)
@@ -69,17 +66,28 @@ type watchSettings struct {
 	initial bool
 	prev    bool
 	onWait  func(error)
+	resumes bool // ResumeFrom or FromTimestamp was given
 }
 
-// ResumeFrom starts the watch at the position that an earlier watch of the keyspace had reached.
+// ResumeFrom starts the watch at the position that an earlier watch of the same range had reached. An
+// empty token is refused, unless another option gives the start, because starting now would skip
+// changes.
 func ResumeFrom(t ResumeToken) WatchOption {
 	t = slices.Clone(t)
-	return func(s *watchSettings) { s.resume = t }
+	return func(s *watchSettings) {
+		s.resume = t
+		s.resumes = true
+	}
 }
 
 // FromTimestamp starts the watch with the changes committed after t, such as the timestamp of a
-// Commit or a Snapshot.
-func FromTimestamp(t Timestamp) WatchOption { return func(s *watchSettings) { s.after = t } }
+// Commit or a Snapshot. 0 is refused like an empty token (see ResumeFrom).
+func FromTimestamp(t Timestamp) WatchOption {
+	return func(s *watchSettings) {
+		s.after = t
+		s.resumes = true
+	}
+}
 
 // WithInitialScan starts the watch with the current contents of the range: a Put event for each
 // key, read at a single timestamp, followed by a Resolved event.
@@ -102,10 +110,9 @@ func OnWait(fn func(why error)) WatchOption { return func(s *watchSettings) { s.
 // No event is lost when nodes fail or the consumer is slow. The cluster retains undelivered changes
 // as it does for an open snapshot.
 func (c *Client) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.Seq2[Event, error] {
-	c = c.bind(ctx)
 	r, opts = r.clone(), slices.Clone(opts)
 	return func(yield func(Event, error) bool) {
-		w := &watch{client: c, keys: r, yield: yield}
+		w := &watch{client: c, keys: r, digest: r.digest(), yield: yield}
 		for _, o := range opts {
 			o(&w.settings)
 		}
@@ -151,6 +158,7 @@ type watch struct {
 	settings watchSettings
 	yield    func(Event, error) bool
 	keyspace kv.Keyspace
+	digest   uint64 // of keys
 	copies   arena
 }
 
@@ -161,7 +169,7 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 			"cannot watch the empty range from %.64q to %.64q: the end must be after the start",
 			w.keys.Start, w.keys.End)
 	}
-	if _, id, _ := parseResume(w.settings.resume); id > router.Keyspaces(w.client.router)[w.client.keyspace].ID {
+	if id := parseResume(w.settings.resume).keyspace; id > router.Keyspaces(w.client.router)[w.client.keyspace].ID {
 		if err := w.client.router.Refresh(ctx, w.client.keyspace); err != nil { // the token is newer than the map
 			return err
 		}
@@ -240,35 +248,36 @@ func (w *watch) resumed() (Timestamp, *kv.Error) {
 		return 0, kv.Errorf(kv.Invalid,
 			"a watch can start with an initial scan, after a timestamp, or from a resume token: choose one")
 	}
+	if o.resumes && len(o.resume) == 0 && o.after == 0 && !o.initial {
+		return 0, kv.Errorf(kv.Invalid,
+			"the resume token or timestamp of the watch is empty: leave it out to start now, or ask for an initial scan")
+	}
 	if len(o.resume) == 0 {
 		return o.after, w.keyspace.CheckReadAt(o.after)
 	}
-	cluster, keyspace, after := parseResume(o.resume)
-	if after == 0 {
+	switch p := parseResume(o.resume); {
+	case p.after == 0:
 		return 0, kv.Errorf(kv.Invalid, "%q is not a valid resume token: use one that a watch has returned", o.resume)
-	}
-	if cluster != w.client.router.Cluster() || keyspace != w.keyspace.ID {
+	case p.cluster != w.client.router.Cluster() || p.keyspace != w.keyspace.ID:
 		return 0, kv.Errorf(kv.Invalid,
 			"resume token %q does not belong to the current keyspace %q of this cluster: start a new watch",
 			o.resume, w.client.keyspace)
+	case p.digest != 0 && p.digest != w.digest:
+		return 0, kv.Errorf(kv.Invalid,
+			"resume token %q belongs to another range: watch that range, or to change it, start after the timestamp %d",
+			o.resume, uint64(p.after))
+	default:
+		return p.after, nil
 	}
-	return after, nil
-}
-
-// parseResume returns the parts of a resume token. The timestamp is 0 if the token is malformed.
-func parseResume(t ResumeToken) (cluster uint64, keyspace kv.KeyspaceID, after Timestamp) {
-	if _, err := fmt.Sscanf(string(t), resumeFormat, &cluster, &keyspace, &after); err != nil {
-		return 0, 0, 0
-	}
-	// Sscanf ignores the rest of its input. Only the newline of a file may follow, not a second token.
-	if !bytes.Equal(bytes.TrimSpace(t), fmt.Appendf(nil, resumeFormat, cluster, keyspace, uint64(after))) {
-		return 0, 0, 0
-	}
-	return cluster, keyspace, after
 }
 
 func (w *watch) token(t Timestamp) ResumeToken {
-	return fmt.Appendf(nil, resumeFormat, w.client.router.Cluster(), w.keyspace.ID, uint64(t))
+	p := position{cluster: w.client.router.Cluster(), keyspace: w.keyspace.ID, after: t}
+	// Callers pass their tokens to any node, and an older one would refuse the digest.
+	if router.ClusterVersion(w.client.router) >= kv.VersionSafeDefaults {
+		p.digest = w.digest
+	}
+	return p.token()
 }
 
 // scan delivers the current contents of the range as Put events.

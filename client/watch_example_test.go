@@ -103,10 +103,13 @@ func ExampleResumeToken() {
 	ctx := context.Background()
 	count := func(writes int) {
 		place, err := c.Get(ctx, []byte("counted/place"))
-		if err != nil && !errors.Is(err, client.ErrNotFound) {
+		start := client.ResumeFrom(place.Value)
+		if errors.Is(err, client.ErrNotFound) {
+			start = client.WithInitialScan()
+		} else if err != nil {
 			log.Fatal(err)
 		}
-		for e, err := range c.Watch(ctx, client.Prefix([]byte("order/")), client.ResumeFrom(place.Value)) {
+		for e, err := range c.Watch(ctx, client.Prefix([]byte("order/")), start) {
 			if err != nil {
 				log.Fatal(err)
 			}

@@ -22,15 +22,12 @@ func (c *Client) Delete(ctx context.Context, key []byte, opts ...WriteOption) (C
 }
 
 // CompareAndSet sets a key if it meets the condition want. Otherwise it writes nothing and returns
-// an *ExpectationError, which matches ErrCAS. The zero Expect is no condition, and logs a warning.
+// an *ExpectationError, which matches ErrCAS.
 func (c *Client) CompareAndSet(
 	ctx context.Context, key []byte, want Expect, value []byte, opts ...WriteOption,
 ) (Commit, error) {
-	if want.expect.Kind == kv.ExpectNothing && c.log != nil {
-		c.warning.Do(func() {
-			c.log.Warn(
-				"CompareAndSet with the zero Expect writes unconditionally: pass Absent() for a new key, or use Put")
-		})
+	if err := want.check(); err != nil {
+		return Commit{}, typed(err)
 	}
 	w := kv.Write{Kind: kv.WritePut, Value: value, Expect: want.expect}
 	done, _, err := c.write(ctx, "compare_and_set", key, w, opts)
@@ -55,7 +52,6 @@ func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...Write
 func (c *Client) write(
 	ctx context.Context, method string, key []byte, w kv.Write, opts []WriteOption,
 ) (_ Commit, _ []int64, failure error) {
-	c = c.bind(ctx)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: method, Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
 	if err := checkKey(key); err != nil {

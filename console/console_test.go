@@ -82,7 +82,7 @@ func (n *fakeNode) Inspect(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 }
 
 func consoleOf(n Node) *Console {
-	return New(n, Options{Names: []string{"DB1.example:7411", ":7412"}, FormatKey: verbatim})
+	return New(n, Options{Names: []string{"DB1.example:7411", ":7412"}, FormatKey: verbatim, DataAccess: DataAll})
 }
 
 func request(c *Console, method, url string) *httptest.ResponseRecorder {

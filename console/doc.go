@@ -8,7 +8,7 @@
 // overview.go converts a survey into the page's data, using health.go, partitions.go, watchers.go,
 // hotkeys.go and activity.go. trend.go merges the charts. heatmap.go builds the heat map from the keys
 // that the nodes sampled (samples.go), grouped into rows by heatrows.go. data.go guards stored data,
-// which browser.go and coordination.go read. keys.go formats keys.
+// which browser.go and coordination.go read. keys.go formats keys, and redact.go removes them.
 //
 // Invariants:
 //   - The console works when the core has no leader. The partition map then comes from a replica of
@@ -17,7 +17,8 @@
 //     reported a problem.
 //   - The load on the nodes does not grow with the number of viewers. Only the key browser reads
 //     for one viewer, and its concurrent reads are limited.
-//   - Stored data is shown only to viewers who could read all of it through the node's own port.
+//   - Keys, values and the names of locks are shown only to the viewers that Options.DataAccess
+//     selects. The names of users are shown only to those, and to admins who have logged in.
 //   - The page renders all received data as text nodes (page/dom.js), and its content security
 //     policy forbids parsing strings as markup.
 package console

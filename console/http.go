@@ -57,8 +57,14 @@ func (c *Console) serveOverview(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s := c.snapshot()
-	o := s.overview
-	o.Partitions = choosePartitions(s.partitions, q.Get("filter"), order)
+	o, partitions := s.overview, s.partitions
+	if why := c.whyHidden(r); why != "" {
+		o, partitions = o.withoutKeys(why), s.keyless()
+		if r.TLS == nil {
+			o = o.withoutNames()
+		}
+	}
+	o.Partitions = choosePartitions(partitions, q.Get("filter"), order)
 	writeJSON(w, o)
 }
 
@@ -76,7 +82,11 @@ func (c *Console) serveHeat(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	view.keyspace = q.Get("keyspace")
-	writeJSON(w, c.sampleSet(resolution).heatMap(view))
+	m := c.sampleSet(resolution).heatMap(view)
+	if c.whyHidden(r) != "" {
+		m = m.withoutKeys()
+	}
+	writeJSON(w, m)
 }
 
 func writeJSON(w http.ResponseWriter, v any) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -17,8 +18,9 @@ const snapshotFresh = 1900 * time.Millisecond
 type snapshot struct {
 	survey     *survey
 	keys       keyPrinter
-	partitions []partitionRow // all partitions, in key order
-	overview   overview       // omits partitions, which each viewer filters
+	partitions []partitionRow        // all partitions, in key order
+	keyless    func() []partitionRow // the same without their keys
+	overview   overview              // omits partitions, which each viewer filters
 }
 
 // overview holds the page's data about the state of the cluster. Times and durations are in
@@ -41,6 +43,7 @@ type overview struct {
 	Events       []eventRow      `json:"events"`
 	Users        []userRow       `json:"users"`     // nil if unknown
 	Unchecked    bool            `json:"unchecked"` // the node accepts unencrypted connections, which bypass grants
+	Hidden       string          `json:"hidden"`    // the reason why keys are hidden from this viewer, or ""
 }
 
 func (c *Console) snapshot() *snapshot {
@@ -75,7 +78,8 @@ func (c *Console) describe(s *survey) *snapshot {
 	} else {
 		o.StaleAge = millis(s.topology.Age)
 	}
-	return &snapshot{survey: s, keys: keys, partitions: partitions, overview: o}
+	keyless := sync.OnceValue(func() []partitionRow { return partitionsWithoutKeys(partitions) })
+	return &snapshot{survey: s, keys: keys, partitions: partitions, keyless: keyless, overview: o}
 }
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

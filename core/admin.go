@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/placement"
@@ -227,6 +228,8 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 		return nil, err
 	}
 	nodes, live := ar.nodes.candidates()
+	newcomer := ar.state.newcomer() // rule Z22
+	nodes = slices.DeleteFunc(nodes, func(c placement.Candidate) bool { return c.Node == newcomer })
 	voters := min(ar.state.voterTargets().ofNew(r), len(nodes))
 	if live < voters/2+1 {
 		return nil, kv.Errorf(kv.Unavailable,

@@ -46,7 +46,7 @@ type clusterClock struct {
 type trust uint8
 
 const (
-	timeGuessed    trust = 0 // no majority has agreed on a time since cluster time was lost
+	timeGuessed    trust = 0 // no majority has confirmed a time since cluster time was lost
 	timeUnverified trust = 1 // the wall clocks contradict cluster time
 	timeVerified   trust = 2
 )
@@ -77,7 +77,7 @@ func (m *Machine) Granted(at kv.Instant, t kv.Timestamp) {
 // clusterMillis returns cluster time in ms since the Unix epoch. Cluster time must be established,
 // and the applied state must be up to date.
 func (m *Machine) clusterMillis() int64 {
-	return millis(m.clock.now) + m.clock.cluster.offset + m.state.time.stepped
+	return millis(m.clock.now) + m.clock.cluster.offset + m.state.time.stepped + m.state.time.outages
 }
 
 func (m *Machine) setClusterMillis(t int64) { m.clock.cluster.offset += t - m.clusterMillis() }
@@ -140,6 +140,7 @@ func (m *Machine) establish(walls []int64, voters int) bool {
 		c.cluster.trust = timeVerified
 	}
 	m.setClusterMillis(at)
+	m.resumeInDoubt()
 	return true
 }
 
@@ -190,17 +191,21 @@ func (m *Machine) correct(walls []int64, voters int) {
 		k.jump = 0
 		return
 	}
-	if !agreed {
+	at, claimed := m.claimedTime(walls, voters)
+	if !claimed {
 		m.holdOver(walls, tolerance)
 		return
 	}
+	ahead = at - now
 	switch {
-	case k.trust == timeGuessed: // cluster time was only a guess, so follow the majority without waiting
+	case k.trust == timeGuessed && !m.doubts(at, now): // a guess follows the majority without waiting
 		k.jumpAt = c.now.Add(-jumpWait)
 	case k.jump == 0 || abs(ahead-k.jump) > tolerance+elapsed/slowdown:
 		k.jumpAt = c.now
 	}
-	k.trust = timeUnverified
+	if !m.guessing() || ahead < 0 { // a guess lasts until its step is applied
+		k.trust = timeUnverified
+	}
 	k.jump = ahead
 	switch {
 	case c.now < k.jumpAt.Add(jumpWait):

@@ -14,15 +14,21 @@ import (
 
 const keyTime = "oracle/time"
 
-// timeRecordsMax limits the number of recorded forward steps, and of unverified periods. Beyond it
-// the two oldest entries are merged, which is safe: old keys expire later, and more reads count as
+// Beyond these limits entries are merged, which is safe: old keys expire later, and more reads count as
 // unverified.
-const timeRecordsMax = 32
+const (
+	// timeRecordsMax limits the number of unverified periods, and of steps before kv.VersionSafeDefaults.
+	timeRecordsMax = 32
+	// timeStepsMax limits the number of steps, and of doubts. Every start in doubt adds up to two steps.
+	timeStepsMax = 512
+)
 
 type timeRecord struct {
 	steps      []kv.TimeStep
 	unverified []kv.TimeRange // periods not confirmed by the wall clocks; only the last may be open
 	stepped    int64          // the sum of cluster time's forward steps, in ms
+	outages    int64          // the sum of the steps for outages, which cancel out in stepped (rule T15)
+	doubts     []kv.TimeStep  // see kv.ClusterTime.Doubts
 	exists     bool
 }
 
@@ -37,10 +43,43 @@ func (r *timeRecord) open() *kv.TimeRange {
 func (r *timeRecord) addStep(s kv.TimeStep) {
 	r.stepped += s.By.Milliseconds()
 	r.steps = append(r.steps, s)
-	if len(r.steps) > timeRecordsMax {
-		r.steps[1].By += r.steps[0].By
-		r.steps = slices.Delete(r.steps, 0, 1)
+}
+
+// mergeSteps keeps the number of steps within its limit.
+func (r *timeRecord) mergeSteps(version kv.Version, now kv.Timestamp) {
+	for version < kv.VersionSafeDefaults && len(r.steps) > timeRecordsMax {
+		r.mergeStep(0)
 	}
+	for len(r.steps) > timeStepsMax {
+		// A key that still exists has a TTL of at least its age. The step that is smallest for the age of the keys
+		// that it would extend therefore does the least harm.
+		best, bestRatio := -1, int64(0)
+		for i, s := range r.steps {
+			to := r.heir(i)
+			if to < 0 || to == len(r.steps) {
+				continue
+			}
+			age := now.UnixMillis() - max(s.Bound, r.steps[to].Bound).UnixMillis()
+			if ratio := age * timeStepsMax / (abs(s.By.Milliseconds()) + 1); best < 0 || ratio > bestRatio {
+				best, bestRatio = i, ratio
+			}
+		}
+		r.mergeStep(best)
+	}
+}
+
+// heir returns the index of the step into which step i can be merged. No key may lose a part of its steps, so
+// a positive step moves to a later bound, and a negative one to an earlier bound.
+func (r *timeRecord) heir(i int) int {
+	if r.steps[i].By < 0 {
+		return i - 1
+	}
+	return i + 1
+}
+
+func (r *timeRecord) mergeStep(i int) {
+	r.steps[r.heir(i)].By += r.steps[i].By
+	r.steps = slices.Delete(r.steps, i, i+1)
 }
 
 // addUnverified adds a period in which the wall clocks did not confirm cluster time, or updates the
@@ -66,13 +105,21 @@ func (s *state) putTime() {
 }
 
 func appendTimeRecord(b []byte, r *timeRecord) []byte {
-	b = appendNumber(b, uint64(len(r.steps)))
-	for _, x := range r.steps {
-		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(x.Bound)), uint64(x.By.Milliseconds()))
-	}
+	b = appendSteps(appendNumber(b, uint64(len(r.steps))), r.steps)
 	b = binary.AppendUvarint(b, uint64(len(r.unverified)))
 	for _, x := range r.unverified {
 		b = appendTimeRange(b, x)
+	}
+	if r.outages != 0 || r.inDoubt() {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.outages)), uint64(len(r.doubts)))
+		b = appendSteps(b, r.doubts)
+	}
+	return b
+}
+
+func appendSteps(b []byte, steps []kv.TimeStep) []byte {
+	for _, x := range steps {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(x.Bound)), uint64(x.By.Milliseconds()))
 	}
 	return b
 }
@@ -80,13 +127,28 @@ func appendTimeRecord(b []byte, r *timeRecord) []byte {
 func decodeTimeRecord(d *kv.Decoder) timeRecord {
 	d.Format(valueFormat)
 	r := timeRecord{exists: true}
-	for range d.Count(timeRecordsMax, 2) {
-		r.addStep(kv.TimeStep{Bound: kv.Timestamp(d.Uvarint(maxUint64)), By: duration(int64(d.Uvarint(wallMax)))})
+	for range d.Count(timeStepsMax, 2) {
+		r.addStep(decodeStep(d))
 	}
 	for range d.Count(timeRecordsMax, 2) {
 		r.unverified = append(r.unverified, decodeTimeRange(d))
 	}
+	if d.More() {
+		r.outages = int64(d.Uvarint(wallMax))
+		for range d.Count(timeStepsMax, 2) {
+			r.doubts = append(r.doubts, decodeStep(d))
+		}
+	}
 	return r
+}
+
+// decodeStep decodes a step, whose size is in two's complement if it is negative.
+func decodeStep(d *kv.Decoder) kv.TimeStep {
+	bound, ms := kv.Timestamp(d.Uvarint(maxUint64)), int64(d.Uvarint(maxUint64))
+	if ms < -wallMax || ms > wallMax {
+		d.Fail("a step of cluster time has %d ms", ms)
+	}
+	return kv.TimeStep{Bound: bound, By: duration(ms)}
 }
 
 func appendTimeRange(b []byte, r kv.TimeRange) []byte {
@@ -102,25 +164,51 @@ func decodeTimeRange(d *kv.Decoder) kv.TimeRange {
 type recordTime struct {
 	Step       int64        // forward step of cluster time in ms; 0 if none
 	Unverified kv.TimeRange // period not confirmed by the wall clocks; From is 0 if none
+	// Lag is 0 unless the time is in doubt from now on. It is then how far the wall clocks are ahead after
+	// the step, in ms. It requires kv.VersionSafeDefaults.
+	Lag int64
 }
 
 func (*recordTime) kind() kind { return kindRecordTime }
 
 func (c *recordTime) appendBody(b []byte) []byte {
-	return appendTimeRange(binary.AppendUvarint(b, uint64(c.Step)), c.Unverified)
+	b = appendTimeRange(binary.AppendUvarint(b, uint64(c.Step)), c.Unverified)
+	if c.Lag != 0 {
+		b = binary.AppendUvarint(b, uint64(c.Lag))
+	}
+	return b
 }
 
 func (c *recordTime) decodeBody(d *kv.Decoder) {
 	c.Step = int64(d.Uvarint(wallMax))
 	c.Unverified = decodeTimeRange(d)
+	if d.More() {
+		c.Lag = int64(d.Uvarint(wallMax))
+		if c.Lag == 0 {
+			d.Fail("a doubt about cluster time lacks the lead of the wall clocks")
+		}
+	}
 }
 
 func (c *recordTime) apply(s *state) result {
 	if s.cluster == nil {
 		return result{}
 	}
-	if c.Step != 0 {
-		s.time.addStep(kv.TimeStep{Bound: s.bound, By: duration(c.Step)})
+	r, step, lag := &s.time, duration(c.Step), duration(c.Lag)
+	switch {
+	case step != 0 && r.inDoubt():
+		r.endDoubts(s.bound, step, lag)
+	case step != 0:
+		r.addStep(kv.TimeStep{Bound: s.bound, By: step})
+	case lag == 0:
+		r.doubts = nil
+	}
+	r.mergeSteps(s.version, s.bound)
+	if step != 0 && s.version >= kv.VersionSafeDefaults {
+		s.putBound(s.bound + kv.MakeTimestamp(kv.DoubtGap.Milliseconds(), 0))
+	}
+	if lag != 0 {
+		r.addDoubt(s.bound, lag)
 	}
 	if c.Unverified.From != 0 {
 		s.time.addUnverified(c.Unverified)
@@ -150,6 +238,7 @@ func (m *Machine) stepForward(ms int64) {
 	case m.state.version < kv.VersionClocks:
 		m.clock.cluster.offset += ms
 		m.lead.holds.restart(kv.MakeTimestamp(m.clusterMillis(), 0))
+	case m.guessing() && !m.state.time.inDoubt(): // recordTrust must record the outage first
 	case !m.lead.time.proposed:
 		m.proposeTime(recordTime{Step: ms})
 	}
@@ -159,6 +248,8 @@ func (m *Machine) stepForward(ms int64) {
 func (m *Machine) timeRecorded(c *recordTime) {
 	m.lead.time.proposed = false
 	if c.Step != 0 {
+		// A later timestamp from the old time would lose the step, and its TTL would end early.
+		m.lead.oracle.advance(min(m.clusterMillis(), wallMax))
 		m.lead.holds.restart(kv.MakeTimestamp(m.clusterMillis(), 0))
 		m.lead.events.add(kv.Event{
 			Kind: "time-step",
@@ -202,7 +293,7 @@ func (m *Machine) recordTrust() {
 		p.From = open.From
 	case k.unverifiedSince != 0:
 		p.From = k.unverifiedSince
-	case r.exists:
+	case r.exists && r.inDoubt() == m.guessing():
 		return
 	}
 	if k.unverifiedSince != 0 {
@@ -212,5 +303,13 @@ func (m *Machine) recordTrust() {
 	if verified && p.From != 0 {
 		p.To = max(o.now(), o.last) + 1
 	}
-	m.proposeTime(recordTime{Unverified: p})
+	m.proposeTime(recordTime{Unverified: p, Lag: m.lag()})
+}
+
+// advance moves the oracle's clock forward, also for the requests that are waiting.
+func (o *oracle) advance(clock int64) {
+	o.clock = clock
+	for i := range o.waiting {
+		o.waiting[i].floor = o.now()
+	}
 }

@@ -9,13 +9,17 @@ import (
 // clusterTime returns a description of cluster time. The machine must be the leader.
 func (m *Machine) clusterTime() *kv.ClusterTime {
 	o, r := m.lead.oracle, &m.state.time
-	t := &kv.ClusterTime{Steps: slices.Clone(r.steps), Unverified: slices.Clone(r.unverified)}
+	t := &kv.ClusterTime{
+		Steps:      slices.Clone(r.steps),
+		Doubts:     slices.Clone(r.doubts),
+		Unverified: slices.Clone(r.unverified),
+	}
 	if !o.running {
 		return t
 	}
 	t.Now = o.now()
 	t.Verified = m.timeVerified() && r.exists && m.lead.time.unverifiedSince == 0
-	if at, agreed := majorityTime(m.voterClocks(nil)); agreed {
+	if at, ok := m.claimedTime(m.voterClocks(nil)); ok {
 		t.Offset = duration(max(o.clock, o.last.UnixMillis()) - at)
 	}
 	return t
@@ -30,6 +34,7 @@ func (m *Machine) RecordedTime() *kv.ClusterTime {
 	}
 	return &kv.ClusterTime{
 		Steps:      slices.Clone(r.steps),
+		Doubts:     slices.Clone(r.doubts),
 		Unverified: slices.Clone(r.unverified),
 		Verified:   r.open() == nil,
 	}
@@ -50,6 +55,10 @@ func (m *Machine) timeStatus(problems *problemList) {
 	}
 	switch left := millis(k.jumpAt.Add(jumpWait)) - millis(c.now); {
 	case k.trust == timeVerified:
+	case m.guessing() && k.jump > 0 && left > 0:
+		problems.addf(kv.ProblemClusterTime,
+			"the wall clocks show an outage of %v, which is accepted in %v; if they are wrong, correct them before then; "+
+				"reads of keys that would have expired fail meanwhile", roughly(k.jump), roughly(left))
 	case agreed && left > 0:
 		problems.addf(kv.ProblemClusterTime,
 			"cluster time is %s most wall clocks, and will start to follow them in %v; if they are wrong, correct them before then",

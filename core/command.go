@@ -62,6 +62,8 @@ const (
 	kindRestrict kind = 42 // since version 11
 
 	kindCreateInheriting kind = 50 // since version 12
+
+	kindRecreateInheriting kind = 65 // since version 13
 )
 
 // command is a replicated change to the applied state.

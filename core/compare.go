@@ -56,6 +56,7 @@ type comparisons struct {
 	oracle     *oracle
 	partitions *partitionTable
 	nodes      *nodeTable
+	holds      *holds
 
 	queue     []kv.PartitionID // partitions that were due at the last scan
 	scanAt    kv.Instant       // like all instants in this file, on the clock leaderEnv.listened
@@ -64,6 +65,7 @@ type comparisons struct {
 	running   []*comparison
 	unsettled map[kv.PartitionID]unsettled
 	suspected map[kv.PartitionID]bool // an administrator's check has found a mismatch
+	announced []ReplicaRef            // the suspended replicas of which the nodes were last told
 }
 
 // comparison is a comparison in progress.
@@ -102,6 +104,7 @@ func (cs *comparisons) tick() {
 	if cs.env.opts.CompareEvery < 0 || cs.state.version < kv.VersionComparisons {
 		return
 	}
+	cs.announce()
 	cs.running = slices.DeleteFunc(cs.running, cs.finish)
 	if len(cs.queue) == 0 && now >= cs.scanAt.Add(cs.delay()) {
 		cs.scan()
@@ -127,6 +130,23 @@ func (cs *comparisons) tick() {
 		if ok && cs.due(d) {
 			cs.start(d)
 			return
+		}
+	}
+}
+
+// announce tells the nodes at once when the suspended replicas change. The responses to their reports
+// repeat the list.
+func (cs *comparisons) announce() {
+	suspended := cs.state.suspended(&cs.env.opts)
+	if slices.Equal(suspended, cs.announced) {
+		return
+	}
+	cs.announced = suspended
+	for _, n := range cs.state.nodeList() {
+		for i, l := range cs.nodes.node(n.ID).loops {
+			if l.fullyReported {
+				cs.env.sink.Retain(n.ID, cs.holds.retain(i))
+			}
 		}
 	}
 }

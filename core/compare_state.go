@@ -205,6 +205,27 @@ func (cr *comparisonRecords) judge(d *kv.Descriptor, sums map[kv.ReplicaID]uint6
 	return a
 }
 
+// suspended returns the replicas that must not serve (rule Y9). The core is exempt, because nothing could
+// end an alarm without it. An operator who turns comparisons off decides that all replicas serve.
+func (s *state) suspended(o *Options) (refs []ReplicaRef) {
+	if s.version < kv.VersionSafeDefaults || o.CompareEvery < 0 {
+		return nil
+	}
+	for _, p := range sortedKeys(s.compared.alarms) {
+		if p == kv.SystemPartition {
+			continue
+		}
+		outvoted := s.compared.alarms[p].outvoted
+		if len(outvoted) == 0 {
+			refs = append(refs, ReplicaRef{Partition: p})
+		}
+		for _, id := range outvoted {
+			refs = append(refs, ReplicaRef{p, id})
+		}
+	}
+	return refs
+}
+
 // alarmStatus adds a problem for each partition whose replicas differ.
 func (s *state) alarmStatus(problems *problemList) {
 	for _, p := range sortedKeys(s.compared.alarms) {

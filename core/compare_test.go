@@ -109,6 +109,30 @@ func TestOnlyAMajorityOutvotes(t *testing.T) {
 	}
 }
 
+// TestDifferingReplicasAreSuspended shows rule Y9.
+func TestDifferingReplicasAreSuspended(t *testing.T) {
+	c := newComparing(t, 3, 10*time.Second, kv.VersionSafeDefaults)
+	want := func(unavailable int, refs ...ReplicaRef) {
+		t.Helper()
+		c.run(30 * time.Second)
+		for n := range c.nodes {
+			if got := c.retained[n].Suspended; !slices.Equal(got, refs) {
+				t.Fatalf("node %d suspends %v, want %v", n, got, refs)
+			}
+		}
+		if s := c.m.status(); s.Partitions.Unavailable != unavailable {
+			t.Errorf("the status has %+v: %q", s.Partitions, s.Unhealthy)
+		}
+	}
+	c.sums = map[kv.NodeID]uint64{1: 7, 2: 8}
+	want(1, ReplicaRef{Partition: 2})
+	c.sums = map[kv.NodeID]uint64{1: 7}
+	outvoted, _ := c.parts[2].desc.ReplicaOn(1)
+	want(0, ReplicaRef{2, outvoted.ID})
+	c.sums = nil
+	want(0)
+}
+
 func TestAlarmEndsOnlyWhenAllReplicasAgree(t *testing.T) {
 	c := newComparing(t, 3, 10*time.Second, kv.VersionComparisons)
 	c.sums = map[kv.NodeID]uint64{3: 7}

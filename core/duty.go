@@ -181,10 +181,12 @@ func (s *state) remainingNodes() int {
 
 // dataVoters returns the target number of voters for a data partition, unless voterTargets raises
 // it.
-func (s *state) dataVoters() int { return max(s.baseVoters(), s.memberCopies()) }
+func (s *state) dataVoters() int { return max(s.baseVoters(), s.memberCopies(), s.pairCopies()) }
 
 // systemVoters returns the target number of voters for the core, unless voterTargets raises it.
-func (s *state) systemVoters() int { return max(s.cluster.Voters, s.memberCopies()) }
+func (s *state) systemVoters() int {
+	return max(s.cluster.Voters, s.memberCopies(), s.pairCoreVoters())
+}
 
 // baseVoters is the part of dataVoters that outlasts the loss of a node. Dead and leaving nodes are
 // counted, so that missing replicas show up as under-replication.

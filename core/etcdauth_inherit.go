@@ -15,19 +15,33 @@ type createInheriting struct {
 	createKeyspace
 	Replicas int
 	Etcd     kv.KeyspaceEtcdAuth // its keyspace ID is 0
+	At       kv.Timestamp        // as in recreateKeyspace; 0 before kv.VersionSafeDefaults
+	stamped  bool                // At is encoded
 }
 
-func (*createInheriting) kind() kind { return kindCreateInheriting }
+func (c *createInheriting) kind() kind {
+	if c.stamped {
+		return kindRecreateInheriting
+	}
+	return kindCreateInheriting
+}
 
 func (c *createInheriting) appendBody(b []byte) []byte {
 	b = binary.AppendUvarint(c.createKeyspace.appendBody(b), uint64(c.Replicas))
-	return kv.AppendKeyspaceEtcdAuth(b, &c.Etcd)
+	b = kv.AppendKeyspaceEtcdAuth(b, &c.Etcd)
+	if c.stamped {
+		b = binary.BigEndian.AppendUint64(b, uint64(c.At))
+	}
+	return b
 }
 
 func (c *createInheriting) decodeBody(d *kv.Decoder) {
 	c.createKeyspace.decodeBody(d)
 	c.Replicas = int(d.Uvarint(kv.ReplicasMax))
 	c.Etcd = d.KeyspaceEtcdAuth()
+	if c.stamped {
+		c.At = kv.Timestamp(d.Uint64())
+	}
 }
 
 func (c *createInheriting) apply(s *state) result {
@@ -37,7 +51,7 @@ func (c *createInheriting) apply(s *state) result {
 			c.Name, err.Message)
 		return result{err: err}
 	}
-	res := withReplicas(&c.createKeyspace, c.Replicas).apply(s)
+	res := withReplicas(&recreateKeyspace{c.createKeyspace, c.At}, c.Replicas).apply(s)
 	if res.err == nil {
 		etcd.Keyspace = res.keyspace
 		s.putEtcdAuth(etcd)
@@ -53,15 +67,20 @@ func (c *createInheriting) event() kv.Event {
 
 // planCreation chooses the command that creates a planned keyspace.
 func (ar *adminRequests) planCreation(c *createKeyspace, replicas int) (command, *kv.Error) {
+	stamped, err := ar.stampIfReused(c)
+	if err != nil {
+		return nil, err
+	}
 	former, _ := ar.state.formerNamed(c.Name)
 	if former.etcd.Enabled && c.Scheme == kv.SchemeRevisioned && ar.state.version >= kv.VersionGuards {
 		etcd := kv.KeyspaceEtcdAuth{TokenKey: ar.newTokenKey(), Auth: former.etcd}
 		etcd.Auth.Revision++ // a JWT is valid until the revision increases
-		return &createInheriting{createKeyspace: *c, Replicas: replicas, Etcd: etcd}, nil
-	}
-	stamped, err := ar.stampIfReused(c)
-	if err != nil {
-		return nil, err
+		x := &createInheriting{createKeyspace: *c, Replicas: replicas, Etcd: etcd}
+		if r, ok := stamped.(*recreateKeyspace); ok {
+			x.At = r.At
+			x.stamped = true
+		}
+		return x, nil
 	}
 	return withReplicas(stamped, replicas), nil
 }

@@ -43,7 +43,7 @@ func Example() {
 	}
 	m.Lead(2)
 	founders := core.ChooseCore([]kv.NodeInfo{{ID: 1, Address: "localhost:7001", Nonce: 11}})
-	if err := m.InitCluster(99, founders, 3); err != nil {
+	if err := m.InitCluster(99, founders, 3, kv.VersionOldest); err != nil {
 		fmt.Println(err)
 	}
 	commit()

@@ -78,6 +78,7 @@ type fakePart struct {
 	skew       kv.Skew // why it finds no key for a split
 
 	unresolved bool // it does not drain
+	copying    bool // its learners do not catch up
 }
 
 type fakeOrder struct {
@@ -209,7 +210,7 @@ func (f *fakeCluster) found(n, replicas int, locality func(i int) string) {
 	}
 	f.parts[kv.SystemPartition] = &fakePart{desc: system}
 	f.elect()
-	if err := f.m.InitCluster(77, nodes, replicas); err != nil {
+	if err := f.m.InitCluster(77, nodes, replicas, kv.VersionOldest); err != nil {
 		f.t.Fatal(err)
 	}
 }
@@ -442,10 +443,16 @@ func (f *fakeCluster) report(id kv.NodeID) {
 	slices.SortFunc(r.Damaged, byID)
 	for _, pid := range slices.Sorted(maps.Keys(f.parts)) {
 		if p := f.parts[pid]; p.leader == id {
-			r.Leaders = append(r.Leaders, LeaderReport{Partition: pid, Term: p.term, Descriptor: p.desc, Applied: 10, Keys: 3, Bytes: cmp.Or(p.bytes, 300)})
+			r.Leaders = append(r.Leaders, LeaderReport{Partition: pid, Term: p.term, Descriptor: p.desc, Applied: 10, Keys: 3, Bytes: cmp.Or(p.bytes, 300), Copied: f.copied(p)})
 		}
 	}
 	f.m.Report(id, r)
+}
+
+// copied returns the value of LeaderReport.Copied.
+func (f *fakeCluster) copied(p *fakePart) bool {
+	behind := func(r kv.Replica) bool { return !f.sound(p.desc.Partition, r) }
+	return voters(p.desc) == 1 && len(p.desc.Replicas) > 1 && !p.copying && !slices.ContainsFunc(p.desc.Replicas, behind)
 }
 
 func (f *fakeCluster) admin(req *kv.AdminRequest) RequestID {

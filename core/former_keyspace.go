@@ -141,12 +141,16 @@ func (c *recreateKeyspace) decodeBody(d *kv.Decoder) {
 func (c *recreateKeyspace) apply(s *state) result { return c.create(s, c.At) }
 
 // stampIfReused adds a timestamp to the creation of a keyspace whose name may have been used
-// before. A revisioned keyspace needs none, because it is not read at timestamps.
+// before.
 func (ar *adminRequests) stampIfReused(c *createKeyspace) (command, *kv.Error) {
 	_, reused := ar.state.formerNamed(c.Name)
 	// kvd creates its own keyspaces at their first use, and readers rely on their empty past.
 	unknown := len(ar.state.former) >= formerMax && !(kv.Keyspace{Name: c.Name, Scheme: c.Scheme}).Own()
-	if !reused && !unknown || c.Scheme == kv.SchemeRevisioned || ar.state.version < kv.VersionRecreated {
+	since := kv.Version(kv.VersionRecreated)
+	if c.Scheme == kv.SchemeRevisioned {
+		since = kv.VersionSafeDefaults
+	}
+	if !reused && !unknown || ar.state.version < since {
 		return c, nil
 	}
 	// With a slow disk, the clock can stay ahead of the limit for timestamps.

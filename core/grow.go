@@ -47,11 +47,10 @@ func (nt *nodeTable) steady(ns *nodeState) bool {
 	return ns.steady && nt.env.listened >= ns.steadySince.Add(steadyIntervals*nt.env.opts.SuspectAfter)
 }
 
-// resizeCore adjusts the core's target number of voters to the number of steady nodes: 1 voter for
-// one or two nodes, 3 for three or four, and 5 for more. Two nodes keep a single voter, because two
-// voters tolerate no failure either, and stall when either node is down. The core stays at 3
-// voters, or returns to 3, if 5 would not survive the loss of a failure domain that 3 survive (rule
-// Z3).
+// resizeCore adjusts the core's stored number of voters to the number of steady nodes: 1 voter for
+// one or two nodes, which pairCoreVoters raises, 3 for three or four, and 5 for more. The core stays
+// at 3 voters, or returns to 3, if 5 would not survive the loss of a failure domain that 3 survive
+// (rule Z3).
 func (nt *nodeTable) resizeCore() {
 	if nt.state.cluster == nil {
 		return

@@ -12,6 +12,8 @@ import (
 type Findings struct {
 	Problems []kv.Problem // ongoing problems
 	Notices  []Notice     // events of the last few minutes
+	// Detours lists the node's links that are relayed or down, from kv.VersionSafeDefaults on.
+	Detours []kv.PeerStatus
 }
 
 // Notice is an event that only the node itself can observe. The node repeats it for a few minutes,

@@ -109,7 +109,8 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		versions: &l.versions, orders: &l.orders, splits: &l.splits, holds: &l.holds, admin: &l.admin,
 	}
 	l.comparisons = comparisons{
-		env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, nodes: &l.nodes,
+		holds: &l.holds,
+		env:   &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, nodes: &l.nodes,
 		unsettled: map[kv.PartitionID]unsettled{}, suspected: map[kv.PartitionID]bool{},
 	}
 	l.admin = adminRequests{

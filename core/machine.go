@@ -7,6 +7,7 @@ import (
 
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
 )
 
 // Machine is the core's state machine on one node. It holds the applied state and, while the node
@@ -157,14 +158,18 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 // InitCluster proposes to create the cluster if it does not exist yet. The command registers the
 // founders with their IDs and Core flags, the system partition as SystemDescriptor describes it,
 // and the keyspace "default". replicas is the target number of voters for a data partition, and
-// must be odd. InitCluster may be called repeatedly until Initialized returns true.
-func (m *Machine) InitCluster(clusterID uint64, founders []kv.NodeInfo, replicas int) error {
+// must be odd. v is the version that InitVersion will get. InitCluster may be called repeatedly until
+// Initialized returns true.
+func (m *Machine) InitCluster(clusterID uint64, founders []kv.NodeInfo, replicas int, v kv.Version) error {
 	if m.lead == nil || m.state.cluster != nil {
 		return nil
 	}
 	cmd, err := newInitCluster(clusterID, founders, replicas)
 	if err != nil {
 		return err
+	}
+	if v >= kv.VersionSafeDefaults && replicas > 1 && len(founders) == pairNodes { // rule Z21
+		cmd.Default.Placement = placement.Place(asCandidates(cmd.Founders), 1, pairNodes)
 	}
 	m.lead.env.propose(cmd)
 	return nil

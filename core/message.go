@@ -34,6 +34,8 @@ type Draw struct {
 	Seq   uint64 // sequence number chosen by the requesting event loop
 	Count uint32
 	Loop  int // requesting event loop, echoed in the Grant
+	// Epoch is that of the requester's promise of support to the oracle, or 0 (rule L125).
+	Epoch uint64
 }
 
 // Grant is the response to the Draw with the same Seq. It allocates the consecutive timestamps from
@@ -49,13 +51,16 @@ type Grant struct {
 }
 
 // Order is an instruction from the core to a node. Orders are idempotent, and are repeated until
-// they are done. Exactly one field is set.
+// they are done. Exactly one field is set, apart from Floor.
 type Order struct {
 	// Create tells the node to create its replica of a new partition. All replicas start as voters
 	// with the same empty state, at index 1 and term 1. The order is done when the replica is
 	// durable. A replica ID that was dropped is never created again; the node reports an error
 	// instead.
 	Create *kv.Descriptor
+	// Floor accompanies Create if a revisioned keyspace takes the name of a dropped one. It is the
+	// revision to which the keyspace jumps before its first write (rule R40).
+	Floor kv.Revision
 	// Join tells the node to create an empty replica that waits for a snapshot. The replica is a
 	// learner, or an initial voter that missed the creation of its partition.
 	Join *JoinOrder
@@ -286,4 +291,7 @@ type LeaderReport struct {
 	Stored     int64 // bytes of all versions, including old ones; 0 before kv.VersionUsers
 	History    int64 // last measured bytes of old versions; 0 before kv.VersionFindings
 	Kept       bool  // see kv.MoveLeader.Keep; false before kv.VersionDistances
+	// Copied is set if the leader is the only voter, and has learners that have all caught up. It is false
+	// before kv.VersionSafeDefaults.
+	Copied bool
 }

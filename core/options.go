@@ -81,6 +81,8 @@ type Options struct {
 	// PreferLeaders lists the locality prefixes in which leaders belong, best first, in the form of
 	// placement.ParsePreferences.
 	PreferLeaders string
+	// Leases makes placement assume that reads and timestamps do not wait for a majority.
+	Leases bool
 	// LoadMovesMax limits the leader moves for load, both concurrently and per PlanEvery. The
 	// default is the same as for RepairsMax.
 	LoadMovesMax int
@@ -92,6 +94,9 @@ type Options struct {
 	// followed after it has lasted five minutes, and expires nothing. The default is
 	// kv.ClockDriftMax; tests raise it to skip time.
 	ClockJumpMax time.Duration
+	// ClockSynchronized, if set, reports whether a time service vouches for this node's wall clock. The
+	// leader then accepts a long outage immediately (rule T15).
+	ClockSynchronized func() bool
 	// HoldMax is how long an open snapshot can protect the versions that it reads from garbage
 	// collection. The default is 24 h.
 	HoldMax time.Duration

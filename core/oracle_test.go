@@ -69,7 +69,7 @@ func newOracleWorld(t *testing.T, rng *rand.Rand) *oracleWorld {
 		w.machines = append(w.machines, New(Options{}, s))
 	}
 	w.elect()
-	if err := w.machines[w.leader].InitCluster(1, founders(3), 3); err != nil {
+	if err := w.machines[w.leader].InitCluster(1, founders(3), 3, kv.VersionOldest); err != nil {
 		t.Fatal(err)
 	}
 	w.commit(true)
@@ -155,7 +155,7 @@ func TestDrawsWaitingMax(t *testing.T) {
 	for i := range DrawsWaitingMax + 10 {
 		m.Draw(1, Draw{Seq: uint64(i), Count: 1})
 	}
-	if err := m.InitCluster(1, founders(1), 1); err != nil {
+	if err := m.InitCluster(1, founders(1), 1, kv.VersionOldest); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 3 {
@@ -180,7 +180,7 @@ func BenchmarkDraw(b *testing.B) {
 	s := &countSink{}
 	m := New(Options{}, s)
 	m.Lead(1)
-	m.InitCluster(1, founders(3), 3) //nolint:errcheck // three founders are fine
+	m.InitCluster(1, founders(3), 3, kv.VersionOldest) //nolint:errcheck // three founders are fine
 	index := kv.LogIndex(0)
 	commit := func() {
 		for len(s.queue) > 0 {

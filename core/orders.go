@@ -91,7 +91,9 @@ func (ord *orders) wanted(d *kv.Descriptor, ps *partitionState) []*order {
 		case ord.state.merges[d.Partition].converts(r):
 			o.order.Convert = ord.state.merges[d.Partition].order()
 		case phase == phaseCreating && d.Generation == 1:
+			k, _ := ord.state.keyspace(d.Keyspace)
 			o.order.Create = d
+			o.order.Floor = k.RevisionFloor()
 		case phase == phaseCreating || r.Role == kv.RoleLearner || r.ID < ord.state.splits.newborn[d.Partition]:
 			// Join also covers an initial replica that was not created before the partition
 			// changed, because it can no longer start from the initial configuration. The same is

@@ -67,6 +67,7 @@ type partitionState struct {
 	term              kv.Term   // highest reported term
 	applied           kv.LogIndex
 	size              size
+	copied            bool           // see LeaderReport.Copied
 	exist             []kv.ReplicaID // replicas that are known to exist
 	gone              []kv.ReplicaID // replicas that are known to be dropped
 	damaged           []kv.ReplicaID

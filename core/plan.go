@@ -47,19 +47,21 @@ type plans struct {
 // PlanTask is one run of the planner, to be executed off the event loop. It holds snapshots whose
 // creation cost does not depend on the number of partitions.
 type PlanTask struct {
-	view         placement.View // lacks Partitions, which Run adds off the event loop
-	now          kv.Instant
-	version      kv.Version
-	voterTargets voterTargets
-	promoting    []kv.NodeID // the etcd learners that are receiving their votes
-	learners     learnerPlan
-	keyspaces    *btree.BTreeG[keyspaceRecord]
-	descriptors  *btree.BTreeG[*kv.Descriptor]
-	parts        *btree.BTreeG[*partitionState]
-	handovers    crossings
-	handoverAt   kv.Instant
-	steps        []placement.Operator
-	advice       []string
+	view          placement.View // lacks Partitions, which Run adds off the event loop
+	now           kv.Instant
+	version       kv.Version
+	voterTargets  voterTargets
+	promoting     []kv.NodeID // the etcd learners that are receiving their votes
+	learners      learnerPlan
+	newcomer      kv.NodeID // see state.newcomer
+	holdsNewcomer bool      // set by Run if the newcomer must not vote yet
+	keyspaces     *btree.BTreeG[keyspaceRecord]
+	descriptors   *btree.BTreeG[*kv.Descriptor]
+	parts         *btree.BTreeG[*partitionState]
+	handovers     crossings
+	handoverAt    kv.Instant
+	steps         []placement.Operator
+	advice        []string
 }
 
 // TakePlan returns a task if a plan is due, and nil otherwise. Within a term, it returns no further
@@ -80,6 +82,7 @@ func (pl *plans) take() *PlanTask {
 		now:          pl.env.now,
 		version:      pl.state.version,
 		voterTargets: pl.state.voterTargets(),
+		newcomer:     pl.state.newcomer(),
 		keyspaces:    pl.state.keyspaces.Clone(),
 		descriptors:  pl.state.partitions.Clone(),
 		parts:        pl.partitions.snapshot(),
@@ -124,6 +127,7 @@ func (pl *plans) limits() placement.View {
 		Settled:        pl.env.now >= pl.settlesAt,
 		ReturnsMax:     o.DrainMovesMax,
 		Prefer:         pl.env.prefer,
+		Leases:         o.Leases,
 	}
 	// Older releases count a partition above their limit again after every 64 MiB of writes.
 	if pl.state.version >= kv.VersionLaterSplits {
@@ -218,6 +222,7 @@ func (t *PlanTask) wholeView() *placement.View {
 		}
 		return true
 	})
+	t.holdNewcomer(&v)
 	t.learners.extract(v.Partitions, v.RepairsMax)
 	if len(t.promoting) > 0 {
 		t.growLargeFirst(v.Partitions)
@@ -303,7 +308,7 @@ func (pl *plans) finish(t *PlanTask) {
 			continue // The core is about to shrink, and the new voter could move its majority to another domain.
 		}
 		if !changed[x.Node] && pl.unchanged(t, x.Partition, changed) && !pl.shrink.delays(x, pl.nodes) {
-			pl.startStep(x)
+			pl.startStep(t, x)
 		}
 	}
 }
@@ -337,7 +342,7 @@ func (pl *plans) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID]
 		!slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return changed[r.Node] })
 }
 
-func (pl *plans) startStep(x *placement.Operator) {
+func (pl *plans) startStep(t *PlanTask, x *placement.Operator) {
 	o := &operator{partition: x.Partition, cause: x.Cause, reason: x.Reason, planned: true}
 	if x.Kind == placement.ReplaceReplica || x.Kind == placement.Split {
 		pl.settlesAt = pl.env.now + settleTime
@@ -346,7 +351,8 @@ func (pl *plans) startStep(x *placement.Operator) {
 	case placement.AddReplica, placement.ReplaceReplica:
 		o.add = x.Node
 		o.remove = x.Old
-		o.learner = pl.state.roster[x.Node].stage == stageLearner && pl.state.version >= kv.VersionMemberCopies
+		o.learner = pl.state.roster[x.Node].stage == stageLearner && pl.state.version >= kv.VersionMemberCopies ||
+			t.holdsNewcomer && x.Node == t.newcomer
 	case placement.RemoveReplica:
 		o.remove = x.Node
 	case placement.MoveLeader:

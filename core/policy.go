@@ -43,6 +43,8 @@ func newPolicyCommand(k kind) command {
 		return &restrict{}
 	case kindCreateInheriting:
 		return &createInheriting{}
+	case kindRecreateInheriting:
+		return &createInheriting{stamped: true}
 	}
 	return nil
 }

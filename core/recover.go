@@ -33,6 +33,7 @@ type Records struct {
 // the saved lost writes, and the automatic compaction settings and etcd users of the keyspaces.
 type History struct {
 	TimeSteps   []kv.TimeStep                       `json:",omitempty"`
+	TimeDoubts  []kv.TimeStep                       `json:",omitempty"`
 	LostWrites  []kv.LostWrite                      `json:",omitempty"`
 	Compactions map[kv.KeyspaceID]kv.AutoCompaction `json:",omitempty"`
 	EtcdAuth    []kv.KeyspaceEtcdAuth               `json:",omitempty"`
@@ -63,6 +64,7 @@ func (m *Machine) Records() *Records {
 		VotersMin:     s.baseVoters(),
 	}
 	r.TimeSteps = slices.Clone(s.time.steps)
+	r.TimeDoubts = slices.Clone(s.time.doubts)
 	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if !k.dropped() {
 			r.Keyspaces = append(r.Keyspaces, k.Keyspace)
@@ -105,7 +107,8 @@ func (r *Records) Keys() ([]Write, error) {
 	if r.Version >= kv.VersionSplits {
 		s.put(keyVotersMin, appendNumber(nil, uint64(r.VotersMin)))
 	}
-	if len(r.TimeSteps) > 0 {
+	if len(r.TimeSteps)+len(r.TimeDoubts) > 0 {
+		s.time.doubts = r.TimeDoubts
 		for _, x := range r.TimeSteps {
 			s.time.addStep(x)
 		}

@@ -88,6 +88,7 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 	ps.term = r.Term
 	ps.applied = r.Applied
 	ps.place.kept = r.Kept
+	ps.copied = r.Copied
 	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // accept the size only if it is for the recorded span
 		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History, ps.size.charges}, rp.env.now)
 	}

@@ -85,6 +85,10 @@ type Retain struct {
 	Expiry      kv.KeyspaceID // ID of kv.KeyspaceExpiry; 0 if it does not exist
 	Quotas      bool          // a quota exists, so the leaders of Expiry must report Charges
 	Compactions []kv.KeyspaceCompaction
+
+	// Suspended lists the replicas that must not serve, from kv.VersionSafeDefaults on (rule Y9). The
+	// replica ID 0 stands for all replicas of a partition.
+	Suspended []ReplicaRef
 }
 
 // KeyspaceRetention is the retention of one keyspace.
@@ -107,6 +111,7 @@ func (h *holds) retain(loop int) Retain {
 	k.Quotas = len(h.state.quotas) > 0
 	k.Compactions = h.state.compactionList()
 	k.CoreVoters = h.state.coreVoters()
+	k.Suspended = h.state.suspended(&h.env.opts)
 	if index, ok := h.state.keyspaceNamed(kv.KeyspaceExpiry); ok && index.Own() {
 		k.Expiry = index.ID
 	}

@@ -7,18 +7,19 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// learnerPlan plans the replicas of the etcd members that must not get votes (rule O1). The planner
+// learnerPlan plans the replicas of the nodes that must not get votes (rules O1 and Z22). The planner
 // does not see these replicas, because it promotes or removes every Raft learner.
 type learnerPlan struct {
 	members []learnerMember // sorted by ID
 	steps   []placement.Operator
 }
 
-// learnerMember is a learner, or a member that is being removed.
+// learnerMember is a learner, a member that is being removed, or the newcomer of a pair.
 type learnerMember struct {
 	node  kv.NodeID
 	keeps bool // it should have a replica of every partition
 	takes bool // it can receive replicas now
+	why   string
 }
 
 // getsAllPartitions reports whether a node is a learner that gets a replica of every partition.
@@ -34,7 +35,8 @@ func (l *learnerPlan) note(s *state, n kv.NodeInfo, view placement.Node) {
 	stage := s.roster[n.ID].stage
 	if s.version >= kv.VersionMemberCopies && (stage == stageLearner || stage == stageRemoving) {
 		keeps := s.getsAllPartitions(n) && view.Liveness != kv.NodeDead
-		l.members = append(l.members, learnerMember{n.ID, keeps, keeps && view.Liveness == kv.NodeLive && !view.Full})
+		takes := keeps && view.Liveness == kv.NodeLive && !view.Full
+		l.members = append(l.members, learnerMember{n.ID, keeps, takes, "the node is an etcd learner"})
 	}
 }
 
@@ -49,7 +51,7 @@ func (l *learnerPlan) extract(all []placement.Partition, stepsMax int) {
 			case !has && m.takes && !p.Paused:
 				step.Kind = placement.AddReplica
 				step.Cause = placement.ForBalance
-				step.Reason = "the node is an etcd learner"
+				step.Reason = m.why
 				l.steps = append(l.steps, step)
 			case r.Role == kv.RoleLearner && (!m.keeps || slices.Contains(p.Damaged, r.ID)):
 				step.Kind = placement.RemoveReplica

@@ -56,6 +56,7 @@ func sampleCommands() []command {
 			createKeyspace: createKeyspace{Name: "a", Scheme: kv.SchemeRevisioned, Placement: [][]kv.NodeID{{1}}}, Replicas: 5,
 			Etcd: kv.KeyspaceEtcdAuth{TokenKey: kv.EtcdTokenKey{1}, Auth: kv.EtcdAuth{Enabled: true, Revision: 300}},
 		},
+		&createInheriting{createKeyspace: createKeyspace{Name: "a", Scheme: kv.SchemeRevisioned, Placement: [][]kv.NodeID{{1}}}, Etcd: kv.KeyspaceEtcdAuth{TokenKey: kv.EtcdTokenKey{1}}, At: 7, stamped: true},
 	}
 }
 
@@ -105,6 +106,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x23\x23\x02\xac\x02", "\x24\x24\xac\x02\x04\x01", "\x25\x25\xac\x02", "\x26\x26\x02",
 		"\x2a\x27\x02\x03app\x00\x01\x80\x80\x80\x80\x80\x80\x80\x02\x03\x01",
 		"\x32\x28\x01a\x03\x00\x01\x01\x01\x00\x05\x00\x01" + string(make([]byte, 31)) + "\x01\xac\x02\x00\x00",
+		"\x41\x29\x01a\x03\x00\x01\x01\x01\x00\x00\x00\x01" + string(make([]byte, 42)) + "\x07",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

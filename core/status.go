@@ -109,6 +109,10 @@ func (m *Machine) status() *kv.Status {
 		}
 		return true
 	})
+	if survey.targets.data == pairNodes {
+		problems.add(kv.SortAdvice, pairAdvice)
+	}
+	survey.spareRelays = survey.addRelays(problems)
 	s.Losses = survey.exposure.Losses()
 	s.Losses[0].Keyspaces = survey.tolerances(problems) // the first tier is that of nodes
 	m.historyStatus(sizes, problems)
@@ -198,6 +202,9 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 	switch young := time.Duration(s.env.listened) < s.env.opts.SuspectAfter; {
 	case !led && young:
 		counts.Unknown++
+	case slices.Contains(s.suspended, ReplicaRef{Partition: d.Partition}):
+		counts.Unavailable++
+		problems.addf(kv.ProblemUnavailable, "partition %d serves no requests, because its replicas differ", d.Partition)
 	case !led:
 		counts.Unavailable++
 		problems.addf(kv.ProblemUnavailable, "partition %d has no leader", d.Partition)

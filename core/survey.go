@@ -20,12 +20,14 @@ type survey struct {
 	all   []*placement.Node // sorted by ID
 	// alive is indexed by node ID for speed. A status looks up every replica, and timestamp
 	// requests wait until it is done.
-	alive     []bool
-	targets   voterTargets
-	spare     map[kv.KeyspaceID]int // the fewest voters that a partition can lose; 0 is the core's key
-	repairing bool
-	left      map[kv.NodeID][]blocker
-	exposure  *placement.Exposure
+	alive       []bool
+	targets     voterTargets
+	spare       map[kv.KeyspaceID]int // the fewest voters that a partition can lose; 0 is the core's key
+	spareRelays int                   // the fewest relays that a broken link can lose
+	suspended   []ReplicaRef
+	repairing   bool
+	left        map[kv.NodeID][]blocker
+	exposure    *placement.Exposure
 }
 
 // blocker summarizes the partitions that, for the same reason, keep a node from being drained or
@@ -44,6 +46,7 @@ func (m *Machine) survey() *survey {
 		nodes:      &m.lead.nodes,
 		views:      map[kv.NodeID]*placement.Node{},
 		targets:    m.state.voterTargets(),
+		suspended:  m.state.suspended(&m.lead.env.opts),
 		spare:      map[kv.KeyspaceID]int{},
 		left:       map[kv.NodeID][]blocker{},
 	}

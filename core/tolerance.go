@@ -44,6 +44,10 @@ func (s *survey) tolerance(k kv.Keyspace) kv.Tolerance {
 		t.Failures = core
 		t.LimitedBy = "core"
 	}
+	if s.spareRelays < t.Failures {
+		t.Failures = s.spareRelays
+		t.LimitedBy = "relays"
+	}
 	if k.Own() || k.Scheme == kv.SchemeRevisioned { // a revisioned keyspace stores its own leases
 		return t
 	}

@@ -44,7 +44,7 @@ func shedding(t *testing.T) (*fakeCluster, kv.NodeID) {
 	for _, r := range d.Replicas {
 		free -= r.Node
 	}
-	f.m.lead.plans.startStep(&placement.Operator{Kind: placement.ReplaceReplica, Cause: placement.ForLoad, Partition: 2, Old: f.parts[2].leader, Node: free})
+	f.m.lead.plans.startStep(&PlanTask{}, &placement.Operator{Kind: placement.ReplaceReplica, Cause: placement.ForLoad, Partition: 2, Old: f.parts[2].leader, Node: free})
 	return f, free
 }
 

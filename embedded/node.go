@@ -20,8 +20,11 @@ import (
 // flush. Tests shorten it.
 var stopTimeout = 3 * host.DrainDefault
 
-// wallClock is replaced by tests.
-var wallClock = time.Now
+// Tests replace the wall clock, and the kernel's report on its time service.
+var (
+	wallClock         = time.Now
+	clockSynchronized func() bool
+)
 
 // abandonTimeout is how long a failed node may take to stop. It has nothing to write, but a failed
 // engine may block for ever.
@@ -54,6 +57,7 @@ func start(ctx context.Context, target string, log *slog.Logger) (*nodeonly.Embe
 	}
 	n := &node{config: c, log: startLog(log), ready: make(chan struct{}), done: make(chan struct{})}
 	c.host.Log, c.host.Timing.Wall = n.log.logger(), wallClock
+	c.host.Timing.Core.ClockSynchronized = clockSynchronized
 	nodeonly.EmbedHost(&c.host)
 	if n.Node, err = assembly.Open(assembly.Options{Host: c.host}); err != nil {
 		n.log.close()

@@ -74,7 +74,7 @@ func parseTarget(s string) (*config, error) {
 		if options[name] == nil {
 			return nil, kv.Errorf(kv.Invalid, "target: unknown option; the options of a directory are keyspace, memory, listen, join, advertise, certs, insecure, locality, prefer_leaders, admin_listen and cluster_version_max")
 		}
-		if len(given) != 1 || given[0] == "" { // an empty join would found a separate cluster
+		if len(given) != 1 || strings.TrimSpace(given[0]) == "" { // an empty join would found a separate cluster
 			return nil, kv.Errorf(kv.Invalid, "target: the option %s needs exactly one value", name)
 		}
 		*options[name] = given[0]

@@ -106,7 +106,8 @@ func (u *upkeep) catchUp(ctx context.Context) (err error) {
 	return errors.Join(err, u.save())
 }
 
-// endLeases revokes the leases whose holders died with an earlier run, once their TTLs have passed.
+// endLeases revokes the leases whose holders died with an earlier run, once their TTLs have passed. It
+// follows the wall clock even in doubt (rule T15), because a short run cannot wait for a dead holder's locks.
 func (u *upkeep) endLeases(ctx context.Context, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, expireMax)
 	defer cancel()

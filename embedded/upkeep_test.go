@@ -14,8 +14,17 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// runAt opens a target with a clock that is ahead, calls run, and closes the target at once.
+// runAt opens a target at a later time, which a time service confirms. It calls run, and closes the
+// target at once.
 func runAt(t *testing.T, target string, ahead time.Duration, run func(*client.Client) error) {
+	t.Helper()
+	clockSynchronized = func() bool { return true }
+	defer func() { clockSynchronized = nil }()
+	runUnconfirmed(t, target, ahead, run)
+}
+
+// runUnconfirmed is like runAt, with a clock that may be wrong.
+func runUnconfirmed(t *testing.T, target string, ahead time.Duration, run func(*client.Client) error) {
 	t.Helper()
 	wallClock = func() time.Time { return time.Now().Add(ahead) }
 	defer func() { wallClock = time.Now }()
@@ -51,6 +60,65 @@ func TestShortRunsExpireAndCollect(t *testing.T) {
 	defer e.Close()
 	if m, err := e.Measure(kv.Keyspace{ID: 1}.Span(), 0); err != nil || m.Examined != 0 {
 		t.Errorf("two hours after the key has expired, the store has %+v, %v", m, err)
+	}
+}
+
+// TestShortRunsInDoubt shows rule T15: one run with a wrong clock ends no TTL, and a later run accepts the
+// time of the run before it. Leases end at once, because their holders are dead (rule R13a).
+func TestShortRunsInDoubt(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	ctx, dir := t.Context(), t.TempDir()
+	expect := func(want kv.Kind, leases int) func(*client.Client) error {
+		return func(db *client.Client) error {
+			if all, err := db.Leases(ctx); err != nil || len(all) != leases {
+				return fmt.Errorf("the leases are %v, want %d: %v", all, leases, err)
+			}
+			limit := time.Minute
+			if want == kv.Unavailable {
+				limit = 2 * time.Second
+			}
+			reading, cancel := context.WithTimeout(ctx, limit)
+			defer cancel()
+			_, err := db.Get(reading, []byte("session"))
+			got := kv.KindOf(err)
+			if errors.Is(err, client.ErrNotFound) {
+				got = kv.NotFound
+			}
+			if got != want {
+				return fmt.Errorf("a read returns the error %v, want the kind %v", err, want)
+			}
+			return nil
+		}
+	}
+	runUnconfirmed(t, dir, 0, func(db *client.Client) error {
+		l, err := db.GrantLease(ctx, time.Hour)
+		if err == nil {
+			l.Detach()
+			_, err = db.Put(ctx, []byte("session"), nil, client.WithTTL(time.Hour))
+		}
+		return err
+	})
+	runUnconfirmed(t, dir, year, expect(kv.Unavailable, 0))
+	runUnconfirmed(t, dir, 0, expect(0, 0))
+	runUnconfirmed(t, dir, year, expect(kv.Unavailable, 0))
+	runUnconfirmed(t, dir, year+time.Hour, expect(kv.NotFound, 0))
+}
+
+// A counter with a fixed window keeps its end through daily runs that are all in doubt.
+func TestKeptTTLOfShortRuns(t *testing.T) {
+	const day, window = 24 * time.Hour, 7 * 24 * time.Hour
+	ctx, dir, key, began := t.Context(), t.TempDir(), []byte("counter"), time.Now()
+	for run := range 5 {
+		runUnconfirmed(t, dir, time.Duration(run)*day, func(db *client.Client) error {
+			if _, _, err := db.Add(ctx, key, 1, client.KeepTTL(), client.WithTTL(window)); err != nil {
+				return err
+			}
+			end, _, err := db.ExpiresAt(ctx, key)
+			if off := end.Sub(began.Add(window)); err == nil && off.Abs() > time.Hour {
+				return fmt.Errorf("the end has moved by %v", off)
+			}
+			return err
+		})
 	}
 }
 

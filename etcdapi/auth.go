@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
+	"errors"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/internal/passwords"
 	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -23,7 +25,7 @@ import (
 type authService struct {
 	pb.UnimplementedAuthServer
 	server    *Server
-	passwords *passwords
+	passwords *passwords.Checker
 }
 
 // authenticateBytesMax limits an Authenticate request, which stays in memory while it waits.
@@ -86,8 +88,8 @@ func (s *authService) Authenticate(ctx context.Context, r *pb.AuthenticateReques
 	}
 	// If the password changes during the check, the token is invalid from the start.
 	session := newSession(t, r.Name)
-	if ok, err = s.passwords.matches(ctx, session.passwordHash, r.Password); err != nil {
-		return nil, err
+	if ok, refused := s.passwords.Matches(ctx, session.passwordHash, r.Password); refused != nil {
+		return nil, queueError(refused)
 	} else if !ok {
 		return nil, s.failed(ctx, "user "+r.Name)
 	}
@@ -127,10 +129,28 @@ func (s *authService) AuthDisable(ctx context.Context, _ *pb.AuthDisableRequest)
 	return &pb.AuthDisableResponse{Header: h}, err
 }
 
+// PasswordCostMax is the highest bcrypt cost that a Server computes.
+const PasswordCostMax = passwords.CostMax
+
+// processPasswords is shared by all servers of the process, and by the node's own port.
+var processPasswords = passwords.Process
+
+// queueError converts an error of the queue of password checks.
+func queueError(err *kv.Error) error {
+	if err == passwords.ErrBusy {
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	return status(err)
+}
+
 // passwordHash hashes a password, or decodes a hash that the client has computed.
 func (s *authService) passwordHash(ctx context.Context, password, hashed string) ([]byte, error) {
 	if password != "" || hashed == "" {
-		return s.passwords.hash(ctx, password, s.server.options.PasswordCost)
+		hash, err := s.passwords.Hash(ctx, password, s.server.options.PasswordCost)
+		if refused, ok := errors.AsType[*kv.Error](err); ok {
+			return nil, queueError(refused)
+		}
+		return hash, err
 	}
 	hash, err := base64.StdEncoding.DecodeString(hashed)
 	if err != nil {

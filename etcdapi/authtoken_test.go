@@ -5,15 +5,12 @@ import (
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/pem"
-	"errors"
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -21,6 +18,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/internal/passwords"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -130,18 +128,17 @@ func fromClient(ctx context.Context, host byte, port int) context.Context {
 }
 
 func TestPasswordChecksCannotStarveOtherClients(t *testing.T) {
-	t.Run("clients take turns", func(t *testing.T) { synctest.Test(t, testPasswordTurns) })
 	t.Run("other calls do not wait", func(t *testing.T) {
 		p := serveProtected(t, nil)
 		app := p.as("app")
 		var busy, group sync.WaitGroup
 		release := make(chan struct{})
-		for i := range processPasswords.slots {
+		for i := range passwords.Process.Slots() {
 			busy.Add(1)
-			group.Go(func() { _ = processPasswords.inTurn(fromClient(p.ctx, 2, i), func() { busy.Done(); <-release }) })
+			group.Go(func() { _ = passwords.Process.InTurn(fromClient(p.ctx, 2, i), func() { busy.Done(); <-release }) })
 		}
 		busy.Wait()
-		const limit, excess = passwordsWaitingMax / 4, 10
+		const limit, excess = passwords.WaitingMax / 4, 10
 		results := make(chan error, limit+excess)
 		for range limit + excess {
 			group.Go(func() {
@@ -159,50 +156,4 @@ func TestPasswordChecksCannotStarveOtherClients(t *testing.T) {
 			p.fails("within the limit", nil, <-results)
 		}
 	})
-}
-
-// testPasswordTurns floods the queue from four connections of one address. Another connection of
-// that address then waits for one check of each, and another address for only one.
-func testPasswordTurns(t *testing.T) {
-	p, finish := newPasswords(1, 400), make(chan struct{})
-	var order []string
-	check := func(name string, host byte, port int) {
-		go func() {
-			err := p.inTurn(fromClient(t.Context(), host, port), func() { order = append(order, name); <-finish })
-			if err != nil && (name != "flood" || !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests)) {
-				t.Errorf("%s: %v", name, err)
-			}
-		}()
-		synctest.Wait()
-	}
-	for i := range 199 {
-		check("flood", 1, i%4)
-	}
-	check("neighbor", 1, 5)
-	for i := range 300 {
-		check("flood", 1, i%4)
-	}
-	check("other", 2, 1)
-	if len(order) != 1 {
-		t.Errorf("%d checks run at once", len(order))
-	}
-	close(finish)
-	synctest.Wait()
-	if len(order) != 201 || slices.Index(order, "other") != 1 || slices.Index(order, "neighbor") > 5 || len(p.queues) != 0 {
-		t.Errorf("%d checks ran, starting with %v; %d queues are left", len(order), order[:8], len(p.queues))
-	}
-}
-
-func TestRememberedPasswordsMatchOnlyTheirHash(t *testing.T) {
-	p, first, second := newPasswords(1, 4), hashOf(t, "first"), hashOf(t, "second")
-	costly := []byte(strings.Replace(string(first), "$04$", "$31$", 1))
-	for i, c := range []struct {
-		hash     []byte
-		password string
-		want     bool
-	}{{first, "first", true}, {first, "first", true}, {first, "second", false}, {second, "first", false}, {nil, "", false}, {costly, "first", false}} {
-		if got, err := p.matches(t.Context(), c.hash, c.password); got != c.want || err != nil {
-			t.Errorf("check %d: got %v, %v", i, got, err)
-		}
-	}
 }

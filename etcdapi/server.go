@@ -36,6 +36,7 @@ const ProgressEveryDefault = 10 * time.Minute
 type Options struct {
 	Store    Store
 	Keyspace kv.KeyspaceID
+	Floor    kv.Revision // see kv.Keyspace.RevisionFloor
 	Cluster  uint64
 	Member   kv.NodeID // the ID of this node
 	URL      string    // the client URL advertised in the member list

@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"math/rand/v2"
@@ -125,15 +126,34 @@ func (s *watchStream) create(r *pb.WatchCreateRequest) {
 		s.refuse(err.Error())
 		return
 	}
-	admitted := s.server.hub.admit(s.ctx, &watcher{
+	w := &watcher{
 		id: id, stream: s, release: release, keys: keys, start: kv.Revision(r.StartRevision),
 		previous: r.PrevKv, fragment: r.Fragment, progress: r.ProgressNotify, quiet: true,
 		noPuts:   slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT),
 		noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
-	})
-	if !admitted {
-		release()
 	}
+	stranded := s.server.ofDroppedKeyspace(s.ctx, w.start)
+	if !s.server.hub.admit(s.ctx, w) {
+		release()
+	} else if stranded {
+		n := s.notice(id, kv.Revision(s.server.newest.revision.Load()))
+		n.canceled = true
+		n.compacted = s.server.options.Floor
+		s.server.hub.drop(w, n)
+	}
+}
+
+// ofDroppedKeyspace reports whether a watch resumes at a revision of an earlier keyspace with the same name,
+// while this one has yet to skip it (rule R40). Such a watch would otherwise wait for the first write.
+func (s *Server) ofDroppedKeyspace(ctx context.Context, start kv.Revision) bool {
+	const empty = 1 // the revision of a keyspace that was never written to
+	if start <= empty+1 || start >= s.options.Floor || s.newest.revision.Load() > empty {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, pollWait+pollGrace)
+	defer cancel()
+	a, err := s.leaderFirst(ctx, &kv.Revised{State: &kv.StateQuery{}})
+	return err == nil && a.Revised.Revision == empty && !a.Revised.State.Importing
 }
 
 // progressEvery returns the delay until a stream's next periodic progress notification. It adds

@@ -17,6 +17,8 @@
 //   - A key is deleted only after its TTL has elapsed since its commit. The TTL is measured in
 //     cluster time, excluding steps of that clock, so it does not depend on the clock of any client
 //     or single node (docs/design/time.md).
+//   - While a long outage is in doubt, the keys that it would expire are neither deleted nor served
+//     (see Screen).
 //   - A key that has been rewritten, by any kind of write, is not deleted.
 //   - A key that is written just as its lease ends is deleted soon afterwards, because the sweeper
 //     searches twice for the keys of an ended lease.

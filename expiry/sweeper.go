@@ -26,6 +26,7 @@ type Options struct {
 	Router *router.Router // the node's router
 	Node   kv.NodeID
 	Log    hclog.Logger // nil disables logging
+	Screen *Screen      // kept current if it is set
 }
 
 // Sweeper deletes the expired keys whose index entries are in shards that its node leads.
@@ -52,6 +53,9 @@ func Start(o Options) *Sweeper {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.running.Go(func() { s.run(ctx) })
+	if o.Screen != nil {
+		s.running.Go(func() { s.watchTime(ctx) })
+	}
 	return s
 }
 

@@ -55,7 +55,7 @@ func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Contex
 	if err := identity.Admit(h, info.Header[identity.Header]); err != nil {
 		return ctx, wire.Status(err)
 	}
-	rights := h.guard.CallerOf(ctx).Rights()
+	rights := h.guard.IdentityOf(ctx).Rights()
 	if from, ok := grpcpeer.FromContext(ctx); ok && rights.Known() == nil {
 		if err := h.admitConnection(ctx, from, rights, info.FullMethodName); err != nil {
 			return ctx, wire.Status(err)

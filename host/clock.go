@@ -33,6 +33,15 @@ func NewClock() *Clock {
 	return &Clock{source: func() kv.Instant { return kv.Instant(time.Since(start)) + 1 }}
 }
 
+// Wall returns the time of the node's wall clock.
+func (h *Host) Wall() time.Time { return h.options.Timing.Wall() }
+
+// synchronized reports whether the kernel's clock follows a time service, and wall shows that clock.
+func synchronized(wall func() time.Time) bool {
+	kernel, ok := synchronizedSeconds()
+	return ok && wall().Sub(time.Unix(kernel, 0)).Abs() < 2*time.Second
+}
+
 // Now returns the current time. Call it after receiving the inputs that the reading will be applied
 // to.
 func (c *Clock) Now() kv.Instant {

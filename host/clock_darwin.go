@@ -20,3 +20,6 @@ func systemClock() (func() kv.Instant, bool) {
 		return kv.Instant(t.Nano())
 	}, true
 }
+
+// synchronizedSeconds reports that the state of the time service is unknown on this platform.
+func synchronizedSeconds() (seconds int64, ok bool) { return 0, false }

@@ -26,6 +26,14 @@ func systemClock() (func() kv.Instant, bool) {
 	return s.now, true
 }
 
+// synchronizedSeconds returns the kernel's time in seconds since 1970, and whether a time service keeps
+// it synchronized. ok is also false if a sandbox forbids the query.
+func synchronizedSeconds() (seconds int64, ok bool) {
+	var t unix.Timex // without modes, the call changes nothing
+	state, err := unix.Adjtimex(&t)
+	return int64(t.Time.Sec), err == nil && state != unix.TIME_ERROR
+}
+
 type sleepClock struct {
 	start     time.Time // provides MONOTONIC without a system call
 	bootStart int64     // BOOTTIME at start, ns

@@ -34,6 +34,13 @@ func (h *Host) compactionBytes() int64 {
 	return max(h.options.Storage.headroom(total), 0)
 }
 
+// DiskSpace returns the bytes available to this process and the total size of the disk that holds dir.
+// Both are 0 if they are unknown.
+func DiskSpace(dir string) (free, size int64) {
+	free, size, _ = datadir.DiskSpace(dir)
+	return free, size
+}
+
 // diskUse is a measurement of the disk that has the least space for new data.
 type diskUse struct {
 	headroom int64

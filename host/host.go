@@ -40,6 +40,7 @@ type Host struct {
 	options   Options
 	dir       *datadir.Dir
 	address   string // advertised address
+	instance  uint64 // random; see Instance
 	life      life
 	addresses addresses
 	readiness readiness
@@ -83,6 +84,8 @@ type network struct {
 	http     *http.Server
 	console  http.Handler // nil without a console
 	refusals refusalLog
+
+	rootPassword string // see SetEtcdRootPassword
 }
 
 // Open validates the options, locks the data directory and binds the listening addresses. The node
@@ -116,6 +119,8 @@ func Open(o Options) (*Host, error) {
 	h.AddCheck(func() []kv.Problem { return h.tls.clients.problems(h.Version()) })
 	h.AddCheck(h.versionMaxCheck())
 	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
+	h.guard.Cluster = h
+	h.instance = datadir.RandomID()
 	h.meter = usage.New()
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dial.Recall(o.Data)

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/kvd-db/kvd/internal/hostname"
+	"github.com/kvd-db/kvd/internal/redact"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -36,7 +36,7 @@ func startHTTP(h *Host, listener net.Listener) *http.Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeHealth(w, h.Alive()) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { writeHealth(w, h.Ready()) })
-	mux.Handle("GET /metrics", promhttp.HandlerFor(h.metrics.registry, promhttp.HandlerOpts{}))
+	mux.Handle("GET /metrics", h.metricsHandler())
 	if c := h.net.console; c != nil {
 		mux.Handle("/{$}", c)
 		mux.Handle("/console/", c)
@@ -65,7 +65,7 @@ func startHTTP(h *Host, listener net.Listener) *http.Server {
 func writeHealth(w http.ResponseWriter, err error) {
 	if err != nil {
 		w.WriteHeader(http.StatusServiceUnavailable)
-		fmt.Fprintln(w, err)
+		fmt.Fprintln(w, redact.Text(err.Error()))
 		return
 	}
 	fmt.Fprintln(w, "ok")

@@ -70,7 +70,7 @@ func (k *lastKnown) store(r *clusterRecord) {
 	path := k.dir.File(lastKnownFile)
 	b, err := r.encode()
 	if err == nil {
-		err = os.WriteFile(path+".new", b, 0o640)
+		err = os.WriteFile(path+".new", b, 0o600)
 	}
 	if err == nil {
 		err = os.Rename(path+".new", path)

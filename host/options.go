@@ -32,7 +32,7 @@ type ReadMode string
 // The read modes.
 const (
 	ReadLease  ReadMode = "lease"  // use the lease; requires clocks that run at about the same rate
-	ReadQuorum ReadMode = "quorum" // contact a quorum for each read; does not depend on clocks
+	ReadQuorum ReadMode = "quorum" // a majority confirms the leader; does not depend on clocks
 )
 
 // CommitMode selects how a leader commits transactions that span several partitions. Every node can
@@ -190,7 +190,7 @@ func setDefault[T comparable](field *T, value T) {
 }
 
 func (o *Options) setDefaults() {
-	setDefault(&o.ReadMode, ReadLease)
+	setDefault(&o.ReadMode, ReadQuorum)
 	setDefault(&o.Commit, CommitAuto)
 	setDefault(&o.Loops, LoopsDefault)
 	setDefault(&o.Limits.RequestsMax, RequestsMaxDefault)
@@ -205,6 +205,9 @@ func (o *Options) setDefaults() {
 	setDefault(&o.Timing.Drain, DrainDefault)
 	if o.Timing.Wall == nil {
 		o.Timing.Wall = time.Now
+	}
+	if wall := o.Timing.Wall; o.Timing.Core.ClockSynchronized == nil {
+		o.Timing.Core.ClockSynchronized = func() bool { return synchronized(wall) }
 	}
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()

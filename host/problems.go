@@ -42,10 +42,15 @@ func (c *checks) watch(ctx context.Context, r *running) {
 		case <-cadence.Next(checkEvery):
 		}
 		found := adviceLast(slices.Concat(r.use.Load().problems(), r.lastBacklogs().Problems, c.problems()))
-		if had || len(found) > 0 {
-			r.loops[0].do(func(n *node.Node, now kv.Instant) { n.Problems(now, found) })
+		detours := slices.DeleteFunc(r.peers.Status(), func(p kv.PeerStatus) bool { return p.Reached && p.Via == 0 })
+		has := len(found)+len(detours) > 0
+		if had || has {
+			r.loops[0].do(func(n *node.Node, now kv.Instant) {
+				n.Problems(now, found)
+				n.Detours(detours)
+			})
 		}
-		had = len(found) > 0
+		had = has
 	}
 }
 

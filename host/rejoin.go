@@ -28,7 +28,7 @@ func (h *Host) openDataDir() (*datadir.Dir, error) {
 		err = durable.Rename(path, aside)
 	}
 	if err == nil {
-		err = durable.MkdirAll(path, 0o750)
+		err = durable.MkdirAll(path, 0o700)
 	}
 	if err != nil {
 		return nil, kv.Errorf(kv.Invalid,

@@ -77,6 +77,7 @@ type requestMetrics struct {
 	lags    feedLags
 	trend   activity.Trend
 	watches activity.Watches
+	screen  func() Screen // may be nil
 }
 
 func (m *requestMetrics) register(r prometheus.Registerer) {
@@ -123,6 +124,11 @@ func wasClosed(s *kv.Submission) bool {
 // answer records and delivers the response to an admitted request. It strips the timing breakdown
 // unless the request asked for a trace.
 func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Error) {
+	if screen := m.currentScreen(); screen != nil {
+		if refusal := screen.Screen(s.Request, resp, err); refusal != nil {
+			resp, err = nil, refusal
+		}
+	}
 	if p, ok := s.Caller.(*portion); ok {
 		p.Answer(resp, err)
 		return

@@ -50,7 +50,7 @@ type running struct {
 
 func (h *Host) openLog(files *datadir.Inventory) (*wal.Log, *wal.Recovered, error) {
 	dir := h.dir.File(datadir.LogDirName)
-	if err := durable.MkdirAll(dir, 0o750); err != nil {
+	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, nil, kv.Errorf(kv.Internal, "cannot create the log directory %s: %v", dir, err)
 	}
 	s := h.dir.Current()
@@ -88,8 +88,9 @@ func logRecovered(logger hclog.Logger, r *wal.Recovered) {
 		logger.Error("the log is damaged", "damage", d)
 	}
 	if t := r.Torn; t != (wal.Position{}) {
-		logger.Info("removed an incomplete log write left by a crash; none of it had been acknowledged",
-			"segment", t.Segment, "offset", t.Offset, "bytes", t.Len)
+		logger.Info("removed an incomplete write at the end of the log, which a crash can explain",
+			"segment", t.Segment, "offset", t.Offset, "bytes", t.Len,
+			"copy", cmp.Or(r.TornCopy, "none, because the disk is full"))
 	}
 }
 
@@ -163,7 +164,7 @@ func (h *Host) handshakeSource(s *Store) func() link.Handshake {
 		Incarnation: s.Incarnation,
 		Support:     s.Support,
 		Address:     h.address,
-		Instance:    datadir.RandomID(),
+		Instance:    h.instance,
 	}
 	return func() link.Handshake {
 		now, s := self, h.dir.Current()
@@ -190,7 +191,7 @@ func (h *Host) makeLoops(r *running, o *opening, id node.Identity) error {
 	for id.Loop = range id.Loops {
 		n, err := node.New(r.clock.Now(), node.Config{
 			Replication:     *h.options.params(s.Support),
-			QuorumReads:     h.options.ReadMode == ReadQuorum,
+			Leases:          h.options.ReadMode == ReadLease,
 			Seed:            rand.Uint64(),
 			Partition:       h.options.partitionOptions(),
 			Core:            coreOptions,

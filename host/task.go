@@ -108,5 +108,5 @@ func (t task) Admin(call lifecycle.Call, req *kv.AdminRequest) (*kv.AdminRespons
 	if call.OwnCluster {
 		ctx = identity.Expect(ctx, t.host)
 	}
-	return t.host.options.Admin(ctx, call.Address, req)
+	return t.host.askAdmin(ctx, call.Address, req)
 }

@@ -7,6 +7,17 @@ package invariant
 // describes the faulty behavior.
 type Mutant string
 
+// Mutants of the confirmation of leaders.
+const (
+	ClocksTrusted        Mutant = "ClocksTrusted"        // leases are used by default
+	EarlierRound         Mutant = "EarlierRound"         // a read relies on a round that began before it arrived
+	InquiryAnyEpoch      Mutant = "InquiryAnyEpoch"      // a response counts although the follower's binding has ended
+	InquiryAfterTransfer Mutant = "InquiryAfterTransfer" // a response counts although a transfer may have released the follower
+	OldChangeUnbinds     Mutant = "OldChangeUnbinds"     // a configuration from before the leader was a voter ends a binding
+	GrantUnconfirmed     Mutant = "GrantUnconfirmed"     // the oracle responds without a confirmation
+	PastUnconfirmed      Mutant = "PastUnconfirmed"      // a leader serves timestamps that are newer than its confirmation
+)
+
 // Mutants of liveness and leases.
 const (
 	FromReceive        Mutant = "FromReceive"
@@ -68,6 +79,12 @@ const CountsIgnoreWork Mutant = "CountsIgnoreWork"
 // CoreInOneZone makes the core choose its number of voters from the number of nodes alone,
 // ignoring their failure domains.
 const CoreInOneZone Mutant = "CoreInOneZone"
+
+// PairKeepsOneCopy leaves the partitions of two nodes with one voter.
+const PairKeepsOneCopy Mutant = "PairKeepsOneCopy"
+
+// NewcomerVotesEarly gives a second node its votes before it has every partition.
+const NewcomerVotesEarly Mutant = "NewcomerVotesEarly"
 
 // LearnerVotes gives an etcd learner votes before it is promoted.
 const LearnerVotes Mutant = "LearnerVotes"

@@ -15,6 +15,7 @@ const (
 	NoSyncBeforeAnswer  Mutant = "NoSyncBeforeAnswer"
 	AnswersOutOfOrder   Mutant = "AnswersOutOfOrder"
 	TornMiddleCut       Mutant = "TornMiddleCut"
+	LastWriteCut        Mutant = "LastWriteCut"     // damage to the log's last write is taken for a torn tail
 	ShortLogAccepted    Mutant = "ShortLogAccepted" // a log that lacks its newest segments is accepted as a shorter log
 	ClosingTrusted      Mutant = "ClosingTrusted"   // the log end recorded at a clean shutdown is trusted despite later writes
 	LostLogIgnored      Mutant = "LostLogIgnored"   // a replica continues although it has lost entries that it acknowledged

@@ -272,6 +272,10 @@ const (
 	OwnClockTrusted  Mutant = "OwnClockTrusted"  // the leader uses its own wall clock instead of the majority's
 	ElectionIsOutage Mutant = "ElectionIsOutage" // a new leader restarts cluster time from the wall clocks
 	JumpFollowed     Mutant = "JumpFollowed"     // cluster time follows a jump of the wall clocks immediately
+	OutageBelieved   Mutant = "OutageBelieved"   // a start follows wall clocks that are far ahead immediately
+	OutageIsStep     Mutant = "OutageIsStep"     // a long outage counts toward no TTL
+	DoubtEndsTTL     Mutant = "DoubtEndsTTL"     // an outage also counts toward the TTLs that started after it
+	DueKeysServed    Mutant = "DueKeysServed"    // keys that the wall clocks show as due are served while the time is in doubt
 	StepEndsTTL      Mutant = "StepEndsTTL"      // a step of cluster time counts toward TTLs
 	StepEndsHolds    Mutant = "StepEndsHolds"    // a step of cluster time expires GC holds
 	DoubtUnrecorded  Mutant = "DoubtUnrecorded"  // periods in which cluster time was unverified are not recorded (rule T7)

@@ -9,13 +9,17 @@ type ClusterTime struct {
 	// again. Timestamps may be briefly ahead of it after a change of the core's leader.
 	Now Timestamp
 	// Offset is how far timestamps are ahead of the majority of the wall clocks, or behind if it is
-	// negative. It is 0 if no majority agrees.
+	// negative. It is 0 if no majority agrees, unless the time is in doubt.
 	Offset time.Duration
 	// Verified is set while timestamps are within TimeErrorMax of the wall clocks.
 	Verified bool
 	// Steps are the forward jumps that the clock has made while the cluster was running, oldest
-	// first.
+	// first. A jump that makes up for an outage must count toward the TTLs from before the outage, so a
+	// negative step at the outage cancels it for them.
 	Steps []TimeStep
+	// Doubts are the starts after outages that are still in doubt, oldest first (rule T15). By is how far the
+	// wall clocks claimed to be ahead of cluster time at that start.
+	Doubts []TimeStep
 	// Unverified are the periods in which Verified was false, oldest first.
 	Unverified []TimeRange
 }
@@ -36,7 +40,38 @@ const (
 	// ClockDriftMax is how far a wall clock may differ from cluster time and still confirm it.
 	// Cluster time follows smaller differences immediately, in either direction.
 	ClockDriftMax = 500 * time.Millisecond
+	// OutageTrustedMax is the longest outage that the wall clocks alone prove at a start (rule T15).
+	OutageTrustedMax = 2 * time.Minute
+	// DoubtGap is the least distance from the bound of a step to that of a later doubt. A TTL that is kept
+	// during the doubt starts between them.
+	DoubtGap = 2 * time.Millisecond
 )
+
+// InDoubt reports whether the length of the last outage is still unknown. If so, from separates the
+// timestamps before the outage from those after it. c may be nil.
+func (c *ClusterTime) InDoubt() (from Timestamp, doubted bool) {
+	if c == nil || len(c.Doubts) == 0 {
+		return 0, false
+	}
+	return c.Doubts[len(c.Doubts)-1].Bound, true
+}
+
+// ClaimedEnd returns the time at which the key of e expires if the wall clocks were right at all starts
+// that are in doubt.
+func (c *ClusterTime) ClaimedEnd(e *Expiry) Timestamp {
+	var lag time.Duration
+	for _, d := range c.Doubts {
+		if d.Bound <= e.Start() {
+			lag = d.By
+		}
+	}
+	return c.End(e) + MakeTimestamp(lag.Milliseconds(), 0)
+}
+
+// Wall returns the time according to the wall clocks.
+func (c *ClusterTime) Wall() Timestamp {
+	return MakeTimestamp(max(c.Now.UnixMillis()-c.Offset.Milliseconds(), 0), 0)
+}
 
 // SteppedSince returns how far cluster time has jumped forward since t was allocated.
 func (c *ClusterTime) SteppedSince(t Timestamp) (sum time.Duration) {

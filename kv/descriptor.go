@@ -71,6 +71,16 @@ func (k Keyspace) CheckReadAt(at Timestamp) *Error {
 	return Errorf(NotFound, "keyspace %q was dropped, and created again at %v, so its state at %v is gone: start again at a later timestamp", k.Name, k.Recreated, at)
 }
 
+// RevisionFloor returns a revision above those of all earlier keyspaces with the same name. It is 0 if
+// there were none, or if the keyspace is not revisioned.
+func (k Keyspace) RevisionFloor() Revision {
+	if k.Scheme != SchemeRevisioned || k.Recreated == 0 {
+		return 0
+	}
+	floor, _ := JumpTarget(k.Recreated, 0)
+	return floor
+}
+
 // Own reports whether k is one of kvd's internal keyspaces, which listings for users can omit.
 func (k Keyspace) Own() bool {
 	return k.Name == KeyspaceLeases && k.Scheme == SchemeRevisioned || k.Name == KeyspaceExpiry && k.Scheme == SchemeRange ||

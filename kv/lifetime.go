@@ -28,6 +28,12 @@ func (c *ClusterTime) Lifetime(e *Expiry) Lifetime {
 	for _, s := range c.Steps {
 		from = max(from, s.Bound)
 	}
+	for _, d := range c.Doubts {
+		if e.Start() < d.Bound { // the outage must still count, although Left is rounded
+			from = d.Bound - MakeTimestamp(DoubtGap.Milliseconds(), 0)
+			break
+		}
+	}
 	last := max(end, from)
 	left := min((last - from).UnixMillis(), TTLMax.Milliseconds())
 	if end <= c.Now {

@@ -24,8 +24,8 @@ type Tolerance struct {
 	// Failures holds for any choice of nodes, in addition to those that are already unresponsive. It
 	// is -1 if a quorum is lost already.
 	Failures int
-	// LimitedBy is "core" or the name of an internal keyspace, if that dependency survives fewer
-	// failures than the keyspace's own partitions.
+	// LimitedBy is "core", the name of an internal keyspace, or "relays" for those of a broken link, if
+	// that dependency survives fewer failures than the keyspace's own partitions.
 	LimitedBy string
 }
 

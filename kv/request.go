@@ -41,6 +41,10 @@ type Read struct {
 	// if Timestamp is 0. The response is valid from Response.Since to Response.Timestamp. Responses
 	// from several partitions whose intervals overlap form a consistent state (rule D11).
 	Newest bool
+	// Until, if set together with Newest, is an allocated timestamp beyond which the caller does not
+	// rely on the response. A leader that was confirmed since then responds at once (rule L124). It
+	// requires VersionSafeDefaults.
+	Until Timestamp
 	// Unchanged, if set, is a timestamp at which the caller has already read the keys. No rows are
 	// returned. Instead, Response.Timestamp reports until when the keys stayed unchanged, at most
 	// the request's timestamp or, if that is 0, a newly allocated one (rule D12: a snapshot

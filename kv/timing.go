@@ -11,7 +11,7 @@ type Spent struct {
 	// Draw is the time spent waiting for a timestamp from the oracle.
 	Draw time.Duration
 	// Consensus is the time from proposing a log entry until it was committed or, for a part of a
-	// parallel commit, applied. For a read in quorum mode, it is the time to confirm leadership.
+	// parallel commit, applied. For a read, it is the time to confirm leadership.
 	Consensus time.Duration
 	// Storage is the time spent reading the storage engine.
 	Storage time.Duration

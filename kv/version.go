@@ -11,7 +11,7 @@ type Version uint32
 // The range of versions that this binary supports.
 const (
 	VersionOldest = 7 // the version of the first release, commit dce36af
-	VersionNewest = 12
+	VersionNewest = 13
 )
 
 // VersionRevisioned is the first version in which clusters can have keyspaces of SchemeRevisioned.
@@ -151,6 +151,10 @@ const VersionHolds = 12
 // VersionLaterSplits is the first version in which a partition that every node stores may exceed the
 // default size limit.
 const VersionLaterSplits = 12
+
+// VersionSafeDefaults is the first version after release 0.6.0. It enables every change of the
+// defaults that a node of that release would misunderstand.
+const VersionSafeDefaults = 13
 
 // Rollback says whether all nodes can still return to an older release that supports the cluster's
 // current version. It is empty if the status comes from a node of 0.5.0 or earlier.

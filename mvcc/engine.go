@@ -83,7 +83,7 @@ func Open(opts Options) (*Engine, error) {
 	if err := fs.RemoveAll(e.staging); err != nil {
 		return nil, wrapError("removing "+e.staging, err)
 	}
-	if err := fs.MkdirAll(e.staging, 0o755); err != nil {
+	if err := fs.MkdirAll(e.staging, 0o700); err != nil {
 		return nil, wrapError("creating "+e.staging, err)
 	}
 	e.versionCache = newVersionCache(opts.versionCacheBytes())

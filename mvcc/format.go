@@ -83,7 +83,7 @@ func createFormat(fs vfs.FS, dir, path string) error {
 				dir, name, formatFileName)
 		}
 	}
-	if err := fs.MkdirAll(dir, 0o755); err != nil {
+	if err := fs.MkdirAll(dir, 0o700); err != nil {
 		return wrapError("creating "+dir, err)
 	}
 	if err := syncDir(fs, fs.PathDir(dir)); err != nil {

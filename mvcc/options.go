@@ -91,7 +91,7 @@ func (o *Options) setDefaults() {
 		o.GrowBlockCache = false
 	}
 	if o.FS == nil {
-		o.FS = vfs.Default
+		o.FS = privateFS{vfs.Default}
 	}
 	if o.Logger == nil {
 		o.Logger = silentLogger{}

@@ -29,7 +29,7 @@ func WithScratch(opts Options, fn func(*Engine) error) error {
 
 func linkStore(fs FS, from, to string) error {
 	names, err := fs.List(from)
-	if err := cmp.Or(err, fs.RemoveAll(to), fs.MkdirAll(to, 0o755)); err != nil {
+	if err := cmp.Or(err, fs.RemoveAll(to), fs.MkdirAll(to, 0o700)); err != nil {
 		return err
 	}
 	for _, name := range names {

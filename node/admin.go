@@ -17,6 +17,7 @@ type admin struct {
 	core           *coreReplica
 	locator        *coreLocator
 	requests       *requests
+	reads          *leaderReads
 	load           *loadReports
 	checks         *checks
 	changes        *replicaChanges
@@ -59,10 +60,24 @@ func (a *admin) handle(id RequestID, req *kv.AdminRequest) {
 	case req.Status != nil && *req.Status == kv.StatusQuery{}:
 		a.withLeader(id, req, kv.SystemPartition, a.clusterStatus)
 	default:
-		a.withLeader(id, req, kv.SystemPartition, func(_ *replica, id RequestID, req *kv.AdminRequest) {
-			a.core.admin(id, req)
-		})
+		a.withLeader(id, req, kv.SystemPartition, a.askCore)
 	}
+}
+
+// askCore passes a request to the core once its leadership is confirmed (L19). A replaced leader
+// could otherwise deny that a keyspace exists, or hand out a grant that was revoked.
+func (a *admin) askCore(r *replica, id RequestID, req *kv.AdminRequest) {
+	if _, leased := r.group.Guard(); leased {
+		a.core.admin(id, req)
+		return
+	}
+	a.reads.confirmLeadership(r, unconfirmed{admin: id, then: func(err *kv.Error) {
+		if err != nil {
+			a.reply(id, nil, err)
+			return
+		}
+		a.core.admin(id, req)
+	}})
 }
 
 // outageAfter is how long the core must have been leaderless before topology and status requests
@@ -108,7 +123,7 @@ func (a *admin) clusterStatus(r *replica, id RequestID, req *kv.AdminRequest) {
 			"the core's leader has lost contact with its majority, or is handing over; try again"))
 		return
 	}
-	a.core.admin(id, req)
+	a.askCore(r, id, req)
 }
 
 func (a *admin) moveLeader(r *replica, id RequestID, req *kv.AdminRequest) {

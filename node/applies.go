@@ -24,7 +24,6 @@ import (
 // replica.
 type applies struct {
 	loop        *loop
-	reads       *leaderReads
 	reports     *coreReports
 	sizes       *sizes
 	leaderships *leaderships
@@ -119,7 +118,7 @@ func (s *applies) committed(
 	r.applying.add(a, 1)
 	r.applying.awaited = false
 	waits := confs != nil || r.resident != nil || r.applying.bytes > s.deferredBytesMax() ||
-		g.Leads() && !r.leading || s.reads.awaits(r)
+		g.Leads() && !r.leading
 	for i, e := range entries {
 		if e.GetType() != raftpb.EntryNormal {
 			r.removed = r.removed || confs[i] != nil && !memberOf(confs[i], g.Replica())
@@ -189,7 +188,6 @@ func (s *applies) applied(a *Apply) {
 	}
 	s.splits.applied(r, a.fromSplit)
 	s.merges.freezeApplied(r, was.mergingInto)
-	s.reads.applied(r)
 	if r.removed {
 		s.tombstones.destroy(r)
 	}

@@ -142,22 +142,6 @@ func TestDeferringLeavesRoom(t *testing.T) {
 	wantHanded(t, "more than half", n, []int{50, 1}, []bool{false, false})
 }
 
-// TestReadsThatAwaitApplyDeferNothing checks that applies are not deferred while a confirmed
-// ReadIndex read waits for them.
-func TestReadsThatAwaitApplyDeferNothing(t *testing.T) {
-	f := newFollowed(t)
-	n := f.nodes[f.other]
-	r := n.loop.replicas[f.p]
-	n.applies.releaseAll()
-	handed(n)
-	f.hasCommitted(n, 1)
-	n.reads.leader.unconfirmed[7] = &indexRead{rep: r}
-	n.reads.leader.leadershipConfirmed(7, r.group.Applied()+2)
-	wantHanded(t, "when a read comes", n, []int{1}, []bool{false})
-	f.hasCommitted(n, 2)
-	wantHanded(t, "while it waits", n, []int{2}, []bool{false})
-}
-
 // TestDeferringTicks checks that an idle node ticks at the short interval while it has deferred
 // applies.
 func TestDeferringTicks(t *testing.T) {

@@ -25,6 +25,7 @@ const (
 	applyAdopt             // read the state that a split wrote for a new replica
 	applyFlush             // flush a replica's applied state before it is destroyed
 	applyOutvote           // durably record that a replica differs from the majority
+	applySuspend           // store the list of suspended replicas
 	applyRetire            // wait for the earlier applies of a replica that is being merged
 	applyMerge             // replace two frozen replicas by that of the merged partition
 )
@@ -59,6 +60,8 @@ type Apply struct {
 	newReplica *Birth             // for applyAdopt
 	snapshot   *Snapshot          // for applyInstall
 	keys       systemKeys         // result of applyInstall: the keys of the system partition
+	suspended  []core.ReplicaRef  // for applySuspend
+	floor      kv.Revision        // for applyCreate; see core.Order.Floor
 	convert    *core.ConvertOrder // for applyRetire and applyMerge
 	merged     []core.DropOrder   // result of applyMerge: the replicas that it has replaced
 }
@@ -265,6 +268,8 @@ func (r *runner) run(a *Apply) error {
 	case applyFlush:
 		r.flush = true
 		return nil
+	case applySuspend:
+		return r.storeSuspended(a.suspended)
 	case applyOutvote:
 		r.flush = true
 		return r.open().PutSystem(outvotedKey(a.Partition(), a.state.Replica), []byte{1})

@@ -9,6 +9,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/replication"
+	"github.com/kvd-db/kvd/revision"
 )
 
 // This file contains the applier's part of creating, splitting and destroying replicas. Only the
@@ -37,6 +38,11 @@ func (r *runner) claim(a *Apply) error {
 func (r *runner) create(a *Apply) error {
 	if a.state.Applied != 0 {
 		r.flush = true
+		if a.floor != 0 {
+			if err := revision.SetFloor(r.open(), a.state.Descriptor.Keyspace, a.floor); err != nil {
+				return err
+			}
+		}
 		return r.open().SetReplicaState(a.Partition(), a.state)
 	}
 	if err := r.commit(); err != nil {

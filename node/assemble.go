@@ -50,6 +50,7 @@ func (n *Node) assembleRequests() {
 		core:           &n.core.replica,
 		locator:        &n.core.locator,
 		requests:       &n.requests,
+		reads:          &n.reads.leader,
 		load:           &n.core.load,
 		checks:         &n.maintenance.checks,
 		changes:        &n.leading.changes,
@@ -61,13 +62,10 @@ func (n *Node) assembleRequests() {
 
 func (n *Node) assembleReads() {
 	n.reads.leader = leaderReads{
-		loop:        &n.loop,
-		applies:     &n.applies,
-		core:        &n.core.replica,
-		requests:    &n.requests,
-		followers:   &n.reads.follower,
-		damage:      &n.lifecycle.damage,
-		unconfirmed: map[uint64]*indexRead{},
+		loop:      &n.loop,
+		requests:  &n.requests,
+		followers: &n.reads.follower,
+		damage:    &n.lifecycle.damage,
 	}
 	n.reads.follower = followerReads{
 		loop:           &n.loop,
@@ -166,7 +164,6 @@ func (n *Node) assembleLeading() {
 	}
 	n.applies = applies{
 		loop:        &n.loop,
-		reads:       &n.reads.leader,
 		reports:     &n.core.reports,
 		splits:      &n.leading.splits,
 		sizes:       &n.maintenance.sizes,

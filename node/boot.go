@@ -18,6 +18,9 @@ func (x *creations) loadSystem(b Boot) error {
 		return nil
 	}
 	b.System(func(key string, value []byte) bool {
+		if key == suspendedKey {
+			x.damage.suspended.load(value)
+		}
 		if strings.HasPrefix(key, outvotedPrefix) {
 			x.damage.outvoted[key] = true
 		}

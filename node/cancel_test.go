@@ -19,8 +19,10 @@ func (w *trio) alone(i int, d time.Duration) {
 }
 
 // hashed returns a trio with a hash keyspace of n partitions.
-func hashed(t testing.TB, n int) (*trio, *kv.Topology) {
-	w := newTrio(t)
+func hashed(t testing.TB, n int) (*trio, *kv.Topology) { return newTrio(t).hashed(n) }
+
+func (w *trio) hashed(n int) (*trio, *kv.Topology) {
+	t := w.t
 	w.run(4 * time.Second)
 	core, _ := w.leads(kv.SystemPartition)
 	if r := w.tell(core, &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: "k", Scheme: kv.SchemeHash, Partitions: n}}); r.Err != nil {

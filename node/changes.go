@@ -190,12 +190,16 @@ func (c *replicaChange) addLearner(d *kv.Descriptor) {
 	_ = c.rep.group.ProposeConf(replication.AddLearner(d.NextReplica, next)) // if rejected, the next tick retries
 }
 
+func caughtUp(g *replication.Group, f replication.FollowerLog) bool {
+	return f.Streaming && f.Match+learnerLagMax >= g.Commit()
+}
+
 // promote promotes the learner once it has nearly caught up. Until then, it periodically resends
 // the order to create the replica.
 func (m *replicaChanges) promote(c *replicaChange, d *kv.Descriptor, added, removed kv.Replica, still bool) {
 	ready := false
 	c.rep.group.FollowerLogs(func(f replication.FollowerLog) {
-		ready = ready || f.Replica == added.ID && f.Streaming && f.Match+learnerLagMax >= c.rep.group.Commit()
+		ready = ready || f.Replica == added.ID && caughtUp(c.rep.group, f)
 	})
 	if ready {
 		if !still || removed.Role == kv.RoleLearner {

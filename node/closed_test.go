@@ -22,8 +22,15 @@ type followed struct {
 	commits       uint64
 }
 
-func newFollowed(t testing.TB) *followed {
-	w, top := hashed(t, 2)
+func newFollowed(t testing.TB) *followed { return newTrio(t).followed() }
+
+// newLeased is like newFollowed, with --read-mode=lease.
+func newLeased(t testing.TB) *followed {
+	return newTrioWith(t, func(c *Config) { c.Leases = true }).followed()
+}
+
+func (w *trio) followed() *followed {
+	_, top := w.hashed(2)
 	f := &followed{trio: w, p: top.Partitions[0].Descriptor.Partition, anchor: top.Partitions[1].Descriptor.Partition}
 	f.leader, f.term = w.leads(f.p)
 	f.anchorLeader, f.anchorTerm = w.leads(f.anchor)

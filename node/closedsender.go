@@ -41,18 +41,21 @@ type ClosedGap struct {
 }
 
 const (
-	closedEvery      = kv.Instant(200 * time.Millisecond)
-	closedIdleEvery  = kv.Instant(time.Second) // interval between rounds while no partition is active
-	closedChangesMax = 1 << 13                 // changes per message; removals have the same limit
+	closedEvery     = kv.Instant(200 * time.Millisecond)
+	closedIdleEvery = kv.Instant(time.Second) // interval between rounds while no partition is active
+	// closedConfirmTimeout is how long a round waits for its leaders to be confirmed, apart from the
+	// distance of their followers.
+	closedConfirmTimeout = 100 * time.Millisecond
+	closedChangesMax     = 1 << 13 // changes per message; removals have the same limit
 )
 
 // closedSender closes timestamps for the partitions that this loop leads. It works in rounds. A
 // round requests one timestamp for all partitions, waits until each active partition has closed it,
-// checks the leases, and publishes it. Rounds do not overlap, so each round includes everything
+// checks the leaderships, and publishes it. Rounds do not overlap, so each round includes everything
 // from the previous one.
 //
 // Invariant: the index published for a partition is that of the last entry proposed by the end of
-// the latest round, and the lease was found valid after that round's timestamp was allocated (G1).
+// the latest round, and the leader had no successor when that round's timestamp was allocated (G1).
 type closedSender struct {
 	loop       *loop
 	proposer   *proposer
@@ -61,6 +64,8 @@ type closedSender struct {
 	requesting bool         // waiting for the oracle to allocate the timestamp to close
 	t          kv.Timestamp // timestamp of the current round once allocated; otherwise 0
 	left       int          // number of partitions that have not closed t yet
+	checked    int          // number of partitions in led that need no further confirmation for t
+	confirmBy  kv.Instant   // when the round gives up on the others
 	newest     kv.Timestamp // latest published timestamp
 	led        []ledPartition
 	peers      []*closedPeer // sorted by node
@@ -87,10 +92,9 @@ type closedPeer struct {
 	published  int // number of partitions in the peer's table
 }
 
-// tick starts a round of closing a timestamp when one is due. In quorum read mode, leases are not
-// used and no timestamps are closed.
+// tick starts a round of closing a timestamp when one is due.
 func (c *closedSender) tick() {
-	if c.loop.now < c.began+closedEvery || c.requesting || c.t != 0 || len(c.led) == 0 || c.loop.cfg.QuorumReads {
+	if c.loop.now < c.began+closedEvery || c.requesting || c.t != 0 || len(c.led) == 0 {
 		return
 	}
 	if c.loop.now < c.began+closedIdleEvery && !slices.ContainsFunc(c.loop.active, closes) {
@@ -112,6 +116,13 @@ func closes(r *replica) bool { return r.leading && r.timestamped != nil }
 func (c *closedSender) timestampReceived(t kv.Timestamp) {
 	c.requesting = false
 	c.t = t
+	if !c.loop.cfg.Leases {
+		c.checked = 0
+		c.confirmBy = c.loop.now.Add(closedConfirmTimeout + 2*c.loop.groups.Farthest())
+		for i := range c.led {
+			c.led[i].rep.group.Poll()
+		}
+	}
 	for _, r := range c.loop.active {
 		if !closes(r) {
 			continue
@@ -139,7 +150,7 @@ func (c *closedSender) leads(r *replica) {
 // publish completes a round once all partitions have closed its timestamp. It first proposes the
 // commands that they have queued.
 func (c *closedSender) publish() {
-	if c.t == 0 || c.left > 0 {
+	if c.t == 0 || c.left > 0 || c.awaitsConfirmations() {
 		return
 	}
 	c.proposer.propose() // commands queued during the last Drain
@@ -160,6 +171,27 @@ func (c *closedSender) publish() {
 	}
 	c.newest = c.t
 	c.t = 0
+}
+
+// awaitsConfirmations reports whether a leader may still be confirmed for the round's timestamp.
+func (c *closedSender) awaitsConfirmations() bool {
+	for ; c.loop.now < c.confirmBy && c.checked < len(c.led); c.checked++ {
+		if e := &c.led[c.checked]; e.rep.leading && !c.confirmed(e) {
+			return true
+		}
+	}
+	return false
+}
+
+// confirmed reports whether a partition's leader had no successor when the round's timestamp was
+// allocated.
+func (c *closedSender) confirmed(e *ledPartition) bool {
+	if !e.rep.republish && e.guard.Holds(c.loop.now) {
+		return true
+	}
+	var leased bool
+	e.guard, leased = e.rep.group.Guard()
+	return leased || e.rep.group.Confirmed().Observed >= c.t
 }
 
 // byPartition returns the closed timestamps of the partitions that this loop leads.
@@ -185,13 +217,9 @@ func (c *closedSender) refresh(e *ledPartition) bool {
 		c.withdraw(e)
 		return true
 	}
-	if r.republish || !e.guard.Holds(c.loop.now) {
-		var ok bool
-		e.guard, ok = r.group.Guard()
-		if !ok {
-			c.withdraw(e)
-			return true
-		}
+	if !c.confirmed(e) {
+		c.withdraw(e)
+		return true
 	}
 	if e.index != 0 && !r.active && !r.republish && !r.queued && r.rejected == nil {
 		return true // idle: nothing was proposed since the last round

@@ -44,7 +44,7 @@ type Boot struct {
 // Config is the configuration of a node.
 type Config struct {
 	Replication replication.Params
-	QuorumReads bool   // --read-mode=quorum: never serve reads under a lease
+	Leases      bool   // --read-mode=lease: trust the clocks instead of confirming each read (L20)
 	Seed        uint64 // seed of the node's random source
 	Partition   partition.Options
 	// RecentBytesMax limits the recent changes that a revisioned keyspace keeps in memory for its

@@ -30,6 +30,15 @@ type coreReplica struct {
 	// completeInterval, and the core cannot plan without them.
 	earlyReports []earlyReport
 	pacer        oraclePacer
+	confirmed    confirmedRequest
+}
+
+// confirmedRequest identifies the timestamp request that is being handled, if the request itself
+// has confirmed the leadership (L125).
+type confirmedRequest struct {
+	from kv.NodeID
+	loop int
+	seq  uint64
 }
 
 type earlyReport struct {
@@ -92,7 +101,8 @@ func (c *coreReplica) form() {
 		return
 	}
 	replicas := cmp.Or(c.loop.cfg.Replicas, 3)
-	if err := c.machine.InitCluster(c.loop.id.Cluster, core.ChooseCore(c.loop.id.Founders), replicas); err != nil {
+	id := &c.loop.id
+	if err := c.machine.InitCluster(id.Cluster, core.ChooseCore(id.Founders), replicas, id.Marked); err != nil {
 		c.health.fault(kv.SystemPartition, err)
 		return
 	}
@@ -110,15 +120,17 @@ func (c *coreReplica) handleTimestampRequest(from kv.NodeID, d *core.Draw) {
 			c.earlyRequests = append(c.earlyRequests, earlyRequest{from, d})
 		}
 		c.locator.redirect(from)
-	case c.loop.cfg.QuorumReads:
-		c.reads.confirmLeadership(r, &indexRead{timestampRequest: d, from: from})
 	default:
+		if d.Epoch != 0 && r.group.ConfirmedBy(from, d.Epoch) {
+			c.confirmed = confirmedRequest{from, d.Loop, d.Seq}
+		}
 		c.machine.DrawAt(c.loop.now, from, *d)
+		c.confirmed = confirmedRequest{}
 	}
 }
 
-// sendTimestamps sends the oracle's response, guarded by the system partition's lease. The host
-// drops the message if the lease has expired by the time it is sent.
+// sendTimestamps sends the oracle's response once this node is known to have led the core after the
+// request was sent. Under a lease, the host drops the message if the lease has expired by then.
 func (c *coreReplica) sendTimestamps(to kv.NodeID, g core.Grant) {
 	// These timestamps are used up even if the message is dropped.
 	c.loop.observe(g.First + kv.Timestamp(g.Count) - 1)
@@ -126,20 +138,22 @@ func (c *coreReplica) sendTimestamps(to kv.NodeID, g core.Grant) {
 		g.Pause = c.pacer.next(c.loop.now)
 	}
 	s := Send{To: to, Message: Message{Grant: &g}}
-	if !c.loop.cfg.QuorumReads {
-		guard, ok := c.loop.replicas[kv.SystemPartition].group.Guard()
-		if !ok {
-			return
-		}
+	r := c.loop.replicas[kv.SystemPartition]
+	guard, leased := r.group.Guard()
+	switch {
+	case leased:
 		s.Guard = &guard
+	case c.loop.cfg.Leases:
+		return
+	case c.confirmed != confirmedRequest{to, g.Loop, g.Seq}:
+		c.reads.confirmLeadership(r, unconfirmed{then: func(err *kv.Error) {
+			if err == nil { // otherwise the node asks again
+				c.loop.send(to, Message{Grant: &g})
+			}
+		}})
+		return
 	}
 	c.loop.out.Sends = append(c.loop.out.Sends, s)
-}
-
-// allocateTimestamps serves a timestamp request after ReadIndex has confirmed that this node leads
-// the core.
-func (c *coreReplica) allocateTimestamps(from kv.NodeID, d *core.Draw) {
-	c.machine.DrawAt(c.loop.now, from, *d)
 }
 
 // hasReplica reports whether this loop currently has a replica of the core. After the replica is
@@ -170,7 +184,12 @@ func (c *coreReplica) admin(id RequestID, req *kv.AdminRequest) {
 	c.machine.Admin(core.RequestID(id), req)
 }
 
-func (c *coreReplica) cancel(id RequestID) { c.machine.Cancel(core.RequestID(id)) }
+func (c *coreReplica) cancel(id RequestID) {
+	if r := c.loop.replicas[kv.SystemPartition]; r != nil {
+		c.reads.cancelAdmin(r, id)
+	}
+	c.machine.Cancel(core.RequestID(id))
+}
 
 // tick maintains the core's clock state on every node and drives the core on its leader. receivedAt
 // is when this loop last received a timestamp from the oracle.

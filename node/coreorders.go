@@ -21,9 +21,9 @@ type coreOrders struct {
 func (k *coreOrders) receive(from kv.NodeID, o *core.Order) {
 	switch {
 	case o.Create != nil:
-		k.create(from, o.Create, 0)
+		k.create(from, o.Create, 0, o.Floor)
 	case o.Join != nil:
-		k.create(from, o.Join.Descriptor, o.Join.Replica)
+		k.create(from, o.Join.Descriptor, o.Join.Replica, 0)
 	case o.Drop != nil:
 		k.drop(from, o.Drop)
 	case o.ChangeReplicas != nil:
@@ -73,7 +73,7 @@ func (k *coreOrders) change(from kv.NodeID, c *core.ReplicaChange) {
 
 // create creates the replica that descriptor d assigns to this node. If learner is not 0, it must
 // be that replica's ID, and the replica starts empty.
-func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.ReplicaID) {
+func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.ReplicaID, floor kv.Revision) {
 	rep, ok := d.ReplicaOn(k.loop.id.Node)
 	p := d.Partition
 	if !ok || learner != 0 && rep.ID != learner {
@@ -93,7 +93,7 @@ func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.Replica
 		k.tombstones.isDestroying(p) || k.creations.logOnly.of(p) != 0 {
 		return
 	}
-	k.creations.claim(&creation{desc: d, replica: rep.ID, from: from, learner: learner != 0})
+	k.creations.claim(&creation{desc: d, replica: rep.ID, from: from, learner: learner != 0, floor: floor})
 }
 
 func (k *coreOrders) drop(from kv.NodeID, o *core.DropOrder) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/replication"
 )
 
 const (
@@ -33,6 +34,7 @@ type coreReports struct {
 	complete   kv.Instant
 	accepted   bool       // that leader has responded to a complete report
 	unreported []*replica // replicas that changed since the last report
+	copying    []*replica // sole voters whose learners are catching up; every report has them
 	bytes      int64      // total size of all replicas at the last complete report
 
 	unresolvedAt kv.Instant // when unresolved transactions were last collected
@@ -96,6 +98,10 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 		Bytes:    p.bytes,
 		Damaged:  p.damage.refs(),
 	}
+	for _, r := range p.copying {
+		p.changed(r)
+	}
+	p.copying = nil
 	health := p.loop.groups.Health()
 	rep.DiskSlow = p.loop.groups.DiskDegraded()
 	rep.Resting = health.Resting || health.Lagging
@@ -169,6 +175,13 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 	}
 	if p.loop.id.Version() >= kv.VersionDistances {
 		l.Kept = r.keptTerm == g.Term()
+	}
+	if c := g.Conf(); p.loop.id.Version() >= kv.VersionSafeDefaults && len(c.Voters) == 1 && len(c.Learners) > 0 {
+		l.Copied = true
+		g.FollowerLogs(func(f replication.FollowerLog) { l.Copied = l.Copied && (!f.Learner || caughtUp(g, f)) })
+		if !l.Copied {
+			p.copying = append(p.copying, r)
+		}
 	}
 	// In a joint configuration, a partition that grows to three or five voters survives one failure
 	// fewer than its descriptor suggests (rule O2).

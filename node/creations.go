@@ -49,7 +49,8 @@ type creations struct {
 type creation struct {
 	desc      *kv.Descriptor
 	replica   kv.ReplicaID
-	learner   bool // the replica starts empty and waits for a snapshot
+	learner   bool        // the replica starts empty and waits for a snapshot
+	floor     kv.Revision // see core.Order.Floor
 	from      kv.NodeID
 	record    *replication.Append
 	view      *wal.View          // set once the log has recorded the replica's creation
@@ -119,7 +120,7 @@ func (x *creations) create(c *creation) {
 	if v := x.stopped[c.desc.Partition]; v != nil && v.ReplicaID() == c.replica {
 		// The replica is already in the log and is missing only from the engine.
 		c.view = v
-		x.applies.add(&Apply{kind: applyCreate, state: c.state()})
+		x.applies.add(&Apply{kind: applyCreate, state: c.state(), floor: c.floor})
 		return
 	}
 	c.record = replication.MarkAppend(c.desc.Partition, m, h)
@@ -142,7 +143,7 @@ func (x *creations) recordStored(a *replication.Append, pos []wal.Position) {
 			x.created(c.fromSplit)
 			return
 		}
-		x.applies.add(&Apply{kind: applyCreate, state: c.state()})
+		x.applies.add(&Apply{kind: applyCreate, state: c.state(), floor: c.floor})
 	}
 }
 

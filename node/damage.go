@@ -23,6 +23,7 @@ type damage struct {
 	missing     map[kv.PartitionID]missing
 	handovers   []*handover
 	outvoted    map[string]bool // the keys from outvotedKey that are stored, or about to be
+	suspended   suspensions
 
 	outdated map[kv.PartitionID]kv.ReplicaID // Boot.Outdated
 	// contradicted is set once a leader has contradicted a committed entry. The loop then ignores

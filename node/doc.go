@@ -18,7 +18,7 @@
 //	│ admin            admin.go            handles admin requests               │
 //	│ remote.inbound   inbound.go          requests from other partitions       │
 //	│ remote.outbound  outbound.go         requests to other partitions         │
-//	│ reads.leader     leaderreads.go      lease reads and ReadIndex reads      │
+//	│ reads.leader     leaderreads.go      confirmed reads and lease reads      │
 //	│ reads.follower   followerreads.go    reads at closed timestamps           │
 //	│                                                                           │
 //	│ leading.terms    leadership.go       starts and ends leaderships          │

@@ -126,7 +126,7 @@ type Read struct {
 	Task   *view.Task
 	Guard  replication.Guard // the lease under which the result may be returned
 	Result *view.Result
-	Bare   bool // no lease check is needed: ReadIndex confirmed the leader, or it is a follower read
+	Bare   bool // no lease check is needed: a majority confirmed the leader, or it is a follower read
 	// Meter limits the memory that the read retains; nil means no limit. The host sets it.
 	Meter mvcc.Meter
 	// Clock, if set, makes RunReads check the lease between opening the engine snapshot and reading

@@ -34,6 +34,15 @@ func (e env) SendHeartbeatAck(to kv.NodeID, a replication.HeartbeatAck) {
 	e.n.loop.send(to, Message{Ack: &a})
 }
 
+// SendInquiry is not gated on the cluster version, for the same reason as SendHealth.
+func (e env) SendInquiry(to kv.NodeID, q replication.Inquiry) {
+	e.n.loop.send(to, Message{Inquiry: &q})
+}
+
+func (e env) SendInquiryResponse(to kv.NodeID, q replication.Inquiry) {
+	e.n.loop.send(to, Message{InquiryResponse: &q})
+}
+
 // SendHealth sends a health report. It is not gated on the cluster version: a report stores nothing
 // on disk, and a peer link drops it if the peer does not know the message.
 func (e env) SendHealth(to kv.NodeID, h replication.Health) {
@@ -63,8 +72,8 @@ func (e env) SendSnapshot(g *replication.Group, to kv.ReplicaID, m *raftpb.Messa
 func (e env) Install(g *replication.Group, s *raftpb.Snapshot) { e.n.lifecycle.snapshots.install(g, s) }
 func (e env) Changed(g *replication.Group)                     { e.n.leading.terms.changed(g) }
 
-func (e env) ReadReady(g *replication.Group, ctx uint64, index kv.LogIndex) {
-	e.n.reads.leader.leadershipConfirmed(ctx, index)
+func (e env) Confirmed(g *replication.Group, round uint64) {
+	e.n.reads.leader.leadershipConfirmed(e.n.loop.replicas[g.Partition()], round)
 }
 
 func (e env) ReadEntry(p wal.Position, out *wal.Entry) error { return e.n.loop.cfg.ReadEntry(p, out) }

@@ -89,6 +89,10 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.core.replica.machine.Heartbeat(from, m.Heartbeat.Incarnation, n.loop.cfg.Replication.SupportDuration)
 	case m.Ack != nil:
 		n.loop.groups.HeartbeatAck(from, *m.Ack)
+	case m.Inquiry != nil:
+		n.loop.groups.Inquiry(from, *m.Inquiry)
+	case m.InquiryResponse != nil:
+		n.loop.groups.InquiryResponse(from, *m.InquiryResponse)
 	case m.Health != nil:
 		n.loop.groups.PeerHealth(from, *m.Health)
 		n.space.reported(from, m.Health)
@@ -124,6 +128,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.closed.sender.missed(from, m.ClosedGap)
 	case m.Retain != nil:
 		n.retention.update(m.Retain)
+		n.lifecycle.damage.suspend(m.Retain)
 		n.core.reports.responded(from)
 	case m.Ability != nil:
 		n.core.replica.machine.Ability(from, *m.Ability)
@@ -195,6 +200,7 @@ func (n *Node) Applied(now kv.Instant, applies []*Apply) {
 			n.lifecycle.merges.converted(a)
 		case applyFlush:
 			n.lifecycle.tombstones.write(a.state)
+		case applySuspend:
 		case applyOutvote:
 			n.lifecycle.damage.stopReplica(a.Partition(), a.state.Replica, errOutvoted())
 		case applyInstall:

@@ -23,6 +23,7 @@ const (
 // leader. Only loop 0 sends them.
 type findings struct {
 	problems []kv.Problem
+	detours  []kv.PeerStatus
 	notices  []notice // oldest first
 	changed  bool     // changed since they were last sent
 	started  kv.Instant
@@ -47,6 +48,13 @@ func (n *Node) Problems(now kv.Instant, problems []kv.Problem) {
 	}
 	f.changed = f.changed || !slices.Equal(kept, f.problems)
 	f.problems = kept
+}
+
+// Detours replaces the list of this node's links that are relayed or down. Call it on loop 0.
+func (n *Node) Detours(links []kv.PeerStatus) {
+	f := &n.core.findings
+	f.changed = f.changed || !slices.Equal(links, f.detours)
+	f.detours = links
 }
 
 func clip(s string, bytesMax int) string { return strings.ToValidUTF8(s[:min(len(s), bytesMax)], "") }
@@ -85,6 +93,9 @@ func (f *findings) send(l *loop, to kv.NodeID, complete bool) {
 		return
 	}
 	m := &core.Findings{Problems: f.problems}
+	if l.id.Version() >= kv.VersionSafeDefaults {
+		m.Detours = f.detours
+	}
 	if advice, ok := l.distanceAdvice(); ok && len(m.Problems) < core.FindingsMax {
 		m.Problems = append(slices.Clip(m.Problems), advice)
 	}
@@ -120,6 +131,29 @@ func decodeFindings(d *kv.Decoder) *core.Findings {
 			Kind: d.String(core.FindingKindBytesMax),
 			Text: d.String(core.FindingTextBytesMax),
 		})
+	}
+	return f
+}
+
+// appendFindingsMessage encodes f as the oldest kind of message that has its fields.
+func appendFindingsMessage(b []byte, f *core.Findings) []byte {
+	if len(f.Detours) == 0 {
+		return appendFindings(append(b, wireFindings), f)
+	}
+	b = words(appendFindings(append(b, wireDetours), f), uint64(len(f.Detours)))
+	for _, l := range f.Detours {
+		b = words(b, uint64(l.Node), uint64(l.Via), uint64(flag(l.Reached)))
+	}
+	return b
+}
+
+func decodeDetours(d *kv.Decoder, f *core.Findings) *core.Findings {
+	for range d.Count(core.NodesMax, 3) {
+		l := kv.PeerStatus{Node: kv.NodeID(word(d)), Via: kv.NodeID(word(d)), Reached: d.Uvarint(1) == 1}
+		f.Detours = append(f.Detours, l)
+	}
+	if len(f.Detours) == 0 {
+		d.Fail("the list of links is empty")
 	}
 	return f
 }

@@ -109,7 +109,7 @@ func (s *followerReads) notClosed(r *replica) *kv.Error {
 	return e
 }
 
-// read submits a follower read. It needs neither a lease nor ReadIndex, because data at a closed
+// read submits a follower read. It needs no proof of leadership, because data at a closed
 // timestamp cannot change.
 func (s *followerReads) read(r *replica, t *view.Task) {
 	s.loop.out.Reads = append(s.loop.out.Reads, r.bareRead(t))

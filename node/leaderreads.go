@@ -1,47 +1,36 @@
 package node
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
-	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// leaderReads serves reads on leaders, either under the lease or after ReadIndex has confirmed the
-// leadership.
+// leaderReads serves reads on leaders, either after a majority has confirmed the leadership or
+// under the lease.
 type leaderReads struct {
 	loop        *loop
-	applies     *applies
-	core        *coreReplica
 	requests    *requests
 	followers   *followerReads
 	damage      *damage
-	next        uint64
-	unconfirmed map[uint64]*indexRead // waiting for ReadIndex, keyed by its context
-	unapplied   []*indexRead          // confirmed, waiting for their index to be applied
+	unconfirmed int // total length of the replicas' queues
 }
 
-func (s *leaderReads) len() int { return len(s.unconfirmed) + len(s.unapplied) }
-
-// indexRead is a read or a timestamp request that uses ReadIndex instead of the lease.
-type indexRead struct {
-	ctx              uint64
-	rep              *replica
-	term             kv.Term
-	index            kv.LogIndex // the index that ReadIndex returned
-	task             *view.Task
-	timestampRequest *core.Draw // set for a timestamp request, which uses ReadIndex in quorum read mode
-	from             kv.NodeID
-	since            kv.Instant
+// unconfirmed is a read, or other work of a leader, that waits for a confirmation of the leadership.
+type unconfirmed struct {
+	round uint64 // the first round that begins after its arrival
+	since kv.Instant
+	task  *view.Task
+	// then is called instead of serving a task. Its error says why there will be no confirmation.
+	then  func(*kv.Error)
+	admin RequestID // the admin request that then serves, or 0
 }
 
 // read submits a read that a partition leader has admitted. A read that evaluates a write goes
-// directly to the engine. A read that serves a client needs the lease or a ReadIndex round (L17,
-// L19).
+// directly to the engine. A read that serves a client needs a confirmation or the lease (L17, L19).
 func (s *leaderReads) read(t *view.Task) {
 	r := s.loop.replicas[t.Partition]
 	// Responses about transactions need no lease (E6), so other partitions send no reads but
@@ -52,120 +41,86 @@ func (s *leaderReads) read(t *view.Task) {
 		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t})
 		return
 	}
-	if !s.loop.cfg.QuorumReads {
-		if guard, ok := r.group.Guard(); ok {
-			s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t, Guard: guard})
-			return
-		}
-	}
-	s.confirmLeadership(r, &indexRead{task: t})
-}
-
-// indexReadsMax limits the number of reads that are waiting for ReadIndex or for its index to be
-// applied.
-const indexReadsMax = 1 << 16
-
-// confirmLeadership starts a ReadIndex round for x, in which a majority confirms that r still
-// leads.
-func (s *leaderReads) confirmLeadership(r *replica, x *indexRead) {
-	s.next++
-	x.ctx = s.next
-	x.rep = r
-	x.term = r.term
-	x.since = s.loop.now
-	if s.len() >= indexReadsMax {
-		s.refuse(x, kv.Errorf(kv.Unavailable,
-			"too many reads are waiting for leadership confirmation (limit %d); try again", indexReadsMax))
+	if guard, ok := r.group.Guard(); ok {
+		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t, Guard: guard})
 		return
 	}
-	if !r.group.ReadIndex(x.ctx) {
+	if t.Past != 0 && t.Past <= r.group.Confirmed().Observed { // a successor writes only above it (L124)
+		s.loop.out.Reads = append(s.loop.out.Reads, r.bareRead(t))
+		return
+	}
+	s.confirmLeadership(r, unconfirmed{task: t})
+}
+
+// unconfirmedMax limits the number of requests that wait for a confirmation.
+const unconfirmedMax = 1 << 16
+
+// confirmLeadership holds x until a majority has confirmed that r still leads.
+func (s *leaderReads) confirmLeadership(r *replica, x unconfirmed) {
+	x.since = s.loop.now
+	if s.unconfirmed >= unconfirmedMax {
+		s.refuse(x, kv.Errorf(kv.Unavailable,
+			"too many reads are waiting for leadership confirmation (limit %d); try again", unconfirmedMax))
+		return
+	}
+	round, ok := r.group.Confirm()
+	if !ok {
 		s.refuse(x, notLeader(r.group))
 		return
 	}
-	s.unconfirmed[x.ctx] = x
+	x.round = round
+	r.unconfirmed = append(r.unconfirmed, x)
+	s.unconfirmed++
 }
 
-func (s *leaderReads) refuse(x *indexRead, err *kv.Error) {
-	if x.task != nil {
-		s.timeConfirmation(x)
-		s.requests.reply(x.task.Request, nil, x.task.Refuse(err, nil))
+func (s *leaderReads) refuse(x unconfirmed, err *kv.Error) {
+	if x.then != nil {
+		x.then(err)
+		return
 	}
+	s.timeConfirmation(x)
+	s.requests.reply(x.task.Request, nil, x.task.Refuse(err, nil))
 }
 
-func (s *leaderReads) timeConfirmation(x *indexRead) {
+// cancelAdmin forgets an admin request whose caller no longer waits.
+func (s *leaderReads) cancelAdmin(r *replica, id RequestID) {
+	before := len(r.unconfirmed)
+	r.unconfirmed = slices.DeleteFunc(r.unconfirmed, func(x unconfirmed) bool { return x.admin == id })
+	s.unconfirmed -= before - len(r.unconfirmed)
+}
+
+func (s *leaderReads) timeConfirmation(x unconfirmed) {
 	if s.loop.cfg.Partition.TimeAll {
 		x.task.Time()
 	}
 	x.task.Proven(time.Duration(s.loop.now - x.since))
 }
 
-// leadershipConfirmed handles a ReadIndex result, which proves that this node was the leader when
-// the read arrived.
-func (s *leaderReads) leadershipConfirmed(ctx uint64, index kv.LogIndex) {
-	x := s.unconfirmed[ctx]
-	if x == nil {
-		return
-	}
-	delete(s.unconfirmed, ctx)
-	x.index = index
-	if x.rep.group.Applied() >= index {
-		s.proceed(x)
-		return
-	}
-	s.unapplied = append(s.unapplied, x)
-	s.applies.release(x.rep)
-}
-
-// awaits reports whether any reads are waiting for r to apply more entries.
-func (s *leaderReads) awaits(r *replica) bool {
-	return slices.ContainsFunc(s.unapplied, func(x *indexRead) bool { return x.rep == r })
-}
-
-// proceed executes a read or timestamp request whose ReadIndex is confirmed and applied.
-func (s *leaderReads) proceed(x *indexRead) {
-	switch {
-	case !x.rep.leading || x.rep.term != x.term:
-		s.refuse(x, notLeader(x.rep.group))
-	case x.timestampRequest != nil:
-		s.core.allocateTimestamps(x.from, x.timestampRequest)
-	default:
-		s.timeConfirmation(x)
-		s.loop.out.Reads = append(s.loop.out.Reads, x.rep.bareRead(x.task))
-	}
-}
-
-// applied resumes the confirmed reads whose index r has now applied.
-func (s *leaderReads) applied(r *replica) {
-	if len(s.unapplied) == 0 {
-		return
-	}
-	all := s.unapplied
-	s.unapplied = nil
-	for _, x := range all {
-		if x.rep == r && r.group.Applied() >= x.index {
-			s.proceed(x)
-		} else {
-			s.unapplied = append(s.unapplied, x)
+// leadershipConfirmed releases the work that arrived before the given round began.
+func (s *leaderReads) leadershipConfirmed(r *replica, round uint64) {
+	n := 0
+	for ; n < len(r.unconfirmed) && r.unconfirmed[n].round <= round; n++ {
+		x := r.unconfirmed[n]
+		if x.then != nil {
+			x.then(nil)
+			continue
 		}
+		s.timeConfirmation(x)
+		s.loop.out.Reads = append(s.loop.out.Reads, r.bareRead(x.task))
+	}
+	r.unconfirmed = slices.Delete(r.unconfirmed, 0, n)
+	s.unconfirmed -= n
+	// Thousands of partitions must not each keep the array of their largest burst.
+	if len(r.unconfirmed) == 0 && cap(r.unconfirmed) > 128 {
+		r.unconfirmed = nil
 	}
 }
 
 // drop fails the waiting reads of a replica whose leadership has ended.
 func (s *leaderReads) drop(r *replica) {
-	var gone []*indexRead
-	for ctx, x := range s.unconfirmed {
-		if x.rep == r {
-			gone = append(gone, x)
-			delete(s.unconfirmed, ctx)
-		}
-	}
-	slices.SortFunc(gone, func(a, b *indexRead) int { return cmp.Compare(a.ctx, b.ctx) })
-	for _, x := range s.unapplied {
-		if x.rep == r {
-			gone = append(gone, x)
-		}
-	}
-	s.unapplied = slices.DeleteFunc(s.unapplied, func(x *indexRead) bool { return x.rep == r })
+	gone := r.unconfirmed
+	r.unconfirmed = nil
+	s.unconfirmed -= len(gone)
 	for _, x := range gone {
 		s.refuse(x, notLeader(r.group))
 	}
@@ -204,7 +159,7 @@ func (s *leaderReads) done(x *Read) {
 	case r == nil || !r.leading || r.term != t.Term:
 		s.requests.reply(t.Request, nil, t.Refuse(s.lostLeadership(r, t.Partition), x.Result))
 	default:
-		s.confirmLeadership(r, &indexRead{task: t})
+		s.confirmLeadership(r, unconfirmed{task: t})
 	}
 }
 
@@ -216,5 +171,5 @@ func (s *leaderReads) lostLeadership(r *replica, p kv.PartitionID) *kv.Error {
 }
 
 func (s *leaderReads) gauges() []Gauge {
-	return []Gauge{{"reads waiting for leadership confirmation", int64(s.len()), indexReadsMax, 0}}
+	return []Gauge{{"reads waiting for leadership confirmation", int64(s.unconfirmed), unconfirmedMax, 0}}
 }

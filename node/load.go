@@ -58,7 +58,6 @@ func (l *loop) groupGauges() []Gauge {
 		{"bytes of log writes in flight", 0, 2*writes + checkpointBytesMax, 0},
 		{"bytes of log writes waiting for a snapshot", 0, 2 * writes, 0},
 		{"deferred empty appends", 0, 0, 0},
-		{"pending ReadIndex requests", 0, indexReadsMax, 0},
 		{"requests that wait for a leader", 0, waitingMax, 0},
 		{"snapshots that wait to be installed", 0, 1, 0},
 		{"bytes being applied", 0, int64(f.ApplyBytesMax) + entry, 0},
@@ -75,13 +74,12 @@ func (l *loop) groupGauges() []Gauge {
 		g[2].most(load.StalledBytes)
 		g[3].Max = max(g[3].Max, int64(len(x.Descriptor().Replicas)))
 		g[3].most(int64(load.Held))
-		g[4].most(int64(load.Reads))
-		g[5].most(int64(r.waiting.len()))
+		g[4].most(int64(r.waiting.len()))
 		if r.inbound != nil {
-			g[6].most(1)
+			g[5].most(1)
 		}
 		if r.applying.batches > 1 {
-			g[7].most(r.applying.bytes)
+			g[6].most(r.applying.bytes)
 		}
 	}
 	return g

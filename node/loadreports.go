@@ -64,7 +64,7 @@ func (x *loadReports) send(to kv.NodeID) {
 	rep := &core.LoadReport{
 		Loop: x.loop.id.Loop,
 		CPU:  max(x.latest, x.usual),
-		Draw: time.Duration(x.timestamps.roundTrip.least()),
+		Draw: x.timestamps.distance(),
 		Disk: x.disk,
 	}
 	if x.loop.id.Version() >= versionCapacity {
@@ -141,34 +141,6 @@ func (r *rate) measure(span kv.Instant) {
 }
 
 func (r *rate) perSecond() int { return int(r.milli / 1000) }
-
-// windowedMin is the minimum of the latencies measured in the last few seconds. It estimates the
-// network round trip, because longer latencies include queueing.
-type windowedMin struct {
-	now, before kv.Instant // minimum of the current and the previous window; 0 if no sample
-	since       kv.Instant // start of the current window
-}
-
-const minWindow = kv.Instant(5 * time.Second)
-
-func (q *windowedMin) add(now, took kv.Instant) {
-	if now-q.since >= minWindow {
-		q.before = q.now
-		q.now = 0
-		q.since = now
-	}
-	took = max(took, 1)
-	if q.now == 0 || took < q.now {
-		q.now = took
-	}
-}
-
-func (q *windowedMin) least() kv.Instant {
-	if q.now == 0 || q.before == 0 {
-		return max(q.now, q.before)
-	}
-	return min(q.now, q.before)
-}
 
 func appendLoadReport(b []byte, r *core.LoadReport) []byte {
 	b = words(b, uint64(r.Loop), uint64(r.CPU), uint64(r.Draw))

@@ -64,23 +64,6 @@ func TestLoadReportsWaitForTheCluster(t *testing.T) {
 	}
 }
 
-func TestWindowedMin(t *testing.T) {
-	var q windowedMin
-	for i, x := range []struct{ at, took, least time.Duration }{
-		{10 * time.Second, 5, 5},
-		{11 * time.Second, 9, 5},
-		{16 * time.Second, 8, 5}, // what was before still counts
-		{17 * time.Second, 7, 5},
-		{22 * time.Second, 9, 7}, // and then no more
-		{40 * time.Second, 0, 1}, // 0 would say that nothing was measured
-	} {
-		q.add(kv.Instant(x.at), kv.Instant(x.took))
-		if got := q.least(); got != kv.Instant(x.least) {
-			t.Errorf("%d: the least is %d, want %d", i, got, x.least)
-		}
-	}
-}
-
 // TestWritersAreCounted checks each locality's share of all writes, which include those of clients
 // that report no locality.
 func TestWritersAreCounted(t *testing.T) {

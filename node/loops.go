@@ -25,6 +25,10 @@ func (m *Message) Loop(loops int) int {
 		return EveryLoop
 	case m.Grant != nil && m.Grant.Loop < loops:
 		return m.Grant.Loop
+	case m.Inquiry != nil && m.Inquiry.Supporter < loops:
+		return m.Inquiry.Supporter
+	case m.InquiryResponse != nil && m.InquiryResponse.Requester < loops:
+		return m.InquiryResponse.Requester
 	case m.Order != nil:
 		return m.Order.Partition().Loop(loops)
 	case m.Birth != nil:

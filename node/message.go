@@ -45,13 +45,22 @@ type Message struct {
 	Transactions   *core.TransactionReport
 	Checksum       *core.Checksum
 	Progress       *Progress
+
+	Inquiry, InquiryResponse *replication.Inquiry
 }
 
 // Since returns the protocol version that introduced the message. The message is not sent to peers
 // with an older version.
 func (m *Message) Since() kv.Version {
+	if m.Inquiry != nil || m.InquiryResponse != nil || m.Draw != nil && m.Draw.Epoch != 0 {
+		return kv.VersionSafeDefaults
+	}
 	if q := m.RemoteRequest; q != nil && q.Request != nil && q.Request.Read != nil {
 		return kv.VersionValidation
+	}
+	if m.Findings != nil && len(m.Findings.Detours) > 0 || m.Retain != nil && len(m.Retain.Suspended) > 0 ||
+		m.Order != nil && m.Order.Floor != 0 {
+		return kv.VersionSafeDefaults
 	}
 	if m.Ability != nil && hasFlags(m.Ability) {
 		return kv.VersionHolds

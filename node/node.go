@@ -103,10 +103,12 @@ func New(now kv.Instant, cfg Config, id Identity, boot Boot) (*Node, error) {
 	// An oracle response to a request from before the restart must match no new request (B1).
 	n.timestamps.seq = id.Incarnation << 32
 	n.loop.groups = replication.NewSet(now, replication.Options{
-		Self: id.Node, Incarnation: id.Incarnation, Fresh: id.Fresh, Params: cfg.Replication, Flow: cfg.Flow,
+		Self: id.Node, Incarnation: id.Incarnation, Fresh: id.Fresh,
+		Leases: cfg.Leases, Params: cfg.Replication, Flow: cfg.Flow,
 		Loop: id.Loop, Loops: id.Loops, Cache: wal.NewCache(cfg.EntryCacheBytes), Logger: raftLogger{},
 	}, env{n})
 	cfg.Core.Self = id.Node
+	cfg.Core.Leases = cfg.Leases
 	n.core.replica.machine = core.New(cfg.Core, coreSink{n})
 	if err := n.lifecycle.creations.loadSystem(boot); err != nil {
 		return nil, err
@@ -194,7 +196,8 @@ func (n *Node) Flush(now kv.Instant) *Effects {
 	n.lifecycle.merges.report()
 	n.leading.proposer.propose()
 	n.loop.groups.Drain()
-	n.leading.proposer.propose() // commands that the committed entries have unblocked
+	n.loop.groups.ConfirmLeaders(n.loop.observed)
+	n.leading.proposer.propose() // commands that the committed entries and confirmations have unblocked
 	n.loop.groups.Drain()
 	n.closed.sender.publish()
 	n.timestamps.send()

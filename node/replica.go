@@ -49,6 +49,8 @@ type leadership struct {
 	keptTerm   kv.Term // the term that kv.MoveLeader.Keep applies to
 	rebuilding rebuilding
 
+	unconfirmed []unconfirmed // in the order of their rounds
+
 	queued   bool   // the replica is in the proposer's queue
 	rejected []byte // entry that Raft rejected; retried before any other in this term
 

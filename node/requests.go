@@ -40,6 +40,10 @@ func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Pr
 		q.clients.admit(id, req, q.locator.leader())
 	case r == nil || r.server == nil:
 		q.reply(id, nil, q.wrongPartition(req.Partition))
+	case q.damage.suspended.refuses(r, req) && q.ledElsewhere(r.group):
+		q.reply(id, nil, notLeader(r.group))
+	case q.damage.suspended.refuses(r, req):
+		q.reply(id, nil, errSuspended(req.Partition))
 	case q.health.draining && !r.leading:
 		q.reply(id, nil, notLeader(r.group))
 	case r.leading && q.health.full() && req.NeedsDiskSpace():

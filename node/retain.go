@@ -53,3 +53,28 @@ func decodeUpkeep(d *kv.Decoder, r *core.Retain) *core.Retain {
 	}
 	return r
 }
+
+// appendRetainMessage encodes r as the oldest kind of message that has its fields.
+func appendRetainMessage(b []byte, r *core.Retain) []byte {
+	switch {
+	case !hasUpkeep(r):
+		return appendRetain(append(b, wireRetain), r)
+	case len(r.Suspended) == 0:
+		return appendUpkeep(appendRetain(append(b, wireUpkeep), r), r)
+	}
+	return appendRefs(appendUpkeep(appendRetain(append(b, wireSuspended), r), r), r.Suspended)
+}
+
+func decodeRetainMessage(d *kv.Decoder, kind byte) *core.Retain {
+	r := decodeRetain(d)
+	if kind != wireRetain {
+		decodeUpkeep(d, r)
+	}
+	if kind == wireSuspended {
+		r.Suspended = decodeRefs(d)
+		if len(r.Suspended) == 0 {
+			d.Fail("the list of suspended replicas is empty")
+		}
+	}
+	return r
+}

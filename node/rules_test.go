@@ -216,7 +216,7 @@ func (f *followed) closedAtOther() kv.Timestamp {
 func TestClosedIndexCoversEarlierCommits(t *testing.T) { closedIndexCoversEarlierCommits(t) }
 
 func closedIndexCoversEarlierCommits(t testing.TB) {
-	f := newFollowed(t)
+	f := newLeased(t)
 	f.put("old")
 	f.run(300 * time.Millisecond)
 	f.lose = noGrants
@@ -250,7 +250,7 @@ func closedIndexCoversEarlierCommits(t testing.TB) {
 func TestClosedUnderTheLease(t *testing.T) { closedUnderTheLease(t) }
 
 func closedUnderTheLease(t testing.TB) {
-	f := newFollowed(t)
+	f := newLeased(t)
 	f.put("v")
 	f.run(300 * time.Millisecond)
 	f.lose = noGrants
@@ -308,7 +308,7 @@ func (w *trio) without(i int, d time.Duration) {
 //
 // Shows G4.
 func TestClosedWithALostIndex(t *testing.T) {
-	f := newFollowed(t)
+	f := newLeased(t)
 	f.put("old")
 	f.run(300 * time.Millisecond)
 	f.lose = noGrants
@@ -352,7 +352,7 @@ func TestClosedWithALostIndex(t *testing.T) {
 //
 // Shows D5.
 func TestReadsAreCheckedAfterwards(t *testing.T) {
-	f := newFollowed(t)
+	f := newLeased(t)
 	f.put("v")
 	n := f.nodes[f.leader]
 	guard, ok := n.loop.replicas[f.p].group.Guard()
@@ -385,7 +385,7 @@ func (c stoppedClock) Now() kv.Instant { return kv.Instant(c) }
 // TestLongReadsAreCheckedFirst checks that a read with a clock is not repeated if it outlasts its
 // lease, and is not executed if the lease has expired in its queue (L17).
 func TestLongReadsAreCheckedFirst(t *testing.T) {
-	f := newFollowed(t)
+	f := newLeased(t)
 	f.put("v")
 	n := f.nodes[f.leader]
 	for id, inTime := range map[RequestID]bool{900: true, 901: false} {

@@ -27,9 +27,8 @@ type timestampRequests struct {
 	// retryTimeout is how long a batch may go without a response before all batches are resent. It
 	// is twice the latest round-trip time. 0 means timestampTimeoutMin.
 	retryTimeout kv.Instant
-	receivedAt   kv.Instant  // when the latest response was processed; 0 if never
-	oracle       kv.NodeID   // node that the last batch was sent to
-	roundTrip    windowedMin // round-trip time to the oracle
+	receivedAt   kv.Instant // when the latest response was processed; 0 if never
+	oracle       kv.NodeID  // node that the last batch was sent to
 }
 
 // timestampRequest is the request for one timestamp. The zero value only advances the loop's
@@ -84,6 +83,16 @@ func (t *timestampRequests) served() bool {
 	return recently || t.loop.id.Loop != 0 && t.idle()
 }
 
+// distance returns the round trip to the oracle's node, or 0 if it is unknown. The latency of
+// timestamps would not do, because it includes the oracle's confirmation.
+func (t *timestampRequests) distance() time.Duration {
+	trip, measured := t.loop.groups.RoundTrip(t.oracle)
+	if t.receivedAt == 0 || !measured && t.oracle != t.loop.id.Node {
+		return 0
+	}
+	return max(trip, 1)
+}
+
 // paused reports whether timestamp requests are waiting for the end of a pause between batches.
 func (t *timestampRequests) paused() bool {
 	return len(t.waiting) > 0 && t.loop.now < t.sentAt.Add(t.pause)
@@ -116,10 +125,7 @@ func (t *timestampRequests) send() {
 		if to == 0 {
 			return
 		}
-		if to != t.oracle {
-			t.oracle = to
-			t.roundTrip = windowedMin{}
-		}
+		t.oracle = to
 		batch := t.waiting
 		if len(batch) > timestampsPerBatchMax {
 			batch = batch[:timestampsPerBatchMax:timestampsPerBatchMax]
@@ -129,8 +135,17 @@ func (t *timestampRequests) send() {
 		t.sentAt = t.loop.now
 		t.batches = append(t.batches, timestampBatch{seq: t.seq, at: t.loop.now, requests: batch})
 		count := uint32(len(batch))
-		t.loop.send(to, Message{Draw: &core.Draw{Seq: t.seq, Count: count, Loop: t.loop.id.Loop}})
+		t.loop.send(to, Message{Draw: &core.Draw{Seq: t.seq, Count: count, Loop: t.loop.id.Loop, Epoch: t.epoch(to)}})
 	}
+}
+
+// epoch returns the epoch under which this loop's replica of the core may be bound to the oracle, or 0.
+// With it, a request confirms the oracle's leadership (L125).
+func (t *timestampRequests) epoch(oracle kv.NodeID) uint64 {
+	if !t.loop.owns(kv.SystemPartition) || t.loop.id.Version() < kv.VersionSafeDefaults {
+		return 0
+	}
+	return t.loop.groups.Epoch(oracle)
 }
 
 // receive handles a response from the oracle and distributes timestamps in the order of the
@@ -145,7 +160,6 @@ func (t *timestampRequests) receive(from kv.NodeID, resp *core.Grant) {
 			t.batches[i].response = resp
 			t.pause = resp.Pause
 			took := t.loop.now - t.batches[i].at
-			t.roundTrip.add(t.loop.now, took)
 			t.retryTimeout = min(max(2*took, timestampTimeoutMin), timestampTimeoutMax)
 		}
 	}

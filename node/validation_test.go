@@ -14,7 +14,7 @@ import (
 func TestValidationNeedsTheLease(t *testing.T) { validationNeedsTheLease(t) }
 
 func validationNeedsTheLease(t testing.TB) {
-	f := newFollowed(t)
+	f := newLeased(t)
 	at, n := f.put("v"), f.nodes[f.leader]
 	f.run(300 * time.Millisecond)
 	for _, takes := range []time.Duration{0, time.Minute} {

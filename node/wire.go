@@ -51,6 +51,12 @@ const (
 	wireFrozen         byte = 35
 	wirePacedGrant     byte = 36 // a Grant with a pause
 	wireFullAbility    byte = 40 // an Ability with its flags; since version 12
+
+	wireInquiry         byte = 50 // this and the following kinds: since version 13
+	wireInquiryResponse byte = 51
+	wireBoundDraw       byte = 52 // a Draw with an epoch
+	wireDetours         byte = 60 // Findings with Detours
+	wireSuspended       byte = 61 // a wireUpkeep with Suspended
 )
 
 const (
@@ -71,7 +77,11 @@ func AppendMessage(b []byte, m *Message) []byte {
 		a := m.Ack
 		return words(append(b, wireAck), a.Incarnation, a.Epoch, uint64(a.Sent), uint64(a.Loop), uint64(a.Loops))
 	case m.Draw != nil:
-		return words(append(b, wireDraw), m.Draw.Seq, uint64(m.Draw.Count), uint64(m.Draw.Loop))
+		return appendDraw(b, m.Draw)
+	case m.Inquiry != nil:
+		return appendInquiry(append(b, wireInquiry), m.Inquiry)
+	case m.InquiryResponse != nil:
+		return appendInquiry(append(b, wireInquiryResponse), m.InquiryResponse)
 	case m.Grant != nil:
 		return appendGrant(b, m.Grant)
 	case m.Report != nil:
@@ -85,11 +95,7 @@ func AppendMessage(b []byte, m *Message) []byte {
 	case m.CoreHint != nil:
 		return words(append(b, wireCoreHint), uint64(m.CoreHint.Leader))
 	case m.Registry != nil:
-		b = words(append(b, wireRegistry), uint64(len(m.Registry.Nodes)))
-		for _, i := range m.Registry.Nodes {
-			b = kv.AppendNodeInfo(b, i)
-		}
-		return b
+		return appendRegistry(append(b, wireRegistry), m.Registry)
 	case m.Digest != nil:
 		d := m.Digest
 		b = words(append(b, wireDigest), uint64(d.Partition), d.Check, uint64(d.Index), uint64(d.Replica))
@@ -104,10 +110,8 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return appendClosed(append(b, wireClosed), m.Closed)
 	case m.ClosedGap != nil:
 		return words(append(b, wireClosedGap), uint64(m.ClosedGap.Loop), m.ClosedGap.Epoch)
-	case m.Retain != nil && hasUpkeep(m.Retain):
-		return appendUpkeep(appendRetain(append(b, wireUpkeep), m.Retain), m.Retain)
 	case m.Retain != nil:
-		return appendRetain(append(b, wireRetain), m.Retain)
+		return appendRetainMessage(b, m.Retain)
 	case m.Ability != nil:
 		return appendAbility(b, m.Ability)
 	case m.Advance != nil:
@@ -115,7 +119,7 @@ func AppendMessage(b []byte, m *Message) []byte {
 	case m.LoadReport != nil:
 		return appendLoadReport(append(b, wireLoadReport), m.LoadReport)
 	case m.Findings != nil:
-		return appendFindings(append(b, wireFindings), m.Findings)
+		return appendFindingsMessage(b, m.Findings)
 	case m.LeaderMoved != nil:
 		return words(append(b, wireLeaderMoved), uint64(m.LeaderMoved.Partition))
 	case m.SplitDeclined != nil:
@@ -195,10 +199,13 @@ func DecodeMessage(b []byte) (Message, error) {
 	case wireHeartbeat:
 		m.Heartbeat = &replication.Heartbeat{Incarnation: word(d), Sent: kv.Instant(word(d))}
 	case wireAck:
-		m.Ack = &replication.HeartbeatAck{Incarnation: word(d), Epoch: word(d), Sent: kv.Instant(word(d))}
-		m.Ack.Loop, m.Ack.Loops = loopOf(d)
-	case wireDraw:
-		m.Draw = &core.Draw{Seq: word(d), Count: uint32(d.Uvarint(1<<32 - 1)), Loop: loopNumber(d)}
+		m.Ack = decodeAck(d)
+	case wireInquiry:
+		m.Inquiry = decodeInquiry(d)
+	case wireInquiryResponse:
+		m.InquiryResponse = decodeInquiry(d)
+	case wireDraw, wireBoundDraw:
+		m.Draw = decodeDraw(d, kind)
 	case wireGrant, wirePacedGrant:
 		m.Grant = decodeGrant(d, kind)
 	case wireReport:
@@ -212,18 +219,13 @@ func DecodeMessage(b []byte) (Message, error) {
 	case wireCoreHint:
 		m.CoreHint = &CoreHint{Leader: kv.NodeID(word(d))}
 	case wireRegistry:
-		m.Registry = &Registry{}
-		for range d.Count(core.NodesMax, 12) {
-			m.Registry.Nodes = append(m.Registry.Nodes, d.NodeInfo())
-		}
+		m.Registry = decodeRegistry(d)
 	case wireClosed:
 		m.Closed = decodeClosed(d)
 	case wireClosedGap:
 		m.ClosedGap = &ClosedGap{Loop: loopNumber(d), Epoch: word(d)}
-	case wireUpkeep:
-		m.Retain = decodeUpkeep(d, decodeRetain(d))
-	case wireRetain:
-		m.Retain = decodeRetain(d)
+	case wireRetain, wireUpkeep, wireSuspended:
+		m.Retain = decodeRetainMessage(d, kind)
 	case wireAbility:
 		m.Ability = &core.Ability{Speaks: version(d), Marked: version(d)}
 	case wireFullAbility:
@@ -232,6 +234,8 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.Advance = &core.Advance{Mark: version(d), Reached: version(d)}
 	case wireLoadReport:
 		m.LoadReport = decodeLoadReport(d)
+	case wireDetours:
+		m.Findings = decodeDetours(d, decodeFindings(d))
 	case wireFindings:
 		m.Findings = decodeFindings(d)
 	case wireLeaderMoved:
@@ -258,6 +262,28 @@ func DecodeMessage(b []byte) (Message, error) {
 		d.Fail("unknown message kind %d", kind)
 	}
 	return m, d.Finish()
+}
+
+func decodeAck(d *kv.Decoder) *replication.HeartbeatAck {
+	a := &replication.HeartbeatAck{Incarnation: word(d), Epoch: word(d), Sent: kv.Instant(word(d))}
+	a.Loop, a.Loops = loopOf(d)
+	return a
+}
+
+func appendRegistry(b []byte, r *Registry) []byte {
+	b = words(b, uint64(len(r.Nodes)))
+	for _, i := range r.Nodes {
+		b = kv.AppendNodeInfo(b, i)
+	}
+	return b
+}
+
+func decodeRegistry(d *kv.Decoder) *Registry {
+	r := &Registry{}
+	for range d.Count(core.NodesMax, 12) {
+		r.Nodes = append(r.Nodes, d.NodeInfo())
+	}
+	return r
 }
 
 func decodeOrderDone(d *kv.Decoder) *core.OrderDone {

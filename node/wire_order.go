@@ -21,10 +21,13 @@ const (
 	orderLearner byte = 11 // an orderChange with Learner set
 	orderFreeze  byte = 12
 	orderConvert byte = 13
+	orderFloor   byte = 14 // an orderCreate with Floor; since version 13
 )
 
 func appendOrder(b []byte, o *core.Order) []byte {
 	switch {
+	case o.Create != nil && o.Floor != 0:
+		return kv.AppendDescriptor(words(append(b, orderFloor), uint64(o.Floor)), o.Create)
 	case o.Create != nil:
 		return kv.AppendDescriptor(append(b, orderCreate), o.Create)
 	case o.Join != nil:
@@ -68,6 +71,12 @@ func appendOrder(b []byte, o *core.Order) []byte {
 func decodeOrder(d *kv.Decoder) *core.Order {
 	o := &core.Order{}
 	switch kind := d.Byte(); kind {
+	case orderFloor:
+		o.Floor = kv.Revision(word(d))
+		if o.Floor == 0 {
+			d.Fail("the revision floor is 0")
+		}
+		o.Create = d.Descriptor()
 	case orderCreate:
 		o.Create = d.Descriptor()
 	case orderJoin:

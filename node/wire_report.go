@@ -17,7 +17,8 @@ func appendReport(b []byte, r *core.Report) []byte {
 	for _, l := range r.Leaders {
 		b = words(b, uint64(l.Partition), uint64(l.Term), uint64(l.Applied))
 		b = words(b, uint64(l.Keys), uint64(l.Bytes), uint64(l.Garbage))
-		b = append(b, flag(l.Descriptor != nil)|flag(l.Stored != 0)<<1|flag(l.History != 0)<<2|flag(l.Kept)<<3)
+		has := flag(l.Descriptor != nil) | flag(l.Stored != 0)<<1 | flag(l.History != 0)<<2
+		b = append(b, has|flag(l.Kept)<<3|flag(l.Copied)<<4)
 		if l.Descriptor != nil {
 			b = kv.AppendDescriptor(b, l.Descriptor)
 		}
@@ -88,6 +89,7 @@ func decodeReport(d *kv.Decoder) *core.Report {
 		}
 		has := d.Byte()
 		l.Kept = has&8 != 0
+		l.Copied = has&16 != 0
 		if has&1 != 0 {
 			l.Descriptor = d.Descriptor()
 		}

@@ -194,8 +194,24 @@ func (rs *reads) serve(r *read, id RequestID) {
 		rs.requests.Remove(&r.ticket)
 	}
 	rs.fillTask(r, id)
+	r.task.Past = r.past()
 	r.task.Timer.End(rs.sink.Now(), view.Waiting)
 	rs.sink.Read(&r.task)
+}
+
+// past returns the newest timestamp on which the read's result depends, or 0 if it depends on the
+// present. A read that has met a lock does: a successor may have resolved that lock, after which the
+// anchor forgets the commit (rule E7).
+func (r *read) past() kv.Timestamp {
+	switch {
+	case r.conflicts != nil || r.task.Known != nil:
+		return 0
+	case r.task.At != txn.Strong:
+		return r.task.At
+	case r.task.Read != nil:
+		return r.task.Read.Until
+	}
+	return 0
 }
 
 // serveKnown responds to a request with a precomputed result, which the node sends only if it still

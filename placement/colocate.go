@@ -12,7 +12,7 @@ import (
 // NodeLoad is the load that a node reports. The zero value means that the load is unknown; no
 // leaders move to or from such a node for load reasons.
 type NodeLoad struct {
-	Draw       time.Duration // timestamp latency; near zero on the oracle's node, 0 if unknown
+	Draw       time.Duration // round trip to the oracle; near zero on the oracle's node, 0 if unknown
 	CPU        int           // utilization, in thousandths of the node's available CPUs
 	Coming     int           // estimated part of the CPU field due to leaders that just moved here
 	Overloaded bool          // utilization has been too high for a while, so leaders move away
@@ -207,16 +207,14 @@ func (p *planner) writers(part *partition) (all []writer) {
 // roundTrips estimates the cross-region round trips per second, in thousandths, that the
 // partition's requests would wait for with the given leader. Every request travels from the client
 // to the leader. A request that needs a timestamp also waits for the oracle and for a majority of
-// the voters. Reads are assumed to come from the same localities as writes.
+// the voters. Without leases, a read waits for that majority too, and so does an oracle nearby. Reads
+// are assumed to come from the same localities as writes.
 func (p *planner) roundTrips(part *partition, writers []writer, leader *Node) int {
-	clients, write := 0, 0
+	clients, read, write := 0, 0, 0
 	for _, w := range writers {
 		if !leader.sameRegion(w.nearest) {
 			clients += w.share
 		}
-	}
-	if leader.farFromOracle() {
-		write++
 	}
 	near, voters := 0, 0
 	for _, r := range part.Descriptor.Replicas {
@@ -228,12 +226,18 @@ func (p *planner) roundTrips(part *partition, writers []writer, leader *Node) in
 	}
 	if near <= voters/2 {
 		write++
+		if !p.view.Leases {
+			read++
+		}
+	}
+	if leader.farFromOracle() || read > 0 {
+		write++
 	}
 	requests, draws := part.Load.Requests, min(part.Load.Draws, part.Load.Requests)
 	if requests == 0 {
 		requests, draws = 2, 1 // for an idle partition, assume one read and one write
 	}
-	return requests*clients + 1000*draws*write
+	return requests*clients + 1000*(draws*write+(requests-draws)*read)
 }
 
 // sharedWith measures how close a node is to the writers. It sums the number of leading tiers that

@@ -63,6 +63,24 @@ func (e *Exposure) Add(d *kv.Descriptor, damaged []kv.ReplicaID) (crowded string
 	return crowded
 }
 
+// AddLink accounts for a broken link, whose ends need one of the given live relays. The loss of a domain
+// that also holds one of the ends does no further harm.
+func (e *Exposure) AddLink(from, to kv.NodeID, relays []kv.NodeID) {
+	var held []int
+	for _, n := range relays {
+		i, ok := e.index[n]
+		if !ok {
+			return
+		}
+		held = append(held, i)
+	}
+	e.needed[held[0]] = e.needed[held[0]] || len(held) == 1
+	ends := slices.Concat(e.nodes[e.index[from]].place, e.nodes[e.index[to]].place)
+	e.visitAbove(held, len(held)-1, func(n *Node, tier int) {
+		e.fatal[n.place[tier]] = e.fatal[n.place[tier]] || !slices.Contains(ends, n.place[tier])
+	})
+}
+
 // visitAbove calls visit for the domains that hold more than limit of the given nodes.
 func (e *Exposure) visitAbove(nodes []int, limit int, visit func(n *Node, tier int)) {
 	for _, i := range nodes {

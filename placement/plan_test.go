@@ -20,6 +20,7 @@ import (
 //	moving PARTITION FROM TO
 //	trips NODE-NODE=DURATION ...    round trips, as the first node of each pair reports them
 //	prefer PREFIXES
+//	leases                          --read-mode=lease
 //
 // A node may also have lasting, capacity=N and steady=DURATION, and a partition kept, work=N and
 // holddown=DURATION.
@@ -108,6 +109,8 @@ func parseView(t *testing.T, d *datadriven.TestData) *View {
 			})
 		case "trips":
 			parseTrips(t, v, f[1:])
+		case "leases":
+			v.Leases = true
 		case "prefer":
 			v.Prefer = ParsePreferences(f[1])
 		case "part":

@@ -24,7 +24,7 @@ func (p *planner) splits(part *partition) bool {
 }
 
 // passingNodes is the size of a cluster on its way from one node to three. Its partitions have one
-// voter, so the second node would otherwise trigger the postponed splits.
+// voter at first, so the second node would otherwise trigger the postponed splits.
 const passingNodes = 2
 
 // sizeLimit returns the size above which a partition is split, in a cluster of so many nodes. While all

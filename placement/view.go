@@ -28,6 +28,7 @@ type View struct {
 	Settled         bool  // no replica move or split has started lately, so the next one needs a larger imbalance
 	ReturnsMax      int   // limit on leader moves to a nearer or more preferred voter
 	Prefer          Preferences
+	Leases          bool // reads and timestamps do not wait for a majority
 	// PartitionBytesEverywhere replaces PartitionBytes for a partition that every node stores, if it is
 	// larger.
 	PartitionBytesEverywhere int64

@@ -15,7 +15,7 @@ func (p *planner) waitsLess(part *partition, n, than *Node, percent float64) boo
 		return p.totalWait(n) < p.totalWait(than)*(1-percent/100)
 	}
 	writers := p.writers(part)
-	return writers != nil && part.wait(writers, n, p.oracle) < part.wait(writers, than, p.oracle)*(1-percent/100)
+	return writers != nil && p.wait(part, writers, n, p.oracle) < p.wait(part, writers, than, p.oracle)*(1-percent/100)
 }
 
 // totalWait sums the waits of all written partitions with the given oracle, if each has its best
@@ -28,7 +28,7 @@ func (p *planner) totalWait(oracle *Node) (sum float64) {
 		writers, least := p.writers(part), math.Inf(1)
 		for _, n := range part.voters {
 			if n.eligible() {
-				least = min(least, part.wait(writers, n, oracle))
+				least = min(least, p.wait(part, writers, n, oracle))
 			}
 		}
 		sum += least
@@ -37,9 +37,9 @@ func (p *planner) totalWait(oracle *Node) (sum float64) {
 }
 
 // wait estimates the seconds for which the partition's requests of one second wait for the network.
-// Every request travels to the leader, and a write also waits for the oracle and for a majority. The
-// result is infinite if a round trip is not known.
-func (part *partition) wait(writers []writer, leader, oracle *Node) float64 {
+// Every request travels to the leader, and a write also waits for the oracle and for a majority. Without
+// leases, so does a read for a majority. The result is infinite if a round trip is not known.
+func (p *planner) wait(part *partition, writers []writer, leader, oracle *Node) float64 {
 	timestamp, known := leader.roundTrip(oracle)
 	if !known || part.distance(leader) == unmeasured {
 		return math.Inf(1)
@@ -56,5 +56,9 @@ func (part *partition) wait(writers []writer, leader, oracle *Node) float64 {
 	if requests == 0 {
 		requests = 4 // assume mostly reads, so that a pause does not take the leader from its clients
 	}
-	return float64(requests)*travel + float64(writes)*(timestamp+part.distance(leader)).Seconds()
+	majority, waiting := part.distance(leader), writes
+	if !p.view.Leases {
+		timestamp, waiting = max(timestamp, majority), requests // the oracle must be confirmed too
+	}
+	return float64(requests)*travel + float64(writes)*timestamp.Seconds() + float64(waiting)*majority.Seconds()
 }

@@ -201,8 +201,8 @@ func (s *Set) promiseEnded(p *pair) {
 }
 
 // reconfigure applies a configuration change to Raft and returns the new configuration. It returns
-// nil if the change cannot be applied.
-func (g *Group) reconfigure(cc *raftpb.ConfChangeV2) *raftpb.ConfState {
+// nil if the change cannot be applied. term is that of the change's entry.
+func (g *Group) reconfigure(cc *raftpb.ConfChangeV2, term kv.Term) *raftpb.ConfState {
 	conf := g.rn.ApplyConfChange(cc)
 	if conf == nil {
 		return nil
@@ -217,8 +217,9 @@ func (g *Group) reconfigure(cc *raftpb.ConfChangeV2) *raftpb.ConfState {
 		}
 	}
 	g.wake()
-	// A binding ends when its leader is no longer a voter (L11).
-	if g.bind.node != 0 && !g.isVoter(g.bind.leader) {
+	// A binding ends when its leader has demoted itself (L11). An entry of an earlier term may be from
+	// before that leader became a voter, and it still counts on this replica.
+	if g.bind.node != 0 && term >= g.bind.term && !g.isVoter(g.bind.leader) {
 		g.bind = binding{}
 		g.elect.plan(g.set.env.Now() + kv.Instant(g.set.env.Rand(int64(g.set.params.CampaignRank))))
 	}

@@ -14,7 +14,7 @@
 // starts a goroutine, opens a file or socket, or reads a clock.
 //
 // A Group connects Raft to parts that have their own state: the log (append.go), the election
-// (campaign.go), and a leader's lease, read queue, append filter and transfer (leader.go).
+// (campaign.go), and a leader's lease, confirmation, append filter and transfer (leader.go).
 //
 // Comments cite the rules of docs/design/liveness.md (L1 to L88) and of docs/design/storage.md (43
 // to 57). In summary:
@@ -27,6 +27,9 @@
 //   - A leader's lease lasts as long as the promises from a quorum of its voters (lease.go). A
 //     voter counts only if it has acknowledged this leader in the current term and the current
 //     epoch.
+//   - A leader serves a read once a quorum has stated, after the read arrived, that those epochs
+//     still last (confirm.go). That needs no clock, and one exchange between two nodes confirms
+//     all their groups (rounds.go). Reads rely on the lease only with Options.Leases.
 //   - A leader whose followers are fully caught up goes to sleep (sleep.go): it is not ticked and
 //     sends no messages.
 //   - Disk health (health.go), a lagging applier (backlog.go), delayed heartbeats (grace.go) and

@@ -31,6 +31,8 @@ type Env interface {
 	Send(to kv.NodeID, f Frame)
 	SendHeartbeat(to kv.NodeID, h Heartbeat)
 	SendHeartbeatAck(to kv.NodeID, a HeartbeatAck)
+	SendInquiry(to kv.NodeID, q Inquiry)
+	SendInquiryResponse(to kv.NodeID, q Inquiry)
 	// SendSnapshot requests a snapshot transfer to a replica that is too far behind to catch up
 	// from the log.
 	SendSnapshot(g *Group, to kv.ReplicaID, m *raftpb.Message)
@@ -45,9 +47,9 @@ type Env interface {
 	Install(g *Group, s *raftpb.Snapshot)
 	// Changed reports that the group's role, term or known leader has changed.
 	Changed(g *Group)
-	// ReadReady completes a ReadIndex request: every entry that was committed when ReadIndex(ctx)
-	// was called is at or below index.
-	ReadReady(g *Group, ctx uint64, index kv.LogIndex)
+	// Confirmed reports that the group's leader had no successor when the given round began, which
+	// completes the calls of Group.Confirm that returned that round or an earlier one.
+	Confirmed(g *Group, round uint64)
 	// ReadEntry reads an entry back from the log.
 	ReadEntry(p wal.Position, e *wal.Entry) error
 	// Faulty reports that the group's log is unreadable or inconsistent. The replica must stop

@@ -55,14 +55,13 @@ type Load struct {
 	WriteBytes       int64 // total size of the entries in those writes
 	StalledBytes     int64 // total size of the entries queued behind a snapshot installation
 	Held             int   // empty appends deferred until the next tick
-	Reads            int   // pending ReadIndex requests
 }
 
 // Load returns the current sizes of the group's queues.
 func (g *Group) Load() Load {
 	l := Load{
 		Uncommitted: g.lead.uncommitted.entries, UncommittedBytes: g.lead.uncommitted.bytes,
-		Writes: len(g.log.queue), Held: len(g.lead.appends.deferred), Reads: g.lead.reads.pending(),
+		Writes: len(g.log.queue), Held: len(g.lead.appends.deferred),
 	}
 	for _, a := range g.log.queue {
 		l.WriteBytes += bytesOf(a)

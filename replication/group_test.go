@@ -241,31 +241,6 @@ func TestStepDown(t *testing.T) {
 	}
 }
 
-func TestReadIndex(t *testing.T) {
-	w := newWorld(t, 3)
-	w.open(1, 3)
-	w.run(3 * time.Second)
-	w.propose(1, "a")
-	w.run(100 * time.Millisecond)
-	m := w.leader(1)
-	for ctx := range uint64(5) {
-		if !m.set.Group(1).ReadIndex(ctx) {
-			t.Fatal("refused")
-		}
-	}
-	w.run(200 * time.Millisecond)
-	if len(m.reads) != 5 || m.reads[3] < m.set.Group(1).Commit() {
-		t.Errorf("responses %v, want 5 at or above %d", m.reads, m.set.Group(1).Commit())
-	}
-	cutOff := m
-	w.isolate(m.id, true)
-	cutOff.set.Group(1).ReadIndex(99)
-	w.run(300 * time.Millisecond)
-	if _, ok := cutOff.reads[99]; ok {
-		t.Error("an isolated leader confirmed its leadership")
-	}
-}
-
 // TestSlowDiskHandsOver checks that a node with a stalled disk transfers its leaderships (L9).
 func TestSlowDiskHandsOver(t *testing.T) {
 	w := newWorld(t, 3)

@@ -23,6 +23,8 @@ type world struct {
 	drop  func(to kv.NodeID, m *raftpb.Message) bool // loses single messages, if set
 	queue []envelope
 	now   kv.Instant
+
+	dropInquiries bool
 }
 
 type envelope struct {
@@ -44,15 +46,18 @@ type machine struct {
 	entries map[wal.Position]wal.Entry
 	offset  uint32
 	applied map[kv.PartitionID][]string
-	reads   map[uint64]kv.LogIndex
 	sent    int
+
+	confirmed map[kv.PartitionID]uint64
+	inquiries int
+	observed  kv.Timestamp
 }
 
 func newWorld(t testing.TB, nodes int) *world {
 	w := &world{t: t, cut: map[[2]kv.NodeID]bool{}}
 	for i := range nodes {
-		m := &machine{w: w, id: kv.NodeID(i + 1), rng: rand.New(rand.NewPCG(7, uint64(i))), entries: map[wal.Position]wal.Entry{}, applied: map[kv.PartitionID][]string{}, reads: map[uint64]kv.LogIndex{}}
-		m.set = NewSet(0, Options{Self: m.id, Incarnation: 1, Fresh: true, Params: DefaultParams(), Cache: wal.NewCache(64 << 20), Logger: quietLogger{}}, m)
+		m := &machine{w: w, id: kv.NodeID(i + 1), rng: rand.New(rand.NewPCG(7, uint64(i))), entries: map[wal.Position]wal.Entry{}, applied: map[kv.PartitionID][]string{}, confirmed: map[kv.PartitionID]uint64{}}
+		m.set = NewSet(0, Options{Self: m.id, Incarnation: 1, Fresh: true, Leases: true, Params: DefaultParams(), Cache: wal.NewCache(64 << 20), Logger: quietLogger{}}, m)
 		for j := range nodes {
 			m.set.Connect(kv.NodeID(j + 1))
 		}
@@ -111,6 +116,19 @@ func (m *machine) SendHeartbeatAck(to kv.NodeID, a HeartbeatAck) {
 	m.post(to, func(x *machine) { x.set.HeartbeatAck(from, a) })
 }
 
+func (m *machine) SendInquiry(to kv.NodeID, q Inquiry) {
+	from := m.id
+	m.inquiries++
+	if !m.w.dropInquiries {
+		m.post(to, func(x *machine) { x.set.Inquiry(from, q) })
+	}
+}
+
+func (m *machine) SendInquiryResponse(to kv.NodeID, q Inquiry) {
+	from := m.id
+	m.post(to, func(x *machine) { x.set.InquiryResponse(from, q) })
+}
+
 func (m *machine) SendSnapshot(*Group, kv.ReplicaID, *raftpb.Message) {
 	m.w.t.Fatal("a snapshot was requested although every replica has the whole log")
 }
@@ -130,9 +148,7 @@ func (m *machine) Apply(g *Group, es []*raftpb.Entry, _ []*raftpb.ConfState, don
 
 func (m *machine) Install(*Group, *raftpb.Snapshot) { m.w.t.Fatal("no snapshot was sent") }
 func (m *machine) Changed(*Group)                   {}
-func (m *machine) ReadReady(_ *Group, ctx uint64, index kv.LogIndex) {
-	m.reads[ctx] = index
-}
+func (m *machine) Confirmed(g *Group, round uint64) { m.confirmed[g.Partition()] = round }
 
 func (m *machine) ReadEntry(p wal.Position, e *wal.Entry) error {
 	*e = m.entries[p]
@@ -143,6 +159,8 @@ func (m *machine) Faulty(g *Group, err error) { m.w.t.Fatalf("partition %d: %v",
 
 // turn runs an event-loop iteration of the node, and carries out its effects.
 func (m *machine) turn() {
+	m.set.Drain()
+	m.set.ConfirmLeaders(m.observed)
 	m.set.Drain()
 	for len(m.appends) > 0 || len(m.applies) > 0 && !m.full {
 		as, fs := m.appends, m.applies

@@ -5,7 +5,7 @@ import "github.com/kvd-db/kvd/kv"
 // leaderState is the state that only a leader uses.
 type leaderState struct {
 	lease    lease
-	reads    readQueue
+	confirm  confirmation
 	appends  appendFilter
 	transfer transfer
 
@@ -21,7 +21,7 @@ type leaderState struct {
 func newLeaderState(g *Group) leaderState {
 	return leaderState{
 		lease:    lease{group: g},
-		reads:    readQueue{group: g},
+		confirm:  confirmation{group: g},
 		appends:  appendFilter{group: g},
 		transfer: transfer{group: g},
 	}
@@ -37,7 +37,7 @@ func (l *leaderState) begin(t kv.Term) {
 // end revokes the lease and discards the work of the leadership.
 func (l *leaderState) end() {
 	l.lease.end()
-	l.reads.end()
+	l.confirm.end()
 	l.appends.end()
 	l.transfer.end()
 	l.awake = false

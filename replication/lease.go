@@ -134,8 +134,12 @@ type Guard struct {
 	leaseTerm *atomic.Uint64
 }
 
-// Guard returns the group's current lease. The boolean is false if there is none.
+// Guard returns the group's current lease. The boolean is false if there is none. Without
+// Options.Leases, only a sole voter has one, because that depends on no clock.
 func (g *Group) Guard() (Guard, bool) {
+	if !g.set.leases && (len(g.conf.Voters) > 1 || g.joint()) {
+		return Guard{}, false
+	}
 	until, now := g.LeaseUntil(), g.set.env.Now()
 	if until <= now || !g.Serves() {
 		return Guard{}, false

@@ -25,6 +25,9 @@ func TestTestsShowMutants(t *testing.T) {
 		invariant.TransferForgotten:    transferAwaitsTheApplier,
 		invariant.ContradictionIgnored: leaderLacksACommittedEntry,
 
+		invariant.InquiryAfterTransfer: transferEndsInquiries,
+		invariant.OldChangeUnbinds:     oldConfigurationKeepsTheBinding,
+
 		invariant.FlappingCounts: flappingPeerMovesNoLeader,
 		invariant.FlappingHides:  flappingPeerHidesNoLostPeer,
 	})

@@ -20,6 +20,8 @@ type Set struct {
 	flow    Flow
 	env     Env
 	support Support
+	rounds  rounds
+	leases  bool
 	cache   *wal.Cache // cache of recent entries, shared by all groups
 	groups  []*Group   // sorted by partition
 	byID    map[kv.PartitionID]*Group
@@ -80,6 +82,7 @@ type Options struct {
 	Self        kv.NodeID
 	Incarnation uint64
 	Fresh       bool // the store is new, so no earlier run promised support to a leader (L6)
+	Leases      bool // trust the clocks, and let Guard rely on promises of support (L20)
 	Loop, Loops int  // index of this event loop and number of loops; Loops 0 means 1
 	Params      Params
 	Flow        Flow
@@ -94,6 +97,7 @@ func NewSet(now kv.Instant, o Options, env Env) *Set {
 		params: o.Params,
 		flow:   o.Flow.WithDefaults(),
 		env:    env,
+		leases: o.Leases,
 		cache:  o.Cache,
 		byID:   map[kv.PartitionID]*Group{},
 		logger: o.Logger,
@@ -141,7 +145,8 @@ func (s *Set) Quiet() bool {
 	if awake == 1 && s.lists.awake[0].id == kv.SystemPartition {
 		awake = 0
 	}
-	return awake+len(s.lists.campaigns)+len(s.lists.dirty)+len(s.lists.deferred) == 0
+	return awake+len(s.lists.campaigns)+len(s.lists.dirty)+len(s.lists.deferred)+len(s.rounds.waiting) == 0 &&
+		!s.rounds.due
 }
 
 // Supported reports whether node n keeps promising support to this node for n's replica of partition
@@ -212,7 +217,6 @@ func (s *Set) Drain() {
 
 func (g *Group) drain() {
 	g.refresh()
-	g.lead.reads.issue()
 	for {
 		rd, ok := g.rn.Ready()
 		if !ok {
@@ -233,7 +237,7 @@ func (g *Group) drain() {
 			}
 		}
 		for _, rs := range rd.ReadStates {
-			g.lead.reads.confirm(rs)
+			g.lead.confirm.raftConfirmed(rs)
 		}
 		g.refresh()
 		g.lead.transfer.proceed(false)
@@ -260,7 +264,7 @@ func (g *Group) apply(m *raftpb.Message) {
 		if confs == nil {
 			confs = make([]*raftpb.ConfState, len(entries))
 		}
-		confs[i] = g.reconfigure(cc)
+		confs[i] = g.reconfigure(cc, kv.Term(e.GetTerm()))
 		if confs[i] == nil {
 			return // the change is invalid, and the replica has stopped
 		}

@@ -34,7 +34,7 @@ func (g *Group) canSleep(bs raft.BasicStatus) bool {
 	last := g.log.view.LastIndex()
 	switch {
 	case g.LeaseUntil() <= now, g.joint(), bs.LeadTransferee != 0,
-		g.lead.reads.pending() > 0, !g.Idle(),
+		g.lead.confirm.awaitsRaft(), !g.Idle(),
 		kv.LogIndex(bs.GetCommit()) != last, kv.LogIndex(bs.Applied) != last, g.applied != last:
 		return false
 	}

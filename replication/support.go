@@ -39,6 +39,7 @@ type pair struct {
 	// These fields describe the peer's promises to this node.
 	promisedIncarnation uint64     // latest peer incarnation that promised; the upper 32 bits of its epochs
 	promises            []promise  // one per event loop of that incarnation
+	exchanges           []exchange // likewise
 	refusesUntil        kv.Instant // upper bound on when the restarted peer may campaign again (L6)
 
 	// These fields affect only when elections and leadership transfers start.
@@ -82,6 +83,8 @@ type Support struct {
 	onEnd       func(p *pair)
 	onChange    func(p *pair, loop int) // called when a peer loop's support changes; loop may be allLoops
 }
+
+const incarnationShift = 32 // an epoch is incarnation << 32 | counter
 
 // allLoops is passed to onChange when a change affects all event loops of a peer.
 const allLoops = -1
@@ -196,7 +199,6 @@ func (s *Support) ack(now kv.Instant, n kv.NodeID, a HeartbeatAck) {
 // may run a different number of loops, and after a restart a node honors its earlier promises only
 // by withholding its votes for a while (L6).
 func (s *Support) promise(now kv.Instant, p *pair, a *HeartbeatAck) *promise {
-	const incarnationShift = 32 // an epoch is incarnation << 32 | counter
 	if a.Incarnation != s.incarnation || a.Loop < 0 || a.Loop >= a.Loops {
 		return nil
 	}
@@ -208,6 +210,7 @@ func (s *Support) promise(now kv.Instant, p *pair, a *HeartbeatAck) *promise {
 		}
 		p.promisedIncarnation = incarnation
 		p.promises = make([]promise, a.Loops)
+		p.exchanges = slices.Repeat([]exchange{{peer: p}}, a.Loops)
 		if had { // the leaders that relied on the old promises must wake (L28)
 			s.onChange(p, allLoops)
 		}

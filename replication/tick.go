@@ -25,6 +25,7 @@ func (s *Set) Tick() {
 		s.sendHeartbeats(now)
 	}
 	s.sendDeferred()
+	s.tickRounds(now)
 	s.campaigns()
 	if now-s.timers.tickAt >= kv.Instant(s.params.RaftTick) {
 		s.timers.tickAt = now

@@ -7,6 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv/codec"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition/command"
+	"github.com/kvd-db/kvd/partition/lead"
 )
 
 // revisionMax is the highest revision that a keyspace may skip ahead to. It leaves headroom below
@@ -26,11 +27,31 @@ func (l *leader) jump(id RequestID, to kv.Revision) {
 	case len(gaps) >= kv.RevisionGapsMax:
 		l.partition.sink.Reply(id, nil, tooManyGaps(len(gaps)+1))
 	default:
-		h.gaps = append(gaps, kv.RevisionGap{After: h.proposed, To: to})
-		l.sequencer.propose(&entry{
-			leader: l, revision: to, rows: []command.Row{gapsRow(l.desc.Keyspace, h.gaps)},
-			ticket: &l.leases.wait(id, true).ticket, answer: &kv.RevisedAnswer{Revision: to},
-		})
+		l.proposeJump(gaps, to, &l.leases.wait(id, true).ticket)
+	}
+}
+
+// proposeJump adds a gap to those that must be kept. ticket may be nil.
+func (l *leader) proposeJump(gaps kv.RevisionGaps, to kv.Revision, ticket *lead.Ticket) {
+	h := &l.history
+	h.gaps = append(gaps, kv.RevisionGap{After: h.proposed, To: to})
+	l.sequencer.propose(&entry{
+		leader: l, revision: to, rows: []command.Row{gapsRow(l.desc.Keyspace, h.gaps)},
+		ticket: ticket, answer: &kv.RevisedAnswer{Revision: to},
+	})
+}
+
+// SetFloor makes a new replica's keyspace skip the revisions below floor, which a dropped keyspace of the
+// same name may have used (rule R40).
+func SetFloor(b *mvcc.Batch, k kv.KeyspaceID, floor kv.Revision) error {
+	return b.PutRow(rowKey(k, rowFloor), binary.BigEndian.AppendUint64(nil, uint64(floor)))
+}
+
+// jumpToFloor precedes the first write of a recreated keyspace with a jump. An earlier jump would keep a
+// restore from importing its history.
+func (l *leader) jumpToFloor(t *kv.Transaction) {
+	if l.history.proposed == firstRevision && l.floor > firstRevision && t.WriteBytes() > 0 {
+		l.proposeJump(nil, l.floor, nil)
 	}
 }
 
@@ -42,7 +63,7 @@ func tooManyGaps(n int) *kv.Error {
 // Clients handle it like a compaction, and read the keys again.
 func skipped(at kv.Revision, g kv.RevisionGap) *kv.Error {
 	e := kv.Errorf(kv.TooOld,
-		"revision %d was skipped by a restore, which jumped from revision %d to %d; read the keys again", at, g.After, g.To)
+		"revision %d was skipped after a restore or a drop, in a jump from revision %d to %d; read the keys again", at, g.After, g.To)
 	e.Oldest = kv.Timestamp(g.To)
 	return e
 }

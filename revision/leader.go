@@ -14,6 +14,7 @@ type leader struct {
 	term      kv.Term
 	desc      *kv.Descriptor
 	index     kv.LogIndex // the applied index
+	floor     kv.Revision // see SetFloor
 	loading
 
 	requests  lead.Requests
@@ -62,6 +63,7 @@ func (l *leader) read(r *view.Result) {
 	}
 	found := r.Found.(*restored)
 	l.restoring = false
+	l.floor = found.floor
 	l.history.begin(found.newest, found.compacted, found.gaps)
 	l.leases.begin(found)
 	l.feed.begin()
@@ -113,6 +115,7 @@ func (l *leader) admit(id RequestID, q *kv.Revised, prepared *Prepared) {
 	case q.Range != nil:
 		l.reads.admitRange(id, q.Range)
 	case q.Transaction != nil:
+		l.jumpToFloor(q.Transaction)
 		l.sequencer.admit(id, q, prepared)
 	case q.Changes != nil:
 		l.feed.admit(id, q.Changes)

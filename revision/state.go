@@ -19,6 +19,7 @@ type restore struct{ keyspace kv.KeyspaceID }
 // restored is the state that restore loaded.
 type restored struct {
 	newest, compacted kv.Revision
+	floor             kv.Revision
 	gaps              kv.RevisionGaps
 	leases            []*lease // sorted by ID
 	indexed           leases
@@ -66,6 +67,8 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		case observed[kv.KeyspacePrefixBytes]: // used only by the state machine
 		case rowCompacted:
 			found.compacted = kv.Revision(value.Uint64())
+		case rowFloor:
+			found.floor = kv.Revision(value.Uint64())
 		case rowGaps:
 			found.gaps = readGaps(&value)
 		case rowLease:

@@ -56,6 +56,7 @@ const (
 	rowLeaseKey  byte = 'k' // key: [lease ID 8][attached key without the keyspace prefix]; no value
 	rowEndpoint  byte = 'm' // key: [node 8]; value: URL of its etcd port
 	rowGaps      byte = 'g' // value: [after 8][to 8] for each range of skipped revisions
+	rowFloor     byte = 'f' // value: [revision 8] to which a recreated keyspace jumps before its first write
 	rowImport    byte = 'i' // present during an import; value: [import ID 8]
 	// key: [node 8][slot, uvarint]
 	// value: [sequence number 8][revision, uvarint][lease, uvarint][oldest, uvarint][outline]

@@ -19,7 +19,7 @@ type adminService struct {
 // callAdmin serves one admin call. pick extracts the gRPC response from the AdminResponse, and
 // returns nil if it is missing.
 func callAdmin[T any](ctx context.Context, svc *adminService, q *kv.AdminRequest, pick func(*kv.AdminResponse) *T) (*T, error) {
-	a, err := svc.server.admin(ctx, q)
+	a, err := svc.admin(ctx, q)
 	if err != nil {
 		return nil, wire.Status(kv.AsError(err))
 	}
@@ -246,7 +246,7 @@ func (svc *adminService) Restrict(ctx context.Context, m *kvpb.RestrictRequest) 
 // changePolicy has the core apply a policy change, and waits for the nodes to enforce it. The
 // core's leader does the propagation, because it knows all nodes.
 func (svc *adminService) changePolicy(ctx context.Context, r *kv.PolicyRequest) (*kvpb.PolicyResponse, error) {
-	a, err := svc.server.admin(ctx, &kv.AdminRequest{Policy: r})
+	a, err := svc.admin(ctx, &kv.AdminRequest{Policy: r})
 	if err != nil {
 		return nil, wire.Status(kv.AsError(err))
 	}

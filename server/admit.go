@@ -14,6 +14,7 @@ import (
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/internal/proof"
 	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -48,7 +49,7 @@ func (s *Server) admitPipe(conn net.Conn) (e streamOrigin, err *kv.Error) {
 		_ = wire.NewPipe(conn, 0).Send(identity.Greeting(s.backend)) // if this fails, so does the next read
 	}
 	e.peer, e.from = certs.PeerOfConn(conn), conn.RemoteAddr()
-	e.caller = s.guard.Caller(e.peer, "", "")
+	e.caller = s.guard.Caller(e.peer, "", "").Proving(context.Background(), proof.Proof{})
 	if e.peer.Encrypted && !s.guard.Knows(e.peer) {
 		_ = conn.SetReadDeadline(time.Now().Add(mux.PrefaceTimeout)) // the listener may close the connection sooner
 		var broken error
@@ -82,12 +83,15 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 	if q.Prepare != nil && rights.Request(q, 0) == nil && !locksEarly(rights, q.Prepare) {
 		return p, kv.Errorf(kv.Unavailable, "the Prepare was declined, because its reads are locked only at the coordinator's request; the commit proceeds without it")
 	}
-	if rights.Node() || rights.All() && !q.UsesWriteID() {
+	if !rights.Locked() && (rights.Node() || rights.All() && !q.UsesWriteID()) {
 		return p, nil
 	}
 	if q.Revised != nil {
 		if p.Revisioned = s.router.KeyspaceOf(q.Partition); p.Revisioned == 0 {
 			return p, kv.Errorf(kv.Unavailable, "this node does not know the keyspace of partition %d yet: try again", q.Partition)
+		}
+		if rights.Undecided() && p.Revisioned == router.Keyspaces(s.router)[kv.KeyspaceLeases].ID {
+			return p, nil // it cannot be protected, so leases need not wait for the policy
 		}
 		rights.NameLease(q.Revised, p.Revisioned)
 	}
@@ -97,7 +101,7 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 	// A Prepare that a client sends directly is only an optimization (rule H10), so the commit
 	// proceeds if it is rejected. If it named a nonexistent anchor, the partition that decides the
 	// outcome, its locks could never be resolved.
-	if q.Prepare != nil && !s.router.KnowsAnchor(&q.Prepare.Attempt) {
+	if q.Prepare != nil && !rights.All() && !s.router.KnowsAnchor(&q.Prepare.Attempt) {
 		return p, kv.Errorf(kv.Unavailable, "the Prepare was rejected: this node cannot confirm that partition %d holds the anchor key (the first key written) and has reached term %d", q.Prepare.Partition, q.Prepare.Term)
 	}
 	return p, nil
@@ -116,6 +120,7 @@ func locksEarly(rights *access.Rights, q *kv.Prepare) bool {
 
 // permitted is an authorized gRPC call other than Stream.
 type permitted struct {
+	server   *Server
 	caller   access.Caller
 	permit   access.Permit
 	client   *usage.Caller
@@ -125,7 +130,7 @@ type permitted struct {
 // permit authorizes and limits a gRPC call by checking the equivalent request. The router then sends the
 // request with this node's identity, so no other node checks it again.
 func (svc *kvService) permit(ctx context.Context, q *kv.Request) (p permitted, err *kv.Error) {
-	p.caller = svc.server.guard.CallerOf(ctx)
+	p.server, p.caller = svc.server, svc.server.guard.CallerOf(ctx)
 	rights := p.caller.Rights()
 	p.client, p.keyspace = svc.server.meter.CallerOf(ctx, rights), q.FirstKey().Keyspace()
 	if p.permit, err = svc.server.permit(rights, q); err != nil {
@@ -143,7 +148,9 @@ func (p permitted) done(a *kv.Response, err *kv.Error) {
 // review meters the call, and returns its result as the caller may see it.
 func (p permitted) review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
 	p.done(a, err)
-	return p.caller.Rights().Review(p.permit, a, err)
+	rights := p.caller.Rights()
+	a, err = rights.Review(p.permit, a, err)
+	return a, p.server.errorFor(rights, err)
 }
 
 // recheck authorizes a read again. Call it after reading and before sending the result.

@@ -7,6 +7,7 @@ import (
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/internal/proof"
 	"github.com/kvd-db/kvd/server/internal/api"
 	"github.com/kvd-db/kvd/server/internal/httpapi"
 )
@@ -17,6 +18,7 @@ func (s *Server) serveAPI(g grpc.ServiceRegistrar, o Options) {
 	if h, ok := s.backend.(capability.Readiness); ok {
 		options.Ready = h.Ready
 	}
+	options.Proof = proof.Of(s.backend)
 	options.Audit, _ = s.backend.(capability.Auditor)
 	s.api = api.New(options)
 	s.api.Register(g)

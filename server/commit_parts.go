@@ -1,12 +1,10 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"strconv"
 
 	"github.com/kvd-db/kvd/client/router"
-	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -56,59 +54,4 @@ func (svc *kvService) sums(ctx context.Context, writes []kv.Write, a *kv.Respons
 		}
 	}
 	return sums
-}
-
-// validateByPartition executes a read-only commit whose reads span several partitions. Each
-// partition validates its reads up to a timestamp that it allocates, so all reads were valid at the
-// lowest of those timestamps.
-func (svc *kvService) validateByPartition(ctx context.Context, left kv.Commit) (*kv.Response, *kv.Error) {
-	valid := &kv.Response{}
-	for len(left.Reads)+len(left.Spans) > 0 {
-		key := firstRead(&left)
-		location, err := svc.server.router.Locate(ctx, key)
-		if err != nil {
-			return nil, err
-		}
-		here, rest := splitReads(&left, location.Descriptor.Span)
-		c := svc.server.router.NewCall()
-		c.Op = session.Op{Key: key, Request: kv.Request{Commit: &here}}
-		a, err := c.Do(ctx)
-		if err == nil {
-			left, valid.Timestamp = rest, min(a.Timestamp, cmp.Or(valid.Timestamp, a.Timestamp))
-		}
-		c.Release()
-		if err != nil && err.Kind != kv.WrongPartition { // after another split, retry with the updated map
-			return nil, err
-		}
-	}
-	return valid, nil
-}
-
-func firstRead(q *kv.Commit) kv.Key {
-	if len(q.Reads) > 0 {
-		return q.Reads[0].Key
-	}
-	return q.Spans[0].Start
-}
-
-// splitReads divides a commit's reads into those within a partition and the rest. A span that
-// starts in the partition is cut at the partition's end.
-func splitReads(q *kv.Commit, partition kv.Span) (here, rest kv.Commit) {
-	here.Start, rest.Start = q.Start, q.Start
-	for _, r := range q.Reads {
-		if partition.Contains(r.Key) {
-			here.Reads = append(here.Reads, r)
-		} else {
-			rest.Reads = append(rest.Reads, r)
-		}
-	}
-	for _, s := range q.Spans {
-		if partition.Contains(s.Start) {
-			here.Spans, s.Start = append(here.Spans, partition.Clamp(s)), partition.End
-		}
-		if !s.IsEmpty() {
-			rest.Spans = append(rest.Spans, s)
-		}
-	}
-	return here, rest
 }

@@ -96,7 +96,7 @@ func (svc *kvService) Commit(ctx context.Context, m *kvpb.CommitRequest) (*kvpb.
 	case len(c.Parts) > 0:
 		return nil, wire.Status(kv.Errorf(kv.Invalid, "a commit with parts must have at least one write outside the parts: the partition of that write decides the outcome"))
 	case len(c.Reads)+len(c.Spans) > 0:
-		anchor = firstRead(c)
+		anchor = router.FirstRead(c)
 	default:
 		return nil, wire.Status(kv.Errorf(kv.Invalid, "a commit must contain at least one read or write"))
 	}
@@ -265,7 +265,7 @@ func (svc *kvService) execute(ctx context.Context, c *router.ClientCall, wantsSu
 	q := c.Op.Request.Commit
 	a, err := c.Do(ctx)
 	if err != nil && err.Kind == kv.WrongPartition && len(q.Writes) == 0 {
-		a, err = svc.validateByPartition(ctx, *q)
+		a, err = router.Validate(ctx, svc.server.router, *q)
 	}
 	if err == nil && wantsSums {
 		a = &kv.Response{Timestamp: a.Timestamp, Sums: svc.sums(ctx, q.Writes, a)}

@@ -87,6 +87,7 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 		}
 		if r.permit != nil {
 			r.response, r.err = rights.Review(*r.permit, r.response, r.err)
+			r.err = s.server.errorFor(rights, r.err)
 		}
 		var whole bool
 		if buf, whole = s.appendReply(buf, r); whole {

@@ -17,6 +17,7 @@ import (
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/capability"
+	"github.com/kvd-db/kvd/internal/proof"
 	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -89,7 +90,7 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
-	s.router = router.New(router.Config{Certs: o.Certs, Log: logging.Slog(o.Log), Local: localBackend{b, s}})
+	s.router = router.New(router.Config{Certs: o.Certs, Log: logging.Slog(o.Log), Local: localBackend{b, s}, Proof: proof.Of(b)})
 	kvpb.RegisterKVServer(s.port.Registrar(g), &kvService{server: s})
 	kvpb.RegisterAdminServer(s.port.Registrar(g), &adminService{server: s})
 	s.policies = s.followPolicy()

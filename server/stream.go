@@ -7,9 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/peer"
+
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/internal/proof"
 	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -52,7 +55,7 @@ type reply struct {
 type stream struct {
 	server    *Server
 	backend   router.Backend
-	caller    atomic.Pointer[access.Caller] // only the first batch can change it
+	caller    atomic.Pointer[access.Caller] // only the first batch and proofs can change it
 	transport transport
 	wake      chan struct{} // capacity 1; signals that a reply is ready
 	held      atomic.Int64  // bytes charged for the stream's small requests and all its responses
@@ -243,6 +246,10 @@ func (s *stream) handleFrame(f wire.Frame) {
 			s.receiver.setOwner(owner)
 			return
 		}
+		if p, ok := proof.OfFrame(f); ok {
+			s.prove(p)
+			return
+		}
 		if f.AcceptsParts() {
 			s.acceptParts()
 			return
@@ -257,6 +264,17 @@ func (s *stream) handleFrame(f wire.Frame) {
 	default:
 		s.replyWithError(f.ID, kv.Errorf(kv.Invalid, "frame type %d is not valid from a client", f.Type))
 	}
+}
+
+// prove applies a proof to the following requests.
+func (s *stream) prove(p proof.Proof) {
+	ctx := context.Background()
+	if from := s.receiver.streamOrigin.from; from != nil {
+		ctx = peer.NewContext(ctx, &peer.Peer{Addr: from})
+	}
+	caller := s.caller.Load().Proving(ctx, p)
+	s.caller.Store(&caller)
+	s.receiver.setRights(caller.Rights(), s.server.meter)
 }
 
 // joinGroup adds a request to the current group, whose replies are sent together. more is true if

@@ -46,6 +46,9 @@ func (s *stream) authorize(o *streamRequest) (err *kv.Error) {
 	if o.keyspace = q.FirstKey().Keyspace(); o.client != nil && o.keyspace == 0 && q.Revised != nil {
 		o.keyspace = s.server.router.KeyspaceOf(q.Partition)
 	}
+	if !s.receiver.rights.All() {
+		s.server.placeEmptyScan(q)
+	}
 	if o.permit, err = s.server.permit(s.receiver.rights, q); err != nil {
 		o.client.Done(o.keyspace, q, nil, err)
 		return err

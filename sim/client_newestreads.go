@@ -170,8 +170,12 @@ func (r *newestRead) ask(keys []kv.Key, then func([]check.Seen, session.Held)) {
 	}
 	answers := make([]*kv.Response, len(groups))
 	left, observed := len(groups), r.c.s.Observed()
+	until := r.op.Latest
+	if r.c.w.cfg.Upgrade { // the cluster version may be too low
+		until = 0
+	}
 	for i, g := range groups {
-		req := kv.Request{Read: &kv.Read{Keys: g, Newest: true}}
+		req := kv.Request{Read: &kv.Read{Keys: g, Newest: true, Until: until}}
 		r.c.do(session.Op{Key: g[0], Request: req}, &clientCall{node: r.opts.node, done: func(a *kv.Response, err *kv.Error) {
 			switch {
 			case left < 0: // another request has failed
@@ -181,7 +185,8 @@ func (r *newestRead) ask(keys []kv.Key, then func([]check.Seen, session.Held)) {
 			default:
 				answers[i] = a
 				if left--; left == 0 {
-					then(together(groups, answers, observed))
+					found, held := together(groups, answers, observed)
+					then(found, held.UpTo(until))
 				}
 			}
 		}}, r.c.timeout(r.opts.timeout))

@@ -24,7 +24,7 @@ func (w *World) victim() *machine {
 }
 
 // trapFlip crashes a machine and flips one bit in the synced part of its log. It spares the last
-// batch, where corruption is indistinguishable from a torn write.
+// batch, where corruption can look like a torn write after a power loss.
 func trapFlip(w *World) {
 	m := w.victim()
 	p := m.alive()
@@ -120,8 +120,7 @@ func (m *machine) goBack(old *wal.MemFS, d ns) {
 }
 
 // loseNewest corrupts a group's newest record on a machine, as soon as records of other groups
-// follow it. Corruption in the last batch is indistinguishable from a torn write, and a later
-// record of the same group would reveal which entries are missing.
+// follow it. A later record of the same group would reveal which entries are missing.
 func (w *World) loseNewest(id kv.PartitionID, m *machine, leader kv.NodeID, tries int) {
 	p := m.alive()
 	if p == nil || tries == 0 {
@@ -148,6 +147,42 @@ func rejoin() *Scenario {
 	c.Node = smallLog
 	c.Traps = []Trap{{"rejoin", 6 * time.Second}}
 	c.Duration = 40 * time.Second
+	return c
+}
+
+// trapLastWrite is like trapRejoin, but y's process is killed, and its last write is damaged (rule 55).
+func trapLastWrite(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
+	w.partFrom(x, y, z, func(y, z kv.NodeID) {
+		apart := 250*ms + w.upTo(250*ms)
+		w.net.cutBoth(x, z, apart+3*s, false)
+		w.net.cutBoth(y, z, apart+30*ms, false)
+		w.after(apart, func() { w.loseLastWrite(id, w.machine(y), x, 100) })
+	})
+}
+
+// loseLastWrite waits until a machine's last write is synced and holds an entry of a group. It then
+// kills the process, and corrupts that entry.
+func (w *World) loseLastWrite(id kv.PartitionID, m *machine, leader kv.NodeID, tries int) {
+	p := m.alive()
+	if p == nil || tries == 0 {
+		return
+	}
+	at, newest := p.log.places[id], p.log.newest
+	if p.log.busy || at.Segment != newest.Segment || at.Offset < newest.Offset || int(at.Len) < w.cfg.Load.ValueBytes {
+		w.after(ms, func() { w.loseLastWrite(id, m, leader, tries-1) })
+		return
+	}
+	w.after(ms, func() { w.net.cutBoth(leader, m.id, 3*s, false) }) // after the acknowledgment
+	m.logFS.Crash(w.rng, wal.CrashKeep)
+	m.crash(20 * ms)
+	m.flip(fmt.Sprintf("%s/%016x.log", logDir, at.Segment), int64(at.Offset), int64(at.Offset+at.Len))
+}
+
+// lastWrite is like rejoin, but corrupts the last write of the log.
+func lastWrite() *Scenario {
+	c := rejoin()
+	c.Name, c.About = "lastwrite", "a follower's last write is corrupted, only its leader has that too, and the leader is lost"
+	c.Traps, c.Partitions = []Trap{{"lastwrite", 4 * time.Second}}, 2
 	return c
 }
 

@@ -237,6 +237,7 @@ func (w *World) mendMachines() {
 		}
 		m.logFS.SetCapacity(0)
 		m.engineDisk.space()
+		m.clock.standStill(w.now)
 		if p := m.process; p != nil && !p.dead {
 			p.pauses.paused, p.pauses.freeze = min(p.pauses.paused, w.now), 0
 			for _, l := range p.loops {

@@ -51,7 +51,8 @@ type aimed func(w *World, id kv.PartitionID, x, y, z kv.NodeID)
 
 var aimedTraps = map[string]aimed{
 	"iso": trapIso, "mark": trapMark, "slowacks": trapSlowAcks, "drift": trapDrift, "epoch": trapEpoch, "sticky": trapSticky, "regain": trapRegain, "pause": trapPause,
-	"loop": trapLoop, "grants": trapGrants, "oracle": trapOracle, "carry": trapCarry, "rejoin": trapRejoin, "goesback": trapGoesBack, "shortened": trapShortened, "older": trapOlder, "forgetful": trapForgetful,
+	"loop": trapLoop, "grants": trapGrants, "oracle": trapOracle, "carry": trapCarry, "rejoin": trapRejoin, "lastwrite": trapLastWrite, "goesback": trapGoesBack, "shortened": trapShortened, "older": trapOlder, "forgetful": trapForgetful,
+	"suspend": trapSuspend, "suspend-oracle": trapSuspendOracle,
 	"ghost": trapGhost, "stale": trapStale, "deaf": trapDeaf, "lastwords": trapLastWords, "unreadable": trapUnreadable, "gather": trapGather,
 }
 

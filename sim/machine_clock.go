@@ -15,6 +15,9 @@ type clock struct {
 	zero  ns      // monotonic reading at virtual time 0
 	wall  ns      // error of the wall clock
 	skew  ns      // error of the wall clock before any fault
+
+	// The clocks stand still from stopped until resumes. lost is the length of all earlier such periods.
+	stopped, resumes, lost ns
 }
 
 // skewMax is the largest error of a wall clock that counts as correct.
@@ -39,13 +42,29 @@ func newClock(c *scheduler, ratePPM int64) *clock {
 
 // now reads the monotonic clock.
 func (c *clock) now() kv.Instant {
-	return kv.Instant(c.zero + ns(float64(c.sched.now)*c.rate))
+	return kv.Instant(c.zero + ns(float64(c.sched.now-c.lost-c.stoodStill())*c.rate))
+}
+
+// stoodStill returns the length so far of the latest period in which the clocks stood still.
+func (c *clock) stoodStill() ns { return min(c.sched.now, c.resumes) - c.stopped }
+
+// standStill stops the clocks until the given time, which may also shorten the current period.
+func (c *clock) standStill(until ns) {
+	c.lost += c.stoodStill()
+	c.stopped, c.resumes = c.sched.now, max(until, c.sched.now)
 }
 
 // span is how much virtual time passes while the monotonic clock moves by d.
 func (c *clock) span(d ns) ns { return ns(float64(d) / c.rate) }
 
-func (c *clock) wallMillis() int64 { return epochMillis + (c.sched.now+c.wall)/ms }
+// wallMillis reads the wall clock. A time service corrects it a second after it has stood still.
+func (c *clock) wallMillis() int64 {
+	now := c.sched.now + c.wall
+	if c.sched.now < c.resumes+s {
+		now -= c.stoodStill()
+	}
+	return epochMillis + now/ms
+}
 
 // skipTime makes a cluster treat forward jumps of the wall clocks as elapsed time.
 func skipTime(n *node.Config) { n.Core.ClockJumpMax = 2 * time.Hour }

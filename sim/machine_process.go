@@ -3,6 +3,7 @@ package sim
 import (
 	"sync"
 
+	"github.com/kvd-db/kvd/expiry/sweep"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
@@ -51,6 +52,7 @@ type process struct {
 	snapshots snapshots
 	flow      replication.Flow // the node's flow control limits
 	scripts   []*script        // those that are running
+	doubt     *sweep.Doubt     // screens the responses
 	dead      bool
 }
 
@@ -94,6 +96,9 @@ func (p *process) pause(d ns) {
 		return
 	}
 	p.pauses.paused = max(p.pauses.paused, p.w.now+d)
+	if p.w.cfg.StoppingClocks {
+		p.m.clock.standStill(p.pauses.paused)
+	}
 	p.w.trace.note(2, uint64(p.m.id), uint64(d))
 	p.w.trace.line("node %d pauses for %dms", p.m.id, d/ms)
 }

@@ -45,6 +45,7 @@ func (p *process) startSweeper() {
 		x.shards[i].No = uint8(i)
 	}
 	p.run(x.run)
+	p.run(x.watchTime)
 	if p.w.cfg.Locators {
 		p.run(x.updateLocators)
 		p.run(x.findLifetimes)
@@ -78,6 +79,18 @@ func (x *sweeper) run(t *script) {
 					return
 				}
 			}
+		}
+	}
+}
+
+// watchTime keeps the doubt of the process current.
+func (x *sweeper) watchTime(t *script) {
+	for p, c := x.p, (sweeps{x, t}); t.sleep(sweepEvery) && !p.w.phase.swept; {
+		if heard := p.heard(); heard == 0 || p.doubt == nil && !sweep.Lags(heard, kv.MakeTimestamp(p.m.clock.wallMillis(), 0)) {
+			continue
+		}
+		if clock, err := c.ClusterTime(); err == nil && (clock == nil || clock.Now != 0) {
+			p.doubt, _ = p.doubt.Review(c, p.w.spaces.expiry, clock) // the next round tries again
 		}
 	}
 }

@@ -24,10 +24,12 @@ func Mutants() []MutantCase {
 	all := append(livenessMutants(), transactionMutants()...)
 	all = append(append(all, twoPhaseMutants()...), append(parallelMutants(), closedMutants()...)...)
 	all = append(append(append(all, storageMutants()...), limitMutants()...), append(newestMutants(), feedMutants()...)...)
+	all = append(all, confirmationMutants()...)
 	all = append(all, splitMutants()...)
 	all = append(all, mergeMutants()...)
 	all = append(all, rollbackMutants()...)
 	all = append(all, memberMutants()...)
+	all = append(all, pairMutants()...)
 	all = append(all, replicaCountMutants()...)
 	all = append(all, dropMutants()...)
 	all = append(all, directoryMutants()...)
@@ -184,7 +186,7 @@ func storageMutants() []MutantCase {
 		{Mutant: invariant.OvertakesOwnPartition, Scenarios: []string{"overtaking"}, Seeds: 3},
 		{Mutant: invariant.StagedMoved, Scenarios: []string{"overtaking"}, Seeds: 10},
 		{Mutant: invariant.TornMiddleCut, Scenarios: []string{"rejoin"}, Seeds: 20},
-		{Mutant: invariant.RecycledAccepted, Scenarios: disks, Seeds: 10},
+		{Mutant: invariant.LastWriteCut, Scenarios: []string{"lastwrite"}, Seeds: 20},
 		{Mutant: invariant.PebbleAheadAccepted, Scenarios: []string{"goesback"}, Seeds: 20},
 		{Mutant: invariant.ShortLogAccepted, Scenarios: []string{"shortened"}, Seeds: 20},
 		// In some seeds this bug makes a leader resend entries forever, which takes very long to simulate.

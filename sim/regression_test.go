@@ -19,7 +19,7 @@ var regressions = []struct {
 	proof    proof
 }{
 	{"a node that has no replica of the system partition must find the oracle", "general", 4, 0, 1, 6 * time.Second, reaches(grantOutsideCore)},
-	{"a cluster of two nodes has nodes without the system partition, too", "general", 2, 0, 1, 6 * time.Second, reaches(grantOutsideCore)},
+	{"the second of two founders has no replica of the system partition at first", "general", 2, 0, 1, 6 * time.Second, reaches(grantOutsideCore)},
 	{"a damaged replica of the system partition is replaced like all others, and the engine is not flushed for ever because of it", "bitrot", 0, 0, 12, 8 * time.Second, reaches(coreDamaged)},
 	{"the leader of the system partition changes its own replicas", "bitrot", 0, 0, 7, 8 * time.Second, reaches(coreChangesReplicas)},
 	{"a scan goes on at a timestamp that the next leader has not heard of", "transactions", 0, 0, 5, 5 * time.Second, reaches(scanAheadOfLeader)},

@@ -120,14 +120,14 @@ func readTable(t *testing.T) map[string][]string {
 
 // count returns a request's round trips in the table's format, and its messages. It takes the
 // maximum of several runs, because a background message sometimes saves the request a timestamp
-// allocation.
+// allocation or a confirmation.
 func (q *quiet) count(r request) (took, messages string) {
 	var keys []kv.Key
 	for i := range r.partitions {
 		keys = append(keys, q.w.key(i, "key", 0))
 	}
 	most := 0.0
-	for range 16 {
+	for range 48 {
 		q.w.run(q.w.now + 200*ms + q.w.upTo(300*ms)) // let the previous request release its locks
 		q.story(0)
 		began := q.w.now

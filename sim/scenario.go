@@ -46,7 +46,8 @@ type Shape struct {
 	Expiring          bool   // run expiry sweepers; Revisioned must be 1, for the leases
 	Locators          bool   // nodes also maintain and query the expiry locators
 	ClockPPM          int64
-	QuorumReads       bool
+	Leases            bool // --read-mode=lease
+	StoppingClocks    bool // a paused process's clocks stand still
 	Routes            bool // links are connections, which can go through a relay (machine_links.go)
 	LoopsMin          int  // each start picks LoopsMin to LoopsMax event loops; 0 means 1
 	LoopsMax          int

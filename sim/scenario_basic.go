@@ -139,8 +139,15 @@ func trapped(name, about string, t Trap) *Scenario {
 
 func quorum() *Scenario {
 	c := general()
-	c.Name, c.About = "quorum", "the scenario general, with --read-mode=quorum and extreme clock drift"
-	c.QuorumReads, c.ClockPPM = true, 300_000
+	c.Name, c.About = "quorum", "the scenario general, with extreme clock drift"
+	c.ClockPPM = 300_000
+	return c
+}
+
+func leases() *Scenario {
+	c := general()
+	c.Name, c.About = "leases", "the scenario general, with --read-mode=lease"
+	c.Leases = true
 	return c
 }
 
@@ -167,6 +174,7 @@ func drifty() *Scenario {
 
 func paused() *Scenario {
 	c := trapped("paused", "leaders pause for longer than their lease, with so many clients that some keep writing", Trap{"pause", 2500 * time.Millisecond})
+	c.Leases = true
 	// Use several keys, because a read would block behind an in-flight write of its key and never
 	// return.
 	c.Load.Clients, c.Load.Think, c.Load.Keys = 200, 250*ms, 12
@@ -183,6 +191,7 @@ func slowapply() *Scenario {
 
 func slowread() *Scenario {
 	c := trapped("slowread", "reads are so slow that the leader changes during them", Trap{})
+	c.Leases = true
 	c.Process.Transfer, c.Disk.ReadMax = 250*time.Millisecond, 400*ms
 	return c
 }
@@ -211,7 +220,7 @@ func joint() *Scenario {
 // leader are still in flight.
 func regain() *Scenario {
 	c := trapped("regain", "a leader loses its leadership and regains it during one slow read", Trap{"regain", 3 * time.Second})
-	c.Disk.ReadMax = 400 * ms
+	c.Leases, c.Disk.ReadMax = true, 400*ms
 	c.Load.Clients, c.Load.Think, c.Load.Keys = 200, 250*ms, 60
 	c.Load.Mix = []Share{{"reader", 8}, {"writer", 1}}
 	c.Params = func(p *replication.Params) { p.ElectionTicks = 50 } // stale leaders last longer

@@ -98,7 +98,7 @@ func (w *World) wrongBy() ns {
 func timeScenarios() []*Scenario {
 	alone := timeJumps()
 	alone.Name, alone.About, alone.Nodes = "time-jumps-alone", "the scenario time-jumps on a single node", 1
-	return []*Scenario{timeOutages(), timeJumps(), alone, timeSteps(), timeSlow()}
+	return []*Scenario{timeOutages(), timeJumps(), alone, timeSteps(), timeSlow(), timeAhead(), timeWeek()}
 }
 
 func timeOutages() *Scenario {
@@ -219,6 +219,10 @@ func timeMutants() []MutantCase {
 		{Mutant: invariant.LeadAccumulates, Scenarios: outages, Seeds: 3},
 		{Mutant: invariant.JumpFollowed, Scenarios: []string{"time-jumps-alone"}, Seeds: 4},
 		{Mutant: invariant.ElectionIsOutage, Scenarios: jumps, Seeds: 3},
+		{Mutant: invariant.OutageBelieved, Scenarios: []string{"time-ahead"}, Seeds: 3},
+		{Mutant: invariant.DueKeysServed, Scenarios: []string{"time-ahead"}, Seeds: 10},
+		{Mutant: invariant.OutageIsStep, Scenarios: []string{"time-week"}, Seeds: 2},
+		{Mutant: invariant.DoubtEndsTTL, Scenarios: []string{"time-week"}, Seeds: 2},
 		{Mutant: invariant.StepEndsTTL, Scenarios: steps, Seeds: 5, SkipSeeds: 5},
 		{Mutant: invariant.StepEndsHolds, Scenarios: steps, Seeds: 5, SkipSeeds: 5},
 		{Mutant: invariant.DoubtUnrecorded, Scenarios: steps, Seeds: 2},

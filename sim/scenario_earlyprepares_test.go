@@ -27,7 +27,7 @@ func TestCopyAlone(t *testing.T) {
 
 	began := q.w.now
 	q.get(k)
-	if took := q.w.now - began; took > 3*oneWay {
+	if took := q.w.now - began; took > 5*oneWay { // the request and the confirmation
 		t.Errorf("the read has taken %d ms", took/ms)
 	}
 	q.put(k, kv.Expect{})

@@ -8,8 +8,8 @@ import (
 
 func expiringScenarios() []*Scenario {
 	quorum := expiringAlone()
-	quorum.Name, quorum.About = "expiring-quorum", "the scenario expiring, with --read-mode=quorum and extreme clock drift"
-	quorum.QuorumReads, quorum.ClockPPM = true, 300_000
+	quorum.Name, quorum.About = "expiring-quorum", "the scenario expiring, with extreme clock drift"
+	quorum.ClockPPM = 300_000
 	// This scenario has few clients and no faults, because leftover entries and restarted sweepers
 	// would make a sweep start from an earlier position.
 	late := base("expiring-late", "entries of the expiry index that commit behind the position that the sweeper has reached")

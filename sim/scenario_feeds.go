@@ -15,15 +15,15 @@ func feedScenarios() []*Scenario {
 	}
 	feeds := watched(twoPhase("crossing"))
 	feeds.Name, feeds.About = "feeds", "all transactional workloads, with change feeds"
-	quorum := watched(twoPhase("crossing"))
-	quorum.Name, quorum.About = "feeds-quorum", "change feeds, with --read-mode=quorum"
-	quorum.QuorumReads = true
+	leased := watched(twoPhase("crossing"))
+	leased.Name, leased.About = "feeds-leases", "change feeds, with --read-mode=lease"
+	leased.Leases = true
 	short := watched(collected())
 	short.Name, short.About = "feeds-collected", "change feeds, with versions that are garbage collected quickly"
 	short.Duration = 30 * time.Second
 	moved := watched(moving())
 	moved.Name, moved.About = "feeds-moving", "change feeds, and replicas that move all the time, on disks that fail"
-	return []*Scenario{feeds, moved, inParallel("feeds-parallel", "change feeds, and transactions that commit in parallel", watched(twoPhase("crossing")), heldStages, killer), quorum, short}
+	return []*Scenario{feeds, moved, inParallel("feeds-parallel", "change feeds, and transactions that commit in parallel", watched(twoPhase("crossing")), heldStages, killer), leased, short}
 }
 
 func feedMutants() []MutantCase {

@@ -73,8 +73,9 @@ func (x *site) checkOneCluster(selected func(*directory) bool) {
 	}
 }
 
-// listFounders gives each machine its own list of the founders. A list has each founder's advertised
-// address, its IP address, or a name that also has an address at which nothing listens.
+// listFounders gives each machine its own list of the founders. An entry is a founder's advertised
+// address, its IP address, or a name that also has an address at which nothing listens. A founder also
+// lists the advertised addresses of the others, as rule L130 requires.
 func (x *site) listFounders(founders, all []*machine) {
 	for _, m := range all {
 		var list []string
@@ -84,7 +85,11 @@ func (x *site) listFounders(founders, all []*machine) {
 			if len(founders) == 1 && f == m { // a name does not let a node found a cluster alone
 				alias = f.info().Address
 			}
-			list = append(list, pick(x.World, f.info().Address, f.info().Address, f.ip()+port, alias))
+			entry := pick(x.World, f.info().Address, f.info().Address, f.ip()+port, alias)
+			list = append(list, entry)
+			if entry != f.info().Address && f != m && slices.Contains(founders, m) {
+				list = append(list, f.info().Address)
+			}
 		}
 		if !slices.Contains(founders, m) {
 			list = list[x.rng.IntN(len(list)):]
@@ -117,9 +122,7 @@ func foundByLists(x *site, founders, all []*machine) {
 func foundByOneName(x *site, _, all []*machine) {
 	x.note("one name for all nodes")
 	x.setJoin(all, sharedName)
-	// With four nodes, the name could show each only one partner, and two pairs would found two
-	// clusters. That is a limit of rule L130.
-	if x.chance(0.3) && len(all) < 4 {
+	if x.chance(0.3) {
 		x.note("own address beside the shared name")
 		for _, m := range all {
 			x.setJoin([]*machine{m}, sharedName, pick(x.World, m.info().Address, m.ip()+port))

@@ -27,7 +27,7 @@ func interleavedScenarios() []*Scenario {
 	copies.configure(smallLog)
 
 	moves := interleaved("interleaved-moving", "quorum reads on replicas that move away and back", revisedAlone("", ""))
-	moves.Nodes, moves.LoopsMax, moves.QuorumReads, moves.Process.Move, moves.Duration = 4, 2, true, 50*time.Millisecond, 10*time.Second
+	moves.Nodes, moves.LoopsMax, moves.Process.Move, moves.Duration = 4, 2, 50*time.Millisecond, 10*time.Second
 	moves.Load.Mix = append([]Share{{"register", 6}, {"scan", 6}, {"stale", 1}, {"txn", 1}, {"listings", 6}}, revisedMix...)
 	moves.Load.Clients, moves.Load.Think, moves.Network.Spike = 76, 30*ms, 0
 	moves.Process.Transfer = 300 * time.Millisecond

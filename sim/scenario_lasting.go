@@ -68,6 +68,7 @@ func lastingStopped() *Scenario {
 func routedLeases() *Scenario {
 	c := hot()
 	c.Name, c.About = "routed-leases", "lease reads of one key at random nodes, while short faults of links keep changing the routes"
+	c.Leases = true
 	c.Routes, c.Nodes, c.Load.Think, c.Duration = true, 4, 10*ms, 25*time.Second
 	// Other faults are rare, because only steady links become the legs of a route.
 	c.Network.Spike, c.Network.Break = 0.0002, 0.00005

@@ -242,7 +242,7 @@ func liveCore() *Scenario {
 			p.loops[1].stall(6 * s)
 		}
 	})
-	c.LoopsMin = 3
+	c.LoopsMin, c.Leases = 3, true
 	return c
 }
 

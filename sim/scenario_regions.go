@@ -141,7 +141,7 @@ func regionsFive() *Scenario {
 					x.moveLeader(kv.SystemPartition, 5, false)
 				}
 			})
-			x.after(outage, func() { x.checkSettles("ab", x.trips(3, 'a', 'b')) })
+			x.after(outage, func() { x.checkSettles("ab", x.trips(4, 'a', 'b')) })
 		})
 }
 
@@ -153,7 +153,7 @@ func regionsPreferred() *Scenario {
 			x.after(placedMax, func() {
 				x.checkPlaced("c")
 				x.after(s, func() { x.fail('c', outage-s) })
-				x.after(outage, func() { x.checkSettles("c", x.trips(1, 'b', 'c')) })
+				x.after(outage, func() { x.checkSettles("c", x.trips(2, 'b', 'c')) })
 			})
 		})
 	c.geography.clients, c.Partitions = 'c', 4
@@ -214,6 +214,7 @@ func regionsClients() *Scenario {
 			})
 		})
 	c.geography.clients, c.geography.declared, c.Partitions = 'c', true, 1
+	c.Leases = true // otherwise its reads would wait for the other region anyway
 	return c
 }
 

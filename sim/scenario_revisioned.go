@@ -32,11 +32,11 @@ func revisedGeneral() *Scenario {
 	return c
 }
 
-// revisedQuorum is like revisedGeneral, but uses quorum reads instead of leader leases.
+// revisedQuorum is like revisedGeneral, but its clocks are unfit for leases.
 func revisedQuorum() *Scenario {
 	c := revisedGeneral()
-	c.Name, c.About = "revised-quorum", "the scenario revised, with --read-mode=quorum and extreme clock drift"
-	c.QuorumReads, c.ClockPPM = true, 300_000
+	c.Name, c.About = "revised-quorum", "the scenario revised, with extreme clock drift"
+	c.ClockPPM = 300_000
 	return c
 }
 

@@ -39,7 +39,9 @@ func (h *manualReplica) Append(a *replication.Append)                           
 func (h *manualReplica) Install(*replication.Group, *raftpb.Snapshot)                   {}
 func (h *manualReplica) Discard(*replication.Group)                                     {}
 func (h *manualReplica) Changed(*replication.Group)                                     {}
-func (h *manualReplica) ReadReady(*replication.Group, uint64, kv.LogIndex)              {}
+func (h *manualReplica) SendInquiry(kv.NodeID, replication.Inquiry)                     {}
+func (h *manualReplica) SendInquiryResponse(kv.NodeID, replication.Inquiry)             {}
+func (h *manualReplica) Confirmed(*replication.Group, uint64)                           {}
 func (h *manualReplica) ReadEntry(wal.Position, *wal.Entry) error                       { return wal.ErrUnavailable }
 func (h *manualReplica) Faulty(*replication.Group, error)                               {}
 func (h *manualReplica) Apply(_ *replication.Group, es []*raftpb.Entry, _ []*raftpb.ConfState, d replication.Responses) {

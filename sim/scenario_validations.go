@@ -31,8 +31,8 @@ func validationScenarios() []*Scenario {
 	slow.Network.Reorder, slow.Network.Spike, slow.Network.SpikeMax = true, 0.1, 60*ms
 	slow.Load.Mix, slow.Load.Keys = []Share{{"consult", 8}, {"stock", 1}, {"stale", 2}}, 12
 
-	quorum := validating("validations-quorum", "commits that only read other partitions, with --read-mode=quorum")
-	quorum.configure(func(n *node.Config) { n.QuorumReads = true })
+	leased := validating("validations-leases", "commits that only read other partitions, with --read-mode=lease")
+	leased.Leases = true
 
 	upgraded := validating("validations-upgrading", "commits that only read other partitions, while the cluster version rises")
 	upgraded.Upgrade, upgraded.Script.Act, upgraded.Duration = true, rollOut, 8*time.Second
@@ -54,7 +54,7 @@ func validationScenarios() []*Scenario {
 	merges := validating("", "")
 	merges.Duration = 8 * time.Second
 	return []*Scenario{
-		faulty, slow, quorum, upgraded, old, crossed, lost,
+		faulty, slow, leased, upgraded, old, crossed, lost,
 		merged("validations-merges", "splits and merges under commits that only read other partitions", merges, 0),
 	}
 }

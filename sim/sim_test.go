@@ -68,6 +68,8 @@ var smoke = []struct {
 	{"arriving", []uint64{1}, 6 * time.Second, 0},
 	{"copying", []uint64{1}, 0, 0},
 	{"goesback", []uint64{1}, 10 * time.Second, 0},
+	{"lastwrite", []uint64{1}, 10 * time.Second, 0},
+	{"time-ahead", []uint64{1}, 0, 0},
 	{"shortened", []uint64{1}, 8 * time.Second, 0},
 	{"older", []uint64{1}, 8 * time.Second, 0},
 	{"forgetful", []uint64{1}, 6 * time.Second, 0},
@@ -132,6 +134,10 @@ var smoke = []struct {
 	{"regions-preferred", []uint64{9800000004}, 0, 0}, // The new term overtakes the successor's vote request (L33).
 	{"regions-near", []uint64{2}, 0, 0},
 	{"regions-flapping", []uint64{8510000325}, 0, 0}, // A new leader fails before its next report (Z18).
+	{"leases", []uint64{1}, 6 * time.Second, 0},
+	{"suspended", []uint64{1}, 6 * time.Second, 0},
+	{"suspended-oracle", []uint64{1}, 6 * time.Second, 0},
+	{"suspended-general", []uint64{1}, 6 * time.Second, 0},
 }
 
 // TestSeedsTwice checks that each seed passes, and that a second run is identical. Most seeds
@@ -203,7 +209,7 @@ func mustPass(t *testing.T, c Config) *Result {
 
 func TestScriptedScenarios(t *testing.T) {
 	skipIfShort(t)
-	for _, name := range []string{"frame", "jointunion", "live-unheard", "live-back", "live-deaf", "live-silent", "live-restarted", "live-stopping", "live-idle", "live-loop", "live-core", "live-outside", "live-removed", "live-stranger", "live-demoted", "live-large", "live-behind", "live-hung", "lasting-cutoff", "lasting-cable", "lasting-spares", "lasting-move", "members", "five-replicas", "merge-lagging", "merge-unflushed", "merge-behind", "merge-thresholds", "merge-awaited"} {
+	for _, name := range []string{"frame", "jointunion", "live-unheard", "live-back", "live-deaf", "live-silent", "live-restarted", "live-stopping", "live-idle", "live-loop", "live-core", "live-outside", "live-removed", "live-stranger", "live-demoted", "live-large", "live-behind", "live-hung", "lasting-cutoff", "lasting-cable", "lasting-spares", "lasting-move", "members", "pair", "five-replicas", "merge-lagging", "merge-unflushed", "merge-behind", "merge-thresholds", "merge-awaited"} {
 		if v := mustRun(t, Config{Seed: 1, Scenario: Find(name)}).Violation; v != nil {
 			t.Errorf("%s: %s", name, v)
 		}

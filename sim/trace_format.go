@@ -47,6 +47,10 @@ func describe(m *node.Message) string {
 		return fmt.Sprintf("clock %+v", *m.ClockReply)
 	case m.Health != nil:
 		return fmt.Sprintf("health %+v", *m.Health)
+	case m.Inquiry != nil:
+		return fmt.Sprintf("inquiry %+v", *m.Inquiry)
+	case m.InquiryResponse != nil:
+		return fmt.Sprintf("inquiry response %+v", *m.InquiryResponse)
 	case m.Draw != nil:
 		return fmt.Sprintf("draw %+v", *m.Draw)
 	case m.Grant != nil:

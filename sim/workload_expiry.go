@@ -283,7 +283,7 @@ func (w *World) judgeExpiring(l *check.Ledger) []check.Finding {
 	if w.spaces.expiry.ID == 0 {
 		return nil
 	}
-	x := &check.Expiring{Keyspace: w.spaces.ranges.ID, Lives: w.hist.lives, Alive: w.hist.alive, Removals: map[kv.TxID]bool{}}
+	x := &check.Expiring{Keyspace: w.spaces.ranges.ID, Lives: w.hist.lives, Alive: w.hist.alive, Removals: map[kv.TxID]bool{}, Shifts: w.hist.shifts}
 	for _, o := range w.hist.ops.Ops {
 		if o.Client > firstSweeper && o.Kind == check.Commit {
 			x.Removals[o.ID] = true

@@ -105,7 +105,7 @@ func (w *World) params() replication.Params {
 // nodeConfig returns the configuration for an event loop of p.
 func (w *World) nodeConfig(p *process) node.Config {
 	c := node.Config{
-		Replication: w.params(), QuorumReads: w.cfg.QuorumReads, Seed: w.rng.Uint64(),
+		Replication: w.params(), Leases: w.cfg.Leases, Seed: w.rng.Uint64(),
 		LogKeepBytes: 256 << 10, LogSegmentBytes: segmentBytes, EntryCacheBytes: 64 << 10, ReadEntry: p.log.log.Read,
 	}
 	c.Core.CompareEvery = -1 // see compared
@@ -115,6 +115,9 @@ func (w *World) nodeConfig(p *process) node.Config {
 	p.flow = c.Flow
 	return c
 }
+
+// clocksKeepTime reports whether the monotonic clocks meet the assumption of leases (rule L3).
+func (s *Shape) clocksKeepTime() bool { return s.ClockPPM <= 10_000 && !s.StoppingClocks }
 
 // elected checks rule L74 for each election won in this turn: no earlier leader of the group may
 // still hold a lease according to its own clock.
@@ -134,7 +137,7 @@ func (w *World) elected(l *eventLoop) {
 				continue
 			}
 			term, until, leads := o.lease(e.Partition)
-			if leads && term < e.Term && until > m.clock.now() && !w.cfg.QuorumReads {
+			if leads && term < e.Term && until > m.clock.now() && w.cfg.clocksKeepTime() {
 				w.violate("no election under a standing lease", "", "node %d was elected leader of partition %d in term %d while the lease of node %d in term %d has %d us to go",
 					p.m.id, e.Partition, e.Term, m.id, term, ns(until-m.clock.now())/us)
 			}

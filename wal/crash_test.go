@@ -2,6 +2,8 @@ package wal
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -195,7 +197,9 @@ func (w *world) remnants() string {
 	if next := w.log.files.next; next != nil && w.image(next.number).validDataEnd(headerBytes) != headerBytes {
 		return fmt.Sprintf("something valid lies in the next segment %d", next.number)
 	}
-	if names, err := w.fs.List(w.opt.Dir); err != nil || len(names) > len(w.log.files.files)+w.opt.RecycleMax+2 {
+	names, err := w.fs.List(w.opt.Dir)
+	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, tornPrefix) }) // see TestCopiesOfTornTailsAreBounded
+	if err != nil || len(names) > len(w.log.files.files)+w.opt.RecycleMax+2 {
 		return fmt.Sprintf("too many files: %v, %v", names, err)
 	}
 	return ""

@@ -13,7 +13,6 @@ import (
 // recorded is a log on disk, and what it must hold.
 type recorded struct {
 	*world
-	closed  bool
 	scratch *MemFS // a copy to damage; nil: make a new one
 }
 
@@ -37,14 +36,13 @@ func recordLog(seed uint64, groups, steps int, closed bool) (*recorded, error) {
 		return nil, err
 	}
 	w.acked = w.started
-	return &recorded{world: w, closed: closed}, nil
+	return &recorded{world: w}, nil
 }
 
 func (r *recorded) segment(n uint64) string { return filepath.Join(r.opt.Dir, segmentName(n)) }
 
 // reopen opens a copy of the log after damage was done to a segment of it. What it shows of
-// groups that it calls healthy must be all that was written, or without the last batch
-// if the log was not closed.
+// groups that it calls healthy must be all that was written.
 func (r *recorded) reopen(segment uint64, damage func(fs *MemFS, path string) error) (*Recovered, error) {
 	fs := r.scratch
 	if fs == nil {
@@ -70,14 +68,7 @@ func (r *recorded) reopen(segment uint64, damage func(fs *MemFS, path string) er
 		return nil, fmt.Errorf("open: %w", err)
 	}
 	want := r.now()
-	why := withoutUnknown(want, rec).diff(rec, false, l.Read)
-	if why != "" && !r.closed {
-		want = r.history[len(r.history)-2]
-		if withoutUnknown(want, rec).diff(rec, false, l.Read) == "" {
-			why = ""
-		}
-	}
-	if why != "" {
+	if why := withoutUnknown(want, rec).diff(rec, false, l.Read); why != "" {
 		return rec, fmt.Errorf("the log serves what was not written: %s", why)
 	}
 	for _, s := range rec.Groups {

@@ -46,8 +46,9 @@
 //     that holds any of these.
 //   - Every checksum is seeded with the store ID, segment number and offset, so data written
 //     elsewhere or during an earlier use of a recycled file is never valid.
-//   - Nothing after the end of the log has a valid checksum, except for unsynced writes left by a
-//     crash. Recovery zeroes those before the first new write.
+//   - Only zeros follow the end of the log, except for the remains of a crash or a failed write, which
+//     are zeroed before the next write. Segments that releases up to 0.6.0 prepared may also hold
+//     stale data without valid checksums.
 //   - A segment receives writes only after the previous segment is completely durable.
 //   - A segment is released only after a durable frame records that it is no longer needed, so a
 //     missing file is always detected.
@@ -60,18 +61,16 @@
 //
 //   - No record is missing. The region held a directory or mark frame, and no group lost data.
 //   - Records are missing, and some frame states that they were durable. The log is corrupt.
-//   - Records are missing, and no frame states that they were durable. The region is a torn tail: a
-//     crash interrupted unsynced writes, and any subset of their sectors may have survived. The log
-//     is truncated there. Nothing in or after the region was acknowledged.
+//   - Records are missing, and no frame states that they were durable. The region is a torn tail if a
+//     crash can explain it, which leaves any subset of the unsynced sectors as zeros. The log is
+//     truncated there, and the tail is copied to a file. Otherwise the log is corrupt (tail.go).
 //
 // The end file (endfile.go) stores a lower bound on the end of the log. It is written after the
 // first sync of each segment and by Log.Close. A log that ends before this bound has lost its
 // newest segments, which may affect every group. An outdated or missing end file is harmless.
 //
-// No later frame proves that the last synced batch was durable, so corruption of that batch looks
-// like a torn tail. Log.Close writes a final mark frame, so this requires both an unclean shutdown
-// and a second, independent fault. If Pebble has applied part of the batch, the startup check finds
-// the engine ahead of the log (rule 54).
+// An unsynced mark frame follows each sync, so the last batch is declared durable too. Only a power
+// loss can remove that frame. Corruption then passes for a torn tail if it looks like one.
 //
 // Corruption affects only the groups that lost records. Intact records in a corrupt region are
 // salvaged individually. A gap in a group's sequence numbers shows that the group lost a record,

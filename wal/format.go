@@ -14,7 +14,10 @@ const (
 
 	headerBytes = 4096 // the segment header has its own block, which later writes never touch
 	headerMagic = "kvd-wal\n"
-	headerUsed  = 44 // header bytes in use; the rest is zero
+	headerUsed  = 48 // header bytes in use; the rest is zero
+	// headerZeroed ends the header of a segment that started as zeros. It follows the checksum, where
+	// earlier releases neither look nor write.
+	headerZeroed = "zero"
 
 	frameHeaderBytes = 48
 	frameMagic       = 0x6b66 // "kf"
@@ -68,6 +71,7 @@ type segmentHeader struct {
 	store   uint64
 	segment uint64
 	size    uint64 // file size in bytes
+	zeroed  bool   // the file held only zeros before its first frame was written
 }
 
 func (h segmentHeader) encode() []byte {
@@ -79,6 +83,9 @@ func (h segmentHeader) encode() []byte {
 	binary.BigEndian.PutUint64(b[24:], h.segment)
 	binary.BigEndian.PutUint64(b[32:], h.size)
 	binary.BigEndian.PutUint32(b[40:], checksum(0, b[:40]))
+	if h.zeroed {
+		copy(b[44:], headerZeroed)
+	}
 	return b
 }
 
@@ -91,6 +98,7 @@ func decodeSegmentHeader(b []byte) (segmentHeader, bool) {
 		store:   binary.BigEndian.Uint64(b[16:]),
 		segment: binary.BigEndian.Uint64(b[24:]),
 		size:    binary.BigEndian.Uint64(b[32:]),
+		zeroed:  string(b[44:headerUsed]) == headerZeroed,
 	}, true
 }
 

@@ -62,6 +62,9 @@ func (c *groupReplay) apply(m *image, off uint32, r *record, verify bool) bool {
 	if r.hasState {
 		c.stateKnown = true
 		c.view.setState(r.state, m.segment)
+		if low := r.state.low; c.damage >= 0 && low.Index < c.trustedFrom && c.view.base.Index == low.Index {
+			c.view.base.Term = low.Term // a lost record may have replaced the entry that supplied the term
+		}
 	}
 	return ok
 }

@@ -20,6 +20,7 @@ type image struct {
 	// data at its end may then be corruption rather than a torn write.
 	incomplete bool
 	headerBad  bool
+	zeroed     bool  // segmentHeader.zeroed
 	entry      Entry // reused by entrySlots, because the entry escapes to the heap
 }
 
@@ -105,20 +106,34 @@ func (m *image) lastFrame() (last frame, found bool) {
 	}
 }
 
-// validDataEnd returns the end offset of the last frame header or record head at or after from that
-// has a valid checksum. It returns from if there is none.
+// writtenEnd returns the end offset of the data that the log has written at or after from, or from if
+// there is none. Unless the segment started as zeros, only checksums distinguish that from stale data.
+func (m *image) writtenEnd(from uint32) uint32 {
+	if !m.zeroed {
+		return m.validDataEnd(from)
+	}
+	b := m.data[min(int(from), len(m.data)):]
+	b = b[:max(len(b)-m.zeroTail, 0)]
+	for len(b) >= pageBytes && allZeros(b[len(b)-pageBytes:]) {
+		b = b[:len(b)-pageBytes]
+	}
+	return from + uint32(len(bytes.TrimRight(b, "\x00")))
+}
+
+// validDataEnd returns the end offset of the last frame or record at or after from whose header has a
+// valid checksum. It returns from if there is none.
 func (m *image) validDataEnd(from uint32) uint32 {
 	end := from
 	for off := int(from); off < len(m.data)-m.zeroTail && off+recordFixedBytes <= len(m.data); off += alignBytes {
 		b := m.data[off:]
 		if binary.BigEndian.Uint16(b[6:]) == frameMagic {
-			if _, ok := m.frameAt(uint32(off)); ok {
-				end = max(end, uint32(off)+frameHeaderBytes)
+			if f, ok := m.frameAt(uint32(off)); ok {
+				end = max(end, uint32(off)+frameHeaderBytes+f.bodyBytes)
 			}
 		}
 		if binary.BigEndian.Uint16(b[4:]) == recordMagic {
 			if r, ok := decodeRecord(b, seedAt(m.seed, uint32(off))); ok {
-				end = max(end, uint32(off)+r.headLen)
+				end = max(end, uint32(off)+r.totalLen)
 			}
 		}
 	}

@@ -90,8 +90,8 @@ type end struct {
 	prev    uint32 // crc of the last frame
 	next    uint64 // number of the next record
 	synced  uint64 // all records below this number are durable
-	// wipe is the offset up to which a failed write may have left data. The next write must
-	// overwrite that data.
+	// wipe is the offset up to which a failed write may have left data. The next write erases
+	// that data first.
 	wipe uint32
 }
 
@@ -103,7 +103,7 @@ type Stats struct {
 	Spares        int    // segments kept for reuse
 	FileBytes     int64  // total size of the segments in use
 	Groups        int
-	Writes        uint64 // this and the following counters count from the time of Open
+	Writes        uint64 // excludes mark frames; this and the following counters count from the time of Open
 	Syncs         uint64
 	Records       uint64
 	Entries       uint64
@@ -222,8 +222,7 @@ func (l *Log) checkRelease(segment uint64) error {
 		l.groups[holder].stateSegment, holder)
 }
 
-// Close syncs the log and closes its files. After a clean close, recovery detects corruption even
-// in the last batch, which it could otherwise mistake for a torn tail.
+// Close syncs the log, records its exact end and closes its files.
 func (l *Log) Close() error {
 	err := l.fault.get()
 	if err == nil && !l.short {

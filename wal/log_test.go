@@ -125,7 +125,7 @@ func TestWriteReadReopen(t *testing.T) {
 
 func second(_ [][]Position, err error) error { return err }
 
-// A write of several groups is one WriteAt and one Sync.
+// A write of several groups is one WriteAt and one Sync, which the mark frame follows.
 func TestOneWriteOneSync(t *testing.T) {
 	l := newTestLog(t)
 	l.write(true, creation(1), creation(2))
@@ -133,7 +133,7 @@ func TestOneWriteOneSync(t *testing.T) {
 	l.fs.OnOp = func(op Op) { ops = append(ops, op.Kind) }
 	l.write(true, entry(1, 1, 1, "a"), entry(2, 1, 1, "b"), entry(1, 2, 1, "c"))
 	l.write(false, entry(1, 3, 1, "a"))
-	if got := strings.Join(ops, " "); got != "write sync write" {
+	if got := strings.Join(ops, " "); got != "write sync write write" {
 		t.Fatalf("operations: %s", got)
 	}
 }

@@ -9,9 +9,6 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// sectorBytes is the unit that a device writes atomically.
-const sectorBytes = 512
-
 // CrashMode determines which unsynced data survives a crash of a MemFS.
 type CrashMode int
 

@@ -17,6 +17,7 @@ func TestMutantsAreFound(t *testing.T) {
 	}{
 		{invariant.NoSyncBeforeAnswer, func() error { return crashEverywhere(1, 60, false) }},
 		{invariant.TornMiddleCut, func() error { return flipEverywhere(false, 3) }},
+		{invariant.LastWriteCut, func() error { return flipEverywhere(false, 3) }},
 		{invariant.RecycledAccepted, func() error { return staleEverywhere() }},
 		{invariant.ClosingTrusted, func() error { return crashEverywhere(1, 60, false) }},
 		{invariant.ShortLogAccepted, func() error { return shortLog(t, false, 3) }},

@@ -21,9 +21,11 @@ type Recovered struct {
 	Unaccounted bool
 	// Missing is the number of records lost at the end of the log, together with their segments.
 	Missing uint64
-	// Torn is the position and length of the unsynced tail that was truncated, or zero if there was
-	// none. The tail contained no acknowledged writes.
+	// Torn is the position and length of the tail that was truncated because a crash can explain it, or
+	// zero if there was none.
 	Torn Position
+	// TornCopy is the path of a file with the bytes of that tail. It is empty if the disk was full.
+	TornCopy string
 }
 
 // GroupState is the recovered state of one group.
@@ -193,10 +195,24 @@ func (l *Log) recover(inv *inventory) (*Recovered, error) {
 		return nil, err
 	}
 	r.checkEnd(l.endFile.written)
+	rec := &Recovered{}
+	for _, m := range append(slices.Clone(empty), last) {
+		from := uint32(headerBytes)
+		if m == last {
+			from = r.pos.off
+		}
+		if to := m.writtenEnd(from); to > from && (m != last || r.pos.torn) {
+			rec.Torn = Position{Segment: m.segment, Offset: from, Len: to - from}
+			if rec.TornCopy, err = l.files.keepTorn(m, rec.Torn, inv.names); err != nil {
+				return nil, err
+			}
+		}
+	}
 	if err := l.resumeAt(r, last, empty); err != nil {
 		return nil, err
 	}
-	return l.recovered(r, last), nil
+	l.recovered(r, rec)
+	return rec, nil
 }
 
 // peekBytes is how much findEnd reads of a segment that it expects to be empty.
@@ -365,6 +381,7 @@ func (l *Log) checkHeader(m *image, size int64, path string) error {
 	case uint64(size) < h.size:
 		m.incomplete = true
 	}
+	m.zeroed = h.zeroed && !m.headerBad
 	return nil
 }
 
@@ -400,35 +417,34 @@ func (l *Log) resumeAt(r *replay, last *image, empty []*image) error {
 	return nil
 }
 
-// wipe zeroes leftover data after the end of the log. This maintains the invariant that nothing
-// after the end has a valid checksum while the log accepts writes.
+// wipe zeroes leftover data after the end of the log.
 func (l *Log) wipe(m *image, from uint32) error {
-	to := m.validDataEnd(from)
-	if to == from {
+	return l.erase(l.files.files[m.segment], from, m.writtenEnd(from))
+}
+
+// erase durably zeroes [from, to) of a segment. Recovery relies on zeros beneath each write, and on
+// finding no valid checksum after the end of the log.
+func (l *Log) erase(s *segment, from, to uint32) error {
+	if to <= from {
 		return nil
 	}
-	file := l.files.files[m.segment].file
 	zeros := make([]byte, min(to-from, fillBytes))
 	for off := from; off < to; off += uint32(len(zeros)) {
-		if _, err := file.WriteAt(zeros[:min(to-off, uint32(len(zeros)))], int64(off)); err != nil {
-			return writeError(fmt.Sprintf("zeroing the torn tail of log segment %d", m.segment), err)
+		if _, err := s.file.WriteAt(zeros[:min(to-off, uint32(len(zeros)))], int64(off)); err != nil {
+			return writeError(fmt.Sprintf("zeroing an incomplete write in log segment %d", s.number), err)
 		}
 	}
-	if err := file.Sync(); err != nil {
-		return l.fault.set(fmt.Sprintf("log segment %d", m.segment), err)
+	if err := s.file.Sync(); err != nil {
+		return l.fault.set(fmt.Sprintf("log segment %d", s.number), err)
 	}
 	return nil
 }
 
-func (l *Log) recovered(r *replay, last *image) *Recovered {
-	rec := &Recovered{}
+func (l *Log) recovered(r *replay, rec *Recovered) {
 	rec.Groups, rec.Unaccounted = r.finish()
 	rec.Damage = r.damage
 	rec.Missing = r.short
 	l.short = r.short > 0
-	if r.pos.torn {
-		rec.Torn = Position{Segment: r.lastSegment, Offset: r.pos.off, Len: last.validDataEnd(r.pos.off) - r.pos.off}
-	}
 	for g, c := range r.groups {
 		t := c.tracker()
 		l.groups[g] = t
@@ -437,5 +453,4 @@ func (l *Log) recovered(r *replay, last *image) *Recovered {
 	l.stats.s.Segment = r.lastSegment
 	l.stats.s.Groups = len(l.groups)
 	l.stats.s.Durable = l.end.synced
-	return rec
 }

@@ -9,9 +9,13 @@ import (
 // Sync calls fdatasync. Segments do not change size, so their metadata need not be synced.
 func (f osFile) Sync() error { return retryEINTR(func() error { return unix.Fdatasync(int(f.Fd())) }) }
 
-// Allocate extends the file to size bytes and allocates its blocks, which read as zeros.
+// Allocate makes the first size bytes of the file allocated blocks that read as zeros.
 func (f osFile) Allocate(size int64) error {
-	return retryEINTR(func() error { return unix.Fallocate(int(f.Fd()), 0, 0, size) })
+	mode := uint32(unix.FALLOC_FL_ZERO_RANGE)
+	if n, err := f.Size(); err == nil && n == 0 {
+		mode = 0 // more filesystems support this
+	}
+	return retryEINTR(func() error { return unix.Fallocate(int(f.Fd()), mode, 0, size) })
 }
 
 // WriteBack waits for any writeback in progress and then starts writeback of all dirty pages. It

@@ -77,6 +77,10 @@ func (r *replay) segment(m *image) {
 	for !r.pos.sealed {
 		f, ok := m.frameAt(r.pos.off)
 		ok = ok && r.follows(&f)
+		if !ok && r.salvageBatch(m) {
+			opened = true
+			continue
+		}
 		if !ok {
 			f, ok = r.resume(m)
 			if !ok {
@@ -119,6 +123,23 @@ func (r *replay) wasDurable(m *image, first uint64) bool {
 	return r.synced > first
 }
 
+// salvageBatch replays the records of a batch whose header is damaged, if no later frame declares them
+// durable. It reports whether there was such a batch at the current position.
+func (r *replay) salvageBatch(m *image) bool {
+	p := &r.pos
+	if !p.nextKnown || r.wasDurable(m, p.next) {
+		return false
+	}
+	end, ok := m.damagedHeader(p.off)
+	if ok {
+		r.region(m, p.off, end, true)
+		p.off = end
+		p.prevKnown = false
+		p.fresh = false
+	}
+	return ok
+}
+
 // resume finds the next valid frame after an invalid one. If the region in between was durable, it
 // is corrupt, and its intact records are salvaged. If the region held records that were not known
 // to be durable, the log ends before it.
@@ -135,7 +156,9 @@ func (r *replay) resume(m *image) (frame, bool) {
 			p.torn = true
 			return frame{}, false
 		}
-		if wasDurable || missing {
+		// The mark frame after a sync is not synced itself, so a crash can lose it and keep the next frame.
+		lostMark := f.off-from == frameHeaderBytes && hasZeroSector(m.data[:f.off], from)
+		if wasDurable && !lostMark || missing {
 			r.region(m, from, f.off, missing)
 		}
 		p.prevKnown = false
@@ -146,7 +169,7 @@ func (r *replay) resume(m *image) (frame, bool) {
 		p.prevKnown = false
 		return frame{}, false
 	}
-	p.torn = m.validDataEnd(from) > from
+	p.torn = m.writtenEnd(from) > from
 	return frame{}, false
 }
 
@@ -166,7 +189,7 @@ func (r *replay) region(m *image, from, to uint32, records bool) {
 // frame replays a frame whose header is valid. It returns false if the log ends before the frame.
 func (r *replay) frame(m *image, f *frame) bool {
 	intact := m.intact(f)
-	if !intact && !r.wasDurable(m, f.first) && (f.typ == frameBatch || f.typ == frameClosing) {
+	if !intact && !r.wasDurable(m, f.first) && (f.typ == frameBatch && !m.damagedBody(f) || f.typ == frameClosing) {
 		r.pos.torn = true
 		return false
 	}

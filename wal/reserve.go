@@ -1,14 +1,16 @@
 package wal
 
 import (
+	"encoding/binary"
+	"math/rand/v2"
 	"slices"
 	"sync"
 
 	"github.com/kvd-db/kvd/kv"
 )
 
-// reserve is a zero-filled ballast file in the log directory. Deleting it frees space when the disk
-// is full.
+// reserve is a ballast file in the log directory. Deleting it frees space when the disk is full. It
+// holds pseudorandom bytes, which no filesystem can compress or deduplicate.
 type reserve struct {
 	mu    sync.Mutex
 	bytes int64 // configured size
@@ -40,7 +42,16 @@ func (l *Log) RestoreReserve() error {
 	if r.held || r.bytes == 0 {
 		return nil
 	}
-	f, err := l.files.zeroFile(reserveName, r.bytes)
+	f, err := l.files.fs.Create(l.files.path(reserveName))
+	if err != nil {
+		return writeError("creating "+l.files.path(reserveName), err)
+	}
+	random := rand.NewPCG(l.files.store, 0)
+	err = l.files.fill(f, reserveName, 0, r.bytes, func(b []byte) {
+		for ; len(b) >= 8; b = b[8:] {
+			binary.LittleEndian.PutUint64(b, random.Uint64())
+		}
+	})
 	if err != nil {
 		return err
 	}
@@ -67,8 +78,10 @@ func (l *Log) openReserve(names []string) error {
 			return kv.Errorf(kv.Internal, "opening the file that reserves disk space for the log: %v", err)
 		}
 		size, err := f.Size()
+		start := make([]byte, alignBytes)
+		readAll(f, start, 0)
 		_ = f.Close()
-		l.reserve.held = err == nil && size == l.reserve.bytes
+		l.reserve.held = err == nil && size == l.reserve.bytes && !allZeros(start) // earlier releases wrote zeros
 		if l.reserve.held {
 			return nil
 		}

@@ -116,14 +116,14 @@ func (s *segments) discardNext() error {
 	return nil
 }
 
-// blank returns a spare or newly zero-filled file of the given size, with its name and size.
+// blank returns a spare or new file of the given size that holds only zeros, with its name and size.
 func (s *segments) blank(size int64) (File, string, int64, error) {
 	if size == s.size {
 		name, ok := s.takeSpare()
 		if ok {
 			file, err := s.fs.Open(s.path(name))
 			if err == nil {
-				return file, name, size, nil
+				return file, name, size, s.fill(file, name, s.allocate(file, size), size, nil)
 			}
 			return nil, "", 0, kv.Errorf(kv.Internal, "opening the spare log segment %s: %v", s.path(name), err)
 		}
@@ -159,7 +159,7 @@ func (s *segments) takeSpare() (string, bool) {
 // before the name.
 func (s *segments) publish(file File, temporary string, number uint64, size int64) error {
 	what := "preparing log segment " + s.path(segmentName(number))
-	h := segmentHeader{version: formatVersion, store: s.store, segment: number, size: uint64(size)}
+	h := segmentHeader{version: formatVersion, store: s.store, segment: number, size: uint64(size), zeroed: true}
 	if _, err := file.WriteAt(h.encode(), 0); err != nil {
 		return writeError(what, err)
 	}
@@ -175,29 +175,37 @@ func (s *segments) publish(file File, temporary string, number uint64, size int6
 	return nil
 }
 
-// zeroFile creates and syncs a zero-filled file, so that Write does not have to allocate blocks. It
-// flushes periodically, because one long sync would delay the log's own syncs on the same disk.
+// zeroFile creates and syncs a zero-filled file, so that Write does not have to allocate blocks.
 func (s *segments) zeroFile(name string, size int64) (File, error) {
-	path := s.path(name)
-	file, err := s.fs.Create(path)
+	file, err := s.fs.Create(s.path(name))
 	if err != nil {
-		return nil, writeError("creating "+path, err)
+		return nil, writeError("creating "+s.path(name), err)
 	}
-	flush := file.Sync
+	return file, s.fill(file, name, s.allocate(file, size), size, nil)
+}
+
+// fill writes [from, size) of a file and syncs it, or else closes it. content supplies the bytes of each
+// write, which are zeros if it is nil. fill flushes periodically, because one long sync would delay the
+// log's own syncs on the same disk.
+func (s *segments) fill(file File, name string, from, size int64, content func([]byte)) (err error) {
+	path, flush := s.path(name), file.Sync
 	if f, ok := file.(writeBacker); ok {
 		flush = f.WriteBack // a Write may wait for this file, and on some disks each sync takes seconds
 	}
-	zeros := make([]byte, min(size, fillBytes))
-	for off := s.allocate(file, size); off < size; off += int64(len(zeros)) {
+	buf := make([]byte, min(size, fillBytes))
+	for off := from; off < size; off += int64(len(buf)) {
 		if off > 0 && off%fillSyncBytes == 0 {
 			if err = flush(); err != nil {
 				break
 			}
 		}
-		if _, err = file.WriteAt(zeros[:min(size-off, int64(len(zeros)))], off); err != nil {
+		if content != nil {
+			content(buf)
+		}
+		if _, err = file.WriteAt(buf[:min(size-off, int64(len(buf)))], off); err != nil {
 			_ = file.Close()
-			_ = s.fs.Remove(path) // free the space; if this fails, Open removes the file
-			return nil, writeError(fmt.Sprintf("filling %s with %d zero bytes", path, size), err)
+			_ = s.fs.Remove(path) // free the space; if this fails, Open removes or reuses the file
+			return writeError(fmt.Sprintf("filling %s with %d bytes", path, size), err)
 		}
 	}
 	if err == nil {
@@ -205,9 +213,9 @@ func (s *segments) zeroFile(name string, size int64) (File, error) {
 	}
 	if err != nil {
 		_ = file.Close()
-		return nil, s.fault.set("filling "+path, err)
+		return s.fault.set("filling "+path, err)
 	}
-	return file, nil
+	return nil
 }
 
 // largeWriteBytes is the average write size from which zero-filling a segment no longer pays off.
@@ -218,7 +226,7 @@ const largeWriteBytes = 64 << 10
 func (s *segments) wrote(n int) { s.writeBytes.Add((int64(n) - s.writeBytes.Load()) / 64) }
 
 // allocate preallocates the file without writing to it, if recent writes were large and the
-// filesystem supports it. It returns the number of bytes that now read as zeros.
+// filesystem supports it. That discards its content. It returns the number of bytes that now read as zeros.
 func (s *segments) allocate(file File, size int64) int64 {
 	a, ok := file.(interface{ Allocate(size int64) error })
 	if !ok || s.writeBytes.Load() < largeWriteBytes {

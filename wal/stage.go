@@ -187,7 +187,7 @@ func (l *Log) WriteStaged(s *Staged) ([][]Position, error) {
 		st.Entries += uint64(len(s.append.Entries))
 		st.WrittenBytes += uint64(f.bodyBytes)
 	})
-	if err := l.sync(); err != nil {
+	if err := l.syncAndMark(); err != nil {
 		return nil, err
 	}
 	return [][]Position{s.positions}, nil

@@ -357,24 +357,6 @@ func TestReleasedTooEarly(t *testing.T) {
 	l.wantFaulty("entries below the first one are needed, and gone", 1)
 }
 
-// What is cut is told: where, and how much of the write was there.
-func TestTornTailIsReported(t *testing.T) {
-	l := newTestLog(t)
-	l.write(true, creation(1), entry(1, 1, 1, "whole"))
-	l.write(true, entry(1, 2, 1, "torn"))
-	fs := l.frames(1)
-	last := fs[len(fs)-1]
-	l.invert(1, last.end()-alignBytes, last.end())
-	l.reopen()
-	if torn := l.rec.Torn; torn.Segment != 1 || torn.Offset != last.off || torn.Len < frameHeaderBytes || torn.Len > last.end()-last.off {
-		t.Fatalf("cut at %+v; the write is [%d, %d)", torn, last.off, last.end())
-	}
-	l.reopen()
-	if l.rec.Torn != (Position{}) {
-		t.Fatalf("cut again at %+v", l.rec.Torn)
-	}
-}
-
 // What a torn first write leaves of a new segment, or a torn closing of the old one, is
 // written again in full.
 func TestTornRoll(t *testing.T) {
@@ -388,12 +370,13 @@ func TestTornRoll(t *testing.T) {
 	l.write(true, creation(1))
 	from, to := l.roll(1, 1)
 	lost := l.views[1].LastIndex()
+	l.fs.Crash(nil, CrashLose)
 	l.zero(2, from+frameHeaderBytes, to) // only the mark came through
 	l.withoutEnd()                       // which is written after the first sync
 	l.reopen()
 	l.wantFaulty("a torn first write")
 	l.write(true, entry(1, lost, 1, "again"))
-	if got := types(l, 2); !slices.Equal(got, []frameType{frameMark, frameOpening, frameBatch}) {
+	if got := types(l, 2); !slices.Equal(got, []frameType{frameMark, frameOpening, frameBatch, frameMark}) {
 		t.Fatalf("segment 2 holds frames %v", got)
 	}
 	l.reopen()
@@ -405,6 +388,7 @@ func TestTornRoll(t *testing.T) {
 	l.write(true, creation(1))
 	l.roll(1, 1)
 	lost = l.views[1].LastIndex()
+	l.fs.Crash(nil, CrashLose)
 	l.zero(2, headerBytes, SegmentBytesMin)
 	l.withoutEnd()
 	fs := l.frames(1)

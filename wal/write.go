@@ -15,7 +15,7 @@ const bufferKeepMax = 8 << 20
 // pageBytes is the usual size of a filesystem's blocks and of the kernel's pages.
 const pageBytes = 4096
 
-// zeroPad supplies the zeros that fill a page, or overwrite data left by failed writes.
+// zeroPad supplies the zeros that fill a page.
 var zeroPad [pageBytes]byte
 
 // undo holds a group's previous state, to be restored if a Write fails.
@@ -46,11 +46,38 @@ func (l *Log) Write(batch []Append, sync bool) ([][]Position, error) {
 		}
 	}
 	if sync {
-		if err := l.sync(); err != nil {
+		if err := l.syncAndMark(); err != nil {
 			return nil, err
 		}
 	}
 	return out, nil
+}
+
+// syncAndMark makes all previous writes durable, and then appends a mark frame that says so (rule 55).
+// The frame needs no sync of its own. It outlasts the process in the page cache, and reaches the device
+// with the next sync or the kernel's writeback.
+func (l *Log) syncAndMark() error {
+	unmarked := l.end.synced < l.end.next
+	if err := l.sync(); err != nil {
+		return err
+	}
+	if !unmarked {
+		return nil
+	}
+	f := l.encodeMark()
+	if l.fits(0) {
+		// The records are durable, so the caller must not retry them. The next write meets an error that lasts.
+		_ = l.writeBuffer(&f)
+	}
+	return nil
+}
+
+// encodeMark puts a mark frame into the buffer.
+func (l *Log) encodeMark() frame {
+	l.enc.reset(l.end.off, l.end.segment.seed)
+	f := l.frame(frameMark, l.end.prev)
+	l.enc.endFrame(l.enc.beginFrame(), &f)
+	return f
 }
 
 func checkBatchBytes(batch []Append) error {
@@ -70,12 +97,12 @@ func checkBatchBytes(batch []Append) error {
 func (l *Log) write(batch []Append) ([][]Position, error) {
 	out, entries := newPositions(batch)
 	last, err := l.encode(batch, out)
-	if err == nil && !l.fits() {
+	if err == nil && !l.fits(frameHeaderBytes) {
 		l.rollback()
-		if err = l.roll(len(l.enc.buf) + 2*l.directoryBytes(len(batch))); err == nil {
+		if err = l.roll(len(l.enc.buf) + frameHeaderBytes + 2*l.directoryBytes(len(batch))); err == nil {
 			last, err = l.encode(batch, out)
-			invariant.Check(err != nil || l.fits(), "a batch of %d bytes does not fit in a new segment of %d",
-				len(l.enc.buf), l.end.segment.size)
+			invariant.Check(err != nil || l.fits(frameHeaderBytes),
+				"a batch of %d bytes does not fit in a new segment of %d", len(l.enc.buf), l.end.segment.size)
 		}
 	}
 	if err == nil {
@@ -220,9 +247,9 @@ func (l *Log) directoryBytes(more int) int {
 	return frameHeaderBytes + (len(l.groups)+more)*directoryEntryBytes
 }
 
-// fits reports whether the current segment has space for the buffer and a closing directory.
-func (l *Log) fits() bool {
-	return !l.end.sealed && int64(l.end.off)+int64(len(l.enc.buf))+int64(l.directoryBytes(0)) <= l.end.segment.size
+// fits reports whether the current segment has space for the buffer, more bytes and a closing directory.
+func (l *Log) fits(more int) bool {
+	return !l.end.sealed && int64(l.end.off)+int64(len(l.enc.buf)+more+l.directoryBytes(0)) <= l.end.segment.size
 }
 
 // roll seals the current segment and switches to a new one with space for at least n bytes of
@@ -276,10 +303,8 @@ func (l *Log) mark() error {
 		return err
 	}
 	if !l.end.fresh {
-		l.enc.reset(l.end.off, l.end.segment.seed)
-		f := l.frame(frameMark, l.end.prev)
-		l.enc.endFrame(l.enc.beginFrame(), &f)
-		if l.fits() {
+		f := l.encodeMark()
+		if l.fits(0) {
 			return l.writeSync(&f)
 		}
 		if err := l.roll(2 * l.directoryBytes(0)); err != nil {
@@ -301,31 +326,32 @@ func (l *Log) writeSync(f *frame) error {
 // move.
 func (l *Log) writeBuffer(f *frame) error {
 	e := &l.end
+	if err := l.erase(e.segment, e.off, e.wipe); err != nil {
+		return err
+	}
+	e.wipe = 0
 	n := uint32(len(l.enc.buf))
 	// Fill a new page completely. If it is not cached, the kernel would otherwise read it first.
 	// The body of a staged frame follows the buffer in the file, and must not be overwritten.
-	upTo := e.wipe
 	if page := (e.off + n - 1) &^ (pageBytes - 1); page >= e.off && f.end() == e.off+n {
-		upTo = max(upTo, uint32(min(int64(page)+pageBytes, e.segment.size)))
-	}
-	for end := e.off + n; end < upTo; end = e.off + uint32(len(l.enc.buf)) {
-		l.enc.buf = append(l.enc.buf, zeroPad[:min(upTo-end, uint32(len(zeroPad)))]...)
+		l.enc.buf = append(l.enc.buf, zeroPad[:min(int64(page)+pageBytes, e.segment.size)-int64(e.off+n)]...)
 	}
 	if _, err := e.segment.file.WriteAt(l.enc.buf, int64(e.off)); err != nil {
-		e.wipe = max(e.wipe, e.off+uint32(len(l.enc.buf)))
+		e.wipe = e.off + uint32(len(l.enc.buf))
 		return writeError(fmt.Sprintf("writing %d bytes to log segment %d", len(l.enc.buf), e.segment.number), err)
 	}
 	e.off += n
-	l.files.wrote(int(n))
 	e.prev = f.crc
 	e.next = f.next()
 	e.fresh = false
-	e.wipe = 0
 	l.short = false
-	l.stats.add(func(s *Stats) {
-		s.Writes++
-		s.WrittenBytes += uint64(n)
-	})
+	if f.typ != frameMark { // marks would halve the average size of a write
+		l.files.wrote(int(n))
+		l.stats.add(func(s *Stats) {
+			s.Writes++
+			s.WrittenBytes += uint64(n)
+		})
+	}
 	if cap(l.enc.buf) > bufferKeepMax {
 		l.enc.buf = nil
 	}

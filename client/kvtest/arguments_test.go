@@ -5,11 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"log/slog"
 	"math"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/kvd-db/kvd/client"
@@ -86,6 +82,25 @@ func yieldedRowsAreValidated(t testing.TB) {
 	}
 }
 
+func TestScanSeesTheWritesBeforeItsCall(t *testing.T) {
+	c, ctx := kvtest.NewServer(t).Client(), t.Context()
+	putKeys(t, c, "q/1", "q/2")
+	prefix := []byte("q/")
+	tx, err := c.Begin(ctx)
+	succeed(t, err)
+	defer tx.Rollback(ctx)
+	tx.Put([]byte("q/3"), nil)
+	scan, peek := tx.Scan(ctx, client.Prefix(prefix), client.Reverse()), tx.Peek().Scan(ctx, client.Prefix(prefix))
+	list := tx.List(ctx, prefix, []byte("/"))
+	tx.DeletePrefix(prefix)
+	tx.Put([]byte("q/4"), nil)
+	count := func(n int, err error) int { succeed(t, err); return n }
+	got := [...]int{count(drain(scan)), count(drain(scan)), count(drain(peek)), count(drain(list)), count(drain(tx.Scan(ctx, client.All())))}
+	if want := [...]int{3, 3, 3, 3, 1}; got != want {
+		t.Errorf("the iterators have %v elements, want %v", got, want)
+	}
+}
+
 func TestCallsKeepNoBuffer(t *testing.T) {
 	c, ctx := kvtest.NewServer(t).Client(), t.Context()
 	buf := []byte("a")
@@ -137,7 +152,7 @@ func TestExtremeArguments(t *testing.T) {
 		})
 		wantError(t, "an empty prefix", err, client.ErrInvalid)
 		for _, unmet := range []client.Expect{client.Absent(), client.ValueIs(nil), client.VersionIs(0)} {
-			if _, err := c.CompareAndSet(ctx, a, unmet, nil, client.If(client.Expect{})); err == nil {
+			if _, err := c.CompareAndSet(ctx, a, unmet, nil); err == nil {
 				t.Errorf("the condition %+v was dropped", unmet)
 			}
 		}
@@ -164,18 +179,4 @@ func TestRetryCannotLoseAWrite(t *testing.T) {
 		return nil
 	})
 	wantError(t, "a write through the first attempt", err, client.ErrInvalid)
-}
-
-func TestCompareAndSetWarnsOfNoCondition(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "log")
-	log, err := os.Create(path)
-	succeed(t, err)
-	defer log.Close()
-	c := kvtest.NewServer(t).Client(client.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
-	for range 2 {
-		succeed(t, errorOf(c.CompareAndSet(t.Context(), []byte("k"), client.Expect{}, nil)))
-	}
-	if text, err := os.ReadFile(path); strings.Count(string(text), "unconditionally") != 1 {
-		t.Errorf("the log has %q, %v", text, err)
-	}
 }

@@ -1,6 +1,7 @@
 package kvtest_test
 
 import (
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -29,12 +30,9 @@ func TestTokensOfAnotherCluster(t *testing.T) {
 	}
 
 	start := func(c *client.Client, token string) (string, error) {
-		for e, err := range c.Watch(t.Context(), client.All(), client.ResumeFrom(client.ResumeToken(token))) {
-			return string(e.Resume), err
-		}
-		return "", nil
+		return firstToken(t, c, client.All(), client.ResumeFrom(client.ResumeToken(token)))
 	}
-	token, err := start(own, "")
+	token, err := firstToken(t, own, client.All())
 	succeed(t, err)
 	_, err = start(own, token+"\n")
 	succeed(t, err)
@@ -73,4 +71,27 @@ func TestCommitTokenAtAnotherClustersAPI(t *testing.T) {
 	if a, err := ask(other, unused); a.GetCommitted() || err != nil {
 		t.Errorf("an unused idempotency key: committed=%v, %v", a.GetCommitted(), err)
 	}
+}
+
+func firstToken(t *testing.T, c *client.Client, r client.Range, opts ...client.WatchOption) (string, error) {
+	for e, err := range c.Watch(t.Context(), r, opts...) {
+		return string(e.Resume), err
+	}
+	return "", nil
+}
+
+func TestResumeTokenFitsOnlyItsRange(t *testing.T) {
+	c, own := kvtest.NewServer(t).Client(), client.Prefix([]byte("a/"))
+	resume := func(r client.Range, token string) error {
+		return errorOf(firstToken(t, c, r, client.ResumeFrom(client.ResumeToken(token))))
+	}
+	token, err := firstToken(t, c, own)
+	succeed(t, err, resume(client.Range{Start: []byte("a/"), End: []byte("a0")}, token))
+	released := token[:strings.LastIndex(token, ".")] // as release 0.6.0 wrote it
+	for _, other := range []client.Range{client.All(), client.Prefix([]byte("a")), client.Prefix([]byte("a/b")), {Start: own.Start}} {
+		wantError(t, "another range", resume(other, token), client.ErrInvalid)
+		succeed(t, resume(other, released))
+	}
+	token, err = firstToken(t, c, client.All())
+	succeed(t, err, resume(client.Range{}, token), resume(client.Prefix(nil), token))
 }

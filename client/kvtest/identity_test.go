@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -154,75 +153,35 @@ func TestSeedOfAnotherCluster(t *testing.T) {
 	wantKeyCount(t, other.Client(), 0)
 }
 
-// TestAdoption: new calls reach the cluster that has replaced the old one, and nothing else does.
-func TestAdoption(t *testing.T) {
+// TestReplacedCluster: nothing reaches the cluster that has taken the place of the client's, and the
+// client continues once its own is back.
+func TestReplacedCluster(t *testing.T) {
 	t.Parallel()
 	ctx, old, fresh := timeLimit(t, 5*waitMax), NewServer(t), NewServer(t)
 	db, key := old.Client(), []byte("k")
-	stated, pinned := old.Client(client.WithClusterID(db.ClusterID())), db.PinnedToCluster()
-	admin, group, adder, sibling := db.Admin(), db.Group("g"), db.NewAdder(), db.In("default")
-	tx, err := db.Begin(ctx)
-	old.check(err, "begin")
-	tx.Put(key, nil)
-	snapshot, err := db.Snapshot(ctx)
-	old.check(err, "snapshot")
-	defer snapshot.Close()
-	lock, err := group.Lock(ctx, time.Hour)
-	old.check(err, "lock")
-	next, stop := iter.Pull2(db.Watch(ctx, client.Range{}))
-	defer stop()
-	_, err, _ = next()
-	old.check(err, "watch")
+	id := db.ClusterID()
+	old.check(commitKey(ctx, db, "before"), "commit")
+	divert(old.nodes[0].proxy, fresh)
+	// A commit on the broken connection would be ambiguous.
+	wantRefusal(t, func(ctx context.Context) error { _, err := db.Get(ctx, key); return err })
 
-	// The cluster is replaced between a commit whose response is lost and its retry.
-	old.FailNextCommit(AfterCommitPoint)
-	writer := old.Client(client.WithHooks(client.Hooks{TxRetry: func(context.Context, client.TxID, int, error, time.Duration) {
-		if old.faults.next.Load() == 0 && old.nodes[0].host != nil {
-			old.Kill(0)
-			divert(old.nodes[0].proxy, fresh)
-		}
-	}}))
-	_, err = writer.Put(ctx, key, nil)
-	doubt, ok := errors.AsType[*client.AmbiguousError](err)
-	if !ok {
-		t.Fatalf("the commit in flight ended with %v", err)
-	}
-
-	ended := map[string]error{}
-	for ended["watch"] == nil {
-		_, ended["watch"], _ = next()
-	}
-	_, ended["outcome"] = writer.Outcome(ctx, doubt.ID)
-	_, ended["outcome of a token"] = writer.OutcomeOf(ctx, doubt.Token)
-	_, ended["transaction"] = tx.Commit(ctx)
-	_, ended["snapshot"] = snapshot.Get(ctx, key)
-	ended["pinned client"] = commitKey(ctx, pinned.In("default"), "pinned")
-	ended["pinned admin"] = pinned.Admin().AddUser(ctx, "u")
-	for what, err := range ended {
-		if !errors.Is(err, client.ErrClusterChanged) || errors.Is(err, client.ErrClosed) {
-			t.Errorf("%s: %v", what, err)
+	for what, call := range map[string]func(context.Context) error{
+		"update": func(ctx context.Context) error { return commitKey(ctx, db.In("default"), "k") },
+		"admin":  func(ctx context.Context) error { _, err := db.Admin().Keyspaces(ctx); return err },
+		"count":  func(ctx context.Context) error { _, err := db.Count(ctx, client.Range{}); return err },
+		"lock":   func(ctx context.Context) error { _, err := db.Group("g").TryLock(ctx, time.Hour); return err },
+	} {
+		var last error
+		wantRefusal(t, func(ctx context.Context) error { last = call(ctx); return last })
+		if !errors.Is(last, client.ErrClusterChanged) || !errors.Is(last, client.ErrUnavailable) {
+			t.Errorf("%s: %v", what, last)
 		}
 	}
-	if err := db.TakeFence(ctx, key, lock); !errors.Is(err, client.ErrLeaseLost) {
-		t.Errorf("the old lock: %v", err)
-	}
-	wantRefusal(t, func(ctx context.Context) error { return commitKey(ctx, stated, "stated") })
 	wantKeyCount(t, fresh.Client(), 0)
 
-	begun := map[string]error{"update": commitKey(ctx, sibling, "k"), "admin": admin.AddUser(ctx, "u")}
-	_, begun["get"] = db.Get(ctx, key)
-	_, begun["put"] = db.Put(ctx, key, nil)
-	begun["view"] = db.View(ctx, func(ctx context.Context, s *client.Snapshot) error { _, err := s.Get(ctx, key); return err })
-	_, begun["snapshot"] = db.Snapshot(ctx)
-	id, err := db.KeyspaceID(ctx)
-	begun["pinned keyspace"] = errors.Join(err, commitKey(ctx, db.Pinned(id), "k"))
-	_, begun["adder"] = adder.Add(ctx, client.Addition{Key: []byte("n"), Delta: 1})
-	_, begun["lock"] = group.TryLock(ctx, time.Hour)
-	for what, err := range begun {
-		fresh.check(err, "%s", what)
-	}
-	wantKeyCount(t, fresh.Client(), 2)
-	if pinned.Close(); !errors.Is(commitKey(ctx, db, "k"), client.ErrClosed) {
-		t.Error("Close has left the new cluster's connections open")
+	divert(old.nodes[0].proxy, old)
+	old.check(commitKey(ctx, db, "after"), "commit")
+	if wantKeyCount(t, db, 2); db.ClusterID() != id {
+		t.Errorf("the client has moved from cluster %d to %d", id, db.ClusterID())
 	}
 }

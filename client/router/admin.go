@@ -174,6 +174,7 @@ func (r *Router) contextError(ctx context.Context, last *kv.Error) *kv.Error {
 func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
+	r.keepTokenKey(q)
 	maybeDone := false
 	next := address
 	var mismatched mismatches

@@ -48,7 +48,7 @@ func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
 		s, err = l.openGRPC(ctx, cut)
 	}
 	rest := time.Since(began)
-	if rejectsCredentials(err) {
+	if e := kv.AsError(err); rejectsCredentials(err) || e != nil && e.What == identity.Mark {
 		rest = 0 // the next refresh must reach the node, because it reports the refusal to the caller
 	} else if err != nil || troubled {
 		rest = max(rest, spareAfterFailure)

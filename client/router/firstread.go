@@ -53,7 +53,7 @@ func (r *Router) ReadFirst(
 	}
 	d := r.newTimestampRequest(to, request)
 	defer d.release()
-	found, held, err := r.readNewest(ctx, keys, meter, d)
+	found, held, err := r.readNewest(ctx, keys, 0, meter, d)
 	if err != nil || held.Empty() {
 		d.abandon()
 		return nil, session.Never, 0, err

@@ -43,7 +43,6 @@ type link struct {
 	heard    atomic.Int64                   // time of the last received batch, in Unix nanoseconds
 	spare    atomic.Int64                   // end of the time in which spared is true, in Unix nanoseconds
 	mismatch atomic.Pointer[certs.Mismatch] // TLS mismatch in the last handshake of conn
-	verified atomic.Bool                    // a call has succeeded since that handshake
 }
 
 // roundTrip tracks the minimum round-trip time to the node. It is sampled when a pipe connection

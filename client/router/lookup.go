@@ -39,16 +39,21 @@ func (r *Router) Beside(key kv.Key, s kv.Span, choice uint64) kv.Key {
 
 // KeyspaceOf returns the keyspace of a partition without blocking. If the map lacks the partition,
 // it returns 0 and starts a refresh.
-func (r *Router) KeyspaceOf(p kv.PartitionID) (id kv.KeyspaceID) {
+func (r *Router) KeyspaceOf(p kv.PartitionID) kv.KeyspaceID { return r.descriptorOf(p).Keyspace }
+
+// StartOf is like KeyspaceOf, but returns the first key of the partition, or nil.
+func (r *Router) StartOf(p kv.PartitionID) kv.Key { return r.descriptorOf(p).Span.Start }
+
+func (r *Router) descriptorOf(p kv.PartitionID) (d kv.Descriptor) {
 	r.mu.Lock()
 	if location, ok := r.session.Map.Partition(p); ok {
-		id = location.Descriptor.Keyspace
+		d = *location.Descriptor
 	}
 	r.mu.Unlock()
-	if id == 0 {
+	if d.Keyspace == 0 {
 		r.refresher.start(refreshKey{keyspace: ""})
 	}
-	return id
+	return d
 }
 
 // KnowsAnchor reports whether the cached map agrees with a commit attempt: the attempt's partition

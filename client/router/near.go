@@ -309,8 +309,9 @@ type From struct {
 	// the serving replica chooses one.
 	At     kv.Timestamp
 	Stale  kv.Stale
-	Claim  kv.Age // for point reads: age of the transaction that claims the keys, or zero
-	Newest bool   // read the newest versions, without a timestamp
+	Claim  kv.Age       // for point reads: age of the transaction that claims the keys, or zero
+	Newest bool         // read the newest versions, without a timestamp
+	Until  kv.Timestamp // with Newest: see kv.Read.Until
 	// Unchanged, if set, is the timestamp of an earlier point read of the keys. The request then
 	// returns the timestamp up to which they have stayed unchanged.
 	Unchanged kv.Timestamp
@@ -336,6 +337,7 @@ func (f From) read(c *ClientCall, keys []kv.Key, stamped bool) {
 		Stale:     f.Stale,
 		Claim:     f.Claim,
 		Newest:    f.Newest,
+		Until:     f.Until,
 		Unchanged: f.Unchanged,
 	}
 	c.Op = session.Op{Key: keys[0], Request: kv.Request{Read: &c.Read}, Anywhere: f.anywhere(c.router)}

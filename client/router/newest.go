@@ -30,7 +30,7 @@ func (s *newestSwitch) pause() { s.pausedUntil.Store(new(time.Now().Add(newestPa
 func (r *Router) ReadNow(ctx context.Context, keys []kv.Key) ([]Found, *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	found, held, err := r.ReadNewest(ctx, keys, nil)
+	found, held, err := r.ReadNewest(ctx, keys, 0, nil)
 	if err == nil && held.Empty() {
 		found, _, err = r.ReadMany(ctx, keys, From{})
 	}
@@ -41,14 +41,23 @@ func (r *Router) ReadNow(ctx context.Context, keys []kv.Key) ([]Found, *kv.Error
 // a timestamp. It returns the interval in which all results were valid (rule D11). If the interval
 // is empty, the caller must read again at a new timestamp. That fallback also handles moved
 // partitions, large responses and nodes of the first release.
-func (r *Router) ReadNewest(ctx context.Context, keys []kv.Key, meter *Meter) ([]Found, session.Held, *kv.Error) {
-	return r.readNewest(ctx, keys, meter, nil)
+//
+// If until is set, it is an allocated timestamp at which the interval ends at the latest. That spares
+// the leaders a confirmation (rule L124).
+func (r *Router) ReadNewest(
+	ctx context.Context, keys []kv.Key, until kv.Timestamp, meter *Meter,
+) ([]Found, session.Held, *kv.Error) {
+	if until != 0 && ClusterVersion(r) < kv.VersionSafeDefaults {
+		until = 0
+	}
+	found, held, err := r.readNewest(ctx, keys, until, meter, nil)
+	return found, held.UpTo(until), err
 }
 
 // readNewest implements ReadNewest. If the timestamp request d is not nil, it is sent along with
 // the reads.
 func (r *Router) readNewest(
-	ctx context.Context, keys []kv.Key, meter *Meter, d *timestampRequest,
+	ctx context.Context, keys []kv.Key, until kv.Timestamp, meter *Meter, d *timestampRequest,
 ) ([]Found, session.Held, *kv.Error) {
 	if !r.newest.enabled() || r.changing.among(keys, time.Now()) {
 		return nil, session.Never, nil
@@ -57,7 +66,7 @@ func (r *Router) readNewest(
 		router: r,
 		keys:   keys,
 		found:  make([]Found, len(keys)),
-		from:   From{Newest: true},
+		from:   From{Newest: true, Until: until},
 		meter:  meter,
 		draw:   d,
 	}

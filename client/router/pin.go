@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/connectivity"
-
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/internal/dial"
@@ -20,11 +18,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ClusterChanged is the What field of the Closed error of a router whose cluster has been replaced.
-const ClusterChanged = "cluster changed"
+// EndWhenReplaced makes the router fail all calls for good once the seeds lead to another cluster, and
+// no node of its own responds. Other routers wait for their cluster to return.
+func EndWhenReplaced(r *Router) { r.pin.ends.Store(true) }
 
 // Replaced returns the error with which all calls fail once another cluster has taken the place of the
-// router's (see Config.OnReplaced) or its embedded node has stopped, and nil until then.
+// router's (see EndWhenReplaced) or its embedded node has stopped, and nil until then.
 func Replaced(r *Router) *kv.Error { return r.pin.replaced.Load() }
 
 // pin ties a router to one cluster for its whole life. Keyspace IDs, timestamps, leases and the
@@ -33,17 +32,16 @@ type pin struct {
 	router   *Router
 	cluster  atomic.Uint64 // set at most once
 	replaced atomic.Pointer[kv.Error]
-	members  sync.Map      // the addresses that have reported the router's cluster
-	streams  atomic.Int32  // those that are open or being opened
-	failed   atomic.Int64  // when one last failed to open, in Unix nanoseconds
-	checked  chan struct{} // closed when the current checkReplaced has ended; guarded by router.mu
+	members  sync.Map    // the addresses that have reported the router's cluster
+	ends     atomic.Bool // see EndWhenReplaced
+	checking bool        // a checkReplaced runs or has just ended; guarded by router.mu
 }
 
 // id returns the router's cluster ID, or 0 if it has none yet.
 func (p *pin) id() uint64 { return cmp.Or(identity.Of(p.router.config.Local), p.cluster.Load()) }
 
 // verify checks the cluster ID that an address has reported. Only a seed can set the router's ID, or
-// lead to its replacement.
+// show that its cluster has been replaced.
 func (p *pin) verify(address string, cluster uint64) *kv.Error {
 	r := p.router
 	seed := slices.Contains(r.config.Seeds, address)
@@ -64,7 +62,9 @@ func (p *pin) verify(address string, cluster uint64) *kv.Error {
 
 func (p *pin) dialer(address string, note func(*certs.Mismatch)) identity.Dialer {
 	c := &p.router.config
-	return identity.Dialer{Transport: c.Certs.Credentials(address, note), Token: c.PerCall, Verify: p.verify}
+	return identity.Dialer{
+		Transport: c.Certs.Credentials(address, note), Token: c.PerCall, Proof: p.router.proof, Verify: p.verify,
+	}
 }
 
 // census lists addresses by the cluster that they have reported.
@@ -138,52 +138,21 @@ func (p *pin) choose(ctx context.Context) *kv.Error {
 		strings.Join(parts, "; "))
 }
 
-// AwaitReplacement finds out whether the cluster was replaced while the router was idle and disconnected.
-// A call that begins afterwards was never in flight, and need not fail. A busy router returns at once:
-// its retries find out, and further handshakes would slow down a cluster that is restarting.
-func AwaitReplacement(ctx context.Context, r *Router) {
-	if r.pin.streams.Load() > 0 || time.Since(time.Unix(0, r.pin.failed.Load())) < session.BackoffMax {
-		return
-	}
-	r.mu.Lock()
-	connected := false
-	for _, l := range r.links {
-		connected = connected || l.conn.GetState() == connectivity.Ready && l.verified.Load()
-	}
-	r.mu.Unlock()
-	if connected {
-		return
-	}
-	checked := r.pin.startCheck()
-	if checked != nil {
-		ctx, cancel := withDeadline(ctx)
-		defer cancel()
-		end, _ := ctx.Deadline()
-		select {
-		case <-checked:
-		case <-ctx.Done():
-		case <-time.After(time.Until(end) / 2): // the rest is for the call
-		}
-	}
-}
-
-// startCheck starts or joins a checkReplaced. It returns nil if the router cannot be replaced.
-func (p *pin) startCheck() (checked <-chan struct{}) {
+// startCheck starts a checkReplaced, if the router ends with its cluster.
+func (p *pin) startCheck() {
 	r := p.router
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if p.checked == nil && !r.closed && r.config.OnReplaced != nil && p.id() != 0 {
-		p.checked = make(chan struct{})
+	if !p.checking && !r.closed && p.ends.Load() {
+		p.checking = true
 		r.running.Go(func() {
 			p.checkReplaced()
-			close(p.checked)
 			r.Wait(r.stop, session.BackoffMax) // each check costs every node a handshake
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			p.checked = nil
+			p.checking = false
 		})
 	}
-	return p.checked
 }
 
 // checkReplaced ends the router if no node of its cluster responds, and the seeds that do respond agree
@@ -209,16 +178,12 @@ func (p *pin) checkReplaced() {
 		return
 	}
 	for id, seeds := range found {
-		// A seed that has always been wrong must not take over while the cluster restarts.
+		// A seed that has always been wrong must not end the router while the cluster restarts.
 		if found.majority(len(r.config.Seeds)) == 0 && !slices.ContainsFunc(seeds, p.wasMember) {
 			return
 		}
-		r.log.Warn("adopting a new cluster; requests, transactions, watches and leases of the old one fail",
-			"address", seeds[0], "old_cluster", own, "new_cluster", id)
-		p.replaced.Store(&kv.Error{Kind: kv.Closed, What: ClusterChanged, Message: fmt.Sprintf(
-			"cluster %d has replaced cluster %d at %s: check that this is intended, and start again",
-			id, own, seeds[0])})
-		r.config.OnReplaced(id)
+		p.replaced.Store(kv.Errorf(kv.Closed,
+			"cluster %d has replaced cluster %d at %s: check that this is intended, and start again", id, own, seeds[0]))
 	}
 	r.shutDown()
 }

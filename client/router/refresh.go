@@ -125,8 +125,7 @@ func (rf *refresher) fetch(ctx context.Context, q *kv.TopologyQuery, key refresh
 		if err := mismatched.final(); err != nil && r.config.Local == nil {
 			return nil, err
 		}
-		if mismatched.foreign > 0 && mismatched.foreign == mismatched.asked && r.config.OnReplaced == nil &&
-			len(r.Nodes()) == 0 {
+		if mismatched.foreign > 0 && mismatched.foreign == mismatched.asked && len(r.Nodes()) == 0 {
 			// The seeds or the stated ID are wrong.
 			return nil, kv.Errorf(kv.Invalid, "%s", mismatched.lastForeign.Message)
 		}
@@ -280,7 +279,6 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 		}
 	}
 	if err == nil {
-		l.verified.Store(true)
 		return a, nil
 	}
 	if q.Topology != nil && status.Code(err) == codes.Unimplemented {

@@ -18,6 +18,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/proof"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -65,6 +66,8 @@ type Config struct {
 	// method FirstBatch() []byte, its result replaces FirstBatch, and may change.
 	FirstBatch []byte
 	PerCall    credentials.PerRPCCredentials
+	// Proof opens the keyspaces that etcd's authentication protects. It may be empty.
+	Proof proof.Proof
 	// Locality is the location of this process, in the format that nodes use: "region=x,zone=y".
 	Locality string
 	// FarFrom is the round-trip time to a node above which the router sends extra messages to save
@@ -79,10 +82,6 @@ type Config struct {
 	OnTopology func(change Change)
 	// Cluster is the ID of the only cluster that the router uses. If it is 0, the seeds decide.
 	Cluster uint64
-	// OnReplaced, if set, is called when the seeds lead to another cluster, and no node of the router's
-	// cluster responds. It must not block. The router then fails all calls, and must still be closed.
-	// Without OnReplaced, the router waits for its cluster to return.
-	OnReplaced func(cluster uint64)
 	// embedded is set only for the clients of package embedded.
 	embedded *nodeonly.Embedded
 }
@@ -129,6 +128,7 @@ type Router struct {
 	routes  sync.Map // a *route for each address
 
 	distances distances
+	tokenKeys atomic.Pointer[[]kv.EtcdTokenKey] // see keepTokenKey; replaced under mu
 
 	across   acrossSender
 	newest   newestSwitch
@@ -292,7 +292,6 @@ func (r *Router) newLink(address string) (*link, error) {
 		probing: map[kv.PartitionID]bool{},
 	}
 	dialer := r.pin.dialer(address, l.mismatch.Store)
-	dialer.OnConnect = func() { l.verified.Store(false) }
 	options := wire.ClientOptions()
 	connect := l.connectGRPC
 	if r.config.Local != nil {

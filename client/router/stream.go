@@ -51,11 +51,8 @@ type stream interface {
 func (l *link) serve() {
 	ctx, cut := context.WithCancel(l.router.stop)
 	defer cut()
-	l.router.pin.streams.Add(1)
-	defer l.router.pin.streams.Add(-1)
 	stream, err := l.dial(ctx, cut)
 	if err != nil {
-		l.router.pin.failed.Store(time.Now().UnixNano())
 		why := l.route.explain(notConnected(l.address, err))
 		l.router.log.Debug("cannot connect to node", "node", l.address, "err", why, "error", why)
 		l.fail(why)
@@ -128,7 +125,7 @@ func notConnected(address string, err error) *kv.Error {
 
 // send sends batches until the stream's context ends.
 func (l *link) send(ctx context.Context, stream stream) {
-	first := wire.AppendHead(nil, 0)
+	first := l.router.proof().AppendFrame(wire.AppendHead(nil, 0))
 	if where := l.router.config.Locality; where != "" {
 		first = wire.AppendLocality(first, where)
 	}

@@ -42,5 +42,13 @@ func (h Held) And(o Held) Held {
 	return Held{Since: max(h.Since, o.Since), Until: min(h.Until, o.Until)}
 }
 
+// UpTo returns the part of the interval up to until, or all of it if until is 0.
+func (h Held) UpTo(until kv.Timestamp) Held {
+	if until != 0 {
+		h.Until = min(h.Until, until)
+	}
+	return h
+}
+
 // Empty reports whether the interval contains no timestamp.
 func (h Held) Empty() bool { return h.Since > h.Until }

@@ -216,15 +216,15 @@ func (m *Map) DrawsFirst(n int, key func(i int) kv.Key) int {
 }
 
 // LearnDescriptor adds a partition descriptor to the map, and reports whether it was new. It is
-// ignored if the map has the same partition at the same or a later generation. Otherwise it
-// replaces all overlapping entries: generations of different partitions cannot be compared, and the
-// next response corrects a wrong entry.
+// ignored if the map has the same partition at a later generation, or at the same one with the same
+// span, which for a user depends on its grants. Otherwise it replaces all overlapping entries:
+// generations of different partitions cannot be compared, and the next response corrects a wrong entry.
 func (m *Map) LearnDescriptor(d *kv.Descriptor) bool {
 	if d == nil || d.Span.IsEmpty() {
 		return false
 	}
 	old := m.byID[d.Partition]
-	if old != nil && old.Descriptor.Generation >= d.Generation {
+	if old != nil && supersedes(old.Descriptor, d) {
 		return false
 	}
 	location := &Location{Descriptor: d}
@@ -248,6 +248,12 @@ func (m *Map) LearnDescriptor(d *kv.Descriptor) bool {
 	m.locations = slices.Replace(m.locations, i, j, location)
 	m.byID[d.Partition] = location
 	return true
+}
+
+// supersedes reports whether d adds nothing to an earlier descriptor of its partition.
+func supersedes(old, d *kv.Descriptor) bool {
+	sameSpan := bytes.Equal(old.Span.Start, d.Span.Start) && bytes.Equal(old.Span.End, d.Span.End)
+	return old.Generation > d.Generation || old.Generation == d.Generation && sameSpan
 }
 
 // firstEndingAfter returns the index of the first location that has keys at or above key.

@@ -79,8 +79,11 @@ func TestMapFind(t *testing.T) {
 func TestMapNews(t *testing.T) {
 	m := newMap()
 	m.Learn("a", topology(location(4, 2, "", "")))
-	if m.LearnDescriptor(location(4, 1, "", "z")) || m.LearnDescriptor(location(4, 2, "", "z")) {
+	if m.LearnDescriptor(location(4, 1, "", "z")) || m.LearnDescriptor(location(4, 2, "", "")) {
 		t.Error("old news was taken")
+	}
+	if !m.LearnDescriptor(location(4, 2, "", "z")) {
+		t.Error("a boundary that a new grant reveals was not taken")
 	}
 	// A split: the right half comes first.
 	if !m.LearnDescriptor(location(5, 1, "m", "")) || !m.LearnDescriptor(location(4, 3, "", "m")) {

@@ -41,7 +41,11 @@ func (s Subspace) Contains(key []byte) bool {
 	return ok && (len(rest) == 0 || rest[0] != escape)
 }
 
-// Range returns the key range of all tuples in the subspace, except the empty tuple.
+// Range returns the key range of all tuples in the subspace, except the empty tuple. Deletions refuse
+// the range of a subspace without a prefix.
 func (s Subspace) Range() client.Range {
+	if s.prefix == "" {
+		return client.Range{Start: []byte{}, End: []byte{escape}}
+	}
 	return client.Range{Start: append(s.Bytes(), codeNil), End: append(s.Bytes(), escape)}
 }

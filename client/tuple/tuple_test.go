@@ -90,7 +90,7 @@ func TestOrder(t *testing.T) {
 			t.Fatalf("%v and %v, which comes back as %v, %v", a, b, back, err)
 		}
 		begins, r := slices.Equal(ra, rb[:min(len(ra), len(rb))]), a.Range()
-		inRange := bytes.Compare(r.Start, key) <= 0 && bytes.Compare(key, r.End) < 0
+		inRange := len(key) > 0 && bytes.Compare(r.Start, key) <= 0 && bytes.Compare(key, r.End) < 0
 		if rest, err := Sub(a...).Unpack(key); begins != (err == nil) || inRange != (len(rest) > 0) {
 			t.Fatalf("%v in %v: in its range %v; %v, %v", b, a, inRange, rest, err)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/session"
 	"github.com/kvd-db/kvd/cmd/kvcli/shell"
@@ -40,17 +41,17 @@ const (
 
 // globals holds the flags that every command accepts.
 type globals struct {
-	target     string
-	clusterID  string
-	certs      string
-	login      login
-	explicit   explicit
-	keyspace   string
-	timeout    time.Duration
-	format     string
-	verbose    bool
-	literal    bool
-	strictArgs bool
+	target    string
+	clusterID string
+	certs     string
+	login     login
+	explicit  explicit
+	keyspace  string
+	timeout   time.Duration
+	format    string
+	verbose   bool
+	literal   bool
+	notation  bool
 }
 
 // app holds the state of one kvcli process.
@@ -59,6 +60,8 @@ type app struct {
 	args     []string // the process's command line
 	mode     mode
 	defaults globals // kvcli's own flags, which every line inherits
+	// lookupEnv looks up an environment variable.
+	lookupEnv func(name string) (string, bool)
 	// connect opens a connection to a cluster.
 	connect func(ctx context.Context, target string, o store.Options) (store.Store, error)
 	// edit opens the prompt's line editor, which calls complete for tab completion.
@@ -106,11 +109,8 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 		if err := g.login.check(); err != nil {
 			return nil, err
 		}
-		if err := a.checkEncryption(g); err != nil {
-			return nil, err
-		}
 		a.close()
-		s, err := a.connect(ctx, g.target, store.Options{ClusterID: g.clusterID, Certs: g.certs, User: g.login.user, Token: g.login.token, TokenFile: g.login.file, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
+		s, err := a.connect(ctx, g.target, store.Options{ClusterID: g.clusterID, Certs: g.certs, User: g.login.user, Token: g.login.token, TokenFile: g.login.file, EtcdPasswordFile: g.login.etcdPasswordFile, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
 		if kv.KindOf(err) == kv.Unavailable && g.target == kv.AddressDefault {
 			err = kv.Errorf(kv.Unavailable, "%s (use --target or KVD_TARGET to connect to another cluster)", kv.AsError(err).Message)
 		}
@@ -152,12 +152,11 @@ type invocation struct {
 	app        *app
 	globals    globals
 	format     output.Format
-	words      []string // the command line
-	started    bool     // the flags and arguments passed validation
-	note       string   // summary for the prompt, such as "3 rows"
-	completing bool     // this invocation only computes tab completions
-
-	connectErr error // the result of connectEarly, until the command has received it
+	words      []string       // the command line
+	started    bool           // the flags and arguments passed validation
+	note       string         // summary for the prompt, such as "3 rows"
+	completing bool           // this invocation only computes tab completions
+	source     literal.Source // reads files, and standard input at most once
 }
 
 // execute runs one command and returns its summary for the prompt. The error is ready to be passed
@@ -205,10 +204,6 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 
 // store returns the command's store. The time to connect counts against the deadline of ctx.
 func (c *invocation) store(ctx context.Context) (store.Store, error) {
-	if err := c.connectErr; err != nil {
-		c.connectErr = nil
-		return nil, err
-	}
 	return c.app.open(ctx, &c.globals)
 }
 

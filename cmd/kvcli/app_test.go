@@ -32,6 +32,7 @@ func newTestApp(stdin string) *testApp {
 		streams:     streams{in: strings.NewReader(stdin), out: &t.out, err: &t.err},
 		defaults:    globals{target: "fake:1", timeout: 5 * time.Second},
 		usualTarget: "fake:1",
+		lookupEnv:   func(string) (string, bool) { return "", false },
 		connect: func(_ context.Context, target string, _ store.Options) (store.Store, error) {
 			t.connects++
 			if target != "fake:1" {

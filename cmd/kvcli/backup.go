@@ -58,7 +58,9 @@ backup, run the same command again.
 			if what.At, err = parseTimestamp(at); err != nil {
 				return backup.Summary{}, err
 			}
-			c.warnOfTime(ctx, at, 0)
+			if err := c.checkTime(ctx, at); err != nil {
+				return backup.Summary{}, err
+			}
 		}
 		r, err := b.router(ctx)
 		if err != nil {
@@ -103,8 +105,8 @@ or only the keyspace given by --keyspace, and reads them back to verify them. It
 contain data (exit code 4). To resume an interrupted restore, run the same command again.
 
 DEST is a directory or s3://bucket/prefix. If backup --follow writes to it, restore uses the newest point, or
-the time given by --at. A new cluster also gets the users, tokens and grants. In any other cluster, a keyspace
-gets the grants that it had when it was dropped, and nothing that may have been revoked.
+the time given by --at. A new cluster also gets the users and grants, and without --keyspace the tokens. In any
+other cluster, a keyspace gets the grants that it had when it was dropped, and nothing that may have been revoked.
 
 Clients may have seen revisions and fencing tokens that are newer than the backup, so the restore advances
 both by a large amount. A read or watch that starts at a skipped revision fails as compacted. Fencing tokens
@@ -195,11 +197,12 @@ const backupGCPercent = 25
 func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, dir string) (backup.Summary, error)) *cobra.Command {
 	cmd.Flags().IntVar(&b.options.Workers, "workers", backup.WorkersDefault, "number of key ranges to process concurrently")
 	cmd.Flags().DurationVar(&b.options.RetryFor, "retry-for", time.Minute, "how long to retry a request while the cluster or the S3 server does not respond")
+	cmd.Flags().BoolVar(&b.options.AcceptLoss, "accept-loss", false, "only warn if data is left out or altered, instead of exiting with an error")
 	cmd.Flags().StringVar(&b.options.Endpoint, "s3-endpoint", "", "`URL` of the S3 server, if it is not Amazon's (env AWS_ENDPOINT_URL)")
 	cmd.Flags().StringVar(&b.options.Addressing, "s3-addressing", "auto", "`STYLE` of S3 URLs: path, virtual (the bucket is part of the host name), or auto")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		dir := b.text(args[0])
-		if err := b.begin(cmd, dir); err != nil {
+		if err := b.begin(cmd); err != nil {
 			return err
 		}
 		if os.Getenv("GOGC") == "" {
@@ -228,19 +231,8 @@ func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, d
 	return cmd
 }
 
-// backupNeedsValue lists the flags whose empty value is refused, as it probably comes from an unset
-// shell variable.
-var backupNeedsValue = []string{"at", "since", "keyspace", "as", "s3-endpoint"}
-
-func (b *backupCommand) begin(cmd *cobra.Command, dir string) error {
-	for _, name := range backupNeedsValue {
-		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
-			return usage("--%s is empty: give it a value or omit it", name)
-		}
-	}
+func (b *backupCommand) begin(cmd *cobra.Command) error {
 	switch {
-	case dir == "":
-		return usage("DEST is empty: specify a directory or s3://bucket/prefix")
 	case b.options.Workers < 1 || b.options.Workers > backupWorkersMax:
 		return usage("--workers %d: must be between 1 and %d", b.options.Workers, backupWorkersMax)
 	case cmd.Flags().Changed("keyspace"):

@@ -16,12 +16,12 @@ import (
 
 // follow runs until it is interrupted or terminated, which is its normal end.
 func (b *backupCommand) follow(cmd *cobra.Command, dest string, keep time.Duration) error {
-	for _, name := range []string{"at", "since", "keyspace", "without-expiry"} {
+	for _, name := range []string{"at", "since", "keyspace", "without-expiry", "accept-loss"} {
 		if cmd.Flags().Changed(name) {
 			return usage("--follow saves every change of the whole cluster: omit --%s", name)
 		}
 	}
-	if err := b.begin(cmd, dest); err != nil {
+	if err := b.begin(cmd); err != nil {
 		return err
 	}
 	r, err := b.router(cmd.Context())
@@ -36,7 +36,7 @@ func (b *backupCommand) follow(cmd *cobra.Command, dest string, keep time.Durati
 }
 
 func (b *backupCommand) forget(cmd *cobra.Command, dest string) error {
-	if err := b.begin(cmd, dest); err != nil {
+	if err := b.begin(cmd); err != nil {
 		return err
 	}
 	r, err := b.router(cmd.Context())
@@ -47,7 +47,7 @@ func (b *backupCommand) forget(cmd *cobra.Command, dest string) error {
 }
 
 func (b *backupCommand) listIntervals(cmd *cobra.Command, dest string) error {
-	if err := b.begin(cmd, dest); err != nil {
+	if err := b.begin(cmd); err != nil {
 		return err
 	}
 	all, err := backup.List(cmd.Context(), dest, b.options)

@@ -109,7 +109,7 @@ func (c *invocation) benchRun(cmd *cobra.Command, flags *benchFlags) error {
 	if err := o.WithDefaults().Validate(); err != nil {
 		return err
 	}
-	if err := c.checkWorkloadFlags(cmd.Flags(), o.Workload); err != nil {
+	if err := checkWorkloadFlags(cmd.Flags(), o.Workload); err != nil {
 		return err
 	}
 	o.Observe.Progress = func(p bench.Progress) { fmt.Fprintln(c.app.err, p) }
@@ -189,13 +189,13 @@ var workloadFlags = map[string]func(workload string) bool{
 	"tx-hot":      func(w string) bool { return w == "tx" },
 }
 
-// checkWorkloadFlags rejects an explicit zero that would be mistaken for the default, and warns
-// about flags that the workload ignores. Call it after validating the options, because an unknown
-// workload would trigger a warning for every flag.
-func (c *invocation) checkWorkloadFlags(f *pflag.FlagSet, workload string) (err error) {
+// checkWorkloadFlags rejects an explicit zero that would be mistaken for the default, and
+// flags that the workload ignores. Call it after validating the options, so that an unknown workload
+// is reported as such.
+func checkWorkloadFlags(f *pflag.FlagSet, workload string) (err error) {
 	f.Visit(func(x *pflag.Flag) {
 		if used := workloadFlags[x.Name]; used != nil && !used(workload) {
-			fmt.Fprintf(c.app.err, "--%s has no effect on the workload %s\n", x.Name, workload)
+			err = usage("--%s has no effect on the workload %s", x.Name, workload)
 			return
 		}
 		none := x.Value.String() == "0" || x.Value.String() == "0s"

@@ -74,7 +74,9 @@ func (b *browseFlags) run(c *invocation, cmd *cobra.Command, print func(ctx cont
 	if b.Bound, err = b.bound.bound(); err != nil {
 		return err
 	}
-	b.bound.warn(cmd.Context(), c)
+	if err := b.bound.check(cmd.Context(), c); err != nil {
+		return err
+	}
 	ctx, touch, cancel := c.idle(cmd.Context())
 	defer cancel()
 	s, err := storeAs[store.Browser](ctx, c)
@@ -114,7 +116,7 @@ keys below it are not read.`,
 		var words [3][]byte // the delimiter, the row to continue after, and the prefix
 		for i, text := range append([]string{delimiter, after}, args...) {
 			var err error
-			if words[i], err = c.parseInline(text); err != nil && text != "" {
+			if words[i], err = c.parseInline(text); err != nil {
 				return err
 			}
 		}
@@ -154,8 +156,10 @@ long history, pass --limit, and then the last version of each page to --before, 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		words, err := c.parse(args[0])
 		if err == nil && *before != "" {
-			warnOfAncient(c, *before)
 			err = flags.startBefore(*before)
+		}
+		if err == nil {
+			err = c.checkTime(cmd.Context(), *before)
 		}
 		if err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"regexp"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,7 +20,7 @@ func newImport(c *invocation) *cobra.Command {
 	var source sourceFlags
 	var verify bool
 	var snapshot string
-	var skipUsers bool
+	var skipUsers, unclean bool
 	revisions := backup.RevisionsExact
 	cmd := &cobra.Command{
 		Use:   "import (--from-dir DIR | --jsonl FILE | --json FILE | --csv FILE | --etcd-snapshot FILE)",
@@ -27,7 +28,8 @@ func newImport(c *invocation) *cobra.Command {
 		Long: `import writes one key for each file in a directory tree, each JSON object, or each CSV row (see kvcli help formats).
 A file may be compressed with gzip or zstd. Up to 1,000 keys of a partition share a commit, whatever their order.
 It retries each write until the write is known to have succeeded, and never applies a write twice.
-Files that cannot be values, such as links and oversized files, are skipped, counted and listed on standard error.
+Files and rows that cannot be stored, such as links and oversized values, are skipped and listed on standard error.
+The exit code is then 1, unless --allow-skipped accepts that. Rows that have expired are no error.
 
 With --etcd-snapshot, import creates the revisioned keyspace given by --keyspace from a file that
 etcdctl snapshot save took from etcd or kvd. It preserves keys, history, revisions and leases, so watchers
@@ -35,6 +37,9 @@ can resume, and etcd's users and roles. If the source accepted writes after the 
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if snapshot != "" {
+				if err := checkStopped(c.text(snapshot)); err != nil && !unclean {
+					return err
+				}
 				return c.importSnapshot(cmd, c.text(snapshot), revisions, source.retryFor, skipUsers)
 			}
 			if cmd.Flags().Changed("revisions") {
@@ -43,22 +48,19 @@ can resume, and etcd's users and roles. If the source accepted writes after the 
 			if skipUsers {
 				return usage("--skip-etcd-users needs --etcd-snapshot")
 			}
+			if unclean {
+				return usage("--allow-unclean needs --etcd-snapshot")
+			}
 			if verify {
 				return c.transfer(cmd, &source, "verified", runVerify)
 			}
-			return c.transfer(cmd, &source, "imported", func(ctx context.Context, s store.Store, all items, o transfer.Options) (transfer.Summary, error) {
-				all, warn := countRemovals(ctx, c, s, all)
-				sum, err := transfer.Import(ctx, s, all, o)
-				if refused := exitCode(err) == exitDenied && sum.Keys == 0; !refused {
-					warn()
-				}
-				return sum, err
-			})
+			return c.transfer(cmd, &source, "imported", c.runImport)
 		},
 	}
 	source.add(c, cmd)
 	cmd.Flags().StringVar(&snapshot, "etcd-snapshot", "", "`FILE` import an etcd store from this saved snapshot or copy of member/snap/db")
 	cmd.Flags().BoolVar(&skipUsers, "skip-etcd-users", false, "with --etcd-snapshot, leave out etcd's users and roles, so that no password protects the keys")
+	cmd.Flags().BoolVar(&unclean, "allow-unclean", false, "with --etcd-snapshot, accept the database of a member that is running or has crashed, which may lack its last writes")
 	cmd.Flags().Var(&revisions, "revisions", "with --etcd-snapshot, "+revisionsUsage)
 	cmd.Flags().BoolVar(&verify, "verify", false, "instead of writing, compare every stored value with the source, as the verify command does")
 	return cmd
@@ -76,6 +78,34 @@ func newVerify(c *invocation) *cobra.Command {
 	}
 	source.add(c, cmd)
 	return cmd
+}
+
+// runImport imports the items, and reports the keys that thereby lose their TTL or lease.
+func (c *invocation) runImport(ctx context.Context, s store.Store, all items, o transfer.Options) (transfer.Summary, error) {
+	lifetimes, ok := s.(store.Lifetimes)
+	if !ok {
+		return transfer.Import(ctx, s, all, o)
+	}
+	searching, cancel := context.WithTimeout(ctx, timeCheckMax)
+	defer cancel()
+	removals, failed := lifetimes.TrackRemovals(searching)
+	if failed == nil {
+		o.Written = func(item *transfer.Item) { removals.Wrote(item.Key, !item.Expires.IsZero()) }
+	}
+	sum, err := transfer.Import(ctx, s, all, o)
+	var n int64
+	if failed == nil {
+		counting, cancel := c.within(ctx)
+		defer cancel()
+		n, failed = removals.Count(counting)
+	}
+	switch {
+	case failed == nil && n > 0:
+		warnf(c, "this import has removed the TTL or lease of %s, which will not expire", plural(n, "key"))
+	case failed != nil && sum.Keys > 0:
+		warnf(c, "it is unknown whether this import has replaced keys that had a TTL or lease, because the search for them failed: %v", failed)
+	}
+	return sum, err
 }
 
 func runVerify(ctx context.Context, s store.Store, all items, o transfer.Options) (transfer.Summary, error) {
@@ -100,16 +130,7 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 	}
 	meter := c.progressMeter(verb)
 	meter.source = source.position
-	expiring := int64(0)
-	counted := func(yield func(transfer.Item, error) bool) {
-		all(func(item transfer.Item, err error) bool {
-			if item.Skip == "" && !item.Expires.IsZero() {
-				expiring++
-			}
-			return yield(item, err)
-		})
-	}
-	sum, err := run(cmd.Context(), s, counted, transfer.Options{
+	sum, err := run(cmd.Context(), s, all, transfer.Options{
 		Workers: source.workers, RetryFor: source.retryFor, OpTimeout: c.globals.timeout, Progress: meter.show,
 		Repeats: source.dir == "", // only a directory tree cannot repeat a key
 		Skipped: func(key []byte, why string) {
@@ -118,24 +139,24 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 		},
 	})
 	meter.clear()
-	c.note = plural(sum.Keys-sum.Replaced.Rows, "key")
-	c.reportReplaced(sum)
+	if c.note = plural(sum.Keys, "key"); verb == "imported" {
+		c.note = plural(sum.Keys-sum.Replaced.Rows, "key")
+		c.reportReplaced(sum)
+	}
 	switch {
 	case err != nil:
 	case sum.Keys == 0 && sum.Skipped > 0:
 		warnf(c, "nothing was %s, because every key of the source was skipped", verb)
 	case sum.Keys == 0:
 		warnf(c, "nothing was %s, because the source has no keys", verb)
-	case verb == "verified" && expiring > 0:
-		warnf(c, "only values were compared, not the expiry times of %s: kvcli ttl shows them", plural(expiring, "key"))
 	}
 	if printErr := c.one(summaryRecord(sum, verb), ""); err == nil {
 		err = printErr
 	}
-	if err == nil && source.strict && sum.Skipped > 0 {
-		return fmt.Errorf("%s skipped, all others %s", plural(sum.Skipped, "key"), verb)
+	if err != nil {
+		return err
 	}
-	return err
+	return source.checkLosses(sum, verb)
 }
 
 // reportReplaced warns if an import produced fewer keys than rows because keys were repeated.
@@ -170,15 +191,28 @@ func summaryRecord(s transfer.Summary, verb string) output.Record {
 	return append(r, output.Field{Name: "longest_write_gap", Value: s.LongestGap}, output.Field{Name: "replaced", Value: s.Replaced.Rows})
 }
 
+// exportFileName matches the names of files for export's formats. In import, --jsonl and --csv take
+// such a name, but in export it would be a prefix that matches nothing.
+var exportFileName = regexp.MustCompile(`(?i)\.(jsonl?|ndjson|csv|tsv)(\.gz|\.zst)?$`)
+
 func newExport(c *invocation) *cobra.Command {
 	var flags rangeFlags
-	var lines, table, withoutExpiry bool
+	var lines, table, withoutExpiry, withoutLeases bool
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "export [PREFIX]",
 		Short: "Export a consistent snapshot of keys and values as JSON lines, CSV or files",
-		Args:  between(0, "[PREFIX]"),
+		Long: `export writes a consistent snapshot of the keys under PREFIX. No format holds leases, and --to-dir holds no
+expiry times either. If a key thereby becomes permanent, the export is still complete, but the exit code is 1, unless
+--without-leases or --without-expiry accepts that.
+
+To write a file, add > FILE. A PREFIX that ends like the name of one, as in .jsonl or .csv, needs --literal.`,
+		Args: between(0, "[PREFIX]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 && dir == "" && !c.globals.literal && exportFileName.MatchString(args[0]) {
+				return usage("%q looks like a file, but export takes a prefix and writes to standard output: "+
+					"write > FILE in a shell, or add --literal if it is a prefix", args[0])
+			}
 			r, err := flags.read(c, cmd, args)
 			if err != nil {
 				return err
@@ -198,29 +232,56 @@ func newExport(c *invocation) *cobra.Command {
 				return cause(ctx, err)
 			}
 			dir := c.text(dir)
-			if dir != "" && !withoutExpiry { // reading the expiry times could fail, as they are retained for less long
-				c.printNotice("note: files keep no TTLs or leases, so imported keys will not expire; --without-expiry omits this note")
+			var lost lostLifetimes
+			pairs := lost.count(s.Export(ctx, r, store.ExportOptions{WithoutExpiry: withoutExpiry, Alive: touch}))
+			if err := c.export(pairs, dir, touch); err != nil {
+				return cause(ctx, err)
 			}
-			return cause(ctx, c.export(s.Export(ctx, r, store.ExportOptions{WithoutExpiry: withoutExpiry || dir != "", Alive: touch}), dir, touch))
+			return lost.check(dir != "", withoutLeases)
 		},
 	}
 	flags.add(cmd)
 	cmd.Flags().BoolVar(&lines, "jsonl", false, "write JSON lines to standard output (the default)")
 	cmd.Flags().BoolVar(&table, "csv", false, "write CSV for spreadsheets to standard output, like -o sheet")
-	cmd.Flags().BoolVar(&withoutExpiry, "without-expiry", false, "omit expiry times, so that the keys never expire once imported")
+	cmd.Flags().BoolVar(&withoutExpiry, "without-expiry", false, "omit expiry times and leases, so that the keys never expire once imported")
+	cmd.Flags().BoolVar(&withoutLeases, "without-leases", false, "accept that keys with a lease outlive it once imported, but keep expiry times")
 	cmd.Flags().StringVar(&dir, "to-dir", "", "`DIR` write each value to a file under this directory, using its key as the path")
 	return cmd
+}
+
+// lostLifetimes counts the exported keys whose lifetime a format may be unable to hold.
+type lostLifetimes struct{ leased, expiring int64 }
+
+func (l *lostLifetimes) count(pairs iter.Seq2[store.Lasting, error]) iter.Seq2[store.Lasting, error] {
+	return func(yield func(store.Lasting, error) bool) {
+		pairs(func(p store.Lasting, err error) bool {
+			if p.Leased {
+				l.leased++
+			}
+			if !p.Expires.IsZero() {
+				l.expiring++
+			}
+			return yield(p, err)
+		})
+	}
+}
+
+// check fails if an import of the export would let keys live longer.
+func (l *lostLifetimes) check(toFiles, withoutLeases bool) error {
+	switch {
+	case toFiles && l.expiring > 0:
+		return fmt.Errorf("all keys were exported, but files keep no TTLs, so %s would never expire once imported: use --jsonl or --csv, or accept that with --without-expiry",
+			plural(l.expiring, "key"))
+	case l.leased > 0 && !withoutLeases:
+		return fmt.Errorf("all keys were exported, but leases are not, so %s would outlive the lease once imported: use kvcli backup, or accept that with --without-leases or --without-expiry",
+			plural(l.leased, "key"))
+	}
+	return nil
 }
 
 // export writes pairs to standard output, or to files under dir if dir is set. It prints a summary
 // only in the second case, so that the summary never mixes with the data.
 func (c *invocation) export(pairs iter.Seq2[store.Lasting, error], dir string, touch func()) error {
-	leased := int64(0)
-	defer func() {
-		if leased > 0 {
-			warnf(c, "leases are not exported, so %s will outlive the lease once imported", plural(leased, "key"))
-		}
-	}()
 	meter := c.progressMeter("exported")
 	if dir == "" && c.app.outTTY { // the keys themselves show the progress
 		meter = &progressMeter{}
@@ -230,9 +291,7 @@ func (c *invocation) export(pairs iter.Seq2[store.Lasting, error], dir string, t
 		var done transfer.Progress
 		began := time.Now()
 		for p, err := range pairs {
-			if touch(); p.Leased {
-				leased++
-			}
+			touch()
 			done.Keys, done.Bytes = done.Keys+1, done.Bytes+int64(len(p.Value))
 			if meter.w != nil && time.Since(began)-done.Elapsed >= progressEvery {
 				done.Elapsed = time.Since(began)

@@ -31,7 +31,7 @@ func TestImportVerifyExport(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := newTestApp("")
-	out, talk, code := a.run("import", "--from-dir", dir, "-o", "json")
+	out, talk, code := a.run("import", "--from-dir", dir, "-o", "json", "--allow-skipped")
 	var sum map[string]any
 	if err := json.Unmarshal([]byte(out), &sum); err != nil || code != 0 {
 		t.Fatalf("import: %d, %v: %s%s", code, err, out, talk)
@@ -41,6 +41,9 @@ func TestImportVerifyExport(t *testing.T) {
 	}
 	if got := a.must(t, "get", "sub/b"); !strings.Contains(got, `"value":{"b64":"AP8="}`) {
 		t.Errorf("sub/b is %s", got)
+	}
+	if err := os.Remove(big); err != nil {
+		t.Fatal(err)
 	}
 	a.must(t, "verify", "--from-dir", dir)
 	a.must(t, "import", "--verify", "--from-dir", dir)
@@ -55,7 +58,7 @@ func TestImportVerifyExport(t *testing.T) {
 	b := newTestApp(exported)
 	b.must(t, "import", "--jsonl", "-")
 	b.must(t, "verify", "--from-dir", dir)
-	b.must(t, "put", "sub/b", "0x00fe")
+	b.must(t, "put", "--notation", "sub/b", "0x00fe")
 	if _, talk, code := b.run("verify", "--from-dir", dir); code != exitError || !strings.Contains(talk, "sub/b differs from byte 1 on (2 bytes in the source, 2 in the store)") {
 		t.Errorf("a difference: %d, %s", code, talk)
 	}
@@ -128,8 +131,8 @@ func TestBenchTransactions(t *testing.T) {
 			t.Errorf("%s: exit code %d: %s", args, code, talk)
 		}
 	}
-	if _, talk, code := a.run(strings.Fields("bench run --workload get --keys 5 --tx-keys 0 --accounts 9 --duration 50ms --no-warmup")...); code != 0 ||
-		!strings.Contains(talk, "--accounts has no effect on the workload get\n--tx-keys has no effect") {
+	if _, talk, code := a.run(strings.Fields("bench run --workload get --keys 5 --tx-keys 0 --accounts 9 --duration 50ms --no-warmup")...); code != exitUsage ||
+		!strings.Contains(talk, "has no effect on the workload get") {
 		t.Errorf("flags without a use: exit code %d, %s", code, talk)
 	}
 	if _, talk, code := a.run(strings.Fields("bench run --workload bnak --accounts 9 --tx-keys 3")...); code != exitUsage ||
@@ -158,7 +161,7 @@ func TestBenchTransactions(t *testing.T) {
 
 func TestImportCountsReplacedRows(t *testing.T) {
 	a := newTestApp("key,value\nSmith,Ann\nSmith,Bob\nJones,Di\nSmith,Cy\n")
-	out, talk, code := a.run("import", "--csv", "-")
+	out, talk, code := a.run("import", "--csv", "-", "--allow-replaced")
 	if code != 0 || !strings.Contains(out, `"imported":4`) || !strings.Contains(out, `"replaced":2`) || !strings.Contains(talk, "such as Smith: 4 rows left 2 keys") {
 		t.Errorf("exit code %d\n%s%s", code, out, talk)
 	}

@@ -11,72 +11,60 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// timeCheckMax limits the wait for the state of cluster time, because a read by time must work when the
-// core has no leader. It allows for a few intercontinental round trips.
+// timeCheckMax limits the wait for a check that a command can do without. It allows for a few
+// intercontinental round trips.
 const timeCheckMax = 2 * time.Second
 
-// warnOfTime warns if a read at a wall-clock time may miss writes that were acknowledged before
-// that time. The time is either the argument at or the duration ago before now. If at is a version,
-// it warns only of one that precedes all writes.
-func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duration) {
-	warnOfAncient(c, at)
-	from, err := time.Parse(time.RFC3339Nano, at)
-	to := from
-	if relative, ok := parseAgo(at); ok {
-		ago = relative
+// checkTime returns an error if word is a wall-clock time that the cluster has not verified. The
+// state at that timestamp could then lack writes that were acknowledged earlier. A version depends
+// on no clock, and passes.
+func (c *invocation) checkTime(ctx context.Context, word string) error {
+	if n, err := strconv.ParseUint(word, 10, 64); err == nil && n < dateMin {
+		return usage("%s is not a time or a revision, but a version from the year 1970, before any write: write %[1]s@ if you mean that version", word)
 	}
-	if ago > 0 {
-		to = time.Now()
-		from = to.Add(-ago)
+	at, err := time.Parse(time.RFC3339Nano, word)
+	if ago, relative := parseAgo(word); relative {
+		at = time.Now().Add(-ago)
 	} else if err != nil {
-		return
-	}
-	if ago > 0 { // a stale read does not wait for the core's leader
-		ctx = router.PreferLocalMap(ctx)
-	}
-	s := c.connectEarly(ctx)
-	checker, ok := s.(store.TimeChecker)
-	if !ok {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, min(timeCheckMax+store.Distance(s), c.globals.timeout))
-	defer cancel()
-	if ago > 0 {
-		err = store.CheckRecordedTime(ctx, checker, from, to)
-	} else {
-		err = checker.CheckTime(ctx, from, to)
-	}
-	switch {
-	case err == nil:
-	case ctx.Err() != nil:
-		c.printNotice("warning: this read by time may miss writes: timed out waiting for the core's leader to confirm cluster time")
-	case kv.KindOf(err) == kv.Unavailable || kv.KindOf(err) == kv.Invalid: // the read will report other errors
-		c.printNotice("warning: this read by time may miss writes: " + kv.AsError(err).Message)
-	}
-}
-
-// connectEarly opens the store ahead of the command. If the cluster does not respond, it returns nil,
-// and the command gets that error instead of waiting again.
-func (c *invocation) connectEarly(ctx context.Context) store.Store {
-	ctx, cancel := c.within(ctx)
-	defer cancel()
-	s, err := c.store(ctx)
-	if err != nil {
-		c.connectErr = cause(ctx, err)
 		return nil
 	}
-	return s
+	return within(ctx, c, c.store, func(ctx context.Context, s store.Store) error {
+		if checker, ok := s.(store.TimeChecker); ok {
+			return checker.CheckTime(ctx, at, at)
+		}
+		return nil
+	})
 }
 
-func warnOfAncient(c *invocation, version string) {
-	if n, err := strconv.ParseUint(version, 10, 64); err == nil && n < dateMin {
-		warnf(c, "%s is read as a version from the year 1970, before any write; it is not a time or a revision", version)
+// checkStaleness returns an error if cluster time was unverified within the period ago. The age of
+// a stale read is measured with monotonic clocks, so that it works in a region that is cut off. For
+// the same reason, the read goes ahead if no replica of the core responds.
+func (c *invocation) checkStaleness(ctx context.Context, ago time.Duration) error {
+	if ago == 0 {
+		return nil
 	}
+	return within(router.PreferLocalMap(ctx), c, c.store, func(ctx context.Context, s store.Store) error {
+		checker, ok := s.(store.TimeChecker)
+		if !ok {
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeCheckMax+store.Distance(s))
+		defer cancel()
+		now := time.Now()
+		if err := store.CheckRecordedTime(ctx, checker, now.Add(-ago), now); ctx.Err() == nil {
+			return err
+		}
+		return nil
+	})
 }
 
-// warn calls warnOfTime for the time that the flags select.
-func (b *boundFlags) warn(ctx context.Context, c *invocation) {
-	c.warnOfTime(ctx, b.at, max(b.staleBy, b.maxStale))
+// check verifies the time that the flags select.
+func (b *boundFlags) check(ctx context.Context, c *invocation) error {
+	ago, relative := parseAgo(b.at)
+	if !relative && b.at != "" {
+		return c.checkTime(ctx, b.at)
+	}
+	return c.checkStaleness(ctx, max(ago, b.staleBy, b.maxStale))
 }
 
 // A plain number is a version. The following ranges hold no version of a cluster with a correct

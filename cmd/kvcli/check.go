@@ -109,6 +109,9 @@ func replicasWanted(t *kv.Topology, id kv.KeyspaceID) int {
 			nodes++
 		}
 	}
+	if nodes == 2 && t.Version >= kv.VersionSafeDefaults {
+		return nodes
+	}
 	return placement.Voters(replicas, nodes)
 }
 

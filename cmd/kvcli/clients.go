@@ -33,9 +33,9 @@ func newClients(c *invocation) *cobra.Command {
 				return err
 			}
 			warnOfUnaudited(c, told.Nodes)
-			only := cmd.Flags().Changed("keyspace") && c.globals.keyspace != ""
+			only := cmd.Flags().Changed("keyspace")
 			if only && !slices.ContainsFunc(told.Topology.Keyspaces, func(k kv.Keyspace) bool { return k.Name == c.globals.keyspace }) {
-				warnf(c, "the nodes know no keyspace %q", c.globals.keyspace)
+				return kv.Errorf(kv.NotFound, "the nodes know no keyspace %q", c.globals.keyspace)
 			}
 			l := c.list().Like(clientRecord(kv.ClientUsage{}))
 			for _, u := range kv.BusiestClients(told.Nodes...) {

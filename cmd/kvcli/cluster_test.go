@@ -13,7 +13,7 @@ import (
 
 func TestKeyspaces(t *testing.T) {
 	a := newTestApp("")
-	a.must(t, "keyspace", "create", "r", "--scheme", "range", "--split-at", `m,"a,b"`, "--split-at", "0xff")
+	a.must(t, "keyspace", "create", "r", "--scheme", "range", "--split-at", `m,"a,b"`, "--split-at", "0xff", "--notation")
 	a.must(t, "keyspace", "create", "h", "--scheme", "hash", "--partitions", "8")
 	if got := a.must(t, "keyspace", "list", "-o", "raw"); got != "default\t1\trange\t1\tdefault\nr\t2\trange\t1\tdefault\nh\t3\thash\t1\tdefault\n" {
 		t.Errorf("list: %q", got)
@@ -59,6 +59,8 @@ func TestKeyspaces(t *testing.T) {
 		{"keyspace create x --retention 9m59s", exitUsage},
 		{"keyspace create x --retention soon", exitUsage},
 		{"keyspace set r", exitUsage},
+		{"keyspace create x --retention 0", exitUsage},
+		{"keyspace set r --retention 0s", exitUsage},
 		{"keyspace set r --retention 1s", exitUsage},
 		{"keyspace set r --retention 87601h", exitUsage},
 		{"keyspace set none --retention 1h", exitNotFound},

@@ -63,6 +63,9 @@ func randomLine(r *rand.Rand, path string, cmd *cobra.Command) []string {
 		}
 	}
 	if r.IntN(2) == 0 {
+		args = append(args, "--notation")
+	}
+	if r.IntN(2) == 0 {
 		args = append(args, "--keyspace", []string{"hashed", "etcd", "_expiry", "missing"}[r.IntN(4)])
 	}
 	if r.IntN(2) == 0 {
@@ -92,17 +95,21 @@ func TestCombinations(t *testing.T) {
 			if i%4 == 0 {
 				args, script = nil, "begin\nput a 3\n"+strings.Join(line, " ")+"\ncommit\n"
 			}
-			talk, code := a.runBriefly(t, args, script)
-			if code != exitOK && talk == "" || strings.Contains(talk, "%!") || strings.Contains(talk, "runtime error") {
+			if talk, code := a.runFor(t, 100*time.Millisecond, args, script); isBrokenReport(talk, code) {
 				t.Errorf("%q: exit code %d: %s", line, code, talk)
 			}
 		}
 	}
 }
 
-// runBriefly interrupts the commands that wait, such as watch. An early interrupt only tests less.
-func (ta *testApp) runBriefly(t *testing.T, args []string, stdin string) (talk string, code int) {
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+// isBrokenReport reports whether a command failed silently, or printed a malformed message.
+func isBrokenReport(talk string, code int) bool {
+	return code != exitOK && talk == "" || strings.Contains(talk, "%!") || strings.Contains(talk, "runtime error")
+}
+
+// runFor interrupts the commands that wait, such as watch. An early interrupt only tests less.
+func (ta *testApp) runFor(t *testing.T, patience time.Duration, args []string, stdin string) (talk string, code int) {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	defer func(before globals) {
 		ta.defaults, ta.session = before, nil

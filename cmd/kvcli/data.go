@@ -19,17 +19,17 @@ import (
 
 // withStore calls do with the store and a context that expires after --timeout.
 func (c *invocation) withStore(cmd *cobra.Command, do func(ctx context.Context, s store.Store) error) error {
-	return within(c, cmd, c.store, do)
+	return within(cmd.Context(), c, c.store, do)
 }
 
 // withData is like withStore, but uses the open transaction if there is one.
 func (c *invocation) withData(cmd *cobra.Command, do func(ctx context.Context, d store.Data) error) error {
-	return within(c, cmd, c.data, do)
+	return within(cmd.Context(), c, c.data, do)
 }
 
 // within calls open and then do, both within a single --timeout.
-func within[T any](c *invocation, cmd *cobra.Command, open func(context.Context) (T, error), do func(context.Context, T) error) error {
-	ctx, cancel := c.within(cmd.Context())
+func within[T any](ctx context.Context, c *invocation, open func(context.Context) (T, error), do func(context.Context, T) error) error {
+	ctx, cancel := c.within(ctx)
 	defer cancel()
 	opened, err := open(ctx)
 	if err == nil {
@@ -65,13 +65,13 @@ func versionOf(t kv.Timestamp) any {
 
 func newPut(c *invocation) *cobra.Command {
 	var flags lifetimeFlags
+	var file valueFile
 	cmd := &cobra.Command{
-		Use:               "put KEY VALUE",
+		Use:               "put KEY (VALUE | --value-file FILE)",
 		Short:             "Set the value of a key",
-		Args:              exactly("KEY", "VALUE"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			words, err := c.parse(args...)
+			words, err := file.parse(c, args)
 			if err != nil {
 				return err
 			}
@@ -95,6 +95,7 @@ func newPut(c *invocation) *cobra.Command {
 		},
 	}
 	flags.add(cmd)
+	file.add(cmd)
 	return cmd
 }
 
@@ -142,16 +143,17 @@ func (b *boundFlags) bound() (store.Bound, error) {
 
 func newCas(c *invocation) *cobra.Command {
 	var flags lifetimeFlags
+	var file valueFile
 	var absent bool
 	var value, version string
 	cmd := &cobra.Command{
-		Use:               "cas KEY (--expect-absent | --expect-value V | --expect-version T) VALUE",
+		Use:               "cas KEY (--expect-absent | --expect-value V | --expect-version T) (VALUE | --value-file FILE)",
 		Short:             "Set a key only if it matches an expectation (compare-and-set); exit code 4 if it does not",
-		Args:              exactly("KEY", "VALUE"),
 		ValidArgsFunction: c.completeKey,
 	}
 	f := cmd.Flags()
 	flags.add(cmd)
+	file.add(cmd)
 	f.BoolVar(&absent, "expect-absent", false, "write only if the key does not exist")
 	f.StringVar(&value, "expect-value", "", "write only if the key currently has this value")
 	f.StringVar(&version, "expect-version", "", "write only if the key currently has this version")
@@ -160,7 +162,7 @@ func newCas(c *invocation) *cobra.Command {
 		if err = cmp.Or(err, flags.check(cmd)); err != nil {
 			return err
 		}
-		words, err := c.parse(args...)
+		words, err := file.parse(c, args)
 		if err != nil {
 			return err
 		}
@@ -188,12 +190,12 @@ func (c *invocation) expectation(f *pflag.FlagSet, value, version string) (kv.Ex
 	}
 	switch {
 	case f.Changed("expect-value"):
-		b, err := c.parseBy((&literal.Source{}).Parse, value)
+		b, err := c.parseBy(c.source.Parse, literal.SourceNotation(value), value)
 		return kv.Expect{Kind: kv.ExpectValue, Value: b}, err
 	case f.Changed("expect-version"):
 		t, err := parseVersion(c.text(version))
-		if _, why := parseTimestamp(c.text(version)); err == nil && why != nil { // the comparison fails, which is safe
-			err = doubtf(c, "%s", kv.AsError(why).Message)
+		if _, why := parseTimestamp(c.text(version)); err == nil && why != nil {
+			err = usage("%s", kv.AsError(why).Message)
 		}
 		return kv.Expect{Kind: kv.ExpectVersion, Version: t}, err
 	case f.Lookup("expect-absent").Value.String() == "false":

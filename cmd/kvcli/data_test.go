@@ -27,10 +27,10 @@ func TestData(t *testing.T) {
 		{`get k -o csv`, "key,value,version\nk,v,V\n", 0},
 		{`get none`, "", exitNotFound},
 		{`get none -o raw`, "", exitNotFound},
-		{`put 0x00ff "a\x20b"`, "", 0},
-		{`get 0x00ff -o raw`, "a b\n", 0},
-		{`get "\x00\xff"`, `{"key":{"b64":"AP8="},"value":"a b","version":"V"}` + "\n", 0},
-		{`get "\x00\xff" -o csv`, "key,value,version\n0x00ff,\"\"\"a b\"\"\",V\n", 0},
+		{`put --notation 0x00ff "a\x20b"`, "", 0},
+		{`get --notation 0x00ff -o raw`, "a b\n", 0},
+		{`get --notation "\x00\xff"`, `{"key":{"b64":"AP8="},"value":"a b","version":"V"}` + "\n", 0},
+		{`get --notation "\x00\xff" -o csv`, "key,value,version\n0x00ff,\"\"\"a b\"\"\",V\n", 0},
 		{`cas k --expect-value v w`, "", 0},
 		{`cas k --expect-value v x`, "", exitConflict},
 		{`cas k --expect-absent x`, "", exitConflict},
@@ -104,7 +104,8 @@ func TestScan(t *testing.T) {
 		{"scan --from k10 --keys-only", "k10 k11 z"},
 		{"scan --from k03 --to k05 --keys-only", "k03 k04"},
 		{"scan k0 --from k08 --to z --keys-only", "k08 k09"},
-		{"scan k0 --to a --keys-only", ""},
+		{"scan k0 --to k0 --keys-only", ""},
+		{"scan k1 --from= --to= --keys-only", "k10 k11"},
 		{"scan k1", "k10 v10 k11 v11"},
 		{"scan none", ""},
 	} {
@@ -157,7 +158,7 @@ func TestReadsOfThePast(t *testing.T) {
 	if got := a.must(t, "scan", "--at", version, "-o", "raw"); got != "k\told\n" {
 		t.Errorf("scan --at: %q", got)
 	}
-	if got := a.must(t, "count", "--at", "1", "-o", "raw"); got != "0\n" {
+	if got := a.must(t, "count", "--at", "1@", "-o", "raw"); got != "0\n" {
 		t.Errorf("count --at 1: %q", got)
 	}
 	if _, _, code := a.run("get", "k", "--at", "2020-01-01T00:00:00Z"); code != exitNotFound {
@@ -165,7 +166,7 @@ func TestReadsOfThePast(t *testing.T) {
 	}
 	for _, args := range [][]string{
 		{"get", "k", "--at", "yesterday"},
-		{"get", "k", "--at", "1", "--stale-by", "5s"},
+		{"get", "k", "--at", "1@", "--stale-by", "5s"},
 		{"get", "k", "--stale-by", "-5s"},
 		{"get", "k", "--stale-by", "5s", "--max-stale", "5s"},
 	} {
@@ -184,18 +185,18 @@ func TestValuesFromElsewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := newTestApp("from standard input")
-	a.must(t, "put", "f", "@"+file)
-	a.must(t, "put", "s", "-")
+	a.must(t, "put", "--notation", "f", "@"+file)
+	a.must(t, "put", "--notation", "s", "-")
 	if got := a.must(t, "get", "f", "-o", "raw"); got != "line\nline\n\n" {
 		t.Errorf("@file: %q", got)
 	}
 	if got := a.must(t, "get", "s", "-o", "raw"); got != "from standard input\n" {
 		t.Errorf("-: %q", got)
 	}
-	if _, talk, code := a.run("put", "f", "@"+file+"-not"); code != exitUsage || !strings.Contains(talk, "no such file") {
+	if _, talk, code := a.run("put", "--notation", "f", "@"+file+"-not"); code != exitUsage || !strings.Contains(talk, "no such file") {
 		t.Errorf("a missing file: %d, %s", code, talk)
 	}
-	if _, talk, code := a.run("put", "f", `"open`); code != exitUsage || !strings.Contains(talk, "closing quote") {
+	if _, talk, code := a.run("put", "--notation", "f", `"open`); code != exitUsage || !strings.Contains(talk, "closing quote") {
 		t.Errorf("an open quote: %d, %s", code, talk)
 	}
 }

@@ -36,7 +36,7 @@ type delFlags struct {
 }
 
 func newDel(c *invocation) *cobra.Command {
-	var flags delFlags
+	flags := delFlags{rangeFlags: rangeFlags{deletes: true}}
 	cmd := &cobra.Command{
 		Use:               "del (KEY... | --prefix PREFIX | --from KEY --to KEY | --all)",
 		Short:             "Delete keys; missing keys are not an error",
@@ -98,13 +98,13 @@ func (c *invocation) countNamed(ctx context.Context, s store.Store, keys [][]byt
 }
 
 func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
-	r, err := flags.read(c, cmd, []string{flags.prefix})
+	var prefix []string
+	if flags.prefix != "" {
+		prefix = []string{flags.prefix}
+	}
+	r, err := flags.read(c, cmd, prefix)
 	if err != nil {
 		return err
-	}
-	// Empty bounds select every key, and probably come from an unset shell variable.
-	if len(r.Start) == 0 && len(r.End) == 0 && !flags.all {
-		return usage("this range covers the whole keyspace: pass --all to delete every key")
 	}
 	r.KeysOnly = true
 	ctx, touch, cancel := c.idle(cmd.Context())

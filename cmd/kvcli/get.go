@@ -27,16 +27,19 @@ func newGet(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			bound.warn(cmd.Context(), c)
 			keys, err := c.parse(args...)
 			switch {
 			case err != nil:
 				return err
-			case cmd.Flags().Changed("out") && (len(keys) > 1 || out == ""):
-				return usage("--out needs a file name and exactly one key; use export --to-dir to write several values")
+			case out != "" && len(keys) > 1:
+				return usage("--out needs exactly one key; use export --to-dir to write several values")
 			case forUpdate && (len(keys) > 1 || b != store.Bound{}):
 				return usage("--for-update takes exactly one key, and none of --peek, --at, --stale-by and --max-stale")
-			case len(keys) > 1:
+			}
+			if err := bound.check(cmd.Context(), c); err != nil {
+				return err
+			}
+			if len(keys) > 1 {
 				return c.withStore(cmd, func(ctx context.Context, s store.Store) error { return c.getSeveral(ctx, s, keys, b) })
 			}
 			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
@@ -61,7 +64,7 @@ func newGet(c *invocation) *cobra.Command {
 func (c *invocation) writeValue(file string, value []byte) error {
 	c.note = plural(int64(len(value)), "byte")
 	if file != "-" {
-		return os.WriteFile(c.text(file), value, 0o666)
+		return os.WriteFile(c.text(file), value, 0o600)
 	}
 	if c.app.outTTY {
 		value = output.Harmless(value)

@@ -13,7 +13,7 @@ import (
 // kvcli is meant for a prompt or script.
 var examples = map[string][]string{
 	"":                {"kvcli put greeting hello", "kvcli --target db1:7411,db2:7411 status", "kvcli help formats"},
-	"put":             {"kvcli put temperature -5", "kvcli put logo @logo.png", "kvcli put session/7 alice --ttl 30m", `kvcli put --literal -- "$key" "$value"`},
+	"put":             {"kvcli put temperature -5", "kvcli put logo --value-file logo.png", "kvcli put --notation flags 0x00ff", "kvcli put session/7 alice --ttl 30m", `kvcli put --literal -- "$key" "$value"`},
 	"get":             {"kvcli get greeting -o raw", "kvcli get alice bob --at -10s", "kvcli get logo --out logo.png"},
 	"del":             {"kvcli del alice bob", "kvcli del --prefix session/ --dry-run", "kvcli del --from log/2025 --to log/2026"},
 	"cas":             {"kvcli cas owner --expect-absent alice", "kvcli cas owner --expect-value alice bob"},

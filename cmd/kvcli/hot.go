@@ -29,7 +29,7 @@ func newHot(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			only := cmd.Flags().Changed("keyspace") && c.globals.keyspace != ""
+			only := cmd.Flags().Changed("keyspace")
 			listed := map[kv.KeyspaceID]kv.Keyspace{}
 			for _, k := range told.Topology.Keyspaces {
 				if only && k.Name == c.globals.keyspace || !only && !k.Own() {
@@ -37,7 +37,7 @@ func newHot(c *invocation) *cobra.Command {
 				}
 			}
 			if only && len(listed) == 0 {
-				warnf(c, "the nodes know no keyspace %q", c.globals.keyspace)
+				return kv.Errorf(kv.NotFound, "the nodes know no keyspace %q", c.globals.keyspace)
 			}
 			l := c.list().Like(hotRecord(kv.HotKey{}, kv.Keyspace{}, nil))
 			for _, x := range kv.HottestKeys(told.Nodes...) {

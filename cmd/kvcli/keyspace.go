@@ -95,6 +95,9 @@ func parseRetention(s string) (time.Duration, error) {
 	if err != nil {
 		return 0, usage("--retention %q: must be a duration, such as 10m or 24h, or %s", s, defaultRetention)
 	}
+	if d == 0 {
+		return 0, usage("--retention %q: must be 10m or more; for the nodes' setting, write %s", s, defaultRetention)
+	}
 	if err := kv.CheckRetention(d); err != nil {
 		return 0, usage("--retention: %s", err.Message)
 	}

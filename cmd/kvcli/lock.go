@@ -80,9 +80,7 @@ func newLock(c *invocation) *cobra.Command {
 			}
 			what := "the lock " + args[0]
 			if len(args) == 1 && cmd.ArgsLenAtDash() == 0 && !strings.HasPrefix(args[0], "-") {
-				if err := doubtf(c, "no NAME precedes --, so %q is the name of the lock and no program is run", args[0]); err != nil {
-					return err
-				}
+				return usage("no NAME precedes --: write lock NAME -- %s", args[0])
 			}
 			if len(args) == 1 {
 				return c.hold(cmd.Context(), what, waitLimit, take, func(h store.Held) output.Record {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"slices"
 	"strings"
 
@@ -10,10 +9,11 @@ import (
 	"github.com/kvd-db/kvd/internal/target"
 )
 
-// login holds the flags for token authentication. If both --token and --token-file are given, the
+// login holds the flags for authentication. If both --token and --token-file are given, the
 // later flag wins. Either flag overrides the environment.
 type login struct {
 	user, token, file string
+	etcdPasswordFile  string
 }
 
 func (l *login) addFlags(root *cobra.Command) {
@@ -22,21 +22,13 @@ func (l *login) addFlags(root *cobra.Command) {
 	// These are function flags, because the help would print the token as a string flag's default.
 	f.Func("token", "`TOKEN` authenticate with this token instead of a certificate; visible to others in the process list (env KVD_TOKEN)", func(token string) error {
 		l.token, l.file = token, ""
-		return notEmpty(token)
+		return nil
 	})
 	f.Func("token-file", "`FILE` authenticate with the token in this file, which is read again when it changes (env KVD_TOKEN_FILE)", func(path string) error {
 		l.token, l.file = "", path
-		return notEmpty(path)
+		return nil
 	})
-}
-
-// notEmpty rejects an empty value, so that a script with an unset variable does not silently run as
-// the user of its certificate.
-func notEmpty(value string) error {
-	if value == "" {
-		return errors.New("must not be empty")
-	}
-	return nil
+	f.StringVar(&l.etcdPasswordFile, "etcd-root-password-file", l.etcdPasswordFile, "`FILE` root's password, or one per line, for keyspaces that etcd's authentication protects; not needed with a verified certificate (env KVD_ETCD_ROOT_PASSWORD_FILE)")
 }
 
 // check rejects a user without a token.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"slices"
 	"syscall"
 	"time"
 
@@ -28,9 +27,10 @@ func main() {
 			in: os.Stdin, out: os.Stdout, err: os.Stderr,
 			inTTY: isTerminal(os.Stdin), outTTY: isTerminal(os.Stdout), errTTY: isTerminal(os.Stderr),
 		},
-		args:     os.Args,
-		defaults: defaultsOf(os.Getenv),
-		connect:  store.Open,
+		args:      os.Args,
+		defaults:  defaultsOf(os.Getenv),
+		lookupEnv: os.LookupEnv,
+		connect:   store.Open,
 		edit: func(complete lineCompleter) (editor, error) {
 			return terminal.Open(terminal.HistoryPath(os.LookupEnv), complete)
 		},
@@ -48,9 +48,8 @@ func main() {
 func defaultsOf(getenv func(string) string) globals {
 	return globals{
 		target: cmp.Or(getenv("KVD_TARGET"), kv.AddressDefault), certs: getenv("KVD_CERTS"), timeout: timeoutDefault,
-		clusterID:  getenv("KVD_CLUSTER_ID"),
-		strictArgs: !slices.Contains([]string{"", "0", "false"}, getenv("KVCLI_STRICT_ARGS")),
-		login:      login{user: getenv("KVD_USER"), token: getenv("KVD_TOKEN"), file: getenv("KVD_TOKEN_FILE")},
+		clusterID: getenv("KVD_CLUSTER_ID"),
+		login:     login{user: getenv("KVD_USER"), token: getenv("KVD_TOKEN"), file: getenv("KVD_TOKEN_FILE"), etcdPasswordFile: getenv("KVD_ETCD_ROOT_PASSWORD_FILE")},
 	}
 }
 

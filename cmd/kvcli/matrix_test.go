@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,25 +54,6 @@ func servingApp(t *testing.T) *testApp {
 	return a
 }
 
-// TestNoFlagLosesItsValue gives every flag of every command what an unset variable would give it.
-func TestNoFlagLosesItsValue(t *testing.T) {
-	t.Chdir(t.TempDir())
-	for path, cmd := range commandsOf(modeOnce) {
-		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-			for _, value := range []string{"", "--verbose"} {
-				if f.NoOptDefVal != "" || value == "" && slices.Contains([]string{"expect-value", "after", "delimiter", "encrypt-to"}, f.Name) {
-					continue
-				}
-				args := append(strings.Fields("--strict-args "+path+" "+sampleArguments[path]), "--"+f.Name, value)
-				a := newTestApp("")
-				if _, talk, code := a.run(args...); code != exitUsage || a.connects > 0 || strings.Contains(talk, ": expected ") {
-					t.Errorf("%q: exit code %d after %d connections: %s", args, code, a.connects, talk)
-				}
-			}
-		})
-	}
-}
-
 func TestIneffectiveFlagsExist(t *testing.T) {
 	all := commandsOf(modeScript)
 	all[""] = newRoot(&invocation{app: &app{}})
@@ -99,11 +79,11 @@ func TestNoCommandIgnoresTheKeyspace(t *testing.T) {
 	if err := os.WriteFile("script", []byte("get a"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	said := regexp.MustCompile(`"misspelled"|--keyspace has no effect|cannot run in a transaction|not part of the open transaction`)
+	said := regexp.MustCompile(`"misspelled"|--keyspace has no effect|cannot run in a transaction`)
 	for path := range commandsOf(modeScript) {
 		line := path + " --keyspace misspelled " + sampleArguments[path]
 		for _, script := range []string{line, "begin\n" + line + "\ncommit"} {
-			if got, _ := a.runScript(script, "--strict-args"); !said.MatchString(got) {
+			if got, _ := a.runScript(script); !said.MatchString(got) {
 				t.Errorf("%q: %s", script, got)
 			}
 		}
@@ -119,7 +99,7 @@ func TestEveryDataFlagHasAnEffect(t *testing.T) {
 	values := map[string]string{
 		"at": old, "before": old, "stale-by": "5m", "limit": "1", "from": "b", "to": "b", "after": "a", "prefix": "b", "delimiter": ":",
 		"ttl": "1h", "lease": "1", "out": "file", "to-dir": "dir", "expect-value": "9", "expect-version": old,
-		"if-at-least": "9", "if-at-most": "0",
+		"value-file": "missing", "if-at-least": "9", "if-at-most": "0",
 	}
 	varying := regexp.MustCompile(`[0-9a-f]{15,}|tx ....|\d{4}-[-\d:.T]+Z|"(left_ms|seconds)":[\d.]+`)
 	observe := func(script string) string {
@@ -139,7 +119,7 @@ func TestEveryDataFlagHasAnEffect(t *testing.T) {
 			plain := observe(fmt.Sprintf(form, line))
 			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 				// These permit or select what happens anyway. Only a conflict would reveal --peek or --for-update.
-				if f.Name == "jsonl" || f.Name == "max-stale" || (f.Name == "peek" || f.Name == "for-update") && form != "%s" || strings.Contains(plain, "cannot run in a transaction") {
+				if f.Name == "jsonl" || f.Name == "without-leases" || f.Name == "max-stale" || (f.Name == "peek" || f.Name == "for-update") && form != "%s" || strings.Contains(plain, "cannot run in a transaction") {
 					return
 				}
 				script := fmt.Sprintf(form, line+" --"+f.Name+" "+values[f.Name])

@@ -17,7 +17,7 @@ const partitionsLong = `partitions lists the partitions in key order. With --key
 
 The field closed is, for each replica, the minimum staleness (as in --stale-by) at which the replica can serve
 reads, and closed_age is the largest of these values. They are empty if unknown, because a node does not
-respond or the cluster runs with --read-mode=quorum. A partition's leader serves reads at any staleness.
+respond. A partition's leader serves reads at any staleness.
 
 The field skew explains why a split would not help: "hot key", "sequential inserts" or "one large key", and
 skew_key is the key concerned. The field reason is the latest placement decision about the partition. The

@@ -27,7 +27,7 @@ func (l commandLine) checkDestination() error {
 		return nil
 	}
 	if l.is("backup") && slices.Contains(strings.Fields(commandWords), l.args[0]) {
-		return doubtf(l.c, "backup has no command %s, and takes it as the directory to write: use ./%[1]s if that is meant", l.args[0])
+		return usage("backup has no command %s: to back up to a directory with this name, write ./%[1]s", l.args[0])
 	}
 	return l.checkPath(l.args[len(l.args)-1], l.args[0] != "keygen")
 }
@@ -40,7 +40,7 @@ func (l commandLine) checkPath(word string, takesURL bool) error {
 	}
 	warning, err := localpath.Check(path)
 	if warning != "" {
-		return doubtf(l.c, "%s", warning)
+		return usage("%s", warning)
 	}
 	return err
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/shell"
-	"github.com/kvd-db/kvd/cmd/kvcli/store"
 )
 
 const rootLong = `kvcli is the command-line client for a kvd cluster. It runs a single command, an interactive prompt
@@ -17,15 +16,16 @@ const rootLong = `kvcli is the command-line client for a kvd cluster. It runs a 
 # starts a comment, and the first error stops it. In a prompt or script, begin opens a transaction that
 lasts until commit or rollback.
 
-Keys and values are written as
+In a prompt or script, keys and values are written as
   word          letters, digits and punctuation, used unchanged
   "a b\n\xff"   quoted, with \n \r \t \" \\ \xNN
   0x00ff        hexadecimal
   b64:AP8=      base64
   @FILE         the contents of a file
-  -             all of standard input
-Printed keys and values can be used as input. To pass arbitrary data from a shell script, write
+Printed keys and values can be used as input. In a shell, an argument that looks like one of these
+notations, or is -, is refused unless --notation or --literal says what it means. To pass arbitrary data:
   kvcli put --literal -- "$key" "$value"
+  kvcli put --value-file FILE KEY   (- for standard input)
 
 Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict or failed expectation,
 5 unavailable, 6 outcome unknown, 7 not allowed, 124 timeout, 130 interrupted.`
@@ -52,7 +52,7 @@ func newRoot(c *invocation) *cobra.Command {
 	f.Lookup("target").DefValue = c.globals.shownTarget()
 	f.Func("cluster-id", "`ID` use only the cluster with this ID, which kvcli status prints (env KVD_CLUSTER_ID)", func(id string) error {
 		c.globals.clusterID = id
-		return notEmpty(id)
+		return nil
 	})
 	f.StringVar(&c.globals.certs, "certs", c.globals.certs, "`DIR` directory with the cluster's ca.crt and a user certificate, as created by kvd cert client (env KVD_CERTS)")
 	c.globals.login.addFlags(root)
@@ -61,7 +61,9 @@ func newRoot(c *invocation) *cobra.Command {
 	f.StringVarP(&c.globals.format, "output", "o", c.globals.format, "`FORMAT` output format: "+strings.Join(output.Formats(), ", ")+" (default: table on a terminal, otherwise jsonl)")
 	f.BoolVar(&c.globals.verbose, "verbose", c.globals.verbose, "log the client's activity to standard error")
 	f.BoolVar(&c.globals.literal, "literal", c.globals.literal, "use keys and values unchanged, without interpreting quotes, @, -, 0x or b64:")
-	f.BoolVar(&c.globals.strictArgs, "strict-args", c.globals.strictArgs, "fail instead of warning if an argument is empty or has no effect (env KVCLI_STRICT_ARGS=1)")
+	f.BoolVar(&c.globals.notation, "notation", c.globals.notation, "interpret quotes, 0x, b64:, @FILE and - (standard input) in keys and values, as the prompt does")
+	f.Bool("strict-args", true, "has no effect, because arguments are always checked strictly")
+	f.Lookup("strict-args").Hidden = true
 	c.mustCompleteBy(root, "keyspace", c.completeKeyspace)
 	c.mustComplete(root, "output", output.Formats())
 	root.SetFlagErrorFunc(flagError)
@@ -98,10 +100,8 @@ func addLines(root *cobra.Command, c *invocation) {
 	keepGoing := addKeepGoing(root)
 	version := root.Flags().Bool("version", false, "print the version of kvcli")
 	root.RunE = func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 && args[0] != "-" { // cobra passes on empty words, and those after --
-			if err := doubtf(c, "the arguments %q are not a command: commands are read from standard input", args); err != nil {
-				return err
-			}
+		if len(args) > 1 || len(args) == 1 && args[0] != "-" { // cobra passes on the words after --
+			return usage("the arguments %q are not a command: run kvcli --help to list the commands", args)
 		}
 		if *version {
 			_, err := fmt.Fprintln(c.app.out, "kvcli", versionRecord()[0].Value)
@@ -120,6 +120,7 @@ func (c *invocation) start(cmd *cobra.Command, args []string) error {
 	if s := c.app.session; s != nil && (cmd.GroupID == bulkGroup || cmd.HasParent() && cmd.Parent().GroupID == bulkGroup) {
 		return usage("this command cannot run in a transaction: commit or rollback (%s) first", s.Name())
 	}
+	c.globals.format = c.text(c.globals.format)
 	format := c.globals.format
 	if format == "" {
 		format = string(output.JSONLines)
@@ -136,15 +137,21 @@ func (c *invocation) start(cmd *cobra.Command, args []string) error {
 	}
 	c.started = true
 	c.globals.explicit.note(cmd.Flags())
-	if a := c.app; a.session == nil && !c.completing && store.Replaced(a.connection.store) {
-		fmt.Fprintf(a.err, "kvcli: warning: %s belongs to another cluster now, which the following commands use\n", a.connection.target)
-		a.close()
-	}
 	c.app.setVerbose(c.globals.verbose)
-	for _, word := range []*string{&c.globals.keyspace, &c.globals.target, &c.globals.clusterID, &c.globals.certs, &c.globals.login.file} {
+	for _, word := range []*string{&c.globals.keyspace, &c.globals.target, &c.globals.clusterID, &c.globals.certs, &c.globals.login.file, &c.globals.login.etcdPasswordFile} {
 		*word = cmp.Or(c.text(*word), *word) // empty quotes must not select the default
 	}
-	return commandLine{c, cmd, args}.check()
+	line := commandLine{c, cmd, args}
+	if line.has("notation") {
+		if line.has("literal") {
+			return usage("--literal and --notation are mutually exclusive")
+		}
+		c.globals.literal = false // a script's default
+	}
+	if c.app.mode == modeOnce { // a script or prompt reads its commands from standard input
+		c.source.Stdin = c.app.in
+	}
+	return line.check()
 }
 
 // exactly returns a validator that requires exactly the named arguments.
@@ -194,11 +201,7 @@ func newUse(c *invocation) *cobra.Command {
 		Args:              exactly("KEYSPACE"),
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(_ *cobra.Command, args []string) error {
-			name := c.text(args[0])
-			if name == "" {
-				return usage("KEYSPACE is empty: name the keyspace, as in use default")
-			}
-			c.app.defaults.keyspace = name
+			c.app.defaults.keyspace = c.text(args[0])
 			return nil
 		},
 	}

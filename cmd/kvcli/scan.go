@@ -16,6 +16,7 @@ import (
 type rangeFlags struct {
 	from, to string
 	bound    boundFlags
+	deletes  bool // an empty bound is an error, because it would widen the deletion
 }
 
 func (r *rangeFlags) add(cmd *cobra.Command) {
@@ -33,40 +34,31 @@ func (r *rangeFlags) read(c *invocation, cmd *cobra.Command, args []string) (out
 	if out.Bound, err = r.bound.bound(); err != nil {
 		return out, err
 	}
-	r.bound.warn(cmd.Context(), c)
-	if len(args) > 0 {
-		words, err := c.parse(args[0])
-		if err != nil {
-			return out, err
-		}
-		out.Start, out.End = words[0], kv.PrefixEnd(words[0])
+	words := []string{"", r.from, r.to}
+	copy(words[:1], args)
+	keys, err := c.parse(words...)
+	if err != nil {
+		return out, err
 	}
-	if cmd.Flags().Changed("from") {
-		words, err := c.parse(r.from)
-		if err != nil {
-			return out, err
-		}
-		if bytes.Compare(words[0], out.Start) > 0 {
-			out.Start = words[0]
+	for i, flag := range []string{"prefix", "from", "to"} {
+		if r.deletes && words[i] != "" && len(keys[i]) == 0 { // a notation without bytes, or an empty file
+			return out, emptyDeletionBound(flag)
 		}
 	}
-	if cmd.Flags().Changed("to") {
-		words, err := c.parse(r.to)
-		if err != nil {
-			return out, err
-		}
-		if len(words[0]) == 0 {
-			return out, usage("--to must not be the empty key: omit --to for no upper bound")
-		}
-		if out.End == nil || bytes.Compare(words[0], out.End) < 0 {
-			out.End = words[0]
-		}
+	prefix, from, to := keys[0], keys[1], keys[2]
+	if len(prefix) > 0 {
+		out.Start, out.End = prefix, kv.PrefixEnd(prefix)
+	}
+	if bytes.Compare(from, out.Start) > 0 {
+		out.Start = from
+	}
+	if len(to) > 0 && (out.End == nil || bytes.Compare(to, out.End) < 0) {
+		out.End = to
 	}
 	if out.End != nil && bytes.Compare(out.Start, out.End) > 0 {
-		out.Start = out.End // return an empty range, not an inverted one
-		return out, doubtf(c, "the range is empty, because it starts after its end: --from is the lower bound, even with --reverse")
+		return out, usage("the range starts after its end: --from is the lower bound, even with --reverse, and both bounds must fit the prefix")
 	}
-	return out, nil
+	return out, r.bound.check(cmd.Context(), c)
 }
 
 func newScan(c *invocation) *cobra.Command {

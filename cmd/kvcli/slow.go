@@ -37,12 +37,12 @@ func newSlow(c *invocation) *cobra.Command {
 				return err
 			}
 			if name := c.globals.keyspace; name != "" && !slices.ContainsFunc(told.Topology.Keyspaces, func(k kv.Keyspace) bool { return k.Name == name }) {
-				warnf(c, "the nodes know no keyspace %q", name)
+				return kv.Errorf(kv.NotFound, "the nodes know no keyspace %q", name)
 			}
 			l := c.list().Like(slowRecord(slowAt{}, "", nil))
 			for _, x := range c.newestSlow(told) {
 				in, key, _ := userSpan(told.Topology, kv.Span{Start: x.Key})
-				if cmd.Flags().Changed("keyspace") && c.globals.keyspace != "" && in != c.globals.keyspace || *limit > 0 && uint(l.Rows()) == *limit {
+				if cmd.Flags().Changed("keyspace") && in != c.globals.keyspace || *limit > 0 && uint(l.Rows()) == *limit {
 					continue
 				}
 				if err := l.Row(slowRecord(x, in, key)); err != nil {

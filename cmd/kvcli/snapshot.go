@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,7 +23,8 @@ import (
 // importSnapshot creates a revisioned keyspace from an etcd snapshot file. It reads the file twice,
 // so that unsupported content is found before anything is written.
 func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions backup.Revisions, retryFor time.Duration, skipUsers bool) (err error) {
-	for _, other := range append([]string{"from-dir", "jsonl", "json", "csv", "encoding", "prefix", "workers", "verify", "strict"}, csvFlags...) {
+	others := "from-dir jsonl json csv encoding prefix workers verify strict records allow-skipped allow-replaced without-expiry ignore-field"
+	for _, other := range append(strings.Fields(others), csvFlags...) {
 		if cmd.Flags().Changed(other) {
 			return usage("--etcd-snapshot and --%s are mutually exclusive", other)
 		}
@@ -72,6 +76,19 @@ func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions b
 		err = printErr
 	}
 	return err
+}
+
+// checkStopped fails for the database of an etcd member that is running or has crashed. etcd acknowledges a
+// write once its log has it, and keeps a spare log segment with the suffix .tmp until it stops.
+func checkStopped(path string) error {
+	if filepath.Base(path) != "db" {
+		return nil
+	}
+	log, _ := os.ReadDir(filepath.Join(filepath.Dir(path), "..", "wal")) // a snapshot has no log
+	if slices.ContainsFunc(log, func(f os.DirEntry) bool { return strings.HasSuffix(f.Name(), ".tmp") }) {
+		return usage("%s may lack acknowledged writes, because its etcd is running or has crashed: import a file from etcdctl snapshot save, or accept that with --allow-unclean", path)
+	}
+	return nil
 }
 
 // emptyKeyspace ensures that an empty revisioned keyspace with the given name exists. It drops and

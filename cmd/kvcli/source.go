@@ -7,12 +7,15 @@ import (
 	"iter"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/charset"
+	"github.com/kvd-db/kvd/cmd/kvcli/literal"
+	"github.com/kvd-db/kvd/cmd/kvcli/sheet"
 	"github.com/kvd-db/kvd/cmd/kvcli/transfer"
 )
 
@@ -27,13 +30,16 @@ type sourceFlags struct {
 	objects                     transfer.JSONOptions
 	workers                     int
 	retryFor                    time.Duration
+	ignored                     transfer.Ignored
+	quotes, noQuotes            bool
+	allowSkipped, allowReplaced bool
 	strict                      bool
 
 	position *position // in the file, once it is open; nil for a directory
 }
 
 // csvFlags lists the flags that apply only to --csv.
-var csvFlags = []string{"separator", "key-column", "value-column", "whole-row", "header", "no-header", "skip-lines", "cells"}
+var csvFlags = []string{"separator", "key-column", "value-column", "whole-row", "header", "no-header", "skip-lines", "cells", "quotes", "no-quotes"}
 
 var dialects = []string{transfer.DialectPlain, transfer.DialectConsul, transfer.DialectEtcd, transfer.DialectMap}
 
@@ -47,6 +53,7 @@ func (s *sourceFlags) add(c *invocation, cmd *cobra.Command) {
 	f.StringVar(&s.objects.Dialect, "dialect", "", "JSON dialect: plain, consul (base64 values), etcd (base64 keys and values) or map (field names are keys) (default: detected from the fields)")
 	f.StringVar(&s.objects.KeyField, "key-field", "", "`NAME` read JSON records whose key is in this field, such as id or user.email; the whole record is the value")
 	f.StringVar(&s.objects.ValueField, "value-field", "", "`NAME` with --key-field, store only this field of each record")
+	f.StringVar(&s.objects.Records, "records", "", "`NAME` read the pairs or records in this array of a JSON object, such as items or data.rows")
 	f.StringVar(&s.csv, "csv", "", "`FILE` read a CSV table, such as one saved by a spreadsheet, from this file")
 	f.StringVar(&s.encoding, "encoding", "", "`NAME` text encoding of a file that has no byte order mark, such as utf-16le, latin-1 or windows-1252 (default utf-8)")
 	f.StringVar(&s.separator, "separator", "", "CSV separator: comma, semicolon, tab or bar (default: detected from the first rows)")
@@ -55,12 +62,18 @@ func (s *sourceFlags) add(c *invocation, cmd *cobra.Command) {
 	f.BoolVar(&s.table.WholeRow, "whole-row", false, "store each CSV row as a JSON object whose fields are named by the header")
 	f.BoolVar(&s.table.Header, "header", false, "treat the first CSV row as column names")
 	f.BoolVar(&s.table.NoHeader, "no-header", false, "treat the first CSV row as data")
+	f.BoolVar(&s.quotes, "quotes", false, "a quote at the start of a CSV cell encloses it, as in the files of spreadsheets (the default with commas and semicolons)")
+	f.BoolVar(&s.noQuotes, "no-quotes", false, "quotes in CSV cells are ordinary characters, as in the tab-separated output of databases")
 	f.IntVar(&s.table.SkipLines, "skip-lines", 0, "`N` number of lines to skip at the start of the CSV file")
 	f.StringVar(&s.table.Cells, "cells", "", "notation of CSV cells: text (plain text, the default) or words (kvcli's notation, as printed by -o csv)")
 	f.StringVar(&s.prefix, "prefix", "", "`KEY` prefix to prepend to every key")
 	f.IntVar(&s.workers, "workers", 32, "number of concurrent operations; with 1, import commits each key by itself, in the order of the source")
 	f.DurationVar(&s.retryFor, "retry-for", time.Minute, "how long to retry one operation before the command fails")
-	f.BoolVar(&s.strict, "strict", false, "exit with code 1 if any key was skipped")
+	f.BoolVar(&s.allowSkipped, "allow-skipped", false, "succeed although files or rows that cannot be stored are skipped")
+	f.BoolVar(&s.allowReplaced, "allow-replaced", false, "succeed although rows are replaced by later rows with the same key")
+	f.BoolVar(&s.ignored.Expiry, "without-expiry", false, "ignore the fields and columns with expiry times, TTLs and leases, so that all keys are permanent")
+	f.StringArrayVar(&s.ignored.Fields, "ignore-field", nil, "`NAME` accept that this field or column is not applied to the values; may be repeated")
+	f.BoolVar(&s.strict, "strict", false, "exit with code 1 even if the only skipped rows are those that have expired")
 	c.mustComplete(cmd, "encoding", charset.Common())
 	c.mustComplete(cmd, "separator", []string{"comma", "semicolon", "tab", "bar"})
 	c.mustComplete(cmd, "dialect", dialects)
@@ -73,6 +86,14 @@ func (s *sourceFlags) check(f *pflag.FlagSet) error {
 	s.table.Separator, known = separators[s.separator]
 	if f.Changed("header") && !s.table.Header {
 		s.table.NoHeader = true
+	}
+	switch {
+	case s.quotes && s.noQuotes:
+		return usage("--quotes and --no-quotes are mutually exclusive")
+	case s.quotes:
+		s.table.Quoting = sheet.QuotingOn
+	case s.noQuotes, f.Changed("quotes"):
+		s.table.Quoting = sheet.QuotingOff
 	}
 	switch at := slices.IndexFunc(csvFlags, f.Changed); {
 	case len(slices.DeleteFunc([]string{s.dir, s.jsonl, s.json, s.csv}, func(x string) bool { return x == "" })) != 1:
@@ -89,6 +110,12 @@ func (s *sourceFlags) check(f *pflag.FlagSet) error {
 		return usage("--dialect %q: must be plain, consul, etcd or map", s.objects.Dialect)
 	case s.objects.KeyField != "" && (s.json+s.jsonl == "" || s.objects.Dialect != ""):
 		return usage("--key-field requires --json or --jsonl, and no --dialect; for CSV, use --key-column")
+	case s.objects.Records != "" && (s.json+s.jsonl == "" || s.objects.Dialect == transfer.DialectMap):
+		return usage("--records requires --json or --jsonl, and excludes --dialect map")
+	case s.dir != "" && (s.ignored.Expiry || len(s.ignored.Fields) > 0 || s.allowReplaced):
+		return usage("the files of --from-dir have no fields and no repeated keys: omit --without-expiry, --ignore-field and --allow-replaced")
+	case s.strict && s.allowSkipped:
+		return usage("--strict and --allow-skipped are mutually exclusive")
 	case s.objects.ValueField != "" && s.objects.KeyField == "":
 		return usage("--value-field requires --key-field")
 	case s.table.WholeRow && (s.table.Value != "" || s.table.Cells == transfer.CellsWords):
@@ -130,8 +157,11 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 	}
 	s.table.Key, s.table.Value = c.text(s.table.Key), c.text(s.table.Value)
 	s.objects.KeyField, s.objects.ValueField = c.text(s.objects.KeyField), c.text(s.objects.ValueField)
+	s.objects.Records = c.text(s.objects.Records)
+	s.ignored.Fields = c.texts(s.ignored.Fields)
+	s.objects.Ignored, s.table.Ignored = s.ignored, s.ignored
 	err = precheck(in, func() error { return checkPacked(cmd.Context(), in) })
-	if err == nil && s.jsonl == "" { // for compatibility, --jsonl writes the lines before a bad one
+	if err == nil {
 		err = precheck(in, func() error { return parseAll(cmd.Context(), s.read(unpacked(in), encoding, prefix)) })
 	}
 	if err != nil {
@@ -152,6 +182,25 @@ func (s *sourceFlags) read(in io.Reader, e charset.Encoding, prefix []byte) item
 		return s.objects.Objects(e.Read(in), prefix)
 	}
 	return s.objects.Lines(e.Read(in), prefix)
+}
+
+// checkLosses fails if a transfer has left out data, unless the flags accept that.
+func (s *sourceFlags) checkLosses(sum transfer.Summary, verb string) error {
+	var losses []string
+	switch lost := sum.Skipped - sum.Expired; {
+	case lost > 0 && !s.allowSkipped && !s.strict:
+		losses = append(losses, plural(lost, "key")+" skipped, which --allow-skipped accepts")
+	case sum.Skipped > 0 && s.strict:
+		losses = append(losses, plural(sum.Skipped, "key")+" skipped")
+	}
+	if r := sum.Replaced; r.Lost > 0 && !s.allowReplaced {
+		losses = append(losses, fmt.Sprintf("%s replaced by a later row with the same key and another value, such as %s, which --allow-replaced accepts",
+			plural(r.Lost, "row"), literal.Format([]byte(r.Example))))
+	}
+	if len(losses) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s; all others were %s", strings.Join(losses, "; "), verb)
 }
 
 // openInput opens the named file, or standard input if name is "-".

@@ -39,12 +39,3 @@ func (g globals) namesKeyspace() bool {
 
 // shownTarget returns the target for the help and for errors.
 func (g globals) shownTarget() string { return target.Redact(g.target) }
-
-// checkEncryption reports a connection that an empty tls option leaves unencrypted. The client's own
-// warning is shown only with --verbose.
-func (a *app) checkEncryption(g *globals) error {
-	if t, err := target.Parse(g.target); err != nil || !t.EmptyTLS || g.certs != "" {
-		return nil
-	}
-	return doubtf(&invocation{app: a, globals: *g}, target.EmptyTLSWarning)
-}

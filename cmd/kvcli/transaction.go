@@ -52,8 +52,13 @@ func newBegin(c *invocation) *cobra.Command {
 			if err := c.discardFailed(cmd.Context()); err != nil {
 				return err
 			}
-			if b != (store.Bound{}) {
-				c.warnOfTime(cmd.Context(), args[2], b.StaleBy)
+			if b.At != 0 {
+				err = c.checkTime(cmd.Context(), args[2])
+			} else {
+				err = c.checkStaleness(cmd.Context(), b.StaleBy)
+			}
+			if err != nil {
+				return err
 			}
 			return c.withStore(cmd, func(ctx context.Context, _ store.Store) error {
 				return c.begin(store.WithPriority(ctx, client.Priority(priority)), readOnly, b)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,7 +9,6 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
-	"github.com/kvd-db/kvd/cmd/kvcli/transfer"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -114,7 +112,7 @@ func (l *lifetimeFlags) warnOfRemoval(ctx context.Context, c *invocation, key []
 	}
 }
 
-// warn reports the keys that had a lifetime before a commit. It gives up as warnOfTime does.
+// warn reports the keys that had a lifetime before a commit. It gives up after timeCheckMax.
 func (w plainWrites) warn(ctx context.Context, c *invocation, done store.Commit) {
 	ctx, cancel := context.WithTimeout(store.WithTrace(ctx, nil), timeCheckMax)
 	defer cancel()
@@ -144,37 +142,6 @@ func permanentAt(ctx context.Context, s store.Lifetimes, key []byte, at kv.Times
 	return life.End == 0 && life.Lease == 0
 }
 
-// countRemovals wraps the items of an import. The function warn reports those that replace an expiring
-// key and have no expiry of their own.
-func countRemovals(ctx context.Context, c *invocation, s store.Store, all items) (_ items, warn func()) {
-	lifetimes, ok := s.(store.Lifetimes)
-	if !ok {
-		return all, func() {}
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeCheckMax)
-	defer cancel()
-	expiring, err := lifetimes.ExpiringKeys(ctx)
-	if err != nil {
-		return all, func() {
-			warnf(c, "an import removes the TTL or lease of each key that it replaces, and the search for such keys failed: %v", err)
-		}
-	}
-	var n atomic.Int64 // the source may still be read when a failed import returns
-	warn = func() {
-		if n.Load() > 0 {
-			warnf(c, "this import removes the TTL or lease of up to %s, which will not expire", plural(n.Load(), "key"))
-		}
-	}
-	return func(yield func(transfer.Item, error) bool) {
-		all(func(item transfer.Item, err error) bool {
-			if item.Skip == "" && item.Expires.IsZero() && expiring(item.Key) {
-				n.Add(1)
-			}
-			return yield(item, err)
-		})
-	}, warn
-}
-
 // withExpirer calls do with the store and the parsed key, outside a transaction.
 func withExpirer(c *invocation, cmd *cobra.Command, key string, do func(context.Context, store.Expirer, []byte) error) error {
 	if err := outsideTransaction(c, cmd.Name()); err != nil {
@@ -185,14 +152,14 @@ func withExpirer(c *invocation, cmd *cobra.Command, key string, do func(context.
 		return err
 	}
 	open := func(ctx context.Context) (store.Expirer, error) { return storeAs[store.Expirer](ctx, c) }
-	return within(c, cmd, open, func(ctx context.Context, s store.Expirer) error { return do(ctx, s, words[0]) })
+	return within(cmd.Context(), c, open, func(ctx context.Context, s store.Expirer) error { return do(ctx, s, words[0]) })
 }
 
 func newTTL(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "ttl KEY",
 		Short: "Show when a key expires; exit code 3 if it is missing",
-		Long: `ttl prints the time at which KEY expires, and the time left until then by this machine's clock. Both are
+		Long: `ttl prints the time at which KEY expires, and the time left until then, in cluster time. Both are
 empty for a key without a TTL.`,
 		Args:              exactly("KEY"),
 		ValidArgsFunction: c.completeKey,
@@ -204,7 +171,7 @@ empty for a key without a TTL.`,
 				}
 				rec := output.Record{{Name: "key", Value: output.Bytes(key)}, {Name: "expires"}, {Name: "left", Value: (*time.Duration)(nil)}}
 				if ok {
-					rec[1].Value, rec[2].Value = at, max(time.Until(at), 0).Round(time.Millisecond)
+					rec[1].Value, rec[2].Value = at, max(at.Sub(s.Now()), 0).Round(time.Millisecond)
 				}
 				return c.one(rec, "expires")
 			})

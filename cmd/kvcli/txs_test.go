@@ -69,7 +69,7 @@ default,x,"""""",shared,02000000000000000000000000000000,1,0,10,1
 		t.Errorf("printed\n%swant\n%s", out, want)
 	}
 	for prefix, keys := range map[string]string{"a": "a", "b": "b c", "e": "d", "f": "", "d": "d", "y": "x", "c": "", "": "a b c d x", "ee": "d"} {
-		out := a.must(t, "locks", `"`+prefix+`"`, "-o", "raw")
+		out := a.must(t, "locks", prefix, "-o", "raw")
 		var got []string
 		for line := range strings.Lines(out) {
 			got = append(got, strings.Split(line, "\t")[1])

@@ -26,18 +26,21 @@ It prints a plan, and writes only with --yes.
 A bound is a version that kvcli printed, or a time such as 2026-11-24T10:00:00Z or -10m. In an etcd
 keyspace it is a revision. If you know the first and the last commit, give them to --since and --until.
 
-Expired keys stay deleted. Keys that were written after the interval, or after their deletion, are skipped.
-Of a key that was deleted more than once, only the last value returns. The undo names all such keys, and the
-exit code is then 4. An undo is not atomic. If it is interrupted, run the command that it printed.`
+Keys whose TTL has elapsed stay deleted, which is no error. A value whose lease has ended cannot return either.
+Keys that were written after the interval, or after their deletion, are skipped.
+Of a key that was deleted more than once, only the last value returns. The undo names the keys of these three
+kinds, and the exit code is then 4. An undo is not atomic. If it is interrupted, run the command that it printed.`
 
 // undoSamples is the number of keys that a plan names for each outcome.
 const undoSamples = 5
 
 // undoReasons explains the outcomes that the user must check.
 var undoReasons = map[undo.Outcome]string{
-	undo.Skipped:   "written after the interval",
-	undo.Recreated: "deleted and written again in the interval",
-	undo.Repeated:  "deleted more than once in the interval, of which only the last deletion can be undone",
+	undo.Skipped:         "written after the interval",
+	undo.Recreated:       "deleted and written again in the interval",
+	undo.Repeated:        "deleted more than once in the interval, of which only the last deletion can be undone",
+	undo.Unleased:        "not restored, because the lease has ended",
+	undo.RemovedUnleased: "removed instead of restored, because the lease of the old value has ended",
 }
 
 type undoFlags struct {
@@ -64,7 +67,7 @@ func newUndo(c *invocation) *cobra.Command {
 			return usage("specify the interval with --until, and either --after or --since")
 		}
 		if len(args) == 1 && args[0] == "" { // probably an unset shell variable
-			return usage(`PREFIX is empty: to cover the whole keyspace, write '""', without --literal`)
+			return usage(`PREFIX is empty: to cover the whole keyspace, write '""' and add --notation`)
 		}
 		return exactly("PREFIX")(cmd, args)
 	}
@@ -142,7 +145,7 @@ func parseUndoBound(ctx context.Context, c *invocation, ks kv.Keyspace, word str
 	}
 	at, err := parse(word)
 	if err == nil {
-		c.warnOfTime(ctx, word, 0)
+		err = c.checkTime(ctx, word)
 	}
 	return undo.Point(at), err
 }
@@ -150,6 +153,7 @@ func parseUndoBound(ctx context.Context, c *invocation, ks kv.Keyspace, word str
 func (u *undoRun) run(ctx context.Context, yes bool) error {
 	labels := map[undo.Outcome]string{
 		undo.Restored: "restore", undo.Removed: "remove", undo.Expired: "expired", undo.Skipped: "skip", undo.Recreated: "skip", undo.Repeated: "check",
+		undo.Unleased: "check", undo.RemovedUnleased: "check",
 	}
 	meter := u.c.progressMeter("examined")
 	n, err := u.Plan(ctx, u.reporter(meter, labels, undoSamples))
@@ -160,9 +164,9 @@ func (u *undoRun) run(ctx context.Context, yes bool) error {
 		u.c.printNotice(u.nothingFound())
 		return u.print(n, !yes)
 	}
-	u.c.printNotice(fmt.Sprintf("plan: restore %s, and remove %d%s", plural(n[undo.Restored], "key"), n[undo.Removed], undoExceptions(n)))
+	u.c.printNotice(fmt.Sprintf("plan: restore %s, and remove %d%s", plural(n[undo.Restored], "key"), n.Removals(), undoExceptions(n)))
 	u.c.printNotice("An undo is not atomic, and skipped keys may not fit the restored ones.")
-	if u.AllChanges && n[undo.Restored]+n[undo.Removed] > 0 {
+	if u.AllChanges && n[undo.Restored]+n.Removals() > 0 {
 		warnf(u.c, "--all-changes also lowers counters and fencing tokens that are stored under the prefix")
 	}
 	line := undoLine(u.c, u.cmd, u.Options, "--yes")
@@ -172,10 +176,10 @@ func (u *undoRun) run(ctx context.Context, yes bool) error {
 	}
 	u.c.printNotice("If this is interrupted, run: " + line)
 	meter = u.c.progressMeter("finished")
-	labels = map[undo.Outcome]string{undo.Skipped: "skipped", undo.Recreated: "skipped", undo.Repeated: "check"}
+	labels = map[undo.Outcome]string{undo.Skipped: "skipped", undo.Recreated: "skipped", undo.Repeated: "check", undo.Unleased: "check", undo.RemovedUnleased: "check"}
 	n, err = u.Apply(ctx, u.reporter(meter, labels, 0))
 	if meter.clear(); err != nil {
-		u.c.printNotice(fmt.Sprintf("at least %s reverted before the error", plural(n[undo.Restored]+n[undo.Removed], "key")))
+		u.c.printNotice(fmt.Sprintf("at least %s reverted before the error", plural(n[undo.Restored]+n.Removals(), "key")))
 		return err
 	}
 	if err := u.print(n, false); err != nil || undoExceptions(n) == "" {
@@ -235,14 +239,15 @@ func (u *undoRun) reporter(meter *progressMeter, labels map[undo.Outcome]string,
 }
 
 func (u *undoRun) print(n undo.Counts, dryRun bool) error {
-	u.c.note = plural(n[undo.Restored]+n[undo.Removed], "key")
+	u.c.note = plural(n[undo.Restored]+n.Removals(), "key")
 	return u.c.one(output.Record{
 		{Name: "restored", Value: n[undo.Restored]},
-		{Name: "removed", Value: n[undo.Removed]},
+		{Name: "removed", Value: n.Removals()},
 		{Name: "already_done", Value: n[undo.Done]},
 		{Name: "skipped", Value: n[undo.Skipped] + n[undo.Recreated]},
 		{Name: "expired", Value: n[undo.Expired]},
 		{Name: "dry_run", Value: dryRun},
 		{Name: "deleted_repeatedly", Value: n[undo.Repeated]},
+		{Name: "lease_ended", Value: n[undo.Unleased] + n[undo.RemovedUnleased]},
 	}, "restored")
 }

@@ -18,6 +18,8 @@ func undoLine(c *invocation, cmd *cobra.Command, o undo.Options, more ...string)
 	words, quote := []string{"kvcli", "undo", forShell(prefix)}, forShell
 	if c.app.mode != modeOnce {
 		words, quote = []string{"undo", forPrompt(string(o.Prefix))}, forPrompt
+	} else if prefix != string(o.Prefix) {
+		words = append(words, "--notation")
 	}
 	words = append(words, fmt.Sprintf("--after %d --until %d", o.After, o.Until))
 	if o.AllChanges {
@@ -31,7 +33,13 @@ func undoLine(c *invocation, cmd *cobra.Command, o undo.Options, more ...string)
 		token = "..."
 	}
 	for _, f := range []struct{ name, value string }{
-		{"target", g.shownTarget()}, {"cluster-id", g.clusterID}, {"certs", g.certs}, {"user", g.login.user}, {"token-file", g.login.file}, {"token", token},
+		{"target", g.shownTarget()},
+		{"cluster-id", g.clusterID},
+		{"certs", g.certs},
+		{"user", g.login.user},
+		{"token-file", g.login.file},
+		{"token", token},
+		{"etcd-root-password-file", g.login.etcdPasswordFile},
 	} {
 		// Of the two flags for a token, the one that was overridden is empty.
 		if cmd.Flags().Changed(f.name) && (f.value != "" || !strings.HasPrefix(f.name, "token")) {

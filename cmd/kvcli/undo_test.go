@@ -26,7 +26,9 @@ func TestOfferedUndo(t *testing.T) {
 	a.must(t, "keyspace", "create", "shop")
 	target := a.defaults.target
 	a.errTTY, a.defaults.target = true, ""
-	in := func(args ...string) []string { return append(args, "--keyspace", "shop", "--target", target) }
+	in := func(args ...string) []string {
+		return append(args, "--keyspace", "shop", "--target", target, "--notation")
+	}
 	for _, prefix := range []string{"p/", `it's "a" $(echo b) \ *`, "-5", "--yes", "@file", "0x41", "~", "#", "é\n\x1b[2J", "\x00\xff", ""} {
 		key, selection := literal.Format([]byte(prefix+"k")), []string{"del", "--prefix", literal.Quote([]byte(prefix))}
 		if prefix == "" {
@@ -81,7 +83,7 @@ func TestUndoCommand(t *testing.T) {
 		args, want string
 		code       int
 	}{
-		{"undo p/ --since T@ --until T", `{"restored":1,"removed":0,"already_done":0,"skipped":1,"expired":0,"dry_run":true,"deleted_repeatedly":0}`, exitOK},
+		{"undo p/ --since T@ --until T", `{"restored":1,"removed":0,"already_done":0,"skipped":1,"expired":0,"dry_run":true,"deleted_repeatedly":0,"lease_ended":0}`, exitOK},
 		{"undo p/ --after -1m --until -1ms --all-changes", "fencing tokens", exitOK},
 		{"undo p/ --after -1m --until T --yes", "skipped p/b\n", exitConflict},
 		{"undo p/a --since T --until T --yes", `"already_done":1`, exitOK},

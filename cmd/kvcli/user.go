@@ -55,9 +55,9 @@ func newUserGrant(c *invocation) *cobra.Command {
 
 func newUserRevoke(c *invocation) *cobra.Command {
 	return &cobra.Command{
-		Use:               "revoke NAME (read|write KEYSPACE [PREFIX] | admin | token [ID] | all-tokens)",
+		Use:               "revoke NAME (read|write KEYSPACE [PREFIX] | admin | token ID | all-tokens)",
 		Short:             "Revoke a user's grant or token",
-		Long:              "revoke removes one grant, specified exactly as it was granted, or the token with the given ID, or all\ntokens. token without an ID also revokes all tokens, with a warning. It prints the user's remaining grants and tokens.",
+		Long:              "revoke removes one grant, specified exactly as it was granted, or the token with the given ID, or all\ntokens. It prints the user's remaining grants and tokens.",
 		Args:              between(2, "NAME", "read|write|admin|token|all-tokens", "[KEYSPACE|ID]", "[PREFIX]"),
 		ValidArgsFunction: c.completeGrant,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -66,13 +66,8 @@ func newUserRevoke(c *invocation) *cobra.Command {
 				return c.changeGrant(cmd, kv.UserRevoke, args)
 			}
 			id := strings.Join(c.texts(args[2:]), "")
-			if len(args) > 3 || len(args) == 3 && id == "" {
+			if !all && len(args) != 3 {
 				return usage("specify one token ID from kvcli user list, or all-tokens")
-			}
-			if id == "" && !all {
-				if err := doubtf(c, "token without an ID revokes all tokens of the user: write all-tokens if that is meant"); err != nil {
-					return err
-				}
 			}
 			return c.changeUser(cmd, kv.UserChange{Action: kv.UserRevokeToken, Name: c.text(args[0]), TokenID: id})
 		},

@@ -64,7 +64,9 @@ func newWatch(c *invocation) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		c.warnOfTime(cmd.Context(), w.from, 0)
+		if err := c.checkTime(cmd.Context(), w.from); err != nil {
+			return err
+		}
 		o.OnWait = func(why error) {
 			fmt.Fprintf(c.app.err, "the watch is stalled: %s; kvcli locks shows whether a transaction is blocking it\n", explain(why))
 		}

@@ -44,7 +44,7 @@ func TestWatchPrints(t *testing.T) {
 func TestWatchThatIsTooOldStartsOver(t *testing.T) {
 	a := newTestApp("")
 	a.fake.FailWith(func(string, []byte) error { return kv.Errorf(kv.TooOld, "too old") })
-	if _, talk, code := a.run("watch", "--from", "1"); code != exitError || !strings.Contains(talk, "--initial") || strings.Contains(talk, "newer") {
+	if _, talk, code := a.run("watch", "--from", "1@"); code != exitError || !strings.Contains(talk, "--initial") || strings.Contains(talk, "newer") {
 		t.Errorf("exit code %d, %q", code, talk)
 	}
 }

@@ -14,17 +14,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// parse parses keys and values. The word "-" reads standard input only for a single command,
-// because a script or prompt uses standard input for its commands.
+// parse parses keys and values.
 func (c *invocation) parse(words ...string) ([][]byte, error) {
-	src := &literal.Source{}
-	if c.app.mode == modeOnce {
-		src.Stdin = c.app.in
-	}
 	out := make([][]byte, len(words))
 	for i, w := range words {
 		var err error
-		if out[i], err = c.parseBy(src.Parse, w); err != nil {
+		if out[i], err = c.parseBy(c.source.Parse, literal.SourceNotation(w), w); err != nil {
 			return nil, err
 		}
 	}
@@ -32,21 +27,55 @@ func (c *invocation) parse(words ...string) ([][]byte, error) {
 }
 
 // parseInline parses a word without giving @ and - a special meaning.
-func (c *invocation) parseInline(word string) ([]byte, error) { return c.parseBy(literal.Parse, word) }
+func (c *invocation) parseInline(word string) ([]byte, error) {
+	return c.parseBy(literal.Parse, literal.Notation(word), word)
+}
 
-// parseBy parses a word with parse, or uses it unchanged if --literal is set.
-func (c *invocation) parseBy(parse func(string) ([]byte, error), word string) ([]byte, error) {
+// parseBy parses a word with parse, or uses it unchanged if --literal is set. notation describes how
+// parse reads the word. A shell cannot tell kvcli whether the user typed a word or a variable held
+// it, so there a notation needs a flag.
+func (c *invocation) parseBy(parse func(string) ([]byte, error), notation, word string) ([]byte, error) {
 	if c.globals.literal {
 		return []byte(c.text(word)), nil
+	}
+	if notation != "" && c.app.mode == modeOnce && !c.globals.notation {
+		const text = "%.60q is ambiguous: add --literal to use the text unchanged, or --notation to read it as %s"
+		if literal.Notation(word) == "" {
+			return nil, usage(text+"; put and cas also take --value-file FILE, with - for standard input", word, notation)
+		}
+		return nil, usage(text, word, notation)
 	}
 	b, err := parse(word)
 	switch {
 	case kv.KindOf(err) != kv.Invalid:
 		return b, err
-	case c.app.mode == modeOnce:
-		return nil, usage("%s; to use the text unchanged, add --literal", kv.AsError(err).Message) // do not suggest quotes, which a shell would strip
+	case c.app.mode == modeOnce: // do not suggest quotes, which a shell would strip
+		return nil, usage("%s; to use the text unchanged, pass --literal instead of --notation", kv.AsError(err).Message)
 	}
 	return nil, usage("%s; to use the text unchanged, write %s", kv.AsError(err).Message, literal.Quote([]byte(word)))
+}
+
+// valueFile is the flag that replaces the argument VALUE.
+type valueFile struct{ name string }
+
+func (v *valueFile) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&v.name, "value-file", "", "`FILE` store the exact contents of this file instead of VALUE (- for standard input)")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("value-file") {
+			return exactly("KEY")(cmd, args)
+		}
+		return exactly("KEY", "VALUE")(cmd, args)
+	}
+}
+
+// parse returns the key and the value.
+func (v *valueFile) parse(c *invocation, args []string) ([][]byte, error) {
+	words, err := c.parse(args...)
+	if err != nil || v.name == "" {
+		return words, err
+	}
+	value, err := c.source.Read(c.text(v.name))
+	return append(words, value), err
 }
 
 // text returns a word, such as a file name, as a shell would pass it. Words from a prompt or script
@@ -101,14 +130,20 @@ func reorderNegatives(root *cobra.Command, args []string) []string {
 	return slices.Concat(front, []string{"--"}, back)
 }
 
+// flagOf returns the flag that a word such as --output or -o names, or nil.
+func flagOf(cmd *cobra.Command, word string) *pflag.Flag {
+	if name, long := strings.CutPrefix(word, "--"); long {
+		return cmd.Flag(name)
+	}
+	if len(word) == 2 && word[0] == '-' {
+		return cmp.Or(cmd.Flags().ShorthandLookup(word[1:]), cmd.Root().PersistentFlags().ShorthandLookup(word[1:]))
+	}
+	return nil
+}
+
 // takesValue reports whether a word is a flag whose value is the next word.
 func takesValue(cmd *cobra.Command, word string) bool {
-	var f *pflag.Flag
-	if name, long := strings.CutPrefix(word, "--"); long {
-		f = cmd.Flag(name)
-	} else if len(word) == 2 && word[0] == '-' {
-		f = cmp.Or(cmd.Flags().ShorthandLookup(word[1:]), cmd.Root().PersistentFlags().ShorthandLookup(word[1:]))
-	}
+	f := flagOf(cmd, word)
 	return f != nil && f.NoOptDefVal == ""
 }
 

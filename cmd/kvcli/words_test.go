@@ -39,7 +39,7 @@ func TestExactBytes(t *testing.T) {
 	for _, v := range []string{"@file", `"a"`, "0x00", "b64:x", "-", "--", "--help", "-5", "a\n", "\xff", "__complete"} {
 		a.must(t, "put", "--literal", "--", v, v)
 		a.must(t, "cas", "--literal", "--expect-value="+v, "--", v, v)
-		a.must(t, "get", "--out", "value", fmt.Sprintf("0x%x", v))
+		a.must(t, "get", "--notation", "--out", "value", fmt.Sprintf("0x%x", v))
 		if got, err := os.ReadFile("value"); string(got) != v {
 			t.Errorf("%q came back as %q, %v", v, got, err)
 		}
@@ -50,6 +50,7 @@ func TestExactBytes(t *testing.T) {
 	a.expect(t, "get -1 --out -", 0, "^-3$")
 	a.expect(t, "put k -x", exitUsage, "put -- before")
 	a.expect(t, "put k 0xz", exitUsage, "add --literal")
+	a.expect(t, "put k 0xz --notation", exitUsage, "hexadecimal digits.*--literal")
 	a.expect(t, "get a b --out f", exitUsage, "one key")
 }
 
@@ -59,8 +60,11 @@ func TestNothingIsObeyedByATerminal(t *testing.T) {
 	a.outTTY = true
 	a.must(t, "put", word, word)
 	for _, format := range output.Formats() {
-		for _, args := range [][]string{{"scan"}, {"get", word}, {"get", word, "--out", "-"}, {"export"}, {"get", "@" + word}, {"--" + word}} {
-			if out, talk, _ := a.run(append(args, "-o", format)...); out+talk == "" || strings.ContainsAny(strings.ReplaceAll(out+talk, "\r\n", ""), word[1:]) {
+		for _, args := range [][]string{{"scan"}, {"get", word}, {"get", word, "--out", "-"}, {"export"}, {"get", "@" + word}, {"get", "--notation", "@" + word}, {"--" + word}} {
+			if args[0] != "export" && !slices.Contains(args, "--out") { // these refuse most formats
+				args = append(args, "-o", format)
+			}
+			if out, talk, _ := a.run(args...); out+talk == "" || strings.ContainsAny(strings.ReplaceAll(out+talk, "\r\n", ""), word[1:]) {
 				t.Errorf("%q as %s: %q", args, format, out+talk)
 			}
 		}
@@ -116,11 +120,14 @@ func TestBatchesOfARange(t *testing.T) {
 
 func TestSource(t *testing.T) {
 	t.Chdir(t.TempDir())
-	write(t, "in ner", "put k 'v'\nuse other\nexit\nput never v\n")
+	write(t, "in ner", "put k \"'v'\"\nuse other\nexit\nput never v\n")
 	write(t, "outer", "begin\nsource \"in ner\"\ncommit\nget k -o raw\nput a 'b c'\n")
 	write(t, "self", "source self\n")
 	a := newTestApp("")
-	a.expect(t, "source outer", exitUsage, "\n'v'\n\"in ner\" line 1: warning: .*\nouter line 5: .*use double quotes to quote in a script\n$")
+	a.expect(t, "source outer", exitUsage, "\n'v'\nouter line 5: .*use double quotes to quote in a script.*\n$")
+	write(t, "quoted", "put k 'w'\n")
+	a.expect(t, "source quoted", exitUsage, "single quotes are ambiguous")
+	a.expect(t, "get k -o raw", 0, "^'v'\n$")
 	a.expect(t, "source self", exitUsage, "^self line 1: scripts are nested 16 deep.*\n$")
 	a.expect(t, "source . --keep-going", exitError, "directory")
 }
@@ -135,7 +142,7 @@ func TestFilesInAndOut(t *testing.T) {
 	a.expect(t, "import --csv bad", exitUsage, "line 3")
 	a.expect(t, "count -o raw", 0, "^0\n")
 	write(t, "table", "key;value\napp;=caf\xe9 au lait\napp/port;1\n;lost\n")
-	a.expect(t, "import --csv table --encoding latin-1", 0, "line 4 has no key")
+	a.expect(t, "import --csv table --encoding latin-1 --allow-skipped", 0, "line 4 has no key")
 	a.expect(t, "import --csv table --encoding latin-1 --strict", exitError, "1 key skipped")
 	a.expect(t, "scan -o sheet", 0, "app,'=café au lait,")
 	for format, flags := range map[string]string{"sheet": "--csv", "json": "--json", "csv": "--cells words --csv"} {

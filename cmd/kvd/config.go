@@ -62,6 +62,9 @@ func (v *flagValue) String() string { return v.text }
 
 // Set implements pflag.Value.
 func (v *flagValue) Set(text string) error {
+	if isBlank(text) { // a repetition of the flag would hide it
+		return errBlank
+	}
 	if v.repeatable && v.text != "" {
 		text = v.text + "," + text
 	}
@@ -74,13 +77,12 @@ func (v *flagValue) Type() string { return v.placeholder }
 
 // layers holds the settings merged from all sources. Later sources override earlier ones.
 type layers struct {
-	merged      *koanf.Koanf
-	source      map[string]string // the source of each key's value
-	clientCerts string            // KVD_CERTS, if it names a client's directory
+	merged *koanf.Koanf
+	source map[string]string // the source of each key's value
 }
 
 // loadLayers merges the defaults, the configuration file, the environment and the flags, in
-// increasing order of precedence. An unknown key in any source is an error.
+// increasing order of precedence. An unknown key or a blank value in any source is an error.
 func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
 	l := &layers{merged: koanf.New("."), source: map[string]string{}}
 	defaults := map[string]any{}
@@ -90,12 +92,6 @@ func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
 	env, file, err := fromEnvironment(environ)
 	if err != nil {
 		return nil, err
-	}
-	// In a shell that also runs kvcli, KVD_CERTS may be empty or name a client's directory. Neither
-	// value may override the configuration file.
-	if dir, _ := env["certs"].(string); dir == "" || certs.IsClientFolder(dir) {
-		l.clientCerts = dir
-		delete(env, "certs")
 	}
 	if f := flags.Lookup(configFlag); f != nil && f.Changed {
 		file = f.Value.String()
@@ -112,15 +108,25 @@ func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
 			return nil, err
 		}
 	}
+	// In a shell that also runs kvcli, KVD_CERTS names a client's directory. That must not override the
+	// node's certificates in the file. If nothing else sets them, applyCerts refuses the directory.
+	if dir, _ := env["certs"].(string); l.source["certs"] != "default" && certs.IsClientFolder(dir) {
+		delete(env, "certs")
+	}
 	if err := l.load(env, "environment"); err != nil {
 		return nil, err
 	}
 	given := map[string]any{}
-	flags.Visit(func(f *pflag.Flag) {
-		if settingOf(f.Name) != nil {
-			given[f.Name] = f.Value.String()
+	for _, s := range settings {
+		if !flags.Changed(s.key) {
+			continue
 		}
-	})
+		text := flags.Lookup(s.key).Value.String()
+		if err := s.checkGiven(text); err != nil {
+			return nil, kv.Errorf(kv.Invalid, "--%s %q: %v", s.key, text, err)
+		}
+		given[s.key] = text
+	}
 	if err := l.load(given, "flag"); err != nil {
 		return nil, err
 	}
@@ -171,6 +177,9 @@ func fromFile(path string) (map[string]any, error) {
 			return nil, unknown(key, "the configuration file "+placeOfKey(path, key))
 		}
 		text, err := asText(v)
+		if err == nil {
+			err = settingOf(key).checkGiven(text)
+		}
 		if err != nil {
 			return nil, kv.Errorf(kv.Invalid, "%s in the configuration file %s: %v", key, placeOfKey(path, key), err)
 		}
@@ -212,11 +221,16 @@ func fromEnvironment(environ []string) (values map[string]any, file string, err 
 		key := strings.ReplaceAll(strings.ToLower(rest), "_", "-")
 		switch {
 		case key == configFlag:
-			file = value
+			if file = value; isBlank(value) {
+				err = errBlank
+			}
 		case settingOf(key) != nil:
-			values[key] = value
+			values[key], err = value, settingOf(key).checkGiven(value)
 		case !serviceLink.MatchString(e):
 			return nil, "", unknown(name, "the environment")
+		}
+		if err != nil {
+			return nil, "", kv.Errorf(kv.Invalid, "%s in the environment: %v", name, err)
 		}
 	}
 	return values, file, nil
@@ -248,13 +262,7 @@ func (l *layers) build() (*config, error) {
 	if err := checkLog(c); err != nil {
 		return nil, err
 	}
-	if l.clientCerts != "" && c.host.Network.Certs == nil {
-		c.certsWarning = fmt.Sprintf("ignoring KVD_CERTS because %s contains no node certificate; this node runs without TLS", l.clientCerts)
-	}
 	if err := c.host.Validate(); err != nil {
-		if c.certsWarning != "" {
-			err = kv.Errorf(kv.KindOf(err), "%s (%s)", errorMessage(err), c.certsWarning)
-		}
 		return nil, err
 	}
 	for _, x := range c.listeners {
@@ -329,12 +337,8 @@ func newConfigCheck() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			cfg, err := l.build()
-			if err != nil {
+			if _, err := l.build(); err != nil {
 				return err
-			}
-			if cfg.certsWarning != "" {
-				fmt.Fprintln(c.ErrOrStderr(), cfg.certsWarning)
 			}
 			_, err = fmt.Fprintln(c.OutOrStdout(), "ok")
 			return err

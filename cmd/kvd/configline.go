@@ -44,5 +44,8 @@ func (l *layers) placeOf(key string) string {
 	if path, ok := strings.CutPrefix(l.source[key], "file "); ok {
 		return "file " + placeOfKey(path, key)
 	}
+	if l.source[key] == "environment" {
+		return "environment variable " + envPrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))
+	}
 	return l.source[key]
 }

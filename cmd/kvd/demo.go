@@ -73,7 +73,10 @@ type demoTools struct{ kvd, kvcli string }
 // runDemo runs the demo in a temporary directory, which it keeps only if the demo fails.
 func runDemo(ctx context.Context, o demoOptions, out io.Writer) error {
 	d := &demo{demoOptions: o, out: out, begun: time.Now()}
-	var err error
+	err := os.Unsetenv("KVD_CERTS") // the demo's nodes and clients run without TLS
+	if err != nil {
+		return err
+	}
 	if d.tools, err = findTools(); err != nil {
 		return err
 	}

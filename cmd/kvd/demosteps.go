@@ -39,7 +39,7 @@ func (d *demo) importWithFailure(ctx context.Context) error {
 	done := make(chan error, 1)
 	var sum transferSummary
 	go func() {
-		done <- d.ask(ctx, &sum, "--keyspace", "files", "import", "--from-dir", d.source)
+		done <- d.ask(ctx, &sum, "--keyspace", "files", "import", "--from-dir", d.source, "--allow-skipped")
 	}()
 	if err := d.killDuringImport(ctx, done); err != nil {
 		cancel()
@@ -146,7 +146,7 @@ func busiest(rows []partitionRow) (node kv.NodeID) {
 // compare reads every key back and compares it with its file.
 func (d *demo) compare(ctx context.Context) error {
 	var sum transferSummary
-	if err := d.ask(ctx, &sum, "--keyspace", "files", "verify", "--from-dir", d.source); err != nil {
+	if err := d.ask(ctx, &sum, "--keyspace", "files", "verify", "--from-dir", d.source, "--allow-skipped"); err != nil {
 		return err
 	}
 	d.report("read all %d files back and compared every byte of %.1f MB: all equal", sum.Verified, float64(sum.Bytes)/1e6)

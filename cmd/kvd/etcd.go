@@ -65,6 +65,7 @@ func setEtcdRootPassword(c *config, path string) error {
 	if err != nil {
 		return err
 	}
+	c.rootPassword = string(password)
 	// kvd etcd adds its ports later, and they would be open although a password was given.
 	err = kv.Errorf(kv.Invalid, "the password protects only the ports of kvd start --etcd-listen, and there is none: add one, or remove the setting and run etcdctl auth enable")
 	for _, l := range c.listeners {

@@ -7,8 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,8 +14,6 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdmove"
 	"github.com/kvd-db/kvd/etcdapi"
 	"github.com/kvd-db/kvd/host"
-	"github.com/kvd-db/kvd/host/logging"
-	"github.com/kvd-db/kvd/kv"
 )
 
 func init() { programs["etcd"] = newEtcd }
@@ -81,23 +77,15 @@ func startEtcd(e *etcdflags.Config) error {
 		return err
 	}
 	cfg.asEtcd = true
-	var retiring sync.WaitGroup
-	defer retiring.Wait()
 	if move != nil {
 		cfg.host.Founding = move
-		cfg.prepare = func(ctx context.Context, n listenerNode) error {
-			move.Started(n.host.Info().ID)
-			err := move.Finish(ctx, n.clients, logging.Rare(n.log.Named("etcd")))
-			if err == nil && !retireEtcdFiles(move, n) {
-				retiring.Go(func() {
-					const checkEvery = 200 * time.Millisecond
-					for n.clients.Router().Wait(ctx, checkEvery) && !retireEtcdFiles(move, n) {
-					}
-				})
-			}
-			return err
-		}
 	}
+	files := &etcdFiles{options: moveOptions(e), move: move}
+	if err := files.guard(); err != nil { // the node may wait long for its cluster
+		e.Warnings = append(e.Warnings, errorMessage(err))
+	}
+	defer files.close()
+	cfg.prepare = files.prepare
 	if err := resumeMember(cfg, e, flagged, move); err != nil {
 		return err
 	}
@@ -109,23 +97,16 @@ func startEtcd(e *etcdflags.Config) error {
 	return startAndReport(cfg, logs)
 }
 
-// retireEtcdFiles marks etcd's files as outdated. It returns false, and does nothing, while the node
-// can still be rolled back to a release that needs them unchanged.
-func retireEtcdFiles(move *etcdmove.Move, n listenerNode) bool {
-	if n.host.Version() < kv.VersionMemberCopies {
-		return false
+func moveOptions(e *etcdflags.Config) etcdmove.Options {
+	return etcdmove.Options{
+		DataDir: e.DataDir, WALDir: e.WALDir, StoreDir: filepath.Join(e.DataDir, etcdStoreDir), Keyspace: etcdflags.Keyspace, ServedV2: e.ServedV2,
 	}
-	if err := move.Retire(); err != nil {
-		n.log.Error("etcd's files in the data directory may pass for current data", "error", errorMessage(err))
-	}
-	return true
 }
 
 // openMove inspects the data that etcd has left in the data directory, and takes the initial cluster
 // from it. It returns nil if there is none.
 func openMove(e *etcdflags.Config) (*etcdmove.Move, error) {
-	o := etcdmove.Options{DataDir: e.DataDir, WALDir: e.WALDir, StoreDir: filepath.Join(e.DataDir, etcdStoreDir), Keyspace: etcdflags.Keyspace}
-	o.ServedV2 = e.ServedV2
+	o := moveOptions(e)
 	move, err := etcdmove.Open(context.Background(), o, host.InCluster(o.StoreDir))
 	if move == nil && err == nil && !host.InCluster(o.StoreDir) {
 		return nil, e.Discovery

@@ -17,6 +17,7 @@ import (
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/durable"
+	"github.com/kvd-db/kvd/internal/private"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -27,8 +28,8 @@ const etcdStoreDir = "kvd"
 const etcdReplicas = 5
 
 // etcdDefaults holds the defaults that differ from those of kvd start. etcd opens no port that its
-// settings do not name, and its reads do not depend on clocks.
-var etcdDefaults = map[string]string{"admin-listen": "none", "read-mode": string(host.ReadQuorum)}
+// settings do not name.
+var etcdDefaults = map[string]string{"admin-listen": "none"}
 
 // etcdConfig translates etcd's settings into those of a node. The KVD_* variables in environ supply
 // the settings that etcd does not have.
@@ -41,7 +42,13 @@ func etcdConfig(e *etcdflags.Config, environ []string) (*config, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.clientCerts = "" // KVD_CERTS is for kvcli
+	// etcd's settings replace these two, so the node would run without the protection that they ask for.
+	switch {
+	case l.source["certs"] != "default" && e.PeerTLS == nil:
+		return nil, kv.Errorf(kv.Invalid, "kvd etcd cannot use certs (from %s), and would run without TLS: remove the setting, or set --peer-cert-file and https URLs", l.placeOf("certs"))
+	case l.source["join"] != "default":
+		return nil, kv.Errorf(kv.Invalid, "kvd etcd cannot use join (from %s): remove the setting, and list the members in --initial-cluster", l.placeOf("join"))
+	}
 	for key, value := range etcdDefaults {
 		if l.source[key] == "default" {
 			own[key] = value
@@ -60,6 +67,7 @@ func etcdConfig(e *etcdflags.Config, environ []string) (*config, error) {
 	if err := durable.MkdirAll(e.DataDir, 0o700); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "cannot create the data directory %s: %v; choose another with --data-dir", e.DataDir, err)
 	}
+	private.Restrict(e.DataDir)
 	c.host.Replicas, c.host.EtcdMember = etcdReplicas, e.Name != ""
 	n := &c.host.Network
 	if n.Certs, err = openEtcdCerts(e, e.PeerTLS, slices.Concat(e.Cluster.Listen, e.Cluster.Advertise)); err != nil {

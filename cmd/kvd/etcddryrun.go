@@ -116,9 +116,7 @@ func checkWritable(path string) error {
 // surveyDisk compares the space that the import needs with the free space, and describes both.
 func surveyDisk(s *etcdmove.Survey, store string, o host.Storage) string {
 	s.Block(checkWritable(store))
-	var disk unix.Statfs_t
-	_ = unix.Statfs(selfOrParent(store), &disk) // a failure leaves the size 0, as some network filesystems do
-	free, size := int64(disk.Bavail)*int64(disk.Bsize), int64(disk.Blocks)*int64(disk.Bsize)
+	free, size := host.DiskSpace(selfOrParent(store)) // some network filesystems report no size
 
 	segments := 2 * cmp.Or(o.LogSegmentBytes, wal.SegmentBytesDefault)
 	headroom := min(segments+2*cmp.Or(o.MemTableBytes, mvcc.MemTableBytesDefault)+min(size/100, 1<<30), size/4) // as in package host

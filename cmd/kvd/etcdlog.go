@@ -9,6 +9,7 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 
 	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdflags"
+	"github.com/kvd-db/kvd/internal/private"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -33,8 +34,9 @@ func openEtcdLog(l etcdflags.Log) (io.Writer, error) {
 }
 
 func openLogFile(path, rotation string) (io.Writer, error) {
+	private.RestrictLog(path)
 	if rotation == "" {
-		return os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+		return os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	}
 	w := &lumberjack.Logger{}
 	if err := json.Unmarshal([]byte(rotation), w); err != nil {

@@ -72,6 +72,7 @@ func newRoot() *cobra.Command {
 	for _, command := range programs {
 		root.AddCommand(command())
 	}
+	refuseBlanks(root)
 	return root
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
@@ -194,8 +193,10 @@ func (r *recoverCommand) apply(c *cobra.Command, files []string, survivors []*ho
 
 func (r *recoverCommand) checkLost(ctx context.Context, plan *recovery.Plan) error {
 	dir := r.certs
-	if fromEnv := os.Getenv("KVD_CERTS"); dir == "" && !certs.IsClientFolder(fromEnv) {
-		dir = fromEnv
+	if fromEnv, set := os.LookupEnv("KVD_CERTS"); set && dir == "" {
+		if dir = fromEnv; isBlank(dir) {
+			return kv.Errorf(kv.Invalid, "KVD_CERTS in the environment: %v", errBlank)
+		}
 	}
 	own, err := openCerts(dir)
 	if err != nil {
@@ -254,7 +255,7 @@ func readRecoveryFile[T any](path string, decode func([]byte) (*T, error)) (*T, 
 // writeNewFile writes a file that must not exist yet. It never overwrites, because an older plan
 // may already have been applied on some survivors.
 func writeNewFile(path string, content []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o640)
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return kv.Errorf(kv.Invalid, "%v: give another --out", err)
 	}

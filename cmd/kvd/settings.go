@@ -33,7 +33,7 @@ type config struct {
 	memoryLimit  int64
 	memorySource string // the source of memoryLimit
 	listeners    listeners
-	certsWarning string // explains why KVD_CERTS is ignored; empty if it is not
+	rootPassword string // of etcd's user root, for the join of a new node
 
 	// announce, if set, logs remarks on the settings before the node starts.
 	announce func(hclog.Logger)
@@ -66,7 +66,7 @@ var settings = []setting{
 	{key: "join", example: "A,B,C", help: "addresses of the cluster's nodes, including this one; use the same list on every node and at every start", apply: applyJoin},
 	{key: "cluster-id", example: "ID", help: "the cluster that an empty data directory joins; the node then founds none. Set it to the cluster_id of kvcli status once the cluster runs. KVD_CLUSTER_ID is only for clients", apply: applyClusterID},
 	text("locality", "", "region=x,zone=y", "location of this node; the replicas of a partition are spread across locations", func(c *config) *string { return &c.host.Locality }),
-	{key: "read-mode", def: string(host.ReadLease), example: "MODE", help: "how a leader confirms its leadership for a read: lease relies on clock rates, quorum contacts a majority and relies on no clock", apply: applyReadMode},
+	{key: "read-mode", def: string(host.ReadQuorum), example: "MODE", help: "how a leader confirms its leadership for reads and timestamps: quorum asks a majority; lease saves that round trip, but returns stale values if a machine pauses together with its clocks", apply: applyReadMode},
 	{key: "commit", def: string(host.CommitAuto), example: "MODE", help: "protocol for cross-partition transactions that this node coordinates: two-phase (two consensus rounds), parallel (one round), or auto (parallel if this node leads all partitions involved); may differ between nodes", apply: applyCommit},
 	{key: "loops", def: strconv.Itoa(host.LoopsDefault), example: "N", help: "number of event loops among which the partitions are divided, from 1 to 64; use no more than the machine has spare CPUs; may differ between nodes and between starts", apply: applyLoops},
 	{key: "leaders", def: "gather", example: "MODE", help: "leader placement: gather moves the leaders of partitions with writes to the node that gets timestamps fastest, while it has spare CPU; spread gives each node equally many, as far as its CPU load allows. The value on the core's leader applies", apply: applyLeaders},

@@ -34,7 +34,8 @@ are empty. A node that finds an existing cluster joins it. You can give the same
 start.
 
 Flags override KVD_* environment variables (KVD_ADMIN_LISTEN for --admin-listen, KVD_CONFIG for
---config), which override the --config file, which overrides the defaults.
+--config), which override the --config file, which overrides the defaults. A setting that is given
+must not be empty.
 
 Signals:
   SIGTERM, SIGINT   Transfer leaderships, finish the calls in flight, and exit. A second signal
@@ -91,9 +92,6 @@ func start(cfg *config, out *logWriter) error {
 	defer signal.Stop(hangups)
 	defer signal.Stop(signals)
 	log := newLogger(cfg, out)
-	if cfg.certsWarning != "" {
-		log.Warn(cfg.certsWarning)
-	}
 	if cfg.announce != nil {
 		cfg.announce(log)
 	}
@@ -116,6 +114,7 @@ func start(cfg *config, out *logWriter) error {
 	if err != nil {
 		return err
 	}
+	n.node.Host.SetEtcdRootPassword(cfg.rootPassword)
 	n.host = n.node.Host
 	opened.Store(n.host)
 	n.host.AddMetrics(buildInfo())

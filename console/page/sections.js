@@ -107,6 +107,7 @@ export function hot(overview, unfolded) {
         ["Requests/s", (k) => [estimate(rate(k)), meter(rate(k) / rate(overview.hotKeys[0]))], "number"],
       ],
     }),
+    overview.hidden && note(overview.hidden),
     missingNodes(overview),
   ];
 }

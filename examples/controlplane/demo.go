@@ -107,7 +107,8 @@ func (d *demo) start(all ...*process) error {
 			continue
 		}
 		cmd := exec.Command(p.args[0], p.args[1:]...)
-		cmd.Env, cmd.Stdout = append(os.Environ(), "KVD_CERTS="), os.Stdout
+		cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "KVD_CERTS=") }) // the demo has no TLS
+		cmd.Stdout = os.Stdout
 		started, err := child.Start(cmd, child.Options{Log: filepath.Join(d.dir, p.name+".log"), Orphaned: syscall.SIGKILL})
 		if err != nil {
 			return err

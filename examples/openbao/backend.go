@@ -58,7 +58,6 @@ func New(config map[string]string, logger hclog.Logger) (physical.Backend, error
 	if err != nil {
 		return nil, err
 	}
-	db = db.PinnedToCluster()
 	id, err := db.KeyspaceID(ctx)
 	if err != nil {
 		return nil, errors.Join(err, db.Close())

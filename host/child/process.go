@@ -48,7 +48,7 @@ func Start(cmd *exec.Cmd, o Options) (*Process, error) {
 	var file *os.File // nil without a log; closing a nil file is harmless
 	if o.Log != "" {
 		var err error
-		if file, err = os.OpenFile(o.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640); err != nil {
+		if file, err = os.OpenFile(o.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
 			return nil, err
 		}
 		if o.Serves == nil {

@@ -38,6 +38,7 @@ type Node struct {
 	Server *server.Server // nil until Start
 
 	sweeper *expiry.Sweeper // nil unless Start has succeeded
+	screen  *expiry.Screen
 	log     hclog.Logger
 }
 
@@ -72,6 +73,13 @@ func Open(o Options) (_ *Node, err error) {
 	if n.Host, err = host.Open(o.Host); err != nil {
 		return nil, err
 	}
+	n.screen = expiry.NewScreen(n.Host.Wall, n.Host.Observed)
+	n.Host.SetScreen(func() host.Screen {
+		if d := n.screen.Doubt(); d != nil {
+			return d
+		}
+		return nil
+	})
 	opened.Store(n.Host)
 	return n, nil
 }
@@ -86,7 +94,9 @@ func (n *Node) Start(ctx context.Context, prepare func(context.Context) error) e
 	if err != nil {
 		return err
 	}
-	n.sweeper = expiry.Start(expiry.Options{Router: n.Server.Router(), Node: n.Host.Info().ID, Log: logging.Rare(n.log.Named("expiry"))})
+	n.sweeper = expiry.Start(expiry.Options{
+		Router: n.Server.Router(), Node: n.Host.Info().ID, Log: logging.Rare(n.log.Named("expiry")), Screen: n.screen,
+	})
 	n.Host.AddMetrics(n.sweeper.Metrics())
 	n.Host.AddCheck(n.sweeper.Problems)
 	return nil

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/private"
 )
 
 const (
@@ -30,6 +32,7 @@ type file struct {
 	bytesMax int64
 	handle   *os.File    // nil if it could not be reopened
 	regular  fs.FileInfo // nil unless the path named a regular file
+	socket   bool        // the path has named a socket
 	torn     bool        // a stream ends in the middle of a line
 
 	rotateAfter time.Time
@@ -39,12 +42,13 @@ type file struct {
 
 // open opens the file, and reports whether the log ends without a clean stop.
 func (f *file) open() (unclean bool, err error) {
-	if f.handle, err = openStream(f.path); f.handle != nil || err != nil {
+	if f.handle, err = f.openStream(); f.handle != nil || err != nil {
 		return false, err
 	}
 	if previous, err := os.Stat(f.name(1)); err == nil && previous.Mode().IsRegular() {
 		_ = createLike(f.path, previous) // a crash may have interrupted a rotation; a private file also serves
 	}
+	private.RestrictLog(f.path)
 	// Unlike O_WRONLY, O_RDWR does not wait for the reader of a pipe.
 	if f.handle, err = os.OpenFile(f.path, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600); err != nil {
 		return false, err

@@ -10,8 +10,11 @@ package audit
 
 import (
 	"bytes"
+	"errors"
+	"io/fs"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -61,6 +64,7 @@ type Log struct {
 	file     *file
 	lines    bytes.Buffer
 	buffered int64 // records in lines
+	filed    int64 // records written before the path named a socket, which a late collector deletes
 	reported int64 // dropped records that the file mentions
 }
 
@@ -68,6 +72,11 @@ type Log struct {
 func Open(o Options) (*Log, error) {
 	f := &file{path: o.Path, bytesMax: o.BytesMax / filesKept}
 	unclean, err := f.open()
+	// A collector may start after the node, and create its directory only then. Service managers do not
+	// restart a node whose settings are invalid.
+	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.EAGAIN) || errors.Is(err, fs.ErrNotExist) {
+		return nil, kv.Errorf(kv.Unavailable, "cannot open the audit log: %v; start its collector or create its directory, or correct --audit-log", err)
+	}
 	if err != nil {
 		return nil, kv.Errorf(kv.Invalid, "cannot open the audit log: %v; give each node a writable file of its own with --audit-log", err)
 	}
@@ -208,7 +217,15 @@ func (l *Log) flush() {
 	if l.lines.Len() == 0 {
 		return
 	}
-	if err := l.file.write(l.lines.Bytes()); err == nil {
+	err := l.file.write(l.lines.Bytes())
+	if l.file.socket && l.filed > 0 {
+		l.drop(l.filed, errors.New("a collector's socket has replaced the file that held the first records"))
+		l.filed = 0
+	}
+	if err == nil {
+		if !l.file.socket {
+			l.filed += l.buffered
+		}
 		l.written.Add(l.buffered)
 		l.reported = dropped
 	} else {

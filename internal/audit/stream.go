@@ -11,29 +11,32 @@ import (
 const atomicBytes = 4096
 
 // openStream opens a path that names the process's standard error, its standard output or a Unix
-// socket. For any other path, it returns nil.
+// socket. For any other path, it returns nil. A path that was a socket once is always dialed, because
+// a collector removes its socket while it restarts, and would delete a file in its place.
 //
 // The standard streams are not opened by name. That fails for a socket, and for a pipe of another
 // user. For a file it creates a second offset, so that other output would overwrite records.
 // Standard error is preferred, because one File also keeps log messages out of long records.
-func openStream(path string) (*os.File, error) {
-	info, err := os.Stat(path)
+func (f *file) openStream() (*os.File, error) {
+	info, err := os.Stat(f.path)
 	switch {
+	case f.socket:
 	case err != nil:
 		return nil, nil // opening it as a file reports the cause
 	case isOpenAs(info, os.Stderr):
 		return os.Stderr, nil
 	case isOpenAs(info, os.Stdout):
 		return os.Stdout, nil
-	case info.Mode()&fs.ModeSocket != 0:
-		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: path})
-		if err != nil {
-			return nil, err
-		}
-		defer conn.Close()
-		return conn.File()
+	case info.Mode()&fs.ModeSocket == 0:
+		return nil, nil
 	}
-	return nil, nil
+	f.socket = true
+	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: f.path})
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return conn.File()
 }
 
 func isOpenAs(info fs.FileInfo, f *os.File) bool {

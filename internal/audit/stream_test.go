@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 const (
@@ -114,5 +116,70 @@ func TestSocketIsConnectedAgain(t *testing.T) {
 	receive(opDropped)
 	if !l.LostWithin(time.Hour) {
 		t.Error("the loss is not reported")
+	}
+}
+
+// collect listens at the path "socket" as a server does, and waits for the count of lost records.
+func collect(t *testing.T, l *Log) (lost int64) {
+	t.Helper()
+	_ = os.Remove("socket")
+	listener, err := net.Listen("unix", "socket")
+	must(t, err)
+	defer listener.Close()
+	l.Add(&Record{Op: "commit"})
+	conn, err := listener.Accept()
+	must(t, err)
+	defer conn.Close()
+	l.Add(&Record{Op: "commit"})
+	for lines := bufio.NewScanner(conn); lines.Scan(); {
+		if r := parse(t, lines.Bytes())[0]; r.Op == opDropped {
+			return r.Count
+		}
+	}
+	return 0
+}
+
+func TestMissingSocketDoesNotBecomeAFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	listener, err := net.Listen("unix", "socket")
+	must(t, err)
+	l := open(t, "socket")
+	defer l.Close()
+	must(t, listener.Close())
+	for l.Dropped() < 3 {
+		l.Add(&Record{Op: "commit"})
+		time.Sleep(writeEvery)
+		if _, err := os.Lstat("socket"); err == nil {
+			t.Fatal("the log has created a file in the place of the socket")
+		}
+	}
+	if lost := collect(t, l); lost < 3 {
+		t.Errorf("the collector is told of %d lost records", lost)
+	}
+}
+
+func TestRecordsThatALateCollectorDeletesAreCounted(t *testing.T) {
+	t.Chdir(t.TempDir())
+	l := open(t, "socket")
+	defer l.Close()
+	l.Add(&Record{Op: "commit"})
+	for l.Written() < 2 {
+		time.Sleep(writeEvery)
+	}
+	if lost := collect(t, l); lost != 2 {
+		t.Errorf("the collector is told of %d lost records, want 2", lost)
+	}
+}
+
+func TestAbsentCollectorIsNoInvalidSetting(t *testing.T) {
+	t.Chdir(t.TempDir())
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Name: "socket"})
+	must(t, err)
+	listener.SetUnlinkOnClose(false)
+	must(t, listener.Close())
+	for _, path := range []string{"socket", "collector/socket"} {
+		if _, err := Open(Options{Path: path}); kv.KindOf(err) != kv.Unavailable {
+			t.Errorf("%s: %v", path, err)
+		}
 	}
 }

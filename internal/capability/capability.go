@@ -9,6 +9,7 @@ import (
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/proof"
 	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -16,6 +17,7 @@ import (
 // All is a backend with every capability. Other backends may have any subset.
 type All interface {
 	identity.Node
+	proof.Member
 	Guarded
 	Metered
 	Enforcer

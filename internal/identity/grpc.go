@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/internal/dial"
+	"github.com/kvd-db/kvd/internal/proof"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/peerpb"
@@ -24,15 +25,19 @@ import (
 type Dialer struct {
 	Transport credentials.TransportCredentials
 	Token     credentials.PerRPCCredentials // optional
+	// Proof, if set, returns the proof for each call. It is sent only to a verified cluster.
+	Proof func() proof.Proof
 	// Verify accepts or rejects the cluster ID that an address has reported.
 	Verify func(address string, cluster uint64) *kv.Error
-	// OnConnect, if set, is called for each new connection. gRPC also opens them without a call.
-	OnConnect func()
 }
 
 // Within returns a Dialer for the calls of a node to the other nodes of its cluster.
 func Within(backend any, transport credentials.TransportCredentials) Dialer {
-	return Dialer{Transport: transport, Verify: func(address string, id uint64) *kv.Error { return Compare(address, id, Of(backend)) }}
+	return Dialer{
+		Transport: transport,
+		Proof:     func() proof.Proof { return proof.Of(backend) },
+		Verify:    func(address string, id uint64) *kv.Error { return Compare(address, id, Of(backend)) },
+	}
 }
 
 // NewClient is like grpc.NewClient. It connects with package dial unless the options name a dialer.
@@ -41,7 +46,7 @@ func (d Dialer) NewClient(address string, options ...grpc.DialOption) (_ *grpc.C
 	connect := func(ctx context.Context, address string) (net.Conn, error) { return dial.TCP(ctx, address, 0) }
 	options = append([]grpc.DialOption{grpc.WithContextDialer(connect)}, options...)
 	v.client, err = grpc.NewClient("passthrough:///"+address,
-		append(options, grpc.WithNoProxy(), grpc.WithTransportCredentials(tracked{d.Transport, d.OnConnect}), grpc.WithPerRPCCredentials(v))...)
+		append(options, grpc.WithNoProxy(), grpc.WithTransportCredentials(tracked{d.Transport}), grpc.WithPerRPCCredentials(v))...)
 	return v.client, err
 }
 
@@ -78,14 +83,10 @@ type connection struct {
 // tracked gives each connection its own state, as its AuthInfo.
 type tracked struct {
 	credentials.TransportCredentials
-	onConnect func()
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (t tracked) ClientHandshake(ctx context.Context, authority string, plain net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if t.onConnect != nil {
-		t.onConnect()
-	}
 	socket, info, err := t.TransportCredentials.ClientHandshake(ctx, authority, plain)
 	c := &connection{AuthInfo: info, socket: socket}
 	if c.SecurityLevel = credentials.NoSecurity; credentials.CheckSecurityLevel(info, credentials.PrivacyAndIntegrity) == nil {
@@ -122,6 +123,11 @@ func (v *verifier) GetRequestMetadata(ctx context.Context, uri ...string) (map[s
 			return nil, err
 		}
 		headers[Header] = strconv.FormatUint(c.cluster.Load(), 10)
+		if v.Proof != nil {
+			if p := v.Proof(); !p.Empty() {
+				headers[proof.Header] = p.HeaderValue()
+			}
+		}
 	} else if p.on != nil && p.on != c {
 		return nil, status.Error(codes.Unavailable, "the connection was closed")
 	}

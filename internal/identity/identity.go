@@ -53,7 +53,17 @@ func Compare(address string, actual, expected uint64) *kv.Error {
 		return nil
 	}
 	return &kv.Error{Kind: kv.Unavailable, What: Mark, Message: fmt.Sprintf(
-		"%s belongs to cluster %d, not to cluster %d: check the address, and that each node is reachable at the address that it advertises", address, actual, expected)}
+		"%s belongs to cluster %d"+mismatchText+"%d: check the address, the node's data directory, and that each node is "+
+			"reachable at the address that it advertises; a running client must be restarted to use another cluster",
+		address, actual, expected)}
+}
+
+const mismatchText = ", not to cluster "
+
+// Mismatched reports whether a call has given up after an error of Compare. It searches the message,
+// because the last error of a call quotes the earlier ones.
+func Mismatched(e *kv.Error) bool {
+	return (e.Kind == kv.Unavailable || e.Kind == kv.Timeout) && strings.Contains(e.Message, mismatchText)
 }
 
 // probeValue is the value of Header with which a caller only asks for the ID.

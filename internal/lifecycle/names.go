@@ -9,7 +9,7 @@ import (
 
 // A name may have several IP addresses of one node, or an address for each of several nodes, as that of a
 // headless service has. A name server may also return only some of them. So a node calls all addresses
-// of a name, and founds a cluster only with nodes that --join lists one by one (rule L130).
+// of a name, and founds a cluster only with nodes whose advertised addresses --join lists (rule L130).
 
 // otherIPsWait is how long the other IP addresses of a name may take once a peer has responded at one,
 // besides twice the time of that response. It is the most that a dead IP address then costs.
@@ -139,7 +139,7 @@ func silence(heard []contact) (missing, why string) {
 // listedFounders returns the nodes that the --join addresses stand for one by one. If those cannot found
 // a cluster, it returns what the node is waiting for instead.
 func (p *Process) listedFounders(heard []contact) (founders []*introduction, waits string) {
-	const remedy = "; waiting for a cluster to join there; to found one, list the addresses of all founders in --join on every node, or start exactly one node without --join"
+	const remedy = "; waiting for a cluster to join there; to found one, list the advertised addresses of all founders in --join on every node, or start exactly one node without --join"
 	for _, c := range heard {
 		if c.shared() && c.found[0].GetAddress() == c.address {
 			return c.found, "" // foundCluster refuses nodes that advertise one address
@@ -159,7 +159,34 @@ func (p *Process) listedFounders(heard []contact) (founders []*introduction, wai
 			return nil, fmt.Sprintf("this node is the only founder in --join, but %s is not its own address %s, and may stand for other nodes", strings.Join(others, ","), p.Address) + remedy
 		}
 	}
+	if c := p.findAlias(heard); c != nil {
+		return nil, fmt.Sprintf("%s in --join leads to the node that advertises %s, and may lead other nodes elsewhere, so it cannot name a founder", c.address, c.found[0].GetAddress()) + remedy
+	}
 	return founders, ""
+}
+
+// findAlias returns an address that leads to another founder, unless --join also has the address which that
+// founder advertises. A name or a load balancer may show each node a different partner. Every member in
+// etcd's flags has a name of its own, so those addresses are exempt.
+func (p *Process) findAlias(heard []contact) *contact {
+	for i, c := range heard {
+		if len(c.found) != 1 || p.isSelf(c.found[0]) || p.EtcdMember {
+			continue
+		}
+		if !slices.ContainsFunc(p.Join, func(a string) bool { return spelling(a) == spelling(c.found[0].GetAddress()) }) {
+			return &heard[i]
+		}
+	}
+	return nil
+}
+
+// spelling returns the same text for addresses that are equal whatever a name server does.
+func spelling(address string) string {
+	address = strings.ToLower(address)
+	if port, ok := strings.CutPrefix(address, "localhost:"); ok {
+		return "127.0.0.1:" + port
+	}
+	return address
 }
 
 func (p *Process) isOwnAddress(address string) bool {

@@ -80,6 +80,26 @@ func TestOwnAddressBesideASharedName(t *testing.T) {
 	}
 }
 
+// TestPartnersFoundNothing shows each of four nodes only its own pair, as a name server with zones does.
+func TestPartnersFoundNothing(t *testing.T) {
+	for _, join := range [][]string{{"self", "partner:1"}, {"own:1", "partner:1"}} {
+		v := newVillage(t)
+		var nodes []*villager
+		for i := range 4 {
+			address := fmt.Sprint(i, ":1")
+			nodes = append(nodes, v.start(v.empty(), address, strings.Replace(join[0], "self", address, 1), join[1]))
+		}
+		for step := range 20 {
+			i := step % len(nodes)
+			v.names["own"], v.names["partner"] = []string{fmt.Sprint(i)}, []string{fmt.Sprint(i ^ 1)}
+			n := nodes[i]
+			if err := n.step(n); err != nil || n.store.Cluster != 0 || !strings.Contains(n.Waits(), "advertised addresses") {
+				t.Fatalf("--join %s: %s has %v, and says %q: %v", join, n.Address, n.store, n.Waits(), err)
+			}
+		}
+	}
+}
+
 func TestNodesJoinThroughASharedName(t *testing.T) {
 	v := newVillage(t)
 	nodes := v.startNamed(3, "all:1")
@@ -92,7 +112,7 @@ func TestNodesJoinThroughASharedName(t *testing.T) {
 func TestAliasesWithDeadAddresses(t *testing.T) {
 	v := newVillage(t)
 	v.names["a"], v.names["b"], v.names["b2"] = []string{"dead", "1"}, []string{"2", "dead"}, []string{"2"}
-	nodes := v.startNamed(2, "a:1", "b:1", "b2:1")
+	nodes := v.startNamed(2, "a:1", "b:1", "b2:1", "1:1", "2:1")
 	if !steps(t, nodes...) || len(nodes[1].store.Founders) != 2 {
 		t.Errorf("the founders are %v", nodes[1].store.Founders)
 	}

@@ -20,14 +20,10 @@ type Target struct {
 	Addresses []string
 	Keyspace  string
 	SystemTLS bool // verify the nodes with the system's root certificates
-	EmptyTLS  bool // tls has no value, which means off but may come from an unset variable
 	Certs     string
 	TokenFile string
 	Cluster   uint64
 }
-
-// EmptyTLSWarning is the warning for a connection that Target.EmptyTLS leaves without TLS.
-const EmptyTLSWarning = "the target's option tls is empty, so the connection is not encrypted: write tls=system or tls=off"
 
 // token matches the tokens that kvd issues.
 var token = regexp.MustCompile(`kvd_[0-9a-f]{64}`)
@@ -43,7 +39,7 @@ func invalid(format string, args ...any) *kv.Error {
 func Parse(s string) (t Target, _ *kv.Error) {
 	rest, isURL := strings.CutPrefix(s, "kvd://")
 	rest, query, _ := strings.Cut(rest, "?")
-	hosts, path, _ := strings.Cut(rest, "/")
+	hosts, path, hasPath := strings.Cut(rest, "/")
 	switch {
 	case !isURL && strings.Contains(s, "://"):
 		return t, invalid("the URL scheme must be kvd://")
@@ -65,6 +61,9 @@ func Parse(s string) (t Target, _ *kv.Error) {
 	if t.Keyspace, err = url.PathUnescape(path); err != nil || strings.Contains(path, "/") {
 		return t, invalid("the path is not a valid keyspace name: use kvd://HOST:PORT/KEYSPACE")
 	}
+	if hasPath && strings.TrimSpace(t.Keyspace) == "" {
+		return t, invalid("the keyspace is empty: name it, or omit the slash for the default keyspace")
+	}
 	return t.withOptions(query)
 }
 
@@ -75,10 +74,9 @@ func (t Target) withOptions(query string) (Target, *kv.Error) {
 	}
 	for name, values := range options {
 		switch name {
-		case "tls":
-		case "certs", "token_file", "cluster_id":
+		case "tls", "certs", "token_file", "cluster_id":
 			// An unset variable must not silently turn off encryption or select another user.
-			if len(values) > 1 || values[0] == "" {
+			if len(values) > 1 || strings.TrimSpace(values[0]) == "" {
 				return t, invalid("%s is empty or repeated: give it one value, or omit it", name)
 			}
 		default:
@@ -92,7 +90,6 @@ func (t Target) withOptions(query string) (Target, *kv.Error) {
 		}
 	}
 	tls := options.Get("tls")
-	t.EmptyTLS = tls == "" && options.Has("tls")
 	t.SystemTLS, t.Certs, t.TokenFile = tls == "system", options.Get("certs"), options.Get("token_file")
 	switch {
 	case tls != "" && t.Certs != "":

@@ -34,7 +34,7 @@ func TestVectors(t *testing.T) {
 	for _, v := range all.Valid {
 		got, err := Parse(v.Target)
 		got.Keyspace = cmp.Or(got.Keyspace, "default")
-		if want := (Target{v.Addresses, v.Keyspace, v.TLS == "system", strings.Contains(v.Target+"&", "?tls=&"), v.Certs, v.TokenFile, v.Cluster}); err != nil || !reflect.DeepEqual(got, want) {
+		if want := (Target{v.Addresses, v.Keyspace, v.TLS == "system", v.Certs, v.TokenFile, v.Cluster}); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: got %+v, %v; want %+v", v.Target, got, err, want)
 		}
 	}

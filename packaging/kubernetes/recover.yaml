@@ -19,8 +19,8 @@ spec:
     - name: recover
       # Set this to the nodes' image.
       image: kvd:local
-      # Without a value for --confirm, the pod only prints the report, and fails.
-      args: [recover, --data=/data, --certs=/certs, --confirm=]
+      # The pod only prints the report, and fails, until you add --confirm=ID.
+      args: [recover, --data=/data, --certs=/certs]
       securityContext:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true

@@ -282,6 +282,9 @@ func (l Limits) CheckRead(q *kv.Read) *kv.Error {
 		return kv.Errorf(kv.Invalid,
 			"a read of the newest versions cannot have a timestamp, a staleness bound, a claim (a declared intent to write the keys) or a check for unchanged keys")
 	}
+	if q.Until != 0 && !q.Newest {
+		return kv.Errorf(kv.Invalid, "only a read of the newest versions can limit the time until which it is valid")
+	}
 	if q.Unchanged != 0 {
 		return l.checkUnchanged(q)
 	}

@@ -25,8 +25,8 @@ type Task struct {
 	Request   lead.RequestID
 	Partition kv.PartitionID
 	Term      kv.Term
-	// Serve is true if the result is the response to Request. The node sends it if the lease still
-	// holds after the read (rule D5). If Serve is false, the result is passed to the leader's
+	// Serve is true if the result is the response to Request. The node sends it if the
+	// leadership is confirmed (rule D5). If Serve is false, the result is passed to the leader's
 	// ReadDone.
 	Serve bool
 
@@ -40,6 +40,9 @@ type Task struct {
 
 	Recent *Recent      // writes tracked by the leader for a feed; nil if incomplete
 	At     kv.Timestamp // timestamp of a Read or Scan; txn.Strong reads the newest versions
+	// Past, if set, is the newest timestamp on which the result depends. The leader then need not be
+	// current, if it had no successor when that timestamp was allocated (rule L124).
+	Past kv.Timestamp
 	// Candidates lists the committed locks that this read may have to treat as versions, in key
 	// order.
 	Candidates []Candidate

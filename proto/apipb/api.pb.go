@@ -11,8 +11,12 @@
 // transaction is a read timestamp and a list of reads, a lock is a name and a lease, and a watch is
 // a resume token.
 //
-// An empty keyspace name means "default". A key has 1 byte to 8 KiB, and a value at most 8 MiB. A
-// timestamp is (milliseconds since the Unix epoch) * 2^18 + counter, and 0 means none. A call
+// A field that is set but empty is refused, unless empty is an ordinary value there, as in a value or
+// a bound of a read. gRPC does not transmit an empty field unless it is a message, optional or part of
+// a oneof, so it then counts as absent.
+//
+// Without a keyspace name, a call uses "default". A key has 1 byte to 8 KiB, and a value at most
+// 8 MiB. A timestamp is (milliseconds since the Unix epoch) * 2^18 + counter, and 0 means none. A call
 // without a deadline times out after 10 seconds, unless it is a stream or waits for its turn.
 //
 // The details of a failed call contain one kvd.v1.Error, which is defined in kvpb.proto. To
@@ -148,7 +152,7 @@ func (x *Pair) GetVersion() uint64 {
 // A key in any keyspace.
 type Key struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty means the keyspace of the request
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // the default is the keyspace of the request
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -252,15 +256,15 @@ func (x *Keyspace) GetId() uint32 {
 	return 0
 }
 
-// The keys that satisfy all of start, end and prefix. An empty range contains all keys.
+// The keys that satisfy all of start, end and prefix. In delete_range, none of them may be set but
+// empty. Elsewhere, an empty one is the same as none.
 type Range struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty means the keyspace of the request
-	Start    []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`       // inclusive
-	End      []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`           // exclusive; empty means no upper bound
-	Prefix   []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// For delete_range: if set, whether the range has no bounds and so deletes every key. A range that
-	// disagrees is refused. If absent, a range without bounds deletes every key with a warning.
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // the default is the keyspace of the request
+	Start    []byte                 `protobuf:"bytes,2,opt,name=start,proto3,oneof" json:"start,omitempty"` // inclusive
+	End      []byte                 `protobuf:"bytes,3,opt,name=end,proto3,oneof" json:"end,omitempty"`     // exclusive; absent means no upper bound
+	Prefix   []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3,oneof" json:"prefix,omitempty"`
+	// For delete_range: must be true without start, end and prefix, which deletes every key, and only then.
 	All           *bool `protobuf:"varint,5,opt,name=all,proto3,oneof" json:"all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1911,10 +1915,10 @@ func (x *DeleteRequest) GetIdempotencyKey() string {
 type DeleteRangeRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Start          []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`                                         // inclusive
-	End            []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`                                             // exclusive; empty means no upper bound
-	Prefix         []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`                                       // only keys with this prefix
-	All            bool                   `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`                                            // required if start, end and prefix are empty, which deletes every key
+	Start          []byte                 `protobuf:"bytes,2,opt,name=start,proto3,oneof" json:"start,omitempty"`                                   // inclusive; must not be empty
+	End            []byte                 `protobuf:"bytes,3,opt,name=end,proto3,oneof" json:"end,omitempty"`                                       // exclusive; must not be empty, and absent means no upper bound
+	Prefix         []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3,oneof" json:"prefix,omitempty"`                                 // only keys with this prefix; must not be empty
+	All            bool                   `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`                                            // required without start, end and prefix, which deletes every key
 	IdempotencyKey string                 `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"` // as in CommitRequest
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -2231,7 +2235,7 @@ func (x *AddResponse) GetTimestamp() uint64 {
 // One step of a transaction. A step with only a key and expect checks the key without writing it.
 type Write struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty means the keyspace of the request
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // the default is the keyspace of the request
 	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`           // not used with delete_range
 	// Types that are valid to be assigned to Op:
 	//
@@ -2396,7 +2400,7 @@ func (*Write_DeleteRange) isWrite_Op() {}
 // token fails with the kind "fenced".
 type Fence struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty means the keyspace of the request
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // the default is the keyspace of the request
 	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Token    uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"` // the token of a lock or leadership, or a member's epoch
 	// If set, the commit also fails, with the kind "no_lease", unless the token is still that of the
@@ -2646,7 +2650,7 @@ func (x *CommitRequest) GetPriority() int64 {
 type CommitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`  // the commit timestamp, which is the version of all written keys
-	Warning       *string                `protobuf:"bytes,2,opt,name=warning,proto3,oneof" json:"warning,omitempty"` // for people: why the request may have done more than was meant
+	Warning       *string                `protobuf:"bytes,2,opt,name=warning,proto3,oneof" json:"warning,omitempty"` // set only by nodes of release 0.6.0 and earlier
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2960,7 +2964,7 @@ type isWatchRequest_From interface {
 }
 
 type WatchRequest_ResumeToken struct {
-	ResumeToken string `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3,oneof"` // continue after the message that had this token
+	ResumeToken string `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3,oneof"` // continue after the message that had this token, for the same range
 }
 
 type WatchRequest_After struct {
@@ -4670,13 +4674,16 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\fR\x03key\".\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\rR\x02id\"\x82\x01\n" +
+	"\x02id\x18\x02 \x01(\rR\x02id\"\xae\x01\n" +
 	"\x05Range\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
-	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\fR\x03end\x12\x16\n" +
-	"\x06prefix\x18\x04 \x01(\fR\x06prefix\x12\x15\n" +
-	"\x03all\x18\x05 \x01(\bH\x00R\x03all\x88\x01\x01B\x06\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x19\n" +
+	"\x05start\x18\x02 \x01(\fH\x00R\x05start\x88\x01\x01\x12\x15\n" +
+	"\x03end\x18\x03 \x01(\fH\x01R\x03end\x88\x01\x01\x12\x1b\n" +
+	"\x06prefix\x18\x04 \x01(\fH\x02R\x06prefix\x88\x01\x01\x12\x15\n" +
+	"\x03all\x18\x05 \x01(\bH\x03R\x03all\x88\x01\x01B\b\n" +
+	"\x06_startB\x06\n" +
+	"\x04_endB\t\n" +
+	"\a_prefixB\x06\n" +
 	"\x04_all\"\x8c\x01\n" +
 	"\x06Expect\x12\x18\n" +
 	"\x06exists\x18\x01 \x01(\bH\x00R\x06exists\x12\x1a\n" +
@@ -4819,14 +4826,17 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12*\n" +
 	"\x06expect\x18\x03 \x01(\v2\x12.kvd.api.v1.ExpectR\x06expect\x12'\n" +
-	"\x0fidempotency_key\x18\x04 \x01(\tR\x0eidempotencyKey\"\xab\x01\n" +
+	"\x0fidempotency_key\x18\x04 \x01(\tR\x0eidempotencyKey\"\xd7\x01\n" +
 	"\x12DeleteRangeRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
-	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\fR\x03end\x12\x16\n" +
-	"\x06prefix\x18\x04 \x01(\fR\x06prefix\x12\x10\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x19\n" +
+	"\x05start\x18\x02 \x01(\fH\x00R\x05start\x88\x01\x01\x12\x15\n" +
+	"\x03end\x18\x03 \x01(\fH\x01R\x03end\x88\x01\x01\x12\x1b\n" +
+	"\x06prefix\x18\x04 \x01(\fH\x02R\x06prefix\x88\x01\x01\x12\x10\n" +
 	"\x03all\x18\x05 \x01(\bR\x03all\x12'\n" +
-	"\x0fidempotency_key\x18\x06 \x01(\tR\x0eidempotencyKey\"\xd0\x01\n" +
+	"\x0fidempotency_key\x18\x06 \x01(\tR\x0eidempotencyKeyB\b\n" +
+	"\x06_startB\x06\n" +
+	"\x04_endB\t\n" +
+	"\a_prefix\"\xd0\x01\n" +
 	"\n" +
 	"AddRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
@@ -5300,6 +5310,7 @@ func file_proto_apipb_api_proto_init() {
 	file_proto_apipb_api_proto_msgTypes[17].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[19].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[20].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[26].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[27].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[28].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[30].OneofWrappers = []any{

@@ -11,8 +11,12 @@
 // transaction is a read timestamp and a list of reads, a lock is a name and a lease, and a watch is
 // a resume token.
 //
-// An empty keyspace name means "default". A key has 1 byte to 8 KiB, and a value at most 8 MiB. A
-// timestamp is (milliseconds since the Unix epoch) * 2^18 + counter, and 0 means none. A call
+// A field that is set but empty is refused, unless empty is an ordinary value there, as in a value or
+// a bound of a read. gRPC does not transmit an empty field unless it is a message, optional or part of
+// a oneof, so it then counts as absent.
+//
+// Without a keyspace name, a call uses "default". A key has 1 byte to 8 KiB, and a value at most
+// 8 MiB. A timestamp is (milliseconds since the Unix epoch) * 2^18 + counter, and 0 means none. A call
 // without a deadline times out after 10 seconds, unless it is a stream or waits for its turn.
 //
 // The details of a failed call contain one kvd.v1.Error, which is defined in kvpb.proto. To

@@ -3145,10 +3145,12 @@ type ClusterTime struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Now   uint64                 `protobuf:"varint,1,opt,name=now,proto3" json:"now,omitempty"` // a timestamp; 0 if the clock is not established yet
 	// How far timestamps are ahead of the majority of the wall clocks, or behind if negative.
-	OffsetNanos   int64        `protobuf:"varint,2,opt,name=offset_nanos,json=offsetNanos,proto3" json:"offset_nanos,omitempty"`
-	Verified      bool         `protobuf:"varint,3,opt,name=verified,proto3" json:"verified,omitempty"`    // timestamps are within a second of the wall clocks
-	Steps         []*TimeStep  `protobuf:"bytes,4,rep,name=steps,proto3" json:"steps,omitempty"`           // forward jumps while the cluster was running, oldest first
-	Unverified    []*TimeRange `protobuf:"bytes,5,rep,name=unverified,proto3" json:"unverified,omitempty"` // periods in which verified was false, oldest first
+	OffsetNanos int64        `protobuf:"varint,2,opt,name=offset_nanos,json=offsetNanos,proto3" json:"offset_nanos,omitempty"`
+	Verified    bool         `protobuf:"varint,3,opt,name=verified,proto3" json:"verified,omitempty"`    // timestamps are within a second of the wall clocks
+	Steps       []*TimeStep  `protobuf:"bytes,4,rep,name=steps,proto3" json:"steps,omitempty"`           // forward jumps while the cluster was running, oldest first
+	Unverified  []*TimeRange `protobuf:"bytes,5,rep,name=unverified,proto3" json:"unverified,omitempty"` // periods in which verified was false, oldest first
+	// Starts after outages that are still in doubt, oldest first, with the lead that the wall clocks had at each.
+	Doubts        []*TimeStep `protobuf:"bytes,6,rep,name=doubts,proto3" json:"doubts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3214,6 +3216,13 @@ func (x *ClusterTime) GetSteps() []*TimeStep {
 func (x *ClusterTime) GetUnverified() []*TimeRange {
 	if x != nil {
 		return x.Unverified
+	}
+	return nil
+}
+
+func (x *ClusterTime) GetDoubts() []*TimeStep {
+	if x != nil {
+		return x.Doubts
 	}
 	return nil
 }
@@ -8247,7 +8256,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bTimeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x06R\x05start\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\x06R\x03end\"\xb9\x01\n" +
+	"\x03end\x18\x03 \x01(\x06R\x03end\"\xe3\x01\n" +
 	"\vClusterTime\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x04R\x03now\x12!\n" +
 	"\foffset_nanos\x18\x02 \x01(\x03R\voffsetNanos\x12\x1a\n" +
@@ -8255,7 +8264,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05steps\x18\x04 \x03(\v2\x10.kvd.v1.TimeStepR\x05steps\x121\n" +
 	"\n" +
 	"unverified\x18\x05 \x03(\v2\x11.kvd.v1.TimeRangeR\n" +
-	"unverified\";\n" +
+	"unverified\x12(\n" +
+	"\x06doubts\x18\x06 \x03(\v2\x10.kvd.v1.TimeStepR\x06doubts\";\n" +
 	"\bTimeStep\x12\x14\n" +
 	"\x05bound\x18\x01 \x01(\x04R\x05bound\x12\x19\n" +
 	"\bby_nanos\x18\x02 \x01(\x03R\abyNanos\"/\n" +
@@ -8895,127 +8905,128 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	41,  // 27: kvd.v1.TopologyResponse.timelines:type_name -> kvd.v1.Timeline
 	43,  // 28: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
 	44,  // 29: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
-	1,   // 30: kvd.v1.Keyspace.named_scheme:type_name -> kvd.v1.Scheme
-	28,  // 31: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
-	47,  // 32: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
-	48,  // 33: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
-	61,  // 34: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	63,  // 35: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
-	58,  // 36: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
-	59,  // 37: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
-	42,  // 38: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
-	57,  // 39: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
-	57,  // 40: kvd.v1.StatusResponse.continuous_backups:type_name -> kvd.v1.BackupStatus
-	53,  // 41: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
-	60,  // 42: kvd.v1.Losses.keyspaces:type_name -> kvd.v1.Tolerance
-	48,  // 43: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
-	62,  // 44: kvd.v1.NodeReport.round_trips:type_name -> kvd.v1.RoundTrips
-	48,  // 45: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	72,  // 46: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	71,  // 47: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	70,  // 48: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	69,  // 49: kvd.v1.NodeStatusResponse.hot:type_name -> kvd.v1.HotKey
-	67,  // 50: kvd.v1.NodeStatusResponse.clients:type_name -> kvd.v1.ClientUsage
-	77,  // 51: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	83,  // 52: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	82,  // 53: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
-	84,  // 54: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	91,  // 55: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
-	94,  // 56: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	97,  // 57: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	107, // 58: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	45,  // 59: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	109, // 60: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	103, // 61: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
-	105, // 62: kvd.v1.PolicyResponse.restrictions:type_name -> kvd.v1.Restriction
-	108, // 63: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	6,   // 64: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	8,   // 65: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	10,  // 66: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	13,  // 67: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	14,  // 68: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	15,  // 69: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	16,  // 70: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	21,  // 71: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	23,  // 72: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	24,  // 73: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	3,   // 74: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	29,  // 75: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	31,  // 76: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	33,  // 77: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35,  // 78: kvd.v1.Admin.SetReplicas:input_type -> kvd.v1.SetReplicasRequest
-	39,  // 79: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	49,  // 80: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	51,  // 81: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	64,  // 82: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	68,  // 83: kvd.v1.Admin.HotKeys:input_type -> kvd.v1.HotKeysRequest
-	73,  // 84: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	75,  // 85: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	78,  // 86: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	80,  // 87: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	36,  // 88: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	37,  // 89: kvd.v1.Admin.EndHold:input_type -> kvd.v1.EndHoldRequest
-	66,  // 90: kvd.v1.Admin.Clients:input_type -> kvd.v1.ClientsRequest
-	85,  // 91: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	86,  // 92: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	55,  // 93: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
-	53,  // 94: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
-	88,  // 95: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
-	89,  // 96: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
-	92,  // 97: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	95,  // 98: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	98,  // 99: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	99,  // 100: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	101, // 101: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	102, // 102: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
-	100, // 103: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
-	106, // 104: kvd.v1.Admin.Restrict:input_type -> kvd.v1.RestrictRequest
-	7,   // 105: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	9,   // 106: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	11,  // 107: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	22,  // 108: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	22,  // 109: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	22,  // 110: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	22,  // 111: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	22,  // 112: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	12,  // 113: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	25,  // 114: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	4,   // 115: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	30,  // 116: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	32,  // 117: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	34,  // 118: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	34,  // 119: kvd.v1.Admin.SetReplicas:output_type -> kvd.v1.SetKeyspaceResponse
-	40,  // 120: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	50,  // 121: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	52,  // 122: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	65,  // 123: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	65,  // 124: kvd.v1.Admin.HotKeys:output_type -> kvd.v1.NodeStatusResponse
-	74,  // 125: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	76,  // 126: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	79,  // 127: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	81,  // 128: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	38,  // 129: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	38,  // 130: kvd.v1.Admin.EndHold:output_type -> kvd.v1.HoldResponse
-	65,  // 131: kvd.v1.Admin.Clients:output_type -> kvd.v1.NodeStatusResponse
-	40,  // 132: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	87,  // 133: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	56,  // 134: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
-	54,  // 135: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
-	90,  // 136: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
-	90,  // 137: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
-	93,  // 138: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	96,  // 139: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	104, // 140: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	104, // 141: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	104, // 142: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	104, // 143: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
-	104, // 144: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
-	104, // 145: kvd.v1.Admin.Restrict:output_type -> kvd.v1.PolicyResponse
-	105, // [105:146] is the sub-list for method output_type
-	64,  // [64:105] is the sub-list for method input_type
-	64,  // [64:64] is the sub-list for extension type_name
-	64,  // [64:64] is the sub-list for extension extendee
-	0,   // [0:64] is the sub-list for field type_name
+	43,  // 30: kvd.v1.ClusterTime.doubts:type_name -> kvd.v1.TimeStep
+	1,   // 31: kvd.v1.Keyspace.named_scheme:type_name -> kvd.v1.Scheme
+	28,  // 32: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
+	47,  // 33: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
+	48,  // 34: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
+	61,  // 35: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
+	63,  // 36: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	58,  // 37: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
+	59,  // 38: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
+	42,  // 39: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
+	57,  // 40: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
+	57,  // 41: kvd.v1.StatusResponse.continuous_backups:type_name -> kvd.v1.BackupStatus
+	53,  // 42: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
+	60,  // 43: kvd.v1.Losses.keyspaces:type_name -> kvd.v1.Tolerance
+	48,  // 44: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
+	62,  // 45: kvd.v1.NodeReport.round_trips:type_name -> kvd.v1.RoundTrips
+	48,  // 46: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
+	72,  // 47: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	71,  // 48: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	70,  // 49: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	69,  // 50: kvd.v1.NodeStatusResponse.hot:type_name -> kvd.v1.HotKey
+	67,  // 51: kvd.v1.NodeStatusResponse.clients:type_name -> kvd.v1.ClientUsage
+	77,  // 52: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	83,  // 53: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	82,  // 54: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
+	84,  // 55: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	91,  // 56: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
+	94,  // 57: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	97,  // 58: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	107, // 59: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	45,  // 60: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	109, // 61: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	103, // 62: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	105, // 63: kvd.v1.PolicyResponse.restrictions:type_name -> kvd.v1.Restriction
+	108, // 64: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	6,   // 65: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	8,   // 66: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	10,  // 67: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	13,  // 68: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	14,  // 69: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	15,  // 70: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	16,  // 71: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	21,  // 72: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	23,  // 73: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	24,  // 74: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	3,   // 75: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	29,  // 76: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	31,  // 77: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	33,  // 78: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35,  // 79: kvd.v1.Admin.SetReplicas:input_type -> kvd.v1.SetReplicasRequest
+	39,  // 80: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	49,  // 81: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	51,  // 82: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	64,  // 83: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	68,  // 84: kvd.v1.Admin.HotKeys:input_type -> kvd.v1.HotKeysRequest
+	73,  // 85: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	75,  // 86: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	78,  // 87: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	80,  // 88: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	36,  // 89: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	37,  // 90: kvd.v1.Admin.EndHold:input_type -> kvd.v1.EndHoldRequest
+	66,  // 91: kvd.v1.Admin.Clients:input_type -> kvd.v1.ClientsRequest
+	85,  // 92: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	86,  // 93: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	55,  // 94: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
+	53,  // 95: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
+	88,  // 96: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
+	89,  // 97: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
+	92,  // 98: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	95,  // 99: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	98,  // 100: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	99,  // 101: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	101, // 102: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	102, // 103: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	100, // 104: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
+	106, // 105: kvd.v1.Admin.Restrict:input_type -> kvd.v1.RestrictRequest
+	7,   // 106: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	9,   // 107: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	11,  // 108: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	22,  // 109: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	22,  // 110: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	22,  // 111: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	22,  // 112: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	22,  // 113: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	12,  // 114: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	25,  // 115: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	4,   // 116: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	30,  // 117: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	32,  // 118: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	34,  // 119: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	34,  // 120: kvd.v1.Admin.SetReplicas:output_type -> kvd.v1.SetKeyspaceResponse
+	40,  // 121: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	50,  // 122: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	52,  // 123: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	65,  // 124: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	65,  // 125: kvd.v1.Admin.HotKeys:output_type -> kvd.v1.NodeStatusResponse
+	74,  // 126: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	76,  // 127: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	79,  // 128: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	81,  // 129: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	38,  // 130: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	38,  // 131: kvd.v1.Admin.EndHold:output_type -> kvd.v1.HoldResponse
+	65,  // 132: kvd.v1.Admin.Clients:output_type -> kvd.v1.NodeStatusResponse
+	40,  // 133: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	87,  // 134: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	56,  // 135: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
+	54,  // 136: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
+	90,  // 137: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
+	90,  // 138: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
+	93,  // 139: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	96,  // 140: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	104, // 141: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	104, // 142: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	104, // 143: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	104, // 144: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	104, // 145: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
+	104, // 146: kvd.v1.Admin.Restrict:output_type -> kvd.v1.PolicyResponse
+	106, // [106:147] is the sub-list for method output_type
+	65,  // [65:106] is the sub-list for method input_type
+	65,  // [65:65] is the sub-list for extension type_name
+	65,  // [65:65] is the sub-list for extension extendee
+	0,   // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }

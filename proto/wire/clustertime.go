@@ -12,9 +12,7 @@ func clusterTimeMessage(t *kv.ClusterTime) *kvpb.ClusterTime {
 		return nil
 	}
 	m := &kvpb.ClusterTime{Now: uint64(t.Now), OffsetNanos: int64(t.Offset), Verified: t.Verified}
-	for _, s := range t.Steps {
-		m.Steps = append(m.Steps, &kvpb.TimeStep{Bound: uint64(s.Bound), ByNanos: int64(s.By)})
-	}
+	m.Steps, m.Doubts = timeStepMessages(t.Steps), timeStepMessages(t.Doubts)
 	for _, r := range t.Unverified {
 		m.Unverified = append(m.Unverified, &kvpb.TimeRange{From: uint64(r.From), To: uint64(r.To)})
 	}
@@ -26,11 +24,23 @@ func clusterTimeOf(m *kvpb.ClusterTime) *kv.ClusterTime {
 		return nil
 	}
 	t := &kv.ClusterTime{Now: kv.Timestamp(m.GetNow()), Offset: time.Duration(m.GetOffsetNanos()), Verified: m.GetVerified()}
-	for _, s := range m.GetSteps() {
-		t.Steps = append(t.Steps, kv.TimeStep{Bound: kv.Timestamp(s.GetBound()), By: time.Duration(s.GetByNanos())})
-	}
+	t.Steps, t.Doubts = timeStepsOf(m.GetSteps()), timeStepsOf(m.GetDoubts())
 	for _, r := range m.GetUnverified() {
 		t.Unverified = append(t.Unverified, kv.TimeRange{From: kv.Timestamp(r.GetFrom()), To: kv.Timestamp(r.GetTo())})
 	}
 	return t
+}
+
+func timeStepMessages(steps []kv.TimeStep) (all []*kvpb.TimeStep) {
+	for _, s := range steps {
+		all = append(all, &kvpb.TimeStep{Bound: uint64(s.Bound), ByNanos: int64(s.By)})
+	}
+	return all
+}
+
+func timeStepsOf(all []*kvpb.TimeStep) (steps []kv.TimeStep) {
+	for _, s := range all {
+		steps = append(steps, kv.TimeStep{Bound: kv.Timestamp(s.GetBound()), By: time.Duration(s.GetByNanos())})
+	}
+	return steps
 }

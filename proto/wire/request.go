@@ -58,7 +58,7 @@ const (
 	readUnchanged = 16 // the Read.Unchanged timestamp follows
 	readProtect   = 32 // Read.Protect follows the age; unknown before release 0.4.0
 	readExtend    = 64 // Protection.Extend is set; unknown before release 0.5.0
-	readFlagsAll  = readStamped | readFollower | readClaim | readNewest | readUnchanged | readProtect | readExtend
+	readUntil     = 128
 )
 
 // Op is a decoded request with inline storage for its operation, so that a single-key read or write
@@ -124,10 +124,10 @@ func appendPart(b []byte, q *kv.Request, omit *omitted) []byte {
 
 func appendRead(b []byte, q *kv.Read) []byte {
 	switch {
-	case q.Stale != kv.Stale{} || !q.Claim.IsZero() || q.Newest || q.Unchanged != 0:
+	case q.Stale != kv.Stale{} || !q.Claim.IsZero() || q.Newest || q.Unchanged != 0 || q.Until != 0:
 		b = append(b, partReadStale, flag(q.Stamped, readStamped)|flag(q.Follower, readFollower)|flag(!q.Claim.IsZero(), readClaim)|
 			flag(q.Newest, readNewest)|flag(q.Unchanged != 0, readUnchanged)|flag(q.Protect != nil, readProtect)|
-			flag(q.Protect != nil && q.Protect.Extend, readExtend))
+			flag(q.Protect != nil && q.Protect.Extend, readExtend)|flag(q.Until != 0, readUntil))
 		b = appendTimestamp(b, q.NotBefore)
 		if !q.Claim.IsZero() {
 			b = append(b, q.Claim[:]...)
@@ -137,6 +137,9 @@ func appendRead(b []byte, q *kv.Read) []byte {
 		}
 		if q.Unchanged != 0 {
 			b = appendTimestamp(b, q.Unchanged)
+		}
+		if q.Until != 0 {
+			b = appendTimestamp(b, q.Until)
 		}
 	case q.Stamped:
 		b = append(b, partReadStamped)
@@ -289,7 +292,7 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 		op.decodeRead(r)
 	case partReadStale:
 		flags := r.Byte()
-		if flags&^readFlagsAll != 0 || flags&(readProtect|readExtend) == readExtend {
+		if flags&(readProtect|readExtend) == readExtend {
 			r.fail()
 		}
 		op.read.Stamped, op.read.Follower, op.read.Newest = flags&readStamped != 0, flags&readFollower != 0, flags&readNewest != 0
@@ -304,6 +307,11 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 		}
 		if flags&readUnchanged != 0 {
 			if op.read.Unchanged = r.timestamp(); op.read.Unchanged == 0 {
+				r.fail()
+			}
+		}
+		if flags&readUntil != 0 {
+			if op.read.Until = r.timestamp(); op.read.Until == 0 {
 				r.fail()
 			}
 		}

@@ -318,7 +318,7 @@ func same[A, M any](t *testing.T, there func(*A) *M, back func(*M) *A, clean fun
 
 func cleanTime(t *kv.ClusterTime) {
 	if t != nil {
-		t.Steps, t.Unverified = clean(t.Steps), clean(t.Unverified)
+		t.Steps, t.Doubts, t.Unverified = clean(t.Steps), clean(t.Doubts), clean(t.Unverified)
 	}
 }
 

@@ -30,6 +30,7 @@ type Expiring struct {
 	Lives    map[string]*Lifetime        // by unique value; other values never expire
 	Alive    map[kv.LeaseID]kv.Timestamp // a timestamp at which each lease had not ended yet
 	Removals map[kv.TxID]bool            // the sweepers' commits
+	Shifts   []Shift
 }
 
 // Expired checks that sweepers deleted no value before it expired, including values that overwrote

@@ -22,7 +22,10 @@ type TrueTime struct {
 }
 
 // Shift moves the time of day.
-type Shift struct{ At, By Time }
+type Shift struct {
+	At, By Time
+	Outage bool // the time has really passed, while all nodes were down
+}
 
 // noticeMax is how long the cluster may take to notice a shift.
 const noticeMax = Time(3 * time.Second)
@@ -75,7 +78,13 @@ func LivedOut(h *History, x *Expiring, l *Ledger) []Finding {
 			if !x.Removals[v.ID] || before.Deleted || life == nil || life.Lease != 0 || put == nil || removal.Result != Done {
 				continue
 			}
-			if lived := time.Duration(removal.Return - put.Call); lived < life.TTL {
+			lived := time.Duration(removal.Return - put.Call)
+			for _, s := range x.Shifts {
+				if s.Outage && put.Call <= s.At && s.At < removal.Return {
+					lived += time.Duration(s.By)
+				}
+			}
+			if lived < life.TTL {
 				return []Finding{{Check: "nothing expires early in true time", Key: key, Text: fmt.Sprintf(
 					"%s=%q was written to live for %v, and removed after %v", printable(key), before.Value, life.TTL, lived)}}
 			}

@@ -7,7 +7,7 @@ import (
 )
 
 // TestOnlyKVCLILinksS3 checks that the server and the packages for users depend on neither the S3
-// library nor age.
+// library, the AWS SDK nor age.
 func TestOnlyKVCLILinksS3(t *testing.T) {
 	out, err := exec.Command("go", "list", "-f", `{{.ImportPath}}{{range .Deps}} {{.}}{{end}}`, "../../...").Output()
 	if err != nil {
@@ -15,12 +15,12 @@ func TestOnlyKVCLILinksS3(t *testing.T) {
 	}
 	linked := 0
 	for line := range strings.Lines(string(out)) {
-		if !strings.Contains(line, " github.com/minio/minio-go/") && !strings.Contains(line, " filippo.io/age") {
+		if !strings.Contains(line, " github.com/minio/minio-go/") && !strings.Contains(line, " github.com/aws/") && !strings.Contains(line, " filippo.io/age") {
 			continue
 		}
 		linked++
 		if pkg, _, _ := strings.Cut(line, " "); !strings.HasPrefix(pkg, "github.com/kvd-db/kvd/cmd/kvcli") {
-			t.Errorf("%s depends on the S3 library or on age", pkg)
+			t.Errorf("%s depends on the S3 library, the AWS SDK or age", pkg)
 		}
 	}
 	if linked == 0 {

@@ -26,7 +26,7 @@ type pipedImport struct {
 }
 
 func startImport(t *testing.T, c *cluster.Cluster, flags ...string) *pipedImport {
-	cmd := command(t, c, append([]string{"--keyspace", "data", "import", "--jsonl", "-"}, flags...)...)
+	cmd := command(t, c, append([]string{"--keyspace", "data", "import", "--jsonl", "-", "--allow-replaced"}, flags...)...)
 	x := &pipedImport{wait: cmd.Wait, random: rand.New(rand.NewPCG(1, 2))}
 	cmd.Stdout, cmd.Stderr = &x.output, &x.output
 	var err error

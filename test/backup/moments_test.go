@@ -207,7 +207,7 @@ func compareMoments(t *testing.T, dest []string, seen []moment, writes []etcdWri
 	db, distinct := c.Client(t), map[string]bool{}
 	var ahead time.Duration
 	for _, want := range seen {
-		c.MustCLI(t, append([]string{"restore", "--at", fmt.Sprint(uint64(want.at)), "--revisions", "exact"}, dest...)...)
+		undated := restoreAt(t, c, fmt.Sprint(uint64(want.at)), dest...)
 		fresh := c.Client(t) // knows no dropped keyspace
 		got, err := snapshot(t.Context(), fresh)
 		if must(t, err); !maps.Equal(got.content, want.content) {
@@ -229,7 +229,7 @@ func compareMoments(t *testing.T, dest []string, seen []moment, writes []etcdWri
 		if !maps.Equal(rows, whole) {
 			t.Fatalf("at %v: %v is not revision %d, %v", want.at, rows, a.Revision, whole)
 		}
-		ahead = max(ahead, checkRevision(t, time.UnixMilli(want.at.UnixMillis()), a.Revision, writes))
+		ahead = max(ahead, checkRevision(t, time.UnixMilli(want.at.UnixMillis()), a.Revision, writes, undated))
 		must(t, fresh.Close())
 		for _, name := range []string{"default", "bank", "lists", "etcd"} {
 			must(t, db.Admin().DropKeyspace(t.Context(), name))
@@ -241,15 +241,33 @@ func compareMoments(t *testing.T, dest []string, seen []moment, writes []etcdWri
 	t.Logf("%d distinct snapshots, %d writes through etcd's API, revisions at most %v ahead", len(distinct), len(writes), ahead)
 }
 
-// checkRevision checks that a restored revision is within two seconds of a moment, and returns how
-// far it is ahead.
-func checkRevision(t *testing.T, at time.Time, restored kv.Revision, writes []etcdWrite) (ahead time.Duration) {
+// restoreAt restores a moment, and reports whether that lies in an outage of the core.
+func restoreAt(t *testing.T, c *cluster.Cluster, at string, flags ...string) (undated bool) {
 	t.Helper()
+	args := append([]string{"restore", "--at", at, "--revisions", "exact"}, flags...)
+	r := c.CLI(t, args...)
+	if undated = r.Code == 1 && strings.Contains(r.Stderr, "no timestamp"); undated {
+		r = c.CLI(t, append(args, "--accept-loss")...)
+	}
+	if r.Code != 0 {
+		t.Fatal(r)
+	}
+	return undated
+}
+
+// checkRevision checks that a restored revision shortly precedes a moment, as far as the clocks
+// tell, and returns how far it is ahead.
+func checkRevision(t *testing.T, at time.Time, restored kv.Revision, writes []etcdWrite, undated bool) (ahead time.Duration) {
+	t.Helper()
+	aheadMax, behindMax := kv.TimeErrorMax, 2250*time.Millisecond+kv.TimeErrorMax
+	if undated {
+		aheadMax = 2 * time.Second
+	}
 	for _, x := range writes {
 		if x.revision <= restored {
 			ahead = max(ahead, x.sent.Sub(at))
 		}
-		if ahead > 2*time.Second || x.revision > restored && at.Sub(x.acknowledged) > 2*time.Second {
+		if ahead > aheadMax || x.revision > restored && at.Sub(x.acknowledged) > behindMax {
 			t.Fatalf("at %v the restore has revision %d, but %+v", at, restored, x)
 		}
 	}
@@ -293,8 +311,8 @@ func revisionsKeepTheirTimeWithoutTheCore(t *testing.T, w *weed) {
 	for _, after := range []time.Duration{time.Second, 2500 * time.Millisecond} {
 		at := began.Add(after)
 		must(t, db.Admin().DropKeyspace(t.Context(), "etcd"))
-		c.MustCLI(t, append([]string{"restore", "--at", at.Format(time.RFC3339Nano), "--keyspace", "etcd", "--revisions", "exact"}, dest...)...)
+		restoreAt(t, c, at.Format(time.RFC3339Nano), append([]string{"--keyspace", "etcd"}, dest...)...)
 		a := askEtcd(t, db, func(all kv.Keys) kv.Revised { return kv.Revised{Range: &kv.Range{Keys: all}} })
-		t.Logf("the restore is %v ahead", checkRevision(t, at, a.Revision, writes))
+		t.Logf("the restore is %v ahead", checkRevision(t, at, a.Revision, writes, false))
 	}
 }

@@ -130,6 +130,20 @@ func (p port) watch(from int64) (expect func(want string)) {
 	}
 }
 
+// floor expects a watch of an empty keyspace to be canceled, and returns the revision that the error names.
+func (p port) floor(from int64) int64 {
+	p.t.Helper()
+	s, err := pb.NewWatchClient(p.conn).Watch(p.context())
+	must(p.t, err)
+	must(p.t, s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: key, StartRevision: from}}}))
+	for {
+		a, err := s.Recv()
+		if must(p.t, err); a.Canceled {
+			return a.CompactRevision
+		}
+	}
+}
+
 func compactedAt(revision int64) string { return fmt.Sprint("compacted@", revision) }
 
 func (p port) save(path string) {
@@ -172,6 +186,34 @@ func arrived(c *cluster.Cluster, ports []port) (revision int64) {
 	return revision
 }
 
+// TestRecreatedKeyspaceReusesNoRevision shows rule R40.
+func TestRecreatedKeyspaceReusesNoRevision(t *testing.T) {
+	t.Parallel()
+	c := cluster.New(t, 3)
+	ports := startWithPorts(t, c)
+	for range 2 {
+		ports[0].put("old")
+		old := ports[1].put("old")
+		drop(t, c, ports)
+		floor, fresh := ports[2].floor(old+1), ports[0].watch(0)
+		if next := ports[1].put("new"); floor <= old || next != floor+1 {
+			t.Fatalf("revision %d follows the floor %d, after revision %d", next, floor, old)
+		}
+		fresh("new")
+		for _, p := range ports {
+			p.await(c, func(r int64) bool { return r > floor })
+			p.watch(old + 1)(compactedAt(floor))
+			p.reads(old, "compacted")
+		}
+	}
+	before := token(t, c)
+	c.MustCLI(t, "keyspace", "set", "_leases", "--protect=false")
+	c.MustCLI(t, "keyspace", "drop", "_leases", "--yes")
+	if after := token(t, c); after <= before {
+		t.Errorf("token %d follows %d", after, before)
+	}
+}
+
 func TestRestoreReusesNoRevision(t *testing.T) {
 	t.Parallel()
 	c, dir := cluster.New(t, 3), t.TempDir()
@@ -187,7 +229,7 @@ func TestRestoreReusesNoRevision(t *testing.T) {
 		drop(t, c, ports)
 		var early []func(string)
 		for _, p := range ports {
-			early = append(early, p.watch(lost+1))
+			early = append(early, p.watch(p.floor(lost+1)+1))
 		}
 		c.MustCLI(t, "restore", filepath.Join(dir, backup), "--keyspace", "etcd")
 		jump = arrived(c, ports)

@@ -54,14 +54,8 @@ func startWeed(t testing.TB) *weed {
 		w.args = append(w.args, "-"+part+".port="+port, "-"+part+".port.grpc="+grpc)
 	}
 	w.url, w.filer = "http://"+addresses[0], "http://"+addresses[2]
-	for _, setting := range os.Environ() {
-		if name, _, _ := strings.Cut(setting, "="); strings.HasPrefix(name, "AWS_") {
-			t.Setenv(name, "")
-		}
-	}
 	for name, value := range map[string]string{
 		"AWS_ENDPOINT_URL": w.url, "AWS_ACCESS_KEY_ID": "YOUR_KEY", "AWS_SECRET_ACCESS_KEY": "YOUR_SECRET",
-		"AWS_EC2_METADATA_DISABLED": "true", "AWS_SHARED_CREDENTIALS_FILE": os.DevNull,
 	} {
 		t.Setenv(name, value)
 	}

@@ -48,14 +48,15 @@ func TestRequests(t *testing.T) {
 		code  int
 		words []string
 	}{
-		{[]string{"put", longKey, "v"}, exitError, []string{"8193", "8192", "shorter"}},
-		{[]string{"get", longKey}, exitError, []string{"8193", "8192", "shorter"}},
-		{[]string{"del", longKey}, exitError, []string{"8193", "8192", "shorter"}},
-		{[]string{"put", "k", longValue}, exitError, []string{"8388609", "8388608"}},
-		{[]string{"cas", "k", "--expect-absent", longValue}, exitError, []string{"8388609", "8388608"}},
-		{[]string{"put", `""`, "v"}, exitUsage, []string{"key", "at least one byte"}},
-		{[]string{"put", "k", "@/no/such/file"}, exitUsage, []string{"/no/such/file"}},
-		{[]string{"put", "k", "0xzz"}, exitUsage, []string{"0xzz"}},
+		{[]string{"put", "--notation", longKey, "v"}, exitError, []string{"8193", "8192", "shorter"}},
+		{[]string{"get", "--notation", longKey}, exitError, []string{"8193", "8192", "shorter"}},
+		{[]string{"del", "--notation", longKey}, exitError, []string{"8193", "8192", "shorter"}},
+		{[]string{"put", "k", "--value-file", longValue[1:]}, exitError, []string{"8388609", "8388608"}},
+		{[]string{"cas", "k", "--expect-absent", "--notation", longValue}, exitError, []string{"8388609", "8388608"}},
+		{[]string{"put", "", "v"}, exitUsage, []string{"argument 1 is empty", "KEY"}},
+		{[]string{"put", "--notation", `""`, "v"}, exitUsage, []string{"key", "at least one byte"}},
+		{[]string{"put", "k", "--value-file", "/no/such/file"}, exitUsage, []string{"/no/such/file"}},
+		{[]string{"put", "k", "0xzz"}, exitUsage, []string{"0xzz", "--literal", "--notation"}},
 		{[]string{"put", "k"}, exitUsage, []string{"put", "KEY VALUE", "1 argument"}},
 		{[]string{"put", "--sideways", "k", "v"}, exitUsage, []string{"put", "--sideways"}},
 		{[]string{"fetch", "k"}, exitUsage, []string{"fetch", "--help"}},

@@ -39,7 +39,7 @@ func TestSettings(t *testing.T) {
 	}{
 		{nil, []string{"--sideways"}, []string{"--sideways", "--help"}},
 		{nil, []string{"forwards"}, []string{"forwards", "--help"}},
-		{nil, []string{"--data", ""}, []string{"data directory", "--data"}},
+		{nil, []string{"--data", ""}, []string{"empty", "--data"}},
 		{[]string{"KVD_SIDEWAYS=1"}, nil, []string{"KVD_SIDEWAYS", "environment", "kvd config print"}},
 		{nil, []string{"--config", unknownKey}, []string{"sideways", unknownKey, "kvd config print"}},
 		{nil, []string{"--config", wrongType}, []string{"listen", wrongType}},

@@ -68,7 +68,7 @@ func TestNobodyThere(t *testing.T) {
 	if err := judge(cluster.Run(t, nil, b.KVCLI, "--target", address, "--timeout", "1s", "get", "k"), exitUnavailable, address, "try again"); err != nil {
 		t.Error(err)
 	}
-	if err := judge(cluster.Run(t, nil, b.KVCLI, "--target", "", "get", "k"), exitUsage, "--target", "KVD_TARGET"); err != nil {
+	if err := judge(cluster.Run(t, nil, b.KVCLI, "--target", "", "get", "k"), exitUsage, "--target", "empty"); err != nil {
 		t.Error(err)
 	}
 	if err := judge(cluster.Run(t, nil, b.KVCLI, "--target", "nonsense", "get", "k"), exitUsage, "target", "address 1 is not HOST:PORT"); err != nil {

@@ -132,13 +132,13 @@ func moveCore(t *testing.T, c *cluster.Cluster, to *cluster.Node) {
 	})
 }
 
-// TestOutage stops a cluster for a weekend, by starting it with clocks that are a weekend behind.
+// TestOutage stops a cluster for a minute, by starting it with clocks that are a minute behind.
 func TestOutage(t *testing.T) {
 	t.Parallel()
-	const weekend = 60 * time.Hour
-	c := startWithClocks(t, -weekend, -weekend, -weekend)
+	const outage = time.Minute
+	c := startWithClocks(t, -outage, -outage, -outage)
 	c.WaitHealthy(t)
-	c.MustCLI(t, "put", "friday", "x", "--ttl", "24h")
+	c.MustCLI(t, "put", "brief", "x", "--ttl", "55s")
 	c.MustCLI(t, "put", "month", "x", "--ttl", "720h")
 	c.KillAll(t)
 	for _, n := range c.Nodes {
@@ -146,7 +146,7 @@ func TestOutage(t *testing.T) {
 	}
 	c.Restart(t)
 	db := c.Client(t)
-	expires(t, c, db, 4*time.Second, func() { gone(t, c, db, "friday") })
+	expires(t, c, db, 4*time.Second, func() { gone(t, c, db, "brief") })
 	c.MustCLI(t, "get", "month")
 	c.WaitHealthy(t)
 }
@@ -211,8 +211,8 @@ func TestJump(t *testing.T) {
 			t.Errorf("the offset is %v s", offset)
 		}
 		_, during = put(t, c, db, "k", "v")
-		if r := c.CLI(t, "get", "k", "--max-stale", "1ms"); r.Code != 0 || !strings.Contains(r.Stderr, "may miss writes") {
-			t.Errorf("a read by time does not warn:\n%v", r)
+		if r := c.CLI(t, "get", "k", "--max-stale", "1ms"); r.Code == 0 || !strings.Contains(r.Stderr, "not verified") {
+			t.Errorf("a read by time does not fail:\n%v", r)
 		}
 	})
 	setClock(t, c.Nodes[0], 0)
@@ -232,7 +232,8 @@ func TestJump(t *testing.T) {
 // and steps forward when the third node decides. The step must end no TTL, in copies either.
 func TestStep(t *testing.T) {
 	t.Parallel()
-	c := startWithClocks(t, -time.Hour, -time.Hour, -time.Hour)
+	const behind = 100 * time.Second // a longer step would wait for five minutes
+	c := startWithClocks(t, -behind, -behind, -behind)
 	c.WaitHealthy(t)
 	c.MustCLI(t, "put", "first", "x", "--ttl", "100h") // creates the index while all nodes run
 	c.KillAll(t)
@@ -242,11 +243,11 @@ func TestStep(t *testing.T) {
 	c.Nodes[1].Restart(t)
 	reports(t, c, "no majority of the core's voters agrees")
 	called := time.Now()
-	c.MustCLI(t, "put", "lasting", "x", "--ttl", "30m")
+	c.MustCLI(t, "put", "lasting", "x", "--ttl", "95s")
 
 	c.Nodes[2].Restart(t)
 	c.Eventually(t, "the step is applied, and only the wrong clock is reported", func() error {
-		if said := reports(t, c, c.Nodes[0].Address+" is 1h0m0s behind the other clocks"); strings.Contains(said, "cluster time") {
+		if said := reports(t, c, c.Nodes[0].Address+" is 1m40s behind the other clocks"); strings.Contains(said, "cluster time") {
 			return errors.New(said)
 		}
 		return nil
@@ -257,8 +258,8 @@ func TestStep(t *testing.T) {
 		Expires time.Time `json:"kvd_expires"`
 	}
 	exported := c.MustCLI(t, "export", "lasting")
-	if err := json.Unmarshal([]byte(exported), &line); err != nil || line.Expires.Before(called.Add(30*time.Minute-kv.TimeErrorMax)) {
-		t.Errorf("a key that was written at %v for 30 minutes is exported as %q: %v", called, exported, err)
+	if err := json.Unmarshal([]byte(exported), &line); err != nil || line.Expires.Before(called.Add(95*time.Second-kv.TimeErrorMax)) {
+		t.Errorf("a key that was written at %v for 95 s is exported as %q: %v", called, exported, err)
 	}
 	dir := filepath.Join(t.TempDir(), "backup")
 	c.MustCLI(t, "backup", dir)

@@ -87,4 +87,7 @@ func Root() (string, error) {
 // Environment returns this process's environment without the variables that affect kvd and kvcli.
 func Environment() []string { return slices.DeleteFunc(os.Environ(), testenv.IsSetting) }
 
-func init() { testenv.RestoreSignals() }
+func init() {
+	testenv.RestoreSignals()
+	testenv.IsolateAWS()
+}

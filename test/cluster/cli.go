@@ -62,7 +62,15 @@ func start(ctx context.Context, t testing.TB, env []string, program string, args
 // CLI runs kvcli against all nodes.
 func (c *Cluster) CLI(t testing.TB, args ...string) Result {
 	t.Helper()
-	return Run(t, []string{"KVD_CERTS=" + c.ClientCerts}, c.Binaries.KVCLI, append([]string{"--target", c.clientTarget()}, args...)...)
+	return Run(t, c.clientVariables(), c.Binaries.KVCLI, append([]string{"--target", c.clientTarget()}, args...)...)
+}
+
+// clientVariables returns the environment in which kvcli acts as the cluster's admin.
+func (c *Cluster) clientVariables() []string {
+	if c.ClientCerts == "" {
+		return nil
+	}
+	return []string{"KVD_CERTS=" + c.ClientCerts}
 }
 
 // StartCLI starts a long kvcli command, beside which the test injects faults. It may take several
@@ -70,7 +78,7 @@ func (c *Cluster) CLI(t testing.TB, args ...string) Result {
 func (c *Cluster) StartCLI(t testing.TB, args ...string) (wait func() Result) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*Patience)
 	t.Cleanup(cancel)
-	return start(ctx, t, []string{"KVD_CERTS=" + c.ClientCerts}, c.Binaries.KVCLI, append([]string{"--target", c.clientTarget()}, args...)...)
+	return start(ctx, t, c.clientVariables(), c.Binaries.KVCLI, append([]string{"--target", c.clientTarget()}, args...)...)
 }
 
 // MustCLI is like CLI, but fails the test unless the command succeeds. It returns standard output.

@@ -53,6 +53,26 @@ func TestFounderIsNotNeededForEver(t *testing.T) {
 	c.Check(t)
 }
 
+// TestTwoNodesKeepTwoCopies recovers the second node's directory, after the founder's is lost.
+func TestTwoNodesKeepTwoCopies(t *testing.T) {
+	t.Parallel()
+	c := New(t, 2)
+	founder, added := c.Nodes[0], c.Nodes[1]
+	founder.Flags = []string{"--join", founder.Address}
+	founder.Restart(t)
+	eventuallyPrints(t, c, "", "put", "before", "v")
+	added.Restart(t)
+	eventuallyPrints(t, c, "both must run", "status")
+	c.WaitHealthy(t)
+	c.MustCLI(t, "put", "after", "v")
+	status, err := c.Status(t)
+	noError(t, err)
+	c.KillAll(t)
+	kvdRecover(t, c, 0, "", "--data", added.Data, "--confirm", status.ClusterID)
+	added.Restart(t)
+	eventuallyPrints(t, c, "after\nbefore\n", "scan", "-o", "raw", "--keys-only")
+}
+
 func second[T any](_ T, err error) error { return err }
 
 // TestCoreMovesToAStranger: while a node is down another one joins, and comes to lead the core. The first one has never heard

@@ -37,6 +37,8 @@ type Node struct {
 	Admin   string // address of the admin port, from the last ready line
 	Host    string // IP address of the node's own host; empty unless the cluster is from NewOnHosts
 
+	WithoutJoin bool // the next start has no --join, unless Flags add one
+
 	cluster *Cluster
 	listen  string   // listen address; equals Address unless there is a proxy
 	process *process // the latest run
@@ -52,7 +54,10 @@ func (n *Node) Launch(t testing.TB) {
 	if n.Running() {
 		t.Fatalf("node %d runs already, as process %d", n.Index, n.PID())
 	}
-	args := []string{"start", "--data", n.Data, "--listen", n.listen, "--advertise", n.Address, "--admin-listen", n.adminAddress(), "--join", n.cluster.Target()}
+	args := []string{"start", "--data", n.Data, "--listen", n.listen, "--advertise", n.Address, "--admin-listen", n.adminAddress()}
+	if !n.WithoutJoin {
+		args = append(args, "--join", n.cluster.Target())
+	}
 	if n.Certs != "" {
 		args = append(args, "--certs", n.Certs)
 	}

@@ -50,6 +50,7 @@ func TestRecoverFrozenHalves(t *testing.T) {
 	})
 	kvdRecover(t, c, 0, "is recovered", "--data", left.Data, "--confirm", id)
 	left.Restart(t)
+	db = c.Client(t).In("pairs") // a recovered cluster has another ID
 	load.verify(t, db, func(string, client.Timestamp) bool { return true })
 	startPairLoad(t, db).await(t, c, 50)
 }

@@ -192,14 +192,14 @@ func TestRecoverOneOfThree(t *testing.T) {
 		return nil
 	})
 	everything := func(string, client.Timestamp) bool { return true }
-	load.verify(t, db.In("pairs"), everything)
+	load.verify(t, c.Client(t).In("pairs"), everything)
 	if next := fencingToken(t, c); next < token+1e9 {
 		t.Errorf("revision %d follows %d", next, token)
 	}
 	refusedStart(t, lost[0], "an empty directory joins as a new node")
 	heal(t, c, lost)
 	left.Kill(t)
-	load.verify(t, db.In("pairs"), everything)
+	load.verify(t, c.Client(t).In("pairs"), everything)
 }
 
 // TestRecoverTwoOfFive takes the three steps, with partitions that have two replicas left, one, and none.
@@ -247,7 +247,7 @@ func TestRecoverTwoOfFive(t *testing.T) {
 	left[1].Restart(t)
 	heal(t, c, lost)
 	pairs := plan.Core.Keyspaces[slices.IndexFunc(plan.Core.Keyspaces, func(k kv.Keyspace) bool { return k.Name == "pairs" })]
-	load.verify(t, db, func(key string, at client.Timestamp) bool {
+	load.verify(t, c.Client(t).In("pairs"), func(key string, at client.Timestamp) bool {
 		return at < early.Timestamp && slices.ContainsFunc(plan.Partitions, func(p recovery.Partition) bool {
 			return p.Action != recovery.Empty && p.Descriptor.Span.Contains(pairs.FullKey([]byte(key)))
 		})
@@ -293,10 +293,10 @@ func runAlone(t *testing.T, c *Cluster, n *Node) {
 	n.Kill(t)
 }
 
-// TestRecoverWithoutCore: of two founders only one has the core, and it is lost.
+// TestRecoverWithoutCore: before version 13, only one of two founders has the core, and it is lost.
 func TestRecoverWithoutCore(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 2)
+	c := Start(t, 2, "--cluster-version-max", "12")
 	c.WaitHealthy(t)
 	c.MustCLI(t, "keyspace", "create", "named", "--split-at", "b,c,d")
 	db := c.Client(t).In("named")

@@ -27,6 +27,9 @@ const FourthRelease = "b37721ac8c2606bc7c97b62f4e7e5fc7b13d3979"
 // FifthRelease is the commit of the fifth release, which speaks cluster version 11.
 const FifthRelease = "8b734c3d644e85dc3e1bf73e142993278ae162af"
 
+// SixthRelease is the commit of the sixth release, which speaks cluster version 12.
+const SixthRelease = "31db806d87ccbd0a5fdef32b29d95c836eef4f52"
+
 const modulePath = "github.com/kvd-db/kvd"
 
 // BuildReleased builds the binaries of a released commit. It gets the source from ReleasedSource.

@@ -253,7 +253,12 @@ func (d *apiDriver) page(ctx context.Context, keys apipb.KeysClient, c call, at 
 }
 
 func rangeMessage(c call) *apipb.Range {
-	return &apipb.Range{Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End)}
+	given := func(d data) []byte { return append([]byte(nil), d...) }
+	r := &apipb.Range{Prefix: given(c.Prefix), Start: given(c.Start), End: given(c.End)}
+	if c.Op == "delete_range" && c.Prefix+c.Start+c.End == "" {
+		r.All = new(true)
+	}
+	return r
 }
 
 // bound returns nil for the integers that stand for no bound.
@@ -324,8 +329,9 @@ func writeOnce(ctx context.Context, node connection, c call) (result, error) {
 	case c.Op == "delete":
 		return stamped(keys.Delete(ctx, &apipb.DeleteRequest{Keyspace: c.Keyspace, Key: w.Key, Expect: w.Expect, IdempotencyKey: c.Idempotency}))
 	}
+	r := rangeMessage(c)
 	return stamped(keys.DeleteRange(ctx, &apipb.DeleteRangeRequest{
-		Keyspace: c.Keyspace, Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End), All: c.Prefix+c.Start+c.End == "", IdempotencyKey: c.Idempotency,
+		Keyspace: c.Keyspace, Prefix: r.Prefix, Start: r.Start, End: r.End, All: r.GetAll(), IdempotencyKey: c.Idempotency,
 	}))
 }
 

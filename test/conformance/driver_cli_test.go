@@ -35,7 +35,7 @@ func (d *cliDriver) close() {
 }
 
 func (d *cliDriver) start(args ...string) *process {
-	c := d.p.start(d.p.cluster.Binaries.KVCLI, append([]string{"--timeout", cluster.Patience.String()}, args...)...)
+	c := d.p.start(d.p.cluster.Binaries.KVCLI, append([]string{"--notation", "--timeout", cluster.Patience.String()}, args...)...)
 	d.all = append(d.all, c)
 	return c
 }
@@ -226,7 +226,8 @@ func commandLine(c call) (words []string) {
 			"grant": {"lease", "grant", c.duration()}, "revoke": {"lease", "revoke", lease}, "keyspaces": {"keyspace", "list"},
 		}[c.Op]...)
 	}
-	if add(c.Keyspace != "", "--keyspace", c.Keyspace); c.Op == "watch" {
+	ends := c.Op == "commit" || c.Op == "retry" || c.Op == "end"
+	if add(c.Keyspace != "" && !ends, "--keyspace", c.Keyspace); c.Op == "watch" {
 		add(true, "--prev", "--resolved")
 		add(c.Token != "", "--from", c.Token)
 		add(c.At != 0, "--from", c.At)

@@ -67,7 +67,17 @@ func (d *goDriver) rangeOf(c call) client.Range {
 	if c.Prefix != "" {
 		return client.Prefix(d.lend(c.Prefix))
 	}
-	return client.Range{Start: d.lend(c.Start), End: d.lend(c.End)}
+	if c.Start+c.End == "" {
+		return client.All()
+	}
+	var r client.Range
+	if c.Start != "" {
+		r.Start = d.lend(c.Start)
+	}
+	if c.End != "" {
+		r.End = d.lend(c.End)
+	}
+	return r
 }
 
 func (d *goDriver) row(p client.Pair) row {

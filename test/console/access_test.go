@@ -64,7 +64,7 @@ func TestOnlyAdminsAreLetIn(t *testing.T) {
 	check("https", "", url.UserPassword("admin", ""), http.StatusUnauthorized)
 	check("http", "", nil, http.StatusTemporaryRedirect)
 	check("http", "", admin, http.StatusTemporaryRedirect)
-	c.MustCLI(t, "user", "revoke", "admin", "token")
+	c.MustCLI(t, "user", "revoke", "admin", "all-tokens")
 	check("https", "", admin, http.StatusUnauthorized)
 }
 

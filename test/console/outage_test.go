@@ -53,7 +53,7 @@ func TestWithoutLeaderOfTheCore(t *testing.T) {
 		n.Kill(t)
 		b.visit(launch(t, c, n))
 		b.awaitText("#verdict", "Unavailable: the core has no reachable leader; 2 of 4 nodes do not respond")
-		b.awaitText("#partitions", "the core no leader: 1 of 3 voters up", "default middle to end", "This map is stale")
+		b.awaitText("#partitions", "the core no leader: 1 of 3 voters up", "default (hidden) to end", "This map is stale")
 		b.awaitText("#events", "split")
 	}
 	b.screenshot("leaderless")

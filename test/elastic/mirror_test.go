@@ -44,7 +44,11 @@ func (m *mirror) scan() (versions map[string]client.Timestamp, newest client.Tim
 }
 
 func (m *mirror) follow(ctx context.Context, last client.Timestamp) error {
-	for e, err := range m.client.Watch(ctx, client.All(), client.FromTimestamp(last), client.WithPrev()) {
+	options := []client.WatchOption{client.WithPrev()}
+	if last != 0 { // the keyspace may be empty
+		options = append(options, client.FromTimestamp(last))
+	}
+	for e, err := range m.client.Watch(ctx, client.All(), options...) {
 		if err != nil {
 			return err
 		}

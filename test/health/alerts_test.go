@@ -197,7 +197,7 @@ func TestSeriesOfARemovedNodeEnd(t *testing.T) {
 	removed, away := c.Nodes[4], c.Nodes[3]
 	label := fmt.Sprintf(`peer="%d"`, removed.ID)
 	awaitPage(t, c, "/metrics", `kvd_peer_received_bytes_total\{`+label)
-	c.MustCLI(t, "--timeout", "60s", "decommission", fmt.Sprint(removed.ID), "--yes")
+	c.MustCLI(t, "--timeout", "60s", "decommission", fmt.Sprint(removed.ID))
 	removed.Wait(t)
 	away.Kill(t)
 	away.Restart(t)

@@ -133,7 +133,22 @@ func TestDivergenceWithoutMajorityWaitsForTheOperator(t *testing.T) {
 	for _, interval := range []string{"1s", "off", "1s"} {
 		compareEvery(t, c, interval)
 		awaitProblem(t, c, kv.ProblemDiverged, "no majority of the 3 voters")
+		c.Eventually(t, "the partition serves only without comparisons", func() error {
+			r := c.CLI(t, "--timeout", "1s", "put", "k", "v")
+			if interval == "off" && r.Code == 0 {
+				return nil
+			} else if interval == "off" {
+				return errors.New(r.String())
+			}
+			return matches(r.Stderr, "replicas of partition "+p+" differ")
+		})
 	}
+	c.KillAll(t)
+	c.Restart(t)
+	if r := c.CLI(t, "--timeout", "3s", "get", "k"); r.Code == 0 {
+		t.Errorf("a restart has lifted the suspension: %v", r)
+	}
+	awaitProblem(t, c, kv.ProblemDiverged, "no majority of the 3 voters")
 	if r := c.CLI(t, "status", "--strict"); r.Code == 0 {
 		t.Errorf("status --strict succeeds: %v", r)
 	}
@@ -142,6 +157,7 @@ func TestDivergenceWithoutMajorityWaitsForTheOperator(t *testing.T) {
 	awaitCLI(t, c, "status", `\[\d \d\].*no majority`)
 	c.MustCLI(t, "move-replica", p, id(voters[2]), id(voters[1]))
 	awaitHealthy(t, c)
+	c.MustCLI(t, "get", "k")
 	c.Check(t)
 	for _, n := range c.Nodes {
 		if strings.Contains(n.Log(), "diverged from") {

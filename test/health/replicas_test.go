@@ -60,7 +60,7 @@ func TestFiveReplicas(t *testing.T) {
 
 	write("shop", 64, client.WithTTL(2*time.Second))
 	write("shop", 32)
-	c.MustCLI(t, "--timeout", "60s", "--keyspace", "shop", "lock", "nightly", "--", "true")
+	c.MustCLI(t, "--timeout", "60s", "lock", "nightly", "--", "true")
 	c.MustCLI(t, "--timeout", "60s", "user", "add", "app")
 	survives("shop", 5, 0)
 	c.Eventually(t, "the expiry of half of the keys", func() error {

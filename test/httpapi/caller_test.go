@@ -82,11 +82,11 @@ func (s caller) withCertificate(user string) caller {
 }
 
 func writes(keyspace, prefix string) client.Grant {
-	return client.Grant{Verb: client.VerbWrite, Keyspace: keyspace, Prefix: []byte(prefix)}
+	return client.Grant{Verb: client.VerbWrite, Keyspace: keyspace, Prefix: append([]byte(nil), prefix...)}
 }
 
 func reads(keyspace, prefix string) client.Grant {
-	return client.Grant{Verb: client.VerbRead, Keyspace: keyspace, Prefix: []byte(prefix)}
+	return client.Grant{Verb: client.VerbRead, Keyspace: keyspace, Prefix: append([]byte(nil), prefix...)}
 }
 
 // user adds a user, and returns the caller that presents its token.

@@ -29,7 +29,7 @@ func TestAPI(t *testing.T) {
 		"RetryOverHTTP": retryOverHTTP, "RetryOverGRPC": retryOverGRPC, "RetryTokens": retryTokens, "EqualAges": equalAges,
 		"BoundsAndClaims": boundsAndClaims, "Catalog": catalog, "PrintedForms": printedForms,
 		"Placeholders": placeholders, "WeakETags": weakETags, "Readiness": readiness, "BothProtocols": bothProtocols,
-		"MisusedPageTokens": misusedPageTokens,
+		"MisusedPageTokens": misusedPageTokens, "OutdatedReadComesFirst": outdatedReadComesFirst, "BlankFieldsOverGRPC": blankFieldsOverGRPC,
 	}
 	ran := 0
 	t.Run("calls", func(t *testing.T) {

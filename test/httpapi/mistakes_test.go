@@ -17,34 +17,64 @@ func blankArguments(s caller) {
 	s.ok(s.admin.Admin().CreateKeyspace(s.ctx, "blank", client.ByRange()))
 	s.must("PUT", "blank/keys/k", "v")
 	deletion := func(r string) string { return `{"writes":[{"delete_range":{` + r + `}}]}` }
-	for _, r := range []string{`"prefix":""`, `"prefix":null`, `"prefix_base64":""`, `"prefix":"","start":"a"`, `"prefx":"a"`, `"all":false`, `"all":true,"end":"z"`} {
+	for _, r := range []string{`"prefix":""`, `"prefix":null`, `"prefix_base64":""`, `"prefix":"","start":"a"`, `"prefx":"a"`, `"all":false`, `"all":true,"end":"z"`, ``} {
 		s.fails("400 invalid", "POST", "blank/commit", deletion(r))
 	}
 	s.fails("400 invalid", "DELETE", "blank/keys?all=", "")
 	for _, header := range []string{"If_Match", "If-Not-Match", "X-If-Match"} {
 		s.fails("400 invalid", "DELETE", "blank/keys/k", "", header, "1")
 	}
-	s.fails("400 invalid", "DELETE", "blank/keys/k?strict", "", "Idempotency_Key", "1")
+	s.fails("400 invalid", "DELETE", "blank/keys/k", "", "Idempotency_Key", "1")
 	for _, w := range []*kvpb.Write{{Op: &kvpb.Write_Delete{}}, {Op: &kvpb.Write_Put{}, Expect: &kvpb.Expectation{}}} {
 		w.Key = []byte("k")
 		s.equal(kindOf(kvpb.NewKVClient(s.grpc(s.nodes[0])).Commit(s.ctx, &kvpb.CommitRequest{Keyspace: "blank", Writes: []*kvpb.Write{w}})), kvpb.ErrorKind_ERROR_KIND_INVALID)
 	}
 	for _, c := range [][3]string{
-		{"POST", "commit?", deletion("")},
 		{"POST", "commit?", deletion(`"start":"a","end":null`)},
 		{"POST", "commit?", `{"writes":[{"key":"k","delete":true,"expect":null}]}`},
 		{"POST", "commit?", `{"writes":[{"key":"k","delete":true}],"fences":null}`},
 		{"DELETE", "keys?start=a&end=&", ""},
-		{"DELETE", "keys/k?", `{"idempotency_key":""}`},
+		{"DELETE", "keys/k?idempotency_key=&", ""},
+		{"DELETE", "keys/k?", `{"expect":{"exists":true}}`},
 	} {
-		s.fails("400 invalid", c[0], "blank/"+c[1]+"strict", c[2])
-		s.equal(s.must("GET", "blank/keys/k", "").text, "v")
-		a := s.read(s.open(c[0], "blank/"+c[1], strings.NewReader(c[2])), "") // the OpenAPI file has no nulls
-		s.equal(a.get("warning"), a.Header.Get("Kvd-Warning"))
-		s.must("PUT", "blank/keys/k?strict", "v", "If-None-Match", "*")
+		for _, mode := range []string{"", "strict", "strict=false"} {
+			s.fails("400 invalid", c[0], "blank/"+c[1]+mode, c[2])
+		}
 	}
-	s.equal(s.must("POST", "blank/commit?strict", deletion(`"all":true`)).get("warning"), nil)
+	keys, blank := apipb.NewKeysClient(s.grpc(s.nodes[0])), []byte{}
+	for _, r := range []*apipb.Range{{}, {Prefix: blank}, {Start: []byte("a"), End: blank}, {Start: blank, End: []byte("z")}, {Prefix: blank, All: new(true)}} {
+		w := &apipb.Write{Op: &apipb.Write_DeleteRange{DeleteRange: r}}
+		s.equal(kindOf(keys.Commit(s.ctx, &apipb.CommitRequest{Keyspace: "blank", Writes: []*apipb.Write{w}})), kvpb.ErrorKind_ERROR_KIND_INVALID)
+		q := &apipb.DeleteRangeRequest{Keyspace: "blank", Start: r.Start, End: r.End, Prefix: r.Prefix, All: r.GetAll()}
+		s.equal(kindOf(keys.DeleteRange(s.ctx, q)), kvpb.ErrorKind_ERROR_KIND_INVALID)
+	}
+	s.equal(s.must("GET", "blank/keys/k", "").text, "v")
+	s.must("PUT", "blank/keys/%00", "the lowest key")
+	s.must("POST", "blank/commit?strict", deletion(`"all":true`))
 	s.equal(s.must("GET", "blank/count", "").get("count"), 0)
+}
+
+// An outdated read is a conflict even if a condition fails too, whatever else the commit contains.
+func outdatedReadComesFirst(s caller) {
+	s.ok(s.admin.Admin().CreateKeyspace(s.ctx, "outdated", client.ByRange([]byte("m"))))
+	s.must("PUT", "outdated/keys/word", "text")
+	const unmet = `{"key":"word","expect":{"exists":false}}`
+	for writes, failure := range map[string]string{
+		unmet: "412 expectation_failed",
+		unmet + `,{"delete_range":{"prefix":"batch/"}}`:                "412 expectation_failed",
+		unmet + `,{"key":"other","value":""}`:                          "412 expectation_failed",
+		`{"key":"other","value":""},{"key":"word","add":1,"ttl":"1h"}`: "400 invalid",
+	} {
+		for _, reads := range []string{`"reads":[{"key":"current"}]`, `"ranges":[{"end":"n"}]`} {
+			read := s.must("POST", "outdated/read", "")
+			body := fmt.Sprintf(`{"read_timestamp":"%s","keyspaces":[{"name":"outdated","id":%s}],%s,"writes":[%s]}`,
+				read.get("read_timestamp"), read.get("keyspaces.0.id"), reads, writes)
+			s.fails(failure, "POST", "outdated/commit", body)
+			s.must("PUT", "outdated/keys/current", "next")
+			s.fails("409 conflict", "POST", "outdated/commit", body)
+		}
+	}
+	s.fails("404 key_not_found", "GET", "outdated/keys/other", "")
 }
 
 func keySpellings(admin caller) {

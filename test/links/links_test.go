@@ -67,6 +67,7 @@ func TestThreeNodes(t *testing.T) {
 	x.fault("the other two cannot reach each other", func(t *testing.T) {
 		x.FilterBetween(t, n[1], n[2], cluster.DropPackets)
 		x.masked(t, between(n[1], n[2])...)
+		x.awaitStatus(t, fmt.Sprintf("node %d is the only relay", n[0].ID))
 	})
 	x.verify(t)
 }

@@ -174,7 +174,8 @@ func (r *run) verifyEarlierPoints(destination string) {
 			points = append(points, to)
 		}
 		for _, at := range points {
-			r.verifyPoint(backup{name: destination}, "--at", fmt.Sprint(uint64(kv.MakeTimestamp(at, 0))))
+			// The point may lie in an outage of the core.
+			r.verifyPoint(backup{name: destination}, "--accept-loss", "--at", fmt.Sprint(uint64(kv.MakeTimestamp(at, 0))))
 		}
 	}
 }
@@ -210,7 +211,11 @@ func (r *run) verifyPoint(b backup, flags ...string) {
 			Timestamp uint64 `json:",string"`
 		}
 		r.must(json.Unmarshal(out, &result))
-		err = r.ledger.existedAt(got, result.Timestamp)
+		var lag time.Duration
+		if slices.Contains(flags, "--at") {
+			lag = 2250*time.Millisecond + kv.TimeErrorMax // the revisions that are in doubt are left out
+		}
+		err = r.ledger.existedAt(got, result.Timestamp, lag)
 	}
 	if err != nil {
 		r.report("%v gives a state that never existed: %v; kvcli printed %s", args, err, bytes.TrimSpace(out))

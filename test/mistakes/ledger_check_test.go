@@ -51,7 +51,7 @@ func TestLedgerJudgesStates(t *testing.T) {
 		{"a x", 10, "nobody wrote"},
 		{"a e p p/twin b astray", 50, "mixes"},
 	} {
-		err := l.existedAt(stateOf(c.keys), c.timestamp)
+		err := l.existedAt(stateOf(c.keys), c.timestamp, 0)
 		if (err == nil) != (c.wrong == "") || err != nil && !strings.Contains(err.Error(), c.wrong) {
 			t.Errorf("%q at %d: %v; want %q", c.keys, c.timestamp, err, c.wrong)
 		}

@@ -143,9 +143,9 @@ func (l *ledger) existed(s state) error {
 	return nil
 }
 
-// existedAt returns an error unless s is the state at a timestamp. The revisioned keyspace may be
-// ahead of that timestamp, but has every write that was acknowledged before it.
-func (l *ledger) existedAt(s state, timestamp uint64) error {
+// existedAt returns an error unless s is the state at a timestamp. The revisioned keyspace has every
+// write that was acknowledged at least lag before it.
+func (l *ledger) existedAt(s state, timestamp uint64, lag time.Duration) error {
 	var reached time.Time // the timestamp was allocated after this time
 	for _, w := range l.all() {
 		if w.kind == kindEtcd || w.version == 0 || w.detour != nil {
@@ -159,8 +159,10 @@ func (l *ledger) existedAt(s state, timestamp uint64) error {
 			return fmt.Errorf("it lacks the earlier write %v", w)
 		}
 	}
-	if lost := l.missing(s, reached); len(lost) > 0 {
-		return fmt.Errorf("it lacks the earlier write %v", lost[0])
+	for _, w := range l.missing(s, reached) {
+		if w.kind != kindEtcd || w.confirmedBefore(reached.Add(-lag)) {
+			return fmt.Errorf("it lacks the earlier write %v", w)
+		}
 	}
 	return l.existed(s)
 }

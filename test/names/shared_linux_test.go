@@ -47,7 +47,7 @@ func TestOneNameForAllNodes(t *testing.T) {
 
 	last := c.Nodes[2]
 	last.Kill(t)
-	last.Flags = []string{"--join", ""}
+	last.Flags, last.WithoutJoin = nil, true
 	last.Restart(t)
 	c.Eventually(t, "the others have joined", func() error {
 		s, err := c.Status(t)

@@ -344,7 +344,7 @@ func TestReleasedNodesCannotRelay(t *testing.T) {
 func TestMappedPort(t *testing.T) {
 	t.Parallel()
 	c := cluster.NewIsolated(t, 1)
-	c.Nodes[0].Address, c.Nodes[0].Flags = c.Entrance, []string{"--join="}
+	c.Nodes[0].Address, c.Nodes[0].WithoutJoin = c.Entrance, true
 	c.Restart(t)
 	c.MustCLI(t, "--timeout", "1m", "put", "k", "v")
 	wantRelayed(t, c, 0)
@@ -356,7 +356,7 @@ func TestAddressNewerThanTheMap(t *testing.T) {
 	t.Parallel()
 	c := cluster.NewIsolated(t, 1)
 	n := c.Nodes[0]
-	n.Flags = []string{"--join="}
+	n.WithoutJoin = true
 	c.Restart(t)
 	asking, probing := c.Client(t), c.Client(t)
 	n.Kill(t)

@@ -54,7 +54,7 @@ func TestChartValues(t *testing.T) {
 			}
 		}
 		for values, reason := range map[string]string{
-			"replicas=2":                     "only one copy",
+			"replicas=2":                     "survive no failure",
 			"replicaCount=1":                 "replicaCount",
 			"memory=1.5G":                    "memory",
 			"etcd.passwordSecret=root":       "set etcd.enabled",

@@ -21,12 +21,14 @@ type container struct {
 	env, entrypoint, cmd []string
 }
 
-// newContainer follows the Containerfile. An instruction that it does not know fails the test.
-func newContainer(t *testing.T) *container {
+func newContainer(t *testing.T) *container { return newContainerFrom(t, "Containerfile") }
+
+// newContainerFrom follows a Containerfile. An instruction that it does not know fails the test.
+func newContainerFrom(t *testing.T, file string) *container {
 	t.Helper()
 	c := &container{root: t.TempDir()}
 	args := map[string]string{}
-	for line := range strings.Lines(read(t, repository, "packaging/Containerfile")) {
+	for line := range strings.Lines(read(t, repository, "packaging", file)) {
 		line = os.Expand(strings.TrimSpace(line), func(name string) string {
 			name, fallback, _ := strings.Cut(name, ":-")
 			return cmp.Or(args[name], fallback)
@@ -53,7 +55,7 @@ func newContainer(t *testing.T) *container {
 	return c
 }
 
-// copy is COPY into a folder.
+// copy is COPY.
 func (c *container) copy(t *testing.T, words []string) {
 	t.Helper()
 	to := filepath.Join(c.root, words[len(words)-1])
@@ -68,7 +70,11 @@ func (c *container) copy(t *testing.T, words []string) {
 		default:
 			info, err := os.Stat(filepath.Join(repository, word))
 			check(t, err)
-			write(t, filepath.Join(to, filepath.Base(word)), read(t, repository, word), info.Mode())
+			target := to
+			if strings.HasSuffix(words[len(words)-1], "/") {
+				target = filepath.Join(to, filepath.Base(word))
+			}
+			write(t, target, read(t, repository, word), info.Mode())
 		}
 		check(t, err)
 	}
@@ -116,6 +122,22 @@ func TestImage(t *testing.T) {
 		if got := output(t, c.kvcli("get", "greeting", "-o", "raw")); got != "hello" {
 			t.Errorf("after a restart the value is %q", got)
 		}
+		p.stop(t)
+	})
+}
+
+// TestImageForKubeadm runs the command etcd on a directory that only root may use.
+func TestImageForKubeadm(t *testing.T) {
+	inOwnNetwork(t, func(t *testing.T) {
+		c := newContainerFrom(t, "Containerfile.etcd")
+		check(t, os.MkdirAll(c.root+"/var/lib/etcd", 0o700))
+		p := start(t, c.run("/usr/local/bin/etcd", "--data-dir=/var/lib/etcd",
+			"--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379",
+			"--listen-peer-urls=http://127.0.0.1:2380", "--initial-advertise-peer-urls=http://127.0.0.1:2380",
+			"--name=host", "--initial-cluster=host=http://127.0.0.1:2380"))
+		_, err := p.WaitReady(t.Context(), patience)
+		check(t, err)
+		output(t, c.kvcli("--target", "127.0.0.1:2380", "status"))
 		p.stop(t)
 	})
 }

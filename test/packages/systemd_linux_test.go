@@ -72,6 +72,23 @@ func TestUnitVerifies(t *testing.T) {
 	}
 }
 
+// TestUnitAllowsWhatANodeNeeds covers needs that only some settings have.
+func TestUnitAllowsWhatANodeNeeds(t *testing.T) {
+	u := readUnit(t)
+	if calls := u.words("SystemCallFilter"); slices.Index(calls, "@chown") < slices.Index(calls, "~@privileged") {
+		t.Error("an audit file with a collector's group cannot rotate")
+	}
+	if !slices.Contains(u.words("SystemCallFilter"), "adjtimex") || u.words("ProtectClock") != nil {
+		t.Error("a node cannot ask whether the clock is synchronized")
+	}
+	if !slices.Contains(u.words("RestrictAddressFamilies"), "AF_NETLINK") {
+		t.Error("a node cannot list its own addresses")
+	}
+	if !slices.Equal(u.words("LogRateLimitIntervalSec"), []string{"0"}) {
+		t.Error("the journal drops audit records")
+	}
+}
+
 func TestSampleConfigurationWithoutCommentSigns(t *testing.T) {
 	dir := makeCerts(t)
 	all := regexp.MustCompile(`(?m)^#(\w)`).ReplaceAllString(read(t, sampleConfig), "$1")
@@ -86,6 +103,9 @@ func TestUnitRestartsOnlyWhereThatHelps(t *testing.T) {
 	address := first.ready(t)
 
 	t.Run("wrong setting", func(t *testing.T) { u.expect(t, u.start(t, t.TempDir(), "--loops=0"), "failed") })
+	t.Run("late audit collector", func(t *testing.T) {
+		u.expect(t, u.start(t, t.TempDir(), "--audit-log", t.TempDir()+"/collector/socket"), "restarted")
+	})
 	t.Run("address in use", func(t *testing.T) { u.expect(t, u.start(t, t.TempDir(), "--listen", address), "restarted") })
 	t.Run("stop while it waits", func(t *testing.T) {
 		at, err := child.FreeAddresses(2)

@@ -25,8 +25,11 @@ type bank struct {
 func startBank(t *testing.T, c *cluster.Cluster, keyspace string) *bank {
 	b := &bank{cluster: c, keyspace: keyspace}
 	c.MustCLI(t, "keyspace", "create", keyspace, "--scheme", "hash", "--partitions", "4")
-	cmd := exec.Command(c.Binaries.KVCLI, "--target", c.Target(), "--certs", c.ClientCerts, "--keyspace", keyspace, "--timeout", "1m",
+	cmd := exec.Command(c.Binaries.KVCLI, "--target", c.Target(), "--keyspace", keyspace, "--timeout", "1m",
 		"bench", "run", "--workload", "bank", "--workers", "4", "--no-warmup", "--duration", "10m", "--json", b.file(".json"))
+	if c.ClientCerts != "" {
+		cmd.Args = append(cmd.Args, "--certs", c.ClientCerts)
+	}
 	cmd.Env = cluster.Environment()
 	b.process = must(child.Start(cmd, child.Options{Log: b.file(".log")}))
 	t.Cleanup(b.process.Kill)
@@ -101,7 +104,7 @@ func TestFromPlainToEncryptedUnderLoad(t *testing.T) {
 	}
 	encrypted.stop(t)
 	c.Check(t)
-	wantExit(t, c.CLI(t, "--certs", "", "get", "k"), 7, "encrypted connections only")
+	wantExit(t, cluster.Run(t, nil, c.Binaries.KVCLI, "--target", c.Target(), "get", "k"), 7, "encrypted connections only")
 
 	// A node that has lost its disk joins, and gets snapshots.
 	c.Nodes[2].Kill(t)

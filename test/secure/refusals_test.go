@@ -90,13 +90,14 @@ func TestMistakesOfClients(t *testing.T) {
 	write(foreign, "ca.crt", read(c.CA.Dir, "ca.crt"))
 	must(c.CA.MakeClient(certs.Request{Dir: expired, Renew: true, Lifetime: -time.Minute}, ""))
 	for dir, words := range map[string]string{
-		"":                    "encrypted connections only: give --certs",
 		other.Client("admin"): "not trusted here: use the ca.crt",
 		foreign:               "rejected our certificate.*kvd cert",
 		expired:               "expired at.*--renew",
 	} {
 		wantExit(t, c.CLI(t, "--timeout", "1h", "--certs", dir, "get", "k"), 7, words)
 	}
+	plain := cluster.Run(t, nil, c.Binaries.KVCLI, "--target", n.Address, "--timeout", "1h", "get", "k")
+	wantExit(t, plain, 7, "encrypted connections only: give --certs")
 	wantExit(t, c.CLI(t, "--certs", t.TempDir(), "get", "k"), 2, "ca.crt is missing")
 	wantExit(t, cluster.Start(t, 1).CLI(t, "--timeout", "1h", "--certs", c.ClientCerts, "get", "k"), 7, "does not use TLS: start that node with --certs")
 
@@ -143,14 +144,15 @@ func TestSettings(t *testing.T) {
 		code  int
 		words string
 	}{
-		{nil, "--certs=", 2, "--certs.*--insecure"},
+		{nil, "--dev", 2, "--certs.*--insecure"},
+		{nil, "--certs=", 2, "--certs.*empty"},
 		{nil, "--insecure", 0, "ok"},
 		{nil, "--certs=" + c.ClientCerts, 2, `client certificate for "admin".*kvd cert node`},
 		{[]string{"KVD_CERTS=" + node}, "--dev", 0, "^ok\n$"},
 		{ofCLI, "--certs=" + node, 0, "^ok\n$"},
 		{ofCLI, "--config=" + filepath.Join(c.Dir, "kvd.toml"), 0, "^ok\n$"},
-		{ofCLI, "--listen=127.0.0.1:0", 0, "ignoring KVD_CERTS"},
-		{ofCLI, "--dev", 2, "contains no node certificate"},
+		{ofCLI, "--listen=127.0.0.1:0", 2, "client certificate.*KVD_CERTS"},
+		{ofCLI, "--dev", 2, "client certificate.*KVD_CERTS"},
 	} {
 		wantExit(t, cluster.Run(t, s.env, c.Binaries.KVD, "config", "check", "--data", c.Dir, "--listen", ":7411", s.flag), s.code, s.words)
 	}

@@ -62,7 +62,13 @@ func restoreAndContinue(t *testing.T, r release) {
 	newest := filepath.Join(t.TempDir(), "newest.txt")
 	saveAnswers(t, c, etcd, newest, backupQuestions...)
 	restores("at the new end", newest)
-	restores("at the old end", r.file("backup.txt"), "--at", before[0].To)
+	// The third release wrote no segment when it stopped, so only the time that has passed shows that
+	// its last revisions precede a point. The store was idle for three seconds.
+	end, err := time.Parse(time.RFC3339Nano, before[0].To)
+	if must(t, err); r == third {
+		end = end.Add(2300 * time.Millisecond)
+	}
+	restores("at the old end", r.file("backup.txt"), "--at", end.Format(time.RFC3339Nano))
 }
 
 // backupQuestions omit versions, which a restore changes.
@@ -98,7 +104,7 @@ func TestWriteBackup(t *testing.T) {
 	child.Stop(cluster.Patience, follower)
 	saveAnswers(t, c, etcd, r.file("backup.txt"), backupQuestions...)
 	c.Nodes[0].Stop(t)
-	time.Sleep(3 * time.Second) // a restore may include the revisions of the next two seconds
+	time.Sleep(3 * time.Second) // a restore to a time may leave out the revisions of the last two seconds
 	c.Restart(t)
 	change(t, c, etcd, 2)
 	c.KillAll(t)

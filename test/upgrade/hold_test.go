@@ -9,12 +9,10 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/embedded"
+	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
-
-// previous is the newest release.
-var previous = releases[len(releases)-1]
 
 // holdAt returns the flag that holds the cluster at a version.
 func holdAt(v kv.Version) []string { return []string{"--cluster-version-max", fmt.Sprint(v)} }
@@ -45,48 +43,48 @@ func statusSays(t *testing.T, c *cluster.Cluster, want kv.Rollback, texts ...str
 // TestHeldUpgradeIsUndone takes a loaded cluster to this tree on every node, where it splits, merges,
 // survives a crash and replaces a node. All nodes then return to the release, and nothing is lost.
 func TestHeldUpgradeIsUndone(t *testing.T) {
-	eachReleaseFrom(t, fourth, func(t *testing.T, r release) {
-		c := cluster.New(t, 3)
-		revisioned := startEtcdLoad(t, c, openEtcdPorts(t, c))
-		released, l := startReleased(t, c, r, 3)
-		l.repeat(c.Binaries.KVCLI, "--workload", "list-append")
-		roll(t, c, c.Binaries.KVD, holdAt(r.version), c.Nodes...)
-		statusSays(t, c, kv.RollbackPossible, "--cluster-version-max on these nodes: 1 2 3;")
+	t.Parallel()
+	r := previous
+	c := cluster.New(t, 3)
+	revisioned := startEtcdLoad(t, c, openEtcdPorts(t, c))
+	released, l := startReleased(t, c, r, 3)
+	l.repeat(c.Binaries.KVCLI, "--workload", "list-append")
+	roll(t, c, c.Binaries.KVD, holdAt(r.version), c.Nodes...)
+	statusSays(t, c, kv.RollbackPossible, "--cluster-version-max on these nodes: 1 2 3;")
 
-		c.MustCLI(t, "keyspace", "create", "held")
-		db, keys := c.Client(t).In("held"), []string{"a", "b", "c", "d"}
-		for _, key := range keys {
-			c.MustCLI(t, "--keyspace", "held", "put", key, "value of "+key, "--ttl", "1h")
-		}
-		c.MustCLI(t, "--keyspace", "held", "split", "b", "c", "d")
-		mergeAt(t, c, db, []byte("c"))
-		mergeAccounts(t, c, db)
-		c.Nodes[0].Kill(t)
-		c.Nodes[0].Restart(t)
-		c.WaitHealthy(t)
-		lost := c.Nodes[1]
-		lost.Kill(t)
-		lost.Wipe(t)
-		lost.Restart(t)
-		c.Eventually(t, "the new node has its replicas", func() error { return lost.Serving(t.Context()) })
-		c.WaitHealthy(t)
-		revisioned.progress()
-		keepsVersion(t, c, r.version)
-		statusSays(t, c, kv.RollbackPossible)
+	c.MustCLI(t, "keyspace", "create", "held")
+	db, keys := c.Client(t).In("held"), []string{"a", "b", "c", "d"}
+	for _, key := range keys {
+		c.MustCLI(t, "--keyspace", "held", "put", key, "value of "+key, "--ttl", "1h")
+	}
+	c.MustCLI(t, "--keyspace", "held", "split", "b", "c", "d")
+	mergeAt(t, c, db, []byte("c"))
+	mergeAccounts(t, c, db)
+	c.Nodes[0].Kill(t)
+	c.Nodes[0].Restart(t)
+	c.WaitHealthy(t)
+	lost := c.Nodes[1]
+	lost.Kill(t)
+	lost.Wipe(t)
+	lost.Restart(t)
+	c.Eventually(t, "the new node has its replicas", func() error { return lost.Serving(t.Context()) })
+	c.WaitHealthy(t)
+	revisioned.progress()
+	keepsVersion(t, c, r.version)
+	statusSays(t, c, kv.RollbackPossible)
 
-		roll(t, c, released.KVD, nil, c.Nodes...)
-		revisioned.progress()
-		mergeAt(t, c, db, []byte("d"))
-		l.end()
-		revisioned.verify()
-		for _, key := range keys {
-			if p, err := db.Get(t.Context(), []byte(key)); err != nil || string(p.Value) != "value of "+key {
-				t.Errorf("after the rollback, %s is %q, %v", key, p.Value, err)
-			}
+	roll(t, c, released.KVD, nil, c.Nodes...)
+	revisioned.progress()
+	mergeAt(t, c, db, []byte("d"))
+	l.end()
+	revisioned.verify()
+	for _, key := range keys {
+		if p, err := db.Get(t.Context(), []byte(key)); err != nil || string(p.Value) != "value of "+key {
+			t.Errorf("after the rollback, %s is %q, %v", key, p.Value, err)
 		}
-		c.Check(t)
-		reachesVersion(t, c, r.version)
-	})
+	}
+	c.Check(t)
+	reachesVersion(t, c, r.version)
 }
 
 // TestHeldUpgradeIsFinished holds and then raises the version of nodes that run as kvd etcd, which take
@@ -115,31 +113,34 @@ func TestHeldUpgradeIsFinished(t *testing.T) {
 	c.Check(t)
 }
 
-// TestHeldStoreOpensInRelease founds a single node with the hold, and writes every kind of data. The
-// release must return the same answers from that store after a crash.
+// TestHeldStoreOpensInRelease founds a single node with each possible hold, and writes every kind of
+// data. The previous release must return the same answers from that store after a crash.
 func TestHeldStoreOpensInRelease(t *testing.T) {
-	eachReleaseFrom(t, fourth, func(t *testing.T, r release) {
-		c, etcd := newNode(t, r, holdAt(r.version)...)
-		c.Restart(t)
-		c.WaitHealthy(t)
-		questions := slices.Concat(writeVersion8(t, c, etcd), writeVersion9(t, c, etcd))
-		if r.version >= kv.VersionRestrictions {
-			writeRestrictions(t, c)
-		} else if r := c.CLI(t, "keyspace", "set", "default", "--protect"); r.Code == 0 || !strings.Contains(r.Stderr, "--cluster-version-max") {
-			t.Errorf("a feature of a later version: %v", r)
-		}
-		keepsVersion(t, c, r.version)
-		answers := filepath.Join(t.TempDir(), "answers.txt")
-		saveAnswers(t, c, etcd, answers, questions...)
-		c.KillAll(t)
+	t.Parallel()
+	for v := kv.Version(host.ClusterVersionMaxMin); v <= previous.version; v++ {
+		t.Run(fmt.Sprint(v), func(t *testing.T) {
+			t.Parallel()
+			c, etcd := newNode(t, previous, holdAt(v)...)
+			c.Restart(t)
+			c.WaitHealthy(t)
+			questions := slices.Concat(writeVersion8(t, c, etcd), writeVersion9(t, c, etcd))
+			if v >= kv.VersionRestrictions {
+				writeRestrictions(t, c)
+			} else if r := c.CLI(t, "keyspace", "set", "default", "--protect"); r.Code == 0 || !strings.Contains(r.Stderr, "--cluster-version-max") {
+				t.Errorf("a feature of a later version: %v", r)
+			}
+			keepsVersion(t, c, v)
+			answers := filepath.Join(t.TempDir(), "answers.txt")
+			saveAnswers(t, c, etcd, answers, questions...)
+			c.KillAll(t)
 
-		c.SetFlags()
-		c.Nodes[0].KVD = cluster.BuildReleased(t, r.commit).KVD
-		c.Restart(t)
-		c.WaitHealthy(t)
-		checkAnswers(t, c, etcd, answers)
-		c.Check(t)
-	})
+			c.Nodes[0].KVD = cluster.BuildReleased(t, previous.commit).KVD
+			c.Restart(t)
+			c.WaitHealthy(t)
+			checkAnswers(t, c, etcd, answers)
+			c.Check(t)
+		})
+	}
 }
 
 // TestHeldEmbeddedStoreOpensInRelease does the same for a release's embedded store.

@@ -18,7 +18,7 @@ func TestReleasedClusterIsReplaced(t *testing.T) {
 	old, err := c.Status(t)
 	must(t, err)
 	c.MustCLI(t, "--cluster-id", old.ClusterID, "put", "k", "old")
-	script := c.Session(t, "--keep-going", "--timeout", "1m")
+	script := c.Session(t, "--keep-going", "--timeout", "10s")
 	expect := func(line, want string) {
 		t.Helper()
 		script.Say(t, line)
@@ -32,9 +32,10 @@ func TestReleasedClusterIsReplaced(t *testing.T) {
 	n.Wipe(t)
 	n.Restart(t)
 	c.WaitHealthy(t)
-	expect("put stray v", "has replaced cluster "+old.ClusterID)
-	expect("put k new", "belongs to another cluster now")
+	expect("put stray v", "not to cluster "+old.ClusterID)
+	expect("put stray w", "not to cluster "+old.ClusterID)
 	script.End(t)
+	c.MustCLI(t, "put", "k", "new")
 	if r := c.CLI(t, "--cluster-id", old.ClusterID, "put", "stray", "v"); r.Code != 2 || !strings.Contains(r.Stderr, old.ClusterID) {
 		t.Errorf("with the old ID: %v", r)
 	}

@@ -16,22 +16,14 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// TestMergesAfterAnUpgrade upgrades a loaded cluster of a release, and merges its partitions
+// TestMergesAfterAnUpgrade upgrades a loaded cluster of the previous release, and merges its partitions
 // while a load, a watch and a continuous backup of that release's kvcli continue.
 func TestMergesAfterAnUpgrade(t *testing.T) {
-	eachReleaseFrom(t, third, mergeAfterUpgrade)
-}
-
-func mergeAfterUpgrade(t *testing.T, r release) {
+	t.Parallel()
 	c := cluster.New(t, 3)
-	released, l := startReleased(t, c, r, 3)
+	released, l := startReleased(t, c, previous, 3)
 	c.MustCLI(t, "keyspace", "create", "old")
 	c.MustCLI(t, "--keyspace", "old", "split", "b", "c")
-	if r.version < fourth.version {
-		if r := c.CLI(t, "--keyspace", "old", "merge", "b"); r.Code == 0 || !strings.Contains(r.Stderr, "upgrade all nodes") {
-			t.Errorf("a merge before the upgrade: %v", r)
-		}
-	}
 	db, written := c.Client(t).In("old"), 0
 	put := func(keys ...string) (at kv.Timestamp) {
 		for _, key := range keys {

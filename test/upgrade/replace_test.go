@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -15,13 +14,12 @@ import (
 // TestReplaceReplicasOfTwoReleases moves replicas in a cluster of which one half runs a release. A
 // leader of either half must complete three moves, including that of its own replica. The leader is
 // then killed during a fourth move, and the cluster must recover.
-func TestReplaceReplicasOfTwoReleases(t *testing.T) { eachRelease(t, replaceReplicas) }
-
-func replaceReplicas(t *testing.T, r release) {
+func TestReplaceReplicasOfTwoReleases(t *testing.T) {
+	t.Parallel()
 	c := cluster.New(t, 4)
-	_, l := startReleased(t, c, r, 2)
+	_, l := startReleased(t, c, previous, 2)
 	admin := c.Client(t).Admin()
-	for half, name := range []string{r.name(), "this tree"} {
+	for half, name := range []string{previous.name(), "this tree"} {
 		for offset := range 3 {
 			c.Eventually(t, fmt.Sprintf("move %d under a leader of %s", offset, name), func() error {
 				return tryMove(t, c, admin, c.Nodes[2*half:][:2], offset)
@@ -30,9 +28,6 @@ func replaceReplicas(t *testing.T, r release) {
 		}
 		p := dataPartition(t, c)
 		leader, free, remove := nodeOf(c, p.leader), p.free(c), p.nodes[half]
-		if r == first {
-			remove = p.leader // never its successor: see TestLeaderLeavesBesideADeadVoter
-		}
 		done := make(chan error, 1)
 		go func() { done <- admin.ChangeReplicas(t.Context(), p.id, free, remove) }()
 		leader.Kill(t)
@@ -73,30 +68,22 @@ func tryMove(t *testing.T, c *cluster.Cluster, admin *client.Admin, leaders []*c
 }
 
 // TestLeaderLeavesBesideADeadVoter replaces the replica of a leader while the first other voter is
-// down. The leader must hand over to the live voter. A leader of dce36af keeps choosing the dead one,
-// so that release must finish only after the node has returned.
+// down. The leader must hand over to the live voter.
 func TestLeaderLeavesBesideADeadVoter(t *testing.T) {
-	eachRelease(t, func(t *testing.T, r release) {
-		c := cluster.New(t, 4)
-		for _, n := range c.Nodes[:2] {
-			n.KVD = cluster.BuildReleased(t, r.commit).KVD
-		}
-		c.Restart(t)
-		c.WaitHealthy(t)
-		p, admin := dataPartition(t, c), c.Client(t).Admin()
-		leader := c.Nodes[slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return slices.Contains(p.nodes, n.ID) })]
-		dead := nodeOf(c, p.nodes[slices.IndexFunc(p.nodes, func(id kv.NodeID) bool { return id != leader.ID })])
-		dead.Kill(t)
-		lead(t, c, leader, "default")
-		if r == first {
-			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second) // no result depends on it
-			defer cancel()
-			t.Logf("while the voter is down: %v", admin.ChangeReplicas(ctx, p.id, p.free(c), leader.ID))
-			dead.Restart(t)
-		}
-		c.Eventually(t, "replace the leader's replica", func() error { return admin.ChangeReplicas(t.Context(), p.id, p.free(c), leader.ID) })
-		c.MustCLI(t, "put", "key", "value")
-	})
+	t.Parallel()
+	c := cluster.New(t, 4)
+	for _, n := range c.Nodes[:2] {
+		n.KVD = cluster.BuildReleased(t, previous.commit).KVD
+	}
+	c.Restart(t)
+	c.WaitHealthy(t)
+	p, admin := dataPartition(t, c), c.Client(t).Admin()
+	leader := c.Nodes[slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return slices.Contains(p.nodes, n.ID) })]
+	dead := nodeOf(c, p.nodes[slices.IndexFunc(p.nodes, func(id kv.NodeID) bool { return id != leader.ID })])
+	dead.Kill(t)
+	lead(t, c, leader, "default")
+	c.Eventually(t, "replace the leader's replica", func() error { return admin.ChangeReplicas(t.Context(), p.id, p.free(c), leader.ID) })
+	c.MustCLI(t, "put", "key", "value")
 }
 
 func nodeOf(c *cluster.Cluster, id kv.NodeID) *cluster.Node {
@@ -141,25 +128,24 @@ func dataPartition(t *testing.T, c *cluster.Cluster) (found placed) {
 }
 
 // TestReleasedLeaderOutsideTheCore has a new client write to a partition whose leader runs a release
-// and has no replica of the core. Before 0.3.0, such a node has no map from which to name its cluster.
+// and has no replica of the core.
 func TestReleasedLeaderOutsideTheCore(t *testing.T) {
-	eachRelease(t, func(t *testing.T, r release) {
-		c := cluster.New(t, 4)
-		for _, n := range c.Nodes {
-			n.KVD = cluster.BuildReleased(t, r.commit).KVD
+	t.Parallel()
+	c := cluster.New(t, 4)
+	for _, n := range c.Nodes {
+		n.KVD = cluster.BuildReleased(t, previous.commit).KVD
+	}
+	c.Restart(t)
+	c.WaitHealthy(t)
+	admin, outsider := c.Client(t).Admin(), nodeOf(c, 4) // the first three founders hold the core
+	c.Eventually(t, "give the node a replica", func() error {
+		p := dataPartition(t, c)
+		if slices.Contains(p.nodes, outsider.ID) {
+			return nil
 		}
-		c.Restart(t)
-		c.WaitHealthy(t)
-		admin, outsider := c.Client(t).Admin(), nodeOf(c, 4) // the first three founders hold the core
-		c.Eventually(t, "give the node a replica", func() error {
-			p := dataPartition(t, c)
-			if slices.Contains(p.nodes, outsider.ID) {
-				return nil
-			}
-			follower := p.nodes[slices.IndexFunc(p.nodes, func(id kv.NodeID) bool { return id != p.leader })]
-			return fmt.Errorf("the move from node %d: %v", follower, admin.ChangeReplicas(t.Context(), p.id, outsider.ID, follower))
-		})
-		lead(t, c, outsider, "default")
-		c.MustCLI(t, "put", "key", "value")
+		follower := p.nodes[slices.IndexFunc(p.nodes, func(id kv.NodeID) bool { return id != p.leader })]
+		return fmt.Errorf("the move from node %d: %v", follower, admin.ChangeReplicas(t.Context(), p.id, outsider.ID, follower))
 	})
+	lead(t, c, outsider, "default")
+	c.MustCLI(t, "put", "key", "value")
 }

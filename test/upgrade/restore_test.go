@@ -35,7 +35,7 @@ func TestRestoreBeforeVersion9(t *testing.T) {
 	c.Nodes[0].Wipe(t)
 	c.Restart(t)
 	reachesVersion(t, c, second.version)
-	if r := c.CLI(t, "restore", dir); r.Code != 0 || !strings.Contains(r.Stderr, "discarding the history") || !strings.Contains(r.Stderr, "tokens may repeat") {
+	if r := c.CLI(t, "restore", dir, "--accept-loss"); r.Code != 0 || !strings.Contains(r.Stderr, "discarding the history") || !strings.Contains(r.Stderr, "tokens may repeat") {
 		t.Fatal(r)
 	}
 	if a, err := store.Range(t.Context(), &pb.RangeRequest{Key: []byte("k")}); err != nil || len(a.Kvs) != 1 || string(a.Kvs[0].Value) != "saved" {

@@ -15,20 +15,17 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// TestReleasedRoutesRemain compares the OpenAPI file with that of a release. Package test/httpapi
+// TestReleasedRoutesRemain compares the OpenAPI file with that of the previous release. Package test/httpapi
 // checks that the server follows the file.
 func TestReleasedRoutesRemain(t *testing.T) {
-	eachReleaseFrom(t, third, compareRoutes)
-}
-
-func compareRoutes(t *testing.T, r release) {
-	text, err := os.ReadFile(filepath.Join(cluster.ReleasedSource(t, r.commit), "proto/apipb/openapi.json"))
+	t.Parallel()
+	text, err := os.ReadFile(filepath.Join(cluster.ReleasedSource(t, previous.commit), "proto/apipb/openapi.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	released := flatten(t, string(text))
 	for _, change := range breakingChanges(released, flatten(t, apipb.OpenAPI)) {
-		t.Errorf("breaks programs written for %s: %s", r.name(), change)
+		t.Errorf("breaks programs written for %s: %s", previous.name(), change)
 	}
 	for _, planted := range [][2]string{
 		{`/counters/`, `/sums/`},

@@ -40,7 +40,7 @@ func openTakenOver(t *testing.T, r release) {
 }
 
 // TestWriteTakeover has a release take over a directory of the etcd that is in PATH. The directories
-// for 608f577 and 8b734c3 are from etcd 3.4.16, and that for b37721a is from etcd 3.4.23.
+// for 608f577, 8b734c3 and 31db806 are from etcd 3.4.16, and that for b37721a is from etcd 3.4.23.
 func TestWriteTakeover(t *testing.T) {
 	r := releaseToWrite(t, third)
 	c, conn := newEtcdMember(t)

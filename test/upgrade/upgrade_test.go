@@ -27,8 +27,12 @@ var (
 	third  = release{cluster.ThirdRelease, 9}
 	fourth = release{cluster.FourthRelease, 10}
 	fifth  = release{cluster.FifthRelease, 11}
+	sixth  = release{cluster.SixthRelease, 12}
 
-	releases = []release{first, second, third, fourth, fifth}
+	releases = []release{first, second, third, fourth, fifth, sixth}
+
+	// previous is the only release whose clusters upgrade node by node, and whose programs must work.
+	previous = releases[len(releases)-1]
 )
 
 func (r release) name() string { return r.commit[:7] }
@@ -47,30 +51,27 @@ func eachReleaseFrom(t *testing.T, oldest release, test func(*testing.T, release
 	}
 }
 
-// TestUpgradeOneByOne takes three nodes of a release to this program, back, and there again, while
+// TestUpgradeOneByOne takes three nodes of the previous release to this program, back, and there again, while
 // clients of both work: nothing fails but what can be retried, and no history is wrong. The version rises
 // only when all nodes have come, and there is no way back then. A release that speaks the newest
 // version can always return.
 func TestUpgradeOneByOne(t *testing.T) {
-	eachRelease(t, func(t *testing.T, r release) { upgradeOneByOne(t, r, cluster.New(t, 3)) })
+	t.Parallel()
+	upgradeOneByOne(t, previous, cluster.New(t, 3))
 }
 
 // TestUpgradeEtcdMembersOneByOne does the same with nodes that run as kvd etcd.
 func TestUpgradeEtcdMembersOneByOne(t *testing.T) {
-	eachReleaseFrom(t, third, func(t *testing.T, r release) {
-		c := cluster.New(t, 3)
-		for _, n := range c.Nodes {
-			n.AsEtcd = true
-		}
-		upgradeOneByOne(t, r, c)
-	})
+	t.Parallel()
+	c := cluster.New(t, 3)
+	for _, n := range c.Nodes {
+		n.AsEtcd = true
+	}
+	upgradeOneByOne(t, previous, c)
 }
 
 func upgradeOneByOne(t *testing.T, r release, c *cluster.Cluster) {
-	revisioned := &etcdLoad{t: t, c: c} // without writers if the release has no such keyspaces
-	if r.version >= kv.VersionRevisioned {
-		revisioned = startEtcdLoad(t, c, openEtcdPorts(t, c))
-	}
+	revisioned := startEtcdLoad(t, c, openEtcdPorts(t, c))
 	released, l := startReleased(t, c, r, 3)
 	l.repeat(c.Binaries.KVCLI, "--workload", "list-append")
 	revisioned.progress()
@@ -105,9 +106,7 @@ func upgradeOneByOne(t *testing.T, r release, c *cluster.Cluster) {
 	reachesVersion(t, c, kv.VersionNewest)
 	revisioned.progress()
 	l.end()
-	if r.version >= kv.VersionRevisioned {
-		revisioned.verify()
-	}
+	revisioned.verify()
 	c.Check(t)
 
 	last := c.Nodes[0]

@@ -142,7 +142,7 @@ func oldGrantAfterRevocation(s *scene) {
 	admin := s.admin.Admin()
 	for name, takeAway := range map[string]func() error{
 		"grant": func() error { return admin.Revoke(s.ctx, "grant", writes("shop", "grant")) },
-		"token": func() error { return admin.RevokeToken(s.ctx, "token", "") },
+		"token": func() error { return admin.RevokeAllTokens(s.ctx, "token") },
 		"user":  func() error { return admin.DropUser(s.ctx, "user") },
 	} {
 		c, token := s.user(name, writes("shop", name)), s.token(name)

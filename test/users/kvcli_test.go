@@ -17,7 +17,7 @@ func commandLine(s *scene) {
 	token := strings.TrimSpace(printed)
 	before := strings.TrimSpace(c.MustCLI(s, "put", "before", "ann", "-o", "raw"))
 	words := strings.NewReplacer("$before", before, "$token", token, "$file", file)
-	env := []string{"KVD_TARGET=" + c.Target(), "KVD_CERTS=" + c.Certs("")}
+	env := []string{"KVD_TARGET=kvd://" + c.Target() + "/shop", "KVD_CERTS=" + c.Certs("")}
 	for _, x := range []struct {
 		variable, line string // KVD_TOKEN, and the arguments
 		code           int
@@ -41,9 +41,14 @@ func commandLine(s *scene) {
 		{"", "get ann/1 --token-file $token", 2, "no such file"},
 		{"", "get ann/1 --token=", 2, "empty"},
 		{"ann:" + token, "get ann/1", 2, "only the token"},
-		{token, "get ann/1 --certs=", 2, "plain connection"},
+		{token, "get ann/1 --certs=", 2, "--certs is empty"},
+		{" ", "get ann/1", 2, "KVD_TOKEN is set but empty"},
 	} {
-		r := cluster.Run(s, append(env, "KVD_TOKEN="+x.variable), c.Binaries.KVCLI, strings.Fields("--keyspace shop "+words.Replace(x.line))...)
+		env := env
+		if x.variable != "" {
+			env = append(env, "KVD_TOKEN="+x.variable)
+		}
+		r := cluster.Run(s, env, c.Binaries.KVCLI, strings.Fields(words.Replace(x.line))...)
 		if said := r.Stdout + r.Stderr; r.Code != x.code || !strings.Contains(said, x.says) || strings.Contains(said, token) {
 			s.Errorf("%s, want %d and %q, and no token", r, x.code, x.says)
 		}
@@ -63,17 +68,17 @@ func everyDeniedCommandFails(s *scene) {
 	c, dir := s.cluster, s.TempDir()
 	s.user("nemo", reads("shop", "nemo/"))
 	s.ok(os.WriteFile(filepath.Join(dir, "pairs"), []byte(`{"key":"k","value":"v"}`), 0o600))
-	const bench = "bench run --workers 1 --keys 5 --operations 5 --workload "
+	const bench = "bench run --workers 1 --operations 5 --workload "
 	for _, line := range []string{
 		"put k v", "get k", "del k", "del --prefix k", "cas k --expect-absent v", "add k 1", "scan", "count", "watch k", "explain get k",
 		"txs", "locks", "lease grant 5s", "lease list", "lease revoke 1", "lease keepalive 1", "lock l -- true", "elect e v", "elect e", "members e",
 		"keyspace create k", "keyspace drop shop --yes", "keyspace set shop --retention 1h", "user list", "user add k", "user token nemo",
 		"status", "nodes", "slow", "check", "move-leader 2 1", "move-replica 2 1 2", "split k", "drain 1", "decommission 1", "operators", "events",
-		"import --jsonl $dir/pairs", "verify --jsonl $dir/pairs", "export", "export --to-dir $dir/out", "backup $dir/backup",
-		bench + "put", bench + "get --skip-load", bench + "tx", bench + "bank", bench + "list-append",
+		"import --jsonl $dir/pairs", "verify --jsonl $dir/pairs", "export", "export --to-dir $dir/out", "backup $dir/backup --keyspace shop",
+		bench + "put --keys 5", bench + "get --keys 5 --skip-load", bench + "tx --keys 5", bench + "bank", bench + "list-append --keys 5",
 	} {
-		args := strings.Fields("--keyspace shop " + strings.ReplaceAll(line, "$dir", dir))
-		r := cluster.Run(s, []string{"KVD_TARGET=" + c.Target(), "KVD_CERTS=" + c.Certs("nemo")}, c.Binaries.KVCLI, args...)
+		args := strings.Fields(strings.ReplaceAll(line, "$dir", dir))
+		r := cluster.Run(s, []string{"KVD_TARGET=kvd://" + c.Target() + "/shop", "KVD_CERTS=" + c.Certs("nemo")}, c.Binaries.KVCLI, args...)
 		if r.Code != 7 || strings.Contains(r.Stderr, "not answer") || strings.Contains(r.Stderr, "not respond") {
 			s.Errorf("%s, want 7, and no node blamed", r)
 		}

@@ -57,11 +57,11 @@ type scene struct {
 }
 
 func reads(keyspace, prefix string) client.Grant {
-	return client.Grant{Verb: client.VerbRead, Keyspace: keyspace, Prefix: []byte(prefix)}
+	return client.Grant{Verb: client.VerbRead, Keyspace: keyspace, Prefix: append([]byte(nil), prefix...)}
 }
 
 func writes(keyspace, prefix string) client.Grant {
-	return client.Grant{Verb: client.VerbWrite, Keyspace: keyspace, Prefix: []byte(prefix)}
+	return client.Grant{Verb: client.VerbWrite, Keyspace: keyspace, Prefix: append([]byte(nil), prefix...)}
 }
 
 // user adds a user, and returns a client with its certificate.

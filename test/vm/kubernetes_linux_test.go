@@ -162,7 +162,10 @@ func (p *plane) testRecover(t *testing.T) {
 	p.run(t, documented(t, "kubectl -n db scale", "kubectl -n db wait")+"\nkubectl delete pvc data-kvd-0 data-kvd-1")
 	// attempt runs the recovery until its pod reaches a phase, and returns the ID after a phrase.
 	attempt := func(confirm, phase, phrase string) string {
-		edit := strings.NewReplacer("kvd:local", "localhost/kvd:local", "data-kvd-0", "data-kvd-2", "--confirm=", "--confirm="+confirm)
+		if confirm != "" {
+			confirm = ", --confirm=" + confirm
+		}
+		edit := strings.NewReplacer("kvd:local", "localhost/kvd:local", "data-kvd-0", "data-kvd-2", "--certs=/certs]", "--certs=/certs"+confirm+"]")
 		p.write(t, "recover.yaml", edit.Replace(read(t, "../../packaging/kubernetes/recover.yaml")))
 		p.run(t, documented(t, "kubectl -n db create -f"))
 		p.until(t, "kubectl get pod kvd-recover -o jsonpath='{.status.phase}' | grep -E 'Succeeded|Failed'")

@@ -43,7 +43,11 @@ func NewFollower() *Follower { return &Follower{told: map[client.Timestamp]strin
 // Follow watches until it has received n transactions in total, and stops at a transaction
 // boundary.
 func (f *Follower) Follow(ctx context.Context, t *testing.T, c *client.Client, n int) {
-	for e, err := range c.Watch(ctx, client.All(), client.ResumeFrom(f.place)) {
+	var start []client.WatchOption
+	if f.place != nil {
+		start = append(start, client.ResumeFrom(f.place))
+	}
+	for e, err := range c.Watch(ctx, client.All(), start...) {
 		if err != nil {
 			t.Fatal(err)
 		}

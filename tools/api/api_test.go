@@ -9,32 +9,24 @@ import (
 	"testing"
 )
 
-const released = `package kv
-import "time"
+const releasedKV = `package kv
 const VersionNewest = 8
-const Limit = 10
-type ID uint64
-type Load struct{ Reads, Writes int }
-func (Load) Total() int { return 0 }
-func Cancel(id ID, after time.Duration) {}
-func Open() {}
+const KeyBytesMax = 10
+type Kind int
+const Invalid Kind = 1
+type Status struct{ Nodes map[string]*Node; secret Message }
+type Node struct{ Name, Zone string; Kind Kind }
+func (*Node) Live() bool { return true }
+type Message struct{ To int }
+func (*Message) Size() int { return 0 }
 `
 
-// movedAway is the release after ID and Load have moved to an internal package.
-const movedAway = `package kv
-import ("time"; "github.com/kvd-db/kvd/internal/lead")
-const VersionNewest = 8
-const Limit = 10
-type ID = lead.ID
-type Load = lead.Load
-func Cancel(id lead.ID, after time.Duration) {}
+const releasedClient = `package client
+import "github.com/kvd-db/kvd/kv"
+type Admin struct{}
+func (*Admin) Status() []kv.Status { return nil }
+func (*Admin) send(kv.Message) {}
 func Open() {}
-`
-
-const lead = `package lead
-type ID uint64
-type Load struct{ Reads, Writes, Scans int }
-func (Load) Total() int { return 0 }
 `
 
 func write(t *testing.T, root string, files map[string]string) {
@@ -53,8 +45,8 @@ func write(t *testing.T, root string, files map[string]string) {
 // TestCheck releases a small module, changes it, and compares the verdicts.
 func TestCheck(t *testing.T) {
 	const (
-		kv, moved, otel, pb, list = "kv/kv.go", "internal/lead/lead.go", "client/kvotel/otel.go", "proto/kvpb/pb.go", "list.txt"
-		breaks                    = "breaks programs written for HEAD: "
+		kv, client, otel, server = "kv/kv.go", "client/client.go", "client/kvotel/otel.go", "server/server.go"
+		breaks                   = "breaks programs written for HEAD: "
 	)
 	if _, err := exec.LookPath("git"); err != nil {
 		t.Skip("git is not installed")
@@ -62,8 +54,9 @@ func TestCheck(t *testing.T) {
 	root, cache := t.TempDir(), t.TempDir()
 	base := map[string]string{
 		"go.mod": "module " + modulePath + "\ngo 1.26\n", "client/kvotel/go.mod": "module " + modulePath + "/client/kvotel\ngo 1.26\n",
-		kv: released, moved: lead, list: "# A comment.\n",
-		otel: "package kvotel\nfunc Trace() {}\n", pb: "package kvpb\ntype AdminClient interface{ Status() }\n",
+		kv: releasedKV, client: releasedClient, acceptedFile: "# A comment.\n",
+		otel: "package kvotel\nfunc Trace() {}\n", server: "package server\nfunc Serve() {}\n",
+		"client/kvtest/a.go": "package kvtest\n", "client/tuple/a.go": "package tuple\n", "embedded/a.go": "package embedded\n",
 	}
 	write(t, root, base)
 	for _, args := range []string{"init", "add .", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -m release"} {
@@ -71,34 +64,28 @@ func TestCheck(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	edit := func(text, from, to string) string { return strings.Replace(text, from, to, 1) }
+	type files = map[string]string
+	edit := func(file string, pairs ...string) files {
+		return files{file: strings.NewReplacer(pairs...).Replace(base[file])}
+	}
 	for name, c := range map[string]struct {
-		files map[string]string
+		files files
 		want  []string
 	}{
-		"expected changes": {files: map[string]string{
-			kv: edit(released, "= 8", "= 9") + "func New() {}\n", moved: "package lead\n", pb: edit(base[pb], "Status()", "Status(); Split()"),
-		}},
-		"removed function": {map[string]string{kv: edit(released, "func Open() {}", "")}, []string{breaks + "./kv.Open: removed"}},
-		"changed constant": {map[string]string{kv: edit(released, "10", "11")}, []string{breaks + "./kv.Limit: value changed from 10 to 11"}},
-		"nested module":    {map[string]string{otel: "package kvotel\n"}, []string{breaks + "./client/kvotel.Trace: removed"}},
-		"listed change":    {files: map[string]string{kv: edit(released, "func Open() {}", ""), list: "./kv.Open: removed\n"}},
-		"stale line":       {map[string]string{list: "./kv.Open: removed\n"}, []string{"no longer true, remove it from list.txt: ./kv.Open: removed"}},
-		"moved types":      {files: map[string]string{kv: movedAway}},
-		"moved type lost a field": {
-			map[string]string{kv: movedAway, moved: edit(lead, "Writes, ", "")}, []string{breaks + "./kv.Load.Writes: removed"},
-		},
-		"moved type changed": {
-			map[string]string{kv: movedAway, moved: edit(lead, "uint64", "string")}, []string{breaks + "./kv.ID: changed from ID to internal/lead.ID"},
-		},
-		"signature changed with the move": {
-			map[string]string{kv: edit(movedAway, "id lead.ID", "id *lead.ID")},
-			[]string{breaks + "./kv.Cancel: changed from func(ID, time.Duration) to func(*internal/lead.ID, time.Duration)"},
-		},
+		"the server's package":        {files: edit(server, "Serve()", "Run()")},
+		"the server's names in kv":    {files: edit(kv, "= 8", "= 9", "To int", "", "Size()", "Bytes()")},
+		"removed function":            {edit(client, "Open", "Dial"), []string{breaks + "./client.Open: removed"}},
+		"nested module":               {edit(otel, "Trace", "Span"), []string{breaks + "./client/kvotel.Trace: removed"}},
+		"documented constant":         {edit(kv, "10", "11"), []string{breaks + "./kv.KeyBytesMax: value changed from 10 to 11"}},
+		"exposed field":               {edit(kv, ", Zone", ""), []string{breaks + "./kv.Node.Zone: removed"}},
+		"exposed method":              {edit(kv, "Live", "Up"), []string{breaks + "./kv.(*Node).Live: removed"}},
+		"constant of an exposed type": {edit(kv, "Invalid", "Bad"), []string{breaks + "./kv.Invalid: removed"}},
+		"accepted change":             {files: files{otel: "package kvotel\n", acceptedFile: "./client/kvotel.Trace: removed\n"}},
+		"stale line":                  {files{acceptedFile: "./client.Open: removed\n"}, []string{"not true, remove it from " + acceptedFile + ": ./client.Open: removed"}},
 	} {
 		write(t, root, base)
 		write(t, root, c.files)
-		got, err := check(root, cache, []release{{commit: "HEAD", list: list}})
+		got, err := check(root, cache, "HEAD")
 		if err != nil || !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
 		}

@@ -17,18 +17,14 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// modules are the directories of the modules that programs import. A release may lack some.
-var modules = []string{".", "client/kvotel"}
-
-// loadTree returns the types of every package in a source tree that another module can import.
+// loadTree returns the types of publicPackages and sharedPackage in a source tree.
 func loadTree(root string) ([]*types.Package, error) {
 	var all []*types.Package
-	for _, module := range modules {
-		dir := filepath.Join(root, module)
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); errors.Is(err, os.ErrNotExist) {
-			continue
+	for module, patterns := range publicPackages {
+		if module == "." {
+			patterns = append(slices.Clone(patterns), "./"+sharedPackage)
 		}
-		loaded, err := packages.Load(&packages.Config{Mode: packages.NeedName | packages.NeedTypes, Dir: dir}, "./...")
+		loaded, err := packages.Load(&packages.Config{Mode: packages.NeedName | packages.NeedTypes, Dir: filepath.Join(root, module)}, patterns...)
 		if err != nil {
 			return nil, err
 		}
@@ -36,13 +32,8 @@ func loadTree(root string) ([]*types.Package, error) {
 			if len(p.Errors) > 0 {
 				return nil, fmt.Errorf("loading %s: %w", p.PkgPath, p.Errors[0])
 			}
-			if p.Name != "main" && !slices.Contains(strings.Split(p.PkgPath, "/"), "internal") {
-				all = append(all, p.Types)
-			}
+			all = append(all, p.Types)
 		}
-	}
-	if len(all) == 0 {
-		return nil, fmt.Errorf("%s has no importable package", root)
 	}
 	return all, nil
 }

@@ -171,7 +171,8 @@ func TestInterruptedAgainAndAgain(t *testing.T) {
 	w.fill("default", 300, "later")
 	w.revised(k, kv.Revised{Compact: &kv.Compact{Revision: w.revised(k, revisedPut(k, "a", "later", 0)).Revision}})
 	must(t, w.Admin().DropKeyspace(w.ctx, "gone"))
-	must(t, w.try(dir, What{}, at(1, func() { refused(t, w.try(dir, What{}, small), kv.Exists, "another backup") })))
+	resumed := at(1, func() { refused(t, w.try(dir, What{}, small), kv.Exists, "another backup") })
+	refused(t, w.try(dir, What{}, resumed), kv.Limit, `lacks the keyspaces ["gone"]`, "can be restored")
 	if now, _ := os.Stat(files[0]); !os.SameFile(kept, now) {
 		t.Error("a sound file was written again")
 	}
@@ -238,7 +239,7 @@ func TestKeysStillExpire(t *testing.T) {
 	must(t, to.RevokeLease(w.ctx, lease.ID()))
 	poll.Until(to.t, "keys expire", func() bool { return len(to.content("default")) <= 1 })
 	to.has("default", map[string]string{"stays": ""})
-	must(t, to.restore(dir, "default", "late", small))
+	must(t, to.restore(dir, "default", "late", accepting(small)))
 	to.has("late", map[string]string{"stays": ""})
 }
 
@@ -270,7 +271,7 @@ func TestRevisionsAreKept(t *testing.T) {
 	w.revised(k, revisedPut(k, "b", "2", -7))
 	w.revised(k, kv.Revised{Compact: &kv.Compact{Revision: 3}})
 	dir := restored(What{Since: empty}, "compacted", 3, 4)
-	then := w.put("default", "a", "")
+	then := w.pass()
 	w.revised(k, kv.Revised{Lease: &kv.LeaseRequest{Revoke: -7}})
 	restored(What{Since: dir}, "increment", 3, 5)
 	restored(What{At: then}, "past", 3, 4)

@@ -30,7 +30,7 @@ type capture struct {
 	outage  outage
 	clock   func() (*kv.ClusterTime, error)
 
-	mu  sync.Mutex // guards out, Revisions and Witnesses
+	mu  sync.Mutex // guards out, Revisions, Settled and Witnesses
 	out *writer
 }
 
@@ -225,7 +225,7 @@ func (c *capture) readRevisions(ctx context.Context, k *keyspace, reached kv.Rev
 	return nil
 }
 
-// readSlice reads the revisions that were decided before end. They take effect at the time start.
+// readSlice reads the revisions whose leader had not observed end, and files them under start.
 func (l *revisionLog) readSlice(ctx context.Context, start, end kv.Timestamp) error {
 	err := l.copy(ctx, start, end)
 	// kvd compacts its own lease keyspace automatically, and newer leases are harmless.
@@ -244,6 +244,9 @@ func (l *revisionLog) readSlice(ctx context.Context, start, end kv.Timestamp) er
 func (l *revisionLog) copy(ctx context.Context, start, end kv.Timestamp) error {
 	q := historyQuery{keyspace: l.keyspace, after: l.reached, compacted: l.state.Compacted, upTo: l.state.Revision, before: end}
 	if q.after == 0 {
+		l.mu.Lock()
+		delete(l.Settled, l.keyspace.ID) // a copy is restored whole or not at all
+		l.mu.Unlock()
 		if err := l.add(ctx, (&note{Keyspace: l.keyspace.ID, Begin: true, History: &history{Compacted: q.compacted}}).records(start)...); err != nil {
 			return err
 		}

@@ -23,9 +23,14 @@ type Chain struct {
 	sources     []source
 	scratchKeys keyring
 	fromLog     bool
-	command     string  // identifies the Command and its point; empty if there is none
-	Summary     Summary // totals of the files that a restore reads
+	byTime      bool     // the user has selected the point by the time of day
+	doubts      []string // the ways in which the data may differ from the state at the selected point
+	command     string   // identifies the Command and its point; empty if there is none
+	Summary     Summary  // totals of the files that a restore reads
 }
+
+// whole reports whether neither the backup nor the restore is limited to one keyspace.
+func (c *Chain) whole() bool { return c.only == "" && c.newest.Only == "" }
 
 // source holds the data of one keyspace in a chain.
 type source struct {
@@ -53,7 +58,7 @@ func OpenAt(ctx context.Context, dir, only string, at kv.Timestamp, bases []stri
 
 // openAt opens a backup. For a log, resumed may return a point that overrides at.
 func (r *run) openAt(ctx context.Context, from blob.Dir, only string, at kv.Timestamp, bases []string, resumed func() kv.Timestamp) (_ *Chain, err error) {
-	p := &opener{run: r, Chain: &Chain{only: only}}
+	p := &opener{run: r, Chain: &Chain{only: only}, latest: at == 0}
 	if p.scratchKeys, err = r.keys.ephemeral(); err != nil {
 		return nil, err
 	}
@@ -84,17 +89,24 @@ type opener struct {
 	*run
 	*Chain
 	lifetimes *sorter
+	latest    bool // the user has selected no point, so no write can be too late
 }
 
 // reset discards what an earlier attempt has read.
 func (r *opener) reset() {
-	r.sources, r.Summary, r.lifetimes = nil, Summary{}, r.newSorter(r.scratchKeys, mergeLifetimes)
+	r.sources, r.doubts, r.Summary, r.lifetimes = nil, nil, Summary{}, r.newSorter(r.scratchKeys, mergeLifetimes)
 }
 
 // reportOmissions names what the cluster had, but the backup lacks.
 func (r *opener) reportOmissions() {
 	m := r.newest
-	if m.WithoutExpiry {
+	for _, text := range r.doubts {
+		r.notef("warning: %s", text)
+	}
+	for i := 0; i < len(r.sources) && r.Users != UsersOnly; i++ {
+		r.noteReached(r.sources[i].from.top().keyspace, m.Timestamp)
+	}
+	if m.WithoutExpiry && r.Users != UsersOnly {
 		r.notef("the backup was taken with --without-expiry, so the restored keys never expire")
 	}
 	if r.only == "" && len(m.Skipped) > 0 {

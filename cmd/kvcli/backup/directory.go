@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -58,6 +59,19 @@ func checkEmpty(ctx context.Context, dir blob.Dir, allowed *regexp.Regexp) error
 		}
 	}
 	return err
+}
+
+// hopeless marks the error of a backup whose plan does not fit the cluster.
+const hopeless = "a backup that cannot be completed"
+
+func errHopeless(format string, args ...any) error {
+	return &kv.Error{Kind: kv.Invalid, What: hopeless, Message: fmt.Sprintf(format, args...)}
+}
+
+// isHopeless reports whether the cluster can no longer supply the rest of a backup. No error of the
+// destination means that.
+func isHopeless(err error) bool {
+	return err != nil && (kv.KindOf(err) == kv.TooOld || kv.AsError(err).What == hopeless)
 }
 
 // discard removes a backup that can never be completed, so that the next run starts over. The plan

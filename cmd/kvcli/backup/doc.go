@@ -15,6 +15,7 @@
 // and restore revisioned keyspaces. jump.go advances revisions and fencing tokens after a restore,
 // and expiry.go handles keys that expire. lineage.go verifies that the cluster continues a backup's
 // history. resume.go finds the point of an interrupted restore, and quota.go makes a restore fit.
+// cutoff.go selects the revisions that precede a point, and losses.go reports what is left out.
 //
 // Invariants:
 //   - Keys in a backup are full keys without the keyspace ID. Work is divided by key range, never

@@ -72,6 +72,7 @@ var errClosed error = kv.Errorf(kv.Closed, "the connection to the cluster was cl
 func Follow(ctx context.Context, r *router.Router, dest string, s Schedule, o Options) (err error) {
 	o.Progress = nil
 	s.tick, s.logBytes = cmp.Or(s.tick, tickDefault), cmp.Or(s.logBytes, logBytesDefault)
+	router.EndWhenReplaced(r) // rule N10
 	f := &follower{cluster: cluster{newRun(o), r}, Schedule: s}
 	if f.dest, err = f.open(dest); err != nil {
 		return err
@@ -104,7 +105,7 @@ func (f *follower) sessions(ctx context.Context) error {
 			return err
 		}
 	}
-	release, err := f.dest.Claim(ctx, f.SoleWriter, f.notef)
+	release, err := f.claim(ctx)
 	if err != nil {
 		return err
 	}
@@ -114,6 +115,31 @@ func (f *follower) sessions(ctx context.Context) error {
 		err = f.recover(ctx, x, f.orReplaced(x.run(ctx)))
 	}
 	return err
+}
+
+// claim claims the destination. If that is full, it prunes it and tries again for RetryFor, because
+// a server may take a while to notice the free space.
+func (f *follower) claim(ctx context.Context) (release func(), _ error) {
+	var x *tail
+	for began := time.Now(); ; {
+		release, err := f.dest.Claim(ctx, f.SoleWriter, f.notef)
+		if kv.KindOf(err) != kv.DiskFull {
+			return release, err
+		} else if f.Keep == 0 || x != nil && time.Since(began) >= f.RetryFor {
+			return nil, kv.Errorf(kv.DiskFull, "%s; a shorter --keep deletes old backups", kv.AsError(err).Message)
+		}
+		if x == nil {
+			f.notef("%s; deleting what --keep does not cover", kv.AsError(err).Message)
+			x = &tail{follower: f}
+			if err := x.attach(ctx); err != nil { // only the cluster that the log follows may prune it
+				return nil, err
+			}
+			x.upkeep.makeRoom(ctx, err)
+			began = time.Now()
+		} else if !f.router.Wait(ctx, f.tick) {
+			return nil, cmp.Or(context.Cause(ctx), errClosed)
+		}
+	}
 }
 
 var errStopped = errors.New("the backup process has stored the last writes")
@@ -173,6 +199,9 @@ func (f *follower) recover(ctx context.Context, x *tail, err error) error {
 		return err
 	default:
 		f.notef("the log is not advancing, and the backup process will try again: %s", text)
+		if x.upkeep != nil {
+			x.upkeep.makeRoom(ctx, err)
+		}
 		f.router.Wait(ctx, f.tick)
 	}
 	return nil

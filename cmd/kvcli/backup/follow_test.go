@@ -197,10 +197,7 @@ func revisionsKeepTheirTime(t testing.TB) {
 	points := map[kv.Timestamp]kv.Revision{}
 	for i := range 3 {
 		revision := w.revised(k, revisedPut(k, fmt.Sprint(i), "v", 7)).Revision
-		written := w.put("default", "clock", "")
-		points[written] = revision
-		w.nodes.Advance(3 * time.Second)
-		poll.Until(w.t, "it is later", func() bool { return w.put("default", "clock", "") > written+recopySpan })
+		points[w.pass()] = revision
 	}
 	x = w.attach(dest, small)
 	x.stride = 1 << 50
@@ -274,6 +271,7 @@ func droppedKeyspacesAreKept(t testing.TB) {
 	w.create("gone", client.ByRange())
 	x.step()
 	w.warns(dest, "gone", during, "may still have existed")
+	refused(t, w.restoreAt(dest, "gone", "copy", during, small), kv.Limit, "--accept-loss")
 }
 
 // warns checks that a restore at a point has a warning with the given words.
@@ -293,10 +291,13 @@ func TestLongRunningFollower(t *testing.T) {
 	x := w.attach(dest, small)
 	x.full()
 
-	x.asking = time.Now().Add(-outageMin)
-	during := w.put("default", "a", "")
+	w.revise("etcd", "a", "")
+	during := w.pass()
+	x.asking = time.Now().Add(-time.Hour)
 	x.step()
 	w.warns(dest, "etcd", during, "no timestamp")
+	refused(t, w.restoreAt(dest, "etcd", "undated", during, small), kv.Limit, "--accept-loss")
+	must(t, w.restoreAt(dest, "etcd", "undated", during, accepting(small)))
 
 	_, err := x.admin(w.ctx, &kv.AdminRequest{Split: &kv.Split{Keyspace: "default", Key: []byte("m")}})
 	must(t, err)

@@ -27,8 +27,10 @@ func (t *taker) planHistory(ctx context.Context, k kv.Keyspace, exact kv.Revisio
 	if h.Leases, err = t.leaseTTLs(ctx, k); err != nil {
 		return nil, err
 	}
-	if !h.Exact && !k.Own() {
-		t.notef("keyspace %q uses revisions instead of timestamps: the backup may include its writes from up to a second after the backup's timestamp", k.Name)
+	if t.At != 0 && !k.Own() {
+		h.Until = max(t.At, lateMax+1) - lateMax
+	} else if !h.Exact && !k.Own() {
+		t.notef("keyspace %q changed too fast to be saved at the backup's timestamp: the backup includes some writes that were made while it began", k.Name)
 	}
 	return h, nil
 }
@@ -79,7 +81,7 @@ func (t *taker) writeHistory(ctx context.Context, x *task) error {
 	defer func() { x.files = w.done }()
 	q := historyQuery{keyspace: x.definition(), after: kv.Revision(x.After), compacted: x.History.Compacted, upTo: x.History.Revision}
 	if !x.History.Exact && !q.keyspace.Own() {
-		q.before = x.backup.Timestamp
+		q.before = cmp.Or(x.History.Until, x.backup.Timestamp)
 	}
 	reached, err := t.readHistory(ctx, q, func(x *record) error { return w.add(ctx, x) })
 	if err != nil {
@@ -87,6 +89,15 @@ func (t *taker) writeHistory(ctx context.Context, x *task) error {
 	}
 	if x.After == 0 && reached < q.compacted {
 		return kv.Errorf(kv.TooOld, "revision %d is compacted", reached)
+	}
+	if x.History.Until != 0 {
+		span := q.keyspace.Span()
+		a, err := t.changes(ctx, q.keyspace, kv.Changes{Keys: kv.Keys{Key: span.Start, End: span.End}, After: reached, Before: x.backup.Timestamp, Bytes: 1})
+		if err != nil {
+			return err
+		} else if a.Revision == reached { // no revision is in doubt
+			x.History.Until = 0
+		}
 	}
 	x.History.Revision = reached
 	return w.finish(ctx, nil)
@@ -97,7 +108,7 @@ func (t *taker) writeHistory(ctx context.Context, x *task) error {
 type historyQuery struct {
 	keyspace               kv.Keyspace
 	after, compacted, upTo kv.Revision
-	before                 kv.Timestamp // passed as kv.Changes.Before; the backup's timestamp, or 0
+	before                 kv.Timestamp // passed as kv.Changes.Before
 }
 
 // readHistory passes the selected records to take and returns the last revision that it reached.

@@ -48,7 +48,11 @@ func (r *Revisions) Set(name string) error {
 // EndImport modifies the last page of an import, so that the named keyspace continues at the
 // revision that o.Revisions selects.
 func EndImport(ctx context.Context, to *router.Router, name string, last *kv.Import, o Options) error {
-	return cluster{newRun(o), to}.endImport(ctx, name, last, o.Revisions)
+	c := cluster{newRun(o), to}
+	if err := c.endImport(ctx, name, last, o.Revisions); err != nil {
+		return err
+	}
+	return c.checkLosses("drop the keyspace, and import it with --revisions compact or exact")
 }
 
 // endImport adds the revision jump to the last page of an import, so that both form one log entry
@@ -70,9 +74,9 @@ func (c cluster) endImport(ctx context.Context, name string, last *kv.Import, mo
 		return err
 	case mode == RevisionsCompact:
 	case version < kv.VersionGaps:
-		c.notef("discarding the history of keyspace %q: keeping it across a revision jump requires cluster version %d", name, kv.VersionGaps)
+		c.losef("discarding the history of keyspace %q: keeping it across a revision jump requires cluster version %d", name, kv.VersionGaps)
 	case len(last.Gaps) > kv.RevisionGapsMax:
-		c.notef("discarding the history of keyspace %q: its revision has jumped more than %d times", name, kv.RevisionGapsMax)
+		c.losef("discarding the history of keyspace %q: its revision has jumped more than %d times", name, kv.RevisionGapsMax)
 	default:
 		return nil
 	}
@@ -136,7 +140,7 @@ func (r *restorer) revisionsOf(t *target) Revisions {
 // issued (rule R32). Tokens are revisions of kv.KeyspaceLeases, and any restored keyspace may
 // contain a fence.
 func (r *restorer) advanceTokens(ctx context.Context, m *manifest) error {
-	if slices.ContainsFunc(r.targets, func(t *target) bool { return t.Name == kv.KeyspaceLeases }) {
+	if r.restoresLeases() {
 		return nil // restoring the lease keyspace itself advances the fencing tokens
 	}
 	version, err := r.version(ctx)
@@ -144,7 +148,7 @@ func (r *restorer) advanceTokens(ctx context.Context, m *manifest) error {
 		return err
 	}
 	if version < kv.VersionGaps {
-		r.notef("fencing tokens may repeat, and restored fences may reject new lock owners: advancing the tokens requires cluster version %d", kv.VersionGaps)
+		r.losef("fencing tokens may repeat, and restored fences may reject new lock owners: advancing the tokens requires cluster version %d", kv.VersionGaps)
 		return nil
 	}
 	leases, err := r.ensure(ctx, &kv.CreateKeyspace{Name: kv.KeyspaceLeases, Scheme: kv.SchemeRevisioned, Partitions: 1})

@@ -82,7 +82,10 @@ type history struct {
 	Compacted kv.Revision `json:"compacted"`
 	// Exact reports whether the keyspace was at Revision when the backup's timestamp was allocated.
 	// If not, Revision in a plan is an upper bound.
-	Exact  bool                         `json:"exact"`
+	Exact bool `json:"exact"`
+	// Until is set if revisions were left out because they may be later than the backup's timestamp.
+	// The history has every write that was acknowledged before Until.
+	Until  kv.Timestamp                 `json:"until,string,omitempty"`
 	Leases map[kv.LeaseID]time.Duration `json:"leases_ns,omitempty"`
 	Gaps   kv.RevisionGaps              `json:"gaps,omitempty"`
 	Keep   kv.AutoCompaction            `json:"auto_compaction,omitzero"`

@@ -136,7 +136,7 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 		if err := d.CheckReadAt(m.Timestamp); err != nil && t.Keyspace != "" {
 			return nil, err
 		} else if err != nil {
-			t.notef("warning: skipping keyspace %q, which was dropped and created again after the backup's timestamp", d.Name)
+			t.notef("skipping keyspace %q, which was dropped and created again after the backup's timestamp", d.Name)
 			m.Skipped = append(m.Skipped, d.Name)
 			continue
 		}
@@ -255,14 +255,14 @@ func (t *taker) chooseTimestamp(ctx context.Context) (now kv.Timestamp, exact ma
 
 // revisions queries the keyspaces concurrently for their revisions. It omits keyspaces that do not
 // respond within kv.PauseMax.
-func (t *taker) revisions(ctx context.Context, all []kv.Keyspace, q kv.StateQuery) map[kv.KeyspaceID]kv.Revision {
+func (c cluster) revisions(ctx context.Context, all []kv.Keyspace, q kv.StateQuery) map[kv.KeyspaceID]kv.Revision {
 	ctx, cancel := context.WithTimeout(ctx, kv.PauseMax)
 	defer cancel()
 	found := map[kv.KeyspaceID]kv.Revision{}
 	_ = parallel(ctx, len(all), all, func(ctx context.Context, k kv.Keyspace) error {
-		if a, err := t.router.Revised(ctx, k, &kv.Revised{State: &q}); err == nil && !a.Revised.State.Importing {
-			t.mu.Lock()
-			defer t.mu.Unlock()
+		if a, err := c.router.Revised(ctx, k, &kv.Revised{State: &q}); err == nil && !a.Revised.State.Importing {
+			c.mu.Lock()
+			defer c.mu.Unlock()
 			found[k.ID] = a.Revised.Revision
 		}
 		return nil

@@ -149,7 +149,8 @@ func TestSuccessorIsNotSavedAsEmpty(t *testing.T) {
 	must(t, w.Admin().DropKeyspace(w.ctx, "shop"))
 	w.create("shop", client.ByRange())
 	refused(t, w.try(t.TempDir(), What{Keyspace: "shop", At: at}, small), kv.NotFound, "created again")
-	if must(t, w.try(t.TempDir(), What{At: at}, noting(&notes))); !strings.Contains(notes, `skipping keyspace "shop"`) {
+	refused(t, w.try(t.TempDir(), What{At: at}, small), kv.Limit, `"shop"`, "--accept-loss")
+	if must(t, w.try(t.TempDir(), What{At: at}, accepting(noting(&notes)))); !strings.Contains(notes, `skipping keyspace "shop"`) {
 		t.Errorf("the backup says %q", notes)
 	}
 }

@@ -133,6 +133,8 @@ type replay struct {
 	to       scratch
 	lost     kv.Timestamp // the last point of the keyspace that was asked for, if it was dropped
 	outage   outage       // the last one that began before the restored point
+	segment  *segment     // being read
+	followed bool         // the next segment ends at or before the restored point
 	broken   bool         // the log has failed, so an older full backup cannot help
 }
 
@@ -144,6 +146,7 @@ type loggedKeyspace struct {
 	history   history
 	compacted kv.Revision
 	out       *writer
+	undated   bool // it has revisions from an outage that includes the restored point
 }
 
 func (p *replay) run(ctx context.Context) (err error) {
@@ -195,21 +198,32 @@ func (p *replay) readLog(ctx context.Context) error {
 			} else if last != nil && !s.follows(last) {
 				return damaged(s.path, "does not continue %s: one of them belongs to another chain", last.path)
 			}
-			onRecord := func(x *record) error { return p.addRecord(ctx, x) }
-			if err := p.chain.readSegment(ctx, s, p.keys, onRecord, p.addNote); err != nil {
-				return err
-			} else if p.catalog == nil {
-				return damaged(s.path, "has no catalog, so %s does not belong to it", p.full.dir)
-			}
-			for _, f := range s.Files {
-				p.Summary.Bytes += f.Bytes
-				p.advance(f.Keys, f.Bytes)
+			if last != nil {
+				if err := p.apply(ctx, last, s.To <= p.at); err != nil {
+					return err
+				}
 			}
 			if last = s; s.To >= p.at {
-				return nil
+				return p.apply(ctx, s, false)
 			}
 		}
 	}
+}
+
+// apply adds the changes of a segment. followed means that the next one ends by the restored point.
+func (p *replay) apply(ctx context.Context, s *segment, followed bool) error {
+	p.segment, p.followed = s, followed
+	onRecord := func(x *record) error { return p.addRecord(ctx, x) }
+	if err := p.chain.readSegment(ctx, s, p.keys, onRecord, p.addNote); err != nil {
+		return err
+	} else if p.catalog == nil {
+		return damaged(s.path, "has no catalog, so %s does not belong to it", p.full.dir)
+	}
+	for _, f := range s.Files {
+		p.Summary.Bytes += f.Bytes
+		p.advance(f.Keys, f.Bytes)
+	}
+	return nil
 }
 
 func (p *replay) addRecord(ctx context.Context, x *record) error {
@@ -231,7 +245,7 @@ func (p *replay) addRecord(ctx context.Context, x *record) error {
 	case !id.Revisioned() && (l.saved == nil || x.written > p.full.Timestamp):
 		p.Summary.Keys++
 		return p.changes.add(ctx, *x)
-	case id.Revisioned() && (l.saved == nil || x.ModRevision > l.saved.History.Revision):
+	case id.Revisioned() && (l.saved == nil || x.ModRevision > l.saved.History.Revision) && x.ModRevision <= p.cutoff(id, x.written):
 		if l.out == nil {
 			l.out = p.to.writer(&keyspace{ID: id})
 			l.out.unordered, l.out.file.Range = true, int(p.Summary.Keys) // a second copy needs other names
@@ -257,13 +271,10 @@ func (p *replay) addNote(n *note, at kv.Timestamp) {
 		p.setCatalog(n.Catalog, at)
 	case n.Outage != 0:
 		p.outage = outage{at, n.Outage}
-	case n.Begin && n.History != nil:
-		*l = loggedKeyspace{whole: true, history: *n.History}
+	case n.History != nil:
+		p.addHistory(n, at)
 	case n.Begin:
 		l.whole = true
-	case n.History != nil && n.History.Revision > l.history.Revision:
-		l.history.Revision, l.history.Gaps = n.History.Revision, append(l.history.Gaps, n.History.Gaps...)
-		l.compacted = n.History.Compacted
 	}
 }
 
@@ -278,8 +289,8 @@ func (p *replay) setCatalog(m *manifest, at kv.Timestamp) {
 		}
 		// The last changes of a dropped keyspace cannot be read, so it may have existed until the
 		// follower saw the drop. That is much later if the follower was down.
-		if p.lost = at - 1; p.at <= m.Timestamp {
-			p.notef("warning: keyspace %q may still have existed at that time, but it was dropped before the backup process read it again: its last restorable point is %v", k.Name, p.lost)
+		if p.lost = at - 1; p.at <= m.Timestamp && !p.latest {
+			p.doubts = append(p.doubts, fmt.Sprintf("keyspace %q may still have existed at that time, but it was dropped before the backup process read it again: its last restorable point is %v", k.Name, p.lost))
 		}
 	}
 	p.catalog = m
@@ -309,10 +320,7 @@ func (p *replay) assemble(ctx context.Context) error {
 				return err
 			}
 		}
-		if k.History != nil && p.at < p.outage.to && !k.definition().Own() {
-			p.notef("warning: the cluster gave the backup process no timestamp from %s to %s; if the leader of keyspace %q was restarted in that period, "+
-				"the restore may include its writes up to the end of the period", timeOf(p.outage.from), timeOf(p.outage.to), k.Name)
-		}
+		p.doubtOutage(k)
 		if logged, ok := changes[k.ID]; ok {
 			k.Files = logged.Files
 		}

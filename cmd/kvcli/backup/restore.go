@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -16,6 +17,7 @@ type restorer struct {
 	journal     journal
 	targets     []*target
 	isNew       bool             // the cluster cannot have revoked anything that is in the backup
+	own         bool             // the backup is of this cluster
 	policy      *kv.PolicyAnswer // from before the restore; nil if the cluster does not provide one
 	scratchKeys keyring
 	leases      kv.Keyspace                 // zero if the cluster has no lease keyspace
@@ -38,11 +40,23 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 	if err := r.choose(ctx, c, as); err != nil {
 		return Summary{}, err
 	}
+	if err := r.checkTime(ctx, c); err != nil {
+		return Summary{}, err
+	}
+	if len(c.doubts) > 0 && !r.AcceptLoss && r.Users != UsersOnly { // opening the chain has named them
+		r.losef("the backup may not hold the state at %s, as the warnings say, but another time may avoid that", timeOf(c.Summary.Timestamp))
+	}
+	if err := r.checkLosses("nothing was written: add --accept-loss to restore anyway"); err != nil {
+		return Summary{}, err
+	}
 	if r.Users == UsersOnly {
 		if err := parallel(ctx, r.Workers, r.targets, r.restoreEtcdAuth); err != nil {
 			return Summary{}, err
 		}
-		return Summary{Timestamp: c.Summary.Timestamp, Keyspaces: len(r.targets)}, r.restoreRights(ctx, c)
+		if err := r.restoreRights(ctx, c); err != nil {
+			return Summary{}, err
+		}
+		return Summary{Timestamp: c.Summary.Timestamp, Keyspaces: len(r.targets)}, r.checkLosses("everything else is restored: add --accept-loss to allow this")
 	}
 	if at := c.Summary.Timestamp; c.fromLog {
 		r.notef("restoring the state at %s (--at %d)", timeOf(at), uint64(at))
@@ -56,6 +70,10 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 		if kv.KindOf(err) == kv.Unavailable { // Unavailable would imply that nothing was written
 			err = kv.Errorf(kv.Timeout, "%s", verdict.Remove(kv.AsError(err).Message))
 		}
+		return Summary{}, err
+	}
+	if err := r.checkLosses("everything else is restored: to finish without them, run the same command with --accept-loss; " +
+		"to abandon the restore, drop its keyspaces and " + r.journal.Name); err != nil {
 		return Summary{}, err
 	}
 	s := c.Summary
@@ -111,8 +129,10 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 	if n := r.expired.Load(); n > 0 {
 		r.notef("keys left out because their TTL has expired: %d", n)
 	}
-	if n := r.unleased.Load(); n > 0 {
-		r.notef("keys left out because this cluster does not have their lease: %d", n)
+	if n := r.unleased.Load(); n > 0 && (r.own || r.restoresLeases()) {
+		r.notef("keys left out because their lease has ended: %d", n)
+	} else if n > 0 {
+		r.losef("keys left out because this cluster does not have their lease: %d", n)
 	}
 	for _, t := range histories {
 		if c.fromLog {
@@ -120,4 +140,8 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 		}
 	}
 	return r.restoreRights(ctx, c) // last, so that neither clients nor quotas disturb the restore
+}
+
+func (r *restorer) restoresLeases() bool {
+	return slices.ContainsFunc(r.targets, func(t *target) bool { return t.Name == kv.KeyspaceLeases })
 }

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -36,7 +35,7 @@ func (r *restorer) restoreRestrictions(ctx context.Context, c *Chain) error {
 		}
 	}
 	for _, u := range c.newest.Users {
-		if r.revives() && (c.only == "" || slices.ContainsFunc(u.Grants, func(g grant) bool { return g.Keyspace == r.targets[0].from.top().ID })) {
+		if r.revives() && (c.only == "" || u.hasGrantOn(r.targets[0].from.top().ID)) {
 			add(u.Name, kv.Keyspace{}, u.Restriction)
 		}
 	}
@@ -44,7 +43,7 @@ func (r *restorer) restoreRestrictions(ctx context.Context, c *Chain) error {
 		switch _, err := r.askPolicy(ctx, kv.PolicyRequest{Restrict: &change}); kv.KindOf(err) {
 		case 0:
 		case kv.TooNew, kv.NotFound:
-			r.notef("warning: could not restore the limits or the protection of %q: %s", change.User+change.Keyspace, kv.AsError(err).Message)
+			r.losef("could not restore the limits or the protection of %q: %s", change.User+change.Keyspace, kv.AsError(err).Message)
 		default:
 			return err
 		}

@@ -43,6 +43,8 @@ func (q Command) Open(ctx context.Context, connect func(context.Context) (*route
 		return nil, err
 	}
 	c.command = fmt.Sprint(id, uint64(c.Summary.Timestamp))
+	version, _, _ := strings.Cut(q.AtText, "@")
+	c.byTime = strings.Trim(version, "0123456789") != ""
 	return c, unreachable
 }
 

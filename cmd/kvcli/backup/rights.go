@@ -18,8 +18,8 @@ type Users uint8
 // A backup cannot tell what was revoked after it was taken, so only the default mode is safe for
 // every cluster.
 const (
-	// UsersKept restores them into a new cluster. In any other cluster, a keyspace gets only the
-	// grants and etcd users that it had when it was dropped.
+	// UsersKept restores them into a new cluster, but the tokens only with the whole backup. In any
+	// other cluster, a keyspace gets only the grants and etcd users that it had when it was dropped.
 	UsersKept Users = iota
 	// UsersRevived restores them into any cluster, even if they have been revoked there.
 	UsersRevived
@@ -68,16 +68,22 @@ func (r *restorer) afterDrop(ctx context.Context) string {
 }
 
 // planRights decides which grants, quota and etcd users each target gets. It writes nothing.
-func (r *restorer) planRights(ctx context.Context, c *Chain, topology *kv.Topology) (err error) {
-	if r.policy, err = r.optionalPolicy(ctx); r.policy == nil {
-		if err == nil && len(c.newest.Users) > 0 {
-			r.notef("not restoring users and quotas: this requires an admin and cluster version %d", kv.VersionUsers)
-		}
+func (r *restorer) planRights(ctx context.Context, c *Chain) (err error) {
+	if r.policy, err = r.optionalPolicy(ctx); err != nil {
 		return err
+	} else if r.policy == nil {
+		const omitted = "not restoring users and quotas: this requires an admin and cluster version %d"
+		// A keyspace without its etcd users would be open to everybody.
+		guarded := slices.ContainsFunc(r.targets, func(t *target) bool { return !t.from.top().Etcd.Empty() })
+		if hasUsers := len(c.newest.Users) > 0; guarded || hasUsers && (c.whole() || r.Users != UsersKept) {
+			r.losef(omitted, kv.VersionUsers)
+		} else if hasUsers {
+			r.notef(omitted, kv.VersionUsers)
+		}
+		return nil
 	}
-	own := topology.ClusterID == c.newest.Cluster
 	// Every earlier restore has created the keyspace of the leases.
-	r.isNew = !own && len(r.policy.Policy.Users) == 1 && r.leases.ID == 0 && r.Users != UsersOnly
+	r.isNew = !r.own && len(r.policy.Policy.Users) == 1 && r.leases.ID == 0 && r.Users != UsersOnly
 	former := make([]rights, len(r.targets))
 	for i, t := range r.targets {
 		a, err := r.askPolicy(ctx, kv.PolicyRequest{Former: t.from.top().Name})
@@ -89,7 +95,7 @@ func (r *restorer) planRights(ctx context.Context, c *Chain, topology *kv.Topolo
 	}
 	r.isNew = r.isNew || r.journal.states[0] == stateNew
 	for i, t := range r.targets {
-		if err := r.planTarget(t, former[i], own); err != nil {
+		if err := r.planTarget(t, former[i]); err != nil {
 			return err
 		}
 	}
@@ -101,11 +107,11 @@ func (r *restorer) revives() bool { return r.isNew || r.Users != UsersKept }
 
 // planTarget sets the rights that the restore adds to a target. former describes the last dropped
 // keyspace with the name that the target has in the backup.
-func (r *restorer) planTarget(t *target, former rights, own bool) error {
+func (r *restorer) planTarget(t *target, former rights) error {
 	saved, current, latest := t.from.top(), rightsIn(r.policy, t.Name), former
 	if t.rights.quota = saved.Quota; t.Name == saved.Name {
 		t.rights.grants = former.grants
-		if former.known && (own || former.quota != 0) {
+		if former.known && (r.own || former.quota != 0) {
 			t.rights.quota = former.quota
 		}
 	} else if live := rightsIn(r.policy, saved.Name); live.known {
@@ -118,7 +124,7 @@ func (r *restorer) planTarget(t *target, former rights, own bool) error {
 	case !current.etcd.Empty(): // the keyspace keeps its own
 	case !latest.etcd.Empty():
 		t.rights.etcd = latest.etcd
-	case !own && (r.isNew || !latest.known || latest.etcd.Revision <= 1): // nothing was ever revoked here
+	case !r.own && (r.isNew || !latest.known || latest.etcd.Revision <= 1): // nothing was ever revoked here
 		t.rights.etcd = saved.Etcd
 	case !saved.Etcd.Empty():
 		return kv.Errorf(kv.Exists, "keyspace %q has etcd users in the backup, but this cluster has none for it, so they may have been revoked; "+
@@ -133,8 +139,15 @@ func (r *restorer) restoreEtcdAuth(ctx context.Context, t *target) error {
 	}
 	change := &kv.EtcdAuthChange{Keyspace: t.ID, Action: kv.EtcdReplace, ByAdmin: true, Auth: *t.rights.etcd}
 	rand.Read(change.TokenKey[:])
-	_, err := r.askPolicy(ctx, kv.PolicyRequest{EtcdAuth: change})
-	return err
+	if _, err := r.askPolicy(ctx, kv.PolicyRequest{EtcdAuth: change}); err != nil {
+		return err
+	}
+	var names []string
+	for _, u := range change.Auth.Users {
+		names = append(names, u.Name)
+	}
+	r.notef("installed the etcd users %q of keyspace %q, with their passwords and roles", names, t.Name)
+	return nil
 }
 
 // restoreRights sets the quotas, and adds the users, tokens and grants. It reports those in the
@@ -167,10 +180,14 @@ func (r *restorer) restoreRights(ctx context.Context, c *Chain) (err error) {
 			}
 		}
 	}
-	var omitted []string
+	var omitted, tokenless []string
 	for _, u := range c.newest.Users {
 		missing := r.missing(u, c.only == "", changes[u.Name])
 		if r.revives() {
+			// A token opens everything that its user is ever granted, not only the chosen keyspace.
+			if isToken := func(x kv.UserChange) bool { return x.Action == kv.UserAddToken }; !c.whole() && r.Users == UsersKept && slices.ContainsFunc(missing, isToken) {
+				missing, tokenless = slices.DeleteFunc(missing, isToken), append(tokenless, u.Name)
+			}
 			changes[u.Name] = append(changes[u.Name], missing...)
 		} else if len(missing) > 0 && (c.only == "" || c.only == r.targets[0].Name) {
 			omitted = append(omitted, describeMissing(missing))
@@ -178,6 +195,9 @@ func (r *restorer) restoreRights(ctx context.Context, c *Chain) (err error) {
 	}
 	if len(omitted) > 0 {
 		r.notef("not restored, because this cluster may have revoked them: %s; to restore them, run the same command with --users-only", joinLimited(omitted))
+	}
+	if len(tokenless) > 0 {
+		r.notef("not installing the tokens of the users %q, because only one keyspace is restored; to install them, run the same command with --users-only", tokenless)
 	}
 	var all [][]kv.UserChange
 	for _, list := range changes {
@@ -233,12 +253,24 @@ func describeMissing(changes []kv.UserChange) string {
 	return fmt.Sprintf("%d of the grants and %d of the tokens of user %q", count[kv.UserGrant], count[kv.UserAddToken], changes[0].Name)
 }
 
+// changeUser applies the changes of one user, and says what it has installed.
 func (r *restorer) changeUser(ctx context.Context, changes []kv.UserChange) error {
-	for i := range changes {
-		switch _, err := r.askPolicy(ctx, kv.PolicyRequest{User: &changes[i]}); kv.KindOf(err) {
+	count, role := map[kv.UserAction]int{}, ""
+	defer func() {
+		if count[kv.UserAdd] > 0 {
+			r.notef("installed user %q%s (grants: %d, tokens: %d)", changes[0].Name, role, count[kv.UserGrant], count[kv.UserAddToken])
+		} else if len(count) > 0 {
+			r.notef("added to the existing user %q%s (grants: %d, tokens: %d)", changes[0].Name, role, count[kv.UserGrant], count[kv.UserAddToken])
+		}
+	}()
+	for _, x := range changes {
+		switch _, err := r.askPolicy(ctx, kv.PolicyRequest{User: &x}); kv.KindOf(err) {
 		case 0, kv.Exists: // an earlier send may have made the change
+			if count[x.Action]++; x.Action == kv.UserGrant && x.Verb == kv.VerbAdmin {
+				role = " as an admin"
+			}
 		case kv.Limit, kv.NotFound:
-			r.notef("could not restore all of user %q: %s", changes[i].Name, kv.AsError(err).Message)
+			r.losef("could not restore all of user %q: %s", x.Name, kv.AsError(err).Message)
 		default:
 			return err
 		}

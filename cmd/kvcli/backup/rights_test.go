@@ -25,6 +25,9 @@ func (w *world) settings() (text string) {
 	}
 	for _, name := range []string{"shop", "etcd"} {
 		x := rightsIn(a, name)
+		if !x.known {
+			continue
+		}
 		text += fmt.Sprintf("%s:%d,%v,%t%v ", name, x.quota, w.keyspace(name).Retention, x.etcd.Enabled, x.etcd.Users)
 	}
 	for _, r := range a.Policy.Restrictions {
@@ -49,10 +52,13 @@ func (w *world) changeUser(c kv.UserChange) {
 	must(w.t, err)
 }
 
+// hashOfSecret is a cheap hash of the password that newWorld presents.
+const hashOfSecret = "$2a$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW"
+
 func etcdUsers(names ...string) *kv.EtcdAuth {
 	a := &kv.EtcdAuth{Enabled: true, Revision: 5}
 	for _, name := range names {
-		a.Users = append(a.Users, kv.EtcdUser{Name: name, PasswordHash: []byte(name), Roles: []string{kv.EtcdRoot}})
+		a.Users = append(a.Users, kv.EtcdUser{Name: name, PasswordHash: []byte(hashOfSecret), Roles: []string{kv.EtcdRoot}})
 	}
 	return a
 }

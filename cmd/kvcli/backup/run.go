@@ -28,6 +28,9 @@ type Options struct {
 	// tokens must never repeat.
 	Revisions Revisions
 	Users     Users // applies only to a restore
+	// AcceptLoss makes it a warning, instead of an error, that a single backup or a restore leaves
+	// out or alters data.
+	AcceptLoss bool
 	// Endpoint is the URL of the server for s3:// locations. If it is empty, the environment
 	// selects the server.
 	Endpoint string
@@ -67,6 +70,7 @@ type run struct {
 	Options
 	keys     keyring // set by open
 	mu       sync.Mutex
+	losses   []string // not accepted
 	progress Progress
 	began    time.Time
 }

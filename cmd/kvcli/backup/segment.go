@@ -27,8 +27,10 @@ type segment struct {
 	// revision that the log has reached in each revisioned keyspace.
 	Newest    kv.KeyspaceID                 `json:"newest"`
 	Revisions map[kv.KeyspaceID]kv.Revision `json:"revisions,omitempty"`
-	ID        uint64                        `json:"id,string,omitempty"` // random; names the data files
-	Files     []file                        `json:"files,omitempty"`
+	// Settled has revisions that were decided before To. The last ones in the segment may be later.
+	Settled map[kv.KeyspaceID]kv.Revision `json:"settled,omitempty"`
+	ID      uint64                        `json:"id,string,omitempty"` // random; names the data files
+	Files   []file                        `json:"files,omitempty"`
 	// Witnesses are from the newest segment that has changes.
 	Witnesses map[kv.KeyspaceID]witness `json:"witnesses,omitempty"`
 
@@ -36,8 +38,9 @@ type segment struct {
 	path   string // of the object that it was read from
 }
 
-// The records of a segment have full keys, and take effect at the time in their field written. The
-// records of one key are in time order. A record without a key is part of a note.
+// The records of a segment have full keys, and take effect at the time in their field written, or
+// later if they have revisions. The records of one key are in time order. A record without a key is
+// part of a note.
 
 // note is a change other than a write. It is part of the stored format.
 type note struct {

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/kvd-db/kvd/client/router"
@@ -16,6 +17,10 @@ type user struct {
 	Grants []grant  `json:"grants,omitempty"`
 
 	Restriction restriction `json:"restriction,omitzero"`
+}
+
+func (u user) hasGrantOn(id kv.KeyspaceID) bool {
+	return slices.ContainsFunc(u.Grants, func(g grant) bool { return g.Keyspace == id })
 }
 
 type grant struct {
@@ -44,13 +49,19 @@ func (c cluster) optionalPolicy(ctx context.Context) (*kv.PolicyAnswer, error) {
 // saveSettings adds the users and the settings of the keyspaces to a plan. They have no history, so
 // it saves the current ones.
 func (t *taker) saveSettings(ctx context.Context, m *manifest) error {
-	a, err := t.optionalPolicy(ctx)
-	if a != nil {
+	const omitted = "the backup omits users, quotas and compaction settings: reading them requires an admin and cluster version %d"
+	a, err := t.askPolicy(ctx, kv.PolicyRequest{})
+	switch kind := kv.KindOf(err); {
+	case kind == kv.Denied && m.Only == "":
+		t.losef(omitted, kv.VersionUsers)
+	case kind == kv.Denied || kind == kv.TooNew || err == nil && a.Policy == nil:
+		t.notef(omitted, kv.VersionUsers)
+	case err != nil:
+		return err
+	default:
 		m.setSettings(a)
-	} else if err == nil {
-		t.notef("the backup omits users, quotas and compaction settings: reading them requires an admin and cluster version %d", kv.VersionUsers)
 	}
-	return err
+	return nil
 }
 
 func (m *manifest) setSettings(a *kv.PolicyAnswer) {

@@ -34,7 +34,7 @@ const strideMin = 10_000 << kv.TimestampCounterBits
 // outage is a period in which the follower got no timestamp (rule N4).
 type outage struct{ from, to kv.Timestamp }
 
-// outageMin is the precision that a restore promises for revisions.
+// outageMin is the shortest outage in which a revision may be dated more than lateMax too early.
 const outageMin = 2 * time.Second
 
 func (x *tail) run(ctx context.Context) error {
@@ -114,6 +114,7 @@ func (x *tail) attach(ctx context.Context) error {
 		break
 	}
 	x.upkeep = &upkeep{follower: x.follower, chain: chainAt(x.dest, x.chain.number), anchors: make(chan int64, 1)}
+	x.upkeep.end.Store(new(x.last.moment()))
 	return nil
 }
 
@@ -211,10 +212,22 @@ func (x *tail) updateCatalog(ctx context.Context) error {
 	return nil
 }
 
+// settled returns the revisions of the keyspaces, which thus precede the next timestamp.
+func (x *tail) settled(ctx context.Context) map[kv.KeyspaceID]kv.Revision {
+	var all []kv.Keyspace
+	for id := range x.last.Revisions {
+		if k := x.catalog.find(id); k != nil && !k.definition().Own() {
+			all = append(all, k.definition())
+		}
+	}
+	return x.revisions(ctx, all, kv.StateQuery{})
+}
+
 // advance reads the next changes, and appends a segment if there are any or if one is due. It
 // reports whether more changes may be waiting.
 func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 	anchor := x.upkeep.wantsAnchor.Load()
+	settled := x.settled(ctx)
 	now, err := x.now(ctx)
 	if err != nil || now <= x.scanned {
 		return false, err
@@ -226,6 +239,8 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 	}
 	if next == 0 {
 		s.From, s.To, x.scanned = now, now, now-1
+	} else if s.To == now {
+		s.Settled = settled
 	}
 	end, err := x.locate(ctx, s.To, x.last.moment())
 	if err != nil {
@@ -277,7 +292,7 @@ func (x *tail) append(ctx context.Context, s *segment, out *writer) error {
 		return err
 	}
 	if out.file.Keys == 0 {
-		s.ID = 0
+		s.ID, s.Settled = 0, nil
 	} else {
 		l, err := out.close(nil, true)
 		if err != nil {

@@ -73,7 +73,7 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 		return Summary{}, err
 	}
 	if err := t.save(ctx, m); err != nil {
-		if k := kv.KindOf(err); k == kv.TooOld || k == kv.Invalid {
+		if isHopeless(err) {
 			discard(ctx, to)
 		}
 		return Summary{}, err
@@ -81,7 +81,13 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 	if m.Only == "" {
 		t.report(ctx, kv.BackupReport{Destination: absolute(to), Restorable: m.Timestamp})
 	}
-	return m.summary(), nil
+	for _, k := range m.Keyspaces {
+		t.noteReached(k, m.Timestamp)
+	}
+	if len(m.Skipped) > 0 {
+		t.losef("the backup lacks the keyspaces %q, which were being imported or dropped", m.Skipped)
+	}
+	return m.summary(), t.checkLosses("everything else is saved in " + to.String() + ", and can be restored: take another backup, or add --accept-loss to allow this")
 }
 
 func (t *taker) openBase(ctx context.Context) error {
@@ -166,7 +172,8 @@ func (t *taker) copyAll(ctx context.Context, m *manifest) (err error) {
 		if err := t.work(ctx, m, histories); err != nil {
 			return err
 		}
-		if err := m.dir.Replace(ctx, planName, m.public().encode()); err != nil {
+		// A bucket may forbid replacing objects. A resumed run then copies the histories again.
+		if err := m.dir.Replace(ctx, planName, m.public().encode()); err != nil && kv.KindOf(err) != kv.Denied {
 			return err
 		}
 	}
@@ -205,6 +212,7 @@ func (t *taker) skipDropped(m *manifest, k *keyspace) {
 		m.Keyspaces, m.Skipped = slices.Delete(m.Keyspaces, i, i+1), append(m.Skipped, k.Name)
 	} else if k == m.Index {
 		m.Index = nil
+		t.losef("the backup lacks the expiry times, so restored keys never expire")
 	} else {
 		return
 	}
@@ -290,7 +298,7 @@ func (t *taker) skip(ctx context.Context, x *task, n int64) (kv.Span, error) {
 		}
 		n -= int64(len(records))
 	}
-	return kv.Span{}, kv.Errorf(kv.Invalid, "the unfinished backup has more keys of keyspace %q than the cluster: run the command again to start over", x.Name)
+	return kv.Span{}, errHopeless("the unfinished backup has more keys of keyspace %q than the cluster: run the command again to start over", x.Name)
 }
 
 // scan returns the records that a task saves from a span, a page at a time.
@@ -338,7 +346,7 @@ func (x *task) explain(e *kv.Error) error {
 		return kv.Errorf(kv.TooOld, "keyspace %q retains no data before %v, but the base backup was taken at %v: take a full backup, and make the retention longer "+
 			"than the time between two backups (kvcli keyspace set %s --retention)", x.Name, e.Oldest, kv.Timestamp(x.After), x.Name)
 	case e.Kind == kv.Invalid && x.After != 0:
-		return kv.Errorf(kv.Invalid, "a node does not support incremental backups (%s): upgrade all nodes, or take a full backup", e.Message)
+		return errHopeless("a node does not support incremental backups (%s): upgrade all nodes, or take a full backup", e.Message)
 	}
 	return e
 }

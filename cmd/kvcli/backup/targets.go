@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -108,10 +109,10 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	}
 	if r.journal, err = r.readJournal(ctx, topology, fmt.Sprintf("kvd-restore-%016x", xxhash.Sum64String(what))); err != nil {
 		return err
-	} else if r.journal.ID != 0 {
+	} else if r.journal.ID != 0 && r.Users != UsersOnly {
 		r.notef("resuming an incomplete restore")
 	}
-	r.leases = named(topology, kv.KeyspaceLeases)
+	r.leases, r.own = named(topology, kv.KeyspaceLeases), topology.ClusterID == c.newest.Cluster
 	var obstacles []string
 	for _, s := range c.sources {
 		name := cmp.Or(as, s.from.top().Name)
@@ -120,6 +121,10 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 		if r.Users == UsersOnly {
 			if t.ID != 0 {
 				r.targets = append(r.targets, t)
+			} else if c.only != "" {
+				return kv.Errorf(kv.NotFound, "keyspace %q does not exist, so it can have no users: restore it with --revive-users instead of --users-only", name)
+			} else if k := s.from.top(); !k.Etcd.Empty() || slices.ContainsFunc(c.newest.Users, func(u user) bool { return u.hasGrantOn(k.ID) }) {
+				r.losef("keyspace %q does not exist, so its grants and etcd users are left out", name)
 			}
 			continue
 		}
@@ -129,7 +134,11 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 		case why == "":
 			r.targets = append(r.targets, t)
 		case t.Own() && len(c.sources) > 1:
-			r.notef("the cluster already has leases and locks: skipping the leases and locks in the backup")
+			report := r.notef
+			if h := s.from.top().History; !r.own && h != nil && len(h.Leases) > 0 { // in their own cluster, they have lived on
+				report = r.losef
+			}
+			report("the cluster already has leases and locks: skipping the leases and locks in the backup")
 		default:
 			obstacles = append(obstacles, fmt.Sprintf("keyspace %q %s", name, why))
 		}
@@ -137,7 +146,7 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	if len(obstacles) > 0 {
 		return kv.Errorf(kv.Exists, "%s; nothing was written: restore under another name with --keyspace K --as NAME, or drop the conflicting keyspaces%s", joinLimited(obstacles), r.afterDrop(ctx))
 	}
-	return r.planRights(ctx, c, topology)
+	return r.planRights(ctx, c)
 }
 
 // obstacle returns the reason why a keyspace cannot be restored into, or "" if it can.

@@ -44,6 +44,7 @@ func (u *upkeep) run(ctx context.Context) error {
 			return err
 		} else if err != nil && ctx.Err() == nil {
 			u.notef("maintaining %s failed, and will be tried again: %s", u.dest, kv.AsError(err).Message)
+			u.makeRoom(ctx, err)
 			pause = min(every, quietTicks*u.tick)
 		} else {
 			pause = every
@@ -135,6 +136,7 @@ func (u *upkeep) takeFull(ctx context.Context, from int64) (err error) {
 	dir := u.chain.dir.Sub(fullDir(f.segment))
 	o := u.Options
 	o.Note = func(text string) { u.notef("%s", text) }
+	o.AcceptLoss = true // the log has the keyspaces that the backup skips
 	t := &taker{cluster: cluster{newRun(o), u.router}}
 	t.keys, t.continues = u.keys, *u.end.Load()
 	if t.topology, err = u.topology(ctx, ""); err != nil {
@@ -150,7 +152,10 @@ func (u *upkeep) takeFull(ctx context.Context, from int64) (err error) {
 		}
 	}
 	if err != nil {
-		if slices.Contains([]kv.Kind{kv.TooOld, kv.Exists, kv.Invalid, kv.Corruption}, kv.KindOf(err)) {
+		if isHopeless(err) {
+			discard(ctx, dir)
+		}
+		if isHopeless(err) || kv.KindOf(err) == kv.Exists || kv.KindOf(err) == kv.Corruption {
 			u.abandoned = f.segment
 		}
 		return err
@@ -162,7 +167,7 @@ func (u *upkeep) takeFull(ctx context.Context, from int64) (err error) {
 		return err
 	}
 	f.ready, f.bytes = kv.MakeTimestamp(now.UnixMillis()+1, 0), m.summary().Bytes
-	if err := u.chain.dir.Replace(ctx, f.marker(), nil); err != nil {
+	if err := u.chain.dir.Create(ctx, f.marker(), nil); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	u.ready.CompareAndSwap(0, uint64(f.ready))
@@ -249,6 +254,25 @@ func (u *upkeep) removeFromLog(ctx context.Context, objects []logObject) error {
 		}
 	}
 	return nil
+}
+
+// makeRoom prunes the destination if a write has failed because it is full. Pruning otherwise waits
+// for a segment and a full backup of the current chain, for which there may be no space.
+func (u *upkeep) makeRoom(ctx context.Context, failure error) {
+	if u.Keep == 0 || kv.KindOf(failure) != kv.DiskFull {
+		return
+	}
+	var all []Interval
+	chains, err := chainsIn(ctx, u.dest)
+	if err == nil {
+		all, err = u.intervals(ctx, chains)
+	}
+	if err == nil && len(all) > 0 {
+		err = u.prune(ctx, chains, all[len(all)-1].To)
+	}
+	if err != nil && ctx.Err() == nil {
+		u.notef("pruning %s failed: %s", u.dest, kv.AsError(err).Message)
+	}
 }
 
 // prune finds the full backup that the oldest kept point needs, and deletes everything before it

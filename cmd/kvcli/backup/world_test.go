@@ -28,7 +28,7 @@ var small = Options{fileBytes: 32 << 10, sortBytes: 4 << 10, RetryFor: time.Minu
 
 func newWorld(t testing.TB, nodes int) *world {
 	c := kvtest.NewCluster(t, nodes)
-	return &world{Client: c.Client(), t: t, ctx: t.Context(), nodes: c}
+	return &world{Client: c.Client(client.WithEtcdRootPassword("secret")), t: t, ctx: t.Context(), nodes: c}
 }
 
 func dirAt(t testing.TB, path string) blob.Dir {
@@ -131,7 +131,7 @@ func (w *world) restore(dir, only, as string, o Options) error {
 }
 
 func (w *world) restoreAt(dir, only, as string, at kv.Timestamp, o Options) error {
-	c, err := OpenAt(w.ctx, dir, only, at, nil, Options{Identities: o.Identities, sortBytes: o.sortBytes})
+	c, err := OpenAt(w.ctx, dir, only, at, nil, Options{Endpoint: o.Endpoint, Identities: o.Identities, sortBytes: o.sortBytes})
 	if err == nil {
 		_, err = c.Restore(w.ctx, w.Admin().Router(), as, o)
 	}

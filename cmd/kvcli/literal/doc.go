@@ -17,6 +17,6 @@
 //   - Format produces only printable characters, so no control character reaches a terminal.
 //
 // Split keeps the quotes so that Parse receives the same words from a prompt, from a script, and
-// from the operating system's shell, which splits words before kvcli sees them. The package does
-// not access a terminal or a cluster.
+// from the operating system's shell, which splits words before kvcli sees them. Notation tells
+// whether Parse would change a word. The package does not access a terminal or a cluster.
 package literal

@@ -30,9 +30,41 @@ func (s *Source) Parse(word string) ([]byte, error) {
 	return Parse(word)
 }
 
+// Read returns the contents of a file, or of standard input if name is -.
+func (s *Source) Read(name string) ([]byte, error) {
+	if name == "-" {
+		return s.readStdin()
+	}
+	return s.readFile(name)
+}
+
+// SourceNotation is like Notation, for Source.Parse.
+func SourceNotation(word string) string {
+	switch {
+	case word == "-":
+		return "standard input"
+	case strings.HasPrefix(word, "@"):
+		return "the name of a file"
+	}
+	return Notation(word)
+}
+
+// Notation describes how Parse reads a word. It returns "" if Parse returns the word unchanged.
+func Notation(word string) string {
+	switch {
+	case strings.HasPrefix(word, `"`):
+		return "quoted text"
+	case strings.HasPrefix(word, "0x"):
+		return "hexadecimal"
+	case strings.HasPrefix(word, "b64:"):
+		return "base64"
+	}
+	return ""
+}
+
 func (s *Source) readStdin() ([]byte, error) {
 	if s.Stdin == nil {
-		return nil, kv.Errorf(kv.Invalid, `- means standard input, which is not available here: write the value itself, or use @file`)
+		return nil, kv.Errorf(kv.Invalid, `- means standard input, which is not available here: write the value itself, or name a file`)
 	}
 	in := s.Stdin
 	s.Stdin = nil // make a second - fail instead of reading nothing
@@ -46,7 +78,7 @@ func (s *Source) readStdin() ([]byte, error) {
 func (s *Source) readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "cannot read the file named after @: %v", err)
+		return nil, kv.Errorf(kv.Invalid, "cannot read the file: %v", err)
 	}
 	defer f.Close()
 	b, err := readBounded(f, s.bytesMax())
@@ -54,7 +86,7 @@ func (s *Source) readFile(path string) ([]byte, error) {
 		return nil, err
 	}
 	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "@%s: %v", path, err)
+		return nil, kv.Errorf(kv.Invalid, "%s: %v", path, err)
 	}
 	return b, nil
 }

@@ -6,6 +6,7 @@
 // Invariants:
 //   - Cells are read unchanged, including spaces and line ends. Only cells listed in EscapedColumn
 //     are unescaped, so files from other programs are never altered.
+//   - One separator and one meaning of quotes apply to the whole file.
 //   - Ambiguous input is rejected with an error that names the flag that resolves it.
 //   - Table.Notes reports everything that was skipped or assumed.
 //

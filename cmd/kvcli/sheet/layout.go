@@ -11,6 +11,8 @@ import (
 // Options overrides layout detection. The zero value detects everything that is unambiguous.
 type Options struct {
 	Separator byte // 0 detects comma, semicolon or tab
+	// Quoting is on by default with commas and semicolons. With other separators, the file must show it.
+	Quoting Quoting
 	// Key and Value select columns by name or by number, starting at 1. By default, the columns
 	// named key and value are used, or the only two columns.
 	Key, Value       string
@@ -57,7 +59,7 @@ func (o Options) find(h head) (layout, error) {
 	}
 	var samples []sample
 	for _, b := range separators {
-		samples = append(samples, h.sample(b))
+		samples = append(samples, o.sample(h, b))
 	}
 	if s, at := o.findHeader(samples); at >= 0 && !o.NoHeader {
 		return o.withHeader(s, at)
@@ -70,6 +72,23 @@ func (o Options) find(h head) (layout, error) {
 		return o.withHeader(s, s.first())
 	}
 	return o.withoutHeader(s)
+}
+
+// sample parses the head with a separator, and decides on the quoting of the whole file. Many programs
+// write tabs and bars without quoting, so there it is on only if the table makes no sense otherwise.
+func (o Options) sample(h head, separator byte) sample {
+	if o.Quoting != QuotingUnknown || separator == ',' || separator == ';' {
+		return h.sample(separator, cmp.Or(o.Quoting, QuotingOn))
+	}
+	quoted, bare := h.sample(separator, QuotingOn), h.sample(separator, QuotingUnknown)
+	_, quotedHeader := o.findHeader([]sample{quoted})
+	_, bareHeader := o.findHeader([]sample{bare})
+	// Only a spreadsheet turns an export of kvcli into such a file.
+	exported := quotedHeader >= 0 && quoted.rows[quotedHeader].column(EscapedColumn) >= 0
+	if exported || quotedHeader >= 0 && bareHeader < 0 || quoted.even() && !bare.even() {
+		return quoted
+	}
+	return bare
 }
 
 // findHeader finds the first row with the expected column names in samples, which are the file's
@@ -111,17 +130,18 @@ func choose(samples []sample) (sample, error) {
 }
 
 // withHeader returns the layout whose header is the row at index at. Rows above it are skipped as a
-// title if they have single cells or are followed by an empty line.
+// title if they have single cells, or if they cannot be rows of the table and an empty line follows.
 func (o Options) withHeader(s sample, at int) (layout, error) {
 	l := layout{dialect: s.dialect, header: s.rows[at], width: s.rows[at].width}
-	if at > 0 {
-		if s.first() < at && s.rows[at-1].line == l.header.line-1 {
-			return l, refuse(l.header.line, "this looks like the header, but the rows above it could be data: pass --skip-lines %d to skip them, or --no-header if they are data", l.header.line-1)
-		}
-		l.notes = append(l.notes, fmt.Sprintf("line %d is the header: skipping the lines above it", l.header.line))
+	if err := o.columns(&l, l.header); err != nil || at == 0 {
+		return l, err
 	}
-	err := o.columns(&l, l.header)
-	return l, err
+	fits := func(r row) bool { return r.filled > 1 && len(r.cells) > max(l.key, l.value) && r.width <= l.width }
+	if s.first() < at && s.rows[at-1].line == l.header.line-1 || slices.ContainsFunc(s.rows[:at], fits) {
+		return l, refuse(l.header.line, "this looks like the header, but the rows above it could be data: pass --skip-lines %d to skip them, or --no-header if they are data", l.header.line-1)
+	}
+	l.notes = append(l.notes, fmt.Sprintf("line %d is the header: skipping the lines above it", l.header.line))
+	return l, nil
 }
 
 func (o Options) withoutHeader(s sample) (layout, error) {

@@ -20,7 +20,18 @@ const (
 type dialect struct {
 	separator byte
 	spaced    bool // a space after a separator is part of the separator
+	quoting   Quoting
 }
+
+// Quoting says what a quote at the start of a cell means.
+type Quoting int
+
+// With QuotingUnknown, such a quote is refused, because either meaning could be right.
+const (
+	QuotingUnknown Quoting = iota
+	QuotingOn              // it encloses the cell, as in RFC 4180
+	QuotingOff             // it is an ordinary character
+)
 
 // row is one CSV record.
 type row struct {
@@ -40,6 +51,8 @@ type rowReader struct {
 	began int // first line of the current row
 	bytes int // bytes read of the current row
 	cell  []byte
+	// lenient reads QuotingUnknown as QuotingOff, so that the layout of such a file can be found.
+	lenient bool
 }
 
 func refuse(line int, format string, args ...any) error {
@@ -57,7 +70,11 @@ func (r *rowReader) next() (row, error) {
 		if len(x.cells) == ColumnsMax {
 			return x, refuse(x.line, "the row has more than %d cells", ColumnsMax)
 		}
-		quoted := r.skip('"')
+		quoted := (r.quoting == QuotingOn || r.quoting == QuotingUnknown && !r.lenient) && r.skip('"')
+		if quoted && r.quoting == QuotingUnknown {
+			return x, refuse(x.line, "cell %d begins with a quote, which may or may not be data: pass --no-quotes if it is, as in the output of "+
+				"databases, cut and paste, or --quotes if quotes enclose cells, as in the files of spreadsheets", len(x.cells)+1)
+		}
 		if len(x.cells) == 1 {
 			x.quoted = quoted
 		}
@@ -85,7 +102,7 @@ func (r *rowReader) readCell(quoted bool) (filled, more bool, err error) {
 	}
 	n := len(r.cell)
 	if more, err = r.bare(); err == nil && len(bytes.TrimSpace(r.cell[n:])) > 0 {
-		err = refuse(r.began, `%.20q follows a closing quote: write a quote within a quoted cell twice, as ""`, r.cell[n:])
+		err = refuse(r.began, `%.20q follows a closing quote: write a quote within a quoted cell twice, as "", or pass --no-quotes if quotes are data`, r.cell[n:])
 	}
 	r.cell = r.cell[:n]
 	return n > 0, more, err
@@ -119,7 +136,7 @@ func (r *rowReader) quoted() error {
 		b, err := r.readByte()
 		switch {
 		case err == io.EOF:
-			return refuse(r.began, "a quote is not closed before the file ends")
+			return refuse(r.began, "a quote is not closed before the file ends: close it, or pass --no-quotes if quotes are data")
 		case err != nil:
 			return err
 		case b == '"' && !r.skip('"'):

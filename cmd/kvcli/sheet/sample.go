@@ -28,8 +28,8 @@ type head struct {
 
 // sample parses the head with the given separator. It treats a following space as part of the
 // separator if every unquoted cell in the second column begins with a space.
-func (h head) sample(separator byte) sample {
-	plain, spaced := h.read(dialect{separator: separator}), h.read(dialect{separator: separator, spaced: true})
+func (h head) sample(separator byte, q Quoting) sample {
+	plain, spaced := h.read(dialect{separator: separator, quoting: q}), h.read(dialect{separator: separator, spaced: true, quoting: q})
 	found := false
 	for _, r := range plain.rows {
 		if r.width < 2 || r.quoted || r.cells[1] == "" || !slices.ContainsFunc(spaced.rows, func(s row) bool { return s.line == r.line }) {
@@ -48,7 +48,7 @@ func (h head) sample(separator byte) sample {
 
 func (h head) read(d dialect) sample {
 	s := sample{dialect: d}
-	r := rowReader{in: bufio.NewReader(bytes.NewReader(h.text)), dialect: d, lines: h.lines}
+	r := rowReader{in: bufio.NewReader(bytes.NewReader(h.text)), dialect: d, lines: h.lines, lenient: true}
 	for len(s.rows) < sampleRowsMax {
 		x, err := r.next()
 		if _, end := r.in.Peek(1); !h.whole && end != nil { // the row may be truncated; use it only if it is the first

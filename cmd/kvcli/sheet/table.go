@@ -96,8 +96,16 @@ func (t *Table) data(column int) ([]byte, error) {
 
 // Cell returns the named column's cell in the row read last, or "" if there is no such column.
 func (t *Table) Cell(name string) string {
-	if at := t.header.column(name); at >= 0 && at < len(t.row.cells) {
-		return t.row.cells[at]
+	return t.CellAt(t.header.column(name))
+}
+
+// CellAt is like Cell for the column with an index.
+func (t *Table) CellAt(column int) string {
+	if column >= 0 && column < len(t.row.cells) {
+		return t.row.cells[column]
 	}
 	return ""
 }
+
+// Stores reports whether the column with an index is part of the key or the value.
+func (t *Table) Stores(column int) bool { return t.wholeRow || column == t.key || column == t.value }

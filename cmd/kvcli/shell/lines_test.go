@@ -3,6 +3,7 @@ package shell
 import (
 	"bufio"
 	"context"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -42,14 +43,12 @@ func FuzzLineEnds(f *testing.F) {
 	})
 }
 
-func TestScriptWarnsOfSingleQuotes(t *testing.T) {
-	var talk strings.Builder
-	s := &Script{Talk: &talk, Execute: func(context.Context, []string) error { return nil }}
-	text := "put it's \"'a'\" # 'b'\nput 'tis a\nscan --from='a'\n" + strings.Repeat("put a 'b'\n", 2*warningsMax)
-	if err := s.Run(t.Context(), strings.NewReader(text)); err != nil {
-		t.Fatal(err)
-	}
-	if got := talk.String(); !strings.HasPrefix(got, "line 3: warning") || strings.Count(got, "\n") != warningsMax {
-		t.Errorf("the script has said:\n%s", got)
+func TestScriptRefusesSingleQuotes(t *testing.T) {
+	for line, refused := range map[string]bool{`put it's "'a'" # 'b'`: false, "put 'tis a": false, "scan --from='a'": true, "put a 'b'": true} {
+		ran := false
+		s := &Script{Talk: io.Discard, Explain: error.Error, Execute: func(context.Context, []string) error { ran = true; return nil }}
+		if err := s.Run(t.Context(), strings.NewReader(line)); ran == refused || (err != nil) != refused {
+			t.Errorf("%s: ran is %v, with the error %v", line, ran, err)
+		}
 	}
 }

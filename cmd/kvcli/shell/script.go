@@ -20,7 +20,7 @@ const LineBytesMax = 4*(kv.ValueBytesMax+kv.KeyBytesMax) + 1024
 // Script runs commands read from a stream.
 type Script struct {
 	Name string    // file name for error messages; may be empty
-	Talk io.Writer // receives errors and warnings
+	Talk io.Writer // receives errors
 	// Execute runs a command.
 	Execute func(ctx context.Context, words []string) error
 	// Explain returns the message for an error, or "" if it was already reported.
@@ -34,7 +34,6 @@ type Script struct {
 func (s *Script) Run(ctx context.Context, in io.Reader) error {
 	lines := lineReader{in: bufio.NewReaderSize(in, 64<<10)}
 	var first error
-	warnings := 0
 	for n := 1; ; n++ {
 		line, err := lines.next()
 		unreadable := err != nil
@@ -50,10 +49,6 @@ func (s *Script) Run(ctx context.Context, in io.Reader) error {
 			return first
 		}
 		if err == nil {
-			if warnings < warningsMax && hasSingleQuotes(line) {
-				warnings++
-				s.warn(n, warnings == warningsMax)
-			}
 			continue
 		}
 		s.printError(n, err)
@@ -71,23 +66,8 @@ func (s *Script) Run(ctx context.Context, in io.Reader) error {
 
 func (s *Script) printError(line int, err error) {
 	if sentence := s.Explain(err); sentence != "" {
-		s.printLine(line, sentence)
+		fmt.Fprintf(s.Talk, "%s %d: %s\n", strings.TrimSpace(s.Name+" line"), line, sentence)
 	}
-}
-
-func (s *Script) printLine(line int, sentence string) {
-	fmt.Fprintf(s.Talk, "%s %d: %s\n", strings.TrimSpace(s.Name+" line"), line, sentence)
-}
-
-// warningsMax keeps a generated script from burying its errors in warnings.
-const warningsMax = 10
-
-func (s *Script) warn(line int, last bool) {
-	sentence := "warning: the single quotes were kept as part of the data; use double quotes to quote in a script"
-	if last {
-		sentence += " (further such lines are not reported)"
-	}
-	s.printLine(line, sentence)
 }
 
 // hasSingleQuotes reports whether the prompt would remove single quotes from a line.
@@ -115,11 +95,16 @@ func (s *Script) line(ctx context.Context, line string) error {
 	if err != nil || len(words) == 0 {
 		return err
 	}
+	if hasSingleQuotes(line) {
+		return errSingleQuotes
+	}
 	err = s.Execute(ctx, texts(words))
 	if kv.KindOf(err) == kv.Invalid && slices.ContainsFunc(words, func(w literal.Word) bool { return w.Text[0] == '\'' }) {
 		return kv.Errorf(kv.Invalid, "%s; use double quotes to quote in a script", kv.AsError(err).Message)
 	}
 	return err
 }
+
+var errSingleQuotes = kv.Errorf(kv.Invalid, `single quotes are ambiguous: use double quotes to quote in a script, as in "a b" or "'a'"`)
 
 var errLongLine = kv.Errorf(kv.Invalid, "the line is longer than %d bytes: read the value from a file with @file", LineBytesMax)

@@ -41,6 +41,8 @@ func translated[T any](all iter.Seq2[T, error]) iter.Seq2[T, error] {
 type Expirer interface {
 	// ExpiresAt returns the time at which a key expires, or false if it has no TTL.
 	ExpiresAt(ctx context.Context, key []byte) (time.Time, bool, error)
+	// Now estimates cluster time from the earlier requests. ExpiresAt uses that time.
+	Now() time.Time
 	// Renew makes a key expire ttl from now.
 	Renew(ctx context.Context, key []byte, ttl time.Duration) (Commit, error)
 	// AddFor is like Add, for a counter with the lifetime l.
@@ -54,6 +56,9 @@ func (c *Client) ExpiresAt(ctx context.Context, key []byte) (time.Time, bool, er
 	at, ok, err := c.client.ExpiresAt(ctx, key)
 	return at, ok, translate(key, err)
 }
+
+// Now implements Expirer.
+func (c *Client) Now() time.Time { return time.UnixMilli(c.Router().Present().UnixMillis()) }
 
 // Renew implements Expirer.
 func (c *Client) Renew(ctx context.Context, key []byte, ttl time.Duration) (Commit, error) {

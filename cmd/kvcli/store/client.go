@@ -24,6 +24,8 @@ type Options struct {
 	Traced bool
 	// TokenFile, if set, takes the place of Token. It is read again when it changes.
 	TokenFile string
+	// EtcdPasswordFile, if set, has the passwords for client.WithEtcdRootPassword, one per line.
+	EtcdPasswordFile string
 	// ClusterID, if set, is the ID of the only cluster to use.
 	ClusterID string
 }
@@ -31,7 +33,11 @@ type Options struct {
 // Open connects to a cluster. target has the same syntax as in client.Open. The store stays with
 // that cluster, so that no command continues in another one.
 func Open(ctx context.Context, target string, o Options) (Store, error) {
-	opts := []client.Option{client.WithLogger(o.Log)}
+	opts, err := etcdPasswords(o.EtcdPasswordFile)
+	if err != nil {
+		return nil, err
+	}
+	opts = append(opts, client.WithLogger(o.Log))
 	if o.Certs != "" {
 		opts = append(opts, client.WithCerts(o.Certs))
 	}
@@ -54,7 +60,7 @@ func Open(ctx context.Context, target string, o Options) (Store, error) {
 	if err != nil {
 		return nil, translate(nil, err)
 	}
-	return &Client{client: c.PinnedToCluster()}, nil
+	return &Client{client: c}, nil
 }
 
 // In returns a Store for another keyspace that shares this client's connections.

@@ -12,20 +12,9 @@ type Lifetimes interface {
 	// LifetimeAt returns the TTL and the lease that a key had at a timestamp, or has now if that is
 	// 0. The result is zero for a missing key.
 	LifetimeAt(ctx context.Context, key []byte, at kv.Timestamp) (kv.Lifetime, error)
-	// ExpiringKeys returns a test for the keys that were written with a TTL or a lease, and whose
-	// time is not up. A later write may have made such a key permanent.
-	ExpiringKeys(ctx context.Context) (func(key []byte) bool, error)
-}
-
-// ExpiringKeys implements Lifetimes.
-func (c *Client) ExpiringKeys(ctx context.Context) (func(key []byte) bool, error) {
-	s, err := c.client.Snapshot(ctx)
-	if err != nil {
-		return nil, translate(nil, err)
-	}
-	defer s.Close()
-	ends, err := c.ends(ctx, s, Range{}, func() {})
-	return func(key []byte) bool { return ends[string(key)] != end{} }, translate(nil, err)
+	// TrackRemovals finds the keys that expire now, in order to tell which of them later writes make
+	// permanent.
+	TrackRemovals(ctx context.Context) (*Removals, error)
 }
 
 // LifetimeAt implements Lifetimes.

@@ -16,9 +16,3 @@ func Native(s Store) *client.Client {
 	}
 	return nil
 }
-
-// Replaced reports whether another cluster has taken the place of the one that s was opened for.
-func Replaced(s Store) bool {
-	c, ok := s.(*Client)
-	return ok && router.Replaced(c.Router()) != nil
-}

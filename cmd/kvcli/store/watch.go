@@ -34,7 +34,10 @@ type Event struct {
 
 // Watch yields the changes in a range until ctx is done.
 func (c *Client) Watch(ctx context.Context, r Range, o WatchOptions) iter.Seq2[Event, error] {
-	opts := []client.WatchOption{client.ResumeFrom(client.ResumeToken(o.Resume)), client.FromTimestamp(o.After)}
+	var opts []client.WatchOption
+	if o.Resume != "" || o.After != 0 {
+		opts = append(opts, client.ResumeFrom(client.ResumeToken(o.Resume)), client.FromTimestamp(o.After))
+	}
 	if o.Initial {
 		opts = append(opts, client.WithInitialScan())
 	}

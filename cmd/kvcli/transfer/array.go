@@ -18,24 +18,30 @@ func Objects(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 
 // Objects returns the same kind of pairs as Lines, but ignores line breaks. The objects may be in
 // arrays, follow one another, or be in the "kvs" field of an etcd response. A single object
-// without a field named key or value is read as a map.
+// without a field named key or value is read as a map, unless it may be a wrapper of records.
 func (o JSONOptions) Objects(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		s := objectSplitter{in: in, line: 1}
-		if o.Dialect == DialectMap {
-			o.items(prefix, (&memberSplitter{objectSplitter: s}).next, yield)
+		d, s := o.newDecoder(prefix), objectSplitter{in: in, line: 1}
+		switch {
+		case o.Dialect == DialectMap:
+			d.items((&memberSplitter{objectSplitter: s}).next, yield)
+			return
+		case o.Records != "":
+			d.items(newWrapperSplitter(in, o.Records, d.checkWrapper).next, yield)
 			return
 		}
 		object, line, err := s.next()
-		if err == nil && o.Dialect+o.KeyField == "" && !s.inArray && s.atEnd() && isMap(object) {
-			if o.Note != nil {
-				o.Note("the file is one object, so its field names are the keys (--key-field reads it as a record)")
+		var f fields
+		if err == nil && o.Dialect == "" && !s.inArray && s.atEnd() && json.Unmarshal(object, &f) == nil && (o.KeyField != "" || f.isMap()) {
+			if err = o.checkSingle(f); err == nil && o.KeyField == "" {
+				d.note("the file is one object, so its field names are the keys (--key-field reads it as a record)")
+				d.Dialect = DialectMap
+				d.items(membersOf(object, line).next, yield)
+				return
 			}
-			JSONOptions{Dialect: DialectMap}.items(prefix, membersOf(object, line).next, yield)
-			return
 		}
 		first := true
-		o.items(prefix, func() ([]byte, int, error) {
+		d.items(func() ([]byte, int, error) {
 			if first {
 				first = false
 				return object, line, err
@@ -115,7 +121,7 @@ func (s *objectSplitter) read() (complete bool, err error) {
 		case err != nil:
 			return false, err
 		case len(s.object) >= LineBytesMax:
-			return false, fmt.Errorf("%w: if it is a map whose field names are the keys, pass --dialect map", errLongLine)
+			return false, fmt.Errorf("%w: if it is a map whose field names are the keys, pass --dialect map; if it has an array of records, pass --records with the name of that", errLongLine)
 		case text.contains(b):
 		case b == '[' && depth == 1 && !s.inArray && s.enterResponse():
 			return false, nil

@@ -7,6 +7,7 @@ import (
 	"io"
 	"iter"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -25,7 +26,8 @@ type CSVOptions struct {
 	sheet.Options
 	// Cells is CellsText or CellsWords. If empty, cells are read as text, but those that look like
 	// kvcli's quoted or hexadecimal notation are rejected.
-	Cells string
+	Cells   string
+	Ignored Ignored
 	// Note, if set, is called with each assumption made about the file's layout.
 	Note func(note string)
 }
@@ -42,19 +44,17 @@ func CSV(in *bufio.Reader, prefix []byte, o CSVOptions) iter.Seq2[Item, error] {
 			for _, note := range t.Notes() {
 				o.Note(note)
 			}
-			for _, name := range t.Columns() {
-				plain := strings.ToLower(strings.TrimSpace(name))
-				if own := plain == expiresField; own == o.WholeRow && (plain == "ttl" || strings.Contains(plain, "expir")) {
-					o.Note(expiryNote(name))
-				}
-			}
 		}
+		roles := o.roles(t)
 		for {
 			p, err := t.Next()
 			if err == io.EOF {
 				return
 			}
 			var item Item
+			for i := 0; i < len(roles) && err == nil && !p.Header; i++ {
+				err = o.Ignored.check(t.Columns()[i], roles[i], t.CellAt(i))
+			}
 			if err == nil {
 				item, err = o.item(t, p, prefix)
 			}
@@ -65,6 +65,17 @@ func CSV(in *bufio.Reader, prefix []byte, o CSVOptions) iter.Seq2[Item, error] {
 	}
 }
 
+// roles returns the role of each column that is neither stored nor applied.
+func (o *CSVOptions) roles(t *sheet.Table) []role {
+	roles := make([]role, len(t.Columns()))
+	for i, name := range t.Columns() {
+		if !t.Stores(i) && !strings.EqualFold(strings.TrimSpace(name), expiresField) {
+			roles[i] = roleOf(name)
+		}
+	}
+	return roles
+}
+
 func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, err error) {
 	switch {
 	case p.Header:
@@ -73,7 +84,6 @@ func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, 
 		// Skip the row even if prefix would make its key non-empty.
 		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d has no key", p.Line)}, nil
 	case o.WholeRow:
-		return pairItem(prefix, p.Key, p.Value, time.Time{}), nil
 	case o.Cells == CellsWords:
 		if p.Key, err = literal.Parse(string(p.Key)); err == nil {
 			p.Value, err = literal.Parse(string(p.Value))
@@ -85,9 +95,9 @@ func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, 
 		return Item{}, errors.New("this looks like the output of scan -o csv, in which quotes and 0x are not part of the data: pass --cells words if it is, or --cells text if not")
 	}
 	var expires time.Time
-	if cell := t.Cell(expiresField); cell != "" {
+	if cell := t.Cell(expiresField); cell != "" && o.Ignored.keepsExpiry() {
 		if expires, err = time.Parse(time.RFC3339Nano, cell); err != nil {
-			return Item{}, fmt.Errorf("%s is %.40q, which is not a time such as 2030-01-31T12:00:00Z", expiresField, cell)
+			return Item{}, errNoTime(strconv.Quote(cell))
 		}
 	}
 	return pairItem(prefix, p.Key, p.Value, expires), nil

@@ -1,11 +1,11 @@
 package transfer
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 )
 
 // The JSON dialects use the same field names, but differ in which fields are base64.
@@ -20,22 +20,65 @@ const DialectMap = "map"
 
 // JSONOptions configures how JSON is read.
 type JSONOptions struct {
-	Dialect string            // if empty, detected from each object's fields
-	Note    func(note string) // called once per assumption or loss of data; may be nil
+	Dialect string            // if empty, the fields of the first object decide for the whole file
+	Note    func(note string) // called once per assumption; may be nil
 	// KeyField, if set, makes each object a record that has its key in this field. The value is
 	// ValueField, or else the whole record. Both may be paths such as address.city.
 	KeyField, ValueField string
+	// Records, if set, is the path of the array of pairs or records in a wrapper object.
+	Records string
+	Ignored Ignored
 }
 
 // fields is a JSON object. It is a map so that names match exactly; a struct would accept "Value"
 // for "value".
 type fields map[string]json.RawMessage
 
-func parseFields(text []byte) (f fields, err error) {
-	if f = simplePair(text); f == nil {
-		err = json.Unmarshal(text, &f)
+// parseFields refuses a repeated name, of which package json would keep only the last value.
+func parseFields(text []byte) (fields, error) {
+	f := simplePair(text)
+	if f != nil {
+		return f, nil
 	}
-	return f, err
+	if err := json.Unmarshal(text, &f); err != nil {
+		return nil, err
+	}
+	if countMembers(text) > len(f) {
+		return nil, fmt.Errorf("the field %.40q is repeated: remove all but one of its values", repeatedName(text))
+	}
+	return f, nil
+}
+
+// countMembers returns the number of members of a valid object. It is much faster than repeatedName.
+func countMembers(object []byte) (n int) {
+	var text stringTracker
+	depth := 0
+	for _, b := range object {
+		switch {
+		case text.contains(b):
+		case b == '{':
+			depth++
+		case b == '}':
+			depth--
+		case b == ':' && depth == 1:
+			n++
+		}
+	}
+	return n
+}
+
+// repeatedName returns the first name that a valid object has twice.
+func repeatedName(object []byte) string {
+	in, seen := json.NewDecoder(bytes.NewReader(object)), map[string]bool{}
+	_, _ = in.Token() // the brace
+	for {
+		token, _ := in.Token()
+		name, _ := token.(string)
+		if seen[name] || in.Decode(new(json.RawMessage)) != nil {
+			return name
+		}
+		seen[name] = true
+	}
 }
 
 func (f fields) isNumber(name string) bool {
@@ -97,11 +140,21 @@ func (f fields) base64(name string) ([]byte, error) {
 // decoder converts the objects of one file into items.
 type decoder struct {
 	JSONOptions
-	prefix  []byte
-	noted   map[string]bool
-	decoded bool   // some object was decoded from base64
-	valued  bool   // some etcd object had a value
-	held    []Item // etcd items held back until one has a value
+	prefix []byte
+	noted  map[string]bool
+	roles  map[string]role // a cache of roleOf
+	chosen string          // Dialect, or else that of the first object; empty before that
+	// resembled is the dialect whose fields the first object had, although it was not in base64.
+	resembled string
+	valued    bool   // some etcd object had a value
+	held      []Item // etcd items held back until one has a value
+}
+
+func (o JSONOptions) newDecoder(prefix []byte) *decoder {
+	if o.Dialect == DialectPlain { // the user has asked for the values as they are
+		o.Ignored.Fields = append([]string{base64Field, "flags"}, o.Ignored.Fields...)
+	}
+	return &decoder{JSONOptions: o, prefix: prefix, chosen: o.Dialect, noted: map[string]bool{}, roles: map[string]role{}}
 }
 
 // heldMax is the number of etcd keys without a value after which the input is assumed to come from
@@ -112,9 +165,6 @@ var errKeysOnly = errors.New("the keys from etcd have no values, as in the outpu
 
 func (d *decoder) note(text string) {
 	if d.Note != nil && !d.noted[text] {
-		if d.noted == nil {
-			d.noted = map[string]bool{}
-		}
 		d.noted[text] = true
 		d.Note(text)
 	}
@@ -134,7 +184,6 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 	}
 	switch {
 	case d.KeyField != "":
-		d.noteExpiry(f, expiresField)
 		if f.isConsulEntry() {
 			d.note("the records are from Consul, and their field Value stays in base64: omit --key-field and --value-field to decode it")
 		}
@@ -146,38 +195,69 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 	}
 	// The keys of this etcd response were already returned one by one, or it has none.
 	if f.isEtcdResponse() && f["kvs"] == nil {
-		if f.isSet("more") {
-			d.note("etcd had more keys than this file contains: it was exported with --limit")
-		}
-		return nil, nil
+		return nil, d.checkComplete(f)
 	}
 	if f.isConsulEntry() && f["key"] == nil {
-		if f.isSet("Session") {
-			d.note("some keys were locked by a session in Consul, but have no lease in kvd")
+		if err := d.Ignored.check("Session", roleLifetime, string(f["Session"])); err != nil {
+			return nil, err
 		}
 		f = fields{"key": f["Key"], "value": f["Value"], "flags": f["Flags"]}
 	}
-	dialect := d.Dialect
-	if dialect == "" {
-		dialect = f.dialect()
+	if err := d.choose(f); err != nil {
+		return nil, err
 	}
-	if dialect != DialectPlain {
-		items, err := d.decodeBase64(f, dialect)
-		if err == nil || d.Dialect != "" || d.decoded {
-			return items, err
-		}
-		d.Dialect = DialectPlain // not base64, so the file only resembles an etcd or Consul export
-		d.note(fmt.Sprintf("the fields look like an export of %s, but the content is not base64: it is read unchanged", dialect))
+	if d.chosen != DialectPlain {
+		return d.encodedItems(f)
 	}
-	d.noteExpiry(f, foreignExpiryFields...)
-	item, err := f.plainItem(d.prefix)
-	return append(d.release(), item), err
+	item, err := d.plainItem(f)
+	return []Item{item}, err
 }
 
-func (d *decoder) decodeBase64(f fields, dialect string) ([]Item, error) {
-	var key []byte
-	value, err := f.base64("value")
-	switch {
+// checkComplete fails for an etcd response that lacks some of its keys.
+func (d *decoder) checkComplete(f fields) error {
+	if f.isEtcdResponse() && f.isSet("more") && !d.Ignored.has("more") {
+		return errors.New("etcd had more keys than this file contains: export them without --limit, or pass --ignore-field more")
+	}
+	return nil
+}
+
+// checkWrapper checks the fields beside an array of records, which apply to all of them.
+func (d *decoder) checkWrapper(f fields) error {
+	if err := d.checkComplete(f); err != nil {
+		return err
+	}
+	return d.checkFields(f, d.Records)
+}
+
+// choose sets the file's dialect at its first object, and fails if a later one has another.
+func (d *decoder) choose(f fields) error {
+	if d.Dialect != "" {
+		return nil
+	}
+	looks := f.dialect()
+	if looks != DialectPlain && (d.chosen == "" || d.chosen == DialectPlain) {
+		_, _, err := f.decoded(looks)
+		if err != nil && d.chosen == "" {
+			d.resembled = looks
+			d.note(fmt.Sprintf("the fields look like an export of %s, but the content is not base64: it is read unchanged", looks))
+		}
+		if err != nil || looks == d.resembled {
+			looks = DialectPlain
+		}
+	}
+	if d.chosen == "" {
+		d.chosen = looks
+	}
+	if looks != d.chosen {
+		return fmt.Errorf("this object, with the fields %v, is in the dialect %s, but the first is in the dialect %s, and they differ in what is base64: "+
+			"pass --dialect %[2]s or --dialect %[3]s for the whole file, or split it", f, looks, d.chosen)
+	}
+	return nil
+}
+
+// decoded returns the key and the value of an object from etcd or Consul.
+func (f fields) decoded(dialect string) (key, value []byte, err error) {
+	switch value, err = f.base64("value"); {
 	case err != nil:
 	case f["key"] == nil:
 		err = errors.New(`"key" is missing`)
@@ -188,12 +268,31 @@ func (d *decoder) decodeBase64(f fields, dialect string) ([]Item, error) {
 		err = json.Unmarshal(f["key"], &text)
 		key = []byte(text)
 	}
+	return key, value, err
+}
+
+// encodedItems processes an object from etcd or Consul, and returns the items that are ready.
+func (d *decoder) encodedItems(f fields) ([]Item, error) {
+	key, value, err := f.decoded(d.chosen)
 	if err != nil {
-		return nil, fmt.Errorf("%w: if this is not an export of %s, pass --dialect plain", err, dialect)
+		return nil, fmt.Errorf("%w: if this is not an export of %s, pass --dialect plain%s", err, d.chosen, wrapperHint(f))
 	}
-	d.decoded = true
-	d.noteLosses(f, dialect)
-	d.held = append(d.held, pairItem(d.prefix, key, value, time.Time{}))
+	if string(f[base64Field]) == "true" { // the dialect has decoded the value
+		delete(f, base64Field)
+	}
+	item, err := d.pair(f, key, value)
+	switch {
+	case err != nil && d.chosen == DialectEtcd:
+		return nil, fmt.Errorf("%w; --etcd-snapshot keeps leases", err)
+	case err != nil:
+		return nil, err
+	case d.Dialect != "":
+	case d.chosen == DialectEtcd:
+		d.note("this is JSON from etcd: keys and values are decoded from base64 (--dialect plain keeps them unchanged)")
+	default:
+		d.note("this is an export of Consul: values are decoded from base64 (--dialect plain keeps them unchanged)")
+	}
+	d.held = append(d.held, item)
 	d.valued = d.valued || f["value"] != nil
 	switch {
 	case d.valued || d.Dialect != "":
@@ -202,39 +301,6 @@ func (d *decoder) decodeBase64(f fields, dialect string) ([]Item, error) {
 		return nil, errKeysOnly
 	}
 	return nil, nil
-}
-
-func (d *decoder) noteLosses(f fields, dialect string) {
-	switch {
-	case d.Dialect != "":
-	case dialect == DialectEtcd:
-		d.note("this is JSON from etcd: keys and values are decoded from base64 (--dialect plain keeps them unchanged)")
-	default:
-		d.note("this is an export of Consul: values are decoded from base64 (--dialect plain keeps them unchanged)")
-	}
-	if f.isSet("lease") {
-		d.note("some keys had a lease in etcd but will not expire in kvd: use --etcd-snapshot to keep leases")
-	}
-	if f.isSet("flags") {
-		d.note("some keys had flags in Consul, which are not stored")
-	}
-}
-
-// foreignExpiryFields are the usual names of an expiry in the files of other programs. Their unit
-// and starting point are unknown.
-var foreignExpiryFields = []string{"ttl", "TTL", "expires", "expires_at", "expiry", "expiration", "lease"}
-
-// noteExpiry reports those of the named fields that are set, because they are not applied.
-func (d *decoder) noteExpiry(f fields, names ...string) {
-	for _, name := range names {
-		if f.isSet(name) {
-			d.note(expiryNote(name))
-		}
-	}
-}
-
-func expiryNote(field string) string {
-	return fmt.Sprintf("the field %.40q does not give these keys a TTL: only %s does, and not with --key-field or --whole-row", field, expiresField)
 }
 
 func (d *decoder) release() (items []Item) {

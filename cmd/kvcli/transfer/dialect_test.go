@@ -13,7 +13,7 @@ import (
 const (
 	etcdHeader = `{"header":{"cluster_id":14841639068965178418,"member_id":1,"revision":4,"raft_term":2}`
 	etcdPair   = `{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"value":"Ymx1ZQ=="}`
-	etcdEmpty  = `{"key":"Yg==","create_revision":3,"mod_revision":3,"version":1,"lease":7}`
+	etcdEmpty  = `{"key":"Yg==","create_revision":3,"mod_revision":3,"version":1}`
 	consulPair = `{"key":"a","flags":0,"value":"Ymx1ZQ=="}`
 )
 
@@ -35,25 +35,25 @@ func listed(items iter.Seq2[Item, error]) (text string) {
 
 func TestDialects(t *testing.T) {
 	for _, c := range []struct{ name, dialect, text, want, note string }{
-		{"consul", "", "[" + consulPair + `,{"key":"dir/","flags":3,"value":""}]`, "a=blue dir/= ", "flags in Consul"},
+		{"consul", "", "[" + consulPair + `,{"key":"dir/","flags":0,"value":""}]`, "a=blue dir/= ", "export of Consul"},
 		{"consul's API", "", `[{"LockIndex":0,"Key":"a","Flags":0,"Value":"Ymx1ZQ==","CreateIndex":6,"ModifyIndex":6},` +
-			`{"LockIndex":1,"Key":"dir/","Flags":0,"Value":null,"Session":"5f","CreateIndex":7,"ModifyIndex":8}]`, "a=blue dir/= ", "locked by a session"},
+			`{"LockIndex":1,"Key":"dir/","Flags":0,"Value":null,"CreateIndex":7,"ModifyIndex":8}]`, "a=blue dir/= ", "export of Consul"},
 		{"consul in lines", "", consulPair + "\n", "a=blue ", "export of Consul"},
 		{"consul as it is", DialectPlain, consulPair, "a=Ymx1ZQ== ", ""},
 		{"consul without flags", DialectConsul, `{"key":"a","value":"Ymx1ZQ=="}`, "a=blue ", ""},
 		{"other fields", "", `{"key":"a","flags":0,"value":"Ymx1ZQ==","owner":1}`, "a=Ymx1ZQ== ", ""},
 		{"only the same fields", "", `[{"key":"b","flags":0,"value":"no!"},` + consulPair + "]", "b=no! a=Ymx1ZQ== ", "read unchanged"},
 		{"damaged", "", "[" + consulPair + `,{"key":"b","flags":0,"value":"no!"}]`, "a=blue error: ", "Consul"},
-		{"etcd", "", etcdHeader + `,"kvs":[` + etcdEmpty + "," + etcdPair + `],"count":2}`, "b= a=blue ", "lease"},
+		{"etcd", "", etcdHeader + `,"kvs":[` + etcdEmpty + "," + etcdPair + `],"count":2}`, "b= a=blue ", "from etcd"},
 		{"etcd twice", "", strings.Repeat(etcdHeader+`,"kvs":[`+etcdPair+"]}\n", 2), "a=blue a=blue ", "from etcd"},
-		{"etcd with a limit", "", etcdHeader + `,"kvs":[` + etcdPair + `],"more":true,"count":9}`, "a=blue ", "--limit"},
+		{"etcd with a limit", "", etcdHeader + `,"kvs":[` + etcdPair + `],"more":true,"count":9}`, "a=blue error: ", "from etcd"},
 		{"etcd without keys", "", etcdHeader + "}", "", ""},
 		{"etcd cut off", "", etcdHeader + `,"kvs":[` + etcdPair + "]", "a=blue error: ", "from etcd"},
 		{"kvs alone", "", "[" + etcdPair + "]", "a=blue ", "from etcd"},
 		{"gateway", "", `{"key":"YQ==","create_revision":"2","mod_revision":"2","value":"Ymx1ZQ=="}`, "a=blue ", "from etcd"},
-		{"keys only", "", "[" + etcdEmpty + "]", "error: ", "lease"},
-		{"many keys only", "", strings.Repeat(etcdEmpty+"\n", heldMax) + etcdPair, "error: ", "lease"},
-		{"empty values", DialectEtcd, "[" + etcdEmpty + "]", "b= ", "lease"},
+		{"keys only", "", "[" + etcdEmpty + "]", "error: ", "from etcd"},
+		{"many keys only", "", strings.Repeat(etcdEmpty+"\n", heldMax) + etcdPair, "error: ", "from etcd"},
+		{"empty values", DialectEtcd, "[" + etcdEmpty + "]", "b= ", ""},
 		{"a pair with a header", "", `{"header":{"revision":1},"key":"a","kvs":[1],"value":"b"}`, "a=b ", ""},
 	} {
 		var notes string
@@ -98,10 +98,10 @@ func FuzzDialects(f *testing.F) {
 
 func TestRepeatsAreBounded(t *testing.T) {
 	r := newRepeats(2)
-	for key := range strings.FieldsSeq("a b b c c a") {
-		r.add([]byte(key))
+	for pair := range strings.FieldsSeq("a1 b1 b1 c1 c2 a2") {
+		r.add([]byte(pair[:1]), []byte(pair[1:]))
 	}
-	if want := (Repeats{Rows: 2, Example: "b", AtLeast: true}); r.found != want || len(r.seen) != 2 {
+	if want := (Repeats{Rows: 2, Lost: 1, Example: "a", AtLeast: true}); r.found != want || len(r.seen) != 2 {
 		t.Errorf("found %+v among %d keys, want %+v", r.found, len(r.seen), want)
 	}
 }

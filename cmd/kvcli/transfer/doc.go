@@ -16,6 +16,7 @@
 //   - If the response to a write is lost, its outcome is queried by ID before it is resent. It is
 //     not resent while the outcome is unknown, so it never overwrites another client's newer write.
 //   - Every skipped item is counted and reported.
+//   - One dialect applies to a whole file. A field that affects a value is applied, or the file is refused.
 //   - Verify reports the first difference in source order, regardless of how the workers are
 //     scheduled.
 //

@@ -65,9 +65,9 @@ func ExportTree(root string, pairs iter.Seq2[store.Lasting, error]) (Summary, er
 			return kv.Errorf(kv.Invalid, "key %s is not a valid relative path: export it with --jsonl", literal.Format(p.Key))
 		}
 		file := filepath.Join(root, filepath.FromSlash(name))
-		err := os.MkdirAll(filepath.Dir(file), 0o777)
+		err := os.MkdirAll(filepath.Dir(file), 0o700)
 		if err == nil {
-			err = os.WriteFile(file, p.Value, 0o666)
+			err = writePrivate(file, p.Value)
 		}
 		const remedy = "the export is not complete. To export arbitrary keys, use --jsonl or --csv instead of --to-dir"
 		switch {
@@ -82,6 +82,17 @@ func ExportTree(root string, pairs iter.Seq2[store.Lasting, error]) (Summary, er
 		err = durable.SyncTree(root)
 	}
 	return s, err
+}
+
+// writePrivate writes a file that only its owner can read, even if it replaces one that others could.
+func writePrivate(path string, data []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_ = f.Chmod(0o600) // file systems without modes, such as FAT, refuse it
+	_, err = f.Write(data)
+	return errors.Join(err, f.Close())
 }
 
 // isPlainPath reports whether name is a clean path below the root, so that no two keys map to the

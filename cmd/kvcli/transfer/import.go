@@ -98,7 +98,10 @@ func (x *importer) count(jobs ...job) {
 	var bytes int64
 	for i := range jobs {
 		if bytes += int64(len(jobs[i].value)); x.options.Repeats {
-			x.written.add(jobs[i].item.Key)
+			x.written.add(jobs[i].item.Key, jobs[i].value)
+		}
+		if x.options.Written != nil {
+			x.options.Written(&jobs[i].item)
 		}
 	}
 	x.meter.successes(int64(len(jobs)), bytes)

@@ -11,10 +11,11 @@ type Options struct {
 	BytesInFlight int64         // key and value bytes in memory, plus one value per worker; default 64 MiB
 	RetryFor      time.Duration // how long to retry one key; default 60 s
 	OpTimeout     time.Duration // timeout per attempt; default 10 s
-	// Repeats means that the source may repeat keys. Import then counts the repeats, and Verify
+	// Repeats means that the source may repeat keys. The repeats are then counted, and Verify
 	// reads the whole source before it reports a difference.
 	Repeats  bool
 	Skipped  func(key []byte, why string)
+	Written  func(*Item)    // called concurrently for the items that Import has written; may be nil
 	Progress func(Progress) // called twice a second; may be nil
 }
 
@@ -61,10 +62,11 @@ type Summary struct {
 	Keys       int64 // keys written, or verified as equal
 	Bytes      int64 // total size of their values
 	Skipped    int64
+	Expired    int64 // included in Skipped
 	Retries    int64 // attempts after the first
 	Elapsed    time.Duration
 	LongestGap time.Duration // longest time without a success
-	Replaced   Repeats       // set by Import with Options.Repeats; included in Keys
+	Replaced   Repeats       // set with Options.Repeats
 }
 
 // meter counts successes and measures the gaps between them.
@@ -106,9 +108,11 @@ func (m *meter) retry() {
 	m.mu.Unlock()
 }
 
-func (m *meter) skip() {
+func (m *meter) skip(expired bool) {
 	m.mu.Lock()
-	m.summary.Skipped++
+	if m.summary.Skipped++; expired {
+		m.summary.Expired++
+	}
 	m.mu.Unlock()
 }
 

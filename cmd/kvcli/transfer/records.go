@@ -87,7 +87,7 @@ func (f fields) String() string {
 func (d *decoder) recordItem(f fields, text []byte) (Item, error) {
 	keyText := f.at(d.KeyField)
 	if keyText == nil {
-		return Item{}, fmt.Errorf("the key field %q is missing or null; the record has the fields %v", d.KeyField, f)
+		return Item{}, fmt.Errorf("the key field %q is missing or null; the record has the fields %v%s", d.KeyField, f, wrapperHint(f))
 	}
 	key, err := keyOf(keyText)
 	if err != nil {
@@ -97,8 +97,16 @@ func (d *decoder) recordItem(f fields, text []byte) (Item, error) {
 		if text = f.at(d.ValueField); text == nil {
 			return Item{}, fmt.Errorf("the value field %q is missing or null; the record has the fields %v", d.ValueField, f)
 		}
+		// A whole record keeps its other fields, but a single field loses them.
+		if err := d.checkFields(f, d.ValueField, d.KeyField, expiresField); err != nil {
+			return Item{}, err
+		}
 	}
-	return d.item(key, text)
+	expires, err := d.expiry(f)
+	if err != nil {
+		return Item{}, err
+	}
+	return d.item(key, text, expires)
 }
 
 // memberItem converts one member of a map, which f holds alone.
@@ -107,23 +115,22 @@ func (d *decoder) memberItem(f fields) (Item, error) {
 		if string(text) == "null" {
 			return Item{Key: []byte(name), Skip: "the value is null"}, nil
 		}
-		return d.item([]byte(name), text)
+		return d.item([]byte(name), text, time.Time{})
 	}
 	return Item{}, errors.New(`found a comma where a member of the form "name": value was expected`)
 }
 
-func (d *decoder) item(key []byte, text json.RawMessage) (Item, error) {
+func (d *decoder) item(key []byte, text json.RawMessage, expires time.Time) (Item, error) {
 	if len(key) == 0 { // even if the prefix would make it non-empty
 		return Item{Skip: "the key is empty"}, nil
 	}
 	value, err := valueOf(text)
-	return pairItem(d.prefix, key, value, time.Time{}), err
+	return pairItem(d.prefix, key, value, expires), err
 }
 
 // isMap reports whether an object cannot have been meant as a single pair or an etcd response.
-func isMap(object []byte) bool {
-	var f fields
-	if json.Unmarshal(object, &f) != nil || f.isEtcdResponse() {
+func (f fields) isMap() bool {
+	if f.isEtcdResponse() {
 		return false
 	}
 	for name := range f {

@@ -3,7 +3,6 @@ package transfer
 import (
 	"bufio"
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -25,6 +24,8 @@ type Item struct {
 	Expires time.Time              // zero means never
 	// Skip is the reason for skipping the item, or "" to process it.
 	Skip string
+	// Expired marks a skipped item whose time is up, so that skipping it loses nothing.
+	Expired bool
 }
 
 // Tree returns the files under root as items, in lexical order. Each key is prefix followed by the
@@ -100,7 +101,7 @@ func readFile(path string) ([]byte, error) {
 const LineBytesMax = 6*(kv.ValueBytesMax+kv.KeyBytesMax) + 1024
 
 // plainItem converts an object in DialectPlain to an item.
-func (f fields) plainItem(prefix []byte) (Item, error) {
+func (d *decoder) plainItem(f fields) (Item, error) {
 	switch {
 	case string(f["key"]) == "null" && f["value"] != nil:
 		return Item{}, errors.New("the key is null: give the pair a key, or remove it")
@@ -108,21 +109,38 @@ func (f fields) plainItem(prefix []byte) (Item, error) {
 		return Item{}, errors.New(`the value is null, which cannot be stored: write "" for an empty value, or remove the pair`)
 	case f["key"] == nil || f["value"] == nil:
 		return Item{}, fmt.Errorf(`a pair must have both "key" and "value", but this object has the fields %v: `+
-			`pass --key-field NAME if it is a record, or --dialect map if its field names are the keys`, f)
+			`pass --key-field NAME if it is a record, or --dialect map if its field names are the keys%s`, f, wrapperHint(f))
 	}
 	var value []byte
-	var expires time.Time
 	key, err := keyOf(f["key"])
-	if err == nil {
+	switch {
+	case err != nil:
+	case string(f[base64Field]) == "true" && d.Dialect == "" && !d.Ignored.has(base64Field):
+		if value, err = f.base64("value"); err != nil {
+			return Item{}, fmt.Errorf("%w, although %q is true: correct it, or pass --dialect plain to store all values as they are", err, base64Field)
+		}
+		delete(f, base64Field)
+	default:
 		value, err = valueOf(f["value"])
-	}
-	if err == nil && f[expiresField] != nil {
-		err = json.Unmarshal(f[expiresField], &expires)
 	}
 	if err != nil {
 		return Item{}, errNoPair(err)
 	}
-	return pairItem(prefix, key, value, expires), nil
+	return d.pair(f, key, value)
+}
+
+// base64Field marks a value as base64, as in the bulk format of Cloudflare's KV store.
+const base64Field = "base64"
+
+// pair returns the item for the decoded key and value of f, if the other fields allow that.
+func (d *decoder) pair(f fields, key, value []byte) (Item, error) {
+	if len(f) > 2 || f["value"] == nil {
+		if err := d.checkFields(f, "key", "value", expiresField); err != nil {
+			return Item{}, err
+		}
+	}
+	expires, err := d.expiry(f)
+	return pairItem(d.prefix, key, value, expires), err
 }
 
 func errNoPair(cause error) error {
@@ -135,17 +153,18 @@ func Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 }
 
 // Lines returns the items in JSON lines of the form {"key": ..., "value": ...}, with bytes encoded
-// as in package output. It ignores other fields, so it can read the output of scan and export.
+// as in package output. It ignores other fields that do not affect the value, such as the version
+// that scan prints.
 // Input that begins as an array or an etcd response, and a map, are passed to Objects.
 func (o JSONOptions) Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		const etcdStart = `{"header":{`
-		if first, _ := in.Peek(len(etcdStart)); bytes.HasPrefix(first, []byte("[")) || string(first) == etcdStart || o.Dialect == DialectMap { // the next read repeats any error
+		if first, _ := in.Peek(len(etcdStart)); bytes.HasPrefix(first, []byte("[")) || string(first) == etcdStart || o.Dialect == DialectMap || o.Records != "" { // the next read repeats any error
 			o.Objects(in, prefix)(yield)
 			return
 		}
 		n := 0
-		o.items(prefix, func() ([]byte, int, error) {
+		o.newDecoder(prefix).items(func() ([]byte, int, error) {
 			for {
 				n++
 				if text, err := literal.ReadLine(in, LineBytesMax, errLongLine); err != nil || len(bytes.TrimSpace(text)) > 0 {
@@ -157,8 +176,7 @@ func (o JSONOptions) Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, erro
 }
 
 // items decodes the objects that next returns with their line numbers, until io.EOF or an error.
-func (o JSONOptions) items(prefix []byte, next func() ([]byte, int, error), yield func(Item, error) bool) {
-	d := decoder{JSONOptions: o, prefix: prefix}
+func (d *decoder) items(next func() ([]byte, int, error), yield func(Item, error) bool) {
 	for {
 		var ready []Item
 		text, line, err := next()
@@ -196,14 +214,14 @@ func pairItem(prefix, key, value []byte, expires time.Time) Item {
 	it := Item{Key: append(append([]byte{}, prefix...), key...), Bytes: int64(len(value)), Expires: expires}
 	it.Read = func() ([]byte, error) { return value, nil }
 	switch {
+	case !expires.IsZero() && !time.Now().Before(expires):
+		it.Skip, it.Expired = "the key has expired", true
 	case len(it.Key) == 0:
 		it.Skip = "the key is empty"
 	case len(it.Key) > kv.KeyBytesMax:
 		it.Skip = fmt.Sprintf("the key has %d bytes, the limit is %d", len(it.Key), kv.KeyBytesMax)
 	case it.Bytes > kv.ValueBytesMax:
 		it.Skip = fmt.Sprintf("the value has %d bytes, the limit is %d", it.Bytes, kv.ValueBytesMax)
-	case !expires.IsZero() && !time.Now().Before(expires):
-		it.Skip = "the key has expired"
 	}
 	return it
 }

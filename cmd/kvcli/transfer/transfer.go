@@ -132,7 +132,7 @@ func (r *runner) feed(ctx context.Context, items iter.Seq2[Item, error], dispatc
 			return
 		}
 		if item.Skip != "" {
-			r.meter.skip()
+			r.meter.skip(item.Expired)
 			r.options.Skipped(item.Key, item.Skip)
 			continue
 		}

@@ -18,12 +18,16 @@ type Reader interface {
 	Get(ctx context.Context, key []byte, b store.Bound) (store.Pair, error)
 }
 
-// Verify compares all items with their stored values. If several items have the same key, only the
-// last one must match. A mismatch is returned as a *Difference.
+// Verify compares all items with their stored values, and the expiry times of the items that have
+// one. If several items have the same key, only the last one must match.
+// A mismatch is returned as a *Difference.
 func Verify(ctx context.Context, rd Reader, items iter.Seq2[Item, error], o Options) (Summary, error) {
-	r := newRunner(o)
-	return r.run(ctx, items, handler{one: func(ctx context.Context, j *job) error {
-		err := r.compare(ctx, rd, j.item.Key, j.value)
+	r, seen := newRunner(o), newRepeats(repeatsTrackedMax)
+	sum, err := r.run(ctx, items, handler{one: func(ctx context.Context, j *job) error {
+		if o.Repeats {
+			seen.add(j.item.Key, j.value)
+		}
+		err := r.compare(ctx, rd, &j.item, j.value)
 		var d *Difference
 		switch {
 		case err == nil:
@@ -34,6 +38,8 @@ func Verify(ctx context.Context, rd Reader, items iter.Seq2[Item, error], o Opti
 		}
 		return err
 	}})
+	sum.Replaced = seen.found
+	return sum, err
 }
 
 // Difference describes a key whose stored value does not match the source.
@@ -43,11 +49,20 @@ type Difference struct {
 	At      int // offset of the first differing byte
 	Want    int // length in the source
 	Got     int // length in the store
+	// If only the expiry times differ, WantEnd is set. GotEnd is zero for a permanent key.
+	WantEnd, GotEnd time.Time
 }
 
 func (d *Difference) Error() string {
-	if d.Missing {
+	switch {
+	case d.Missing:
 		return fmt.Sprintf("%s is missing in the store", literal.Format(d.Key))
+	case !d.WantEnd.IsZero():
+		stored := "never"
+		if !d.GotEnd.IsZero() {
+			stored = "at " + d.GotEnd.UTC().Format(time.RFC3339)
+		}
+		return fmt.Sprintf("%s expires at %s in the source, but %s in the store", literal.Format(d.Key), d.WantEnd.UTC().Format(time.RFC3339), stored)
 	}
 	return fmt.Sprintf("%s differs from byte %d on (%d bytes in the source, %d in the store)", literal.Format(d.Key), d.At, d.Want, d.Got)
 }
@@ -104,19 +119,34 @@ func (r *runner) reportSuspect() {
 	}
 }
 
-func (r *runner) compare(ctx context.Context, rd Reader, key, want []byte) error {
+// endErrorMax is how far a stored expiry time may be from the source's. An import sends the time that is
+// left by its own clock, which starts to run at the commit.
+const endErrorMax = time.Minute
+
+func (r *runner) compare(ctx context.Context, rd Reader, item *Item, want []byte) error {
+	expirer, _ := rd.(store.Expirer)
+	key := item.Key
 	p := retries{until: time.Now().Add(r.options.RetryFor)}
 	for {
 		var got store.Pair
+		end := item.Expires
 		err := r.attempt(ctx, func(ctx context.Context) (err error) {
-			got, err = rd.Get(ctx, key, store.Bound{})
+			if got, err = rd.Get(ctx, key, store.Bound{}); err != nil || end.IsZero() || expirer == nil {
+				return err
+			}
+			var expires bool
+			if end, expires, err = expirer.ExpiresAt(ctx, key); !expires {
+				end = time.Time{}
+			}
 			return err
 		})
 		switch {
-		case err == nil && bytes.Equal(got.Value, want):
-			return nil
-		case err == nil:
+		case err == nil && !bytes.Equal(got.Value, want):
 			return &Difference{Key: key, At: firstDifference(got.Value, want), Want: len(want), Got: len(got.Value)}
+		case err == nil && end.Sub(item.Expires).Abs() > endErrorMax:
+			return &Difference{Key: key, WantEnd: item.Expires, GotEnd: end}
+		case err == nil:
+			return nil
 		case store.IsMissingKey(err):
 			return &Difference{Key: key, Missing: true}
 		case !retryable(err) || !r.wait(ctx, &p):

@@ -29,7 +29,7 @@ func lockDirectory(dir string) (_ lock, err error) {
 		}
 	}()
 	path := filepath.Join(dir, lockName)
-	if l.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o640); err != nil {
+	if l.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return lock{}, kv.Errorf(kv.Invalid,
 			"cannot open the lock file %s: %v; give this user write access, or choose another directory with --data", path, err)
 	}

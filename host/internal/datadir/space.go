@@ -11,5 +11,5 @@ func DiskSpace(dir string) (free, size int64, known bool) {
 	if err := syscall.Statfs(dir, &s); err != nil {
 		return 0, 0, false
 	}
-	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), true
+	return int64(s.Bavail) * blockBytes(&s), int64(s.Blocks) * blockBytes(&s), true
 }

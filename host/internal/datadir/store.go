@@ -60,7 +60,7 @@ type Options struct {
 // that belongs to no cluster.
 func Open(o Options) (*Dir, error) {
 	path := o.Path
-	if err := durable.MkdirAll(path, 0o750); err != nil {
+	if err := durable.MkdirAll(path, 0o700); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "cannot create the data directory %s: %v; choose another with --data",
 			path, err)
 	}
@@ -68,6 +68,7 @@ func Open(o Options) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
+	restrict(path)
 	d := &Dir{path: path, lock: lock, Witness: Witness{path: filepath.Join(path, WitnessName)}}
 	if err := d.load(o.Support); err != nil {
 		d.Close()
@@ -261,7 +262,7 @@ func (d *Dir) Close() { d.lock.release() }
 // WriteDurably atomically replaces a file: after a crash, it has either its old or its new content.
 func WriteDurably(path string, content []byte) error {
 	temp := path + ".new"
-	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)
+	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

@@ -26,6 +26,8 @@ type Receiver struct {
 
 	mu    sync.Mutex
 	peers map[kv.NodeID]*sender
+	// instances maps each node to the Handshake.Instance of its latest verified link.
+	instances map[kv.NodeID]uint64
 }
 
 // sender is the receiver's state for one remote node, across all of that node's links.
@@ -60,6 +62,8 @@ func NewReceiver(o Options) *Receiver {
 		offer:   o.Offer,
 		lost:    o.Lost,
 		peers:   map[kv.NodeID]*sender{},
+
+		instances: map[kv.NodeID]uint64{},
 	}
 }
 
@@ -97,6 +101,9 @@ func (r *Receiver) serveMain(l *link, h *Handshake) error {
 	if err := r.verify(h); err != nil {
 		return l.refuse(h.Protocol, err)
 	}
+	r.mu.Lock()
+	r.instances[h.Node] = h.Instance
+	r.mu.Unlock()
 	again := x.verified(serial)
 	if again {
 		// The peer may have changed its route, and lost responses for which this node is waiting.
@@ -230,6 +237,18 @@ func (r *Receiver) Incarnation(id kv.NodeID) uint64 {
 		return 0
 	}
 	return x.incarnation.Load()
+}
+
+// HasInstance reports whether id is the Handshake.Instance of the latest verified link from any node.
+func (r *Receiver) HasInstance(id uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, instance := range r.instances {
+		if instance == id {
+			return true
+		}
+	}
+	return false
 }
 
 // DropOlder invalidates the incoming links whose protocol version is below oldest. They deliver no

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/kvd-db/kvd/access"
@@ -97,7 +98,7 @@ func (authorizer) AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error 
 	case q.Topology != nil && !q.Topology.Detail, create != nil && kv.Keyspace{Name: create.Name, Scheme: create.Scheme}.Own():
 		err = rights.Known()
 	default:
-		err = rights.Admin("this request")
+		err = cmp.Or(rights.Admin("this request"), rights.AdminRequest(q, 0))
 	}
 	return c.guard.Refused(c.client.Denied(err))
 }

@@ -37,6 +37,9 @@ func (h handlers) CreateKeyspace(ctx context.Context, m *apipb.CreateKeyspaceReq
 	if strings.HasPrefix(m.Name, "_") { // the authorizer lets every user create an internal keyspace
 		return nil, invalid("the name %.128q is reserved: start it with a letter or a digit", m.Name)
 	}
+	if m.Retention != nil && m.Retention.AsDuration() == 0 {
+		return nil, invalid("the retention is 0: give at least %v, or leave it out", kv.RetentionMin)
+	}
 	scheme, err := schemeOf(m)
 	if err != nil {
 		return nil, err

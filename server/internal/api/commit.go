@@ -21,7 +21,6 @@ type transaction struct {
 	renews  bool                    // the only write has just a key and its new TTL, which Commit does not accept
 	retry   retryToken              // zero if the request has none
 	last    *client.Tx              // the latest attempt
-	unmet   error                   // the condition that failed in the latest attempt, or nil
 	// items and spanBytes measure the commit. A range of a hash keyspace has a span in each bucket,
 	// so a small request can stand for a very large commit.
 	items, spanBytes int
@@ -56,16 +55,8 @@ func (t *transaction) commit(ctx context.Context) (*apipb.CommitResponse, error)
 }
 
 func (t *transaction) response(at client.Timestamp, err error) (*apipb.CommitResponse, error) {
-	a := &apipb.CommitResponse{Timestamp: uint64(at)}
-	for _, w := range t.request.Writes {
-		if r := w.GetDeleteRange(); r != nil && r.All == nil && unbounded(r) {
-			a.Warning = new("a delete_range without bounds has deleted every key: set its field all to true to confirm that, or to false to have it refused")
-		}
-	}
-	return a, err
+	return &apipb.CommitResponse{Timestamp: uint64(at)}, err
 }
-
-func unbounded(r ranged) bool { return len(r.GetStart())+len(r.GetEnd())+len(r.GetPrefix()) == 0 }
 
 func (t *transaction) keyspaceOf(name string) string {
 	return cmp.Or(name, t.request.Keyspace, client.KeyspaceDefault)
@@ -166,8 +157,8 @@ func malformed(w *apipb.Write) string {
 		if len(w.Key) > 0 || w.Expect != nil {
 			return "delete_range takes no key and no expect"
 		}
-		if r := op.DeleteRange; r.All != nil && *r.All != unbounded(r) {
-			return "give start, end or prefix to delete a range, or only all to delete every key"
+		if why := malformedDeletion(op.DeleteRange); why != "" {
+			return why
 		}
 	case nil:
 		if w.Expect == nil {
@@ -181,6 +172,18 @@ func malformed(w *apipb.Write) string {
 		return "expect must have exists, version or value"
 	case w.Expect.GetBetween() != nil:
 		return malformedBounds(w)
+	}
+	return ""
+}
+
+// malformedDeletion refuses a range that an unset variable may have widened.
+func malformedDeletion(r *apipb.Range) string {
+	bounds := [][]byte{r.Start, r.End, r.Prefix}
+	switch {
+	case slices.ContainsFunc(bounds, func(b []byte) bool { return b != nil && len(b) == 0 }):
+		return "the start, end or prefix of the range to delete is empty: give it a value, or leave it out"
+	case r.GetAll() == slices.ContainsFunc(bounds, func(b []byte) bool { return b != nil }):
+		return "give start, end or prefix to delete a range, or only all to delete every key"
 	}
 	return ""
 }
@@ -215,14 +218,9 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 	}
 	attempt := func(ctx context.Context, tx *client.Tx) error {
 		t.last = tx
-		t.unmet = nil
 		for _, step := range []func(context.Context, *client.Tx) error{t.pinKeyspaces, t.noteReads, t.checkExpectations, t.passFences, t.write, t.checkOwners} {
-			err := step(ctx, tx)
-			if t.unmet != nil && t.request.ReadTimestamp != 0 && t.validateOnly(tx) {
-				return nil
-			}
-			if err != nil {
-				return err
+			if err := step(ctx, tx); err != nil {
+				return t.recheck(ctx, tx, err)
 			}
 		}
 		extra(tx)
@@ -234,9 +232,6 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 	// was written, and the keyspaces that the caller has read stay pinned.
 	if t.request.ReadTimestamp != 0 && kv.KindOf(err) == kv.NotFound && t.router.Refresh(ctx, "") == nil {
 		done, err = c.Update(ctx, attempt, options...)
-	}
-	if t.unmet != nil {
-		err = afterValidation(t.unmet, err)
 	}
 	// A transaction that yields to an older one reports its anchor, which may be the record of its
 	// idempotency key or an entry of the expiry index.
@@ -304,6 +299,9 @@ func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
 				return ctx.Err()
 			}
 			r, _ := rangeOf(op.DeleteRange) // already checked
+			if op.DeleteRange.GetAll() {
+				r = client.All()
+			}
 			tx.DeleteRange(r)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/kvd-db/kvd/client"
@@ -20,6 +19,7 @@ func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) erro
 	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool { return w.Expect == nil || w.Expect.GetBetween() != nil })
 	pairs, err := readAll(ctx, conditional, t.request.Keyspace, tx.In)
 	var first kv.Key // the full key of the failure that takes precedence
+	var failure error
 	for i, p := range pairs {
 		if holds(conditional[i].Expect, p) {
 			continue
@@ -30,10 +30,10 @@ func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) erro
 		}
 		if key := ks.FullKey(p.Key); first == nil || precedence.CompareKeys(key, first) < 0 {
 			first = key
-			t.unmet = unmet(p)
+			failure = unmet(p)
 		}
 	}
-	return cmp.Or(t.unmet, err)
+	return cmp.Or(failure, err)
 }
 
 // unmet returns the error for a condition that p does not meet.
@@ -56,24 +56,11 @@ func holds(e *apipb.Expect, p client.Pair) bool {
 	return p.Version != 0 && bytes.Equal(e.GetValue(), p.Value)
 }
 
-// validateOnly makes a transaction that has buffered no writes validate its reads, and then fail.
-// It gives one of the request's written keys a condition that no version meets. It returns false if
-// the request writes no single key, because the caller may then lack the grant for any.
-func (t *transaction) validateOnly(tx *client.Tx) bool {
-	i := slices.IndexFunc(t.request.Writes, func(w *apipb.Write) bool { return w.Op != nil && w.GetDeleteRange() == nil })
-	if i < 0 {
-		return false
+// recheck returns the error for a step that has failed. If a value at the caller's read timestamp may
+// be the cause, an outdated read takes precedence (rule C8).
+func (t *transaction) recheck(ctx context.Context, tx *client.Tx, failure error) error {
+	if kind := kv.KindOf(failure); t.request.ReadTimestamp == 0 || kind != kv.Expectation && kind != kv.Invalid {
+		return failure
 	}
-	w := t.request.Writes[i]
-	tx.In(t.keyspaceOf(w.Keyspace)).Put(w.Key, nil, client.If(client.VersionIs(math.MaxUint64)))
-	return true
-}
-
-// afterValidation returns the error for a condition that failed at the caller's read timestamp,
-// given the result of validateOnly. An outdated read takes precedence (rule C8).
-func afterValidation(unmet, validation error) error {
-	if kind := kv.KindOf(validation); kind == kv.Conflict || kind == kv.Unavailable {
-		return validation
-	}
-	return unmet
+	return cmp.Or(t.delegate.ValidateReads(ctx, tx), failure)
 }

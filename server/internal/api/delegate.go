@@ -23,6 +23,7 @@ type delegate interface {
 	CheckOptions(...client.WriteOption) error
 	NoteKey(tx *client.Tx, key []byte) error
 	NoteRange(*client.Tx, client.Range)
+	ValidateReads(context.Context, *client.Tx) error
 	AddIn(ctx context.Context, tx *client.Tx, key []byte, delta int64, opts ...client.WriteOption) error
 	RenewIn(ctx context.Context, tx *client.Tx, key []byte, ttl time.Duration) error
 	IsCommitToken(string) bool

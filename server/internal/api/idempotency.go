@@ -198,8 +198,14 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 func (t *transaction) hash(spelling string) ([]byte, error) {
 	m := t.request
 	same := &apipb.CommitRequest{
-		Keyspace: m.Keyspace, ReadTimestamp: m.ReadTimestamp, Reads: m.Reads, Ranges: m.Ranges, Writes: slices.Clone(m.Writes),
+		Keyspace: m.Keyspace, ReadTimestamp: m.ReadTimestamp, Reads: m.Reads, Writes: slices.Clone(m.Writes),
 		IdempotencyKey: spelling, Keyspaces: m.Keyspaces,
+	}
+	for _, r := range m.Ranges { // nodes of release 0.6.0 drop the bounds that are empty
+		same.Ranges = append(same.Ranges, &apipb.Range{
+			Keyspace: r.Keyspace, Start: append([]byte(nil), r.Start...), End: append([]byte(nil), r.End...),
+			Prefix: append([]byte(nil), r.Prefix...), All: r.All,
+		})
 	}
 	for i, w := range m.Writes {
 		if w.GetDeleteRange() != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/proof"
 	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
@@ -22,6 +23,7 @@ import (
 type Options struct {
 	Local router.Backend
 	Certs *certs.Dialer // for connections to other nodes; nil means unencrypted
+	Proof proof.Proof   // of the node's membership
 	Guard *access.Guard
 	Meter *usage.Meter
 	Port  admission.Port     // only its budget and sizes are used
@@ -71,7 +73,7 @@ func New(o Options) *Service {
 		s.port.Exempt[name] = true
 	}
 	s.draining, s.drain = context.WithCancel(context.Background())
-	s.router = router.New(router.Config{Certs: o.Certs, Log: o.Log, Local: authorizer{o.Local}})
+	s.router = router.New(router.Config{Certs: o.Certs, Log: o.Log, Local: authorizer{o.Local}, Proof: o.Proof})
 	s.client = nodeonly.NewClient(s.router).(*client.Client)
 	s.delegate = nodeonly.DelegateOf(s.client).(delegate)
 	for _, d := range []*grpc.ServiceDesc{

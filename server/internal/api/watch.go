@@ -60,13 +60,19 @@ func (h handlers) watch(ctx context.Context, m *apipb.WatchRequest, r client.Ran
 		return h.guard.Refused(callOf(ctx).client.Denied(err))
 	}
 	options := []client.WatchOption{
-		client.ResumeFrom(client.ResumeToken(m.GetResumeToken())), client.FromTimestamp(client.Timestamp(m.GetAfter())),
 		client.OnWait(func(why error) { // another node may reach the partition
 			w.lasting.cancel(kv.Errorf(kv.Unavailable, "a partition holds back the watch: resume it at another node (%s)", kv.AsError(why).Message))
 		}),
 	}
-	if m.GetInitial() {
-		options = append(options, client.WithInitialScan())
+	switch from := m.From.(type) {
+	case *apipb.WatchRequest_ResumeToken:
+		options = append(options, client.ResumeFrom(client.ResumeToken(from.ResumeToken)))
+	case *apipb.WatchRequest_After:
+		options = append(options, client.FromTimestamp(client.Timestamp(from.After)))
+	case *apipb.WatchRequest_Initial:
+		if from.Initial {
+			options = append(options, client.WithInitialScan())
+		}
 	}
 	if m.Prev {
 		options = append(options, client.WithPrev())

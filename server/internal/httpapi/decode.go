@@ -28,24 +28,19 @@ const durationName protoreflect.FullName = "google.protobuf.Duration"
 type decoder struct {
 	message protoreflect.Message
 	given   map[protoreflect.Name]bool // the fields and oneofs that have been set; false for a null
-	doubt   *string                    // the first doubt about the whole request, or ""
 }
 
 func newDecoder(m protoreflect.Message) decoder {
-	return decoder{m, map[protoreflect.Name]bool{}, new(string)}
+	return decoder{m, map[protoreflect.Name]bool{}}
 }
 
 // decodeNested decodes the message m in the field f.
-func (d decoder) decodeNested(in *jsonBody, f protoreflect.FieldDescriptor, m protoreflect.Message, first json.Token) error {
-	inner := decoder{m, map[protoreflect.Name]bool{}, d.doubt}
-	if err := inner.decodeObject(in, first); err != nil {
+func decodeNested(in *jsonBody, f protoreflect.FieldDescriptor, m protoreflect.Message, first json.Token) error {
+	d := newDecoder(m)
+	if err := d.decodeObject(in, first); err != nil {
 		return err
 	}
-	if f.Name() == "delete_range" {
-		return inner.checkDeletion()
-	}
-	inner.noteBlanks()
-	return nil
+	return d.checkBlanks(f.Name() == "delete_range")
 }
 
 // isText reports whether a field's value can be written as one string.
@@ -239,7 +234,7 @@ func (d decoder) decodeValue(in *jsonBody, f protoreflect.FieldDescriptor, encod
 		return err
 	}
 	if !f.IsList() {
-		return d.decodeNested(in, f, d.message.Mutable(f).Message(), first)
+		return decodeNested(in, f, d.message.Mutable(f).Message(), first)
 	}
 	if first != json.Delim('[') {
 		return invalid("%s must be a JSON array, near byte %d", f.Name(), in.InputOffset())
@@ -252,7 +247,7 @@ func (d decoder) decodeValue(in *jsonBody, f protoreflect.FieldDescriptor, encod
 		if in.elements++; in.elements > kv.CommitKeysMax {
 			return kv.LimitError("keys and ranges of one request", kv.CommitKeysMax, int64(in.elements), "read and write less in one transaction")
 		}
-		if err := d.decodeNested(in, f, list.AppendMutable().Message(), t); err != nil {
+		if err := decodeNested(in, f, list.AppendMutable().Message(), t); err != nil {
 			return err
 		}
 	}

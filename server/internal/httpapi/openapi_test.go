@@ -123,7 +123,7 @@ func (g generator) document() object {
 			"schemas":         g.schemas,
 			"securitySchemes": object{"token": object{"type": "http", "scheme": "bearer", "description": "A token from kvcli user token. It needs TLS. A client certificate works too."}},
 			"parameters": object{
-				"strict":  declare("strict", "query", "Refuse a request that would get the header Kvd-Warning, such as one with a null condition.", object{"type": "boolean"}),
+				"strict":  declare("strict", "query", "Has no effect, because a blank argument is always refused. Nodes of release 0.6.0 need it for that.", object{"type": "boolean"}),
 				"timeout": declare("timeout", "query", "How long the node works on the request. The default is 10s, and no limit for streams and waits.", object{"type": "string"}),
 			},
 			"responses": object{"Error": object{

@@ -46,7 +46,6 @@ type exchange struct {
 	parameters []parameter // of the query and the headers
 	body       []byte      // until it is decoded
 	bodyRead   bool
-	strict     bool // refuse the request instead of warning
 }
 
 func invalid(format string, args ...any) error { return kv.Errorf(kv.Invalid, format, args...) }
@@ -96,20 +95,17 @@ func (x *exchange) discardBody() {
 	}
 }
 
-// readQuery adds the query to the parameters, except for strict and the timeout, which it returns.
+// readQuery adds the query to the parameters, except for strict, and for the timeout, which it returns.
 func (x *exchange) readQuery() (timeout time.Duration, _ error) {
 	query, err := url.ParseQuery(x.r.URL.RawQuery)
 	if err != nil {
 		return 0, invalid("the query is malformed: percent-encode its values (%.128v)", err)
 	}
-	if slices.Contains(strings.Split(x.r.URL.RawQuery, "&"), "all=") { // unlike ?all, this is an unset variable
-		return 0, invalid("all is empty: give all=true to delete every key")
-	}
 	if x.route.method != x.r.Method { // see methodOf
 		delete(query, "method")
 	}
-	if values := query["strict"]; values != nil {
-		if x.strict, err = strconv.ParseBool(cmp.Or(values[0], "true")); err != nil || len(values) > 1 {
+	if values := query["strict"]; values != nil { // every request is strict
+		if _, err = strconv.ParseBool(cmp.Or(values[0], "true")); err != nil || len(values) > 1 {
 			return 0, invalid("strict must be given once, as true or false")
 		}
 		delete(query, "strict")
@@ -194,6 +190,9 @@ func errBody(err error) error { return invalid("the body did not arrive whole: %
 func (x *exchange) bind(message any) error {
 	m, body := message.(proto.Message), x.body
 	x.body = nil
+	if len(body) > 0 && x.r.Method != http.MethodPost && x.r.Method != http.MethodPut {
+		return invalid("a %s takes no body, because a proxy may drop it: use the query, or a POST with ?method=%[1]s", x.r.Method)
+	}
 	d := newDecoder(m.ProtoReflect())
 	if put, ok := m.(*apipb.PutRequest); ok {
 		put.Value = body
@@ -212,6 +211,10 @@ func (x *exchange) bind(message any) error {
 		}
 	}
 	for _, p := range x.parameters {
+		// Unlike ?all, which is true, ?all= is an unset variable.
+		if f, _, _ := d.find(p.name); f != nil && f.Kind() == protoreflect.BoolKind && hasEmptyValue(x.r.URL.RawQuery, p.name) {
+			return invalid("%s is empty: give true or false", p.name)
+		}
 		if err := d.setText(p.name, p.value); err != nil {
 			return err
 		}
@@ -224,10 +227,7 @@ func (x *exchange) bind(message any) error {
 			return err
 		}
 	}
-	if err := x.bindConditions(m); err != nil {
-		return err
-	}
-	return x.reportDoubts(d)
+	return cmp.Or(d.checkBlanks(x.route.call == apipb.Keys_DeleteRange_FullMethodName), x.bindConditions(m), x.checkHeaders(d))
 }
 
 // bindConditions converts If-Match and If-None-Match. Those of a read apply to its response.

@@ -31,9 +31,6 @@ func (x *exchange) respond(ctx context.Context, m proto.Message) {
 		x.sendValue(m.Pair)
 		return
 	case *apipb.CommitResponse:
-		if warning := x.w.Header().Get(warningHeader); warning != "" { // curl shows no headers
-			m.Warning = &warning
-		}
 		if x.route.call == apipb.Keys_Put_FullMethodName {
 			x.w.Header().Set("ETag", etag(m.Timestamp))
 		}

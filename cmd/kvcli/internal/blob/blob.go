@@ -1,7 +1,8 @@
 // Package blob stores named objects in a local directory or in an S3 bucket.
 //
 // Both kinds of store give the same guarantees: an object appears whole or not at all, it is durable
-// when its write returns, and reads and listings see every write that has returned.
+// when its write returns, and reads and listings see every write that has returned. A write to a
+// store that is full fails with kv.DiskFull.
 package blob
 
 import (
@@ -19,7 +20,7 @@ import (
 
 // Options configures the access to S3. A local directory needs none.
 type Options struct {
-	Endpoint string        // URL of the server; empty means the environment's, or else Amazon's
+	Endpoint string        // URL of the server; empty means that of the AWS settings, or else Amazon's
 	Timeout  time.Duration // how long a connection may transfer nothing
 	RetryFor time.Duration // how long transient errors are retried
 	// Addressing puts the bucket's name in the "path" or in the host name ("virtual"). Empty or

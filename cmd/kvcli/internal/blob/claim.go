@@ -25,11 +25,7 @@ func IsProbe(name string) bool { return strings.HasPrefix(name, probePrefix) }
 // probes are those of killed processes.
 func (d Dir) Claim(ctx context.Context, sole bool, warn func(format string, args ...any)) (release func(), _ error) {
 	name := fmt.Sprintf("%s%016x", probePrefix, rand.Uint64())
-	err := d.Replace(ctx, name, []byte("1"))
-	if kv.KindOf(err) == kv.Denied { // a bucket's policy may allow only conditional writes
-		err = d.Create(ctx, name, []byte("1"))
-	}
-	if err != nil {
+	if err := d.Replace(ctx, name, []byte("1")); err != nil {
 		return nil, err
 	}
 	release = func() {

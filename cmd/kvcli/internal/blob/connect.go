@@ -3,11 +3,9 @@ package blob
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"regexp"
 	"strings"
 	"time"
@@ -20,7 +18,8 @@ import (
 )
 
 const (
-	amazon = "https://s3.amazonaws.com"
+	amazon        = "https://s3.amazonaws.com"
+	defaultRegion = "us-east-1"
 	// requestTries is how often the library sends one request, such as a page of a listing, before
 	// the whole operation is retried.
 	requestTries = 5
@@ -30,7 +29,11 @@ func openBucket(name string, o Options) (*bucket, error) {
 	if err := s3utils.CheckValidBucketName(name); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "%q is not a bucket name (%v): specify s3://bucket/prefix", name, err)
 	}
-	endpoint := cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+	s, err := loadSettings()
+	if err != nil {
+		return nil, err
+	}
+	endpoint, timeout := cmp.Or(o.Endpoint, s.endpoint), cmp.Or(o.Timeout, kv.RequestTimeoutDefault)
 	u, err := url.Parse(cmp.Or(endpoint, amazon))
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
 		return nil, kv.Errorf(kv.Invalid, "the S3 endpoint is not valid: specify https://HOST[:PORT] or http://HOST[:PORT]")
@@ -40,13 +43,17 @@ func openBucket(name string, o Options) (*bucket, error) {
 		return nil, kv.Errorf(kv.Invalid, "--s3-addressing %q: must be auto, path or virtual", o.Addressing)
 	}
 	if o.transport == nil {
-		if o.transport, err = newTransport(u.Scheme == "https", cmp.Or(o.Timeout, kv.RequestTimeoutDefault)); err != nil {
+		if o.transport, err = newTransport(s, u.Scheme == "https", timeout); err != nil {
 			return nil, err
 		}
 	}
 	// The library derives Amazon's host name from the region, so a region in the endpoint prevails.
-	region := cmp.Or(regionName.FindString(s3utils.GetRegionFromURL(*u)), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
-	b := &bucket{name: name, retryFor: o.RetryFor, keys: &keychain{onAmazon: s3utils.IsAmazonEndpoint(*u)}, findsRegion: region == ""}
+	// A profile's region is only a first guess, because it applies to all buckets.
+	region := cmp.Or(regionName.FindString(s3utils.GetRegionFromURL(*u)), s.env.Region)
+	b := &bucket{name: name, retryFor: o.RetryFor, findsRegion: region == ""}
+	if b.keys, err = s.keychain(isAmazon(u), timeout); err != nil {
+		return nil, err
+	}
 	creds := credentials.New(b.keys)
 	b.connect = func(region string) error {
 		client, err := minio.NewCore(u.Host, &minio.Options{
@@ -60,8 +67,10 @@ func openBucket(name string, o Options) (*bucket, error) {
 		b.client.Store(client)
 		return nil
 	}
-	return b, b.connect(region)
+	return b, b.connect(cmp.Or(region, s.region))
 }
+
+func isAmazon(u *url.URL) bool { return s3utils.IsAmazonEndpoint(*u) }
 
 var (
 	addressing = map[string]minio.BucketLookupType{"auto": minio.BucketLookupAuto, "path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS}
@@ -79,11 +88,11 @@ func (b *bucket) relocate(ctx context.Context, failure error) bool {
 	if err != nil && b.permanent("", err) == nil {
 		return false
 	}
-	region := cmp.Or(e.Region, current, "us-east-1")
+	region := cmp.Or(e.Region, current, defaultRegion)
 	return region != current && b.connect(region) == nil
 }
 
-func newTransport(secure bool, timeout time.Duration) (*http.Transport, error) {
+func newTransport(s *settings, secure bool, timeout time.Duration) (*http.Transport, error) {
 	t, err := minio.DefaultTransport(secure)
 	if err != nil {
 		return nil, err
@@ -97,14 +106,8 @@ func newTransport(secure bool, timeout time.Duration) (*http.Transport, error) {
 		}
 		return &impatient{Conn: c, silenceLimit: shared}, nil
 	}
-	if file := os.Getenv("AWS_CA_BUNDLE"); secure && file != "" {
-		t.TLSClientConfig.RootCAs = x509.NewCertPool()
-		if pem, err := os.ReadFile(file); err != nil || !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, kv.Errorf(kv.Invalid, "cannot read a certificate from %s: check AWS_CA_BUNDLE", file)
-		}
-	} else if secure && t.TLSClientConfig.RootCAs == nil {
-		system, _ := x509.SystemCertPool() // nil if there is none
-		t.TLSClientConfig.RootCAs = publicRoots(system)
+	if secure && (s.roots != nil || t.TLSClientConfig.RootCAs == nil) {
+		t.TLSClientConfig.RootCAs = s.trusted()
 	}
 	return t, nil
 }

@@ -1,91 +1,96 @@
 package blob
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
+	"net/http"
 	"regexp"
-	"strings"
 	"sync/atomic"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	awscredentials "github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/kvd-db/kvd/kv"
 )
 
-// keychain takes the credentials from the first source that is configured. The library's own chain
-// discards the errors of its sources, and continues with another identity or with none.
+// keychain passes the credentials of the AWS SDK to the S3 library. If their source fails, it never
+// continues with another identity.
 type keychain struct {
-	// onAmazon allows the instance metadata service, so that another server never sees the
-	// machine's role.
-	onAmazon bool
-	current  credentials.Provider // nil without credentials; the library serializes its calls
-	advice   atomic.Value         // a string that names the source, for a request that is refused
+	source *aws.CredentialsCache // nil if requests are anonymous
+	name   string                // of the source, for messages
+	// optional means that nothing is configured, so that the source is the instance's role. A
+	// machine may have none.
+	optional bool
+	worked   atomic.Bool
+	absent   atomic.Pointer[string] // why the machine has no role; nil until that is known
 }
 
 // errCredentials marks a failure of a service or program that issues credentials. It may pass.
 var errCredentials = errors.New("cannot get S3 credentials")
 
-var (
-	// The library reports these conditions only as text.
-	noProfile = regexp.MustCompile(`^section .* does not exist|is not defined$`)
-	// Errors of the file's parser quote a line, which may hold a secret.
-	badLine = regexp.MustCompile(`^(key-value delimiter not found|empty key name|missing closing key quote|unclosed section)`)
-)
+// programOutput matches the part of the SDK's error that quotes a program's output, with its secret.
+var programOutput = regexp.MustCompile(`(?s)parse failed of process output:.*`)
 
 // RetrieveWithCredContext implements credentials.Provider.
-func (k *keychain) RetrieveWithCredContext(cc *credentials.CredContext) (v credentials.Value, err error) {
-	found := func(source credentials.Provider, name string) bool {
-		k.current = nil
-		if v, err = source.RetrieveWithCredContext(cc); err == nil && v.AccessKeyID != "" && v.SecretAccessKey != "" {
-			k.current = source
-			k.advice.Store("check the credentials from " + name + ", and their permissions")
-		}
-		return k.current != nil
+func (k *keychain) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	anonymous := credentials.Value{SignerType: credentials.SignatureAnonymous}
+	if k.source == nil || k.absent.Load() != nil {
+		return anonymous, nil
 	}
-	if found(&credentials.EnvAWS{}, "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN") {
-		return v, nil
-	} else if v.AccessKeyID != "" || v.SecretAccessKey != "" {
-		return v, kv.Errorf(kv.Denied, "the S3 credentials are incomplete: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	ctx := context.Background()
+	if cc != nil && cc.Context != nil {
+		ctx = cc.Context
 	}
-	profile := fmt.Sprintf("the AWS profile %q", cmp.Or(os.Getenv("AWS_PROFILE"), "default"))
-	const files = "check AWS_PROFILE, and ~/.aws or AWS_SHARED_CREDENTIALS_FILE"
+	c, err := k.source.Retrieve(ctx)
+	if err == nil {
+		k.worked.Store(true)
+		return credentials.Value{AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken, SignerType: credentials.SignatureV4}, nil
+	}
+	why := programOutput.ReplaceAllString(err.Error(), "the output of credential_process is not valid JSON")
+	var status int
+	if response := interface{ HTTPStatusCode() int }(nil); errors.As(err, &response) {
+		status = response.HTTPStatusCode()
+	}
 	var unread *fs.PathError
-	switch {
-	case found(&credentials.FileAWSCredentials{}, profile):
-		return v, nil
-	case err == nil:
-		err = errors.New("it has no keys")
-	case badLine.MatchString(err.Error()):
-		return v, kv.Errorf(kv.Denied, "a file with S3 credentials is malformed (%s): %s", badLine.FindString(err.Error()), files)
-	case !noProfile.MatchString(err.Error()) && (!errors.As(err, &unread) || unread.Op != "open"):
-		return v, fmt.Errorf("%w from %s (%v): %s", errCredentials, profile, err, files)
-	case os.Getenv("AWS_PROFILE") != "":
-		return v, kv.Errorf(kv.Denied, "%v from %s (%v): %s", errCredentials, profile, err, files)
+	switch throttled := retry.IsErrorThrottles(retry.DefaultThrottles).IsErrorThrottle(err).Bool(); {
+	case k.worked.Load(), ctx.Err() != nil, throttled, status == http.StatusTooManyRequests, status >= 500:
+	case k.optional:
+		k.absent.Store(&why)
+		return anonymous, nil
+	case status >= 400, errors.As(err, &unread):
+		return anonymous, kv.Errorf(kv.Denied, "%v from %s (%s): check its settings", errCredentials, k.name, why)
 	}
-	tried := fmt.Sprintf("%s: %v", profile, err)
-	for _, role := range []string{"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"} {
-		if os.Getenv(role) == "" {
-			continue
-		} else if found(&credentials.IAM{}, role) {
-			return v, nil
-		}
-		return v, fmt.Errorf("%w for the role (%v): check %s", errCredentials, cmp.Or(err, errors.New("the response has no keys")), role)
-	}
-	if k.onAmazon && !strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
-		if found(&credentials.IAM{}, "the instance's role") {
-			return v, nil
-		}
-		tried += fmt.Sprintf("; the instance's role: %v", err)
-	}
-	k.advice.Store("no credentials were found (" + tried + "), so set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
-	return credentials.Value{SignerType: credentials.SignatureAnonymous}, nil
+	return anonymous, fmt.Errorf("%w from %s (%s): check its settings, or raise --retry-for", errCredentials, k.name, why)
 }
 
 // Retrieve implements credentials.Provider.
 func (k *keychain) Retrieve() (credentials.Value, error) { return k.RetrieveWithCredContext(nil) }
 
-// IsExpired implements credentials.Provider.
-func (k *keychain) IsExpired() bool { return k.current == nil || k.current.IsExpired() }
+// IsExpired implements credentials.Provider. It leaves the caching to the SDK.
+func (k *keychain) IsExpired() bool { return true }
+
+// forget drops the credentials after a server has refused them, and reports whether the next
+// request may get others.
+func (k *keychain) forget() bool {
+	if k.source == nil || k.source.IsCredentialsProvider(awscredentials.StaticCredentialsProvider{}) {
+		return false
+	}
+	k.source.Invalidate()
+	k.absent.Store(nil)
+	return true
+}
+
+// advice returns the remedy for a request that was refused.
+func (k *keychain) advice() string {
+	const remedy = ", so set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
+	if why := k.absent.Load(); why != nil {
+		return fmt.Sprintf("no credentials were found (%s: %s)%s", k.name, *why, remedy)
+	} else if k.optional && !k.worked.Load() {
+		return "no credentials were found" + remedy
+	}
+	return "check the credentials from " + k.name + ", and their permissions"
+}

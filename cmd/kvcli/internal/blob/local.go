@@ -7,8 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/kvd-db/kvd/internal/durable"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // local is the path of a directory. Only its owner can read the files that it creates.
@@ -18,7 +20,14 @@ func (l local) path(name string) string { return filepath.Join(string(l), name) 
 
 // write leaves a file NAME.DIGITS.tmp behind if the process is killed.
 func (l local) write(_ context.Context, name string, data []byte, replace bool) error {
-	path := l.path(name)
+	err := writeFile(l.path(name), data, replace)
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return kv.Errorf(kv.DiskFull, "%v: free some space, and the backup can resume", err)
+	}
+	return err
+}
+
+func writeFile(path string, data []byte, replace bool) error {
 	dir := filepath.Dir(path)
 	f, err := os.CreateTemp(dir, filepath.Base(path)+".*.tmp")
 	if errors.Is(err, fs.ErrNotExist) {

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/md5"
-	"crypto/tls"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -31,7 +30,7 @@ type bucket struct {
 	name     string
 	retryFor time.Duration
 
-	findsRegion   bool        // the user has specified no region
+	findsRegion   bool        // neither the endpoint nor a variable specifies the region
 	unconditional bool        // the server has no conditional writes, and Claim has excluded other writers
 	listsV1       atomic.Bool // the server does not implement ListObjectsV2
 }
@@ -47,6 +46,9 @@ func (b *bucket) retry(ctx context.Context, name string, step func() error) erro
 	for pause := pauses.Min; ; pause = pauses.Next(pause) {
 		err := step()
 		if b.relocate(ctx, err) {
+			err = step()
+		}
+		if b.renews(err) {
 			err = step()
 		}
 		// This also matters without an error: the library ends a canceled listing as if it were
@@ -73,54 +75,44 @@ func (b *bucket) retry(ctx context.Context, name string, step func() error) erro
 	}
 }
 
-// permanent returns the error to report if a retry cannot help, and otherwise nil.
-func (b *bucket) permanent(name string, err error) error {
-	var certificate *tls.CertificateVerificationError
-	if errors.As(err, &certificate) || errors.Is(err, http.ErrSchemeMismatch) {
-		return kv.Errorf(kv.Invalid, "%s: %v: check the S3 endpoint and AWS_CA_BUNDLE", b.path(name), err)
+func (b *bucket) write(ctx context.Context, name string, data []byte, replace bool) error {
+	var o minio.PutObjectOptions
+	if replace {
+		return b.replace(ctx, name, data)
+	} else if !b.unconditional {
+		o.SetMatchETagExcept("*")
+	} else if found, err := b.exists(ctx, name); found || err != nil {
+		return cmp.Or(err, fs.ErrExist)
 	}
-	e := minio.ToErrorResponse(err)
-	refusal := func(kind kv.Kind, remedy any) error {
-		return kv.Errorf(kind, "%s: %s (%s): %v", b.path(name), e.Message, e.Code, remedy)
-	}
-	switch {
-	case kv.KindOf(err) == kv.Denied: // from the keychain
-		return err
-	case e.Code == minio.NoSuchKey:
-		return &fs.PathError{Op: "read", Path: b.path(name), Err: fs.ErrNotExist}
-	case e.Code == minio.NoSuchBucket:
-		return kv.Errorf(kv.NotFound, "bucket %q does not exist at %s: create it first", b.name, b.client.Load().EndpointURL())
-	case e.StatusCode == http.StatusPreconditionFailed:
-		return &fs.PathError{Op: "create", Path: b.path(name), Err: fs.ErrExist}
-	case e.Code == "RequestTimeTooSkewed":
-		return refusal(kv.Denied, "correct this machine's clock")
-	case e.Code == "InvalidObjectState":
-		return refusal(kv.Denied, "bring the object back from its archive storage class")
-	case strings.HasPrefix(e.Code, "KMS.") && e.StatusCode < 500 && e.Code != "KMS.ThrottlingException":
-		return refusal(kv.Denied, "check the KMS key with which the bucket is encrypted")
-	case e.StatusCode == http.StatusForbidden, e.StatusCode == http.StatusUnauthorized,
-		e.Code == "ExpiredToken", e.Code == "InvalidToken", e.Code == "InvalidTokenId", e.Code == "TokenRefreshRequired":
-		return refusal(kv.Denied, b.keys.advice.Load())
-	case e.StatusCode == http.StatusConflict: // another conditional write of the object is in flight
-	case e.StatusCode == http.StatusTooManyRequests, e.StatusCode == http.StatusRequestTimeout:
-	case e.Code == "RequestTimeout", e.Code == "IncompleteBody", e.Code == "BadDigest": // the upload was disturbed
-	case e.StatusCode >= 300 && e.StatusCode < 500, e.StatusCode == http.StatusNotImplemented:
-		return refusal(kv.Invalid, "check the S3 endpoint, AWS_REGION and --s3-addressing")
-	}
-	return nil
+	return b.put(ctx, name, data, o)
 }
 
-func (b *bucket) write(ctx context.Context, name string, data []byte, replace bool) error {
-	// The signature covers the MD5 header, with which the server verifies the body. Buckets with
-	// Object Lock require such a checksum.
-	sum, o := md5.Sum(data), minio.PutObjectOptions{DisableContentSha256: true}
-	if !replace && b.unconditional {
-		if found, err := b.exists(ctx, name); found || err != nil {
-			return cmp.Or(err, fs.ErrExist)
-		}
-	} else if !replace {
+// replace repeats a refused upload with a condition, because a bucket's policy may require one.
+func (b *bucket) replace(ctx context.Context, name string, data []byte) error {
+	var o minio.PutObjectOptions
+	refusal := b.put(ctx, name, data, o)
+	if kv.KindOf(refusal) != kv.Denied {
+		return refusal
+	}
+	if info, err := b.stat(ctx, name); err == nil {
+		o.SetMatchETag(info.ETag)
+		refusal = kv.Errorf(kv.Denied, "%s; the bucket must allow replacing an object, at least with a conditional write (If-Match)", kv.AsError(refusal).Message)
+	} else {
 		o.SetMatchETagExcept("*")
 	}
+	err := b.put(ctx, name, data, o)
+	if kind := kv.KindOf(err); kind == kv.Denied || kind == kv.Invalid || errors.Is(err, fs.ErrExist) {
+		return refusal
+	}
+	return err
+}
+
+// put returns fs.ErrExist if the condition in o does not hold.
+func (b *bucket) put(ctx context.Context, name string, data []byte, o minio.PutObjectOptions) error {
+	// The signature covers the MD5 header, with which the server verifies the body. Buckets with
+	// Object Lock require such a checksum.
+	sum := md5.Sum(data)
+	o.DisableContentSha256 = true
 	err := b.retry(ctx, name, func() error {
 		_, err := b.client.Load().PutObject(ctx, b.name, name, bytes.NewReader(data), int64(len(data)), base64.StdEncoding.EncodeToString(sum[:]), "", o)
 		return err
@@ -128,7 +120,7 @@ func (b *bucket) write(ctx context.Context, name string, data []byte, replace bo
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	// An earlier attempt, whose response was lost, may have created the object.
+	// An earlier attempt, whose response was lost, may have stored the object.
 	switch stored, bad := (Dir{backend: b}).Read(ctx, name); {
 	case unlessMissing(bad) != nil:
 		return bad
@@ -215,11 +207,16 @@ func (d *download) Close() (err error) {
 	return err
 }
 
-func (b *bucket) exists(ctx context.Context, name string) (bool, error) {
-	err := b.retry(ctx, name, func() error {
-		_, err := b.client.Load().StatObject(ctx, b.name, name, minio.StatObjectOptions{})
+func (b *bucket) stat(ctx context.Context, name string) (info minio.ObjectInfo, err error) {
+	err = b.retry(ctx, name, func() (err error) {
+		info, err = b.client.Load().StatObject(ctx, b.name, name, minio.StatObjectOptions{})
 		return err
 	})
+	return info, err
+}
+
+func (b *bucket) exists(ctx context.Context, name string) (bool, error) {
+	_, err := b.stat(ctx, name)
 	return err == nil, unlessMissing(err)
 }
 

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -17,11 +16,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/minio/minio-go/v7"
+
 	"github.com/kvd-db/kvd/kv"
 )
 
-// fakeS3 replaces the network, also for the requests for credentials. It ignores ranges and
-// delimiters.
+// fakeS3 replaces the network for the requests to S3. It ignores ranges and delimiters.
 type fakeS3 struct {
 	objects map[string]string
 	refuse  func(*http.Request) (status int, code string) // 0 lets the request pass
@@ -29,16 +29,13 @@ type fakeS3 struct {
 	breaks  bool // the next download ends after two bytes
 }
 
+// newFake applies AWS settings, of which those without a value are unset.
 func newFake(t *testing.T, settings ...string) *fakeS3 {
-	for _, s := range os.Environ() {
-		if name, _, _ := strings.Cut(s, "="); strings.HasPrefix(name, "AWS_") {
-			t.Setenv(name, "")
-		}
-	}
-	t.Setenv("HOME", t.TempDir())
-	for _, s := range append([]string{"ENDPOINT_URL=http://s3.test", "EC2_METADATA_DISABLED=true", "ACCESS_KEY_ID=id", "SECRET_ACCESS_KEY=secret", "REGION=us-east-1"}, settings...) {
+	for _, s := range append([]string{"ACCESS_KEY_ID=id", "SECRET_ACCESS_KEY=secret", "REGION=us-east-1"}, settings...) {
 		name, value, _ := strings.Cut(s, "=")
-		t.Setenv("AWS_"+name, value)
+		if t.Setenv("AWS_"+name, value); value == "" {
+			want(t, os.Unsetenv("AWS_"+name), 0, "")
+		}
 	}
 	return &fakeS3{objects: map[string]string{}, refuse: func(*http.Request) (int, string) { return 0, "" }}
 }
@@ -53,6 +50,8 @@ func (s *fakeS3) RoundTrip(q *http.Request) (*http.Response, error) {
 	out, name := httptest.NewRecorder(), strings.TrimPrefix(q.URL.Path, "/bucket/")
 	out.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 	stored, exists := s.objects[name]
+	etag := fmt.Sprintf(`"%x"`, stored)
+	out.Header().Set("ETag", etag)
 	switch status, code := s.refuse(q); {
 	case status != 0:
 		if status == http.StatusMovedPermanently {
@@ -60,7 +59,8 @@ func (s *fakeS3) RoundTrip(q *http.Request) (*http.Response, error) {
 		}
 		out.WriteHeader(status)
 		fmt.Fprintf(out, "<Error><Code>%s</Code></Error>", code)
-	case q.Method == http.MethodPut && exists && q.Header.Get("If-None-Match") != "":
+	case q.Method == http.MethodPut && exists && q.Header.Get("If-None-Match") != "",
+		q.Header.Get("If-Match") != "" && q.Header.Get("If-Match") != etag:
 		out.WriteHeader(http.StatusPreconditionFailed)
 	case q.Method == http.MethodPut:
 		b, _ := io.ReadAll(q.Body)
@@ -199,27 +199,48 @@ func TestRequestsGoToTheEndpoint(t *testing.T) {
 	}
 }
 
-func TestCredentialErrorsAreNamed(t *testing.T) {
-	file := func(text string) string {
-		path := filepath.Join(t.TempDir(), "credentials")
-		want(t, os.WriteFile(path, []byte("[default]\n"+text), 0o600), 0, "")
-		return "SHARED_CREDENTIALS_FILE=" + path
+func TestReplacingUnderAPolicy(t *testing.T) {
+	for _, allowed := range [][]string{{"If-None-Match", "If-Match"}, {"If-None-Match"}} {
+		s := newFake(t)
+		s.refuse = func(q *http.Request) (int, string) {
+			if q.Method == http.MethodPut && !slices.ContainsFunc(allowed, func(h string) bool { return q.Header.Get(h) != "" }) {
+				return http.StatusForbidden, "AccessDenied"
+			}
+			return 0, ""
+		}
+		d := s.open(t, "")
+		want(t, d.Replace(t.Context(), "a", []byte("1")), 0, "")
+		if err := d.Replace(t.Context(), "a", []byte("2")); len(allowed) == 1 {
+			want(t, err, kv.Denied, "conditional write (If-Match)")
+		} else if err != nil || s.objects["a"] != "2" {
+			t.Errorf("the object is %q: %v", s.objects["a"], err)
+		}
 	}
-	for setting, words := range map[string]string{
-		"PROFILE=":                              "no credentials were found",
-		"SHARED_CREDENTIALS_FILE=" + os.DevNull: "no credentials were found",
-		"ACCESS_KEY_ID=id":                      "incomplete",
-		"PROFILE=typo":                          `from the AWS profile "typo"`,
-		"WEB_IDENTITY_TOKEN_FILE=no-token":      "no-token",
-		"CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1/role": "check AWS_CONTAINER_CREDENTIALS_FULL_URI",
-		file("aws_access_key_id=id"):                           "partial",
-		file("aws_secret_access_key hidden"):                   "malformed (key-value delimiter not found):",
-		file("aws_access_key_id=id\naws_secret_access_key=s"):  "(InvalidToken): check the credentials from the AWS profile",
+}
+
+func TestRefusalsAreClassified(t *testing.T) {
+	b := newFake(t).open(t, "").backend.(*bucket)
+	for _, c := range []struct {
+		status        int
+		code, message string
+		kind          kv.Kind // 0 for an error that is retried
+		words         string
+	}{
+		{400, "XMinioAdminBucketQuotaExceeded", "", kv.DiskFull, "raise its quota"},
+		{403, "QuotaExceeded", "", kv.DiskFull, "raise its quota"},
+		{403, "AccessDenied", "Forbidden: Bucket size quota is reached", kv.DiskFull, "raise its quota"},
+		{507, "", "", kv.DiskFull, "full"},
+		{413, "413 Request Entity Too Large", "", kv.Limit, "size of an upload"},
+		{400, "EntityTooLarge", "", kv.Limit, "size of an upload"},
+		{403, "AccessDenied", "no access to bucket quota", kv.Denied, "credentials"},
+		{400, "InvalidArgument", "", kv.Invalid, "endpoint"},
+		{499, "", "", 0, ""},
+		{429, "QuotaExceeded", "", 0, ""},
+		{400, "ThrottlingException", "", 0, ""},
+		{400, "KMS.ThrottlingException", "", 0, ""},
+		{403, "RequestLimitExceeded", "", 0, ""},
 	} {
-		s := newFake(t, "ACCESS_KEY_ID=", "SECRET_ACCESS_KEY=", setting)
-		s.refuse = func(*http.Request) (int, string) { return http.StatusBadRequest, "InvalidToken" }
-		_, err := s.open(t, "").List(t.Context())
-		want(t, err, kv.Denied, words)
+		want(t, b.permanent("a", minio.ErrorResponse{StatusCode: c.status, Code: c.code, Message: c.message}), c.kind, c.words)
 	}
 }
 

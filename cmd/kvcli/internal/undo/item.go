@@ -77,8 +77,21 @@ func (x *item) restores() bool { return x.old.exists && !x.life.Over }
 // lapsed reports whether the old value has expired, and the interval left no value to replace.
 func (x *item) lapsed() bool { return x.life.Over && !x.overwritten }
 
+// unleased reports whether only the end of its lease keeps the old value from returning.
+func (x *item) unleased() bool {
+	elapsed := x.life.End != 0 && x.life.Left == 0
+	return x.life.Over && !elapsed
+}
+
 func (x *item) outcome() Outcome {
 	o := x.outcomeOfOld()
+	switch {
+	case o.NeedsCheck() || !x.unleased():
+	case o == Removed:
+		o = RemovedUnleased
+	default:
+		o = Unleased
+	}
 	if x.deletions > 1 && !o.NeedsCheck() {
 		return Repeated
 	}

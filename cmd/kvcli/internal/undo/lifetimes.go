@@ -74,7 +74,9 @@ func (o *ordinary) findLifetimes(ctx context.Context, items []*item) *kv.Error {
 		return err
 	}
 	for _, x := range unknown { // the lookups may have taken long
-		x.life.Over = x.life.Over || x.life.End != 0 && x.life.End <= clock.Now
+		if x.life.End != 0 && x.life.End <= clock.Now {
+			x.life.Over, x.life.Left = true, 0
+		}
 	}
 	for _, x := range known {
 		if e := o.table.entries[idOf(x.key, x.old.at)]; e.lease != 0 {

@@ -55,7 +55,7 @@ func TestModel(t *testing.T) {
 			}
 		}
 		for o, n := range seen {
-			if n == 0 {
+			if n == 0 && Outcome(o) != Expired { // TestExpiry covers it
 				w.Errorf("no key had the outcome %d", o)
 			}
 		}
@@ -91,16 +91,18 @@ func (m *model) compare(allChanges bool) map[string]Outcome {
 		switch {
 		case old == last, !allChanges && deletions == 0:
 		case old.lease == ended && (!allChanges || last.value == ""):
-			want[key] = Expired
+			want[key] = Unleased
 		case !allChanges && last.value != "":
 			want[key] = Recreated
-		case len(later[key]) == 1 && (later[key][0] == old || old.lease == ended && m.state[key].value == ""):
-			want[key] = Done
 		case old.lease == ended && m.state[key].value == "":
-			want[key] = Expired
+			want[key] = Unleased
+		case len(later[key]) == 1 && later[key][0] == old:
+			want[key] = Done
 		case len(later[key]) > 0:
 			want[key] = Skipped
-		case old.value == "" || old.lease == ended:
+		case old.lease == ended:
+			want[key], result[key] = RemovedUnleased, row{}
+		case old.value == "":
 			want[key], result[key] = Removed, row{}
 		default:
 			want[key], result[key] = Restored, old
@@ -121,6 +123,7 @@ func (m *model) compare(allChanges bool) map[string]Outcome {
 	}
 	m.ok(err)
 	n[Done], n[Restored], n[Removed] = n[Done]+n[Restored]+n[Removed], 0, 0
+	n[Unleased], n[RemovedUnleased] = n[Unleased]+n[RemovedUnleased], 0
 	m.apply(m.open(o), n)
 	m.expect(m.prefix, result)
 	return want

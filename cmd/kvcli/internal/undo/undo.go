@@ -37,23 +37,31 @@ type Options struct {
 // Outcome is the result for one key.
 type Outcome int
 
-// The outcomes. Only Restored, Removed and Repeated can involve a write.
+// The outcomes. Only Restored, Removed, Repeated and RemovedUnleased can involve a write.
 const (
 	Restored  Outcome = iota // the key gets its old value
 	Removed                  // the key is deleted, because it had no value before the interval, or one that has expired
 	Done                     // the only later write had the effect of the undo
 	Skipped                  // the key was written after the interval
-	Expired                  // the TTL or the lease of the old value has ended
+	Expired                  // the TTL of the old value has elapsed
 	Recreated                // the interval deleted the key and wrote it again
 	Repeated                 // the interval deleted several values of the key, and the undo covers only the last
+	// A lease may have been revoked by mistake, and nothing records whether it was, or when it ended.
+	Unleased        // the old value cannot return, because its lease has ended
+	RemovedUnleased // like Removed, for the same reason
 	outcomes
 )
 
 // NeedsCheck reports whether the undo leaves some change of such a key unreverted.
-func (o Outcome) NeedsCheck() bool { return o == Skipped || o == Recreated || o == Repeated }
+func (o Outcome) NeedsCheck() bool {
+	return o == Skipped || o == Recreated || o == Repeated || o == Unleased || o == RemovedUnleased
+}
 
 // Counts holds the number of keys for each Outcome.
 type Counts [outcomes]int64
+
+// Removals returns the number of keys that the undo deletes.
+func (n Counts) Removals() int64 { return n[Removed] + n[RemovedUnleased] }
 
 // version is the state of a key from one Point on.
 type version struct {

@@ -48,7 +48,7 @@ func TestExpiry(t *testing.T) {
 		ended, live := w.grant(), w.grant()
 		w.write(row{value: "v", lease: ended}, 0, numbered("p/ended", 100)...)
 		w.write(row{value: "v", lease: live}, 0, "p/live")
-		want := Counts{Restored: 2, Expired: 100}
+		want := Counts{Restored: 2, Unleased: 100}
 		if !w.etcd() {
 			w.write(row{value: "v"}, time.Millisecond, numbered("p/timed", 200)...)
 			want[Expired] += 200
@@ -60,7 +60,7 @@ func TestExpiry(t *testing.T) {
 		w.expect("p/", map[string]row{"p/plain": {value: "v"}, "p/live": {value: "v", lease: live}})
 		w.revoke(live)
 		eventually(w, "the restored key expires", func() bool { return len(w.rows("p/")) == 1 })
-		w.apply(u, Counts{Done: 1, Expired: want[Expired] + 1})
+		w.apply(u, Counts{Done: 1, Expired: want[Expired], Unleased: 101})
 	})
 }
 

@@ -185,8 +185,8 @@ func TestRefusals(t *testing.T) {
 
 func TestOpenPortsAreReported(t *testing.T) {
 	for line, want := range map[string]string{
-		"--listen-peer-urls http://0.0.0.0:2380":                                    "can read and write all data",
-		"--listen-peer-urls https://0.0.0.0:2380 --peer-auto-tls":                   "can read and write all data",
+		"--listen-peer-urls http://0.0.0.0:2380":                                    "can pose as a member",
+		"--listen-peer-urls https://0.0.0.0:2380 --peer-auto-tls":                   "can pose as a member",
 		"--listen-client-urls http://0.0.0.0:2379 --cert-file c --client-cert-auth": "without TLS",
 	} {
 		if got := parse(t, line).Warnings; len(got) != 1 || !strings.Contains(got[0], want) {

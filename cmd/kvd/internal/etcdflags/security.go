@@ -62,7 +62,7 @@ func (v *values) security(c *Config) {
 		c.PeerDialTLS = v.dialTLS(c.DataDir)
 	}
 	if slices.ContainsFunc(c.Cluster.Listen, func(u URL) bool { return (!u.TLS || c.PeerTLS.CA == "") && reachableFromOutside(u) }) {
-		v.warn("whoever reaches a peer URL can read and write all data, whatever protects the client URLs; use https with --peer-trusted-ca-file, or a firewall")
+		v.warn("whoever reaches a peer URL can pose as a member, and needs no password unless authentication is enabled; use https with --peer-trusted-ca-file, or a firewall")
 	}
 	if p := c.PeerTLS; p != nil && c.ClientTLS != nil && p.CA != "" && p.CA == c.ClientTLS.CA && p.AllowedNames == nil && p.AllowedHosts == nil {
 		v.warn("clients and peers have the same CA, so a client's certificate may also give full access through a peer URL; use --peer-cert-allowed-cn, or a firewall")

@@ -24,7 +24,7 @@ func (m *Move) Agree(encoded [][]byte, formed bool) error {
 	case m.member == nil && formed: // a new store replaces the one that took part in the move
 		return m.write(m.decision)
 	case m.member == nil:
-		return kv.Errorf(kv.Denied, "kvd has taken over the etcd data in %s, but its store %s is empty, and no other member has one; put the store back, or restore a snapshot into an empty directory; to start without any data, delete %[1]s", o.memberDir(), o.StoreDir)
+		return kv.Errorf(kv.Denied, "%s shows that kvd has served from this directory, but its store %s is empty, and no other member has one; put the store back, or restore a snapshot into an empty directory; to start without any data, delete %[1]s", o.memberDir(), o.StoreDir)
 	case formed: // a restore can have the same IDs, and even the same data, as the cluster's import
 		return kv.Errorf(kv.Denied, "%s holds data of etcd, such as a restored snapshot, but other members run a kvd cluster that did not import it; to restore it, stop all members, restore the snapshot into an empty directory on each, and start them; to join them without it, move that directory away", o.memberDir())
 	}

@@ -51,8 +51,8 @@ type Move struct {
 	member      *member  // nil once the move is done
 }
 
-// Open inspects a data directory before the node starts. It returns nil if the directory has never
-// held etcd's data. Otherwise the caller must pass the Move to the host as its Founding, and
+// Open inspects a data directory before the node starts. It returns nil if the directory has
+// neither etcd's data nor the notice. Otherwise the caller must pass the Move to the host as its Founding, and
 // call Finish before it serves the keyspace. founded tells whether kvd's store belongs to a cluster
 // already.
 func Open(ctx context.Context, o Options, founded bool) (_ *Move, err error) {
@@ -70,7 +70,7 @@ func Open(ctx context.Context, o Options, founded bool) (_ *Move, err error) {
 	if m.decision.Cluster == 0 && !o.holdsEtcdData() {
 		return nil, nil
 	}
-	if m.decision.Cluster == 0 && o.hasNotice() { // the store was deleted after a move
+	if m.decision.Cluster == 0 && o.hasNotice() { // the member began empty, or its store was deleted after a move
 		m.decision.Done = true
 	}
 	if m.offer = []byte(m.decision.Offer); m.decision.Done && !o.hasDatabase() {
@@ -176,7 +176,7 @@ func (m *Move) write(d decision) error {
 
 // writeDurably replaces a file atomically.
 func writeDurably(path string, content []byte) error {
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)
+	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// notice replaces etcd's database. etcd and etcdutl reject it, whereas etcd would rebuild a missing
+// notice is in the place of etcd's database. etcd and etcdutl reject it, whereas etcd would rebuild a missing
 // database from its log. kvd recognizes the file by this text, so it must not change.
 const notice = `kvd has taken over this data directory, and the current data is in its subdirectory kvd.
 The file db.before-kvd lacks every write since then.
@@ -37,6 +37,26 @@ func (o *Options) hasDatabase() bool {
 	return !errors.Is(err, fs.ErrNotExist) && !o.hasNotice()
 }
 
+func (o *Options) writeNotice() error {
+	if err := durable.MkdirAll(filepath.Dir(o.database()), 0o700); err != nil {
+		return err
+	}
+	return writeDurably(o.database(), []byte(notice))
+}
+
+// Guard writes the notice if etcd's database is missing. etcd would take such a directory for a new
+// one, and serve an empty store as a healthy member. Guard may be called only while kvd's store
+// belongs to a cluster, because a notice beside an empty store prevents a founding.
+func Guard(o Options) error {
+	if _, err := os.Lstat(o.database()); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := o.writeNotice(); err != nil {
+		return kv.Errorf(kv.Invalid, "cannot write the notice that keeps etcd from starting empty: %v; make %s writable", err, o.DataDir)
+	}
+	return nil
+}
+
 // Retire renames etcd's outdated database and puts a notice in its place. It may be called only
 // after Finish, and only from kv.VersionMemberCopies on, because earlier releases refuse to start
 // on the result. A second call completes one that was interrupted.
@@ -53,13 +73,11 @@ func (m *Move) Retire() error {
 			err = durable.Rename(o.database(), o.formerDatabase())
 		}
 	}
-	if err == nil && o.holdsEtcdData() && !o.hasNotice() {
-		if err = durable.MkdirAll(filepath.Dir(o.database()), 0o700); err == nil {
-			err = writeDurably(o.database(), []byte(notice))
-		}
+	if err == nil && !o.hasNotice() {
+		err = o.writeNotice()
 	}
 	if err != nil {
-		return kv.Errorf(kv.Invalid, "cannot mark etcd's files as outdated: %v; make %s writable and restart, or delete it", err, o.memberDir())
+		return kv.Errorf(kv.Invalid, "cannot mark etcd's files as outdated: %v; make %s writable and restart", err, o.memberDir())
 	}
 	// From now on, every database is a restore, even one that equals the imported database.
 	retired := m.decision

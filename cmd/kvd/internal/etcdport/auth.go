@@ -77,9 +77,9 @@ func (p *Port) warnOfOpenAccess(ctx context.Context, n Node) {
 		changed, warning := guard.Changed(), ""
 		switch t := guard.EtcdNamed(p.opts.Keyspace); {
 		case t == nil:
-		case t.Auth.Enabled && guard.AcceptsPlaintext():
+		case t.Auth.Enabled && guard.AcceptsPlaintext() && !guard.Upgraded():
 			warning = "etcd authentication is enabled, but kvd's own port at " + n.Host.Address() +
-				" accepts plaintext connections, which have full access without a password; use TLS on that port, or let only the nodes reach it"
+				" accepts plaintext connections, which need no password before cluster version 13; complete the upgrade, or let only the nodes reach it"
 		case !t.Auth.Enabled && p.opts.Anonymous && !p.opts.RootManages && (p.opts.RootPassword == nil || p.server.Load() != nil):
 			warning = "every client that reaches the etcd port has full access to the keyspace; protect it with etcdctl auth enable"
 		}

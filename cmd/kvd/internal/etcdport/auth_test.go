@@ -20,6 +20,15 @@ import (
 	"github.com/kvd-db/kvd/etcdfile"
 )
 
+// dropAsRoot drops the keyspace etcd through a node's own port.
+func dropAsRoot(ctx context.Context, t *testing.T, node, password string) {
+	t.Helper()
+	c, err := client.Open(ctx, node, client.WithEtcdRootPassword(password))
+	noError(t, err)
+	defer c.Close()
+	noError(t, c.Admin().DropKeyspace(ctx, "etcd"))
+}
+
 func TestEtcdUsersOnARealNode(t *testing.T) {
 	address, conn := startWithEtcdPort(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -49,7 +58,7 @@ func TestEtcdUsersOnARealNode(t *testing.T) {
 	root, app := as("root"), as("app")
 	t.Run("a lease needs permissions for all its keys", func(t *testing.T) { testLeaseRule(t, conn, root, app) })
 
-	c, err := client.Open(ctx, address)
+	c, err := client.Open(ctx, address, client.WithEtcdRootPassword("secret"))
 	noError(t, err)
 	defer c.Close()
 	stored, err := c.Admin().EtcdAuth(ctx, "etcd")

@@ -150,9 +150,8 @@ func TestPortStaysClosedThroughADrop(t *testing.T) {
 			}
 		})
 	}
-	drop := &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "etcd"}}
 	for restart := range 2 {
-		ok(server.AskAdmin(ctx, node, drop))
+		dropAsRoot(ctx, t, node, "secret")
 		if restart == 1 {
 			stop()
 			_, port, _ = start()

@@ -266,7 +266,7 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 	replica := localReplica{n, m.Keyspaces[0], m.Partitions[0].Descriptor.Partition}
 	s := etcdapi.New(p.withAuth(ctx, n, etcdapi.Options{
 		Store: store, Keyspace: m.Keyspaces[0].ID, Cluster: m.ClusterID, Member: n.Host.Info().ID,
-		URL: p.url(n), Replica: replica, Storage: replica,
+		Floor: m.Keyspaces[0].RevisionFloor(), URL: p.url(n), Replica: replica, Storage: replica,
 		Nodes: n.Host.KnownNodes,
 		MoveLeader: func(ctx context.Context, to kv.NodeID) *kv.Error {
 			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: to}})

@@ -115,12 +115,15 @@ func TestPortFollowsTheKeyspaceName(t *testing.T) {
 		t.Fatal(err)
 	}
 	for end := time.Now().Add(30 * time.Second); ; time.Sleep(20 * time.Millisecond) {
-		got, err := put()
-		if err == nil && got == 2 {
+		a, err := pb.NewKVClient(conn).Put(t.Context(), &pb.PutRequest{Key: []byte("k"), PrevKv: true})
+		if err == nil && a.GetPrevKv() == nil {
+			if got := a.GetHeader().GetRevision(); got <= 4 {
+				t.Errorf("the new keyspace has reused revision %d", got)
+			}
 			return
 		}
 		if time.Now().After(end) {
-			t.Fatalf("revision %d, %v", got, err)
+			t.Fatalf("got %v, %v", a, err)
 		}
 	}
 }

@@ -14,8 +14,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/host"
-	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/server"
 )
 
 func TestReadRootPassword(t *testing.T) {
@@ -55,8 +53,6 @@ func TestRootPassword(t *testing.T) {
 	stop()
 	node, port, _ := start("second")
 	awaitPassword(port, "first")
-	if _, err := server.AskAdmin(ctx, node, &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "etcd"}}); err != nil {
-		t.Fatal(err)
-	}
+	dropAsRoot(ctx, t, node, "first")
 	awaitPassword(port, "second")
 }

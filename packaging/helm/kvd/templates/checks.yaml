@@ -3,7 +3,7 @@
 {{- fail "the name must be a DNS label of at most 52 characters, or Kubernetes cannot create the pods: set fullnameOverride" }}
 {{- end }}
 {{- if eq (int .Values.replicas) 2 }}
-{{- fail "two nodes keep only one copy of the data: set replicas to 1, or to 3 or more" }}
+{{- fail "two nodes survive no failure, and no rolling restart: set replicas to 1, or to 3 or more" }}
 {{- end }}
 {{- if and .Values.etcd.passwordSecret (not .Values.etcd.enabled) }}
 {{- fail "etcd.passwordSecret protects only the etcd port: set etcd.enabled" }}

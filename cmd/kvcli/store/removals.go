@@ -1,0 +1,75 @@
+package store
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Removals counts the keys that lose their TTL or lease to a series of writes.
+type Removals struct {
+	client *Client
+	at     kv.Timestamp   // precedes the writes
+	ends   map[string]end // may include keys that were already permanent or deleted by then
+
+	mu        sync.Mutex
+	permanent map[string]bool // the keys in ends whose last write had no lifetime
+}
+
+// TrackRemovals implements Lifetimes.
+func (c *Client) TrackRemovals(ctx context.Context) (*Removals, error) {
+	s, err := c.client.Snapshot(ctx)
+	if err != nil {
+		return nil, translate(nil, err)
+	}
+	defer s.Close()
+	ends, err := c.ends(ctx, s, Range{}, func() {})
+	return &Removals{client: c, at: s.Timestamp(), ends: ends, permanent: map[string]bool{}}, translate(nil, err)
+}
+
+// Wrote records a write that has succeeded. It is safe for concurrent use.
+func (r *Removals) Wrote(key []byte, expires bool) {
+	if e := r.ends[string(key)]; e.at == 0 && !e.leased {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.permanent[string(key)] = true; expires {
+		delete(r.permanent, string(key))
+	}
+}
+
+// removalsPerRead bounds the values that Count holds at a time.
+const removalsPerRead = 100
+
+// Count returns the number of keys that the writes have made permanent. After an error, that is a
+// lower bound.
+func (r *Removals) Count(ctx context.Context) (n int64, _ error) {
+	if len(r.permanent) == 0 {
+		return 0, nil
+	}
+	s, err := r.client.client.Snapshot(ctx, Bound{At: r.at}.snapshotOptions()...)
+	if err != nil {
+		return 0, translate(nil, err)
+	}
+	defer s.Close()
+	for names := range slices.Chunk(slices.Sorted(maps.Keys(r.permanent)), removalsPerRead) {
+		keys := make([][]byte, len(names))
+		for i, name := range names {
+			keys[i] = []byte(name)
+		}
+		found, err := s.GetMany(ctx, keys...)
+		if err != nil {
+			return n, translate(nil, err)
+		}
+		for i, p := range found {
+			if p.Version == r.ends[names[i]].version { // the index keeps the entries of replaced versions
+				n++
+			}
+		}
+	}
+	return n, nil
+}

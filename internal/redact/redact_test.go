@@ -1,0 +1,17 @@
+package redact
+
+import "testing"
+
+func TestText(t *testing.T) {
+	for text, want := range map[string]string{
+		`partition 5 was split off partition 4 at "a\"b\\": too large`: `partition 5 was split off partition 4 at (hidden): too large`,
+		`user "ann" is granted read on prefix "p/" of keyspace "shop"`: `user (hidden) is granted read on prefix (hidden) of keyspace "shop"`,
+		`etcd role "r" is granted a permission at "shortened\...`:      `etcd role (hidden) is granted a permission at (hidden)`,
+		`engine key 6400000002736563726574 is not a valid lock key`:    `engine key (hidden) is not a valid lock key`,
+		`node 2 at 10.0.0.1:7400 has 1000000 keys`:                     `node 2 at 10.0.0.1:7400 has 1000000 keys`,
+	} {
+		if got := Text(text); got != want {
+			t.Errorf("got  %s\nwant %s", got, want)
+		}
+	}
+}
