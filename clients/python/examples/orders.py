@@ -65,7 +65,7 @@ async def post_order(request: web.Request) -> web.Response:
 
 async def get_events(request: web.Request) -> web.StreamResponse:
     """Stream the changes to orders as server-sent events, which resume at any server."""
-    resume = request.headers.get("Last-Event-ID") or None
+    resume = request.headers.get("Last-Event-ID") or ...  # a new stream starts now
     try:
         watch = await request.app[DB].watch("orders/", resume=resume, progress=True)
     except (kvd.InvalidError, kvd.TooOldError) as error:

@@ -243,8 +243,15 @@ async def test_lock_is_not_held_during_its_release(
 @asynchronous
 async def test_warning_names_the_caller(node: Cluster) -> None:
     async with connect(node) as db:
+        values = iter("ab")
+
+        async def conflict_once(tx: aio.Transaction) -> None:
+            if await tx.get("warned") is None:
+                await db.put("warned", "")
+            tx.put("warned", next(values))
+
         with pytest.warns(RuntimeWarning) as caught:
-            await db.put("warned", "1", if_value=None)
+            await db.transact(conflict_once)
         assert [warning.filename for warning in caught] == [__file__]
 
 

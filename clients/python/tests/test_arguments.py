@@ -1,4 +1,4 @@
-"""A wrong type gets an error that names the argument, and types that have worked still do."""
+"""Wrong types and blanks are refused, and types that have worked still do."""
 
 import array
 import inspect
@@ -64,11 +64,66 @@ def test_every_call(cluster: Cluster, client: str) -> None:
     run(client, program, cluster.target, timeout=PATIENCE)
 
 
+# The arguments that accept None or "", by the reason. A name may be qualified by its call.
+ORDINARY_NONE = {
+    "it requires that the key is absent": "expect",
+    "the target's setting applies": "keyspace certs token token_file cluster_id",
+    "there is no limit": "limit wait wait_lost.timeout",
+    "a Keyspace reports its settings that way": "retention buckets",
+    "the first attempt has none": "retry_token",
+}
+ORDINARY_EMPTY = {
+    "stored data may be empty": "value if_value expect data",
+    "a wider read changes nothing": "scan.keys count.keys watch.keys children.prefix",
+    "it is an empty list": "split_at",
+    "the first attempt has none": "retry_token",
+}
+
+
+def blanks(call: Callable[..., Any]) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield arguments for a call, of which one is a blank that it must refuse."""
+    named = [p for p in inspect.signature(call).parameters.values() if not str(p).startswith("*")]
+    valid = {p.name: REQUIRED.get(p.name, "k") for p in named if p.default is p.empty}
+    for blank, ordinary in ((None, ORDINARY_NONE), ("", ORDINARY_EMPTY)):
+        listed = " ".join(ordinary.values()).split()
+        for name in (p.name for p in named):
+            if name not in listed and f"{call.__name__}.{name}" not in listed:
+                yield f"{call.__name__}({name}={blank!r})", valid | {name: blank}
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_every_blank_is_refused(cluster: Cluster, client: str) -> None:
+    async def program(db: Any) -> None:
+        async def accepts(call: Callable[..., Any], arguments: dict[str, Any]) -> bool:
+            try:
+                outcome = call(**arguments)
+                if inspect.isawaitable(outcome):
+                    outcome = await outcome
+                if hasattr(outcome, "__next__") or hasattr(outcome, "__anext__"):
+                    await anext(outcome, None)
+            except (TypeError, ValueError, kvd.InvalidError):
+                return False
+            return True
+
+        async with db.group("blanks").join("a", ttl=3600) as member:
+            handles = [await db.snapshot(), member, member.group, member.lease]
+            for call in (type(db), *calls_of(db, *handles)):
+                for what, arguments in blanks(call):
+                    assert not await accepts(call, arguments), what
+        for call in calls_of(await db.begin()):
+            for what, arguments in blanks(call):
+                tx = await db.begin()
+                buffered = await accepts(getattr(tx, call.__name__), arguments)
+                assert not (buffered and await accepts(tx.commit, {})), what
+
+    run(client, program, cluster.target, timeout=PATIENCE)
+
+
 def test_released_behavior(db: Any) -> None:
     version = db.put(array.array("b", b"n"), "1", ttl=Decimal(600), keep_ttl=0)
     db.put("n", "2", if_version=str(version))
     assert db.add("n", "3", if_at_least=Decimal(2)) == 5
-    assert [p.value for p in db.scan(limit=2, reverse=None, keys_only="true")] == [b""]
+    assert [p.value for p in db.scan(limit=2, reverse=0, keys_only="true")] == [b""]
     assert db.keyspace(db._keyspace.encode()).get_many({"n": 0}) == [b"5"]
     assert db.outcome(uuid.uuid4()) is None
     assert db.lock(b"bytes", ttl=600).release()

@@ -24,7 +24,6 @@ def id_of(cluster: Cluster) -> int:
 
 
 def test_stray_address(cluster: Cluster, tmp_path: Path) -> None:
-    (tmp_path / "third").mkdir()
     with Cluster(tmp_path, 1) as other, other.client() as there:
         with kvd.Client(f"{other.target},{cluster.target}", timeout=PATIENCE) as db:
             db._transport.current = other.target
@@ -36,54 +35,32 @@ def test_stray_address(cluster: Cluster, tmp_path: Path) -> None:
         stated = kvd.Client(other.target, cluster_id=id_of(cluster), timeout=PATIENCE)
         with stated, pytest.raises(kvd.InvalidError, match=f"cluster {id_of(other)}, not"):
             stated.put("stray", "x")
-        with Cluster(tmp_path / "third", 1) as third, third.client() as db:
-            db.put("k", "v")
-            db._transport.seeds = db._transport._addresses = [third.target, other.target]
-            third.nodes[0].kill()
-            db._transport._check_replaced()
-            assert db._transport.successor is None
         assert there.count() == 0
 
 
-def test_adoption(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    with Cluster(tmp_path, 1) as cluster, cluster.client() as db:
-        stated = kvd.Client(cluster.target, cluster_id=f"{id_of(cluster):#x}", timeout=PATIENCE)
-        stated.put("k", "old")
-        idle = cluster.client()
-        assert idle.get("k") == b"old"
-        tx, snapshot, watch, rows = db.begin(), db.snapshot(), db.watch(), db.scan()
-        lock, group = db.lock("l", ttl=600), db.group("g")
+def test_replaced_cluster(tmp_path: Path) -> None:
+    (tmp_path / "own").mkdir()
+    with Cluster(tmp_path / "own", 1) as cluster, cluster.client() as db:
+        db.put("k", "old")
+        tx, group, own = db.begin(), db.group("g"), cluster.nodes[0]
         tx.put("tx", "v")
-        cluster.nodes[0].freeze()
-        db._transport.timeout = stated._transport.timeout = 0.5
-        with pytest.raises(kvd.AmbiguousError) as doubt:
-            db.put("doubt", "v")
-        db._transport.timeout = PATIENCE
-        cluster.nodes[0].kill()
+        own.kill()
         cluster.nodes[0] = Node(tmp_path / "empty", cluster.target, [])
         cluster.nodes[0].wait_ready()
 
-        for call in (
-            tx.commit,
-            lambda: snapshot.get("k"),
-            lambda: next(watch),
-            lambda: next(rows),
-            lambda: db.outcome(doubt.value.idempotency_key),
-        ):
-            with pytest.raises(kvd.ClusterChangedError):
+        db._transport.timeout = 2
+        for call in (lambda: db.get("k"), lambda: db.put("k", "new"), tx.commit, group.members):
+            with pytest.raises(kvd.ClusterChangedError, match=f"to cluster {id_of(cluster)}, not"):
                 call()
-        assert f"adopting cluster {id_of(cluster)}" in caplog.text
-        assert not lock.held
-        with pytest.raises(kvd.LeaseLostError, match="replaced"):
-            db.put("leased", "v", lease=lock.lease)
-        with pytest.raises(kvd.LeaseLostError, match="replaced"):
-            db.begin().fence("fence", lock)
-        with stated, pytest.raises(kvd.UnavailableError):
-            stated.put("stated", "v")
-        with idle:
-            idle.put("new", "v")
-        assert group.members() == []
-        assert [pair.key for pair in db.scan()] == [b"new"]
+        with cluster.client() as new:
+            assert new.count() == 0
+
+        cluster.nodes[0].kill()
+        cluster.nodes[0] = own
+        own.start()
+        own.wait_ready()
+        db._transport.timeout = PATIENCE
+        assert db.get("k") == b"old"
 
 
 def test_id_over_grpc(cluster: Cluster) -> None:

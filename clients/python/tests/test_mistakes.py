@@ -72,10 +72,11 @@ def test_retry_keeps_its_input(db: kvd.Client) -> None:
     for keys in ((key for key in "ab"), map(str, "ab"), io.StringIO("a\nb")):
         db.transact(store, keys=keys)
         assert [pair.key for pair in db.scan()] == [b"a", b"b", b"~"]
-        db.delete_range(kvd.Range())
+        db.delete_range(kvd.Range.all())
     captured = iter("abcd")
-    with pytest.warns(RuntimeWarning, match="start over"):
+    with pytest.warns(RuntimeWarning, match="start over") as caught:
         db.transact(lambda tx: store(tx, [next(captured)]))
+    assert caught[0].filename == __file__
     db.delete("~")
     with pytest.raises(kvd.InvalidError, match="start over"):
         db.transact(lambda tx: store(tx, captured))
@@ -113,13 +114,20 @@ def test_blank_arguments(db: kvd.Client) -> None:
     with pytest.raises(kvd.ExpectationError):
         db.put("k", "second", expect=None)
     db.delete("k", expect=b"")
-    with pytest.warns(RuntimeWarning, match="if_value") as caught:
-        db.put("k", "", if_value=None)
-    assert caught[0].filename == __file__
-    with pytest.warns(RuntimeWarning, match="if_version"):
-        db.delete("k", if_version=None)
-    with pytest.warns(RuntimeWarning, match="every key"):
-        db.delete_range(kvd.Range.prefix(""))
+    for key in ("a", "m", "z", b"\xff"):
+        db.put(key, "")
+    blanks = [kvd.Range.prefix(""), kvd.Range.key(""), kvd.tuples.Subspace().range()]
+    blanks += [kvd.Range(), kvd.Range(..., ...)]
+    for keys in (*blanks, kvd.Range("", "m"), kvd.Range("m", ""), kvd.Range("m", None)):
+        with pytest.raises(ValueError, match="empty"):
+            db.delete_range(keys)
+    assert db.count(kvd.Range("", None)) == db.count(kvd.Range()) == 4
+    for keys, left in (kvd.Range.prefix(b"\xff"), 3), (kvd.Range(end="m"), 2), (kvd.Range("z"), 1):
+        db.delete_range(keys)
+        assert db.count() == left
+    with pytest.raises(ValueError, match="lease"):
+        db.put("k", "", lease=0)
+    db.watch(resume=None, initial=True).close()
     with pytest.raises(ValueError, match="empty"):
         db.begin().keyspace("")
     with pytest.raises(TypeError):
@@ -199,7 +207,7 @@ def test_credentials(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         with db:
             assert db.get(b"\xff" * 8192) is None  # a long first request
             with db.lock("rotated", ttl=3600), db.watch() as watch:
-                cluster.cli("user", "revoke", "app", "token")
+                cluster.cli("user", "revoke", "app", "all-tokens")
                 with pytest.raises(kvd.DeniedError):
                     eventually(lambda: not db.put("large", bytes(4 << 20)))
                 token.write_text(cluster.cli("user", "token", "app"))

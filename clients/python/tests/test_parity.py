@@ -4,7 +4,6 @@ import contextlib
 import contextvars
 import functools
 import itertools
-import warnings
 from collections.abc import Callable
 from typing import Any
 
@@ -144,10 +143,20 @@ def test_exceptions_and_context(execute: Runner) -> None:
                     await db.transact(fail, error)
             assert (caught.value, lease.alive) == (error, False)
         assert (variable.get(), await db.get("never")) == ("!!!!!", None)
-        with warnings.catch_warnings(record=True) as warned:
-            warnings.simplefilter("always", RuntimeWarning)
-            await db.delete_range(kvd.Range.prefix(""))
-        assert [warning.filename for warning in warned] == [__file__]
+
+    execute(program)
+
+
+def test_scan_sees_the_writes_before_its_call(execute: Runner) -> None:
+    async def program(db: Any) -> None:
+        await db.put("inbox/1", "")
+        tx = await db.begin()
+        tx.put("inbox/2", "")
+        rows = tx.scan("inbox/")
+        tx.delete_range("inbox/")
+        tx.put("inbox/3", "")
+        assert [pair.key async for pair in rows] == [b"inbox/1", b"inbox/2"]
+        assert [pair.key async for pair in tx.scan("inbox/")] == [b"inbox/3"]
 
     execute(program)
 

@@ -5,11 +5,9 @@ import json
 import random
 import traceback
 from pathlib import Path
-from typing import Any
 from urllib.parse import quote
 
 import pytest
-from both import CLIENTS, run
 from cluster import PATIENCE, ROOT, Cluster
 
 import kvd
@@ -58,16 +56,6 @@ def test_port_does_not_wrap_around(cluster: Cluster) -> None:
         pytest.raises(kvd.UnavailableError),
     ):
         db.get("k")
-
-
-@pytest.mark.parametrize("client", CLIENTS)
-def test_empty_tls(cluster: Cluster, client: str) -> None:
-    async def program(db: Any) -> None:
-        assert await db.get("missing") is None
-
-    run(client, program, f"kvd://{cluster.target}?tls=off", timeout=PATIENCE)
-    with pytest.warns(RuntimeWarning, match="tls is empty, so the connection is not encrypted"):
-        run(client, program, f"kvd://{cluster.target}?tls=", timeout=PATIENCE)
 
 
 def test_connecting(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

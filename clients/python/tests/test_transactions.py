@@ -2,6 +2,7 @@ import contextlib
 import random
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from types import EllipsisType
 
 import pytest
 from cluster import Cluster, eventually, put_all
@@ -13,11 +14,12 @@ def test_reads_see_own_writes(db: kvd.Client) -> None:
     """Compare random transactions with a dictionary."""
     rng, model = random.Random(1), dict[bytes, bytes]()
     keys = [b"a", b"a\0", b"b", b"l", b"m", b"y", b"\xff"]
+    bounds: list[bytes | EllipsisType] = [..., *keys]
     for _ in range(30):
         tx = db.begin()
         for _ in range(12):
             key, number = rng.choice(keys), rng.randrange(-9, 9)
-            span = kvd.Range(rng.choice([b"", *keys]), rng.choice([None, *keys]))
+            span = kvd.Range(rng.choice(bounds), rng.choice(bounds))
             match rng.choice(["put", "put", "add", "add", "delete", "clear", "get", "scan"]):
                 case "put":
                     tx.put(key, str(number))
@@ -29,7 +31,7 @@ def test_reads_see_own_writes(db: kvd.Client) -> None:
                     tx.delete(key)
                     model.pop(key, None)
                 case "clear":
-                    tx.delete_range(span)
+                    tx.delete_range(kvd.Range.all() if span == kvd.Range() else span)
                     model = {k: v for k, v in model.items() if k not in span}
                 case "get":
                     assert tx.get(key) == model.get(key)
@@ -59,7 +61,7 @@ READS: list[tuple[Callable[[kvd.Transaction], object], str, bool]] = [
 
 def test_what_conflicts(db: kvd.Client) -> None:
     for read, written, conflicts in READS:
-        db.delete_range(kvd.Range())
+        db.delete_range(kvd.Range.all())
         db.transact(put_all, ["b", "y"], "v")
         tx = db.begin()
         read(tx)

@@ -146,7 +146,9 @@ def row(key: bytes, value: bytes | None, version: int = 0, is_prefix: bool = Fal
 
 
 def range_of(c: Call) -> Any:
-    return c.Prefix or kvd.Range(c.Start, c.End or None)
+    if not (c.Prefix or c.Start or c.End):
+        return kvd.Range.all()
+    return c.Prefix or kvd.Range(c.Start or ..., c.End or ...)
 
 
 def scan_options(c: Call) -> Json:
@@ -249,8 +251,8 @@ class Driver:
     def do_watch(self, c: Call) -> Json:
         watch = self.db(c).watch(
             c.Prefix,
-            resume=c.Token or None,
-            after=c.At or None,
+            resume=c.Token or ...,
+            after=c.At or ...,
             initial=c.Initial,
             prev=True,
             progress=True,

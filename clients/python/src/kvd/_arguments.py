@@ -1,4 +1,4 @@
-"""Checks the types of the arguments of public calls. No error quotes a value: it may be a secret.
+"""Checks the arguments of public calls. No error quotes a value: it may be a secret.
 
 The checks are wider than the annotations. Requests carry numbers and flags as text, so values such
 as "5" and Decimal(5) have always worked there.
@@ -23,7 +23,7 @@ from ._types import DATA_TYPES, Range, wrong_type
 F = TypeVar("F", bound=Callable[..., Any])
 
 _INTEGER = re.compile(r"[-+]?\d+(@.+)?")  # kvcli prints a timestamp as NUMBER@TIME
-_FLAGS = {"", "0", "1", "t", "f", "true", "false"}
+_FLAGS = {"0", "1", "t", "f", "true", "false"}
 
 
 class InvalidTypeError(TypeError, InvalidError):
@@ -32,6 +32,10 @@ class InvalidTypeError(TypeError, InvalidError):
 
 class ValueTypeError(TypeError, ValueError):
     """A wrong type for which programs may expect ValueError."""
+
+
+class BlankError(InvalidTypeError, ValueError):
+    """An argument that is given but None or empty, as after an unset variable."""
 
 
 @dataclass(frozen=True)
@@ -114,21 +118,20 @@ ANYTHING = Kind("anything", lambda _: True)
 # An argument has the same kind in all calls, unless one says otherwise. Handles are recognized by
 # their attributes, because their modules import this one.
 _KINDS = {
-    **dict.fromkeys(["key", "value", "prefix", "data"], DATA),
-    **dict.fromkeys(["if_value", "expect"], DATA.or_none()),
+    **dict.fromkeys(["key", "value", "prefix", "data", "if_value"], DATA),
     **dict.fromkeys(["name", "keyspace"], NAME),
-    **dict.fromkeys(["delta", "if_at_least", "if_at_most"], INTEGER),
-    **dict.fromkeys(["if_version", "buckets"], INTEGER.or_none()),
+    **dict.fromkeys(["delta", "if_at_least", "if_at_most", "if_version"], INTEGER),
     **dict.fromkeys(["at", "priority"], NUMERIC),
-    **dict.fromkeys(["timeout", "wait", "retention"], DURATION),
+    **dict.fromkeys(["timeout", "wait", "retention", "ttl"], DURATION),
     **dict.fromkeys(["reverse", "keys_only", "keep_ttl", "initial", "prev"], FLAG),
     **dict.fromkeys(["discover", "exist_ok", "progress"], ANYTHING),  # only their truth matters
-    **dict.fromkeys(["resume", "retry_token", "idempotency_key", "commit_token"], TEXT),
+    **dict.fromkeys(["scheme", "retry_token", "idempotency_key", "commit_token"], TEXT),
     "after": Kind(
         "an int or a Snapshot",
         lambda v: hasattr(v, "_check_id") or _is_integer(v),
         InvalidTypeError,
-    ),
+    ).or_none(),
+    "buckets": INTEGER.or_none(),
     "certs": Kind(
         "a path or an SSLContext", lambda v: isinstance(v, str | os.PathLike | ssl.SSLContext)
     ),
@@ -136,6 +139,7 @@ _KINDS = {
         "an int or a str", lambda v: _is_text(v) or _is_number(v), ValueTypeError
     ),
     "delimiter": DELIMITER,
+    "expect": DATA.or_none(),
     "function": FUNCTION,
     "keys": KEYS,
     "lease": Kind("a Lease or its ID", _is_lease, InvalidTypeError),
@@ -143,15 +147,26 @@ _KINDS = {
     "owner": Kind(
         "a Lock, a Leadership or a token", lambda v: isinstance(v, int) or hasattr(v, "_claim")
     ),
-    "scheme": TEXT.or_none(),
+    "resume": TEXT.or_none(),
     "split_at": KEY_LIST,
     "target": Kind(
         "a str or a list of them", lambda v: _is_iterable(v) and not isinstance(v, bytes)
     ),
     "token": Kind("a str", lambda v: isinstance(v, str | Path)),
     "token_file": PATH,
-    "ttl": DURATION.or_none(),
 }
+_NEVER_EMPTY = {"name", "keyspace", "scheme", "certs", "token", "token_file"}
+
+
+def _check_blank(name: str, value: object, default: object, kind: Kind) -> None:
+    """Refuse a blank. The default is an ellipsis if leaving the argument out drops a protection."""
+    if value is None and default is ... and not kind.accepts(None):
+        absent = ", or pass expect=None for a new key" if name in ("if_value", "if_version") else ""
+        raise BlankError(f"{name} is None: give it a value, or leave it out{absent}")
+    if isinstance(default, bool) and (value is None or value == ""):
+        raise BlankError(f"{name} is None or empty: pass True or False, or leave it out")
+    if name in _NEVER_EMPTY and isinstance(value, str | bytes) and not value:
+        raise BlankError(f"{name} is empty: give it a value")
 
 
 def checked(**kinds: Kind) -> Callable[[F], F]:
@@ -169,6 +184,7 @@ def checked(**kinds: Kind) -> Callable[[F], F]:
         def call(self: object, /, *args: object, **kwargs: object) -> object:
             for name, value in (*zip(positional, args, strict=False), *kwargs.items()):
                 if name in own and value is not defaults[name]:
+                    _check_blank(name, value, defaults[name], own[name])
                     own[name].check(name, value)
             return method(self, *args, **kwargs)
 

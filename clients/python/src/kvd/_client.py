@@ -14,7 +14,7 @@ from pathlib import Path
 from types import EllipsisType
 from typing import Concatenate, ParamSpec, TypeVar
 
-from ._arguments import KEYS_TO_DELETE, TEXT, checked
+from ._arguments import KEYS_TO_DELETE, TEXT, BlankError, checked
 from ._coordination import TTL_DEFAULT, AnyLease, Group, Lease, Lock, acquire, grant
 from ._credentials import Certificates, Token, system_roots
 from ._errors import ConflictError, KvdError
@@ -23,7 +23,7 @@ from ._reader import Reader, Snapshot, key_list, pin
 from ._replay import Argument, check_retry, unreplayed
 from ._request import Request, path
 from ._runtime import Runtime
-from ._target import has_empty_tls, target_of
+from ._target import target_of
 from ._transaction import Transaction, bounds, lifetime
 from ._transport import Transport, backoff, now
 from ._types import (
@@ -40,7 +40,6 @@ from ._types import (
     to_bytes,
     to_range,
     to_seconds,
-    warn,
 )
 from ._watch import Stream, Watch, watch_keys
 
@@ -70,8 +69,8 @@ class Client(Reader):
         discover: Whether to fail over to nodes that are not in target. Those that cannot be
             reached at their advertised addresses are skipped.
         cluster_id: The ID of the only cluster to use, as in kvcli status. Without it, the client
-            uses the cluster at target. If another one replaces it there, the client logs a warning
-            and adopts that for new calls, and whatever began earlier raises ClusterChangedError.
+            stays with the first cluster that it finds at target. While another one is there
+            instead, calls raise ClusterChangedError.
     """
 
     _runtime_type = Runtime
@@ -94,8 +93,6 @@ class Client(Reader):
         named = target_of(target)
         if certs is None:
             certs = system_roots() if named.tls else named.certs
-        if certs is None and has_empty_tls(target):  # it may come from an unset variable
-            warn("the option tls is empty, so the connection is not encrypted: set system or off")
         if token is None and token_file is None:
             token_file = named.token_file
         if token is not None and token_file is not None:
@@ -118,11 +115,6 @@ class Client(Reader):
             self._runtime_type(), named.addresses, tls, login, timeout, discover, stated
         )
         super().__init__(transport, named.keyspace if keyspace is None else keyspace)
-
-    @property
-    def _transport(self) -> Transport:
-        """The transport for a new call. A call of several requests must read this only once."""
-        return self._origin.latest()
 
     def _rows(
         self, method: str, segments: list[Data], fields: Json, name: str, first: int | None
@@ -194,7 +186,7 @@ class Client(Reader):
 
     def close(self) -> None:
         """Close the connections. Leases are no longer renewed, and watches raise an error."""
-        self._origin.close()
+        self._transport.close()
 
     def __enter__(self) -> Client:
         return self
@@ -208,19 +200,20 @@ class Client(Reader):
         key: Data,
         value: Data,
         *,
-        if_version: int | EllipsisType | None = ...,
-        if_value: Data | EllipsisType | None = ...,
+        if_version: int | EllipsisType = ...,
+        if_value: Data | EllipsisType = ...,
         expect: Data | EllipsisType | None = ...,
-        ttl: Duration | None = None,
-        lease: AnyLease | int | None = None,
+        ttl: Duration | EllipsisType = ...,
+        lease: AnyLease | int | EllipsisType = ...,
         keep_ttl: bool = False,
     ) -> int:
         """Set a key, and return its new version.
 
+        Except for expect, an option that is None is refused. To leave one out, you may pass `...`.
+
         Args:
             if_version: Raise ExpectationError unless the key has this version, or is ABSENT.
-            if_value: Raise ExpectationError unless the key has this value. For both, None means
-                no condition, and causes a warning.
+            if_value: Raise ExpectationError unless the key has this value.
             expect: Raise ExpectationError unless get would return this, so None means absent.
             ttl: Delete the key after this time. Otherwise a write makes the key permanent.
             lease: Delete the key when this lease, or the lease with this ID, ends.
@@ -235,8 +228,8 @@ class Client(Reader):
         self,
         key: Data,
         *,
-        if_version: int | EllipsisType | None = ...,
-        if_value: Data | EllipsisType | None = ...,
+        if_version: int | EllipsisType = ...,
+        if_value: Data | EllipsisType = ...,
         expect: Data | EllipsisType | None = ...,
     ) -> int:
         """Delete a key if it exists, and return the commit timestamp. The options are as in put."""
@@ -259,7 +252,7 @@ class Client(Reader):
         key: Data,
         delta: int = 1,
         *,
-        ttl: Duration | None = None,
+        ttl: Duration | EllipsisType = ...,
         keep_ttl: bool = False,
         if_at_least: int | EllipsisType = ...,
         if_at_most: int | EllipsisType = ...,
@@ -269,7 +262,7 @@ class Client(Reader):
         With ttl and keep_ttl, the counter starts over ttl after its first addition. Unless the key
         is within if_at_least and if_at_most before the addition, raise ExpectationError.
         """
-        fields = {"delta": delta} | lifetime(ttl, None, keep_ttl)
+        fields = {"delta": delta} | lifetime(ttl, ..., keep_ttl)
         between = bounds(if_at_least, if_at_most)
         target = path(self._keyspace, "add-if" if between else "counters", to_bytes(key))
         return int(self._transport.write(target, fields | between)["sum"])
@@ -301,18 +294,15 @@ class Client(Reader):
     @checked()
     def renew(self, key: Data, ttl: Duration) -> None:
         """Give a key a new TTL, and keep its value and lease. Raise KeyError if it is missing."""
-        if ttl is not None:
-            target = path(self._keyspace, "ttl", to_bytes(key))
-            try:
-                self._transport.write(target, {"ttl": duration_text(ttl)}, "PUT")
-                return
-            except KvdError as error:
-                if error.kind == "key_not_found":
-                    raise KeyError(key) from None
-                if not str(error).startswith('"idempotency_key" is not a field'):
-                    raise
-        else:
-            warn("ttl=None makes the key permanent: use put if that is intended")
+        target = path(self._keyspace, "ttl", to_bytes(key))
+        try:
+            self._transport.write(target, {"ttl": duration_text(ttl)}, "PUT")
+            return
+        except KvdError as error:
+            if error.kind == "key_not_found":
+                raise KeyError(key) from None
+            if not str(error).startswith('"idempotency_key" is not a field'):
+                raise
 
         # A node of protocol 9 could apply a renewal twice. A commit is safe, but drops the lease.
         def rewrite(tx: Transaction) -> None:
@@ -355,7 +345,6 @@ class Client(Reader):
         while True:
             tx = self.begin()
             tx._state.retry_token = retry_token
-            transport.check_cluster()
             result = call(
                 tx, *(a.fresh() for a in positional), **{k: a.fresh() for k, a in named.items()}
             )
@@ -402,18 +391,15 @@ class Client(Reader):
         None means that it was not applied and never will be. Ask within an hour of the write.
         For a write of the Go client or kvcli, pass the commit_token of its error instead.
         """
-        transport = self._origin  # only the cluster that was sent the write knows
-        while transport.successor is not None and idempotency_key not in transport.doubts:
-            transport = transport.successor
-        response = transport.call(
+        response = self._transport.call(
             "POST", path("_outcome"), idempotency_key=idempotency_key, commit_token=commit_token
         )
         return int(response["timestamp"]) if response["committed"] else None
 
     @checked()
-    def snapshot(self, at: int | None = None) -> Snapshot:
+    def snapshot(self, at: int | EllipsisType = ...) -> Snapshot:
         """Return the state at a version or timestamp, or else the current state."""
-        if at is None:
+        if isinstance(at, EllipsisType):
             transport = self._transport
             response = transport.call("POST", path(self._keyspace, "read"))
             snapshot = Snapshot(transport, self._keyspace, int(response["read_timestamp"]))
@@ -428,18 +414,19 @@ class Client(Reader):
         self,
         keys: Data | Range = b"",
         *,
-        resume: str | None = None,
-        after: int | Snapshot | None = None,
+        resume: str | EllipsisType | None = ...,
+        after: int | Snapshot | EllipsisType | None = ...,
         initial: bool = False,
         prev: bool = False,
         progress: bool = False,
     ) -> Watch[Changes]:
         """Yield every change to a prefix or a range once, as whole transactions in commit order.
 
-        The watch starts now, unless one of resume, after and initial is given.
+        The watch starts now, unless one of resume, after and initial is given. None is refused
+        unless another of them gives the start.
 
         Args:
-            resume: Continue after the Changes that had this resume_token.
+            resume: Continue after the Changes that had this resume_token, for the same keys.
             after: Start with the commits after this version, timestamp or snapshot. Only a
                 snapshot notices that the keyspace was dropped and created again meanwhile.
             initial: First yield all existing keys, as one Changes.
@@ -464,10 +451,11 @@ class Client(Reader):
             return watch
         if (keys := to_range(keys)).empty:
             raise ValueError("the range to watch contains no keys")
-        if after == 0 or resume == "":  # the API would start now
-            raise ValueError("nothing to continue from: pass initial=True to get the existing keys")
-        fields = range_fields(keys) | {"prev": prev}
-        fields |= {"resume_token": resume, "after": after, "initial": initial or None}
+        given = {"resume_token": resume, "after": after}
+        given = {name: start for name, start in given.items() if start is not ...}
+        if after == 0 or resume == "" or (given and not initial and not any(given.values())):
+            raise BlankError("nothing to continue from: pass initial=True to get the existing keys")
+        fields = range_fields(keys) | given | {"prev": prev, "initial": initial or None}
         request = Request("POST", path(self._keyspace, "watch"), fields)
         return watch_keys(Stream(self._transport, request), progress)
 
@@ -494,12 +482,12 @@ class Client(Reader):
     @checked()
     def group(self, name: str) -> Group:
         """Return the group with a name. All keyspaces share the names of groups."""
-        return Group(self._origin, name)
+        return Group(self._transport, name)
 
 
 def _condition(
-    version: int | EllipsisType | None,
-    value: Data | EllipsisType | None,
+    version: int | EllipsisType,
+    value: Data | EllipsisType,
     expect: Data | EllipsisType | None,
 ) -> Json | None:
     """Return the field "expect" of a write. An ellipsis is an argument that was not passed."""
@@ -508,11 +496,8 @@ def _condition(
             raise ValueError("pass only one of expect, if_version and if_value")
         return {"version": ABSENT} if expect is None else {"value": to_bytes(expect)}
     condition: Json = {}
-    if version is not None and version is not ...:
+    if version is not ...:
         condition["version"] = version
-    if value is not None and not isinstance(value, EllipsisType):
+    if not isinstance(value, EllipsisType):
         condition["value"] = to_bytes(value)
-    if not condition and (version is None or value is None):
-        name = "if_value" if value is None else "if_version"
-        warn(f"{name}=None means no condition: pass expect=None to require that the key is absent")
     return condition or None

@@ -33,8 +33,6 @@ class AnyLease(Protocol):
 
     id: int
 
-    def _check_cluster(self) -> None: ...
-
 
 class Lease:
     """A lease that a background thread renews until it is revoked or lost.
@@ -66,7 +64,7 @@ class Lease:
 
     def _abandon(self) -> None:
         if not self._inherited:
-            self._abandoned = not (self._ended.is_set() or self._transport.successor)
+            self._abandoned = not self._ended.is_set()
             self._ended.set()
 
     def _request(self, method: str, target: str, **fields: object) -> Request:
@@ -86,16 +84,11 @@ class Lease:
         if self._inherited:  # the mutex may have been locked at the time of the fork
             return 0
         with self._mutex:
-            if now() >= self._deadline or self._transport.successor:
+            if now() >= self._deadline:
                 self._ended.set()
             if renewal is not None:
                 self._deadline = renewal.sent + self.ttl
             return 0 if self._ended.is_set() else max(self._deadline - now(), 0)
-
-    def _check_cluster(self) -> None:
-        """Refuse the use of the lease in an adopted cluster, where its ID may be another's."""
-        if self._transport.successor:
-            raise LeaseLostError(f"lease {self.id} belongs to a cluster that has been replaced")
 
     def _keep_alive(self) -> None:
         try:
@@ -242,7 +235,6 @@ class Lock:
         self.lease = lease
         self.token = token
         """A fencing token, larger than that of every earlier holder."""
-        self._check_cluster = lease._check_cluster
         self._claim: Json = {"token": token, "lock": name, "lease": lease.id}
         self._releasing = False
         self._lasted: bool | None = None  # set by the release
@@ -317,11 +309,7 @@ class Group:
 
     def __init__(self, transport: Transport, name: str) -> None:
         self.name = name
-        self._origin = transport
-
-    @property
-    def _transport(self) -> Transport:
-        return self._origin.latest()
+        self._transport = transport
 
     def _path(self, *segments: str) -> str:
         return path("_groups", self.name, *segments)
@@ -460,7 +448,6 @@ class Leadership:
         self.token = token
         """A fencing token, larger than that of every earlier leader."""
         self._membership = membership
-        self._check_cluster = membership.lease._check_cluster
         self._claim: Json = {
             "token": token,
             "leader_of": membership.group.name,

@@ -17,7 +17,7 @@ from ._runtime import Runtime, Tls
 _REFRESH_WAIT = 0.1  # how long a lookup may delay a connection to a known name
 _SPREAD = 0.2  # the connects to all addresses of a name start within this time
 _RACE_MAX = 2.0  # allows for one lost packet
-_CURRENT_FOR = 30.0  # how long the result of a lookup or a race counts as current
+_CURRENT_FOR = 30.0  # how long the result of a race counts as current
 
 
 class _Name:
@@ -25,7 +25,6 @@ class _Name:
 
     def __init__(self) -> None:
         self.ips: list[str] = []  # from the last successful lookup
-        self.current_until = 0.0
         self.lookup: _Work | None = None
         self.races: dict[int, _Work] = {}  # by port
         self.winners: dict[int, tuple[str, float]] = {}  # by port, with the time of expiry
@@ -83,11 +82,6 @@ class Dialer:
         if name is not None and not name.ips:
             self._refresh(host, name)
 
-    def is_current(self, host: str) -> bool:
-        """Report whether a host needs no lookup, or a name server has just confirmed it."""
-        name = self._name(host)
-        return name is None or time.monotonic() < name.current_until
-
     def _name(self, host: str) -> _Name | None:
         with contextlib.suppress(ValueError):
             ipaddress.ip_address(host)
@@ -109,16 +103,11 @@ class Dialer:
 
     def _refresh(self, host: str, name: _Name) -> _Work:
         def look_up() -> None:
-            try:
-                found = socket.getaddrinfo(host, None, 0, socket.SOCK_STREAM)
-            except OSError:
-                name.current_until = 0.0
-                raise
+            found = socket.getaddrinfo(host, None, 0, socket.SOCK_STREAM)
             name.ips = [
                 f"{at[0]}%{at[3]}" if len(at) == 4 and at[3] else str(at[0])
                 for _, _, _, _, at in found  # a link-local address needs its interface
             ]
-            name.current_until = time.monotonic() + _CURRENT_FOR
 
         if name.lookup is None or not name.lookup.running():
             name.lookup = _Work(self._runtime.offload(look_up))

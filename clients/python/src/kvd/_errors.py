@@ -77,7 +77,7 @@ class UnavailableError(KvdError):
 
 
 class ClusterChangedError(UnavailableError):
-    """The client has adopted another cluster since the call, transaction or watch began."""
+    """Another cluster responds at an address of the client's own, which may return."""
 
 
 class AmbiguousError(KvdError):

@@ -40,10 +40,10 @@ def target_of(target: str | Sequence[str]) -> Target:
 
 
 def parse(text: str) -> Target:
-    keyspace = query = ""
+    slash = keyspace = query = ""
     if text.startswith("kvd://"):
         text, _, query = text.removeprefix("kvd://").partition("?")
-        text, _, keyspace = text.partition("/")
+        text, slash, keyspace = text.partition("/")
     if _TOKEN.search(f"{text}?{query}"):  # a keyspace may have such a name
         raise ValueError("the target contains a token: put it in a file, and use token_file")
     if re.search("[@=&]", text + keyspace) or "/" in keyspace:
@@ -54,15 +54,17 @@ def parse(text: str) -> Target:
             raise ValueError(f"{_FORMS}, but address {number} is malformed")
     if _BAD_ESCAPE.search(f"{keyspace}?{query}") or ";" in query:
         raise ValueError("the target is not encoded properly: write % as %25, and ; as %3B")
+    if slash and not unquote(keyspace).strip():
+        raise ValueError("the target's keyspace is empty: name it, or omit the slash")
 
     options = parse_qs(query, keep_blank_values=True, errors="surrogateescape")
-    tls = options.pop("tls", [""])[0]
+    tls = _once(options, "tls")
     certs, token_file, cluster = (_once(options, n) for n in ("certs", "token_file", "cluster_id"))
     if options:
         raise ValueError(
             "the target has an unknown option: use certs, token_file, cluster_id or tls"
         )
-    if tls not in ("", "off", "system") or (tls and certs):
+    if tls not in (None, "off", "system") or (tls and certs):
         raise ValueError("the target's option tls must be system or off, and excludes certs")
     return Target(
         addresses,
@@ -74,15 +76,9 @@ def parse(text: str) -> Target:
     )
 
 
-def has_empty_tls(target: object) -> bool:
-    """Report whether a valid target has the option tls without a value."""
-    query = target.partition("?")[2] if isinstance(target, str) else ""
-    return parse_qs(query, keep_blank_values=True).get("tls", ["off"])[0] == ""
-
-
 def _once(options: dict[str, list[str]], name: str) -> str | None:
     values = options.pop(name, [])
-    if len(values) > 1 or "" in values:
+    if len(values) > 1 or not all(value.strip() for value in values):
         raise ValueError(f"the target's option {name} is empty or repeated: give it one value")
     return values[0] if values else None
 

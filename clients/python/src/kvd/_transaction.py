@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from types import EllipsisType
 
-from ._arguments import KEY_LIST, KEYS_TO_DELETE, NAME_OR_TEXT, ORDER, checked
+from ._arguments import KEY_LIST, KEYS_TO_DELETE, NAME_OR_TEXT, ORDER, BlankError, checked
 from ._coordination import AnyLease, Leadership, Lock
 from ._errors import ConflictError, InvalidError
 from ._reader import Reader, key_list, pin
@@ -30,7 +30,6 @@ from ._types import (
     range_fields,
     to_bytes,
     to_range,
-    warn,
 )
 
 
@@ -129,7 +128,7 @@ class Transaction:
     def keyspace(self, name: str) -> Transaction:
         """Return the same transaction for another keyspace."""
         if not name:  # the API would use the keyspace of the commit
-            raise ValueError("the name of the keyspace is empty")
+            raise BlankError("the name of the keyspace is empty")
         view = copy.copy(self)
         view._keyspace = name
         return view
@@ -203,19 +202,20 @@ class Transaction:
     ) -> Iterator[Pair]:
         """Iterate over a prefix or a range in key order.
 
-        Only the part up to the last pair that was taken can conflict. Writes that are made during
-        the iteration do not appear in it.
+        It sees the writes that were made before this call, and no later ones. Only the part up to
+        the last pair that was taken can conflict.
         """
-        return Rows(self._scan(to_range(keys), limit, bool(reverse), keys_only), limit)
+        own, keys = self._own, to_range(keys)
+        before = _Footprint(cleared=own.cleared.overlapping(keys))
+        before.writes = {key: own.writes[key] for key in own.written.within(keys)}
+        return Rows(self._scan(keys, before, limit, bool(reverse), keys_only), limit)
 
     def _scan(
-        self, keys: Range, page: int | None, reverse: bool, keys_only: bool
+        self, keys: Range, before: _Footprint, page: int | None, reverse: bool, keys_only: bool
     ) -> Iterator[Pair]:
         own = self._own
         if self._state.timestamp is None:
             self._read([])
-        before = _Footprint(cleared=own.cleared.overlapping(keys))
-        before.writes = {key: own.writes[key] for key in own.written.within(keys)}
         scanner = _Scanner(self._transport, self._keyspace, self._state)
         rows = scanner._scan(keys, page, reverse, keys_only)
         merged = heapq.merge(  # for equal keys, the stored pair comes first
@@ -250,8 +250,8 @@ class Transaction:
         key: Data,
         value: Data,
         *,
-        ttl: Duration | None = None,
-        lease: AnyLease | int | None = None,
+        ttl: Duration | EllipsisType = ...,
+        lease: AnyLease | int | EllipsisType = ...,
         keep_ttl: bool = False,
     ) -> None:
         """Set a key. The options are those of Client.put."""
@@ -263,7 +263,7 @@ class Transaction:
         key: Data,
         delta: int = 1,
         *,
-        ttl: Duration | None = None,
+        ttl: Duration | EllipsisType = ...,
         keep_ttl: bool = False,
         if_at_least: int | EllipsisType = ...,
         if_at_most: int | EllipsisType = ...,
@@ -273,7 +273,7 @@ class Transaction:
         The commit checks the bounds, as in Client.add. Only a key's first write may have them.
         """
         own, key = self._own, to_bytes(key)
-        write = {"key": key, "add": delta} | lifetime(ttl, None, keep_ttl)
+        write = {"key": key, "add": delta} | lifetime(ttl, ..., keep_ttl)
         if between := bounds(if_at_least, if_at_most):
             if key in own.writes or own.is_cleared(key):
                 raise InvalidError(
@@ -297,12 +297,13 @@ class Transaction:
 
     @checked(keys=KEYS_TO_DELETE)
     def delete_range(self, keys: Data | Range) -> None:
-        """Delete all keys in a prefix or a range. To delete every key, pass Range()."""
-        if not keys:
-            raise ValueError("the prefix is empty: to delete every key, pass kvd.Range()")
+        """Delete all keys in a prefix or a range. To delete every key, pass Range.all()."""
         own, keys = self._own, to_range(keys)
-        if keys._empty_prefix:
-            warn("an empty prefix deletes every key: pass kvd.Range() if that is intended")
+        if keys._blank:
+            raise BlankError(
+                "the range to delete has no bounds, or its prefix or a bound is empty or None: "
+                "leave out the bound of an open side, or pass kvd.Range.all() for every key"
+            )
         if not keys.empty:
             own.clear(keys)
 
@@ -315,8 +316,6 @@ class Transaction:
         that the transaction deletes spares it.
         """
         self._check_open()
-        if not isinstance(owner, int):
-            owner._check_cluster()
         claim = {"token": owner} if isinstance(owner, int) else owner._claim
         self._state.fences.append(claim | {"keyspace": self._keyspace, "key": to_bytes(key)})
 
@@ -337,7 +336,7 @@ class Transaction:
             reads += (place | {"key": key} for key in own.keys)
             ranges += (place | range_fields(keys) for keys in own.ranges if not keys.empty)
             writes += (place | write for write in own.bounded)
-            writes += ({"delete_range": place | range_fields(keys)} for keys in own.cleared)
+            writes += ({"delete_range": place | _deletion(keys)} for keys in own.cleared)
             writes += (place | w for same in own.writes.values() for w in same if "expect" not in w)
         if not writes and not state.fences:
             return state.timestamp or 0
@@ -353,15 +352,27 @@ class Transaction:
             raise
 
 
+def _deletion(keys: Range) -> Json:
+    """Return the fields for a range to delete, in which the API refuses an empty bound."""
+    if not keys.start and keys.end is None:
+        return {"all": True}
+    return {"start": keys.start or None, "end": keys.end}
+
+
 def bounds(at_least: int | EllipsisType, at_most: int | EllipsisType) -> Json:
     """Return the fields for the bounds that were passed."""
     return {name: n for name, n in (("at_least", at_least), ("at_most", at_most)) if n is not ...}
 
 
-def lifetime(ttl: Duration | None, lease: AnyLease | int | None, keep_ttl: bool) -> Json:
+def lifetime(
+    ttl: Duration | EllipsisType, lease: AnyLease | int | EllipsisType, keep_ttl: bool
+) -> Json:
     """Return the fields of a write that say when its key expires."""
-    if lease and not isinstance(lease, int):
-        if hasattr(lease, "_check_cluster"):  # a program may pass its own object with an ID
-            lease._check_cluster()
-        lease = lease.id
-    return {"ttl": duration_text(ttl), "lease": lease, "keep_ttl": keep_ttl or None}
+    fields: Json = {"keep_ttl": keep_ttl or None}
+    if not isinstance(ttl, EllipsisType):
+        fields["ttl"] = duration_text(ttl)
+    if not isinstance(lease, EllipsisType):
+        fields["lease"] = lease if isinstance(lease, int) else lease.id
+        if not fields["lease"]:
+            raise BlankError("lease is 0: give a lease or its ID, or leave it out")
+    return fields

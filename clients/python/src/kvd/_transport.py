@@ -6,7 +6,6 @@ import contextlib
 import functools
 import http.client
 import json
-import logging
 import random
 import re
 import socket
@@ -36,16 +35,14 @@ from ._errors import (
 from ._identity import ask_over_grpc, majority
 from ._pool import Pool
 from ._request import Prepared, Request, for_older_node, path, prepare
-from ._runtime import COORDINATION, WAITERS, Job, Runtime, Tls
+from ._runtime import COORDINATION, WAITERS, Runtime, Tls
 from ._types import Json
 
 _FIRST_REQUEST_BYTES_MAX = 2 << 10  # with the headers, below the 4 KiB of an unknown caller
 _DISCOVERY_INTERVAL = 60.0
-_DOUBTS_MAX = 4096
 _PORT_MAX = 65535
-_IDLE_AFTER = 0.5  # the longest pause between two attempts
 _SEED_WAIT = 1.0  # how long a frozen seed may delay the first request
-_GONE_AFTER = 3.0  # the silence after which a node no longer prevents the adoption of a cluster
+_GONE_AFTER = 3.0  # how long a probe waits for an advertised address
 _PROBE_WAIT = 0.25  # how long advertised addresses that drop packets may delay a retry
 _PROBES_MAX = 8  # the advertised addresses that are probed at once
 _BYTES_PER_SECOND_MIN = 2 << 20  # a large request gets more time for each attempt
@@ -315,6 +312,7 @@ class Failures:
         self._transport = transport
         self._mismatches = 0
         self.count = 0
+        self.foreign: KvdError | None = None  # the latest refusal of another cluster
 
     def add(self, error: KvdError) -> bool:
         """Record a failure, and report whether another attempt may succeed."""
@@ -324,7 +322,7 @@ class Failures:
             return self._mismatches < len(self._transport._addresses)
         self._mismatches = 0
         if isinstance(error, ClusterChangedError):
-            return False
+            self.foreign = error
         return isinstance(error, UnavailableError | AmbiguousError)
 
     def pause(self) -> float:
@@ -332,10 +330,7 @@ class Failures:
 
 
 class Transport:
-    """The connections of a client to one cluster. It is safe for threads, and after a fork.
-
-    An adopted cluster gets a new Transport, so whatever holds this one cannot reach it.
-    """
+    """The connections of a client to one cluster. It is safe for threads, and after a fork."""
 
     def __init__(
         self,
@@ -349,16 +344,12 @@ class Transport:
     ) -> None:
         self.runtime = runtime
         self.cluster = stated  # None until a seed has responded; 0 if none could name its cluster
-        self.successor: Transport | None = None
-        self.doubts: deque[str] = deque(maxlen=_DOUBTS_MAX)  # the keys of ambiguous writes
         self._stated = stated is not None
         self._untried = set(seeds)  # the seeds that may belong to the stated cluster
         self._members: set[str] = set()  # the addresses known to have belonged to the cluster
         self._reached = set(seeds)  # and the advertised addresses that have passed a probe
         self._probe_at = 0.0
         self._once: dict[str, int] = {}  # setdefault is atomic, and unlike a lock survives a fork
-        self._used = now()  # when the last attempt began
-        self._checker: Job | None = None
         self.timeout = timeout
         self.closed = False
         self._tls = tls
@@ -407,20 +398,6 @@ class Transport:
         if self.cluster:
             headers["Kvd-Cluster-Id"] = str(self.cluster)
         return headers
-
-    def latest(self) -> Transport:
-        """Return the transport for a new call.
-
-        If the cluster was replaced while the client was idle, that call need not fail.
-        """
-        idle = now() - self._used > _IDLE_AFTER
-        if idle and self.cluster and not (self._stated or self.closed or self.successor):
-            if (connection := self._connection(self.current)).sock is not None:
-                self._keep(connection)
-            elif checker := self._start_check():
-                checker.join(min(self.timeout / 2, _GONE_AFTER))
-            self._used = now()
-        return self if self.successor is None else self.successor.latest()
 
     def _survey(
         self, addresses: Sequence[str], wait: float, urgent: bool = False
@@ -502,53 +479,13 @@ class Transport:
         if cluster == self.cluster if cluster else trusted:
             self._members.add(address)
             return
-        if trusted:
-            self._start_check()
         self._untried.discard(address)
         hopeless = self._stated and not self._members and not self._untried
-        raise (InvalidError if hopeless else UnavailableError)(
+        raise (InvalidError if hopeless else ClusterChangedError)(
             f"{address} belongs to cluster {cluster or 'unknown'}, not to cluster "
-            f"{self.cluster or 'unknown'}: check the address"
+            f"{self.cluster or 'unknown'}: check the address and the node's data directory; "
+            "a running client must be restarted to use another cluster"
         )
-
-    def _start_check(self) -> Job | None:
-        if not (self._checker and self._checker.is_alive()):
-            with contextlib.suppress(RuntimeError):  # the interpreter is shutting down
-                self._checker = self.runtime.start("kvd-check", self._check_replaced)
-        return self._checker
-
-    def _check_replaced(self) -> None:
-        """Adopt the cluster on which the seeds agree, unless a node of this one responds."""
-        found: dict[int, list[str]] = {}
-        for address, cluster in self._survey([self.current, *self._addresses], _GONE_AFTER):
-            if cluster == self.cluster or self.closed:
-                return
-            # An outdated IP address of a seed may have passed to a cluster that replaces nothing.
-            if address in self.seeds and self.dialer.is_current(Connection(address, self).host):
-                found.setdefault(cluster, []).append(address)
-        if len(found) != 1 or 0 in found:
-            return
-        ((cluster, seeds),) = found.items()
-        if 2 * len(seeds) <= len(set(self.seeds)) and self._members.isdisjoint(seeds):
-            return  # a seed that has always been wrong must not take over during a restart
-        address = seeds[0]
-        discover = self._discover_at != float("inf")
-        successor = Transport(
-            self.runtime, self.seeds, self._tls, self._token, self.timeout, discover
-        )
-        successor.cluster, successor.current = cluster, address
-        if self._once.setdefault("successor", id(successor)) == id(successor):
-            logging.getLogger("kvd").warning(
-                "adopting cluster %d at %s; requests, transactions, watches and leases of "
-                "cluster %d fail",
-                cluster,
-                address,
-                self.cluster,
-            )
-            self.successor = successor
-            self._drop_idle()
-            if self.closed:
-                successor.close()
 
     def after(self, address: str) -> str:
         """Return the address to try when another one has failed."""
@@ -585,20 +522,10 @@ class Transport:
             on_close()
             self._release(owner)
         self._drop_idle()
-        if self.successor is not None:
-            self.successor.close()
 
     def check_open(self) -> None:
         if self.closed:
             raise KvdError("the client is closed")
-        self.check_cluster()
-
-    def check_cluster(self) -> None:
-        if self.successor is not None:
-            raise ClusterChangedError(
-                f"cluster {self.successor.cluster} has replaced cluster {self.cluster}: "
-                "check that this is intended, and start again"
-            )
 
     def _drop_idle(self) -> None:
         self._pool.drop()
@@ -623,7 +550,6 @@ class Transport:
         # The node gives up first, so that its error can say that nothing was written.
         target = prepared.target(timeout=f"{limit * 0.9:.6f}s")
         connection, sent = self._connection(address, request.urgent), now()
-        self._used = sent
         response = connection.begin(target, prepared.method, prepared.body, limit)
         with connection.guarded():
             content = response.read()
@@ -654,7 +580,7 @@ class Transport:
         limit = wait + max(timeout / 10, 0.5) + len(prepared.body or b"") / _BYTES_PER_SECOND_MIN
         in_doubt, blind, failures = False, False, Failures(self)
         error: KvdError = UnavailableError("no time was left to send the request")
-        while not (self.closed or self.successor) and (left := deadline - now()) > 0.01:
+        while not self.closed and (left := deadline - now()) > 0.01:
             address, began, blind = pool.current, now(), False
             try:
                 if self.cluster is None:
@@ -694,10 +620,11 @@ class Transport:
             cause = without_verdict(error)
             doubt = AmbiguousError(f"the outcome of write {key} is unknown: {cause}")
             doubt.idempotency_key = key
-            self.doubts.append(key)
             raise doubt from error
         self.check_open()
         if isinstance(error, UnavailableError | AmbiguousError):
+            if foreign := failures.foreign:
+                raise ClusterChangedError(f"no node could serve the request: {foreign}") from error
             raise UnavailableError(f"no node could serve the request in time: {error}") from error
         raise error
 
@@ -729,10 +656,6 @@ class Transport:
                 # A write that depends on no reads can lose only to its own earlier attempt.
                 if fields.get("read_timestamp") or now() > deadline:
                     raise
-            except BaseException as error:
-                if not isinstance(error, KvdError):  # such as a cancellation
-                    self.doubts.append(request.idempotency_key)
-                raise
 
     def _discover(self, address: str, urgent: bool, deadline: float) -> None:
         """Occasionally ask a node that has just responded for the addresses of the others."""

@@ -7,6 +7,7 @@ import sys
 import warnings
 from dataclasses import dataclass
 from datetime import timedelta
+from types import EllipsisType
 from typing import Any, NamedTuple
 
 Json = dict[str, Any]
@@ -78,23 +79,39 @@ class Keyspace(NamedTuple):
 
 @dataclass(frozen=True, init=False)
 class Range:
-    """The keys from start up to but excluding end. An end of None means no upper bound."""
+    """The keys from start up to but excluding end. A bound that is left out leaves that side open.
+
+    Reads also accept an empty start, and None for the end. Deletions refuse any bound or prefix
+    that is given but None or empty, because an unset variable would otherwise widen them. They
+    also refuse a range without any bound, unless it comes from Range.all().
+    """
 
     start: bytes
     end: bytes | None
-    _empty_prefix = False  # not a field, so it does not affect equality
+    _blank = False  # not a field, so it does not affect equality
 
-    def __init__(self, start: Data = b"", end: Data | None = None) -> None:
-        object.__setattr__(self, "start", to_bytes(start, "start"))
-        object.__setattr__(self, "end", None if end is None else to_bytes(end, "end"))
+    def __init__(
+        self, start: Data | EllipsisType = ..., end: Data | EllipsisType | None = ...
+    ) -> None:
+        low = b"" if isinstance(start, EllipsisType) else to_bytes(start, "start")
+        high = None if end is None or isinstance(end, EllipsisType) else to_bytes(end, "end")
+        object.__setattr__(self, "start", low)
+        object.__setattr__(self, "end", high)
+        blank = (start is not ... and not low) or (end is not ... and not high)
+        object.__setattr__(self, "_blank", blank or (start is ... and end is ...))
+
+    @staticmethod
+    def all() -> Range:
+        """Return the range of all keys. Unlike Range(), it may be deleted."""
+        keys = Range()
+        object.__setattr__(keys, "_blank", False)
+        return keys
 
     @staticmethod
     def prefix(prefix: Data) -> Range:
         """Return the range of the keys that begin with a prefix."""
         stem = to_bytes(prefix, "prefix").rstrip(b"\xff")
-        keys = Range(prefix, stem[:-1] + bytes([stem[-1] + 1]) if stem else None)
-        object.__setattr__(keys, "_empty_prefix", not keys.start)
-        return keys
+        return Range(prefix, stem[:-1] + bytes([stem[-1] + 1]) if stem else ...)
 
     @staticmethod
     def key(key: Data) -> Range:

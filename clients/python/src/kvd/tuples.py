@@ -175,4 +175,5 @@ class Subspace:
 
     def range(self) -> Range:
         """Return the range of all tuples in the subspace, except for the empty one."""
-        return Range(self.prefix + b"\x00", self.prefix + b"\xff")
+        start = self.prefix + b"\x00" if self.prefix else b""  # a deletion refuses an empty start
+        return Range(start, self.prefix + b"\xff")

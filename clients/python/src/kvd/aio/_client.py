@@ -8,6 +8,7 @@ import inspect
 import os
 import ssl
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterator, Sequence
+from types import EllipsisType
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from .. import _client, _reader, _transaction
@@ -200,15 +201,15 @@ class Client(_Reader[_client.Client]):
     async def begin(self, *, retry_token: str | None = None) -> Transaction:
         return Transaction(await run(self._inner.begin, retry_token=retry_token))
 
-    async def snapshot(self, at: int | None = None) -> Snapshot:
+    async def snapshot(self, at: int | EllipsisType = ...) -> Snapshot:
         return Snapshot(await run(self._inner.snapshot, at))
 
     def watch(
         self,
         keys: Data | Range = b"",
         *,
-        resume: str | None = None,
-        after: int | Snapshot | None = None,
+        resume: str | EllipsisType | None = ...,
+        after: int | Snapshot | EllipsisType | None = ...,
         initial: bool = False,
         prev: bool = False,
         progress: bool = False,

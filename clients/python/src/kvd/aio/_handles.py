@@ -83,7 +83,6 @@ class Lease(Facade[sync.Lease]):
         super().__init__(inner)
         self.id, self.ttl = inner.id, inner.ttl
         self._runtime = inner._transport.runtime
-        self._check_cluster = inner._check_cluster
 
     @property
     def alive(self) -> bool:
