@@ -82,7 +82,6 @@ var floors = []struct {
 	{4, "node", []string{"internal/overtake", "internal/delay", "kv", "kv/codec", "proto/wire", "invariant", "wal", "mvcc", "replication", "core", "placement", "partition", "partition/command", "partition/lead", "partition/limits", "partition/machine", "partition/view", "recovery", "revision", "txn"}, true},
 	{4, "internal/lifecycle", []string{"internal/peering", "internal/witness", "kv", "node", "proto/peerpb"}, true},
 	{4, "host/mux", []string{"internal/backoff", "certs"}, false},
-	{4, "host/door", []string{"host/mux"}, false},
 	{4, "host/child", []string{"kv"}, false},
 	{4, "internal/activity", []string{"kv"}, false},
 	{4, "host/heat", []string{"kv"}, false},
