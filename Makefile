@@ -2,7 +2,8 @@
 GO       ?= go
 BIN      := bin
 VERSION  ?= $(shell sed -n 's/^const Number = "\(.*\)"/\1/p' internal/release/release.go)
-LDFLAGS   = -X main.version=$(VERSION) -X main.commit=$(COMMIT)
+RELEASE  := github.com/kvd-db/kvd/internal/release
+LDFLAGS   = -X $(RELEASE).version=$(VERSION) -X $(RELEASE).commit=$(COMMIT)
 # The compiler optimizes the binaries for this CPU profile, which `make profile` renews. PGO=off builds faster.
 PGO      ?= cmd/kvd/cpu.pgo
 TOOL     := $(GO) tool -modfile=tools/go.mod
@@ -62,18 +63,18 @@ HEAVY   = ./test/badinput ./test/elastic ./test/memory ./test/mistakes ./test/li
 # The longest packages start first. Go's test cache is disabled, because it does not know that the tests on
 # real processes depend on the binaries.
 test: ## run the tests, including those on real processes, except the longest ones
-	$(TEST) -p $(JOBS) -count=1 -timeout 40m -skip '$(LONG)' ./test/cluster ./client/kvtest ./test/readme ./sim $$($(GO) list ./... | grep -vxF "$$($(GO) list $(WAITING) $(HEAVY))")
+	$(TEST) -p $(JOBS) -count=1 -timeout 40m -skip '$(LONG)' ./test/cluster ./client/kvtest ./test/readme ./internal/sim $$($(GO) list ./... | grep -vxF "$$($(GO) list $(WAITING) $(HEAVY))")
 	$(GO) test -C client/kvotel -tags invariants -vet=off ./...
 	$(GO) test -C tools -vet=off ./...
 
 test-long: ## run the remaining tests: upgrades, faults, slow and full disks, full memory, and long simulations
 	$(TEST) -p $(JOBS) -count=1 -timeout 30m $(WAITING)
 	$(TEST) -count=1 -timeout 20m $(HEAVY)
-	$(TEST) -count=1 -timeout 30m -run '$(LONG)' ./sim $(LONG_PACKAGES)
+	$(TEST) -count=1 -timeout 30m -run '$(LONG)' ./internal/sim $(LONG_PACKAGES)
 	$(GO) test -vet=off -run InsideARangeDeletion ./mvcc
 
 # These packages start processes, or do nothing under -short.
-PROCESSES = /kvd/(test/|cmd/kvd$$|host/child$$|bench/lab$$)
+PROCESSES = /kvd/(test/|internal/daemon$$|internal/child$$|bench/lab$$)
 # These tests take seconds of CPU even under -short, where `make race` needs them.
 SLOW = ^Test(Metamorphic|DamageIsNeverSkipped|DamageBesideASnapshotIsNoLoss|NoPingPong|Scale|GrayFailures|RoundTrips|WorkloadsAreClean|PartitionsSplitMeanwhile|InterruptedAgainAndAgain|PartitionStandsAlone|KVDStandsWithoutEtcd)$$
 quick: ## run the short tests, which start no kvd processes
@@ -195,10 +196,10 @@ scenarios: build ## run seed SEED of every scenario of the simulator
 	names=$$($(BIN)/kvd sim --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd sim --seed $(SEED) --scenario
 
 recoveries: ## recover simulated clusters from the disks of a few nodes, on ROUNDS seeds from SEED
-	$(TEST) -timeout 0 -count=1 -v -run '^TestRecovery$$' ./sim -recovery-seed $(SEED) -recovery-seeds $(ROUNDS)
+	$(TEST) -timeout 0 -count=1 -v -run '^TestRecovery$$' ./internal/sim -recovery-seed $(SEED) -recovery-seeds $(ROUNDS)
 
 sim-scale: ## simulate 25, 100 and 250 nodes with CPU costs, from seed SEED, and print the figures of docs/internals/large-clusters.md; ARGS="-run LargeFailures"
-	$(TEST) -count=1 -timeout 1h -v -run '^TestLarge(Load|Failures)$$' ./sim -large $(SEED) $(ARGS)
+	$(TEST) -count=1 -timeout 1h -v -run '^TestLarge(Load|Failures)$$' ./internal/sim -large $(SEED) $(ARGS)
 
 test-large: ## test timestamp requests on sixteen real nodes, under faults and with release 0.3.0
 	$(TEST) -count=1 -timeout 20m -v -run '^TestLargeCluster$$' ./test/transactions -large $(ARGS)
@@ -215,7 +216,7 @@ race: ## run the race detector on the packages that start goroutines; needs a C 
 	CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(GOROUTINES)
 
 race-short: ## run the race detector on the host, the server and the Go client only; needs a C compiler
-	CGO_ENABLED=1 $(GO) test -race -short -vet=off -p $(JOBS) -timeout 10m ./host ./server ./client ./client/router
+	CGO_ENABLED=1 $(GO) test -race -short -vet=off -p $(JOBS) -timeout 10m ./internal/host ./internal/server ./client ./internal/router
 
 FUZZTIME ?= 20s
 fuzz: ## run every fuzz function for FUZZTIME (default 20s); FUZZ=REGEXP selects some, and ARGS=-test.parallel=1 uses one CPU
@@ -269,7 +270,7 @@ same-tokens: ## check that the Go files changed only in comments and formatting;
 PLANTED = -overlay $(BIN)/_planted/overlay.json
 mutants: ## check that the tests or the simulator detect every planted bug in test/planted/bugs
 	$(GO) run ./test/planted/overlay $(BIN)/_planted
-	$(GO) test $(PLANTED) -tags mutants -run Mutant ./core ./partition ./partition/view ./replication ./txn ./node ./mvcc ./wal ./internal/witness ./expiry/sweep ./host/internal/link ./etcdapi ./client/kvtest ./client/session ./cmd/kvcli ./cmd/kvcli/backup
+	$(GO) test $(PLANTED) -tags mutants -run Mutant ./internal/core ./partition ./partition/view ./replication ./txn ./internal/node ./mvcc ./internal/wal ./internal/recovery/witness ./internal/expiry/sweep ./internal/host/link ./internal/etcd/api ./client/kvtest ./internal/router/routing ./internal/cli ./internal/backup
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/kvd-mutants ./cmd/kvd
 	names=$$($(BIN)/kvd-mutants sim mutants --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd-mutants sim mutants
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/_mutants/ ./cmd/kvd ./cmd/kvcli
@@ -290,13 +291,13 @@ bench-regions: ## measure puts after restarts, the gap after the loss of a regio
 	cd test/distance && $(GO) test -run Measure -parallel 8 -timeout 30m -rounds $(ROUNDS)
 
 bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS=-bounds, ARGS=-growth, ARGS=-contention, ARGS="-orders -scale 0.05", ARGS="-baseline BINARY"
-	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd $(ARGS)
+	cd bench/etcd && $(GO) run ./compare -kvd ../../bin/kvd $(ARGS)
 
 bench-scale: build ## measure 3, 6 and 9 nodes with CPU quotas, and rewrite docs/internals/scaling.md and its picture; needs root; ARGS="-rounds 1 -rows grow"
-	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd -scaling ../../bin/scaling-$$(cksum <../../bin/kvd | cut -d' ' -f1) -markdown ../../docs/internals/scaling.md $(ARGS)
+	cd bench/etcd && $(GO) run ./compare -kvd ../../bin/kvd -scaling ../../bin/scaling-$$(cksum <../../bin/kvd | cut -d' ' -f1) -markdown ../../docs/internals/scaling.md $(ARGS)
 
 bench-tables: build ## measure and rewrite the tables of docs/benchmarks.md; needs root, strace and PostgreSQL; ARGS="-only native,etcd"
-	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd -tables ../../docs/benchmarks.md $(ARGS)
+	cd bench/etcd && $(GO) run ./compare -kvd ../../bin/kvd -tables ../../docs/benchmarks.md $(ARGS)
 
 profile: ## renew the CPU profile for which kvd is compiled; do so before a release
 	$(MAKE) bench-etcd PGO=off ARGS="-sides kvd -stages -profile ../../cmd/kvd/cpu.pgo -rounds 1 -seconds 4 -keys 10000 -rest 300ms \

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 

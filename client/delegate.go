@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -65,8 +65,8 @@
 // The client has three layers:
 //
 //	client           the API: user keys, options, typed errors, transaction retries
-//	client/router    I/O: connections, batching, deadlines, scans across partitions
-//	client/session   deterministic decisions: routing, resending, transaction IDs
+//	internal/router    I/O: connections, batching, deadlines, scans across partitions
+//	internal/router/routing   deterministic decisions: routing, resending, transaction IDs
 //
 // A transaction flows through them as follows:
 //

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/internal/transport/identity"
 	"github.com/kvd-db/kvd/kv"
 )
 

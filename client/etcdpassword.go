@@ -3,8 +3,8 @@ package client
 import (
 	"slices"
 
-	"github.com/kvd-db/kvd/client/router"
-	"github.com/kvd-db/kvd/internal/proof"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/transport/proof"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvd-db/kvd/client/session"
-	"github.com/kvd-db/kvd/internal/ttl/locator"
+	"github.com/kvd-db/kvd/internal/router/locator"
+	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -53,7 +53,7 @@ func (c *Client) updateOne(ctx context.Context, fn func(context.Context, *Tx) er
 // expiring holds the expiry index entries of a transaction.
 type expiring struct {
 	any bool // the transaction writes an expiring key
-	session.Expiring
+	routing.Expiring
 }
 
 // expire buffers the index entries for all expiring keys of the attempt.
@@ -79,7 +79,7 @@ func (a *attempt) expire(ctx context.Context) *kv.Error {
 		return err
 	}
 	x := &a.expiring
-	x.Expiring = session.Expiring{ID: a.id, AsOf: a.client.router.Present()}
+	x.Expiring = routing.Expiring{ID: a.id, AsOf: a.client.router.Present()}
 	x.Shard = a.client.expiryShard(index, anchor.FullKey(a.anchor.key), x.AsOf)
 	if key := a.view.lookedUp; key != nil {
 		x.Shard = locator.Home(key)
@@ -164,7 +164,7 @@ func (a *attempt) refile(ctx context.Context, at Timestamp) {
 	defer call.Release()
 	call.Meter = a.run.meter
 	call.Commit.Writes = writes
-	call.Op = session.Op{Key: writes[0].Key, Split: true, Request: kv.Request{Commit: &call.Commit}}
+	call.Op = routing.Op{Key: writes[0].Key, Split: true, Request: kv.Request{Commit: &call.Commit}}
 	_, _ = call.Do(ctx)
 }
 

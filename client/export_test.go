@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/poll"
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 )
 
 // Holds is how many timestamps a client has open.

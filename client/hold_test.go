@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/poll"
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -5,8 +5,8 @@ import (
 	"context"
 	"runtime"
 
-	"github.com/kvd-db/kvd/client/router"
-	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -18,7 +18,7 @@ const newestKeysMax = 1024
 // those reads are valid (rule D12).
 type overlap struct {
 	keys []kv.Key
-	held session.Held // intersection of the reads' validity intervals
+	held routing.Held // intersection of the reads' validity intervals
 	// fixed is an upper bound for the timestamp that the view chooses later. The first read sets
 	// it, so it is below every commit that begins after that read (rule D13).
 	fixed Timestamp
@@ -34,7 +34,7 @@ func (v *view) readNewest(
 	if !v.mayReadNewest(keys, claim) {
 		return nil, false, nil
 	}
-	var held session.Held
+	var held routing.Held
 	var fixed Timestamp
 	if until, needed := v.upperBound(); needed {
 		found, held, fixed, err = v.router.ReadFirst(ctx, keys, v.meter)
@@ -73,7 +73,7 @@ func (v *view) mayReadNewest(keys []kv.Key, claim kv.Age) bool {
 // join records a read that was made without a timestamp, and reports whether there is still a
 // timestamp at which all such reads were valid. fixed is the upper bound for the view's timestamp
 // that a first read returned. Among concurrent first reads, the first to join sets the bound.
-func (v *view) join(keys []kv.Key, held session.Held, fixed Timestamp) bool {
+func (v *view) join(keys []kv.Key, held routing.Held, fixed Timestamp) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	o := &v.overlap

@@ -7,8 +7,8 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/linkmap"
+	"github.com/kvd-db/kvd/internal/transport/linkmap"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/kvd-db/kvd/client/router"
-	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/codec"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/kv/codec"
 )
 
 // unsettledMax is the number of commits with an unknown outcome that a client remembers for
@@ -232,7 +232,7 @@ func (c *Client) ask(ctx context.Context, of commitRef) (Outcome, Timestamp, *kv
 	call := c.router.NewCall()
 	defer call.Release()
 	anchor := ks.FullKey(of.key)
-	call.Op = session.Op{Key: anchor, Request: kv.Request{
+	call.Op = routing.Op{Key: anchor, Request: kv.Request{
 		Partition: of.partition,
 		Outcome:   &kv.OutcomeOf{ID: of.id, Term: of.term, AsOf: of.asOf, Anchor: anchor},
 	}}

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/asleep"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 
-	"github.com/kvd-db/kvd/internal/target"
+	"github.com/kvd-db/kvd/internal/router/target"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/server"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/server"
 )
 
 // certificate is one for 127.0.0.1 that vouches for itself.

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/proto/wire"
 )
 
 // WithToken authenticates the client with a token from Admin.NewToken or `kvcli user token`. The

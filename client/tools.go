@@ -1,6 +1,6 @@
 package client
 
-import "github.com/kvd-db/kvd/client/router"
+import "github.com/kvd-db/kvd/internal/router"
 
 // Router returns the client's routing layer. It is meant for kvd's own tools, which work with full
 // keys and whole pages. Its API may change in any release, and it is closed with the client.

@@ -5,8 +5,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/kvd-db/kvd/client/router"
-	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -206,7 +206,7 @@ func (a *attempt) send(ctx context.Context, plan *kv.Commit, done Commit) (Commi
 	defer call.Release()
 	call.Meter = a.run.meter
 	call.Commit = *plan
-	call.Op = session.Op{Key: plan.Writes[0].Key, Split: true, FirstID: a.id, Request: kv.Request{Commit: &call.Commit}}
+	call.Op = routing.Op{Key: plan.Writes[0].Key, Split: true, FirstID: a.id, Request: kv.Request{Commit: &call.Commit}}
 	answer, err := call.Do(ctx)
 	a.learn(plan, err, worked)
 	named, anchor := call.Named()

@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/server"
+	"github.com/kvd-db/kvd/internal/transport/mux"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/server"
 )
 
 // world is a model of a cluster: partitions with leaders and terms in memory, behind real

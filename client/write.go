@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -101,7 +101,7 @@ func (c *Client) commitOne(ctx context.Context, ks kv.Keyspace, key []byte, w *k
 	defer call.Release()
 	call.Writes[0] = *w
 	call.Commit = kv.Commit{Writes: call.Writes[:]}
-	call.Op = session.Op{Key: w.Key, Request: kv.Request{Commit: &call.Commit}}
+	call.Op = routing.Op{Key: w.Key, Request: kv.Request{Commit: &call.Commit}}
 	if c.hooks.TxStart != nil {
 		call.Op.FirstID = c.router.NewID()
 		ctx = c.hooks.TxStart(ctx, call.Op.FirstID, "")

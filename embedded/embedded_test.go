@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/certs/certstest"
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/poll"
+	"github.com/kvd-db/kvd/internal/testkit/certstest"
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvd-db/kvd/certs"
-	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/internal/assembly"
+	"github.com/kvd-db/kvd/internal/host"
 	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
 )
 

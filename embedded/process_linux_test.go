@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/poll"
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 )
 
 // descriptors returns the name behind each open descriptor of this process.

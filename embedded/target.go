@@ -9,9 +9,9 @@ import (
 	"syscall"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/host"
-	"github.com/kvd-db/kvd/internal/sizing"
-	"github.com/kvd-db/kvd/internal/target"
+	"github.com/kvd-db/kvd/internal/host"
+	"github.com/kvd-db/kvd/internal/resource/sizing"
+	"github.com/kvd-db/kvd/internal/router/target"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvd-db/kvd/kv/codec"
+	"github.com/kvd-db/kvd/internal/codec"
 )
 
 // Every encoding in this file starts with a format byte. Numbers are unsigned varints in their

@@ -20,6 +20,6 @@
 //   - An Error has exactly one Kind. Kinds are sent over the network, so their numbers never
 //     change.
 //
-// The package starts no goroutines and imports no other kvd package except kv/codec. It also
+// The package starts no goroutines and imports no other kvd package except internal/codec. It also
 // encodes those of its types that are stored or sent (codec.go).
 package kv

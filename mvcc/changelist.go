@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvd-db/kvd/internal/codec"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/kv/codec"
 )
 
 // A change list names the keys of all versions in some consecutive revisions of a revisioned

@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 
+	"github.com/kvd-db/kvd/internal/codec"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/kv/codec"
 )
 
 // A replica snapshot is transferred as a sequence of chunks. Chunks hold engine keys and stored

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/kvd-db/kvd/internal/interleave"
+	"github.com/kvd-db/kvd/internal/invariant/interleave"
 	"github.com/kvd-db/kvd/kv"
 )
 

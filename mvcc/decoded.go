@@ -1,8 +1,8 @@
 package mvcc
 
 import (
+	"github.com/kvd-db/kvd/internal/codec"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/kv/codec"
 )
 
 // decoded returns a Corruption error unless r has consumed exactly its input without an error.

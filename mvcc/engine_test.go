@@ -14,7 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/kv"
 )
 

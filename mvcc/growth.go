@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvd-db/kvd/internal/sizing"
+	"github.com/kvd-db/kvd/internal/resource/sizing"
 )
 
 // growth keeps the memtables and the block cache of a small store below their limits (rule M8).

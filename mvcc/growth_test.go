@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvd-db/kvd/internal/sizing"
+	"github.com/kvd-db/kvd/internal/resource/sizing"
 	"github.com/kvd-db/kvd/kv"
 )
 

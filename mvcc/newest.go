@@ -3,7 +3,7 @@ package mvcc
 import (
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvd-db/kvd/internal/interleave"
+	"github.com/kvd-db/kvd/internal/invariant/interleave"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -7,9 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvd-db/kvd/internal/cgroup"
-	"github.com/kvd-db/kvd/internal/interleave"
-	"github.com/kvd-db/kvd/internal/sizing"
+	"github.com/kvd-db/kvd/internal/invariant/interleave"
+	"github.com/kvd-db/kvd/internal/resource/cgroup"
+	"github.com/kvd-db/kvd/internal/resource/sizing"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvd-db/kvd/internal/interleave"
+	"github.com/kvd-db/kvd/internal/invariant/interleave"
 )
 
 // This file numbers the changes to the store, which are batches and ingestions. The numbers tell a

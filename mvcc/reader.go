@@ -5,8 +5,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvd-db/kvd/internal/interleave"
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
+	"github.com/kvd-db/kvd/internal/invariant/interleave"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 
+	"github.com/kvd-db/kvd/internal/codec"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/kv/codec"
 )
 
 // RecordState is the state of a transaction record.

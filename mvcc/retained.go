@@ -4,7 +4,7 @@ import (
 	"math"
 	"sync"
 
-	"github.com/kvd-db/kvd/internal/interleave"
+	"github.com/kvd-db/kvd/internal/invariant/interleave"
 	"github.com/kvd-db/kvd/kv"
 )
 

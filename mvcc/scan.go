@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvd-db/kvd/internal/interleave"
+	"github.com/kvd-db/kvd/internal/invariant/interleave"
 	"github.com/kvd-db/kvd/kv"
 )
 

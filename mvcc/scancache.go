@@ -8,8 +8,8 @@ import (
 
 	"github.com/google/btree"
 
+	"github.com/kvd-db/kvd/internal/codec"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/kv/codec"
 )
 
 // scanCache caches the spans that short scans have read recently. In Pebble, each such scan seeks

@@ -8,8 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvd-db/kvd/internal/interleave"
-	"github.com/kvd-db/kvd/internal/sizing"
+	"github.com/kvd-db/kvd/internal/invariant/interleave"
+	"github.com/kvd-db/kvd/internal/resource/sizing"
 	"github.com/kvd-db/kvd/kv"
 )
 

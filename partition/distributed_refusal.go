@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/precedence"
+	"github.com/kvd-db/kvd/internal/failureorder"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/lead"
 )
@@ -57,7 +57,7 @@ func failureOf(writes []kv.Write, err *kv.Error) *failure {
 	if i < 0 || err.Kind == kv.Invalid && writes[i].Kind != kv.WriteAdd {
 		return nil
 	}
-	return &failure{precedence.Of(&writes[i], err), err}
+	return &failure{failureorder.Of(&writes[i], err), err}
 }
 
 func (o *distributedCommit) refuse(f *failure) { o.in.refuse(o.c, f, true) }
@@ -124,9 +124,9 @@ func (k *recheck) prepareFor(p *kv.Part) *kv.Prepare {
 	}
 	for _, w := range p.Writes {
 		switch {
-		case w.Kind == kv.WriteAdd && precedence.Rank{Class: precedence.Sum, Key: w.Key}.Precedes(k.of.rank):
+		case w.Kind == kv.WriteAdd && failureorder.Rank{Class: failureorder.Sum, Key: w.Key}.Precedes(k.of.rank):
 			q.Writes = append(q.Writes, w)
-		case w.Expect.Kind == kv.ExpectNothing || !precedence.OfExpectation(&w).Precedes(k.of.rank):
+		case w.Expect.Kind == kv.ExpectNothing || !failureorder.OfExpectation(&w).Precedes(k.of.rank):
 		case w.Expect.Kind == kv.ExpectBetween: // without the delta, which could overflow
 			q.Writes = append(q.Writes, kv.Write{Kind: kv.WriteAdd, Key: w.Key, Expect: w.Expect})
 		default: // without the value, which may be large

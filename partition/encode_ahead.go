@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/lead"
 	"github.com/kvd-db/kvd/partition/view"

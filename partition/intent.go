@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/kvd-db/kvd/internal/precedence"
+	"github.com/kvd-db/kvd/internal/failureorder"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/limits"
@@ -75,7 +75,7 @@ type evaluation struct {
 
 // failure is the error of a write that a stored value has caused.
 type failure struct {
-	rank precedence.Rank
+	rank failureorder.Rank
 	err  *kv.Error
 }
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/kvd-db/kvd/internal/precedence"
+	"github.com/kvd-db/kvd/internal/failureorder"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/limits"
@@ -156,7 +156,7 @@ func (x *intent) evaluateWrite(i int, v *view.FoundVersion) {
 	if err == nil {
 		return
 	}
-	rank := precedence.Of(&x.req.Writes[i], err)
+	rank := failureorder.Of(&x.req.Writes[i], err)
 	if f := x.evaluation.failure; f == nil || rank.Precedes(f.rank) {
 		x.evaluation.failure = &failure{rank, err}
 	}

@@ -5,7 +5,7 @@ package partition
 import (
 	"testing"
 
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
 )
 
 // mutants lists the planted bugs that the random histories of one partition detect. WindowWaits

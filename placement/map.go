@@ -17,7 +17,7 @@ const mapDegree = 32
 // Invariant: no two entries overlap, and no partition has two entries. The system partition holds
 // no keys, so only Get finds it.
 //
-// Deprecated: kvd no longer uses it. A client routes with session.Session.
+// Deprecated: kvd no longer uses it. A client routes with routing.Session.
 type Map struct {
 	bySpan *btree.BTreeG[*kv.Descriptor] // sorted by span start
 	byID   map[kv.PartitionID]*kv.Descriptor

@@ -4,10 +4,10 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvd-db/kvd/internal/overtake"
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/fairqueue"
+	"github.com/kvd-db/kvd/internal/invariant"
+	"github.com/kvd-db/kvd/internal/wal"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/wal"
 )
 
 // Append is one log write of one group (storage rules 43 to 48). The node writes all appends of an
@@ -35,17 +35,17 @@ func (a *Append) IsMark() bool { return a.group == nil }
 // Partition returns the partition that the write belongs to.
 func (a *Append) Partition() kv.PartitionID { return a.Log.Group }
 
-// Order tells an overtake.Line how to order the write, given whether it is worth staging (rule
+// Order tells an fairqueue.Line how to order the write, given whether it is worth staging (rule
 // S15). The creation of a replica overtakes nothing, because after a split the parent's commit
 // index must reach the log first (rule X6).
-func (a *Append) Order(large bool) (overtake.Kind, kv.PartitionID) {
+func (a *Append) Order(large bool) (fairqueue.Kind, kv.PartitionID) {
 	switch {
 	case a.Log.Mark.Kind == wal.MarkCreate:
-		return overtake.Ordered, a.Partition()
+		return fairqueue.Ordered, a.Partition()
 	case large:
-		return overtake.Large, a.Partition()
+		return fairqueue.Large, a.Partition()
 	}
-	return overtake.Small, a.Partition()
+	return fairqueue.Small, a.Partition()
 }
 
 // logStore is the log of one group. It implements raft.Storage over the completed writes and tracks

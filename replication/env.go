@@ -3,8 +3,8 @@ package replication
 import (
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvd-db/kvd/internal/wal"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/wal"
 )
 
 // Frame carries one Raft message between two replicas.

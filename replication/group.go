@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvd-db/kvd/internal/wal"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/wal"
 )
 
 // Role is the current Raft role of a replica.

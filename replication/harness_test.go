@@ -8,8 +8,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvd-db/kvd/internal/wal"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/wal"
 )
 
 const ms = kv.Instant(time.Millisecond)

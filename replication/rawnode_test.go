@@ -9,9 +9,9 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
+	"github.com/kvd-db/kvd/internal/wal"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/wal"
 )
 
 // damaged is a machine that can read only cached entries, and that records the replicas that stop.

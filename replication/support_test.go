@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/wal"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/wal"
 )
 
 // newSupport returns the Support of one loop of node 1, in its fifth incarnation, and collects the

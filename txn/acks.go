@@ -1,6 +1,6 @@
 package txn
 
-import "github.com/kvd-db/kvd/invariant"
+import "github.com/kvd-db/kvd/internal/invariant"
 
 // AckSet tracks which participants have responded, when all of them must.
 // Two-phase commit uses it to count Prepare acknowledgments (rules H4, H5) and confirmations that

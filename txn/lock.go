@@ -3,7 +3,7 @@ package txn
 import (
 	"bytes"
 
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/kv"
 )
 

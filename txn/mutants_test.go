@@ -5,7 +5,7 @@ package txn
 import (
 	"testing"
 
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/kv"
 )
 

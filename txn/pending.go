@@ -1,7 +1,7 @@
 package txn
 
 import (
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/certs/certstest"
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/testkit/certstest"
 	"github.com/kvd-db/kvd/kv"
 )
 

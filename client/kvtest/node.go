@@ -4,12 +4,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kvd-db/kvd/certs"
-	"github.com/kvd-db/kvd/client/router"
-	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/internal/assembly"
+	"github.com/kvd-db/kvd/internal/host"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/server"
+	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/server"
 )
 
 // node is one member of a test cluster, running or stopped.

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/relay"
+	"github.com/kvd-db/kvd/internal/transport/certs"
+	"github.com/kvd-db/kvd/internal/transport/relay"
+	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/proto/wire"
 )
 
 // TestRelayGrantsNothing checks who may open a tunnel, where it may lead, and what it may carry.

@@ -1,114 +1,22 @@
+// Command kvd is the database server. It also contains a demo, the simulator and offline tools.
+//
+//	kvd start     runs one node
+//	kvd etcd      runs one node with etcd's command line, as does this program if it is named etcd
+//	kvd demo      runs three nodes, imports Go's source tree, and kills a node during the import
+//	kvd sim       runs the same node code in a deterministic simulation
+//	kvd config    prints or checks the effective settings
+//	kvd cert      creates CA, node and user certificates
+//	kvd recover   salvages the remaining data after the loss of a majority
+//	kvd version   prints the version
+//
+// The exit codes are 0 for success, 1 for an error, 2 for invalid usage, 7 for a refused data
+// directory or confirmation, and 130 for an interruption.
 package main
 
 import (
-	"errors"
 	"os"
-	"path/filepath"
-	"strings"
 
-	"github.com/spf13/cobra"
-
-	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/sim"
+	"github.com/kvd-db/kvd/internal/daemon"
 )
 
-// The exit codes of kvd.
-const (
-	exitOK          = 0
-	exitError       = 1
-	exitUsage       = 2
-	exitDenied      = 7 // the node must not run on its data directory; see docs/operate/operating.md#data-directories
-	exitInterrupted = 130
-)
-
-// programs holds the commands that optional files register. Each also runs if the executable has
-// its name.
-var programs = map[string]func() *cobra.Command{}
-
-func main() { os.Exit(run(arguments(os.Args))) }
-
-// arguments returns the command line for run.
-func arguments(argv []string) []string {
-	if name := filepath.Base(argv[0]); programs[name] != nil {
-		return append([]string{name}, argv[1:]...)
-	}
-	return argv[1:]
-}
-
-// run executes one command line and returns its exit code.
-func run(args []string) int {
-	root := newRoot()
-	root.SetArgs(args)
-	ran, err := root.ExecuteC()
-	if err != nil && !errors.Is(err, errReported) {
-		format := "text"
-		if ran.Name() == "start" {
-			format = requestedLogFormat(args, os.Environ())
-		}
-		out := newLogWriter(os.Stderr, format)
-		out.report(errorMessage(err))
-		out.close()
-	}
-	return exitCode(err)
-}
-
-// errReported marks an error that the command has already printed.
-var errReported = errors.New("error already reported")
-
-func newRoot() *cobra.Command {
-	root := &cobra.Command{
-		Use:           "kvd",
-		Example:       "  kvd start --data /var/lib/kvd\n  kvd demo",
-		Short:         "A partitioned, replicated, transactional key-value database",
-		Version:       currentVersion().Version,
-		SilenceUsage:  true,
-		SilenceErrors: true,
-	}
-	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return kv.Errorf(kv.Invalid, "%v: see %s --help", err, c.CommandPath())
-	})
-	root.SetVersionTemplate("kvd {{.Version}}\n")
-	root.AddCommand(newStart(), newDemo(), newConfig(), newCert(), newRecover(), sim.Command(), newVersion())
-	for _, command := range programs {
-		root.AddCommand(command())
-	}
-	refuseBlanks(root)
-	return root
-}
-
-// exitCode returns the process's exit code for err.
-func exitCode(err error) int {
-	if err == nil {
-		return exitOK
-	}
-	switch kv.KindOf(err) {
-	case kv.Invalid:
-		return exitUsage
-	case kv.Canceled:
-		return exitInterrupted
-	case kv.Denied:
-		return exitDenied
-	case kv.Internal:
-		if strings.HasPrefix(err.Error(), "unknown command") { // cobra has no error type for this
-			return exitUsage
-		}
-	}
-	return exitError
-}
-
-// errorMessage returns the message of err, without the name of its kind.
-func errorMessage(err error) string {
-	var e *kv.Error
-	if errors.As(err, &e) && e.Message != "" {
-		return e.Message
-	}
-	return err.Error()
-}
-
-// noArgs rejects positional arguments with an error that points to the help.
-func noArgs(c *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return kv.Errorf(kv.Invalid, "%s takes no argument %q: see %s --help", c.CommandPath(), args[0], c.CommandPath())
-	}
-	return nil
-}
+func main() { os.Exit(daemon.Main()) }

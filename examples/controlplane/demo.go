@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -14,14 +14,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 
-	"github.com/kvd-db/kvd/certs"
-	"github.com/kvd-db/kvd/client/router"
-	"github.com/kvd-db/kvd/expiry"
-	"github.com/kvd-db/kvd/host"
-	"github.com/kvd-db/kvd/host/logging"
-	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/expiry"
+	"github.com/kvd-db/kvd/internal/host"
+	"github.com/kvd-db/kvd/internal/logging"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/server"
+	"github.com/kvd-db/kvd/internal/transport/certs"
+	"github.com/kvd-db/kvd/internal/transport/mux"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/server"
 )
 
 // Options configures a node. Only Host is required.

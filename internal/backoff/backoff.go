@@ -1,4 +1,4 @@
-// Package backoff computes the pauses of retry loops. Requests to the cluster use session.Retrier
+// Package backoff computes the pauses of retry loops. Requests to the cluster use routing.Retrier
 // instead, whose randomness is seeded.
 package backoff
 

@@ -4,13 +4,13 @@
 package capability
 
 import (
-	"github.com/kvd-db/kvd/access"
-	"github.com/kvd-db/kvd/certs"
-	"github.com/kvd-db/kvd/internal/admission"
-	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/internal/access"
+	"github.com/kvd-db/kvd/internal/access/usage"
 	"github.com/kvd-db/kvd/internal/nodeonly"
-	"github.com/kvd-db/kvd/internal/proof"
-	"github.com/kvd-db/kvd/internal/usage"
+	"github.com/kvd-db/kvd/internal/resource/admission"
+	"github.com/kvd-db/kvd/internal/transport/certs"
+	"github.com/kvd-db/kvd/internal/transport/identity"
+	"github.com/kvd-db/kvd/internal/transport/proof"
 	"github.com/kvd-db/kvd/kv"
 )
 

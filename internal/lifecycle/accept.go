@@ -3,8 +3,8 @@ package lifecycle
 import (
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 

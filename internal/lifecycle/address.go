@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/peering"
-	"github.com/kvd-db/kvd/internal/witness"
+	"github.com/kvd-db/kvd/internal/lifecycle/peering"
+	"github.com/kvd-db/kvd/internal/recovery/witness"
 	"github.com/kvd-db/kvd/kv"
 )
 

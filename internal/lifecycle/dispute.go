@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kvd-db/kvd/internal/witness"
+	"github.com/kvd-db/kvd/internal/recovery/witness"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )

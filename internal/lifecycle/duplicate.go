@@ -3,7 +3,7 @@ package lifecycle
 import (
 	"slices"
 
-	"github.com/kvd-db/kvd/internal/peering"
+	"github.com/kvd-db/kvd/internal/lifecycle/peering"
 	"github.com/kvd-db/kvd/kv"
 )
 

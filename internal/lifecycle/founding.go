@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/node"
 )
 
 // joinThrough asks an existing member to add this node to its cluster.

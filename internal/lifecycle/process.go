@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/witness"
+	"github.com/kvd-db/kvd/internal/node"
+	"github.com/kvd-db/kvd/internal/recovery/witness"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/node"
 )
 
 const (

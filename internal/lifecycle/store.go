@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/node"
 )
 
 // Store is the content of the file DATA/store: the identity of the node that owns the directory,

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/witness"
+	"github.com/kvd-db/kvd/internal/recovery/witness"
 	"github.com/kvd-db/kvd/kv"
 )
 

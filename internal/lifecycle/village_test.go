@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/kvd-db/kvd/internal/peering"
-	"github.com/kvd-db/kvd/internal/witness"
+	"github.com/kvd-db/kvd/internal/lifecycle/peering"
+	"github.com/kvd-db/kvd/internal/recovery/witness"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )

@@ -1,6 +1,6 @@
 package nodeonly
 
-import "github.com/kvd-db/kvd/certs"
+import "github.com/kvd-db/kvd/internal/transport/certs"
 
 // Routed is a router's local backend that reaches other nodes around broken links.
 type Routed interface {

@@ -22,9 +22,12 @@ type Build struct {
 	Modified bool
 }
 
-// Current describes the running binary. version and commit are the values that the linker has set,
-// and may be empty.
-func Current(version, commit string) Build {
+// The Makefile sets these with the linker's flag -X. They override Number and the commit that Go has
+// recorded.
+var version, commit string
+
+// Current describes the running binary.
+func Current() Build {
 	info, _ := debug.ReadBuildInfo()
 	return describe(version, commit, cmp.Or(info, &debug.BuildInfo{}))
 }

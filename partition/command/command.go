@@ -6,8 +6,8 @@ package command
 import (
 	"encoding/binary"
 
+	"github.com/kvd-db/kvd/internal/codec"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/kv/codec"
 	"github.com/kvd-db/kvd/mvcc"
 )
 

@@ -6,7 +6,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition/command"

@@ -5,7 +5,7 @@ package view
 import (
 	"testing"
 
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/test/planted"
 )
 

@@ -79,48 +79,41 @@ func hasModule(dir string) bool {
 	return err == nil
 }
 
-func row(pkg string) (imports []string, deterministic, ok bool) {
-	for _, r := range floors {
-		if r.pkg == pkg {
-			return r.imports, r.deterministic, true
-		}
-	}
-	return nil, false, false
+// within reports whether a package is in one of the folders.
+func within(pkg string, folders ...string) bool {
+	return slices.ContainsFunc(folders, func(f string) bool { return strings.HasPrefix(pkg+"/", f+"/") })
 }
 
-func TestImports(t *testing.T) {
-	for _, s := range sources(t) {
-		top := strings.HasPrefix(s.pkg, "cmd/") || strings.HasPrefix(s.pkg, "examples/") || strings.HasPrefix(s.pkg, "test")
-		allowed, _, ok := row(s.pkg)
-		if !ok && !top {
-			t.Errorf("%s: package %s is not in the table of floors", s.path, s.pkg)
-			continue
+// subjectOf returns the innermost subject that contains a package, and its layer. A helper is a
+// subject of its own.
+func subjectOf(pkg string) (subject string, layer float64) {
+	subject, layer = pkg, 0.5
+	for i, subjects := range layers {
+		for _, s := range subjects {
+			if within(pkg, s) {
+				subject, layer = s, float64(i)
+			}
 		}
+	}
+	return subject, layer
+}
+
+func TestImportsGoDown(t *testing.T) {
+	for _, s := range sources(t) {
+		subject, layer := subjectOf(s.pkg)
 		for _, imp := range s.file.Imports {
 			path, _ := strconv.Unquote(imp.Path.Value)
 			if strings.HasPrefix(path, "github.com/cockroachdb/pebble") && s.pkg != "mvcc" {
 				t.Errorf("%s imports %s: mvcc is the only importer of Pebble", s.path, path)
 			}
-			in, ours := strings.CutPrefix(path, module)
-			if !ours || s.test || !ok {
+			pkg, ours := strings.CutPrefix(path, module)
+			if !ours || s.test {
 				continue
 			}
-			if !slices.Contains(allowed, in) {
-				t.Errorf("%s imports %s, which the table of floors does not allow", s.path, in)
-			}
-		}
-	}
-}
-
-func TestFloorsGoDown(t *testing.T) {
-	floor := map[string]int{}
-	for _, r := range floors {
-		floor[r.pkg] = r.floor
-	}
-	for _, r := range floors {
-		for _, i := range r.imports {
-			if floor[i] > r.floor {
-				t.Errorf("%s (floor %d) imports %s (floor %d)", r.pkg, r.floor, i, floor[i])
+			other, otherLayer := subjectOf(pkg)
+			// The compiler's ban on cycles suffices at the bottom, and among the helpers.
+			if otherLayer > layer || otherLayer == layer && other != subject && layer >= 1 && subject != "test" {
+				t.Errorf("%s imports %s, which is not in a lower layer", s.path, pkg)
 			}
 		}
 	}
@@ -135,7 +128,7 @@ var bannedCalls = map[string][]string{
 
 func TestDeterministicPackages(t *testing.T) {
 	for _, s := range sources(t) {
-		if _, deterministic, _ := row(s.pkg); !deterministic || s.test {
+		if !slices.Contains(deterministic, s.pkg) || s.test {
 			continue
 		}
 		for _, imp := range s.file.Imports {
@@ -257,12 +250,12 @@ func TestPartitionStandsAlone(t *testing.T) {
 	}
 }
 
-// TestKVDStandsWithoutEtcd checks that cmd/kvd and its tests compile without etcdapi,
-// cmd/kvd/internal/etcdport and cmd/kvd/etcd*.go, and that no command then depends on etcd's API.
+// TestKVDStandsWithoutEtcd checks that package daemon and its tests compile without internal/etcd/api,
+// internal/etcd/port and internal/daemon/etcd*.go, and that no command then depends on etcd's API.
 func TestKVDStandsWithoutEtcd(t *testing.T) {
 	const api = "go.etcd.io/etcd/api/"
 	gone := map[string]string{} // an empty replacement deletes a file
-	for _, pattern := range []string{"etcdapi/*.go", "cmd/kvd/internal/etcdport/*.go", "cmd/kvd/etcd*.go"} {
+	for _, pattern := range []string{"internal/etcd/api/*.go", "internal/etcd/port/*.go", "internal/daemon/etcd*.go"} {
 		files, err := filepath.Glob(root + "/" + pattern)
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: %d files, %v", pattern, len(files), err)
@@ -292,8 +285,8 @@ func TestKVDStandsWithoutEtcd(t *testing.T) {
 		}
 		return string(out)
 	}
-	run("vet", "-overlay", overlay, "./cmd/kvd")
-	if deps := run("list", "-overlay", overlay, "-deps", "-test", "./cmd/..."); strings.Contains(deps, api) {
+	run("vet", "-overlay", overlay, "./internal/daemon")
+	if deps := run("list", "-overlay", overlay, "-deps", "-test", "./cmd/...", "./internal/daemon", "./internal/cli/..."); strings.Contains(deps, api) {
 		t.Errorf("something else imports %s", api)
 	}
 	if deps := run("list", "-deps", "./cmd/kvd"); !strings.Contains(deps, api) {

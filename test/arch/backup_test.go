@@ -19,7 +19,7 @@ func TestOnlyKVCLILinksS3(t *testing.T) {
 			continue
 		}
 		linked++
-		if pkg, _, _ := strings.Cut(line, " "); !strings.HasPrefix(pkg, "github.com/kvd-db/kvd/cmd/kvcli") {
+		if pkg, _, _ := strings.Cut(line, " "); !within(strings.TrimPrefix(pkg, module), "cmd/kvcli", "internal/cli", "internal/backup") {
 			t.Errorf("%s depends on the S3 library, the AWS SDK or age", pkg)
 		}
 	}

@@ -30,11 +30,11 @@ func TestClientStandsAlone(t *testing.T) {
 // (docs/build/layers.md).
 func TestLibrariesOmitEtcdAPI(t *testing.T) {
 	for _, s := range sources(t) {
-		if top, _, _ := strings.Cut(s.pkg, "/"); top == "etcdapi" || top == "cmd" || top == "test" {
+		if within(s.pkg, "internal/etcd/api", "internal/etcd/port", "internal/daemon", "test") {
 			continue
 		}
 		for _, i := range s.file.Imports {
-			if strings.Contains(i.Path.Value, "go.etcd.io/etcd/") || strings.Contains(i.Path.Value, "kvd/etcdapi") {
+			if strings.Contains(i.Path.Value, "go.etcd.io/etcd/") || strings.Contains(i.Path.Value, "kvd/internal/etcd/api") {
 				t.Errorf("%s imports %s", s.pkg, i.Path.Value)
 			}
 		}

@@ -16,8 +16,7 @@ import (
 func styled(t *testing.T) []source {
 	t.Helper()
 	return slices.DeleteFunc(sources(t), func(s source) bool {
-		tree, _, _ := strings.Cut(s.pkg, "/")
-		return s.test || !slices.Contains(styledTrees, tree)
+		return s.test || !within(s.pkg, styledTrees...)
 	})
 }
 

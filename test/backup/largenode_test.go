@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/bench/machine"
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/load/machine"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

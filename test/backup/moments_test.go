@@ -20,7 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
@@ -35,7 +35,7 @@ type moment struct {
 	content map[string]string
 }
 
-func snapshot(ctx context.Context, db *client.Client) (m moment, _ error) {
+func readMoment(ctx context.Context, db *client.Client) (m moment, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, cluster.Patience)
 	defer cancel()
 	err := db.View(ctx, func(ctx context.Context, s *client.Snapshot) error {
@@ -170,7 +170,7 @@ func anyMomentIsRestored(t *testing.T, w *weed) {
 			if s, err := db.Admin().Status(ctx); len(seen) == 0 && (err != nil || s.Backup == nil) {
 				continue
 			}
-			if m, err := snapshot(ctx, db); err == nil {
+			if m, err := readMoment(ctx, db); err == nil {
 				seen = append(seen, m)
 				count.Add(1)
 			}
@@ -209,7 +209,7 @@ func compareMoments(t *testing.T, dest []string, seen []moment, writes []etcdWri
 	for _, want := range seen {
 		undated := restoreAt(t, c, fmt.Sprint(uint64(want.at)), dest...)
 		fresh := c.Client(t) // knows no dropped keyspace
-		got, err := snapshot(t.Context(), fresh)
+		got, err := readMoment(t.Context(), fresh)
 		if must(t, err); !maps.Equal(got.content, want.content) {
 			t.Fatalf("at %v: %d keys differ from the snapshot of %d", want.at, len(got.content), len(want.content))
 		}

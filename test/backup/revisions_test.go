@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/kvd-db/kvd/etcdfile"
+	"github.com/kvd-db/kvd/internal/etcd/snapshot"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -299,7 +299,7 @@ func TestEtcdSnapshotsAndJumps(t *testing.T) {
 	ports[1].reads(saved+5, "compacted")
 
 	ports[2].save(jumped)
-	file, err := etcdfile.Open(jumped)
+	file, err := snapshot.Open(jumped)
 	must(t, err)
 	if must(t, file.Close()); int64(file.Compacted) != jump {
 		t.Errorf("the snapshot is compacted at %d, not at the jump to %d", file.Compacted, jump)

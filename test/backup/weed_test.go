@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/host/child"
-	"github.com/kvd-db/kvd/internal/poll"
+	"github.com/kvd-db/kvd/internal/child"
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

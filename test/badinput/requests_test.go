@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
-	"github.com/kvd-db/kvd/proto/wire"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

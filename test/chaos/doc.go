@@ -15,7 +15,7 @@
 //
 // A second load runs transactions across partitions of several keyspaces:
 //
-//	lists       appends to lists; sim/check verifies that some serial order explains the reads
+//	lists       appends to lists; internal/sim/check verifies that some serial order explains the reads
 //	bank        transfers, and audits that must find the right total at current and past timestamps
 //	markers     commits whose client gives up at a random moment; the outcome must become known,
 //	            be correct, and apply to both partitions of the marker

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/sim/check"
+	"github.com/kvd-db/kvd/internal/sim/check"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 	listStepsMax = 4  // steps per transaction
 )
 
-// lists runs transactions on append-only lists and records their history. Package sim/check
+// lists runs transactions on append-only lists and records their history. Package internal/sim/check
 // verifies that some serial order explains all reads.
 type lists struct {
 	x       *Transactions

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/sim/check"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/sim/check"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/sim/check"
+	"github.com/kvd-db/kvd/internal/sim/check"
 )
 
 // TestAudit: money that is missing or made is noticed, and so is an account.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/kvd-db/kvd/internal/testenv"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 )
 
 // Binaries are the programs under test.

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/kvd-db/kvd/host/child"
-	"github.com/kvd-db/kvd/internal/poll"
+	"github.com/kvd-db/kvd/internal/child"
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/kvd-db/kvd/certs/certstest"
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/testkit/certstest"
 )
 
 // KeepVariable is the environment variable that names a directory in which the clusters' data and

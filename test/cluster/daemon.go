@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvd-db/kvd/host/child"
-	"github.com/kvd-db/kvd/internal/poll"
+	"github.com/kvd-db/kvd/internal/child"
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 )
 
 // Daemon is one run of any server program. Unlike a Node, it may exit by itself.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
 )
 
 // outerVariable marks the second run of a test program, and names the network of the first.

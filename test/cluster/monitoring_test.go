@@ -122,7 +122,7 @@ func checkDocumented(t *testing.T, metrics string) {
 	}
 	for _, name := range names {
 		if !strings.Contains(string(page), "`"+name[1]+"`") {
-			t.Errorf("docs/operate/metrics.md lacks %s: see declaredMetrics in cmd/kvd", name[1])
+			t.Errorf("docs/operate/metrics.md lacks %s: see declaredMetrics in internal/daemon", name[1])
 		}
 	}
 }

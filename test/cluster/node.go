@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/host"
+	"github.com/kvd-db/kvd/internal/recovery"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/recovery"
 )
 
 // TestRecoverFrozenHalves loses the majority while a merge waits for a paused replica, so nobody is

@@ -17,9 +17,9 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/host"
+	"github.com/kvd-db/kvd/internal/recovery"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/recovery"
 )
 
 // kvdRecover runs kvd recover, which must end with a code and say something.

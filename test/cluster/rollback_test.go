@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	witnesses "github.com/kvd-db/kvd/internal/witness"
+	witnesses "github.com/kvd-db/kvd/internal/recovery/witness"
 )
 
 // copyData copies the directory of a stopped node, and returns a function that restores the copy.

@@ -3,7 +3,7 @@ package cluster
 import (
 	"testing"
 
-	"github.com/kvd-db/kvd/certs/certstest"
+	"github.com/kvd-db/kvd/internal/testkit/certstest"
 	"github.com/kvd-db/kvd/kv"
 )
 

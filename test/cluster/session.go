@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
 )
 
 // Session is a kvcli process that a test drives line by line. Its standard output and standard

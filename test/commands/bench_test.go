@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvd-db/kvd/bench/ycsb"
+	"github.com/kvd-db/kvd/internal/load/ycsb"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

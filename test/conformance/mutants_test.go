@@ -5,7 +5,7 @@ package conformance
 import (
 	"testing"
 
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
 )
 
 // TestSeedsFindMutants checks that generated programs find the planted bugs of the clients and the

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/proto/kvpb"
-	"github.com/kvd-db/kvd/proto/wire"
 )
 
 // viaKV is the service kvd.v1.KV, which only TestRefusals uses.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/poll"
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

@@ -8,7 +8,7 @@ import (
 )
 
 // monitoredSeries are the series that the alerts and the dashboard in etcd's contrib/mixin read.
-// Package etcdapi tests the two others: etcd_server_proposals_failed_total, which stays zero here,
+// Package internal/etcd/api tests the two others: etcd_server_proposals_failed_total, which stays zero here,
 // and grpc_server_handling_seconds, which etcd does not export by default.
 const monitoredSeries = `
 etcd_server_has_leader etcd_server_leader_changes_seen_total etcd_server_quota_backend_bytes

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/testpki"
+	"github.com/kvd-db/kvd/internal/testkit/testpki"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

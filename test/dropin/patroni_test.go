@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/certs"
-	"github.com/kvd-db/kvd/certs/certstest"
+	"github.com/kvd-db/kvd/internal/testkit/certstest"
+	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

@@ -44,7 +44,7 @@ func TestChurn(t *testing.T) {
 	l.succeed("split", "account00030", "account00060", "list/")
 	c := &churn{l, rand.New(rand.NewPCG(seed, 0))}
 	steps := []func(){c.add, c.add, c.add, c.remove, c.remove, c.declareLost, c.drain, c.restart, c.pause, c.move, c.move, c.moveBehindItsBack}
-	load := &load{t: t, cluster: l.Cluster, least: time.Second}
+	load := &traffic{t: t, cluster: l.Cluster, least: time.Second}
 	defer load.report()
 	load.phase("churn", func() {
 		for range churnSteps {

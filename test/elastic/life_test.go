@@ -33,7 +33,7 @@ type life struct {
 func TestLife(t *testing.T) {
 	long := os.Getenv(longVariable) != ""
 	l := &life{Cluster: cluster.New(t, 5), t: t, partitions: 12, partitionBytes: 128 << 10}
-	load := &load{t: t, cluster: l.Cluster, least: time.Second}
+	load := &traffic{t: t, cluster: l.Cluster, least: time.Second}
 	if long {
 		l.partitions, l.partitionBytes, load.least = 64, 1<<20, 5*time.Second
 	}

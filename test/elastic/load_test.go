@@ -12,22 +12,22 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/bench"
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
+	"github.com/kvd-db/kvd/internal/load"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
 const accounts = 100
 
-// load is kvcli bench beside each phase. The accounts are loaded once, so their sum holds over all phases.
-type load struct {
+// traffic is kvcli bench beside each phase. The accounts are loaded once, so their sum holds over all phases.
+type traffic struct {
 	t       *testing.T
 	cluster *cluster.Cluster
 	least   time.Duration // of a phase
 	rows    []string      // of the report
 }
 
-func (l *load) phase(name string, do func()) {
+func (l *traffic) phase(name string, do func()) {
 	l.t.Log(name)
 	runs := []*run{l.start("bank", "--accounts", fmt.Sprint(accounts), fmt.Sprint("--skip-load=", len(l.rows) > 0)), l.start("list-append")}
 	began := time.Now()
@@ -50,7 +50,7 @@ func (l *load) phase(name string, do func()) {
 	l.rows = append(l.rows, row)
 }
 
-func (l *load) report() {
+func (l *traffic) report() {
 	l.t.Logf("\n| phase | s | bank, tx/s | p99, ms | max, ms | list-append, tx/s | p99, ms | max, ms |\n|---|--:|--:|--:|--:|--:|--:|--:|\n%s", strings.Join(l.rows, "\n"))
 }
 
@@ -62,7 +62,7 @@ type run struct {
 	working, ended chan struct{}
 }
 
-func (l *load) start(workload string, flags ...string) *run {
+func (l *traffic) start(workload string, flags ...string) *run {
 	args := []string{"--target", l.cluster.Target(), "-o", "json", "bench", "run", "--duration", "10m", "--no-warmup", "--workers", "2", "--workload", workload}
 	r := &run{working: make(chan struct{}), ended: make(chan struct{})}
 	r.cmd = exec.CommandContext(l.t.Context(), l.cluster.Binaries.KVCLI, append(args, flags...)...)
@@ -87,9 +87,9 @@ func (r *run) Write(b []byte) (int, error) {
 }
 
 // result wants a run without a wrong value, and without an error that the client could not retry.
-func (r *run) result(t *testing.T) (found bench.Result) {
+func (r *run) result(t *testing.T) (found load.Result) {
 	<-r.ended
-	if err := json.Unmarshal(r.out.Bytes(), &found); err != nil || found.Verdict != bench.VerdictOK || len(found.Errors) > 0 || found.Total.Ops == 0 {
+	if err := json.Unmarshal(r.out.Bytes(), &found); err != nil || found.Verdict != load.VerdictOK || len(found.Errors) > 0 || found.Total.Ops == 0 {
 		t.Errorf("%+v, errors %+v, %v:\n%s", found.Outcome, found.Errors, err, &r.talk)
 	}
 	return found

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/bench"
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/load"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
@@ -68,7 +68,7 @@ func (r *round) fill() {
 	for first := 0; first < records; first += batch {
 		_, err := r.client.Update(r.b.Context(), func(_ context.Context, tx *client.Tx) error {
 			for i := first; i < first+batch; i++ {
-				tx.Put(record(i), bench.AppendValue(nil, record(i), bench.Stamp{}, recordBytes))
+				tx.Put(record(i), load.AppendValue(nil, record(i), load.Stamp{}, recordBytes))
 			}
 			return nil
 		})
@@ -159,7 +159,7 @@ func (r *round) underPuts(do func()) float64 {
 	var puts sync.WaitGroup
 	put := func(due time.Time) {
 		key := append(record(rand.IntN(records)), '+')
-		if _, err := r.client.Put(context.Background(), key, bench.AppendValue(nil, key, bench.Stamp{}, putBytes)); err != nil {
+		if _, err := r.client.Put(context.Background(), key, load.AppendValue(nil, key, load.Stamp{}, putBytes)); err != nil {
 			r.b.Error(err)
 		}
 		mu.Lock()

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
 )
 
 // shownBy names the figure that each planted bug must push out of its bounds. The bugs affect different

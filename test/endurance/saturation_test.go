@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/internal/core"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvd-db/kvd/etcdapi/recipespb"
+	"github.com/kvd-db/kvd/internal/etcd/api/recipespb"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/etcd/store"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

@@ -20,9 +20,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/testpki"
+	"github.com/kvd-db/kvd/internal/testkit/testpki"
+	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
-	"github.com/kvd-db/kvd/proto/wire"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvd-db/kvd/etcdfile"
+	"github.com/kvd-db/kvd/internal/etcd/snapshot"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -65,7 +65,7 @@ func TestRevisionLargerThanTheBudget(t *testing.T) {
 	}
 	path := filepath.Join(t.TempDir(), "snapshot")
 	check(os.WriteFile(path, saved.Bytes(), 0o600))
-	file, err := etcdfile.Open(path)
+	file, err := snapshot.Open(path)
 	check(err)
 	defer file.Close()
 	deleted := map[string]bool{}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -32,7 +32,7 @@ func (w *world) canceledUploads(t *testing.T) {
 			keys = append(keys, fmt.Append(nil, "upload/", name, "/", i))
 			call.Commit.Writes = append(call.Commit.Writes, kv.Write{Kind: kv.WritePut, Key: keyspace.FullKey(keys[i]), Value: value})
 		}
-		call.Op = session.Op{Key: call.Commit.Writes[0].Key, Request: kv.Request{Commit: &call.Commit}}
+		call.Op = routing.Op{Key: call.Commit.Writes[0].Key, Request: kv.Request{Commit: &call.Commit}}
 		_, result := call.Do(ctx)
 		clear(value)
 		pairs, err := db.GetMany(w.ctx, keys)

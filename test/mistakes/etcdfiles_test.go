@@ -16,7 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvd-db/kvd/etcdfile"
+	"github.com/kvd-db/kvd/internal/etcd/snapshot"
 )
 
 // saveSnapshot returns the database that etcdctl snapshot save would store, without its checksum.
@@ -60,7 +60,7 @@ func (r *run) restoreMember(m *machine, database []byte) *disk {
 		bucket("members")
 		r.must(tx.DeleteBucket([]byte("members")))
 		for _, o := range r.machines {
-			record, err := json.Marshal(etcdfile.Member{ID: id(o.peer), Name: o.name, PeerURLs: []string{"http://" + o.peer}})
+			record, err := json.Marshal(snapshot.Member{ID: id(o.peer), Name: o.name, PeerURLs: []string{"http://" + o.peer}})
 			r.must(errors.Join(err, bucket("members").Put(fmt.Appendf(nil, "%x", id(o.peer)), record)))
 		}
 		return errors.Join(

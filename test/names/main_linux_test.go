@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/kvd-db/kvd/host/child"
-	"github.com/kvd-db/kvd/internal/testdns"
+	"github.com/kvd-db/kvd/internal/child"
+	"github.com/kvd-db/kvd/internal/testkit/testdns"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

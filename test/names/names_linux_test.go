@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/dial"
-	"github.com/kvd-db/kvd/internal/testdns"
-	"github.com/kvd-db/kvd/internal/testpki"
+	"github.com/kvd-db/kvd/internal/testkit/testdns"
+	"github.com/kvd-db/kvd/internal/testkit/testpki"
+	"github.com/kvd-db/kvd/internal/transport/dial"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

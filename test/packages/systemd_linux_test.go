@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
 )
 
 const sampleConfig = repository + "/packaging/systemd/kvd.toml"

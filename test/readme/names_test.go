@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvd-db/kvd/sim"
+	"github.com/kvd-db/kvd/internal/sim"
 )
 
 var (

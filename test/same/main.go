@@ -19,7 +19,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/kvd-db/kvd/sim"
+	"github.com/kvd-db/kvd/internal/sim"
 )
 
 func main() {

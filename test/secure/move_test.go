@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/kvd-db/kvd/bench"
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
+	"github.com/kvd-db/kvd/internal/load"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -55,7 +55,7 @@ func (b *bank) awaitTransfer(t *testing.T) {
 func (b *bank) stop(t *testing.T) {
 	check(b.process.Signal(syscall.SIGINT))
 	must(b.process.Wait(cluster.Patience))
-	var r bench.Result
+	var r load.Result
 	check(json.Unmarshal([]byte(read(b.file(".json"))), &r))
 	t.Logf("%s: %d transfers, longest gap %.0f ms", b.keyspace, r.Total.Ops, r.Total.LongestGapMS)
 	if r.Total.Ops == 0 || len(r.Beside) == 0 || r.Beside[0].Ops == 0 || r.Total.Errors != 0 || len(r.Errors) != 0 || r.Violations != 0 {

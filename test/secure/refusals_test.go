@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/certs"
-	"github.com/kvd-db/kvd/certs/certstest"
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/relay"
+	"github.com/kvd-db/kvd/internal/testkit/certstest"
+	"github.com/kvd-db/kvd/internal/transport/certs"
+	"github.com/kvd-db/kvd/internal/transport/relay"
+	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/proto/wire"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/orders"
+	"github.com/kvd-db/kvd/internal/load/orders"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/orders"
+	"github.com/kvd-db/kvd/internal/load/orders"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

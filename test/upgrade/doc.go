@@ -6,5 +6,5 @@
 // etcd, and a backup destination. From the fourth on, it holds an embedded store, and the stores of a
 // cluster with five replicas. This command writes the files of a release, and needs etcd in PATH:
 //
-//	KVD_WRITE_STORE=COMMIT go test -tags invariants -run '^TestWrite' ./test/upgrade ./core
+//	KVD_WRITE_STORE=COMMIT go test -tags invariants -run '^TestWrite' ./test/upgrade ./internal/core
 package upgrade

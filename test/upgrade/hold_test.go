@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/embedded"
-	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/host"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )

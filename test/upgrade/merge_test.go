@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/bench"
+	"github.com/kvd-db/kvd/internal/load"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
@@ -153,7 +153,7 @@ func TestMixedClustersReachTheirCommonVersion(t *testing.T) {
 }
 
 // startReleased starts a cluster whose first nodes run a release, and a client of that release.
-func startReleased(t *testing.T, c *cluster.Cluster, r release, old int) (cluster.Binaries, *load) {
+func startReleased(t *testing.T, c *cluster.Cluster, r release, old int) (cluster.Binaries, *traffic) {
 	t.Helper()
 	released := cluster.BuildReleased(t, r.commit)
 	for _, n := range c.Nodes[:old] {
@@ -162,7 +162,7 @@ func startReleased(t *testing.T, c *cluster.Cluster, r release, old int) (cluste
 	c.Restart(t)
 	c.WaitHealthy(t)
 	reachesVersion(t, c, r.version)
-	l := &load{t: t, c: c, stop: make(chan struct{})}
+	l := &traffic{t: t, c: c, stop: make(chan struct{})}
 	t.Cleanup(l.end)
 	l.repeat(released.KVCLI, "--workload", "bank", "--accounts", "20")
 	return released, l
@@ -213,8 +213,8 @@ func keepsVersion(t *testing.T, c *cluster.Cluster, want kv.Version) {
 	reachesVersion(t, c, want) // versions never fall
 }
 
-// load is kvcli processes that measure again and again. Every run has to end well.
-type load struct {
+// traffic is kvcli processes that measure again and again. Every run has to end well.
+type traffic struct {
 	t     *testing.T
 	c     *cluster.Cluster
 	stop  chan struct{}
@@ -222,7 +222,7 @@ type load struct {
 	group sync.WaitGroup
 }
 
-func (l *load) repeat(kvcli string, args ...string) {
+func (l *traffic) repeat(kvcli string, args ...string) {
 	workload := strings.Join(args, " ")
 	args = append([]string{"--target", l.c.Target(), "-o", "json", "bench", "run", "--duration", "5s", "--workers", "3", "--rate", "100", "--no-warmup"}, args...)
 	l.group.Go(func() {
@@ -241,10 +241,10 @@ func (l *load) repeat(kvcli string, args ...string) {
 }
 
 // judge reports whether a run was good: no wrong value, no error that the client could not retry.
-func (l *load) judge(r cluster.Result) bool {
-	var found bench.Result
+func (l *traffic) judge(r cluster.Result) bool {
+	var found load.Result
 	err := json.Unmarshal([]byte(r.Stdout), &found)
-	valid := found.Verdict == bench.VerdictOK || found.Verdict == bench.VerdictSaturated // a restart may hold up the rate
+	valid := found.Verdict == load.VerdictOK || found.Verdict == load.VerdictSaturated // a restart may hold up the rate
 	if err != nil || r.Code != 0 || !valid || found.Total.Errors > 0 || found.Total.Ops == 0 {
 		l.t.Errorf("verdict %q, %d errors %+v, %v: %s", found.Verdict, found.Total.Errors, found.Errors, err, r.Stderr)
 		return false
@@ -252,7 +252,7 @@ func (l *load) judge(r cluster.Result) bool {
 	return true
 }
 
-func (l *load) end() {
+func (l *traffic) end() {
 	l.once.Do(func() { close(l.stop) })
 	l.group.Wait()
 }

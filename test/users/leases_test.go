@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )

@@ -14,12 +14,12 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/transport/certs"
+	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/peerpb"
-	"github.com/kvd-db/kvd/proto/wire"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/poll"
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 )
 
 var hold = flag.Duration("hold", 0, "how long to keep the guest running after a failure")

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/cgroup"
+	"github.com/kvd-db/kvd/internal/resource/cgroup"
 )
 
 // TestMain makes this executable a program for the guest if its name is "probe".

@@ -45,7 +45,7 @@ func write(t *testing.T, root string, files map[string]string) {
 // TestCheck releases a small module, changes it, and compares the verdicts.
 func TestCheck(t *testing.T) {
 	const (
-		kv, client, otel, server = "kv/kv.go", "client/client.go", "client/kvotel/otel.go", "server/server.go"
+		kv, client, otel, server = "kv/kv.go", "client/client.go", "client/kvotel/otel.go", "internal/server/server.go"
 		breaks                   = "breaks programs written for HEAD: "
 	)
 	if _, err := exec.LookPath("git"); err != nil {

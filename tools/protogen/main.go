@@ -27,7 +27,7 @@ import (
 )
 
 // sourcePatterns find the sources, relative to the root of the repository.
-var sourcePatterns = []string{"proto/*/*.proto", "etcdapi/*/*.proto"}
+var sourcePatterns = []string{"proto/*/*.proto", "internal/etcd/api/*/*.proto"}
 
 // The plugins, each a tool of tools/go.mod.
 var plugins = []string{"protoc-gen-go", "protoc-gen-go-grpc"}

@@ -2,7 +2,7 @@
 // member with package embed and etcd's defaults, and changes no setting that affects speed or
 // safety, so fsync stays on.
 //
-//	duel ─► etcdnode ─► embed.StartEtcd
+//	compare ─► etcdnode ─► embed.StartEtcd
 //
 // It prints "ready client=HOST:PORT version=V" to stderr when it is serving, and exits on SIGTERM
 // or SIGINT.

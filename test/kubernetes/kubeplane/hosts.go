@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
 )
 
 // subnet is reserved for documentation (RFC 5737). kubeadm refuses to advertise loopback addresses.

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
 )
 
 // initFirstHost runs the phases of kubeadm init that need no kubelet.

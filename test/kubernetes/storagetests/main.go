@@ -22,7 +22,7 @@ import (
 
 	"go.etcd.io/etcd/server/v3/embed"
 
-	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/child"
 	"github.com/kvd-db/kvd/test/etcd/store"
 )
 

@@ -121,7 +121,7 @@ var packageClause = regexp.MustCompile(`(?m)^package \w+\n`)
 
 // withImport adds an import of package invariant if the file needs it and lacks it.
 func withImport(text string) string {
-	const path = `"github.com/kvd-db/kvd/invariant"`
+	const path = `"github.com/kvd-db/kvd/internal/invariant"`
 	at := packageClause.FindStringIndex(text)
 	if at == nil || strings.Contains(text, path) || !strings.Contains(text, "invariant.") {
 		return text

@@ -1,5 +1,0 @@
-package blob
-
-import "github.com/kvd-db/kvd/internal/testenv"
-
-func init() { testenv.IsolateAWS() }

@@ -1,5 +1,0 @@
-package main
-
-import "github.com/kvd-db/kvd/internal/testenv"
-
-func init() { testenv.IsolateAWS() }

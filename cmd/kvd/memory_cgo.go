@@ -1,7 +1,0 @@
-//go:build cgo
-
-package main
-
-// engineOffHeap is true because the engine uses the C allocator, whose memory Go's garbage
-// collector and memory limit do not account for.
-const engineOffHeap = true

@@ -1,0 +1,170 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"iter"
+	"slices"
+
+	"github.com/kvd-db/kvd/internal/literal"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	batchKeys = 2000 // maximum keys per commit
+	// loadTries limits consecutive attempts that write nothing because a key appeared concurrently.
+	loadTries = 3
+)
+
+// piece is a key range of a keyspace being restored, which one worker loads.
+type piece struct {
+	*target
+	span   kv.Span
+	loaded *digest // of the keys and values that load has compared
+}
+
+// pieces divides a keyspace being restored into key ranges, at the saved partition bounds and at
+// the file bounds of the full backup.
+func (t *target) pieces() (all []piece) {
+	bounds := slices.Clone(t.from.top().Bounds)
+	for _, f := range t.from[0].Files {
+		if len(f.Start) > 0 {
+			bounds = append(bounds, f.Start)
+		}
+	}
+	slices.SortFunc(bounds, bytes.Compare)
+	for _, s := range between(slices.CompactFunc(bounds, bytes.Equal)) {
+		all = append(all, piece{t, s, &digest{}})
+	}
+	return all
+}
+
+// load writes the keys of a piece that are missing in the cluster. A key may appear concurrently,
+// from a commit whose response was lost or from a killed run. In that case load compares the rest
+// of the piece again.
+func (r *restorer) load(ctx context.Context, p piece) (err error) {
+	defer func() { p.loaded.scratch = nil }() // the digests of all pieces are kept
+	for try := 0; try < loadTries; try++ {
+		err = r.compare(ctx, p, func(absent []record) error {
+			err := r.write(ctx, p.ID, absent)
+			if err == nil {
+				p.span.Start, try = absent[len(absent)-1].Key, 0
+			}
+			return err
+		})
+		if kv.KindOf(err) != kv.Expectation {
+			return err
+		}
+	}
+	return p.differs(stripKeyspace(kv.AsError(err).Key), "keeps appearing and disappearing")
+}
+
+func (r *restorer) write(ctx context.Context, to kv.KeyspaceID, records []record) error {
+	entries, err := r.entries(to, records)
+	if err != nil {
+		return err
+	}
+	writes := make([]kv.Write, len(records))
+	var size int64
+	for i := range records {
+		x := &records[i]
+		writes[i] = kv.Write{Kind: kv.WritePut, Key: kv.MakeKey(to, x.Key), Value: x.Value, Expect: kv.Expect{Kind: kv.ExpectAbsent}}
+		size += x.size()
+	}
+	if err = r.commit(ctx, append(writes, entries...)); err == nil {
+		r.advance(int64(len(records)), size)
+	}
+	return err
+}
+
+// verify reads a piece back. It needs to read the backup again only if the digests differ, as they
+// do if keys have expired or load has started over.
+func (r *restorer) verify(ctx context.Context, p piece) error {
+	var stored digest
+	var keys, size int64
+	if err := forEach(r.stored(ctx, p), func(x *record) error {
+		keys, size = keys+1, size+x.size()
+		return stored.add(x)
+	}); err != nil {
+		return err
+	}
+	if stored.sum == p.loaded.sum {
+		r.advance(keys, size)
+		return nil
+	}
+	return r.compare(ctx, p, func(absent []record) error { return p.differs(absent[0].Key, "is missing") })
+}
+
+func (t *target) differs(key kv.Key, how string) error {
+	return kv.Errorf(kv.Exists, "key %s of keyspace %q %s: another client is writing to the keyspace; stop that client, drop the keyspace, and restore again",
+		literal.Format(t.UserKey(kv.MakeKey(t.ID, key))), t.Name, how)
+}
+
+// stored returns the keys and values of a piece in the cluster.
+func (r *restorer) stored(ctx context.Context, p piece) iter.Seq2[record, error] {
+	return func(yield func(record, error) bool) {
+		for row, err := range r.rows(ctx, kv.Scan{Span: fullSpan(p.ID, p.span)}) {
+			if err == nil {
+				row.Key = stripKeyspace(row.Key)
+			}
+			if !yield(record{KeyValue: kv.KeyValue{Key: row.Key, Value: row.Value}}, err) {
+				return
+			}
+		}
+	}
+}
+
+// compare reads a piece from both the backup and the cluster. It passes unexpired keys that are
+// missing in the cluster to onMissing, in batches. Any other difference is an error.
+func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record) error) (err error) {
+	b := batch{restorer: r, onMissing: onMissing}
+	unread := join(p.wanted(ctx), r.stored(ctx, p), func(want, got *record) bool {
+		switch {
+		case got == nil && want.deleted:
+		case want == nil || want.deleted:
+			err = p.differs(got.Key, "is not in the backup")
+		case got != nil && !bytes.Equal(want.Value, got.Value):
+			err = p.differs(got.Key, "has a different value than in the backup")
+		default:
+			_ = p.loaded.add(&record{KeyValue: kv.KeyValue{Key: want.Key, Value: want.Value}}) // it never fails
+			err = b.add(ctx, want, got != nil)
+		}
+		return err == nil
+	})
+	if err = cmp.Or(err, unread); err != nil {
+		return err
+	}
+	return b.flush(ctx)
+}
+
+// batch accumulates the records compared since the last flush.
+type batch struct {
+	*restorer
+	onMissing                    func([]record) error
+	absent                       []record
+	bytes, foundKeys, foundBytes int64
+}
+
+func (b *batch) add(ctx context.Context, x *record, found bool) error {
+	if found {
+		b.foundKeys++
+		b.foundBytes += x.size()
+	} else {
+		b.absent = append(b.absent, *x)
+	}
+	if b.bytes += x.size(); b.bytes < pageBytes && len(b.absent) < batchKeys {
+		return nil
+	}
+	return b.flush(ctx)
+}
+
+func (b *batch) flush(ctx context.Context) error {
+	b.advance(b.foundKeys, b.foundBytes)
+	absent, err := b.dropExpired(ctx, b.absent)
+	*b = batch{restorer: b.restorer, onMissing: b.onMissing, absent: b.absent[:0]}
+	if err != nil || len(absent) == 0 {
+		return err
+	}
+	return b.onMissing(absent)
+}

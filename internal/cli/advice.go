@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kvd-db/kvd/internal/transport/linkmap"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	adviceRecover = "only if a majority of a partition's replicas is permanently lost: see kvd recover --help"
+	adviceWait    = "every partition has a majority of its nodes running: repair any broken links, and check the nodes' logs"
+)
+
+// adviceOn returns suggested commands for the problems in a status. It never treats a node as lost
+// that is running according to links.
+func adviceOn(st *kv.Status, links linkmap.Map) (all []string) {
+	if st.CoreLeader == 0 {
+		if st.Partitions.Total > 0 && st.Partitions.Unavailable == 0 { // here, it counts partitions without a running majority
+			return []string{adviceWait}
+		}
+		return []string{adviceRecover}
+	}
+	if st.Version < kv.VersionSplits {
+		return nil
+	}
+	running, down, cutOff := links.Running(), false, len(links.Unrelayed()) > 0
+	for _, n := range st.Nodes {
+		switch id := n.Info.ID; {
+		case n.Info.Replaced:
+			down = down || n.Replicas > 0
+		case n.Liveness != kv.NodeLive && running[id]:
+			cutOff = true
+			all = append(all, adviceOnUnheard(id, links.ReachedBy(id)))
+		case n.Liveness != kv.NodeLive:
+			down = true
+			all = append(all, fmt.Sprintf("start node %d, or if it is permanently lost, run: kvcli decommission %d --lost", id, id))
+		case n.Duty == kv.DutyDrained:
+			all = append(all, fmt.Sprintf("node %d is drained and leads no partitions; to reactivate it, run: kvcli drain %d --undo", id, id))
+		case n.Duty == kv.DutyLeaving:
+			all = append(all, fmt.Sprintf("node %d is leaving: kvcli decommission %d shows the remaining work", id, id))
+		}
+	}
+	if st.Partitions.UnderReplicated+st.Partitions.Unavailable > 0 {
+		all = append(all, "kvcli partitions --unhealthy lists the problems, and kvcli operators lists the repairs in progress")
+	}
+	damaged := slices.ContainsFunc(st.Problems, func(p kv.ProblemCount) bool { return p.Sort == kv.ProblemDamaged })
+	if st.Partitions.Unavailable > 0 && (down || damaged) && !cutOff {
+		all = append(all, adviceRecover)
+	}
+	return append(all, st.Advice...)
+}
+
+// adviceOnUnheard returns the advice for a running node that the core's leader does not hear.
+func adviceOnUnheard(id kv.NodeID, reachedBy []kv.NodeID) string {
+	evidence := "responds to this client"
+	if len(reachedBy) > 0 {
+		evidence = "is reachable from " + linkmap.Named(reachedBy)
+	}
+	return fmt.Sprintf("node %d %s, but the core's leader does not hear from it: repair its links, and check its log", id, evidence)
+}

@@ -1,0 +1,38 @@
+package cli
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// unverifiedStore is a cluster whose clocks disagreed at all times.
+type unverifiedStore struct{ store.Store }
+
+func (unverifiedStore) CheckTime(context.Context, time.Time, time.Time) error {
+	return kv.Errorf(kv.Unavailable, "cluster time is not verified")
+}
+
+func TestReadAtUnverifiedTimeFails(t *testing.T) {
+	t.Chdir(t.TempDir())
+	a := newTestApp("")
+	a.connect = func(context.Context, string, store.Options) (store.Store, error) { return unverifiedStore{a.fake}, nil }
+	version := strings.TrimSpace(a.must(t, "put", "k", "v", "-o", "raw"))
+	lines := []string{"get k --stale-by 1s", "scan --max-stale 1s"}
+	for _, command := range []string{
+		"get k --at", "get k l --at", "scan --at", "count --at", "list --at", "export --at", "history k --at", "history k --before",
+		"watch --from", "begin ro at", "backup saved --at",
+	} {
+		lines = append(lines, command+" 2026-11-24T06:00:00Z", command+" -1s")
+	}
+	for _, line := range lines {
+		if got, code := a.runScript(line); code != exitUnavailable || !strings.HasPrefix(got, "line 1: cluster time is not verified") {
+			t.Errorf("%s: exit code %d: %s", line, code, got)
+		}
+	}
+	a.must(t, "get", "k", "--at", version)
+}

@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"context"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/internal/cli/output"
+	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/internal/literal"
+	"github.com/kvd-db/kvd/kv"
+)
+
+func newGet(c *invocation) *cobra.Command {
+	var bound boundFlags
+	var out string
+	var forUpdate bool
+	cmd := &cobra.Command{
+		Use:               "get KEY...",
+		Short:             "Read keys from one consistent snapshot; exit code 3 if a key is missing",
+		Args:              atLeastOne("KEY"),
+		ValidArgsFunction: c.completeKeys,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			b, err := bound.bound()
+			if err != nil {
+				return err
+			}
+			keys, err := c.parse(args...)
+			switch {
+			case err != nil:
+				return err
+			case out != "" && len(keys) > 1:
+				return usage("--out needs exactly one key; use export --to-dir to write several values")
+			case forUpdate && (len(keys) > 1 || b != store.Bound{}):
+				return usage("--for-update takes exactly one key, and none of --peek, --at, --stale-by and --max-stale")
+			}
+			if err := bound.check(cmd.Context(), c); err != nil {
+				return err
+			}
+			if len(keys) > 1 {
+				return c.withStore(cmd, func(ctx context.Context, s store.Store) error { return c.getSeveral(ctx, s, keys, b) })
+			}
+			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
+				p, err := getOne(ctx, d, keys[0], b, forUpdate)
+				switch {
+				case err != nil:
+					return err
+				case out != "":
+					return c.writeValue(out, p.Value)
+				}
+				return c.printPair(p)
+			})
+		},
+	}
+	bound.add(cmd.Flags())
+	bound.addPeek(cmd.Flags())
+	cmd.Flags().BoolVar(&forUpdate, "for-update", false, "in a transaction, make younger writers of the key wait for the commit, for at most 0.2 s")
+	cmd.Flags().StringVar(&out, "out", "", "`FILE` write only the exact bytes of the value to this file (- for standard output)")
+	return cmd
+}
+
+func (c *invocation) writeValue(file string, value []byte) error {
+	c.note = plural(int64(len(value)), "byte")
+	if file != "-" {
+		return os.WriteFile(c.text(file), value, 0o600)
+	}
+	if c.app.outTTY {
+		value = output.Harmless(value)
+	}
+	_, err := c.app.out.Write(value)
+	return err
+}
+
+// getSeveral prints the keys that exist in the same form as scan, and returns an error that lists
+// the missing keys.
+func (c *invocation) getSeveral(ctx context.Context, s store.Store, keys [][]byte, b store.Bound) error {
+	found, err := c.view(ctx, s, keys, b)
+	if err != nil {
+		return err
+	}
+	l := c.list().Like(pairRecord(store.Pair{}))
+	var missing []string
+	for i, p := range found {
+		if p.Version == 0 {
+			missing = append(missing, literal.Format(keys[i]))
+		} else if err := l.Row(c.rowOf(p, false)); err != nil {
+			return err
+		}
+	}
+	if err := c.listed(l); err != nil || len(missing) == 0 {
+		return err
+	}
+	return kv.Errorf(kv.NotFound, "%s not found: %s", plural(int64(len(missing)), "key"), strings.Join(missing, " "))
+}
+
+// view reads keys in the open transaction, or from a snapshot if there is none. A missing key has
+// version 0.
+func (c *invocation) view(ctx context.Context, s store.Store, keys [][]byte, b store.Bound) ([]store.Pair, error) {
+	if c.app.session == nil {
+		_, found, err := s.View(ctx, keys, b)
+		return found, err
+	}
+	if err := c.app.used.add(ctx, s); err != nil {
+		return nil, err
+	}
+	found := make([]store.Pair, len(keys))
+	for i, key := range keys {
+		var err error
+		if found[i], err = c.app.session.In(c.globals.keyspace).Get(ctx, key, b); err != nil && !store.IsMissingKey(err) {
+			return nil, err
+		}
+	}
+	return found, nil
+}
+
+func pairRecord(p store.Pair) output.Record {
+	return output.Record{{Name: "key", Value: output.Bytes(p.Key)}, {Name: "value", Value: output.Bytes(p.Value)}, {Name: "version", Value: versionOf(p.Version)}}
+}
+
+// printPair prints the result of a get. In the table format it prints a row, as scan does.
+func (c *invocation) printPair(p store.Pair) error {
+	if c.format != output.Table {
+		return c.one(pairRecord(p), "value")
+	}
+	l := c.list()
+	if err := l.Row(pairRecord(p)); err != nil {
+		return err
+	}
+	return c.listed(l)
+}

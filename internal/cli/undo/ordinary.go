@@ -1,0 +1,132 @@
+package undo
+
+import (
+	"context"
+
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/router/locator"
+	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// ordinary is a range or hash keyspace.
+type ordinary struct {
+	cluster
+	index    *kv.Keyspace // the expiry index: nil until it is looked up, and zero if there is none
+	table    lifetimeTable
+	tableMax int
+	// lookups counts the keys that table could not cover. From scanAfter on, a new table is worth a try.
+	lookups, scanAfter int
+}
+
+func (o *ordinary) now(ctx context.Context) (Point, *kv.Error) {
+	var now kv.Timestamp
+	err := o.retry(ctx, func(ctx context.Context) (err *kv.Error) {
+		now, err = o.router.Draw(ctx, o.Keyspace, nil)
+		return err
+	})
+	return Point(now), err
+}
+
+func (o *ordinary) hold(context.Context) func() { return o.router.Hold(kv.Timestamp(o.After)).Release }
+
+// read is like retry, and explains the lack of old versions.
+func (o *ordinary) read(ctx context.Context, request func(context.Context) *kv.Error) *kv.Error {
+	err := o.retry(ctx, request)
+	if err != nil && err.Kind == kv.TooOld {
+		return kv.Errorf(kv.TooOld, "keyspace %q retains its versions only from %v on: start the interval later, or restore a backup", o.Keyspace.Name, err.Oldest)
+	}
+	return err
+}
+
+// page returns the first page of a scan, from one partition, and the page's end.
+func (o *ordinary) page(ctx context.Context, q kv.Scan) (rows []kv.Row, end kv.Key, err *kv.Error) {
+	q.Bytes = pageBytes
+	err = o.read(ctx, func(ctx context.Context) *kv.Error {
+		call := o.router.NewCall() // never released, because it owns the response
+		call.Op = routing.Op{Key: q.Span.Start, Request: kv.Request{Scan: &q}}
+		a, err := call.Do(ctx)
+		if err != nil {
+			return err
+		}
+		if rows, end = a.Rows, a.Resume; end == nil {
+			end = call.Sent().Scan.Span.End
+		}
+		return nil
+	})
+	return rows, end, err
+}
+
+func (o *ordinary) narrow(ctx context.Context, s kv.Span, n int) (kv.Key, *kv.Error) {
+	_, end, err := o.page(ctx, kv.Scan{Span: s, After: kv.Timestamp(o.After), Timestamp: kv.Timestamp(o.Until), KeysOnly: true, Keys: n})
+	return end, err
+}
+
+func (o *ordinary) before(ctx context.Context, s kv.Span, n int) ([]version, kv.Key, *kv.Error) {
+	rows, end, err := o.page(ctx, kv.Scan{Span: s, Timestamp: kv.Timestamp(o.After), Keys: n})
+	found := make([]version, len(rows))
+	for i, r := range rows {
+		found[i] = version{key: r.Key, at: Point(r.Version), exists: true, value: r.Value}
+	}
+	return found, end, err
+}
+
+func (o *ordinary) changes(ctx context.Context, s *kv.Span, after, upTo Point, visit func(version)) *kv.Error {
+	for after < upTo {
+		var page []kv.Changed
+		var complete kv.Timestamp
+		err := o.read(ctx, func(ctx context.Context) (err *kv.Error) {
+			page, complete, err = router.Changes(ctx, o.router, []kv.Span{*s}, kv.Feed{After: kv.Timestamp(after)}, kv.Timestamp(upTo))
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for _, c := range page {
+			visit(version{key: c.Key, at: Point(c.Version), exists: !c.Deleted, value: c.Value})
+		}
+		after = Point(complete)
+	}
+	return nil
+}
+
+// write lists the keys as read at the end of the interval, which rule K1 allows for any retained
+// timestamp. The leader then rejects the commit if a key has any later version, even a deletion.
+func (o *ordinary) write(ctx context.Context, items []*item, checked Point) *kv.Error {
+	q := kv.Commit{Start: kv.Timestamp(o.Until)}
+	expiring := routing.Expiring{ID: o.router.NewID(), Shard: locator.Home(items[0].key), AsOf: kv.Timestamp(checked)}
+	for _, x := range items {
+		w := kv.Write{Kind: kv.WriteDelete, Key: x.key}
+		if x.restores() {
+			w.Kind, w.Value = kv.WritePut, x.old.value
+			expiring.Keep(x.key, x.life)
+		}
+		q.Reads, q.Writes = append(q.Reads, kv.ReadMark{Key: x.key}), append(q.Writes, w)
+	}
+	for i := range expiring.Entries {
+		key, value := expiring.Entries[i].Encode()
+		q.Writes = append(q.Writes, kv.Write{Kind: kv.WritePut, Key: o.index.FullKey(key), Value: value})
+	}
+	at, err := o.commit(ctx, q)
+	if err != nil {
+		return err
+	}
+	if moves := expiring.Refiled(*o.index, at); len(moves) > 0 {
+		_, _ = o.commit(ctx, kv.Commit{Writes: moves}) // after a failure, the sweeper's full scan finds the entries
+	}
+	return nil
+}
+
+func (o *ordinary) commit(ctx context.Context, q kv.Commit) (kv.Timestamp, *kv.Error) {
+	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
+	defer cancel()
+	call := o.router.NewCall()
+	defer call.Release()
+	call.Commit = q
+	call.Op = routing.Op{Key: q.Writes[0].Key, Split: true, Request: kv.Request{Commit: &call.Commit}}
+	a, err := call.Do(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return a.Timestamp, nil
+}

@@ -1,0 +1,198 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/output"
+	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const watchLong = `watch prints each change to the keys that begin with PREFIX, as whole transactions in commit order. The last
+line of each transaction has a resume token in the field resume. Pass the token to --from to continue from
+that point, even after a restart of kvcli or the cluster.
+
+With -- CMD ARGS, watch runs a command for each transaction instead. The command receives the same lines
+as JSON on standard input, and the resume token in $KVD_RESUME. If the command fails, watch stops and
+prints the token to resume from.`
+
+// watchFlags holds the flags of the watch command.
+type watchFlags struct {
+	from                    string
+	initial, prev, resolved bool
+	limit                   int
+}
+
+func newWatch(c *invocation) *cobra.Command {
+	var w watchFlags
+	cmd := &cobra.Command{
+		Use:               "watch [PREFIX] [-- CMD ARGS...]",
+		Short:             "Print changes to keys until interrupted",
+		Long:              watchLong,
+		ValidArgsFunction: c.completeKey,
+	}
+	f := cmd.Flags()
+	f.StringVar(&w.from, "from", "", "`T` start after this resume token from an earlier watch, or after this version or time")
+	f.BoolVar(&w.initial, "initial", false, "print the existing keys before the changes")
+	f.BoolVar(&w.prev, "prev", false, "include the previous value with each change")
+	f.BoolVar(&w.resolved, "resolved", false, "every few seconds, print the version up to which all changes have been reported")
+	f.IntVar(&w.limit, "limit", 0, "`N` stop after this many transactions; 0 means no limit")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if n := cmd.ArgsLenAtDash(); n >= 0 {
+			if len(args) == n {
+				return usage("a command must follow --")
+			}
+			args = args[:n]
+		}
+		return between(0, "[PREFIX]")(cmd, args)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var run []string
+		if n := cmd.ArgsLenAtDash(); n >= 0 {
+			args, run = args[:n], c.texts(args[n:])
+		}
+		o, err := w.options()
+		if err != nil {
+			return err
+		}
+		if err := c.checkTime(cmd.Context(), w.from); err != nil {
+			return err
+		}
+		o.OnWait = func(why error) {
+			fmt.Fprintf(c.app.err, "the watch is stalled: %s; kvcli locks shows whether a transaction is blocking it\n", explain(why))
+		}
+		var r store.Range
+		if len(args) > 0 {
+			words, err := c.parse(args[0])
+			if err != nil {
+				return err
+			}
+			r.Start, r.End = words[0], kv.PrefixEnd(words[0])
+		}
+		ctx := cmd.Context()
+		opening, cancel := c.within(ctx)
+		defer cancel()
+		s, err := c.store(opening)
+		if err != nil {
+			return cause(opening, err)
+		}
+		return c.watch(ctx, s.Watch(ctx, r, o), &w, run)
+	}
+	return cmd
+}
+
+// options converts the flags into watch options, including the starting point.
+func (w *watchFlags) options() (store.WatchOptions, error) {
+	o := store.WatchOptions{Initial: w.initial, Prev: w.prev}
+	if w.limit < 0 {
+		return o, usage("--limit %d: must be 0 or more", w.limit)
+	}
+	if strings.HasPrefix(w.from, client.ResumePrefix) {
+		o.Resume = w.from
+		return o, nil
+	}
+	if w.from == "" {
+		return o, nil
+	}
+	var err error
+	o.After, err = parseTimestamp(w.from)
+	return o, err
+}
+
+// errWatchLost marks the error of a watch that cannot be resumed.
+var errWatchLost = errors.New("the watch has missed changes")
+
+// watch prints events, or runs the command in run once per transaction.
+func (c *invocation) watch(ctx context.Context, events func(func(store.Event, error) bool), w *watchFlags, run []string) (err error) {
+	l := c.list().Like(watchRecord(&store.Event{}, w.prev))
+	input := &bytes.Buffer{}
+	if len(run) > 0 {
+		l = output.NewList(input, output.JSONLines)
+	}
+	place, told := "", 0
+	for e, failed := range events {
+		if failed != nil {
+			err = failed
+			break
+		}
+		if e.Kind == client.Resolved && place == "" {
+			fmt.Fprintf(c.app.err, "watching from %s\n", e.Resume)
+		}
+		if e.Kind != client.Resolved || w.resolved && place != "" {
+			if err = l.Row(watchRecord(&e, w.prev)); err != nil {
+				return err
+			}
+		}
+		if e.Resume == "" {
+			continue
+		}
+		if err = l.Flush(); err == nil && len(run) > 0 && input.Len() > 0 {
+			err = c.runWatched(ctx, run, input, e.Resume)
+		}
+		if err != nil {
+			break
+		}
+		place = e.Resume
+		if e.Kind != client.Resolved {
+			told++
+		}
+		if w.limit > 0 && told == w.limit {
+			return c.listed(l)
+		}
+	}
+	if kv.KindOf(err) == kv.TooOld {
+		err = errors.Join(err, errWatchLost)
+	} else if place != "" {
+		fmt.Fprintf(c.app.err, "resume with --from %s\n", place)
+	}
+	if closed := c.listed(l); err == nil {
+		err = closed
+	}
+	return err
+}
+
+// watchRecord returns the output row for one event.
+func watchRecord(e *store.Event, prev bool) output.Record {
+	var key, value, before, id, resume any
+	if e.Kind != client.Resolved {
+		key = output.Bytes(e.Pair.Key)
+	}
+	if e.Kind == client.Put {
+		value = output.Bytes(e.Pair.Value)
+	}
+	if !e.ID.IsZero() {
+		id = e.ID.String()
+	}
+	r := output.Record{{Name: "kind", Value: e.Kind.String()}, {Name: "key", Value: key}, {Name: "value", Value: value}, {Name: "version", Value: e.Pair.Version}}
+	if prev {
+		if e.Prev != nil {
+			before = output.Bytes(e.Prev.Value)
+		}
+		r = append(r, output.Field{Name: "prev", Value: before})
+	}
+	if e.Resume != "" {
+		resume = e.Resume
+	}
+	return append(r, output.Field{Name: "id", Value: id}, output.Field{Name: "resume", Value: resume})
+}
+
+// runWatched runs the user's command with one transaction's events as its input.
+func (c *invocation) runWatched(ctx context.Context, run []string, input *bytes.Buffer, resume string) error {
+	cmd := exec.CommandContext(ctx, run[0], run[1:]...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input.Bytes()), c.app.out, c.app.err
+	cmd.Env = append(os.Environ(), "KVD_RESUME="+resume)
+	input.Reset()
+	if err := cmd.Run(); err != nil {
+		return kv.Errorf(kv.Internal, "%s: %v", run[0], err)
+	}
+	return nil
+}

@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// TestWatchPrints transactions as lines, from a place on, and to a command.
+func TestWatchPrints(t *testing.T) {
+	a := newTestApp("")
+	for _, args := range [][]string{{"put", "a", "1"}, {"put", "b", "2"}, {"put", "a", "3"}, {"del", "a"}} {
+		a.must(t, args...)
+	}
+	out, talk, code := a.run("watch", "a", "--prev", "--limit", "3")
+	lines := strings.Split(strings.TrimSpace(out), "\n")
+	if code != 0 || len(lines) != 3 || !strings.Contains(talk, "watching from w1.") {
+		t.Fatalf("exit code %d, %q, %q", code, talk, out)
+	}
+	var second struct{ Kind, Key, Value, Prev, Resume string }
+	if err := json.Unmarshal([]byte(lines[1]), &second); err != nil || second.Kind != "put" || second.Value != "3" || second.Prev != "1" || second.Resume == "" {
+		t.Errorf("%v: %s", err, lines[1])
+	}
+	if !strings.HasPrefix(lines[2], `{"kind":"delete","key":"a","value":null,`) {
+		t.Error(lines[2])
+	}
+	out, talk, code = a.run("watch", "--", "sh", "-c", `cat; test "$KVD_RESUME"`)
+	if code != 0 || strings.Count(out, "\n") != 4 || !strings.Contains(talk, "resume with --from "+second.Resume[:4]) {
+		t.Errorf("exit code %d, %q, %q", code, talk, out)
+	}
+	if _, talk, code = a.run("watch", "--", "false"); code != exitError || !strings.Contains(talk, "resume with --from w1.0") {
+		t.Errorf("exit code %d, %q", code, talk)
+	}
+	for _, args := range [][]string{{"a", "b"}, {"--limit", "-1"}, {"--from", "yesterday"}, {"a", "--"}} {
+		if _, _, code := a.run(append([]string{"watch"}, args...)...); code != exitUsage {
+			t.Errorf("watch %q: exit code %d", args, code)
+		}
+	}
+}
+
+// A newer position would skip changes, so the usual remedy for an old read must not be given.
+func TestWatchThatIsTooOldStartsOver(t *testing.T) {
+	a := newTestApp("")
+	a.fake.FailWith(func(string, []byte) error { return kv.Errorf(kv.TooOld, "too old") })
+	if _, talk, code := a.run("watch", "--from", "1@"); code != exitError || !strings.Contains(talk, "--initial") || strings.Contains(talk, "newer") {
+		t.Errorf("exit code %d, %q", code, talk)
+	}
+}

@@ -1,0 +1,26 @@
+//go:build mutants
+
+package core
+
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/internal/invariant"
+	"github.com/kvd-db/kvd/test/planted"
+)
+
+// TestTestsShowMutants covers a bug that the simulator finds only with a rare rhythm of faults, and
+// those that only the log of an earlier release shows.
+func TestTestsShowMutants(t *testing.T) {
+	planted.Each(t, map[invariant.Mutant]func(testing.TB){
+		invariant.FlappingFilled: flappingNodeGetsNoReplicas,
+
+		invariant.OldVotersLowered:  oldEntriesKeepTheirEffect,
+		invariant.OldSplitEarly:     oldEntriesKeepTheirEffect,
+		invariant.OldDropRemembered: oldEntriesKeepTheirEffect,
+		invariant.OldJoinDisplaces:  oldEntriesKeepTheirEffect,
+		invariant.OldBackupsTracked: oldEntriesKeepTheirEffect,
+		invariant.OldSplitAutomatic: oldEntriesKeepTheirEffect,
+		invariant.OldDropRefused:    oldEntriesKeepTheirEffect,
+	})
+}

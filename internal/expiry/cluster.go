@@ -1,0 +1,168 @@
+package expiry
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvd-db/kvd/internal/expiry/lifetime"
+	"github.com/kvd-db/kvd/internal/expiry/sweep"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// cluster implements sweep.Cluster on a real cluster, for one sweep. Its calls fail once ctx is
+// done.
+type cluster struct {
+	*Sweeper
+	ctx context.Context
+}
+
+var _ sweep.TimedCluster = cluster{}
+
+// Times returns the local clock, and the router's observed and estimated timestamps.
+func (c cluster) Times() sweep.Times {
+	observed, _ := c.options.Router.Observed()
+	return sweep.Times{Clock: kv.Instant(time.Since(c.started)), Observed: observed, Present: c.options.Router.Present()}
+}
+
+// Draw obtains a fresh timestamp from the oracle by reading key.
+func (c cluster) Draw(key kv.Key) (kv.Timestamp, *kv.Error) {
+	_, drawn, err := c.options.Router.ReadMany(c.ctx, []kv.Key{key}, router.From{})
+	return drawn, err
+}
+
+// ClusterTime queries the core's leader for cluster time. It returns nil if the leader runs an
+// older release.
+func (c cluster) ClusterTime() (*kv.ClusterTime, *kv.Error) {
+	return c.options.Router.ClusterTime(c.ctx, kv.KeyspaceExpiry)
+}
+
+// Scan returns up to limit rows of the expiry index in the span.
+func (c cluster) Scan(keys kv.Span, limit int) ([]kv.Row, *kv.Error) {
+	return lifetime.Store{Router: c.options.Router, Context: c.ctx}.Rows(keys, 0, limit)
+}
+
+// Commit runs one commit per list of writes, concurrently, and returns the error of each. within is
+// their common timeout.
+func (c cluster) Commit(all [][]kv.Write, within time.Duration) []*kv.Error {
+	ctx, cancel := context.WithTimeout(c.ctx, within)
+	defer cancel()
+	calls := make([]*router.ClientCall, len(all))
+	for i, writes := range all {
+		call := c.options.Router.NewCall()
+		call.Commit = kv.Commit{Writes: writes}
+		call.Op = routing.Op{Key: writes[0].Key, Split: true, Request: kv.Request{Commit: &call.Commit}}
+		call.Start(ctx)
+		calls[i] = call
+	}
+	errs := make([]*kv.Error, len(all))
+	for i, call := range calls {
+		_, errs[i] = call.Finish(ctx)
+		c.options.Router.ReportRetry("removing expired keys", errs[i])
+		call.Release()
+	}
+	return errs
+}
+
+// versionsTimeout keeps an unavailable partition from delaying the others for long.
+const versionsTimeout = 5 * time.Second
+
+// Versions implements sweep.VersionedCluster. It scans each key, because only a scan can omit values.
+func (c cluster) Versions(keys []kv.Key) (all []kv.Timestamp, first *kv.Error) {
+	const inFlightMax = 64
+	for part := range slices.Chunk(keys, inFlightMax) {
+		ctx, cancel := context.WithTimeout(c.ctx, versionsTimeout)
+		calls := make([]*router.ClientCall, len(part))
+		for i, k := range part {
+			calls[i] = c.options.Router.NewCall()
+			calls[i].Op = routing.Op{Key: k, Request: kv.Request{Scan: &kv.Scan{Span: kv.Span{Start: k, End: k.Next()}, KeysOnly: true, Keys: 1}}}
+			calls[i].Start(ctx)
+		}
+		for _, call := range calls {
+			switch a, err := call.Finish(ctx); {
+			case err != nil:
+				first = cmp.Or(first, err)
+			case len(a.Rows) > 0 && a.Rows[0].Version != 0:
+				all = append(all, a.Rows[0].Version)
+			case len(a.Rows) > 0 || len(a.Resume) > 0:
+				first = kv.Errorf(kv.Unavailable, "a scan of one key was incomplete; try again")
+			default:
+				all = append(all, 0)
+			}
+			call.Release()
+		}
+		if cancel(); first != nil {
+			return nil, first
+		}
+	}
+	return all, nil
+}
+
+// countingStore counts the new entries that an update of the locators reads.
+type countingStore struct {
+	lifetime.Store
+	added *atomic.Int64
+}
+
+// Changes implements locator.Reader.
+func (s countingStore) Changes(spans []kv.Span, f kv.Feed, upTo kv.Timestamp) ([]kv.Changed, kv.Timestamp, *kv.Error) {
+	changes, complete, err := s.Store.Changes(spans, f, upTo)
+	for i := range changes {
+		if !changes[i].Deleted {
+			s.added.Add(1)
+		}
+	}
+	return changes, complete, err
+}
+
+// Partition returns the partition that contains k according to the router's map, or 0 if it is
+// unknown.
+func (c cluster) Partition(k kv.Key) kv.PartitionID {
+	p, _ := c.options.Router.Lookup(k)
+	return p
+}
+
+// Keyspaces refreshes the router's map and returns all keyspaces according to the core's leader.
+func (c cluster) Keyspaces() ([]kv.Keyspace, *kv.Error) {
+	if err := c.options.Router.Refresh(c.ctx, ""); err != nil {
+		return nil, err
+	}
+	a, err := c.options.Router.Admin(c.ctx, "", &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
+	if err != nil {
+		return nil, err
+	}
+	return a.Topology.Keyspaces, nil
+}
+
+// Leases looks up the internal keyspace that stores leases.
+func (c cluster) Leases() (kv.Keyspace, *kv.Error) {
+	return c.options.Router.Keyspace(c.ctx, kv.KeyspaceLeases)
+}
+
+// Revised sends a request to the leases keyspace, and refreshes the router's map if that keyspace
+// is not found.
+func (c cluster) Revised(leases kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
+	a, err := c.options.Router.Revised(c.ctx, leases, q)
+	if err != nil {
+		// The keyspace was dropped and may have been recreated.
+		if err.Kind == kv.NotFound {
+			_ = c.options.Router.Refresh(c.ctx, kv.KeyspaceLeases)
+		}
+		c.options.Router.ReportRetry("finding leases that have ended", err)
+		return nil, err
+	}
+	return a.Revised, nil
+}
+
+// Removed records the deletion of expired keys in the metrics.
+func (c cluster) Removed(entries []kv.Expiry, now kv.Timestamp) { c.metrics.removed(entries, now) }
+
+// Unreadable logs a warning about an index entry that cannot be decoded.
+func (c cluster) Unreadable(entry []byte, why *kv.Error) {
+	c.options.Log.Warn("cannot decode expiry index entry, possibly written by a newer kvd; its key will not expire", "entry", fmt.Sprintf("%x", entry), "why", why.Message, "error", why.Message)
+}

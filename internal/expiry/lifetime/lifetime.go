@@ -1,0 +1,118 @@
+// Package lifetime answers queries for the time at which a key expires. It connects package locator
+// to a real cluster.
+package lifetime
+
+import (
+	"context"
+
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/router/locator"
+	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Find answers a query with a node's router. The caller must have authorized it.
+func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifetime, *kv.Error) {
+	v := router.LocalVersion(r)
+	if v < kv.VersionLifetimes { // a node that has just joined does not know the version yet
+		a, err := r.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{}})
+		if err != nil {
+			return nil, err
+		}
+		v = max(v, a.Status.Version)
+	}
+	switch {
+	case q.Version <= 1 || q.At < q.Version || q.Version >= kv.ExpiryDueReserved:
+		return nil, kv.Errorf(kv.Invalid, "a query for the lifetime of a key needs its version, and a timestamp at which it has that version")
+	case v < kv.VersionLifetimes:
+		return nil, kv.Errorf(kv.TooNew, "reading, renewing or keeping a TTL needs version %d of the cluster, which has version %d: upgrade all nodes first", kv.VersionLifetimes, v)
+	}
+	index, err := r.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
+	if err != nil && err.Kind == kv.NotFound { // no key has ever had a TTL or a lease
+		return &kv.Lifetime{}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	found, err := locator.Find(Store{Router: r, Context: ctx}, index, q)
+	life := kv.Lifetime{}
+	if err == nil && found.Timed != nil {
+		var clock *kv.ClusterTime
+		if clock, err = r.ClusterTime(ctx, kv.KeyspaceExpiry); err == nil && clock == nil {
+			err = kv.Errorf(kv.Internal, "the core's leader did not report the cluster time")
+		} else if err == nil {
+			life = clock.Lifetime(found.Timed)
+		}
+	}
+	if life.Lease = found.Lease; err == nil && life.Lease != 0 && !life.Over {
+		life.Over, err = leaseOver(ctx, r, life.Lease)
+	}
+	if err != nil && err.Kind == kv.NotFound {
+		_ = r.Refresh(ctx, "") // the caller retries, and finds out if this failed
+		err = kv.Errorf(kv.Unavailable, "an internal keyspace was dropped during the query: try again")
+	}
+	return &life, err
+}
+
+// leaseOver reports whether a lease has ended.
+func leaseOver(ctx context.Context, r *router.Router, id kv.LeaseID) (bool, *kv.Error) {
+	leases, err := r.Keyspace(ctx, kv.KeyspaceLeases)
+	if err != nil && err.Kind == kv.NotFound { // it was dropped with all its leases
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	a, err := r.Revised(ctx, leases, &kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: id}}})
+	if err != nil {
+		return false, err
+	}
+	return len(a.Revised.Leases) == 1 && a.Revised.Leases[0].TTL == 0, nil
+}
+
+// Store implements locator.Store on a real cluster. Its calls fail once Context is done.
+type Store struct {
+	Router  *router.Router
+	Context context.Context
+}
+
+// Get implements locator.Reader.
+func (s Store) Get(keys []kv.Key, at kv.Timestamp) ([][]byte, kv.Timestamp, *kv.Error) {
+	found, at, err := s.Router.ReadMany(s.Context, keys, router.From{At: at})
+	values := make([][]byte, len(found))
+	for i := range found {
+		values[i] = found[i].Row.Value
+	}
+	return values, at, err
+}
+
+// Rows implements locator.Reader.
+func (s Store) Rows(keys kv.Span, at kv.Timestamp, limit int) (rows []kv.Row, err *kv.Error) {
+	index := kv.Keyspace{ID: keys.Start.Keyspace(), Scheme: kv.SchemeRange}
+	scan := s.Router.Scan(s.Context, router.ScanQuery{
+		Keyspace: index, Start: index.UserKey(keys.Start), End: index.UserKey(keys.End), From: router.From{At: at}, Limit: limit, Alone: at == 0,
+	})
+	defer scan.Close()
+	for {
+		row, ok, err := scan.Next()
+		if err != nil || !ok {
+			return rows, err
+		}
+		rows = append(rows, row)
+	}
+}
+
+// Changes implements locator.Reader.
+func (s Store) Changes(spans []kv.Span, f kv.Feed, upTo kv.Timestamp) ([]kv.Changed, kv.Timestamp, *kv.Error) {
+	return router.Changes(s.Context, s.Router, spans, f, upTo)
+}
+
+// Write implements locator.Store.
+func (s Store) Write(writes []kv.Write) *kv.Error {
+	call := s.Router.NewCall()
+	defer call.Release()
+	call.Commit = kv.Commit{Writes: writes}
+	call.Op = routing.Op{Key: writes[0].Key, Split: true, Request: kv.Request{Commit: &call.Commit}}
+	_, err := call.Do(s.Context)
+	return err
+}

@@ -1,0 +1,193 @@
+package node
+
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/internal/core"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
+)
+
+// loadReports reports this loop's load to the core's leader, which uses it to place leaders where
+// they perform best (placement/colocate.go).
+type loadReports struct {
+	loop       *loop
+	locator    *coreLocator
+	timestamps *timestampRequests
+	latest     int  // latest CPU utilization, in thousandths
+	usual      int  // smoothed CPU utilization
+	known      bool // the host measures CPU utilization
+	cpus       int  // thousandths of a CPU that the node may use; 0 if unknown
+	disk       kv.DiskSpace
+	at         kv.Instant
+}
+
+// Capacity reports how many thousandths of a CPU the node may use. If the host never calls it,
+// replicas are not moved to balance load.
+func (n *Node) Capacity(now kv.Instant, thousandths int) {
+	n.at(now)
+	n.core.load.cpus = thousandths
+}
+
+// versionCapacity is the cluster version from which load reports end with the node's capacity.
+const versionCapacity = 10
+
+// inUse records the current CPU utilization.
+func (x *loadReports) inUse(thousandths int) {
+	x.latest = thousandths
+	x.known = true
+	x.usual += (thousandths - x.usual) / 4
+}
+
+// enabled reports whether load reports are sent to the core.
+func (x *loadReports) enabled() bool {
+	const since = kv.Version(8) // cluster version that introduced load reports
+	return x.known && x.loop.id.Version() >= since
+}
+
+// moved notifies the core that an administrator has moved a partition's leader.
+func (x *loadReports) moved(p kv.PartitionID) {
+	if to := x.locator.leader(); to != 0 && x.enabled() {
+		x.loop.send(to, Message{LeaderMoved: &core.LeaderMoved{Partition: p}})
+	}
+}
+
+// send sends a load report after a replica report, unless one was sent very recently.
+func (x *loadReports) send(to kv.NodeID) {
+	const soonest = reportInterval - reportInterval/10
+	span := x.loop.now - x.at
+	if !x.enabled() || span < soonest {
+		return
+	}
+	x.at = x.loop.now
+	// Report a rise in load immediately, so that no leader is moved to a node that is already busy.
+	rep := &core.LoadReport{
+		Loop: x.loop.id.Loop,
+		CPU:  max(x.latest, x.usual),
+		Draw: x.timestamps.distance(),
+		Disk: x.disk,
+	}
+	if x.loop.id.Version() >= versionCapacity {
+		rep.Capacity = x.cpus
+	}
+	for _, r := range x.loop.active {
+		if !r.leading {
+			continue
+		}
+		r.demand.measure(span)
+		if requests, timestamps := r.demand.requests.perSecond(), r.demand.timestamps.perSecond(); requests > 0 {
+			rep.Partitions = append(rep.Partitions, core.PartitionLoad{
+				Partition: r.group.Partition(),
+				Requests:  requests,
+				Written:   int64(r.demand.bytes.perSecond()),
+				Draws:     timestamps,
+				Writers:   r.demand.writers.shares(r.demand.writes),
+				Stored:    r.stored(),
+			})
+		}
+	}
+	x.loop.send(to, Message{LoadReport: rep})
+}
+
+// demand tracks the request rates of a partition's leader. Recording an event costs only an
+// increment.
+type demand struct {
+	requests, timestamps, writes rate
+	bytes                        rate // bytes proposed
+	writers                      writers
+}
+
+// request counts a request. Writes are also counted by locality, because a writing client gains the
+// most from a nearby leader: each of its writes waits for that leader. A Prepare that a client
+// sends early, directly to this partition, is not counted, because the coordinator sends the same
+// Prepare.
+func (d *demand) request(q *kv.Request) {
+	if q.Prepare != nil && q.Prepare.Ahead {
+		return
+	}
+	d.requests.count++
+	if q.Prepare != nil || q.Read.Validates() {
+		// The transaction's coordinator requests a timestamp and waits for this partition. Count
+		// that as one timestamp request, whether or not a Stage request follows.
+		d.timestamps.count++
+	}
+	if q.Writes() {
+		d.writes.count++
+		if q.Locality != "" {
+			d.writers.add(q.Locality)
+		}
+	}
+}
+
+func (d *demand) measure(span kv.Instant) {
+	d.requests.measure(span)
+	d.timestamps.measure(span)
+	d.writes.measure(span)
+	d.bytes.measure(span)
+	d.writers.measure(span)
+}
+
+// rate is an exponentially smoothed event rate.
+type rate struct {
+	count int64 // events since the last measurement
+	milli int64 // smoothed rate, in events per 1000 seconds
+}
+
+func (r *rate) measure(span kv.Instant) {
+	now := min(r.count, 1<<33) * int64(time.Second) / max(int64(span)/1000, 1)
+	// The last second accounts for about half of the value.
+	r.milli += (now - r.milli) / 4
+	r.count = 0
+}
+
+func (r *rate) perSecond() int { return int(r.milli / 1000) }
+
+func appendLoadReport(b []byte, r *core.LoadReport) []byte {
+	b = words(b, uint64(r.Loop), uint64(r.CPU), uint64(r.Draw))
+	b = words(b, uint64(r.Disk.Free), uint64(r.Disk.Total), uint64(len(r.Partitions)))
+	for _, x := range r.Partitions {
+		b = words(b, uint64(x.Partition), uint64(x.Requests), uint64(x.Written), uint64(x.Draws))
+		b = words(b, uint64(x.Stored), uint64(len(x.Writers)))
+		for _, w := range x.Writers {
+			b = words(kv.AppendString(b, w.Locality), uint64(w.Share))
+		}
+	}
+	if r.Capacity != 0 {
+		b = words(b, uint64(r.Capacity))
+	}
+	return b
+}
+
+// decodeLoadReport decodes a load report. It rejects values too large for the planner's arithmetic.
+func decodeLoadReport(d *kv.Decoder) *core.LoadReport {
+	const most, mostBytes = 1 << 30, 1<<63 - 1
+	r := &core.LoadReport{
+		Loop: loopNumber(d),
+		CPU:  int(d.Uvarint(most)),
+		Draw: time.Duration(d.Uvarint(uint64(time.Hour))),
+	}
+	r.Disk = kv.DiskSpace{Free: int64(d.Uvarint(mostBytes)), Total: int64(d.Uvarint(mostBytes))}
+	for range d.Count(reportEntriesMax, 5) {
+		x := core.PartitionLoad{
+			Partition: kv.PartitionID(word(d)),
+			Requests:  int(d.Uvarint(most)),
+			Written:   int64(d.Uvarint(mostBytes)),
+			Draws:     int(d.Uvarint(most)),
+		}
+		x.Stored = int64(d.Uvarint(mostBytes))
+		for range d.Count(writersMax, 2) {
+			x.Writers = append(x.Writers, placement.WriteShare{
+				Locality: d.String(kv.LocalityBytesMax),
+				Share:    int(d.Uvarint(1000)),
+			})
+		}
+		r.Partitions = append(r.Partitions, x)
+	}
+	if d.More() {
+		r.Capacity = int(d.Uvarint(most))
+		if r.Capacity == 0 {
+			d.Fail("a load report has a capacity of 0")
+		}
+	}
+	return r
+}

@@ -1,0 +1,140 @@
+package node
+
+import (
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvd-db/kvd/internal/core"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/replication"
+)
+
+// Message is a message between nodes. Exactly one pointer field is set. AppendMessage and
+// DecodeMessage (wire.go) encode and decode it.
+type Message struct {
+	Heartbeat *replication.Heartbeat
+	Ack       *replication.HeartbeatAck
+	Raft      *replication.Frame
+	// Observed accompanies Raft messages. It is the newest timestamp that the sender has observed.
+	// The oracle is known to have allocated it, so a node that is asked to read at that timestamp
+	// need not verify it with a timestamp request of its own (rule D1).
+	Observed       kv.Timestamp
+	Draw           *core.Draw
+	Grant          *core.Grant
+	Report         *core.Report
+	Order          *core.Order
+	OrderDone      *core.OrderDone
+	Digest         *Digest
+	CoreHint       *CoreHint
+	Registry       *Registry
+	RemoteRequest  *RemoteRequest
+	RemoteResponse *RemoteResponse
+	Closed         *Closed
+	ClosedGap      *ClosedGap
+	Retain         *core.Retain
+	Ability        *core.Ability
+	Advance        *core.Advance
+	LoadReport     *core.LoadReport
+	LeaderMoved    *core.LeaderMoved
+	SplitDeclined  *core.SplitDeclined
+	Birth          *Birth
+	Frozen         *core.FreezeReport
+	Health         *replication.Health
+	Findings       *core.Findings
+	ClockQuery     *core.ClockQuery
+	ClockReply     *core.ClockReply
+	Transactions   *core.TransactionReport
+	Checksum       *core.Checksum
+	Progress       *Progress
+
+	Inquiry, InquiryResponse *replication.Inquiry
+}
+
+// Since returns the protocol version that introduced the message. The message is not sent to peers
+// with an older version.
+func (m *Message) Since() kv.Version {
+	if m.Inquiry != nil || m.InquiryResponse != nil || m.Draw != nil && m.Draw.Epoch != 0 {
+		return kv.VersionSafeDefaults
+	}
+	if q := m.RemoteRequest; q != nil && q.Request != nil && q.Request.Read != nil {
+		return kv.VersionValidation
+	}
+	if m.Findings != nil && len(m.Findings.Detours) > 0 || m.Retain != nil && len(m.Retain.Suspended) > 0 ||
+		m.Order != nil && m.Order.Floor != 0 {
+		return kv.VersionSafeDefaults
+	}
+	if m.Ability != nil && hasFlags(m.Ability) {
+		return kv.VersionHolds
+	}
+	if m.Checksum != nil || m.Order != nil && (m.Order.Compare != nil || m.Order.Stop != nil) {
+		return kv.VersionComparisons
+	}
+	if m.Frozen != nil || m.Order != nil && (m.Order.Freeze != nil || m.Order.Convert != nil) {
+		return kv.VersionMerges
+	}
+	if m.Progress != nil {
+		return kv.VersionIdentities
+	}
+	if m.Grant != nil && m.Grant.Pause != 0 {
+		return kv.VersionPacing
+	}
+	if m.Report != nil && len(m.Report.Unfinished) > 0 {
+		return kv.VersionUnfinished
+	}
+	if m.Report != nil && len(m.Report.RoundTrips) > 0 {
+		return kv.VersionDistances
+	}
+	if m.Health != nil && m.Health.Reach != (replication.Reach{}) {
+		return kv.VersionRoutes
+	}
+	if m.Health != nil {
+		return kv.VersionHealth
+	}
+	if m.Retain != nil && hasUpkeep(m.Retain) {
+		return kv.VersionUpkeep
+	}
+	if m.Findings != nil {
+		return kv.VersionFindings
+	}
+	if m.ClockQuery != nil || m.ClockReply != nil {
+		return kv.VersionClocks
+	}
+	if m.Transactions != nil || m.Order != nil && (m.Order.Seal != nil || m.Order.Settle != nil) {
+		return kv.VersionSeals
+	}
+	if m.Ability != nil || m.Advance != nil || m.LoadReport != nil || m.LeaderMoved != nil {
+		return 8
+	}
+	if m.SplitDeclined != nil || m.Birth != nil || m.Order != nil && m.Order.Split != nil ||
+		m.RemoteRequest != nil && m.RemoteRequest.Key != nil {
+		return kv.VersionSplits
+	}
+	return kv.VersionOldest
+}
+
+// Urgent reports whether the message must overtake all other messages queued on a connection (L8).
+func (m *Message) Urgent() bool {
+	return m.Heartbeat != nil || m.Ack != nil || m.Health != nil ||
+		m.ClockQuery != nil || m.ClockReply != nil || m.Progress != nil
+}
+
+// TakesUrgentLane reports whether the message uses the link's second connection, if it has one. Raft's
+// heartbeats join the urgent messages there, so that a leader keeps hearing from a follower while
+// appends fill a thin link (L8).
+func (m *Message) TakesUrgentLane() bool {
+	if m.Raft == nil {
+		return m.Urgent()
+	}
+	t := m.Raft.Message.GetType()
+	return t == raftpb.MsgHeartbeat || t == raftpb.MsgHeartbeatResp
+}
+
+// Digest is one replica's checksum over its versions at the index of a digest command.
+type Digest struct {
+	Partition kv.PartitionID
+	// Check is the ID of the consistency check. If it is 0, the message instead reports that a
+	// snapshot advanced the replica to Index, skipping all earlier digest commands.
+	Check   uint64
+	Index   kv.LogIndex
+	Replica kv.ReplicaID
+	Sum     kv.ReplicaDigest
+}

@@ -1,0 +1,232 @@
+package node
+
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/internal/revision"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/replication"
+)
+
+// requests routes the requests of clients and of other partitions' leaders to this loop's replicas.
+// Each request gets exactly one response.
+type requests struct {
+	loop      *loop
+	damage    *damage
+	health    *health
+	core      *coreReplica
+	admin     *admin
+	inbound   *inboundRequests
+	followers *followerReads
+	clients   *clientTimestamps
+	locator   *coreLocator
+	throttle  *throttle
+	space     *space
+	waiting   []*replica // replicas that have requests waiting for a leader
+}
+
+// route passes a request to the replica of its partition, or rejects it. prepared may be nil.
+func (q *requests) route(id RequestID, req *kv.Request, prepared *revision.Prepared) {
+	if r := q.loop.replicas[req.Partition]; r == nil || !r.leading || !q.throttle.delay(r, id, req) {
+		q.dispatch(id, req, prepared)
+	}
+}
+
+// dispatch routes a request that has passed the throttle.
+func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Prepared) {
+	r := q.loop.replicas[req.Partition]
+	switch {
+	case req.IsDraw():
+		q.clients.admit(id, req, q.locator.leader())
+	case r == nil || r.server == nil:
+		q.reply(id, nil, q.wrongPartition(req.Partition))
+	case q.damage.suspended.refuses(r, req) && q.ledElsewhere(r.group):
+		q.reply(id, nil, notLeader(r.group))
+	case q.damage.suspended.refuses(r, req):
+		q.reply(id, nil, errSuspended(req.Partition))
+	case q.health.draining && !r.leading:
+		q.reply(id, nil, notLeader(r.group))
+	case r.leading && q.health.full() && req.NeedsDiskSpace():
+		q.reply(id, nil, kv.Errorf(kv.DiskFull,
+			"the disk of %s on node %d, which leads partition %d, is full; nothing was written; "+
+				"free some space there",
+			q.loop.cfg.DataDir, q.loop.id.Node, req.Partition))
+	case r.leading && req.Revised != nil && req.Revised.MakesGap() && q.loop.id.Version() < kv.VersionGaps:
+		q.reply(id, nil, kv.Errorf(kv.Unavailable,
+			"a gap in the revisions requires cluster version %d; upgrade all nodes first", kv.VersionGaps))
+	case r.leading && q.loop.id.Version() < kv.VersionBounds && req.UsesBounds():
+		q.reply(id, nil, kv.Errorf(kv.Invalid,
+			"a condition with bounds requires cluster version %d; upgrade all nodes first", kv.VersionBounds))
+	case r.leading:
+		q.serve(r, id, req, prepared)
+	case req.Revised != nil && req.Revised.Local:
+		q.followers.serveRevisioned(r, id, req)
+	case req.Prepare != nil && req.Prepare.Ahead:
+		// A Prepare that the client sent early, to save time, is useless if it has to wait for a
+		// leader.
+		q.reply(id, nil, notLeader(r.group))
+	case q.followers.tryServe(r, id, req):
+	default:
+		q.wait(r, waitingRequest{id: id, req: req})
+	}
+}
+
+func (q *requests) serve(r *replica, id RequestID, req *kv.Request, prepared *revision.Prepared) {
+	if err := q.space.admit(r.group, req); err != nil {
+		q.reply(id, nil, err)
+		return
+	}
+	q.loop.activate(r)
+	r.usedAt = q.loop.now
+	r.demand.request(req)
+	if x := r.split; x != nil && x.phase == splitSampling {
+		x.sample.add(req, q.loop.rng)
+	}
+	if req.IsCommitStep() {
+		r.wrote = max(r.wrote, q.loop.observed, 1)
+	}
+	if r.revisioned != nil {
+		r.revisioned.RequestPrepared(id, req, prepared)
+		return
+	}
+	r.server.Request(id, req)
+}
+
+func (q *requests) reply(id RequestID, resp *kv.Response, err *kv.Error) {
+	if resp != nil {
+		resp.Heard = q.loop.observed
+	}
+	if id&InboundRequest != 0 {
+		q.inbound.reply(id, resp, err)
+		return
+	}
+	q.loop.out.Replies = append(q.loop.out.Replies, Reply{ID: id, Response: resp, Err: err})
+}
+
+// wait queues a request until the replica becomes the leader. The request is rejected as soon as
+// another replica is known to lead, unless that leader is overdue. The sender would then fail to
+// reach the leader, and would still be backing off when the election ends (L89).
+func (q *requests) wait(r *replica, w waitingRequest) {
+	g := r.group
+	if q.ledElsewhere(g) || r.waiting.len() >= waitingMax {
+		q.refuse(w, notLeader(g))
+		return
+	}
+	g.Wanted()
+	w.at = q.loop.now
+	if r.waiting.len() == 0 {
+		q.waiting = append(q.waiting, r)
+	}
+	r.waiting.add(w)
+}
+
+// ledElsewhere reports whether a request for the group should be sent to another node.
+func (q *requests) ledElsewhere(g *replication.Group) bool {
+	return g.LeaderNode() != 0 && !g.Leads() && !q.loop.groups.Overdue(g.LeaderNode())
+}
+
+// leaderWaitMax is how long a request waits for a leader to be elected, apart from the election's two
+// round trips. It then fails, and the sender can try another node.
+const leaderWaitMax = kv.Instant(500 * time.Millisecond)
+
+// tick fails the requests that have waited too long for a leader, and redirects those whose overdue
+// leader has resumed.
+func (q *requests) tick() {
+	list := q.waiting
+	oldest := q.loop.now - leaderWaitMax.Add(2*q.loop.groups.Farthest())
+	q.waiting = nil
+	for _, r := range list {
+		if r.waiting.len() > 0 && q.ledElsewhere(r.group) {
+			q.rejectWaiting(r)
+		}
+		for _, w := range r.waiting.takeOlderThan(oldest) {
+			q.refuse(w, leaderless(r))
+		}
+		if r.waiting.len() > 0 {
+			q.waiting = append(q.waiting, r)
+		}
+	}
+}
+
+func leaderless(r *replica) *kv.Error {
+	p := r.group.Partition()
+	e := kv.Errorf(kv.Unavailable,
+		"partition %d has no leader: an election is in progress or most replicas are unreachable; "+
+			"the request had no effect; try again, or run kvcli status for details",
+		p)
+	e.Partition = p
+	return e
+}
+
+// rejectWaiting rejects the requests that were waiting for this replica to become the leader.
+func (q *requests) rejectWaiting(r *replica) {
+	for _, w := range r.waiting.takeAll() {
+		q.refuse(w, notLeader(r.group))
+	}
+}
+
+func (q *requests) refuse(w waitingRequest, err *kv.Error) {
+	if w.admin != nil {
+		q.admin.reply(w.id, nil, err)
+		return
+	}
+	q.reply(w.id, nil, err)
+}
+
+func notLeader(g *replication.Group) *kv.Error {
+	e := kv.Errorf(kv.NotLeader, "partition %d is led by node %d, not by this node", g.Partition(), g.LeaderNode())
+	if g.LeaderNode() == 0 {
+		e.Message = kv.Errorf(kv.NotLeader, "partition %d has no known leader at the moment; try again",
+			g.Partition()).Message
+	}
+	e.Leader = g.LeaderNode()
+	e.Term = g.Term()
+	e.Partition = g.Partition()
+	return e
+}
+
+func (q *requests) wrongPartition(p kv.PartitionID) *kv.Error {
+	if s := q.damage.of(p); s != nil {
+		e := kv.Errorf(kv.Unavailable,
+			"the replica of partition %d on node %d is damaged and stays stopped; "+
+				"it will be replaced from its peers or, if it is the only replica, must be restored manually; "+
+				"run kvcli status for details",
+			p, q.loop.id.Node)
+		e.Partition = p
+		return e
+	}
+	if q.damage.awaited(p) {
+		e := kv.Errorf(kv.Unavailable, "node %d is still creating its replica of partition %d; retry immediately",
+			q.loop.id.Node, p)
+		e.Partition = p
+		return e
+	}
+	e := kv.Errorf(kv.WrongPartition, "this node holds no replica of partition %d; refresh the partition map", p)
+	e.Partition = p
+	if d, ok := q.core.descriptor(p); ok {
+		e.Descriptors = []*kv.Descriptor{d}
+	}
+	return e
+}
+
+// cancel forgets a request whose caller is no longer waiting.
+func (q *requests) cancel(id RequestID, p kv.PartitionID) {
+	q.followers.cancel(id)
+	q.throttle.cancel(id)
+	q.clients.waiting.cancel(id)
+	if p == 0 {
+		for _, r := range q.waiting {
+			r.waiting.cancel(id)
+		}
+		q.core.cancel(id)
+		return
+	}
+	r := q.loop.replicas[p]
+	if r == nil {
+		return
+	}
+	r.waiting.cancel(id)
+	if r.leading && r.server != nil {
+		r.server.Cancel(id)
+	}
+}

@@ -1,0 +1,117 @@
+package node
+
+import (
+	"github.com/kvd-db/kvd/internal/core"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Versions is a store's record of the cluster's upgrades (internal/core/version.go). The zero value means
+// that the store knows of no upgrade.
+type Versions struct {
+	// Marked is the minimum version that a binary must support to open the store, and that a peer
+	// must support to be accepted. It is durable before any node sends or writes data of that
+	// version.
+	Marked kv.Version
+	// Reached is the cluster version as known to this store. The node neither sends nor writes data
+	// of a newer version.
+	Reached kv.Version
+}
+
+// Oldest returns the minimum version that a binary must support.
+func (v Versions) Oldest() kv.Version { return max(v.Marked, kv.VersionOldest) }
+
+// Version returns the cluster version.
+func (v Versions) Version() kv.Version { return max(v.Reached, kv.VersionOldest) }
+
+// Join merges v with the versions known to another source. It never sets Marked to the oldest
+// version, which every release supports.
+func (v Versions) Join(w Versions) Versions {
+	known := Versions{Marked: max(v.Marked, w.Marked, v.Reached, w.Reached), Reached: max(v.Reached, w.Reached)}
+	if known.Marked == kv.VersionOldest {
+		return Versions{}
+	}
+	return known
+}
+
+// Offered returns the newest version to which a node with this store agrees, if its binary supports
+// speaks and the operator holds the cluster at limit, which is 0 without a hold. A mark cannot be
+// undone, so it outranks the hold (V8).
+func (v Versions) Offered(speaks, limit kv.Version) kv.Version {
+	if limit == 0 {
+		return speaks
+	}
+	return min(speaks, max(limit, v.Oldest()))
+}
+
+// offered returns the newest version to which this node agrees.
+func (id *Identity) offered() kv.Version { return id.Offered(id.Speaks, id.VersionMax) }
+
+// Version returns the cluster version as known to this node.
+func (n *Node) Version() kv.Version {
+	return max(n.core.replica.machine.Version(), n.loop.id.Version())
+}
+
+// sendAbility tells the core's leader, after each report, if this node's release supports a newer
+// version than the cluster uses.
+func (l *loop) sendAbility(to kv.NodeID) {
+	id := &l.id
+	if id.Loop != 0 || id.Speaks <= id.Version() {
+		return
+	}
+	plain := core.Ability{Speaks: id.offered(), Marked: id.Marked}
+	full := plain
+	full.Held = plain.Speaks < id.Speaks
+	full.Marking = l.firstMark > id.Marked
+	if full.Marking {
+		l.recordVersions(Versions{Marked: l.firstMark}) // the write may have failed
+	} else if plain.Speaks > id.Version() {
+		l.send(to, Message{Ability: &plain}) // an older leader receives only this form
+	}
+	if hasFlags(&full) {
+		l.send(to, Message{Ability: &full})
+	}
+}
+
+// advanceVersion handles the response of the core's leader to an Ability. The first mark of an upgrade
+// comes from this node itself, and no other leader may hear that the store is unmarked once it has been
+// accepted (V9).
+func (n *Node) advanceVersion(from kv.NodeID, a core.Advance) {
+	l := &n.loop
+	mark := min(a.Mark, l.id.offered())
+	if from == l.id.Node && mark > l.id.Oldest() {
+		if n.core.locator.leader() != from {
+			return
+		}
+		l.firstMark = mark
+	}
+	l.recordVersions(Versions{Marked: mark, Reached: a.Reached})
+}
+
+// recordVersions asks the host to persist the minimum version needed to open the store and the
+// cluster version, if either has advanced.
+func (l *loop) recordVersions(v Versions) {
+	if next := l.id.Join(v); next != l.id.Versions {
+		l.out.Versions = &next
+	}
+}
+
+func hasFlags(a *core.Ability) bool { return a.Held || a.Marking }
+
+func appendAbility(b []byte, a *core.Ability) []byte {
+	if !hasFlags(a) {
+		return words(append(b, wireAbility), uint64(a.Speaks), uint64(a.Marked))
+	}
+	return words(append(b, wireFullAbility), uint64(a.Speaks), uint64(a.Marked),
+		uint64(flag(a.Held)|flag(a.Marking)<<1))
+}
+
+func decodeFullAbility(d *kv.Decoder) *core.Ability {
+	a := &core.Ability{Speaks: version(d), Marked: version(d)}
+	flags := d.Uvarint(3)
+	a.Held = flags&1 != 0
+	a.Marking = flags&2 != 0
+	if !hasFlags(a) {
+		d.Fail("the ability has no flags")
+	}
+	return a
+}

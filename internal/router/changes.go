@@ -1,0 +1,50 @@
+package router
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// ChangesPageBytes is the size of the page that Changes requests from each partition.
+const ChangesPageBytes = 1 << 20
+
+// Changes returns the oldest changes in spans after f.After, in timestamp order, and the timestamp
+// up to which they are complete. That is upTo unless a page filled up. If upTo is 0, the leaders
+// choose a recent timestamp.
+func Changes(
+	ctx context.Context, r *Router, spans []kv.Span, f kv.Feed, upTo kv.Timestamp,
+) (all []kv.Changed, complete kv.Timestamp, first *kv.Error) {
+	complete = ^kv.Timestamp(0)
+	spans = slices.Clone(spans)
+	for len(spans) > 0 && first == nil {
+		calls := make([]*ClientCall, min(len(spans), parallelMax))
+		for i := range calls {
+			q := &kv.Scan{Span: spans[i], Timestamp: upTo, Bytes: ChangesPageBytes, Feed: &f}
+			calls[i] = r.NewCall()
+			calls[i].Op = routing.Op{Key: q.Span.Start, Request: kv.Request{Scan: q}}
+		}
+		r.startAll(ctx, calls)
+		for i, c := range calls {
+			if a, err := c.Finish(ctx); err != nil {
+				first = cmp.Or(first, err)
+			} else {
+				all, complete = append(all, a.Changes...), min(complete, a.Timestamp)
+				if left := rest(spans[i], c.Sent().Scan.Span, nil, false); !left.IsEmpty() {
+					spans = append(spans, left)
+				}
+			}
+			c.Release()
+		}
+		spans = spans[len(calls):]
+	}
+	if first != nil {
+		return nil, 0, first
+	}
+	all = slices.DeleteFunc(all, func(c kv.Changed) bool { return c.Version > complete })
+	slices.SortStableFunc(all, func(a, b kv.Changed) int { return cmp.Compare(a.Version, b.Version) })
+	return all, complete, nil
+}

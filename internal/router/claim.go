@@ -1,0 +1,125 @@
+package router
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"math"
+	"slices"
+
+	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// ReadClaimed is like ReadMany for keys that the transaction with the given age is about to write.
+// It claims the keys (kv.Read.Claim) and reads them at a timestamp allocated afterwards. Partitions
+// are visited sequentially in key order, so that transactions rarely displace each other. keys must
+// not contain duplicates.
+func (r *Router) ReadClaimed(
+	ctx context.Context, keys []kv.Key, age kv.Age, meter *Meter,
+) ([]Found, kv.Timestamp, *kv.Error) {
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: From{Claim: age}, meter: meter}
+	order := positions(len(keys))
+	slices.SortFunc(order, func(a, b int) int { return bytes.Compare(keys[a], keys[b]) })
+	groups := m.partitions(order)
+	first := kv.Timestamp(0)
+	for _, g := range groups {
+		wrong, err := m.read(ctx, g, 0)
+		switch {
+		case err != nil:
+			return nil, 0, err
+		case len(wrong) > 0: // the map has changed; read without claims
+			return r.ReadManyMetered(ctx, keys, From{}, meter)
+		case first == 0:
+			first = m.at
+		}
+	}
+	if m.asOf(first) {
+		return m.found, first, nil
+	}
+	// A later partition changed after the first was read, so reread the earlier partitions at the
+	// final timestamp.
+	m.from = From{}
+	wrong, err := m.round(ctx, groups[:len(groups)-1])
+	if err == nil && len(wrong) > 0 {
+		return r.ReadManyMetered(ctx, keys, From{}, meter)
+	}
+	return m.found, m.at, err
+}
+
+// ReleaseClaims releases the claims that the transaction identified by age has on keys (see
+// ReadClaimed). A leader releases a claim when a commit with the same age arrives, so ReleaseClaims
+// sends a commit with an impossible condition for each key. Such a commit writes nothing, and nodes
+// of every release understand it. Errors are ignored, because claims also expire.
+func (r *Router) ReleaseClaims(ctx context.Context, keys []kv.Key, age kv.Age, meter *Meter) {
+	never := kv.Expect{Kind: kv.ExpectVersion, Version: math.MaxInt64}
+	calls := make([]*ClientCall, len(keys))
+	for i, k := range keys {
+		c := r.NewCall()
+		c.Writes[0] = kv.Write{Kind: kv.WriteDelete, Key: k, Expect: never}
+		c.Commit = kv.Commit{Age: age, Writes: c.Writes[:]}
+		c.Meter = meter
+		c.Op = routing.Op{Key: k, Request: kv.Request{Commit: &c.Commit}}
+		c.Start(ctx)
+		calls[i] = c
+	}
+	for _, c := range calls {
+		_, _ = c.Finish(ctx)
+		c.Release()
+	}
+}
+
+// Protect claims p for the transaction with the given age, in all its partitions at once, and returns
+// a timestamp that was allocated afterwards. If p.For is 0, it releases the claims instead. With p.Extend, it
+// only extends them, and returns no timestamp.
+func Protect(
+	ctx context.Context, r *Router, p *kv.Protection, age kv.Age, meter *Meter,
+) (at kv.Timestamp, failure *kv.Error) {
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	r.mu.Lock()
+	parts := r.session.Map.Split(&kv.Commit{Reads: p.Reads, Spans: p.Spans, Writes: p.Writes})
+	r.mu.Unlock()
+	calls := make([]*ClientCall, len(parts))
+	for i, part := range parts {
+		c := r.NewCall()
+		switch {
+		case len(part.Writes) > 0:
+			c.Keys[0] = part.Writes[0].Key
+		case len(part.Reads) > 0:
+			c.Keys[0] = part.Reads[0].Key
+		default:
+			c.Keys[0] = part.Spans[0].Start
+			if len(c.Keys[0]) == kv.KeyspacePrefixBytes {
+				c.Keys[0] = c.Keys[0].Next() // nodes reject the empty key
+			}
+		}
+		c.ReadOne(From{Claim: age}, true)
+		c.Meter = meter
+		c.Read.Protect = &kv.Protection{}
+		if p.Extend {
+			*c.Read.Protect = kv.Protection{For: p.For, Extend: true}
+		} else if p.For > 0 {
+			*c.Read.Protect = kv.Protection{Reads: part.Reads, Spans: part.Spans, Writes: part.Writes, For: p.For}
+		}
+		c.Start(ctx)
+		calls[i] = c
+	}
+	for _, c := range calls {
+		a, err := c.Finish(ctx)
+		failure = cmp.Or(failure, err)
+		if err == nil {
+			at = max(at, a.Timestamp)
+		}
+		c.Release()
+	}
+	return at, failure
+}
+
+// asOf reports whether the results, which were read at or after the timestamp at, are also valid at
+// that timestamp.
+func (m *multiRead) asOf(at kv.Timestamp) bool {
+	return at == m.at || !slices.ContainsFunc(m.found, func(f Found) bool { return !f.Ok || f.Row.Version > at })
+}

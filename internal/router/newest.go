@@ -1,0 +1,188 @@
+package router
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// newestPause is how long reads of the newest versions are disabled after a node has rejected one,
+// which means that it runs the first release.
+const newestPause = 10 * time.Second
+
+// newestSwitch disables reads of the newest versions for newestPause after a rejection.
+type newestSwitch struct {
+	pausedUntil atomic.Pointer[time.Time]
+}
+
+func (s *newestSwitch) enabled() bool {
+	until := s.pausedUntil.Load()
+	return until == nil || time.Now().After(*until)
+}
+
+func (s *newestSwitch) pause() { s.pausedUntil.Store(new(time.Now().Add(newestPause))) }
+
+// ReadNow reads a consistent state of the keys from some point in time after the call began.
+func (r *Router) ReadNow(ctx context.Context, keys []kv.Key) ([]Found, *kv.Error) {
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	found, held, err := r.ReadNewest(ctx, keys, 0, nil)
+	if err == nil && held.Empty() {
+		found, _, err = r.ReadMany(ctx, keys, From{})
+	}
+	return found, err
+}
+
+// ReadNewest reads the newest versions of keys from all partitions in parallel, without allocating
+// a timestamp. It returns the interval in which all results were valid (rule D11). If the interval
+// is empty, the caller must read again at a new timestamp. That fallback also handles moved
+// partitions, large responses and nodes of the first release.
+//
+// If until is set, it is an allocated timestamp at which the interval ends at the latest. That spares
+// the leaders a confirmation (rule L124).
+func (r *Router) ReadNewest(
+	ctx context.Context, keys []kv.Key, until kv.Timestamp, meter *Meter,
+) ([]Found, routing.Held, *kv.Error) {
+	if until != 0 && ClusterVersion(r) < kv.VersionSafeDefaults {
+		until = 0
+	}
+	found, held, err := r.readNewest(ctx, keys, until, meter, nil)
+	return found, held.UpTo(until), err
+}
+
+// readNewest implements ReadNewest. If the timestamp request d is not nil, it is sent along with
+// the reads.
+func (r *Router) readNewest(
+	ctx context.Context, keys []kv.Key, until kv.Timestamp, meter *Meter, d *timestampRequest,
+) ([]Found, routing.Held, *kv.Error) {
+	if !r.newest.enabled() || r.changing.among(keys, time.Now()) {
+		return nil, routing.Never, nil
+	}
+	m := &multiRead{
+		router: r,
+		keys:   keys,
+		found:  make([]Found, len(keys)),
+		from:   From{Newest: true, Until: until},
+		meter:  meter,
+		draw:   d,
+	}
+	held, err := m.newest(ctx)
+	if err == nil {
+		return m.found, held, nil
+	}
+	switch err.Kind {
+	case kv.Invalid:
+		r.newest.pause()
+	case kv.WrongPartition, kv.Limit:
+	default:
+		return nil, routing.Never, err
+	}
+	return nil, routing.Never, nil
+}
+
+// newest reads the newest versions from all partitions in parallel, and returns the interval in
+// which all results were valid. The interval is empty if the keys span more than parallelMax
+// partitions.
+func (m *multiRead) newest(ctx context.Context) (held routing.Held, first *kv.Error) {
+	all := positions(len(m.keys))
+	if len(all) == 1 && m.draw == nil {
+		c := m.call(all, 0)
+		c.Start(ctx)
+		return m.finishNewest(ctx, c, all)
+	}
+	groups := m.partitions(all)
+	if len(groups) > parallelMax {
+		return routing.Never, nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	held = routing.Always
+	for i, c := range m.start(ctx, groups, 0) {
+		h, err := m.finishNewest(ctx, c, groups[i])
+		held = held.And(h)
+		if err != nil && first == nil {
+			first = err
+			cancel() // abort the remaining calls
+		}
+	}
+	if first == nil && held.Empty() {
+		m.noteChanging(held.Since)
+	}
+	return held, first
+}
+
+// finishNewest waits for a started call, stores its results and returns their validity interval.
+func (m *multiRead) finishNewest(ctx context.Context, c *ClientCall, group []int) (routing.Held, *kv.Error) {
+	defer c.Release()
+	a, err := c.Finish(ctx)
+	switch {
+	case err != nil:
+		return routing.Never, err
+	case len(a.Found) != len(group):
+		return routing.Never, wrongCount(len(a.Found), len(group))
+	}
+	return routing.HeldBy(a, c.started.observed), m.takeRows(a, group)
+}
+
+// noteChanging adds the keys with the version newest to Router.changing. They were written too late
+// for the responses to be valid at a common timestamp.
+func (m *multiRead) noteChanging(newest kv.Timestamp) {
+	for i, f := range m.found {
+		if f.Ok && f.Row.Version == newest {
+			m.router.changing.note(m.keys[i], time.Now())
+		}
+	}
+}
+
+// Unchanged returns the timestamp up to which keys have stayed unchanged since the timestamp read.
+// The result is at most latest, or the present if latest is 0. A snapshot that has so far read only
+// newest versions uses it as its timestamp (rule D12).
+func (r *Router) Unchanged(
+	ctx context.Context, keys []kv.Key, read, latest kv.Timestamp, meter *Meter,
+) (kv.Timestamp, *kv.Error) {
+	_, until, err := r.ReadManyMetered(ctx, keys, From{At: latest, Unchanged: read}, meter)
+	if err != nil && err.Kind == kv.Invalid {
+		r.newest.pause()
+		until, err = r.compare(ctx, keys, read, meter)
+		if latest != 0 {
+			until = min(until, latest)
+		}
+	}
+	return until, err
+}
+
+// compare implements Unchanged for partitions that are now led by nodes of the first release. It
+// finds the time of a change by binary search.
+func (r *Router) compare(
+	ctx context.Context, keys []kv.Key, read kv.Timestamp, meter *Meter,
+) (kv.Timestamp, *kv.Error) {
+	was, _, err := r.ReadManyMetered(ctx, keys, From{At: read}, meter)
+	if err != nil {
+		return 0, err
+	}
+	now, changed, err := r.ReadManyMetered(ctx, keys, From{}, meter)
+	if err != nil || sameVersions(was, now) {
+		return changed, err
+	}
+	for changed-read > 1 {
+		between := read + (changed-read)/2
+		found, _, err := r.ReadManyMetered(ctx, keys, From{At: between}, meter)
+		switch {
+		case err != nil:
+			return 0, err
+		case sameVersions(was, found):
+			read = between
+		default:
+			changed = between
+		}
+	}
+	return read, nil
+}
+
+func sameVersions(a, b []Found) bool {
+	return slices.EqualFunc(a, b, func(a, b Found) bool { return a.Ok == b.Ok && a.Row.Version == b.Row.Version })
+}

@@ -1,0 +1,207 @@
+package server
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/kvd-db/kvd/internal/capability"
+	"github.com/kvd-db/kvd/internal/expiry/lifetime"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/transport/certs"
+	"github.com/kvd-db/kvd/internal/transport/identity"
+	"github.com/kvd-db/kvd/internal/transport/mux"
+	"github.com/kvd-db/kvd/internal/verdict"
+	"github.com/kvd-db/kvd/internal/wire"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/kvpb"
+)
+
+// localBackend adapts the backend for the server's own router. It enforces the request limits and
+// forwards admin requests to the leader.
+type localBackend struct {
+	router.Backend
+	server *Server
+}
+
+// Version returns the cluster version if the backend knows it, as a host does, and kv.VersionOldest
+// otherwise.
+func (l localBackend) Version() kv.Version {
+	if b, ok := l.Backend.(capability.Versioned); ok {
+		return b.Version()
+	}
+	return kv.VersionOldest
+}
+
+// ClusterID implements identity.Node.
+func (l localBackend) ClusterID() uint64 { return identity.Of(l.Backend) }
+
+// Route implements nodeonly.Routed.
+func (l localBackend) Route(direct certs.Connect) certs.Connect {
+	return capability.Route(l.Backend, direct)
+}
+
+// Submit passes the requests that are within the limits to the backend, and fails the others.
+func (l localBackend) Submit(batch []*kv.Submission) {
+	within := make([]*kv.Submission, 0, len(batch))
+	for _, s := range batch {
+		if err := checkLimits(s.Request); err != nil {
+			s.Caller.Answer(nil, err)
+			continue
+		}
+		within = append(within, s)
+	}
+	if len(within) > 0 {
+		l.Backend.Submit(within)
+	}
+}
+
+// Admin sends q to the responsible leader.
+func (l localBackend) Admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+	return l.server.admin(ctx, q)
+}
+
+// admin sends q to the backend. If the backend is not the responsible leader, admin forwards q to
+// that leader, unless q has already been forwarded.
+func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+	if q.NodeStatus != nil && q.NodeStatus.Lifetime != nil {
+		life, err := lifetime.Find(ctx, s.router, q.NodeStatus.Lifetime)
+		if err != nil {
+			return nil, err
+		}
+		return &kv.AdminResponse{Lifetime: life}, nil
+	}
+	a, err := s.backend.Admin(ctx, q)
+	if err == nil {
+		return a, nil
+	}
+	e := kv.AsError(err)
+	if e.Kind != kv.NotLeader || e.Leader == 0 || e.Leader == s.backend.Info().ID || wire.WasPassedOn(ctx) {
+		return nil, e
+	}
+	if links, ok := s.backend.(capability.Linked); ok && links.CutOff(e.Leader) {
+		return nil, e // the call would use up the caller's deadline, although the caller may reach the leader
+	}
+	address := s.address(ctx, e.Leader)
+	if address == "" {
+		return nil, e
+	}
+	c, err := s.peers.admin(s.backend, address)
+	if err != nil {
+		return nil, kv.Errorf(kv.Unavailable, "node %d at %q: %v", e.Leader, address, err)
+	}
+	a, err = wire.CallAdmin(wire.PassOn(ctx), c, q)
+	if err != nil {
+		return nil, passedOnError(err, e.Leader)
+	}
+	return a, nil
+}
+
+// passedOnError converts the error of a forwarded call. If the connection broke, the response may
+// have been lost, so the result is Ambiguous.
+func passedOnError(err error, node kv.NodeID) *kv.Error {
+	e := wire.FromStatus(err)
+	if e.Message == certs.EncryptedOnly { // this node was rejected, not its caller
+		return kv.Errorf(kv.Unavailable, "node %d takes encrypted connections only, but the node that forwarded the request has no certificates: start it with --certs", node)
+	}
+	if e.Kind == kv.Unavailable && !wire.Answered(err) {
+		return kv.Errorf(kv.Ambiguous, "the request was forwarded to node %d, which did not respond: %s", node, verdict.Remove(e.Message))
+	}
+	return e
+}
+
+// address returns the last known address of node n, or "" if there is none.
+func (s *Server) address(ctx context.Context, n kv.NodeID) string {
+	if book, ok := s.backend.(capability.AddressBook); ok {
+		return book.AddressOf(n)
+	}
+	a, err := s.backend.Admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
+	if err != nil || a.Topology == nil {
+		return ""
+	}
+	for _, info := range a.Topology.Nodes {
+		if info.ID == n {
+			return info.Address
+		}
+	}
+	return ""
+}
+
+// AskAdmin sends q to the node at address over a new, unencrypted connection. It is a
+// host.AdminCall.
+func AskAdmin(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+	return AskAdminWith(nil)(ctx, address, q)
+}
+
+// AskAdminWith returns a function like AskAdmin whose connections are encrypted by d.
+func AskAdminWith(d *certs.Dialer) func(context.Context, string, *kv.AdminRequest) (*kv.AdminResponse, error) {
+	return AskAdminThrough(d, certs.TCP)
+}
+
+// AskAdminThrough is like AskAdminWith, but opens its connections with connect.
+func AskAdminThrough(d *certs.Dialer, connect certs.Connect) func(context.Context, string, *kv.AdminRequest) (*kv.AdminResponse, error) {
+	d = d.Through(connect)
+	return func(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+		conn, err := grpc.NewClient("passthrough:///"+address, append(adminOptions(connect), grpc.WithTransportCredentials(d.Credentials(address, nil)))...)
+		if err != nil {
+			return nil, err
+		}
+		defer conn.Close()
+		a, err := wire.CallAdmin(ctx, kvpb.NewAdminClient(conn), q)
+		if err != nil {
+			return nil, wire.FromStatus(err)
+		}
+		return a, nil
+	}
+}
+
+// adminOptions configures a connection for admin calls, so that it quickly detects when a node fails and
+// when it returns.
+func adminOptions(connect certs.Connect) []grpc.DialOption {
+	return []grpc.DialOption{
+		grpc.WithContextDialer(connect),
+		grpc.WithNoProxy(),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, MaxDelay: time.Second},
+			MinConnectTimeout: mux.ClientSilenceMax,
+		}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: router.SilenceMax}),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MessageBytesMax)), // the status of a node with many partitions is large
+	}
+}
+
+// peers caches the connections over which admin calls are forwarded.
+type peers struct {
+	dialer *certs.Dialer
+	mu     sync.Mutex
+	conns  map[string]*grpc.ClientConn // keyed by address
+}
+
+func newPeers(d *certs.Dialer) *peers { return &peers{dialer: d, conns: map[string]*grpc.ClientConn{}} }
+
+func (p *peers) admin(from router.Backend, address string) (kvpb.AdminClient, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if c := p.conns[address]; c != nil {
+		return kvpb.NewAdminClient(c), nil
+	}
+	c, err := identity.Within(from, p.dialer.Credentials(address, nil)).NewClient(address, adminOptions(capability.Route(from, certs.TCP))...)
+	if err != nil {
+		return nil, err
+	}
+	p.conns[address] = c
+	return kvpb.NewAdminClient(c), nil
+}
+
+func (p *peers) close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range p.conns {
+		_ = c.Close() // fails only if already closed
+	}
+	clear(p.conns)
+}

@@ -1,0 +1,157 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"time"
+
+	"github.com/kvd-db/kvd/internal/access"
+	"github.com/kvd-db/kvd/internal/access/usage"
+	"github.com/kvd-db/kvd/internal/capability"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/transport/certs"
+	"github.com/kvd-db/kvd/internal/transport/identity"
+	"github.com/kvd-db/kvd/internal/transport/mux"
+	"github.com/kvd-db/kvd/internal/transport/proof"
+	"github.com/kvd-db/kvd/internal/wire"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// unauthenticatedTimeout is how long a stream stays open while its caller is not authenticated,
+// either not yet or no longer.
+const unauthenticatedTimeout = 5 * time.Second
+
+// guardOf returns the guard of a backend that has users, as a host does. Otherwise it returns nil,
+// which allows everything.
+func guardOf(b router.Backend) *access.Guard {
+	if g, ok := b.(capability.Guarded); ok {
+		return g.Guard()
+	}
+	return nil
+}
+
+// streamOrigin identifies the client that opened a stream.
+type streamOrigin struct {
+	peer    certs.Peer
+	caller  access.Caller
+	first   []byte // the first batch, if it had to be read to authenticate the caller
+	from    net.Addr
+	release func() // stops counting a pipe connection as the caller's; nil for a gRPC call
+}
+
+// admitPipe authenticates a new pipe connection. If the certificate does not identify a user, the
+// first batch must contain a token.
+func (s *Server) admitPipe(conn net.Conn) (e streamOrigin, err *kv.Error) {
+	if t, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok && t.ConnectionState().NegotiatedProtocol == identity.Protocol {
+		_ = wire.NewPipe(conn, 0).Send(identity.Greeting(s.backend)) // if this fails, so does the next read
+	}
+	e.peer, e.from = certs.PeerOfConn(conn), conn.RemoteAddr()
+	e.caller = s.guard.Caller(e.peer, "", "").Proving(context.Background(), proof.Proof{})
+	if e.peer.Encrypted && !s.guard.Knows(e.peer) {
+		_ = conn.SetReadDeadline(time.Now().Add(mux.PrefaceTimeout)) // the listener may close the connection sooner
+		var broken error
+		if e.first, broken = wire.ReadFirstBatch(conn); errors.As(broken, &err) {
+			return e, err
+		}
+		if errors.Is(broken, io.EOF) { // not a denial: the client may have wanted another cluster
+			return e, kv.Errorf(kv.Unavailable, "the connection ended before its first batch")
+		}
+		if broken == nil {
+			if e.caller, err = s.callerOfBatch(e, e.first); err != nil {
+				return e, err
+			}
+		}
+	}
+	return e, e.caller.Rights().Known()
+}
+
+// callerOfBatch returns the caller of a stream, taking into account a token in its first batch.
+func (s *Server) callerOfBatch(e streamOrigin, batch []byte) (access.Caller, *kv.Error) {
+	user, token, err := wire.TokenOfBatch(batch)
+	if err != nil || token == "" {
+		return e.caller, err
+	}
+	return s.guard.Caller(e.peer, user, token), nil
+}
+
+// permit authorizes a request. The response must then be passed through Rights.Review.
+func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *kv.Error) {
+	p := access.Permit{Rights: rights, Request: q}
+	if q.Prepare != nil && rights.Request(q, 0) == nil && !locksEarly(rights, q.Prepare) {
+		return p, kv.Errorf(kv.Unavailable, "the Prepare was declined, because its reads are locked only at the coordinator's request; the commit proceeds without it")
+	}
+	if !rights.Locked() && (rights.Node() || rights.All() && !q.UsesWriteID()) {
+		return p, nil
+	}
+	if q.Revised != nil {
+		if p.Revisioned = s.router.KeyspaceOf(q.Partition); p.Revisioned == 0 {
+			return p, kv.Errorf(kv.Unavailable, "this node does not know the keyspace of partition %d yet: try again", q.Partition)
+		}
+		if rights.Undecided() && p.Revisioned == router.Keyspaces(s.router)[kv.KeyspaceLeases].ID {
+			return p, nil // it cannot be protected, so leases need not wait for the policy
+		}
+		rights.NameLease(q.Revised, p.Revisioned)
+	}
+	if err := s.guard.Refused(rights.Request(q, p.Revisioned)); err != nil {
+		return p, err
+	}
+	// A Prepare that a client sends directly is only an optimization (rule H10), so the commit
+	// proceeds if it is rejected. If it named a nonexistent anchor, the partition that decides the
+	// outcome, its locks could never be resolved.
+	if q.Prepare != nil && !rights.All() && !s.router.KnowsAnchor(&q.Prepare.Attempt) {
+		return p, kv.Errorf(kv.Unavailable, "the Prepare was rejected: this node cannot confirm that partition %d holds the anchor key (the first key written) and has reached term %d", q.Prepare.Partition, q.Prepare.Term)
+	}
+	return p, nil
+}
+
+// locksEarly reports whether a client's Prepare may lock its reads before the coordinator asks (rule H10).
+// No commit need follow, so it takes the same grants as a claim. A part that only reads keys may be validated
+// without locks, and nothing would then release them.
+func locksEarly(rights *access.Rights, q *kv.Prepare) bool {
+	if len(q.Reads) > 0 && len(q.Writes)+len(q.Spans) == 0 {
+		return false
+	}
+	claim := &kv.Read{Protect: &kv.Protection{Reads: q.Reads, Spans: q.Spans}}
+	return rights.Request(&kv.Request{Read: claim}, 0) == nil
+}
+
+// permitted is an authorized gRPC call other than Stream.
+type permitted struct {
+	server   *Server
+	caller   access.Caller
+	permit   access.Permit
+	client   *usage.Caller
+	keyspace kv.KeyspaceID
+}
+
+// permit authorizes and limits a gRPC call by checking the equivalent request. The router then sends the
+// request with this node's identity, so no other node checks it again.
+func (svc *kvService) permit(ctx context.Context, q *kv.Request) (p permitted, err *kv.Error) {
+	p.server, p.caller = svc.server, svc.server.guard.CallerOf(ctx)
+	rights := p.caller.Rights()
+	p.client, p.keyspace = svc.server.meter.CallerOf(ctx, rights), q.FirstKey().Keyspace()
+	if p.permit, err = svc.server.permit(rights, q); err != nil {
+		p.done(nil, err)
+		return p, err
+	}
+	return p, p.client.Wait(ctx, p.keyspace, q)
+}
+
+// done meters the call.
+func (p permitted) done(a *kv.Response, err *kv.Error) {
+	p.client.Done(p.keyspace, p.permit.Request, a, err)
+}
+
+// review meters the call, and returns its result as the caller may see it.
+func (p permitted) review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
+	p.done(a, err)
+	rights := p.caller.Rights()
+	a, err = rights.Review(p.permit, a, err)
+	return a, p.server.errorFor(rights, err)
+}
+
+// recheck authorizes a read again. Call it after reading and before sending the result.
+func (p permitted) recheck() *kv.Error { return p.caller.Rights().Recheck(p.permit) }

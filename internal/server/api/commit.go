@@ -1,0 +1,362 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"math"
+	"slices"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/resource/memory"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/apipb"
+)
+
+// transaction is a CommitRequest that is being executed.
+type transaction struct {
+	*Service
+	request *apipb.CommitRequest
+	leases  map[int64]*client.Lease // one handle for each lease, so that it is marked only once
+	renews  bool                    // the only write has just a key and its new TTL, which Commit does not accept
+	retry   retryToken              // zero if the request has none
+	last    *client.Tx              // the latest attempt
+	// items and spanBytes measure the commit. A range of a hash keyspace has a span in each bucket,
+	// so a small request can stand for a very large commit.
+	items, spanBytes int
+}
+
+// Commit implements apipb.KeysServer.
+func (h handlers) Commit(ctx context.Context, m *apipb.CommitRequest) (*apipb.CommitResponse, error) {
+	t := &transaction{Service: h.Service, request: m, leases: map[int64]*client.Lease{}}
+	return t.commit(ctx)
+}
+
+func (t *transaction) commit(ctx context.Context) (*apipb.CommitResponse, error) {
+	if err := t.check(ctx); err != nil {
+		return t.response(t.refuse(ctx, err))
+	}
+	if t.spanBytes > memory.SmallBytesMax {
+		spans := t.port.Budget.Open(memory.Bulk)
+		defer spans.Release()
+		if err := spans.Grow(int64(t.spanBytes)); err != nil {
+			return t.response(t.refuse(ctx, err))
+		}
+	}
+	run := t.runPlain
+	if t.request.IdempotencyKey != "" {
+		run = t.runOnce
+	}
+	at, err := run(ctx)
+	if kv.KindOf(err) == kv.Conflict && t.request.ReadTimestamp != 0 && t.last != nil {
+		err = t.prepareRetry(ctx, err)
+	}
+	return t.response(at, err)
+}
+
+func (t *transaction) response(at client.Timestamp, err error) (*apipb.CommitResponse, error) {
+	return &apipb.CommitResponse{Timestamp: uint64(at)}, err
+}
+
+func (t *transaction) keyspaceOf(name string) string {
+	return cmp.Or(name, t.request.Keyspace, client.KeyspaceDefault)
+}
+
+// check rejects a request that is malformed or too large, or that names a missing keyspace.
+func (t *transaction) check(ctx context.Context) error {
+	m := t.request
+	switch {
+	case len(m.Writes)+len(m.Fences) == 0:
+		return invalid("a commit must have a write or a fence: a transaction that only reads needs no commit")
+	case m.ReadTimestamp == 0 && len(m.Reads)+len(m.Ranges) > 0:
+		return invalid("a commit with reads or ranges must have the read_timestamp at which they were read")
+	}
+	if err := cmp.Or(t.retry.parse(m.RetryToken), checkPriority(m.Priority)); err != nil {
+		return err
+	}
+	for _, k := range m.Reads {
+		if err := t.count(ctx, k.Keyspace, k.Key, nil); err != nil {
+			return err
+		}
+	}
+	for _, f := range m.Fences {
+		switch named := f.GetLock()+f.GetLeaderOf() != ""; {
+		case f.Token == 0:
+			return invalid("the fence %.64q has no token: pass the token of an acquired lock or leadership", f.Key)
+		case !named && (f.Owner != nil || f.Lease != 0):
+			return invalid("the fence %.64q names no owner: give the name in lock or leader_of", f.Key)
+		}
+		if err := t.count(ctx, f.Keyspace, f.Key, nil); err != nil {
+			return err
+		}
+	}
+	for _, r := range m.Ranges {
+		if err := t.count(ctx, r.Keyspace, nil, r); err != nil {
+			return err
+		}
+	}
+	for i, w := range m.Writes {
+		if why := malformed(w); why != "" && !t.renews {
+			return invalid("write %d: %s", i+1, why)
+		}
+		if n := len(w.GetValue()); n > kv.ValueBytesMax {
+			return kv.LimitError("value bytes", kv.ValueBytesMax, int64(n), "store the value in parts")
+		}
+		if err := t.delegate.CheckOptions(lifetimeOf(w, nil)...); err != nil {
+			return err
+		}
+		if err := t.count(ctx, keyspaceOfWrite(w), w.Key, w.GetDeleteRange()); err != nil {
+			return err
+		}
+	}
+	return t.checkListed(ctx)
+}
+
+func keyspaceOfWrite(w *apipb.Write) string {
+	return cmp.Or(w.GetDeleteRange().GetKeyspace(), w.Keyspace)
+}
+
+// count validates a key, or a range if r is set, and adds it to the size of the commit.
+func (t *transaction) count(ctx context.Context, keyspace string, key []byte, r *apipb.Range) error {
+	if r == nil {
+		if err := t.delegate.CheckKey(key); err != nil {
+			return err
+		}
+	}
+	ks, err := t.keyspace(ctx, t.keyspaceOf(keyspace))
+	if err != nil {
+		return err
+	}
+	if t.items++; r != nil {
+		keys, err := rangeOf(r)
+		if err != nil {
+			return err
+		}
+		if ks.Scheme == kv.SchemeHash {
+			t.items += ks.Partitions - 1
+			t.spanBytes += ks.Partitions * int(memory.RowCost(len(keys.Start)+len(keys.End)))
+		}
+	}
+	if t.items > kv.CommitKeysMax {
+		return kv.LimitError("keys and ranges of one commit", kv.CommitKeysMax, int64(t.items), "read and write less in one transaction")
+	}
+	return nil
+}
+
+// malformed returns what is wrong with a write, or "" if nothing is.
+func malformed(w *apipb.Write) string {
+	expires := w.Ttl != nil || w.Lease != 0 || w.KeepTtl
+	switch op := w.Op.(type) {
+	case *apipb.Write_Value, *apipb.Write_Add:
+		expires = false
+	case *apipb.Write_Delete:
+		if !op.Delete {
+			return "delete must be true if it is set"
+		}
+	case *apipb.Write_DeleteRange:
+		if len(w.Key) > 0 || w.Expect != nil {
+			return "delete_range takes no key and no expect"
+		}
+		if why := malformedDeletion(op.DeleteRange); why != "" {
+			return why
+		}
+	case nil:
+		if w.Expect == nil {
+			return "give value, delete, add, delete_range or expect"
+		}
+	}
+	switch {
+	case expires:
+		return "ttl, lease and keep_ttl apply only to value and add"
+	case w.Expect != nil && w.Expect.Is == nil:
+		return "expect must have exists, version or value"
+	case w.Expect.GetBetween() != nil:
+		return malformedBounds(w)
+	}
+	return ""
+}
+
+// malformedDeletion refuses a range that an unset variable may have widened.
+func malformedDeletion(r *apipb.Range) string {
+	bounds := [][]byte{r.Start, r.End, r.Prefix}
+	switch {
+	case slices.ContainsFunc(bounds, func(b []byte) bool { return b != nil && len(b) == 0 }):
+		return "the start, end or prefix of the range to delete is empty: give it a value, or leave it out"
+	case r.GetAll() == slices.ContainsFunc(bounds, func(b []byte) bool { return b != nil }):
+		return "give start, end or prefix to delete a range, or only all to delete every key"
+	}
+	return ""
+}
+
+func malformedBounds(w *apipb.Write) string {
+	b := w.Expect.GetBetween()
+	_, adds := w.Op.(*apipb.Write_Add)
+	switch lowest, highest := limitsOf(b); {
+	case !adds:
+		return "between applies only to add"
+	case b.AtLeast == nil && b.AtMost == nil:
+		return "give at_least, at_most or both"
+	case lowest > highest:
+		return "at_least must not exceed at_most"
+	}
+	return ""
+}
+
+func limitsOf(b *apipb.Bounds) (lowest, highest int64) {
+	return *cmp.Or(b.AtLeast, new(int64(math.MinInt64))), *cmp.Or(b.AtMost, new(int64(math.MaxInt64)))
+}
+
+func (t *transaction) runPlain(ctx context.Context) (client.Timestamp, error) {
+	return t.run(ctx, func(*client.Tx) {})
+}
+
+// run commits the transaction, together with what extra writes.
+func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.Timestamp, error) {
+	options := []client.TxOption{client.WithPriority(client.Priority(t.request.Priority))}
+	if t.request.ReadTimestamp != 0 { // after a conflict, only the caller can read again
+		options = append(options, client.WithMaxAttempts(1))
+	}
+	attempt := func(ctx context.Context, tx *client.Tx) error {
+		t.last = tx
+		for _, step := range []func(context.Context, *client.Tx) error{t.pinKeyspaces, t.noteReads, t.checkExpectations, t.passFences, t.write, t.checkOwners} {
+			if err := step(ctx, tx); err != nil {
+				return t.recheck(ctx, tx, err)
+			}
+		}
+		extra(tx)
+		return nil
+	}
+	c := t.in(t.request.Keyspace)
+	done, err := c.Update(ctx, attempt, options...)
+	// The node may have remembered the predecessor of a keyspace that the caller only writes. Nothing
+	// was written, and the keyspaces that the caller has read stay pinned.
+	if t.request.ReadTimestamp != 0 && kv.KindOf(err) == kv.NotFound && t.router.Refresh(ctx, "") == nil {
+		done, err = c.Update(ctx, attempt, options...)
+	}
+	// A transaction that yields to an older one reports its anchor, which may be the record of its
+	// idempotency key or an entry of the expiry index.
+	if e := kv.AsError(err); e != nil && e.Kind == kv.Conflict && !t.covers(e.Key) {
+		err = kv.Errorf(kv.Conflict, "another transaction needed the same keys; nothing was written, try again")
+	}
+	return done.Timestamp, err
+}
+
+// covers reports whether the request reads or writes a user key, in any keyspace.
+func (t *transaction) covers(key []byte) bool {
+	m := t.request
+	inRange := func(m *apipb.Range) bool {
+		r, _ := rangeOf(m) // already checked
+		return m != nil && kv.Span{Start: r.Start, End: r.End}.Contains(key)
+	}
+	return hasKey(m.Reads, key) || hasKey(m.Writes, key) || hasKey(m.Fences, key) || slices.ContainsFunc(m.Ranges, inRange) ||
+		slices.ContainsFunc(m.Writes, func(w *apipb.Write) bool { return inRange(w.GetDeleteRange()) })
+}
+
+func hasKey[K keyed](all []K, key []byte) bool {
+	return slices.ContainsFunc(all, func(k K) bool { return bytes.Equal(k.GetKey(), key) })
+}
+
+func (t *transaction) noteReads(_ context.Context, tx *client.Tx) error {
+	t.delegate.Resume(tx, client.Timestamp(t.request.ReadTimestamp), t.retry.age, t.retry.lost)
+	for _, k := range t.request.Reads {
+		if err := t.delegate.NoteKey(tx.In(t.keyspaceOf(k.Keyspace)), k.Key); err != nil {
+			return err
+		}
+	}
+	for _, m := range t.request.Ranges {
+		r, _ := rangeOf(m) // already checked
+		t.delegate.NoteRange(tx.In(t.keyspaceOf(m.Keyspace)), r)
+	}
+	return nil
+}
+
+func (t *transaction) passFences(ctx context.Context, tx *client.Tx) error {
+	for _, f := range t.request.Fences {
+		if err := tx.In(t.keyspaceOf(f.Keyspace)).Fence(ctx, f.Key, f.Token); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
+	for _, w := range t.request.Writes {
+		tx := whole.In(t.keyspaceOf(keyspaceOfWrite(w)))
+		if t.renews {
+			return t.delegate.RenewIn(ctx, tx, w.Key, w.Ttl.AsDuration())
+		}
+		switch op := w.Op.(type) {
+		case *apipb.Write_Value:
+			tx.Put(w.Key, op.Value, lifetimeOf(w, t.lease(w.Lease))...)
+		case *apipb.Write_Add:
+			if err := t.add(ctx, tx, w); err != nil {
+				return err
+			}
+		case *apipb.Write_Delete:
+			tx.Delete(w.Key)
+		case *apipb.Write_DeleteRange:
+			if ctx.Err() != nil { // each range takes time that grows with the writes before it
+				return ctx.Err()
+			}
+			r, _ := rangeOf(op.DeleteRange) // already checked
+			if op.DeleteRange.GetAll() {
+				r = client.All()
+			}
+			tx.DeleteRange(r)
+		}
+	}
+	return nil
+}
+
+func (t *transaction) add(ctx context.Context, tx *client.Tx, w *apipb.Write) error {
+	options := lifetimeOf(w, t.lease(w.Lease))
+	if b := w.Expect.GetBetween(); b != nil {
+		want := client.Between(limitsOf(b))
+		if len(options) == 0 {
+			tx.AddIf(w.Key, want, w.GetAdd())
+			return nil
+		}
+		options = append(options, client.If(want))
+	}
+	return t.delegate.AddIn(ctx, tx, w.Key, w.GetAdd(), options...)
+}
+
+// lease returns the handle of a lease, or nil for 0.
+func (t *transaction) lease(id int64) *client.Lease {
+	if id != 0 && t.leases[id] == nil {
+		t.leases[id] = t.delegate.Lease(client.LeaseID(id))
+	}
+	return t.leases[id]
+}
+
+// lifetimeOf returns the options that make the key of w expire. lease may be nil.
+func lifetimeOf(w *apipb.Write, lease *client.Lease) (options []client.WriteOption) {
+	if w.Ttl != nil {
+		options = append(options, client.WithTTL(w.Ttl.AsDuration()))
+	}
+	if w.KeepTtl {
+		options = append(options, client.KeepTTL())
+	}
+	if lease != nil {
+		options = append(options, client.WithLease(lease))
+	}
+	return options
+}
+
+// checkOwners verifies that the tokens of the fences that name an owner are still current.
+func (t *transaction) checkOwners(ctx context.Context, _ *client.Tx) error {
+	for _, f := range t.request.Fences {
+		if f.Owner == nil {
+			continue
+		}
+		name := f.GetLock() + f.GetLeaderOf()
+		token, lease, err := t.delegate.Holder(ctx, t.client.Group(name), f.GetLeaderOf() != "")
+		if err != nil {
+			return err
+		}
+		if token != f.Token || f.Lease != 0 && f.Lease != int64(lease) {
+			return kv.Errorf(kv.NoLease, "token %d no longer owns %q, so nothing was written: acquire it again", f.Token, name)
+		}
+	}
+	return nil
+}

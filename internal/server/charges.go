@@ -1,0 +1,164 @@
+package server
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvd-db/kvd/internal/capability"
+	"github.com/kvd-db/kvd/internal/resource/admission"
+	"github.com/kvd-db/kvd/internal/resource/memory"
+	"github.com/kvd-db/kvd/internal/resource/pace"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/wire"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/kvpb"
+)
+
+// portOf returns the admission settings of a backend that has a memory budget, as a host does. For
+// other backends nothing is charged.
+func portOf(b router.Backend) *admission.Port {
+	p := &admission.Port{}
+	if h, ok := b.(capability.Budgeted); ok {
+		*p = h.Port()
+	}
+	p.Status = func(err *kv.Error) error { return wire.Status(err) }
+	p.ElementsMax = 2 * kv.CommitKeysMax // a commit has its keys, and at most one part or keyspace for each
+	// A scan holds the current page, reads one page ahead, and encodes a third.
+	p.Pages = map[string]int64{kvpb.KV_Scan_FullMethodName: 3 * kv.ScanPageBytesMax}
+	// Admin calls are needed most when memory is short, so only their large bodies are charged.
+	p.Exempt = map[string]bool{}
+	for _, m := range kvpb.Admin_ServiceDesc.Methods {
+		p.Exempt["/"+kvpb.Admin_ServiceDesc.ServiceName+"/"+m.MethodName] = true
+	}
+	return p
+}
+
+// requestBytes is the memory overhead of an in-flight request, in addition to its body. It also
+// covers a small response.
+const requestBytes = 2 << 10
+
+// charges is the memory that one request of a stream holds until its reply is sent.
+type charges struct {
+	body, response memory.Charge
+	held           int64 // this request's share of stream.held
+}
+
+// upload tracks the large message that the receiver has just read or skipped.
+type upload struct {
+	charge  memory.Charge
+	refusal *kv.Error // set if the body was skipped
+
+	// The following fields are set once the first of several chunks has been read.
+	pace    *pace.Pacer
+	unwatch func()
+	stalled atomic.Bool
+}
+
+func (u *upload) admitted() bool { return u.charge != memory.Charge{} }
+
+func (u *upload) end() {
+	if u.unwatch != nil {
+		u.unwatch()
+	}
+	u.charge.Release()
+	*u = upload{}
+}
+
+// meter admits the large messages of a stream to the memory budget. Only the receiving goroutine
+// uses it.
+type meter struct {
+	stream *stream
+	ended  context.Context
+}
+
+// wait blocks until memory for a large message is available. Nothing else is read from the stream
+// in the meantime, which is why clients send large requests on a separate connection.
+func (m meter) wait(ctx context.Context, bytes int) *kv.Error {
+	b, u := m.stream.server.port.Budget, &m.stream.receiver.upload
+	cost := memory.BodyCopies * int64(bytes)
+	u.charge = b.Open(b.Serving(cost))
+	return u.charge.Wait(ctx, memory.ForRequest, m.stream, cost)
+}
+
+// Admit waits for the memory of a large message before its body is read. It returns false, and
+// records the error, if the body must be skipped. It implements wire.Meter.
+func (m meter) Admit(bytes int) bool {
+	ctx, cancel := context.WithTimeout(m.ended, memory.WaitMax)
+	defer cancel()
+	m.stream.receiver.upload.refusal = m.wait(ctx, bytes)
+	return m.stream.receiver.upload.refusal == nil
+}
+
+// Received is called after each chunk of a large message is read. It throttles the upload while the
+// CPUs are busy, and returns false if the client has stalled and must be disconnected. It
+// implements wire.Meter.
+func (m meter) Received(step, length int, took time.Duration) bool {
+	port, u := m.stream.server.port, &m.stream.receiver.upload
+	if u.pace == nil {
+		u.pace = port.Pacing.Pacer(pace.Commit, m.ended.Done())
+		u.unwatch = port.Budget.Watch(memory.Transfer{Timeout: memory.TransferTimeout(int64(length)) - took, Disconnect: func() { u.stalled.Store(true) }})
+	}
+	u.pace.Transferred(step)
+	return !u.stalled.Load()
+}
+
+// pipeTransport carries batches over a pipe connection.
+type pipeTransport struct{ *wire.Pipe }
+
+func (p pipeTransport) Recv(m meter) ([]byte, error) { return p.RecvMetered(memory.LongBodyBytes, m) }
+
+// charge charges the memory budget for a request whose body has n bytes.
+func (s *stream) charge(o *streamRequest, n int) *kv.Error {
+	b, c := s.server.port.Budget, &o.charges
+	cost := memory.BodyCopies * int64(n)
+	if u := &s.receiver.upload; u.admitted() {
+		u.charge.Move(&c.body, cost)
+		return nil
+	}
+	cost += requestBytes + portionBytes*int64(len(o.Request.Portions()))
+	if o.Request.IsLongPoll() {
+		c.body = b.Open(memory.Standing)
+		return c.body.Grow(cost)
+	}
+	if c.body = b.Open(memory.Small); s.held.Load() > b.Share() || c.body.Grow(cost) != nil {
+		c.body = b.Open(memory.Page)
+		if err := c.body.Grow(cost); err != nil {
+			return err
+		}
+	}
+	c.held = cost
+	s.held.Add(cost)
+	return nil
+}
+
+// chargeResponse charges the memory budget for a response that is already allocated. A large
+// response was charged by the reader that produced it, which releases its charge afterward.
+func (s *stream) chargeResponse(o *streamRequest, a *kv.Response) {
+	cost := memory.ResponseCost(a)
+	if cost <= requestBytes/2 {
+		return
+	}
+	b, c := s.server.port.Budget, &o.charges
+	c.held += cost
+	class := memory.Small
+	if s.held.Add(cost) > b.Share() || cost > memory.SmallBytesMax {
+		class = memory.Page
+	}
+	c.response = b.Open(class)
+	c.response.Force(cost)
+}
+
+// release returns a request's memory to the budget. c is nil for a reply without charges.
+func (s *stream) release(c *charges) {
+	if c != nil {
+		c.body.Release()
+		c.response.Release()
+		s.held.Add(-c.held)
+		c.held = 0
+	}
+}
+
+// Connection returns the request's stream and the bytes charged for that stream. It implements
+// memory.Recipient.
+func (o *streamRequest) Connection() (id any, held int64) { return o.stream, o.stream.held.Load() }

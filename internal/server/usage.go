@@ -1,0 +1,95 @@
+package server
+
+import (
+	"sync"
+	"time"
+
+	"github.com/kvd-db/kvd/internal/access"
+	"github.com/kvd-db/kvd/internal/access/usage"
+	"github.com/kvd-db/kvd/internal/capability"
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// meterOf returns the meter of a backend that has one, as a host does. Otherwise it returns nil.
+func meterOf(b router.Backend) *usage.Meter {
+	if m, ok := b.(capability.Metered); ok {
+		return m.Meter()
+	}
+	return nil
+}
+
+// setRights records the caller's rights for the next batch.
+func (r *receiver) setRights(rights *access.Rights, meter *usage.Meter) {
+	if rights != r.rights && !r.forwarded {
+		r.client = meter.Caller(rights, r.streamOrigin.from)
+		r.owner = r.client.String()
+	}
+	r.rights = rights
+}
+
+// setOwner handles an owner frame, which only a node may send (rule U12).
+func (r *receiver) setOwner(owner string) {
+	if !r.rights.Node() {
+		return
+	}
+	r.forwarded, r.client, r.owner = true, nil, owner
+	if release := r.streamOrigin.release; release != nil {
+		release()
+	}
+}
+
+// authorize applies the caller's grants and limits to a request.
+func (s *stream) authorize(o *streamRequest) (err *kv.Error) {
+	q := o.Request
+	o.client, o.Client = s.receiver.client, s.receiver.owner
+	if o.keyspace = q.FirstKey().Keyspace(); o.client != nil && o.keyspace == 0 && q.Revised != nil {
+		o.keyspace = s.server.router.KeyspaceOf(q.Partition)
+	}
+	if !s.receiver.rights.All() {
+		s.server.placeEmptyScan(q)
+	}
+	if o.permit, err = s.server.permit(s.receiver.rights, q); err != nil {
+		o.client.Done(o.keyspace, q, nil, err)
+		return err
+	}
+	wait, err := o.client.Reserve(o.keyspace, q)
+	if wait > 0 {
+		o.delay = &delay{wait: wait}
+	}
+	return err
+}
+
+// delay is the state of a request that waits for its limit. The stream goes on meanwhile, because it
+// also carries the renewals of leases.
+type delay struct {
+	wait time.Duration
+
+	mu                  sync.Mutex // orders the backend's Submit before its Cancel
+	submitted, canceled bool
+}
+
+var errCanceledInDelay = kv.Errorf(kv.Unavailable, "the request was canceled while a limit delayed it")
+
+func (o *streamRequest) submitDelayed() {
+	o.delay.mu.Lock()
+	defer o.delay.mu.Unlock()
+	if o.delay.canceled {
+		o.Answer(nil, errCanceledInDelay)
+		return
+	}
+	o.delay.submitted = true
+	o.stream.backend.Submit([]*kv.Submission{&o.Submission})
+}
+
+// cancel reports that the client no longer waits for a request. Answer is still called.
+func (o *streamRequest) cancel() {
+	if d := o.delay; d != nil {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if d.canceled = true; !d.submitted {
+			return
+		}
+	}
+	o.stream.backend.Cancel(&o.Submission)
+}

@@ -1,0 +1,227 @@
+package sim
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/kvd-db/kvd/internal/invariant"
+	"github.com/kvd-db/kvd/internal/node"
+	"github.com/kvd-db/kvd/internal/sim/check"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/partition/command"
+)
+
+// This file tests add locks (rules F10 to F16). Its workloads share a few counters, the stocks.
+// check.Serial replays their versions, bounds and sums.
+
+// adding returns a scenario of additions and all kinds of reads and writes of the stocks, with leader
+// changes. Its messages are rarely slow, because one slow holder delays all clients of a stock.
+func adding(name, about string, traps ...Trap) *Scenario {
+	c := base(name, about)
+	c.Partitions, c.Duration, c.Traps = 3, 3*time.Second, traps
+	c.Load.Mix = []Share{{"stock", 12}, {"restock", 1}, {"stocktake", 4}, {"stale", 2}, {"feed", 1}}
+	c.Load.Clients, c.Load.Keys, c.Load.Cross, c.Load.Think, c.Load.CopyTimeout = 20, 2, 0.7, 10*ms, 400*ms
+	c.Network.Spike, c.Network.SpikeMax, c.Network.Drop, c.Network.Break = 0.01, 20*ms, 0.0002, 0.0001
+	c.Clients.LoseAnswer, c.Clients.Double, c.Clients.DoubleLate = 0.05, 0.1, 100*ms
+	c.Disk.ReadMax, c.Disk.ApplyMax = 2*ms, 4*ms
+	c.Process.Transfer, c.Process.DownMax = 700*time.Millisecond, 300*time.Millisecond
+	return c
+}
+
+func additionScenarios() []*Scenario {
+	faulty := adding("additions", "bounded additions to hot keys among other reads and writes, with crashes and cut links")
+	faulty.LoopsMax, faulty.Duration = 2, 5*time.Second
+	faulty.Process.Crash, faulty.Process.CrashAll, faulty.Process.Pause, faulty.Links.Cut = 3*time.Second, 15*time.Second, 8*time.Second, 6*time.Second
+
+	leaders := adding("additions-leaders", "add locks that new leaders restore, and duplicates of their commits")
+	leaders.Process.Transfer, leaders.Clients.Double = 100*time.Millisecond, 0.5
+
+	late := adding("additions-late", "add locks with reordered messages, and duplicate Prepares that arrive after a lock has become a version", Trap{"late", 0})
+	late.Network.Reorder, late.Network.Double, late.Network.Spike = true, 0.03, 0.05
+
+	// A commit must obtain its timestamp while a response "undecided" travels, and be resolved only later.
+	queries := adding("additions-queries", "many reads of few add locks, whose anchors respond late and log slowly")
+	queries.Load.Mix, queries.Load.Keys, queries.Load.Cross = []Share{{"stock", 1}, {"stocktake", 9}}, 1, 1
+	queries.Network.Reorder, queries.Network.Spike, queries.Disk.SyncTime = true, 0.2, 10*ms
+
+	early := adding("additions-ahead", "add locks from early Prepares that arrive before, after or without their commits")
+	early.Load.Ahead, early.Clients.Double, early.Network.Spike = true, 0.01, 0.03
+
+	upgraded := adding("additions-upgrading", "additions while the cluster rises to the version that has add locks")
+	upgraded.Upgrade, upgraded.Script.Act, upgraded.Duration = true, rollOut, 8*time.Second
+	upgraded.Load.Think = 40 * ms
+	upgraded.Node = func(n *node.Config) {
+		n.Core.SuspectAfter, n.Core.PlanEvery = 700*time.Millisecond, 200*time.Millisecond
+	}
+	// An old cluster rejects bounds without recording the ID, so the network must not duplicate the request.
+	upgraded.Clients.Double = 0
+
+	turns := twoPhase("outcomes")
+	turns.Name, turns.About = "turns", "commits that queue at hot keys, while their leaders are colocated, separated and crashed"
+	turns.Load.Mix, turns.Load.Keys = []Share{{"hot", 6}, {"twins", 4}, {"wide", 1}, {"claimer", 1}}, 1
+	turns.Traps = append(turns.Traps, heldStages, gathers)
+
+	return []*Scenario{
+		faulty, leaders, late, queries, early, upgraded, turns,
+		inParallel("additions-parallel", "add locks in parallel commits, with late Stage requests and duplicate Prepares", adding("", ""), heldStages, Trap{"late", 0}),
+		splitting("additions-splits", "splits between keys that have add locks", adding("", "")),
+	}
+}
+
+// rollOut restarts one machine with the oldest program, and later again until it picks the newest.
+func rollOut(w *World) {
+	m := w.anyMachine(false)
+	m.program.back = goes
+	m.crash(ms)
+	w.regularly(time.Second, w.phase.endOf, func() {
+		if m.program.speaks < kv.VersionNewest {
+			m.crash(w.upTo(50 * ms))
+		}
+	})
+}
+
+// stocks picks one or two stocks in each partition of a transaction.
+func (c *client) stocks() (keys []kv.Key) {
+	w := c.w
+	for _, p := range c.sites() {
+		i := c.someKey()
+		keys = append(keys, w.key(p, "stk", i))
+		if j := c.someKey(); j != i && w.chance(0.4) {
+			keys = append(keys, w.key(p, "stk", j))
+		}
+	}
+	return keys
+}
+
+// deltaMax limits the magnitude of an addition.
+const deltaMax = 5
+
+func (c *client) delta() int64 { return c.w.rng.Int64N(2*deltaMax+1) - deltaMax }
+
+func decimal(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
+
+// addition returns an addition to a stock. Some have a bound, which keeps the stock near the bounds of
+// the others. The bounds differ, so that an addition can meet its own and break another's.
+func (c *client) addition(key kv.Key) kv.Write {
+	x := kv.Write{Kind: kv.WriteAdd, Key: key, Delta: c.delta()}
+	switch bound := c.w.rng.Int64N(6 * deltaMax); {
+	case c.w.chance(0.5):
+	case x.Delta < 0:
+		x.Expect = kv.Expect{Kind: kv.ExpectBetween, Min: -bound, Max: math.MaxInt64}
+	default:
+		x.Expect = kv.Expect{Kind: kv.ExpectBetween, Min: math.MinInt64, Max: bound}
+	}
+	return x
+}
+
+// addToStocks adds to stocks without reading them. It sometimes is anchored at a key of its own, has
+// no age, or times out early.
+func addToStocks(c *client, then func()) {
+	w := c.w
+	x := change{node: c.somewhere(), resend: w.chance(0.5)}
+	for _, k := range c.stocks() {
+		x.writes = append(x.writes, c.addition(k))
+	}
+	if w.chance(0.4) { // only an anchor without contended additions commits in parallel
+		x.writes = append(w.puts([]kv.Key{w.key(c.somePartition(), "own", c.id)}), x.writes...)
+	}
+	// A wound without an age and an early timeout both end in "aborted", which suspends early Prepares.
+	if w.cfg.Load.Ahead || w.chance(0.8) {
+		x.age = c.age()
+	}
+	if !w.cfg.Load.Ahead && w.chance(0.1) {
+		x.timeout = w.between(ms, 30*ms)
+	}
+	c.commit(x, func(*check.Op) { then() })
+}
+
+// restock puts, deletes or adds to stocks, after it has read any number of them or scanned a partition.
+func restock(c *client, then func()) {
+	w, keys := c.w, c.stocks()
+	p := plan{keys: keys[:w.rng.IntN(len(keys)+1)]}
+	if w.chance(0.2) {
+		p.spans = []kv.Span{w.span(c.somePartition(), "stk")}
+	}
+	p.decide = func(a *attempt) {
+		for i, k := range keys {
+			switch n := w.rng.IntN(6); {
+			case n == 0:
+				a.writes = append(a.writes, kv.Write{Kind: kv.WriteDelete, Key: k})
+			case n < 3:
+				a.writes = append(a.writes, c.addition(k))
+			case i >= len(p.keys):
+				a.put(k, decimal(c.delta()))
+			case n < 5: // otherwise the key is only read
+				a.put(k, decimal(int64(numberOf(a.seen(k)))+c.delta()))
+			}
+		}
+	}
+	c.transact(p, func(*attempt) { then() })
+}
+
+// stocktake reads the current stocks with a strong read, a scan or a snapshot.
+func stocktake(c *client, then func()) {
+	end := func(*check.Op) { then() }
+	switch c.w.rng.IntN(3) {
+	case 0:
+		c.read(c.stocks()[:1], readOpts{node: c.somewhere()}, end)
+	case 1:
+		c.scan(c.w.span(c.somePartition(), "stk"), readOpts{alone: true}, end)
+	default:
+		c.readAll(c.stocks(), readOpts{node: c.somewhere()}, end)
+	}
+}
+
+// noteAdditions counts the commands of add locks in a new log entry, and checks that the cluster version
+// allows them.
+func (p *process) noteAdditions(id kv.PartitionID, entry []byte) {
+	w := p.w
+	_ = command.Each(entry, func(c *command.Command) *kv.Error { // Raft's own entries have no commands
+		if what := additionCommand(c); what != "" {
+			w.hist.counts[what]++
+			if v := p.at(id).node.Version(); v < kv.VersionAdditions {
+				w.violate("programs know what they meet", "", "partition %d logs %s at cluster version %d", id, what, v)
+			}
+		}
+		return nil
+	})
+}
+
+// additionCommand returns the counter for a command that requires kv.VersionAdditions, or "".
+func additionCommand(c *command.Command) string {
+	adds := slices.ContainsFunc(c.Locks, func(k mvcc.Lock) bool { return k.Write == kv.WriteAdd })
+	ownPart := c.Kind == command.KindRecord && len(c.Versions) == 0
+	switch {
+	case adds && c.Kind == command.KindStage:
+		return "staged add locks"
+	case adds:
+		return "add locks"
+	case c.Kind == command.KindFold && c.Timestamp == 0:
+		return "folds of duplicates"
+	case c.Kind == command.KindFold:
+		return "folds"
+	case ownPart && len(c.Participants) == 1:
+		return "records of one partition"
+	case ownPart:
+		return "records without versions"
+	}
+	return ""
+}
+
+func additionMutants() []MutantCase {
+	late, leaders := []string{"additions-late"}, []string{"additions-leaders"}
+	return []MutantCase{
+		{Mutant: invariant.AddLocksEarly, Scenarios: []string{"additions-upgrading"}, Seeds: 3},
+		{Mutant: invariant.NewcomerBounds, Scenarios: late, Seeds: 10},
+		{Mutant: invariant.FoldOnArrival, Scenarios: late, Seeds: 3},
+		{Mutant: invariant.RestoredFloor, Scenarios: leaders, Seeds: 10},
+		{Mutant: invariant.FoldedAgain, Scenarios: late, Seeds: 3},
+		{Mutant: invariant.ReadBeforeFold, Scenarios: late, Seeds: 3},
+		{Mutant: invariant.EarlierQueryShared, Scenarios: []string{"additions-queries"}, Seeds: 10},
+		{Mutant: invariant.FollowerIgnoresAddLock, Scenarios: late, Seeds: 10},
+		{Mutant: invariant.RecordSilent, Scenarios: leaders, Seeds: 10},
+	}
+}

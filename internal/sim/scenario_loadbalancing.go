@@ -1,0 +1,55 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/internal/node"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// shedding saturates all nodes, so that only their work and capacity tell them apart.
+func shedding() *Scenario {
+	const large, end = 6, 50 * s
+	c := base("shedding", "overloaded nodes move leaders and replicas to a much larger node, where they stay")
+	c.Nodes, c.Partitions, c.Capacity, c.largeNode = 6, 6, 1, large
+	c.Load.Clients, c.Load.Think, c.Load.Anywhere = 8, 80*ms, 0.5
+	c.Network.Spike, c.Clients = 0, ClientFaults{}
+	c.configure(func(n *node.Config) { n.Core.PartitionBytes = -1 })
+	c.Duration = time.Duration(end + s)
+	c.Script.Act = func(w *World) {
+		held := map[kv.PartitionID]bool{}
+		for at := 20 * s; at < end; at += 100 * ms {
+			w.after(at, func() { keepsReplicas(w, large, held) })
+		}
+		w.after(end, func() {
+			if len(held) < c.Partitions-1 {
+				w.violate("placement follows load", "", "the large node holds only %d of %d busy partitions", len(held), c.Partitions)
+			}
+		})
+	}
+	return c
+}
+
+// keepsReplicas checks that a node still has a voter of each partition in held, and adds its new ones.
+func keepsReplicas(w *World, n kv.NodeID, held map[kv.PartitionID]bool) {
+	for _, id := range w.traps.partitions {
+		d := w.descriptorAtLeader(id)
+		if d == nil || id == kv.SystemPartition {
+			continue
+		}
+		switch r, has := d.ReplicaOn(n); {
+		case has && r.Role == kv.RoleVoter:
+			held[id] = true
+		case held[id]:
+			w.violate("placement follows load", "", "partition %d moved from the large node to an overloaded one", id)
+		}
+	}
+}
+
+// cpus returns the capacity that a machine reports, in thousandths of a CPU.
+func (m *machine) cpus() int {
+	if m.id == m.w.cfg.largeNode {
+		return 3000
+	}
+	return 100
+}

@@ -1,0 +1,109 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/internal/node"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// copying loses a machine and rebuilds its replica elsewhere while writes continue. The links are
+// so slow that the logs are truncated several times during the snapshot transfer. In half of the
+// seeds, the leader also changes during the transfer.
+func copying() *Scenario {
+	c := base("copying", "a replica is rebuilt while logs are truncated and leaders change")
+	c.Nodes, c.Partitions, c.Duration = 4, 1, 24*time.Second
+	c.Node = func(n *node.Config) {
+		smallLog(n)
+		n.Core.SuspectAfter, n.Core.DeadAfter = 500*time.Millisecond, time.Second
+	}
+	c.Load.Mix, c.Load.Keys, c.Load.Clients, c.Load.Think = []Share{{"register", 1}, {"txn", 1}}, 40, 4, 30*ms
+	c.Load.ValueBytes = 800
+	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us, Chunk: 30 * ms}
+	c.Clients = ClientFaults{}
+	c.Limits.Copies = 1
+	c.Script.Act = func(w *World) { w.after(8*s, w.loseReplica) }
+	return c
+}
+
+// returning restarts the whole cluster. The machine that stops first returns last. It has missed so
+// few writes that it must catch up without a snapshot.
+func returning() *Scenario {
+	c := base("returning", "all machines restart, and the first to stop is the last to return")
+	c.Partitions, c.Duration = 1, 14*time.Second
+	c.Node = func(n *node.Config) { n.LogKeepBytes = 1 << 10 } // truncate the log every second
+	c.Load.Mix, c.Load.Clients, c.Load.Think = []Share{{"register", 1}, {"counter", 1}}, 3, 100*ms
+	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
+	c.Clients = ClientFaults{}
+	c.Limits.Copies = noCopies
+	c.Script.Act = func(w *World) {
+		for _, at := range []ns{2 * s, 6 * s, 10 * s} {
+			w.after(at, w.restartAll)
+		}
+	}
+	return c
+}
+
+// restartAll stops a follower, and then the others, which start again before it.
+func (w *World) restartAll() {
+	x, _ := w.leader(w.traps.partitions[0])
+	if x == nil {
+		return
+	}
+	first := x.m.id%kv.NodeID(len(w.machines)) + 1
+	w.machine(first).crash(2500 * ms)
+	w.after(300*ms, func() {
+		for _, m := range w.machines {
+			if m.id != first {
+				m.crash(200 * ms)
+			}
+		}
+	})
+}
+
+// loseReplica crashes a follower's machine and keeps it down until the faults end.
+func (w *World) loseReplica() {
+	id := w.traps.partitions[0]
+	x, _ := w.leader(id)
+	if x == nil {
+		return
+	}
+	var followers []kv.NodeID
+	for _, m := range w.machines {
+		if p := m.alive(); p != nil && p != x && w.traps.replicas[member{id, m.id}] != 0 {
+			followers = append(followers, m.id)
+		}
+	}
+	if len(followers) != 2 {
+		return
+	}
+	k := w.rng.IntN(2)
+	w.machine(followers[k]).crash(3600 * s)
+	if w.rng.IntN(2) == 0 {
+		// The new leader may send a snapshot while the old leader's is being ingested.
+		w.cfg.Limits.Copies++
+		w.after(3*s, func() { w.transfer(id, followers[1-k]) })
+	}
+}
+
+// copies counts the snapshots that a replica has received.
+type copies struct {
+	replica kv.ReplicaID
+	count   int
+}
+
+// copied counts a received snapshot against Limits.Copies. Unless a fault interferes, a replica
+// must catch up from the log after its first snapshot, even if the leader has changed.
+func (w *World) copied(x *transfer) {
+	at := member{x.args.Partition, x.to.m.id}
+	c := w.traps.copies[at]
+	if c.replica != x.replica {
+		c = copies{replica: x.replica}
+	}
+	c.count++
+	w.traps.copies[at] = c
+	w.trace.line("snapshot %d of p%d for replica %d on node %d is there", c.count, at.partition, c.replica, at.node)
+	if most := w.cfg.Limits.Copies; most != 0 && c.count > max(most, 0) {
+		w.violate("copies end", "", "replica %d of partition %d on node %d was sent %d whole snapshots, one after the other", c.replica, at.partition, at.node, c.count)
+	}
+}

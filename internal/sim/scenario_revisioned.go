@@ -1,0 +1,250 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/internal/invariant"
+	"github.com/kvd-db/kvd/internal/node"
+	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/replication"
+)
+
+// revisedMix is the default workload mix for revisioned keyspaces.
+var revisedMix = []Share{{"objects", 4}, {"revise", 4}, {"lookups", 3}, {"watch", 4}, {"lessee", 4}, {"compact", 1}}
+
+func revisedScenarios() []*Scenario {
+	return []*Scenario{
+		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
+		revisedCut(), revisedImport(), revisedOnce(), revisedLate(), revisedForgetful(), revisedDeposed(), revisedHasty(),
+		revisedRestore(), revisedJump(), revisedRevoked(), revisedLarge(), revisedAuto(), revisedLagging(), revisedTailed(),
+	}
+}
+
+// revisedGeneral adds revisioned keyspaces to the general scenario.
+func revisedGeneral() *Scenario {
+	c := general()
+	c.Name, c.About = "revised", "the scenario general, with two revisioned keyspaces: transactions, old revisions, watchers, leases, compactions"
+	c.Partitions, c.HashPartitions, c.Revisioned = 1, 0, 2
+	c.Load.Clients = 48
+	c.Load.Mix = append([]Share{{"register", 2}, {"counter", 1}, {"bank", 1}}, revisedMix...)
+	c.Node = forgetsSoon
+	c.Duration = 40 * time.Second
+	return c
+}
+
+// revisedQuorum is like revisedGeneral, but its clocks are unfit for leases.
+func revisedQuorum() *Scenario {
+	c := revisedGeneral()
+	c.Name, c.About = "revised-quorum", "the scenario revised, with extreme clock drift"
+	c.ClockPPM = 300_000
+	return c
+}
+
+// revisedMoving has more nodes than replicas, and replicas that move all the time.
+func revisedMoving() *Scenario {
+	c := revisedGeneral()
+	c.Name, c.About = "revised-moving", "the scenario revised on five nodes, between which replicas move all the time"
+	c.Nodes, c.Process.Move, c.Process.CrashAll = 5, 900*time.Millisecond, 0
+	return c
+}
+
+// revisedStorage adds frequent crashes and slow, full or failing disks.
+func revisedStorage() *Scenario {
+	c := revisedGeneral()
+	s := storage()
+	c.Name, c.About = "revised-storage", "the scenario revised, with frequent crashes of one or all nodes, slow disks and small logs"
+	c.Process, c.Disk, c.Links = s.Process, s.Disk, s.Links
+	c.Process.Engine = EngineFaults{Full: 5 * time.Second, FullMax: 1500 * time.Millisecond, Fail: 10 * time.Second}
+	c.Node = func(n *node.Config) {
+		smallLog(n)
+		forgetsSoon(n)
+	}
+	return c
+}
+
+// revisedAlone returns a scenario with one revisioned keyspace and only the faults of base.
+func revisedAlone(name, about string) *Scenario {
+	c := base(name, about)
+	c.Partitions, c.Revisioned = 1, 1
+	c.Load.Clients, c.Load.Think, c.Load.Mix = 40, 10*ms, revisedMix
+	c.Node = forgetsSoon
+	c.Duration = 15 * time.Second
+	return c
+}
+
+// forgetsSoon collects old versions as early as possible. It also keeps so few changes in memory
+// that watchers alternate between memory and the engine.
+func forgetsSoon(n *node.Config) {
+	n.RetainInterval, n.RecentBytesMax, n.ReceiptWindow = time.Second, 1<<10, 3*time.Second
+}
+
+// revisedQuick has clients write back to back while the engines lag behind the log.
+func revisedQuick() *Scenario {
+	c := revisedAlone("revised-quick", "a revisioned keyspace whose clients write without a pause, while applying and reading take long")
+	c.Load.Keys, c.Load.Think = 3, ms
+	c.Disk.ApplyMax, c.Disk.ReadMax = 15*ms, 15*ms
+	c.Process.Transfer, c.Process.Crash = 3*time.Second, 5*time.Second
+	c.Duration = 8 * time.Second
+	return c
+}
+
+// revisedLagging slows the syncs of whichever node leads, so that followers apply entries before
+// the leader does (R8).
+func revisedLagging() *Scenario {
+	c := revisedAlone("revised-lagging", "revisioned reads at any replica and at the leader, whose disk is always the slowest")
+	c.Load.Clients, c.Load.Mix, c.Duration = 12, []Share{{"objects", 1}, {"lookups", 4}}, 5*time.Second
+	c.Script.Act = func(w *World) {
+		w.regularly(200*time.Millisecond, w.phase.endOf, func() {
+			for _, m := range w.machines {
+				m.disk.slowEvery, m.disk.slowBy = 1, 0
+			}
+			for _, d := range w.spaces.revised {
+				if p, _ := w.leader(d.partition); p != nil {
+					p.m.disk.slowBy = 150 * ms
+				}
+			}
+		})
+	}
+	return c
+}
+
+// revisedLed changes leaders constantly. It has only one watcher, so many leaders write before
+// their first request for changes.
+func revisedLed() *Scenario {
+	c := revisedAlone("revised-led", "frequent leader changes in a revisioned keyspace, with many writers and one watcher")
+	c.Load.Mix, c.Load.Think = []Share{{"revise", 2}, {"objects", 1}}, ms
+	c.Process.Transfer = 250 * time.Millisecond
+	c.Node = nil
+	c.Duration = 8 * time.Second
+	return c
+}
+
+// revisedTailed has many watchers at followers (rule R39).
+func revisedTailed() *Scenario {
+	c := revisedLed()
+	c.Name, c.About = "revised-tailed", "watchers that read at followers, whose engines lag, while the leader keeps changing"
+	c.Load.Mix, c.Load.Clients = []Share{{"revise", 1}, {"objects", 1}, {"watch", 4}}, 24
+	c.Disk.ApplyMax, c.Duration = 30*ms, 5*time.Second
+	return c
+}
+
+// revisedLessees has many lease holders, and changes leaders about as often as leases expire.
+func revisedLessees() *Scenario {
+	c := revisedAlone("revised-lessees", "many etcd leases, and leaders that change about as often as those leases end")
+	c.Load.Mix = []Share{{"lessee", 1}}
+	c.Process.Transfer = 2500 * time.Millisecond
+	return c
+}
+
+// revisedRevoked ends leases whose keys the leader does not list (rule R14a), beside readers and
+// writers.
+func revisedRevoked() *Scenario {
+	c := revisedQuick()
+	c.Name, c.About = "revised-revoked", "etcd leases with several keys end all the time, while applying and reading take long"
+	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 12, 10*ms
+	c.Load.Mix = []Share{{"revoker", 2}, {"lookups", 4}, {"revise", 2}, {"lessee", 1}, {"watch", 1}}
+	return c
+}
+
+// revisedLarge makes many transactions large writes (rule R5a), beside ordinary ones and leases.
+func revisedLarge() *Scenario {
+	c := revisedRevoked()
+	c.Name, c.About = "revised-large", "transactions over more than two keys are evaluated off the event loop, while applying and reading take long"
+	c.Load.Mix = []Share{{"revise", 5}, {"lookups", 3}, {"objects", 1}, {"revoker", 1}, {"lessee", 2}, {"watch", 1}, {"compact", 1}}
+	c.Node = func(n *node.Config) {
+		forgetsSoon(n)
+		n.RangeKeysMax = 2
+	}
+	return c
+}
+
+// revisedStill pauses the whole cluster for longer than a lease's TTL, during which no client can
+// renew its lease.
+func revisedStill() *Scenario {
+	c := revisedAlone("revised-still", "all machines pause at once, for longer than the TTL of an etcd lease")
+	c.Load.Mix = []Share{{"lessee", 4}, {"revise", 1}}
+	c.Script.Act = func(w *World) { w.regularly(5*time.Second, w.phase.endOf, w.standStill) }
+	return c
+}
+
+// standStill pauses all machines, unless they are already paused.
+func (w *World) standStill() {
+	if p := w.machines[0].alive(); p != nil && w.now < p.pauses.paused {
+		return
+	}
+	d := leaseMin + w.upTo(leaseMax-leaseMin)
+	for _, m := range w.machines {
+		if p := m.alive(); p != nil {
+			p.pause(d)
+		}
+	}
+	for _, x := range w.spaces.revised {
+		x.hist.Still = append(x.hist.Still, revised.Pause{From: w.now, To: w.now + d})
+	}
+}
+
+// revisedCut isolates leaders. The stale leaders are asked to renew leases that their successors
+// expire.
+func revisedCut() *Scenario {
+	c := revisedAlone("revised-cut", "stale leaders that are isolated for longer than the TTL of an etcd lease")
+	c.Load.Mix, c.Load.Anywhere = []Share{{"lessee", 5}, {"objects", 1}}, 0.5
+	c.Params = func(p *replication.Params) { p.ElectionTicks = 60 }
+	c.Script.Act = func(w *World) {
+		w.regularly(8*time.Second, w.phase.endOf, func() {
+			if p, _ := w.leader(w.spaces.revised[0].partition); p != nil {
+				for _, m := range w.machines {
+					w.net.cutBoth(p.m.id, m.id, 6*s, false)
+				}
+			}
+		})
+	}
+	c.Duration = 25 * time.Second
+	return c
+}
+
+func revisedMutants() []MutantCase {
+	quick := []string{"revised-quick"}
+	once := []string{"revised-once"}
+	return []MutantCase{
+		{Mutant: invariant.OverlayEarly, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.NothingUnlogged, Scenarios: quick, Seeds: 10},
+		{Mutant: invariant.ReadUnapplied, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.FollowersOverlooked, Scenarios: []string{"revised-lagging"}, Seeds: 10},
+		{Mutant: invariant.CountMissesDeletion, Scenarios: quick, Seeds: 10},
+		{Mutant: invariant.CountOutlivesUnlisted, Scenarios: []string{"revised-large", "revised-revoked"}, Seeds: 10},
+		{Mutant: invariant.RevisionApart, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.CompactionEatsDelete, Scenarios: []string{"revised-quick", "revised-forgetful"}, Seeds: 15},
+		{Mutant: invariant.CompactedYoung, Scenarios: []string{"revised-auto"}, Seeds: 3},
+		{Mutant: invariant.CompactedWhileHeld, Scenarios: []string{"revised-auto"}, Seeds: 3},
+		{Mutant: invariant.HoldLostWithLeader, Scenarios: []string{"revised-auto"}, Seeds: 10},
+		{Mutant: invariant.ListSkipsEntry, Scenarios: []string{"revised-led"}, Seeds: 5},
+		{Mutant: invariant.RingGap, Scenarios: []string{"revised-led"}, Seeds: 5},
+		{Mutant: invariant.PreparedStale, Scenarios: quick, Seeds: 10},
+		{Mutant: invariant.PreparedOvertaken, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.MarkAhead, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.OmittedSpanShort, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.PieceSkipsKeys, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.PreviousEarly, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.RenewUnproven, Scenarios: []string{"revised-cut"}, Seeds: 10},
+		{Mutant: invariant.PauseExpires, Scenarios: []string{"revised-still"}, Seeds: 5},
+		{Mutant: invariant.LeaseKept, Scenarios: []string{"revised-lessees"}, Seeds: 5},
+		{Mutant: invariant.OldLeaseDeletes, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.UnlistedOverlooked, Scenarios: []string{"revised-revoked"}, Seeds: 5},
+		{Mutant: invariant.UnlistedStillRead, Scenarios: []string{"revised-revoked"}, Seeds: 5},
+		{Mutant: invariant.LargeUnapplied, Scenarios: []string{"revised-large"}, Seeds: 5},
+		{Mutant: invariant.LargeOverlooked, Scenarios: []string{"revised-large"}, Seeds: 5},
+		{Mutant: invariant.LargeKeepsLeases, Scenarios: []string{"revised-large"}, Seeds: 10},
+		{Mutant: invariant.RevisedTwice, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.WriteRepeated, Scenarios: once, Seeds: 5},
+		{Mutant: invariant.IDLeftOpen, Scenarios: once, Seeds: 5},
+		{Mutant: invariant.OlderTermExecuted, Scenarios: []string{"revised-late"}, Seeds: 10},
+		{Mutant: invariant.DeposedDenies, Scenarios: []string{"revised-deposed"}, Seeds: 10},
+		{Mutant: invariant.ReceiptUnlogged, Scenarios: once, Seeds: 5},
+		{Mutant: invariant.ReceiptUncommitted, Scenarios: once, Seeds: 20},
+		{Mutant: invariant.ReceiptOverwritten, Scenarios: []string{"revised-hasty"}, Seeds: 10},
+		{Mutant: invariant.RebuiltAtNewest, Scenarios: once, Seeds: 5},
+		{Mutant: invariant.CollectedAtOnce, Scenarios: once, Seeds: 10},
+		{Mutant: invariant.PinsForgotten, Scenarios: []string{"revised-late"}, Seeds: 20},
+		{Mutant: invariant.DiscardedDenied, Scenarios: []string{"revised-forgetful"}, Seeds: 10},
+	}
+}
