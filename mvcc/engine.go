@@ -214,9 +214,6 @@ type Metrics struct {
 	CountCache     Lookups // counts of the keys in a span
 
 	FlushedBytes, CompactedBytes uint64 // written to files since Open
-
-	// Deprecated: Use VersionCacheHits and VersionCacheMisses.
-	AtHandHits, AtHandMisses int64
 }
 
 // Metrics returns the store's current metrics.
@@ -245,8 +242,6 @@ func (e *Engine) Metrics() Metrics {
 		CacheMisses:         m.BlockCache.Misses,
 		VersionCacheHits:    hits,
 		VersionCacheMisses:  misses,
-		AtHandHits:          hits,
-		AtHandMisses:        misses,
 		OpenIterators:       m.TableIters,
 		WriteStalls:         e.health.stalls.Load(),
 		Writes:              e.health.writes.Load(),

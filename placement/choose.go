@@ -20,16 +20,12 @@ type Candidate struct {
 	// Avoid marks a node that is chosen only if there are not enough other nodes, regardless of its
 	// failure domain.
 	Avoid bool
-	// Deprecated: Use Avoid.
-	Reluctant bool
 	// Core marks a node that votes in the system partition. If one failure domain must hold a
 	// majority, data partitions choose the same domain as the core.
 	Core bool
 	// Home outranks Core in the choice of that domain: the node with the highest value decides.
 	Home int
 }
-
-func (c *Candidate) avoided() bool { return c.Avoid || c.Reluctant }
 
 // Choose picks up to n nodes for new replicas of one partition, best first. existing lists the
 // nodes that hold a replica, or held one until now. They do not have to be in nodes, but their
@@ -140,7 +136,7 @@ func (c *chooser) best(byLoad bool) int {
 		if slices.Contains(c.taken, i) {
 			continue
 		}
-		if byLoad && best >= 0 && x.avoided() && !c.nodes[best].avoided() {
+		if byLoad && best >= 0 && x.Avoid && !c.nodes[best].Avoid {
 			break
 		}
 		if best < 0 || c.better(x, &c.nodes[best]) {
@@ -156,8 +152,8 @@ func (c *chooser) best(byLoad bool) int {
 // better reports whether x is a better choice than o. The criteria are, in order: not avoided, no
 // majority in one domain, an unused domain, spread over the tiers from the coarsest, load, and ID.
 func (c *chooser) better(x, o *choice) bool {
-	if x.avoided() != o.avoided() {
-		return o.avoided()
+	if x.Avoid != o.Avoid {
+		return o.Avoid
 	}
 	if d := c.excess(x) - c.excess(o); d != 0 {
 		return d < 0
@@ -194,8 +190,8 @@ func (c *chooser) sortByLoad() {
 
 func (c *chooser) beforeByLoad(i, j int) int {
 	x, o := &c.nodes[i], &c.nodes[j]
-	if x.avoided() != o.avoided() {
-		if o.avoided() {
+	if x.Avoid != o.Avoid {
+		if o.Avoid {
 			return -1
 		}
 		return 1
@@ -267,7 +263,7 @@ func Place(nodes []Candidate, count, voters int) [][]kv.NodeID {
 		first := 0
 		for i := range c.taken {
 			x, f := &c.nodes[c.taken[i]], &c.nodes[c.taken[first]]
-			if !x.avoided() && x.Leaders < f.Leaders {
+			if !x.Avoid && x.Leaders < f.Leaders {
 				first = i
 			}
 		}

@@ -167,7 +167,7 @@ func SafeVoters(nodes []Node, base, want int) int {
 	nodes = slices.Clone(nodes)
 	all := locate(nodes, base)
 	for i := range all {
-		all[i].Avoid = all[i].Avoid || nodes[i].avoided()
+		all[i].Avoid = all[i].Avoid || nodes[i].Avoid
 	}
 	for n := Voters(want, len(all)); n > 1; n -= 2 {
 		if capacity(all, n, notAvoided) == n {

@@ -29,16 +29,6 @@ func (a *appendFilter) end() {
 	a.large = largeAppends{}
 }
 
-// AnnounceCommit sends a leader's deferred appends now, unless more entries are about to be
-// committed.
-//
-// Deprecated: The next tick sends them.
-func (s *Set) AnnounceCommit(g *Group) {
-	if g.lead.uncommitted.bytes == 0 {
-		g.lead.appends.sendDeferred()
-	}
-}
-
 // sendNow reports whether append m should be sent now. If not, m was deferred or duplicates an
 // append that is already in flight.
 func (a *appendFilter) sendNow(m *raftpb.Message) bool {

@@ -50,11 +50,6 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 	return a, nil
 }
 
-// Writes reports whether a request may change data.
-//
-// Deprecated: Use kv.Request.Writes.
-func Writes(q *kv.Request) bool { return q.Writes() }
-
 // Unsure converts the denial of a write to an Ambiguous error, for a write that may have been
 // executed while it was still allowed.
 func Unsure(refusal *kv.Error) *kv.Error {

@@ -225,8 +225,6 @@ func (h *Host) Start(ctx context.Context) error {
 	plain := mux.Protocols{relay.Magic: relayProtocol(h), relay.NodeMagic: nodeTunnelProtocol(h)}
 	if h.options.Services != nil {
 		maps.Copy(plain, h.options.Services(h.net.server, h))
-	} else if h.options.Doors != nil {
-		maps.Copy(plain, h.options.Doors(h.net.server, h))
 	}
 	h.metrics.registry.MustRegister(collector{h}, budgetCollector{h.memory}, quotaCollector{&h.quotas})
 	h.net.mux = h.ports.openMain(h.net.listener, plain, h.serveLink)

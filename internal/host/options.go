@@ -71,8 +71,6 @@ type Options struct {
 	// Services registers the client-facing services on the gRPC server before it starts serving. It
 	// returns the non-gRPC protocols to serve on the same port.
 	Services func(grpc.ServiceRegistrar, *Host) mux.Protocols
-	// Deprecated: Use Services. Doors is called only if Services is nil.
-	Doors func(grpc.ServiceRegistrar, *Host) mux.Protocols
 	// Admin sends an admin request to another node. If it is nil, this node can found a cluster but
 	// cannot join one.
 	Admin AdminCall

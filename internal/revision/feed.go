@@ -18,14 +18,7 @@ type feed struct {
 	// previous is set once a request has asked for previous values. Transactions then read those
 	// values ahead, which saves the feed a second engine read.
 	previous bool
-
-	added     int        // revisions since the last tick
-	busyUntil kv.Instant // until then, Partition.Tailed is true
 }
-
-// busyRevisions is the number of revisions between two ticks that makes a keyspace count as busy for
-// a second.
-const busyRevisions = 10
 
 // feedIdleTimeout is how long recent changes are kept in memory after the last request.
 const feedIdleTimeout = kv.Instant(30 * time.Second)
@@ -52,10 +45,6 @@ func (f *feed) add(r kv.Revision, changes []change, unlisted *kv.Span) {
 		// Revisions were skipped; empty the ring, whose revisions must be consecutive.
 		f.ring = ring{from: r}
 		return
-	}
-	f.added++
-	if f.added >= busyRevisions {
-		f.busyUntil = f.leader.partition.sink.Now().Add(time.Second)
 	}
 	f.ring.add(r, changes, unlisted, f.leader.partition.opts.RecentBytesMax)
 }
@@ -169,7 +158,6 @@ func (f *feed) waits(p *poll) bool {
 // tick responds to the polls whose wait time has elapsed, and empties the ring if the feed is idle.
 func (f *feed) tick() {
 	now := f.leader.partition.sink.Now()
-	f.added = 0
 	for _, p := range f.waiting {
 		if !p.finished && now >= p.until {
 			p.finished = true

@@ -229,11 +229,6 @@ func (p *Partition) Waiting() int {
 	return p.lead.requests.Len() + p.lead.leases.len()
 }
 
-// Tailed reports whether this node leads a keyspace that is watched and busy.
-//
-// Deprecated: Nodes do not use a Tail.
-func (p *Partition) Tailed() bool { return p.lead != nil && p.sink.Now() < p.lead.feed.busyUntil }
-
 // Load returns the current size of the partition's queues.
 func (p *Partition) Load() lead.Load {
 	if p.lead == nil {

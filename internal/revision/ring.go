@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// ring holds the newest committed revisions in memory, for a feed or a Tail.
+// ring holds the newest committed revisions in memory for a feed.
 //
 // Invariant: it contains every revision after from, either with all its changes or, if there are
 // very many, as the span of their keys.
@@ -52,11 +52,6 @@ func (r *ring) add(revision kv.Revision, changes []change, unlisted *kv.Span, by
 	} else {
 		x.changes, x.bytes = copyChanges(changes)
 	}
-	r.push(x, bytesMax)
-}
-
-// push is like add, but does not copy the changes.
-func (r *ring) push(x ringEntry, bytesMax int) {
 	r.entries.Push(x)
 	r.bytes += x.bytes
 	r.items += x.items()

@@ -42,7 +42,7 @@ func Run(c Config) (*Result, error) {
 	if c.Scenario == nil {
 		return nil, kv.Errorf(kv.Invalid, "no scenario is named: choose one of %s", strings.Join(Names(), ", "))
 	}
-	cfg := c.Scenario.withDeprecatedFields()
+	cfg := *c.Scenario
 	if cfg.Disk.interleaved && !interleave.Enabled {
 		return nil, kv.Errorf(kv.Invalid, "scenario %q needs a build with the tag invariants: run `make interleavings`", cfg.Name)
 	}

@@ -97,9 +97,6 @@ type ProcessFaults struct {
 	Split    time.Duration // a partition splits at a random key
 	Duty     time.Duration // a node is drained, or begins to leave, for a while
 	WallJump time.Duration // a wall clock is set wrong by up to an hour
-
-	// Deprecated: Use LogDiskFaults.
-	DiskTroubles LogDiskFaults
 }
 
 // LinkFaults configures faults of the links between two nodes, or of all links of one node.

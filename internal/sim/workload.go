@@ -28,9 +28,6 @@ type Load struct {
 	Ahead       bool    // clients send early Prepares with their commits
 
 	copyTimeoutMin ns // if set, the shortest timeout for one attempt
-
-	// Deprecated: Use CopyTimeout, TimeoutMin and TimeoutMax.
-	CopyPatience, PatienceMin, PatienceMax ns
 }
 
 // Share is a workload with its weight.

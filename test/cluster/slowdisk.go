@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/child"
 )
 
 // NeedStrace skips the test if strace is missing. In CI the test fails instead.
@@ -24,7 +26,7 @@ func (n *Node) DelaySyncs(t testing.TB, by time.Duration) (stop func()) {
 	t.Helper()
 	inject := fmt.Sprintf("inject=fdatasync,fsync:delay_enter=%d", by.Microseconds())
 	cmd := exec.Command("strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e", inject, "-p", strconv.Itoa(n.PID()))
-	cmd.SysProcAttr = Attributes()
+	child.EndWithParent(cmd, syscall.SIGKILL)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
