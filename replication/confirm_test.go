@@ -102,7 +102,6 @@ func TestReplacedLeaderIsNotConfirmed(t *testing.T) {
 		}
 		other.set.Heartbeat(m.id, Heartbeat{Incarnation: 1, Sent: m.now})
 		round, _ := g.Confirm()
-		m.set.rounds.heldUntil = 0
 		m.set.ConfirmLeaders(0)
 		epoch := other.set.Epoch(m.id)
 		m.set.InquiryResponse(other.id, Inquiry{Incarnation: 1, Round: Round{Seq: round}, Epoch: epoch})

@@ -26,9 +26,9 @@ type Inquiry struct {
 const (
 	// inquiryTimeout is added to twice the round trip. It only decides when other voters are asked.
 	inquiryTimeout = 20 * time.Millisecond
-	// roundGap is how long a round may wait for the previous one's response from a peer that is
-	// usually faster than that. The reads that arrive meanwhile then share one exchange.
-	roundGap = time.Millisecond
+	// sameDistance is the resolution at which round trips are compared, so that jitter within a region
+	// does not move the inquiries between peers.
+	sameDistance = time.Millisecond
 )
 
 // exchange tracks the inquiries to one event loop of a peer.
@@ -54,7 +54,7 @@ func (x *exchange) overdue(now kv.Instant) bool {
 // compare orders two exchanges by preference. Among peers at about the same distance, it prefers one
 // that the round includes anyway, and then the one that was used last, which is probably awake.
 func (x *exchange) compare(y *exchange) int {
-	order := cmp.Compare(x.peer.trip.Shortest()/roundGap, y.peer.trip.Shortest()/roundGap)
+	order := cmp.Compare(x.peer.trip.Shortest()/sameDistance, y.peer.trip.Shortest()/sameDistance)
 	switch {
 	case order != 0:
 		return order
@@ -69,19 +69,18 @@ func (x *exchange) compare(y *exchange) int {
 // rounds batches the confirmations of all leaders of an event loop.
 type rounds struct {
 	latest    Round
-	due       bool       // a leader waits for the next round
-	heldUntil kv.Instant // the next round waits until then, or until a peer responds to the latest
-	responded bool       // a response has arrived since the waiting leaders were last examined
-	waiting   []*Group   // leaders that have called Confirm
+	due       bool     // a leader waits for the next round
+	responded bool     // a response has arrived since the waiting leaders were last examined
+	waiting   []*Group // leaders that have called Confirm
 }
 
 // ConfirmLeaders reports the leaders that have been confirmed, and begins the next round if one is
 // due. observed is the newest timestamp that is known to be allocated. The caller invokes it once per
 // event-loop iteration, between two calls of Drain.
 func (s *Set) ConfirmLeaders(observed kv.Timestamp) {
-	rs, now := &s.rounds, s.env.Now()
-	if rs.due && now >= rs.heldUntil {
-		s.beginRound(now, observed)
+	rs := &s.rounds
+	if rs.due {
+		s.beginRound(s.env.Now(), observed)
 	} else if !rs.responded {
 		return
 	}
@@ -110,9 +109,6 @@ func (s *Set) beginRound(now kv.Instant, observed kv.Timestamp) {
 			x := &p.exchanges[loop]
 			if !x.due {
 				continue
-			}
-			if x.epoch != 0 && !x.overdue(now) && p.trip.Shortest() < roundGap {
-				rs.heldUntil = now.Add(roundGap)
 			}
 			if !x.inFlight() {
 				x.silentSince = now
@@ -168,7 +164,4 @@ func (s *Set) InquiryResponse(from kv.NodeID, q Inquiry) {
 	x.epoch = q.Epoch
 	x.silentSince = s.env.Now()
 	s.rounds.responded = true
-	if q.Seq == s.rounds.latest.Seq {
-		s.rounds.heldUntil = 0
-	}
 }
