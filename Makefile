@@ -290,7 +290,7 @@ bench-links: ## measure requests under broken links, and the gap after a leader 
 bench-regions: ## measure puts after restarts, the gap after the loss of a region, and requests from each region; needs Linux
 	cd test/distance && $(GO) test -run Measure -parallel 8 -timeout 30m -rounds $(ROUNDS)
 
-bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS=-bounds, ARGS=-growth, ARGS=-contention, ARGS="-orders -scale 0.05", ARGS="-baseline BINARY"
+bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS=-bad-day, ARGS=-contention, ARGS="-orders -scale 0.05", ARGS="-baseline BINARY"
 	cd bench/etcd && $(GO) run ./compare -kvd ../../bin/kvd $(ARGS)
 
 bench-scale: build ## measure 3, 6 and 9 nodes with CPU quotas, and rewrite docs/internals/scaling.md and its picture; needs root; ARGS="-rounds 1 -rows grow"

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,7 +39,7 @@ type settings struct {
 	variant       variant       // of the kvd cluster to start
 	kvdFlags      string        // extra flags for kvd start
 	scale         float64       // size factor for the large points
-	delay         time.Duration // one-way link delay; with regions, the delay within a region
+	delay         time.Duration // one-way link delay
 	network       *network
 	syncs         slowSyncs  // applies to all servers from startup
 	groups        *cpuGroups // limits all servers; nil except with -scaling
@@ -50,9 +51,6 @@ type settings struct {
 type modes struct {
 	failovers  int // number of kills
 	partitions int // number of partitions for -failover
-	idle       int // number of idle partitions
-	regions    distances
-	size       float64 // size of the large store in GB
 
 	snapshotCost bool
 	contention   bool
@@ -71,12 +69,10 @@ type modes struct {
 	quota   float64 // CPUs per server
 	workers int     // of the skewed load
 	hot     int     // partitions under the skewed load
-
-	growth bool
-	bounds bool
-	limits []int64 // values of --memory-limit, in bytes
-	crowds []int   // factors for the number of clients of each load
 }
+
+// measures reports whether -rows selects a row.
+func (s settings) measures(row string) bool { return len(s.rows) == 0 || slices.Contains(s.rows, row) }
 
 // paired reports whether kvd is compared with itself, in alternating turns.
 func (s settings) paired() bool {

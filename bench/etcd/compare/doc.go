@@ -3,7 +3,7 @@
 // bench/etcd/README.md describes the commands and the method.
 //
 //	             ┌─ kvdTarget ────── package client ──► kvd start
-//	bench.Run ───┼─ etcdTarget ───── clientv3 ────────► etcd
+//	load.Run ────┼─ etcdTarget ───── clientv3 ────────► etcd
 //	or a trial   ├─ etcdPool ─────── many clientv3 ───► etcd, or kvd etcd
 //	             └─ postgresTarget ─ pgx ─────────────► postgres
 //

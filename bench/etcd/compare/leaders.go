@@ -21,11 +21,11 @@ const (
 // awaitLeaders waits until kvd's leaders are spread or gathered, as the contender requires. It
 // gathers them itself, because kvd would need about 20 s of writes for that.
 //
-// Paired comparisons and -regions have their own placement, and points with a watcher write too
+// Paired comparisons have their own placement, and points with a watcher write too
 // little for kvd to gather their leaders. The group large leaves them where kvd puts them.
 func (d *benchmark) awaitLeaders(ctx context.Context, s side, c contender) error {
 	k, ok := s.(*kvdSide)
-	if !ok || c.connections > 0 || c.watchers > 0 || c.space == spaceRange || d.paired() || d.network.regions != nil {
+	if !ok || c.connections > 0 || c.watchers > 0 || c.space == spaceRange || d.paired() {
 		return nil
 	}
 	if c.variant == variantSpread && (c.space == spaceHash2 || c.space == spaceOrders) {

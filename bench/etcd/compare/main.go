@@ -26,7 +26,6 @@ import (
 
 func main() {
 	lab.Main()
-	pressureMain()
 	// Servers are started by this thread, which lives as long as the process: see child.EndWithParent.
 	runtime.LockOSThread()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
@@ -54,11 +53,11 @@ func parse(args []string) (settings, error) {
 	f.StringVar(&s.points, "points", "", "comma-separated points or groups to measure (default "+groupSpeed+", with -delay "+groupCloud+"): "+describeGroups())
 	f.StringVar(&sides, "sides", "etcd,kvd,postgres", "the systems to measure, if the points use them")
 	f.IntVar(&s.rounds, "rounds", 3, "rounds of each contender")
-	f.Float64Var(&s.seconds, "seconds", 0, "measured length of a round (default 10), after a warm-up of a quarter of that, at most 3. With -idle: length of the observation (default 30). With -bad-day: length of a sustained fault (default 15 to 60). With -bounds: minimum length of a load (default 4). With -growth, -contention and -orders, the default is 3")
+	f.Float64Var(&s.seconds, "seconds", 0, "measured length of a round (default 10), after a warm-up of a quarter of that, at most 3. With -bad-day: length of a sustained fault (default 15 to 60). With -contention and -orders, the default is 3")
 	f.IntVar(&s.keys, "keys", 100_000, "number of keys to load")
 	f.DurationVar(&s.rest, "rest", time.Second, "pause before each turn")
 	f.StringVar(&s.markdown, "markdown", "", "write the tables to `FILE`")
-	f.Float64Var(&s.scale, "scale", 1, "factor for the data size of the large points, -bounds, -growth and -orders, such as 0.01 for a quick run")
+	f.Float64Var(&s.scale, "scale", 1, "factor for the data size of the large points and -orders, such as 0.01 for a quick run")
 	f.StringVar(&s.kvdFlags, "kvd-flags", "", "additional flags of kvd start, such as \"--memory-limit 512MiB\"; kvd etcd receives them as KVD_* variables")
 	f.StringVar(&s.profile, "profile", "", "with -stages: write the sum of all CPU profiles to `FILE`")
 	f.BoolVar(&s.stages, "stages", false, "profile kvd's nodes in each round of a workload, and print the CPU time per operation of the event loop, the applier and the log")
@@ -67,15 +66,8 @@ func parse(args []string) (settings, error) {
 	f.DurationVar(&s.delay, "delay", 0, "run the client and each server on its own simulated host, with this one-way link delay, such as 0.5ms; needs Linux and root")
 	f.IntVar(&s.failovers, "failover", 0, "mode: run the row kill of -bad-day with `N` kills, by default in one round")
 	f.IntVar(&s.partitions, "partitions", 300, "with -failover: hash partitions of the keyspace of kvd's client")
-	f.IntVar(&s.idle, "idle", 0, "mode: measure the cost of `N` idle partitions")
-	f.Float64Var(&s.size, "size", 0, "mode: compare a store of this many `GB`, including history, with a tenth of that, through etcd's client")
-	f.Func("regions", "mode: put each kvd node in its own region, and measure the latency of a client in each. The one-way `DELAYS` are between regions 1 and 2, 1 and 3, and 2 and 3, such as 1ms,15ms,15ms; "+
-		"-delay applies within a region", func(text string) (err error) {
-		s.regions, err = parseDistances(text)
-		return err
-	})
 	f.BoolVar(&s.badDay, "bad-day", false, "mode: inject slow disks, busy CPUs, lost leaders and restarts; slow disks need strace")
-	f.StringVar(&rows, "rows", "", "with -bad-day: the situations to measure (default all): "+strings.Join(situationNames(), ",")+". With -bounds: "+strings.Join(boundsRows(), ",")+". With -growth: "+strings.Join(growthRowNames(), ",")+
+	f.StringVar(&rows, "rows", "", "with -bad-day: the situations to measure (default all): "+strings.Join(situationNames(), ",")+
 		". With -contention: "+strings.Join(contestNames(contentionRows), ",")+". With -orders: "+strings.Join(contestNames(orderRows), ","))
 	f.StringVar(&clients, "clients", "etcd,kvd", "with -bad-day: the client libraries that send the requests")
 	f.IntVar(&s.stops, "stops", 10, "with -bad-day: how often the leader is killed, and how often it is frozen")
@@ -84,7 +76,6 @@ func parse(args []string) (settings, error) {
 	f.StringVar(&only, "only", "", "with -tables: the tables to regenerate (default all): "+strings.Join(publishedNames(), ","))
 	f.BoolVar(&s.contention, "contention", false, "mode: measure transactions on hot keys, on six kvd nodes with spread leaders")
 	f.BoolVar(&s.orders, "orders", false, "mode: compare order entry, modeled on TPC-C, with PostgreSQL and two standbys")
-	s.boundsFlags(f)
 	s.scalingFlags(f)
 	if err := f.Parse(args); err != nil {
 		return s, err
@@ -100,12 +91,6 @@ func parse(args []string) (settings, error) {
 	if s.paired() {
 		s.pairedDefaults(f)
 	}
-	if s.bounds {
-		s.seconds = cmp.Or(s.seconds, pressureSeconds)
-	}
-	if s.growth {
-		s.seconds = cmp.Or(s.seconds, growthSeconds)
-	}
 	if s.contests() != nil {
 		s.seconds = cmp.Or(s.seconds, contestSeconds)
 	}
@@ -114,9 +99,6 @@ func parse(args []string) (settings, error) {
 	}
 	if s.seconds == 0 && !s.badDay {
 		s.seconds = 10
-		if s.idle > 0 {
-			s.seconds = 30
-		}
 	}
 	err := s.validate(f.Args())
 	if s.failovers > 0 {
@@ -167,7 +149,7 @@ func describeGroups() string {
 
 // given returns the number of selected modes.
 func (m modes) given() (n int) {
-	for _, is := range []bool{m.failovers > 0, m.idle > 0, m.regions != nil, m.size > 0, m.badDay, m.bounds, m.growth, m.contention, m.orders, m.scaling != ""} {
+	for _, is := range []bool{m.failovers > 0, m.badDay, m.contention, m.orders, m.scaling != ""} {
 		if is {
 			n++
 		}
@@ -194,19 +176,17 @@ func (s settings) validate(rest []string) error {
 	case s.partitions < 1 || s.partitions > kv.HashPartitionsMax:
 		return fmt.Errorf("-partitions is %d, but must be between 1 and %d", s.partitions, kv.HashPartitionsMax)
 	case s.modes.given() > 1:
-		return errors.New("-failover, -idle, -regions, -size, -bad-day, -bounds, -growth, -scaling, -contention and -orders are separate modes: choose one")
+		return errors.New("-failover, -bad-day, -scaling, -contention and -orders are separate modes: choose one")
 	case s.paired() && s.modes.given() > 0:
 		return errors.New("-baseline and -snapshot-cost compare points, and cannot be combined with another mode, except -baseline with -bad-day or -failover")
-	case s.failovers < 0 || s.idle < 0 || s.size < 0:
-		return errors.New("-failover, -idle and -size must not be negative")
+	case s.failovers < 0:
+		return errors.New("-failover must not be negative")
 	case s.delay < 0 || s.delay > delayMax:
 		return fmt.Errorf("-delay is %v, but must be between 0s and %v", s.delay, delayMax)
-	case s.delay > 0 && s.idle > 0:
-		return errors.New("-idle sends no requests that a delay would affect: omit -delay")
-	case (s.bounds || s.growth || s.contests() != nil) && (s.tls || !slices.Contains(s.sides, "kvd")):
-		return errors.New("-bounds, -growth, -contention and -orders measure kvd, without TLS: omit -tls and -sides")
-	case s.delay > 0 && (s.badDay || s.bounds || s.growth):
-		return errors.New("-bad-day, -bounds and -growth run on the loopback interface: omit -delay")
+	case s.contests() != nil && (s.tls || !slices.Contains(s.sides, "kvd")):
+		return errors.New("-contention and -orders measure kvd, without TLS: omit -tls and -sides")
+	case s.delay > 0 && s.badDay:
+		return errors.New("-bad-day runs on the loopback interface: omit -delay")
 	case s.scaling != "" && (s.tls || s.delay > 0 || !slices.Contains(s.sides, "kvd") || !slices.Contains(s.sides, "etcd")):
 		return errors.New("-scaling selects its systems with -rows: omit -sides, -tls and -delay")
 	case s.scaling != "" && !(s.quota >= quotaMin && scalingNodes*s.quota <= 0.75*float64(runtime.NumCPU())):
@@ -215,8 +195,8 @@ func (s settings) validate(rest []string) error {
 		return fmt.Errorf("-hot must be between 1 and 100, and -workers between 1 and %d", scalingKeys/2)
 	case s.stops < 1:
 		return fmt.Errorf("-stops is %d, but must be 1 or more", s.stops)
-	case len(s.rows) > 0 && !s.badDay && !s.bounds && !s.growth && s.scaling == "" && s.contests() == nil:
-		return errors.New("-rows selects rows of -bad-day, -bounds, -growth, -scaling, -contention or -orders: add one of them, or select with -points")
+	case len(s.rows) > 0 && !s.badDay && s.scaling == "" && s.contests() == nil:
+		return errors.New("-rows selects rows of -bad-day, -scaling, -contention or -orders: add one of them, or select with -points")
 	case slices.ContainsFunc(s.clients, func(c string) bool { return c != clientEtcd && c != clientKvd }):
 		return fmt.Errorf("-clients is %q: the clients are etcd and kvd", s.clients)
 	}
@@ -257,7 +237,7 @@ func (s *settings) withEnvironment(ctx context.Context, out io.Writer, measure f
 	if s.contention {
 		servers = contentionNodes
 	}
-	if s.network, err = newNetwork(servers, s.delay, s.regions); err != nil {
+	if s.network, err = newNetwork(servers, s.delay); err != nil {
 		return err
 	}
 	defer s.network.close()
@@ -296,20 +276,12 @@ func runMode(ctx context.Context, s settings, about string, chosen []point, out 
 		err = runPaired(ctx, s, about, chosen, out)
 	case s.badDay:
 		summary, err = runBadDay(ctx, s, about, out)
-	case s.bounds || s.growth:
-		summary, err = runBounds(ctx, s, about, out)
 	case s.contests() != nil:
 		summary, err = runContests(ctx, s, about, out)
 	case s.scaling != "":
 		err = runScaling(ctx, s, about, out)
-	case s.idle > 0:
-		err = runIdle(ctx, s, about, out)
-	case s.regions != nil:
-		err = runRegions(ctx, s, about, out)
-	case s.size > 0:
-		err = runSize(ctx, s, about, out)
 	default:
-		summary, err = runDuel(ctx, s, about, chosen, out)
+		summary, err = runPoints(ctx, s, about, chosen, out)
 	}
 	return summary, err
 }
@@ -320,10 +292,10 @@ func (s *settings) selectSides(out io.Writer) ([]point, error) {
 	without := func(name string) []string {
 		return slices.DeleteFunc(slices.Clone(s.sides), func(side string) bool { return side == name })
 	}
-	if s.bounds && !s.measures(rowDelete) || s.growth && !s.measures(rowLists) || s.scaling != "" && !s.measures("etcd") {
+	if s.scaling != "" && !s.measures("etcd") {
 		s.sides = without("etcd")
 	}
-	if s.idle > 0 || s.size > 0 || s.badDay || s.bounds || s.growth || s.scaling != "" {
+	if s.badDay || s.scaling != "" {
 		s.sides = without("postgres")
 		return nil, nil
 	}
@@ -336,7 +308,7 @@ func (s *settings) selectSides(out io.Writer) ([]point, error) {
 		}
 		return nil, err
 	}
-	if s.regions != nil || s.contention {
+	if s.contention {
 		s.sides = []string{"kvd"}
 		return nil, nil
 	}
@@ -364,7 +336,7 @@ func (s *settings) selectSides(out io.Writer) ([]point, error) {
 	return choose(s.points, s.sides)
 }
 
-func runDuel(ctx context.Context, s settings, about string, chosen []point, out io.Writer) (table, error) {
+func runPoints(ctx context.Context, s settings, about string, chosen []point, out io.Writer) (table, error) {
 	d := &benchmark{settings: s, out: out}
 	defer d.stop()
 	all, err := d.run(ctx, chosen)

@@ -15,8 +15,7 @@ import (
 // the client run on separate simulated hosts with delayed links.
 type network struct {
 	lab      *lab.Lab      // nil without simulated hosts
-	delay    time.Duration // one way, within a region
-	regions  distances     // nil: all hosts are in one region
+	delay    time.Duration // one way
 	nextPort int           // free on all hosts
 	certs    certificates
 	size     int // servers of a cluster; 0 means nodes
@@ -34,50 +33,35 @@ const delayMax = 100 * time.Millisecond
 // firstPort is the first port assigned on simulated hosts, where no other program listens.
 const firstPort = 20_000
 
-// newNetwork creates simulated hosts if a delay or regions are given.
-func newNetwork(servers int, delay time.Duration, regions distances) (*network, error) {
-	g := &network{size: servers, delay: delay, regions: regions, nextPort: firstPort}
-	if delay == 0 && regions == nil {
+// newNetwork creates simulated hosts if a delay is given.
+func newNetwork(servers int, delay time.Duration) (*network, error) {
+	g := &network{size: servers, delay: delay, nextPort: firstPort}
+	if delay == 0 {
 		return g, nil
 	}
 	var err error
 	if g.lab, err = lab.Open(g.servers() + 1); err != nil {
 		return nil, err
 	}
-	if err = g.moveClient(0); err != nil {
+	if err = g.delayLinks(); err != nil {
 		g.lab.Close()
 		return nil, err
 	}
 	return g, nil
 }
 
-// moveClient sets all link delays so that the client is in the given region.
-func (g *network) moveClient(region int) error {
+func (g *network) delayLinks() error {
 	for from := range g.servers() + 1 {
 		for to := range g.servers() + 1 {
 			if from == to {
 				continue
 			}
-			if err := g.lab.Set(from, to, lab.Link{Delay: g.oneWay(from, to, region)}); err != nil {
+			if err := g.lab.Set(from, to, lab.Link{Delay: g.delay}); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
-}
-
-// oneWay returns the one-way delay between two hosts while the client is in clientRegion.
-func (g *network) oneWay(from, to, clientRegion int) time.Duration {
-	regionOf := func(host int) int {
-		if host == g.clientHost() {
-			return clientRegion
-		}
-		return host
-	}
-	if a, b := regionOf(from), regionOf(to); g.regions != nil && a != b {
-		return g.regions.between(a, b)
-	}
-	return g.delay
 }
 
 // delayed reports whether the run uses simulated hosts with delayed links.
@@ -140,12 +124,7 @@ func (g *network) enter() (string, error) {
 	}
 	const tries = 25
 	var b strings.Builder
-	if g.regions == nil {
-		fmt.Fprintf(&b, "one-way link delay: %v", g.delay)
-	} else {
-		fmt.Fprintf(&b, "one-way link delays: %v; %v within a region", g.regions, g.delay)
-	}
-	b.WriteString("; TCP round trips in ms:")
+	fmt.Fprintf(&b, "one-way link delay: %v; TCP round trips in ms:", g.delay)
 	hosts := g.lab.Hosts()
 	for from := range hosts {
 		for to := range from {

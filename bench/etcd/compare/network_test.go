@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,55 +14,13 @@ import (
 
 func TestMain(m *testing.M) {
 	lab.Main()
-	pressureMain()
 	os.Exit(m.Run())
-}
-
-func TestDistances(t *testing.T) {
-	const ms = time.Millisecond
-	d, err := parseDistances("1ms,15ms,20ms")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, want := d.String(), "regions 1 and 2 1ms, 1 and 3 15ms, 2 and 3 20ms"; got != want {
-		t.Errorf("%q, want %q", got, want)
-	}
-	for _, bad := range []string{"", "1ms", "1ms,1ms,1ms,1ms", "1,1,1", "1ms,1ms,-1ms", "1ms,1ms,1s"} {
-		if d, err := parseDistances(bad); err == nil {
-			t.Errorf("%q is %v", bad, d)
-		}
-	}
-	// The client is close to its region's node, and has that node's delay to the other nodes.
-	g := &network{delay: ms / 4, regions: d}
-	for _, c := range []struct {
-		region int
-		want   []time.Duration // from the client to each node
-	}{
-		{0, []time.Duration{ms / 4, 1 * ms, 15 * ms}},
-		{1, []time.Duration{1 * ms, ms / 4, 20 * ms}},
-		{2, []time.Duration{15 * ms, 20 * ms, ms / 4}},
-	} {
-		var there, back, nodes []time.Duration
-		for to := range g.clientHost() {
-			there, back = append(there, g.oneWay(g.clientHost(), to, c.region)), append(back, g.oneWay(to, g.clientHost(), c.region))
-			if to != c.region {
-				nodes = append(nodes, g.oneWay(c.region, to, c.region))
-			}
-		}
-		if !slices.Equal(there, c.want) || !slices.Equal(back, c.want) || !slices.Equal(nodes, slices.Delete(slices.Clone(c.want), c.region, c.region+1)) {
-			t.Errorf("the client in region %d is %v from the nodes, and they %v from it; want %v", c.region+1, there, back, c.want)
-		}
-	}
-	g = &network{delay: ms}
-	if a, b := g.oneWay(0, 1, 0), g.oneWay(g.clientHost(), 2, 0); a != ms || b != ms {
-		t.Errorf("without regions links are delayed by %v and %v, want %v", a, b, ms)
-	}
 }
 
 // TestServersHaveHosts checks that each server runs on its own host, and that the recorded PID is
 // the server's.
 func TestServersHaveHosts(t *testing.T) {
-	g, err := newNetwork(nodes, time.Millisecond, nil)
+	g, err := newNetwork(nodes, time.Millisecond)
 	if errors.Is(err, lab.ErrNotAllowed) {
 		t.Skip(err)
 	}
@@ -100,7 +57,7 @@ func TestServersHaveHosts(t *testing.T) {
 
 // Without link delays, no simulated host is created or entered.
 func TestNoHosts(t *testing.T) {
-	g, err := newNetwork(nodes, 0, nil)
+	g, err := newNetwork(nodes, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

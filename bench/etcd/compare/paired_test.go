@@ -72,7 +72,7 @@ func TestPairedDefaults(t *testing.T) {
 	if s, err = parse([]string{"-baseline", "old", "-bad-day"}); err != nil || s.rounds != 3 || s.seconds != 0 {
 		t.Errorf("a bad day takes the defaults of a paired comparison: %+v, %v", s, err)
 	}
-	if _, err = parse([]string{"-baseline", "old", "-idle", "1"}); err == nil {
-		t.Error("-idle accepts a baseline that it ignores")
+	if _, err = parse([]string{"-baseline", "old", "-orders"}); err == nil {
+		t.Error("-orders accepts a baseline that it ignores")
 	}
 }

@@ -216,9 +216,6 @@ func TestParseFlags(t *testing.T) {
 	if s, err = parse([]string{"-delay", "0.5ms", "-points", "put64"}); err != nil || s.points != "put64" {
 		t.Errorf("points that are named become %q, %v", s.points, err)
 	}
-	if s, err = parse([]string{"-idle", "100"}); err != nil || s.seconds != 30 {
-		t.Errorf("-idle observes for %v s, %v; want 30", s.seconds, err)
-	}
 	for _, bad := range [][]string{
 		{"x"},
 		{"-rounds", "0"},
@@ -226,22 +223,16 @@ func TestParseFlags(t *testing.T) {
 		{"-sides", ""},
 		{"-keys", "1"},
 		{"-seconds", "-1"},
-		{"-idle", "1", "-failover", "1"},
 		{"-bad-day", "-failover", "1"},
 		{"-failover", "1", "-rows", "freeze"},
 		{"-partitions", "5000"},
 		{"-delay", "0.5"},
-		{"-regions", "1ms,1ms"},
-		{"-regions", "1ms,1ms,1ms", "-idle", "1"},
 		{"-delay", "-1ms"},
 		{"-delay", "1s"},
-		{"-delay", "1ms", "-idle", "1"},
 		{"-scale", "0"},
 		{"-only", "native"},
 		{"-tables", "f", "-only", "nothing"},
 		{"-tables", "f", "-rounds", "30"},
-		{"-size", "-1"},
-		{"-size", "1", "-idle", "1"},
 	} {
 		if _, err := parse(bad); err == nil {
 			t.Errorf("%q is accepted", bad)

@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	scalingKeys   = 20 * scalingNodes * workersPerNode // keys under load
-	scalingBatch  = 96                                 // keys per request; etcd allows 128
-	transfersName = "Transfers"
+	scalingKeys       = 20 * scalingNodes * workersPerNode // keys under load
+	scalingValueBytes = 100
+	scalingBatch      = 96 // keys per request; etcd allows 128
+	transfersName     = "Transfers"
 )
 
 // scalingWorkloads lists the workloads of -scaling. Each loads its data, and returns its clients.
@@ -80,7 +81,7 @@ func checkKeys(ctx context.Context, t load.Target, check func(load.Record) error
 // uniformMix returns a workload with the given fraction of gets, and otherwise puts.
 func uniformMix(gets float64) func(context.Context, side, int) (entrant, error) {
 	value := func(key []byte) []byte {
-		return load.AppendValue(nil, key, load.Stamp{Sequence: rand.Uint64()}, shortBytes)
+		return load.AppendValue(nil, key, load.Stamp{Sequence: rand.Uint64()}, scalingValueBytes)
 	}
 	valid := func(r load.Record) error {
 		_, err := load.CheckValue(r.Key, r.Value)

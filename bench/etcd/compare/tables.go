@@ -32,8 +32,6 @@ var published = []publishedTable{
 	{"etcd", publishedTurns + "-scale 0.05 -points etcd-put64,etcd-put256,etcd-get64,etcd-update64,etcd-watched64,etcd-put1,etcd-scan100,etcd-watch,etcd-put64-16k,etcd-list,etcd-store"},
 	{"scans", "-rounds 3 -seconds 5 -rest 0s -keys 100000 -points busyscan100,busyscan1000,busyscan100000"},
 	{"bad-day", "-bad-day -parallel -rounds 1 -seconds 20 -stops 5"},
-	{"bounds", "-bounds -rounds 1 -seconds 12 -limits 512MiB -rows commits,get,listings,watches,observers,all"},
-	{"growth", "-growth -rounds 3 -seconds 1 -scale 0.2"},
 	{"contention", "-contention -rounds 3 -seconds 3"},
 	{"orders", "-orders -rounds 3 -seconds 60 -rows one,four"},
 	{"contention-network", "-contention -rounds 3 -seconds 3 -delay 0.5ms"},

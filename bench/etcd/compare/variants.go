@@ -34,9 +34,6 @@ func (s settings) configureStart(p *process, i int, peers []string, endpoint str
 		"start", "--data", filepath.Join(s.dir, p.name), "--listen", peers[i],
 		"--admin-listen", "127.0.0.1:0", "--join", strings.Join(peers, ","), "--log-level", "warn",
 	}
-	if s.network.regions != nil {
-		p.args = append(p.args, "--locality", regionName(i))
-	}
 	if s.tls {
 		p.args = append(p.args, "--certs", s.network.certs.node)
 	} else {
