@@ -34,7 +34,6 @@ jobs:
           persist-credentials: false
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      # Without micromamba, .ci/run skips the tests of the Python client.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
