@@ -171,7 +171,7 @@ type undoneKey struct {
 func (h *history) judge(u undoneKey, changes []keyChange, after, until uint64) string {
 	var before, last, wanted keyChange // wanted is the version that the undo should restore
 	var deleted []keyState             // the values that the interval deleted, as they would be now
-	var changed, later bool
+	var changed, later, replaced bool  // replaced: the first later change is a put
 	for _, c := range changes {
 		switch {
 		case c.at <= after:
@@ -181,8 +181,8 @@ func (h *history) judge(u undoneKey, changes []keyChange, after, until uint64) s
 				deleted, wanted = append(deleted, h.lasts(last)), last
 			}
 			changed, last = true, c
-		default:
-			later = true
+		case !later:
+			later, replaced = true, c.value != ""
 		}
 	}
 	owed, recreated := deleted, !u.allChanges && len(deleted) > 0 && last.value != ""
@@ -197,20 +197,22 @@ func (h *history) judge(u undoneKey, changes []keyChange, after, until uint64) s
 		return s != u.got && (s.value != "" || u.allChanges && last.value != "")
 	})
 	unleased := len(owed) > 0 && wanted.lease == h.ending && !wanted.brief
+	// The sweeper deletes a key some time after its lease has ended, possibly only after the interval.
+	unswept := !h.etcd() && last.lease == h.ending && !last.brief && !replaced && !(u.allChanges && changed)
 	revertible := len(owed) > 0 && !later && !recreated
 	switch {
 	case !revertible && u.got != u.had:
 		return "must be left alone"
 	case revertible && u.got != owed[len(owed)-1]:
 		return "is not reverted"
-	case (lost || unleased) && !u.named:
+	case (lost || unleased || unswept) && !u.named:
 		return "has lost a value, and is not named"
 	case !u.named:
 		return ""
 	}
 	justified := len(owed) > 0 && (u.reason == "" && later || strings.Contains(u.reason, "lease") && unleased ||
 		strings.Contains(u.reason, "written again") && recreated || strings.Contains(u.reason, "more than once") && len(owed) > 1)
-	if !justified {
+	if !justified && !(unswept && strings.Contains(u.reason, "lease")) {
 		return fmt.Sprintf("is named for the false reason %q", u.reason)
 	}
 	return ""

@@ -98,8 +98,7 @@ func (p *pass) finish(items []*item, final func(*item) bool) (rest []*item) {
 			rest = append(rest, x)
 			continue
 		}
-		p.counts[x.outcome()]++
-		p.report(p.Keyspace.UserKey(x.key), x.outcome())
+		p.conclude(x.key, x.outcome())
 	}
 	return rest
 }

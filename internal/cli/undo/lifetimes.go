@@ -66,7 +66,7 @@ func (o *ordinary) findLifetimes(ctx context.Context, items []*item) *kv.Error {
 			known = append(known, x)
 		}
 	}
-	if err := o.lookUpAll(ctx, unknown); err != nil || len(unknown)+len(known) == 0 {
+	if err := inParallel(ctx, unknown, o.lookUp); err != nil || len(unknown)+len(known) == 0 {
 		return err
 	}
 	clock, err := o.clock(ctx)
@@ -140,13 +140,13 @@ func (o *ordinary) clock(ctx context.Context) (clock *kv.ClusterTime, err *kv.Er
 	return clock, err
 }
 
-func (o *ordinary) lookUpAll(ctx context.Context, items []*item) *kv.Error {
+func inParallel(ctx context.Context, items []*item, do func(context.Context, *item) *kv.Error) *kv.Error {
 	errs := make([]*kv.Error, min(len(items), lookupsParallel))
 	var group sync.WaitGroup
 	for worker := range errs {
 		group.Go(func() {
 			for i := worker; i < len(items) && errs[worker] == nil; i += len(errs) {
-				errs[worker] = o.lookUp(ctx, items[i])
+				errs[worker] = do(ctx, items[i])
 			}
 		})
 	}
@@ -161,10 +161,15 @@ func (o *ordinary) lookUp(ctx context.Context, x *item) *kv.Error {
 		if err == nil {
 			x.life = *a.Lifetime
 		} else if err.Kind == kv.TooOld {
-			return kv.Errorf(kv.TooOld, "keyspace %s no longer retains the TTLs and leases of %v, so an undo could revive expired keys: start the interval later, or restore a backup", kv.KeyspaceExpiry, q.At)
+			return errIndexTooOld(q.At)
 		}
 		return err
 	})
+}
+
+func errIndexTooOld(at kv.Timestamp) *kv.Error {
+	return kv.Errorf(kv.TooOld, "keyspace %s no longer retains the TTLs and leases of %v, so an undo could revive "+
+		"expired keys: start the interval later, or restore a backup", kv.KeyspaceExpiry, at)
 }
 
 // refreshTable replaces the table if it has failed to cover enough keys to pay for a scan.
@@ -190,29 +195,56 @@ func (o *ordinary) refreshTable(ctx context.Context, items []*item) {
 // loadTable scans the index. It gives up after rowsMax rows or any error, because lookups then
 // find the same lifetimes, or report the error.
 func (o *ordinary) loadTable(ctx context.Context, at Point, rowsMax int) (rows int, ok bool) {
-	ctx, cancel := context.WithCancel(ctx)
+	t := lifetimeTable{at: at, entries: map[versionID]tableEntry{}}
+	err := o.scanIndex(ctx, at, func(entries []kv.Expiry, scanned int) *kv.Error {
+		if rows > rowsMax {
+			return kv.Errorf(kv.Limit, "the index is too large")
+		}
+		rows += max(scanned, rowsPerLookup) // a user's page omits the rows of others
+		for i := range entries {
+			t.add(&entries[i], o.tableMax)
+		}
+		return nil
+	})
+	if err == nil {
+		o.table = t
+	}
+	return rows, err == nil
+}
+
+// scanIndex visits each page of the index with its entries for the prefix, and the number of all its rows.
+func (o *ordinary) scanIndex(ctx context.Context, at Point, visit func([]kv.Expiry, int) *kv.Error) *kv.Error {
+	scanning, cancel := context.WithCancel(ctx)
 	defer cancel()
 	idle := time.AfterFunc(o.Timeout, cancel)
 	defer idle.Stop()
-	t := lifetimeTable{at: at, entries: map[versionID]tableEntry{}}
-	for page, err := range o.router.ExpiryEntries(ctx, kv.Timestamp(at)) {
-		if err != nil || rows > rowsMax {
-			return rows, false
+	for page, err := range o.router.ExpiryEntries(scanning, kv.Timestamp(at)) {
+		switch failed := kv.AsError(err); {
+		case failed == nil:
+		case failed.Kind == kv.TooOld:
+			return errIndexTooOld(kv.Timestamp(at))
+		case scanning.Err() != nil && ctx.Err() == nil:
+			return kv.Errorf(kv.Timeout, "keyspace %s did not respond within %v", kv.KeyspaceExpiry, o.Timeout)
+		default:
+			return failed
 		}
-		idle.Reset(o.Timeout)
-		rows += max(len(page), rowsPerLookup) // a user's page omits the rows of others
+		idle.Stop()
+		var entries []kv.Expiry
 		for _, p := range page {
 			e, err := kv.DecodeExpiry(p.GetKey(), p.GetValue(), kv.Timestamp(p.GetVersion()))
 			if err != nil {
-				return rows, false
+				return kv.AsError(err)
 			}
 			if e.Key.Keyspace() == o.Keyspace.ID && bytes.HasPrefix(o.Keyspace.UserKey(e.Key), o.Prefix) {
-				t.add(&e, o.tableMax)
+				entries = append(entries, e)
 			}
 		}
+		if err := visit(entries, len(page)); err != nil {
+			return err
+		}
+		idle.Reset(o.Timeout)
 	}
-	o.table = t
-	return rows, true
+	return nil
 }
 
 // add records an entry. A version in the table gets all its entries, even if the table is full.

@@ -70,6 +70,7 @@ func (m *model) compare(allChanges bool) map[string]Outcome {
 	during := m.play(70)
 	o := m.options(m.prefix, after, m.last)
 	o.AllChanges = allChanges
+	atUntil := maps.Clone(m.state)
 	later := m.play(12)
 	for key, r := range m.state { // the sweeper would delete these at an unknown time
 		if r.lease == ended {
@@ -109,6 +110,12 @@ func (m *model) compare(allChanges bool) map[string]Outcome {
 		}
 		if deletions > 1 && !want[key].NeedsCheck() {
 			want[key] = Repeated
+		}
+	}
+	for key, r := range atUntil {
+		swept := !m.etcd() && r.lease == ended && later[key][0].value == ""
+		if swept && (!allChanges || len(during[key]) == 0) && !want[key].NeedsCheck() {
+			want[key] = Unleased
 		}
 	}
 

@@ -120,6 +120,9 @@ func (r *revisioned) findLifetimes(ctx context.Context, items []*item) *kv.Error
 	return nil
 }
 
+// unswept finds nothing, because the revision that ends a lease also deletes its keys.
+func (r *revisioned) unswept(context.Context) (map[string]bool, *kv.Error) { return nil, nil }
+
 // modifiedAt returns the condition that a key was last written at a revision, or is absent for 0.
 func modifiedAt(key kv.Key, at Point) kv.Compare {
 	return kv.Compare{Keys: kv.Keys{Key: key}, Target: kv.CompareModRevision, Result: kv.CompareEqual, Number: int64(at)}

@@ -5,6 +5,7 @@
 //	item.go       decides the outcome for one key
 //	batch.go      leaves out the keys that have changed since or have expired, and writes the others
 //	ordinary.go   the requests for range and hash keyspaces; lifetimes.go finds their TTLs and leases
+//	unswept.go    finds the keys of ended leases that were not yet deleted when the interval ended
 //	revisioned.go the requests for etcd keyspaces
 //
 // An undo stores no progress. Its own commits are later writes like any other, so a repetition
@@ -13,6 +14,8 @@ package undo
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/internal/router"
@@ -86,6 +89,8 @@ type keyspace interface {
 	before(ctx context.Context, s kv.Span, n int) ([]version, kv.Key, *kv.Error)
 	// findLifetimes sets the field life of each item.
 	findLifetimes(ctx context.Context, items []*item) *kv.Error
+	// unswept returns the keys that outlasted the interval, although it may have ended their leases.
+	unswept(ctx context.Context) (map[string]bool, *kv.Error)
 	// write makes one attempt to revert all items, which were unchanged up to checked. It fails with
 	// Conflict if one has changed since, or else counts the change in the item.
 	write(ctx context.Context, items []*item, checked Point) *kv.Error
@@ -157,9 +162,14 @@ type pass struct {
 	writes bool
 	report func([]byte, Outcome)
 	counts Counts
+	// unswept holds the keys of keyspace.unswept that have not been reported yet.
+	unswept map[string]bool
 }
 
-func (p *pass) run(ctx context.Context) *kv.Error {
+func (p *pass) run(ctx context.Context) (err *kv.Error) {
+	if p.unswept, err = p.keys.unswept(ctx); err != nil {
+		return err
+	}
 	q := router.ScanQuery{Keyspace: p.Keyspace, Start: p.Prefix, End: kv.PrefixEnd(p.Prefix)}
 	for _, rest := range q.Spans() {
 		for !rest.IsEmpty() {
@@ -176,5 +186,18 @@ func (p *pass) run(ctx context.Context) *kv.Error {
 			rest.Start = end
 		}
 	}
+	for _, key := range slices.Sorted(maps.Keys(p.unswept)) {
+		p.conclude(kv.Key(key), Unleased)
+	}
 	return nil
+}
+
+// conclude counts and reports the one outcome of a key.
+func (p *pass) conclude(key kv.Key, o Outcome) {
+	if p.unswept[string(key)] && !o.NeedsCheck() {
+		o = Unleased
+	}
+	delete(p.unswept, string(key))
+	p.counts[o]++
+	p.report(p.Keyspace.UserKey(key), o)
 }

@@ -64,6 +64,23 @@ func TestExpiry(t *testing.T) {
 	})
 }
 
+// TestKeysDeletedAfterTheirLease ends the interval with a lease, before the sweeper deletes its keys.
+func TestKeysDeletedAfterTheirLease(t *testing.T) {
+	eachScheme(t, func(w *world) {
+		ended, live := w.grant(), w.grant()
+		w.write(row{value: "v", lease: ended}, 0, "p/a", "p/b", "p/replaced", "q/outside")
+		w.write(row{value: "v", lease: live}, 0, "p/live")
+		after := w.put("v", "p/replaced")
+		w.revoke(ended)
+		o := w.options("p/", after, w.put("v", "other"))
+		w.apply(w.open(o), Counts{Unleased: 2})
+		eventually(w, "the keys expire", func() bool { return len(w.rows("p/")) == 2 })
+		w.apply(w.open(o), Counts{Unleased: 2})
+		o.AllChanges = true
+		w.apply(w.open(o), Counts{Unleased: 2})
+	})
+}
+
 func TestLeaseEndsJustBeforeTheCommit(t *testing.T) {
 	eachScheme(t, func(w *world) {
 		lease := w.grant()
