@@ -109,6 +109,13 @@ func (c *invocation) runImport(ctx context.Context, s store.Store, all items, o 
 }
 
 func runVerify(ctx context.Context, s store.Store, all items, o transfer.Options) (transfer.Summary, error) {
+	if lifetimes, ok := s.(store.Lifetimes); ok {
+		searching, cancel := context.WithTimeout(ctx, timeCheckMax)
+		defer cancel()
+		if expiring, err := lifetimes.TrackRemovals(searching); err == nil { // otherwise each key is looked up
+			o.Permanent = expiring.Permanent
+		}
+	}
 	return transfer.Verify(ctx, s, all, o)
 }
 

@@ -30,6 +30,12 @@ func (c *Client) TrackRemovals(ctx context.Context) (*Removals, error) {
 	return &Removals{client: c, at: s.Timestamp(), ends: ends, permanent: map[string]bool{}}, translate(nil, err)
 }
 
+// Permanent reports whether a key's current version is known to have no TTL and no lease.
+func (r *Removals) Permanent(key []byte, version kv.Timestamp) bool {
+	e := r.ends[string(key)]
+	return version <= r.at && e.at == 0 && !e.leased
+}
+
 // Wrote records a write that has succeeded. It is safe for concurrent use.
 func (r *Removals) Wrote(key []byte, expires bool) {
 	if e := r.ends[string(key)]; e.at == 0 && !e.leased {

@@ -100,7 +100,9 @@ func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, 
 			return Item{}, errNoTime(strconv.Quote(cell))
 		}
 	}
-	return pairItem(prefix, p.Key, p.Value, expires), nil
+	item := pairItem(prefix, p.Key, p.Value, expires)
+	item.Timed = o.Ignored.keepsExpiry()
+	return item, nil
 }
 
 // isEncoded reports whether a cell is the quoted or hexadecimal form that kvcli would print for

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -85,16 +86,16 @@ func (i Ignored) check(name string, r role, value string) error {
 // rolesMax limits decoder.roles.
 const rolesMax = 1024
 
-// fieldDepthMax limits the search in objects that are not stored, which parses each level again.
+// fieldDepthMax limits the search in objects and arrays that are not stored, which parses each level again.
 const fieldDepthMax = 8
 
-// checkFields checks the fields of f and of the objects in it, except for the paths that the import uses.
+// checkFields checks the fields of f and of all that it contains, except for the paths that the import uses.
 func (d *decoder) checkFields(f fields, used ...string) error {
-	return d.checkBelow(f, "", used)
+	return d.checkBelow(f, "", 0, used)
 }
 
 // checkBelow is checkFields for an object whose fields have paths that begin with prefix.
-func (d *decoder) checkBelow(f fields, prefix string, used []string) error {
+func (d *decoder) checkBelow(f fields, prefix string, depth int, used []string) error {
 	for _, name := range slices.Sorted(maps.Keys(f)) {
 		path, text := prefix+name, f[name]
 		if slices.Contains(used, path) || d.Ignored.has(name) || d.Ignored.has(path) {
@@ -107,17 +108,48 @@ func (d *decoder) checkBelow(f fields, prefix string, used []string) error {
 				return err
 			}
 		}
-		if enclosesUsed || isObject && strings.Count(prefix, ".") < fieldDepthMax {
-			inner, err := parseFields(text)
-			if err == nil {
-				err = d.checkBelow(inner, path+".", used)
-			}
-			if err != nil {
+		if enclosesUsed || depth < fieldDepthMax {
+			if err := d.checkInside(text, path+".", depth+1, used); err != nil {
 				return fmt.Errorf("in %.40q: %w", name, err)
 			}
 		}
 	}
 	return nil
+}
+
+// checkInside checks the fields of an object, or of the objects in an array. They share the array's path.
+func (d *decoder) checkInside(text json.RawMessage, prefix string, depth int, used []string) error {
+	var elements []json.RawMessage
+	switch {
+	case bytes.HasPrefix(text, []byte("{")):
+		inner, err := parseFields(text)
+		if err != nil {
+			return err
+		}
+		return d.checkBelow(inner, prefix, depth, used)
+	case bytes.HasPrefix(text, []byte("[")) && depth <= fieldDepthMax && json.Unmarshal(text, &elements) == nil:
+		for _, element := range elements {
+			if err := d.checkInside(element, prefix, depth+1, used); err != nil {
+				return err
+			}
+			if err := d.checkBelow(tagOf(element), prefix, depth, used); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// tagOf returns the field that an element such as {"name": "ttl", "value": 60} stands for, or nil.
+func tagOf(element json.RawMessage) fields {
+	var tag struct { // package json matches these names in any case
+		Name, Key string
+		Value     json.RawMessage
+	}
+	if json.Unmarshal(element, &tag) != nil || tag.Value == nil {
+		return nil
+	}
+	return fields{cmp.Or(tag.Name, tag.Key): tag.Value}
 }
 
 func (d *decoder) roleOf(name string) role {

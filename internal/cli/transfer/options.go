@@ -3,6 +3,8 @@ package transfer
 import (
 	"sync"
 	"time"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // Options configures a transfer. A zero field selects its default.
@@ -17,6 +19,8 @@ type Options struct {
 	Skipped  func(key []byte, why string)
 	Written  func(*Item)    // called concurrently for the items that Import has written; may be nil
 	Progress func(Progress) // called twice a second; may be nil
+	// Permanent, if set, spares Verify the lookup of a lifetime. It may return false when in doubt.
+	Permanent func(key []byte, version kv.Timestamp) bool
 }
 
 // These are the limits and defaults of Options.

@@ -106,7 +106,9 @@ func (d *decoder) recordItem(f fields, text []byte) (Item, error) {
 	if err != nil {
 		return Item{}, err
 	}
-	return d.item(key, text, expires)
+	item, err := d.item(key, text, expires)
+	item.Timed = d.Ignored.keepsExpiry()
+	return item, err
 }
 
 // memberItem converts one member of a map, which f holds alone.

@@ -22,6 +22,8 @@ type Item struct {
 	Bytes   int64                  // expected length of the value
 	Read    func() ([]byte, error) // returns the value; call at most once
 	Expires time.Time              // zero means never
+	// Timed is set if the source states lifetimes, so that a zero Expires calls for a permanent key.
+	Timed bool
 	// Skip is the reason for skipping the item, or "" to process it.
 	Skip string
 	// Expired marks a skipped item whose time is up, so that skipping it loses nothing.
@@ -140,7 +142,9 @@ func (d *decoder) pair(f fields, key, value []byte) (Item, error) {
 		}
 	}
 	expires, err := d.expiry(f)
-	return pairItem(d.prefix, key, value, expires), err
+	item := pairItem(d.prefix, key, value, expires)
+	item.Timed = d.Ignored.keepsExpiry()
+	return item, err
 }
 
 func errNoPair(cause error) error {

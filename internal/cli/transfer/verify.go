@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/literal"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // Reader is the subset of a store that Verify uses.
@@ -18,8 +19,8 @@ type Reader interface {
 	Get(ctx context.Context, key []byte, b store.Bound) (store.Pair, error)
 }
 
-// Verify compares all items with their stored values, and the expiry times of the items that have
-// one. If several items have the same key, only the last one must match.
+// Verify compares all items with their stored values, and the lifetimes if the source states
+// them. If several items have the same key, only the last one must match.
 // A mismatch is returned as a *Difference.
 func Verify(ctx context.Context, rd Reader, items iter.Seq2[Item, error], o Options) (Summary, error) {
 	r, seen := newRunner(o), newRepeats(repeatsTrackedMax)
@@ -49,14 +50,21 @@ type Difference struct {
 	At      int // offset of the first differing byte
 	Want    int // length in the source
 	Got     int // length in the store
-	// If only the expiry times differ, WantEnd is set. GotEnd is zero for a permanent key.
+	// These are set only if the values are equal. A zero time means that the key has no TTL.
 	WantEnd, GotEnd time.Time
+	Leased          bool // in the store; no source has leases
 }
 
 func (d *Difference) Error() string {
 	switch {
 	case d.Missing:
 		return fmt.Sprintf("%s is missing in the store", literal.Format(d.Key))
+	case d.Leased:
+		return fmt.Sprintf("%s has a lease in the store, but none in the source; --without-expiry compares only the values",
+			literal.Format(d.Key))
+	case d.WantEnd.IsZero() && !d.GotEnd.IsZero():
+		return fmt.Sprintf("%s expires at %s in the store, but never in the source; --without-expiry compares only the values",
+			literal.Format(d.Key), d.GotEnd.UTC().Format(time.RFC3339))
 	case !d.WantEnd.IsZero():
 		stored := "never"
 		if !d.GotEnd.IsZero() {
@@ -124,35 +132,55 @@ func (r *runner) reportSuspect() {
 const endErrorMax = time.Minute
 
 func (r *runner) compare(ctx context.Context, rd Reader, item *Item, want []byte) error {
-	expirer, _ := rd.(store.Expirer)
 	key := item.Key
 	p := retries{until: time.Now().Add(r.options.RetryFor)}
 	for {
 		var got store.Pair
-		end := item.Expires
+		var life *kv.Lifetime
 		err := r.attempt(ctx, func(ctx context.Context) (err error) {
-			if got, err = rd.Get(ctx, key, store.Bound{}); err != nil || end.IsZero() || expirer == nil {
-				return err
-			}
-			var expires bool
-			if end, expires, err = expirer.ExpiresAt(ctx, key); !expires {
-				end = time.Time{}
+			if got, err = rd.Get(ctx, key, store.Bound{}); err == nil {
+				life, err = r.lifetime(ctx, rd, item, got.Version)
 			}
 			return err
 		})
 		switch {
 		case err == nil && !bytes.Equal(got.Value, want):
 			return &Difference{Key: key, At: firstDifference(got.Value, want), Want: len(want), Got: len(got.Value)}
-		case err == nil && end.Sub(item.Expires).Abs() > endErrorMax:
-			return &Difference{Key: key, WantEnd: item.Expires, GotEnd: end}
 		case err == nil:
-			return nil
+			return compareLifetime(item, life)
 		case store.IsMissingKey(err):
 			return &Difference{Key: key, Missing: true}
 		case !retryable(err) || !r.wait(ctx, &p):
 			return named(key, err)
 		}
 	}
+}
+
+// lifetime returns the lifetime of a stored item. It returns nil if that is not to be compared.
+func (r *runner) lifetime(ctx context.Context, rd Reader, item *Item, version kv.Timestamp) (*kv.Lifetime, error) {
+	lifetimes, ok := rd.(store.Lifetimes)
+	switch {
+	case !ok || !item.Timed:
+		return nil, nil
+	case r.options.Permanent != nil && r.options.Permanent(item.Key, version):
+		return &kv.Lifetime{}, nil
+	}
+	life, err := lifetimes.LifetimeAt(ctx, item.Key, 0)
+	return &life, err
+}
+
+func compareLifetime(item *Item, life *kv.Lifetime) error {
+	if life == nil {
+		return nil
+	}
+	d := &Difference{Key: item.Key, WantEnd: item.Expires, Leased: life.Lease != 0}
+	if life.End != 0 {
+		d.GotEnd = time.UnixMilli(life.End.UnixMillis())
+	}
+	if d.Leased || d.GotEnd.Sub(d.WantEnd).Abs() > endErrorMax {
+		return d
+	}
+	return nil
 }
 
 func firstDifference(a, b []byte) int {

@@ -110,8 +110,32 @@ func (o JSONOptions) checkSingle(f fields) error {
 		return fmt.Errorf("the file is one object, whose field %.80q holds an array of arrays: convert them to CSV if they are the rows of a table, or pass %s", c.path, asMap)
 	case c.holds >= holdsObjects:
 		return fmt.Errorf("the file is one object, whose field %.80[1]q holds an array of objects: pass --records %.80[1]q to import those, or %[2]s", c.path, asMap)
+	case f.hasColumns(wrapperDepthMax, true):
+		return fmt.Errorf("the file is one object, whose arrays may be the columns of a table, such as its keys and its "+
+			"values: convert them to CSV or to pairs if so, or pass %s", asMap)
 	}
 	return nil
+}
+
+// hasColumns reports whether f, or an object in it, has arrays that are named keys and values. If f is
+// all that the file holds, it also suffices that its members are arrays of one length.
+func (f fields) hasColumns(depth int, whole bool) bool {
+	lengths, arrays, named := map[int]bool{}, 0, map[string]bool{}
+	for name, text := range f {
+		var elements []json.RawMessage
+		var inner fields
+		switch {
+		case text[0] == '[' && json.Unmarshal(text, &elements) == nil:
+			arrays++
+			lengths[len(elements)] = true
+			named[strings.TrimSuffix(strings.ToLower(name), "s")] = true
+		case text[0] == '{' && depth > 1 && json.Unmarshal(text, &inner) == nil:
+			if inner.hasColumns(depth-1, whole && len(f) == 1) {
+				return true
+			}
+		}
+	}
+	return named["key"] && named["value"] || whole && arrays > 1 && arrays == len(f) && len(lengths) == 1
 }
 
 // wrapperSplitter returns the objects in one array of each wrapper, so the array may have any size.
