@@ -37,6 +37,12 @@ type Options struct {
 	Timeout    time.Duration // of one request
 }
 
+// spans returns the full keys under the prefix.
+func (o *Options) spans() []kv.Span {
+	q := router.ScanQuery{Keyspace: o.Keyspace, Start: o.Prefix, End: kv.PrefixEnd(o.Prefix)}
+	return q.Spans()
+}
+
 // Outcome is the result for one key.
 type Outcome int
 
@@ -170,8 +176,7 @@ func (p *pass) run(ctx context.Context) (err *kv.Error) {
 	if p.unswept, err = p.keys.unswept(ctx); err != nil {
 		return err
 	}
-	q := router.ScanQuery{Keyspace: p.Keyspace, Start: p.Prefix, End: kv.PrefixEnd(p.Prefix)}
-	for _, rest := range q.Spans() {
+	for _, rest := range p.spans() {
 		for !rest.IsEmpty() {
 			items, end, err := p.readWindow(ctx, rest)
 			for err == nil && len(items) > 0 {

@@ -2,6 +2,7 @@ package undo
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -14,6 +15,10 @@ import (
 // ended, so the result includes the leases that ended after the interval.
 func (o *ordinary) unswept(ctx context.Context) (map[string]bool, *kv.Error) {
 	ended, err := o.endedLeases(ctx)
+	if err != nil && err.Kind == kv.TooOld { // if the values are gone too, that is the error to report
+		_, _, lacking := o.before(ctx, o.spans()[0], 1)
+		err = cmp.Or(lacking, err)
+	}
 	if err != nil || len(ended) == 0 {
 		return nil, err
 	}
