@@ -43,7 +43,7 @@ func TestRevisionedKeyspacesAreForOthers(t *testing.T) {
 			_, err := c.Update(ctx, func(_ context.Context, tx *client.Tx) error { tx.Put(key, nil); return nil })
 			return err
 		},
-		"a plain call": func() error { _, err := w.plain(t, 0).Get(ctx, &kvpb.GetRequest{Keyspace: "r", Key: key}); return err },
+		"KV.Scan": func() error { _, err := firstPage(t, w.plain(t, 0), &kvpb.ScanRequest{Keyspace: "r"}); return err },
 	} {
 		if err := do(); err == nil || !strings.Contains(err.Error(), "--etcd-listen") {
 			t.Errorf("%s: %v", name, err)

@@ -1,14 +1,11 @@
 // Package proto is the parent directory of the wire formats. It contains no code.
 //
 //	apipb/      generated: keys, leases, locks and groups for other languages, and openapi.json
-//	kvpb/       generated: services KV and Admin, for clients in any language
+//	kvpb/       generated: errors, service Admin, and service KV for the Go client
 //	peerpb/     generated: service Peer, for occasional calls between nodes
 //	consolepb/  generated: service Console, which the web console calls on each node
 //	wire/       hand-written: the batches of pipe connections and KV.Stream, and kv <-> kvpb
 //	FORMAT.md   the byte layout of the batches
-//
-// The unary calls of kvpb's service KV are frozen: they keep working, but gain no features.
-// Add those to apipb, and to the batches for the Go client.
 //
 // Generated code is committed. After changing a .proto file, regenerate it from the root of the
 // repository (protoc is not needed):

@@ -8,10 +8,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kvd-db/kvd/client/kvtest"
-	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/proto/apipb"
 )
 
-// TestNodeOutsideTheCore: one of four nodes has no replica of the core. It finds keys all the same, as it must for plain calls, for
+// TestNodeOutsideTheCore: one of four nodes has no replica of the core. It finds keys all the same, as it must for gRPC calls, for
 // etcd's clients, and to remove what has expired.
 func TestNodeOutsideTheCore(t *testing.T) {
 	c := kvtest.NewCluster(t, 4)
@@ -21,7 +21,7 @@ func TestNodeOutsideTheCore(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		if _, err := kvpb.NewKVClient(conn).Put(t.Context(), &kvpb.PutRequest{Keyspace: "default", Key: []byte("k")}); err != nil {
+		if _, err := apipb.NewKeysClient(conn).Put(t.Context(), &apipb.PutRequest{Keyspace: "default", Key: []byte("k")}); err != nil {
 			t.Errorf("a put at %s: %v", address, err)
 		}
 	}

@@ -71,7 +71,8 @@ func outcomeStaysWithItsKeyspace(t testing.TB) {
 		recreate(t, c)
 		wantError(t, "the outcome after a drop", errorOf(c.OutcomeOf(ctx, lost.Token)), client.ErrNoKeyspace)
 		askAsKey(http.StatusNotFound)
-		splitAndMerge(t, c)
+		succeed(t, errorOf(c.Admin().Split(ctx, []byte("b"))))
+		succeed(t, errorOf(c.Admin().Merge(ctx, []byte("b"))))
 		wantError(t, "the outcome after a drop and a merge", errorOf(c.OutcomeOf(ctx, lost.Token)), client.ErrNoKeyspace)
 	}
 }

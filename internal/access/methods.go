@@ -29,17 +29,8 @@ type rule struct {
 // rules covers the gRPC methods on a node's main port. Service Peer is not listed: all its methods
 // are for nodes only.
 var rules = map[string]rule{
-	"/kvd.v1.KV/Get":           {who: users},
-	"/kvd.v1.KV/GetMany":       {who: users},
-	"/kvd.v1.KV/Scan":          {who: users},
-	"/kvd.v1.KV/Put":           {who: users},
-	"/kvd.v1.KV/Delete":        {who: users},
-	"/kvd.v1.KV/CompareAndSet": {who: users},
-	"/kvd.v1.KV/Add":           {who: users},
-	"/kvd.v1.KV/Commit":        {who: users},
-	"/kvd.v1.KV/NameCommit":    {who: users},
-	"/kvd.v1.KV/Outcome":       {who: users},
-	"/kvd.v1.KV/Stream":        {who: users},
+	"/kvd.v1.KV/Scan":   {who: users},
+	"/kvd.v1.KV/Stream": {who: users},
 
 	"/kvd.v1.Admin/Topology":          {who: users},
 	"/kvd.v1.Admin/Lifetime":          {who: users},
@@ -111,6 +102,16 @@ func ruleOf(method string) (r rule, ok bool) {
 	}
 	r, ok = rules[method]
 	return r, ok
+}
+
+// Removed returns an error for the former unary calls of the service KV, and nil for other methods.
+// Call it before Method, which would tell an ordinary user to become an admin.
+func Removed(method string) *kv.Error {
+	if _, ok := rules[method]; ok || !strings.HasPrefix(method, "/kvd.v1.KV/") {
+		return nil
+	}
+	return kv.Errorf(kv.Invalid, "kvd.v1.KV has no call %.64q, because release 0.7.0 removed its unary calls: "+
+		"use the service kvd.api.v1.Keys of proto/apipb/api.proto", path.Base(method))
 }
 
 // ForNodes reports whether only nodes may call a method.

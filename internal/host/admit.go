@@ -47,12 +47,15 @@ var waitingMethods = map[string]bool{
 	apipb.Groups_WatchLeader_FullMethodName:  true,
 }
 
-// admitHeaders rejects a call before its body is read if it is meant for another cluster, if the caller
-// is not authorized, or if the caller is a client whose connection exceeds the connection limit. Other
-// nodes are exempt from that limit. It runs on the goroutine that reads the connection, and must not
-// block.
+// admitHeaders rejects a call before its body is read if it is meant for another cluster, if its
+// method was removed, if the caller is not authorized, or if the caller is a client whose connection
+// exceeds the connection limit. Other nodes are exempt from that limit. It runs on the goroutine that
+// reads the connection, and must not block.
 func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Context, error) {
 	if err := identity.Admit(h, info.Header[identity.Header]); err != nil {
+		return ctx, wire.Status(err)
+	}
+	if err := access.Removed(info.FullMethodName); err != nil {
 		return ctx, wire.Status(err)
 	}
 	rights := h.guard.IdentityOf(ctx).Rights()

@@ -1,6 +1,6 @@
 // Package router sends requests to the nodes that can serve them. It supplies the connections,
 // timers and goroutines for the deterministic state machine in package routing. Both the Go client
-// and the server's plain gRPC calls are built on it.
+// and the server's gRPC and HTTP calls are built on it.
 //
 //	Do ─ routing.Retrier ─► Send ──► link (one per node) ──► [queue] ─sender─► a pipe ───┐
 //	         ▲                                                                           │

@@ -14,7 +14,7 @@ import (
 func Validate(ctx context.Context, r *Router, left kv.Commit) (*kv.Response, *kv.Error) {
 	valid := &kv.Response{}
 	for len(left.Reads)+len(left.Spans) > 0 {
-		key := FirstRead(&left)
+		key := firstRead(&left)
 		location, err := r.Locate(ctx, key)
 		if err != nil {
 			return nil, err
@@ -35,8 +35,8 @@ func Validate(ctx context.Context, r *Router, left kv.Commit) (*kv.Response, *kv
 	return valid, nil
 }
 
-// FirstRead returns the key at which the reads of a commit begin. There must be at least one.
-func FirstRead(q *kv.Commit) kv.Key {
+// firstRead returns the key at which the reads of a commit begin. There must be at least one.
+func firstRead(q *kv.Commit) kv.Key {
 	if len(q.Reads) > 0 {
 		return q.Reads[0].Key
 	}

@@ -118,9 +118,8 @@ func locksEarly(rights *access.Rights, q *kv.Prepare) bool {
 	return rights.Request(&kv.Request{Read: claim}, 0) == nil
 }
 
-// permitted is an authorized gRPC call other than Stream.
+// permitted is an authorized call of KV.Scan.
 type permitted struct {
-	server   *Server
 	caller   access.Caller
 	permit   access.Permit
 	client   *usage.Caller
@@ -130,7 +129,7 @@ type permitted struct {
 // permit authorizes and limits a gRPC call by checking the equivalent request. The router then sends the
 // request with this node's identity, so no other node checks it again.
 func (svc *kvService) permit(ctx context.Context, q *kv.Request) (p permitted, err *kv.Error) {
-	p.server, p.caller = svc.server, svc.server.guard.CallerOf(ctx)
+	p.caller = svc.server.guard.CallerOf(ctx)
 	rights := p.caller.Rights()
 	p.client, p.keyspace = svc.server.meter.CallerOf(ctx, rights), q.FirstKey().Keyspace()
 	if p.permit, err = svc.server.permit(rights, q); err != nil {
@@ -143,14 +142,6 @@ func (svc *kvService) permit(ctx context.Context, q *kv.Request) (p permitted, e
 // done meters the call.
 func (p permitted) done(a *kv.Response, err *kv.Error) {
 	p.client.Done(p.keyspace, p.permit.Request, a, err)
-}
-
-// review meters the call, and returns its result as the caller may see it.
-func (p permitted) review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
-	p.done(a, err)
-	rights := p.caller.Rights()
-	a, err = rights.Review(p.permit, a, err)
-	return a, p.server.errorFor(rights, err)
 }
 
 // recheck authorizes a read again. Call it after reading and before sending the result.

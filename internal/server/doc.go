@@ -6,8 +6,8 @@
 //	KV.Stream  ─► decode ─► checks ─► Backend.Submit ─► ... ─► Caller.Answer ─► [ready] ─► encode ─► one message
 //	                        (this node only)                    (any goroutine)   sender
 //
-//	KV.Get ... ─► router.Router ─┬─► this node's Backend
-//	(plain calls, any language)  └─► another node's pipe
+//	KV.Scan    ─► router.Router ─┬─► this node's Backend
+//	                             └─► another node's pipe
 //
 //	kvd.api.v1,
 //	HTTP       ─► packages api and httpapi, which have a router of their own (api.go)

@@ -16,8 +16,7 @@ import (
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-// kvService implements the gRPC service KV. All methods except Stream route the request to the
-// right node.
+// kvService implements the gRPC service KV.
 type kvService struct {
 	kvpb.UnimplementedKVServer
 	server *Server
@@ -67,147 +66,38 @@ func (g *grpcTransport) Send(batch []byte) error {
 	return g.stream.Send(&g.reply)
 }
 
-// Get reads one key.
-func (svc *kvService) Get(ctx context.Context, m *kvpb.GetRequest) (*kvpb.GetResponse, error) {
-	ks, err := svc.keyspaceToRead(ctx, m, m.GetKey())
-	if err != nil {
-		return nil, wire.Status(err)
+// keyspaceToScan looks up the keyspace of a scan. It fails if the keyspace is revisioned, lacks the
+// ID that m requires, or was created after the scan's timestamp.
+func (svc *kvService) keyspaceToScan(ctx context.Context, m *kvpb.ScanRequest) (ks kv.Keyspace, err *kv.Error) {
+	name := cmp.Or(m.GetKeyspace(), client.KeyspaceDefault)
+	if id := kv.KeyspaceID(m.GetKeyspaceId()); id != 0 {
+		ks, err = api.KeyspaceWithID(ctx, svc.server.router, name, id)
+	} else {
+		ks, err = svc.server.router.OrdinaryKeyspace(ctx, name)
 	}
-	c := svc.server.router.NewCall()
-	defer c.Release()
-	c.Keys[0] = ks.FullKey(m.GetKey())
-	c.ReadOne(from(m), m.GetStamped())
-	p, err := svc.permit(ctx, &c.Op.Request)
-	if err != nil {
-		return nil, wire.Status(err)
-	}
-	a, err := p.review(c.Do(p.client.Context(ctx)))
-	if err != nil {
-		return nil, wire.Status(err)
-	}
-	answer := &kvpb.GetResponse{Timestamp: uint64(a.Timestamp), KeyspaceId: uint32(ks.ID)}
-	if m.GetStamped() || m.GetTimestamp() != 0 || m.GetNotBefore() != 0 {
-		answer.ReadTimestamp = answer.Timestamp
-	}
-	if len(a.Rows) > 0 {
-		answer.Found, answer.Pair = true, pairMessage(ks, &a.Rows[0])
-	}
-	return answer, nil
-}
-
-// readOptions is implemented by the messages that select the timestamp and staleness of a read.
-type readOptions interface {
-	GetTimestamp() uint64
-	GetFollower() bool
-	GetNotBefore() uint64
-}
-
-func from(m readOptions) router.From {
-	return router.From{
-		At:    kv.Timestamp(m.GetTimestamp()),
-		Stale: kv.Stale{Follower: m.GetFollower(), NotBefore: kv.Timestamp(m.GetNotBefore())},
-	}
-}
-
-// keyspace validates the given user keys and looks up the keyspace, which must not be revisioned.
-func (svc *kvService) keyspace(ctx context.Context, name string, keys ...[]byte) (kv.Keyspace, *kv.Error) {
-	for _, k := range keys {
-		if err := checkUserKey(k); err != nil {
-			return kv.Keyspace{}, err
-		}
-	}
-	return svc.server.router.OrdinaryKeyspace(ctx, cmp.Or(name, client.KeyspaceDefault))
-}
-
-// pinnedMessage is a message that may require its keyspace to have an ID.
-type pinnedMessage interface {
-	GetKeyspace() string
-	GetKeyspaceId() uint32
-}
-
-// pinnedKeyspace is like keyspace, but fails unless the keyspace has the ID that m requires.
-func (svc *kvService) pinnedKeyspace(ctx context.Context, m pinnedMessage, keys ...[]byte) (kv.Keyspace, *kv.Error) {
-	ks, err := svc.keyspace(ctx, m.GetKeyspace(), keys...)
-	if err != nil || m.GetKeyspaceId() == 0 {
-		return ks, err
-	}
-	return api.KeyspaceWithID(ctx, svc.server.router, ks.Name, kv.KeyspaceID(m.GetKeyspaceId()))
-}
-
-// readMessage is the request of a read.
-type readMessage interface {
-	pinnedMessage
-	readOptions
-}
-
-// keyspaceToRead is like pinnedKeyspace, but also fails if the read's timestamp precedes the keyspace.
-func (svc *kvService) keyspaceToRead(ctx context.Context, m readMessage, keys ...[]byte) (kv.Keyspace, *kv.Error) {
-	ks, err := svc.pinnedKeyspace(ctx, m, keys...)
-	return ks, cmp.Or(err, ks.CheckReadAt(from(m).At))
-}
-
-func checkUserKey(k []byte) *kv.Error {
-	switch {
-	case len(k) == 0:
-		return kv.Errorf(kv.Invalid, "a key must have at least one byte")
-	case len(k) > kv.KeyBytesMax:
-		return kv.LimitError("key bytes", kv.KeyBytesMax, int64(len(k)), "use a shorter key")
-	}
-	return nil
+	return ks, cmp.Or(err, ks.CheckReadAt(kv.Timestamp(m.GetTimestamp())))
 }
 
 func pairMessage(ks kv.Keyspace, r *kv.Row) *kvpb.Pair {
 	return &kvpb.Pair{Key: ks.UserKey(r.Key), Value: r.Value, Version: uint64(r.Version)}
 }
 
-// GetMany reads keys at one timestamp.
-func (svc *kvService) GetMany(ctx context.Context, m *kvpb.GetManyRequest) (*kvpb.GetManyResponse, error) {
-	if len(m.GetKeys()) == 0 {
-		return nil, wire.Status(kv.Errorf(kv.Invalid, "the request must contain at least one key"))
-	}
-	ks, err := svc.keyspaceToRead(ctx, m, m.GetKeys()...)
-	if err != nil {
-		return nil, wire.Status(err)
-	}
-	keys := make([]kv.Key, len(m.GetKeys()))
-	for i, k := range m.GetKeys() {
-		keys[i] = ks.FullKey(k)
-	}
-	p, err := svc.permit(ctx, &kv.Request{Read: &kv.Read{Keys: keys}})
-	if err != nil {
-		return nil, wire.Status(err)
-	}
-	found, at, err := svc.server.router.ReadMany(p.client.Context(ctx), keys, from(m))
-	p.done(&kv.Response{Timestamp: at}, err)
-	if err = cmp.Or(p.recheck(), err); err != nil {
-		return nil, wire.Status(err)
-	}
-	answer := &kvpb.GetManyResponse{Timestamp: uint64(at), KeyspaceId: uint32(ks.ID)}
-	sent := 0
-	for i := range found {
-		sent += len(found[i].Row.Key) + len(found[i].Row.Value)
-		one := &kvpb.GetResponse{Found: found[i].Ok}
-		if one.Found {
-			one.Pair = pairMessage(ks, &found[i].Row)
-		}
-		answer.Answers = append(answer.Answers, one)
-	}
-	p.client.Sent(ks.ID, sent)
-	return answer, nil
-}
-
-// Scan streams or counts the keys in a range.
+// Scan streams or counts the keys in a range. It routes the request to the right nodes.
 func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 	ctx := out.Context()
-	ks, err := svc.keyspaceToRead(ctx, m)
+	ks, err := svc.keyspaceToScan(ctx, m)
 	if err != nil {
 		return wire.Status(err)
 	}
 	if m.GetLimit() < 0 {
 		return wire.Status(kv.Errorf(kv.Invalid, "limit must not be negative, got %d", m.GetLimit()))
 	}
+	from := router.From{
+		At:    kv.Timestamp(m.GetTimestamp()),
+		Stale: kv.Stale{Follower: m.GetFollower(), NotBefore: kv.Timestamp(m.GetNotBefore())},
+	}
 	q := router.ScanQuery{
-		Keyspace: ks, Start: m.GetStart(), End: m.GetEnd(), From: from(m),
+		Keyspace: ks, Start: m.GetStart(), End: m.GetEnd(), From: from,
 		Reverse: m.GetReverse(), KeysOnly: m.GetKeysOnly(), Limit: int(m.GetLimit()),
 	}
 	if caller := svc.server.guard.CallerOf(ctx); wholeIndex(m) && !caller.Rights().All() {

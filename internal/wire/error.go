@@ -57,13 +57,11 @@ func Code(k kv.Kind) codes.Code {
 	return codes.Internal
 }
 
-// Status converts e to the error of a unary call: a gRPC status whose details are a kvpb.Error
-// followed by the messages in more.
-func Status(e *kv.Error, more ...protoadapt.MessageV1) error {
-	return MessageStatus(ErrorMessage(e), more...)
-}
+// Status converts e to the error of a gRPC call: a status whose only detail is a kvpb.Error.
+func Status(e *kv.Error) error { return MessageStatus(ErrorMessage(e)) }
 
-// MessageStatus is like Status, for an error that is already a message. It modifies m.
+// MessageStatus is like Status, for an error that is already a message. It modifies m, and adds the
+// messages in more as further details.
 func MessageStatus(m *kvpb.Error, more ...protoadapt.MessageV1) error {
 	e := &kv.Error{Kind: kv.Kind(m.Kind), Message: m.Message}
 	m.NamedKind = cmp.Or(m.NamedKind, kvpb.ErrorKind(m.Kind))

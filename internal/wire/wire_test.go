@@ -252,7 +252,7 @@ func TestErrorsSurvive(t *testing.T) {
 		if got := DecodeError(all[0].Body); !reflect.DeepEqual(got, e) {
 			t.Errorf("stream: got  %+v\nwant %+v", got, e)
 		}
-		s := Status(e, protoadapt.MessageV1Of(&kvpb.CommitName{Term: 9}))
+		s := MessageStatus(ErrorMessage(e), protoadapt.MessageV1Of(&kvpb.Pair{Version: 9}))
 		if got := FromStatus(s); !reflect.DeepEqual(got, e) || !Answered(s) {
 			t.Errorf("status: got  %+v\nwant %+v", got, e)
 		}

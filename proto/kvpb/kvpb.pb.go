@@ -4,9 +4,8 @@
 // 	protoc        (unknown)
 // source: proto/kvpb/kvpb.proto
 
-// The gRPC API of kvd for clients in any language. A call may be sent to any node, which routes it
-// to the responsible leader. New programs should use proto/apipb/api.proto for keys, which adds
-// watches, TTLs, leases, locks and groups. In service KV, an empty keyspace name means "default".
+// The errors of all gRPC services, the administration of a cluster, and the calls of kvd's own
+// clients. Programs in other languages read and write keys with proto/apipb/api.proto.
 //
 // A keyspace is a named set of keys, divided into partitions. Keys in service KV are user keys of 1
 // byte to 8 KiB; values are limited to 8 MiB. Fields described as full keys have a prefix: the
@@ -16,8 +15,7 @@
 // order all commits and reads. They are allocated by the leader of the core, the replicated group
 // that stores the cluster's metadata.
 //
-// A failed call returns a gRPC status whose details contain one Error. If the outcome of a commit
-// is unknown, the details also contain its CommitName, to be passed to KV.Outcome.
+// A failed call returns a gRPC status whose details contain one Error.
 //
 // To authenticate with a token, use TLS and send the header "authorization: Bearer TOKEN".
 
@@ -213,55 +211,6 @@ func (Scheme) EnumDescriptor() ([]byte, []int) {
 	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{1}
 }
 
-type OutcomeResponse_Outcome int32
-
-const (
-	OutcomeResponse_UNKNOWN   OutcomeResponse_Outcome = 0 // the outcome cannot be determined at the moment
-	OutcomeResponse_COMMITTED OutcomeResponse_Outcome = 1
-	OutcomeResponse_ABORTED   OutcomeResponse_Outcome = 2
-)
-
-// Enum value maps for OutcomeResponse_Outcome.
-var (
-	OutcomeResponse_Outcome_name = map[int32]string{
-		0: "UNKNOWN",
-		1: "COMMITTED",
-		2: "ABORTED",
-	}
-	OutcomeResponse_Outcome_value = map[string]int32{
-		"UNKNOWN":   0,
-		"COMMITTED": 1,
-		"ABORTED":   2,
-	}
-)
-
-func (x OutcomeResponse_Outcome) Enum() *OutcomeResponse_Outcome {
-	p := new(OutcomeResponse_Outcome)
-	*p = x
-	return p
-}
-
-func (x OutcomeResponse_Outcome) String() string {
-	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
-}
-
-func (OutcomeResponse_Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_proto_kvpb_kvpb_proto_enumTypes[2].Descriptor()
-}
-
-func (OutcomeResponse_Outcome) Type() protoreflect.EnumType {
-	return &file_proto_kvpb_kvpb_proto_enumTypes[2]
-}
-
-func (x OutcomeResponse_Outcome) Number() protoreflect.EnumNumber {
-	return protoreflect.EnumNumber(x)
-}
-
-// Deprecated: Use OutcomeResponse_Outcome.Descriptor instead.
-func (OutcomeResponse_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{22, 0}
-}
-
 // A batch of request frames, in the layout of proto/FORMAT.md.
 type OpBatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -413,351 +362,31 @@ func (x *Pair) GetVersion() uint64 {
 	return 0
 }
 
-type GetRequest struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace  string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key       []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Timestamp uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the timestamp to read at; 0 reads the newest value
-	// If timestamp is 0, allocate a timestamp and read at it, so that further reads can use the same
-	// one.
-	Stamped bool `protobuf:"varint,4,opt,name=stamped,proto3" json:"stamped,omitempty"`
-	// Let any replica serve the read if it has all data up to the timestamp.
-	Follower bool `protobuf:"varint,5,opt,name=follower,proto3" json:"follower,omitempty"`
-	// An alternative to timestamp. Any replica may serve the read, at a timestamp of its choice that
-	// is at least this one.
-	NotBefore uint64 `protobuf:"varint,6,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
-	// If set, the call fails with the kind "not found" unless the keyspace still has this ID, which
-	// comes from an earlier response. A keyspace that is dropped and created again has a new ID.
-	KeyspaceId    uint32 `protobuf:"varint,7,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *GetRequest) Reset() {
-	*x = GetRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[3]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *GetRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*GetRequest) ProtoMessage() {}
-
-func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[3]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
-func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{3}
-}
-
-func (x *GetRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
-	}
-	return ""
-}
-
-func (x *GetRequest) GetKey() []byte {
-	if x != nil {
-		return x.Key
-	}
-	return nil
-}
-
-func (x *GetRequest) GetTimestamp() uint64 {
-	if x != nil {
-		return x.Timestamp
-	}
-	return 0
-}
-
-func (x *GetRequest) GetStamped() bool {
-	if x != nil {
-		return x.Stamped
-	}
-	return false
-}
-
-func (x *GetRequest) GetFollower() bool {
-	if x != nil {
-		return x.Follower
-	}
-	return false
-}
-
-func (x *GetRequest) GetNotBefore() uint64 {
-	if x != nil {
-		return x.NotBefore
-	}
-	return 0
-}
-
-func (x *GetRequest) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
-	}
-	return 0
-}
-
-type GetResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Found bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
-	Pair  *Pair                  `protobuf:"bytes,2,opt,name=pair,proto3" json:"pair,omitempty"` // set if found
-	// The timestamp at which the key was read. For a read of the newest value, it is the version of
-	// that value, or 0 if there is none. Do not pass it to another read, which would then read the
-	// past; pass read_timestamp.
-	Timestamp uint64 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
-	// The timestamp for further reads of the same state, and for CommitRequest.read_timestamp. It is
-	// 0 unless the request has stamped, timestamp or not_before.
-	ReadTimestamp uint64 `protobuf:"varint,4,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"`
-	KeyspaceId    uint32 `protobuf:"varint,5,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // pass it on along with the timestamp
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *GetResponse) Reset() {
-	*x = GetResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[4]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *GetResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*GetResponse) ProtoMessage() {}
-
-func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[4]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
-func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{4}
-}
-
-func (x *GetResponse) GetFound() bool {
-	if x != nil {
-		return x.Found
-	}
-	return false
-}
-
-func (x *GetResponse) GetPair() *Pair {
-	if x != nil {
-		return x.Pair
-	}
-	return nil
-}
-
-func (x *GetResponse) GetTimestamp() uint64 {
-	if x != nil {
-		return x.Timestamp
-	}
-	return 0
-}
-
-func (x *GetResponse) GetReadTimestamp() uint64 {
-	if x != nil {
-		return x.ReadTimestamp
-	}
-	return 0
-}
-
-func (x *GetResponse) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
-	}
-	return 0
-}
-
-type GetManyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Keys          [][]byte               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
-	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                     // the timestamp to read at; 0 allocates a new one
-	Follower      bool                   `protobuf:"varint,4,opt,name=follower,proto3" json:"follower,omitempty"`                       // as in GetRequest
-	NotBefore     uint64                 `protobuf:"varint,5,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`    // as in GetRequest
-	KeyspaceId    uint32                 `protobuf:"varint,6,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *GetManyRequest) Reset() {
-	*x = GetManyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[5]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *GetManyRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*GetManyRequest) ProtoMessage() {}
-
-func (x *GetManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[5]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use GetManyRequest.ProtoReflect.Descriptor instead.
-func (*GetManyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{5}
-}
-
-func (x *GetManyRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
-	}
-	return ""
-}
-
-func (x *GetManyRequest) GetKeys() [][]byte {
-	if x != nil {
-		return x.Keys
-	}
-	return nil
-}
-
-func (x *GetManyRequest) GetTimestamp() uint64 {
-	if x != nil {
-		return x.Timestamp
-	}
-	return 0
-}
-
-func (x *GetManyRequest) GetFollower() bool {
-	if x != nil {
-		return x.Follower
-	}
-	return false
-}
-
-func (x *GetManyRequest) GetNotBefore() uint64 {
-	if x != nil {
-		return x.NotBefore
-	}
-	return 0
-}
-
-func (x *GetManyRequest) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
-	}
-	return 0
-}
-
-type GetManyResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// One entry for each key, in the order of the request. Their timestamp fields are not set.
-	Answers       []*GetResponse `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
-	Timestamp     uint64         `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                     // the timestamp at which all keys were read
-	KeyspaceId    uint32         `protobuf:"varint,3,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // pass it on along with the timestamp
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *GetManyResponse) Reset() {
-	*x = GetManyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[6]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *GetManyResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*GetManyResponse) ProtoMessage() {}
-
-func (x *GetManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[6]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use GetManyResponse.ProtoReflect.Descriptor instead.
-func (*GetManyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{6}
-}
-
-func (x *GetManyResponse) GetAnswers() []*GetResponse {
-	if x != nil {
-		return x.Answers
-	}
-	return nil
-}
-
-func (x *GetManyResponse) GetTimestamp() uint64 {
-	if x != nil {
-		return x.Timestamp
-	}
-	return 0
-}
-
-func (x *GetManyResponse) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
-	}
-	return 0
-}
-
 type ScanRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Start         []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`                               // inclusive
-	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`                                   // exclusive; empty means no upper bound
-	Timestamp     uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                      // the timestamp to read at; 0 allocates a new one
-	Reverse       bool                   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`                          // scan in descending key order
-	KeysOnly      bool                   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`        // omit the values
-	CountOnly     bool                   `protobuf:"varint,7,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`     // return counts instead of pairs
-	Limit         int64                  `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`                              // the maximum number of keys; 0 means no limit
-	Follower      bool                   `protobuf:"varint,9,opt,name=follower,proto3" json:"follower,omitempty"`                        // as in GetRequest
-	NotBefore     uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`    // as in GetRequest
-	KeyspaceId    uint32                 `protobuf:"varint,11,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace  string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                     // empty means "default"
+	Start     []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`                           // inclusive
+	End       []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`                               // exclusive; empty means no upper bound
+	Timestamp uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                  // the timestamp to read at; 0 allocates a new one
+	Reverse   bool                   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`                      // scan in descending key order
+	KeysOnly  bool                   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`    // omit the values
+	CountOnly bool                   `protobuf:"varint,7,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"` // return counts instead of pairs
+	Limit     int64                  `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`                          // the maximum number of keys; 0 means no limit
+	// Let any replica serve the scan if it has all data up to the timestamp.
+	Follower bool `protobuf:"varint,9,opt,name=follower,proto3" json:"follower,omitempty"`
+	// An alternative to timestamp. Any replica may serve the scan, at a timestamp of its choice that
+	// is at least this one.
+	NotBefore uint64 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
+	// If set, the call fails with the kind "not found" unless the keyspace still has this ID, which
+	// comes from an earlier page. A keyspace that is dropped and created again has a new ID.
+	KeyspaceId    uint32 `protobuf:"varint,11,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[7]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +398,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[7]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +411,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{7}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ScanRequest) GetKeyspace() string {
@@ -874,7 +503,7 @@ type ScanPage struct {
 
 func (x *ScanPage) Reset() {
 	*x = ScanPage{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[8]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -886,7 +515,7 @@ func (x *ScanPage) String() string {
 func (*ScanPage) ProtoMessage() {}
 
 func (x *ScanPage) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[8]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -899,7 +528,7 @@ func (x *ScanPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPage.ProtoReflect.Descriptor instead.
 func (*ScanPage) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{8}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ScanPage) GetPairs() []*Pair {
@@ -930,1049 +559,6 @@ func (x *ScanPage) GetKeyspaceId() uint32 {
 	return 0
 }
 
-// Identifies one attempt of a commit. A commit is executed at most once, however often it is sent
-// with the same name. Obtain a name from KV.NameCommit and pass it on unchanged.
-type CommitName struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                  // the transaction ID, 16 random bytes
-	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`             // the Raft term of the partition's leader
-	AsOf          uint64                 `protobuf:"varint,3,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"` // the newest timestamp that the node had observed
-	Partition     uint64                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`   // the partition for which the name was allocated
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *CommitName) Reset() {
-	*x = CommitName{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[9]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *CommitName) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*CommitName) ProtoMessage() {}
-
-func (x *CommitName) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[9]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use CommitName.ProtoReflect.Descriptor instead.
-func (*CommitName) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{9}
-}
-
-func (x *CommitName) GetId() []byte {
-	if x != nil {
-		return x.Id
-	}
-	return nil
-}
-
-func (x *CommitName) GetTerm() uint64 {
-	if x != nil {
-		return x.Term
-	}
-	return 0
-}
-
-func (x *CommitName) GetAsOf() uint64 {
-	if x != nil {
-		return x.AsOf
-	}
-	return 0
-}
-
-func (x *CommitName) GetPartition() uint64 {
-	if x != nil {
-		return x.Partition
-	}
-	return 0
-}
-
-type PutRequest struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Value    []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	// If name is absent, the node chooses one and handles resending itself. The same applies to the
-	// other write requests.
-	Name          *CommitName `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *PutRequest) Reset() {
-	*x = PutRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[10]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *PutRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*PutRequest) ProtoMessage() {}
-
-func (x *PutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[10]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
-func (*PutRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{10}
-}
-
-func (x *PutRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
-	}
-	return ""
-}
-
-func (x *PutRequest) GetKey() []byte {
-	if x != nil {
-		return x.Key
-	}
-	return nil
-}
-
-func (x *PutRequest) GetValue() []byte {
-	if x != nil {
-		return x.Value
-	}
-	return nil
-}
-
-func (x *PutRequest) GetName() *CommitName {
-	if x != nil {
-		return x.Name
-	}
-	return nil
-}
-
-type DeleteRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Name          *CommitName            `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *DeleteRequest) Reset() {
-	*x = DeleteRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[11]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DeleteRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DeleteRequest) ProtoMessage() {}
-
-func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[11]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
-func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{11}
-}
-
-func (x *DeleteRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
-	}
-	return ""
-}
-
-func (x *DeleteRequest) GetKey() []byte {
-	if x != nil {
-		return x.Key
-	}
-	return nil
-}
-
-func (x *DeleteRequest) GetName() *CommitName {
-	if x != nil {
-		return x.Name
-	}
-	return nil
-}
-
-type CompareAndSetRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Expect        *Expectation           `protobuf:"bytes,3,opt,name=expect,proto3" json:"expect,omitempty"`
-	Value         []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
-	Name          *CommitName            `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *CompareAndSetRequest) Reset() {
-	*x = CompareAndSetRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[12]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *CompareAndSetRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*CompareAndSetRequest) ProtoMessage() {}
-
-func (x *CompareAndSetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[12]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use CompareAndSetRequest.ProtoReflect.Descriptor instead.
-func (*CompareAndSetRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{12}
-}
-
-func (x *CompareAndSetRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
-	}
-	return ""
-}
-
-func (x *CompareAndSetRequest) GetKey() []byte {
-	if x != nil {
-		return x.Key
-	}
-	return nil
-}
-
-func (x *CompareAndSetRequest) GetExpect() *Expectation {
-	if x != nil {
-		return x.Expect
-	}
-	return nil
-}
-
-func (x *CompareAndSetRequest) GetValue() []byte {
-	if x != nil {
-		return x.Value
-	}
-	return nil
-}
-
-func (x *CompareAndSetRequest) GetName() *CommitName {
-	if x != nil {
-		return x.Name
-	}
-	return nil
-}
-
-type AddRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Delta         int64                  `protobuf:"varint,3,opt,name=delta,proto3" json:"delta,omitempty"`
-	Name          *CommitName            `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *AddRequest) Reset() {
-	*x = AddRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[13]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *AddRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*AddRequest) ProtoMessage() {}
-
-func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[13]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
-func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{13}
-}
-
-func (x *AddRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
-	}
-	return ""
-}
-
-func (x *AddRequest) GetKey() []byte {
-	if x != nil {
-		return x.Key
-	}
-	return nil
-}
-
-func (x *AddRequest) GetDelta() int64 {
-	if x != nil {
-		return x.Delta
-	}
-	return 0
-}
-
-func (x *AddRequest) GetName() *CommitName {
-	if x != nil {
-		return x.Name
-	}
-	return nil
-}
-
-// A condition on the newest version of a key.
-type Expectation struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Types that are valid to be assigned to Is:
-	//
-	//	*Expectation_Absent
-	//	*Expectation_Version
-	//	*Expectation_Value
-	Is            isExpectation_Is `protobuf_oneof:"is"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Expectation) Reset() {
-	*x = Expectation{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[14]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Expectation) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Expectation) ProtoMessage() {}
-
-func (x *Expectation) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[14]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Expectation.ProtoReflect.Descriptor instead.
-func (*Expectation) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{14}
-}
-
-func (x *Expectation) GetIs() isExpectation_Is {
-	if x != nil {
-		return x.Is
-	}
-	return nil
-}
-
-func (x *Expectation) GetAbsent() bool {
-	if x != nil {
-		if x, ok := x.Is.(*Expectation_Absent); ok {
-			return x.Absent
-		}
-	}
-	return false
-}
-
-func (x *Expectation) GetVersion() uint64 {
-	if x != nil {
-		if x, ok := x.Is.(*Expectation_Version); ok {
-			return x.Version
-		}
-	}
-	return 0
-}
-
-func (x *Expectation) GetValue() []byte {
-	if x != nil {
-		if x, ok := x.Is.(*Expectation_Value); ok {
-			return x.Value
-		}
-	}
-	return nil
-}
-
-type isExpectation_Is interface {
-	isExpectation_Is()
-}
-
-type Expectation_Absent struct {
-	Absent bool `protobuf:"varint,1,opt,name=absent,proto3,oneof"` // the key does not exist; must be true if set
-}
-
-type Expectation_Version struct {
-	Version uint64 `protobuf:"varint,2,opt,name=version,proto3,oneof"` // the key has this version
-}
-
-type Expectation_Value struct {
-	Value []byte `protobuf:"bytes,3,opt,name=value,proto3,oneof"` // the key has this value
-}
-
-func (*Expectation_Absent) isExpectation_Is() {}
-
-func (*Expectation_Version) isExpectation_Is() {}
-
-func (*Expectation_Value) isExpectation_Is() {}
-
-// One write of a transaction.
-type Write struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// Types that are valid to be assigned to Op:
-	//
-	//	*Write_Put
-	//	*Write_Delete
-	//	*Write_Add
-	Op            isWrite_Op   `protobuf_oneof:"op"`
-	Expect        *Expectation `protobuf:"bytes,5,opt,name=expect,proto3" json:"expect,omitempty"` // optional; the commit fails unless it holds
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *Write) Reset() {
-	*x = Write{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[15]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *Write) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*Write) ProtoMessage() {}
-
-func (x *Write) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[15]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use Write.ProtoReflect.Descriptor instead.
-func (*Write) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{15}
-}
-
-func (x *Write) GetKey() []byte {
-	if x != nil {
-		return x.Key
-	}
-	return nil
-}
-
-func (x *Write) GetOp() isWrite_Op {
-	if x != nil {
-		return x.Op
-	}
-	return nil
-}
-
-func (x *Write) GetPut() []byte {
-	if x != nil {
-		if x, ok := x.Op.(*Write_Put); ok {
-			return x.Put
-		}
-	}
-	return nil
-}
-
-func (x *Write) GetDelete() bool {
-	if x != nil {
-		if x, ok := x.Op.(*Write_Delete); ok {
-			return x.Delete
-		}
-	}
-	return false
-}
-
-func (x *Write) GetAdd() int64 {
-	if x != nil {
-		if x, ok := x.Op.(*Write_Add); ok {
-			return x.Add
-		}
-	}
-	return 0
-}
-
-func (x *Write) GetExpect() *Expectation {
-	if x != nil {
-		return x.Expect
-	}
-	return nil
-}
-
-type isWrite_Op interface {
-	isWrite_Op()
-}
-
-type Write_Put struct {
-	Put []byte `protobuf:"bytes,2,opt,name=put,proto3,oneof"` // the new value
-}
-
-type Write_Delete struct {
-	Delete bool `protobuf:"varint,3,opt,name=delete,proto3,oneof"` // set it to true
-}
-
-type Write_Add struct {
-	Add int64 `protobuf:"varint,4,opt,name=add,proto3,oneof"` // the delta to add, as in KV.Add
-}
-
-func (*Write_Put) isWrite_Op() {}
-
-func (*Write_Delete) isWrite_Op() {}
-
-func (*Write_Add) isWrite_Op() {}
-
-type KeyRange struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"` // inclusive
-	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`     // exclusive; empty means no upper bound
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *KeyRange) Reset() {
-	*x = KeyRange{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[16]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *KeyRange) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*KeyRange) ProtoMessage() {}
-
-func (x *KeyRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[16]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use KeyRange.ProtoReflect.Descriptor instead.
-func (*KeyRange) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{16}
-}
-
-func (x *KeyRange) GetStart() []byte {
-	if x != nil {
-		return x.Start
-	}
-	return nil
-}
-
-func (x *KeyRange) GetEnd() []byte {
-	if x != nil {
-		return x.End
-	}
-	return nil
-}
-
-// The reads and writes of a commit in one partition other than that of its anchor, which is the
-// first of CommitRequest.writes.
-type CommitPart struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Partition     uint64                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	Generation    uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"` // the newest generation of the partition that the caller knows, or 0
-	Keyspace      string                 `protobuf:"bytes,3,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Reads         [][]byte               `protobuf:"bytes,4,rep,name=reads,proto3" json:"reads,omitempty"`
-	Ranges        []*KeyRange            `protobuf:"bytes,5,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	Writes        []*Write               `protobuf:"bytes,6,rep,name=writes,proto3" json:"writes,omitempty"`                            // each key at most once
-	KeyspaceId    uint32                 `protobuf:"varint,7,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *CommitPart) Reset() {
-	*x = CommitPart{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[17]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *CommitPart) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*CommitPart) ProtoMessage() {}
-
-func (x *CommitPart) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[17]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use CommitPart.ProtoReflect.Descriptor instead.
-func (*CommitPart) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{17}
-}
-
-func (x *CommitPart) GetPartition() uint64 {
-	if x != nil {
-		return x.Partition
-	}
-	return 0
-}
-
-func (x *CommitPart) GetGeneration() uint64 {
-	if x != nil {
-		return x.Generation
-	}
-	return 0
-}
-
-func (x *CommitPart) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
-	}
-	return ""
-}
-
-func (x *CommitPart) GetReads() [][]byte {
-	if x != nil {
-		return x.Reads
-	}
-	return nil
-}
-
-func (x *CommitPart) GetRanges() []*KeyRange {
-	if x != nil {
-		return x.Ranges
-	}
-	return nil
-}
-
-func (x *CommitPart) GetWrites() []*Write {
-	if x != nil {
-		return x.Writes
-	}
-	return nil
-}
-
-func (x *CommitPart) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
-	}
-	return 0
-}
-
-// A transaction. Read at one timestamp, then send the keys and ranges that were read together with
-// the writes. The commit fails with the kind "conflict" if any of them has changed since. A commit
-// without writes only validates its reads.
-type CommitRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	ReadTimestamp uint64                 `protobuf:"varint,2,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"` // the timestamp of the reads and ranges; 0 if there are none
-	Reads         [][]byte               `protobuf:"bytes,3,rep,name=reads,proto3" json:"reads,omitempty"`                                       // the keys that were read
-	Ranges        []*KeyRange            `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`                                     // the ranges that were read
-	Writes        []*Write               `protobuf:"bytes,5,rep,name=writes,proto3" json:"writes,omitempty"`                                     // each key at most once
-	Name          *CommitName            `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
-	// At most one part for each partition. If there are parts, writes must not be empty.
-	Parts []*CommitPart `protobuf:"bytes,7,rep,name=parts,proto3" json:"parts,omitempty"`
-	// The priority of the transaction when transactions wait for each other; a smaller age wins. It
-	// has 16 bytes: 8 bytes of time, big-endian, and 8 random bytes. Choose it for the first attempt
-	// and keep it for retries. Without an age, each attempt counts as a new transaction.
-	Age           []byte `protobuf:"bytes,8,opt,name=age,proto3" json:"age,omitempty"`
-	KeyspaceId    uint32 `protobuf:"varint,9,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *CommitRequest) Reset() {
-	*x = CommitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[18]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *CommitRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*CommitRequest) ProtoMessage() {}
-
-func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[18]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
-func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{18}
-}
-
-func (x *CommitRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
-	}
-	return ""
-}
-
-func (x *CommitRequest) GetReadTimestamp() uint64 {
-	if x != nil {
-		return x.ReadTimestamp
-	}
-	return 0
-}
-
-func (x *CommitRequest) GetReads() [][]byte {
-	if x != nil {
-		return x.Reads
-	}
-	return nil
-}
-
-func (x *CommitRequest) GetRanges() []*KeyRange {
-	if x != nil {
-		return x.Ranges
-	}
-	return nil
-}
-
-func (x *CommitRequest) GetWrites() []*Write {
-	if x != nil {
-		return x.Writes
-	}
-	return nil
-}
-
-func (x *CommitRequest) GetName() *CommitName {
-	if x != nil {
-		return x.Name
-	}
-	return nil
-}
-
-func (x *CommitRequest) GetParts() []*CommitPart {
-	if x != nil {
-		return x.Parts
-	}
-	return nil
-}
-
-func (x *CommitRequest) GetAge() []byte {
-	if x != nil {
-		return x.Age
-	}
-	return nil
-}
-
-func (x *CommitRequest) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
-	}
-	return 0
-}
-
-type CommitResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the commit timestamp
-	Name          *CommitName            `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`            // the name under which the commit was executed
-	Sums          []int64                `protobuf:"varint,3,rep,packed,name=sums,proto3" json:"sums,omitempty"`    // the results of the adds, in order; empty for a commit with parts
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *CommitResponse) Reset() {
-	*x = CommitResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[19]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *CommitResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*CommitResponse) ProtoMessage() {}
-
-func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[19]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
-func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{19}
-}
-
-func (x *CommitResponse) GetTimestamp() uint64 {
-	if x != nil {
-		return x.Timestamp
-	}
-	return 0
-}
-
-func (x *CommitResponse) GetName() *CommitName {
-	if x != nil {
-		return x.Name
-	}
-	return nil
-}
-
-func (x *CommitResponse) GetSums() []int64 {
-	if x != nil {
-		return x.Sums
-	}
-	return nil
-}
-
-type NameCommitRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // the first key that the commit will write
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *NameCommitRequest) Reset() {
-	*x = NameCommitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[20]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *NameCommitRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*NameCommitRequest) ProtoMessage() {}
-
-func (x *NameCommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[20]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use NameCommitRequest.ProtoReflect.Descriptor instead.
-func (*NameCommitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{20}
-}
-
-func (x *NameCommitRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
-	}
-	return ""
-}
-
-func (x *NameCommitRequest) GetKey() []byte {
-	if x != nil {
-		return x.Key
-	}
-	return nil
-}
-
-type OutcomeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // the first key that the commit writes
-	Name          *CommitName            `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *OutcomeRequest) Reset() {
-	*x = OutcomeRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[21]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *OutcomeRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*OutcomeRequest) ProtoMessage() {}
-
-func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[21]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use OutcomeRequest.ProtoReflect.Descriptor instead.
-func (*OutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{21}
-}
-
-func (x *OutcomeRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
-	}
-	return ""
-}
-
-func (x *OutcomeRequest) GetKey() []byte {
-	if x != nil {
-		return x.Key
-	}
-	return nil
-}
-
-func (x *OutcomeRequest) GetName() *CommitName {
-	if x != nil {
-		return x.Name
-	}
-	return nil
-}
-
-type OutcomeResponse struct {
-	state         protoimpl.MessageState  `protogen:"open.v1"`
-	Outcome       OutcomeResponse_Outcome `protobuf:"varint,1,opt,name=outcome,proto3,enum=kvd.v1.OutcomeResponse_Outcome" json:"outcome,omitempty"`
-	Timestamp     uint64                  `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the commit timestamp, if committed
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *OutcomeResponse) Reset() {
-	*x = OutcomeResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[22]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *OutcomeResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*OutcomeResponse) ProtoMessage() {}
-
-func (x *OutcomeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[22]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use OutcomeResponse.ProtoReflect.Descriptor instead.
-func (*OutcomeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{22}
-}
-
-func (x *OutcomeResponse) GetOutcome() OutcomeResponse_Outcome {
-	if x != nil {
-		return x.Outcome
-	}
-	return OutcomeResponse_UNKNOWN
-}
-
-func (x *OutcomeResponse) GetTimestamp() uint64 {
-	if x != nil {
-		return x.Timestamp
-	}
-	return 0
-}
-
 // The details of a failed call; it corresponds to kv.Error in Go. The fields after message are set
 // only for the kinds that their comments name.
 type Error struct {
@@ -1983,11 +569,11 @@ type Error struct {
 	// denied, 21 disk full, 22 closed, 23 too new, 24 no lease.
 	//
 	// After "unavailable", the request had no effect and can be retried. After "conflict", read again
-	// and retry. After "ambiguous", call KV.Outcome. kv/error.go explains all kinds.
+	// and retry. After "ambiguous", call Keys.Outcome. kv/error.go explains all kinds.
 	Kind    uint32 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// For conflict, expectation failed and wrong partition: the affected key. It is a user key in the
-	// errors of KV's write calls, and a full key otherwise.
+	// errors of kvd.api.v1, and a full key otherwise.
 	Key         []byte        `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	Leader      uint64        `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"`                           // for not leader, the node to retry at; 0 if unknown
 	Partition   uint64        `protobuf:"varint,5,opt,name=partition,proto3" json:"partition,omitempty"`                     // the partition that returned the error; 0 if none
@@ -2017,7 +603,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[23]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2029,7 +615,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[23]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2042,7 +628,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{23}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Error) GetKind() uint32 {
@@ -2183,7 +769,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[24]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2195,7 +781,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[24]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2208,7 +794,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{24}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Replica) GetId() uint64 {
@@ -2248,7 +834,7 @@ type Descriptor struct {
 
 func (x *Descriptor) Reset() {
 	*x = Descriptor{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[25]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2260,7 +846,7 @@ func (x *Descriptor) String() string {
 func (*Descriptor) ProtoMessage() {}
 
 func (x *Descriptor) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[25]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2273,7 +859,7 @@ func (x *Descriptor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Descriptor.ProtoReflect.Descriptor instead.
 func (*Descriptor) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{25}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Descriptor) GetPartition() uint64 {
@@ -2343,7 +929,7 @@ type CreateKeyspaceRequest struct {
 
 func (x *CreateKeyspaceRequest) Reset() {
 	*x = CreateKeyspaceRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[26]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2355,7 +941,7 @@ func (x *CreateKeyspaceRequest) String() string {
 func (*CreateKeyspaceRequest) ProtoMessage() {}
 
 func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[26]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2368,7 +954,7 @@ func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{26}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CreateKeyspaceRequest) GetName() string {
@@ -2428,7 +1014,7 @@ type CreateKeyspaceResponse struct {
 
 func (x *CreateKeyspaceResponse) Reset() {
 	*x = CreateKeyspaceResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[27]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2440,7 +1026,7 @@ func (x *CreateKeyspaceResponse) String() string {
 func (*CreateKeyspaceResponse) ProtoMessage() {}
 
 func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[27]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2453,7 +1039,7 @@ func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{27}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{9}
 }
 
 // Exactly one field is set.
@@ -2471,7 +1057,7 @@ type DropKeyspaceRequest struct {
 
 func (x *DropKeyspaceRequest) Reset() {
 	*x = DropKeyspaceRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[28]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +1069,7 @@ func (x *DropKeyspaceRequest) String() string {
 func (*DropKeyspaceRequest) ProtoMessage() {}
 
 func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[28]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +1082,7 @@ func (x *DropKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{28}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DropKeyspaceRequest) GetName() string {
@@ -2528,7 +1114,7 @@ type DropKeyspaceResponse struct {
 
 func (x *DropKeyspaceResponse) Reset() {
 	*x = DropKeyspaceResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[29]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2540,7 +1126,7 @@ func (x *DropKeyspaceResponse) String() string {
 func (*DropKeyspaceResponse) ProtoMessage() {}
 
 func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[29]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2553,7 +1139,7 @@ func (x *DropKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*DropKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{29}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{11}
 }
 
 type SetKeyspaceRequest struct {
@@ -2566,7 +1152,7 @@ type SetKeyspaceRequest struct {
 
 func (x *SetKeyspaceRequest) Reset() {
 	*x = SetKeyspaceRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[30]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2578,7 +1164,7 @@ func (x *SetKeyspaceRequest) String() string {
 func (*SetKeyspaceRequest) ProtoMessage() {}
 
 func (x *SetKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[30]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2591,7 +1177,7 @@ func (x *SetKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*SetKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{30}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetKeyspaceRequest) GetName() string {
@@ -2616,7 +1202,7 @@ type SetKeyspaceResponse struct {
 
 func (x *SetKeyspaceResponse) Reset() {
 	*x = SetKeyspaceResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[31]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2628,7 +1214,7 @@ func (x *SetKeyspaceResponse) String() string {
 func (*SetKeyspaceResponse) ProtoMessage() {}
 
 func (x *SetKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[31]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2641,7 +1227,7 @@ func (x *SetKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*SetKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{31}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{13}
 }
 
 type SetReplicasRequest struct {
@@ -2654,7 +1240,7 @@ type SetReplicasRequest struct {
 
 func (x *SetReplicasRequest) Reset() {
 	*x = SetReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[32]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2666,7 +1252,7 @@ func (x *SetReplicasRequest) String() string {
 func (*SetReplicasRequest) ProtoMessage() {}
 
 func (x *SetReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[32]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2679,7 +1265,7 @@ func (x *SetReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReplicasRequest.ProtoReflect.Descriptor instead.
 func (*SetReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{32}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetReplicasRequest) GetName() string {
@@ -2712,7 +1298,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[33]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2724,7 +1310,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[33]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2737,7 +1323,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{33}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HoldRequest) GetTimestamp() uint64 {
@@ -2784,7 +1370,7 @@ type EndHoldRequest struct {
 
 func (x *EndHoldRequest) Reset() {
 	*x = EndHoldRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2796,7 +1382,7 @@ func (x *EndHoldRequest) String() string {
 func (*EndHoldRequest) ProtoMessage() {}
 
 func (x *EndHoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2809,7 +1395,7 @@ func (x *EndHoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndHoldRequest.ProtoReflect.Descriptor instead.
 func (*EndHoldRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{34}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *EndHoldRequest) GetTimestamp() uint64 {
@@ -2828,7 +1414,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2840,7 +1426,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2853,7 +1439,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{35}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HoldResponse) GetOldest() uint64 {
@@ -2875,7 +1461,7 @@ type TopologyRequest struct {
 
 func (x *TopologyRequest) Reset() {
 	*x = TopologyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2887,7 +1473,7 @@ func (x *TopologyRequest) String() string {
 func (*TopologyRequest) ProtoMessage() {}
 
 func (x *TopologyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2900,7 +1486,7 @@ func (x *TopologyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopologyRequest.ProtoReflect.Descriptor instead.
 func (*TopologyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{36}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TopologyRequest) GetKeyspace() string {
@@ -2953,7 +1539,7 @@ type TopologyResponse struct {
 
 func (x *TopologyResponse) Reset() {
 	*x = TopologyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2965,7 +1551,7 @@ func (x *TopologyResponse) String() string {
 func (*TopologyResponse) ProtoMessage() {}
 
 func (x *TopologyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2978,7 +1564,7 @@ func (x *TopologyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopologyResponse.ProtoReflect.Descriptor instead.
 func (*TopologyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{37}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TopologyResponse) GetClusterId() uint64 {
@@ -3091,7 +1677,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3103,7 +1689,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3116,7 +1702,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Timeline) GetId() uint64 {
@@ -3157,7 +1743,7 @@ type ClusterTime struct {
 
 func (x *ClusterTime) Reset() {
 	*x = ClusterTime{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3169,7 +1755,7 @@ func (x *ClusterTime) String() string {
 func (*ClusterTime) ProtoMessage() {}
 
 func (x *ClusterTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3182,7 +1768,7 @@ func (x *ClusterTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTime.ProtoReflect.Descriptor instead.
 func (*ClusterTime) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ClusterTime) GetNow() uint64 {
@@ -3238,7 +1824,7 @@ type TimeStep struct {
 
 func (x *TimeStep) Reset() {
 	*x = TimeStep{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3250,7 +1836,7 @@ func (x *TimeStep) String() string {
 func (*TimeStep) ProtoMessage() {}
 
 func (x *TimeStep) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3263,7 +1849,7 @@ func (x *TimeStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeStep.ProtoReflect.Descriptor instead.
 func (*TimeStep) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TimeStep) GetBound() uint64 {
@@ -3291,7 +1877,7 @@ type TimeRange struct {
 
 func (x *TimeRange) Reset() {
 	*x = TimeRange{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3303,7 +1889,7 @@ func (x *TimeRange) String() string {
 func (*TimeRange) ProtoMessage() {}
 
 func (x *TimeRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3316,7 +1902,7 @@ func (x *TimeRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeRange.ProtoReflect.Descriptor instead.
 func (*TimeRange) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TimeRange) GetFrom() uint64 {
@@ -3351,7 +1937,7 @@ type Keyspace struct {
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3363,7 +1949,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3376,7 +1962,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Keyspace) GetId() uint32 {
@@ -3459,7 +2045,7 @@ type PartitionInfo struct {
 
 func (x *PartitionInfo) Reset() {
 	*x = PartitionInfo{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3471,7 +2057,7 @@ func (x *PartitionInfo) String() string {
 func (*PartitionInfo) ProtoMessage() {}
 
 func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3484,7 +2070,7 @@ func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionInfo.ProtoReflect.Descriptor instead.
 func (*PartitionInfo) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PartitionInfo) GetPartition() *Descriptor {
@@ -3560,7 +2146,7 @@ type PartitionDetail struct {
 
 func (x *PartitionDetail) Reset() {
 	*x = PartitionDetail{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3572,7 +2158,7 @@ func (x *PartitionDetail) String() string {
 func (*PartitionDetail) ProtoMessage() {}
 
 func (x *PartitionDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3585,7 +2171,7 @@ func (x *PartitionDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionDetail.ProtoReflect.Descriptor instead.
 func (*PartitionDetail) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PartitionDetail) GetRequests() int64 {
@@ -3645,7 +2231,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3657,7 +2243,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3670,7 +2256,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NodeInfo) GetId() uint64 {
@@ -3730,7 +2316,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3742,7 +2328,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3755,7 +2341,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JoinRequest) GetAddress() string {
@@ -3811,7 +2397,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3823,7 +2409,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3836,7 +2422,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JoinResponse) GetClusterId() uint64 {
@@ -3869,7 +2455,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3881,7 +2467,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3894,7 +2480,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StatusRequest) GetLocal() bool {
@@ -3933,7 +2519,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3945,7 +2531,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3958,7 +2544,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *StatusResponse) GetClusterId() uint64 {
@@ -4106,7 +2692,7 @@ type BackupReport struct {
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4118,7 +2704,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4131,7 +2717,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BackupReport) GetDestination() string {
@@ -4163,7 +2749,7 @@ type ReportBackupResponse struct {
 
 func (x *ReportBackupResponse) Reset() {
 	*x = ReportBackupResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +2761,7 @@ func (x *ReportBackupResponse) String() string {
 func (*ReportBackupResponse) ProtoMessage() {}
 
 func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +2774,7 @@ func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportBackupResponse.ProtoReflect.Descriptor instead.
 func (*ReportBackupResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{33}
 }
 
 type LifetimeRequest struct {
@@ -4202,7 +2788,7 @@ type LifetimeRequest struct {
 
 func (x *LifetimeRequest) Reset() {
 	*x = LifetimeRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4214,7 +2800,7 @@ func (x *LifetimeRequest) String() string {
 func (*LifetimeRequest) ProtoMessage() {}
 
 func (x *LifetimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4227,7 +2813,7 @@ func (x *LifetimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LifetimeRequest.ProtoReflect.Descriptor instead.
 func (*LifetimeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LifetimeRequest) GetFullKey() []byte {
@@ -4263,7 +2849,7 @@ type LifetimeResponse struct {
 
 func (x *LifetimeResponse) Reset() {
 	*x = LifetimeResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4275,7 +2861,7 @@ func (x *LifetimeResponse) String() string {
 func (*LifetimeResponse) ProtoMessage() {}
 
 func (x *LifetimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4288,7 +2874,7 @@ func (x *LifetimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LifetimeResponse.ProtoReflect.Descriptor instead.
 func (*LifetimeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LifetimeResponse) GetEnd() uint64 {
@@ -4329,7 +2915,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4341,7 +2927,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4354,7 +2940,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BackupStatus) GetReport() *BackupReport {
@@ -4382,7 +2968,7 @@ type ProblemCount struct {
 
 func (x *ProblemCount) Reset() {
 	*x = ProblemCount{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4394,7 +2980,7 @@ func (x *ProblemCount) String() string {
 func (*ProblemCount) ProtoMessage() {}
 
 func (x *ProblemCount) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4407,7 +2993,7 @@ func (x *ProblemCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProblemCount.ProtoReflect.Descriptor instead.
 func (*ProblemCount) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ProblemCount) GetSort() string {
@@ -4438,7 +3024,7 @@ type Losses struct {
 
 func (x *Losses) Reset() {
 	*x = Losses{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4450,7 +3036,7 @@ func (x *Losses) String() string {
 func (*Losses) ProtoMessage() {}
 
 func (x *Losses) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4463,7 +3049,7 @@ func (x *Losses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Losses.ProtoReflect.Descriptor instead.
 func (*Losses) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Losses) GetTier() string {
@@ -4507,7 +3093,7 @@ type Tolerance struct {
 
 func (x *Tolerance) Reset() {
 	*x = Tolerance{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4519,7 +3105,7 @@ func (x *Tolerance) String() string {
 func (*Tolerance) ProtoMessage() {}
 
 func (x *Tolerance) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4532,7 +3118,7 @@ func (x *Tolerance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tolerance.ProtoReflect.Descriptor instead.
 func (*Tolerance) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Tolerance) GetKeyspace() string {
@@ -4584,7 +3170,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4596,7 +3182,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4609,7 +3195,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *NodeReport) GetInfo() *NodeInfo {
@@ -4708,7 +3294,7 @@ type RoundTrips struct {
 
 func (x *RoundTrips) Reset() {
 	*x = RoundTrips{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +3306,7 @@ func (x *RoundTrips) String() string {
 func (*RoundTrips) ProtoMessage() {}
 
 func (x *RoundTrips) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +3319,7 @@ func (x *RoundTrips) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrips.ProtoReflect.Descriptor instead.
 func (*RoundTrips) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RoundTrips) GetCoreNanos() int64 {
@@ -4770,7 +3356,7 @@ type PartitionCounts struct {
 
 func (x *PartitionCounts) Reset() {
 	*x = PartitionCounts{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4782,7 +3368,7 @@ func (x *PartitionCounts) String() string {
 func (*PartitionCounts) ProtoMessage() {}
 
 func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4795,7 +3381,7 @@ func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionCounts.ProtoReflect.Descriptor instead.
 func (*PartitionCounts) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PartitionCounts) GetTotal() int64 {
@@ -4836,7 +3422,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4848,7 +3434,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4861,7 +3447,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *NodeStatusRequest) GetSlow() bool {
@@ -4896,7 +3482,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4908,7 +3494,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4921,7 +3507,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NodeStatusResponse) GetInfo() *NodeInfo {
@@ -5002,7 +3588,7 @@ type ClientsRequest struct {
 
 func (x *ClientsRequest) Reset() {
 	*x = ClientsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5014,7 +3600,7 @@ func (x *ClientsRequest) String() string {
 func (*ClientsRequest) ProtoMessage() {}
 
 func (x *ClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5027,7 +3613,7 @@ func (x *ClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientsRequest.ProtoReflect.Descriptor instead.
 func (*ClientsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
 }
 
 // What one client has done in one keyspace, as in kv.ClientUsage.
@@ -5050,7 +3636,7 @@ type ClientUsage struct {
 
 func (x *ClientUsage) Reset() {
 	*x = ClientUsage{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5062,7 +3648,7 @@ func (x *ClientUsage) String() string {
 func (*ClientUsage) ProtoMessage() {}
 
 func (x *ClientUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5075,7 +3661,7 @@ func (x *ClientUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientUsage.ProtoReflect.Descriptor instead.
 func (*ClientUsage) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ClientUsage) GetUser() string {
@@ -5163,7 +3749,7 @@ type HotKeysRequest struct {
 
 func (x *HotKeysRequest) Reset() {
 	*x = HotKeysRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5175,7 +3761,7 @@ func (x *HotKeysRequest) String() string {
 func (*HotKeysRequest) ProtoMessage() {}
 
 func (x *HotKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5188,7 +3774,7 @@ func (x *HotKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKeysRequest.ProtoReflect.Descriptor instead.
 func (*HotKeysRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
 }
 
 // A key with its recent request rates, which are estimated from a sample.
@@ -5204,7 +3790,7 @@ type HotKey struct {
 
 func (x *HotKey) Reset() {
 	*x = HotKey{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5216,7 +3802,7 @@ func (x *HotKey) String() string {
 func (*HotKey) ProtoMessage() {}
 
 func (x *HotKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5229,7 +3815,7 @@ func (x *HotKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
 func (*HotKey) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *HotKey) GetKey() []byte {
@@ -5281,7 +3867,7 @@ type SlowRequest struct {
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5293,7 +3879,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5306,7 +3892,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SlowRequest) GetAtUnixNanos() int64 {
@@ -5404,7 +3990,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5416,7 +4002,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5429,7 +4015,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *PeerStatus) GetNode() uint64 {
@@ -5473,7 +4059,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5485,7 +4071,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5498,7 +4084,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReplicaStatus) GetPartition() uint64 {
@@ -5589,7 +4175,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5601,7 +4187,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5614,7 +4200,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *MoveLeaderRequest) GetPartition() uint64 {
@@ -5646,7 +4232,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5658,7 +4244,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5671,7 +4257,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
 }
 
 type CheckRequest struct {
@@ -5683,7 +4269,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5695,7 +4281,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5708,7 +4294,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CheckRequest) GetPartition() uint64 {
@@ -5730,7 +4316,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5742,7 +4328,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5755,7 +4341,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CheckResponse) GetPartition() uint64 {
@@ -5800,7 +4386,7 @@ type ReplicaDigest struct {
 
 func (x *ReplicaDigest) Reset() {
 	*x = ReplicaDigest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5812,7 +4398,7 @@ func (x *ReplicaDigest) String() string {
 func (*ReplicaDigest) ProtoMessage() {}
 
 func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5825,7 +4411,7 @@ func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDigest.ProtoReflect.Descriptor instead.
 func (*ReplicaDigest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReplicaDigest) GetNode() uint64 {
@@ -5874,7 +4460,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5886,7 +4472,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5899,7 +4485,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ChangeReplicasRequest) GetPartition() uint64 {
@@ -5931,7 +4517,7 @@ type ChangeReplicasResponse struct {
 
 func (x *ChangeReplicasResponse) Reset() {
 	*x = ChangeReplicasResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5943,7 +4529,7 @@ func (x *ChangeReplicasResponse) String() string {
 func (*ChangeReplicasResponse) ProtoMessage() {}
 
 func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5956,7 +4542,7 @@ func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
 }
 
 // Requests the cross-partition transactions that involve a partition, and their locks there.
@@ -5973,7 +4559,7 @@ type TransactionsRequest struct {
 
 func (x *TransactionsRequest) Reset() {
 	*x = TransactionsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5985,7 +4571,7 @@ func (x *TransactionsRequest) String() string {
 func (*TransactionsRequest) ProtoMessage() {}
 
 func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5998,7 +4584,7 @@ func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsRequest.ProtoReflect.Descriptor instead.
 func (*TransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *TransactionsRequest) GetPartition() uint64 {
@@ -6035,7 +4621,7 @@ type TransactionsResponse struct {
 
 func (x *TransactionsResponse) Reset() {
 	*x = TransactionsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6047,7 +4633,7 @@ func (x *TransactionsResponse) String() string {
 func (*TransactionsResponse) ProtoMessage() {}
 
 func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6060,7 +4646,7 @@ func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsResponse.ProtoReflect.Descriptor instead.
 func (*TransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TransactionsResponse) GetPartition() uint64 {
@@ -6118,7 +4704,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6130,7 +4716,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6143,7 +4729,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *LostWrite) GetSeq() uint64 {
@@ -6215,7 +4801,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6227,7 +4813,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6240,7 +4826,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -6333,7 +4919,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6345,7 +4931,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6358,7 +4944,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -6400,7 +4986,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6412,7 +4998,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6425,7 +5011,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SplitRequest) GetKeyspace() string {
@@ -6459,7 +5045,7 @@ type SetDutyRequest struct {
 
 func (x *SetDutyRequest) Reset() {
 	*x = SetDutyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6471,7 +5057,7 @@ func (x *SetDutyRequest) String() string {
 func (*SetDutyRequest) ProtoMessage() {}
 
 func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6484,7 +5070,7 @@ func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyRequest.ProtoReflect.Descriptor instead.
 func (*SetDutyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SetDutyRequest) GetNode() uint64 {
@@ -6509,7 +5095,7 @@ type SetDutyResponse struct {
 
 func (x *SetDutyResponse) Reset() {
 	*x = SetDutyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6521,7 +5107,7 @@ func (x *SetDutyResponse) String() string {
 func (*SetDutyResponse) ProtoMessage() {}
 
 func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6534,7 +5120,7 @@ func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyResponse.ProtoReflect.Descriptor instead.
 func (*SetDutyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
 }
 
 type MembersRequest struct {
@@ -6545,7 +5131,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6557,7 +5143,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6570,7 +5156,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
 }
 
 type ChangeMemberRequest struct {
@@ -6586,7 +5172,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6598,7 +5184,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6611,7 +5197,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ChangeMemberRequest) GetAction() uint32 {
@@ -6660,7 +5246,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6672,7 +5258,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6685,7 +5271,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *MembersResponse) GetMembers() []*EtcdMember {
@@ -6725,7 +5311,7 @@ type EtcdMember struct {
 
 func (x *EtcdMember) Reset() {
 	*x = EtcdMember{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6737,7 +5323,7 @@ func (x *EtcdMember) String() string {
 func (*EtcdMember) ProtoMessage() {}
 
 func (x *EtcdMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6750,7 +5336,7 @@ func (x *EtcdMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EtcdMember.ProtoReflect.Descriptor instead.
 func (*EtcdMember) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *EtcdMember) GetId() uint64 {
@@ -6817,7 +5403,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6829,7 +5415,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6842,7 +5428,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
 }
 
 type OperatorsResponse struct {
@@ -6854,7 +5440,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6866,7 +5452,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6879,7 +5465,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
@@ -6905,7 +5491,7 @@ type OperatorStatus struct {
 
 func (x *OperatorStatus) Reset() {
 	*x = OperatorStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6917,7 +5503,7 @@ func (x *OperatorStatus) String() string {
 func (*OperatorStatus) ProtoMessage() {}
 
 func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6930,7 +5516,7 @@ func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
 func (*OperatorStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *OperatorStatus) GetPartition() uint64 {
@@ -6994,7 +5580,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7006,7 +5592,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7019,7 +5605,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{92}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *EventsRequest) GetAfter() uint64 {
@@ -7045,7 +5631,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7057,7 +5643,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7070,7 +5656,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{93}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -7095,7 +5681,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7107,7 +5693,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7120,7 +5706,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{94}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -7180,7 +5766,7 @@ type PolicyRequest struct {
 
 func (x *PolicyRequest) Reset() {
 	*x = PolicyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7192,7 +5778,7 @@ func (x *PolicyRequest) String() string {
 func (*PolicyRequest) ProtoMessage() {}
 
 func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7205,7 +5791,7 @@ func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
 func (*PolicyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{95}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *PolicyRequest) GetKnown() uint64 {
@@ -7246,7 +5832,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7258,7 +5844,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7271,7 +5857,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{96}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ChangeUserRequest) GetAction() uint32 {
@@ -7332,7 +5918,7 @@ type ChangeEtcdAuthRequest struct {
 
 func (x *ChangeEtcdAuthRequest) Reset() {
 	*x = ChangeEtcdAuthRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7344,7 +5930,7 @@ func (x *ChangeEtcdAuthRequest) String() string {
 func (*ChangeEtcdAuthRequest) ProtoMessage() {}
 
 func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7357,7 +5943,7 @@ func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeEtcdAuthRequest.ProtoReflect.Descriptor instead.
 func (*ChangeEtcdAuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{97}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ChangeEtcdAuthRequest) GetChange() []byte {
@@ -7377,7 +5963,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7389,7 +5975,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7402,7 +5988,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{98}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -7432,7 +6018,7 @@ type SetAutoCompactionRequest struct {
 
 func (x *SetAutoCompactionRequest) Reset() {
 	*x = SetAutoCompactionRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7444,7 +6030,7 @@ func (x *SetAutoCompactionRequest) String() string {
 func (*SetAutoCompactionRequest) ProtoMessage() {}
 
 func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7457,7 +6043,7 @@ func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoCompactionRequest.ProtoReflect.Descriptor instead.
 func (*SetAutoCompactionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{99}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SetAutoCompactionRequest) GetKeyspace() string {
@@ -7493,7 +6079,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7505,7 +6091,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7518,7 +6104,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{100}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *AutoCompaction) GetKeyspace() uint32 {
@@ -7561,7 +6147,7 @@ type PolicyResponse struct {
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[101]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7573,7 +6159,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[101]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7586,7 +6172,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{101}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -7660,7 +6246,7 @@ type Restriction struct {
 
 func (x *Restriction) Reset() {
 	*x = Restriction{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[102]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7672,7 +6258,7 @@ func (x *Restriction) String() string {
 func (*Restriction) ProtoMessage() {}
 
 func (x *Restriction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[102]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7685,7 +6271,7 @@ func (x *Restriction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restriction.ProtoReflect.Descriptor instead.
 func (*Restriction) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{102}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Restriction) GetUser() string {
@@ -7745,7 +6331,7 @@ type RestrictRequest struct {
 
 func (x *RestrictRequest) Reset() {
 	*x = RestrictRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[103]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7757,7 +6343,7 @@ func (x *RestrictRequest) String() string {
 func (*RestrictRequest) ProtoMessage() {}
 
 func (x *RestrictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[103]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7770,7 +6356,7 @@ func (x *RestrictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestrictRequest.ProtoReflect.Descriptor instead.
 func (*RestrictRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{103}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RestrictRequest) GetUser() string {
@@ -7826,7 +6412,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[104]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7838,7 +6424,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[104]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7851,7 +6437,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{104}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *User) GetName() string {
@@ -7887,7 +6473,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[105]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7899,7 +6485,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[105]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7912,7 +6498,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{105}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -7949,7 +6535,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[106]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7961,7 +6547,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[106]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7974,7 +6560,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{106}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -8018,39 +6604,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"\xce\x01\n" +
-	"\n" +
-	"GetRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1c\n" +
-	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x18\n" +
-	"\astamped\x18\x04 \x01(\bR\astamped\x12\x1a\n" +
-	"\bfollower\x18\x05 \x01(\bR\bfollower\x12\x1d\n" +
-	"\n" +
-	"not_before\x18\x06 \x01(\x04R\tnotBefore\x12\x1f\n" +
-	"\vkeyspace_id\x18\a \x01(\rR\n" +
-	"keyspaceId\"\xab\x01\n" +
-	"\vGetResponse\x12\x14\n" +
-	"\x05found\x18\x01 \x01(\bR\x05found\x12 \n" +
-	"\x04pair\x18\x02 \x01(\v2\f.kvd.v1.PairR\x04pair\x12\x1c\n" +
-	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12%\n" +
-	"\x0eread_timestamp\x18\x04 \x01(\x04R\rreadTimestamp\x12\x1f\n" +
-	"\vkeyspace_id\x18\x05 \x01(\rR\n" +
-	"keyspaceId\"\xba\x01\n" +
-	"\x0eGetManyRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x12\n" +
-	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x1c\n" +
-	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x1a\n" +
-	"\bfollower\x18\x04 \x01(\bR\bfollower\x12\x1d\n" +
-	"\n" +
-	"not_before\x18\x05 \x01(\x04R\tnotBefore\x12\x1f\n" +
-	"\vkeyspace_id\x18\x06 \x01(\rR\n" +
-	"keyspaceId\"\x7f\n" +
-	"\x0fGetManyResponse\x12-\n" +
-	"\aanswers\x18\x01 \x03(\v2\x13.kvd.v1.GetResponseR\aanswers\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x1f\n" +
-	"\vkeyspace_id\x18\x03 \x01(\rR\n" +
-	"keyspaceId\"\xb7\x02\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xb7\x02\n" +
 	"\vScanRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -8072,91 +6626,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x1c\n" +
 	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x1f\n" +
 	"\vkeyspace_id\x18\x04 \x01(\rR\n" +
-	"keyspaceId\"c\n" +
-	"\n" +
-	"CommitName\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x13\n" +
-	"\x05as_of\x18\x03 \x01(\x04R\x04asOf\x12\x1c\n" +
-	"\tpartition\x18\x04 \x01(\x04R\tpartition\"x\n" +
-	"\n" +
-	"PutRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\x12&\n" +
-	"\x04name\x18\x04 \x01(\v2\x12.kvd.v1.CommitNameR\x04name\"e\n" +
-	"\rDeleteRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\x12&\n" +
-	"\x04name\x18\x03 \x01(\v2\x12.kvd.v1.CommitNameR\x04name\"\xaf\x01\n" +
-	"\x14CompareAndSetRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\x12+\n" +
-	"\x06expect\x18\x03 \x01(\v2\x13.kvd.v1.ExpectationR\x06expect\x12\x14\n" +
-	"\x05value\x18\x04 \x01(\fR\x05value\x12&\n" +
-	"\x04name\x18\x05 \x01(\v2\x12.kvd.v1.CommitNameR\x04name\"x\n" +
-	"\n" +
-	"AddRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
-	"\x05delta\x18\x03 \x01(\x03R\x05delta\x12&\n" +
-	"\x04name\x18\x04 \x01(\v2\x12.kvd.v1.CommitNameR\x04name\"a\n" +
-	"\vExpectation\x12\x18\n" +
-	"\x06absent\x18\x01 \x01(\bH\x00R\x06absent\x12\x1a\n" +
-	"\aversion\x18\x02 \x01(\x04H\x00R\aversion\x12\x16\n" +
-	"\x05value\x18\x03 \x01(\fH\x00R\x05valueB\x04\n" +
-	"\x02is\"\x8e\x01\n" +
-	"\x05Write\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
-	"\x03put\x18\x02 \x01(\fH\x00R\x03put\x12\x18\n" +
-	"\x06delete\x18\x03 \x01(\bH\x00R\x06delete\x12\x12\n" +
-	"\x03add\x18\x04 \x01(\x03H\x00R\x03add\x12+\n" +
-	"\x06expect\x18\x05 \x01(\v2\x13.kvd.v1.ExpectationR\x06expectB\x04\n" +
-	"\x02op\"2\n" +
-	"\bKeyRange\x12\x14\n" +
-	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"\xee\x01\n" +
-	"\n" +
-	"CommitPart\x12\x1c\n" +
-	"\tpartition\x18\x01 \x01(\x04R\tpartition\x12\x1e\n" +
-	"\n" +
-	"generation\x18\x02 \x01(\x04R\n" +
-	"generation\x12\x1a\n" +
-	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\x12\x14\n" +
-	"\x05reads\x18\x04 \x03(\fR\x05reads\x12(\n" +
-	"\x06ranges\x18\x05 \x03(\v2\x10.kvd.v1.KeyRangeR\x06ranges\x12%\n" +
-	"\x06writes\x18\x06 \x03(\v2\r.kvd.v1.WriteR\x06writes\x12\x1f\n" +
-	"\vkeyspace_id\x18\a \x01(\rR\n" +
-	"keyspaceId\"\xbe\x02\n" +
-	"\rCommitRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12%\n" +
-	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12\x14\n" +
-	"\x05reads\x18\x03 \x03(\fR\x05reads\x12(\n" +
-	"\x06ranges\x18\x04 \x03(\v2\x10.kvd.v1.KeyRangeR\x06ranges\x12%\n" +
-	"\x06writes\x18\x05 \x03(\v2\r.kvd.v1.WriteR\x06writes\x12&\n" +
-	"\x04name\x18\x06 \x01(\v2\x12.kvd.v1.CommitNameR\x04name\x12(\n" +
-	"\x05parts\x18\a \x03(\v2\x12.kvd.v1.CommitPartR\x05parts\x12\x10\n" +
-	"\x03age\x18\b \x01(\fR\x03age\x12\x1f\n" +
-	"\vkeyspace_id\x18\t \x01(\rR\n" +
-	"keyspaceId\"j\n" +
-	"\x0eCommitResponse\x12\x1c\n" +
-	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12&\n" +
-	"\x04name\x18\x02 \x01(\v2\x12.kvd.v1.CommitNameR\x04name\x12\x12\n" +
-	"\x04sums\x18\x03 \x03(\x03R\x04sums\"A\n" +
-	"\x11NameCommitRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"f\n" +
-	"\x0eOutcomeRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\x12&\n" +
-	"\x04name\x18\x03 \x01(\v2\x12.kvd.v1.CommitNameR\x04name\"\x9e\x01\n" +
-	"\x0fOutcomeResponse\x129\n" +
-	"\aoutcome\x18\x01 \x01(\x0e2\x1f.kvd.v1.OutcomeResponse.OutcomeR\aoutcome\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"2\n" +
-	"\aOutcome\x12\v\n" +
-	"\aUNKNOWN\x10\x00\x12\r\n" +
-	"\tCOMMITTED\x10\x01\x12\v\n" +
-	"\aABORTED\x10\x02\"\x80\x04\n" +
+	"keyspaceId\"\x80\x04\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x10\n" +
@@ -8699,19 +7169,9 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x12SCHEME_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fSCHEME_RANGE\x10\x01\x12\x0f\n" +
 	"\vSCHEME_HASH\x10\x02\x12\x15\n" +
-	"\x11SCHEME_REVISIONED\x10\x032\xec\x04\n" +
-	"\x02KV\x12.\n" +
-	"\x03Get\x12\x12.kvd.v1.GetRequest\x1a\x13.kvd.v1.GetResponse\x12:\n" +
-	"\aGetMany\x12\x16.kvd.v1.GetManyRequest\x1a\x17.kvd.v1.GetManyResponse\x12/\n" +
+	"\x11SCHEME_REVISIONED\x10\x032h\n" +
+	"\x02KV\x12/\n" +
 	"\x04Scan\x12\x13.kvd.v1.ScanRequest\x1a\x10.kvd.v1.ScanPage0\x01\x121\n" +
-	"\x03Put\x12\x12.kvd.v1.PutRequest\x1a\x16.kvd.v1.CommitResponse\x127\n" +
-	"\x06Delete\x12\x15.kvd.v1.DeleteRequest\x1a\x16.kvd.v1.CommitResponse\x12E\n" +
-	"\rCompareAndSet\x12\x1c.kvd.v1.CompareAndSetRequest\x1a\x16.kvd.v1.CommitResponse\x121\n" +
-	"\x03Add\x12\x12.kvd.v1.AddRequest\x1a\x16.kvd.v1.CommitResponse\x127\n" +
-	"\x06Commit\x12\x15.kvd.v1.CommitRequest\x1a\x16.kvd.v1.CommitResponse\x12;\n" +
-	"\n" +
-	"NameCommit\x12\x19.kvd.v1.NameCommitRequest\x1a\x12.kvd.v1.CommitName\x12:\n" +
-	"\aOutcome\x12\x16.kvd.v1.OutcomeRequest\x1a\x17.kvd.v1.OutcomeResponse\x121\n" +
 	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xa5\x0f\n" +
 	"\x05Admin\x12O\n" +
 	"\x0eCreateKeyspace\x12\x1d.kvd.v1.CreateKeyspaceRequest\x1a\x1e.kvd.v1.CreateKeyspaceResponse\x12I\n" +
@@ -8760,273 +7220,219 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 	return file_proto_kvpb_kvpb_proto_rawDescData
 }
 
-var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
+var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(ErrorKind)(0),                   // 0: kvd.v1.ErrorKind
 	(Scheme)(0),                      // 1: kvd.v1.Scheme
-	(OutcomeResponse_Outcome)(0),     // 2: kvd.v1.OutcomeResponse.Outcome
-	(*OpBatch)(nil),                  // 3: kvd.v1.OpBatch
-	(*ReplyBatch)(nil),               // 4: kvd.v1.ReplyBatch
-	(*Pair)(nil),                     // 5: kvd.v1.Pair
-	(*GetRequest)(nil),               // 6: kvd.v1.GetRequest
-	(*GetResponse)(nil),              // 7: kvd.v1.GetResponse
-	(*GetManyRequest)(nil),           // 8: kvd.v1.GetManyRequest
-	(*GetManyResponse)(nil),          // 9: kvd.v1.GetManyResponse
-	(*ScanRequest)(nil),              // 10: kvd.v1.ScanRequest
-	(*ScanPage)(nil),                 // 11: kvd.v1.ScanPage
-	(*CommitName)(nil),               // 12: kvd.v1.CommitName
-	(*PutRequest)(nil),               // 13: kvd.v1.PutRequest
-	(*DeleteRequest)(nil),            // 14: kvd.v1.DeleteRequest
-	(*CompareAndSetRequest)(nil),     // 15: kvd.v1.CompareAndSetRequest
-	(*AddRequest)(nil),               // 16: kvd.v1.AddRequest
-	(*Expectation)(nil),              // 17: kvd.v1.Expectation
-	(*Write)(nil),                    // 18: kvd.v1.Write
-	(*KeyRange)(nil),                 // 19: kvd.v1.KeyRange
-	(*CommitPart)(nil),               // 20: kvd.v1.CommitPart
-	(*CommitRequest)(nil),            // 21: kvd.v1.CommitRequest
-	(*CommitResponse)(nil),           // 22: kvd.v1.CommitResponse
-	(*NameCommitRequest)(nil),        // 23: kvd.v1.NameCommitRequest
-	(*OutcomeRequest)(nil),           // 24: kvd.v1.OutcomeRequest
-	(*OutcomeResponse)(nil),          // 25: kvd.v1.OutcomeResponse
-	(*Error)(nil),                    // 26: kvd.v1.Error
-	(*Replica)(nil),                  // 27: kvd.v1.Replica
-	(*Descriptor)(nil),               // 28: kvd.v1.Descriptor
-	(*CreateKeyspaceRequest)(nil),    // 29: kvd.v1.CreateKeyspaceRequest
-	(*CreateKeyspaceResponse)(nil),   // 30: kvd.v1.CreateKeyspaceResponse
-	(*DropKeyspaceRequest)(nil),      // 31: kvd.v1.DropKeyspaceRequest
-	(*DropKeyspaceResponse)(nil),     // 32: kvd.v1.DropKeyspaceResponse
-	(*SetKeyspaceRequest)(nil),       // 33: kvd.v1.SetKeyspaceRequest
-	(*SetKeyspaceResponse)(nil),      // 34: kvd.v1.SetKeyspaceResponse
-	(*SetReplicasRequest)(nil),       // 35: kvd.v1.SetReplicasRequest
-	(*HoldRequest)(nil),              // 36: kvd.v1.HoldRequest
-	(*EndHoldRequest)(nil),           // 37: kvd.v1.EndHoldRequest
-	(*HoldResponse)(nil),             // 38: kvd.v1.HoldResponse
-	(*TopologyRequest)(nil),          // 39: kvd.v1.TopologyRequest
-	(*TopologyResponse)(nil),         // 40: kvd.v1.TopologyResponse
-	(*Timeline)(nil),                 // 41: kvd.v1.Timeline
-	(*ClusterTime)(nil),              // 42: kvd.v1.ClusterTime
-	(*TimeStep)(nil),                 // 43: kvd.v1.TimeStep
-	(*TimeRange)(nil),                // 44: kvd.v1.TimeRange
-	(*Keyspace)(nil),                 // 45: kvd.v1.Keyspace
-	(*PartitionInfo)(nil),            // 46: kvd.v1.PartitionInfo
-	(*PartitionDetail)(nil),          // 47: kvd.v1.PartitionDetail
-	(*NodeInfo)(nil),                 // 48: kvd.v1.NodeInfo
-	(*JoinRequest)(nil),              // 49: kvd.v1.JoinRequest
-	(*JoinResponse)(nil),             // 50: kvd.v1.JoinResponse
-	(*StatusRequest)(nil),            // 51: kvd.v1.StatusRequest
-	(*StatusResponse)(nil),           // 52: kvd.v1.StatusResponse
-	(*BackupReport)(nil),             // 53: kvd.v1.BackupReport
-	(*ReportBackupResponse)(nil),     // 54: kvd.v1.ReportBackupResponse
-	(*LifetimeRequest)(nil),          // 55: kvd.v1.LifetimeRequest
-	(*LifetimeResponse)(nil),         // 56: kvd.v1.LifetimeResponse
-	(*BackupStatus)(nil),             // 57: kvd.v1.BackupStatus
-	(*ProblemCount)(nil),             // 58: kvd.v1.ProblemCount
-	(*Losses)(nil),                   // 59: kvd.v1.Losses
-	(*Tolerance)(nil),                // 60: kvd.v1.Tolerance
-	(*NodeReport)(nil),               // 61: kvd.v1.NodeReport
-	(*RoundTrips)(nil),               // 62: kvd.v1.RoundTrips
-	(*PartitionCounts)(nil),          // 63: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),        // 64: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),       // 65: kvd.v1.NodeStatusResponse
-	(*ClientsRequest)(nil),           // 66: kvd.v1.ClientsRequest
-	(*ClientUsage)(nil),              // 67: kvd.v1.ClientUsage
-	(*HotKeysRequest)(nil),           // 68: kvd.v1.HotKeysRequest
-	(*HotKey)(nil),                   // 69: kvd.v1.HotKey
-	(*SlowRequest)(nil),              // 70: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),               // 71: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),            // 72: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),        // 73: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),       // 74: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),             // 75: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),            // 76: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),            // 77: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),    // 78: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil),   // 79: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),      // 80: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),     // 81: kvd.v1.TransactionsResponse
-	(*LostWrite)(nil),                // 82: kvd.v1.LostWrite
-	(*TransactionStatus)(nil),        // 83: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),               // 84: kvd.v1.LockStatus
-	(*SplitRequest)(nil),             // 85: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),           // 86: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),          // 87: kvd.v1.SetDutyResponse
-	(*MembersRequest)(nil),           // 88: kvd.v1.MembersRequest
-	(*ChangeMemberRequest)(nil),      // 89: kvd.v1.ChangeMemberRequest
-	(*MembersResponse)(nil),          // 90: kvd.v1.MembersResponse
-	(*EtcdMember)(nil),               // 91: kvd.v1.EtcdMember
-	(*OperatorsRequest)(nil),         // 92: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),        // 93: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),           // 94: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),            // 95: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),           // 96: kvd.v1.EventsResponse
-	(*Event)(nil),                    // 97: kvd.v1.Event
-	(*PolicyRequest)(nil),            // 98: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),        // 99: kvd.v1.ChangeUserRequest
-	(*ChangeEtcdAuthRequest)(nil),    // 100: kvd.v1.ChangeEtcdAuthRequest
-	(*SetQuotaRequest)(nil),          // 101: kvd.v1.SetQuotaRequest
-	(*SetAutoCompactionRequest)(nil), // 102: kvd.v1.SetAutoCompactionRequest
-	(*AutoCompaction)(nil),           // 103: kvd.v1.AutoCompaction
-	(*PolicyResponse)(nil),           // 104: kvd.v1.PolicyResponse
-	(*Restriction)(nil),              // 105: kvd.v1.Restriction
-	(*RestrictRequest)(nil),          // 106: kvd.v1.RestrictRequest
-	(*User)(nil),                     // 107: kvd.v1.User
-	(*Grant)(nil),                    // 108: kvd.v1.Grant
-	(*Quota)(nil),                    // 109: kvd.v1.Quota
+	(*OpBatch)(nil),                  // 2: kvd.v1.OpBatch
+	(*ReplyBatch)(nil),               // 3: kvd.v1.ReplyBatch
+	(*Pair)(nil),                     // 4: kvd.v1.Pair
+	(*ScanRequest)(nil),              // 5: kvd.v1.ScanRequest
+	(*ScanPage)(nil),                 // 6: kvd.v1.ScanPage
+	(*Error)(nil),                    // 7: kvd.v1.Error
+	(*Replica)(nil),                  // 8: kvd.v1.Replica
+	(*Descriptor)(nil),               // 9: kvd.v1.Descriptor
+	(*CreateKeyspaceRequest)(nil),    // 10: kvd.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 11: kvd.v1.CreateKeyspaceResponse
+	(*DropKeyspaceRequest)(nil),      // 12: kvd.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 13: kvd.v1.DropKeyspaceResponse
+	(*SetKeyspaceRequest)(nil),       // 14: kvd.v1.SetKeyspaceRequest
+	(*SetKeyspaceResponse)(nil),      // 15: kvd.v1.SetKeyspaceResponse
+	(*SetReplicasRequest)(nil),       // 16: kvd.v1.SetReplicasRequest
+	(*HoldRequest)(nil),              // 17: kvd.v1.HoldRequest
+	(*EndHoldRequest)(nil),           // 18: kvd.v1.EndHoldRequest
+	(*HoldResponse)(nil),             // 19: kvd.v1.HoldResponse
+	(*TopologyRequest)(nil),          // 20: kvd.v1.TopologyRequest
+	(*TopologyResponse)(nil),         // 21: kvd.v1.TopologyResponse
+	(*Timeline)(nil),                 // 22: kvd.v1.Timeline
+	(*ClusterTime)(nil),              // 23: kvd.v1.ClusterTime
+	(*TimeStep)(nil),                 // 24: kvd.v1.TimeStep
+	(*TimeRange)(nil),                // 25: kvd.v1.TimeRange
+	(*Keyspace)(nil),                 // 26: kvd.v1.Keyspace
+	(*PartitionInfo)(nil),            // 27: kvd.v1.PartitionInfo
+	(*PartitionDetail)(nil),          // 28: kvd.v1.PartitionDetail
+	(*NodeInfo)(nil),                 // 29: kvd.v1.NodeInfo
+	(*JoinRequest)(nil),              // 30: kvd.v1.JoinRequest
+	(*JoinResponse)(nil),             // 31: kvd.v1.JoinResponse
+	(*StatusRequest)(nil),            // 32: kvd.v1.StatusRequest
+	(*StatusResponse)(nil),           // 33: kvd.v1.StatusResponse
+	(*BackupReport)(nil),             // 34: kvd.v1.BackupReport
+	(*ReportBackupResponse)(nil),     // 35: kvd.v1.ReportBackupResponse
+	(*LifetimeRequest)(nil),          // 36: kvd.v1.LifetimeRequest
+	(*LifetimeResponse)(nil),         // 37: kvd.v1.LifetimeResponse
+	(*BackupStatus)(nil),             // 38: kvd.v1.BackupStatus
+	(*ProblemCount)(nil),             // 39: kvd.v1.ProblemCount
+	(*Losses)(nil),                   // 40: kvd.v1.Losses
+	(*Tolerance)(nil),                // 41: kvd.v1.Tolerance
+	(*NodeReport)(nil),               // 42: kvd.v1.NodeReport
+	(*RoundTrips)(nil),               // 43: kvd.v1.RoundTrips
+	(*PartitionCounts)(nil),          // 44: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),        // 45: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),       // 46: kvd.v1.NodeStatusResponse
+	(*ClientsRequest)(nil),           // 47: kvd.v1.ClientsRequest
+	(*ClientUsage)(nil),              // 48: kvd.v1.ClientUsage
+	(*HotKeysRequest)(nil),           // 49: kvd.v1.HotKeysRequest
+	(*HotKey)(nil),                   // 50: kvd.v1.HotKey
+	(*SlowRequest)(nil),              // 51: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),               // 52: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),            // 53: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),        // 54: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),       // 55: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),             // 56: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),            // 57: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),            // 58: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),    // 59: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil),   // 60: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),      // 61: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),     // 62: kvd.v1.TransactionsResponse
+	(*LostWrite)(nil),                // 63: kvd.v1.LostWrite
+	(*TransactionStatus)(nil),        // 64: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),               // 65: kvd.v1.LockStatus
+	(*SplitRequest)(nil),             // 66: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),           // 67: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),          // 68: kvd.v1.SetDutyResponse
+	(*MembersRequest)(nil),           // 69: kvd.v1.MembersRequest
+	(*ChangeMemberRequest)(nil),      // 70: kvd.v1.ChangeMemberRequest
+	(*MembersResponse)(nil),          // 71: kvd.v1.MembersResponse
+	(*EtcdMember)(nil),               // 72: kvd.v1.EtcdMember
+	(*OperatorsRequest)(nil),         // 73: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),        // 74: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),           // 75: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),            // 76: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),           // 77: kvd.v1.EventsResponse
+	(*Event)(nil),                    // 78: kvd.v1.Event
+	(*PolicyRequest)(nil),            // 79: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),        // 80: kvd.v1.ChangeUserRequest
+	(*ChangeEtcdAuthRequest)(nil),    // 81: kvd.v1.ChangeEtcdAuthRequest
+	(*SetQuotaRequest)(nil),          // 82: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 83: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 84: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 85: kvd.v1.PolicyResponse
+	(*Restriction)(nil),              // 86: kvd.v1.Restriction
+	(*RestrictRequest)(nil),          // 87: kvd.v1.RestrictRequest
+	(*User)(nil),                     // 88: kvd.v1.User
+	(*Grant)(nil),                    // 89: kvd.v1.Grant
+	(*Quota)(nil),                    // 90: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
-	5,   // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
-	7,   // 1: kvd.v1.GetManyResponse.answers:type_name -> kvd.v1.GetResponse
-	5,   // 2: kvd.v1.ScanPage.pairs:type_name -> kvd.v1.Pair
-	12,  // 3: kvd.v1.PutRequest.name:type_name -> kvd.v1.CommitName
-	12,  // 4: kvd.v1.DeleteRequest.name:type_name -> kvd.v1.CommitName
-	17,  // 5: kvd.v1.CompareAndSetRequest.expect:type_name -> kvd.v1.Expectation
-	12,  // 6: kvd.v1.CompareAndSetRequest.name:type_name -> kvd.v1.CommitName
-	12,  // 7: kvd.v1.AddRequest.name:type_name -> kvd.v1.CommitName
-	17,  // 8: kvd.v1.Write.expect:type_name -> kvd.v1.Expectation
-	19,  // 9: kvd.v1.CommitPart.ranges:type_name -> kvd.v1.KeyRange
-	18,  // 10: kvd.v1.CommitPart.writes:type_name -> kvd.v1.Write
-	19,  // 11: kvd.v1.CommitRequest.ranges:type_name -> kvd.v1.KeyRange
-	18,  // 12: kvd.v1.CommitRequest.writes:type_name -> kvd.v1.Write
-	12,  // 13: kvd.v1.CommitRequest.name:type_name -> kvd.v1.CommitName
-	20,  // 14: kvd.v1.CommitRequest.parts:type_name -> kvd.v1.CommitPart
-	12,  // 15: kvd.v1.CommitResponse.name:type_name -> kvd.v1.CommitName
-	12,  // 16: kvd.v1.OutcomeRequest.name:type_name -> kvd.v1.CommitName
-	2,   // 17: kvd.v1.OutcomeResponse.outcome:type_name -> kvd.v1.OutcomeResponse.Outcome
-	28,  // 18: kvd.v1.Error.descriptors:type_name -> kvd.v1.Descriptor
-	5,   // 19: kvd.v1.Error.actual:type_name -> kvd.v1.Pair
-	0,   // 20: kvd.v1.Error.named_kind:type_name -> kvd.v1.ErrorKind
-	27,  // 21: kvd.v1.Descriptor.replicas:type_name -> kvd.v1.Replica
-	1,   // 22: kvd.v1.CreateKeyspaceRequest.named_scheme:type_name -> kvd.v1.Scheme
-	45,  // 23: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	46,  // 24: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
-	48,  // 25: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
-	42,  // 26: kvd.v1.TopologyResponse.time:type_name -> kvd.v1.ClusterTime
-	41,  // 27: kvd.v1.TopologyResponse.timelines:type_name -> kvd.v1.Timeline
-	43,  // 28: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
-	44,  // 29: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
-	43,  // 30: kvd.v1.ClusterTime.doubts:type_name -> kvd.v1.TimeStep
-	1,   // 31: kvd.v1.Keyspace.named_scheme:type_name -> kvd.v1.Scheme
-	28,  // 32: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
-	47,  // 33: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
-	48,  // 34: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
-	61,  // 35: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	63,  // 36: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
-	58,  // 37: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
-	59,  // 38: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
-	42,  // 39: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
-	57,  // 40: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
-	57,  // 41: kvd.v1.StatusResponse.continuous_backups:type_name -> kvd.v1.BackupStatus
-	53,  // 42: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
-	60,  // 43: kvd.v1.Losses.keyspaces:type_name -> kvd.v1.Tolerance
-	48,  // 44: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
-	62,  // 45: kvd.v1.NodeReport.round_trips:type_name -> kvd.v1.RoundTrips
-	48,  // 46: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	72,  // 47: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	71,  // 48: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	70,  // 49: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	69,  // 50: kvd.v1.NodeStatusResponse.hot:type_name -> kvd.v1.HotKey
-	67,  // 51: kvd.v1.NodeStatusResponse.clients:type_name -> kvd.v1.ClientUsage
-	77,  // 52: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	83,  // 53: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	82,  // 54: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
-	84,  // 55: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	91,  // 56: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
-	94,  // 57: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	97,  // 58: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	107, // 59: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	45,  // 60: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	109, // 61: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	103, // 62: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
-	105, // 63: kvd.v1.PolicyResponse.restrictions:type_name -> kvd.v1.Restriction
-	108, // 64: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	6,   // 65: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	8,   // 66: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	10,  // 67: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	13,  // 68: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	14,  // 69: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	15,  // 70: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	16,  // 71: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	21,  // 72: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	23,  // 73: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	24,  // 74: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	3,   // 75: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	29,  // 76: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	31,  // 77: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	33,  // 78: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35,  // 79: kvd.v1.Admin.SetReplicas:input_type -> kvd.v1.SetReplicasRequest
-	39,  // 80: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	49,  // 81: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	51,  // 82: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	64,  // 83: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	68,  // 84: kvd.v1.Admin.HotKeys:input_type -> kvd.v1.HotKeysRequest
-	73,  // 85: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	75,  // 86: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	78,  // 87: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	80,  // 88: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	36,  // 89: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	37,  // 90: kvd.v1.Admin.EndHold:input_type -> kvd.v1.EndHoldRequest
-	66,  // 91: kvd.v1.Admin.Clients:input_type -> kvd.v1.ClientsRequest
-	85,  // 92: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	86,  // 93: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	55,  // 94: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
-	53,  // 95: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
-	88,  // 96: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
-	89,  // 97: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
-	92,  // 98: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	95,  // 99: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	98,  // 100: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	99,  // 101: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	101, // 102: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	102, // 103: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
-	100, // 104: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
-	106, // 105: kvd.v1.Admin.Restrict:input_type -> kvd.v1.RestrictRequest
-	7,   // 106: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	9,   // 107: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	11,  // 108: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	22,  // 109: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	22,  // 110: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	22,  // 111: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	22,  // 112: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	22,  // 113: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	12,  // 114: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	25,  // 115: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	4,   // 116: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	30,  // 117: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	32,  // 118: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	34,  // 119: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	34,  // 120: kvd.v1.Admin.SetReplicas:output_type -> kvd.v1.SetKeyspaceResponse
-	40,  // 121: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	50,  // 122: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	52,  // 123: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	65,  // 124: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	65,  // 125: kvd.v1.Admin.HotKeys:output_type -> kvd.v1.NodeStatusResponse
-	74,  // 126: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	76,  // 127: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	79,  // 128: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	81,  // 129: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	38,  // 130: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	38,  // 131: kvd.v1.Admin.EndHold:output_type -> kvd.v1.HoldResponse
-	65,  // 132: kvd.v1.Admin.Clients:output_type -> kvd.v1.NodeStatusResponse
-	40,  // 133: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	87,  // 134: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	56,  // 135: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
-	54,  // 136: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
-	90,  // 137: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
-	90,  // 138: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
-	93,  // 139: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	96,  // 140: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	104, // 141: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	104, // 142: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	104, // 143: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	104, // 144: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
-	104, // 145: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
-	104, // 146: kvd.v1.Admin.Restrict:output_type -> kvd.v1.PolicyResponse
-	106, // [106:147] is the sub-list for method output_type
-	65,  // [65:106] is the sub-list for method input_type
-	65,  // [65:65] is the sub-list for extension type_name
-	65,  // [65:65] is the sub-list for extension extendee
-	0,   // [0:65] is the sub-list for field type_name
+	4,  // 0: kvd.v1.ScanPage.pairs:type_name -> kvd.v1.Pair
+	9,  // 1: kvd.v1.Error.descriptors:type_name -> kvd.v1.Descriptor
+	4,  // 2: kvd.v1.Error.actual:type_name -> kvd.v1.Pair
+	0,  // 3: kvd.v1.Error.named_kind:type_name -> kvd.v1.ErrorKind
+	8,  // 4: kvd.v1.Descriptor.replicas:type_name -> kvd.v1.Replica
+	1,  // 5: kvd.v1.CreateKeyspaceRequest.named_scheme:type_name -> kvd.v1.Scheme
+	26, // 6: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	27, // 7: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
+	29, // 8: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
+	23, // 9: kvd.v1.TopologyResponse.time:type_name -> kvd.v1.ClusterTime
+	22, // 10: kvd.v1.TopologyResponse.timelines:type_name -> kvd.v1.Timeline
+	24, // 11: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
+	25, // 12: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
+	24, // 13: kvd.v1.ClusterTime.doubts:type_name -> kvd.v1.TimeStep
+	1,  // 14: kvd.v1.Keyspace.named_scheme:type_name -> kvd.v1.Scheme
+	9,  // 15: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
+	28, // 16: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
+	29, // 17: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
+	42, // 18: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
+	44, // 19: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	39, // 20: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
+	40, // 21: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
+	23, // 22: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
+	38, // 23: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
+	38, // 24: kvd.v1.StatusResponse.continuous_backups:type_name -> kvd.v1.BackupStatus
+	34, // 25: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
+	41, // 26: kvd.v1.Losses.keyspaces:type_name -> kvd.v1.Tolerance
+	29, // 27: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
+	43, // 28: kvd.v1.NodeReport.round_trips:type_name -> kvd.v1.RoundTrips
+	29, // 29: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
+	53, // 30: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	52, // 31: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	51, // 32: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	50, // 33: kvd.v1.NodeStatusResponse.hot:type_name -> kvd.v1.HotKey
+	48, // 34: kvd.v1.NodeStatusResponse.clients:type_name -> kvd.v1.ClientUsage
+	58, // 35: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	64, // 36: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	63, // 37: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
+	65, // 38: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	72, // 39: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
+	75, // 40: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	78, // 41: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	88, // 42: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	26, // 43: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	90, // 44: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	84, // 45: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	86, // 46: kvd.v1.PolicyResponse.restrictions:type_name -> kvd.v1.Restriction
+	89, // 47: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	5,  // 48: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	2,  // 49: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	10, // 50: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	12, // 51: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	14, // 52: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	16, // 53: kvd.v1.Admin.SetReplicas:input_type -> kvd.v1.SetReplicasRequest
+	20, // 54: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	30, // 55: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	32, // 56: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	45, // 57: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	49, // 58: kvd.v1.Admin.HotKeys:input_type -> kvd.v1.HotKeysRequest
+	54, // 59: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	56, // 60: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	59, // 61: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	61, // 62: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	17, // 63: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	18, // 64: kvd.v1.Admin.EndHold:input_type -> kvd.v1.EndHoldRequest
+	47, // 65: kvd.v1.Admin.Clients:input_type -> kvd.v1.ClientsRequest
+	66, // 66: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	67, // 67: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	36, // 68: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
+	34, // 69: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
+	69, // 70: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
+	70, // 71: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
+	73, // 72: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	76, // 73: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	79, // 74: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	80, // 75: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	82, // 76: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	83, // 77: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	81, // 78: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
+	87, // 79: kvd.v1.Admin.Restrict:input_type -> kvd.v1.RestrictRequest
+	6,  // 80: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	3,  // 81: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	11, // 82: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	13, // 83: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	15, // 84: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	15, // 85: kvd.v1.Admin.SetReplicas:output_type -> kvd.v1.SetKeyspaceResponse
+	21, // 86: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	31, // 87: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	33, // 88: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	46, // 89: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	46, // 90: kvd.v1.Admin.HotKeys:output_type -> kvd.v1.NodeStatusResponse
+	55, // 91: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	57, // 92: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	60, // 93: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	62, // 94: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	19, // 95: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	19, // 96: kvd.v1.Admin.EndHold:output_type -> kvd.v1.HoldResponse
+	46, // 97: kvd.v1.Admin.Clients:output_type -> kvd.v1.NodeStatusResponse
+	21, // 98: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	68, // 99: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	37, // 100: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
+	35, // 101: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
+	71, // 102: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
+	71, // 103: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
+	74, // 104: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	77, // 105: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	85, // 106: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	85, // 107: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	85, // 108: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	85, // 109: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	85, // 110: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
+	85, // 111: kvd.v1.Admin.Restrict:output_type -> kvd.v1.PolicyResponse
+	80, // [80:112] is the sub-list for method output_type
+	48, // [48:80] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -9034,24 +7440,14 @@ func file_proto_kvpb_kvpb_proto_init() {
 	if File_proto_kvpb_kvpb_proto != nil {
 		return
 	}
-	file_proto_kvpb_kvpb_proto_msgTypes[14].OneofWrappers = []any{
-		(*Expectation_Absent)(nil),
-		(*Expectation_Version)(nil),
-		(*Expectation_Value)(nil),
-	}
-	file_proto_kvpb_kvpb_proto_msgTypes[15].OneofWrappers = []any{
-		(*Write_Put)(nil),
-		(*Write_Delete)(nil),
-		(*Write_Add)(nil),
-	}
-	file_proto_kvpb_kvpb_proto_msgTypes[103].OneofWrappers = []any{}
+	file_proto_kvpb_kvpb_proto_msgTypes[85].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   107,
+			NumEnums:      2,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

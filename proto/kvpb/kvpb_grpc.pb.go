@@ -4,9 +4,8 @@
 // - protoc             (unknown)
 // source: proto/kvpb/kvpb.proto
 
-// The gRPC API of kvd for clients in any language. A call may be sent to any node, which routes it
-// to the responsible leader. New programs should use proto/apipb/api.proto for keys, which adds
-// watches, TTLs, leases, locks and groups. In service KV, an empty keyspace name means "default".
+// The errors of all gRPC services, the administration of a cluster, and the calls of kvd's own
+// clients. Programs in other languages read and write keys with proto/apipb/api.proto.
 //
 // A keyspace is a named set of keys, divided into partitions. Keys in service KV are user keys of 1
 // byte to 8 KiB; values are limited to 8 MiB. Fields described as full keys have a prefix: the
@@ -16,8 +15,7 @@
 // order all commits and reads. They are allocated by the leader of the core, the replicated group
 // that stores the cluster's metadata.
 //
-// A failed call returns a gRPC status whose details contain one Error. If the outcome of a commit
-// is unknown, the details also contain its CommitName, to be passed to KV.Outcome.
+// A failed call returns a gRPC status whose details contain one Error.
 //
 // To authenticate with a token, use TLS and send the header "authorization: Bearer TOKEN".
 
@@ -36,56 +34,20 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	KV_Get_FullMethodName           = "/kvd.v1.KV/Get"
-	KV_GetMany_FullMethodName       = "/kvd.v1.KV/GetMany"
-	KV_Scan_FullMethodName          = "/kvd.v1.KV/Scan"
-	KV_Put_FullMethodName           = "/kvd.v1.KV/Put"
-	KV_Delete_FullMethodName        = "/kvd.v1.KV/Delete"
-	KV_CompareAndSet_FullMethodName = "/kvd.v1.KV/CompareAndSet"
-	KV_Add_FullMethodName           = "/kvd.v1.KV/Add"
-	KV_Commit_FullMethodName        = "/kvd.v1.KV/Commit"
-	KV_NameCommit_FullMethodName    = "/kvd.v1.KV/NameCommit"
-	KV_Outcome_FullMethodName       = "/kvd.v1.KV/Outcome"
-	KV_Stream_FullMethodName        = "/kvd.v1.KV/Stream"
+	KV_Scan_FullMethodName   = "/kvd.v1.KV/Scan"
+	KV_Stream_FullMethodName = "/kvd.v1.KV/Stream"
 )
 
 // KVClient is the client API for KV service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// KV reads and writes keys in range and hash keyspaces. Revisioned keyspaces are accessed through
-// the etcd API instead.
-//
-// The unary calls are frozen: they keep working, but new features appear only in the services of
-// proto/apipb/api.proto.
+// KV serves kvd's Go client. Other programs use the service Keys of proto/apipb/api.proto.
 type KVClient interface {
-	// Get reads one key.
-	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
-	// GetMany reads several keys at one timestamp.
-	GetMany(ctx context.Context, in *GetManyRequest, opts ...grpc.CallOption) (*GetManyResponse, error)
-	// Scan streams a range in pages, in key order. All pages are read at the same timestamp, which
-	// each page reports.
+	// Scan streams a range of a range or hash keyspace in pages, in key order. All pages are read at
+	// the same timestamp, which each page reports. Any node routes it to the responsible leaders.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanPage], error)
-	// Put sets a key.
-	Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// Delete removes a key.
-	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// CompareAndSet sets a key if an expectation holds. Otherwise it fails with the kind "expectation
-	// failed", and Error.actual has the current value.
-	CompareAndSet(ctx context.Context, in *CompareAndSetRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// Add atomically adds a delta to the decimal integer stored at a key. An absent key counts as 0.
-	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// Commit validates a transaction's reads and applies its writes atomically. The keys may be in
-	// any partitions; parts are needed only for keys in other keyspaces.
-	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
-	// NameCommit allocates a CommitName, with which a commit can be resent safely until its outcome
-	// is known.
-	NameCommit(ctx context.Context, in *NameCommitRequest, opts ...grpc.CallOption) (*CommitName, error)
-	// Outcome returns the outcome of a named commit, and makes it final: a commit that has not been
-	// proposed yet is aborted. Outcomes are kept for at least 10 minutes.
-	Outcome(ctx context.Context, in *OutcomeRequest, opts ...grpc.CallOption) (*OutcomeResponse, error)
-	// Stream is the fast path of kvd's Go client. Each message carries many operations, which are
-	// served by this node only and are not routed. Other clients do not need it.
+	// Stream carries batches of operations, which are served by this node only and are not routed.
 	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[OpBatch, ReplyBatch], error)
 }
 
@@ -95,26 +57,6 @@ type kVClient struct {
 
 func NewKVClient(cc grpc.ClientConnInterface) KVClient {
 	return &kVClient{cc}
-}
-
-func (c *kVClient) Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(GetResponse)
-	err := c.cc.Invoke(ctx, KV_Get_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *kVClient) GetMany(ctx context.Context, in *GetManyRequest, opts ...grpc.CallOption) (*GetManyResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(GetManyResponse)
-	err := c.cc.Invoke(ctx, KV_GetMany_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
 }
 
 func (c *kVClient) Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanPage], error) {
@@ -136,76 +78,6 @@ func (c *kVClient) Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallO
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_ScanClient = grpc.ServerStreamingClient[ScanPage]
 
-func (c *kVClient) Put(ctx context.Context, in *PutRequest, opts ...grpc.CallOption) (*CommitResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(CommitResponse)
-	err := c.cc.Invoke(ctx, KV_Put_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *kVClient) Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*CommitResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(CommitResponse)
-	err := c.cc.Invoke(ctx, KV_Delete_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *kVClient) CompareAndSet(ctx context.Context, in *CompareAndSetRequest, opts ...grpc.CallOption) (*CommitResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(CommitResponse)
-	err := c.cc.Invoke(ctx, KV_CompareAndSet_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *kVClient) Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*CommitResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(CommitResponse)
-	err := c.cc.Invoke(ctx, KV_Add_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *kVClient) Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(CommitResponse)
-	err := c.cc.Invoke(ctx, KV_Commit_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *kVClient) NameCommit(ctx context.Context, in *NameCommitRequest, opts ...grpc.CallOption) (*CommitName, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(CommitName)
-	err := c.cc.Invoke(ctx, KV_NameCommit_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *kVClient) Outcome(ctx context.Context, in *OutcomeRequest, opts ...grpc.CallOption) (*OutcomeResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(OutcomeResponse)
-	err := c.cc.Invoke(ctx, KV_Outcome_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *kVClient) Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[OpBatch, ReplyBatch], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[1], KV_Stream_FullMethodName, cOpts...)
@@ -223,39 +95,12 @@ type KV_StreamClient = grpc.BidiStreamingClient[OpBatch, ReplyBatch]
 // All implementations must embed UnimplementedKVServer
 // for forward compatibility.
 //
-// KV reads and writes keys in range and hash keyspaces. Revisioned keyspaces are accessed through
-// the etcd API instead.
-//
-// The unary calls are frozen: they keep working, but new features appear only in the services of
-// proto/apipb/api.proto.
+// KV serves kvd's Go client. Other programs use the service Keys of proto/apipb/api.proto.
 type KVServer interface {
-	// Get reads one key.
-	Get(context.Context, *GetRequest) (*GetResponse, error)
-	// GetMany reads several keys at one timestamp.
-	GetMany(context.Context, *GetManyRequest) (*GetManyResponse, error)
-	// Scan streams a range in pages, in key order. All pages are read at the same timestamp, which
-	// each page reports.
+	// Scan streams a range of a range or hash keyspace in pages, in key order. All pages are read at
+	// the same timestamp, which each page reports. Any node routes it to the responsible leaders.
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanPage]) error
-	// Put sets a key.
-	Put(context.Context, *PutRequest) (*CommitResponse, error)
-	// Delete removes a key.
-	Delete(context.Context, *DeleteRequest) (*CommitResponse, error)
-	// CompareAndSet sets a key if an expectation holds. Otherwise it fails with the kind "expectation
-	// failed", and Error.actual has the current value.
-	CompareAndSet(context.Context, *CompareAndSetRequest) (*CommitResponse, error)
-	// Add atomically adds a delta to the decimal integer stored at a key. An absent key counts as 0.
-	Add(context.Context, *AddRequest) (*CommitResponse, error)
-	// Commit validates a transaction's reads and applies its writes atomically. The keys may be in
-	// any partitions; parts are needed only for keys in other keyspaces.
-	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
-	// NameCommit allocates a CommitName, with which a commit can be resent safely until its outcome
-	// is known.
-	NameCommit(context.Context, *NameCommitRequest) (*CommitName, error)
-	// Outcome returns the outcome of a named commit, and makes it final: a commit that has not been
-	// proposed yet is aborted. Outcomes are kept for at least 10 minutes.
-	Outcome(context.Context, *OutcomeRequest) (*OutcomeResponse, error)
-	// Stream is the fast path of kvd's Go client. Each message carries many operations, which are
-	// served by this node only and are not routed. Other clients do not need it.
+	// Stream carries batches of operations, which are served by this node only and are not routed.
 	Stream(grpc.BidiStreamingServer[OpBatch, ReplyBatch]) error
 	mustEmbedUnimplementedKVServer()
 }
@@ -267,35 +112,8 @@ type KVServer interface {
 // pointer dereference when methods are called.
 type UnimplementedKVServer struct{}
 
-func (UnimplementedKVServer) Get(context.Context, *GetRequest) (*GetResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
-}
-func (UnimplementedKVServer) GetMany(context.Context, *GetManyRequest) (*GetManyResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method GetMany not implemented")
-}
 func (UnimplementedKVServer) Scan(*ScanRequest, grpc.ServerStreamingServer[ScanPage]) error {
 	return status.Error(codes.Unimplemented, "method Scan not implemented")
-}
-func (UnimplementedKVServer) Put(context.Context, *PutRequest) (*CommitResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Put not implemented")
-}
-func (UnimplementedKVServer) Delete(context.Context, *DeleteRequest) (*CommitResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Delete not implemented")
-}
-func (UnimplementedKVServer) CompareAndSet(context.Context, *CompareAndSetRequest) (*CommitResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method CompareAndSet not implemented")
-}
-func (UnimplementedKVServer) Add(context.Context, *AddRequest) (*CommitResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Add not implemented")
-}
-func (UnimplementedKVServer) Commit(context.Context, *CommitRequest) (*CommitResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
-}
-func (UnimplementedKVServer) NameCommit(context.Context, *NameCommitRequest) (*CommitName, error) {
-	return nil, status.Error(codes.Unimplemented, "method NameCommit not implemented")
-}
-func (UnimplementedKVServer) Outcome(context.Context, *OutcomeRequest) (*OutcomeResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Outcome not implemented")
 }
 func (UnimplementedKVServer) Stream(grpc.BidiStreamingServer[OpBatch, ReplyBatch]) error {
 	return status.Error(codes.Unimplemented, "method Stream not implemented")
@@ -321,42 +139,6 @@ func RegisterKVServer(s grpc.ServiceRegistrar, srv KVServer) {
 	s.RegisterService(&KV_ServiceDesc, srv)
 }
 
-func _KV_Get_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(GetRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(KVServer).Get(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: KV_Get_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(KVServer).Get(ctx, req.(*GetRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _KV_GetMany_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(GetManyRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(KVServer).GetMany(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: KV_GetMany_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(KVServer).GetMany(ctx, req.(*GetManyRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _KV_Scan_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ScanRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -367,132 +149,6 @@ func _KV_Scan_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_ScanServer = grpc.ServerStreamingServer[ScanPage]
-
-func _KV_Put_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(PutRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(KVServer).Put(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: KV_Put_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(KVServer).Put(ctx, req.(*PutRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _KV_Delete_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(DeleteRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(KVServer).Delete(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: KV_Delete_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(KVServer).Delete(ctx, req.(*DeleteRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _KV_CompareAndSet_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(CompareAndSetRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(KVServer).CompareAndSet(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: KV_CompareAndSet_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(KVServer).CompareAndSet(ctx, req.(*CompareAndSetRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _KV_Add_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(AddRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(KVServer).Add(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: KV_Add_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(KVServer).Add(ctx, req.(*AddRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _KV_Commit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(CommitRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(KVServer).Commit(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: KV_Commit_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(KVServer).Commit(ctx, req.(*CommitRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _KV_NameCommit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(NameCommitRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(KVServer).NameCommit(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: KV_NameCommit_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(KVServer).NameCommit(ctx, req.(*NameCommitRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _KV_Outcome_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(OutcomeRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(KVServer).Outcome(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: KV_Outcome_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(KVServer).Outcome(ctx, req.(*OutcomeRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
 
 func _KV_Stream_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(KVServer).Stream(&grpc.GenericServerStream[OpBatch, ReplyBatch]{ServerStream: stream})
@@ -507,44 +163,7 @@ type KV_StreamServer = grpc.BidiStreamingServer[OpBatch, ReplyBatch]
 var KV_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "kvd.v1.KV",
 	HandlerType: (*KVServer)(nil),
-	Methods: []grpc.MethodDesc{
-		{
-			MethodName: "Get",
-			Handler:    _KV_Get_Handler,
-		},
-		{
-			MethodName: "GetMany",
-			Handler:    _KV_GetMany_Handler,
-		},
-		{
-			MethodName: "Put",
-			Handler:    _KV_Put_Handler,
-		},
-		{
-			MethodName: "Delete",
-			Handler:    _KV_Delete_Handler,
-		},
-		{
-			MethodName: "CompareAndSet",
-			Handler:    _KV_CompareAndSet_Handler,
-		},
-		{
-			MethodName: "Add",
-			Handler:    _KV_Add_Handler,
-		},
-		{
-			MethodName: "Commit",
-			Handler:    _KV_Commit_Handler,
-		},
-		{
-			MethodName: "NameCommit",
-			Handler:    _KV_NameCommit_Handler,
-		},
-		{
-			MethodName: "Outcome",
-			Handler:    _KV_Outcome_Handler,
-		},
-	},
+	Methods:     []grpc.MethodDesc{},
 	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "Scan",

@@ -16,7 +16,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -165,11 +165,11 @@ func TestCommitLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	door := kvpb.NewKVClient(conn)
-	put := func(n int, value []byte) *kvpb.Write {
-		return &kvpb.Write{Key: fmt.Appendf(nil, "commit-%06d", n), Op: &kvpb.Write_Put{Put: value}}
+	door := apipb.NewKeysClient(conn)
+	put := func(n int, value []byte) *apipb.Write {
+		return &apipb.Write{Key: fmt.Appendf(nil, "commit-%06d", n), Op: &apipb.Write_Value{Value: value}}
 	}
-	var tooMany, tooLarge []*kvpb.Write
+	var tooMany, tooLarge []*apipb.Write
 	for i := range kv.CommitKeysMax + 1 {
 		tooMany = append(tooMany, put(i, []byte("v")))
 	}
@@ -177,10 +177,10 @@ func TestCommitLimits(t *testing.T) {
 	for i := range kv.CommitBytesMax / kv.ValueBytesMax {
 		tooLarge = append(tooLarge, put(i, large))
 	}
-	longKey := []*kvpb.Write{{Key: make([]byte, kv.KeyBytesMax+1), Op: &kvpb.Write_Put{Put: []byte("v")}}}
-	longValue := []*kvpb.Write{put(0, make([]byte, kv.ValueBytesMax+1))}
+	longKey := []*apipb.Write{{Key: make([]byte, kv.KeyBytesMax+1), Op: &apipb.Write_Value{Value: []byte("v")}}}
+	longValue := []*apipb.Write{put(0, make([]byte, kv.ValueBytesMax+1))}
 	for what, b := range map[string]struct {
-		writes []*kvpb.Write
+		writes []*apipb.Write
 		limit  int64
 	}{
 		"keys of a commit":  {tooMany, kv.CommitKeysMax},
@@ -188,7 +188,7 @@ func TestCommitLimits(t *testing.T) {
 		"bytes of a key":    {longKey, kv.KeyBytesMax},
 		"bytes of a value":  {longValue, kv.ValueBytesMax},
 	} {
-		_, err := door.Commit(t.Context(), &kvpb.CommitRequest{Keyspace: client.KeyspaceDefault, Writes: b.writes})
+		_, err := door.Commit(t.Context(), &apipb.CommitRequest{Keyspace: client.KeyspaceDefault, Writes: b.writes})
 		e := wire.FromStatus(err)
 		if err == nil || e.Kind != kv.Limit || e.LimitValue != b.limit || e.Got <= b.limit || !strings.Contains(e.Message, fmt.Sprint(b.limit)) {
 			t.Errorf("%s: %+v", what, err)

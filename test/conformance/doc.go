@@ -11,7 +11,7 @@
 //	generate_test.go   random keys, ranges and writes
 //	act_*_test.go      the actions, which choose calls and check their results
 //	driver_*_test.go   one driver for each interface; testdata/driver.py is the Python half
-//	refusals_test.go   commits that lose a race, under several partitionings and also in kvd.v1.KV
+//	refusals_test.go   commits that lose a race, under several partitionings
 //
 // With -one-port, the nodes run in a network namespace of their own, and all interfaces use one
 // forwarded port.

@@ -3,7 +3,6 @@ package conformance
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -11,15 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc"
-
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/wire"
-	"github.com/kvd-db/kvd/proto/kvpb"
 )
-
-// viaKV is the service kvd.v1.KV, which only TestRefusals uses.
-const viaKV = "kvd.v1.KV"
 
 // raceKeys are in the order in which their failures take precedence. That is not key order.
 var raceKeys = []data{"kz", "kaa", "kma", "kab"}
@@ -98,7 +90,7 @@ var knownRaces = []race{
 // runsIn reports whether an interface has the race's kinds of write in its transactions.
 func (r race) runsIn(via string) bool {
 	return !slices.ContainsFunc(r.writes, func(w call) bool {
-		return w.If == "absent" && (python(via) || via == viaCLI) || w.If == "between" && via == viaKV
+		return w.If == "absent" && (python(via) || via == viaCLI)
 	})
 }
 
@@ -142,7 +134,6 @@ func TestRefusals(t *testing.T) {
 	defer p.disconnect()
 	setUp := func() {
 		p.connect()
-		p.drivers[viaKV] = newKVDriver(p)
 		for name, scheme := range layouts {
 			p.must(p.admin.Admin().CreateKeyspace(p.ctx, name, scheme))
 		}
@@ -152,7 +143,7 @@ func TestRefusals(t *testing.T) {
 	}
 	verdicts := map[string]int{}
 	for _, r := range races {
-		for _, via := range append([]string{viaKV}, everyInterface...) {
+		for _, via := range everyInterface {
 			if p.drivers[via] != nil && r.runsIn(via) {
 				kind, _ := r.verdict(via)
 				verdicts[kind]++
@@ -214,46 +205,4 @@ func (p *program) commitValues(keyspace string, values map[data]data, deleted ..
 		return nil
 	})
 	p.must(err)
-}
-
-// kvDriver runs one transaction at a time through kvd.v1.KV. It returns no rows.
-type kvDriver struct {
-	p    *program
-	conn *grpc.ClientConn
-	tx   *kvpb.CommitRequest
-}
-
-func newKVDriver(p *program) *kvDriver {
-	return &kvDriver{p: p, conn: dialGRPC(p, p.addresses[0]).(*grpc.ClientConn)}
-}
-
-func (d *kvDriver) close() { _ = d.conn.Close() }
-
-func (d *kvDriver) do(c call) result {
-	var err error
-	service := kvpb.NewKVClient(d.conn)
-	switch c.Op {
-	case "begin": // a scan then needs no request, because its rows do not matter
-		var first *kvpb.GetResponse
-		first, err = service.Get(d.p.ctx, &kvpb.GetRequest{Keyspace: c.Keyspace, Key: []byte("k"), Stamped: true})
-		d.tx = &kvpb.CommitRequest{Keyspace: c.Keyspace, ReadTimestamp: first.GetReadTimestamp()}
-	case "get":
-		d.tx.Reads = append(d.tx.Reads, []byte(c.Keys[0]))
-	case "scan":
-		d.tx.Ranges = append(d.tx.Ranges, &kvpb.KeyRange{Start: []byte(c.Prefix), End: []byte(c.Prefix + "\xff")})
-	case "add":
-		d.tx.Writes = append(d.tx.Writes, &kvpb.Write{Key: []byte(c.Key), Op: &kvpb.Write_Add{Add: c.Delta}})
-	case "put":
-		w := &kvpb.Write{Key: []byte(c.Key), Op: &kvpb.Write_Put{Put: []byte(c.Value)}}
-		if c.If == "absent" {
-			w.Expect = &kvpb.Expectation{Is: &kvpb.Expectation_Absent{Absent: true}}
-		}
-		d.tx.Writes = append(d.tx.Writes, w)
-	case "commit":
-		_, err = service.Commit(d.p.ctx, d.tx)
-	}
-	if err != nil {
-		return result{Err: strings.ReplaceAll(fmt.Sprint(wire.FromStatus(err).Kind), " ", "_"), Message: err.Error()}
-	}
-	return result{}
 }

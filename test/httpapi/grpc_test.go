@@ -58,17 +58,15 @@ func overGRPC(admin caller) {
 	_, err := keys.Delete(ctx, &apipb.DeleteRequest{Key: slices.Concat(key, make([]byte, 8000)), Expect: &apipb.Expect{Is: &apipb.Expect_Exists{Exists: true}}})
 	s.equal([]any{status.Code(err), proto.Size(status.Convert(err).Proto()) < 2<<10}, "[FailedPrecondition true]") // other libraries accept 8 KiB of headers
 
-	// The older service: the default keyspace, the read timestamp, and ranges of a hash keyspace.
-	old := kvpb.NewKVClient(conn)
-	s.equal(result[*kvpb.GetResponse](s)(old.Get(ctx, &kvpb.GetRequest{Key: []byte("grpc/none")})).ReadTimestamp, 0)
-	at := result[*kvpb.GetResponse](s)(old.Get(ctx, &kvpb.GetRequest{Key: key, Stamped: true})).ReadTimestamp
-	s.equal(at > put.Timestamp, true)
-	commit := &kvpb.CommitRequest{
-		Keyspace: "hashed", ReadTimestamp: at, Ranges: []*kvpb.KeyRange{{Start: []byte("grpc/"), End: []byte("grpc0")}},
-		Writes: []*kvpb.Write{{Key: key, Op: &kvpb.Write_Put{}}},
+	// A range of a hash keyspace covers every bucket.
+	read := result[*apipb.ReadResponse](s)(keys.Read(ctx, &apipb.ReadRequest{Keyspace: "hashed", Keys: []*apipb.Key{{Key: key}}}))
+	s.equal(read.ReadTimestamp > put.Timestamp, true)
+	commit := &apipb.CommitRequest{
+		Keyspace: "hashed", Keyspaces: read.Keyspaces, ReadTimestamp: read.ReadTimestamp,
+		Ranges: []*apipb.Range{{Prefix: []byte("grpc/")}}, Writes: []*apipb.Write{{Key: key, Op: &apipb.Write_Value{}}},
 	}
-	result[*kvpb.CommitResponse](s)(old.Commit(ctx, commit))
-	s.equal(kindOf(old.Commit(ctx, commit)), kvpb.ErrorKind_ERROR_KIND_CONFLICT)
+	result[*apipb.CommitResponse](s)(keys.Commit(ctx, commit))
+	s.equal(kindOf(keys.Commit(ctx, commit)), kvpb.ErrorKind_ERROR_KIND_CONFLICT)
 
 	admins := kvpb.NewAdminClient(admin.grpc(s.nodes[2]))
 	s.equal(kindOf(admins.CreateKeyspace(s.ctx, &kvpb.CreateKeyspaceRequest{Name: "named", Scheme: 1, NamedScheme: kvpb.Scheme_SCHEME_HASH})), kvpb.ErrorKind_ERROR_KIND_INVALID)

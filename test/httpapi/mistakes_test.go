@@ -25,9 +25,10 @@ func blankArguments(s caller) {
 		s.fails("400 invalid", "DELETE", "blank/keys/k", "", header, "1")
 	}
 	s.fails("400 invalid", "DELETE", "blank/keys/k", "", "Idempotency_Key", "1")
-	for _, w := range []*kvpb.Write{{Op: &kvpb.Write_Delete{}}, {Op: &kvpb.Write_Put{}, Expect: &kvpb.Expectation{}}} {
+	for _, w := range []*apipb.Write{{Op: &apipb.Write_Delete{}}, {Op: &apipb.Write_Value{}, Expect: &apipb.Expect{}}} {
 		w.Key = []byte("k")
-		s.equal(kindOf(kvpb.NewKVClient(s.grpc(s.nodes[0])).Commit(s.ctx, &kvpb.CommitRequest{Keyspace: "blank", Writes: []*kvpb.Write{w}})), kvpb.ErrorKind_ERROR_KIND_INVALID)
+		commit := &apipb.CommitRequest{Keyspace: "blank", Writes: []*apipb.Write{w}}
+		s.equal(kindOf(apipb.NewKeysClient(s.grpc(s.nodes[0])).Commit(s.ctx, commit)), kvpb.ErrorKind_ERROR_KIND_INVALID)
 	}
 	for _, c := range [][3]string{
 		{"POST", "commit?", deletion(`"start":"a","end":null`)},
@@ -132,11 +133,10 @@ func malformedKeepsKey(s caller) {
 
 func keyspaceIDs(s caller) {
 	s.ok(s.admin.Admin().CreateKeyspace(s.ctx, "ids", client.ByRange()))
-	old, key := kvpb.NewKVClient(s.grpc(s.nodes[0])), []byte("k")
-	name := result[*kvpb.CommitResponse](s)(old.Put(s.ctx, &kvpb.PutRequest{Keyspace: "ids", Key: key})).Name
-	read := result[*kvpb.GetResponse](s)(old.Get(s.ctx, &kvpb.GetRequest{Keyspace: "ids", Key: key, Stamped: true}))
+	keys, key := apipb.NewKeysClient(s.grpc(s.nodes[0])), []*apipb.Key{{Key: []byte("k")}}
+	read := result[*apipb.ReadResponse](s)(keys.Read(s.ctx, &apipb.ReadRequest{Keyspace: "ids", Keys: key}))
 	applied := s.must("PUT", "ids/keys/k", "", "Idempotency-Key", "ids").text
-	paths, pin := []string{"keys/k", "keys", "list", "count", "history/k"}, fmt.Sprint("?keyspace_id=", read.KeyspaceId)
+	paths, pin := []string{"keys/k", "keys", "list", "count", "history/k"}, fmt.Sprint("?keyspace_id=", read.Keyspaces[0].Id)
 	for _, path := range paths {
 		s.must("GET", "ids/"+path+pin, "")
 	}
@@ -151,13 +151,14 @@ func keyspaceIDs(s caller) {
 		s.fails("404 not_found", "GET", "ids/"+path+pin, "")
 	}
 	s.cluster.Eventually(s, "the new keyspace", func() error {
-		_, err := old.Get(s.ctx, &kvpb.GetRequest{Keyspace: "ids", Key: key})
+		_, err := keys.Read(s.ctx, &apipb.ReadRequest{Keyspace: "ids", Keys: key})
 		return err
 	})
-	const dropped = kvpb.ErrorKind_ERROR_KIND_NOT_FOUND
-	s.equal(kindOf(old.Outcome(s.ctx, &kvpb.OutcomeRequest{Keyspace: "ids", Key: key, Name: name})), dropped)
-	s.equal(kindOf(old.Put(s.ctx, &kvpb.PutRequest{Keyspace: "ids", Key: key, Name: name})), dropped)
-	s.equal(kindOf(old.Commit(s.ctx, &kvpb.CommitRequest{Keyspace: "ids", KeyspaceId: read.KeyspaceId, ReadTimestamp: read.ReadTimestamp, Reads: [][]byte{key}})), dropped)
+	commit := &apipb.CommitRequest{
+		Keyspace: "ids", Keyspaces: read.Keyspaces, ReadTimestamp: read.ReadTimestamp, Reads: key,
+		Writes: []*apipb.Write{{Key: []byte("k"), Op: &apipb.Write_Value{}}},
+	}
+	s.equal(kindOf(keys.Commit(s.ctx, commit)), kvpb.ErrorKind_ERROR_KIND_NOT_FOUND)
 }
 
 func releases(s caller) {

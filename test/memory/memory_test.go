@@ -24,6 +24,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/test/cluster"
 )
@@ -174,9 +175,10 @@ func (w *world) gets(t *testing.T) {
 		t.Errorf("%d values: %v", len(found), err)
 	}
 	get := func(node, n int) error {
-		a, err := kvpb.NewKVClient(dial(t, w.Nodes[node].Address)).GetMany(w.ctx, &kvpb.GetManyRequest{Keyspace: "default", Keys: keys[:n]})
-		if err == nil && len(a.Answers) != n {
-			t.Errorf("%d of %d values", len(a.Answers), n)
+		q := &apipb.ReadRequest{Keys: slices.Repeat([]*apipb.Key{{Key: keys[0]}}, n)}
+		a, err := apipb.NewKeysClient(dial(t, w.Nodes[node].Address)).Read(w.ctx, q)
+		if err == nil && len(a.Pairs) != n {
+			t.Errorf("%d of %d values", len(a.Pairs), n)
 		}
 		return err
 	}

@@ -23,7 +23,6 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
-	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -115,7 +114,7 @@ func (w world) grpc(user, address string) *grpc.ClientConn {
 // put writes a key through one API.
 type put func(ctx context.Context, key string) error
 
-var apis = []string{"go", "grpc", "http", "older", "etcd"}
+var apis = []string{"go", "grpc", "http", "etcd"}
 
 func keyspaceOf(api string) string {
 	if api == "etcd" {
@@ -135,11 +134,6 @@ func (w world) connect(api, user string, node int) put {
 		c := apipb.NewKeysClient(w.grpc(user, address))
 		return func(ctx context.Context, key string) error {
 			return errOf(c.Put(ctx, &apipb.PutRequest{Keyspace: "shop", Key: []byte(key), Value: value}))
-		}
-	case "older":
-		c := kvpb.NewKVClient(w.grpc(user, address))
-		return func(ctx context.Context, key string) error {
-			return errOf(c.Put(ctx, &kvpb.PutRequest{Keyspace: "shop", Key: []byte(key), Value: value}))
 		}
 	case "etcd":
 		c := pb.NewKVClient(w.grpc(user, w.etcd[node]))

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -74,12 +74,14 @@ func grpcRun(t *testing.T, address string) snapshotRun {
 		}
 		var at uint64
 		fn(func(key string) string {
-			a, err := kvpb.NewKVClient(conn).Get(t.Context(), &kvpb.GetRequest{Keyspace: "default", Key: []byte(key), Timestamp: at, Stamped: at == 0})
+			q := &apipb.ReadRequest{Keys: []*apipb.Key{{Key: []byte(key)}}, At: at}
+			a, err := apipb.NewKeysClient(conn).Read(t.Context(), q)
 			if err != nil {
 				t.Errorf("get %s: %v", key, err)
+				return ""
 			}
-			at = a.GetTimestamp()
-			return string(a.GetPair().GetValue())
+			at = a.GetReadTimestamp()
+			return string(a.GetPairs()[0].GetValue())
 		})
 		return conn.Close()
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/proto/apipb"
 )
 
 func count[T any](all iter.Seq2[T, error]) (n int, err error) {
@@ -88,9 +88,9 @@ func everyPartOfCommitIsChecked(s *scene) {
 		tx.In("hashed").Put([]byte("c/2"), nil)
 		return nil
 	})), `"parter"`, "write", `"hashed"`)
-	write := []*kvpb.Write{{Key: []byte("c/1"), Op: &kvpb.Write_Put{}}}
-	commit := &kvpb.CommitRequest{Keyspace: "shop", Writes: write, Parts: []*kvpb.CommitPart{{Keyspace: "hashed", Writes: write}}}
-	s.denied(errOf(kvpb.NewKVClient(s.grpc(0, "parter")).Commit(s.ctx, commit)), `"hashed"`)
+	key, put := []byte("c/1"), &apipb.Write_Value{}
+	commit := &apipb.CommitRequest{Keyspace: "shop", Writes: []*apipb.Write{{Key: key, Op: put}, {Keyspace: "hashed", Key: key, Op: put}}}
+	s.denied(errOf(apipb.NewKeysClient(s.grpc(0, "parter")).Commit(s.ctx, commit)), `"hashed"`)
 	s.ok(s.absent(s.admin, "c/1"))
 }
 
@@ -152,8 +152,8 @@ func oldGrantAfterRevocation(s *scene) {
 		s.ok(s.put(c, name))
 		var gets []func() error
 		for i := range s.cluster.Nodes {
-			node, ctx := kvpb.NewKVClient(s.grpc(i, "")), metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+token)
-			gets = append(gets, func() error { return errOf(node.Get(ctx, &kvpb.GetRequest{Keyspace: "shop", Key: []byte(name)})) })
+			node, ctx := apipb.NewKeysClient(s.grpc(i, "")), metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+token)
+			gets = append(gets, func() error { return errOf(node.Get(ctx, &apipb.GetRequest{Keyspace: "shop", Key: []byte(name)})) })
 			s.ok(gets[i]())
 		}
 		events, ended := client.WatchChan(s.ctx, c, client.Prefix([]byte(name)))

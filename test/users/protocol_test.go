@@ -18,6 +18,7 @@ import (
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/peerpb"
 	"github.com/kvd-db/kvd/test/cluster"
@@ -94,36 +95,22 @@ func (s *scene) logged(words ...string) (lines []string) {
 	return lines
 }
 
-// plainCalls has a message about a key for each method of service KV but Stream.
-func plainCalls(key []byte, name *kvpb.CommitName) map[string]proto.Message {
-	return map[string]proto.Message{
-		"Get":           &kvpb.GetRequest{Keyspace: "hashed", Key: key},
-		"GetMany":       &kvpb.GetManyRequest{Keyspace: "hashed", Keys: [][]byte{[]byte("p/"), key}},
-		"Scan":          &kvpb.ScanRequest{Keyspace: "hashed", Start: []byte("p/"), End: key},
-		"Put":           &kvpb.PutRequest{Keyspace: "hashed", Key: key},
-		"Delete":        &kvpb.DeleteRequest{Keyspace: "hashed", Key: key},
-		"CompareAndSet": &kvpb.CompareAndSetRequest{Keyspace: "hashed", Key: key, Expect: &kvpb.Expectation{Is: &kvpb.Expectation_Absent{Absent: true}}},
-		"Add":           &kvpb.AddRequest{Keyspace: "hashed", Key: key},
-		"Commit":        &kvpb.CommitRequest{Keyspace: "hashed", Writes: []*kvpb.Write{{Key: key, Op: &kvpb.Write_Put{}}}},
-		"NameCommit":    &kvpb.NameCommitRequest{Keyspace: "hashed", Key: key},
-		"Outcome":       &kvpb.OutcomeRequest{Keyspace: "hashed", Key: key, Name: name},
-	}
-}
-
-func everyPlainCall(s *scene) {
+func everyKVCall(s *scene) {
 	s.user("python", writes("hashed", "p/"))
 	c := s.grpc(2, "python")
-	name, err := kvpb.NewKVClient(c).NameCommit(s.ctx, &kvpb.NameCommitRequest{Keyspace: "hashed", Key: []byte("p/Outcome")})
-	s.ok(err)
-	for _, method := range methodsOf(kvpb.KV_ServiceDesc) {
-		if method != "Stream" {
-			s.ok(s.call(c, kvpb.KV_ServiceDesc, method, plainCalls([]byte("p/"+method), name)[method]))
-			s.denied(s.call(c, kvpb.KV_ServiceDesc, method, plainCalls([]byte("q"), name)[method]), `"python"`, `"hashed"`)
-		}
+	scan := func(end string) error {
+		q := &kvpb.ScanRequest{Keyspace: "hashed", Start: []byte("p/"), End: []byte(end)}
+		return s.call(c, kvpb.KV_ServiceDesc, "Scan", q)
 	}
-	err = s.call(c, kvpb.KV_ServiceDesc, "Put", &kvpb.PutRequest{Keyspace: "hashed", Key: []byte("q"), Name: name})
-	if err == nil || wire.FromStatus(err).Kind != kv.Ambiguous {
-		s.Errorf("a named commit, of which there may have been copies: %v", err)
+	s.ok(scan("p0"))
+	s.denied(scan("q"), `"python"`, `"hashed"`)
+	for _, removed := range strings.Fields("Get GetMany Put Delete CompareAndSet Add Commit NameCommit Outcome") {
+		for _, conn := range []*grpc.ClientConn{c, s.grpc(2, kv.UserAdmin)} {
+			err := wire.FromStatus(s.call(conn, kvpb.KV_ServiceDesc, removed, &emptypb.Empty{}))
+			if err == nil || err.Kind != kv.Invalid || !strings.Contains(err.Message, "use the service kvd.api.v1.Keys") {
+				s.Errorf("the removed call %s: %v", removed, err)
+			}
+		}
 	}
 	stream, err := kvpb.NewKVClient(c).Stream(s.ctx)
 	s.ok(err)
@@ -190,12 +177,12 @@ func unknownCallers(s *scene) {
 	s.denied(s.overPipe(s.dialer("nobody"), head()), `no user "nobody"`)
 	s.denied(s.overPipe(s.dialer(""), wire.AppendToken(head(), kv.UserAdmin, "guess")), "token is wrong")
 	s.denied(s.overPipe(s.dialer(""), make([]byte, wire.FirstBatchBytesMax+1)), "send the token first")
-	stream, err := s.grpc(0, "").NewStream(s.ctx, &grpc.StreamDesc{}, kvpb.KV_Put_FullMethodName)
+	stream, err := s.grpc(0, "").NewStream(s.ctx, &grpc.StreamDesc{}, apipb.Keys_Put_FullMethodName)
 	s.ok(err)
 	s.denied(stream.RecvMsg(&emptypb.Empty{}), "no client certificate or token") // though no body was sent
 
 	known := metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+s.token(kv.UserAdmin))
-	s.ok(errOf(kvpb.NewKVClient(s.grpc(0, "")).Put(known, &kvpb.PutRequest{Keyspace: "shop", Key: []byte("large"), Value: make([]byte, 64<<10)})))
+	s.ok(errOf(apipb.NewKeysClient(s.grpc(0, "")).Put(known, &apipb.PutRequest{Keyspace: "shop", Key: []byte("large"), Value: make([]byte, 64<<10)})))
 }
 
 // TestTokenOverPlainConnection: the client does not send one, and a node that takes plain connections refuses it there.
@@ -211,7 +198,7 @@ func TestTokenOverPlainConnection(t *testing.T) {
 	conn, err := grpc.NewClient("passthrough:///"+c.Target(), grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	s.ok(err)
 	defer conn.Close()
-	plain, get := kvpb.NewKVClient(conn), &kvpb.GetRequest{Keyspace: "default", Key: []byte("k")}
+	plain, get := apipb.NewKeysClient(conn), &apipb.GetRequest{Keyspace: "default", Key: []byte("k")}
 	s.ok(errOf(plain.Get(s.ctx, get)))
 	s.denied(errOf(plain.Get(metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+token), get)), "plain connection")
 }

@@ -33,7 +33,7 @@ func TestUsers(t *testing.T) {
 		"ClientCertificateIsNoNode":    clientCertificateIsNoNode,
 		"HotKeysFollowGrants":          hotKeysFollowGrants,
 		"EveryAdminCall":               everyAdminCall,
-		"EveryPlainCall":               everyPlainCall,
+		"EveryKVCall":                  everyKVCall,
 		"UnknownCallers":               unknownCallers,
 		"RefusedPipeLeavesNoDoubt":     refusedPipeLeavesNoDoubt,
 		"EveryDeniedCommandFails":      everyDeniedCommandFails,

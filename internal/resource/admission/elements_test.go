@@ -6,25 +6,22 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/proto/apipb"
 )
 
 // FuzzElements checks that decoding never creates more elements than were counted, even if it fails.
 func FuzzElements(f *testing.F) {
-	seed, _ := proto.Marshal(&kvpb.CommitRequest{
-		Keyspace: "k", ReadTimestamp: 1 << 60, Reads: [][]byte{nil, {1}}, Writes: []*kvpb.Write{{Key: []byte("\x22\x00")}},
-		Parts: []*kvpb.CommitPart{{Ranges: []*kvpb.KeyRange{{}, {}}}, {}},
+	seed, _ := proto.Marshal(&apipb.CommitRequest{
+		Keyspace: "k", ReadTimestamp: 1 << 60, Reads: []*apipb.Key{{}, {Key: []byte{1}}}, Ranges: []*apipb.Range{{}, {}},
+		Writes: []*apipb.Write{{Key: []byte("\x22\x00")}, {Op: &apipb.Write_DeleteRange{DeleteRange: &apipb.Range{}}}},
 	})
 	f.Add(seed)
 	f.Add(append([]byte("\xa3\x06\x22\x00\xa4\x06"), seed...)) // after an unknown group
 	f.Add(seed[:len(seed)-3])
 	f.Fuzz(func(t *testing.T, encoded []byte) {
-		m := &kvpb.CommitRequest{}
+		m := &apipb.CommitRequest{}
 		_ = proto.Unmarshal(encoded, m)
-		decoded := len(m.Reads) + len(m.Ranges) + len(m.Writes) + len(m.Parts)
-		for _, p := range m.Parts {
-			decoded += len(p.Reads) + len(p.Ranges) + len(p.Writes)
-		}
+		decoded := len(m.Reads) + len(m.Ranges) + len(m.Writes) + len(m.Fences) + len(m.Keyspaces)
 		half := len(encoded) / 2
 		r := mem.BufferSlice{mem.SliceBuffer(encoded[:half]), mem.SliceBuffer(encoded[half:])}.Reader()
 		defer r.Close()
