@@ -209,7 +209,6 @@ type Metrics struct {
 	Writes              int64 // rows that batches have set or deleted
 
 	TombstoneCache Lookups // long runs of tombstones that scans skipped or read
-	ScanCache      Lookups // short scans, once for each part between cached tombstone runs
 	LockCache      Lookups // lookups of locks that the resolving batch did not write itself
 	CountCache     Lookups // counts of the keys in a span
 
@@ -246,7 +245,6 @@ func (e *Engine) Metrics() Metrics {
 		WriteStalls:         e.health.stalls.Load(),
 		Writes:              e.health.writes.Load(),
 		TombstoneCache:      e.versionCache.dead.lookups.load(),
-		ScanCache:           e.versionCache.scans.lookups.load(),
 		LockCache:           e.recent.lookups.load(),
 		CountCache:          e.versionCache.counts.lookups.load(),
 	}

@@ -1,10 +1,13 @@
 package mvcc
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/kvd-db/kvd/kv"
 )
+
+func cacheTestKey(i int) kv.Key { return kv.MakeKey(2, fmt.Appendf(nil, "%06d", i)) }
 
 func TestCachesCountHitsAndMisses(t *testing.T) {
 	e := openTest(t, Options{FS: NewMemFS()})
@@ -25,14 +28,10 @@ func TestCachesCountHitsAndMisses(t *testing.T) {
 	defer r.Close()
 
 	// Each cache gets one miss and a different number of hits.
-	scan := func(times int, a ScanArgs) {
-		for range times {
-			_, _, _, err := r.Scan(a)
-			must(t, err)
-		}
+	for range 5 {
+		_, _, _, err := r.Scan(ScanArgs{Span: deleted, Timestamp: 1})
+		must(t, err)
 	}
-	scan(4, ScanArgs{Span: live, Timestamp: 1, Keys: 10})
-	scan(5, ScanArgs{Span: deleted, Timestamp: 1}) // without a key limit, it bypasses the scan cache
 	for range 2 {
 		r.RememberedCount(live, 1)
 		wantCount(t, r, live, 1, 1)
@@ -45,8 +44,8 @@ func TestCachesCountHitsAndMisses(t *testing.T) {
 		must(t, err)
 	}
 	m := e.Metrics()
-	got := [...]Lookups{m.CountCache, m.ScanCache, m.TombstoneCache, m.LockCache}
-	if want := [...]Lookups{{2, 1}, {3, 1}, {4, 1}, {5, 1}}; got != want {
-		t.Errorf("the count, scan, tombstone and lock caches report %v, want %v", got, want)
+	got := [...]Lookups{m.CountCache, m.TombstoneCache, m.LockCache}
+	if want := [...]Lookups{{2, 1}, {4, 1}, {5, 1}}; got != want {
+		t.Errorf("the count, tombstone and lock caches report %v, want %v", got, want)
 	}
 }

@@ -33,7 +33,7 @@ type Logger interface {
 type Options struct {
 	Dir           string
 	FS            FS    // nil means the operating system's filesystem
-	CacheBytes    int64 // sum of the version, scan and block caches
+	CacheBytes    int64 // sum of the version and block caches
 	MemTableBytes int
 	// GrowMemTables and GrowBlockCache make a small store use only a part of MemTableBytes and of the
 	// block cache. A deterministic store ignores them.

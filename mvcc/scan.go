@@ -54,8 +54,7 @@ const (
 )
 
 // Scan returns one page of the rows in a span as of a timestamp. The first row is returned even if
-// it exceeds the byte limit. The caller must not modify keys or values, because other scans may
-// share their memory.
+// it exceeds the byte limit.
 //
 // resume is nil if the span is exhausted. Otherwise it is the start of the remaining span in a
 // forward scan, or its exclusive end in a reverse scan.
@@ -108,21 +107,6 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 	if s.a.Span.IsEmpty() {
 		return nil
 	}
-	cache := &r.e.versionCache.scans
-	s.gap = nil
-	if cache.serves(&s.a) {
-		done, err := s.fromCache(cache, r.lastBatch)
-		if done {
-			cache.lookups.hits.Add(1)
-			return err
-		}
-		cache.lookups.misses.Add(1)
-	}
-	if s.gap != nil {
-		room := spanBufferPool.Get().(*[cachedSpanBytesMax]byte)
-		defer spanBufferPool.Put(room)
-		s.gap.rows = room[:0]
-	}
 	if lo, hi := spanBounds(kindData, s.a.Span); s.a.After == 0 {
 		r.setBounds(lo, hi)
 	} else { // skip blocks without newer versions
@@ -144,9 +128,6 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 	}
 	r.e.opts.Interleave.At(interleave.Reading)
 	s.runDetector.stop()
-	if err == nil && s.gap != nil {
-		s.fillGap(cache)
-	}
 	return err
 }
 
@@ -163,9 +144,6 @@ type scan struct {
 	stored []byte // stored value of the candidate version in a reverse scan
 	arena  []byte // buffer into which rows are copied
 	heads  headReader
-
-	gap    *cachedSpan // span being collected for the scan cache, or nil
-	shared bool        // rows come from immutable cache memory and are not copied
 
 	runDetector runDetector
 	hidden      bool // the current key may have a version above the read timestamp
@@ -188,7 +166,6 @@ func (s *scan) forward(r *Reader) error {
 		if err != nil {
 			return err
 		}
-		s.note(k, ts)
 		s.left--
 		if s.left < 0 {
 			s.resume = slices.Clone(k)
@@ -278,7 +255,7 @@ func (s *scan) candidate(k kv.Key, ts kv.Timestamp, stored []byte) (more bool, e
 		return false, err
 	}
 	if v.Tombstone {
-		if !s.hidden && !s.shared {
+		if !s.hidden {
 			s.runDetector.dead(k, ts)
 		}
 		if s.a.After == 0 {
@@ -340,9 +317,6 @@ const (
 )
 
 func (s *scan) copy(b []byte) []byte {
-	if s.shared {
-		return slices.Clip(b)
-	}
 	if len(b) >= BlobValueBytesDefault {
 		return slices.Clip(slices.Clone(b)) // a separate allocation avoids zeroing the memory first
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kvd-db/kvd/internal/invariant/interleave"
-	"github.com/kvd-db/kvd/internal/resource/sizing"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -40,7 +39,6 @@ type versionCache struct {
 	advanced sync.Cond     // signaled when visible advances
 	visible  atomic.Uint64
 	counts   countCache // cached key counts; cleared when a replica is replaced or deleted
-	scans    scanCache
 	dead     deadRuns
 	backlogs backlogCache
 	newest   kv.Timestamp // the newest version written since the store was opened; guarded by commits
@@ -75,7 +73,6 @@ func newVersionCache(maxBytes int64) *versionCache {
 	if maxBytes <= 0 {
 		return c
 	}
-	c.scans.max = int(maxBytes / sizing.VersionsPerScans)
 	c.dead.keysMin = deadRunKeysMin
 	// Taken from the blocks, which the scans of a lagging feed would evict anyway.
 	c.backlogs.bytesMax = 2 * int(maxBytes)
@@ -185,7 +182,6 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 		if err != nil {
 			return false
 		}
-		c.scans.write(n, k)
 		if runs && kind == pebble.InternalKeyKindSet {
 			c.dead.write(k)
 		}
@@ -203,7 +199,6 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 func (c *versionCache) clear(n uint64) {
 	c.replaced = n
 	c.counts.forget(n)
-	c.scans.clear(n)
 	c.dead.clear(n)
 	c.backlogs.clear(n)
 	for i := range c.shards {

@@ -143,9 +143,6 @@ func (c collector) storage(r *running, out scrape) {
 		float64(e.TombstoneCache.Hits))
 	total("kvd_engine_tombstone_cache_misses_total", "Long runs of deleted keys that scans had to read.",
 		float64(e.TombstoneCache.Misses))
-	total("kvd_engine_scan_cache_hits_total", "Short scans served from the scan cache.", float64(e.ScanCache.Hits))
-	total("kvd_engine_scan_cache_misses_total", "Short scans that searched the storage engine.",
-		float64(e.ScanCache.Misses))
 	total("kvd_engine_lock_cache_hits_total", "Lock resolutions served from the lock cache.", float64(e.LockCache.Hits))
 	total("kvd_engine_lock_cache_misses_total", "Lock resolutions that searched the storage engine.",
 		float64(e.LockCache.Misses))

@@ -135,7 +135,7 @@ type Limits struct {
 
 // Storage sets the sizes of a node's caches and files, in bytes.
 type Storage struct {
-	// CacheBytes is the total size of the engine's caches of blocks, newest versions and short scans.
+	// CacheBytes is the total size of the engine's caches of blocks and newest versions.
 	CacheBytes      int64
 	MemTableBytes   int64
 	EntryCacheBytes int64 // in-memory cache of the newest log entries

@@ -125,7 +125,6 @@ func interleavedMutants() []MutantCase {
 	return []MutantCase{
 		{Mutant: invariant.ThresholdNewer, Scenarios: lists, Seeds: 10},
 		{Mutant: invariant.CountNewer, Scenarios: lists, Seeds: 20},
-		{Mutant: invariant.ScanCacheLate, Scenarios: lists, Seeds: 10},
 		{Mutant: invariant.AtHandLate, Scenarios: lists, Seeds: 10},
 		{Mutant: invariant.ReadOnSuccessor, Scenarios: []string{"interleaved-moving"}, Seeds: 60},
 		{Mutant: invariant.CollectAcrossIngest, Scenarios: []string{"interleaved-snapshots"}, Seeds: 80},

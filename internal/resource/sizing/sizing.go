@@ -11,7 +11,7 @@ const (
 
 // Caches holds the sizes of a node's caches and buffers, in bytes.
 type Caches struct {
-	Engine     int64 // blocks, newest versions and scanned spans
+	Engine     int64 // blocks and newest versions
 	MemTable   int64
 	Entries    int64 // the newest log entries
 	LogSegment int64
@@ -64,13 +64,8 @@ func Embedded(memory int64) Caches {
 // only for keys that are read often, so most of a large cache goes to blocks instead.
 func Versions(cacheBytes int64) int64 { return min(cacheBytes/4, 48*mib+cacheBytes/16, gib) }
 
-// VersionsPerScans is the size of the version cache relative to that of the scan cache.
-const VersionsPerScans = 2
-
 // Blocks returns the part of the engine's cache that holds blocks.
-func Blocks(cacheBytes int64) int64 {
-	return cacheBytes - Versions(cacheBytes) - Versions(cacheBytes)/VersionsPerScans
-}
+func Blocks(cacheBytes int64) int64 { return cacheBytes - Versions(cacheBytes) }
 
 // EngineFiles returns how many files the engine keeps open, given the process's limit and the size of the
 // engine's cache. An open file holds a few KiB outside that cache, so the cache bounds their number.

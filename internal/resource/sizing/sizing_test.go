@@ -10,7 +10,7 @@ func TestEveryMachineGetsSizesThatFit(t *testing.T) {
 		if total(c) > memory/2 || 3*c.LogSegment > memory/2 || c.Engine < memory/9 {
 			t.Errorf("%d MiB are divided into %+v", memory/mib, c)
 		}
-		if c.Engine < last.Engine || c.MemTable < last.MemTable || Blocks(c.Engine) < c.Engine*5/8 {
+		if c.Engine < last.Engine || c.MemTable < last.MemTable || Blocks(c.Engine) < c.Engine*3/4 {
 			t.Errorf("%d MiB give %+v with %d bytes of blocks, and less memory gives %+v", memory/mib, c, Blocks(c.Engine), last)
 		}
 		if n := total(Server(Unlimited(memory, true))); memory >= 8*gib && 3*n > memory/4 {
@@ -26,7 +26,7 @@ func TestEveryMachineGetsSizesThatFit(t *testing.T) {
 // Up to this size, the caches are those of release 0.4.0, and so are the largest requests.
 func TestSmallNodesKeepTheirSizes(t *testing.T) {
 	c := Server(1280 * mib)
-	if c != (Caches{256 * mib, 64 * mib, 64 * mib, 64 * mib}) || Versions(c.Engine) != 64*mib || Blocks(c.Engine) != 160*mib {
+	if c != (Caches{256 * mib, 64 * mib, 64 * mib, 64 * mib}) || Versions(c.Engine) != 64*mib || Blocks(c.Engine) != 192*mib {
 		t.Errorf("got %+v, with %d bytes of blocks", c, Blocks(c.Engine))
 	}
 }
