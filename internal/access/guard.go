@@ -78,9 +78,23 @@ var (
 
 	plainTokenRights = unauthenticated("", "tokens are not accepted over a plain connection, which is unencrypted: connect with TLS, and replace the token, because it may have been intercepted")
 	plainPeerRights  = unauthenticated("", "this node takes encrypted connections only: give --certs")
-	anonymousRights  = unauthenticated("", "no client certificate or token was provided: pass --certs with a certificate, or --token")
+	anonymousRights  = unauthenticated("", noCredentials+": pass --certs with a certificate, or --token")
 	noPolicyRights   = &Rights{unknown: kv.Errorf(kv.Unavailable, "this node has not loaded the users yet: try again")}
 )
+
+const noCredentials = "no client certificate or token was provided"
+
+var anonymousHTTPRights = unauthenticated("",
+	noCredentials+": present a certificate, or send the header Authorization: Bearer TOKEN")
+
+// OverHTTP returns the same rights, with a remedy in their errors that suits an HTTP client rather
+// than kvcli.
+func (r *Rights) OverHTTP() *Rights {
+	if r == anonymousRights {
+		return anonymousHTTPRights
+	}
+	return r
+}
 
 func unauthenticated(name, why string) *Rights {
 	return &Rights{user: name, unknown: &kv.Error{Kind: kv.Denied, Message: why}}

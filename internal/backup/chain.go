@@ -286,7 +286,28 @@ func (r *opener) check(ctx context.Context, layers []layer, backups []*manifest)
 		return err
 	}
 	slices.Sort(faults)
-	return kv.Errorf(kv.Corruption, "%s; nothing was written: use another copy, or restore the undamaged keyspaces with --keyspace", joinLimited(faults))
+	return &damageError{joinLimited(faults), ": use another copy, or restore the undamaged keyspaces with --keyspace"}
+}
+
+// damageError reports damage that a restore found before it wrote anything. The cause is kept apart,
+// because it becomes a mere warning if another full backup can take the place of the damaged one.
+type damageError struct {
+	cause  string
+	remedy string // begins with its separator; may be empty
+}
+
+func (e *damageError) Error() string { return e.Unwrap().Error() }
+
+func (e *damageError) Unwrap() error {
+	return kv.Errorf(kv.Corruption, "%s; nothing was written%s", e.cause, e.remedy)
+}
+
+// causeOf returns the message of err, or only the cause if it is a damageError.
+func causeOf(err error) string {
+	if d, ok := errors.AsType[*damageError](err); ok {
+		return d.cause
+	}
+	return kv.AsError(err).Message
 }
 
 // joinLimited joins items for an error message, listing at most 20 of them.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/internal/backup/blob"
@@ -29,18 +28,19 @@ func (r *opener) openLog(ctx context.Context, dest blob.Dir, chains []*logChain,
 			at = until
 			r.reset()
 			p := &replay{opener: r, chain: c, at: at, anchor: anchor, selected: map[kv.KeyspaceID]bool{}, logged: map[kv.KeyspaceID]*loggedKeyspace{}}
-			e := kv.AsError(p.run(ctx))
+			err := p.run(ctx)
+			e := kv.AsError(err)
 			switch {
 			case e == nil && first != nil:
-				damage, _, _ := strings.Cut(kv.AsError(first).Message, "; nothing was written")
-				r.notef("warning: %s; using %s instead, which restores the same point", damage, p.full.dir)
+				r.notef("warning: %s; using %s instead, which restores the same point", causeOf(first), p.full.dir)
 				return nil
 			case e == nil:
 				return nil
 			case e.Kind != kv.Corruption && e.What != notCovered:
 				return e
 			}
-			if first = cmp.Or(first, error(e)); p.broken {
+			first = cmp.Or(first, err)
+			if p.broken {
 				break
 			}
 		}
@@ -173,7 +173,7 @@ func (p *replay) run(ctx context.Context) (err error) {
 	}
 	p.phase("checked", 0)
 	if err := p.readLog(ctx); kv.KindOf(err) == kv.Corruption {
-		return kv.Errorf(kv.Corruption, "%s; nothing was written", kv.AsError(err).Message)
+		return &damageError{cause: kv.AsError(err).Message}
 	} else if err != nil {
 		return err
 	}

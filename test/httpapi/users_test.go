@@ -100,7 +100,9 @@ func leaseOwners(admin caller) {
 
 func unknownCallers(admin caller) {
 	nobody := admin.withCertificate("")
-	admin.equal(nobody.fails("401 denied", "GET", "_nodes", "").Header.Get("WWW-Authenticate"), "Bearer")
+	refusal := nobody.fails("401 denied", "GET", "_nodes", "")
+	admin.equal(refusal.Header.Get("WWW-Authenticate"), "Bearer")
+	admin.equal(strings.HasSuffix(refusal.get("error.message"), "send the header Authorization: Bearer TOKEN"), true)
 	nobody.fails("401 denied", "PUT", "shop/keys/unknown", "1", "Authorization", "Bearer wrong")
 	admin.withCertificate("stranger").fails("401 denied", "GET", "shop/watch", "")
 	admin.fails("401 denied", "GET", "_nodes", "", "Authorization", "Bearer wrong") // the token counts, not the certificate

@@ -193,11 +193,8 @@ func (s *Server) admit(ctx context.Context, r *http.Request) (status int, _ *kv.
 			return 0, err
 		}
 	}
-	switch err := guard.Refused(client.Denied(rights.Known())); {
+	switch err := guard.Refused(client.Denied(rights.OverHTTP().Known())); {
 	case err != nil && err.Kind == kv.Denied:
-		if why, _, ok := strings.Cut(err.Message, ": pass --"); ok { // the remedy is for kvcli
-			err = kv.Errorf(kv.Denied, "%s: present a certificate, or send the header Authorization: Bearer TOKEN", why)
-		}
 		return http.StatusUnauthorized, err
 	case err != nil:
 		return 0, err
