@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -31,7 +30,7 @@ type shared struct {
 	leases    *leases
 	closing   sync.Once
 	closed    atomic.Bool
-	node      *nodeonly.Embedded // nil unless the client owns a node
+	node      *router.Embedded // nil unless the client owns a node
 }
 
 // Open connects to a cluster through any of the nodes in target. The target has the form
@@ -75,7 +74,7 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 		return nil, typed(err)
 	}
 	s.hooks.configure(&config)
-	nodeonly.EmbedRouter(&config, s.node)
+	config.Embedded = s.node
 	c := &Client{keyspace: t.keyspace, shared: &shared{
 		router: router.New(config),
 		log:    cmp.Or(s.log, slog.Default()),

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -16,11 +15,10 @@ import (
 // lease and release nothing in the background.
 type delegate struct{ *Client }
 
-func init() {
-	nodeonly.NewClient = func(r any) any {
-		return &Client{keyspace: KeyspaceDefault, shared: &shared{router: r.(*router.Router), leases: newLeases()}}
-	}
-	nodeonly.DelegateOf = func(c any) any { return delegate{c.(*Client)} }
+// Delegate returns a client, with the calls of a delegate, that sends its requests through a node's
+// router. Closing the client closes the router.
+func (internal) Delegate(r *router.Router) delegate {
+	return delegate{&Client{keyspace: KeyspaceDefault, shared: &shared{router: r, leases: newLeases()}}}
 }
 
 // Resume makes a new transaction continue one whose reads were made elsewhere, at a timestamp.

@@ -5,7 +5,6 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -75,7 +74,7 @@ func (s *shared) oldest(ctx context.Context, keys func(kv.Keyspace) kv.Keys) (kv
 
 // turnOf returns a contender's position in its queue. The key depends only on the contender, so
 // every node finds it.
-func (d delegate) turnOf(c nodeonly.Contender) *lockWaiter {
+func (d delegate) turnOf(c kv.Contender) *lockWaiter {
 	g := d.Group(c.Group)
 	t := &lockWaiter{shared: d.shared, prefix: g.locks()}
 	name := leaseName(c.Lease)
@@ -102,7 +101,7 @@ func (delegate) Holder(ctx context.Context, g *Group, leader bool) (token uint64
 }
 
 // Owns reports whether a contender is first in its queue, with the token unless that is 0.
-func (d delegate) Owns(ctx context.Context, c nodeonly.Contender, token uint64) (bool, error) {
+func (d delegate) Owns(ctx context.Context, c kv.Contender, token uint64) (bool, error) {
 	if err := d.Group(c.Group).check(); err != nil {
 		return false, typed(err)
 	}
@@ -122,7 +121,7 @@ const recheckEvery = 10 * time.Second
 // the fencing token, or 0 if waiting ended first or the contender was removed from the queue.
 // waiting must be derived from ctx. When it ends, the contender leaves the queue unless stay is set.
 // After an error, the contender may still be queued.
-func (d delegate) Acquire(ctx, waiting context.Context, c nodeonly.Contender, stay bool) (uint64, error) {
+func (d delegate) Acquire(ctx, waiting context.Context, c kv.Contender, stay bool) (uint64, error) {
 	t, err := d.enqueue(ctx, c)
 	for err == nil {
 		var space kv.Keyspace
@@ -157,7 +156,7 @@ func (d delegate) Acquire(ctx, waiting context.Context, c nodeonly.Contender, st
 	return 0, typed(err)
 }
 
-func (d delegate) enqueue(ctx context.Context, c nodeonly.Contender) (*lockWaiter, *kv.Error) {
+func (d delegate) enqueue(ctx context.Context, c kv.Contender) (*lockWaiter, *kv.Error) {
 	err := d.Group(c.Group).check()
 	if err == nil && c.Member != "" {
 		_, err = d.Group(c.Group).epochOf(ctx, c.Member, c.Lease)
@@ -191,7 +190,7 @@ func (t *lockWaiter) withdraw(ctx context.Context, older *kv.KeyValue) (left boo
 
 // Release removes a contender from its queue, whether or not it is first. If token is not 0, it
 // does so only for the turn with that token.
-func (d delegate) Release(ctx context.Context, c nodeonly.Contender, token uint64) error {
+func (d delegate) Release(ctx context.Context, c kv.Contender, token uint64) error {
 	t := d.turnOf(c)
 	err := d.Group(c.Group).check()
 	if err == nil && token == 0 { // the deletion is retried, so it must not match a later turn

@@ -4,14 +4,15 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
-func init() { nodeonly.OpenEmbedded = openEmbedded }
-
-func openEmbedded(ctx context.Context, options any, start func(*slog.Logger) (*nodeonly.Embedded, error)) (any, error) {
-	opts := options.([]Option)
+// OpenEmbedded calls start, and returns a client that owns the started node. start receives the logger
+// in opts, or nil.
+func (internal) OpenEmbedded(
+	ctx context.Context, opts []Option, start func(*slog.Logger) (*router.Embedded, error),
+) (*Client, error) {
 	var given settings
 	for _, o := range opts {
 		o(&given)

@@ -7,7 +7,7 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -25,7 +25,7 @@ type settings struct {
 	farFrom  time.Duration // overrides router.Config.FarFrom in tests
 	hooks    Hooks
 	lazy     bool // views choose their timestamps late (WithLazySnapshots)
-	node     *nodeonly.Embedded
+	node     *router.Embedded
 	bad      *kv.Error // set by an invalid option
 
 	etcdPasswords etcdPasswords

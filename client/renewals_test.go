@@ -13,11 +13,13 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/server/servertest"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // counter is a cluster in this process that has leases and nothing else: time is synctest's.
 type counter struct {
+	servertest.Unguarded
 	mu       sync.Mutex
 	dead     bool      // it does not answer
 	refusal  *kv.Error // of every request

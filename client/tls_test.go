@@ -17,6 +17,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/server"
+	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -41,7 +42,7 @@ func TestTLS(t *testing.T) {
 	n := &node{w: w, id: 1, listener: &cutListener{Listener: l}, thaw: make(chan struct{})}
 	n.grpc = grpc.NewServer(append(server.GRPCOptions(), grpc.Creds(credentials.NewServerTLSFromCert(&certificate)))...)
 	ours := &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS13}
-	n.server = server.Register(n.grpc, n, server.Options{TLS: ours})
+	n.server = server.Register(n.grpc, n, server.Options{Certs: certs.DialerOf(ours)})
 	w.nodes = []*node{n}
 	w.create(&kv.CreateKeyspace{Name: "default", Scheme: kv.SchemeRange})
 	go n.grpc.Serve(n.listener)

@@ -11,10 +11,12 @@ import (
 
 // Admin: node 1 leads the core.
 func (n *node) Admin(_ context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+	if q.Policy != nil {
+		return nil, kv.Errorf(kv.TooNew, "the model has no users")
+	}
 	w := n.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.admins++
 	toCore := q.CreateKeyspace != nil || q.DropKeyspace != nil || q.SetKeyspace != nil || q.Hold != nil || q.Status != nil || q.Topology != nil && !q.Topology.Local
 	if toCore && n.id != 1 {
 		return nil, &kv.Error{Kind: kv.NotLeader, Leader: 1, Term: 1}
@@ -68,6 +70,17 @@ func (n *node) Admin(_ context.Context, q *kv.AdminRequest) (*kv.AdminResponse, 
 		return nil, kv.Errorf(kv.Invalid, "no part")
 	}
 	return a, nil
+}
+
+func (n *node) AddressOf(id kv.NodeID) string {
+	n.w.mu.Lock()
+	defer n.w.mu.Unlock()
+	for _, other := range n.w.nodes {
+		if other.id == id {
+			return other.Info().Address
+		}
+	}
+	return ""
 }
 
 func (w *world) onLeader(n *node, id kv.PartitionID, do func(*part)) error {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/server"
+	"github.com/kvd-db/kvd/internal/server/servertest"
 	"github.com/kvd-db/kvd/internal/transport/mux"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -33,8 +34,6 @@ type world struct {
 	fault func(n *node, q *kv.Request) fault
 	// executed counts executions of each id.
 	executed map[kv.TxID]int
-	// admins counts admin requests that reached a backend.
-	admins int
 	// tooOld is how many of the next reads are answered with TooOld.
 	tooOld int
 	// core is who is said to lead the core; 0: nobody knows.
@@ -85,6 +84,7 @@ type result struct{ response *kv.Response }
 
 // node is one server.
 type node struct {
+	servertest.Unguarded
 	w        *world
 	id       kv.NodeID
 	listener *cutListener
@@ -123,7 +123,7 @@ func startWorld(nodes int) (*world, error) {
 
 func (w *world) addNode(id kv.NodeID, l net.Listener) {
 	n := &node{w: w, id: id, listener: &cutListener{Listener: l}, grpc: grpc.NewServer(server.GRPCOptions()...), thaw: make(chan struct{})}
-	n.server = server.Register(n.grpc, n, server.Options{Dev: true})
+	n.server = server.Register(n.grpc, n, server.Options{})
 	w.nodes = append(w.nodes, n)
 	n.mux = mux.Open(n.listener, n.server.Protocols())
 	go n.grpc.Serve(n.mux)

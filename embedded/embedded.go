@@ -12,7 +12,7 @@ import (
 	"log/slog"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/router"
 )
 
 // Open returns a client for a target, which is a directory or any target of [client.Open]:
@@ -32,9 +32,7 @@ func Open(ctx context.Context, target string, opts ...client.Option) (*client.Cl
 	if isRemote(target) {
 		return client.Open(ctx, target, opts...)
 	}
-	c, err := nodeonly.OpenEmbedded(ctx, opts, func(log *slog.Logger) (*nodeonly.Embedded, error) { return start(ctx, target, log) })
-	if err != nil {
-		return nil, err
-	}
-	return c.(*client.Client), nil
+	return client.Internal.OpenEmbedded(ctx, opts, func(log *slog.Logger) (*router.Embedded, error) {
+		return start(ctx, target, log)
+	})
 }

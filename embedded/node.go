@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/assembly"
 	"github.com/kvd-db/kvd/internal/host"
-	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -38,7 +38,7 @@ type node struct {
 	log    *logQueue
 	upkeep *upkeep
 
-	life  context.Context // see nodeonly.Embedded.Life
+	life  context.Context // see router.Embedded.Life
 	end   context.CancelCauseFunc
 	ready chan struct{} // closed once the cluster accepts requests
 	done  chan struct{} // closed once the node has stopped or been given up
@@ -47,7 +47,7 @@ type node struct {
 }
 
 // start starts a node, and waits until its cluster accepts requests.
-func start(ctx context.Context, target string, log *slog.Logger) (*nodeonly.Embedded, error) {
+func start(ctx context.Context, target string, log *slog.Logger) (*router.Embedded, error) {
 	c, err := parseTarget(target)
 	if err == nil && c.certs != "" {
 		c.host.Network.Certs, err = certs.OpenNode(c.certs)
@@ -58,7 +58,7 @@ func start(ctx context.Context, target string, log *slog.Logger) (*nodeonly.Embe
 	n := &node{config: c, log: startLog(log), ready: make(chan struct{}), done: make(chan struct{})}
 	c.host.Log, c.host.Timing.Wall = n.log.logger(), wallClock
 	c.host.Timing.Core.ClockSynchronized = clockSynchronized
-	nodeonly.EmbedHost(&c.host)
+	c.host.Embedded = true
 	if n.Node, err = assembly.Open(assembly.Options{Host: c.host}); err != nil {
 		n.log.close()
 		return nil, err
@@ -68,9 +68,9 @@ func start(ctx context.Context, target string, log *slog.Logger) (*nodeonly.Embe
 	go n.supervise()
 	select {
 	case <-n.ready:
-		return &nodeonly.Embedded{
+		return &router.Embedded{
 			Address: n.Host.ListenAddress(), Cluster: n.Host.ClusterID(), Keyspace: c.keyspace, Certs: c.certs,
-			Connect: nodeonly.InProcess(n.Host), Life: n.life, Adopt: n.upkeep.adopt, Close: n.close,
+			Connect: n.Host.InProcess(), Life: n.life, Adopt: n.upkeep.adopt, Close: n.close,
 		}, nil
 	case <-n.done:
 		return nil, n.err
@@ -96,7 +96,7 @@ func (n *node) close() error {
 // fail ends the client's calls, and takes the node out of its cluster.
 func (n *node) fail(err error) {
 	n.end(kv.Errorf(kv.Closed, "the embedded node has stopped: %s", kv.AsError(err).Message))
-	nodeonly.Halt(n.Host)
+	n.Host.Halt()
 	n.config.host.Log.Error("the embedded node has stopped", "error", err)
 }
 
@@ -119,7 +119,7 @@ func (n *node) supervise() {
 			n.err = cmp.Or(n.failure(), err)
 			return
 		case <-late:
-			nodeonly.Halt(n.Host)
+			n.Host.Halt()
 			n.stuck = true
 			n.err = cmp.Or[error](n.failure(), kv.Errorf(kv.Timeout,
 				"the node did not stop within %v, and %s stays locked until it does; check the disk and its free space", stopTimeout, n.config.host.Data))
@@ -145,7 +145,7 @@ func (n *node) run() error {
 	if n.upkeep.started(); failed != nil {
 		return failed
 	}
-	if nodeonly.InProcess(n.Host) != nil { // no other node or client exists
+	if n.Host.InProcess() != nil { // no other node or client exists
 		err := n.awaitCluster()
 		if err == nil {
 			<-n.life.Done()

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/assembly"
-	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/host/datadir"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -62,7 +62,7 @@ func newUpkeep(n *assembly.Node, dir string) *upkeep {
 	if raw, err := os.ReadFile(filepath.Join(dir, upkeepName)); err != nil || json.Unmarshal(raw, &u.ledger) != nil {
 		u.ledger = ledger{}
 	}
-	if u.Incarnation > nodeonly.Incarnation(n.Host) { // the file is newer than the store
+	if u.Incarnation > n.Host.Incarnation() { // the file is newer than the store
 		u.ledger = ledger{}
 	}
 	files, _ := os.ReadDir(filepath.Join(dir, "log")) // the node's start reports an error
@@ -77,7 +77,7 @@ func newUpkeep(n *assembly.Node, dir string) *upkeep {
 // started records at once that this run has no port, because Open may yet be interrupted. If this fails,
 // catchUp tries again.
 func (u *upkeep) started() {
-	if h := u.node.Host; nodeonly.InProcess(h) != nil && u.Cluster == h.ClusterID() && u.Incarnation+1 == nodeonly.Incarnation(h) {
+	if h := u.node.Host; h.InProcess() != nil && u.Cluster == h.ClusterID() && u.Incarnation+1 == h.Incarnation() {
 		u.Incarnation++
 		_ = u.save()
 	}
@@ -85,7 +85,7 @@ func (u *upkeep) started() {
 
 // catchUp runs before the program's first request.
 func (u *upkeep) catchUp(ctx context.Context) (err error) {
-	portless, now := nodeonly.InProcess(u.node.Host) != nil, wallClock()
+	portless, now := u.node.Host.InProcess() != nil, wallClock()
 	if portless {
 		err = u.endLeases(ctx, now)
 	}
@@ -99,7 +99,7 @@ func (u *upkeep) catchUp(ctx context.Context) (err error) {
 			u.Round = now
 		}
 		var failed error
-		u.Next, failed = nodeonly.CollectFrom(ctx, u.node.Host, u.Next, min(max(ran/2, collectMin), collectMax))
+		u.Next, failed = u.node.Host.CollectFrom(ctx, u.Next, min(max(ran/2, collectMin), collectMax))
 		err = errors.Join(err, failed)
 	}
 	u.Opened = wallClock()
@@ -122,7 +122,7 @@ func (u *upkeep) endLeases(ctx context.Context, now time.Time) error {
 		return err
 	}
 	was := u.ledger
-	u.Cluster, u.Incarnation, u.Leases = u.node.Host.ClusterID(), nodeonly.Incarnation(u.node.Host), map[kv.LeaseID]time.Time{}
+	u.Cluster, u.Incarnation, u.Leases = u.node.Host.ClusterID(), u.node.Host.Incarnation(), map[kv.LeaseID]time.Time{}
 	for _, l := range found.Revised.Leases {
 		end, known := was.Leases[l.ID]
 		switch {
@@ -139,7 +139,7 @@ func (u *upkeep) endLeases(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// adopt implements nodeonly.Embedded.Adopt.
+// adopt implements router.Embedded.Adopt.
 func (u *upkeep) adopt(id kv.LeaseID) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -158,7 +158,7 @@ func (u *upkeep) adopt(id kv.LeaseID) error {
 func (u *upkeep) save() error {
 	raw, err := json.Marshal(&u.ledger)
 	if err == nil {
-		err = nodeonly.WriteDurably(filepath.Join(u.dir, upkeepName), raw)
+		err = datadir.WriteDurably(filepath.Join(u.dir, upkeepName), raw)
 	}
 	if err != nil {
 		return kv.Errorf(kv.Internal, "cannot write the file %s in %s: %v; free some space or repair the disk", upkeepName, u.dir, err)

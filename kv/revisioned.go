@@ -364,3 +364,10 @@ func (t *Transaction) WriteBytes() (n int) {
 	}
 	return n
 }
+
+// Contender is a lease that competes for the lock of a group or, if Member is set, its leadership.
+type Contender struct {
+	Group  string
+	Member string
+	Lease  LeaseID
+}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -17,9 +16,7 @@ func TestOneCommitGivesOneExpiry(t *testing.T) { oneCommitGivesOneExpiry(t) }
 // Every pair of writes in one commit leaves the expiry that it leaves in two commits.
 func oneCommitGivesOneExpiry(t testing.TB) {
 	c, ctx := kvtest.NewServer(t).Client(), t.Context()
-	api := nodeonly.DelegateOf(c).(interface {
-		AddIn(context.Context, *client.Tx, []byte, int64, ...client.WriteOption) error
-	})
+	api := client.Internal.Delegate(c.Admin().Router())
 	lease := func() client.WriteOption {
 		l, err := c.GrantLease(ctx, time.Hour)
 		succeed(t, err)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/kvd-db/kvd/internal/assembly"
 	"github.com/kvd-db/kvd/internal/host"
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/server"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
@@ -46,7 +45,7 @@ func (n *node) open(join []string, c *Cluster) (err error) {
 	o.Timing.Core.PartitionBytes = c.partitionBytes
 	n.parts, err = assembly.Open(assembly.Options{
 		Host:    o,
-		Backend: func(h *host.Host) router.Backend { return backend{h, &c.faults} },
+		Backend: func(h *host.Host) server.Backend { return backend{h, &c.faults} },
 	})
 	if err == nil {
 		n.host = n.parts.Host

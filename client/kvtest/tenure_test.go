@@ -9,7 +9,6 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -53,9 +52,8 @@ func TestReleaseReportsLoss(t *testing.T) {
 	// A release through the HTTP API deletes the key and leaves the lease.
 	lock, err := g.Lock(ctx, briefTTL)
 	succeed(t, err)
-	succeed(t, nodeonly.DelegateOf(other).(interface {
-		Release(context.Context, nodeonly.Contender, uint64) error
-	}).Release(ctx, nodeonly.Contender{Group: "job", Lease: lock.Lease().ID()}, 0))
+	api := client.Internal.Delegate(other.Admin().Router())
+	succeed(t, api.Release(ctx, kv.Contender{Group: "job", Lease: lock.Lease().ID()}, 0))
 	wantError(t, "a lock that another process released", causeOf(t, lock.Context()), client.ErrLeaseLost)
 }
 

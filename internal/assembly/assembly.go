@@ -17,7 +17,6 @@ import (
 	"github.com/kvd-db/kvd/internal/expiry"
 	"github.com/kvd-db/kvd/internal/host"
 	"github.com/kvd-db/kvd/internal/logging"
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/server"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/transport/mux"
@@ -28,7 +27,7 @@ import (
 type Options struct {
 	Host     host.Options                    // Open sets Admin and Services
 	Server   server.Options                  // Open sets Certs and Log
-	Backend  func(*host.Host) router.Backend // wraps the host for the server
+	Backend  func(*host.Host) server.Backend // wraps the host for the server
 	Register func(grpc.ServiceRegistrar)     // adds services to the node's port
 }
 
@@ -60,7 +59,7 @@ func Open(o Options) (_ *Node, err error) {
 		return certs.TCP(ctx, address)
 	})
 	o.Host.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
-		var backend router.Backend = h
+		var backend server.Backend = h
 		if o.Backend != nil {
 			backend = o.Backend(h)
 		}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -125,7 +124,7 @@ func (c *Console) browse(read func(b *keyBrowser, ctx context.Context, key, afte
 		if shown := q.Get("id"); shown != "" && shown != strconv.FormatUint(uint64(keyspace.ID), 10) {
 			return nil, kv.Errorf(kv.NotFound, "keyspace %q was dropped and created again: search again to browse the new one", keyspace.Name)
 		}
-		db := nodeonly.NewClient(rt).(*client.Client).In(keyspace.Name).Pinned(keyspace.ID)
+		db := client.Internal.Delegate(rt).In(keyspace.Name).Pinned(keyspace.ID)
 		b := &keyBrowser{keys: keyPrinter{format: c.options.FormatKey}, id: keyspace.ID, keyspace: ordinaryKeyspace{db}}
 		if keyspace.Scheme == kv.SchemeRevisioned {
 			b.keyspace = revisionedKeyspace{rt, keyspace}

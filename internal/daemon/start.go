@@ -108,7 +108,7 @@ func start(cfg *config, out *logWriter) error {
 	cfg.host.Log, cfg.host.Timing.Wall = log, testWallClock(cfg.host.Data)
 	var err error
 	n.node, err = assembly.Open(assembly.Options{
-		Host: cfg.host, Server: server.Options{Dev: cfg.dev, Hosts: &cfg.httpHosts},
+		Host: cfg.host, Server: server.Options{Hosts: cfg.httpHosts},
 		Register: func(r grpc.ServiceRegistrar) { n.console.Register(r) },
 	})
 	if err != nil {

@@ -11,9 +11,10 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// collectFrom implements nodeonly.CollectFrom. The loops' own passes start again in every run, so they
-// never end in a program whose runs are all short.
-func (h *Host) collectFrom(ctx context.Context, from kv.Key, within time.Duration) (next kv.Key, _ error) {
+// CollectFrom collects the garbage of a started host from a key on, for a limited time. It returns the
+// key at which to continue, or nil at the end of the store. The loops' own passes start again in every
+// run, so they never end in a program whose runs are all short.
+func (h *Host) CollectFrom(ctx context.Context, from kv.Key, within time.Duration) (next kv.Key, _ error) {
 	r := h.running.Load()
 	replicas, err := r.engine.Replicas()
 	if err != nil {

@@ -7,26 +7,16 @@ import (
 	"slices"
 	"sync"
 	"syscall"
-	"time"
 
-	"github.com/kvd-db/kvd/internal/host/datadir"
-	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
 )
 
-func init() {
-	nodeonly.EmbedHost = func(o any) { o.(*Options).embedded = true }
-	nodeonly.InProcess = func(h any) func(context.Context, string) (net.Conn, error) { return inProcess(h.(*Host)) }
-	nodeonly.Halt = func(h any) { halt(h.(*Host)) }
-	nodeonly.Incarnation = func(h any) uint64 { return h.(*Host).dir.Current().Incarnation }
-	nodeonly.CollectFrom = func(ctx context.Context, h any, from kv.Key, within time.Duration) (kv.Key, error) {
-		return h.(*Host).collectFrom(ctx, from, within)
-	}
-	nodeonly.WriteDurably = datadir.WriteDurably
-}
+// Incarnation returns the number of the node's latest run.
+func (h *Host) Incarnation() uint64 { return h.dir.Current().Incarnation }
 
 // portless reports whether the node is reached only from inside its process.
-func (o *Options) portless() bool { return o.embedded && o.Listen == "" }
+func (o *Options) portless() bool { return o.Embedded && o.Listen == "" }
 
 // listenInProcess gives a node without a port its listener. Other nodes could not reach such a node,
 // so it must be the only one of its cluster.
@@ -48,9 +38,9 @@ func (h *Host) listenInProcess() error {
 	return nil
 }
 
-// inProcess returns the function that connects to an embedded node without a port. It returns nil
+// InProcess returns the function that connects to an embedded node without a port. It returns nil
 // for any other node.
-func inProcess(h *Host) func(ctx context.Context, address string) (net.Conn, error) {
+func (h *Host) InProcess() certs.Connect {
 	if l, ok := h.net.listener.(*pairListener); ok {
 		return l.connect
 	}
@@ -127,10 +117,10 @@ func (l *pairListener) Close() error {
 	return nil
 }
 
-// halt ends a node's event loops, and with them its heartbeats and responses, and closes its ports.
+// Halt ends a node's event loops, and with them its heartbeats and responses, and closes its ports.
 // It takes the place of exiting the process. It never waits for the disk, and may be called while
 // Start or Close is blocked. Close must still be called.
-func halt(h *Host) {
+func (h *Host) Halt() {
 	h.draining.Store(true)
 	if r := h.running.Load(); r != nil {
 		for _, l := range r.loops {
@@ -149,7 +139,7 @@ func halt(h *Host) {
 func (h *Host) abandoned() bool {
 	select {
 	case <-h.failed:
-		return h.options.embedded
+		return h.options.Embedded
 	default:
 		return false
 	}

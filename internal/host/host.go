@@ -18,7 +18,6 @@ import (
 
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/access/usage"
-	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/host/datadir"
 	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/lifecycle/peering"
@@ -72,8 +71,6 @@ type Host struct {
 	group    sync.WaitGroup
 	stop     context.CancelFunc // stops the background tasks, and waits until the node no longer restarts
 }
-
-var _ capability.All = (*Host)(nil)
 
 // network holds the host's listeners and servers.
 type network struct {
@@ -252,7 +249,7 @@ func (h *Host) Start(ctx context.Context) error {
 		defer started()
 		r.awaitCore(tasksCtx)
 	})
-	if !h.options.embedded {
+	if !h.options.Embedded {
 		h.group.Go(func() { returnMemory(tasksCtx) })
 	}
 	supervisor.Go(func() {

@@ -8,6 +8,7 @@ import (
 	"github.com/kvd-db/kvd/internal/host/heat"
 	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/internal/transport/identity"
+	"github.com/kvd-db/kvd/internal/transport/proof"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -113,5 +114,5 @@ func (h *Host) DialNode(address string) (*grpc.ClientConn, error) {
 		return h.dialRouted(address)
 	}
 	transport, options := h.optionsThrough(address, h.Route(connectPeer))
-	return identity.Within(h, transport).NewClient(address, options...)
+	return identity.Within(h, proof.Proof{Instance: h.instance}, transport).NewClient(address, options...)
 }

@@ -73,7 +73,7 @@ func (h *Host) lifecycleConfig(address string) lifecycle.Config {
 		Data: h.dir.Path(), Address: address, Join: o.joinList(), Locality: o.Locality,
 		ClusterID: o.ClusterID, RecoveredFrom: formerCluster(h.dir), VersionMax: o.ClusterVersionMax,
 		Fresh: h.dir.Fresh(), AssumeSelf: o.Network.AssumeSelf, EtcdMember: o.EtcdMember,
-		Embedded: o.embedded, Portless: o.portless(), NoAdmin: o.Admin == nil,
+		Embedded: o.Embedded, Portless: o.portless(), NoAdmin: o.Admin == nil,
 	}
 	if o.Founding != nil {
 		c.Founding = founding{o.Founding}

@@ -88,10 +88,10 @@ type Options struct {
 	// ClusterVersionMax keeps the cluster from advancing beyond this version, so that its nodes can
 	// return to an earlier release (rule V8). Every node needs it. 0 lets the version advance.
 	ClusterVersionMax kv.Version
-	// embedded is set if the node shares its process with an application. The node then never runs the
+	// Embedded is set if the node shares its process with an application. The node then never runs the
 	// garbage collector, and outlasts a failure (see halt). If Listen is empty, it has no port and no
 	// peers (see inProcess).
-	embedded bool
+	Embedded bool
 }
 
 // AdminCall sends an admin request to the node at an address. That node forwards requests that it
@@ -241,7 +241,7 @@ func (o *Options) Validate() error {
 }
 
 func (o *Options) validateAddresses() error {
-	if o.Listen == "" && !o.embedded {
+	if o.Listen == "" && !o.Embedded {
 		return kv.Errorf(kv.Invalid, "no address to listen on; specify one with --listen, for example 127.0.0.1:7411")
 	}
 	addresses := []struct{ name, address string }{

@@ -221,7 +221,7 @@ func (h *Host) makeLoops(r *running, o *opening, id node.Identity) error {
 			pacing:   h.pacing,
 		})
 		r.loops[id.Loop].inbox.engine = r.engine
-		r.loops[id.Loop].usage.embedded = h.options.embedded
+		r.loops[id.Loop].usage.embedded = h.options.Embedded
 	}
 	if !id.Fresh {
 		r.votesFrom = r.clock.Now() + kv.Instant(s.Support)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/resource/memory"
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/internal/wire"
@@ -34,7 +33,7 @@ type ClientCall struct {
 	started   started
 	ahead     earlyPrepares
 	undated   uint64        // count of snapshots ever registered in Router.undated at the start
-	pass      nodeonly.Pass // of the attempt in flight, if the router has a gate
+	pass      Pass          // of the attempt in flight, if the router has a gate
 	owner     string        // the client for which a node makes the call
 	at        queuePosition // send queue position of the attempt in flight; guarded by link.mu
 }
@@ -324,7 +323,7 @@ func (c *ClientCall) send(ctx context.Context, a routing.Action, observed kv.Tim
 func (c *ClientCall) submit(
 	ctx context.Context, a routing.Action, observed kv.Timestamp,
 ) (sentAttempt, routing.Action) {
-	if c.router.gate() != nil {
+	if c.router.config.Gate != nil {
 		return c.submitGated(ctx, a, observed)
 	}
 	return c.dispatch(ctx, a, observed)

@@ -3,22 +3,36 @@ package router
 import (
 	"context"
 
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// gate returns the gate that authorizes the router's requests, or nil if it has none.
-func (r *Router) gate() nodeonly.Gate {
-	g, _ := r.config.Local.(nodeonly.Gate)
-	return g
+// Gate authorizes the requests of a router that runs inside a node and works for that node's
+// clients. Other nodes trust such a router, so the gate takes the place of their checks: it sees
+// every attempt, and the retrier handles its errors as it handles theirs.
+type Gate interface {
+	// Admit authorizes one attempt, for the caller that ctx identifies. It must not modify q.
+	Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (Pass, *kv.Error)
+	// AdmitAdmin authorizes a request of Admin or AskNode, before it is sent and again before its
+	// response is returned.
+	AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error
+}
+
+// Pass is the authorization of one attempt.
+type Pass interface {
+	// Request returns the request to send, which may differ from the one that was admitted.
+	Request() *kv.Request
+	// Review returns the result of the attempt as the caller may see it.
+	Review(*kv.Response, *kv.Error) (*kv.Response, *kv.Error)
+	// End is called once, when the attempt is over.
+	End()
 }
 
 // submitGated submits an attempt if the router's gate admits it.
 func (c *ClientCall) submitGated(
 	ctx context.Context, a routing.Action, observed kv.Timestamp,
 ) (sentAttempt, routing.Action) {
-	pass, err := c.router.gate().Admit(ctx, a.Request, c.Op.Inside().Keyspace())
+	pass, err := c.router.config.Gate.Admit(ctx, a.Request, c.Op.Inside().Keyspace())
 	if err != nil {
 		return sentAttempt{}, c.refused(err)
 	}
@@ -49,7 +63,7 @@ func (c *ClientCall) endPass() {
 
 // gatedAdminAt is like adminAt, for a request that the router's gate, if any, must admit.
 func (r *Router) gatedAdminAt(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
-	g := r.gate()
+	g := r.config.Gate
 	if g == nil {
 		return r.adminAt(ctx, address, q)
 	}

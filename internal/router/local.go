@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/resource/memory"
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/internal/wire"
@@ -24,7 +23,7 @@ func (c *ClientCall) submitLocal(ctx context.Context, local Backend, a routing.A
 
 // ownerOf returns the client for which a node makes a request, or "" for the node's own work.
 func ownerOf(ctx context.Context) string {
-	if owner, ok := ctx.Value(nodeonly.OwnerKey{}).(fmt.Stringer); ok {
+	if owner, ok := ctx.Value(wire.OwnerKey{}).(fmt.Stringer); ok {
 		return owner.String()
 	}
 	return ""

@@ -38,7 +38,12 @@ type pin struct {
 }
 
 // id returns the router's cluster ID, or 0 if it has none yet.
-func (p *pin) id() uint64 { return cmp.Or(identity.Of(p.router.config.Local), p.cluster.Load()) }
+func (p *pin) id() uint64 {
+	if local := p.router.config.Local; local != nil {
+		return cmp.Or(local.ClusterID(), p.cluster.Load())
+	}
+	return p.cluster.Load()
+}
 
 // verify checks the cluster ID that an address has reported. Only a seed can set the router's ID, or
 // show that its cluster has been replaced.

@@ -13,7 +13,7 @@ import (
 // sends it to the node in this process if that node has a replica.
 //
 // A write (a Transaction, a Compact, or a lease Grant or Revoke) is never executed twice. Once the
-// cluster has reached kv.VersionReceipts, a node's router gives each write an ID and uses it to
+// cluster has reached kv.VersionReceipts, Config.WriteIDs gives each write an ID, which serves to
 // query the outcome if the response is lost. Without an ID, a lost response immediately yields
 // Ambiguous. All other requests are retried until there is a response.
 //
@@ -83,25 +83,13 @@ func halfOf(changes []kv.Change) int {
 	return half
 }
 
-// Versioned is a Backend that knows the cluster version. Writes get IDs only with such a Backend.
-type Versioned interface{ Version() kv.Version }
-
-// LocalVersion returns the cluster version as the router's own node knows it, or kv.VersionOldest if
-// the router has no Versioned backend.
-func LocalVersion(r *Router) kv.Version {
-	if b, ok := r.config.Local.(Versioned); ok {
-		return b.Version()
-	}
-	return kv.VersionOldest
-}
-
 // startWriter reports whether writes get IDs. It creates the session's Writer once the cluster
 // version allows it.
 func (r *Router) startWriter() bool {
 	if r.writer.Load() {
 		return true
 	}
-	if LocalVersion(r) < kv.VersionReceipts {
+	if !r.config.WriteIDs || ClusterVersion(r) < kv.VersionReceipts {
 		return false
 	}
 	node := r.config.Local.Info().ID

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/transport/proof"
@@ -52,6 +51,13 @@ type Backend interface {
 	Info() kv.NodeInfo
 	// Observed returns the newest oracle timestamp that this node has observed.
 	Observed() kv.Timestamp
+	// ClusterID returns the ID of the node's cluster, which is 0 until it has joined one.
+	ClusterID() uint64
+	// Version returns the cluster version as the node knows it.
+	Version() kv.Version
+	// Route returns a function that connects to other nodes around broken links. direct opens the
+	// connections that need no relay.
+	Route(direct certs.Connect) certs.Connect
 }
 
 // Config specifies how to connect to a cluster.
@@ -82,8 +88,13 @@ type Config struct {
 	OnTopology func(change Change)
 	// Cluster is the ID of the only cluster that the router uses. If it is 0, the seeds decide.
 	Cluster uint64
-	// embedded is set only for the clients of package embedded.
-	embedded *nodeonly.Embedded
+	// Gate, if set, authorizes every request. A router that works for the clients of Local needs one.
+	Gate Gate
+	// WriteIDs gives an ID to each revisioned write, by which its outcome can be queried. It requires
+	// Local. Only one router of a node may set it, because the IDs name the node as their writer.
+	WriteIDs bool
+	// Embedded is the node that the router's client owns, or nil.
+	Embedded *Embedded
 }
 
 // RPC describes one attempt of a request.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -27,6 +28,10 @@ var key = kv.MakeKey(1, []byte("k"))
 
 func (l *lone) Info() kv.NodeInfo      { return kv.NodeInfo{ID: 1, Address: "here"} }
 func (l *lone) Observed() kv.Timestamp { return 99 }
+func (l *lone) ClusterID() uint64      { return 0 }
+func (l *lone) Version() kv.Version    { return kv.VersionOldest }
+
+func (l *lone) Route(direct certs.Connect) certs.Connect { return direct }
 
 func (l *lone) Submit(batch []*kv.Submission) {
 	l.mu.Lock()

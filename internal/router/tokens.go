@@ -9,8 +9,8 @@ func BindsTokens(r *Router) bool { return ClusterVersion(r) >= kv.VersionBoundTo
 // ClusterVersion returns a version that the cluster has reached. It is 0 until a node of release 0.6.0
 // or later has sent a map.
 func ClusterVersion(r *Router) kv.Version {
-	if b, ok := r.config.Local.(interface{ ClusterVersion() kv.Version }); ok {
-		return b.ClusterVersion()
+	if local := r.config.Local; local != nil {
+		return local.Version()
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 // IsUser reports whether nodes check this router's requests against a user's grants, which is the
 // case if it has a gate, or uses TLS and does not run inside a node.
 func (r *Router) IsUser() bool {
-	return r.gate() != nil || r.config.Certs != nil && r.config.Local == nil
+	return r.config.Gate != nil || r.config.Certs != nil && r.config.Local == nil
 }
 
 // emptyScan returns a scan that reads nothing, so every user may send it. It still needs a leader,

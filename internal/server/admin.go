@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/expiry/lifetime"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/transport/certs"
@@ -26,23 +25,6 @@ import (
 type localBackend struct {
 	router.Backend
 	server *Server
-}
-
-// Version returns the cluster version if the backend knows it, as a host does, and kv.VersionOldest
-// otherwise.
-func (l localBackend) Version() kv.Version {
-	if b, ok := l.Backend.(capability.Versioned); ok {
-		return b.Version()
-	}
-	return kv.VersionOldest
-}
-
-// ClusterID implements identity.Node.
-func (l localBackend) ClusterID() uint64 { return identity.Of(l.Backend) }
-
-// Route implements nodeonly.Routed.
-func (l localBackend) Route(direct certs.Connect) certs.Connect {
-	return capability.Route(l.Backend, direct)
 }
 
 // Submit passes the requests that are within the limits to the backend, and fails the others.
@@ -83,10 +65,10 @@ func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespon
 	if e.Kind != kv.NotLeader || e.Leader == 0 || e.Leader == s.backend.Info().ID || wire.WasPassedOn(ctx) {
 		return nil, e
 	}
-	if links, ok := s.backend.(capability.Linked); ok && links.CutOff(e.Leader) {
+	if s.backend.CutOff(e.Leader) {
 		return nil, e // the call would use up the caller's deadline, although the caller may reach the leader
 	}
-	address := s.address(ctx, e.Leader)
+	address := s.backend.AddressOf(e.Leader)
 	if address == "" {
 		return nil, e
 	}
@@ -112,23 +94,6 @@ func passedOnError(err error, node kv.NodeID) *kv.Error {
 		return kv.Errorf(kv.Ambiguous, "the request was forwarded to node %d, which did not respond: %s", node, verdict.Remove(e.Message))
 	}
 	return e
-}
-
-// address returns the last known address of node n, or "" if there is none.
-func (s *Server) address(ctx context.Context, n kv.NodeID) string {
-	if book, ok := s.backend.(capability.AddressBook); ok {
-		return book.AddressOf(n)
-	}
-	a, err := s.backend.Admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
-	if err != nil || a.Topology == nil {
-		return ""
-	}
-	for _, info := range a.Topology.Nodes {
-		if info.ID == n {
-			return info.Address
-		}
-	}
-	return ""
 }
 
 // AskAdmin sends q to the node at address over a new, unencrypted connection. It is a
@@ -183,13 +148,14 @@ type peers struct {
 
 func newPeers(d *certs.Dialer) *peers { return &peers{dialer: d, conns: map[string]*grpc.ClientConn{}} }
 
-func (p *peers) admin(from router.Backend, address string) (kvpb.AdminClient, error) {
+func (p *peers) admin(from Backend, address string) (kvpb.AdminClient, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := p.conns[address]; c != nil {
 		return kvpb.NewAdminClient(c), nil
 	}
-	c, err := identity.Within(from, p.dialer.Credentials(address, nil)).NewClient(address, adminOptions(capability.Route(from, certs.TCP))...)
+	dialer := identity.Within(from, proofOf(from), p.dialer.Credentials(address, nil))
+	c, err := dialer.NewClient(address, adminOptions(from.Route(certs.TCP))...)
 	if err != nil {
 		return nil, err
 	}

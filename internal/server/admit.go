@@ -10,7 +10,6 @@ import (
 
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/access/usage"
-	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/transport/identity"
@@ -23,15 +22,6 @@ import (
 // unauthenticatedTimeout is how long a stream stays open while its caller is not authenticated,
 // either not yet or no longer.
 const unauthenticatedTimeout = 5 * time.Second
-
-// guardOf returns the guard of a backend that has users, as a host does. Otherwise it returns nil,
-// which allows everything.
-func guardOf(b router.Backend) *access.Guard {
-	if g, ok := b.(capability.Guarded); ok {
-		return g.Guard()
-	}
-	return nil
-}
 
 // streamOrigin identifies the client that opened a stream.
 type streamOrigin struct {

@@ -33,7 +33,7 @@ func TestWaitingReadAfterRevocation(t *testing.T) {
 		g.SetPolicy(&kv.Policy{Keyspaces: shop, Users: []kv.User{{Name: "app", Grants: []kv.Grant{{Verb: kv.VerbRead, Keyspace: shop[0].ID}}}}})
 		over := &recorded{oneBatch: oneBatch{wire.AppendRequest(wire.AppendHead(nil, 0), 1, time.Hour, q)}}
 		caller := g.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "")
-		s := newStream(&Server{port: portOf(nil), backend: b, guard: g}, over, streamOrigin{caller: caller})
+		s := newStream(&Server{port: portOf(&fake{}), backend: b, guard: g}, over, streamOrigin{caller: caller})
 		if err := s.receive(meter{s, t.Context()}); err != nil {
 			t.Fatal(err)
 		}
@@ -58,7 +58,7 @@ func TestStreamOfDroppedUserEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := access.NewGuard(false)
 		g.SetPolicy(&kv.Policy{})
-		s := newStream(&Server{port: portOf(nil), backend: &fake{}}, &oneBatch{}, streamOrigin{caller: g.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "")})
+		s := newStream(&Server{port: portOf(&fake{}), backend: &fake{}}, &oneBatch{}, streamOrigin{caller: g.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "")})
 		ctx, cancel := context.WithTimeout(t.Context(), 2*unauthenticatedTimeout)
 		defer cancel()
 		if err := s.send(nil, ctx.Done()); err.Kind != kv.Denied {
@@ -87,7 +87,7 @@ func TestPrepareAheadNeedsAnAnchorThatCanAnswer(t *testing.T) {
 			d := &kv.Descriptor{Partition: kv.PartitionID(2 + i), Keyspace: shop.ID, Span: span, Generation: 1}
 			b.topology.Partitions = append(b.topology.Partitions, kv.PartitionInfo{Descriptor: d, Leader: 1, Term: 5})
 		}
-		s := &Server{port: portOf(nil), guard: access.NewGuard(false), router: router.New(router.Config{Local: b})}
+		s := &Server{port: portOf(&fake{}), guard: access.NewGuard(false), router: router.New(router.Config{Local: b})}
 		defer s.router.Close()
 		s.guard.SetPolicy(&kv.Policy{Keyspaces: []kv.Keyspace{shop}, Users: []kv.User{{Name: "app", Grants: []kv.Grant{{Verb: kv.VerbWrite, Keyspace: shop.ID}}}}})
 		rights := s.guard.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "").Rights()

@@ -5,23 +5,17 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/resource/admission"
 	"github.com/kvd-db/kvd/internal/resource/memory"
 	"github.com/kvd-db/kvd/internal/resource/pace"
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-// portOf returns the admission settings of a backend that has a memory budget, as a host does. For
-// other backends nothing is charged.
-func portOf(b router.Backend) *admission.Port {
-	p := &admission.Port{}
-	if h, ok := b.(capability.Budgeted); ok {
-		*p = h.Port()
-	}
+// portOf returns the admission settings of the native services, within the backend's limits.
+func portOf(b Backend) *admission.Port {
+	p := new(b.Port())
 	p.Status = func(err *kv.Error) error { return wire.Status(err) }
 	p.ElementsMax = 2 * kv.CommitKeysMax // a commit has its keys, and at most one part or keyspace for each
 	// A scan holds the current page, reads one page ahead, and encodes a third.

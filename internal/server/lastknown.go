@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/resource/cadence"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -21,31 +20,23 @@ const (
 	trackIntervalFirst = 250 * time.Millisecond
 )
 
-// tracker is the handle of a running trackCluster. A function field in Server would make that type
-// incomparable.
-type tracker struct{ stop func() }
-
 // trackCluster periodically passes the cluster's status and map to the backend, until stop is
 // called.
-func (s *Server) trackCluster() *tracker {
-	to, ok := s.backend.(capability.LastKnownStore)
-	if !ok {
-		return &tracker{stop: func() {}}
-	}
+func (s *Server) trackCluster() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var group sync.WaitGroup
 	group.Go(func() {
 		for pause := trackIntervalFirst; s.router.Wait(ctx, pause); {
 			if status, t := s.fetchCluster(ctx); t != nil {
-				to.Remember(status, t)
+				s.backend.Remember(status, t)
 				pause = max(cadence.Until(trackIntervalMin), trackPerPartition*time.Duration(len(t.Partitions)*len(t.Nodes)))
 			}
 		}
 	})
-	return &tracker{stop: func() {
+	return func() {
 		cancel()
 		group.Wait()
-	}}
+	}
 }
 
 // fetchCluster queries the core's leader once. Both results are nil if that fails.

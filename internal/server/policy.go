@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/resource/cadence"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
@@ -36,9 +35,7 @@ type policyFollower struct {
 func (s *Server) followPolicy() *policyFollower {
 	ctx, cancel := context.WithCancel(context.Background())
 	f := &policyFollower{wake: make(chan struct{}, 1), cancel: cancel, changed: make(chan struct{})}
-	if to, ok := s.backend.(capability.Enforcer); ok {
-		f.group.Go(func() { f.run(ctx, s, to) })
-	}
+	f.group.Go(func() { f.run(ctx, s) })
 	return f
 }
 
@@ -47,7 +44,7 @@ func (f *policyFollower) close() {
 	f.group.Wait()
 }
 
-func (f *policyFollower) run(ctx context.Context, s *Server, to capability.Enforcer) {
+func (f *policyFollower) run(ctx context.Context, s *Server) {
 	for pause := policyRetry; ; {
 		select {
 		case <-ctx.Done():
@@ -55,7 +52,7 @@ func (f *policyFollower) run(ctx context.Context, s *Server, to capability.Enfor
 		case <-f.wake:
 		case <-time.After(pause):
 		}
-		err := f.fetch(ctx, s, to)
+		err := f.fetch(ctx, s)
 		pause = cadence.Until(policyInterval)
 		if err != nil && kv.KindOf(err) != kv.TooNew { // TooNew: no users at this version
 			s.router.ReportRetry("fetching users and grants", kv.AsError(err))
@@ -64,7 +61,7 @@ func (f *policyFollower) run(ctx context.Context, s *Server, to capability.Enfor
 	}
 }
 
-func (f *policyFollower) fetch(ctx context.Context, s *Server, to capability.Enforcer) error {
+func (f *policyFollower) fetch(ctx context.Context, s *Server) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*policyInterval)
 	defer cancel()
 	known, _ := f.current()
@@ -72,7 +69,7 @@ func (f *policyFollower) fetch(ctx context.Context, s *Server, to capability.Enf
 	if err != nil {
 		return err
 	}
-	to.Enforce(a.Policy)
+	s.backend.Enforce(a.Policy)
 	if p := a.Policy.Policy; p != nil {
 		f.mu.Lock()
 		defer f.mu.Unlock()

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"crypto/tls"
 	"net"
 	"sync"
 	"time"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/access/usage"
-	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/logging"
 	"github.com/kvd-db/kvd/internal/resource/admission"
 	"github.com/kvd-db/kvd/internal/router"
@@ -20,7 +18,6 @@ import (
 	"github.com/kvd-db/kvd/internal/server/httpapi"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/transport/mux"
-	"github.com/kvd-db/kvd/internal/transport/proof"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -40,18 +37,14 @@ const (
 
 // Options configures a Server.
 type Options struct {
-	TLS   *tls.Config   // for connections to other nodes; nil means unencrypted
-	Certs *certs.Dialer // takes precedence over TLS
+	Certs *certs.Dialer // for connections to other nodes; nil means unencrypted
 	Log   hclog.Logger  // nil disables logging
-	Dev   bool          // has no effect, because gRPC reflection is always on
-	// Hosts, if set, lists further names by which HTTP clients may address the node without TLS. It
-	// is a pointer so that Options stays comparable.
-	Hosts *[]string
+	Hosts []string      // further names by which HTTP clients may address the node without TLS
 }
 
 // Server serves the clients of one node.
 type Server struct {
-	backend router.Backend
+	backend Backend
 	router  *router.Router
 	guard   *access.Guard
 	meter   *usage.Meter
@@ -61,10 +54,10 @@ type Server struct {
 	closing sync.Once
 	drain   drain
 
-	policies *policyFollower
-	tracker  *tracker
-	api      *api.Service
-	http     *httpapi.Server
+	policies     *policyFollower
+	stopTracking func()
+	api          *api.Service
+	http         *httpapi.Server
 }
 
 // GRPCOptions returns the options with which the gRPC server passed to Register must be created.
@@ -81,20 +74,31 @@ func GRPCOptions() []grpc.ServerOption {
 
 // Register serves all client services for a backend on a gRPC server. Call Close on the result
 // to release its resources.
-func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
-	if o.Certs == nil {
-		o.Certs = certs.DialerOf(o.TLS)
+func Register(g grpc.ServiceRegistrar, b Backend, o Options) *Server {
+	o.Certs = o.Certs.Through(b.Route(certs.TCP))
+	s := &Server{
+		backend: b,
+		guard:   b.Guard(),
+		meter:   b.Meter(),
+		port:    portOf(b),
+		peers:   newPeers(o.Certs),
+		stop:    make(chan struct{}),
+		drain:   drain{begun: make(chan struct{})},
 	}
-	o.Certs = o.Certs.Through(capability.Route(b, certs.TCP))
-	s := &Server{backend: b, guard: guardOf(b), meter: meterOf(b), port: portOf(b), peers: newPeers(o.Certs), stop: make(chan struct{}), drain: drain{begun: make(chan struct{})}}
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
-	s.router = router.New(router.Config{Certs: o.Certs, Log: logging.Slog(o.Log), Local: localBackend{b, s}, Proof: proof.Of(b)})
+	s.router = router.New(router.Config{
+		Certs:    o.Certs,
+		Log:      logging.Slog(o.Log),
+		Local:    localBackend{b, s},
+		Proof:    proofOf(b),
+		WriteIDs: true,
+	})
 	kvpb.RegisterKVServer(s.port.Registrar(g), &kvService{server: s})
 	kvpb.RegisterAdminServer(s.port.Registrar(g), &adminService{server: s})
 	s.policies = s.followPolicy()
-	s.tracker = s.trackCluster()
+	s.stopTracking = s.trackCluster()
 	s.serveAPI(g, o)
 	return s
 }
@@ -159,7 +163,7 @@ func (s *Server) Close() error {
 		s.http.Close()
 		s.api.Close()
 		s.policies.close()
-		s.tracker.stop()
+		s.stopTracking()
 		_ = s.router.Close() // never fails
 		s.peers.close()
 	})

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kvd-db/kvd/internal/server/servertest"
 	"github.com/kvd-db/kvd/internal/transport/mux"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
@@ -19,6 +20,7 @@ import (
 
 // fake is a backend that holds what it is given until the test answers it.
 type fake struct {
+	servertest.Unguarded
 	mu       sync.Mutex
 	heard    kv.Timestamp
 	taken    chan *kv.Submission

@@ -25,7 +25,7 @@ func (b *oneBatch) Send([]byte) error { return nil }
 
 // streamOf is a plain stream on which one batch comes.
 func streamOf(b *fake, batch []byte) *stream {
-	s := &Server{port: portOf(nil), backend: b}
+	s := &Server{port: portOf(&fake{}), backend: b}
 	return newStream(s, &oneBatch{batch}, streamOrigin{caller: s.guard.Caller(certs.Peer{}, "", "")})
 }
 

@@ -6,18 +6,8 @@ import (
 
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/access/usage"
-	"github.com/kvd-db/kvd/internal/capability"
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
-
-// meterOf returns the meter of a backend that has one, as a host does. Otherwise it returns nil.
-func meterOf(b router.Backend) *usage.Meter {
-	if m, ok := b.(capability.Metered); ok {
-		return m.Meter()
-	}
-	return nil
-}
 
 // setRights records the caller's rights for the next batch.
 func (r *receiver) setRights(rights *access.Rights, meter *usage.Meter) {

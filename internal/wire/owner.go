@@ -26,3 +26,7 @@ func (f *Frame) Owner() (owner string, ok bool) {
 	}
 	return string(name), true
 }
+
+// OwnerKey is the context key of the client for which a node makes a request. Its value is a
+// fmt.Stringer, whose text goes to AppendOwner.
+type OwnerKey struct{}

@@ -3,6 +3,7 @@ package main
 import (
 	"go/types"
 	"regexp"
+	"strings"
 )
 
 // publicPackages are the packages whose exported names are all promised, by the directory of their module.
@@ -113,6 +114,10 @@ var sharedSubject = regexp.MustCompile(`^\./` + sharedPackage + `\.\(?\*?(\w+)`)
 
 // promises reports whether a message of apidiff concerns a promised name.
 func (e exposed) promises(message string) bool {
+	if strings.HasPrefix(message, "./client.Internal") || strings.HasPrefix(message, "./client.internal.") ||
+		strings.HasPrefix(message, "./client.delegate") {
+		return false // only kvd's own packages use these
+	}
 	m := sharedSubject.FindStringSubmatch(message)
 	return m == nil || e[m[1]]
 }

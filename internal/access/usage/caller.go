@@ -14,8 +14,8 @@ import (
 
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/access/audit"
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/transport/certs"
+	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -94,12 +94,12 @@ func etcdUser(name string) string {
 
 // Context returns a context from which FromContext and the node's routers get the caller.
 func (c *Caller) Context(ctx context.Context) context.Context {
-	return context.WithValue(ctx, nodeonly.OwnerKey{}, c)
+	return context.WithValue(ctx, wire.OwnerKey{}, c)
 }
 
 // FromContext returns the caller of a context, or nil for the node's own work.
 func FromContext(ctx context.Context) *Caller {
-	c, _ := ctx.Value(nodeonly.OwnerKey{}).(*Caller)
+	c, _ := ctx.Value(wire.OwnerKey{}).(*Caller)
 	return c
 }
 

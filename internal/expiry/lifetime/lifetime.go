@@ -13,7 +13,7 @@ import (
 
 // Find answers a query with a node's router. The caller must have authorized it.
 func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifetime, *kv.Error) {
-	v := router.LocalVersion(r)
+	v := router.ClusterVersion(r)
 	if v < kv.VersionLifetimes { // a node that has just joined does not know the version yet
 		a, err := r.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{}})
 		if err != nil {

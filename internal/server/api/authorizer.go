@@ -5,37 +5,12 @@ import (
 	"context"
 
 	"github.com/kvd-db/kvd/internal/access"
-	"github.com/kvd-db/kvd/internal/capability"
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/router"
-	"github.com/kvd-db/kvd/internal/transport/certs"
-	"github.com/kvd-db/kvd/internal/transport/identity"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // authorizer authorizes each request of the shared client as the caller in the request's context.
-//
-// It is also that client's local backend. It must not have the backend's Version method. Otherwise
-// the router would give IDs to revisioned writes, which only one router of a node may do.
-type authorizer struct{ router.Backend }
-
-var _ nodeonly.Gate = authorizer{} // a router without a gate would allow everything
-
-// ClusterID implements identity.Node.
-func (g authorizer) ClusterID() uint64 { return identity.Of(g.Backend) }
-
-// ClusterVersion serves router.BindsTokens.
-func (g authorizer) ClusterVersion() kv.Version {
-	if b, ok := g.Backend.(capability.Versioned); ok {
-		return b.Version()
-	}
-	return kv.VersionOldest
-}
-
-// Route implements nodeonly.Routed.
-func (g authorizer) Route(direct certs.Connect) certs.Connect {
-	return capability.Route(g.Backend, direct)
-}
+type authorizer struct{}
 
 // recordKey is the context key of the full keys under which a write's outcome is recorded.
 type recordKey struct{}
@@ -48,8 +23,8 @@ var errOverLimit = kv.Errorf(kv.Limit, "the caller is over its limit")
 
 var errAbandoned = kv.Errorf(kv.Ambiguous, "the attempt got no response")
 
-// Admit implements nodeonly.Gate.
-func (authorizer) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (nodeonly.Pass, *kv.Error) {
+// Admit implements router.Gate.
+func (authorizer) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (router.Pass, *kv.Error) {
 	c := callOf(ctx)
 	if c == nil {
 		// The client compacts the lease keyspace in the background, which every user may do.
@@ -81,7 +56,7 @@ func (authorizer) Admit(ctx context.Context, q *kv.Request, keyspace kv.Keyspace
 	return p, nil
 }
 
-// AdmitAdmin implements nodeonly.Gate. It allows what package access allows a user at service Admin,
+// AdmitAdmin implements router.Gate. It allows what package access allows a user at service Admin,
 // and the creation of the keyspace of idempotency keys.
 func (authorizer) AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error {
 	c := callOf(ctx)
@@ -132,10 +107,10 @@ func (p *pass) rights() *access.Rights {
 	return rights
 }
 
-// Request implements nodeonly.Pass.
+// Request implements router.Pass.
 func (p *pass) Request() *kv.Request { return p.permit.Request }
 
-// Review implements nodeonly.Pass.
+// Review implements router.Pass.
 func (p *pass) Review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
 	p.meter(a, err)
 	a, err = p.rights().Review(p.permit, a, err)
@@ -149,7 +124,7 @@ func (p *pass) Review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
 	return a, err
 }
 
-// End implements nodeonly.Pass.
+// End implements router.Pass.
 func (p *pass) End() {
 	p.meter(nil, errAbandoned)
 	if l := p.call.lasting; l != nil {

@@ -45,9 +45,7 @@ func (h handlers) CreateKeyspace(ctx context.Context, m *apipb.CreateKeyspaceReq
 		return nil, err
 	}
 	err = h.client.Admin().CreateKeyspace(ctx, m.Name, scheme, client.WithRetention(m.Retention.AsDuration()))
-	if h.audit != nil {
-		h.audit.Audit(ctx, callOf(ctx).caller.Rights().User(), "CreateKeyspace", fmt.Sprintf("name=%.128q", m.Name), kv.AsError(err))
-	}
+	h.audit.Audit(ctx, callOf(ctx).caller.Rights().User(), "CreateKeyspace", fmt.Sprintf("name=%.128q", m.Name), kv.AsError(err))
 	return &apipb.CreateKeyspaceResponse{}, err
 }
 

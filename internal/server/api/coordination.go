@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/resource/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
@@ -100,11 +99,11 @@ func (h handlers) Resign(ctx context.Context, m *apipb.ResignRequest) (*apipb.Do
 	return h.release(ctx, contender(m.Group, m.Name, m.Lease), m.Token)
 }
 
-func contender(group, member string, lease int64) nodeonly.Contender {
-	return nodeonly.Contender{Group: group, Member: member, Lease: client.LeaseID(lease)}
+func contender(group, member string, lease int64) kv.Contender {
+	return kv.Contender{Group: group, Member: member, Lease: client.LeaseID(lease)}
 }
 
-func (h handlers) acquire(ctx context.Context, c nodeonly.Contender, wait *durationpb.Duration, stay bool) (*apipb.Turn, error) {
+func (h handlers) acquire(ctx context.Context, c kv.Contender, wait *durationpb.Duration, stay bool) (*apipb.Turn, error) {
 	waiting := ctx
 	switch d := wait.AsDuration(); {
 	case c.Lease == 0:
@@ -124,7 +123,7 @@ func (h handlers) acquire(ctx context.Context, c nodeonly.Contender, wait *durat
 	return &apipb.Turn{Acquired: token != 0, Token: token}, err
 }
 
-func (h handlers) release(ctx context.Context, c nodeonly.Contender, token uint64) (*apipb.Done, error) {
+func (h handlers) release(ctx context.Context, c kv.Contender, token uint64) (*apipb.Done, error) {
 	if c.Lease == 0 {
 		return nil, errNoLease
 	}

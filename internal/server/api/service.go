@@ -9,8 +9,6 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/access/usage"
-	"github.com/kvd-db/kvd/internal/capability"
-	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/resource/admission"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/transport/certs"
@@ -26,10 +24,15 @@ type Options struct {
 	Proof proof.Proof   // of the node's membership
 	Guard *access.Guard
 	Meter *usage.Meter
-	Port  admission.Port     // only its budget and sizes are used
-	Ready func() error       // the node's readiness, for the health service
-	Audit capability.Auditor // nil if the node has no audit log
+	Port  admission.Port // only its budget and sizes are used
+	Ready func() error   // the node's readiness, for the health service
+	Audit Auditor
 	Log   *slog.Logger
+}
+
+// Auditor logs the administrative changes that users make.
+type Auditor interface {
+	Audit(ctx context.Context, user, call, request string, err *kv.Error)
 }
 
 // Service serves the API of one node.
@@ -38,7 +41,7 @@ type Service struct {
 	meter    *usage.Meter
 	port     *admission.Port
 	ready    func() error
-	audit    capability.Auditor
+	audit    Auditor
 	router   *router.Router
 	client   *client.Client
 	delegate delegate
@@ -73,9 +76,10 @@ func New(o Options) *Service {
 		s.port.Exempt[name] = true
 	}
 	s.draining, s.drain = context.WithCancel(context.Background())
-	s.router = router.New(router.Config{Certs: o.Certs, Log: o.Log, Local: authorizer{o.Local}, Proof: o.Proof})
-	s.client = nodeonly.NewClient(s.router).(*client.Client)
-	s.delegate = nodeonly.DelegateOf(s.client).(delegate)
+	s.router = router.New(router.Config{Certs: o.Certs, Log: o.Log, Local: o.Local, Gate: authorizer{}, Proof: o.Proof})
+	shared := client.Internal.Delegate(s.router)
+	s.client = shared.Client
+	s.delegate = shared
 	for _, d := range []*grpc.ServiceDesc{
 		&apipb.Keys_ServiceDesc, &apipb.Leases_ServiceDesc, &apipb.Locks_ServiceDesc, &apipb.Groups_ServiceDesc, &apipb.Cluster_ServiceDesc,
 		&apipb.Counters_ServiceDesc, &apipb.Keyspaces_ServiceDesc,
@@ -97,7 +101,7 @@ func (s *Service) Close() {
 
 // Ready reports whether a load balancer should send calls to this node.
 func (s *Service) Ready() bool {
-	return s.draining.Err() == nil && (s.ready == nil || s.ready() == nil)
+	return s.draining.Err() == nil && s.ready() == nil
 }
 
 // Port returns the settings with which the calls of s are charged to the memory budget.

@@ -41,7 +41,7 @@ const (
 
 // Options configures a Server.
 type Options struct {
-	Node  identity.Node // nil if the backend does not know its cluster
+	Node  identity.Node
 	Guard *access.Guard
 	Meter *usage.Meter
 	// Names returns the host names by which the node may be addressed without TLS.
@@ -149,7 +149,7 @@ var clusterHeader = http.CanonicalHeaderKey(identity.Header)
 // asksForCluster reports whether r is the one call that needs no authentication. Clients send it to
 // decide whether the node may see their token.
 func (s *Server) asksForCluster(r *http.Request) bool {
-	return r.Method == http.MethodGet && r.URL.Path == "/v1/_cluster" && s.options.Node != nil
+	return r.Method == http.MethodGet && r.URL.Path == "/v1/_cluster"
 }
 
 // protect sets the headers that keep a browser from running a response, from caching it, and from
@@ -184,14 +184,13 @@ func (s *Server) admit(ctx context.Context, r *http.Request) (status int, _ *kv.
 	if !certs.PeerOfCall(ctx).Encrypted && r.Header.Get(programHeader) == "" && !hostname.Known(r.Host, s.options.Names()) {
 		return 0, guard.Refused(client.Denied(denial("the Host header is not a name of this node: use an IP address, localhost or the name in --advertise, or add the name to --http-hosts")))
 	}
-	if node := s.options.Node; node != nil {
-		err := identity.Admit(node, r.Header[clusterHeader])
-		if err == nil && s.asksForCluster(r) && node.ClusterID() == 0 {
-			err = identity.ErrNoCluster
-		}
-		if err != nil || s.asksForCluster(r) {
-			return 0, err
-		}
+	node := s.options.Node
+	err := identity.Admit(node, r.Header[clusterHeader])
+	if err == nil && s.asksForCluster(r) && node.ClusterID() == 0 {
+		err = identity.ErrNoCluster
+	}
+	if err != nil || s.asksForCluster(r) {
+		return 0, err
 	}
 	switch err := guard.Refused(client.Denied(rights.OverHTTP().Known())); {
 	case err != nil && err.Kind == kv.Denied:

@@ -32,11 +32,11 @@ type Dialer struct {
 }
 
 // Within returns a Dialer for the calls of a node to the other nodes of its cluster.
-func Within(backend any, transport credentials.TransportCredentials) Dialer {
+func Within(n Node, p proof.Proof, transport credentials.TransportCredentials) Dialer {
 	return Dialer{
 		Transport: transport,
-		Proof:     func() proof.Proof { return proof.Of(backend) },
-		Verify:    func(address string, id uint64) *kv.Error { return Compare(address, id, Of(backend)) },
+		Proof:     func() proof.Proof { return p },
+		Verify:    func(address string, id uint64) *kv.Error { return Compare(address, id, n.ClusterID()) },
 	}
 }
 

@@ -23,12 +23,10 @@ const Mark = "cluster"
 // Node is a node that knows its cluster ID, which is 0 until it has joined a cluster.
 type Node interface{ ClusterID() uint64 }
 
-// Of returns the cluster ID of a backend, or 0 if it is not a Node.
-func Of(backend any) uint64 {
-	if n, ok := backend.(Node); ok {
-		return n.ClusterID()
-	}
-	return 0
+// Member is a Node that also knows its entry in the node registry.
+type Member interface {
+	Node
+	Info() kv.NodeInfo
 }
 
 // Parse parses a cluster ID in decimal, as kvcli status prints it, or in hexadecimal, as the console

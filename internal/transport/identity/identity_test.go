@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"fmt"
 	"testing"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 type node uint64
 
 func (n node) ClusterID() uint64 { return uint64(n) }
+func (n node) Info() kv.NodeInfo { return kv.NodeInfo{ID: 1} }
 
 func TestParse(t *testing.T) {
 	for text, want := range map[string]uint64{

@@ -27,21 +27,18 @@ func Question() []byte {
 // nodeMark precedes the node's ID at the end of a reply.
 const nodeMark = "; node "
 
-// Reply returns the error with which a backend names its cluster and itself.
-func Reply(backend any) *kv.Error {
-	if n, ok := backend.(Node); ok {
-		e := *Admit(n, []string{probeValue})
-		if n, ok := backend.(interface{ Info() kv.NodeInfo }); ok && e.What == Mark {
-			e.Message += fmt.Sprintf("%s%d", nodeMark, n.Info().ID)
-		}
-		return &e
+// Reply returns the error with which a node names its cluster and itself.
+func Reply(n Member) *kv.Error {
+	e := *Admit(n, []string{probeValue})
+	if e.What == Mark {
+		e.Message += fmt.Sprintf("%s%d", nodeMark, n.Info().ID)
 	}
-	return kv.Errorf(kv.Invalid, "this node reports its cluster only in its map: call Admin.Topology")
+	return &e
 }
 
 // Greeting returns a batch with the reply to Question.
-func Greeting(backend any) []byte {
-	return wire.AppendError(wire.AppendHead(nil, 0), questionID, Reply(backend))
+func Greeting(n Member) []byte {
+	return wire.AppendError(wire.AppendHead(nil, 0), questionID, Reply(n))
 }
 
 // ReadReply reads the reply to Question, and returns the IDs of the cluster and the node. They are 0 if

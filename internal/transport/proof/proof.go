@@ -35,17 +35,6 @@ type Proof struct {
 	TokenKeys []kv.EtcdTokenKey
 }
 
-// Member is a node that can prove its membership.
-type Member interface{ Instance() uint64 }
-
-// Of returns the proof of a backend, which is empty unless it is a Member.
-func Of(backend any) Proof {
-	if m, ok := backend.(Member); ok {
-		return Proof{Instance: m.Instance()}
-	}
-	return Proof{}
-}
-
 // Empty reports whether p has no credentials.
 func (p Proof) Empty() bool { return p.Instance == 0 && len(p.Passwords)+len(p.TokenKeys) == 0 }
 

@@ -143,7 +143,7 @@ func readVerdict(from io.Reader) error {
 }
 
 // Greet sends the first message of a node, which names its cluster.
-func Greet(to io.Writer, magic string, n identity.Node) error {
+func Greet(to io.Writer, magic string, n identity.Member) error {
 	return send(to, magic, identity.Greeting(n))
 }
 
