@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -77,7 +76,7 @@ func (a *Admin) CreateKeyspace(ctx context.Context, name string, s Scheme, opts 
 
 // refreshCached updates the client's entry for a keyspace that it has dropped or created, if it has one.
 func (a *Admin) refreshCached(ctx context.Context, name string) {
-	if _, ok := router.Keyspaces(a.client.router)[name]; ok {
+	if _, ok := a.client.router.Keyspaces()[name]; ok {
 		_ = a.client.router.Refresh(ctx, name) // otherwise the next request finds out
 	}
 }

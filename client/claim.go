@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -129,7 +128,7 @@ func (a *attempt) releaseClaims(ctx context.Context) {
 		defer cancel()
 		// An error is harmless, because claims also expire.
 		release := &kv.Protection{Reads: p.Reads, Spans: p.Spans, Writes: p.Writes}
-		_, _ = router.Protect(ctx, a.client.router, release, a.run.age, a.run.meter)
+		_, _ = a.client.router.Protect(ctx, release, a.run.age, a.run.meter)
 	}
 }
 

@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -15,5 +14,5 @@ func (c *Client) PinnedToCluster() *Client { return c }
 
 // errClosed returns the error for a call whose router has ended.
 func (s *shared) errClosed() *kv.Error {
-	return cmp.Or(router.Replaced(s.router), kv.Errorf(kv.Closed, "the client is closed"))
+	return cmp.Or(s.router.Replaced(), kv.Errorf(kv.Closed, "the client is closed"))
 }

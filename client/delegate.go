@@ -48,7 +48,7 @@ func (d delegate) ClaimReads(ctx context.Context, tx *Tx, readAt Timestamp) bool
 	worked := time.Duration(now-readAt.UnixMillis()) * time.Millisecond
 	p := tx.run.losses.reads
 	p.For = max(p.For, min(2*worked, kv.ClaimTimeoutMax))
-	at, err := router.Protect(ctx, d.router, &p, tx.run.age, tx.run.meter)
+	at, err := d.router.Protect(ctx, &p, tx.run.age, tx.run.meter)
 	return at != 0 && err == nil
 }
 
@@ -99,7 +99,7 @@ func (d delegate) ValidateReads(ctx context.Context, tx *Tx) error {
 	if err != nil {
 		return typed(err)
 	}
-	_, err = router.Validate(ctx, d.router, kv.Commit{Start: plan.Start, Reads: plan.Reads, Spans: plan.Spans})
+	_, err = d.router.Validate(ctx, kv.Commit{Start: plan.Start, Reads: plan.Reads, Spans: plan.Spans})
 	if tx.anchor == nil {
 		plan.Writes = nil // plan has reserved a place for the anchor
 	}

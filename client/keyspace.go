@@ -92,7 +92,7 @@ func (c *Client) follow(ctx context.Context, q *router.ScanQuery, err *kv.Error)
 func following[T any](ctx context.Context, c *Client, opts []ScanOption, all iter.Seq2[T, error]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		s := scanSettingsOf(opts)
-		was, fresh := router.Keyspaces(c.router)[c.keyspace], s.bound == anyBound{} && len(s.after) == 0
+		was, fresh := c.router.Keyspaces()[c.keyspace], s.bound == anyBound{} && len(s.after) == 0
 		for x, err := range all {
 			if fresh && c.recreated(ctx, was, kv.AsError(err)) {
 				all(yield)

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -49,7 +48,7 @@ func (a *Admin) HotKeys(ctx context.Context) (*Local, error) {
 
 func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
 	answers := a.askNodes(ctx, q, false)
-	if router.Forwarded(a.client.router) &&
+	if a.client.router.Forwarded() &&
 		slices.ContainsFunc(answers, func(n nodeAnswer) bool { return n.topology == nil }) {
 		answers = a.askNodes(ctx, q, false) // opening the tunnels may have used up the time
 	}
@@ -99,7 +98,7 @@ func (a *Admin) survey(ctx context.Context, q *kv.NodeQuery, status bool) *outag
 func (a *Admin) askNodes(ctx context.Context, q *kv.NodeQuery, status bool) []nodeAnswer {
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	ctx, cancel := context.WithTimeout(ctx, nodeQueryTimeout+nodeQueryRoundTrips*router.Distance(a.client.router))
+	ctx, cancel := context.WithTimeout(ctx, nodeQueryTimeout+nodeQueryRoundTrips*a.client.router.Distance())
 	defer cancel()
 	ids := map[string]kv.NodeID{}
 	for _, n := range a.client.router.Nodes() {

@@ -10,7 +10,6 @@ import (
 	"sync"
 
 	"github.com/kvd-db/kvd/internal/codec"
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -38,7 +37,7 @@ const (
 
 // tokenOf returns the token of an unsettled commit.
 func (c *Client) tokenOf(ref commitRef) string {
-	if router.BindsTokens(c.router) {
+	if c.router.BindsTokens() {
 		ref.cluster = c.router.Cluster()
 	}
 	return ref.token()
@@ -261,7 +260,7 @@ func (c *Client) keyspaceOfCommit(ctx context.Context, of commitRef) (kv.Keyspac
 	now, err := c.router.Locate(ctx, ks.FullKey(of.key))
 	if err == nil && of.partition < now.Descriptor.Partition && c.router.KeyspaceOf(of.partition) != ks.ID {
 		// The map may have learned of a merge since ks was read.
-		if first := router.Keyspaces(c.router)[ks.Name].FirstPartition; first != 0 && first <= of.partition {
+		if first := c.router.Keyspaces()[ks.Name].FirstPartition; first != 0 && first <= of.partition {
 			return ks, nil
 		}
 		err = kv.Errorf(kv.NotFound,

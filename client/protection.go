@@ -36,7 +36,7 @@ const extendEvery = kv.ClaimTimeoutMax / 4
 func (v *view) protect(ctx context.Context) (Timestamp, *kv.Error) {
 	c := &v.claims
 	if c.lasts <= kv.ClaimTimeoutMax {
-		return router.Protect(ctx, v.router, c.all, c.age, v.meter)
+		return v.router.Protect(ctx, c.all, c.age, v.meter)
 	}
 	// The extensions start first, because one partition can grant its claim long before another.
 	granted := make(chan time.Time, 1)
@@ -49,7 +49,7 @@ func (v *view) protect(ctx context.Context) (Timestamp, *kv.Error) {
 	c.stop = stop
 	v.mu.Unlock()
 	go extendClaims(extending, v.router, *c.all, c.age, granted)
-	at, err := router.Protect(ctx, v.router, c.all, c.age, v.meter)
+	at, err := v.router.Protect(ctx, c.all, c.age, v.meter)
 	if err != nil {
 		stop()
 	}
@@ -82,7 +82,7 @@ func extendClaims(ctx context.Context, r *router.Router, p kv.Protection, age kv
 		}
 		next = time.Now().Add(extendEvery)
 		round, cancel := context.WithDeadline(ctx, next)
-		_, _ = router.Protect(round, r, &p, age, nil) // a claim that is lost costs at most another attempt
+		_, _ = r.Protect(round, &p, age, nil) // a claim that is lost costs at most another attempt
 		cancel()
 	}
 }

@@ -174,7 +174,7 @@ func (c *Client) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, fro
 	if from == (router.From{}) {
 		found, err = c.router.ReadNow(ctx, full)
 	} else if err = ks.CheckReadAt(from.At); err == nil {
-		found, _, err = c.router.ReadMany(ctx, full, from)
+		found, _, err = c.router.ReadMany(ctx, full, from, nil)
 	}
 	if err != nil {
 		return nil, err

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/asleep"
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -287,7 +286,7 @@ func (s *leases) sleep(d time.Duration) {
 
 // renew sends one renewal.
 func (s *shared) renew(r renewal) *kv.Error {
-	ctx, cancel := context.WithTimeout(context.Background(), r.attempt+leaseRoundTrips*router.Distance(s.router))
+	ctx, cancel := context.WithTimeout(context.Background(), r.attempt+leaseRoundTrips*s.router.Distance())
 	defer cancel()
 	ks, err := s.leaseKeyspace(ctx)
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -84,7 +83,7 @@ func (s *shared) reviseOnce(
 ) (*kv.RevisedAnswer, *kv.Error) {
 	if attempt > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, attempt+leaseRoundTrips*router.Distance(s.router))
+		ctx, cancel = context.WithTimeout(ctx, attempt+leaseRoundTrips*s.router.Distance())
 		defer cancel()
 	}
 	a, err := s.router.Revised(ctx, ks, q)

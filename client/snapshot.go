@@ -105,7 +105,7 @@ func (c *Client) snapshot(ctx context.Context, opts []SnapshotOption) (*Snapshot
 	}
 	v := newView(c, nil, at)
 	v.stale = at != 0
-	v.opened = router.Keyspaces(c.router)
+	v.opened = c.router.Keyspaces()
 	return &Snapshot{keyspace: c.keyspace, snapshotState: &snapshotState{hooks: &c.hooks, view: v, drawIn: ctx}}, nil
 }
 

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -85,7 +84,7 @@ func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 		a.view.claims.keys, a.view.claims.all = r.losses.next(&c.hot, r.settings.protection)
 		a.unreleased = a.view.claims.all
 	}
-	a.view.opened = router.Keyspaces(c.router)
+	a.view.opened = c.router.Keyspaces()
 	if !r.managed {
 		a.view.releaseOnGC()
 	}

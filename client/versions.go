@@ -88,7 +88,7 @@ func (h *history) walk(ctx context.Context, v *view, key kv.Key) *kv.Error {
 	oldest := Timestamp(1) // the GC threshold, as far as it is known
 	for shrunk := false; upTo > oldest; {
 		window = min(window, upTo-oldest)
-		changes, complete, err := router.Changes(ctx, v.router, span, kv.Feed{After: upTo - window}, upTo)
+		changes, complete, err := v.router.Changes(ctx, span, kv.Feed{After: upTo - window}, upTo)
 		switch {
 		case err != nil && err.Kind == kv.TooOld && err.Oldest > oldest:
 			oldest = err.Oldest

@@ -260,7 +260,7 @@ func (v *view) fetch(
 		all[0], at, err = v.getOne(ctx, full[0], from)
 		return at, err
 	}
-	found, at, err := v.router.ReadManyMetered(ctx, full, from, v.meter)
+	found, at, err := v.router.ReadMany(ctx, full, from, v.meter)
 	for i := range found {
 		all[i] = seenOf(found[i])
 	}

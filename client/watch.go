@@ -169,7 +169,7 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 			"cannot watch the empty range from %.64q to %.64q: the end must be after the start",
 			w.keys.Start, w.keys.End)
 	}
-	if id := parseResume(w.settings.resume).keyspace; id > router.Keyspaces(w.client.router)[w.client.keyspace].ID {
+	if id := parseResume(w.settings.resume).keyspace; id > w.client.router.Keyspaces()[w.client.keyspace].ID {
 		if err := w.client.router.Refresh(ctx, w.client.keyspace); err != nil { // the token is newer than the map
 			return err
 		}
@@ -274,7 +274,7 @@ func (w *watch) resumed() (Timestamp, *kv.Error) {
 func (w *watch) token(t Timestamp) ResumeToken {
 	p := position{cluster: w.client.router.Cluster(), keyspace: w.keyspace.ID, after: t}
 	// Callers pass their tokens to any node, and an older one would refuse the digest.
-	if router.ClusterVersion(w.client.router) >= kv.VersionSafeDefaults {
+	if w.client.router.ClusterVersion() >= kv.VersionSafeDefaults {
 		p.digest = w.digest
 	}
 	return p.token()

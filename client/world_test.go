@@ -125,7 +125,7 @@ func (w *world) addNode(id kv.NodeID, l net.Listener) {
 	n := &node{w: w, id: id, listener: &cutListener{Listener: l}, grpc: grpc.NewServer(server.GRPCOptions()...), thaw: make(chan struct{})}
 	n.server = server.Register(n.grpc, n, server.Options{})
 	w.nodes = append(w.nodes, n)
-	n.mux = mux.Open(n.listener, n.server.Protocols())
+	n.mux = mux.Open(n.listener, n.server.Protocols(), mux.Options{})
 	go n.grpc.Serve(n.mux)
 }
 

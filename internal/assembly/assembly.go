@@ -52,12 +52,13 @@ func Open(o Options) (_ *Node, err error) {
 	n := &Node{log: o.Host.Log}
 	o.Server.Certs, o.Server.Log = o.Host.Network.Dialer(), n.log.Named("doors")
 	var opened atomic.Pointer[host.Host] // a restarting member of kvd etcd makes calls during host.Open
-	o.Host.Admin = server.AskAdminThrough(o.Server.Certs, func(ctx context.Context, address string) (net.Conn, error) {
+	connect := func(ctx context.Context, address string) (net.Conn, error) {
 		if h := opened.Load(); h != nil {
 			return h.Route(certs.TCP)(ctx, address)
 		}
 		return certs.TCP(ctx, address)
-	})
+	}
+	o.Host.Admin = server.AdminDialer{Certs: o.Server.Certs, Connect: connect}.Ask
 	o.Host.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
 		var backend server.Backend = h
 		if o.Backend != nil {

@@ -41,7 +41,7 @@ func retry[T any](ctx context.Context, c cluster, step func(context.Context) (T,
 
 // orReplaced returns err, unless the router has ended because its addresses serve another cluster.
 func (c cluster) orReplaced(err error) error {
-	if why := router.Replaced(c.router); why != nil {
+	if why := c.router.Replaced(); why != nil {
 		return kv.Errorf(kv.Exists, "the address now serves another cluster, whose backups need a new destination: %s", why.Message)
 	}
 	return err

@@ -72,7 +72,7 @@ var errClosed error = kv.Errorf(kv.Closed, "the connection to the cluster was cl
 func Follow(ctx context.Context, r *router.Router, dest string, s Schedule, o Options) (err error) {
 	o.Progress = nil
 	s.tick, s.logBytes = cmp.Or(s.tick, tickDefault), cmp.Or(s.logBytes, logBytesDefault)
-	router.EndWhenReplaced(r) // rule N10
+	r.EndWhenReplaced() // rule N10
 	f := &follower{cluster: cluster{newRun(o), r}, Schedule: s}
 	if f.dest, err = f.open(dest); err != nil {
 		return err

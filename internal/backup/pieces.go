@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 
 	"github.com/kvd-db/kvd/internal/pieces"
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -16,7 +15,7 @@ func (c cluster) changes(ctx context.Context, k kv.Keyspace, q kv.Changes) (*kv.
 	if q.Before != 0 {
 		since = kv.VersionBoundedBefore
 	}
-	q.Bounded = router.ClusterVersion(c.router) >= since
+	q.Bounded = c.router.ClusterVersion() >= since
 	return c.revised(ctx, k, &kv.Revised{Changes: &q})
 }
 

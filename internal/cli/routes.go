@@ -24,7 +24,7 @@ func routeFields(ctx context.Context, s store.Store, st *kv.Status) (fields outp
 	var probes sync.WaitGroup
 	for i, n := range st.Nodes {
 		if n.Liveness == kv.NodeLive {
-			probes.Go(func() { isRelayed[i], errs[i] = router.Probe(ctx, native.Admin().Router(), n.Info.Address) })
+			probes.Go(func() { isRelayed[i], errs[i] = native.Admin().Router().Probe(ctx, n.Info.Address) })
 		}
 	}
 	probes.Wait()

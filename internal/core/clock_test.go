@@ -110,7 +110,7 @@ func (w *clockWorld) run(d time.Duration) {
 func (w *clockWorld) want(ahead time.Duration, verified bool, report string) kv.Timestamp {
 	w.t.Helper()
 	w.grants = nil
-	w.m.Draw(1, Draw{Count: 1})
+	w.m.Draw(0, 1, Draw{Count: 1})
 	if len(w.grants) != 1 {
 		w.t.Fatalf("%d grants for a draw", len(w.grants))
 	}

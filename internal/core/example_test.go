@@ -47,7 +47,7 @@ func Example() {
 		fmt.Println(err)
 	}
 	commit()
-	m.Draw(1, core.Draw{Seq: 1, Count: 10}) // waits for the oracle's first bound
+	m.Draw(0, 1, core.Draw{Seq: 1, Count: 10}) // waits for the oracle's first bound
 	m.Tick(1, 1_700_000_000_000)
 	commit()
 	m.Admin(1, &kv.AdminRequest{Join: &kv.JoinCluster{Address: "localhost:7002", Nonce: 22}})

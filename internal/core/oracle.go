@@ -149,19 +149,16 @@ func (o *oracle) queue(from kv.NodeID, d Draw) {
 	o.waiting = append(o.waiting, waitingRequest{from, d, o.now()})
 }
 
-// DrawAt is like Draw, but takes the current time of the monotonic clock. After a process pause, a
-// request can arrive before the next tick, and it must not get a timestamp from before the pause.
-func (m *Machine) DrawAt(now kv.Instant, from kv.NodeID, d Draw) {
+// Draw handles a timestamp request. The Grant is sent immediately, or once the bound has been
+// extended. A machine that is not the leader ignores the request.
+//
+// now is the time of the monotonic clock. After a process pause, a request can arrive before the next
+// tick, and it must not get a timestamp from before the pause.
+func (m *Machine) Draw(now kv.Instant, from kv.NodeID, d Draw) {
 	if m.lead != nil && now > m.clock.now.Add(clockAgeMax*time.Millisecond) {
 		m.clock.now = now
 		m.keepTime()
 	}
-	m.Draw(from, d)
-}
-
-// Draw handles a timestamp request. The Grant is sent immediately, or once the bound has been
-// extended. A machine that is not the leader ignores the request.
-func (m *Machine) Draw(from kv.NodeID, d Draw) {
 	if m.lead == nil || d.Count == 0 {
 		return
 	}

@@ -95,7 +95,7 @@ func (w *oracleWorld) event() {
 		if w.rng.IntN(10) == 0 {
 			count = 1 << 20 // more than one grant can hold
 		}
-		m.Draw(kv.NodeID(1+w.rng.IntN(3)), Draw{Seq: w.granted, Count: count})
+		m.Draw(0, kv.NodeID(1+w.rng.IntN(3)), Draw{Seq: w.granted, Count: count})
 	}
 	w.check(s)
 }
@@ -153,7 +153,7 @@ func TestDrawsWaitingMax(t *testing.T) {
 	m := New(Options{}, s)
 	m.Lead(1)
 	for i := range DrawsWaitingMax + 10 {
-		m.Draw(1, Draw{Seq: uint64(i), Count: 1})
+		m.Draw(0, 1, Draw{Seq: uint64(i), Count: 1})
 	}
 	if err := m.InitCluster(1, founders(1), 1, kv.VersionOldest); err != nil {
 		t.Fatal(err)
@@ -204,7 +204,7 @@ func BenchmarkDraw(b *testing.B) {
 			m.Tick(kv.Instant(i), wall)
 			commit()
 		}
-		m.Draw(kv.NodeID(1+i%3), Draw{Seq: uint64(i), Count: 100})
+		m.Draw(0, kv.NodeID(1+i%3), Draw{Seq: uint64(i), Count: 100})
 	}
 	if s.grants != i {
 		b.Fatalf("%d of %d draws were granted", s.grants, i)

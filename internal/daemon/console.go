@@ -15,7 +15,7 @@ import (
 // without an admin port still serves requests from the consoles of other nodes.
 func newConsole(h *host.Host, cfg *config) *console.Console {
 	o := &cfg.host
-	trend, watches := host.ActivityOf(h)
+	trend, watches := h.Activity()
 	c := console.New(h, console.Options{
 		Version: currentVersion().Version, Names: h.Names(), FormatKey: literal.Format, DataAccess: cfg.consoleData,
 		Meter: h.Meter(), Trend: trend, Watches: watches, EtcdWatchers: cfg.listeners.watchers,

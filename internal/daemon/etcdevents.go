@@ -76,7 +76,7 @@ func (e *etcdEvents) logPeers(ctx context.Context, n listenerNode) bool {
 		if address == "" {
 			return n.host.Admin(ctx, q)
 		}
-		return server.AskAdminThrough(e.config.host.Network.Dialer(), n.host.Route(certs.TCP))(ctx, address, q)
+		return server.AdminDialer{Certs: e.config.host.Network.Dialer(), Connect: n.host.Route(certs.TCP)}.Ask(ctx, address, q)
 	}
 	self := n.host.Info().ID
 	listsSelf := func(address string) bool {

@@ -49,7 +49,7 @@ func wantVotes(t *testing.T, address string) {
 	t.Helper()
 	var a *kv.AdminResponse
 	until(t, "the topology", func(ctx context.Context) (err error) {
-		a, err = server.AskAdmin(ctx, address, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
+		a, err = new(server.AdminDialer).Ask(ctx, address, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
 		return err
 	})
 	nodes := a.Topology.Nodes

@@ -32,7 +32,7 @@ func TestMemberOutlivesItsFlags(t *testing.T) {
 	})
 	restart()
 	putAt(t, m.conn, "k")
-	if _, err := server.AskAdmin(t.Context(), at[0], &kv.AdminRequest{Status: &kv.StatusQuery{}}); err == nil || !strings.Contains(err.Error(), certs.EncryptedOnly) {
+	if _, err := new(server.AdminDialer).Ask(t.Context(), at[0], &kv.AdminRequest{Status: &kv.StatusQuery{}}); err == nil || !strings.Contains(err.Error(), certs.EncryptedOnly) {
 		t.Errorf("plaintext at the https port: %v", err)
 	}
 

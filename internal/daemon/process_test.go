@@ -190,7 +190,7 @@ func (s *daemon) topology(t *testing.T, want func(*kv.Topology) bool) {
 	err := poll.Within(30 * time.Second).Retry(func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		a, err := server.AskAdmin(ctx, s.Address, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
+		a, err := new(server.AdminDialer).Ask(ctx, s.Address, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
 		if err == nil && !want(a.Topology) {
 			return fmt.Errorf("the topology is %+v", a.Topology)
 		}

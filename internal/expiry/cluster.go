@@ -32,7 +32,7 @@ func (c cluster) Times() sweep.Times {
 
 // Draw obtains a fresh timestamp from the oracle by reading key.
 func (c cluster) Draw(key kv.Key) (kv.Timestamp, *kv.Error) {
-	_, drawn, err := c.options.Router.ReadMany(c.ctx, []kv.Key{key}, router.From{})
+	_, drawn, err := c.options.Router.ReadMany(c.ctx, []kv.Key{key}, router.From{}, nil)
 	return drawn, err
 }
 

@@ -2,9 +2,9 @@ package host
 
 import "github.com/kvd-db/kvd/internal/host/activity"
 
-// ActivityOf returns the recorders from which the console draws a node's charts and lists its
+// Activity returns the recorders from which the console draws a node's charts and lists its
 // watchers.
-func ActivityOf(h *Host) (*activity.Trend, *activity.Watches) {
+func (h *Host) Activity() (*activity.Trend, *activity.Watches) {
 	return &h.metrics.requests.trend, &h.metrics.requests.watches
 }
 

@@ -32,7 +32,7 @@ func (h *Host) ClusterID() uint64 {
 }
 
 // callChecks returns the gRPC server options that check each call before it is served.
-func callChecks(h *Host) []grpc.ServerOption {
+func (h *Host) callChecks() []grpc.ServerOption {
 	h.watchDenials()
 	h.calls = admission.NewTap(h.memory, h.pacing, waitingMethods, h.memory.RejectsStanding)
 	return []grpc.ServerOption{grpc.InTapHandle(h.admitHeaders), grpc.ChainUnaryInterceptor(h.admitMessage)}

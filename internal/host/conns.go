@@ -118,36 +118,35 @@ func (p *ports) openMain(
 	return p.open("listen", l, protocols, o)
 }
 
+// PortSecurity says how a port encrypts its connections.
+type PortSecurity struct {
+	TLS   *certs.Acceptor // nil if the port accepts no TLS
+	Plain bool            // the port accepts plaintext
+}
+
+// Security returns the encryption of the node's own port.
+func (h *Host) Security() *PortSecurity {
+	return &PortSecurity{TLS: h.tls.acceptor, Plain: h.options.Network.acceptsPlaintext()}
+}
+
 // OpenPort starts accepting clients on an additional port, which counts toward Limits.Ports. The
 // name labels the port in logs and metrics and must be unique among open ports; the name of a
 // closed port may be reused. The caller must close the returned listener.
-func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *mux.Listener {
-	o := h.ports.clientOptions(portShares(&h.options.Limits))
+//
+// If own is nil, the port encrypts as the node's does, and limits the connections of unknown callers.
+// Otherwise no connection counts as anonymous, so the server behind the port must authorize its callers.
+func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols, own *PortSecurity) *mux.Listener {
+	s := portShares(&h.options.Limits)
+	o := h.ports.clientOptions(s)
+	if own != nil {
+		o = mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, TLS: own.TLS, EncryptedOnly: !own.Plain}
+	}
 	o.SpareMax = -1
 	o.ALPN = []string{certs.ProtocolHTTP1, certs.ProtocolGRPC} // mux.Protocol.HTTP2 reverses this order
 	// A paused client acknowledges no data once its socket is full. The port's server decides how
 	// long to wait for it, and TCP keepalive still detects a vanished machine.
 	o.SilenceMax = 0
 	return h.ports.open(name, l, protocols, o)
-}
-
-// OpenPortWith is like Host.OpenPort, but the port has its own security instead of the node's. It
-// accepts TLS if acceptor is not nil, and plaintext if plain is set. The server behind the port must
-// authorize its callers, because no connection counts as anonymous.
-func OpenPortWith(
-	h *Host, name string, l net.Listener, protocols mux.Protocols, acceptor *certs.Acceptor, plain bool,
-) *mux.Listener {
-	s := portShares(&h.options.Limits)
-	return h.ports.open(name, l, protocols, mux.Options{
-		ClientsMax: s.clients, UndecidedMax: s.undecided, SpareMax: -1,
-		TLS: acceptor, ALPN: []string{certs.ProtocolHTTP1, certs.ProtocolGRPC}, EncryptedOnly: !plain,
-	})
-}
-
-// OpenAnonymousPort is like Host.OpenPort, but a connection without a user's certificate has the
-// limits of any other. The server behind the port must authorize its callers.
-func OpenAnonymousPort(h *Host, name string, l net.Listener, protocols mux.Protocols) *mux.Listener {
-	return OpenPortWith(h, name, l, protocols, h.tls.acceptor, h.options.Network.acceptsPlaintext())
 }
 
 func (p *ports) clientOptions(s fileShares) mux.Options {
@@ -198,7 +197,7 @@ func (p *ports) open(port string, l net.Listener, protocols mux.Protocols, o mux
 	p.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany)
 	o.Refused = func(r mux.Report) { p.noteRefusal(port, r) }
 	o.Presented = p.tls.clients.presented
-	d := mux.OpenWith(l, protocols, o)
+	d := mux.Open(l, protocols, o)
 	p.metrics.connections.opened(port, d)
 	return d
 }

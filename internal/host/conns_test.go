@@ -67,7 +67,7 @@ func TestNodesAreCalledWhenClientsHaveAllConnections(t *testing.T) {
 			return i(ctx, q, &grpc.UnaryServerInfo{FullMethod: "/test.Client/Ask"}, func(context.Context, any) (any, error) { return &peerpb.HelloReply{}, nil })
 		},
 	}}}, nil)
-	d := mux.OpenWith(l, nil, mux.Options{CallsMax: 1})
+	d := mux.Open(l, nil, mux.Options{CallsMax: 1})
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(d) }()
 	defer func() {
@@ -103,7 +103,7 @@ func TestAdminPortRefuses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := mux.OpenWith(l, nil, mux.Options{CallsMax: 1, SpareMax: -1, Refuse: mux.RefuseHTTP(http.StatusServiceUnavailable)})
+	d := mux.Open(l, nil, mux.Options{CallsMax: 1, SpareMax: -1, Refuse: mux.RefuseHTTP(http.StatusServiceUnavailable)})
 	defer d.Close()
 	first, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {

@@ -217,9 +217,9 @@ func (h *Host) Start(ctx context.Context) error {
 	}
 	h.tls.start(h.metrics.registry)
 	started := h.tls.acceptor.Starting() // if Start fails, closing the port ends the delayed handshakes
-	h.net.server = newServer(callChecks(h)...)
+	h.net.server = newServer(h.callChecks()...)
 	peerpb.RegisterPeerServer(h.net.server, &service{host: h})
-	plain := mux.Protocols{relay.Magic: relayProtocol(h), relay.NodeMagic: nodeTunnelProtocol(h)}
+	plain := mux.Protocols{relay.Magic: h.relayProtocol(), relay.NodeMagic: h.nodeTunnelProtocol()}
 	if h.options.Services != nil {
 		maps.Copy(plain, h.options.Services(h.net.server, h))
 	}
@@ -232,7 +232,7 @@ func (h *Host) Start(ctx context.Context) error {
 		}
 	})
 	if h.net.admin != nil {
-		h.net.http = startHTTP(h, h.net.admin)
+		h.net.http = h.startHTTP(h.net.admin)
 	}
 	if err := h.runTask(ctx, func(p *lifecycle.Process, t task) error { return p.Start(t) }); err != nil {
 		return err

@@ -32,7 +32,7 @@ func (h *Host) Names() []string {
 // interface only, /debug/pprof. The first three are public and accept any Host header, because load
 // balancers and scrapers use names that the node does not know. The others check the Host header of
 // requests without TLS.
-func startHTTP(h *Host, listener net.Listener) *http.Server {
+func (h *Host) startHTTP(listener net.Listener) *http.Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { writeHealth(w, h.Alive()) })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) { writeHealth(w, h.Ready()) })

@@ -65,7 +65,7 @@ type metrics struct {
 }
 
 // Metrics returns the metrics that a node serves on its admin port.
-func Metrics(h *Host) prometheus.Gatherer { return h.metrics.registry }
+func (h *Host) Metrics() prometheus.Gatherer { return h.metrics.registry }
 
 func (m *metrics) observeRoundTrip(peer kv.NodeID, d time.Duration) {
 	m.roundTrip.WithLabelValues(peerLabel(peer)).Observe(d.Seconds())

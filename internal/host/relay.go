@@ -17,14 +17,14 @@ import (
 // relaySocketsMax equals the limit of the other client protocols. A tunnel to another node has two sockets.
 const relaySocketsMax = 16 << 10
 
-func relayProtocol(h *Host) mux.Protocol {
+func (h *Host) relayProtocol() mux.Protocol {
 	return mux.Protocol{
 		ConnsMax: relaySocketsMax,
 		Clients:  true,
 		Replay:   true,
 		Refuse:   relay.Refusal(relay.Magic),
 		Serve: func(c net.Conn) {
-			if refusal := serveRelay(h, c); refusal != nil {
+			if refusal := h.serveRelay(c); refusal != nil {
 				relay.Reply(c, h.guard.Refused(refusal))
 			}
 		},
@@ -33,7 +33,7 @@ func relayProtocol(h *Host) mux.Protocol {
 
 // serveRelay connects an authenticated caller to this node or to another one. The caller gains no
 // rights, because it authenticates again inside the tunnel.
-func serveRelay(h *Host, c net.Conn) (refusal *kv.Error) {
+func (h *Host) serveRelay(c net.Conn) (refusal *kv.Error) {
 	_ = c.SetReadDeadline(time.Now().Add(relay.Timeout))
 	_ = relay.Greet(c, relay.Magic, h) // if either fails, so does the read
 	q, user, token, err := relay.ReadRequest(c)
@@ -56,21 +56,21 @@ func serveRelay(h *Host, c net.Conn) (refusal *kv.Error) {
 	}
 	switch {
 	case q.Target == h.address:
-		return acceptTunnel(h, c, q.Plain)
+		return h.acceptTunnel(c, q.Plain)
 	case q.Forwarded:
 		return noTarget("the address leads to the node that advertises %s: correct --advertise", h.address)
 	case !h.isAdvertised(q.Target):
 		return noTarget("no node of the cluster advertises %q: kvcli nodes lists the addresses", q.Target)
 	}
-	return extendTunnel(h, c, relay.Magic, q.Target, q)
+	return h.extendTunnel(c, relay.Magic, q.Target, q)
 }
 
 // extendTunnel repeats a request at the address of its target, and then copies bytes until the tunnel
 // ends.
-func extendTunnel(h *Host, c net.Conn, magic, address string, q relay.Request) (refusal *kv.Error) {
+func (h *Host) extendTunnel(c net.Conn, magic, address string, q relay.Request) (refusal *kv.Error) {
 	q.Forwarded = true
 	forwarded := mux.Forward(c, func(ctx context.Context) net.Conn {
-		target, err := tunnelDialer(h, magic).Open(ctx, address, q)
+		target, err := h.tunnelDialer(magic).Open(ctx, address, q)
 		if err != nil {
 			refusal = noTarget("node %d cannot connect to it either: %v", h.Info().ID, err)
 			return nil
@@ -85,7 +85,7 @@ func extendTunnel(h *Host, c net.Conn, magic, address string, q relay.Request) (
 }
 
 // acceptTunnel ends a tunnel at this node.
-func acceptTunnel(h *Host, c net.Conn, plain bool) *kv.Error {
+func (h *Host) acceptTunnel(c net.Conn, plain bool) *kv.Error {
 	switch {
 	case plain && !h.options.Network.acceptsPlaintext():
 		return noTarget("%s", certs.EncryptedOnly)
@@ -97,7 +97,7 @@ func acceptTunnel(h *Host, c net.Conn, plain bool) *kv.Error {
 	return nil
 }
 
-func tunnelDialer(h *Host, magic string) relay.Dialer {
+func (h *Host) tunnelDialer(magic string) relay.Dialer {
 	return relay.Dialer{
 		Magic: magic,
 		Certs: h.options.Network.Dialer(),

@@ -57,7 +57,7 @@ func (h *Host) serveLink(c net.Conn, become func(kind string) bool) {
 		link.Refuse(c, "the node is starting")
 		return
 	}
-	if err := r.receiver.ServeWith(c, func() bool { return become(urgentLaneKind) }); err != nil {
+	if err := r.receiver.Serve(c, func() bool { return become(urgentLaneKind) }); err != nil {
 		h.options.Log.Named("peers").Debug("incoming link closed", "from", c.RemoteAddr(), "error", err)
 	}
 }

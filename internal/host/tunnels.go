@@ -70,20 +70,20 @@ func (h *Host) dialThrough(address string, connect certs.Connect, more ...grpc.D
 // tunnelTo opens a tunnel to a node. It names the node by its ID, because the fault may be that this
 // node has a wrong address for it.
 func (h *Host) tunnelTo(ctx context.Context, through string, to kv.NodeID) (net.Conn, error) {
-	return tunnelDialer(h, relay.NodeMagic).Open(ctx, through,
+	return h.tunnelDialer(relay.NodeMagic).Open(ctx, through,
 		relay.Request{Target: strconv.FormatUint(uint64(to), 10)})
 }
 
 // nodeTunnelProtocol admits the same callers as links do. The listener has thus checked the certificate
 // of the opening node and its source, for which the destination sees only the relay's address.
-func nodeTunnelProtocol(h *Host) mux.Protocol {
+func (h *Host) nodeTunnelProtocol() mux.Protocol {
 	return mux.Protocol{
 		ConnsMax:  divideFiles(filesMax()).tunnels,
 		NodesOnly: true,
 		Replay:    true,
 		Refuse:    relay.Refusal(relay.NodeMagic),
 		Serve: func(c net.Conn) {
-			if refusal := serveNodeTunnel(h, c); refusal != nil {
+			if refusal := h.serveNodeTunnel(c); refusal != nil {
 				relay.Reply(c, refusal)
 			}
 		},
@@ -91,7 +91,7 @@ func nodeTunnelProtocol(h *Host) mux.Protocol {
 }
 
 // serveNodeTunnel ends a tunnel at this node, or extends it to a peer to which this node has a direct link.
-func serveNodeTunnel(h *Host, c net.Conn) (refusal *kv.Error) {
+func (h *Host) serveNodeTunnel(c net.Conn) (refusal *kv.Error) {
 	_ = c.SetReadDeadline(time.Now().Add(relay.Timeout))
 	_ = relay.Greet(c, relay.NodeMagic, h) // if either fails, so does the read
 	q, _, _, err := relay.ReadRequest(c)
@@ -110,7 +110,7 @@ func serveNodeTunnel(h *Host, c net.Conn) (refusal *kv.Error) {
 	case id != self && q.Forwarded:
 		return noTarget("expected node %d at %s, but found node %d", id, h.address, self)
 	case id != self:
-		return extendNodeTunnel(h, r, c, q, kv.NodeID(id))
+		return h.extendNodeTunnel(r, c, q, kv.NodeID(id))
 	}
 	entered := mux.ReenterAsNode(c, q.Plain)
 	if !entered {
@@ -120,7 +120,7 @@ func serveNodeTunnel(h *Host, c net.Conn) (refusal *kv.Error) {
 	return nil
 }
 
-func extendNodeTunnel(h *Host, r *running, c net.Conn, q relay.Request, to kv.NodeID) *kv.Error {
+func (h *Host) extendNodeTunnel(r *running, c net.Conn, q relay.Request, to kv.NodeID) *kv.Error {
 	x := r.peers.Get(to)
 	if x == nil {
 		return noTarget("node %d does not know node %d", h.node.Load(), to)
@@ -129,5 +129,5 @@ func extendNodeTunnel(h *Host, r *running, c net.Conn, q relay.Request, to kv.No
 	if !leg.Up || leg.Via != route.Direct || leg.Protocol < kv.VersionRoutes {
 		return noTarget("node %d has no direct link to node %d that can carry a tunnel", h.node.Load(), to)
 	}
-	return extendTunnel(h, c, relay.NodeMagic, leg.Address, q)
+	return h.extendTunnel(c, relay.NodeMagic, leg.Address, q)
 }

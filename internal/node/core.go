@@ -124,7 +124,7 @@ func (c *coreReplica) handleTimestampRequest(from kv.NodeID, d *core.Draw) {
 		if d.Epoch != 0 && r.group.ConfirmedBy(from, d.Epoch) {
 			c.confirmed = confirmedRequest{from, d.Loop, d.Seq}
 		}
-		c.machine.DrawAt(c.loop.now, from, *d)
+		c.machine.Draw(c.loop.now, from, *d)
 		c.confirmed = confirmedRequest{}
 	}
 }

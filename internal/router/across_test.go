@@ -64,7 +64,7 @@ func TestRequestsAcrossPartitions(t *testing.T) {
 				t.Errorf("%v: the scan found %q, %v with %d requests, want %d", scheme, row.Key, err, len(l.asked), scanRequests)
 			}
 			l.asked = nil
-			found, _, err := r.ReadMany(t.Context(), keys, From{})
+			found, _, err := r.ReadMany(t.Context(), keys, From{}, nil)
 			// The first request obtains the timestamp.
 			if i := slices.IndexFunc(found, func(f Found) bool { return f.Ok }); err != nil || i != 200 || len(l.asked) != 2 {
 				t.Errorf("%v: the read found key %d, %v with %d requests, want 2", scheme, i, err, len(l.asked))

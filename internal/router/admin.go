@@ -179,7 +179,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 	next := address
 	var mismatched mismatches
 	for failures := 0; ; failures++ {
-		if err := Replaced(r); err != nil && !maybeDone {
+		if err := r.Replaced(); err != nil && !maybeDone {
 			return nil, err
 		}
 		at := next

@@ -15,8 +15,8 @@ const ChangesPageBytes = 1 << 20
 // Changes returns the oldest changes in spans after f.After, in timestamp order, and the timestamp
 // up to which they are complete. That is upTo unless a page filled up. If upTo is 0, the leaders
 // choose a recent timestamp.
-func Changes(
-	ctx context.Context, r *Router, spans []kv.Span, f kv.Feed, upTo kv.Timestamp,
+func (r *Router) Changes(
+	ctx context.Context, spans []kv.Span, f kv.Feed, upTo kv.Timestamp,
 ) (all []kv.Changed, complete kv.Timestamp, first *kv.Error) {
 	complete = ^kv.Timestamp(0)
 	spans = slices.Clone(spans)

@@ -31,7 +31,7 @@ func (r *Router) ReadClaimed(
 		case err != nil:
 			return nil, 0, err
 		case len(wrong) > 0: // the map has changed; read without claims
-			return r.ReadManyMetered(ctx, keys, From{}, meter)
+			return r.ReadMany(ctx, keys, From{}, meter)
 		case first == 0:
 			first = m.at
 		}
@@ -44,7 +44,7 @@ func (r *Router) ReadClaimed(
 	m.from = From{}
 	wrong, err := m.round(ctx, groups[:len(groups)-1])
 	if err == nil && len(wrong) > 0 {
-		return r.ReadManyMetered(ctx, keys, From{}, meter)
+		return r.ReadMany(ctx, keys, From{}, meter)
 	}
 	return m.found, m.at, err
 }
@@ -74,8 +74,8 @@ func (r *Router) ReleaseClaims(ctx context.Context, keys []kv.Key, age kv.Age, m
 // Protect claims p for the transaction with the given age, in all its partitions at once, and returns
 // a timestamp that was allocated afterwards. If p.For is 0, it releases the claims instead. With p.Extend, it
 // only extends them, and returns no timestamp.
-func Protect(
-	ctx context.Context, r *Router, p *kv.Protection, age kv.Age, meter *Meter,
+func (r *Router) Protect(
+	ctx context.Context, p *kv.Protection, age kv.Age, meter *Meter,
 ) (at kv.Timestamp, failure *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()

@@ -80,7 +80,7 @@ func (r *Router) DrawPresent(ctx context.Context, draw DrawFunc) (routing.Presen
 // redate obtains a timestamp of known age. If the oracle is out of reach, a node reports the age of its
 // last timestamp with the map. If that fails too, the previous timestamp stays in use.
 func (r *Router) redate(keyspace string, draw DrawFunc) {
-	ctx, cancel := context.WithTimeout(r.stop, refreshTryMax+2*Distance(r))
+	ctx, cancel := context.WithTimeout(r.stop, refreshTryMax+2*r.Distance())
 	defer cancel()
 	if _, err := r.DrawPresent(ctx, draw); err != nil {
 		f, _ := r.refresher.start(refreshKey{keyspace: keyspace, precaution: true})

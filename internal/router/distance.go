@@ -19,7 +19,7 @@ type distances struct {
 
 // Distance returns the time to add to a timeout for each round trip, whether from the router to a node
 // or between two nodes. It is 0 if the router and the whole cluster are in one region.
-func Distance(r *Router) time.Duration {
+func (r *Router) Distance() time.Duration {
 	nearest, farthest := kv.RoundTripMax, time.Duration(0)
 	for _, rt := range r.routes.Range {
 		if trip := time.Duration(rt.(*route).quickest.Load()); trip > 0 {
@@ -56,7 +56,7 @@ func PreferLocalMap(ctx context.Context) context.Context {
 // RecordedTime returns the state of cluster time from the nearest replica of the core, which needs no
 // leader. It returns nil if no node has it, as before release 0.6.0. The router also learns the map of the
 // keyspace from that replica, so that a stale read need not ask the leader for it.
-func RecordedTime(ctx context.Context, r *Router, keyspace string) *kv.ClusterTime {
+func (r *Router) RecordedTime(ctx context.Context, keyspace string) *kv.ClusterTime {
 	if source := r.distances.source.Load(); source != nil {
 		if t := r.recordedTimeAt(ctx, []string{*source}, keyspace); t != nil {
 			return t

@@ -13,7 +13,7 @@ func TestDistanceIgnoresOneSlowNode(t *testing.T) {
 	exchange := func(address string, took, want time.Duration) {
 		t.Helper()
 		r.routeTo(address).noteExchange(took)
-		if got := Distance(r); got != want {
+		if got := r.Distance(); got != want {
 			t.Errorf("after %v at %s, the distance is %v, want %v", took, address, got, want)
 		}
 	}
@@ -36,10 +36,10 @@ func TestRecordedTimeLearnsTheKeyspace(t *testing.T) {
 			d := &kv.Descriptor{Partition: kv.PartitionID(2 * ks.ID), Keyspace: ks.ID, Span: ks.Span(), Generation: 1}
 			return &kv.Topology{Keyspaces: []kv.Keyspace{ks}, Partitions: []kv.PartitionInfo{{Descriptor: d}}, Time: &kv.ClusterTime{}}, nil
 		}
-		if RecordedTime(t.Context(), r, "a") == nil {
+		if r.RecordedTime(t.Context(), "a") == nil {
 			t.Fatal("the node's record was not returned")
 		}
-		ks := Keyspaces(r)["a"]
+		ks := r.Keyspaces()["a"]
 		if _, found := r.session.Map.Find(ks.FullKey(nil), false); ks.ID != step.want || !found {
 			t.Errorf("after a map with ID %d: the keyspace has ID %d, want %d; its partition is known: %v", step.listed, ks.ID, step.want, found)
 		}

@@ -223,7 +223,7 @@ func (f *Feed) readPrevious(changes []kv.Changed) *kv.Error {
 		for i := 0; i < min(n, len(changes)) && changes[i].Version == at; i++ {
 			keys = append(keys, changes[i].Key)
 		}
-		found, _, err := f.router.ReadMany(f.ctx, keys, From{At: at - 1})
+		found, _, err := f.router.ReadMany(f.ctx, keys, From{At: at - 1}, nil)
 		if err != nil && (err.Kind != kv.Limit || len(keys) == 1) {
 			return err
 		}

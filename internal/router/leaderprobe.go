@@ -134,7 +134,7 @@ func (p *leaderProbe) queryLeader() {
 		q.Read = nil
 		q.Scan = emptyScan(d.Span.Start)
 	}
-	ctx, cancel := context.WithTimeout(r.stop, probeTimeout+probeRoundTrips*Distance(r))
+	ctx, cancel := context.WithTimeout(r.stop, probeTimeout+probeRoundTrips*r.Distance())
 	defer cancel()
 	a, err := p.sendOnce(ctx, node, q)
 	switch {
@@ -236,7 +236,7 @@ func (c *ClientCall) awaitLateRefusal(ctx context.Context) (delivery, bool) {
 	select {
 	case d := <-c.delivered:
 		return d, true
-	case <-time.After(probeTimeout + probeRoundTrips*Distance(c.router)):
+	case <-time.After(probeTimeout + probeRoundTrips*c.router.Distance()):
 	case <-c.router.stop.Done():
 	}
 	return delivery{}, false

@@ -73,7 +73,7 @@ func (r *Router) KnowsAnchor(a *kv.Attempt) bool {
 }
 
 // Keyspaces returns the cached keyspaces by name. The result never changes, and must not be modified.
-func Keyspaces(r *Router) map[string]kv.Keyspace {
+func (r *Router) Keyspaces() map[string]kv.Keyspace {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.session.Map.Keyspaces()

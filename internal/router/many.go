@@ -19,12 +19,8 @@ type Found struct {
 }
 
 // ReadMany reads keys at a single timestamp. It returns one result per key, and the timestamp.
-func (r *Router) ReadMany(ctx context.Context, keys []kv.Key, from From) ([]Found, kv.Timestamp, *kv.Error) {
-	return r.ReadManyMetered(ctx, keys, from, nil)
-}
-
-// ReadManyMetered is like ReadMany, and records its requests in meter.
-func (r *Router) ReadManyMetered(
+// It records its requests in meter, which may be nil.
+func (r *Router) ReadMany(
 	ctx context.Context, keys []kv.Key, from From, meter *Meter,
 ) ([]Found, kv.Timestamp, *kv.Error) {
 	ctx, cancel := withDeadline(ctx)

@@ -32,7 +32,7 @@ func (r *Router) ReadNow(ctx context.Context, keys []kv.Key) ([]Found, *kv.Error
 	defer cancel()
 	found, held, err := r.ReadNewest(ctx, keys, 0, nil)
 	if err == nil && held.Empty() {
-		found, _, err = r.ReadMany(ctx, keys, From{})
+		found, _, err = r.ReadMany(ctx, keys, From{}, nil)
 	}
 	return found, err
 }
@@ -47,7 +47,7 @@ func (r *Router) ReadNow(ctx context.Context, keys []kv.Key) ([]Found, *kv.Error
 func (r *Router) ReadNewest(
 	ctx context.Context, keys []kv.Key, until kv.Timestamp, meter *Meter,
 ) ([]Found, routing.Held, *kv.Error) {
-	if until != 0 && ClusterVersion(r) < kv.VersionSafeDefaults {
+	if until != 0 && r.ClusterVersion() < kv.VersionSafeDefaults {
 		until = 0
 	}
 	found, held, err := r.readNewest(ctx, keys, until, meter, nil)
@@ -144,7 +144,7 @@ func (m *multiRead) noteChanging(newest kv.Timestamp) {
 func (r *Router) Unchanged(
 	ctx context.Context, keys []kv.Key, read, latest kv.Timestamp, meter *Meter,
 ) (kv.Timestamp, *kv.Error) {
-	_, until, err := r.ReadManyMetered(ctx, keys, From{At: latest, Unchanged: read}, meter)
+	_, until, err := r.ReadMany(ctx, keys, From{At: latest, Unchanged: read}, meter)
 	if err != nil && err.Kind == kv.Invalid {
 		r.newest.pause()
 		until, err = r.compare(ctx, keys, read, meter)
@@ -160,17 +160,17 @@ func (r *Router) Unchanged(
 func (r *Router) compare(
 	ctx context.Context, keys []kv.Key, read kv.Timestamp, meter *Meter,
 ) (kv.Timestamp, *kv.Error) {
-	was, _, err := r.ReadManyMetered(ctx, keys, From{At: read}, meter)
+	was, _, err := r.ReadMany(ctx, keys, From{At: read}, meter)
 	if err != nil {
 		return 0, err
 	}
-	now, changed, err := r.ReadManyMetered(ctx, keys, From{}, meter)
+	now, changed, err := r.ReadMany(ctx, keys, From{}, meter)
 	if err != nil || sameVersions(was, now) {
 		return changed, err
 	}
 	for changed-read > 1 {
 		between := read + (changed-read)/2
-		found, _, err := r.ReadManyMetered(ctx, keys, From{At: between}, meter)
+		found, _, err := r.ReadMany(ctx, keys, From{At: between}, meter)
 		switch {
 		case err != nil:
 			return 0, err

@@ -20,11 +20,11 @@ import (
 
 // EndWhenReplaced makes the router fail all calls for good once the seeds lead to another cluster, and
 // no node of its own responds. Other routers wait for their cluster to return.
-func EndWhenReplaced(r *Router) { r.pin.ends.Store(true) }
+func (r *Router) EndWhenReplaced() { r.pin.ends.Store(true) }
 
 // Replaced returns the error with which all calls fail once another cluster has taken the place of the
 // router's (see EndWhenReplaced) or its embedded node has stopped, and nil until then.
-func Replaced(r *Router) *kv.Error { return r.pin.replaced.Load() }
+func (r *Router) Replaced() *kv.Error { return r.pin.replaced.Load() }
 
 // pin ties a router to one cluster for its whole life. Keyspace IDs, timestamps, leases and the
 // outcomes of commits mean something else in any other.

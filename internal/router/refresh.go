@@ -176,7 +176,7 @@ func (rf *refresher) queryNodes(
 					results <- result{err: notConnected(address, nil)}
 					return
 				}
-				ctx, cancel := context.WithTimeout(ctx, refreshTryMax+6*Distance(r))
+				ctx, cancel := context.WithTimeout(ctx, refreshTryMax+6*r.Distance())
 				defer cancel()
 				asked := time.Now()
 				a, err := r.adminAt(ctx, address, &kv.AdminRequest{Topology: &q})
@@ -297,7 +297,7 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 // connect waits for the gRPC connection, up to connectMax and the round trips of the handshakes, and
 // reports whether it is ready.
 func (l *link) connect(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, connectMax+4*Distance(l.router))
+	ctx, cancel := context.WithTimeout(ctx, connectMax+4*l.router.Distance())
 	defer cancel()
 	for {
 		state := l.conn.GetState()

@@ -89,7 +89,7 @@ func (r *Router) startWriter() bool {
 	if r.writer.Load() {
 		return true
 	}
-	if !r.config.WriteIDs || ClusterVersion(r) < kv.VersionReceipts {
+	if !r.config.WriteIDs || r.ClusterVersion() < kv.VersionReceipts {
 		return false
 	}
 	node := r.config.Local.Info().ID

@@ -327,10 +327,10 @@ func (r *Router) entrances() (seeds []string) {
 }
 
 // Forwarded reports whether the router knows its cluster only through addresses that no node advertises.
-func Forwarded(r *Router) bool { return len(r.entrances()) > 0 }
+func (r *Router) Forwarded() bool { return len(r.entrances()) > 0 }
 
 // Probe connects to the node that advertises an address, and reports whether a seed has to relay.
-func Probe(ctx context.Context, r *Router, address string) (relayed bool, _ *kv.Error) {
+func (r *Router) Probe(ctx context.Context, address string) (relayed bool, _ *kv.Error) {
 	rt := r.routeTo(address)
 	g, err := reach(ctx, rt, rt.greet)
 	if err != nil {

@@ -292,7 +292,7 @@ func (r *Router) link(to linkKey) (*link, *kv.Error) {
 func errClosed() *kv.Error { return kv.Errorf(kv.Closed, "the client is closed") }
 
 // whyClosed returns the error for a call that ends because the router has.
-func (r *Router) whyClosed() *kv.Error { return cmp.Or(Replaced(r), errClosed()) }
+func (r *Router) whyClosed() *kv.Error { return cmp.Or(r.Replaced(), errClosed()) }
 
 func (r *Router) newLink(address string) (*link, error) {
 	l := &link{

@@ -4,11 +4,11 @@ import "github.com/kvd-db/kvd/kv"
 
 // BindsTokens reports whether tokens may have the formats of kv.VersionBoundTokens. That must wait for
 // the cluster to reach that version, because callers pass their tokens to any node.
-func BindsTokens(r *Router) bool { return ClusterVersion(r) >= kv.VersionBoundTokens }
+func (r *Router) BindsTokens() bool { return r.ClusterVersion() >= kv.VersionBoundTokens }
 
 // ClusterVersion returns a version that the cluster has reached. It is 0 until a node of release 0.6.0
 // or later has sent a map.
-func ClusterVersion(r *Router) kv.Version {
+func (r *Router) ClusterVersion() kv.Version {
 	if local := r.config.Local; local != nil {
 		return local.Version()
 	}

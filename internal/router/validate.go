@@ -11,7 +11,7 @@ import (
 // Validate executes a read-only commit whose reads may span several partitions. Each partition
 // validates its reads up to a timestamp that it allocates, so all reads were valid at the lowest of
 // those timestamps.
-func Validate(ctx context.Context, r *Router, left kv.Commit) (*kv.Response, *kv.Error) {
+func (r *Router) Validate(ctx context.Context, left kv.Commit) (*kv.Response, *kv.Error) {
 	valid := &kv.Response{}
 	for len(left.Reads)+len(left.Spans) > 0 {
 		key := firstRead(&left)

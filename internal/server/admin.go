@@ -96,32 +96,28 @@ func passedOnError(err error, node kv.NodeID) *kv.Error {
 	return e
 }
 
-// AskAdmin sends q to the node at address over a new, unencrypted connection. It is a
-// host.AdminCall.
-func AskAdmin(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
-	return AskAdminWith(nil)(ctx, address, q)
+// AdminDialer connects to nodes for single admin calls. The zero value uses unencrypted TCP.
+type AdminDialer struct {
+	Certs   *certs.Dialer // encrypts the connections, if set
+	Connect certs.Connect // opens the connections; nil means certs.TCP
 }
 
-// AskAdminWith returns a function like AskAdmin whose connections are encrypted by d.
-func AskAdminWith(d *certs.Dialer) func(context.Context, string, *kv.AdminRequest) (*kv.AdminResponse, error) {
-	return AskAdminThrough(d, certs.TCP)
-}
-
-// AskAdminThrough is like AskAdminWith, but opens its connections with connect.
-func AskAdminThrough(d *certs.Dialer, connect certs.Connect) func(context.Context, string, *kv.AdminRequest) (*kv.AdminResponse, error) {
-	d = d.Through(connect)
-	return func(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
-		conn, err := grpc.NewClient("passthrough:///"+address, append(adminOptions(connect), grpc.WithTransportCredentials(d.Credentials(address, nil)))...)
-		if err != nil {
-			return nil, err
-		}
-		defer conn.Close()
-		a, err := wire.CallAdmin(ctx, kvpb.NewAdminClient(conn), q)
-		if err != nil {
-			return nil, wire.FromStatus(err)
-		}
-		return a, nil
+// Ask sends q to the node at address over a new connection. It is a host.AdminCall.
+func (d AdminDialer) Ask(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+	if d.Connect == nil {
+		d.Connect = certs.TCP
 	}
+	transport := grpc.WithTransportCredentials(d.Certs.Through(d.Connect).Credentials(address, nil))
+	conn, err := grpc.NewClient("passthrough:///"+address, append(adminOptions(d.Connect), transport)...)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	a, err := wire.CallAdmin(ctx, kvpb.NewAdminClient(conn), q)
+	if err != nil {
+		return nil, wire.FromStatus(err)
+	}
+	return a, nil
 }
 
 // adminOptions configures a connection for admin calls, so that it quickly detects when a node fails and

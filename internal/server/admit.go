@@ -10,7 +10,6 @@ import (
 
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/access/usage"
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/transport/identity"
 	"github.com/kvd-db/kvd/internal/transport/mux"
@@ -80,7 +79,7 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 		if p.Revisioned = s.router.KeyspaceOf(q.Partition); p.Revisioned == 0 {
 			return p, kv.Errorf(kv.Unavailable, "this node does not know the keyspace of partition %d yet: try again", q.Partition)
 		}
-		if rights.Undecided() && p.Revisioned == router.Keyspaces(s.router)[kv.KeyspaceLeases].ID {
+		if rights.Undecided() && p.Revisioned == s.router.Keyspaces()[kv.KeyspaceLeases].ID {
 			return p, nil // it cannot be protected, so leases need not wait for the policy
 		}
 		rights.NameLease(q.Revised, p.Revisioned)

@@ -100,7 +100,7 @@ func (m meter) Received(step, length int, took time.Duration) bool {
 // pipeTransport carries batches over a pipe connection.
 type pipeTransport struct{ *wire.Pipe }
 
-func (p pipeTransport) Recv(m meter) ([]byte, error) { return p.RecvMetered(memory.LongBodyBytes, m) }
+func (p pipeTransport) Recv(m meter) ([]byte, error) { return p.Pipe.Recv(memory.LongBodyBytes, m) }
 
 // charge charges the memory budget for a request whose body has n bytes.
 func (s *stream) charge(o *streamRequest, n int) *kv.Error {

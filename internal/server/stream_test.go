@@ -83,7 +83,8 @@ type pipeCarrier struct {
 	conn *net.TCPConn
 }
 
-func (c pipeCarrier) CloseSend() error { return c.conn.CloseWrite() }
+func (c pipeCarrier) Recv() ([]byte, error) { return c.Pipe.Recv(wire.MessageBytesMax, nil) }
+func (c pipeCarrier) CloseSend() error      { return c.conn.CloseWrite() }
 
 // overBoth runs a test over both that can carry a stream.
 func overBoth(t *testing.T, test func(*testing.T, *rig)) {
@@ -128,7 +129,7 @@ func newRig(t *testing.T, open func(*testing.T, string) carrier) *rig {
 	}
 	g := grpc.NewServer(GRPCOptions()...)
 	r.server = Register(g, r.backend, Options{})
-	d := mux.Open(l, r.server.Protocols())
+	d := mux.Open(l, r.server.Protocols(), mux.Options{})
 	go g.Serve(d)
 	t.Cleanup(func() {
 		r.server.Close()

@@ -24,16 +24,19 @@ var errStalled = kv.Errorf(kv.Unavailable, "a large request is arriving too slow
 // frameHeadMax is the maximum length of a frame header: the length, type and ID.
 const frameHeadMax = lengthBytes + 1 + binary.MaxVarintLen64
 
-// split tracks the part of a large batch that RecvMetered has not returned yet.
+// split tracks the part of a large batch that Recv has not returned yet.
 type split struct {
 	head [HeadBytes]byte
 	left int
 }
 
-// RecvMetered is like Recv, for a node that limits its memory. It returns a batch of more than long
-// bytes as several batches: runs of small frames, and each frame of more than long bytes alone,
-// once m has admitted it. A frame that is not admitted is returned without its body.
-func (p *Pipe) RecvMetered(long int, m Meter) ([]byte, error) {
+// Recv waits for the next batch and returns it in newly allocated memory. It returns io.EOF when
+// the connection has ended.
+//
+// So that a node can limit its memory, a batch of more than long bytes is returned as several
+// batches: runs of small frames, and each frame of more than long bytes alone, once m has admitted
+// it. A frame that is not admitted is returned without its body.
+func (p *Pipe) Recv(long int, m Meter) ([]byte, error) {
 	if p.split.left == 0 {
 		n, err := p.length()
 		if err != nil {

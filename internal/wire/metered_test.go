@@ -31,7 +31,7 @@ func checkMetered(t *testing.T, batch []byte) {
 	p := NewPipe(readerConn{from: bytes.NewReader(sent)}, 0)
 	whole, bad := OpenBatch(batch)
 	for {
-		piece, err := p.RecvMetered(long, oddMeter{})
+		piece, err := p.Recv(long, oddMeter{})
 		got, damaged := OpenBatch(piece)
 		for err == nil && damaged == nil {
 			f, ok := got.Next()

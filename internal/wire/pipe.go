@@ -105,16 +105,6 @@ func (p *Pipe) write(head, body []byte) error {
 	return err
 }
 
-// Recv waits for the next batch and returns it in newly allocated memory. It returns io.EOF when
-// the connection has ended.
-func (p *Pipe) Recv() ([]byte, error) {
-	n, err := p.length()
-	if err != nil {
-		return nil, err
-	}
-	return p.body(n)
-}
-
 // The sizes of the batches that RecvPooled reads into pooled buffers. A smaller batch is cheaper to
 // allocate than its frames are to copy.
 const (
@@ -122,8 +112,8 @@ const (
 	pooledBytesMax = 2 * BatchBytes
 )
 
-// RecvPooled is like Recv, but may return a pooled buffer. The caller should then copy the frames
-// that it needs, and pass the batch to Recycle.
+// RecvPooled waits for the next batch and returns it whole. If it is in a pooled buffer, the caller
+// should copy the frames that it needs, and pass the batch to Recycle.
 func (p *Pipe) RecvPooled() (batch []byte, pooled bool, err error) {
 	n, err := p.length()
 	if err != nil {

@@ -37,11 +37,11 @@ func TestPipeCarriesBatches(t *testing.T) {
 	}()
 	p := NewPipe(a, time.Minute)
 	for i, want := range sent {
-		if got, err := p.Recv(); err != nil || !bytes.Equal(got, want) {
+		if got, err := p.Recv(MessageBytesMax, nil); err != nil || !bytes.Equal(got, want) {
 			t.Fatalf("batch %d: %d bytes of %d, %v", i, len(got), len(want), err)
 		}
 	}
-	if _, err := p.Recv(); err != io.EOF {
+	if _, err := p.Recv(MessageBytesMax, nil); err != io.EOF {
 		t.Errorf("at the end: %v", err)
 	}
 }
@@ -61,12 +61,12 @@ func TestPipeGivesUp(t *testing.T) {
 		}()
 		start := time.Now()
 		for range 3 {
-			if _, err := node.Recv(); err != nil {
+			if _, err := node.Recv(MessageBytesMax, nil); err != nil {
 				t.Fatalf("after %v: %v", time.Since(start), err)
 			}
 		}
 		start = time.Now()
-		if _, err := node.Recv(); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(start) > ReadSilenceMax {
+		if _, err := node.Recv(MessageBytesMax, nil); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(start) > ReadSilenceMax {
 			t.Errorf("a silent client is given up after %v: %v", time.Since(start), err)
 		}
 		start = time.Now()
@@ -96,7 +96,7 @@ func FuzzPipe(f *testing.F) {
 		p := NewPipe(stringConn{r: bytes.NewReader(b)}, 0)
 		var back []byte
 		for {
-			batch, err := p.Recv()
+			batch, err := p.Recv(MessageBytesMax, nil)
 			if err != nil {
 				if kv.KindOf(err) == kv.Limit != (len(b)-len(back) >= lengthBytes && uint64(b[len(back)])<<24|uint64(b[len(back)+1])<<16|uint64(b[len(back)+2])<<8|uint64(b[len(back)+3]) > MessageBytesMax) {
 					t.Fatalf("%v", err)

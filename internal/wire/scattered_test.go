@@ -40,7 +40,7 @@ func TestSendFromCrossesSteps(t *testing.T) {
 		buffers, n := ScatteredBatch(7, 1, 0, q)
 		sent <- NewPipe(near, 0).SendFrom(&buffers, n)
 	}()
-	got, err := NewPipe(far, 0).Recv()
+	got, err := NewPipe(far, 0).Recv(MessageBytesMax, nil)
 	if err != nil || !bytes.Equal(got, AppendRequest(AppendHead(nil, 7), 1, 0, q)) {
 		t.Errorf("received %d bytes that differ from the batch: %v", len(got), err)
 	}

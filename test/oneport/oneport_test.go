@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
@@ -255,7 +254,7 @@ func TestRouteFollowsTheNetwork(t *testing.T) {
 	}
 	for _, n := range c.Nodes {
 		c.Eventually(t, "a direct route", func() error {
-			if relayed, err := router.Probe(t.Context(), db.Admin().Router(), n.Address); relayed || err != nil {
+			if relayed, err := db.Admin().Router().Probe(t.Context(), n.Address); relayed || err != nil {
 				return fmt.Errorf("node %d: relayed %v, %v", n.ID, relayed, err)
 			}
 			return nil
@@ -364,7 +363,7 @@ func TestAddressNewerThanTheMap(t *testing.T) {
 	c.Restart(t)
 	ctx, cancel := context.WithTimeout(t.Context(), cluster.Patience)
 	defer cancel()
-	if relayed, err := router.Probe(ctx, probing.Admin().Router(), n.Address); !relayed || err != nil {
+	if relayed, err := probing.Admin().Router().Probe(ctx, n.Address); !relayed || err != nil {
 		t.Errorf("relayed %v, %v", relayed, err)
 	}
 	if s, err := asking.Admin().Router().Admin(ctx, n.Address, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}}); err != nil || s.Node.Info.ID != n.ID {

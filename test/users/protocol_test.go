@@ -168,7 +168,7 @@ func (s *scene) overPipe(d *certs.Dialer, batch []byte) error {
 	s.ok(errOf(conn.Write([]byte(wire.PipeMagic))))
 	p := wire.NewPipe(conn, 0)
 	s.ok(p.Send(batch))
-	return firstAnswer(p.Recv)
+	return firstAnswer(func() ([]byte, error) { return p.Recv(wire.MessageBytesMax, nil) })
 }
 
 func unknownCallers(s *scene) {

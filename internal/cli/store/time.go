@@ -25,7 +25,7 @@ func (c *Client) CheckTime(ctx context.Context, from, to time.Time) error {
 // if the cluster allows that.
 func CheckRecordedTime(ctx context.Context, s TimeChecker, from, to time.Time) error {
 	if c, ok := s.(*Client); ok {
-		if t := router.RecordedTime(ctx, c.Router(), c.Keyspace()); t != nil {
+		if t := c.Router().RecordedTime(ctx, c.Keyspace()); t != nil {
 			if err := router.CheckTime(t, timestampAt(from), timestampAt(to)); err != nil {
 				return err
 			}
@@ -40,7 +40,7 @@ func timestampAt(t time.Time) kv.Timestamp { return kv.MakeTimestamp(max(t.UnixM
 // Distance returns the time to add to a timeout for each round trip to or within the cluster.
 func Distance(s Store) time.Duration {
 	if c, ok := s.(*Client); ok {
-		return router.Distance(c.Router())
+		return c.Router().Distance()
 	}
 	return 0
 }

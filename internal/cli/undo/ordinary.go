@@ -3,7 +3,6 @@ package undo
 import (
 	"context"
 
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/router/locator"
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
@@ -76,7 +75,7 @@ func (o *ordinary) changes(ctx context.Context, s *kv.Span, after, upTo Point, v
 		var page []kv.Changed
 		var complete kv.Timestamp
 		err := o.read(ctx, func(ctx context.Context) (err *kv.Error) {
-			page, complete, err = router.Changes(ctx, o.router, []kv.Span{*s}, kv.Feed{After: kv.Timestamp(after)}, kv.Timestamp(upTo))
+			page, complete, err = o.router.Changes(ctx, []kv.Span{*s}, kv.Feed{After: kv.Timestamp(after)}, kv.Timestamp(upTo))
 			return err
 		})
 		if err != nil {

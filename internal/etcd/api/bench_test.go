@@ -66,7 +66,7 @@ func BenchmarkPut(b *testing.B) {
 		b.Fatal(err)
 	}
 	door := New(Options{Store: s, Keyspace: 9, Cluster: clusterID, Member: memberID})
-	port := mux.Open(l, door.Protocols())
+	port := mux.Open(l, door.Protocols(), mux.Options{})
 	door.Serve(port)
 	defer port.Close()
 	defer door.Close()

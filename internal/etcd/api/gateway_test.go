@@ -39,7 +39,7 @@ func serveWeb(t *testing.T, o Options, limits mux.Options) web {
 	w := web{T: t, model: newModel()}
 	o.Store, o.Keyspace, o.Cluster, o.Member = w.model, 9, clusterID, memberID
 	w.server = New(o)
-	w.port = mux.OpenWith(l, w.server.Protocols(), limits)
+	w.port = mux.Open(l, w.server.Protocols(), limits)
 	w.server.Serve(w.port)
 	t.Cleanup(w.server.Close)
 	return w.over(nil)
@@ -250,7 +250,7 @@ func FuzzGatewayBody(f *testing.F) {
 		return nil, kv.Errorf(kv.Invalid, "refused")
 	})})
 	defer s.Close()
-	s.Serve(mux.OpenWith(l, s.Protocols(), mux.Options{}))
+	s.Serve(mux.Open(l, s.Protocols(), mux.Options{}))
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
 	f.Fuzz(func(t *testing.T, route uint8, body string, chunked bool) {

@@ -42,7 +42,7 @@ func serveWith(t *testing.T, m Store, replica Replica, lostAfter time.Duration) 
 	s := newServer(Options{Store: m, Replica: replica, Keyspace: 9, Cluster: clusterID, Member: memberID, URL: "http://" + address, Nodes: func() []kv.NodeInfo {
 		return []kv.NodeInfo{{ID: memberID, Address: "here:7400"}, {ID: 3, Address: "there:7400"}, {ID: 4, Address: "else:7400"}}
 	}}, lostAfter)
-	port := mux.Open(l, s.Protocols())
+	port := mux.Open(l, s.Protocols(), mux.Options{})
 	s.Serve(port)
 	c, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 	if err != nil {

@@ -125,7 +125,7 @@ func (l *List) askMembers(o *host.Options, s *host.Store) []kv.Member {
 			dial.Await(ctx, n.Address)
 			one, connect, end := dial.WithAdaptiveTimeout(ctx, timeout, certs.TCP)
 			defer end()
-			a, err := server.AskAdminThrough(o.Network.Dialer(), connect)(one, n.Address, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
+			a, err := server.AdminDialer{Certs: o.Network.Dialer(), Connect: connect}.Ask(one, n.Address, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
 			if err == nil && first.CompareAndSwap(nil, a.Members) {
 				cancel()
 			}

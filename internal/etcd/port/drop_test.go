@@ -76,7 +76,7 @@ func TestNoCallSurvivesADrop(t *testing.T) {
 		"snapshot": open(pb.Maintenance_Snapshot_FullMethodName, &pb.SnapshotRequest{}, &pb.SnapshotResponse{}),
 		"lock":     func() error { return <-waiter },
 	}
-	if _, err := server.AskAdmin(ctx, address, &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "etcd"}}); err != nil {
+	if _, err := new(server.AdminDialer).Ask(ctx, address, &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "etcd"}}); err != nil {
 		t.Fatal(err)
 	}
 	awaitKeys(0)

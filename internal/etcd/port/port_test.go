@@ -42,7 +42,7 @@ func startMember(t *testing.T, configure func(*host.Options), options func(addre
 		configure(&o)
 	}
 	n := Node{Log: hclog.NewNullLogger()}
-	o.Admin = server.AskAdminWith(o.Network.Dialer())
+	o.Admin = server.AdminDialer{Certs: o.Network.Dialer()}.Ask
 	o.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
 		n.Clients = server.Register(r, h, server.Options{Certs: o.Network.Dialer()})
 		return n.Clients.Protocols()
@@ -111,7 +111,7 @@ func TestPortFollowsTheKeyspaceName(t *testing.T) {
 			t.Fatalf("revision %d, %v", got, err)
 		}
 	}
-	if _, err := server.AskAdmin(t.Context(), address, &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "etcd"}}); err != nil {
+	if _, err := new(server.AdminDialer).Ask(t.Context(), address, &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "etcd"}}); err != nil {
 		t.Fatal(err)
 	}
 	for end := time.Now().Add(30 * time.Second); ; time.Sleep(20 * time.Millisecond) {

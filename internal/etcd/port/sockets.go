@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/host"
-	"github.com/kvd-db/kvd/internal/transport/certs"
 	names "github.com/kvd-db/kvd/internal/transport/dial"
 	"github.com/kvd-db/kvd/internal/transport/mux"
 	"github.com/kvd-db/kvd/kv"
@@ -70,18 +69,17 @@ func (s Socket) listen(address string) (net.Listener, error) {
 // open starts accepting connections on l, which is bound to the socket's address.
 func (p *Port) open(n Node, s Socket, l net.Listener, protocols mux.Protocols) net.Listener {
 	name := "etcd " + l.Addr().String()
+	var own *host.PortSecurity
 	switch {
 	case s.ownRules():
+		own = &host.PortSecurity{Plain: s.Plain}
+		if s.TLS {
+			own.TLS = p.acceptor
+		}
 	case p.opts.Anonymous:
-		return host.OpenAnonymousPort(n.Host, name, l, protocols)
-	default:
-		return n.Host.OpenPort(name, l, protocols)
+		own = n.Host.Security()
 	}
-	var acceptor *certs.Acceptor
-	if s.TLS {
-		acceptor = p.acceptor
-	}
-	return host.OpenPortWith(n.Host, name, l, protocols, acceptor, s.Plain)
+	return n.Host.OpenPort(name, l, protocols, own)
 }
 
 // url returns the URL at which clients can reach the first socket. If that socket listens on all

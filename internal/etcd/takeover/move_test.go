@@ -258,7 +258,7 @@ func startNodes(ctx context.Context, t *testing.T, addresses []string, dirs []Op
 			Data: dir.StoreDir, Listen: addresses[i], Join: addresses, Founding: n.move,
 			Storage: host.Storage{MemTableBytes: 8 << 20, LogSegmentBytes: 4 << 20, ReserveBytes: 1 << 20},
 		}
-		o.Admin = server.AskAdminWith(o.Network.Dialer())
+		o.Admin = server.AdminDialer{Certs: o.Network.Dialer()}.Ask
 		o.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
 			n.host, n.clients = h, server.Register(r, h, server.Options{})
 			return n.clients.Protocols()

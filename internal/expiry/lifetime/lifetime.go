@@ -13,7 +13,7 @@ import (
 
 // Find answers a query with a node's router. The caller must have authorized it.
 func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifetime, *kv.Error) {
-	v := router.ClusterVersion(r)
+	v := r.ClusterVersion()
 	if v < kv.VersionLifetimes { // a node that has just joined does not know the version yet
 		a, err := r.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{}})
 		if err != nil {
@@ -78,7 +78,7 @@ type Store struct {
 
 // Get implements locator.Reader.
 func (s Store) Get(keys []kv.Key, at kv.Timestamp) ([][]byte, kv.Timestamp, *kv.Error) {
-	found, at, err := s.Router.ReadMany(s.Context, keys, router.From{At: at})
+	found, at, err := s.Router.ReadMany(s.Context, keys, router.From{At: at}, nil)
 	values := make([][]byte, len(found))
 	for i := range found {
 		values[i] = found[i].Row.Value
@@ -104,7 +104,7 @@ func (s Store) Rows(keys kv.Span, at kv.Timestamp, limit int) (rows []kv.Row, er
 
 // Changes implements locator.Reader.
 func (s Store) Changes(spans []kv.Span, f kv.Feed, upTo kv.Timestamp) ([]kv.Changed, kv.Timestamp, *kv.Error) {
-	return router.Changes(s.Context, s.Router, spans, f, upTo)
+	return s.Router.Changes(s.Context, spans, f, upTo)
 }
 
 // Write implements locator.Store.

@@ -119,7 +119,7 @@ func TestDuplicateIsTold(t *testing.T) {
 	a, b := pipe(t)
 	go func() {
 		_, _ = b.Read(make([]byte, len(Magic)))
-		_ = r.Serve(b)
+		_ = r.Serve(b, anyLane)
 	}()
 	_, err := newLink(a).greet(&copied)
 	want := &peering.Duplicate{Node: copied.Node, Self: copied.Address, Other: instanceOf(&first)}

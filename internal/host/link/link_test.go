@@ -92,7 +92,7 @@ func TestLinkHandshake(t *testing.T) {
 	})
 	serve := func(b net.Conn) {
 		_, _ = io.ReadFull(b, make([]byte, len(Magic)))
-		_ = r.Serve(b)
+		_ = r.Serve(b, anyLane)
 	}
 	a, b := pipe(t)
 	go serve(b)
@@ -125,3 +125,6 @@ func FuzzWholeFrames(f *testing.F) {
 		}
 	})
 }
+
+// anyLane admits every urgent lane.
+func anyLane() bool { return true }

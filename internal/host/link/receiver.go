@@ -69,11 +69,8 @@ func NewReceiver(o Options) *Receiver {
 
 // Serve performs the handshake on a connection whose Magic has been read, and then delivers its
 // messages. It returns when the link fails, a newer link from the same node replaces it, or the
-// node stops.
-func (r *Receiver) Serve(c net.Conn) error { return r.ServeWith(c, func() bool { return true }) }
-
-// ServeWith is like Serve, but refuses an urgent lane unless reserveLane returns true.
-func (r *Receiver) ServeWith(c net.Conn, reserveLane func() bool) error {
+// node stops. It refuses an urgent lane unless reserveLane returns true.
+func (r *Receiver) Serve(c net.Conn, reserveLane func() bool) error {
 	l := newLink(c)
 	raw, err := l.handshake()
 	if err != nil {

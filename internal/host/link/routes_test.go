@@ -171,7 +171,7 @@ func (m *mesh) connect(legs ...leg) (net.Conn, error) {
 	m.group.Go(func() {
 		defer far.Close()
 		_, _ = io.ReadFull(far, make([]byte, len(Magic)))
-		_ = m.nodes[legs[len(legs)-1].to].receiver.Serve(far)
+		_ = m.nodes[legs[len(legs)-1].to].receiver.Serve(far, anyLane)
 	})
 	return near, nil
 }

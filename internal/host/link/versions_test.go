@@ -115,7 +115,7 @@ func TestARefusalByANewNodeIsNotTriedAgainInAnOldProtocol(t *testing.T) {
 	}, func(kv.NodeID, []node.Message, int) bool { return true })
 	go func() {
 		_, _ = io.ReadFull(b, make([]byte, len(Magic)))
-		_ = r.Serve(b)
+		_ = r.Serve(b, anyLane)
 	}()
 	h := sampleHandshake()
 	_, err := newLink(a).greet(&h)
@@ -136,7 +136,7 @@ func TestOlderNodesAreNotHeardAfterTheMark(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() {
 			_, _ = io.ReadFull(b, make([]byte, len(Magic)))
-			ended <- r.Serve(b)
+			ended <- r.Serve(b, anyLane)
 		}()
 		if _, err := newLink(a).greet(&h); err != nil {
 			t.Fatal(err)
@@ -188,7 +188,7 @@ func TestTheMarkComesWhileNodesGreet(t *testing.T) {
 	a, b := pipe(t)
 	go func() {
 		_, _ = io.ReadFull(b, make([]byte, len(Magic)))
-		_ = r.Serve(b)
+		_ = r.Serve(b, anyLane)
 	}()
 	h := sampleHandshake()
 	h.Protocol, h.Node, h.To = protocolFixed, 1, 2

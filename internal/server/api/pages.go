@@ -8,7 +8,6 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/resource/memory"
-	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
@@ -75,7 +74,7 @@ func (s *Service) bind(ctx context.Context, p *page, m paged, fits bool, kind st
 	if p.last != nil && (!fits || p.listing != 0 && p.listing != listing) {
 		return errOtherListing()
 	}
-	if router.BindsTokens(s.router) {
+	if s.router.BindsTokens() {
 		p.listing = listing
 	}
 	return nil

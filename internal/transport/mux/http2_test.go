@@ -68,7 +68,7 @@ func openMixedWith(t *testing.T, known bool, handler http.HandlerFunc) mixedPort
 	web := NewHTTPServer(&http.Server{Handler: handler})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
-	p.Listener = OpenWith(l, Protocols{
+	p.Listener = Open(l, Protocols{
 		HTTP:   {Serve: web.ServeConn, ConnsMax: 1, Clients: true, HTTP2: true},
 		"GET ": {Serve: web.ServeConn, ConnsMax: 1, Public: true, Replay: true, Refuse: RefuseHTTP(http.StatusServiceUnavailable)},
 	}, Options{TLS: certs.NewAcceptor(folder), ALPN: alpn, Knows: func(certs.Peer) bool { return known }})

@@ -152,10 +152,7 @@ type Listener struct {
 
 // Open starts accepting connections from l; closing the Listener closes l. No magic may match the
 // start of an HTTP/2 preface or a TLS ClientHello.
-func Open(l net.Listener, protocols Protocols) *Listener { return OpenWith(l, protocols, Options{}) }
-
-// OpenWith is like Open, but takes Options.
-func OpenWith(l net.Listener, protocols Protocols, o Options) *Listener {
+func Open(l net.Listener, protocols Protocols, o Options) *Listener {
 	if o.Refused == nil {
 		o.Refused = func(Report) {}
 	}

@@ -24,7 +24,7 @@ func TestListenerTellsConnectionsApart(t *testing.T) {
 		b := make([]byte, 4)
 		_, _ = io.ReadFull(c, b)
 		links <- string(b)
-	}}})
+	}}}, Options{})
 	var calls sync.WaitGroup
 	calls.Go(func() {
 		for {
@@ -67,7 +67,7 @@ func local(t *testing.T, plain Protocols, o Options) (*Listener, func(says strin
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := OpenWith(l, plain, o)
+	d := Open(l, plain, o)
 	t.Cleanup(func() { _ = d.Close() })
 	return d, func(says string) net.Conn {
 		c, err := net.Dial("tcp", l.Addr().String())
