@@ -47,7 +47,7 @@ func (t *userToken) configure(c *router.Config) *kv.Error {
 		return kv.Errorf(kv.Invalid,
 			"a token is never sent over a plain connection: pass the directory with the cluster's ca.crt to --certs or client.WithCerts, or add certs=DIR to the target")
 	}
-	c.PerCall = t
+	c.Token = t
 	if t.file == nil {
 		return wire.CheckToken(t.user, t.token)
 	}

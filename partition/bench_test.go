@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/view"
@@ -30,6 +31,8 @@ func (s *benchSink) Read(t *view.Task) {
 	s.reads++
 	s.last = t
 }
+func (s *benchSink) Farthest() time.Duration                          { return 0 }
+func (s *benchSink) Version() kv.Version                              { return kv.VersionOldest }
 func (s *benchSink) Reply(_ RequestID, _ *kv.Response, err *kv.Error) { s.replies++ }
 func (s *benchSink) Closed(*Partition, kv.Timestamp)                  {}
 func (s *benchSink) Propose(*Partition)                               {}

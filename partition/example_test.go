@@ -2,6 +2,7 @@ package partition_test
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -21,6 +22,8 @@ func (n *node) Hasten(*partition.Partition)               { fmt.Println("what is
 func (n *node) Propose(*partition.Partition)              { fmt.Println("commands are queued") }
 func (n *node) Closed(*partition.Partition, kv.Timestamp) {}
 func (n *node) Now() kv.Instant                           { return 0 }
+func (n *node) Farthest() time.Duration                   { return 0 }
+func (n *node) Version() kv.Version                       { return kv.VersionOldest }
 func (n *node) Heard() kv.Timestamp                       { return n.heard }
 
 func (n *node) Call(*partition.Partition, uint64, kv.PartitionID, *kv.Request) {}

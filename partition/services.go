@@ -62,20 +62,14 @@ func (s *services) limits() limits.Limits {
 	return limits.Limits{Partition: s.id, Descriptor: s.desc, GC: s.retained.gc, SplitOff: s.barrier.splitOff}
 }
 
-// version returns the cluster version, if the sink knows it.
+// version returns the cluster version.
 func (s *services) version() kv.Version {
-	if v, ok := s.sink.(Versioned); ok {
-		return v.Version()
-	}
-	return kv.VersionOldest
+	return s.sink.Version()
 }
 
 // roundTrips returns the time to add to a timeout for n round trips to other nodes (rule L120).
 func (s *services) roundTrips(n time.Duration) time.Duration {
-	if d, ok := s.sink.(Distant); ok {
-		return n * d.Farthest()
-	}
-	return 0
+	return n * s.sink.Farthest()
 }
 
 // releaseGuard frees the latches or locks of a guard that is not proposed.

@@ -48,16 +48,8 @@ type Sink interface {
 	Now() kv.Instant
 	// Heard returns the newest timestamp that this node has observed.
 	Heard() kv.Timestamp
-}
-
-// Distant is an optional interface of a Sink. Without it, timeouts assume that all nodes are near.
-type Distant interface {
 	// Farthest returns the time to add to a timeout for each round trip to another node.
 	Farthest() time.Duration
-}
-
-// Versioned is an optional interface of a Sink. Without it, a partition takes no add locks.
-type Versioned interface {
 	// Version returns the cluster version.
 	Version() kv.Version
 }

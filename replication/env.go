@@ -33,6 +33,7 @@ type Env interface {
 	SendHeartbeatAck(to kv.NodeID, a HeartbeatAck)
 	SendInquiry(to kv.NodeID, q Inquiry)
 	SendInquiryResponse(to kv.NodeID, q Inquiry)
+	SendHealth(to kv.NodeID, h Health)
 	// SendSnapshot requests a snapshot transfer to a replica that is too far behind to catch up
 	// from the log.
 	SendSnapshot(g *Group, to kv.ReplicaID, m *raftpb.Message)

@@ -37,12 +37,6 @@ type Health struct {
 	Reach Reach
 }
 
-// HealthEnv is an Env that can send health reports. With any other Env, the Set sends none.
-type HealthEnv interface {
-	Env
-	SendHealth(to kv.NodeID, h Health)
-}
-
 const (
 	// A write counts as stalled once it has taken twice a peer's worst write latency, clamped to
 	// these bounds. Below the minimum, a transfer would take as long as waiting for the write.
@@ -151,11 +145,9 @@ func (s *Set) DiskDegraded() bool {
 
 // sendHealth sends this node's report to all peers.
 func (s *Set) sendHealth() {
-	if env, ok := s.env.(HealthEnv); ok {
-		h := s.Health()
-		for _, p := range s.support.pairs {
-			env.SendHealth(p.node, h)
-		}
+	h := s.Health()
+	for _, p := range s.support.pairs {
+		s.env.SendHealth(p.node, h)
 	}
 }
 

@@ -30,6 +30,7 @@ type Node interface {
 	Guard() *access.Guard
 	Policy() *kv.Policy
 	Quotas() []kv.Quota
+	Farthest() time.Duration
 }
 
 // Options holds the settings that the console cannot get from its Node.

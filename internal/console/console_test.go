@@ -39,6 +39,8 @@ func (*fakeNode) Info() kv.NodeInfo              { return kv.NodeInfo{ID: 1} }
 func (n *fakeNode) KnownNodes() []kv.NodeInfo    { return append([]kv.NodeInfo{n.Info()}, n.others...) }
 func (*fakeNode) SlowRequests() []kv.SlowRequest { return nil }
 func (*fakeNode) Guard() *access.Guard           { return access.NewGuard(true) }
+func (*fakeNode) Farthest() time.Duration        { return 0 }
+
 func (*fakeNode) Quotas() []kv.Quota {
 	return []kv.Quota{{Keyspace: shop.ID, BytesMax: 100, Bytes: 70}}
 }

@@ -50,10 +50,7 @@ type member struct {
 // because all viewers share the responses. The PassOn marker gets the calls admitted even when
 // clients occupy all of a node's connections.
 func (c *Console) surveyContext() (context.Context, context.CancelFunc) {
-	timeout := surveyTimeout
-	if n, ok := c.node.(interface{ Farthest() time.Duration }); ok {
-		timeout += surveyRoundTrips * min(n.Farthest(), kv.RoundTripSupported)
-	}
+	timeout := surveyTimeout + surveyRoundTrips*min(c.node.Farthest(), kv.RoundTripSupported)
 	return context.WithTimeout(wire.PassOn(context.Background()), timeout)
 }
 

@@ -20,6 +20,8 @@ func (n *nobody) Order(kv.NodeID, Order)                        {}
 func (n *nobody) Grant(kv.NodeID, Grant)                        {}
 func (n *nobody) Retain(kv.NodeID, Retain)                      {}
 func (n *nobody) Advance(kv.NodeID, Advance)                    {}
+func (n *nobody) QueryClock(kv.NodeID, ClockQuery)              {}
+func (n *nobody) ReplyClock(kv.NodeID, ClockReply)              {}
 func (n *nobody) Reply(RequestID, *kv.AdminResponse, *kv.Error) {}
 
 // BenchmarkCreateKeyspace measures how long the loop of the core's leader takes to place and to
@@ -39,7 +41,7 @@ func BenchmarkCreateKeyspace(b *testing.B) {
 			for range b.N {
 				b.StopTimer()
 				sink := &nobody{}
-				m := New(Options{Self: 1}, sink)
+				m := New(Options{Self: 1, ownClockOnly: true}, sink)
 				m.Lead(1)
 				if _, err := m.Apply(1, 1, PackCommands([][]byte{encodeCommand(proposed{command: cluster})})); err != nil {
 					b.Fatal(err)
@@ -75,7 +77,7 @@ type largeCluster struct {
 
 func newLargeCluster(b *testing.B, nodes int) *largeCluster {
 	sink := &nobody{}
-	c := &largeCluster{m: New(Options{Self: 1}, sink), reports: make([]Report, nodes), loads: make([]LoadReport, nodes)}
+	c := &largeCluster{m: New(Options{Self: 1, ownClockOnly: true}, sink), reports: make([]Report, nodes), loads: make([]LoadReport, nodes)}
 	all := founders(nodes)
 	for i := range all {
 		all[i].Locality = fmt.Sprint("zone=", i%3)

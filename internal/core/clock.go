@@ -18,7 +18,6 @@ import (
 // clock holds one node's clock readings and its copy of cluster time. It survives leadership
 // changes, but not a restart.
 type clock struct {
-	sink ClockSink // if nil, only the local wall clock is used
 	readings
 	cluster clusterClock
 	// granted is the offset from the monotonic clock of the last timestamp that this node received,

@@ -47,7 +47,6 @@ type clockWorld struct {
 }
 
 func (w *clockWorld) QueryClock(to kv.NodeID, q ClockQuery) { w.queries[to] = q }
-func (w *clockWorld) ReplyClock(kv.NodeID, ClockReply)      {}
 
 func newClockWorld(t *testing.T) *clockWorld {
 	w := &clockWorld{t: t, keys: map[string][]byte{}, queries: map[kv.NodeID]ClockQuery{}}

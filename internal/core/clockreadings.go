@@ -11,14 +11,6 @@ import (
 // All times are in milliseconds. Each clock is stored as an offset from this node's monotonic
 // clock, so a reading stays valid as time passes.
 
-// ClockSink is a Sink that also carries the messages with which nodes compare their clocks. With
-// any other Sink, the machine treats its own wall clock as the majority's time.
-type ClockSink interface {
-	Sink
-	QueryClock(to kv.NodeID, q ClockQuery)
-	ReplyClock(to kv.NodeID, r ClockReply)
-}
-
 // ClockQuery requests a node's wall clock and its copy of cluster time.
 type ClockQuery struct {
 	Incarnation uint64     // sender's incarnation, set and checked by its node
@@ -117,7 +109,7 @@ func (m *Machine) wallOf(n kv.NodeID) (int64, bool) {
 // of voters.
 func (m *Machine) voterClocks(buf []int64) (walls []int64, voters int) {
 	d, ok := m.state.partition(kv.SystemPartition)
-	if !ok || m.clock.sink == nil {
+	if !ok || m.opts.ownClockOnly {
 		own, _ := m.wallOf(m.opts.Self)
 		return append(buf, own), 1
 	}
@@ -160,7 +152,7 @@ func majorityTime(walls []int64, voters int) (int64, bool) {
 func (m *Machine) queryClocks() {
 	c := m.clock
 	d, ok := m.state.partition(kv.SystemPartition)
-	if c.sink == nil || !ok || !c.ticked || c.now < c.queryAt {
+	if !ok || !c.ticked || c.now < c.queryAt {
 		return
 	}
 	if _, member := d.ReplicaOn(m.opts.Self); !member && m.lead == nil {
@@ -172,7 +164,7 @@ func (m *Machine) queryClocks() {
 	}
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if _, member := d.ReplicaOn(n.ID); n.ID != m.opts.Self && !n.Replaced && (member || m.lead != nil) {
-			c.sink.QueryClock(n.ID, ClockQuery{Sent: c.now})
+			m.sink.QueryClock(n.ID, ClockQuery{Sent: c.now})
 		}
 		return true
 	})
@@ -186,7 +178,7 @@ func (m *Machine) queryClocks() {
 // ClockQuery replies to another node's clock query.
 func (m *Machine) ClockQuery(now kv.Instant, from kv.NodeID, q ClockQuery) {
 	c := m.clock
-	if c.sink == nil || !c.ticked {
+	if !c.ticked {
 		return
 	}
 	r := ClockReply{Query: q, Wall: millis(now) + c.own}
@@ -198,7 +190,7 @@ func (m *Machine) ClockQuery(now kv.Instant, from kv.NodeID, q ClockQuery) {
 		r.Jump = k.jump
 		r.JumpAge = time.Duration(now - k.jumpAt)
 	}
-	c.sink.ReplyClock(from, r)
+	m.sink.ReplyClock(from, r)
 }
 
 // ClockReply handles the reply to a clock query that this process sent.

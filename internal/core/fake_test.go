@@ -92,6 +92,7 @@ type fakeReply struct {
 }
 
 func newFakeCluster(t testing.TB, opts Options) *fakeCluster {
+	opts.ownClockOnly = true
 	f := &fakeCluster{
 		t: t, opts: opts, nodes: map[kv.NodeID]*fakeNode{}, parts: map[kv.PartitionID]*fakePart{},
 		now: kv.Instant(time.Hour), wall: 1_700_000_000_000,
@@ -460,3 +461,6 @@ func (f *fakeCluster) admin(req *kv.AdminRequest) RequestID {
 	f.m.Admin(f.nextID, req)
 	return f.nextID
 }
+
+func (f *fakeCluster) QueryClock(kv.NodeID, ClockQuery) {}
+func (f *fakeCluster) ReplyClock(kv.NodeID, ClockReply) {}

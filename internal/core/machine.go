@@ -26,7 +26,6 @@ type Machine struct {
 // New returns a machine with empty state. Use Load to restore stored state.
 func New(opts Options, sink Sink) *Machine {
 	m := &Machine{opts: opts.withDefaults(), sink: sink, state: newState(), clock: &clock{}}
-	m.clock.sink, _ = sink.(ClockSink)
 	m.clock.peers = map[kv.NodeID]reading{}
 	return m
 }

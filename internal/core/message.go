@@ -25,6 +25,9 @@ type Sink interface {
 	Retain(to kv.NodeID, r Retain)
 	// Advance tells a node the progress of a cluster version upgrade. The message may be lost.
 	Advance(to kv.NodeID, a Advance)
+	// QueryClock and ReplyClock carry the messages with which nodes compare their clocks.
+	QueryClock(to kv.NodeID, q ClockQuery)
+	ReplyClock(to kv.NodeID, r ClockReply)
 	// Reply responds to an admin request. It is called once per request.
 	Reply(id RequestID, resp *kv.AdminResponse, err *kv.Error)
 }

@@ -122,6 +122,9 @@ type Options struct {
 	// Secret is a random value, from which the leader derives the keys that sign etcd's tokens. It is
 	// not stored, and may differ between nodes.
 	Secret [32]byte
+
+	// ownClockOnly takes this node's wall clock for the majority's, in tests that model no other clocks.
+	ownClockOnly bool
 }
 
 func (o Options) withDefaults() Options {

@@ -20,6 +20,8 @@ func (s *oracleSink) Order(kv.NodeID, Order)                        {}
 func (s *oracleSink) Grant(_ kv.NodeID, g Grant)                    { s.grants = append(s.grants, g) }
 func (s *oracleSink) Retain(kv.NodeID, Retain)                      {}
 func (s *oracleSink) Advance(kv.NodeID, Advance)                    {}
+func (s *oracleSink) QueryClock(kv.NodeID, ClockQuery)              {}
+func (s *oracleSink) ReplyClock(kv.NodeID, ClockReply)              {}
 func (s *oracleSink) Reply(RequestID, *kv.AdminResponse, *kv.Error) {}
 func (s *oracleSink) take() (cmds [][]byte)                         { cmds, s.queue = s.queue, nil; return cmds }
 
@@ -66,7 +68,7 @@ func newOracleWorld(t *testing.T, rng *rand.Rand) *oracleWorld {
 	for range 3 {
 		s := &oracleSink{}
 		w.sinks = append(w.sinks, s)
-		w.machines = append(w.machines, New(Options{}, s))
+		w.machines = append(w.machines, New(Options{ownClockOnly: true}, s))
 	}
 	w.elect()
 	if err := w.machines[w.leader].InitCluster(1, founders(3), 3, kv.VersionOldest); err != nil {
@@ -150,7 +152,7 @@ func (w *oracleWorld) check(s *oracleSink) {
 // The queue of timestamp requests is bounded, and drops the oldest request.
 func TestDrawsWaitingMax(t *testing.T) {
 	s := &oracleSink{}
-	m := New(Options{}, s)
+	m := New(Options{ownClockOnly: true}, s)
 	m.Lead(1)
 	for i := range DrawsWaitingMax + 10 {
 		m.Draw(0, 1, Draw{Seq: uint64(i), Count: 1})
@@ -178,7 +180,7 @@ func TestDrawsWaitingMax(t *testing.T) {
 
 func BenchmarkDraw(b *testing.B) {
 	s := &countSink{}
-	m := New(Options{}, s)
+	m := New(Options{ownClockOnly: true}, s)
 	m.Lead(1)
 	m.InitCluster(1, founders(3), 3, kv.VersionOldest) //nolint:errcheck // three founders are fine
 	index := kv.LogIndex(0)

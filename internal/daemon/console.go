@@ -39,8 +39,7 @@ func applyConsoleData(c *config, v string) error {
 func (all listeners) watchers() map[string]int64 {
 	counts := map[string]int64{}
 	for _, l := range all {
-		if l, ok := l.(interface{ Watchers() (string, int) }); ok {
-			keyspace, n := l.Watchers()
+		if keyspace, n := l.Watchers(); keyspace != "" {
 			counts[keyspace] += int64(n)
 		}
 	}

@@ -29,11 +29,12 @@ func addEtcdEvents(c *config, e *flags.Config) {
 	c.listeners = append(listeners{events}, c.listeners...)
 }
 
-func (*etcdEvents) check(*config) error   { return nil }
-func (*etcdEvents) listen() error         { return nil }
-func (*etcdEvents) ready() string         { return "" }
-func (*etcdEvents) Await(context.Context) {}
-func (*etcdEvents) Drain(context.Context) {}
+func (*etcdEvents) check(*config) error     { return nil }
+func (*etcdEvents) listen() error           { return nil }
+func (*etcdEvents) Watchers() (string, int) { return "", 0 }
+func (*etcdEvents) ready() string           { return "" }
+func (*etcdEvents) Await(context.Context)   {}
+func (*etcdEvents) Drain(context.Context)   {}
 
 func (e *etcdEvents) Close() {
 	e.cancel()

@@ -23,6 +23,8 @@ type listener interface {
 	Await(ctx context.Context)
 	// ready returns the listener's part of the node's ready line: " name=value", or "".
 	ready() string
+	// Watchers returns the number of watchers on the listener, and their keyspace or "".
+	Watchers() (keyspace string, n int)
 	// Drain waits until the calls in flight have finished or ctx is done.
 	Drain(ctx context.Context)
 	// Close releases the ports. It is called only after listen has succeeded, possibly more than once.

@@ -22,8 +22,6 @@ type cluster struct {
 	ctx context.Context
 }
 
-var _ sweep.TimedCluster = cluster{}
-
 // Times returns the local clock, and the router's observed and estimated timestamps.
 func (c cluster) Times() sweep.Times {
 	observed, _ := c.options.Router.Observed()
@@ -72,7 +70,7 @@ func (c cluster) Commit(all [][]kv.Write, within time.Duration) []*kv.Error {
 // versionsTimeout keeps an unavailable partition from delaying the others for long.
 const versionsTimeout = 5 * time.Second
 
-// Versions implements sweep.VersionedCluster. It scans each key, because only a scan can omit values.
+// Versions implements sweep.Cluster. It scans each key, because only a scan can omit values.
 func (c cluster) Versions(keys []kv.Key) (all []kv.Timestamp, first *kv.Error) {
 	const inFlightMax = 64
 	for part := range slices.Chunk(keys, inFlightMax) {

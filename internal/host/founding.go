@@ -16,18 +16,15 @@ type Founding interface {
 	// if Agree returns nil, and fails otherwise. Agree may be called repeatedly, and must make its
 	// decision durable before it returns.
 	Agree(offers [][]byte, formed bool) error
+	// Restored and AgreeToRestore serve nodes that were restored from one snapshot. See
+	// lifecycle.Founding.
+	Restored(offers [][]byte) int
+	AgreeToRestore() error
 }
 
 // InCluster reports whether a data directory belongs to a cluster. If so, a node that starts on it
 // does not consult its Founding.
 func InCluster(data string) bool { return datadir.InCluster(data) }
-
-// restoring is an optional interface of Founding for nodes that were restored from one snapshot. See
-// lifecycle.Founding.
-type restoring interface {
-	Restored(offers [][]byte) int
-	AgreeToRestore() error
-}
 
 // founding implements lifecycle.Founding.
 type founding struct{ Founding }
@@ -37,14 +34,7 @@ func (f founding) Agree(t lifecycle.Task, offers [][]byte, formed bool) error {
 	return f.Founding.Agree(offers, formed)
 }
 
-func (f founding) Restored(offers [][]byte) int {
-	if r, ok := f.Founding.(restoring); ok {
-		return r.Restored(offers)
-	}
-	return 0
-}
-
 func (f founding) AgreeToRestore(t lifecycle.Task) error {
 	defer t.(task).yield()()
-	return f.Founding.(restoring).AgreeToRestore()
+	return f.Founding.AgreeToRestore()
 }

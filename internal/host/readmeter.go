@@ -132,7 +132,7 @@ func (m *readMeter) cover(total int64) *kv.Error {
 
 // Executed charges the budget for the response of the read, or drops it. Not every read calls Keep,
 // so a chunk could otherwise collect dozens of full pages without a charge. It implements
-// node.ResultMeter.
+// node.Meter.
 func (m *readMeter) Executed() {
 	x := m.work
 	res := x.read.Result

@@ -12,8 +12,6 @@ import (
 // reports, they are not gated on the cluster version: they store nothing on disk, and a peer link
 // drops them if the peer does not know them.
 
-var _ core.ClockSink = coreSink{}
-
 // QueryClock sends a request for another node's wall clock, stamped with this node's incarnation.
 func (s coreSink) QueryClock(to kv.NodeID, q core.ClockQuery) {
 	if l := &s.n.loop; l.id.Speaks >= kv.VersionClocks {

@@ -128,7 +128,7 @@ type Read struct {
 	Result *view.Result
 	Bare   bool // no lease check is needed: a majority confirmed the leader, or it is a follower read
 	// Meter limits the memory that the read retains; nil means no limit. The host sets it.
-	Meter mvcc.Meter
+	Meter Meter
 	// Clock, if set, makes RunReads check the lease between opening the engine snapshot and reading
 	// it. The host sets it for a read that may outlast the lease, and would then have to run again
 	// (L17).
@@ -196,8 +196,8 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 			x.Result = x.execute(r)
 			x.Result.Took = time.Duration(clock() - begin)
 		}
-		if m, ok := x.Meter.(ResultMeter); ok {
-			m.Executed()
+		if x.Meter != nil {
+			x.Meter.Executed()
 		}
 	}
 }
@@ -205,8 +205,9 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 // errLeaseExpired is the result of a read that was not executed. ReadDone starts that read again.
 var errLeaseExpired = kv.Errorf(kv.Unavailable, "the leader's lease expired while the read was queued; try again")
 
-// ResultMeter is an optional interface of Read.Meter.
-type ResultMeter interface {
+// Meter limits the memory that a read retains, including its result.
+type Meter interface {
+	mvcc.Meter
 	// Executed is called by RunReads once the read has its Result, and before the next read starts.
 	// It may replace the result with an error.
 	Executed()

@@ -17,8 +17,6 @@ import (
 // env implements replication.Env for the node's Raft groups.
 type env struct{ n *Node }
 
-var _ replication.HealthEnv = env{}
-
 func (e env) Now() kv.Instant    { return e.n.loop.now }
 func (e env) Rand(m int64) int64 { return e.n.loop.rng.Int64N(max(m, 1)) }
 
@@ -81,11 +79,6 @@ func (e env) Faulty(g *replication.Group, err error)         { e.n.lifecycle.dam
 
 // partitionSink carries out the side effects of the node's partition leaders.
 type partitionSink struct{ n *Node }
-
-var (
-	_ partition.Versioned = partitionSink{}
-	_ partition.Distant   = partitionSink{}
-)
 
 func (s partitionSink) Farthest() time.Duration { return s.n.loop.groups.Farthest() }
 

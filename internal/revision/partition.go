@@ -35,6 +35,11 @@ type Sink interface {
 	Heard() kv.Timestamp
 	// Rand returns a random number, from which a lease ID is derived.
 	Rand() uint64
+	// FollowersAhead reports whether followers have been told of commits that have not been reported
+	// to Partition.Committed yet.
+	FollowersAhead(p *Partition) bool
+	// Version returns the cluster version.
+	Version() kv.Version
 }
 
 // Partition processes the requests of one replica while its node leads the partition's Raft group.

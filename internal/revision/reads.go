@@ -23,16 +23,12 @@ type read struct {
 	finished bool
 }
 
-// followed is implemented by a Sink that knows whether followers have been told of commits that
-// have not been reported to Partition.Committed yet.
-type followed interface{ FollowersAhead(p *Partition) bool }
-
 // current returns the revision of a linearizable read. If a follower may already have shown a
 // client a revision that is not known here to be committed, the read must wait for all proposals
 // (R8).
 func (s *reads) current() kv.Revision {
 	p, h := s.leader.partition, &s.leader.history
-	if f, ok := p.sink.(followed); ok && h.proposed > h.committed && f.FollowersAhead(p) {
+	if h.proposed > h.committed && p.sink.FollowersAhead(p) {
 		return h.proposed
 	}
 	return h.committed

@@ -18,10 +18,6 @@ import (
 // log entries between two ticks. It allows a few thousand keys.
 const listedBytesMax = 256 << 10
 
-// versioned is an optional interface of Sink that returns the cluster version. If the Sink does not
-// implement it, the log entry that ends a lease always lists its keys.
-type versioned interface{ Version() kv.Version }
-
 // listedMax returns listedBytesMax, or less if Options.RecentBytesMax is small.
 func (s *leases) listedMax() int {
 	return min(listedBytesMax, s.leader.partition.opts.RecentBytesMax/16)
@@ -51,8 +47,8 @@ func (s *leases) tooManyToList(x *lease) bool {
 // entryBytesMax. Still larger leases come only from imports and older releases, and their keys are
 // listed.
 func (s *leases) endsUnlisted(x *lease) bool {
-	v, ok := s.leader.partition.sink.(versioned)
-	return s.tooManyToList(x) && x.size <= leaseBytesMax+entryBytesMax && ok && v.Version() >= kv.VersionRevoke
+	version := s.leader.partition.sink.Version()
+	return s.tooManyToList(x) && x.size <= leaseBytesMax+entryBytesMax && version >= kv.VersionRevoke
 }
 
 // revoke ends a lease and deletes its keys.

@@ -255,3 +255,6 @@ func text(rows []kv.KeyValue) (s string) {
 	}
 	return s
 }
+
+func (w *world) FollowersAhead(*Partition) bool { return false }
+func (w *world) Version() kv.Version            { return kv.VersionOldest }

@@ -4,17 +4,26 @@ import (
 	"bytes"
 	"errors"
 
+	"google.golang.org/grpc/credentials"
+
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
 )
 
+// Token authenticates a client. Its metadata accompanies every gRPC call.
+type Token interface {
+	credentials.PerRPCCredentials
+	// FirstBatch returns the first message of a new encrypted pipe connection. It may change.
+	FirstBatch() []byte
+}
+
 // firstBatch returns the client's current credentials for a pipe connection, or nil if it has none.
 func (c *Config) firstBatch() []byte {
-	if rotating, ok := c.PerCall.(interface{ FirstBatch() []byte }); ok {
-		return rotating.FirstBatch()
+	if c.Token == nil {
+		return nil
 	}
-	return c.FirstBatch
+	return c.Token.FirstBatch()
 }
 
 // retryIfRotated makes a denial retryable if the credentials have changed since the stream was opened.

@@ -68,7 +68,7 @@ func (p *pin) verify(address string, cluster uint64) *kv.Error {
 func (p *pin) dialer(address string, note func(*certs.Mismatch)) identity.Dialer {
 	c := &p.router.config
 	return identity.Dialer{
-		Transport: c.Certs.Credentials(address, note), Token: c.PerCall, Proof: p.router.proof, Verify: p.verify,
+		Transport: c.Certs.Credentials(address, note), Token: c.Token, Proof: p.router.proof, Verify: p.verify,
 	}
 }
 

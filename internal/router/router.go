@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/kvd-db/kvd/internal/router/routing"
@@ -67,11 +66,7 @@ type Config struct {
 	Certs *certs.Dialer // used instead of TLS if set
 	Log   *slog.Logger  // nil means slog.Default
 	Local Backend       // the node that the router runs in, or nil
-	// FirstBatch and PerCall are optional client credentials. FirstBatch is the first message on
-	// every encrypted pipe connection, and PerCall accompanies every gRPC call. If PerCall has a
-	// method FirstBatch() []byte, its result replaces FirstBatch, and may change.
-	FirstBatch []byte
-	PerCall    credentials.PerRPCCredentials
+	Token Token         // the client's credentials, or nil
 	// Proof opens the keyspaces that etcd's authentication protects. It may be empty.
 	Proof proof.Proof
 	// Locality is the location of this process, in the format that nodes use: "region=x,zone=y".

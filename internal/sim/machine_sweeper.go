@@ -152,8 +152,6 @@ type sweeps struct {
 	*script
 }
 
-var _ sweep.TimedCluster = sweeps{}
-
 // Times implements sweep.Cluster.
 func (x sweeps) Times() sweep.Times {
 	m := x.sweeper.p.m
@@ -166,7 +164,7 @@ func (x sweeps) Draw(key kv.Key) (kv.Timestamp, *kv.Error) {
 	return at, err
 }
 
-// ClusterTime implements sweep.TimedCluster.
+// ClusterTime implements sweep.Cluster.
 func (x sweeps) ClusterTime() (t *kv.ClusterTime, err *kv.Error) {
 	err = errEnded()
 	x.wait(func(answered func()) {
@@ -223,7 +221,7 @@ func (x sweeps) Commit(all [][]kv.Write, within time.Duration) []*kv.Error {
 	return errs
 }
 
-// Versions implements sweep.VersionedCluster.
+// Versions implements sweep.Cluster.
 func (x sweeps) Versions(keys []kv.Key) ([]kv.Timestamp, *kv.Error) {
 	all := make([]kv.Timestamp, len(keys))
 	for i, k := range keys {

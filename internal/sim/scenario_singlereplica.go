@@ -40,6 +40,7 @@ func (h *manualReplica) Install(*replication.Group, *raftpb.Snapshot)           
 func (h *manualReplica) Discard(*replication.Group)                                     {}
 func (h *manualReplica) Changed(*replication.Group)                                     {}
 func (h *manualReplica) SendInquiry(kv.NodeID, replication.Inquiry)                     {}
+func (h *manualReplica) SendHealth(kv.NodeID, replication.Health)                       {}
 func (h *manualReplica) SendInquiryResponse(kv.NodeID, replication.Inquiry)             {}
 func (h *manualReplica) Confirmed(*replication.Group, uint64)                           {}
 func (h *manualReplica) ReadEntry(wal.Position, *wal.Entry) error                       { return wal.ErrUnavailable }

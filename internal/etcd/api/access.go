@@ -222,13 +222,6 @@ type guardedStore struct {
 	local    bool // Store is the node's own replica
 }
 
-// ReportRetry implements retryReporter, and does nothing unless the wrapped Store does too.
-func (s guardedStore) ReportRetry(task string, err *kv.Error) {
-	if r, ok := s.Store.(retryReporter); ok {
-		r.ReportRetry(task, err)
-	}
-}
-
 // Ask forwards a request to the wrapped Store. For a user's call, it authorizes both the request
 // and the response.
 func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {

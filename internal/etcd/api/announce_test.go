@@ -8,23 +8,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// fullStore refuses everything, and passes on what is reported.
-type fullStore struct{ report func(*kv.Error) }
+// fullStore refuses everything.
+type fullStore struct{}
 
 func (fullStore) Ask(context.Context, *kv.Revised) (*kv.Response, *kv.Error) {
 	return nil, kv.Errorf(kv.DiskFull, "full")
 }
 
-func (s fullStore) ReportRetry(_ string, err *kv.Error) { s.report(err) }
-
 func TestRefusedAnnouncementIsReported(t *testing.T) {
 	reported := make(chan *kv.Error, 1)
-	s := New(Options{Keyspace: 9, URL: "http://here", Store: fullStore{func(err *kv.Error) {
+	s := New(Options{Keyspace: 9, URL: "http://here", Store: fullStore{}, ReportRetry: func(_ string, err *kv.Error) {
 		select {
 		case reported <- err:
 		default:
 		}
-	}}})
+	}})
 	defer s.Close()
 	select {
 	case err := <-reported:

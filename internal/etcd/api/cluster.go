@@ -34,11 +34,6 @@ type roster struct {
 	announced chan struct{}                    // closed when announce has returned
 }
 
-// retryReporter is an optional interface of Store that logs persistent errors of background tasks.
-type retryReporter interface {
-	ReportRetry(task string, err *kv.Error)
-}
-
 // Announced returns a channel that is closed once the member list has this server's name and URLs,
 // or the server is closed.
 func (s *Server) Announced() <-chan struct{} { return s.roster.announced }
@@ -52,8 +47,8 @@ func (s *Server) announce(ctx context.Context) {
 		pauses := backoff.Policy{Min: memberPollEvery, Max: time.Second}
 		for pause := pauses.Min; ; pause = pauses.Next(pause) {
 			err := attempt()
-			if r, ok := o.Store.(retryReporter); ok {
-				r.ReportRetry("adding this node to etcd's member list", err)
+			if o.ReportRetry != nil {
+				o.ReportRetry("adding this node to etcd's member list", err)
 			}
 			if err == nil {
 				return

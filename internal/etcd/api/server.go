@@ -65,6 +65,8 @@ type Options struct {
 	// Version returns the cluster version. If it is nil, features that need a newer version are
 	// off, and access to a lease is checked by ownership alone.
 	Version func() kv.Version
+	// ReportRetry, if set, logs the persistent errors of background tasks.
+	ReportRetry func(task string, err *kv.Error)
 	// Farthest, if set, returns the time to add to a timeout for each round trip to another node.
 	Farthest func() time.Duration
 	// Storage reports sizes and defragments. If it is nil, Status counts only the live keys.

@@ -278,8 +278,9 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 			return err
 		},
 		ProgressEvery: p.opts.ProgressInterval, Scratch: p.opts.ScratchDir, Guard: n.Host.Guard(), Meter: n.Host.Meter(), Version: n.Host.Version,
-		Farthest: n.Host.Farthest,
-		Memory:   n.Host.Port().Budget, Pacing: n.Host.Port().Pacing, Metrics: n.Host.Metrics(),
+		Farthest:    n.Host.Farthest,
+		ReportRetry: store.router.ReportRetry,
+		Memory:      n.Host.Port().Budget, Pacing: n.Host.Port().Pacing, Metrics: n.Host.Metrics(),
 
 		Origins: p.opts.Origins, Hosts: p.opts.Hosts, TxnOpsMax: p.opts.TxnOpsMax, RequestBytesMax: p.opts.RequestBytesMax, AlarmsFailHealth: p.opts.AlarmsFailHealth,
 		KeepaliveInterval: p.opts.KeepaliveInterval, KeepaliveTimeout: p.opts.KeepaliveTimeout, KeepaliveMinTime: p.opts.KeepaliveMinTime,

@@ -15,9 +15,6 @@ type routedStore struct {
 	missing  chan struct{} // signals a NotFound error to awaitDrop; capacity 1
 }
 
-// ReportRetry logs the permanent errors of the background tasks of api.
-func (s routedStore) ReportRetry(task string, err *kv.Error) { s.router.ReportRetry(task, err) }
-
 // Ask sends a request to the keyspace's leader. After a NotFound error, it prompts awaitDrop to
 // check whether the keyspace was dropped.
 func (s routedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {

@@ -18,10 +18,15 @@ import (
 // quickly.
 type Cluster interface {
 	Times() Times
+	// ClusterTime queries the core's leader. It returns nil if the leader runs an older release, and
+	// expiration is then based only on the oracle's timestamps.
+	ClusterTime() (*kv.ClusterTime, *kv.Error)
 	// Draw obtains a fresh timestamp from the oracle by reading key.
 	Draw(key kv.Key) (kv.Timestamp, *kv.Error)
 	// Scan returns up to limit rows in the span.
 	Scan(keys kv.Span, limit int) ([]kv.Row, *kv.Error)
+	// Versions returns the current version of each key, which is 0 if the key is absent.
+	Versions(keys []kv.Key) ([]kv.Timestamp, *kv.Error)
 	// Commit runs several commits concurrently and returns the result of each, waiting no longer
 	// than within.
 	Commit(all [][]kv.Write, within time.Duration) []*kv.Error
@@ -39,15 +44,6 @@ type Cluster interface {
 	// Unreadable is called once for an entry that this binary cannot decode. The entry's key is not
 	// deleted.
 	Unreadable(entry []byte, why *kv.Error)
-}
-
-// TimedCluster is a Cluster that can query the core's leader for cluster time. With any other
-// Cluster, or with a leader that runs an older release, expiration is based only on the oracle's
-// timestamps.
-type TimedCluster interface {
-	Cluster
-	// ClusterTime returns nil if the leader runs an older release.
-	ClusterTime() (*kv.ClusterTime, *kv.Error)
 }
 
 // Times holds a process's views of the current time.

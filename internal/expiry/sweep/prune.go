@@ -7,13 +7,6 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// VersionedCluster is a Cluster that can read the versions of keys without their values.
-type VersionedCluster interface {
-	Cluster
-	// Versions returns the current version of each key, which is 0 if the key is absent.
-	Versions(keys []kv.Key) ([]kv.Timestamp, *kv.Error)
-}
-
 const (
 	// pruneEntries is how many entries a Pruner examines without a reason: every pruneIdleEvery, and at
 	// every call until it has seen the whole shard.
@@ -41,7 +34,7 @@ type Pruner struct {
 
 // Prune continues for at most the rest of a lap. added is the number of entries that were written to the
 // shard since the last call.
-func (p *Pruner) Prune(c VersionedCluster, index kv.Keyspace, no uint8, added int) *kv.Error {
+func (p *Pruner) Prune(c Cluster, index kv.Keyspace, no uint8, added int) *kv.Error {
 	t := c.Times()
 	if p.credit += added; !p.lapped || t.Clock >= p.idleAt {
 		p.credit, p.idleAt = p.credit+pruneEntries, t.Clock.Add(pruneIdleEvery)
@@ -60,7 +53,7 @@ func (p *Pruner) Prune(c VersionedCluster, index kv.Keyspace, no uint8, added in
 		if err != nil {
 			return err
 		}
-		deleted, err := s.prune(c, entries)
+		deleted, err := s.prune(entries)
 		if err != nil {
 			return err
 		}
@@ -76,7 +69,7 @@ func (p *Pruner) Prune(c VersionedCluster, index kv.Keyspace, no uint8, added in
 
 // prune deletes those of the entries that are void, and returns their number. It skips the partitions
 // that do not respond.
-func (s *sweep) prune(c VersionedCluster, entries []kv.Expiry) (int, *kv.Error) {
+func (s *sweep) prune(entries []kv.Expiry) (int, *kv.Error) {
 	s.known = nil // the list must be newer than the entries
 	var order []location
 	groups := map[location][]kv.Expiry{}
@@ -91,14 +84,14 @@ func (s *sweep) prune(c VersionedCluster, entries []kv.Expiry) (int, *kv.Error) 
 		var void []kv.Expiry
 		if at.partition != 0 && !s.failed[at] {
 			var err *kv.Error
-			_, void, err = compare(c, groups[at])
+			_, void, err = compare(s.cluster, groups[at])
 			s.failed[at] = err != nil
 		}
 		if s.failed[at] && s.known == nil {
 			s.loadKeyspaces()
 		}
 		if s.dropped(at.keyspace) {
-			void = slices.DeleteFunc(groups[at], func(e kv.Expiry) bool { return e.Version > subtract(c.Times().Observed, droppedAfter) })
+			void = slices.DeleteFunc(groups[at], func(e kv.Expiry) bool { return e.Version > subtract(s.cluster.Times().Observed, droppedAfter) })
 		}
 		for i := range void {
 			writes = append(writes, s.drop(&void[i]))
@@ -107,12 +100,12 @@ func (s *sweep) prune(c VersionedCluster, entries []kv.Expiry) (int, *kv.Error) 
 	if len(writes) == 0 {
 		return 0, nil
 	}
-	return len(writes), c.Commit([][]kv.Write{writes}, commitTimeout)[0]
+	return len(writes), s.cluster.Commit([][]kv.Write{writes}, commitTimeout)[0]
 }
 
 // compare divides entries by whether their keys still have their versions. An entry commits together with
 // its key, so a later read that finds another version proves it void for ever.
-func compare(c VersionedCluster, entries []kv.Expiry) (valid, void []kv.Expiry, _ *kv.Error) {
+func compare(c Cluster, entries []kv.Expiry) (valid, void []kv.Expiry, _ *kv.Error) {
 	var keys []kv.Key
 	position := map[string]int{}
 	for _, e := range entries {

@@ -82,15 +82,13 @@ func (s *sweep) drop(e *kv.Expiry) kv.Write {
 // steps of cluster time.
 func (s *sweep) clock(entries []kv.Expiry) (*kv.ClusterTime, *kv.Error) {
 	t := s.cluster.Times()
-	if c, ok := s.cluster.(TimedCluster); ok {
-		clock, err := c.ClusterTime()
-		if err != nil {
-			return nil, err
-		}
-		if clock != nil {
-			clock.Now = subtract(clock.Now, clockMargin)
-			return clock, nil
-		}
+	clock, err := s.cluster.ClusterTime()
+	if err != nil {
+		return nil, err
+	}
+	if clock != nil {
+		clock.Now = subtract(clock.Now, clockMargin)
+		return clock, nil
 	}
 	if !slices.ContainsFunc(entries, func(e kv.Expiry) bool { return e.End() > t.Observed && e.End() <= t.Present }) {
 		return &kv.ClusterTime{Now: t.Observed}, nil
@@ -139,10 +137,7 @@ func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 // narrow returns smaller groups to retry after a commit has found a changed key, and the entries that are
 // void. If the versions cannot be read, the groups are the two halves.
 func (s *sweep) narrow(g group) (retry []group, void []kv.Expiry) {
-	var valid []kv.Expiry
-	if c, ok := s.cluster.(VersionedCluster); ok {
-		valid, void, _ = compare(c, g.entries)
-	}
+	valid, void, _ := compare(s.cluster, g.entries)
 	switch half := len(g.entries) / 2; {
 	case len(void) == 0:
 		retry = []group{{g.location, g.entries[:half]}, {g.location, g.entries[half:]}}

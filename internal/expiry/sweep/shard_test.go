@@ -172,3 +172,9 @@ func entryMovedBehindASweepIsFound(t testing.TB) {
 		t.Errorf("%d rows are left", len(m.rows))
 	}
 }
+
+func (m *memory) ClusterTime() (*kv.ClusterTime, *kv.Error) { return nil, nil }
+
+func (m *memory) Versions([]kv.Key) ([]kv.Timestamp, *kv.Error) {
+	return nil, kv.Errorf(kv.Unavailable, "the versions cannot be read")
+}
