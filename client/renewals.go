@@ -6,14 +6,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/asleep"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // leases tracks the leases that a client renews. One goroutine renews them as long as there are
 // any. Closing the client waits for all goroutines in running.
 type leases struct {
-	asleep func() time.Duration // asleep.Total, except in tests
+	asleep func() time.Duration // timeAsleep, except in tests
 
 	mu       sync.Mutex
 	held     map[LeaseID]*leaseTerm
@@ -37,7 +36,7 @@ const releaseWaitMax = time.Second
 const sleepCheckEvery = time.Second
 
 func newLeases() *leases {
-	s := &leases{asleep: asleep.Total, held: map[LeaseID]*leaseTerm{}, wake: make(chan struct{}, 1)}
+	s := &leases{asleep: timeAsleep, held: map[LeaseID]*leaseTerm{}, wake: make(chan struct{}, 1)}
 	s.releaseCtx, s.cancelReleases = context.WithCancel(context.Background())
 	return s
 }

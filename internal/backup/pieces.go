@@ -4,7 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 
-	"github.com/kvd-db/kvd/internal/pieces"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -29,7 +29,7 @@ func (c cluster) readOmitted(ctx context.Context, k kv.Keyspace, omitted *kv.Rev
 	ranked := c.newSorter(keys, takeNewer)
 	defer ranked.discard()
 	ask := func(q *kv.Changes) (*kv.RevisedAnswer, error) { return c.revised(ctx, k, &kv.Revised{Changes: q}) }
-	err = pieces.Read(omitted, ask, func(rank uint64, change *kv.Change) error {
+	err = router.ReadPieces(omitted, ask, func(rank uint64, change *kv.Change) error {
 		x := record{KeyValue: change.KeyValue, deleted: change.Deleted}
 		x.Key = append(binary.BigEndian.AppendUint64(nil, rank), x.Key...)
 		return ranked.add(ctx, x)

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kvd-db/kvd/internal/hold"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -102,7 +101,7 @@ func (m *manifest) setSettings(a *kv.PolicyAnswer) {
 }
 
 func (c cluster) holdCompaction(ctx context.Context, k kv.Keyspace) (release func()) {
-	return hold.Compaction(ctx, func(ctx context.Context, q *kv.Revised) { _, _ = c.router.Revised(ctx, k, q) })
+	return router.HoldCompaction(ctx, func(ctx context.Context, q *kv.Revised) { _, _ = c.router.Revised(ctx, k, q) })
 }
 
 // report tells the cluster the newest restorable point. A failure does not affect the backup, and

@@ -7,7 +7,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/access/usage"
 	"github.com/kvd-db/kvd/internal/transport/certs"
-	"github.com/kvd-db/kvd/internal/transport/hostname"
+	"github.com/kvd-db/kvd/internal/transport/origin"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -49,7 +49,7 @@ func (c *Console) admitPlain(w http.ResponseWriter, r *http.Request) bool {
 		http.Redirect(w, r, "https://"+r.Host+r.URL.RequestURI(), http.StatusTemporaryRedirect)
 		return false
 	}
-	return hostname.Admit(w, r, c.options.Names)
+	return origin.AdmitHost(w, r, c.options.Names)
 }
 
 // allowsPlaintext reports whether the node grants full access over unencrypted connections.

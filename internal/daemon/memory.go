@@ -12,7 +12,7 @@ import (
 	"github.com/kvd-db/kvd/internal/host"
 	"github.com/kvd-db/kvd/internal/resource/cgroup"
 	"github.com/kvd-db/kvd/internal/resource/sizing"
-	"github.com/kvd-db/kvd/internal/transport/hostname"
+	"github.com/kvd-db/kvd/internal/transport/origin"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -70,7 +70,7 @@ func (l *layers) deriveSizesOn(machine, heap int64) error {
 	}
 	memory, source := min(limit, machine), memoryLimit
 	if limit == 0 || l.source[memoryLimit] == fromParent { // nothing has promised this memory to the node
-		memory, source = sizing.Unlimited(cmp.Or(memory, machine), hostname.OnLoopback(l.merged.String("listen"))), fromMachine
+		memory, source = sizing.Unlimited(cmp.Or(memory, machine), origin.OnLoopback(l.merged.String("listen"))), fromMachine
 	}
 	if heap = max(heap, heapPlanMin); heap < memory {
 		memory, source = heap, fromHeap

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/internal/redact"
-	"github.com/kvd-db/kvd/internal/transport/hostname"
+	"github.com/kvd-db/kvd/internal/transport/origin"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -41,7 +41,7 @@ func (h *Host) startHTTP(listener net.Listener) *http.Server {
 		mux.Handle("/{$}", c)
 		mux.Handle("/console/", c)
 	}
-	if hostname.OnLoopback(listener.Addr().String()) {
+	if origin.OnLoopback(listener.Addr().String()) {
 		mux.Handle("/debug/pprof/", h.profiles())
 	}
 	s := &http.Server{

@@ -14,8 +14,8 @@ import (
 	"github.com/kvd-db/kvd/internal/core"
 	"github.com/kvd-db/kvd/internal/host/datadir"
 	"github.com/kvd-db/kvd/internal/transport/certs"
-	"github.com/kvd-db/kvd/internal/transport/hostname"
 	"github.com/kvd-db/kvd/internal/transport/mux"
+	"github.com/kvd-db/kvd/internal/transport/origin"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition"
@@ -282,7 +282,7 @@ func (n *Network) CheckListen(name, address string) error {
 		return kv.Errorf(kv.Invalid, "--%s %q must have the form HOST:PORT and be at most %d bytes long",
 			name, address, kv.AddressBytesMax)
 	}
-	if n.Certs == nil && !n.Insecure && !hostname.OnLoopback(address) {
+	if n.Certs == nil && !n.Insecure && !origin.OnLoopback(address) {
 		return kv.Errorf(kv.Invalid,
 			"--%s %s is reachable from other machines; use --certs (create them with kvd cert), listen on 127.0.0.1, or pass --insecure if the network is trusted", name, address)
 	}

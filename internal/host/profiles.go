@@ -5,7 +5,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/host/profiles"
 	"github.com/kvd-db/kvd/internal/transport/certs"
-	"github.com/kvd-db/kvd/internal/transport/hostname"
+	"github.com/kvd-db/kvd/internal/transport/origin"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -22,7 +22,7 @@ func (h *Host) profiles() http.HandlerFunc {
 		case err == nil:
 			admitted := r.TLS != nil
 			if !admitted {
-				admitted = hostname.Admit(w, r, names)
+				admitted = origin.AdmitHost(w, r, names)
 			}
 			if admitted {
 				profiles.Serve(w, r)

@@ -3,7 +3,7 @@ package undo
 import (
 	"context"
 
-	"github.com/kvd-db/kvd/internal/hold"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -43,7 +43,7 @@ func (r *revisioned) now(ctx context.Context) (Point, *kv.Error) {
 // hold has an effect only for an admin. Any other user is refused once.
 func (r *revisioned) hold(ctx context.Context) func() {
 	denied := false
-	return hold.Compaction(ctx, func(ctx context.Context, q *kv.Revised) {
+	return router.HoldCompaction(ctx, func(ctx context.Context, q *kv.Revised) {
 		if !denied {
 			_, err := r.router.Revised(ctx, r.Keyspace, q)
 			denied = err != nil && err.Kind == kv.Denied

@@ -19,7 +19,6 @@ import (
 
 	"github.com/kvd-db/kvd/internal/resource/admission"
 	"github.com/kvd-db/kvd/internal/transport/certs"
-	"github.com/kvd-db/kvd/internal/transport/hostname"
 	"github.com/kvd-db/kvd/internal/transport/mux"
 	"github.com/kvd-db/kvd/internal/transport/origin"
 )
@@ -162,7 +161,7 @@ func (g *gateway) checkOrigin(r *http.Request) error {
 	if err := origin.Check(r, o.Origins); err != nil {
 		return grpcstatus.Error(codes.PermissionDenied, "etcdserver: "+err.Message)
 	}
-	if r.TLS == nil && len(o.Hosts) > 0 && !slices.Contains(o.Hosts, "*") && !hostname.Known(r.Host, o.Hosts) {
+	if r.TLS == nil && len(o.Hosts) > 0 && !slices.Contains(o.Hosts, "*") && !origin.KnownHost(r.Host, o.Hosts) {
 		return grpcstatus.Errorf(codes.PermissionDenied,
 			"etcdserver: the host name %.128q is not in this node's whitelist: use a listed name, an IP address or TLS", r.Host)
 	}

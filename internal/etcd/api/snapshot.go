@@ -15,8 +15,7 @@ import (
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/access/usage"
 	"github.com/kvd-db/kvd/internal/etcd/snapshot"
-	"github.com/kvd-db/kvd/internal/hold"
-	"github.com/kvd-db/kvd/internal/pieces"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -67,7 +66,7 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, to pb.Maintenance_S
 func (x *snapshots) make(ctx context.Context) (*snapshot.Writer, error) {
 	s := x.server
 	if v := s.options.Version; v != nil && v() >= kv.VersionUpkeep {
-		defer hold.Compaction(ctx, func(ctx context.Context, q *kv.Revised) { _, _ = s.options.Store.Ask(ctx, q) })()
+		defer router.HoldCompaction(ctx, func(ctx context.Context, q *kv.Revised) { _, _ = s.options.Store.Ask(ctx, q) })()
 	}
 	if _, hasReplica := s.options.knownLeader(ctx); !hasReplica {
 		return x.makeFrom(ctx, s.options.Store)
@@ -236,7 +235,7 @@ func (x snapshotSource) omitted(ctx context.Context, file *snapshot.Writer, a *k
 		return piece.Revised, nil
 	}
 	return file.LargeRevision(a.Revision, func(add func(uint64, *kv.Change) error) error {
-		return pieces.Read(a, ask, func(rank uint64, c *kv.Change) error {
+		return router.ReadPieces(a, ask, func(rank uint64, c *kv.Change) error {
 			c.Key = user(c.Key)
 			return add(rank, c)
 		})

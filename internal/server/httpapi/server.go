@@ -19,7 +19,6 @@ import (
 	"github.com/kvd-db/kvd/internal/resource/admission"
 	"github.com/kvd-db/kvd/internal/server/api"
 	"github.com/kvd-db/kvd/internal/transport/certs"
-	"github.com/kvd-db/kvd/internal/transport/hostname"
 	"github.com/kvd-db/kvd/internal/transport/identity"
 	"github.com/kvd-db/kvd/internal/transport/mux"
 	"github.com/kvd-db/kvd/internal/transport/origin"
@@ -181,7 +180,7 @@ func (s *Server) admit(ctx context.Context, r *http.Request) (status int, _ *kv.
 		return 0, guard.Refused(client.Denied(err))
 	}
 	// With TLS, a browser itself refuses a name that is not in the node's certificate.
-	if !certs.PeerOfCall(ctx).Encrypted && r.Header.Get(programHeader) == "" && !hostname.Known(r.Host, s.options.Names()) {
+	if !certs.PeerOfCall(ctx).Encrypted && r.Header.Get(programHeader) == "" && !origin.KnownHost(r.Host, s.options.Names()) {
 		return 0, guard.Refused(client.Denied(denial("the Host header is not a name of this node: use an IP address, localhost or the name in --advertise, or add the name to --http-hosts")))
 	}
 	node := s.options.Node

@@ -20,7 +20,7 @@ const Any = "*"
 //
 // The node's own origin gets no exception, because after DNS rebinding a foreign page has that
 // origin. Browsers send Origin with every method except GET and HEAD, so Check also stops rebinding
-// for those methods. A handler that returns data for a plaintext GET needs package hostname too.
+// for those methods. A handler that returns data for a plaintext GET needs AdmitHost too.
 func Check(r *http.Request, allowed []string) *kv.Error {
 	for _, o := range r.Header.Values("Origin") {
 		if !slices.ContainsFunc(allowed, func(a string) bool { return a == Any || strings.EqualFold(strings.TrimSuffix(a, "/"), o) }) {

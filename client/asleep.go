@@ -1,6 +1,6 @@
 //go:build linux || darwin
 
-package asleep
+package client
 
 import (
 	"sync/atomic"
@@ -13,21 +13,22 @@ import (
 // machine runs.
 const sleepMin = int64(10 * time.Millisecond)
 
-var total atomic.Int64 // ns
+var asleepTotal atomic.Int64 // ns
 
-// Total returns how long the machine has been suspended since it started. It never decreases.
-func Total() time.Duration {
+// timeAsleep returns how long the machine has been suspended since it started. It never decreases.
+// Go's clocks and timers omit that time, but a lease runs out during it (rule L20).
+func timeAsleep() time.Duration {
 	// In this order, a delay between the readings is never mistaken for sleep.
 	var all, awake unix.Timespec
 	if unix.ClockGettime(clockWithSleep, &all) != nil || unix.ClockGettime(clockWithoutSleep, &awake) != nil {
-		return time.Duration(total.Load())
+		return time.Duration(asleepTotal.Load())
 	}
 	measured := all.Nano() - awake.Nano()
 	for {
-		known := total.Load()
+		known := asleepTotal.Load()
 		if measured < known+sleepMin {
 			return time.Duration(known)
 		}
-		total.CompareAndSwap(known, measured)
+		asleepTotal.CompareAndSwap(known, measured)
 	}
 }

@@ -1,7 +1,4 @@
-// Package hostname protects plain HTTP against DNS rebinding. In that attack, a web page's domain
-// is made to resolve to a node's address, so that the page can read whatever the node serves
-// without authentication.
-package hostname
+package origin
 
 import (
 	"fmt"
@@ -12,10 +9,13 @@ import (
 	"strings"
 )
 
-// Admit reports whether a request's Host header is an IP address, localhost or one of the node's
+// This file protects plain HTTP against DNS rebinding. In that attack, a web page's domain is made to
+// resolve to a node's address, so that the page can read whatever the node serves without authentication.
+
+// AdmitHost reports whether a request's Host header is an IP address, localhost or one of the node's
 // own names, which may include ports. If not, it responds with status 403.
-func Admit(w http.ResponseWriter, r *http.Request, own []string) bool {
-	if Known(r.Host, own) {
+func AdmitHost(w http.ResponseWriter, r *http.Request, own []string) bool {
+	if KnownHost(r.Host, own) {
 		return true
 	}
 	const text = "%q is no name of this node. Open this page by an IP address, by localhost, or by the name in --admin-listen or --advertise."
@@ -23,8 +23,8 @@ func Admit(w http.ResponseWriter, r *http.Request, own []string) bool {
 	return false
 }
 
-// Known reports whether host is an IP address, localhost or one of the names in own.
-func Known(host string, own []string) bool {
+// KnownHost reports whether host is an IP address, localhost or one of the names in own.
+func KnownHost(host string, own []string) bool {
 	name := bare(host)
 	if _, err := netip.ParseAddr(name); err == nil || name == "localhost" {
 		return true

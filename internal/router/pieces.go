@@ -1,5 +1,4 @@
-// Package pieces reads a revision that is too large for one response (rule R36).
-package pieces
+package router
 
 import (
 	"bytes"
@@ -7,9 +6,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Read passes the changes of the revision that a response has omitted to each, in key order. ask
-// sends a request to the keyspace. Sorting by the ranks restores the order of the transaction.
-func Read(omitted *kv.RevisedAnswer, ask func(*kv.Changes) (*kv.RevisedAnswer, error), each func(rank uint64, c *kv.Change) error) error {
+// ReadPieces reads a revision that is too large for one response (rule R36), and passes its changes to
+// each, in key order. ask sends a request to the keyspace. Sorting by the ranks restores the order of
+// the transaction.
+func ReadPieces(
+	omitted *kv.RevisedAnswer,
+	ask func(*kv.Changes) (*kv.RevisedAnswer, error),
+	each func(rank uint64, c *kv.Change) error,
+) error {
 	revision, rest := omitted.Revision, *omitted.Omitted
 	var read uint32 // breaks ties between positions; a revision has far fewer than 2^32 changes
 	for {

@@ -1,4 +1,4 @@
-package asleep
+package client
 
 import "golang.org/x/sys/unix"
 
