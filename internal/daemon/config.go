@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -10,8 +9,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/knadh/koanf/parsers/toml/v2"
-	"github.com/knadh/koanf/v2"
+	"github.com/pelletier/go-toml/v2"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -77,15 +75,15 @@ func (v *flagValue) Type() string { return v.placeholder }
 
 // layers holds the settings merged from all sources. Later sources override earlier ones.
 type layers struct {
-	merged *koanf.Koanf
+	values map[string]string
 	source map[string]string // the source of each key's value
 }
 
 // loadLayers merges the defaults, the configuration file, the environment and the flags, in
 // increasing order of precedence. An unknown key or a blank value in any source is an error.
 func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
-	l := &layers{merged: koanf.New("."), source: map[string]string{}}
-	defaults := map[string]any{}
+	l := &layers{values: map[string]string{}, source: map[string]string{}}
+	defaults := map[string]string{}
 	for _, s := range settings {
 		defaults[s.key] = s.def
 	}
@@ -96,27 +94,21 @@ func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
 	if f := flags.Lookup(configFlag); f != nil && f.Changed {
 		file = f.Value.String()
 	}
-	if err := l.load(defaults, "default"); err != nil {
-		return nil, err
-	}
+	l.load(defaults, "default")
 	if file != "" {
 		values, err := fromFile(file)
 		if err != nil {
 			return nil, err
 		}
-		if err := l.load(values, "file "+file); err != nil {
-			return nil, err
-		}
+		l.load(values, "file "+file)
 	}
 	// In a shell that also runs kvcli, KVD_CERTS names a client's directory. That must not override the
 	// node's certificates in the file. If nothing else sets them, applyCerts refuses the directory.
-	if dir, _ := env["certs"].(string); l.source["certs"] != "default" && certs.IsClientFolder(dir) {
+	if l.source["certs"] != "default" && certs.IsClientFolder(env["certs"]) {
 		delete(env, "certs")
 	}
-	if err := l.load(env, "environment"); err != nil {
-		return nil, err
-	}
-	given := map[string]any{}
+	l.load(env, "environment")
+	given := map[string]string{}
 	for _, s := range settings {
 		if !flags.Changed(s.key) {
 			continue
@@ -127,52 +119,30 @@ func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
 		}
 		given[s.key] = text
 	}
-	if err := l.load(given, "flag"); err != nil {
-		return nil, err
-	}
-	return l, l.deriveSizes()
+	l.load(given, "flag")
+	l.deriveSizes()
+	return l, nil
 }
 
 // load merges one source over the sources loaded before it.
-func (l *layers) load(values map[string]any, source string) error {
-	if err := l.merged.Load(mapProvider(values), nil); err != nil {
-		return kv.Errorf(kv.Invalid, "%s: %v", source, err)
-	}
-	for key := range values {
+func (l *layers) load(values map[string]string, source string) {
+	for key, value := range values {
+		l.values[key] = value
 		l.source[key] = source
 	}
-	return nil
 }
 
-// mapProvider is a koanf provider for a map.
-type mapProvider map[string]any
-
-// ReadBytes implements koanf.Provider. It is never called, because a map needs no parser.
-func (m mapProvider) ReadBytes() ([]byte, error) {
-	return nil, errors.New("mapProvider does not support ReadBytes")
-}
-
-// Read returns the map.
-func (m mapProvider) Read() (map[string]any, error) { return m, nil }
-
-// fileProvider is a koanf provider for the file at a path.
-type fileProvider string
-
-// ReadBytes reads the file.
-func (p fileProvider) ReadBytes() ([]byte, error) { return os.ReadFile(string(p)) }
-
-// Read implements koanf.Provider. It is never called, because a file needs a parser.
-func (p fileProvider) Read() (map[string]any, error) {
-	return nil, errors.New("fileProvider does not support Read")
-}
-
-func fromFile(path string) (map[string]any, error) {
-	k := koanf.New(".")
-	if err := k.Load(fileProvider(path), toml.Parser()); err != nil {
+func fromFile(path string) (map[string]string, error) {
+	var entries map[string]any
+	content, err := os.ReadFile(path)
+	if err == nil {
+		err = toml.Unmarshal(content, &entries)
+	}
+	if err != nil {
 		return nil, kv.Errorf(kv.Invalid, "the configuration file cannot be used: %s: %v", placeOfError(path, err), err)
 	}
-	values := map[string]any{}
-	for key, v := range k.Raw() {
+	values := map[string]string{}
+	for key, v := range entries {
 		if settingOf(key) == nil {
 			return nil, unknown(key, "the configuration file "+placeOfKey(path, key))
 		}
@@ -210,8 +180,8 @@ func asText(v any) (string, error) {
 }
 
 // fromEnvironment returns the settings in the KVD_* variables, and the path in KVD_CONFIG.
-func fromEnvironment(environ []string) (values map[string]any, file string, err error) {
-	values = map[string]any{}
+func fromEnvironment(environ []string) (values map[string]string, file string, err error) {
+	values = map[string]string{}
 	for _, e := range environ {
 		name, value, _ := strings.Cut(e, "=")
 		rest, ok := strings.CutPrefix(name, envPrefix)
@@ -244,7 +214,7 @@ func unknown(key, where string) error {
 func (l *layers) build() (*config, error) {
 	c := &config{memorySource: l.source[memoryLimit]}
 	for _, s := range settings {
-		if err := s.apply(c, l.merged.String(s.key)); err != nil {
+		if err := s.apply(c, l.values[s.key]); err != nil {
 			e := kv.AsError(err)
 			return nil, kv.Errorf(e.Kind, "%s (from %s)", e.Message, l.placeOf(s.key))
 		}
@@ -310,7 +280,7 @@ func (l *layers) print(c *cobra.Command, format string) error {
 		}
 		enc := json.NewEncoder(c.OutOrStdout())
 		for _, s := range settings {
-			if err := enc.Encode(row{s.key, l.merged.String(s.key), l.source[s.key]}); err != nil {
+			if err := enc.Encode(row{s.key, l.values[s.key], l.source[s.key]}); err != nil {
 				return err
 			}
 		}
@@ -319,7 +289,7 @@ func (l *layers) print(c *cobra.Command, format string) error {
 		w := tabwriter.NewWriter(c.OutOrStdout(), 0, 8, 2, ' ', 0)
 		fmt.Fprintln(w, "SETTING\tVALUE\tFROM")
 		for _, s := range settings {
-			fmt.Fprintf(w, "%s\t%s\t%s\n", s.key, l.merged.String(s.key), l.source[s.key])
+			fmt.Fprintf(w, "%s\t%s\t%s\n", s.key, l.values[s.key], l.source[s.key])
 		}
 		return w.Flush()
 	}

@@ -89,7 +89,7 @@ func TestConfigFileByEnvironment(t *testing.T) {
 	if err := os.WriteFile(path, []byte("data = \"/d\"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if l, err := layersOf(t, "", []string{"KVD_CONFIG=" + path}); err != nil || l.merged.String("data") != "/d" {
+	if l, err := layersOf(t, "", []string{"KVD_CONFIG=" + path}); err != nil || l.values["data"] != "/d" {
 		t.Errorf("got %v", err)
 	}
 }
@@ -107,8 +107,8 @@ func TestServiceLinks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := l.merged.String("data"); got != "d" || l.merged.String("join") != "" {
-		t.Errorf("settings are %v", l.merged.All())
+	if got := l.values["data"]; got != "d" || l.values["join"] != "" {
+		t.Errorf("settings are %v", l.values)
 	}
 	for _, mistake := range []string{"KVD_PORT=7411", "KVD_HOST=10.0.0.11", "KVD_SERVICE_HOST=me", "KVD_NAME=n1", "KVD_LISTEN_PORT=7411", "KVD_LISTN=tcp://10.0.0.11:7411"} {
 		name, _, _ := strings.Cut(mistake, "=")

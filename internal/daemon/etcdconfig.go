@@ -54,12 +54,8 @@ func etcdConfig(e *flags.Config, environ []string) (*config, error) {
 			own[key] = value
 		}
 	}
-	if err := l.load(own, "etcd's settings"); err != nil {
-		return nil, err
-	}
-	if err := l.deriveSizes(); err != nil { // they depend on the listen address
-		return nil, err
-	}
+	l.load(own, "etcd's settings")
+	l.deriveSizes() // they depend on the listen address
 	c, err := l.build()
 	if err != nil {
 		return nil, err
@@ -89,7 +85,7 @@ func etcdConfig(e *flags.Config, environ []string) (*config, error) {
 }
 
 // etcdSettings returns the settings of kvd start that etcd's settings decide.
-func etcdSettings(e *flags.Config) (map[string]any, error) {
+func etcdSettings(e *flags.Config) (map[string]string, error) {
 	data, advertise := filepath.Join(e.DataDir, etcdStoreDir), ""
 	if len(e.Cluster.Advertise) > 0 {
 		advertise = e.Cluster.Advertise[0].Address
@@ -106,7 +102,7 @@ func etcdSettings(e *flags.Config) (map[string]any, error) {
 	if join != nil && !e.Cluster.Existing {
 		join = append(join, advertise)
 	}
-	return map[string]any{
+	return map[string]string{
 		"data": data, "listen": e.Cluster.Listen[0].Address, "advertise": advertise, "join": strings.Join(join, ","),
 		"certs": "", "insecure": "true", // etcdConfig replaces both
 		"etcd-listen": "", "log-level": e.Log.Level, "log-format": e.Log.Format, "slow-request": max(e.Log.SlowRequest, 1).String(),

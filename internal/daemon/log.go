@@ -31,7 +31,7 @@ func requestedLogFormat(args, environ []string) string {
 		args = args[1:]
 	}
 	if l, err := loadLayers(f, environ); err == nil {
-		return l.merged.String(key)
+		return l.values[key]
 	}
 	if !f.Changed(key) {
 		for _, e := range environ {

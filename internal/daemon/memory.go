@@ -49,28 +49,26 @@ const requestBytesMin = kv.CommitBytesMax + 32<<20
 // deriveSizes fits the settings that were not set explicitly to the memory limit, which defaults to that of
 // the cgroup. Without a limit, it fits them to the machine. GOMEMLIMIT can only shrink the caches. It may
 // be called again after further settings have been loaded.
-func (l *layers) deriveSizes() error {
+func (l *layers) deriveSizes() {
 	own := cgroup.Self()
 	if n := own.Memory(); n > 0 && l.source[memoryLimit] == "default" {
 		source := fromGroup
 		if own.MemoryShared() {
 			source = fromParent
 		}
-		if err := l.load(map[string]any{memoryLimit: kv.FormatBytes(n)}, source); err != nil {
-			return err
-		}
+		l.load(map[string]string{memoryLimit: kv.FormatBytes(n)}, source)
 	}
-	return l.deriveSizesOn(own.MachineMemory(), heapLimit)
+	l.deriveSizesOn(own.MachineMemory(), heapLimit)
 }
 
-func (l *layers) deriveSizesOn(machine, heap int64) error {
-	limit, err := units.ParseBytes(l.merged.String(memoryLimit))
+func (l *layers) deriveSizesOn(machine, heap int64) {
+	limit, err := units.ParseBytes(l.values[memoryLimit])
 	if err != nil {
-		return nil // an invalid limit is reported later, by layers.build
+		return // an invalid limit is reported later, by layers.build
 	}
 	memory, source := min(limit, machine), memoryLimit
 	if limit == 0 || l.source[memoryLimit] == fromParent { // nothing has promised this memory to the node
-		memory, source = sizing.Unlimited(cmp.Or(memory, machine), origin.OnLoopback(l.merged.String("listen"))), fromMachine
+		memory, source = sizing.Unlimited(cmp.Or(memory, machine), origin.OnLoopback(l.values["listen"])), fromMachine
 	}
 	if heap = max(heap, heapPlanMin); heap < memory {
 		memory, source = heap, fromHeap
@@ -80,15 +78,15 @@ func (l *layers) deriveSizesOn(machine, heap int64) error {
 	if limit > 0 {
 		sizes["request-bytes-max"] = min(max(sizing.Share(limit, 8), requestBytesMin), host.RequestBytesMaxDefault)
 	}
-	derived := map[string]any{}
+	derived := map[string]string{}
 	for key, size := range sizes {
-		current, err := units.ParseBytes(l.merged.String(key))
+		current, err := units.ParseBytes(l.values[key])
 		free := !l.explicit(key) || err == nil && current == 0
 		if free && size != current {
 			derived[key] = kv.FormatBytes(size)
 		}
 	}
-	return l.load(derived, source)
+	l.load(derived, source)
 }
 
 // explicit reports whether a setting was given, and is neither a default nor derived from the memory.

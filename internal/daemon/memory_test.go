@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"bytes"
-	"errors"
 	"math"
 	"runtime/debug"
 	"strings"
@@ -16,7 +15,7 @@ func configOn(t *testing.T, machine int64, args ...string) *config {
 	t.Helper()
 	l, err := layersOf(t, "", nil, append([]string{"--data", "d", "--insecure"}, args...)...)
 	if err == nil {
-		err = l.deriveSizesOn(machine, math.MaxInt64)
+		l.deriveSizesOn(machine, math.MaxInt64)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -100,9 +99,10 @@ func TestCachesFitUnderGOMEMLIMIT(t *testing.T) {
 	for _, limit := range []string{"0", "8GiB"} {
 		for _, heap := range []int64{1 << 20, 400 << 20, 1 << 30, 1 << 40} {
 			l, err := layersOf(t, "", nil, "--data", "d", "--memory-limit", limit)
-			if err := errors.Join(err, l.deriveSizesOn(64<<30, heap)); err != nil {
+			if err != nil {
 				t.Fatal(err)
 			}
+			l.deriveSizesOn(64<<30, heap)
 			c, err := l.build()
 			if err != nil {
 				t.Fatal(err)
@@ -131,9 +131,11 @@ func TestCachesAboveGOMEMLIMITAreReported(t *testing.T) {
 func TestParentsLimitGivesNoMoreThanTheMachine(t *testing.T) {
 	const machine = 64 << 30
 	l, err := layersOf(t, "", nil, "--data", "d", "--insecure", "--listen", "192.0.2.1:7411")
-	if err := errors.Join(err, l.load(map[string]any{memoryLimit: "62GiB"}, fromParent), l.deriveSizesOn(machine, math.MaxInt64)); err != nil {
+	if err != nil {
 		t.Fatal(err)
 	}
+	l.load(map[string]string{memoryLimit: "62GiB"}, fromParent)
+	l.deriveSizesOn(machine, math.MaxInt64)
 	c, err := l.build()
 	if err != nil {
 		t.Fatal(err)
