@@ -2,19 +2,18 @@ package daemon
 
 import (
 	"context"
-	"net"
 	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	systemd "github.com/coreos/go-systemd/v22/daemon"
 	"github.com/hashicorp/go-hclog"
 )
 
 const (
 	statusEvery = 500 * time.Millisecond
-	// notifyTimeout bounds a write to a service manager that does not read its socket.
+	// notifyTimeout keeps a service manager that does not read its socket from delaying the exit.
 	notifyTimeout = time.Second
 	// statusBytesMax keeps a message below the 4096 bytes that systemd reads.
 	statusBytesMax = 1024
@@ -28,22 +27,23 @@ type health interface {
 }
 
 // notifier reports the node's state to a service manager with the sd_notify(3) protocol. It does
-// nothing if NOTIFY_SOCKET is not set.
+// nothing if NOTIFY_SOCKET is not set. It sends only in the background, because a send blocks while
+// the manager's socket is full.
 type notifier struct {
-	socket string // a path, or an abstract name after "@"
-	log    hclog.Logger
-	warned sync.Once
-	ctx    context.Context
-	cancel context.CancelFunc
-	group  sync.WaitGroup
+	enabled bool
+	log     hclog.Logger
+	warned  sync.Once
+	ctx     context.Context
+	cancel  context.CancelFunc
+	group   sync.WaitGroup
 }
 
 // startNotifier returns a notifier that sends the node's status whenever it changes, and pings the
 // watchdog while the node is alive. It runs until close is called.
 func startNotifier(node health, log hclog.Logger) *notifier {
-	n := &notifier{socket: os.Getenv("NOTIFY_SOCKET"), log: log}
+	n := &notifier{enabled: os.Getenv("NOTIFY_SOCKET") != "", log: log}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	if n.socket == "" {
+	if !n.enabled {
 		return n
 	}
 	sent := ""
@@ -53,10 +53,11 @@ func startNotifier(node health, log hclog.Logger) *notifier {
 		}
 		return true
 	})
-	if timeout := watchdogTimeout(); timeout > 0 {
+	timeout, _ := systemd.SdWatchdogEnabled(false) // 0 unless this process has a valid watchdog
+	if timeout > 0 {
 		n.repeat(timeout/4, func() bool {
 			if node.Alive() == nil {
-				n.send("WATCHDOG=1")
+				n.send(systemd.SdNotifyWatchdog)
 			}
 			return true
 		})
@@ -67,21 +68,29 @@ func startNotifier(node health, log hclog.Logger) *notifier {
 // ready reports that the node is serving. It retries in the background until the message is
 // delivered, because the service manager would otherwise wait forever.
 func (n *notifier) ready() {
-	if n.socket != "" && !n.send("READY=1") {
-		n.repeat(statusEvery, func() bool { return !n.send("READY=1") })
+	if n.enabled {
+		n.repeat(statusEvery, func() bool { return !n.send(systemd.SdNotifyReady) })
 	}
 }
 
 // stopping reports that a graceful shutdown has begun.
 func (n *notifier) stopping() {
-	if n.socket != "" {
-		n.send("STOPPING=1")
+	if n.enabled {
+		n.group.Go(func() { n.send(systemd.SdNotifyStopping) })
 	}
 }
 
 func (n *notifier) close() {
 	n.cancel()
-	n.group.Wait()
+	sent := make(chan struct{})
+	go func() {
+		n.group.Wait()
+		close(sent)
+	}()
+	select {
+	case <-sent:
+	case <-time.After(notifyTimeout):
+	}
 }
 
 // repeat calls step periodically in a new goroutine, until step returns false or the notifier is
@@ -98,15 +107,9 @@ func (n *notifier) repeat(pause time.Duration, step func() bool) {
 	})
 }
 
-// send sends a message and reports whether it was delivered. It connects every time, because
-// systemd may have recreated its socket.
+// send sends a message and reports whether it was delivered.
 func (n *notifier) send(message string) bool {
-	conn, err := net.Dial("unixgram", n.socket)
-	if err == nil {
-		defer conn.Close()
-		_ = conn.SetWriteDeadline(time.Now().Add(notifyTimeout)) // fails only on a closed connection
-		_, err = conn.Write([]byte(message))
-	}
+	_, err := systemd.SdNotify(false, message)
 	if err != nil {
 		n.warned.Do(func() {
 			n.log.Warn("cannot notify the service manager; unset NOTIFY_SOCKET if there is none", "error", err)
@@ -125,14 +128,4 @@ func statusOf(node health) string {
 	}
 	status = strings.Join(strings.Fields(status), " ") // a newline would start another message
 	return strings.ToValidUTF8(status[:min(len(status), statusBytesMax)], "")
-}
-
-// watchdogTimeout returns how long the service manager waits for a ping before it kills this
-// process, or 0 if the watchdog is disabled.
-func watchdogTimeout() time.Duration {
-	if pid := os.Getenv("WATCHDOG_PID"); pid != "" && pid != strconv.Itoa(os.Getpid()) {
-		return 0
-	}
-	timeout, _ := time.ParseDuration(os.Getenv("WATCHDOG_USEC") + "us") // 0 if it is not set
-	return timeout
 }

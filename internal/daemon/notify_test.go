@@ -123,9 +123,34 @@ func TestNotifyFeedsTheWatchdogOnlyWhileAlive(t *testing.T) {
 	if node.times.Load() >= 0 {
 		t.Error("the watchdog was fed while the node was stuck")
 	}
-	t.Setenv("WATCHDOG_PID", strconv.Itoa(os.Getpid()+1))
-	if d := watchdogTimeout(); d != 0 {
-		t.Errorf("the watchdog of another process counts: %v", d)
+}
+
+func TestNotifyDoesNotWaitForAManagerThatDoesNotRead(t *testing.T) {
+	path := socketPath(t)
+	listenAsManager(t, path)
+	for full := false; !full; { // a new sender blocks only on the manager's queue, not on its own buffer
+		c, err := net.Dial("unixgram", path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = c.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
+		_, err = c.Write([]byte("STATUS=filler"))
+		full = err != nil
+		c.Close()
+	}
+	t.Setenv("NOTIFY_SOCKET", path)
+	n := startNotifier(&stuckNode{}, hclog.NewNullLogger())
+	returned := make(chan struct{})
+	go func() {
+		n.ready()
+		n.stopping()
+		n.close()
+		close(returned)
+	}()
+	select {
+	case <-returned:
+	case <-time.After(time.Minute):
+		t.Fatal("the node waits for the service manager")
 	}
 }
 
