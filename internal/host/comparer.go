@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/kvd-db/kvd/internal/core"
 	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/kv"
@@ -17,7 +19,7 @@ const compareBytesPerSecond = 16 << 20
 // comparer computes the checksums of the background comparison, one at a time and outside the reader
 // pool (rule Y2). It also closes the views of all digest tasks that a shutdown leaves unfinished.
 type comparer struct {
-	limit limiter
+	limit *rate.Limiter
 	done  func(*node.DigestTask)
 	group sync.WaitGroup
 	turn  sync.Mutex // held while a task runs
@@ -29,7 +31,7 @@ type comparer struct {
 
 func newComparer(done func(*node.DigestTask)) *comparer {
 	return &comparer{
-		limit:  limiter{perSecond: compareBytesPerSecond},
+		limit:  newLimiter(compareBytesPerSecond),
 		done:   done,
 		cancel: func() {},
 		open:   map[*node.DigestTask]bool{},
@@ -58,7 +60,7 @@ func (c *comparer) start(t *node.DigestTask) {
 	c.group.Go(func() {
 		c.turn.Lock()
 		defer c.turn.Unlock()
-		t.RunPaced(func(bytes int) error { return c.limit.wait(ctx, bytes) })
+		t.RunPaced(func(bytes int) error { return waitBytes(ctx, c.limit, bytes) })
 		c.finished(t)
 	})
 }

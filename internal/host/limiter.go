@@ -2,37 +2,28 @@ package host
 
 import (
 	"context"
-	"sync"
-	"time"
+
+	"golang.org/x/time/rate"
 )
 
-// limiter limits a rate in bytes per second. Each caller waits until the bytes sent before it have
-// used up their time.
-type limiter struct {
-	perSecond int64 // bytes per second, or Off
+// limiterBurstMax keeps a burst within an int.
+const limiterBurstMax = 1 << 30
 
-	mu   sync.Mutex
-	next time.Time // earliest time for the next send
+// newLimiter returns a limiter of bytes per second, which may be Off. It makes up for at most a tenth
+// of a second that was not used.
+func newLimiter(perSecond int64) *rate.Limiter {
+	if perSecond == Off {
+		return rate.NewLimiter(rate.Inf, limiterBurstMax)
+	}
+	return rate.NewLimiter(rate.Limit(perSecond), int(min(perSecond/10+1, limiterBurstMax)))
 }
 
-// wait blocks until n more bytes may be sent. It returns the context's error if ctx is done.
-func (l *limiter) wait(ctx context.Context, n int) error {
-	const burst = 100 * time.Millisecond // unused time that may be made up later
-	if l.perSecond == Off {
-		return ctx.Err()
-	}
-	l.mu.Lock()
-	now := time.Now()
-	if earliest := now.Add(-burst); l.next.Before(earliest) {
-		l.next = earliest
-	}
-	until := l.next
-	l.next = l.next.Add(time.Duration(float64(n) / float64(l.perSecond) * float64(time.Second)))
-	l.mu.Unlock()
-	if d := until.Sub(now); d > 0 {
-		select {
-		case <-ctx.Done():
-		case <-time.After(d):
+// waitBytes blocks until n more bytes may be sent. It takes them in pieces, because WaitN refuses more
+// than the burst.
+func waitBytes(ctx context.Context, l *rate.Limiter, n int) error {
+	for ; n > 0; n -= l.Burst() {
+		if err := l.WaitN(ctx, min(n, l.Burst())); err != nil {
+			return err
 		}
 	}
 	return ctx.Err()

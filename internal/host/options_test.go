@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -64,13 +65,20 @@ func TestParamsKeepTheirProportion(t *testing.T) {
 }
 
 func TestLimiterKeepsTheRate(t *testing.T) {
-	l := limiter{perSecond: 1 << 20}
-	if err := l.wait(t.Context(), 1<<30); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := l.wait(ctx, 1); err == nil {
-		t.Error("a gigabyte has gone at a megabyte a second, and the next byte goes at once")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		for perSecond, want := range map[int64]time.Duration{Off: 0, 1 << 20: 64 * time.Second, 1 << 62: 0} {
+			l, began := newLimiter(perSecond), time.Now()
+			if err := waitBytes(t.Context(), l, 64<<20); err != nil {
+				t.Fatal(err)
+			}
+			if took := time.Since(began).Round(time.Second); took != want { // in virtual time
+				t.Errorf("64 MiB at %d bytes per second took %v, want %v", perSecond, took, want)
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			cancel()
+			if err := waitBytes(ctx, l, 1); err == nil {
+				t.Errorf("a canceled wait at %d bytes per second succeeded", perSecond)
+			}
+		}
+	})
 }

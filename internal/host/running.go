@@ -317,7 +317,7 @@ func (h *Host) connectSnapshots(r *running, self func() link.Handshake) {
 	r.snapshots = &snapshots{
 		engine:  r.engine,
 		self:    self,
-		limit:   &limiter{perSecond: h.options.Limits.SnapshotBytesPerSecond},
+		limit:   newLimiter(h.options.Limits.SnapshotBytesPerSecond),
 		logger:  log.Named("snapshots"),
 		metrics: &h.metrics.snapshots,
 		admit:   r.receiver.Admit,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"go.etcd.io/raft/v3/raftpb"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/keepalive"
@@ -45,7 +46,7 @@ type snapshots struct {
 	received  func(from kv.NodeID, s *node.Snapshot)
 	damaged   func(p kv.PartitionID, err error) // reports a replica that is too corrupt to send
 	dial      func(address string, more ...grpc.DialOption) (*grpc.ClientConn, error)
-	limit     *limiter
+	limit     *rate.Limiter
 	pacing    *pace.Controller
 	logger    hclog.Logger
 	attempts  hclog.Logger // for the lines that each retry would repeat
@@ -169,7 +170,7 @@ func (s *snapshots) unreadable(x *node.SendSnapshot, err error) {
 // that work yields to requests when CPUs are scarce. Turning the rate limit off also turns this
 // throttling off, because the operator has then asked for speed.
 func (s *snapshots) pace(ctx context.Context) func(work func()) {
-	if s.limit.perSecond == Off {
+	if s.limit.Limit() == rate.Inf {
 		return func(work func()) { work() }
 	}
 	p := s.pacing.Pacer(pace.Snapshot, ctx.Done())
@@ -198,7 +199,7 @@ func (s *snapshots) pump(
 			break
 		}
 		w.pause()
-		if err = s.limit.wait(w.ctx, len(data)); err != nil {
+		if err = waitBytes(w.ctx, s.limit, len(data)); err != nil {
 			break
 		}
 		w.moved()

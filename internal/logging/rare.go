@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/time/rate"
 )
 
 const (
@@ -22,7 +23,7 @@ func Rare(log hclog.Logger) hclog.Logger { return RareAfter(log, rareBurst) }
 
 // RareAfter is like Rare, but allows a burst of the given number of lines.
 func RareAfter(log hclog.Logger, burst int) hclog.Logger {
-	return &rare{Logger: log, burst: burst, now: time.Now, messages: map[string]allowance{}}
+	return &rare{Logger: log, burst: burst, now: time.Now, messages: map[string]*allowance{}}
 }
 
 type rare struct {
@@ -31,12 +32,12 @@ type rare struct {
 	now   func() time.Time
 
 	mu       sync.Mutex
-	messages map[string]allowance
+	messages map[string]*allowance
 }
 
 // allowance is the token bucket of one message.
 type allowance struct {
-	fullAt  time.Time // when the whole burst is available again
+	lines   *rate.Limiter
 	omitted int
 }
 
@@ -60,15 +61,17 @@ func (r *rare) take(message string) (omitted int, due bool) {
 	defer r.mu.Unlock()
 	now := r.now()
 	a := r.messages[message]
-	if a.fullAt.Sub(now) > time.Duration(r.burst-1)*rareEvery {
-		a.omitted++
+	if a == nil {
+		a = &allowance{lines: rate.NewLimiter(rate.Every(rareEvery), r.burst)}
 		r.messages[message] = a
+	}
+	if !a.lines.AllowN(now, 1) {
+		a.omitted++
 		return 0, false
 	}
-	if a.fullAt.Before(now) {
-		a.fullAt = now
-	}
-	maps.DeleteFunc(r.messages, func(_ string, old allowance) bool { return old.fullAt.Before(now) })
-	r.messages[message] = allowance{fullAt: a.fullAt.Add(rareEvery)}
-	return a.omitted, true
+	// A full bucket is like a new one, so forgetting it bounds the map.
+	maps.DeleteFunc(r.messages, func(_ string, b *allowance) bool { return b.lines.TokensAt(now) >= float64(r.burst) })
+	omitted = a.omitted
+	a.omitted = 0
+	return omitted, true
 }
