@@ -166,22 +166,6 @@ func TestBadSettingsAreNamed(t *testing.T) {
 	}
 }
 
-func TestBytesAreReadAndWritten(t *testing.T) {
-	for text, n := range map[string]int64{"0": 0, "1": 1, "1KiB": 1 << 10, "64MiB": 64 << 20, "3 GiB": 3 << 30, "2TiB": 2 << 40, "7B": 7} {
-		if got, err := kv.ParseBytes(text); err != nil || got != n {
-			t.Errorf("%s is %d, %v; want %d", text, got, err, n)
-		}
-		if got, err := kv.ParseBytes(kv.FormatBytes(n)); err != nil || got != n {
-			t.Errorf("%d is written as %s, which is %d, %v", n, kv.FormatBytes(n), got, err)
-		}
-	}
-	for _, text := range []string{"", "x", "-1", "1.5MiB", "99999999999999999999"} {
-		if n, err := kv.ParseBytes(text); err == nil {
-			t.Errorf("%q is %d", text, n)
-		}
-	}
-}
-
 func TestDataDirectoryIsNoBucket(t *testing.T) {
 	l, err := layersOf(t, "", []string{"KVD_DATA=s3://bucket/node"})
 	if err == nil {

@@ -34,9 +34,9 @@ func ParseBytes(s string) (int64, error) {
 	return n.Int64(), nil
 }
 
-// FormatBytes rounds a size to about three digits in a binary unit, such as 1.5GiB. ParseBytes
+// RoundBytes rounds a size to about three digits in a binary unit, such as 1.5GiB. ParseBytes
 // accepts the result.
-func FormatBytes(n int64) string {
+func RoundBytes(n int64) string {
 	x, unit := float64(n), "B"
 	for _, larger := range []string{"KiB", "MiB", "GiB", "TiB"} {
 		if x < 1023.5 {

@@ -47,7 +47,7 @@ func TestSizes(t *testing.T) {
 		}
 	}
 	for n, want := range map[int64]string{0: "0B", 1023: "1023B", 1024: "1KiB", 1<<20 - 1: "1MiB", 3 << 29: "1.5GiB", 4e9: "3.7GiB", 123456789: "118MiB", 1 << 55: "32768TiB"} {
-		if got := FormatBytes(n); got != want {
+		if got := RoundBytes(n); got != want {
 			t.Errorf("%d is written as %s, want %s", n, got, want)
 		}
 	}
@@ -55,7 +55,9 @@ func TestSizes(t *testing.T) {
 
 // FuzzSizes checks that the sizes which kvd prints keep their value.
 func FuzzSizes(f *testing.F) {
-	f.Add("3 GiB")
+	for _, text := range []string{"0", "7B", "1KiB", "64MiB", "3 GiB", "2TiB", "4GB"} {
+		f.Add(text)
+	}
 	f.Fuzz(func(t *testing.T, text string) {
 		if n, err := ParseBytes(text); err == nil {
 			if again, err := ParseBytes(kv.FormatBytes(n)); err != nil || again != n {

@@ -15,7 +15,7 @@ func (r Record) withUnits() Record {
 	r = slices.Clone(r)
 	for i, f := range r {
 		if n, ok := f.Value.(Size); ok {
-			r[i].Value = units.FormatBytes(int64(n))
+			r[i].Value = units.RoundBytes(int64(n))
 		}
 	}
 	return r
