@@ -1,6 +1,11 @@
 package mux
 
-import "net"
+import (
+	"bytes"
+	"net"
+
+	"golang.org/x/net/http2"
+)
 
 // These limit the requests and bytes that an unauthenticated HTTP/2 connection may send until all its
 // requests have ended.
@@ -8,6 +13,9 @@ const (
 	gateRequestsMax = 16
 	gateBytesMax    = 64 << 10
 )
+
+// frameHeadBytes is the size of an HTTP/2 frame's header.
+const frameHeadBytes = 9
 
 // gate limits the memory of a mixed connection until it is admitted. It counts frames, because
 // net/http also holds a request before and after its handler, for as long as the client accepts no
@@ -49,10 +57,10 @@ func (g *gate) read(b []byte) (int, error) {
 	n, err := c.Read(b[:min(len(b), frameHeadBytes-len(g.header))])
 	g.header = append(g.header, b[:n]...)
 	if len(g.header) == frameHeadBytes {
-		h := g.header
-		g.header = h[:0]
-		g.payload = int(h[0])<<16 | int(h[1])<<8 | int(h[2])
-		if h[3] == frameHeaders {
+		frame, _ := http2.ReadFrameHeader(bytes.NewReader(g.header)) // fails only for a partial header
+		g.header = g.header[:0]
+		g.payload = int(frame.Length)
+		if frame.Type == http2.FrameHeaders {
 			g.requests++
 		}
 	}

@@ -3,12 +3,12 @@ package mux
 import (
 	"bytes"
 	"crypto/tls"
-	"encoding/binary"
-	"io"
 	"net/http"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"golang.org/x/net/http2"
 )
 
 // Entries of HPACK's static table.
@@ -22,27 +22,24 @@ func (p mixedPort) burst(t *testing.T, method, window byte, bodyFrames int) (res
 	c, err := tls.Dial("tcp", p.Addr().String(), p.config)
 	check(t, err)
 	defer c.Close()
-	out := bytes.NewBufferString(http2Preface)
-	frame := func(kind, flags, stream byte, payload ...byte) {
-		out.Write(append([]byte{0, byte(len(payload) >> 8), byte(len(payload)), kind, flags, 0, 0, 0, stream}, payload...))
-	}
-	const initialWindowSetting = 4
-	frame(frameSettings, 0, 0, 0, initialWindowSetting, 0, 0, 0, window)
-	for id := byte(1); id < 2*burstRequests; id += 2 {
-		frame(frameHeaders, flagEndHeaders, id, method, hpackRoot, hpackHTTPS)
+	out := bytes.NewBufferString(http2.ClientPreface)
+	frames := http2.NewFramer(out, c)
+	check(t, frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: uint32(window)}))
+	for id := uint32(1); id < 2*burstRequests; id += 2 {
+		check(t, frames.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: []byte{method, hpackRoot, hpackHTTPS}, EndHeaders: true}))
 		for range bodyFrames {
-			frame(frameData, 0, id, make([]byte, frameBytesMax)...)
+			check(t, frames.WriteData(id, false, make([]byte, frameBytesMax)))
 		}
 	}
 	go func() { _, _ = out.WriteTo(c) }() // ends when c closes
-	for head := make([]byte, frameHeadBytes); responses < burstRequests; {
-		if _, err := io.ReadFull(c, head); err != nil {
+	for responses < burstRequests {
+		frame, err := frames.ReadFrame()
+		if err != nil {
 			break
 		}
-		if head[3] == frameHeaders {
+		if frame.Header().Type == http2.FrameHeaders {
 			responses++
 		}
-		_, _ = io.CopyN(io.Discard, c, int64(binary.BigEndian.Uint32(head)>>8)) // after an error, the next read fails too
 	}
 	return responses
 }

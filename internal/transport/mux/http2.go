@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/net/http2"
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/kvd-db/kvd/internal/transport/certs"
@@ -52,7 +53,7 @@ func preferHTTP2(alpn []string) []string {
 // isMixed reports whether a connection that starts with first may carry both gRPC and HTTP.
 func (c *conn) isMixed(first []byte) bool {
 	t, ok := c.Conn.(*certs.Conn)
-	return ok && t.OfferedHTTP1() && string(first) == http2Preface[:MagicBytes] && c.listener.protocols[HTTP].HTTP2
+	return ok && t.OfferedHTTP1() && string(first) == http2.ClientPreface[:MagicBytes] && c.listener.protocols[HTTP].HTTP2
 }
 
 // mixedProtocol returns the kind and the protocol of a mixed connection. It may be a health probe,
@@ -93,7 +94,7 @@ type mixedConn struct {
 
 func newMixedConn(c encryptedConn) *mixedConn {
 	m := &mixedConn{Conn: c, client: c, state: c.ConnectionState(), probes: make(chan struct{}, mixedProbesMax)}
-	m.gate = gate{conn: c.conn, idle: make(chan struct{}, 1), payload: len(http2Preface)}
+	m.gate = gate{conn: c.conn, idle: make(chan struct{}, 1), payload: len(http2.ClientPreface)}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.calls = &http.Transport{
 		DialContext:        m.dial,

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,9 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 )
 
 // Report describes a refused connection.
@@ -94,7 +96,7 @@ func (c *conn) refuseUndecided(err error) {
 // is required.
 func plainRefusal(first []byte, p Protocol) Refusal {
 	switch {
-	case string(first) == http2Preface[:MagicBytes]:
+	case string(first) == http2.ClientPreface[:MagicBytes]:
 		return refuseGRPC
 	case p.Refuse != nil:
 		return p.Refuse
@@ -110,19 +112,6 @@ func RefuseHTTP(status int) Refusal {
 			status, http.StatusText(status), len(why)+1, why)
 	}
 }
-
-// The HTTP/2 constants that refuseHTTP2 needs (RFC 9113).
-const (
-	http2Preface   = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-	frameHeadBytes = 9
-	frameData      = 0
-	frameHeaders   = 1
-	frameSettings  = 4
-	frameGoAway    = 7
-	flagAck        = 1
-	flagEndStream  = 1
-	flagEndHeaders = 4
-)
 
 // refuseGRPC responds to every call with the code Unauthenticated until the connection's deadline.
 // The connection never reaches the gRPC server, but any gRPC client can still display the reason.
@@ -163,50 +152,38 @@ type recorder struct {
 // Write implements net.Conn.
 func (r *recorder) Write(b []byte) (int, error) { return r.written.Write(b) }
 
-// refuseHTTP2 sends the same response to every request until the connection's deadline.
+// refuseHTTP2 sends the same response to every request until the connection's deadline. It ignores
+// write errors, because a disconnected peer needs no reason.
 func refuseHTTP2(c net.Conn, fields [][2]string, body []byte) {
-	var answer []byte
+	var block bytes.Buffer
+	encoder := hpack.NewEncoder(&block)
 	for _, field := range fields {
-		answer = appendLiteral(appendLiteral(append(answer, 0), field[0]), field[1])
+		// A sensitive field stays out of the peer's table, so the block can be sent repeatedly.
+		_ = encoder.WriteField(hpack.HeaderField{Name: field[0], Value: field[1], Sensitive: true})
 	}
-	writeFrame(c, frameSettings, 0, 0, nil)
-	in := io.LimitReader(c, refusedBytesMax)
-	var head [frameHeadBytes]byte
-	var answered uint32
-	for skip := int64(len(http2Preface) - MagicBytes); ; skip = int64(binary.BigEndian.Uint32(head[:]) >> 8) {
-		_, _ = io.CopyN(io.Discard, in, skip) // on error, the next read fails too
-		if _, err := io.ReadFull(in, head[:]); err != nil {
+	response := http2.HeadersFrameParam{BlockFragment: block.Bytes(), EndHeaders: true, EndStream: body == nil}
+	in, out := io.LimitReader(c, refusedBytesMax), http2.NewFramer(c, nil)
+	_ = out.WriteSettings()
+	unread := int64(len(http2.ClientPreface) - MagicBytes)
+	for {
+		// Payloads are discarded, because ReadFrame would allocate memory for a peer that is refused.
+		_, _ = io.CopyN(io.Discard, in, unread) // on error, the next read fails too
+		frame, err := http2.ReadFrameHeader(in)
+		if err != nil {
 			break
 		}
-		switch kind, flags := head[3], head[4]; {
-		case kind == frameSettings && flags&flagAck == 0:
-			writeFrame(c, frameSettings, flagAck, 0, nil)
-		case kind == frameHeaders:
-			answered = binary.BigEndian.Uint32(head[5:])
-			if body == nil {
-				writeFrame(c, frameHeaders, flagEndHeaders|flagEndStream, answered, answer)
-			} else {
-				writeFrame(c, frameHeaders, flagEndHeaders, answered, answer)
-				writeFrame(c, frameData, flagEndStream, answered, body)
+		unread = int64(frame.Length)
+		switch {
+		case frame.Type == http2.FrameSettings && !frame.Flags.Has(http2.FlagSettingsAck):
+			_ = out.WriteSettingsAck()
+		case frame.Type == http2.FrameHeaders:
+			response.StreamID = frame.StreamID
+			_ = out.WriteHeaders(response)
+			if body != nil {
+				_ = out.WriteData(frame.StreamID, true, body)
 			}
 		}
 	}
 	_ = c.SetDeadline(time.Now().Add(evictionGrace))
-	// Later calls were not processed.
-	writeFrame(c, frameGoAway, 0, 0, binary.BigEndian.AppendUint64(nil, uint64(answered)<<32))
-}
-
-func writeFrame(c net.Conn, kind, flags byte, stream uint32, body []byte) {
-	b := append(binary.BigEndian.AppendUint32(nil, uint32(len(body))<<8|uint32(kind)), flags)
-	_, _ = c.Write(append(binary.BigEndian.AppendUint32(b, stream), body...)) // a disconnected peer needs no reason
-}
-
-// appendLiteral appends an HPACK string literal (RFC 7541, section 5.2).
-func appendLiteral(b []byte, s string) []byte {
-	const short = 127
-	b = append(b, byte(min(len(s), short)))
-	if len(s) >= short {
-		b = binary.AppendUvarint(b, uint64(len(s)-short))
-	}
-	return append(b, s...)
+	_ = out.WriteGoAway(response.StreamID, http2.ErrCodeNo, nil) // later calls were not processed
 }

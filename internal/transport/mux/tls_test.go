@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+
 	"github.com/kvd-db/kvd/internal/testkit/certstest"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 )
@@ -111,9 +114,21 @@ func (s *scripted) SetDeadline(time.Time) error { return nil }
 func FuzzRefuseGRPC(f *testing.F) {
 	f.Add("\x00\x00\x00\x04\x00\x00\x00\x00\x00" + "\x00\x00\x01\x01\x04\x00\x00\x00\x01x")
 	f.Fuzz(func(t *testing.T, frames string) {
-		c := &scripted{says: strings.NewReader(http2Preface[MagicBytes:] + frames)}
+		c := &scripted{says: strings.NewReader(http2.ClientPreface[MagicBytes:] + frames)}
 		refuseGRPC(c, certs.EncryptedOnly)
-		if n := strings.Count(c.told.String(), certs.EncryptedOnly); n > len(frames)/frameHeadBytes {
+		n, told := 0, http2.NewFramer(nil, &c.told)
+		told.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
+		for c.told.Len() > 0 {
+			frame, err := told.ReadFrame()
+			check(t, err)
+			if response, ok := frame.(*http2.MetaHeadersFrame); ok {
+				n++
+				if last := response.Fields[len(response.Fields)-1]; last.Value != certs.EncryptedOnly {
+					t.Errorf("the response ends with %v", last)
+				}
+			}
+		}
+		if n > len(frames)/frameHeadBytes {
 			t.Errorf("%d answers to %d bytes", n, len(frames))
 		}
 	})
