@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/assembly"
-	"github.com/kvd-db/kvd/internal/host/datadir"
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -158,7 +158,7 @@ func (u *upkeep) adopt(id kv.LeaseID) error {
 func (u *upkeep) save() error {
 	raw, err := json.Marshal(&u.ledger)
 	if err == nil {
-		err = datadir.WriteDurably(filepath.Join(u.dir, upkeepName), raw)
+		err = durable.WriteFile(filepath.Join(u.dir, upkeepName), raw)
 	}
 	if err != nil {
 		return kv.Errorf(kv.Internal, "cannot write the file %s in %s: %v; free some space or repair the disk", upkeepName, u.dir, err)

@@ -1,5 +1,5 @@
-// Package durable makes directory entries survive a power failure. Syncing a file does not sync its
-// entry, which belongs to the parent directory.
+// Package durable makes files and their directory entries survive a power failure. Syncing a file
+// does not sync its entry, which belongs to the parent directory.
 package durable
 
 import (

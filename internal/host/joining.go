@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/internal/host/datadir"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -60,7 +61,7 @@ func (r *readiness) markNew(dir *datadir.Dir) error {
 	if r.again.Load() {
 		content = []byte("again\n")
 	}
-	if err := datadir.WriteDurably(dir.File(joiningName), content); err != nil {
+	if err := durable.WriteFile(dir.File(joiningName), content); err != nil {
 		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart",
 			dir.File(joiningName), err)
 	}

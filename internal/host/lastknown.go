@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/internal/host/datadir"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
@@ -67,16 +68,9 @@ func (k *lastKnown) store(r *clusterRecord) {
 	if r.status.Version < lastKnownVersion {
 		return
 	}
-	path := k.dir.File(lastKnownFile)
-	b, err := r.encode()
-	if err == nil {
-		err = os.WriteFile(path+".new", b, 0o600)
-	}
-	if err == nil {
-		err = os.Rename(path+".new", path)
-	}
-	if err != nil { // not logged: the log and the engine already report disk problems
-		_ = os.Remove(path + ".new")
+	if b, err := r.encode(); err == nil {
+		// A failure is not logged: the log and the engine already report disk problems.
+		_ = durable.WriteFile(k.dir.File(lastKnownFile), b, durable.Unsynced)
 	}
 }
 

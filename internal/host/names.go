@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/host/datadir"
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/internal/resource/cadence"
 	"github.com/kvd-db/kvd/internal/transport/dial"
 )
@@ -25,7 +25,7 @@ func (h *Host) keepNames(ctx context.Context, _ *running) {
 	save := func() {
 		// A failure is retried and not logged: the log and the engine already report disk problems.
 		if b := dial.Export(); b != nil && !bytes.Equal(b, saved) {
-			if err := datadir.WriteDurably(path, b); err == nil {
+			if err := durable.WriteFile(path, b); err == nil {
 				saved = b
 			}
 		}

@@ -244,7 +244,7 @@ func (s *Survivor) Begin(plan *recovery.Plan) error {
 	if err := s.markOldCopy(plan); err != nil {
 		return s.incompleteError(err)
 	}
-	return s.incompleteError(datadir.WriteDurably(s.dir.File(recoveringName), plan.Encode()))
+	return s.incompleteError(durable.WriteFile(s.dir.File(recoveringName), plan.Encode()))
 }
 
 // markOldCopy makes Apply give up the store's replicas, if the plan has found it to be an old copy.

@@ -27,43 +27,20 @@ func (l local) write(_ context.Context, name string, data []byte, replace bool) 
 	return err
 }
 
+// writeFile creates the file's directory if it is missing.
 func writeFile(path string, data []byte, replace bool) error {
-	dir := filepath.Dir(path)
-	f, err := os.CreateTemp(dir, filepath.Base(path)+".*.tmp")
-	if errors.Is(err, fs.ErrNotExist) {
-		if err = durable.MkdirAll(dir, 0o700); err == nil {
-			f, err = os.CreateTemp(dir, filepath.Base(path)+".*.tmp")
-		}
+	options := []durable.Option{durable.Concurrent}
+	if !replace {
+		options = append(options, durable.Exclusive)
 	}
-	if err != nil {
+	err := durable.WriteFile(path, data, options...)
+	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	defer func() { _ = os.Remove(f.Name()) }() // it is gone if it was renamed
-	_, err = f.Write(data)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	if replace {
-		err = os.Rename(f.Name(), path)
-	} else {
-		err = link(f.Name(), path)
-	}
-	if err != nil {
-		return err
-	}
-	return durable.SyncDir(dir)
-}
-
-// link gives a file a name that does not exist yet. On a file system without hard links, such as
-// FAT, the check and the rename are separate steps.
-func link(from, to string) error {
-	if err := os.Link(from, to); err == nil || errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	if _, err := os.Lstat(to); err == nil {
-		return fs.ErrExist
-	}
-	return os.Rename(from, to)
+	return durable.WriteFile(path, data, options...)
 }
 
 func (l local) open(_ context.Context, name string) (io.ReadCloser, error) {

@@ -93,16 +93,8 @@ func (l *List) save() error {
 	if bytes.Equal(b, l.saved) {
 		return nil
 	}
-	path := filepath.Join(l.dir, fileName)
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err = durable.Rename(path+".new", path); err == nil {
+	err := durable.WriteFile(filepath.Join(l.dir, fileName), b)
+	if err == nil {
 		l.saved = b
 	}
 	return err

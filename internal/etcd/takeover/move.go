@@ -167,22 +167,9 @@ func (m *Move) record(d decision) error {
 
 func (m *Move) write(d decision) error {
 	b, _ := json.Marshal(d) // this type cannot fail to marshal
-	if err := writeDurably(m.options.record(), append(b, '\n')); err != nil {
+	if err := durable.WriteFile(m.options.record(), append(b, '\n')); err != nil {
 		return kv.Errorf(kv.Internal, "cannot record the move from etcd: %v; check the disk, and start kvd again", err)
 	}
 	m.decision = d
 	return nil
-}
-
-// writeDurably replaces a file atomically.
-func writeDurably(path string, content []byte) error {
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return durable.Rename(path+".new", path)
 }

@@ -41,7 +41,7 @@ func (o *Options) writeNotice() error {
 	if err := durable.MkdirAll(filepath.Dir(o.database()), 0o700); err != nil {
 		return err
 	}
-	return writeDurably(o.database(), []byte(notice))
+	return durable.WriteFile(o.database(), []byte(notice))
 }
 
 // Guard writes the notice if etcd's database is missing. etcd would take such a directory for a new

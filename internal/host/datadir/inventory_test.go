@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/internal/wal"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -22,7 +23,7 @@ func TestInventory(t *testing.T) {
 		"grown":     {func(_ wal.FS, p string) error { return os.Truncate(p, 100) }, false},
 		"deleted":   {func(_ wal.FS, p string) error { return os.Remove(p) }, true},
 		"truncated": {func(_ wal.FS, p string) error { return os.Truncate(p, 0) }, true},
-		"replaced":  {func(_ wal.FS, p string) error { return WriteDurably(p, []byte("records")) }, true},
+		"replaced":  {func(_ wal.FS, p string) error { return durable.WriteFile(p, []byte("records")) }, true},
 		"copied up": {copyUp, false},
 	} {
 		var v Inventory
@@ -40,7 +41,7 @@ func TestInventory(t *testing.T) {
 // copyUp imitates an overlay filesystem, which replaces a file of a lower layer with a copy when it
 // is opened for writing.
 func copyUp(log wal.FS, path string) error {
-	if err := WriteDurably(path, []byte("records")); err != nil {
+	if err := durable.WriteFile(path, []byte("records")); err != nil {
 		return err
 	}
 	f, err := log.Open(path)
@@ -98,9 +99,9 @@ func TestInventoryFollowsGrowth(t *testing.T) {
 func TestRenumberedInodeIsNamed(t *testing.T) {
 	var v Inventory
 	path := filepath.Join(t.TempDir(), "000001.sst")
-	err := WriteDurably(path, []byte("keys"))
+	err := durable.WriteFile(path, []byte("keys"))
 	v.Track(path, true)
-	if err := errors.Join(err, WriteDurably(path, []byte("keys"))); err != nil {
+	if err := errors.Join(err, durable.WriteFile(path, []byte("keys"))); err != nil {
 		t.Fatal(err)
 	}
 	if err := v.Check(); err == nil || !strings.Contains(err.Error(), "renumbers inodes") {

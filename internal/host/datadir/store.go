@@ -203,7 +203,7 @@ func (d *Dir) Update(change func(*Store)) error {
 	if bytes.Equal(encoded, encodeStore(d.Current())) {
 		return nil
 	}
-	if err := WriteDurably(d.File(StoreName), encoded); err != nil {
+	if err := durable.WriteFile(d.File(StoreName), encoded); err != nil {
 		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart",
 			d.File(StoreName), err)
 	}
@@ -258,31 +258,6 @@ func (d *Dir) checkStoreFile() error {
 
 // Close releases the lock.
 func (d *Dir) Close() { d.lock.release() }
-
-// WriteDurably atomically replaces a file: after a crash, it has either its old or its new content.
-func WriteDurably(path string, content []byte) error {
-	temp := path + ".new"
-	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	if err == nil {
-		err = f.Sync()
-	}
-	cerr := f.Close()
-	if err == nil {
-		err = cerr
-	}
-	if err == nil {
-		err = os.Rename(temp, path)
-	}
-	if err != nil {
-		_ = os.Remove(temp)
-		return err
-	}
-	return durable.SyncDir(filepath.Dir(path))
-}
 
 // firstEntry returns the name of the first entry in dir, ignoring those that file systems and tools
 // create, such as lost+found. It returns "" if there is none or dir does not exist.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"sync"
 
+	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/internal/recovery/witness"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -56,7 +57,7 @@ func (w *Witness) Save() error {
 	if bytes.Equal(encoded, w.saved) {
 		return nil
 	}
-	if err := WriteDurably(w.path, encoded); err != nil {
+	if err := durable.WriteFile(w.path, encoded); err != nil {
 		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart",
 			w.path, err)
 	}

@@ -251,16 +251,7 @@ func (r Request) writeKey(name string, key crypto.Signer) error {
 
 // replace writes a file atomically, so that a running node never reads a partial file.
 func (r Request) replace(name, text string) error {
-	f, err := os.CreateTemp(r.Dir, "."+name+"-*")
-	if err != nil {
-		return writeError(err)
-	}
-	defer os.Remove(f.Name())
-	_, err = f.WriteString(text)
-	if err := cmp.Or(err, f.Chmod(0o644), f.Sync(), f.Close()); err != nil {
-		return writeError(err)
-	}
-	return writeError(durable.Rename(f.Name(), filepath.Join(r.Dir, name)))
+	return writeError(durable.WriteFile(filepath.Join(r.Dir, name), []byte(text), durable.Concurrent, durable.Public))
 }
 
 func writeError(err error) error {
