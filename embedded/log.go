@@ -4,10 +4,11 @@ import (
 	"context"
 	"io"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/kvd-db/kvd/internal/logqueue"
 )
 
 const (
@@ -24,11 +25,9 @@ var logLevels = map[hclog.Level]slog.Level{
 // logQueue passes the node's log to the program's handler on its own goroutine. The event loop logs,
 // and must not wait for a handler that is blocked or that writes to the store.
 type logQueue struct {
-	handler    slog.Handler
-	least      hclog.Level
-	records    chan *slog.Record
-	dropped    atomic.Int64
-	stop, done chan struct{}
+	handler slog.Handler
+	least   hclog.Level
+	records *logqueue.Queue[slog.Record]
 }
 
 func startLog(to *slog.Logger) *logQueue {
@@ -36,8 +35,8 @@ func startLog(to *slog.Logger) *logQueue {
 	if to == nil {
 		to, least = slog.Default(), hclog.Warn
 	}
-	q := &logQueue{handler: to.Handler(), least: least, records: make(chan *slog.Record, logRecordsMax), stop: make(chan struct{}), done: make(chan struct{})}
-	go q.run()
+	q := &logQueue{handler: to.Handler(), least: least, records: logqueue.New[slog.Record](logRecordsMax)}
+	go q.records.Deliver(q.deliver)
 	return q
 }
 
@@ -58,35 +57,17 @@ func (q *logQueue) Accept(name string, level hclog.Level, message string, args .
 	r := slog.NewRecord(time.Now(), logLevels[level], message, 0)
 	r.Add("module", name)
 	r.Add(args...)
-	select {
-	case q.records <- &r:
-	default:
-		q.dropped.Add(1)
-	}
+	q.records.Add(r, 1)
 }
 
-func (q *logQueue) run() {
-	defer close(q.done)
-	for {
-		select {
-		case r := <-q.records:
-			_ = q.handler.Handle(context.Background(), *r) // there is nowhere to report this
-			if n := q.dropped.Swap(0); n > 0 {
-				slog.New(q.handler).Warn("dropped log records because the handler was slow", "module", "kvd", "records", n)
-			}
-		case <-q.stop:
-			if len(q.records) == 0 {
-				return
-			}
-		}
+func (q *logQueue) deliver(b logqueue.Batch[slog.Record]) {
+	for _, r := range b.Items {
+		_ = q.handler.Handle(context.Background(), r) // there is nowhere to report this
+	}
+	if b.Dropped > 0 {
+		slog.New(q.handler).Warn("dropped log records because the handler was slow", "module", "kvd", "records", b.Dropped)
 	}
 }
 
 // close delivers the queued records.
-func (q *logQueue) close() {
-	close(q.stop)
-	select {
-	case <-q.done:
-	case <-time.After(logFlushTimeout):
-	}
-}
+func (q *logQueue) close() { q.records.Close(logFlushTimeout) }

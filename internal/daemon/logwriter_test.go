@@ -100,5 +100,5 @@ func TestLastWords(t *testing.T) {
 	o.report("hello")
 	o.close() // returns although nothing is read
 	close(stuck.blocks)
-	<-o.ended
+	<-o.queue.Done()
 }

@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/logqueue"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -47,16 +48,12 @@ type Options struct {
 // Log is an open audit log. It is safe for concurrent use.
 type Log struct {
 	keyspace         func(kv.KeyspaceID) kv.Keyspace
-	wake             chan struct{} // capacity 1
-	closing, closed  chan struct{}
-	beginClose       sync.Once
+	queue            *logqueue.Queue[*Record]
 	written, dropped atomic.Int64
 	failure          atomic.Pointer[error]     // the cause of the last loss; nil unless a write failed
 	lostAt           atomic.Pointer[time.Time] // nil until the first loss
 
 	mu          sync.Mutex
-	queue       []*Record
-	queueBytes  int // includes the records that are being written
 	deniedSince time.Time
 	denied      int
 
@@ -80,30 +77,24 @@ func Open(o Options) (*Log, error) {
 	if err != nil {
 		return nil, kv.Errorf(kv.Invalid, "cannot open the audit log: %v; give each node a writable file of its own with --audit-log", err)
 	}
-	l := &Log{keyspace: o.Keyspace, file: f, wake: make(chan struct{}, 1), closing: make(chan struct{}), closed: make(chan struct{})}
+	l := &Log{keyspace: o.Keyspace, file: f, queue: logqueue.New[*Record](queueBytesMax)}
 	if unclean {
 		l.lostAt.Store(new(time.Now()))
 	}
 	l.Add(&Record{Op: opStart, Unclean: unclean})
-	go l.run()
+	go l.queue.Deliver(l.deliver)
 	return l, nil
 }
 
 // Add queues a record, or drops it if the queue is full. It takes ownership of r, and sets its time.
 func (l *Log) Add(r *Record) {
 	r.Time = time.Now()
-	l.mu.Lock()
-	if l.queueBytes+r.size() > queueBytesMax || r.Result == kv.Denied.String() && !l.allowDenial(r.Time) {
-		l.drop(1, nil)
-	} else {
-		l.queue = append(l.queue, r)
-		l.queueBytes += r.size()
+	allowed := r.Result != kv.Denied.String() || l.allowDenial(r.Time)
+	if allowed && l.queue.Add(r, r.size()) {
+		return
 	}
-	l.mu.Unlock()
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	l.drop(1, nil)
+	l.queue.Wake() // the file must mention the loss even if no record follows
 }
 
 // drop counts lost records. cause is nil unless a write failed.
@@ -114,6 +105,8 @@ func (l *Log) drop(records int64, cause error) {
 }
 
 func (l *Log) allowDenial(now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if now.Sub(l.deniedSince) >= time.Second {
 		l.deniedSince, l.denied = now, 0
 	}
@@ -152,48 +145,21 @@ func (l *Log) Overgrown() error {
 
 // Close writes the remaining records and marks the end as clean. If the file hangs, Close returns
 // anyway, and the goroutine ends when its write does.
-func (l *Log) Close() {
-	l.beginClose.Do(func() { close(l.closing) })
-	select {
-	case <-l.closed:
-	case <-time.After(closeWaitMax):
-	}
-}
-
-func (l *Log) run() {
-	defer close(l.closed)
-	for {
-		select {
-		case <-l.wake:
-			l.drain()
-			l.pause()
-		case <-l.closing:
-			l.drain()
-			(&Record{Time: time.Now(), Op: opStop}).encode(&l.lines, l.keyspace)
-			l.flush()
-			l.file.close()
-			return
-		}
-	}
-}
+func (l *Log) Close() { l.queue.Close(closeWaitMax) }
 
 // pause waits for writeEvery. It returns false at once if the log is closing.
 func (l *Log) pause() bool {
 	select {
 	case <-time.After(writeEvery):
 		return true
-	case <-l.closing:
+	case <-l.queue.Closing():
 		return false
 	}
 }
 
-// drain writes the queued records.
-func (l *Log) drain() {
-	l.mu.Lock()
-	records, size := l.queue, l.queueBytes
-	l.queue = nil
-	l.mu.Unlock()
-	for _, r := range records {
+// deliver writes a batch of records. Add has already counted the dropped ones.
+func (l *Log) deliver(b logqueue.Batch[*Record]) {
+	for _, r := range b.Items {
 		for r.awaitsKeyspace(l.keyspace) && time.Since(r.Time) < keyspaceWaitMax && l.pause() {
 			l.flush()
 		}
@@ -203,9 +169,13 @@ func (l *Log) drain() {
 		}
 	}
 	l.flush()
-	l.mu.Lock()
-	l.queueBytes -= size
-	l.mu.Unlock()
+	if !b.Last {
+		l.pause()
+		return
+	}
+	(&Record{Time: time.Now(), Op: opStop}).encode(&l.lines, l.keyspace)
+	l.flush()
+	l.file.close()
 }
 
 // flush writes the encoded lines, and one more if records were dropped.

@@ -47,7 +47,7 @@ func parse(t *testing.T, text []byte) (all []line) {
 
 func finish(t *testing.T, l *Log) []line {
 	l.Close()
-	<-l.closed
+	<-l.queue.Done()
 	text, err := os.ReadFile(l.file.path)
 	must(t, err)
 	return parse(t, text)

@@ -34,7 +34,7 @@ func writeBesideMessages(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	l.Close()
-	<-l.closed
+	<-l.queue.Done()
 	fmt.Fprint(os.Stderr, message)
 	os.Exit(0)
 }
