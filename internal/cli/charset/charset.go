@@ -1,20 +1,19 @@
 // Package charset converts text in many encodings to UTF-8.
 //
 // The encoding comes from a byte order mark, or else from the caller, and defaults to UTF-8. The
-// package guesses an encoding only to suggest it in an error. It never decodes by guessing and
-// never substitutes replacement characters.
+// package never guesses an encoding, and never substitutes replacement characters.
 package charset
 
 import (
 	"bufio"
 	"bytes"
-	"encoding/binary"
 	"io"
 	"strings"
 
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/ianaindex"
+	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/encoding/unicode/utf32"
 	"golang.org/x/text/transform"
 
@@ -27,12 +26,12 @@ const BufferBytes = 64 << 10
 // Encoding is a text encoding. The zero value is UTF-8.
 type Encoding struct {
 	name  string
-	order binary.ByteOrder  // set for UTF-16
-	table encoding.Encoding // set for other encodings; decodes invalid input as U+FFFD
+	table encoding.Encoding // nil for UTF-8; decodes invalid input as U+FFFD
 }
 
 // marked lists the encodings that have a byte order mark. UTF-32LE precedes UTF-16LE because its
-// mark begins with the UTF-16LE mark.
+// mark begins with the UTF-16LE mark. unicode.BOMOverride would not tell which encoding it chose, and
+// that decides whether U+FFFD is an error.
 var marked = []struct {
 	mark string
 	Encoding
@@ -40,8 +39,8 @@ var marked = []struct {
 	{"\xef\xbb\xbf", Encoding{name: "utf-8"}},
 	{"\xff\xfe\x00\x00", Encoding{name: "utf-32le", table: utf32.UTF32(utf32.LittleEndian, utf32.IgnoreBOM)}},
 	{"\x00\x00\xfe\xff", Encoding{name: "utf-32be", table: utf32.UTF32(utf32.BigEndian, utf32.IgnoreBOM)}},
-	{"\xff\xfe", Encoding{name: "utf-16le", order: binary.LittleEndian}},
-	{"\xfe\xff", Encoding{name: "utf-16be", order: binary.BigEndian}},
+	{"\xff\xfe", Encoding{name: "utf-16le", table: unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)}},
+	{"\xfe\xff", Encoding{name: "utf-16be", table: unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)}},
 }
 
 // aliases maps common encoding names that the registries lack or define differently.
@@ -91,13 +90,11 @@ func (e Encoding) Read(r io.Reader) *bufio.Reader {
 // byte order mark. It is meant for input such as scripts.
 func Bytes(r io.Reader) io.Reader {
 	text, found := Encoding{}.decode(r)
-	if found.isUTF8() {
+	if found.table == nil {
 		return text
 	}
 	return transform.NewReader(text, &checker{encoding: found})
 }
-
-func (e Encoding) isUTF8() bool { return e.order == nil && e.table == nil }
 
 func (e Encoding) decode(r io.Reader) (io.Reader, Encoding) {
 	in := bufio.NewReaderSize(r, BufferBytes)
@@ -109,11 +106,8 @@ func (e Encoding) decode(r io.Reader) (io.Reader, Encoding) {
 			break
 		}
 	}
-	switch {
-	case e.order != nil:
-		return &utf16Reader{in: in, order: e.order}, e
-	case e.table != nil:
-		return e.table.NewDecoder().Reader(in), e
+	if e.table == nil {
+		return in, e
 	}
-	return in, e
+	return e.table.NewDecoder().Reader(in), e
 }

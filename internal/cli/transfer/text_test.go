@@ -102,6 +102,9 @@ func FuzzText(f *testing.F) {
 			}
 			return
 		}
+		if strings.ContainsRune(in, utf8.RuneError) { // only UTF-8 can tell it from invalid text
+			return
+		}
 		marked, markedErr := pairsOf(inUTF16(binary.LittleEndian, in))
 		if strings.Join(plain, "\n") != strings.Join(marked, "\n") || !errors.Is(err, markedErr) && (err == nil) != (markedErr == nil) {
 			t.Fatalf("%q is %q, %v; in UTF-16 it is %q, %v", in, plain, err, marked, markedErr)
