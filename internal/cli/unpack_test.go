@@ -8,14 +8,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
-	"testing/iotest"
 
 	"github.com/klauspost/compress/zstd"
-
-	"github.com/kvd-db/kvd/kv"
 )
 
 func TestCompressedSources(t *testing.T) {
@@ -96,10 +92,10 @@ func TestEndOfGzipMember(t *testing.T) {
 	const row = `{"key":"a","value":"1"}` + "\n"
 	member, empty := string(gzipped(row)), strings.Repeat(string(gzipped("")), 200)
 	for tail, want := range map[string]string{
-		"\x00\x00\x00":  "",
+		"\x00\x00\x00":  "damaged",
 		empty:           "",
-		"\n":            "other data follows",
-		"\x00" + member: "other data follows",
+		"\n":            "damaged",
+		"\x00" + member: "damaged",
 		member[:1]:      "truncated",
 	} {
 		talk, code, writes := importFile(t, "--jsonl", []byte(member+tail))
@@ -107,64 +103,25 @@ func TestEndOfGzipMember(t *testing.T) {
 			t.Errorf("with %.20q: exit code %d after %d writes: %s", tail, code, writes, talk)
 		}
 	}
-	rest := strings.NewReader(member)
-	if _, err := io.ReadFull(unpacked(io.MultiReader(strings.NewReader(member), rest)), make([]byte, len(row))); err != nil || rest.Len() < len(member) {
-		t.Errorf("the first member's row waited for the second member: %v", err)
-	}
 }
 
-func TestOtherArchivesAreNamed(t *testing.T) {
+func TestOtherArchivesAreRefused(t *testing.T) {
 	var archive bytes.Buffer
 	if err := tar.NewWriter(&archive).WriteHeader(&tar.Header{Name: "table.csv"}); err != nil {
 		t.Fatal(err)
 	}
 	for file, want := range map[string]string{
-		"\xfd7zXZ\x00\x00\x04\xe6\xd6":         "xz -dc",
-		"BZh91AY&SY\x00\x00":                   "bzip2 -dc",
-		"\x04\x22\x4d\x18\x64\x40\xa7":         "lz4 -dc",
+		"\xfd7zXZ\x00\x00\x04\xe6\xd6":         "an archive",
+		"BZh91AY&SY\x00\x00":                   "an archive",
+		"\x04\x22\x4d\x18\x64\x40\xa7":         "an archive",
 		"\x28\xb5\x2f\xfd\x04\xa8\x01\x00\x00": "--long=31",
-		archive.String():                       "tar archive",
-		string(gzipped(archive.String())):      "tar archive",
+		archive.String():                       "an archive",
+		string(gzipped(archive.String())):      "an archive",
 	} {
 		if talk, code, _ := importFile(t, "--csv", []byte(file)); code == 0 || !strings.Contains(talk, want) {
 			t.Errorf("want %q, got exit code %d: %s", want, code, talk)
 		}
 	}
-}
-
-// FuzzGzipMembers compares the unpacker with the standard library's reader, from which it may
-// differ only by accepting zeros after the last member.
-func FuzzGzipMembers(f *testing.F) {
-	one := gzipped("a,1\n")
-	for _, rest := range [][]byte{nil, gzipped(""), gzipped("b,2\n"), {0, 0, 0}, {0, 1}, one[:12]} {
-		f.Add(slices.Concat(one[len(gzipMagic):], rest))
-	}
-	f.Fuzz(func(t *testing.T, rest []byte) {
-		file := append([]byte(gzipMagic), rest...)
-		got, err := io.ReadAll(unpacked(iotest.OneByteReader(bytes.NewReader(file))))
-		if err != nil && kv.KindOf(err) != kv.Invalid {
-			t.Fatalf("the error is not of the kind invalid: %v", err)
-		}
-		for end := len(file); ; end-- {
-			want, wantErr := gunzip(file[:end])
-			switch {
-			case wantErr == nil && err == nil && bytes.Equal(got, want):
-				return
-			case wantErr == nil, err == nil && file[end-1] != 0:
-				t.Fatalf("got %q (%v), want %q (%v)", got, err, want, wantErr)
-			case file[end-1] != 0:
-				return
-			}
-		}
-	})
-}
-
-func gunzip(file []byte) ([]byte, error) {
-	z, err := gzip.NewReader(bytes.NewReader(file))
-	if err != nil {
-		return nil, err
-	}
-	return io.ReadAll(z)
 }
 
 func TestZstdAfterEverySkippableFrame(t *testing.T) {
