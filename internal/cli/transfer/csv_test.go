@@ -139,7 +139,7 @@ func TestObjects(t *testing.T) {
 			t.Errorf("%q is %q, %v", in, got, err)
 		}
 	}
-	for in, want := range map[string]string{"[" + a + ",": "is truncated", "[" + b + ",\n7]": `line 5: found "7]" where`, `[{"key":"a"}]`: "both", "[" + a[:9]: "is truncated"} {
+	for in, want := range map[string]string{"[" + a + ",": "is truncated", "[" + b + ",\n7]": `line 5: found "7" where`, `[{"key":"a"}]`: "both", "[" + a[:9]: "is truncated"} {
 		if _, err := pairsOf(in); kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", in, err, want)
 		}

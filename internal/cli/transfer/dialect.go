@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+
+	"github.com/go-json-experiment/json/jsontext"
 )
 
 // The JSON dialects use the same field names, but differ in which fields are base64.
@@ -40,45 +42,26 @@ func parseFields(text []byte) (fields, error) {
 	if f != nil {
 		return f, nil
 	}
-	if err := json.Unmarshal(text, &f); err != nil {
+	f = fields{}
+	tokens := newTokens(bytes.NewBuffer(text))
+	err := eachMember(tokens, func(name string) error {
+		if f[name] != nil {
+			return fmt.Errorf("the field %.40q is repeated: remove all but one of its values", name)
+		}
+		value, err := tokens.ReadValue()
+		f[name] = bytes.Clone(value) // the caller reuses the text
+		return err
+	})
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		return nil, fmt.Errorf("%v at offset %d", syntax.Err, syntax.ByteOffset)
+	}
+	if err != nil {
 		return nil, err
 	}
-	if countMembers(text) > len(f) {
-		return nil, fmt.Errorf("the field %.40q is repeated: remove all but one of its values", repeatedName(text))
+	if rest := bytes.Trim(tokens.UnreadBuffer(), " \t\r\n"); len(rest) > 0 {
+		return nil, fmt.Errorf("found %.20q after the object", rest)
 	}
 	return f, nil
-}
-
-// countMembers returns the number of members of a valid object. It is much faster than repeatedName.
-func countMembers(object []byte) (n int) {
-	var text stringTracker
-	depth := 0
-	for _, b := range object {
-		switch {
-		case text.contains(b):
-		case b == '{':
-			depth++
-		case b == '}':
-			depth--
-		case b == ':' && depth == 1:
-			n++
-		}
-	}
-	return n
-}
-
-// repeatedName returns the first name that a valid object has twice.
-func repeatedName(object []byte) string {
-	in, seen := json.NewDecoder(bytes.NewReader(object)), map[string]bool{}
-	_, _ = in.Token() // the brace
-	for {
-		token, _ := in.Token()
-		name, _ := token.(string)
-		if seen[name] || in.Decode(new(json.RawMessage)) != nil {
-			return name
-		}
-		seen[name] = true
-	}
 }
 
 func (f fields) isNumber(name string) bool {
@@ -172,9 +155,6 @@ func (d *decoder) note(text string) {
 
 // decode processes one object and returns the items that are ready.
 func (d *decoder) decode(text []byte) ([]Item, error) {
-	if err := checkText(text); err != nil {
-		return nil, err
-	}
 	f, err := parseFields(text)
 	if err != nil {
 		if d.KeyField == "" && d.Dialect != DialectMap {
@@ -194,7 +174,7 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 		return []Item{item}, err
 	}
 	// The keys of this etcd response were already returned one by one, or it has none.
-	if f.isEtcdResponse() && f["kvs"] == nil {
+	if f.isEtcdResponse() && (f["kvs"] == nil || string(f["kvs"]) == "[]") {
 		return nil, d.checkComplete(f)
 	}
 	if f.isConsulEntry() && f["key"] == nil {

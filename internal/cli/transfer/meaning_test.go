@@ -143,26 +143,20 @@ func FuzzWrappers(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		listed(Objects(textOf(text), nil))
 		var got, want []string
-		s := newWrapperSplitter(textOf(text), "r", func(fields) error { return nil })
-		for object, _, err := s.next(); err == nil; object, _, err = s.next() {
-			got = append(got, string(object))
-		}
-		var wrapper fields
+		_ = JSONOptions{Records: "r"}.newDecoder(nil).scanWrapper(newScanner(textOf(text), 1), func(object []byte, _ int) error {
+			got = append(got, string(object)) // a failure shows as a missing record
+			return nil
+		})
 		var records []json.RawMessage
-		if json.Unmarshal([]byte(text), &wrapper) != nil || json.Unmarshal(wrapper["r"], &records) != nil {
+		wrapper, err := parseFields([]byte(text))
+		if err != nil || json.Unmarshal(wrapper["r"], &records) != nil {
 			return
 		}
 		for _, r := range records {
 			want = append(want, string(r))
 		}
-		members := 0
-		for m := membersOf([]byte(text), 1); ; members++ {
-			if _, _, err := m.next(); err != nil {
-				break
-			}
-		}
 		isOther := func(r string) bool { return r[0] != '{' }
-		if members == len(wrapper) && strings.ToValidUTF8(text, "") == text && !slices.ContainsFunc(want, isOther) && !slices.Equal(got, want) {
+		if !slices.ContainsFunc(want, isOther) && !slices.Equal(got, want) {
 			t.Errorf("%q has the records %q, want %q", text, got, want)
 		}
 	})

@@ -1,12 +1,10 @@
 package transfer
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -119,7 +117,7 @@ func (d *decoder) memberItem(f fields) (Item, error) {
 		}
 		return d.item([]byte(name), text, time.Time{})
 	}
-	return Item{}, errors.New(`found a comma where a member of the form "name": value was expected`)
+	return Item{}, errors.New("the member is missing")
 }
 
 func (d *decoder) item(key []byte, text json.RawMessage, expires time.Time) (Item, error) {
@@ -139,80 +137,6 @@ func (f fields) isMap() bool {
 		if strings.EqualFold(name, "key") || strings.EqualFold(name, "value") {
 			return false
 		}
-	}
-	return true
-}
-
-// memberSplitter splits JSON objects into their members, so that a map of any size can be read.
-type memberSplitter struct {
-	objectSplitter
-	inMap bool
-}
-
-func membersOf(object []byte, line int) *memberSplitter {
-	return &memberSplitter{objectSplitter: objectSplitter{in: bufio.NewReader(bytes.NewReader(object)), line: line}}
-}
-
-// next returns the next member, enclosed in braces, and its first line number.
-func (s *memberSplitter) next() (object []byte, line int, err error) {
-	for {
-		first := !s.inMap
-		if first {
-			if err := s.seek(); err != nil {
-				return nil, s.line, err
-			}
-		}
-		if line, err = s.readMember(); err != nil || len(s.object) > len("{}") || !first || s.inMap {
-			return s.object, line, err
-		}
-	}
-}
-
-// readMember reads through the comma or brace that ends a member.
-func (s *memberSplitter) readMember() (line int, err error) {
-	s.object, s.inMap = append(s.object[:0], '{'), true
-	var text stringTracker
-	for depth := 0; ; {
-		if len(s.object) == 1 {
-			line = s.line
-		}
-		b, err := s.readByte()
-		switch {
-		case err == io.EOF:
-			return line, errCutOff
-		case err != nil:
-			return line, err
-		case len(s.object) >= LineBytesMax:
-			return line, errLongLine
-		case text.contains(b):
-		case b == '{' || b == '[':
-			depth++
-		case depth == 0 && (b == ',' || b == '}'):
-			s.object, s.inMap = append(s.object, '}'), b == ','
-			return line, nil
-		case b == '}' || b == ']':
-			depth--
-		case len(s.object) == 1 && strings.IndexByte(" \t\r\n", b) >= 0:
-			continue
-		}
-		s.object = append(s.object, b)
-	}
-}
-
-// stringTracker follows JSON text byte by byte.
-type stringTracker struct{ inString, escaped bool }
-
-// contains consumes the next byte, and reports whether it belongs to a string.
-func (t *stringTracker) contains(b byte) bool {
-	switch {
-	case t.escaped:
-		t.escaped = false
-	case b == '"':
-		t.inString = !t.inString
-	case t.inString:
-		t.escaped = b == '\\'
-	default:
-		return false
 	}
 	return true
 }

@@ -1,11 +1,14 @@
 package transfer
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"maps"
 	"strings"
 	"testing"
+
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/kvd-db/kvd/internal/cli/sheet"
 )
@@ -39,7 +42,15 @@ func TestShapesOfJSON(t *testing.T) {
 		{`{}`, "", o{}},
 		{`{"key":"a","value":"b"} { } {"c":[]}`, "key=a value=b c=[] ", o{Dialect: DialectMap}},
 		{"{\"a\":1,\n\n\"b\" 2}", "a=1 error: line 3", o{Dialect: DialectMap}},
-		{`{"a":1,}`, "a=1 error: comma", o{Dialect: DialectMap}},
+		{`{"a":1,"b":2,}`, "a=1 error: invalid character ','", o{Dialect: DialectMap}},
+		{`[{"a":1},{"b":2}]`, "a=1 b=2 ", o{Dialect: DialectMap}},
+		{"\n{\"a\":\n[\n1],\n\n\"b\":{\"b64\":\"!\"}}", "a=[1] error: line 6", o{}},
+		{"\n\n{\n\"key\":\"a\"}", "error: line 3", o{}},
+		{"[{\"key\":\"a\",\"value\":1},\n{\"key\":\"b\",\n\"value\":\"\\ud800 half\"}]", "a=1 error: line 3: invalid surrogate", o{}},
+		{"[{\"key\":\"a\",\"value\":1},\n\xff", "a=1 error: line 2: the byte 0xff", o{}},
+		{`{"a":1} x`, "error: both", o{}},
+		{`{"key":"a","value":1} x`, "a=1 error: invalid character 'x'", o{}},
+		{`{"key":"a","value":1},`, "a=1 error: invalid character ','", o{}},
 		{`{"a":1,"b":2`, "a=1 error: truncated", o{Dialect: DialectMap}},
 	} {
 		if got := listed(c.options.Objects(textOf(c.text), nil)); !matches(got, c.want) {
@@ -81,12 +92,55 @@ func FuzzMaps(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		listed(CSV(textOf(string(text)), nil, CSVOptions{Options: sheet.Options{Key: "1", WholeRow: true}}))
 		got, want := fields{}, fields{}
-		members := membersOf(text, 1)
-		for object, _, err := members.next(); err == nil; object, _, err = members.next() {
-			_ = json.Unmarshal(object, &got) // a failure shows as a missing member
+		_ = newScanner(bytes.NewReader(text), 1).members(func(object []byte, _ int) error {
+			return json.Unmarshal(object, &got) // a failure shows as a missing member
+		})
+		if !jsontext.Value(text).IsValid(jsontext.AllowDuplicateNames(true)) {
+			return
 		}
 		if json.Unmarshal(text, &want) == nil && !maps.EqualFunc(got, want, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
 			t.Errorf("%q has the members %v, want %v", text, got, want)
 		}
 	})
+}
+
+func TestSizesOfJSON(t *testing.T) {
+	const count = 8
+	pair := `{"key":"a","value":"` + strings.Repeat("v", LineBytesMax/count) + `"}`
+	array := "[" + strings.Repeat(pair+",", count) + pair + "]"
+	for _, c := range []struct {
+		text    string
+		options JSONOptions
+		items   int
+	}{
+		{`{"items":` + array + "}", JSONOptions{Records: "items"}, count + 1},
+		{etcdHeader + `,"kvs":` + array + "}", JSONOptions{}, count + 1},
+		{`{"items":` + array + "}", JSONOptions{}, 0},
+	} {
+		items := 0
+		for _, err := range c.options.Objects(bufio.NewReader(strings.NewReader(c.text)), nil) {
+			if err == nil {
+				items++
+			} else if c.items > 0 || !strings.Contains(err.Error(), "line 1: the line or object is longer") {
+				t.Errorf("%.20s: %v", c.text, err)
+			}
+		}
+		if items != c.items {
+			t.Errorf("%.20s has %d items, want %d", c.text, items, c.items)
+		}
+	}
+}
+
+func TestJSONStopsWithItsConsumer(t *testing.T) {
+	const pairs = `[{"key":"a","value":1},{"key":"b","value":2}]`
+	for _, text := range []string{pairs, `{"a":1,"b":2}`, etcdHeader + `,"kvs":` + pairs + "}"} {
+		calls := 0
+		Objects(textOf(text), nil)(func(Item, error) bool {
+			calls++
+			return false
+		})
+		if calls != 1 {
+			t.Errorf("%s: %d calls after the first returned false", text, calls-1)
+		}
+	}
 }

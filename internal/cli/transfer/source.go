@@ -167,40 +167,45 @@ func (o JSONOptions) Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, erro
 			o.Objects(in, prefix)(yield)
 			return
 		}
-		n := 0
-		o.newDecoder(prefix).items(func() ([]byte, int, error) {
-			for {
-				n++
-				if text, err := literal.ReadLine(in, LineBytesMax, errLongLine); err != nil || len(bytes.TrimSpace(text)) > 0 {
-					return text, n, err
+		o.newDecoder(prefix).items(yield, func(visit visitor) error {
+			for line := 1; ; line++ {
+				text, err := literal.ReadLine(in, LineBytesMax, errLongLine)
+				if err == io.EOF {
+					return nil
+				}
+				if err == nil && len(bytes.TrimSpace(text)) > 0 {
+					err = visit(text, line)
+				}
+				if err != nil {
+					return inLine(line, err)
 				}
 			}
-		}, yield)
+		})
 	}
 }
 
-// items decodes the objects that next returns with their line numbers, until io.EOF or an error.
-func (d *decoder) items(next func() ([]byte, int, error), yield func(Item, error) bool) {
-	for {
-		var ready []Item
-		text, line, err := next()
-		switch {
-		case err == nil:
-			ready, err = d.decode(text)
-		case err == io.EOF && len(d.held) > 0:
-			err = kv.Errorf(kv.Invalid, "%v", errKeysOnly)
-		case err == io.EOF:
-			return
-		}
+// errStopped ends a scan whose consumer wants no more items. As a kv.Error, it passes inLine unchanged.
+var errStopped = kv.Errorf(kv.Canceled, "the import has stopped")
+
+// items yields the items of the objects that scan visits, and then any error.
+func (d *decoder) items(yield func(Item, error) bool, scan func(visitor) error) {
+	err := scan(func(text []byte, line int) error {
+		ready, err := d.decode(text)
 		if err != nil {
-			yield(Item{}, inLine(line, err))
-			return
+			return inLine(line, err)
 		}
 		for _, item := range ready {
 			if !yield(item, nil) {
-				return
+				return errStopped
 			}
 		}
+		return nil
+	})
+	if err == nil && len(d.held) > 0 {
+		err = kv.Errorf(kv.Invalid, "%v", errKeysOnly)
+	}
+	if err != nil && err != errStopped {
+		yield(Item{}, err)
 	}
 }
 

@@ -71,9 +71,9 @@ func TestNoTextIsRefused(t *testing.T) {
 		"Latin-1 key":     {good + "{\"key\":\"caf\xe9\",\"value\":\"v\"}", "line 2: the byte 0xe9 at offset 11 "},
 		"Latin-1 value":   {good + good + "{\"key\":\"k\",\"value\":\"na\xefve\"}", "line 3: the byte 0xef at offset 22 "},
 		"other field":     {good + "{\"key\":\"k\",\"note\":\"\xff\",\"value\":\"v\"}", "line 2: the byte 0xff at offset 19 "},
-		"high half":       {good + `{"key":"\ud800","value":"v"}`, `line 2: the escape \ud800 at offset 8 `},
-		"low half":        {good + `{"key":"k","value":"\\\uDC00x"}`, `line 2: the escape \uDC00 at offset 22 `},
-		"two high halves": {good + `{"key":"\ud834\ud834\udd1e","value":"v"}`, `line 2: the escape \ud834 at offset 8 `},
+		"high half":       {good + `{"key":"\ud800","value":"v"}`, "line 2: invalid surrogate pair"},
+		"low half":        {good + `{"key":"k","value":"\\\uDC00x"}`, "line 2: invalid surrogate pair"},
+		"two high halves": {good + `{"key":"\ud834\ud834\udd1e","value":"v"}`, "line 2: invalid surrogate pair"},
 		"UTF-16, half":    {inUTF16(binary.LittleEndian, good) + "\x00\xd8", "line 2: the character at offset 0 of the line is not valid utf-16le"},
 		"UTF-16, cut":     {inUTF16(binary.BigEndian, good) + "\x00", "line 2: the character at offset 0 of the line is not valid utf-16be"},
 	} {

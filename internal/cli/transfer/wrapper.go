@@ -1,10 +1,8 @@
 package transfer
 
 import (
-	"bufio"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -138,102 +136,32 @@ func (f fields) hasColumns(depth int, whole bool) bool {
 	return named["key"] && named["value"] || whole && arrays > 1 && arrays == len(f) && len(lengths) == 1
 }
 
-// wrapperSplitter returns the objects in one array of each wrapper, so the array may have any size.
-type wrapperSplitter struct {
-	objectSplitter
-	path  string
-	check func(wrapper fields) error // gets each complete wrapper, without its records
-
-	wrapper []byte
-	text    stringTracker
-	name    [2]int   // the bounds of the last string in wrapper
-	open    []string // for each open bracket, the prefix of its members' paths
-	found   bool     // the wrapper has the array
-}
-
-// noPath replaces the paths that cannot lead to the records.
-const noPath = "\x00"
-
-func newWrapperSplitter(in *bufio.Reader, path string, check func(fields) error) *wrapperSplitter {
-	return &wrapperSplitter{objectSplitter: objectSplitter{in: in, line: 1}, path: path, check: check}
-}
-
-// next returns the next record and its first line number.
-func (s *wrapperSplitter) next() (object []byte, line int, err error) {
-	for err == nil {
-		var b byte
-		switch b, err = s.readByte(); {
-		case err == io.EOF && len(s.open) > 0:
-			err = errCutOff
-		case err != nil:
-		case (s.inArray || len(s.open) == 0) && strings.IndexByte(" \t\r\n", b) >= 0, s.inArray && b == ',':
-		case s.inArray && b == '{':
-			line, s.object = s.line, append(s.object[:0], b)
-			_, err = s.read()
-			return s.object, line, err
-		case s.inArray && b != ']', len(s.open) == 0 && b != '{':
-			err = fmt.Errorf("found %q where an object was expected: --records needs an object with an array of objects", b)
-		default:
-			s.inArray = false
-			err = s.add(b)
-		}
+// scanWrapper passes the records of the next wrapper to visit, and then checks the rest of it.
+func (d *decoder) scanWrapper(s *scanner, visit visitor) error {
+	found := false
+	var below func(prefix string) ([]byte, int, error)
+	below = func(prefix string) ([]byte, int, error) {
+		return s.envelope(func(name string, _ []byte) (substitute []byte, err error) {
+			switch path, kind := prefix+name, s.tokens.PeekKind(); {
+			case kind == '[' && path == d.Records:
+				found = true
+				substitute, err = s.stream(visit)
+			case kind == '{' && strings.HasPrefix(d.Records, path+"."):
+				substitute, _, err = below(path + ".")
+			}
+			return substitute, err
+		})
 	}
-	return nil, s.line, err
-}
-
-// add processes a byte of the wrapper itself.
-func (s *wrapperSplitter) add(b byte) error {
-	if s.wrapper = append(s.wrapper, b); len(s.wrapper) > LineBytesMax {
-		return fmt.Errorf("%w, apart from the array %.80q", errLongLine, s.path)
-	}
-	if !s.text.inString && b == '"' {
-		s.name[0] = len(s.wrapper) - 1
-	}
-	switch {
-	case s.text.contains(b):
-		s.name[1] = len(s.wrapper)
-	case b == '{' && len(s.open) == 0:
-		s.open = append(s.open, "")
-	case b == '{', b == '[':
-		path := s.memberPath()
-		if s.inArray = b == '[' && path == s.path; s.inArray {
-			s.found = true
-		}
-		if b == '[' || !strings.HasPrefix(s.path, path+".") {
-			path = noPath
-		}
-		if s.open = append(s.open, path+"."); len(s.open) > nestingMax {
-			return fmt.Errorf("the object is nested more than %d levels deep", nestingMax)
-		}
-	case b == '}', b == ']':
-		if s.open = s.open[:len(s.open)-1]; len(s.open) == 0 {
-			return s.finish()
-		}
-	}
-	return nil
-}
-
-// nestingMax is the limit of package json.
-const nestingMax = 10000
-
-// memberPath returns the path of the member whose value begins here.
-func (s *wrapperSplitter) memberPath() string {
-	var name string
-	prefix := s.open[len(s.open)-1]
-	if strings.HasPrefix(prefix, noPath) || json.Unmarshal(s.wrapper[s.name[0]:s.name[1]], &name) != nil {
-		return noPath
-	}
-	return prefix + name
-}
-
-func (s *wrapperSplitter) finish() error {
-	f, err := parseFields(s.wrapper)
+	wrapper, _, err := below("")
 	if err != nil {
 		return err
 	}
-	if !s.found {
-		return fmt.Errorf("--records %.80q names no array; the object has the fields %v%s", s.path, f, wrapperHint(f))
+	f, err := parseFields(wrapper)
+	if err != nil {
+		return err
 	}
-	s.wrapper, s.name, s.found = s.wrapper[:0], [2]int{}, false
-	return s.check(f)
+	if !found {
+		return fmt.Errorf("--records %.80q names no array; the object has the fields %v%s", d.Records, f, wrapperHint(f))
+	}
+	return d.checkWrapper(f)
 }
