@@ -189,7 +189,7 @@ func BenchmarkDigest(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		if _, err := r.Digest(kv.Keyspace{ID: 7}.Span(), 0, MaxTimestamp); err != nil {
+		if _, err := r.Digest(kv.Keyspace{ID: 7}.Span(), 0, MaxTimestamp, nil); err != nil {
 			b.Fatal(err)
 		}
 		r.Close()

@@ -18,14 +18,6 @@ type Digest struct {
 	Rows     int64
 }
 
-// Digest computes a fingerprint of the versions in s at or below ts, and of all locks, records and
-// rows in s. It ignores versions that garbage collection with threshold gc would remove. Two
-// replicas at the same applied index therefore have the same digest, regardless of how much garbage
-// each has collected.
-func (r *Reader) Digest(s kv.Span, gc, ts kv.Timestamp) (Digest, error) {
-	return r.DigestPaced(s, gc, ts, nil)
-}
-
 // digester is a hash that also paces the reads which feed it.
 type digester struct {
 	*xxhash.Digest
@@ -52,7 +44,7 @@ func (h *digester) read(bytes int) error {
 }
 
 // DigestSystem computes a fingerprint of the system records whose keys start with prefix. It calls
-// pace as DigestPaced does.
+// pace as Digest does.
 func (r *Reader) DigestSystem(prefix string, pace func(bytes int) error) (Digest, error) {
 	var d Digest
 	var buf []byte
@@ -67,9 +59,14 @@ func (r *Reader) DigestSystem(prefix string, pace func(bytes int) error) (Digest
 	return d, err
 }
 
-// DigestPaced is like Digest, but calls pace, unless that is nil, with the number of bytes read since
-// the last call. pace may sleep, and ends the computation by returning an error.
-func (r *Reader) DigestPaced(s kv.Span, gc, ts kv.Timestamp, pace func(bytes int) error) (Digest, error) {
+// Digest computes a fingerprint of the versions in s at or below ts, and of all locks, records and
+// rows in s. It ignores versions that garbage collection with threshold gc would remove. Two
+// replicas at the same applied index therefore have the same digest, regardless of how much garbage
+// each has collected.
+//
+// Digest calls pace, unless that is nil, with the number of bytes read since the last call.
+// pace may sleep, and ends the computation by returning an error.
+func (r *Reader) Digest(s kv.Span, gc, ts kv.Timestamp, pace func(bytes int) error) (Digest, error) {
 	var d Digest
 	if s.IsEmpty() {
 		return d, nil

@@ -310,7 +310,7 @@ func TestUnknownValuesAreNamed(t *testing.T) {
 		_, _, _, errs["scan"] = r.Scan(ScanArgs{Span: span, Timestamp: 3})
 		_, _, _, errs["reverse scan"] = r.Scan(ScanArgs{Span: span, Timestamp: 3, Reverse: true})
 		_, _, _, errs["count"] = r.Scan(ScanArgs{Span: span, Timestamp: 3, CountOnly: true})
-		_, errs["digest"] = r.Digest(span, 0, 3)
+		_, errs["digest"] = r.Digest(span, 0, 3, nil)
 		_, errs["garbage"] = e.CollectGarbage(GCArgs{Span: span, Threshold: 3, Full: true})
 		for name, err := range errs {
 			if kv.KindOf(err) != want {
@@ -390,7 +390,7 @@ func TestNewestInPassesOverOldTables(t *testing.T) {
 		r, err := e.NewReader()
 		must(t, err)
 		defer r.Close()
-		_, err = r.Digest(kv.Span{}, 0, MaxTimestamp)
+		_, err = r.Digest(kv.Span{}, 0, MaxTimestamp, nil)
 		must(t, err)
 		m := e.Metrics()
 		return m.CacheHits + m.CacheMisses - before.CacheHits - before.CacheMisses

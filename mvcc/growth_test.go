@@ -93,7 +93,7 @@ func TestBlockCacheGrowsOnlyForRequests(t *testing.T) {
 			settledMetrics(t, e)
 			for range 3 {
 				r := reader(t, e)
-				_, err := r.Digest(span, 0, MaxTimestamp)
+				_, err := r.Digest(span, 0, MaxTimestamp, nil)
 				r.Close()
 				must(t, err)
 			}
@@ -125,7 +125,7 @@ func TestBacklogsBorrowWithheldMemoryFirst(t *testing.T) {
 	writeVersions(t, e, 1000, 1000, 1)
 	settledMetrics(t, e)
 	r := reader(t, e)
-	_, err := r.Digest(kv.Keyspace{ID: 7}.Span(), 0, MaxTimestamp)
+	_, err := r.Digest(kv.Keyspace{ID: 7}.Span(), 0, MaxTimestamp, nil)
 	r.Close()
 	must(t, err)
 	cached := e.pebble.Cache.Size()

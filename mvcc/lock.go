@@ -107,15 +107,9 @@ func (r *Reader) Locks(s kv.Span, fn func(*Lock) error) error {
 }
 
 // ExclusiveLocks calls fn for each exclusive lock in s, in key order. It stops at the first error
-// or after limit locks; 0 means no limit. Use ExclusiveLocksPage to learn whether locks were left out.
-func (r *Reader) ExclusiveLocks(s kv.Span, limit int, fn func(*Lock) error) error {
-	_, err := r.ExclusiveLocksPage(s, limit, fn)
-	return err
-}
-
-// ExclusiveLocksPage is like ExclusiveLocks, and also reports whether s has more locks than limit.
+// or after limit locks; 0 means no limit. It reports whether s has more locks than limit.
 // Skipping shared locks is cheap.
-func (r *Reader) ExclusiveLocksPage(s kv.Span, limit int, fn func(*Lock) error) (more bool, err error) {
+func (r *Reader) ExclusiveLocks(s kv.Span, limit int, fn func(*Lock) error) (more bool, err error) {
 	found := 0
 	// A key's exclusive lock sorts before its shared locks.
 	err = r.locks(s, func(l *Lock) (bool, error) {

@@ -190,10 +190,11 @@ func TestExclusiveLocksAreListedInOrder(t *testing.T) {
 	must(t, err)
 	defer func() { r.Close(); must(t, e.Close()) }()
 	list := func(s kv.Span, limit int) (ids []byte) {
-		must(t, r.ExclusiveLocks(s, limit, func(l *Lock) error {
+		_, listErr := r.ExclusiveLocks(s, limit, func(l *Lock) error {
 			ids = append(ids, l.ID[0]-100)
 			return nil
-		}))
+		})
+		must(t, listErr)
 		return ids
 	}
 	for _, c := range []struct {
@@ -211,7 +212,7 @@ func TestExclusiveLocksAreListedInOrder(t *testing.T) {
 			t.Errorf("%x, at most %d: %d, want %d", c.s, c.limit, got, c.want)
 		}
 	}
-	if err := r.ExclusiveLocks(span(2), 0, func(*Lock) error { return errStop }); err != errStop {
+	if _, err := r.ExclusiveLocks(span(2), 0, func(*Lock) error { return errStop }); err != errStop {
 		t.Errorf("the error of the caller came back as %v", err)
 	}
 }
@@ -240,8 +241,8 @@ func TestUnknownLocksAreRefused(t *testing.T) {
 	_, _, errs["take"] = b.TakeLock(k, Exclusive, kv.TxID{1})
 	_, _, errs["lock"] = r.LockOn(k)
 	_, _, errs["record"] = r.RecordOf(k, kv.TxID{1})
-	errs["exclusive locks"] = r.ExclusiveLocks(span(2), 0, func(*Lock) error { return nil })
-	_, errs["digest"] = r.Digest(span(2), 0, MaxTimestamp)
+	_, errs["exclusive locks"] = r.ExclusiveLocks(span(2), 0, func(*Lock) error { return nil })
+	_, errs["digest"] = r.Digest(span(2), 0, MaxTimestamp, nil)
 	for name, err := range errs {
 		if kv.KindOf(err) != kv.TooNew {
 			t.Errorf("%s of a format that a newer program writes: %v", name, err)
@@ -282,7 +283,7 @@ func TestDigestCoversLocksAndRecords(t *testing.T) {
 		must(t, b.Commit())
 		r, err := e.NewReader()
 		must(t, err)
-		d, err := r.Digest(span(2), 0, MaxTimestamp)
+		d, err := r.Digest(span(2), 0, MaxTimestamp, nil)
 		must(t, err)
 		if name == "nothing" && (d.Locks != 5 || d.Records != 2) {
 			t.Errorf("%+v: want 5 locks, 2 records", d)

@@ -122,10 +122,11 @@ func (r *run) locks(m *model) {
 			want = append(want, l)
 		}
 	}
-	r.check(rd.ExclusiveLocks(s, limit, func(l *Lock) error {
+	_, listErr := rd.ExclusiveLocks(s, limit, func(l *Lock) error {
 		got = append(got, *l)
 		return nil
-	}))
+	})
+	r.check(listErr)
 	if !reflect.DeepEqual(got, want) {
 		r.Errorf("exclusive locks of %x, at most %d: %+v, want %+v", s, limit, got, want)
 	}

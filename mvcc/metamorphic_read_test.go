@@ -185,7 +185,7 @@ func (r *run) digest(p kv.PartitionID) {
 	m := r.m.replicas[p]
 	rd, done := r.reader(r.m)
 	defer done()
-	got, err := rd.Digest(span(p), m.state.GC, MaxTimestamp)
+	got, err := rd.Digest(span(p), m.state.GC, MaxTimestamp, nil)
 	r.check(err)
 	keys, versions := m.collected(m.state.GC)
 	if got.Keys != keys || got.Versions != versions {
@@ -217,7 +217,7 @@ func (r *run) digest(p kv.PartitionID) {
 	r.check(b.Commit())
 	rd2, err := other.NewReader()
 	r.check(err)
-	want, err := rd2.Digest(span(p), m.state.GC, MaxTimestamp)
+	want, err := rd2.Digest(span(p), m.state.GC, MaxTimestamp, nil)
 	r.check(err)
 	if got != want {
 		r.Errorf("digest of %d is %+v, want %+v", p, got, want)
@@ -253,7 +253,7 @@ func (r *run) collect(p kv.PartitionID) {
 	rd, err := r.e.NewReader()
 	r.check(err)
 	defer rd.Close()
-	got, err := rd.Digest(span(p), 0, MaxTimestamp)
+	got, err := rd.Digest(span(p), 0, MaxTimestamp, nil)
 	r.check(err)
 	if keys, versions := m.collected(m.state.GC); got.Keys != keys || got.Versions != versions {
 		r.Errorf("after a full collection below %d: %+v, want %d keys, %d versions", m.state.GC, got, keys, versions)

@@ -59,7 +59,7 @@ func TestSpansWithoutRowsAreAsBefore(t *testing.T) {
 	r, err := e.NewReader()
 	must(t, err)
 	defer r.Close()
-	d, err := r.Digest(a.Span, 0, MaxTimestamp)
+	d, err := r.Digest(a.Span, 0, MaxTimestamp, nil)
 	must(t, err)
 	if sum := xxhash.Sum64(bytes.Join(chunks, nil)); sum != 0x4b64823deda71560 || d.Hash != 0x5399a0483b0a1619 {
 		t.Errorf("the hash of a copy is %#x, the digest %#x", sum, d.Hash)

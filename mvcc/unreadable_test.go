@@ -80,7 +80,7 @@ func reads(e *Engine) map[string]func() error {
 			_, _, _, err := r.Scan(ScanArgs{Span: span, Timestamp: MaxTimestamp, Reverse: true})
 			return err
 		}),
-		"a digest":  with(func(r *Reader) error { _, err := r.Digest(span, 0, MaxTimestamp); return err }),
+		"a digest":  with(func(r *Reader) error { _, err := r.Digest(span, 0, MaxTimestamp, nil); return err }),
 		"the state": func() error { _, err := e.Replicas(); return err },
 		"garbage": func() error {
 			_, err := e.CollectGarbage(GCArgs{Span: span, Threshold: 1 << 20, Full: true})

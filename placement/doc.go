@@ -3,7 +3,7 @@
 //   - Choose picks the best additional nodes for one partition.
 //   - Place assigns the partitions of a new keyspace to nodes.
 //   - Plan takes a view of the cluster and returns operators. Each is one step, with its reason.
-//     PlanAndAdvise also describes the leaders that are badly placed.
+//     It also describes the leaders that are badly placed.
 //   - Exposure computes which failures a cluster would survive.
 //
 // # Failure domains

@@ -31,11 +31,12 @@ func ExamplePlan() {
 	for i := range kv.NodeID(3) {
 		d.Replicas = append(d.Replicas, kv.Replica{ID: kv.ReplicaID(i + 1), Node: i + 1, Role: kv.RoleVoter})
 	}
-	for _, o := range placement.Plan(&placement.View{
+	steps, _ := placement.Plan(&placement.View{
 		Nodes:      []placement.Node{live(1), live(2), dead, live(4)},
 		Partitions: []placement.Partition{{Descriptor: d, Leader: 1, Want: 3}},
 		RepairsMax: 4,
-	}) {
+	})
+	for _, o := range steps {
 		fmt.Println(o)
 	}
 	// Output: replace replica of partition 7 on node 3 by one on node 4: replica 3 is on node 3, which is dead

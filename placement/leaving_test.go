@@ -51,7 +51,7 @@ func TestEvacuationUnderLoad(t *testing.T) {
 		}
 		v.Count()
 		var got []step
-		for _, o := range Plan(v) {
+		for _, o := range stepsFor(v) {
 			got = append(got, step{o.Partition, o.Old, o.Node, o.Kind == MoveLeader})
 		}
 		if !slices.Equal(got, c.want) {

@@ -10,14 +10,8 @@ import (
 )
 
 // Plan returns the next steps for the cluster, most urgent first. Each partition gets at most one
-// step.
-func Plan(v *View) []Operator {
-	steps, _ := PlanAndAdvise(v)
-	return steps
-}
-
-// PlanAndAdvise is like Plan, and also returns advice for the operator about badly placed leaders.
-func PlanAndAdvise(v *View) (steps []Operator, advice []string) {
+// step. Plan also returns advice for the operator about badly placed leaders.
+func Plan(v *View) (steps []Operator, advice []string) {
 	p := newPlanner(v)
 	p.repair()
 	p.drain()

@@ -62,7 +62,7 @@ func TestScripts(t *testing.T) {
 				v.Gather = d.HasArg("gather")
 				v.ReturnsMax = argument(t, d, "returns", 4)
 				var b strings.Builder
-				steps, advice := PlanAndAdvise(v)
+				steps, advice := Plan(v)
 				for _, o := range steps {
 					fmt.Fprintln(&b, o)
 				}
@@ -334,7 +334,7 @@ func TestPlanReplacesInOneStep(t *testing.T) {
 		{Descriptor: dead, Leader: 2, Want: 3}, {Descriptor: damaged, Leader: 2, Want: 3, Damaged: []kv.ReplicaID{3}}, {Descriptor: missing, Leader: 2, Want: 3},
 	}
 	var got []string
-	for _, o := range Plan(v) {
+	for _, o := range stepsFor(v) {
 		got = append(got, fmt.Sprintf("p%d: %v, old %d, new %d", o.Partition, o.Kind, o.Old, o.Node))
 	}
 	slices.Sort(got)
@@ -350,4 +350,10 @@ func TestVoters(t *testing.T) {
 			t.Errorf("%d wanted, %d nodes: %d voters, want %d", c[0], c[1], got, c[2])
 		}
 	}
+}
+
+// stepsFor returns the steps of a plan without its advice.
+func stepsFor(v *View) []Operator {
+	steps, _ := Plan(v)
+	return steps
 }

@@ -89,7 +89,7 @@ func (c *cluster) elect(p *Partition) {
 func (c *cluster) round() bool {
 	begun := time.Now()
 	c.Count()
-	planned := Plan(&c.View)
+	planned := stepsFor(&c.View)
 	c.took = append(c.took, time.Since(begun))
 	due := c.Running
 	c.Running, c.Round = nil, c.Round+1
@@ -270,7 +270,7 @@ func BenchmarkPlan(b *testing.B) {
 				change.do(c)
 				b.ReportAllocs()
 				for b.Loop() {
-					if c.Count(); len(Plan(&c.View)) == 0 {
+					if c.Count(); len(stepsFor(&c.View)) == 0 {
 						b.Fatal("nothing to do")
 					}
 				}

@@ -100,7 +100,7 @@ func (c *loaded) run(seconds int) {
 		c.report()
 		c.Count()
 		c.Settled = c.Round >= c.settles
-		for _, o := range Plan(&c.View) {
+		for _, o := range stepsFor(&c.View) {
 			i := o.Partition - 2
 			if c.Partitions[i].Busy || o.Reason == "" {
 				c.t.Fatalf("a second operator, or one without a reason: %v", o)
@@ -201,7 +201,7 @@ func TestHugePartitionSplitsForOverloadedVoters(t *testing.T) {
 	c.Partitions[0].Split.ByLoad = true
 	for follower, splits := range map[int64]bool{40: true, 500: false} {
 		c.Partitions[0].Load = PartitionLoad{Requests: 500, LeaderWork: 1000, ReplicaWork: follower}
-		if plan := Plan(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == Split }) != splits {
+		if plan := stepsFor(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == Split }) != splits {
 			t.Errorf("with a follower's work at %d, the plan is %v", follower, plan)
 		}
 	}
@@ -284,7 +284,7 @@ func TestLeadersGatherOnlyAsAWhole(t *testing.T) {
 		for i := 1; i < len(c.Partitions); i++ {
 			c.Partitions[i].Load = PartitionLoad{Requests: 200, Draws: 200, Drew: true, Frequent: true, LeaderWork: 1000, ReplicaWork: 100}
 		}
-		if plan := Plan(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Cause == ForLoad }) != x.gathers {
+		if plan := stepsFor(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Cause == ForLoad }) != x.gathers {
 			t.Errorf("%s: the plan is %v", name, plan)
 		}
 	}
@@ -314,7 +314,7 @@ func TestSettledClusterToleratesMore(t *testing.T) {
 		c.Partitions[i].Load = PartitionLoad{LeaderWork: 1, ReplicaWork: 1000}
 	}
 	for _, c.Settled = range []bool{false, true} {
-		if plan := Plan(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == ReplaceReplica }) == c.Settled {
+		if plan := stepsFor(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == ReplaceReplica }) == c.Settled {
 			t.Errorf("with Settled=%v, the plan is %v", c.Settled, plan)
 		}
 	}
@@ -334,7 +334,7 @@ func TestSaturatedVoterJustifiesNoSplit(t *testing.T) {
 	}
 	for _, saturated := range []bool{false, true} {
 		c.Nodes[2].Load = NodeLoad{Capacity: 1000, Overloaded: saturated, Strained: saturated}
-		if plan := Plan(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == Split }) == saturated {
+		if plan := stepsFor(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == Split }) == saturated {
 			t.Errorf("with saturated=%v, the plan is %v", saturated, plan)
 		}
 	}
@@ -353,7 +353,7 @@ func TestSlightWorkJustifiesNoCopy(t *testing.T) {
 		for i := range c.Partitions {
 			c.Partitions[i].Load = PartitionLoad{LeaderWork: 1000, ReplicaWork: follower, Rests: true}
 		}
-		if plan := Plan(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == ReplaceReplica }) != copies {
+		if plan := stepsFor(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == ReplaceReplica }) != copies {
 			t.Errorf("with a follower's work at %d, the plan is %v", follower, plan)
 		}
 	}

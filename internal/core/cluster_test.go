@@ -258,7 +258,7 @@ func (c *mayhem) checkWhole(t *testing.T) {
 	})
 	v := m.view()
 	v.LeaderMovesMax = 1
-	if ops := placement.Plan(v); len(ops) != 0 {
+	if ops, _ := placement.Plan(v); len(ops) != 0 {
 		t.Errorf("left to do: %v", ops)
 	}
 	if s := m.status(); len(s.Unhealthy) != 0 || s.Partitions.UnderReplicated+s.Partitions.Unavailable+s.Partitions.Unknown != 0 {

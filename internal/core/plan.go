@@ -192,7 +192,7 @@ func (o *operator) view() placement.Operator {
 
 // Run computes the plan. It may run on any goroutine, concurrently with the machine.
 func (t *PlanTask) Run() {
-	t.steps, t.advice = placement.PlanAndAdvise(t.wholeView())
+	t.steps, t.advice = placement.Plan(t.wholeView())
 	t.steps = append(t.steps, t.learners.steps...) // last, because only a partition's first step starts
 }
 

@@ -105,7 +105,7 @@ func (l *applyLane) runLocked(work []*node.Apply, pause func()) error {
 			}
 		}
 	}
-	return node.RunAppliesInSteps(l.applier.engine, work, l.wait, pause)
+	return node.RunApplies(l.applier.engine, work, l.wait, pause)
 }
 
 // wait pauses after a transient engine error, and reports whether to retry. It returns false once the

@@ -173,7 +173,7 @@ func (x *testLoop) work() {
 		}
 	}
 	applies := x.executors.applier.lanes[0].work.takeMore(nil)
-	if err := node.RunApplies(x.engine, applies, nil); err != nil {
+	if err := node.RunApplies(x.engine, applies, nil, nil); err != nil {
 		x.t.Fatal(err)
 	}
 	if len(applies) > 0 {

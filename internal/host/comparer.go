@@ -60,7 +60,7 @@ func (c *comparer) start(t *node.DigestTask) {
 	c.group.Go(func() {
 		c.turn.Lock()
 		defer c.turn.Unlock()
-		t.RunPaced(func(bytes int) error { return waitBytes(ctx, c.limit, bytes) })
+		t.Run(func(bytes int) error { return waitBytes(ctx, c.limit, bytes) })
 		c.finished(t)
 	})
 }

@@ -261,7 +261,7 @@ func (w *worker) run(r *readers) {
 	for i := range w.chunk {
 		switch x := &w.chunk[i]; {
 		case x.digest != nil:
-			x.digest.Run()
+			x.digest.Run(nil)
 			r.comparer.finished(x.digest)
 		case x.request != nil && x.request.answered.Load(): // the request has ended
 			done = append(done, readDone{read: x.read, request: x.request})

@@ -127,14 +127,10 @@ const applyBatchBytesMax = 4 << 20
 //
 // A replica whose engine or log data is damaged does not affect the other replicas. Its uncommitted
 // changes are discarded, and the node learns of the damage through Applied.
-func RunApplies(e *mvcc.Engine, applies []*Apply, wait func(error) bool) error {
-	return RunAppliesInSteps(e, applies, wait, nil)
-}
-
-// RunAppliesInSteps is like RunApplies, but lets a large apply be interrupted. It calls pause,
-// unless that is nil, between the writes of a batch. pause may run the applies of other partitions
-// that Order allows.
-func RunAppliesInSteps(e *mvcc.Engine, applies []*Apply, wait func(error) bool, pause func()) error {
+//
+// So that a large apply can be interrupted, RunApplies calls pause, unless that is nil, between the
+// writes of a batch. pause may run the applies of other partitions that Order allows.
+func RunApplies(e *mvcc.Engine, applies []*Apply, wait func(error) bool, pause func()) error {
 	r := runner{engine: e, wait: wait, pause: pause, applies: applies}
 	for {
 		err := r.all()

@@ -66,7 +66,7 @@ func TestDamageToOneReplicaStopsNoOther(t *testing.T) {
 		entriesOf(before, 1, "", ""), entriesOf(bad, 1, ""), entriesOf(after, 1, ""),
 		entriesOf(bad, 2, "", noCommand, ""), entriesOf(after, 2, "", ""), entriesOf(bad, 5, ""),
 	}
-	if err := RunApplies(e, applies, nil); err != nil {
+	if err := RunApplies(e, applies, nil, nil); err != nil {
 		t.Fatal(err)
 	}
 	for i, a := range applies {
@@ -104,7 +104,7 @@ func TestRevisionsAreRolledBack(t *testing.T) {
 		{entriesOf(revised, 1, revise(2)), entriesOf(revised, 2, revise(3), revise(4)), entriesOf(replicaIn(t, e, 2), 1, "\x01\x05\x01")},
 		{entriesOf(revised, 4, revise(5))},
 	} {
-		if err := RunApplies(e, applies, nil); err != nil || applies[0].damage != nil {
+		if err := RunApplies(e, applies, nil, nil); err != nil || applies[0].damage != nil {
 			t.Fatalf("the applies failed: error %v, damage %v", err, applies[0].damage)
 		}
 	}
@@ -138,7 +138,7 @@ func TestApplyWaitsForDescriptors(t *testing.T) {
 		}
 		_ = e.Flush() // the engine's next attempt
 		return true
-	})
+	}, nil)
 	s, _, serr := e.ReplicaState(1)
 	if err != nil || serr != nil || waits != 3 || s.Applied != 2 {
 		t.Errorf("after %d waits log index %d is applied: %v, %v", waits, s.Applied, err, serr)

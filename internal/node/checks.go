@@ -25,10 +25,8 @@ type DigestTask struct {
 func (t *DigestTask) Partition() kv.PartitionID { return t.digest.Partition }
 
 // Run reads the whole partition and computes the checksum. Call it once, outside the event loop.
-func (t *DigestTask) Run() { t.RunPaced(nil) }
-
-// RunPaced is like Run, but calls pace as mvcc.Reader.DigestPaced does.
-func (t *DigestTask) RunPaced(pace func(bytes int) error) {
+// It calls pace as mvcc.Reader.Digest does.
+func (t *DigestTask) Run(pace func(bytes int) error) {
 	if t.reader == nil {
 		t.err = kv.Errorf(kv.Canceled, "the replica has stopped")
 		return
@@ -38,7 +36,7 @@ func (t *DigestTask) RunPaced(pace func(bytes int) error) {
 	if t.Partition() == kv.SystemPartition {
 		d, t.err = t.reader.DigestSystem(corePrefix, pace)
 	} else {
-		d, t.err = t.reader.DigestPaced(t.span, t.gc, mvcc.MaxTimestamp, pace)
+		d, t.err = t.reader.Digest(t.span, t.gc, mvcc.MaxTimestamp, pace)
 	}
 	t.digest.Sum = kv.ReplicaDigest{Hash: d.Hash, Keys: d.Keys, Versions: d.Versions}
 }

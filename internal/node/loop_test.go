@@ -117,7 +117,7 @@ func (w *trio) turn(i int) {
 		}
 		n.ReadDone(w.now, back)
 		for _, d := range e.Digests {
-			d.Run()
+			d.Run(nil)
 			n.DigestDone(w.now, d)
 		}
 		for _, c := range e.Collects {
@@ -147,7 +147,7 @@ func (w *trio) turn(i int) {
 }
 
 func (w *trio) apply(i int, work []*Apply) {
-	if err := RunApplies(w.engines[i], work, nil); err != nil {
+	if err := RunApplies(w.engines[i], work, nil, nil); err != nil {
 		w.t.Fatal(err)
 	}
 	w.nodes[i].Applied(w.now, work)

@@ -203,7 +203,7 @@ func (r *replay) apply(entries []wal.Entry, parent *replay) (err error) {
 			return err
 		}
 	}
-	err = RunApplies(r.store.Engine, []*Apply{a}, nil)
+	err = RunApplies(r.store.Engine, []*Apply{a}, nil, nil)
 	for _, d := range a.digests {
 		d.reader.Close()
 	}

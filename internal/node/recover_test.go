@@ -41,7 +41,7 @@ func newSurvivorDisk(t *testing.T, n kv.NodeID, logs ...wal.Append) *survivorDis
 	}
 	_, err := s.Log.Write(logs, true)
 	d.must(err)
-	d.must(RunApplies(s.Engine, []*Apply{{kind: applyCreate, state: (&creation{desc: wholeKeyspace(), replica: kv.ReplicaID(n)}).state()}}, nil))
+	d.must(RunApplies(s.Engine, []*Apply{{kind: applyCreate, state: (&creation{desc: wholeKeyspace(), replica: kv.ReplicaID(n)}).state()}}, nil, nil))
 	return d.crashed(wal.CrashLose)
 }
 

@@ -54,7 +54,7 @@ func (t *applier) apply(batch []*node.Apply) {
 		start = p.threads.run
 	}
 	for i, part := range parts {
-		start(0, applyThread, func() { errs[i] = node.RunApplies(t.engine, part, t.awaitSpace) }, func() {
+		start(0, applyThread, func() { errs[i] = node.RunApplies(t.engine, part, t.awaitSpace, nil) }, func() {
 			if left--; left == 0 {
 				t.applied(batch, cmp.Or(errs...))
 			}

@@ -287,7 +287,7 @@ func (l *eventLoop) housekeeping(fx *node.Effects) {
 	}
 	for _, d := range fx.Digests {
 		p.later(p.w.between(us, 5*ms), func() {
-			d.Run()
+			d.Run(nil)
 			l.post(fromAnywhere, func(now kv.Instant) { l.node.DigestDone(now, d) })
 		})
 	}

@@ -129,7 +129,7 @@ func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, more bool, err
 		return nil
 	}
 	if t.Scan != nil {
-		more, err = r.ExclusiveLocksPage(t.Scan.Span, FollowLocksMax+1, add)
+		more, err = r.ExclusiveLocks(t.Scan.Span, FollowLocksMax+1, add)
 		return locks, more, err
 	}
 	for _, key := range t.Read.Keys {
