@@ -106,8 +106,7 @@ func (u *upkeep) catchUp(ctx context.Context) (err error) {
 	return errors.Join(err, u.save())
 }
 
-// endLeases revokes the leases whose holders died with an earlier run, once their TTLs have passed. It
-// follows the wall clock even in doubt (rule T15), because a short run cannot wait for a dead holder's locks.
+// endLeases revokes the leases whose holders died with an earlier run, once their TTLs have passed.
 func (u *upkeep) endLeases(ctx context.Context, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, expireMax)
 	defer cancel()
@@ -117,6 +116,9 @@ func (u *upkeep) endLeases(ctx context.Context, now time.Time) error {
 		found, err = r.Revised(ctx, keyspace, &kv.Revised{Lease: &kv.LeaseRequest{List: true}})
 	} else if err.Kind == kv.NotFound {
 		err = nil
+	}
+	if err == nil && len(found.Revised.Leases) > 0 {
+		now, err = u.certainTime(ctx, now)
 	}
 	if err != nil {
 		return err
@@ -137,6 +139,24 @@ func (u *upkeep) endLeases(ctx context.Context, now time.Time) error {
 		}
 	}
 	return nil
+}
+
+// certainTime returns the earlier of the wall clock's time and cluster time. The latter leaves out an outage
+// that is in doubt (rule T15).
+func (u *upkeep) certainTime(ctx context.Context, wall time.Time) (time.Time, *kv.Error) {
+	r := u.node.Server.Router()
+	for failures := 0; ; failures++ {
+		clock, err := r.ClusterTime(ctx, kv.KeyspaceLeases)
+		if err != nil {
+			return time.Time{}, err
+		}
+		if clock != nil && clock.Now != 0 {
+			return time.UnixMilli(min(clock.Now.UnixMillis(), wall.UnixMilli())), nil
+		}
+		if !r.Wait(ctx, r.Jitter(failures)) {
+			return time.Time{}, kv.Errorf(kv.Unavailable, "cluster time is not established yet")
+		}
+	}
 }
 
 // adopt implements router.Embedded.Adopt.

@@ -63,8 +63,8 @@ func TestShortRunsExpireAndCollect(t *testing.T) {
 	}
 }
 
-// TestShortRunsInDoubt shows rule T15: one run with a wrong clock ends no TTL, and a later run accepts the
-// time of the run before it. Leases end at once, because their holders are dead (rule R13a).
+// TestShortRunsInDoubt shows rule T15: one run with a wrong clock ends no TTL and no lease, and a later
+// run accepts the time of the run before it.
 func TestShortRunsInDoubt(t *testing.T) {
 	const year = 365 * 24 * time.Hour
 	ctx, dir := t.Context(), t.TempDir()
@@ -98,9 +98,9 @@ func TestShortRunsInDoubt(t *testing.T) {
 		}
 		return err
 	})
-	runUnconfirmed(t, dir, year, expect(kv.Unavailable, 0))
-	runUnconfirmed(t, dir, 0, expect(0, 0))
-	runUnconfirmed(t, dir, year, expect(kv.Unavailable, 0))
+	runUnconfirmed(t, dir, year, expect(kv.Unavailable, 1))
+	runUnconfirmed(t, dir, 0, expect(0, 1))
+	runUnconfirmed(t, dir, year, expect(kv.Unavailable, 1))
 	runUnconfirmed(t, dir, year+time.Hour, expect(kv.NotFound, 0))
 }
 
