@@ -56,6 +56,16 @@ func (c *ClusterTime) InDoubt() (from Timestamp, doubted bool) {
 	return c.Doubts[len(c.Doubts)-1].Bound, true
 }
 
+// Provisional reports whether t, or the present if t is 0, is far behind the wall clocks because of an outage
+// in doubt. The end of a TTL that starts then is not known until the doubt ends, which it does within
+// minutes. c may be nil.
+func (c *ClusterTime) Provisional(t Timestamp) bool {
+	if _, doubted := c.InDoubt(); !doubted || t != 0 && t < c.Doubts[0].Bound {
+		return false
+	}
+	return c.Now == 0 || -c.Offset > OutageTrustedMax
+}
+
 // ClaimedEnd returns the time at which the key of e expires if the wall clocks were right at all starts
 // that are in doubt.
 func (c *ClusterTime) ClaimedEnd(e *Expiry) Timestamp {

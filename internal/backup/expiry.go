@@ -17,12 +17,28 @@ import (
 
 const versionBytes = 8
 
-func (c cluster) clusterTime(ctx context.Context) (*kv.ClusterTime, error) {
-	a, err := c.admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: kv.KeyspaceExpiry, Time: true}})
-	if err != nil {
-		return nil, err
+// doubtPoll is the interval at which a run asks whether the time is still in doubt.
+const doubtPoll = time.Second
+
+// clusterTime returns the state of cluster time once the expiry times as of at, or of the present if at is 0,
+// are final. Before that, the nodes refuse to read the keys that may be due, and the TTLs that have started
+// since the outage would be saved as too short by its length (rule T15).
+func (c cluster) clusterTime(ctx context.Context, at kv.Timestamp) (*kv.ClusterTime, error) {
+	for noted := false; ; noted = true {
+		a, err := c.admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: kv.KeyspaceExpiry, Time: true}})
+		if err != nil {
+			return nil, err
+		}
+		if !a.Topology.Time.Provisional(at) {
+			return a.Topology.Time, nil
+		}
+		if !noted {
+			c.notef("waiting until the length of the outage is confirmed, on which TTLs depend: see kvcli status")
+		}
+		if !c.router.Wait(ctx, doubtPoll) {
+			return nil, cmp.Or(context.Cause(ctx), errClosed)
+		}
 	}
-	return a.Topology.Time, nil
 }
 
 // summarizeEntry converts a row of the expiry index to the form that backups store: the record has

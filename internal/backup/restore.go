@@ -61,6 +61,11 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 	if at := c.Summary.Timestamp; c.fromLog {
 		r.notef("restoring the state at %s (--at %d)", timeOf(at), uint64(at))
 	}
+	if c.newest.Index != nil { // the saved expiry times become TTLs, which count from cluster time
+		if _, err := r.clusterTime(ctx, 0); err != nil {
+			return Summary{}, err
+		}
+	}
 	if err := r.prepare(ctx, c.command); err != nil {
 		return Summary{}, err
 	}

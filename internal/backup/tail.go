@@ -252,7 +252,7 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 	x.timeline = end.timeline
 	s.Timeline, s.Witnesses = end.timeline, map[kv.KeyspaceID]witness{}
 	c := &capture{cluster: x.cluster, segment: s, after: x.scanned, now: now, catalog: x.catalog, outage: x.outage}
-	c.clock = sync.OnceValues(func() (*kv.ClusterTime, error) { return x.clusterTime(ctx) })
+	c.clock = sync.OnceValues(func() (*kv.ClusterTime, error) { return x.clusterTime(ctx, s.To) })
 	c.out = &writer{layer: x.chain.layer(s, x.keys), limit: x.fileBytes, unordered: true, file: file{Range: int(next)}}
 	if err := c.read(ctx, x.last, anchor || next == 0); err != nil {
 		return false, err

@@ -52,7 +52,7 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 		}
 		defer r.Hold(t.base.Timestamp).Release()
 	}
-	if t.topology, err = t.cluster.topology(ctx, ""); err != nil {
+	if err := t.survey(ctx); err != nil {
 		return Summary{}, err
 	}
 	if blob.IsURL(dir) {
@@ -88,6 +88,20 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 		t.losef("the backup lacks the keyspaces %q, which were being imported or dropped", m.Skipped)
 	}
 	return m.summary(), t.checkLosses("everything else is saved in " + to.String() + ", and can be restored: take another backup, or add --accept-loss to allow this")
+}
+
+// survey fetches the topology. If keys can expire, it waits out a doubt about the time, so that the backup
+// does not get a timestamp from before the outage.
+func (t *taker) survey(ctx context.Context) (err error) {
+	t.topology, err = t.cluster.topology(ctx, "")
+	if err != nil || named(t.topology, kv.KeyspaceExpiry).ID == 0 {
+		return err
+	}
+	if _, err := t.clusterTime(ctx, t.At); err != nil {
+		return err
+	}
+	t.topology, err = t.cluster.topology(ctx, "")
+	return err
 }
 
 func (t *taker) openBase(ctx context.Context) error {
@@ -148,7 +162,7 @@ func (t *taker) checkTimestamp(m *manifest) error {
 
 func (t *taker) copyAll(ctx context.Context, m *manifest) (err error) {
 	if m.Index != nil {
-		if t.clock, err = t.clusterTime(ctx); err != nil {
+		if t.clock, err = t.clusterTime(ctx, m.Timestamp); err != nil {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package clocks
 
 import (
 	"context"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -67,6 +68,11 @@ func TestClocksAheadAtStart(t *testing.T) {
 	for _, key := range []string{"permanent", "decade", "renewed"} {
 		c.MustCLI(t, "get", key)
 	}
+	saved := filepath.Join(t.TempDir(), "backup")
+	backup := c.StartCLI(t, "backup", saved, "--retry-for", "1s")
+	if r := c.CLI(t, "export", "renewed"); r.Code == 0 || !strings.Contains(r.Stderr, "length of an outage") {
+		t.Errorf("an export has guessed an expiry time: %v", r)
+	}
 	c.MustCLI(t, "put", "brief", "x", "--ttl", "1s")
 	gone(t, c, db, "brief")
 
@@ -76,6 +82,12 @@ func TestClocksAheadAtStart(t *testing.T) {
 	c.WaitHealthy(t)
 	put(t, c, db, "k", "v")
 	c.MustCLI(t, "get", "month")
+
+	if r := backup(); r.Code != 0 {
+		t.Fatalf("the backup that began in the doubt: %v", r)
+	}
+	c.MustCLI(t, "restore", saved, "--keyspace", "default", "--as", "copy")
+	c.MustCLI(t, "get", "month", "--keyspace", "copy")
 }
 
 // TestWeekOfOutage stops a node for a week. The outage is accepted only after five minutes, which the

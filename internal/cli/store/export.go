@@ -108,7 +108,7 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 			}
 		}
 		alive()
-		if rows++; rows == retryAt {
+		if rows++; rows == retryAt && !clock.Provisional(s.Timestamp()) {
 			if found, ok := c.lookUpEnds(ctx, s, ks, r, rows/rowsPerLookup, alive); ok {
 				return found, nil
 			}
@@ -133,6 +133,9 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 		case e.Version < known.version:
 		case e.Lease != 0:
 			known.leased = true
+		case clock.Provisional(e.Start()):
+			return nil, kv.Errorf(kv.Unavailable,
+				"TTLs depend on the length of an outage, which is not confirmed yet: try again, or see kvcli status")
 		case known.at == 0:
 			known.at = clock.End(&e)
 		}
