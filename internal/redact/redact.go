@@ -1,24 +1,36 @@
 // Package redact removes keys and the names of users from the sentences of events, problems and errors,
 // for readers who may see the state of a cluster but not its data. Events are stored as text, also by
-// earlier releases, so their parts can be told apart only by the wording.
+// earlier releases, so the package relies on notation: a sentence prints a key or a name with %q, and a full
+// key with %x. Everything in quotes is hidden unless it is known to be public, which covers new sentences.
 package redact
 
-import "regexp"
+import (
+	"regexp"
+	"strings"
+)
 
 // Hidden takes the place of a key or a name.
 const Hidden = "(hidden)"
 
 var (
-	// A sentence that was shortened may lack the closing quote.
-	quoted = regexp.MustCompile(`\b(at|key|prefix|user|role) "(?:[^"\\]|\\.?)*"?`)
+	// A sentence that was shortened may lack the closing quote. A quote after a space therefore closes
+	// nothing, because it may open a string of the next sentence.
+	quoted = regexp.MustCompile(`(?:\bkeyspace |--[a-z-]+ )"[\w.,=:-]*"|"(?: "|[^"\\]|\\.?)*"?`)
 	// Errors of the storage engine print full keys in hexadecimal. Those have the ID of a keyspace near
-	// their start, whose upper bytes are zero.
-	hexadecimal = regexp.MustCompile(`\b(?:[0-9a-f]{2}){0,2}0000(?:[0-9a-f]{2}){3,}[0-9a-f]?`)
+	// their start, whose upper bytes are zero except for the bit of revisioned keyspaces.
+	hexadecimal = regexp.MustCompile(`\b(?:(key )[0-9a-f]{8,}|(?:[0-9a-f]{2}){0,2}[08]000[0-9a-f]{6,})`)
 )
 
-// Text returns a sentence without the keys and names in it.
+// Text returns a sentence without the keys and names in it. The names of keyspaces and the values of
+// flags remain.
 func Text(s string) string {
-	return hexadecimal.ReplaceAllLiteralString(quoted.ReplaceAllString(s, "$1 "+Hidden), Hidden)
+	s = quoted.ReplaceAllStringFunc(s, func(match string) string {
+		if strings.HasPrefix(match, `"`) {
+			return Hidden
+		}
+		return match
+	})
+	return hexadecimal.ReplaceAllString(s, "${1}"+Hidden)
 }
 
 // Texts returns a copy of a list of sentences, without the keys and names in them.

@@ -8,6 +8,11 @@ func TestText(t *testing.T) {
 		`user "ann" is granted read on prefix "p/" of keyspace "shop"`: `user (hidden) is granted read on prefix (hidden) of keyspace "shop"`,
 		`etcd role "r" is granted a permission at "shortened\...`:      `etcd role (hidden) is granted a permission at (hidden)`,
 		`engine key 6400000002736563726574 is not a valid lock key`:    `engine key (hidden) is not a valid lock key`,
+		`a new sentence about "ann" ("p/")`:                            `a new sentence about (hidden) ((hidden))`,
+		`user "shortened...; key "k" is hot`:                           `user (hidden) is hot`,
+		`user "keyspace \"a\" b" is added`:                             `user (hidden) is added`,
+		`--prefer-leaders "region=eu" matches no node`:                 `--prefer-leaders "region=eu" matches no node`,
+		`span [8000271161, 8000271162) lacks key 8001117161`:           `span [(hidden), (hidden)) lacks key (hidden)`,
 		`node 2 at 10.0.0.1:7400 has 1000000 keys`:                     `node 2 at 10.0.0.1:7400 has 1000000 keys`,
 	} {
 		if got := Text(text); got != want {
