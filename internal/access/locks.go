@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -78,7 +79,7 @@ func (r *Rights) unlockedRequest(q *kv.Request, revisioned kv.KeyspaceID) *kv.Er
 }
 
 // AdminRequest checks an admin request against the caller's locks. keyspace is that of q.Partition, if q
-// has one. The response must be passed through ReviewAdmin and Caller.ReviewPolicy.
+// has one. The response must be passed through Caller.ReviewAdmin and Caller.ReviewPolicy.
 func (r *Rights) AdminRequest(q *kv.AdminRequest, keyspace kv.KeyspaceID) *kv.Error {
 	switch p := q.Policy; {
 	case r.locks == nil:
@@ -112,12 +113,70 @@ func (r *Rights) AdminRequest(q *kv.AdminRequest, keyspace kv.KeyspaceID) *kv.Er
 	return r.Unlocked() // nodes hold the data of every keyspace, and users can be granted it
 }
 
-// ReviewAdmin returns an admin response without the keys and the users of locked keyspaces. It does not
-// modify a.
-func (r *Rights) ReviewAdmin(a *kv.AdminResponse) *kv.AdminResponse {
-	if r.locks == nil {
-		return a
+// ReviewAdmin returns an admin response without the keys and the users of the keyspaces that are, or may have
+// been, locked for the caller. It does not modify a.
+func (c Caller) ReviewAdmin(a *kv.AdminResponse) *kv.AdminResponse {
+	switch r := c.Rights(); {
+	case r.locks != nil:
+		return r.withoutLocked(a)
+	case c.outsider():
+		return c.guard.table.Load().withoutDropped(a)
 	}
+	return a
+}
+
+// ConsoleMethod refuses the services between consoles to an outsider, even if it has no locks. They return
+// samples and events unfiltered, also those of a protected keyspace that was dropped.
+func (c Caller) ConsoleMethod(method string) *kv.Error {
+	switch {
+	case !strings.HasPrefix(path.Join("/", method), consoleServices) || !c.outsider():
+		return nil
+	case c.claimsMembership():
+		return errNoLink
+	}
+	return kv.Errorf(kv.Denied, "only nodes may call %.64q: open the console on the admin port", path.Base(method))
+}
+
+// withoutDropped hides what remains of dropped revisioned keyspaces. Nothing records for long enough which of
+// them were protected.
+func (t *table) withoutDropped(a *kv.AdminResponse) *kv.AdminResponse {
+	exists := map[string]bool{}
+	for id := range t.etcd {
+		exists[t.keyspaces[id].Name] = true
+	}
+	dropped := func(k kv.Key) bool { return k.Keyspace().Revisioned() && t.etcd[k.Keyspace()] == nil }
+	shown := *a
+	if a.Node != nil {
+		n := *a.Node
+		n.Hot = slices.DeleteFunc(slices.Clone(n.Hot), func(k kv.HotKey) bool { return dropped(k.Key) })
+		n.Slow, n.Clients = slices.Clone(n.Slow), slices.Clone(n.Clients)
+		for i := range n.Slow {
+			if s := &n.Slow[i]; len(s.Key) == 0 || dropped(s.Key) {
+				s.Key, s.Client = nil, withoutEtcdUser(s.Client)
+			}
+		}
+		for i := range n.Clients {
+			if c := &n.Clients[i]; !exists[c.Keyspace] {
+				c.User = withoutEtcdUser(c.User)
+			}
+		}
+		shown.Node = &n
+	}
+	if a.Events != nil {
+		all := *a.Events
+		all.Events = slices.Clone(all.Events)
+		for i, e := range all.Events {
+			var name string // only a change of etcd's users has this wording, which stored events keep
+			if _, err := fmt.Sscanf(e.Text, "in keyspace %q,", &name); err == nil && !exists[name] {
+				all.Events[i].Text = redact.Text(e.Text)
+			}
+		}
+		shown.Events = &all
+	}
+	return &shown
+}
+
+func (r *Rights) withoutLocked(a *kv.AdminResponse) *kv.AdminResponse {
 	shown := *a
 	if a.Topology != nil {
 		shown.Topology = r.reviewDetails(*a.Topology)

@@ -94,3 +94,49 @@ func TestWaitingReadEndsWithThePassword(t *testing.T) {
 		}
 	}
 }
+
+func TestADropRevealsNothing(t *testing.T) {
+	open, dropped := kv.KeyspaceID(3).For(kv.SchemeRevisioned), kv.KeyspaceID(2).For(kv.SchemeRevisioned)
+	g := NewGuard(true)
+	g.Cluster = clusterAt(kv.VersionSafeDefaults)
+	g.SetPolicy(&kv.Policy{Keyspaces: []kv.Keyspace{{ID: open, Name: "open", Scheme: kv.SchemeRevisioned}}})
+	about := func(id kv.KeyspaceID, name string) *kv.AdminResponse {
+		key := kv.MakeKey(id, []byte("k"))
+		return &kv.AdminResponse{
+			Node: &kv.NodeStatus{
+				Hot:     []kv.HotKey{{Key: key}},
+				Slow:    []kv.SlowRequest{{Key: key, Client: "etcd:ann"}},
+				Clients: []kv.ClientUsage{{User: "etcd:ann", Keyspace: name}},
+			},
+			Events: &kv.EventsAnswer{Events: []kv.Event{{Text: `in keyspace "` + name + `", etcd user "ann" is added`}}},
+		}
+	}
+	hidden := &kv.AdminResponse{
+		Node: &kv.NodeStatus{
+			Hot:     []kv.HotKey{},
+			Slow:    []kv.SlowRequest{{Client: "etcd:(hidden)"}},
+			Clients: []kv.ClientUsage{{User: "etcd:(hidden)", Keyspace: "etcd"}},
+		},
+		Events: &kv.EventsAnswer{Events: []kv.Event{{Text: `in keyspace "etcd", etcd user (hidden) is added`}}},
+	}
+	for name, x := range map[string]struct {
+		proof   proof.Proof
+		want    *kv.AdminResponse
+		samples kv.Kind
+	}{
+		"nobody":                {proof.Proof{}, hidden, kv.Denied},
+		"a node without a link": {proof.Proof{Instance: 8}, hidden, kv.Unavailable},
+		"a node":                {proof.Proof{Instance: 7}, about(dropped, "etcd"), 0},
+	} {
+		c := g.Caller(certs.Peer{}, "", "").Proving(t.Context(), x.proof)
+		if got := c.ReviewAdmin(about(dropped, "etcd")); !reflect.DeepEqual(got, x.want) {
+			t.Errorf("%s sees %+v and %+v of the dropped keyspace", name, got.Node, got.Events)
+		}
+		if got := c.ReviewAdmin(about(open, "open")); !reflect.DeepEqual(got, about(open, "open")) {
+			t.Errorf("%s sees %+v and %+v of the open keyspace", name, got.Node, got.Events)
+		}
+		if err := c.ConsoleMethod("kvd.console.v1.Console/Samples"); kindOfRefusal(err) != x.samples {
+			t.Errorf("%s asks for samples: %v", name, err)
+		}
+	}
+}

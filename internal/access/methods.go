@@ -126,8 +126,6 @@ func Changes(method string) bool { return rules[method].changes }
 // Method authorizes a gRPC call by its full method name, before its message is read.
 func (r *Rights) Method(method string) *kv.Error {
 	switch rule, _ := ruleOf(method); {
-	case r.locks != nil && strings.HasPrefix(path.Join("/", method), consoleServices):
-		return r.Unlocked()
 	case r.node, r.all && rule.who != nodes:
 		return nil
 	case rule.who == users:

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"path"
 
@@ -93,8 +94,9 @@ func (h *Host) admitConnection(
 func (h *Host) admitMessage(
 	ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 ) (any, error) {
-	rights := h.guard.CallerOf(ctx).Rights()
-	refusal := rights.Method(info.FullMethod)
+	caller := h.guard.CallerOf(ctx)
+	rights := caller.Rights()
+	refusal := cmp.Or(rights.Method(info.FullMethod), caller.ConsoleMethod(info.FullMethod))
 	if refusal == nil {
 		refusal = rights.Message(request)
 	}

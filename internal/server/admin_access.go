@@ -23,7 +23,7 @@ func (svc *adminService) admin(ctx context.Context, q *kv.AdminRequest) (*kv.Adm
 		return nil, err
 	}
 	rights := caller.Rights()
-	shown := *rights.ReviewAdmin(a)
+	shown := *caller.ReviewAdmin(a)
 	if shown.Topology != nil && s.guard.Upgraded() {
 		shown.Topology = rights.Map(shown.Topology)
 	}

@@ -185,3 +185,40 @@ func TestJoinWithPassword(t *testing.T) {
 		t.Errorf("the nodes have the IDs %d and %d", a, b)
 	}
 }
+
+// TestDropOfTheLastProtectedKeyspace drops a keyspace that no etcd port creates again.
+func TestDropOfTheLastProtectedKeyspace(t *testing.T) {
+	t.Parallel()
+	c := &etcdCluster{Cluster: cluster.New(t, 1), t: t, password: filepath.Join(t.TempDir(), "password")}
+	ok(t, os.WriteFile(c.password, []byte(rootPassword), 0o600))
+	n, port := c.Nodes[0], cluster.FreeAddresses(t, 1)[0]
+	n.Flags = []string{"--etcd-listen", port, "--etcd-root-password-file", c.password}
+	n.Restart(t)
+	auth := pb.NewAuthClient(dial(t, port, ""))
+	c.Eventually(t, "add a role", func() error {
+		a, err := auth.Authenticate(t.Context(), &pb.AuthenticateRequest{Name: kv.EtcdRoot, Password: rootPassword})
+		if err != nil {
+			return err
+		}
+		ctx := metadata.AppendToOutgoingContext(t.Context(), "token", a.GetToken())
+		return with(auth.RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: owner}))
+	})
+	c.Eventually(t, "root sees the event", func() error {
+		return sources{"events": c.asRoot("events")}.hasMarks("events")
+	})
+
+	c.KillAll(t)
+	n.Flags = nil
+	n.Restart(t)
+	c.WaitHealthy(t)
+	c.asRoot("keyspace drop etcd --yes")
+	c.Eventually(t, "nothing is locked", func() error {
+		if r := c.CLI(t, "user", "add", "anybody"); r.Code != 0 {
+			return errors.New(r.String())
+		}
+		return nil
+	})
+	c.MustCLI(t, "keyspace", "create", "etcd") // a range keyspace inherits no users
+	commands(t, c.Cluster).requireUnmarked(t)
+	calls(t, dial(t, n.Address, "")).requireUnmarked(t)
+}
