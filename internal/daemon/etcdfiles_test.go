@@ -22,7 +22,8 @@ func TestEtcdFindsANoticeInEveryDirectory(t *testing.T) {
 		if !strings.HasPrefix(string(text), "kvd has taken over") {
 			return fmt.Errorf("etcd's database has the text %q: %v", text, err)
 		}
-		return nil
+		_, err = os.Stat(filepath.Join(m.Dir, "proxy"))
+		return err
 	}
 	must := func(when string, err error) {
 		t.Helper()
@@ -35,6 +36,7 @@ func TestEtcdFindsANoticeInEveryDirectory(t *testing.T) {
 	startAll(t, members)
 	must("before the first write", hasNotice(t.Context()))
 	putAt(t, m.conn, "key")
+	remove("proxy")
 	remove("member")
 	until(t, "the notice returns", hasNotice)
 	remove("member")

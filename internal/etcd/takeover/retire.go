@@ -18,6 +18,15 @@ The file db.before-kvd lacks every write since then.
 To make a backup or to return to etcd, run etcdctl snapshot save.
 `
 
+// stopText is the content of the file that stops etcd after the directory member was deleted.
+const stopText = `kvd keeps its data in the subdirectory kvd. This file keeps etcd from starting here without that data.
+To return to etcd, run etcdctl snapshot save, and restore the snapshot into a new directory.
+`
+
+// stopFile has the name by which etcd recognizes the directory of a version 2 proxy. etcd refuses to start
+// if it finds that name beside member, and cannot start a proxy in its place.
+func (o *Options) stopFile() string { return filepath.Join(o.DataDir, "proxy") }
+
 func (o *Options) formerDatabase() string { return o.database() + ".before-kvd" }
 
 // hasNotice reports whether the notice is in the place of etcd's database.
@@ -45,16 +54,25 @@ func (o *Options) writeNotice() error {
 }
 
 // Guard writes the notice if etcd's database is missing. etcd would take such a directory for a new
-// one, and serve an empty store as a healthy member. Guard may be called only while kvd's store
-// belongs to a cluster, because a notice beside an empty store prevents a founding.
-func Guard(o Options) error {
-	if _, err := os.Lstat(o.database()); !errors.Is(err, fs.ErrNotExist) {
-		return nil
+// one, and serve an empty store as a healthy member. The notice is lost with the directory member, so
+// Guard adds the stop file to it. Guard may be called only while kvd's store belongs to a cluster,
+// because a notice beside an empty store prevents a founding.
+func Guard(o Options) (err error) {
+	if isMissing(o.database()) {
+		err = o.writeNotice()
 	}
-	if err := o.writeNotice(); err != nil {
+	if err == nil && isMissing(o.stopFile()) && o.hasNotice() {
+		err = durable.WriteFile(o.stopFile(), []byte(stopText))
+	}
+	if err != nil {
 		return kv.Errorf(kv.Invalid, "cannot write the notice that keeps etcd from starting empty: %v; make %s writable", err, o.DataDir)
 	}
 	return nil
+}
+
+func isMissing(path string) bool {
+	_, err := os.Lstat(path)
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // Retire renames etcd's outdated database and puts a notice in its place. It may be called only
