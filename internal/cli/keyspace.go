@@ -372,7 +372,7 @@ func (c *invocation) dropConfirmed(ctx context.Context, s store.Store, name stri
 func lostByDrop(keyspace string) string {
 	effects := map[string]string{
 		kv.KeyspaceExpiry:   ", without which the existing keys of all keyspaces never expire,",
-		kv.KeyspaceLeases:   ", without which all leases and locks end and fencing tokens start over,",
+		kv.KeyspaceLeases:   ", without which all leases and locks end,",
 		kv.KeyspaceRequests: ", without which a retry with an idempotency key can be applied twice,",
 	}
 	return fmt.Sprintf("all data of keyspace %q%s", keyspace, effects[keyspace])
