@@ -12,8 +12,7 @@
 // a resume token.
 //
 // A field that is set but empty is refused, unless empty is an ordinary value there, as in a value or
-// a bound of a read. gRPC does not transmit an empty field unless it is a message, optional or part of
-// a oneof, so it then counts as absent.
+// a bound of a read. Such fields are optional, because gRPC would not transmit them otherwise.
 //
 // Without a keyspace name, a call uses "default". A key has 1 byte to 8 KiB, and a value at most
 // 8 MiB. A timestamp is (milliseconds since the Unix epoch) * 2^18 + counter, and 0 means none. A call
@@ -152,7 +151,7 @@ func (x *Pair) GetVersion() uint64 {
 // A key in any keyspace.
 type Key struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // the default is the keyspace of the request
+	Keyspace      *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"` // the default is the keyspace of the request
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -189,8 +188,8 @@ func (*Key) Descriptor() ([]byte, []int) {
 }
 
 func (x *Key) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -260,9 +259,9 @@ func (x *Keyspace) GetId() uint32 {
 // empty. Elsewhere, an empty one is the same as none.
 type Range struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // the default is the keyspace of the request
-	Start    []byte                 `protobuf:"bytes,2,opt,name=start,proto3,oneof" json:"start,omitempty"` // inclusive
-	End      []byte                 `protobuf:"bytes,3,opt,name=end,proto3,oneof" json:"end,omitempty"`     // exclusive; absent means no upper bound
+	Keyspace *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"` // the default is the keyspace of the request
+	Start    []byte                 `protobuf:"bytes,2,opt,name=start,proto3,oneof" json:"start,omitempty"`       // inclusive
+	End      []byte                 `protobuf:"bytes,3,opt,name=end,proto3,oneof" json:"end,omitempty"`           // exclusive; absent means no upper bound
 	Prefix   []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3,oneof" json:"prefix,omitempty"`
 	// For delete_range: must be true without start, end and prefix, which deletes every key, and only then.
 	All           *bool `protobuf:"varint,5,opt,name=all,proto3,oneof" json:"all,omitempty"`
@@ -301,8 +300,8 @@ func (*Range) Descriptor() ([]byte, []int) {
 }
 
 func (x *Range) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -509,12 +508,12 @@ func (x *Bounds) GetAtMost() int64 {
 
 type GetRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	At       uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"` // the timestamp to read at; 0 reads the newest value
 	// If set, the call fails with the kind "not_found" unless the keyspace still has this ID, which
 	// comes from the keyspaces of an earlier response. Pass it along with a timestamp.
-	KeyspaceId    uint32 `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"`
+	KeyspaceId    *uint32 `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -550,8 +549,8 @@ func (*GetRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *GetRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -571,8 +570,8 @@ func (x *GetRequest) GetAt() uint64 {
 }
 
 func (x *GetRequest) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
+	if x != nil && x.KeyspaceId != nil {
+		return *x.KeyspaceId
 	}
 	return 0
 }
@@ -631,10 +630,10 @@ func (x *GetResponse) GetPair() *Pair {
 
 type ReadRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace   string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace   *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	Keys       []*Key                 `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
-	At         uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                                   // the timestamp to read at; 0 allocates a new one
-	KeyspaceId uint32                 `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
+	At         uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                                         // the timestamp to read at; 0 allocates a new one
+	KeyspaceId *uint32                `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"` // as in GetRequest
 	// Claim the key, of which there must be exactly one, for a following write. Younger writers then
 	// wait for the commit, for at most 0.2 seconds. The commit must still list the read.
 	ForUpdate     bool   `protobuf:"varint,5,opt,name=for_update,json=forUpdate,proto3" json:"for_update,omitempty"`
@@ -675,8 +674,8 @@ func (*ReadRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *ReadRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -696,8 +695,8 @@ func (x *ReadRequest) GetAt() uint64 {
 }
 
 func (x *ReadRequest) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
+	if x != nil && x.KeyspaceId != nil {
+		return *x.KeyspaceId
 	}
 	return 0
 }
@@ -794,7 +793,7 @@ func (x *ReadResponse) GetRetryToken() string {
 
 type ScanRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	Start    []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`                        // inclusive
 	End      []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`                            // exclusive; empty means no upper bound
 	Prefix   []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`                      // only keys with this prefix
@@ -803,9 +802,9 @@ type ScanRequest struct {
 	KeysOnly bool                   `protobuf:"varint,7,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"` // omit the values
 	// The maximum number of pairs in this page: 1,000 by default, and at most 10,000. A page also
 	// ends after about 1 MiB.
-	Limit         uint32 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
-	PageToken     string `protobuf:"bytes,9,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`      // the next_page_token of the previous page; repeat the other fields too
-	KeyspaceId    uint32 `protobuf:"varint,10,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
+	Limit         uint32  `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
+	PageToken     string  `protobuf:"bytes,9,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`            // the next_page_token of the previous page; repeat the other fields too
+	KeyspaceId    *uint32 `protobuf:"varint,10,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -841,8 +840,8 @@ func (*ScanRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *ScanRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -904,8 +903,8 @@ func (x *ScanRequest) GetPageToken() string {
 }
 
 func (x *ScanRequest) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
+	if x != nil && x.KeyspaceId != nil {
+		return *x.KeyspaceId
 	}
 	return 0
 }
@@ -980,12 +979,12 @@ func (x *ScanResponse) GetKeyspaces() []*Keyspace {
 
 type CountRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Start         []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`                              // inclusive
-	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`                                  // exclusive; empty means no upper bound
-	Prefix        []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`                            // only keys with this prefix
-	At            uint64                 `protobuf:"varint,5,opt,name=at,proto3" json:"at,omitempty"`                                   // the timestamp to read at; 0 allocates a new one
-	KeyspaceId    uint32                 `protobuf:"varint,6,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
+	Keyspace      *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
+	Start         []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`                                    // inclusive
+	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`                                        // exclusive; empty means no upper bound
+	Prefix        []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`                                  // only keys with this prefix
+	At            uint64                 `protobuf:"varint,5,opt,name=at,proto3" json:"at,omitempty"`                                         // the timestamp to read at; 0 allocates a new one
+	KeyspaceId    *uint32                `protobuf:"varint,6,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1021,8 +1020,8 @@ func (*CountRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *CountRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -1056,8 +1055,8 @@ func (x *CountRequest) GetAt() uint64 {
 }
 
 func (x *CountRequest) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
+	if x != nil && x.KeyspaceId != nil {
+		return *x.KeyspaceId
 	}
 	return 0
 }
@@ -1124,15 +1123,15 @@ func (x *CountResponse) GetKeyspaces() []*Keyspace {
 
 type ListRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Prefix        []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`                            // the level to list, such as "photos/"
-	Delimiter     []byte                 `protobuf:"bytes,3,opt,name=delimiter,proto3" json:"delimiter,omitempty"`                      // separates the levels; the default is "/"
-	At            uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`                                   // the timestamp to read at; 0 allocates a new one
-	Reverse       bool                   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`                         // descending key order
-	KeysOnly      bool                   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`       // omit the values
-	Limit         uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                             // as in ScanRequest
-	PageToken     string                 `protobuf:"bytes,8,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`     // the next_page_token of the previous page; repeat the other fields too
-	KeyspaceId    uint32                 `protobuf:"varint,9,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
+	Keyspace      *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
+	Prefix        []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`                                  // the level to list, such as "photos/"
+	Delimiter     []byte                 `protobuf:"bytes,3,opt,name=delimiter,proto3,oneof" json:"delimiter,omitempty"`                      // separates the levels; the default is "/"
+	At            uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`                                         // the timestamp to read at; 0 allocates a new one
+	Reverse       bool                   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`                               // descending key order
+	KeysOnly      bool                   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`             // omit the values
+	Limit         uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                                   // as in ScanRequest
+	PageToken     string                 `protobuf:"bytes,8,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`           // the next_page_token of the previous page; repeat the other fields too
+	KeyspaceId    *uint32                `protobuf:"varint,9,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1168,8 +1167,8 @@ func (*ListRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *ListRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -1224,8 +1223,8 @@ func (x *ListRequest) GetPageToken() string {
 }
 
 func (x *ListRequest) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
+	if x != nil && x.KeyspaceId != nil {
+		return *x.KeyspaceId
 	}
 	return 0
 }
@@ -1369,13 +1368,13 @@ func (x *Entry) GetIsPrefix() bool {
 
 type HistoryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace      *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                                   // start with the version that was current at this timestamp; 0 means now
-	KeysOnly      bool                   `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`       // omit the values
-	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                             // as in ScanRequest
-	PageToken     string                 `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`     // the next_page_token of the previous page; repeat the other fields too
-	KeyspaceId    uint32                 `protobuf:"varint,7,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
+	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                                         // start with the version that was current at this timestamp; 0 means now
+	KeysOnly      bool                   `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`             // omit the values
+	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                                   // as in ScanRequest
+	PageToken     string                 `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`           // the next_page_token of the previous page; repeat the other fields too
+	KeyspaceId    *uint32                `protobuf:"varint,7,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1411,8 +1410,8 @@ func (*HistoryRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *HistoryRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -1453,8 +1452,8 @@ func (x *HistoryRequest) GetPageToken() string {
 }
 
 func (x *HistoryRequest) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
+	if x != nil && x.KeyspaceId != nil {
+		return *x.KeyspaceId
 	}
 	return 0
 }
@@ -1574,7 +1573,7 @@ func (x *Version) GetDeleted() bool {
 
 type GetTTLRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace      *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1611,8 +1610,8 @@ func (*GetTTLRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *GetTTLRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -1678,10 +1677,10 @@ func (x *GetTTLResponse) GetLeft() *durationpb.Duration {
 
 type RenewTTLRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace       *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	Key            []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Ttl            *durationpb.Duration   `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`                                             // the key expires this long after the commit
-	IdempotencyKey string                 `protobuf:"bytes,4,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"` // as in CommitRequest
+	Ttl            *durationpb.Duration   `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                   // the key expires this long after the commit
+	IdempotencyKey *string                `protobuf:"bytes,4,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"` // as in CommitRequest
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1717,8 +1716,8 @@ func (*RenewTTLRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *RenewTTLRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -1738,22 +1737,22 @@ func (x *RenewTTLRequest) GetTtl() *durationpb.Duration {
 }
 
 func (x *RenewTTLRequest) GetIdempotencyKey() string {
-	if x != nil {
-		return x.IdempotencyKey
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
 	}
 	return ""
 }
 
 type PutRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace       *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	Key            []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Value          []byte                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	Expect         *Expect                `protobuf:"bytes,4,opt,name=expect,proto3" json:"expect,omitempty"`
-	Ttl            *durationpb.Duration   `protobuf:"bytes,5,opt,name=ttl,proto3" json:"ttl,omitempty"`                                             // the key expires this long after the commit
-	Lease          int64                  `protobuf:"varint,6,opt,name=lease,proto3" json:"lease,omitempty"`                                        // the key is deleted when this lease ends
-	KeepTtl        bool                   `protobuf:"varint,7,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`                     // as in Write
-	IdempotencyKey string                 `protobuf:"bytes,8,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"` // as in CommitRequest
+	Ttl            *durationpb.Duration   `protobuf:"bytes,5,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                   // the key expires this long after the commit
+	Lease          *int64                 `protobuf:"varint,6,opt,name=lease,proto3,oneof" json:"lease,omitempty"`                                        // the key is deleted when this lease ends
+	KeepTtl        bool                   `protobuf:"varint,7,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`                           // as in Write
+	IdempotencyKey *string                `protobuf:"bytes,8,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"` // as in CommitRequest
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1789,8 +1788,8 @@ func (*PutRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *PutRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -1824,8 +1823,8 @@ func (x *PutRequest) GetTtl() *durationpb.Duration {
 }
 
 func (x *PutRequest) GetLease() int64 {
-	if x != nil {
-		return x.Lease
+	if x != nil && x.Lease != nil {
+		return *x.Lease
 	}
 	return 0
 }
@@ -1838,18 +1837,18 @@ func (x *PutRequest) GetKeepTtl() bool {
 }
 
 func (x *PutRequest) GetIdempotencyKey() string {
-	if x != nil {
-		return x.IdempotencyKey
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
 	}
 	return ""
 }
 
 type DeleteRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace       *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	Key            []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Expect         *Expect                `protobuf:"bytes,3,opt,name=expect,proto3" json:"expect,omitempty"`
-	IdempotencyKey string                 `protobuf:"bytes,4,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"` // as in CommitRequest
+	IdempotencyKey *string                `protobuf:"bytes,4,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"` // as in CommitRequest
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1885,8 +1884,8 @@ func (*DeleteRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *DeleteRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -1906,20 +1905,20 @@ func (x *DeleteRequest) GetExpect() *Expect {
 }
 
 func (x *DeleteRequest) GetIdempotencyKey() string {
-	if x != nil {
-		return x.IdempotencyKey
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
 	}
 	return ""
 }
 
 type DeleteRangeRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Start          []byte                 `protobuf:"bytes,2,opt,name=start,proto3,oneof" json:"start,omitempty"`                                   // inclusive; must not be empty
-	End            []byte                 `protobuf:"bytes,3,opt,name=end,proto3,oneof" json:"end,omitempty"`                                       // exclusive; must not be empty, and absent means no upper bound
-	Prefix         []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3,oneof" json:"prefix,omitempty"`                                 // only keys with this prefix; must not be empty
-	All            bool                   `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`                                            // required without start, end and prefix, which deletes every key
-	IdempotencyKey string                 `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"` // as in CommitRequest
+	Keyspace       *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
+	Start          []byte                 `protobuf:"bytes,2,opt,name=start,proto3,oneof" json:"start,omitempty"`                                         // inclusive; must not be empty
+	End            []byte                 `protobuf:"bytes,3,opt,name=end,proto3,oneof" json:"end,omitempty"`                                             // exclusive; must not be empty, and absent means no upper bound
+	Prefix         []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3,oneof" json:"prefix,omitempty"`                                       // only keys with this prefix; must not be empty
+	All            bool                   `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`                                                  // required without start, end and prefix, which deletes every key
+	IdempotencyKey *string                `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"` // as in CommitRequest
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1955,8 +1954,8 @@ func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *DeleteRangeRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -1990,20 +1989,20 @@ func (x *DeleteRangeRequest) GetAll() bool {
 }
 
 func (x *DeleteRangeRequest) GetIdempotencyKey() string {
-	if x != nil {
-		return x.IdempotencyKey
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
 	}
 	return ""
 }
 
 type AddRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace       *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	Key            []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Delta          *int64                 `protobuf:"varint,3,opt,name=delta,proto3,oneof" json:"delta,omitempty"`                                  // the default is 1
-	Ttl            *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`                                             // the key expires this long after the commit
-	KeepTtl        bool                   `protobuf:"varint,5,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`                     // as in Write
-	IdempotencyKey string                 `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"` // as in CommitRequest
+	Delta          *int64                 `protobuf:"varint,3,opt,name=delta,proto3,oneof" json:"delta,omitempty"`                                        // the default is 1
+	Ttl            *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                   // the key expires this long after the commit
+	KeepTtl        bool                   `protobuf:"varint,5,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`                           // as in Write
+	IdempotencyKey *string                `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"` // as in CommitRequest
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2039,8 +2038,8 @@ func (*AddRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *AddRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -2074,22 +2073,22 @@ func (x *AddRequest) GetKeepTtl() bool {
 }
 
 func (x *AddRequest) GetIdempotencyKey() string {
-	if x != nil {
-		return x.IdempotencyKey
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
 	}
 	return ""
 }
 
 type AddIfRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace       *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	Key            []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Delta          *int64                 `protobuf:"varint,3,opt,name=delta,proto3,oneof" json:"delta,omitempty"`                                  // the default is 1
-	Ttl            *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`                                             // the key expires this long after the commit
-	KeepTtl        bool                   `protobuf:"varint,5,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`                     // as in Write
-	IdempotencyKey string                 `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"` // as in CommitRequest
-	AtLeast        *int64                 `protobuf:"varint,7,opt,name=at_least,json=atLeast,proto3,oneof" json:"at_least,omitempty"`               // as in Bounds
-	AtMost         *int64                 `protobuf:"varint,8,opt,name=at_most,json=atMost,proto3,oneof" json:"at_most,omitempty"`                  // as in Bounds
+	Delta          *int64                 `protobuf:"varint,3,opt,name=delta,proto3,oneof" json:"delta,omitempty"`                                        // the default is 1
+	Ttl            *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                   // the key expires this long after the commit
+	KeepTtl        bool                   `protobuf:"varint,5,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`                           // as in Write
+	IdempotencyKey *string                `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"` // as in CommitRequest
+	AtLeast        *int64                 `protobuf:"varint,7,opt,name=at_least,json=atLeast,proto3,oneof" json:"at_least,omitempty"`                     // as in Bounds
+	AtMost         *int64                 `protobuf:"varint,8,opt,name=at_most,json=atMost,proto3,oneof" json:"at_most,omitempty"`                        // as in Bounds
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2125,8 +2124,8 @@ func (*AddIfRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *AddIfRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -2160,8 +2159,8 @@ func (x *AddIfRequest) GetKeepTtl() bool {
 }
 
 func (x *AddIfRequest) GetIdempotencyKey() string {
-	if x != nil {
-		return x.IdempotencyKey
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
 	}
 	return ""
 }
@@ -2235,8 +2234,8 @@ func (x *AddResponse) GetTimestamp() uint64 {
 // One step of a transaction. A step with only a key and expect checks the key without writing it.
 type Write struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // the default is the keyspace of the request
-	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`           // not used with delete_range
+	Keyspace *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"` // the default is the keyspace of the request
+	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`                 // not used with delete_range
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Write_Value
@@ -2244,9 +2243,9 @@ type Write struct {
 	//	*Write_Add
 	//	*Write_DeleteRange
 	Op     isWrite_Op           `protobuf_oneof:"op"`
-	Expect *Expect              `protobuf:"bytes,7,opt,name=expect,proto3" json:"expect,omitempty"` // refers to the state before the transaction
-	Ttl    *durationpb.Duration `protobuf:"bytes,8,opt,name=ttl,proto3" json:"ttl,omitempty"`       // the key expires this long after the commit
-	Lease  int64                `protobuf:"varint,9,opt,name=lease,proto3" json:"lease,omitempty"`  // the key is deleted when this lease ends
+	Expect *Expect              `protobuf:"bytes,7,opt,name=expect,proto3" json:"expect,omitempty"`      // refers to the state before the transaction
+	Ttl    *durationpb.Duration `protobuf:"bytes,8,opt,name=ttl,proto3" json:"ttl,omitempty"`            // the key expires this long after the commit
+	Lease  *int64               `protobuf:"varint,9,opt,name=lease,proto3,oneof" json:"lease,omitempty"` // the key is deleted when this lease ends
 	// Keep the time at which the key expires. With ttl, that TTL applies only to a key that has none.
 	KeepTtl       bool `protobuf:"varint,10,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2284,8 +2283,8 @@ func (*Write) Descriptor() ([]byte, []int) {
 }
 
 func (x *Write) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -2355,8 +2354,8 @@ func (x *Write) GetTtl() *durationpb.Duration {
 }
 
 func (x *Write) GetLease() int64 {
-	if x != nil {
-		return x.Lease
+	if x != nil && x.Lease != nil {
+		return *x.Lease
 	}
 	return 0
 }
@@ -2400,7 +2399,7 @@ func (*Write_DeleteRange) isWrite_Op() {}
 // token fails with the kind "fenced".
 type Fence struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // the default is the keyspace of the request
+	Keyspace *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"` // the default is the keyspace of the request
 	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Token    uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"` // the token of a lock or leadership, or a member's epoch
 	// If set, the commit also fails, with the kind "no_lease", unless the token is still that of the
@@ -2413,7 +2412,7 @@ type Fence struct {
 	Owner isFence_Owner `protobuf_oneof:"owner"`
 	// With lock or leader_of: the owner must also have this lease. Unlike tokens, leases do not repeat
 	// if the keyspace "_leases" is dropped.
-	Lease         int64 `protobuf:"varint,6,opt,name=lease,proto3" json:"lease,omitempty"`
+	Lease         *int64 `protobuf:"varint,6,opt,name=lease,proto3,oneof" json:"lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2449,8 +2448,8 @@ func (*Fence) Descriptor() ([]byte, []int) {
 }
 
 func (x *Fence) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -2495,8 +2494,8 @@ func (x *Fence) GetLeaderOf() string {
 }
 
 func (x *Fence) GetLease() int64 {
-	if x != nil {
-		return x.Lease
+	if x != nil && x.Lease != nil {
+		return *x.Lease
 	}
 	return 0
 }
@@ -2521,7 +2520,7 @@ func (*Fence_LeaderOf) isFence_Owner() {}
 // read that is left out causes no conflict.
 type CommitRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	// The timestamp of the reads. Without it, there can be no reads and ranges, and the node retries
 	// conflicts itself.
 	ReadTimestamp uint64   `protobuf:"varint,2,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"`
@@ -2533,7 +2532,7 @@ type CommitRequest struct {
 	// this key are applied at most once, on whichever nodes they arrive. A repeated request gets the
 	// result of the first, and a different one an error with applied_at. After a conflict or any other
 	// final error, use a new key. Double quotes around the key are ignored.
-	IdempotencyKey string `protobuf:"bytes,7,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
+	IdempotencyKey *string `protobuf:"bytes,7,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"`
 	// The keyspaces from the responses of the reads, with or without repetitions. They must include
 	// those of all reads and ranges. If one has been dropped, the kind of the error is "not_found".
 	Keyspaces []*Keyspace `protobuf:"bytes,8,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
@@ -2578,8 +2577,8 @@ func (*CommitRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *CommitRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -2620,8 +2619,8 @@ func (x *CommitRequest) GetFences() []*Fence {
 }
 
 func (x *CommitRequest) GetIdempotencyKey() string {
-	if x != nil {
-		return x.IdempotencyKey
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
 	}
 	return ""
 }
@@ -2835,7 +2834,7 @@ func (x *OutcomeResponse) GetTimestamp() uint64 {
 
 type WatchRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keyspace *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
 	Start    []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`   // inclusive
 	End      []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`       // exclusive; empty means no upper bound
 	Prefix   []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"` // only keys with this prefix
@@ -2847,8 +2846,8 @@ type WatchRequest struct {
 	//	*WatchRequest_After
 	//	*WatchRequest_Initial
 	From          isWatchRequest_From `protobuf_oneof:"from"`
-	Prev          bool                `protobuf:"varint,8,opt,name=prev,proto3" json:"prev,omitempty"`                               // include the previous value in each event
-	KeyspaceId    uint32              `protobuf:"varint,9,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
+	Prev          bool                `protobuf:"varint,8,opt,name=prev,proto3" json:"prev,omitempty"`                                     // include the previous value in each event
+	KeyspaceId    *uint32             `protobuf:"varint,9,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2884,8 +2883,8 @@ func (*WatchRequest) Descriptor() ([]byte, []int) {
 }
 
 func (x *WatchRequest) GetKeyspace() string {
-	if x != nil {
-		return x.Keyspace
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
 	}
 	return ""
 }
@@ -2953,8 +2952,8 @@ func (x *WatchRequest) GetPrev() bool {
 }
 
 func (x *WatchRequest) GetKeyspaceId() uint32 {
-	if x != nil {
-		return x.KeyspaceId
+	if x != nil && x.KeyspaceId != nil {
+		return *x.KeyspaceId
 	}
 	return 0
 }
@@ -3477,7 +3476,7 @@ type UnlockRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Lease         int64                  `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`
-	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"` // if set, only this acquisition is released, so a late duplicate is harmless
+	Token         *uint64                `protobuf:"varint,3,opt,name=token,proto3,oneof" json:"token,omitempty"` // if set, only this acquisition is released, so a late duplicate is harmless
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3527,8 +3526,8 @@ func (x *UnlockRequest) GetLease() int64 {
 }
 
 func (x *UnlockRequest) GetToken() uint64 {
-	if x != nil {
-		return x.Token
+	if x != nil && x.Token != nil {
+		return *x.Token
 	}
 	return 0
 }
@@ -3935,7 +3934,7 @@ type ResignRequest struct {
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Lease         int64                  `protobuf:"varint,3,opt,name=lease,proto3" json:"lease,omitempty"`
-	Token         uint64                 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"` // if set, only this leadership is given up, so a late duplicate is harmless
+	Token         *uint64                `protobuf:"varint,4,opt,name=token,proto3,oneof" json:"token,omitempty"` // if set, only this leadership is given up, so a late duplicate is harmless
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3992,8 +3991,8 @@ func (x *ResignRequest) GetLease() int64 {
 }
 
 func (x *ResignRequest) GetToken() uint64 {
-	if x != nil {
-		return x.Token
+	if x != nil && x.Token != nil {
+		return *x.Token
 	}
 	return 0
 }
@@ -4341,7 +4340,7 @@ func (x *KeyspaceInfo) GetRetention() *durationpb.Duration {
 type CreateKeyspaceRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Scheme  string                 `protobuf:"bytes,2,opt,name=scheme,proto3" json:"scheme,omitempty"`                  // "range", which is the default, "hash" or "revisioned"
+	Scheme  *string                `protobuf:"bytes,2,opt,name=scheme,proto3,oneof" json:"scheme,omitempty"`            // "range", which is the default, "hash" or "revisioned"
 	Buckets uint32                 `protobuf:"varint,3,opt,name=buckets,proto3" json:"buckets,omitempty"`               // for "hash": the permanent number of buckets
 	SplitAt []*Boundary            `protobuf:"bytes,4,rep,name=split_at,json=splitAt,proto3" json:"split_at,omitempty"` // for "range": where further partitions start, in ascending order
 	// How long overwritten versions stay readable: at least 10 minutes, or the nodes' setting if absent.
@@ -4388,8 +4387,8 @@ func (x *CreateKeyspaceRequest) GetName() string {
 }
 
 func (x *CreateKeyspaceRequest) GetScheme() string {
-	if x != nil {
-		return x.Scheme
+	if x != nil && x.Scheme != nil {
+		return *x.Scheme
 	}
 	return ""
 }
@@ -4668,19 +4667,21 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversionB\b\n" +
-	"\x06_value\"3\n" +
-	"\x03Key\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\".\n" +
+	"\x06_value\"E\n" +
+	"\x03Key\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03keyB\v\n" +
+	"\t_keyspace\".\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\rR\x02id\"\xae\x01\n" +
-	"\x05Range\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x19\n" +
-	"\x05start\x18\x02 \x01(\fH\x00R\x05start\x88\x01\x01\x12\x15\n" +
-	"\x03end\x18\x03 \x01(\fH\x01R\x03end\x88\x01\x01\x12\x1b\n" +
-	"\x06prefix\x18\x04 \x01(\fH\x02R\x06prefix\x88\x01\x01\x12\x15\n" +
-	"\x03all\x18\x05 \x01(\bH\x03R\x03all\x88\x01\x01B\b\n" +
+	"\x02id\x18\x02 \x01(\rR\x02id\"\xc0\x01\n" +
+	"\x05Range\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x19\n" +
+	"\x05start\x18\x02 \x01(\fH\x01R\x05start\x88\x01\x01\x12\x15\n" +
+	"\x03end\x18\x03 \x01(\fH\x02R\x03end\x88\x01\x01\x12\x1b\n" +
+	"\x06prefix\x18\x04 \x01(\fH\x03R\x06prefix\x88\x01\x01\x12\x15\n" +
+	"\x03all\x18\x05 \x01(\bH\x04R\x03all\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\b\n" +
 	"\x06_startB\x06\n" +
 	"\x04_endB\t\n" +
 	"\a_prefixB\x06\n" +
@@ -4696,37 +4697,41 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\aat_most\x18\x02 \x01(\x03H\x01R\x06atMost\x88\x01\x01B\v\n" +
 	"\t_at_leastB\n" +
 	"\n" +
-	"\b_at_most\"k\n" +
+	"\b_at_most\"\x92\x01\n" +
 	"\n" +
-	"GetRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"GetRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +
-	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x1f\n" +
-	"\vkeyspace_id\x18\x04 \x01(\rR\n" +
-	"keyspaceId\"I\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\x12$\n" +
+	"\vkeyspace_id\x18\x04 \x01(\rH\x01R\n" +
+	"keyspaceId\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\x0e\n" +
+	"\f_keyspace_id\"I\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12$\n" +
-	"\x04pair\x18\x02 \x01(\v2\x10.kvd.api.v1.PairR\x04pair\"\xdb\x01\n" +
-	"\vReadRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12#\n" +
+	"\x04pair\x18\x02 \x01(\v2\x10.kvd.api.v1.PairR\x04pair\"\x82\x02\n" +
+	"\vReadRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12#\n" +
 	"\x04keys\x18\x02 \x03(\v2\x0f.kvd.api.v1.KeyR\x04keys\x12\x0e\n" +
-	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x1f\n" +
-	"\vkeyspace_id\x18\x04 \x01(\rR\n" +
-	"keyspaceId\x12\x1d\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\x12$\n" +
+	"\vkeyspace_id\x18\x04 \x01(\rH\x01R\n" +
+	"keyspaceId\x88\x01\x01\x12\x1d\n" +
 	"\n" +
 	"for_update\x18\x05 \x01(\bR\tforUpdate\x12\x1f\n" +
 	"\vretry_token\x18\x06 \x01(\tR\n" +
 	"retryToken\x12\x1a\n" +
-	"\bpriority\x18\a \x01(\x03R\bpriority\"\xc7\x01\n" +
+	"\bpriority\x18\a \x01(\x03R\bpriorityB\v\n" +
+	"\t_keyspaceB\x0e\n" +
+	"\f_keyspace_id\"\xc7\x01\n" +
 	"\fReadResponse\x12&\n" +
 	"\x05pairs\x18\x01 \x03(\v2\x10.kvd.api.v1.PairR\x05pairs\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x122\n" +
 	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\x12$\n" +
 	"\vretry_token\x18\x04 \x01(\tH\x00R\n" +
 	"retryToken\x88\x01\x01B\x0e\n" +
-	"\f_retry_token\"\x86\x02\n" +
-	"\vScanRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
+	"\f_retry_token\"\xad\x02\n" +
+	"\vScanRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x16\n" +
 	"\x06prefix\x18\x04 \x01(\fR\x06prefix\x12\x0e\n" +
@@ -4735,40 +4740,48 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\tkeys_only\x18\a \x01(\bR\bkeysOnly\x12\x14\n" +
 	"\x05limit\x18\b \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\t \x01(\tR\tpageToken\x12\x1f\n" +
+	"page_token\x18\t \x01(\tR\tpageToken\x12$\n" +
 	"\vkeyspace_id\x18\n" +
-	" \x01(\rR\n" +
-	"keyspaceId\"\xd2\x01\n" +
+	" \x01(\rH\x01R\n" +
+	"keyspaceId\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\x0e\n" +
+	"\f_keyspace_id\"\xd2\x01\n" +
 	"\fScanResponse\x12&\n" +
 	"\x05pairs\x18\x01 \x03(\v2\x10.kvd.api.v1.PairR\x05pairs\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12+\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\tH\x00R\rnextPageToken\x88\x01\x01\x122\n" +
 	"\tkeyspaces\x18\x04 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspacesB\x12\n" +
-	"\x10_next_page_token\"\x9b\x01\n" +
-	"\fCountRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
+	"\x10_next_page_token\"\xc2\x01\n" +
+	"\fCountRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x16\n" +
 	"\x06prefix\x18\x04 \x01(\fR\x06prefix\x12\x0e\n" +
-	"\x02at\x18\x05 \x01(\x04R\x02at\x12\x1f\n" +
-	"\vkeyspace_id\x18\x06 \x01(\rR\n" +
-	"keyspaceId\"\x80\x01\n" +
+	"\x02at\x18\x05 \x01(\x04R\x02at\x12$\n" +
+	"\vkeyspace_id\x18\x06 \x01(\rH\x01R\n" +
+	"keyspaceId\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\x0e\n" +
+	"\f_keyspace_id\"\x80\x01\n" +
 	"\rCountResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x122\n" +
-	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\"\xfc\x01\n" +
-	"\vListRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x16\n" +
-	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x1c\n" +
-	"\tdelimiter\x18\x03 \x01(\fR\tdelimiter\x12\x0e\n" +
+	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\"\xb6\x02\n" +
+	"\vListRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12!\n" +
+	"\tdelimiter\x18\x03 \x01(\fH\x01R\tdelimiter\x88\x01\x01\x12\x0e\n" +
 	"\x02at\x18\x04 \x01(\x04R\x02at\x12\x18\n" +
 	"\areverse\x18\x05 \x01(\bR\areverse\x12\x1b\n" +
 	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12\x14\n" +
 	"\x05limit\x18\a \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\b \x01(\tR\tpageToken\x12\x1f\n" +
-	"\vkeyspace_id\x18\t \x01(\rR\n" +
-	"keyspaceId\"\xd7\x01\n" +
+	"page_token\x18\b \x01(\tR\tpageToken\x12$\n" +
+	"\vkeyspace_id\x18\t \x01(\rH\x02R\n" +
+	"keyspaceId\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\f\n" +
+	"\n" +
+	"_delimiterB\x0e\n" +
+	"\f_keyspace_id\"\xd7\x01\n" +
 	"\fListResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.kvd.api.v1.EntryR\aentries\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12+\n" +
@@ -4780,17 +4793,19 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1b\n" +
 	"\tis_prefix\x18\x04 \x01(\bR\bisPrefixB\b\n" +
-	"\x06_value\"\xc1\x01\n" +
-	"\x0eHistoryRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"\x06_value\"\xe8\x01\n" +
+	"\x0eHistoryRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +
 	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x1b\n" +
 	"\tkeys_only\x18\x04 \x01(\bR\bkeysOnly\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x06 \x01(\tR\tpageToken\x12\x1f\n" +
-	"\vkeyspace_id\x18\a \x01(\rR\n" +
-	"keyspaceId\"\x83\x01\n" +
+	"page_token\x18\x06 \x01(\tR\tpageToken\x12$\n" +
+	"\vkeyspace_id\x18\a \x01(\rH\x01R\n" +
+	"keyspaceId\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\x0e\n" +
+	"\f_keyspace_id\"\x83\x01\n" +
 	"\x0fHistoryResponse\x12/\n" +
 	"\bversions\x18\x01 \x03(\v2\x13.kvd.api.v1.VersionR\bversions\x12+\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
@@ -4799,103 +4814,123 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x18\n" +
 	"\adeleted\x18\x03 \x01(\bR\adeletedB\b\n" +
-	"\x06_value\"=\n" +
-	"\rGetTTLRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"z\n" +
+	"\x06_value\"O\n" +
+	"\rGetTTLRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03keyB\v\n" +
+	"\t_keyspace\"z\n" +
 	"\x0eGetTTLResponse\x129\n" +
 	"\n" +
 	"expires_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12-\n" +
-	"\x04left\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04left\"\x95\x01\n" +
-	"\x0fRenewTTLRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"\x04left\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04left\"\xc0\x01\n" +
+	"\x0fRenewTTLRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12+\n" +
-	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12'\n" +
-	"\x0fidempotency_key\x18\x04 \x01(\tR\x0eidempotencyKey\"\x83\x02\n" +
+	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12,\n" +
+	"\x0fidempotency_key\x18\x04 \x01(\tH\x01R\x0eidempotencyKey\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\x12\n" +
+	"\x10_idempotency_key\"\xbd\x02\n" +
 	"\n" +
-	"PutRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"PutRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x12*\n" +
 	"\x06expect\x18\x04 \x01(\v2\x12.kvd.api.v1.ExpectR\x06expect\x12+\n" +
-	"\x03ttl\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x14\n" +
-	"\x05lease\x18\x06 \x01(\x03R\x05lease\x12\x19\n" +
-	"\bkeep_ttl\x18\a \x01(\bR\akeepTtl\x12'\n" +
-	"\x0fidempotency_key\x18\b \x01(\tR\x0eidempotencyKey\"\x92\x01\n" +
-	"\rDeleteRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"\x03ttl\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x19\n" +
+	"\x05lease\x18\x06 \x01(\x03H\x01R\x05lease\x88\x01\x01\x12\x19\n" +
+	"\bkeep_ttl\x18\a \x01(\bR\akeepTtl\x12,\n" +
+	"\x0fidempotency_key\x18\b \x01(\tH\x02R\x0eidempotencyKey\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\b\n" +
+	"\x06_leaseB\x12\n" +
+	"\x10_idempotency_key\"\xbd\x01\n" +
+	"\rDeleteRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12*\n" +
-	"\x06expect\x18\x03 \x01(\v2\x12.kvd.api.v1.ExpectR\x06expect\x12'\n" +
-	"\x0fidempotency_key\x18\x04 \x01(\tR\x0eidempotencyKey\"\xd7\x01\n" +
-	"\x12DeleteRangeRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x19\n" +
-	"\x05start\x18\x02 \x01(\fH\x00R\x05start\x88\x01\x01\x12\x15\n" +
-	"\x03end\x18\x03 \x01(\fH\x01R\x03end\x88\x01\x01\x12\x1b\n" +
-	"\x06prefix\x18\x04 \x01(\fH\x02R\x06prefix\x88\x01\x01\x12\x10\n" +
-	"\x03all\x18\x05 \x01(\bR\x03all\x12'\n" +
-	"\x0fidempotency_key\x18\x06 \x01(\tR\x0eidempotencyKeyB\b\n" +
+	"\x06expect\x18\x03 \x01(\v2\x12.kvd.api.v1.ExpectR\x06expect\x12,\n" +
+	"\x0fidempotency_key\x18\x04 \x01(\tH\x01R\x0eidempotencyKey\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\x12\n" +
+	"\x10_idempotency_key\"\x82\x02\n" +
+	"\x12DeleteRangeRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x19\n" +
+	"\x05start\x18\x02 \x01(\fH\x01R\x05start\x88\x01\x01\x12\x15\n" +
+	"\x03end\x18\x03 \x01(\fH\x02R\x03end\x88\x01\x01\x12\x1b\n" +
+	"\x06prefix\x18\x04 \x01(\fH\x03R\x06prefix\x88\x01\x01\x12\x10\n" +
+	"\x03all\x18\x05 \x01(\bR\x03all\x12,\n" +
+	"\x0fidempotency_key\x18\x06 \x01(\tH\x04R\x0eidempotencyKey\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\b\n" +
 	"\x06_startB\x06\n" +
 	"\x04_endB\t\n" +
-	"\a_prefix\"\xd0\x01\n" +
+	"\a_prefixB\x12\n" +
+	"\x10_idempotency_key\"\xfb\x01\n" +
 	"\n" +
-	"AddRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"AddRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x19\n" +
-	"\x05delta\x18\x03 \x01(\x03H\x00R\x05delta\x88\x01\x01\x12+\n" +
+	"\x05delta\x18\x03 \x01(\x03H\x01R\x05delta\x88\x01\x01\x12+\n" +
 	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x19\n" +
-	"\bkeep_ttl\x18\x05 \x01(\bR\akeepTtl\x12'\n" +
-	"\x0fidempotency_key\x18\x06 \x01(\tR\x0eidempotencyKeyB\b\n" +
-	"\x06_delta\"\xa9\x02\n" +
-	"\fAddIfRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"\bkeep_ttl\x18\x05 \x01(\bR\akeepTtl\x12,\n" +
+	"\x0fidempotency_key\x18\x06 \x01(\tH\x02R\x0eidempotencyKey\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\b\n" +
+	"\x06_deltaB\x12\n" +
+	"\x10_idempotency_key\"\xd4\x02\n" +
+	"\fAddIfRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x19\n" +
-	"\x05delta\x18\x03 \x01(\x03H\x00R\x05delta\x88\x01\x01\x12+\n" +
+	"\x05delta\x18\x03 \x01(\x03H\x01R\x05delta\x88\x01\x01\x12+\n" +
 	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x19\n" +
-	"\bkeep_ttl\x18\x05 \x01(\bR\akeepTtl\x12'\n" +
-	"\x0fidempotency_key\x18\x06 \x01(\tR\x0eidempotencyKey\x12\x1e\n" +
-	"\bat_least\x18\a \x01(\x03H\x01R\aatLeast\x88\x01\x01\x12\x1c\n" +
-	"\aat_most\x18\b \x01(\x03H\x02R\x06atMost\x88\x01\x01B\b\n" +
-	"\x06_deltaB\v\n" +
+	"\bkeep_ttl\x18\x05 \x01(\bR\akeepTtl\x12,\n" +
+	"\x0fidempotency_key\x18\x06 \x01(\tH\x02R\x0eidempotencyKey\x88\x01\x01\x12\x1e\n" +
+	"\bat_least\x18\a \x01(\x03H\x03R\aatLeast\x88\x01\x01\x12\x1c\n" +
+	"\aat_most\x18\b \x01(\x03H\x04R\x06atMost\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\b\n" +
+	"\x06_deltaB\x12\n" +
+	"\x10_idempotency_keyB\v\n" +
 	"\t_at_leastB\n" +
 	"\n" +
 	"\b_at_most\"=\n" +
 	"\vAddResponse\x12\x10\n" +
 	"\x03sum\x18\x01 \x01(\x03R\x03sum\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xc3\x02\n" +
-	"\x05Write\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xe4\x02\n" +
+	"\x05Write\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x01R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x16\n" +
 	"\x05value\x18\x03 \x01(\fH\x00R\x05value\x12\x18\n" +
 	"\x06delete\x18\x04 \x01(\bH\x00R\x06delete\x12\x12\n" +
 	"\x03add\x18\x05 \x01(\x03H\x00R\x03add\x126\n" +
 	"\fdelete_range\x18\x06 \x01(\v2\x11.kvd.api.v1.RangeH\x00R\vdeleteRange\x12*\n" +
 	"\x06expect\x18\a \x01(\v2\x12.kvd.api.v1.ExpectR\x06expect\x12+\n" +
-	"\x03ttl\x18\b \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x14\n" +
-	"\x05lease\x18\t \x01(\x03R\x05lease\x12\x19\n" +
+	"\x03ttl\x18\b \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x19\n" +
+	"\x05lease\x18\t \x01(\x03H\x02R\x05lease\x88\x01\x01\x12\x19\n" +
 	"\bkeep_ttl\x18\n" +
 	" \x01(\bR\akeepTtlB\x04\n" +
-	"\x02op\"\x9f\x01\n" +
-	"\x05Fence\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"\x02opB\v\n" +
+	"\t_keyspaceB\b\n" +
+	"\x06_lease\"\xc0\x01\n" +
+	"\x05Fence\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x01R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x14\n" +
 	"\x04lock\x18\x04 \x01(\tH\x00R\x04lock\x12\x1d\n" +
-	"\tleader_of\x18\x05 \x01(\tH\x00R\bleaderOf\x12\x14\n" +
-	"\x05lease\x18\x06 \x01(\x03R\x05leaseB\a\n" +
-	"\x05owner\"\x94\x03\n" +
-	"\rCommitRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12%\n" +
+	"\tleader_of\x18\x05 \x01(\tH\x00R\bleaderOf\x12\x19\n" +
+	"\x05lease\x18\x06 \x01(\x03H\x02R\x05lease\x88\x01\x01B\a\n" +
+	"\x05ownerB\v\n" +
+	"\t_keyspaceB\b\n" +
+	"\x06_lease\"\xbf\x03\n" +
+	"\rCommitRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12%\n" +
 	"\x05reads\x18\x03 \x03(\v2\x0f.kvd.api.v1.KeyR\x05reads\x12)\n" +
 	"\x06ranges\x18\x04 \x03(\v2\x11.kvd.api.v1.RangeR\x06ranges\x12)\n" +
 	"\x06writes\x18\x05 \x03(\v2\x11.kvd.api.v1.WriteR\x06writes\x12)\n" +
-	"\x06fences\x18\x06 \x03(\v2\x11.kvd.api.v1.FenceR\x06fences\x12'\n" +
-	"\x0fidempotency_key\x18\a \x01(\tR\x0eidempotencyKey\x122\n" +
+	"\x06fences\x18\x06 \x03(\v2\x11.kvd.api.v1.FenceR\x06fences\x12,\n" +
+	"\x0fidempotency_key\x18\a \x01(\tH\x01R\x0eidempotencyKey\x88\x01\x01\x122\n" +
 	"\tkeyspaces\x18\b \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\x12\x1f\n" +
 	"\vretry_token\x18\t \x01(\tR\n" +
 	"retryToken\x12\x1a\n" +
 	"\bpriority\x18\n" +
-	" \x01(\x03R\bpriority\"Y\n" +
+	" \x01(\x03R\bpriorityB\v\n" +
+	"\t_keyspaceB\x12\n" +
+	"\x10_idempotency_key\"Y\n" +
 	"\x0eCommitResponse\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x1d\n" +
 	"\awarning\x18\x02 \x01(\tH\x00R\awarning\x88\x01\x01B\n" +
@@ -4907,19 +4942,21 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x02of\"M\n" +
 	"\x0fOutcomeResponse\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\bR\tcommitted\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\x80\x02\n" +
-	"\fWatchRequest\x12\x1a\n" +
-	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xa7\x02\n" +
+	"\fWatchRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x01R\bkeyspace\x88\x01\x01\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x16\n" +
 	"\x06prefix\x18\x04 \x01(\fR\x06prefix\x12#\n" +
 	"\fresume_token\x18\x05 \x01(\tH\x00R\vresumeToken\x12\x16\n" +
 	"\x05after\x18\x06 \x01(\x04H\x00R\x05after\x12\x1a\n" +
 	"\ainitial\x18\a \x01(\bH\x00R\ainitial\x12\x12\n" +
-	"\x04prev\x18\b \x01(\bR\x04prev\x12\x1f\n" +
-	"\vkeyspace_id\x18\t \x01(\rR\n" +
-	"keyspaceIdB\x06\n" +
-	"\x04from\"\xa4\x01\n" +
+	"\x04prev\x18\b \x01(\bR\x04prev\x12$\n" +
+	"\vkeyspace_id\x18\t \x01(\rH\x02R\n" +
+	"keyspaceId\x88\x01\x01B\x06\n" +
+	"\x04fromB\v\n" +
+	"\t_keyspaceB\x0e\n" +
+	"\f_keyspace_id\"\xa4\x01\n" +
 	"\rWatchResponse\x12)\n" +
 	"\x06events\x18\x01 \x03(\v2\x11.kvd.api.v1.EventR\x06events\x12&\n" +
 	"\fresume_token\x18\x02 \x01(\tH\x00R\vresumeToken\x88\x01\x01\x12!\n" +
@@ -4953,11 +4990,12 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"keep_place\x18\x04 \x01(\bR\tkeepPlace\"8\n" +
 	"\x04Turn\x12\x1a\n" +
 	"\bacquired\x18\x01 \x01(\bR\bacquired\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\x04R\x05token\"O\n" +
+	"\x05token\x18\x02 \x01(\x04R\x05token\"^\n" +
 	"\rUnlockRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05lease\x18\x02 \x01(\x03R\x05lease\x12\x14\n" +
-	"\x05token\x18\x03 \x01(\x04R\x05token\"$\n" +
+	"\x05lease\x18\x02 \x01(\x03R\x05lease\x12\x19\n" +
+	"\x05token\x18\x03 \x01(\x04H\x00R\x05token\x88\x01\x01B\b\n" +
+	"\x06_token\"$\n" +
 	"\x0eGetLockRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"H\n" +
 	"\x06Holder\x12\x12\n" +
@@ -4983,12 +5021,13 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x05lease\x18\x03 \x01(\x03R\x05lease\x12-\n" +
 	"\x04wait\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x1d\n" +
 	"\n" +
-	"keep_place\x18\x05 \x01(\bR\tkeepPlace\"e\n" +
+	"keep_place\x18\x05 \x01(\bR\tkeepPlace\"t\n" +
 	"\rResignRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
-	"\x05lease\x18\x03 \x01(\x03R\x05lease\x12\x14\n" +
-	"\x05token\x18\x04 \x01(\x04R\x05token\"<\n" +
+	"\x05lease\x18\x03 \x01(\x03R\x05lease\x12\x19\n" +
+	"\x05token\x18\x04 \x01(\x04H\x00R\x05token\x88\x01\x01B\b\n" +
+	"\x06_token\"<\n" +
 	"\x0eLeaderResponse\x12*\n" +
 	"\x06leader\x18\x01 \x01(\v2\x12.kvd.api.v1.MemberR\x06leader\"\x0e\n" +
 	"\fNodesRequest\"7\n" +
@@ -5006,13 +5045,14 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x16\n" +
 	"\x06scheme\x18\x03 \x01(\tR\x06scheme\x12\x18\n" +
 	"\abuckets\x18\x04 \x01(\rR\abuckets\x127\n" +
-	"\tretention\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tretention\"\xc7\x01\n" +
+	"\tretention\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tretention\"\xd7\x01\n" +
 	"\x15CreateKeyspaceRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06scheme\x18\x02 \x01(\tR\x06scheme\x12\x18\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\x06scheme\x18\x02 \x01(\tH\x00R\x06scheme\x88\x01\x01\x12\x18\n" +
 	"\abuckets\x18\x03 \x01(\rR\abuckets\x12/\n" +
 	"\bsplit_at\x18\x04 \x03(\v2\x14.kvd.api.v1.BoundaryR\asplitAt\x127\n" +
-	"\tretention\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tretention\"\x1c\n" +
+	"\tretention\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tretentionB\t\n" +
+	"\a_scheme\"\x1c\n" +
 	"\bBoundary\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\"\x18\n" +
 	"\x16CreateKeyspaceResponse\"8\n" +
@@ -5296,6 +5336,7 @@ func file_proto_apipb_api_proto_init() {
 	}
 	file_proto_apipb_api_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[1].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[2].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[4].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[5].OneofWrappers = []any{
 		(*Expect_Exists)(nil),
@@ -5304,12 +5345,22 @@ func file_proto_apipb_api_proto_init() {
 		(*Expect_Between)(nil),
 	}
 	file_proto_apipb_api_proto_msgTypes[6].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[7].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[9].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[10].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[11].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[12].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[13].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[15].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[16].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[17].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[18].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[19].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[20].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[21].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[23].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[24].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[25].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[26].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[27].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[28].OneofWrappers = []any{}
@@ -5323,6 +5374,7 @@ func file_proto_apipb_api_proto_init() {
 		(*Fence_Lock)(nil),
 		(*Fence_LeaderOf)(nil),
 	}
+	file_proto_apipb_api_proto_msgTypes[32].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[33].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[34].OneofWrappers = []any{
 		(*OutcomeRequest_IdempotencyKey)(nil),
@@ -5335,6 +5387,9 @@ func file_proto_apipb_api_proto_init() {
 	}
 	file_proto_apipb_api_proto_msgTypes[37].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[38].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[46].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[54].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[62].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[66].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

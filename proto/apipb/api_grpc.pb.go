@@ -12,8 +12,7 @@
 // a resume token.
 //
 // A field that is set but empty is refused, unless empty is an ordinary value there, as in a value or
-// a bound of a read. gRPC does not transmit an empty field unless it is a message, optional or part of
-// a oneof, so it then counts as absent.
+// a bound of a read. Such fields are optional, because gRPC would not transmit them otherwise.
 //
 // Without a keyspace name, a call uses "default". A key has 1 byte to 8 KiB, and a value at most
 // 8 MiB. A timestamp is (milliseconds since the Unix epoch) * 2^18 + counter, and 0 means none. A call

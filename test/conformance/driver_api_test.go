@@ -98,18 +98,18 @@ func (d *apiDriver) call(ctx context.Context, keys apipb.KeysClient, c call) (r 
 	case "scan", "list", "history":
 		return d.iterators.open(c, func(yield func(row, error) bool) { d.pages(ctx, c, yield) })
 	case "count":
-		a, err := keys.Count(ctx, &apipb.CountRequest{Keyspace: c.Keyspace, Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End), At: c.At})
+		a, err := keys.Count(ctx, &apipb.CountRequest{Keyspace: unlessZero(c.Keyspace), Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End), At: c.At})
 		return result{Number: a.GetCount()}, err
 	case "put", "delete", "add", "delete_range":
 		if tx == nil {
 			return writeOnce(ctx, d.node(c), c)
 		}
 		w := writeMessage(c)
-		w.Keyspace, tx.Writes = c.Keyspace, append(tx.Writes, w)
+		w.Keyspace, tx.Writes = unlessZero(c.Keyspace), append(tx.Writes, w)
 	case "renew":
-		return stamped(keys.RenewTTL(ctx, &apipb.RenewTTLRequest{Keyspace: c.Keyspace, Key: []byte(c.Key), Ttl: durationpb.New(c.duration())}))
+		return stamped(keys.RenewTTL(ctx, &apipb.RenewTTLRequest{Keyspace: unlessZero(c.Keyspace), Key: []byte(c.Key), Ttl: durationpb.New(c.duration())}))
 	case "ttl":
-		a, err := keys.GetTTL(ctx, &apipb.GetTTLRequest{Keyspace: c.Keyspace, Key: []byte(c.Key)})
+		a, err := keys.GetTTL(ctx, &apipb.GetTTLRequest{Keyspace: unlessZero(c.Keyspace), Key: []byte(c.Key)})
 		return result{Number: a.GetExpiresAt().AsTime().UnixMilli(), Left: a.GetLeft().AsDuration().Milliseconds()}, err
 	case "create_keyspace", "keyspaces":
 		return catalogAPI(ctx, apipb.NewKeyspacesClient(d.node(c)), c)
@@ -120,12 +120,12 @@ func (d *apiDriver) call(ctx context.Context, keys apipb.KeysClient, c call) (r 
 	case "abandon":
 		d.iterators[c.Handle].stop()
 	case "begin":
-		d.sessions[c.Session] = &apipb.CommitRequest{Keyspace: c.Keyspace, Priority: int64(c.Priority)}
+		d.sessions[c.Session] = &apipb.CommitRequest{Keyspace: unlessZero(c.Keyspace), Priority: int64(c.Priority)}
 	case "snapshot":
 		d.sessions[c.Session] = &apipb.CommitRequest{}
 		return d.get(ctx, keys, c)
 	case "commit":
-		tx.IdempotencyKey = c.Idempotency
+		tx.IdempotencyKey = unlessZero(c.Idempotency)
 		return stamped(keys.Commit(ctx, tx))
 	case "end":
 		delete(d.sessions, c.Session)
@@ -159,6 +159,14 @@ func (d *apiDriver) note(c call, at uint64, keyspaces []*apipb.Keyspace) {
 	}
 }
 
+// unlessZero leaves an optional field unset if a call has no value for it.
+func unlessZero[T comparable](v T) *T {
+	if v == *new(T) {
+		return nil
+	}
+	return &v
+}
+
 func pairRow(p *apipb.Pair) row {
 	return row{Key: data(p.Key), Value: data(p.Value), Version: p.Version}
 }
@@ -166,16 +174,17 @@ func pairRow(p *apipb.Pair) row {
 func (d *apiDriver) get(ctx context.Context, keys apipb.KeysClient, c call) (r result, _ error) {
 	tx := d.sessions[c.Session]
 	if tx == nil && len(c.Keys) == 1 {
-		a, err := keys.Get(ctx, &apipb.GetRequest{Keyspace: c.Keyspace, Key: []byte(c.Keys[0]), At: c.At})
+		a, err := keys.Get(ctx, &apipb.GetRequest{Keyspace: unlessZero(c.Keyspace), Key: []byte(c.Keys[0]), At: c.At})
 		if a.GetFound() {
 			r.Rows = []row{pairRow(a.Pair)}
 		}
 		return r, err
 	}
-	q := &apipb.ReadRequest{Keyspace: c.Keyspace, ForUpdate: c.ForUpdate, Priority: tx.GetPriority()}
-	q.At, q.KeyspaceId = d.state(c)
+	q := &apipb.ReadRequest{Keyspace: unlessZero(c.Keyspace), ForUpdate: c.ForUpdate, Priority: tx.GetPriority()}
+	at, id := d.state(c)
+	q.At, q.KeyspaceId = at, unlessZero(id)
 	for _, key := range c.Keys {
-		q.Keys = append(q.Keys, &apipb.Key{Keyspace: c.Keyspace, Key: []byte(key)})
+		q.Keys = append(q.Keys, &apipb.Key{Keyspace: unlessZero(c.Keyspace), Key: []byte(key)})
 	}
 	a, err := keys.Read(ctx, q)
 	if c.ForUpdate {
@@ -204,7 +213,7 @@ func (d *apiDriver) pages(ctx context.Context, c call, yield func(row, error) bo
 			return
 		}
 		if tx := d.sessions[c.Session]; tx != nil && !c.Peek && token == "" {
-			read.Keyspace, tx.Ranges = c.Keyspace, append(tx.Ranges, read)
+			read.Keyspace, tx.Ranges = unlessZero(c.Keyspace), append(tx.Ranges, read)
 		}
 		for _, r := range rows {
 			if c.Reverse {
@@ -227,14 +236,14 @@ func (d *apiDriver) page(ctx context.Context, keys apipb.KeysClient, c call, at 
 	size := uint32(c.Spelling >> 6)
 	switch c.Op {
 	case "history":
-		a, err := keys.History(ctx, &apipb.HistoryRequest{Keyspace: c.Keyspace, Key: []byte(c.Key), At: at, Limit: size, PageToken: token})
+		a, err := keys.History(ctx, &apipb.HistoryRequest{Keyspace: unlessZero(c.Keyspace), Key: []byte(c.Key), At: at, Limit: size, PageToken: token})
 		for _, v := range a.GetVersions() {
 			rows = append(rows, row{Value: data(v.Value), Version: v.Version, Deleted: v.Deleted})
 		}
 		return rows, a.GetNextPageToken(), err
 	case "list":
 		a, err := keys.List(ctx, &apipb.ListRequest{
-			Keyspace: c.Keyspace, Prefix: []byte(c.Prefix), At: at, Reverse: c.Reverse, KeysOnly: c.KeysOnly, Limit: size, PageToken: token,
+			Keyspace: unlessZero(c.Keyspace), Prefix: []byte(c.Prefix), At: at, Reverse: c.Reverse, KeysOnly: c.KeysOnly, Limit: size, PageToken: token,
 		})
 		for _, e := range a.GetEntries() {
 			rows = append(rows, row{Key: data(e.Key), Value: data(e.Value), Version: e.Version, IsPrefix: e.IsPrefix})
@@ -242,7 +251,7 @@ func (d *apiDriver) page(ctx context.Context, keys apipb.KeysClient, c call, at 
 		return rows, a.GetNextPageToken(), err
 	}
 	a, err := keys.Scan(ctx, &apipb.ScanRequest{
-		Keyspace: c.Keyspace, KeyspaceId: id, Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End),
+		Keyspace: unlessZero(c.Keyspace), KeyspaceId: unlessZero(id), Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End),
 		At: at, Reverse: c.Reverse, KeysOnly: c.KeysOnly, Limit: size, PageToken: token,
 	})
 	for _, p := range a.GetPairs() {
@@ -271,9 +280,9 @@ func bound(n int64) *int64 {
 
 func catalogAPI(ctx context.Context, node apipb.KeyspacesClient, c call) (r result, err error) {
 	if c.Op == "create_keyspace" {
-		q := &apipb.CreateKeyspaceRequest{Name: c.Name, Scheme: "hash", Buckets: uint32(c.Buckets)}
+		q := &apipb.CreateKeyspaceRequest{Name: c.Name, Scheme: new("hash"), Buckets: uint32(c.Buckets)}
 		if c.Buckets == 0 {
-			q.Scheme, q.SplitAt = "", []*apipb.Boundary{{Key: []byte(c.Key)}}
+			q.Scheme, q.SplitAt = nil, []*apipb.Boundary{{Key: []byte(c.Key)}}
 		}
 		_, err = node.CreateKeyspace(ctx, q)
 		return r, err
@@ -286,7 +295,7 @@ func catalogAPI(ctx context.Context, node apipb.KeyspacesClient, c call) (r resu
 }
 
 func writeMessage(c call) *apipb.Write {
-	w := &apipb.Write{Key: []byte(c.Key), Lease: c.Lease, KeepTtl: c.Keep, Expect: map[string]*apipb.Expect{
+	w := &apipb.Write{Key: []byte(c.Key), Lease: unlessZero(c.Lease), KeepTtl: c.Keep, Expect: map[string]*apipb.Expect{
 		"absent":  {Is: &apipb.Expect_Exists{}},
 		"version": {Is: &apipb.Expect_Version{Version: c.IfVersion}},
 		"value":   {Is: &apipb.Expect_Value{Value: []byte(c.IfValue)}},
@@ -314,31 +323,31 @@ func writeOnce(ctx context.Context, node connection, c call) (result, error) {
 	switch w := writeMessage(c); {
 	case c.If == "between":
 		a, err := apipb.NewCountersClient(node).AddIf(ctx, &apipb.AddIfRequest{
-			Keyspace: c.Keyspace, Key: w.Key, Delta: &c.Delta, Ttl: w.Ttl, KeepTtl: c.Keep, IdempotencyKey: c.Idempotency, AtLeast: bound(c.Min), AtMost: bound(c.Max),
+			Keyspace: unlessZero(c.Keyspace), Key: w.Key, Delta: &c.Delta, Ttl: w.Ttl, KeepTtl: c.Keep, IdempotencyKey: unlessZero(c.Idempotency), AtLeast: bound(c.Min), AtMost: bound(c.Max),
 		})
 		return result{Number: a.GetSum(), Stamp: a.GetTimestamp()}, err
 	case c.Op == "add":
-		a, err := keys.Add(ctx, &apipb.AddRequest{Keyspace: c.Keyspace, Key: w.Key, Delta: &c.Delta, Ttl: w.Ttl, KeepTtl: c.Keep, IdempotencyKey: c.Idempotency})
+		a, err := keys.Add(ctx, &apipb.AddRequest{Keyspace: unlessZero(c.Keyspace), Key: w.Key, Delta: &c.Delta, Ttl: w.Ttl, KeepTtl: c.Keep, IdempotencyKey: unlessZero(c.Idempotency)})
 		return result{Number: a.GetSum(), Stamp: a.GetTimestamp()}, err
 	case c.spelled(0) || c.If == "value": // HTTP has no header for this condition
-		return stamped(keys.Commit(ctx, &apipb.CommitRequest{Keyspace: c.Keyspace, Writes: []*apipb.Write{w}, IdempotencyKey: c.Idempotency}))
+		return stamped(keys.Commit(ctx, &apipb.CommitRequest{Keyspace: unlessZero(c.Keyspace), Writes: []*apipb.Write{w}, IdempotencyKey: unlessZero(c.Idempotency)}))
 	case c.Op == "put":
 		return stamped(keys.Put(ctx, &apipb.PutRequest{
-			Keyspace: c.Keyspace, Key: w.Key, Value: w.GetValue(), Expect: w.Expect, Ttl: w.Ttl, Lease: c.Lease, KeepTtl: c.Keep, IdempotencyKey: c.Idempotency,
+			Keyspace: unlessZero(c.Keyspace), Key: w.Key, Value: w.GetValue(), Expect: w.Expect, Ttl: w.Ttl, Lease: unlessZero(c.Lease), KeepTtl: c.Keep, IdempotencyKey: unlessZero(c.Idempotency),
 		}))
 	case c.Op == "delete":
-		return stamped(keys.Delete(ctx, &apipb.DeleteRequest{Keyspace: c.Keyspace, Key: w.Key, Expect: w.Expect, IdempotencyKey: c.Idempotency}))
+		return stamped(keys.Delete(ctx, &apipb.DeleteRequest{Keyspace: unlessZero(c.Keyspace), Key: w.Key, Expect: w.Expect, IdempotencyKey: unlessZero(c.Idempotency)}))
 	}
 	r := rangeMessage(c)
 	return stamped(keys.DeleteRange(ctx, &apipb.DeleteRangeRequest{
-		Keyspace: c.Keyspace, Prefix: r.Prefix, Start: r.Start, End: r.End, All: r.GetAll(), IdempotencyKey: c.Idempotency,
+		Keyspace: unlessZero(c.Keyspace), Prefix: r.Prefix, Start: r.Start, End: r.End, All: r.GetAll(), IdempotencyKey: unlessZero(c.Idempotency),
 	}))
 }
 
 func watchAPI(ctx context.Context, keys apipb.KeysClient, c call, yield func(row, error) bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	q := &apipb.WatchRequest{Keyspace: c.Keyspace, Prefix: []byte(c.Prefix), Prev: true}
+	q := &apipb.WatchRequest{Keyspace: unlessZero(c.Keyspace), Prefix: []byte(c.Prefix), Prev: true}
 	switch {
 	case c.Token != "":
 		q.From = &apipb.WatchRequest_ResumeToken{ResumeToken: c.Token}
@@ -389,9 +398,9 @@ func coordinate(ctx context.Context, node connection, c call) (r result, err err
 	case "release":
 		var done *apipb.Done
 		if c.Election {
-			done, err = groups.Resign(ctx, &apipb.ResignRequest{Group: c.Name, Name: member, Lease: c.Lease, Token: c.Fence})
+			done, err = groups.Resign(ctx, &apipb.ResignRequest{Group: c.Name, Name: member, Lease: c.Lease, Token: unlessZero(c.Fence)})
 		} else {
-			done, err = locks.Unlock(ctx, &apipb.UnlockRequest{Name: c.Name, Lease: c.Lease, Token: c.Fence})
+			done, err = locks.Unlock(ctx, &apipb.UnlockRequest{Name: c.Name, Lease: c.Lease, Token: unlessZero(c.Fence)})
 		}
 		if err == nil && !done.GetHeld() {
 			err = refusal{Kind: "no_lease"}
@@ -411,7 +420,7 @@ func coordinate(ctx context.Context, node connection, c call) (r result, err err
 				f.Owner = &apipb.Fence_LeaderOf{LeaderOf: c.Name}
 			}
 		}
-		return stamped(apipb.NewKeysClient(node).Commit(ctx, &apipb.CommitRequest{Keyspace: c.Keyspace, Fences: []*apipb.Fence{f}}))
+		return stamped(apipb.NewKeysClient(node).Commit(ctx, &apipb.CommitRequest{Keyspace: unlessZero(c.Keyspace), Fences: []*apipb.Fence{f}}))
 	}
 	panic("unknown call " + c.Op)
 }

@@ -73,15 +73,16 @@ func blankFieldsOverGRPC(s caller) {
 	put := &apipb.Write{Key: key, Op: &apipb.Write_Value{}}
 	deletion := &apipb.Write{Op: &apipb.Write_DeleteRange{DeleteRange: &apipb.Range{Start: []byte("x"), End: []byte("y")}}}
 	valid := map[protoreflect.Name]proto.Message{
-		"Put":            &apipb.PutRequest{Keyspace: name, Key: key},
-		"Delete":         &apipb.DeleteRequest{Keyspace: name, Key: []byte("other")},
-		"DeleteRange":    &apipb.DeleteRangeRequest{Keyspace: name, Start: []byte("x"), End: []byte("y")},
-		"Add":            &apipb.AddRequest{Keyspace: name, Key: []byte("n")},
-		"AddIf":          &apipb.AddIfRequest{Keyspace: name, Key: []byte("n"), AtLeast: new(int64)},
-		"RenewTTL":       &apipb.RenewTTLRequest{Keyspace: name, Key: key, Ttl: ttl},
-		"Commit":         &apipb.CommitRequest{Keyspace: name, Writes: []*apipb.Write{put, deletion}, Fences: []*apipb.Fence{{Key: []byte("f"), Token: 1}}},
+		"Put":            &apipb.PutRequest{Keyspace: new(name), Key: key},
+		"Read":           &apipb.ReadRequest{Keyspace: new(name), Keys: []*apipb.Key{{Key: key}}},
+		"Delete":         &apipb.DeleteRequest{Keyspace: new(name), Key: []byte("other")},
+		"DeleteRange":    &apipb.DeleteRangeRequest{Keyspace: new(name), Start: []byte("x"), End: []byte("y")},
+		"Add":            &apipb.AddRequest{Keyspace: new(name), Key: []byte("n")},
+		"AddIf":          &apipb.AddIfRequest{Keyspace: new(name), Key: []byte("n"), AtLeast: new(int64)},
+		"RenewTTL":       &apipb.RenewTTLRequest{Keyspace: new(name), Key: key, Ttl: ttl},
+		"Commit":         &apipb.CommitRequest{Keyspace: new(name), Writes: []*apipb.Write{put, deletion}, Fences: []*apipb.Fence{{Key: []byte("f"), Token: 1}}},
 		"Outcome":        &apipb.OutcomeRequest{Of: &apipb.OutcomeRequest_IdempotencyKey{IdempotencyKey: name}},
-		"Watch":          &apipb.WatchRequest{Keyspace: name},
+		"Watch":          &apipb.WatchRequest{Keyspace: new(name)},
 		"GrantLease":     &apipb.GrantLeaseRequest{Ttl: ttl},
 		"CreateKeyspace": &apipb.CreateKeyspaceRequest{Name: name + "2"},
 	}
@@ -96,8 +97,14 @@ func blankFieldsOverGRPC(s caller) {
 		for j := range services.Get(i).Methods().Len() {
 			m := services.Get(i).Methods().Get(j)
 			request := valid[m.Name()]
-			if request == nil {
-				eachBlank(dynamicpb.NewMessage(m.Input()), string(m.Name()), func(path string) { s.Errorf("%s needs a valid request", path) })
+			if request == nil { // the request has other faults too, so the error must name the blank
+				bare := dynamicpb.NewMessage(m.Input())
+				eachBlank(bare, string(m.Name()), func(path string) {
+					name := path[strings.LastIndex(path, ".")+1:]
+					if err := call(m, bare); err == nil || !strings.Contains(err.Error(), name+" is empty") {
+						s.Errorf("%s is blank: got %v", path, err)
+					}
+				})
 				continue
 			}
 			eachBlank(request.ProtoReflect(), string(m.Name()), func(path string) {

@@ -45,8 +45,8 @@ func blankArguments(s caller) {
 	keys, blank := apipb.NewKeysClient(s.grpc(s.nodes[0])), []byte{}
 	for _, r := range []*apipb.Range{{}, {Prefix: blank}, {Start: []byte("a"), End: blank}, {Start: blank, End: []byte("z")}, {Prefix: blank, All: new(true)}} {
 		w := &apipb.Write{Op: &apipb.Write_DeleteRange{DeleteRange: r}}
-		s.equal(kindOf(keys.Commit(s.ctx, &apipb.CommitRequest{Keyspace: "blank", Writes: []*apipb.Write{w}})), kvpb.ErrorKind_ERROR_KIND_INVALID)
-		q := &apipb.DeleteRangeRequest{Keyspace: "blank", Start: r.Start, End: r.End, Prefix: r.Prefix, All: r.GetAll()}
+		s.equal(kindOf(keys.Commit(s.ctx, &apipb.CommitRequest{Keyspace: new("blank"), Writes: []*apipb.Write{w}})), kvpb.ErrorKind_ERROR_KIND_INVALID)
+		q := &apipb.DeleteRangeRequest{Keyspace: new("blank"), Start: r.Start, End: r.End, Prefix: r.Prefix, All: r.GetAll()}
 		s.equal(kindOf(keys.DeleteRange(s.ctx, q)), kvpb.ErrorKind_ERROR_KIND_INVALID)
 	}
 	s.equal(s.must("GET", "blank/keys/k", "").text, "v")
@@ -95,7 +95,7 @@ func keySpellings(admin caller) {
 		},
 		func(k string, d int64) string {
 			ctx := metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+s.token, "idempotency-key", k)
-			a, err := keys.Add(ctx, &apipb.AddRequest{Keyspace: "shop", Key: []byte("spelled"), Delta: &d})
+			a, err := keys.Add(ctx, &apipb.AddRequest{Keyspace: new("shop"), Key: []byte("spelled"), Delta: &d})
 			for _, detail := range status.Convert(err).Details() {
 				return fmt.Sprint("<nil> ", detail.(*kvpb.Error).AppliedAt)
 			}

@@ -55,13 +55,13 @@ func readiness(s caller) {
 func bothProtocols(admin caller) {
 	s := admin.user("both", writes("shop", "both/"))
 	s.tls.NextProtos = []string{"h2", "http/1.1"}
-	_, err := apipb.NewKeysClient(s.grpc(s.nodes[0])).Get(s.ctx, &apipb.GetRequest{Keyspace: "shop", Key: []byte("both/a")})
+	_, err := apipb.NewKeysClient(s.grpc(s.nodes[0])).Get(s.ctx, &apipb.GetRequest{Keyspace: new("shop"), Key: []byte("both/a")})
 	s.equal(status.Code(err) == codes.PermissionDenied || status.Code(err) == codes.Unauthenticated, true)
 
 	keys, ctx := apipb.NewKeysClient(s.grpc(s.nodes[0])), metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+s.token)
-	_, err = keys.Put(ctx, &apipb.PutRequest{Keyspace: "shop", Key: []byte("both/a"), Value: make([]byte, 1<<20)})
+	_, err = keys.Put(ctx, &apipb.PutRequest{Keyspace: new("shop"), Key: []byte("both/a"), Value: make([]byte, 1<<20)})
 	s.ok(err)
-	_, err = keys.Put(ctx, &apipb.PutRequest{Keyspace: "shop", Key: []byte("secret")})
+	_, err = keys.Put(ctx, &apipb.PutRequest{Keyspace: new("shop"), Key: []byte("secret")})
 	s.equal(status.Code(err), codes.PermissionDenied)
 	s.equal(len(status.Convert(err).Details()) > 0, true)
 	s.equal(len(s.must("GET", "shop/keys/both/a", "").text), 1<<20)

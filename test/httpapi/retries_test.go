@@ -73,10 +73,10 @@ func retryOverGRPC(s caller) {
 	reader, committer := apipb.NewKeysClient(s.grpc(s.nodes[0])), apipb.NewKeysClient(s.grpc(s.nodes[1]))
 	keys := []*apipb.Key{{Key: []byte(key)}}
 	s.outlastWriter(key, func(token string, work func()) (string, bool) {
-		read := result[*apipb.ReadResponse](s)(reader.Read(s.ctx, &apipb.ReadRequest{Keyspace: "hashed", Keys: keys}))
+		read := result[*apipb.ReadResponse](s)(reader.Read(s.ctx, &apipb.ReadRequest{Keyspace: new("hashed"), Keys: keys}))
 		work()
 		done, err := committer.Commit(s.ctx, &apipb.CommitRequest{
-			Keyspace: "hashed", ReadTimestamp: read.ReadTimestamp, Keyspaces: read.Keyspaces, Reads: keys, RetryToken: token,
+			Keyspace: new("hashed"), ReadTimestamp: read.ReadTimestamp, Keyspaces: read.Keyspaces, Reads: keys, RetryToken: token,
 			Writes: []*apipb.Write{{Key: []byte(key), Op: &apipb.Write_Value{Value: []byte("slow")}}},
 		})
 		if err == nil {

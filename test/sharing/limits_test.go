@@ -94,7 +94,7 @@ func debtorKeepsItsLocks(w world) {
 	w.must(errOf(c.Put(ctx, []byte("large"), make([]byte, 1<<20))))
 
 	keys := apipb.NewKeysClient(w.grpc("debtor", w.cluster.Nodes[0].Address))
-	once := &apipb.PutRequest{Keyspace: "shop", Key: []byte("once"), IdempotencyKey: "the-only-write-of-once"}
+	once := &apipb.PutRequest{Keyspace: new("shop"), Key: []byte("once"), IdempotencyKey: new("the-only-write-of-once")}
 	w.refused(errOf(keys.Put(ctx, once)), "Unavailable")
 	for _, api := range apis {
 		soon, cancel := context.WithTimeout(ctx, (ttl+1)*time.Second) // the Go client retries for that long

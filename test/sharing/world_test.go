@@ -133,7 +133,7 @@ func (w world) connect(api, user string, node int) put {
 	case "grpc":
 		c := apipb.NewKeysClient(w.grpc(user, address))
 		return func(ctx context.Context, key string) error {
-			return errOf(c.Put(ctx, &apipb.PutRequest{Keyspace: "shop", Key: []byte(key), Value: value}))
+			return errOf(c.Put(ctx, &apipb.PutRequest{Keyspace: new("shop"), Key: []byte(key), Value: value}))
 		}
 	case "etcd":
 		c := pb.NewKVClient(w.grpc(user, w.etcd[node]))

@@ -83,6 +83,9 @@ func (s *Service) unary(generated grpc.MethodHandler, waits bool) grpc.MethodHan
 
 // handle runs a unary handler, and deals with the fields that several requests have in common.
 func (s *Service) handle(ctx context.Context, request any, handler grpc.UnaryHandler) (any, error) {
+	if err := checkBlanks(request.(proto.Message).ProtoReflect()); err != nil {
+		return nil, err
+	}
 	if err := bindIdempotencyKey(ctx, request.(proto.Message)); err != nil {
 		return nil, err
 	}
@@ -190,7 +193,7 @@ func (s *callStream) RecvMsg(m any) error {
 	if err := callOf(s.ctx).lasting.keep(proto.Size(m.(proto.Message))); err != nil {
 		return err
 	}
-	return nil
+	return checkBlanks(m.(proto.Message).ProtoReflect())
 }
 
 // SendMsg sends a response. It disconnects a client that stalls while others wait for the memory

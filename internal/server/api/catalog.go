@@ -50,7 +50,7 @@ func (h handlers) CreateKeyspace(ctx context.Context, m *apipb.CreateKeyspaceReq
 }
 
 func schemeOf(m *apipb.CreateKeyspaceRequest) (client.Scheme, error) {
-	switch scheme := cmp.Or(m.Scheme, "range"); {
+	switch scheme := cmp.Or(m.GetScheme(), "range"); {
 	case scheme == "range" && m.Buckets == 0:
 		keys := make([][]byte, len(m.SplitAt))
 		for i, b := range m.SplitAt {

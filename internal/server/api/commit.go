@@ -44,7 +44,7 @@ func (t *transaction) commit(ctx context.Context) (*apipb.CommitResponse, error)
 		}
 	}
 	run := t.runPlain
-	if t.request.IdempotencyKey != "" {
+	if t.request.IdempotencyKey != nil {
 		run = t.runOnce
 	}
 	at, err := run(ctx)
@@ -59,7 +59,7 @@ func (t *transaction) response(at client.Timestamp, err error) (*apipb.CommitRes
 }
 
 func (t *transaction) keyspaceOf(name string) string {
-	return cmp.Or(name, t.request.Keyspace, client.KeyspaceDefault)
+	return cmp.Or(name, t.request.GetKeyspace(), client.KeyspaceDefault)
 }
 
 // check rejects a request that is malformed or too large, or that names a missing keyspace.
@@ -75,7 +75,7 @@ func (t *transaction) check(ctx context.Context) error {
 		return err
 	}
 	for _, k := range m.Reads {
-		if err := t.count(ctx, k.Keyspace, k.Key, nil); err != nil {
+		if err := t.count(ctx, k.GetKeyspace(), k.Key, nil); err != nil {
 			return err
 		}
 	}
@@ -83,15 +83,15 @@ func (t *transaction) check(ctx context.Context) error {
 		switch named := f.GetLock()+f.GetLeaderOf() != ""; {
 		case f.Token == 0:
 			return invalid("the fence %.64q has no token: pass the token of an acquired lock or leadership", f.Key)
-		case !named && (f.Owner != nil || f.Lease != 0):
+		case !named && (f.Owner != nil || f.Lease != nil):
 			return invalid("the fence %.64q names no owner: give the name in lock or leader_of", f.Key)
 		}
-		if err := t.count(ctx, f.Keyspace, f.Key, nil); err != nil {
+		if err := t.count(ctx, f.GetKeyspace(), f.Key, nil); err != nil {
 			return err
 		}
 	}
 	for _, r := range m.Ranges {
-		if err := t.count(ctx, r.Keyspace, nil, r); err != nil {
+		if err := t.count(ctx, r.GetKeyspace(), nil, r); err != nil {
 			return err
 		}
 	}
@@ -113,7 +113,7 @@ func (t *transaction) check(ctx context.Context) error {
 }
 
 func keyspaceOfWrite(w *apipb.Write) string {
-	return cmp.Or(w.GetDeleteRange().GetKeyspace(), w.Keyspace)
+	return cmp.Or(w.GetDeleteRange().GetKeyspace(), w.GetKeyspace())
 }
 
 // count validates a key, or a range if r is set, and adds it to the size of the commit.
@@ -145,7 +145,7 @@ func (t *transaction) count(ctx context.Context, keyspace string, key []byte, r 
 
 // malformed returns what is wrong with a write, or "" if nothing is.
 func malformed(w *apipb.Write) string {
-	expires := w.Ttl != nil || w.Lease != 0 || w.KeepTtl
+	expires := w.Ttl != nil || w.Lease != nil || w.KeepTtl
 	switch op := w.Op.(type) {
 	case *apipb.Write_Value, *apipb.Write_Add:
 		expires = false
@@ -226,7 +226,7 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 		extra(tx)
 		return nil
 	}
-	c := t.in(t.request.Keyspace)
+	c := t.in(t.request.GetKeyspace())
 	done, err := c.Update(ctx, attempt, options...)
 	// The node may have remembered the predecessor of a keyspace that the caller only writes. Nothing
 	// was written, and the keyspaces that the caller has read stay pinned.
@@ -259,20 +259,20 @@ func hasKey[K keyed](all []K, key []byte) bool {
 func (t *transaction) noteReads(_ context.Context, tx *client.Tx) error {
 	t.delegate.Resume(tx, client.Timestamp(t.request.ReadTimestamp), t.retry.age, t.retry.lost)
 	for _, k := range t.request.Reads {
-		if err := t.delegate.NoteKey(tx.In(t.keyspaceOf(k.Keyspace)), k.Key); err != nil {
+		if err := t.delegate.NoteKey(tx.In(t.keyspaceOf(k.GetKeyspace())), k.Key); err != nil {
 			return err
 		}
 	}
 	for _, m := range t.request.Ranges {
 		r, _ := rangeOf(m) // already checked
-		t.delegate.NoteRange(tx.In(t.keyspaceOf(m.Keyspace)), r)
+		t.delegate.NoteRange(tx.In(t.keyspaceOf(m.GetKeyspace())), r)
 	}
 	return nil
 }
 
 func (t *transaction) passFences(ctx context.Context, tx *client.Tx) error {
 	for _, f := range t.request.Fences {
-		if err := tx.In(t.keyspaceOf(f.Keyspace)).Fence(ctx, f.Key, f.Token); err != nil {
+		if err := tx.In(t.keyspaceOf(f.GetKeyspace())).Fence(ctx, f.Key, f.Token); err != nil {
 			return err
 		}
 	}
@@ -287,7 +287,7 @@ func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
 		}
 		switch op := w.Op.(type) {
 		case *apipb.Write_Value:
-			tx.Put(w.Key, op.Value, lifetimeOf(w, t.lease(w.Lease))...)
+			tx.Put(w.Key, op.Value, lifetimeOf(w, t.lease(w.GetLease()))...)
 		case *apipb.Write_Add:
 			if err := t.add(ctx, tx, w); err != nil {
 				return err
@@ -309,7 +309,7 @@ func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
 }
 
 func (t *transaction) add(ctx context.Context, tx *client.Tx, w *apipb.Write) error {
-	options := lifetimeOf(w, t.lease(w.Lease))
+	options := lifetimeOf(w, t.lease(w.GetLease()))
 	if b := w.Expect.GetBetween(); b != nil {
 		want := client.Between(limitsOf(b))
 		if len(options) == 0 {
@@ -354,7 +354,7 @@ func (t *transaction) checkOwners(ctx context.Context, _ *client.Tx) error {
 		if err != nil {
 			return err
 		}
-		if token != f.Token || f.Lease != 0 && f.Lease != int64(lease) {
+		if token != f.Token || f.Lease != nil && f.GetLease() != int64(lease) {
 			return kv.Errorf(kv.NoLease, "token %d no longer owns %q, so nothing was written: acquire it again", f.Token, name)
 		}
 	}

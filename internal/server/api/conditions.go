@@ -17,14 +17,14 @@ import (
 // validates. It leaves bounds to the keys' leaders.
 func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) error {
 	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool { return w.Expect == nil || w.Expect.GetBetween() != nil })
-	pairs, err := readAll(ctx, conditional, t.request.Keyspace, tx.In)
+	pairs, err := readAll(ctx, conditional, t.request.GetKeyspace(), tx.In)
 	var first kv.Key // the full key of the failure that takes precedence
 	var failure error
 	for i, p := range pairs {
 		if holds(conditional[i].Expect, p) {
 			continue
 		}
-		ks, missing := t.keyspace(ctx, t.keyspaceOf(conditional[i].Keyspace))
+		ks, missing := t.keyspace(ctx, t.keyspaceOf(conditional[i].GetKeyspace()))
 		if missing != nil {
 			return missing
 		}

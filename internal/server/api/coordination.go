@@ -71,7 +71,7 @@ func (h handlers) Lock(ctx context.Context, m *apipb.LockRequest) (*apipb.Turn, 
 
 // Unlock implements apipb.LocksServer.
 func (h handlers) Unlock(ctx context.Context, m *apipb.UnlockRequest) (*apipb.Done, error) {
-	return h.release(ctx, contender(m.Name, "", m.Lease), m.Token)
+	return h.release(ctx, contender(m.Name, "", m.Lease), m.GetToken())
 }
 
 // GetLock implements apipb.LocksServer.
@@ -96,7 +96,7 @@ func (h handlers) Resign(ctx context.Context, m *apipb.ResignRequest) (*apipb.Do
 	if m.Name == "" {
 		return nil, errNoName
 	}
-	return h.release(ctx, contender(m.Group, m.Name, m.Lease), m.Token)
+	return h.release(ctx, contender(m.Group, m.Name, m.Lease), m.GetToken())
 }
 
 func contender(group, member string, lease int64) kv.Contender {

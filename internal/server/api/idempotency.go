@@ -40,7 +40,7 @@ func bindIdempotencyKey(ctx context.Context, request proto.Message) error {
 	for _, key := range metadata.ValueFromIncomingContext(ctx, "idempotency-key") {
 		m := request.ProtoReflect()
 		switch f := m.Descriptor().Fields().ByName("idempotency_key"); {
-		case f == nil || f.ContainingOneof() != nil && m.WhichOneof(f.ContainingOneof()) != nil:
+		case f == nil || !f.HasOptionalKeyword() && m.WhichOneof(f.ContainingOneof()) != nil:
 		case key == "":
 			return invalid("the header idempotency-key is empty: give a unique string, such as a UUID")
 		case !m.Has(f):
@@ -156,7 +156,7 @@ func (r record) seal(ctx context.Context, spelling string) (p client.Pair, err e
 // A final error seals the key. The caller may have sent the same request to another node before,
 // and that request must not commit once the caller has been told to start over.
 func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
-	ctx, r, err := t.recordOf(ctx, t.request.IdempotencyKey)
+	ctx, r, err := t.recordOf(ctx, t.request.GetIdempotencyKey())
 	if err != nil {
 		return 0, err
 	}
@@ -199,7 +199,7 @@ func (t *transaction) hash(spelling string) ([]byte, error) {
 	m := t.request
 	same := &apipb.CommitRequest{
 		Keyspace: m.Keyspace, ReadTimestamp: m.ReadTimestamp, Reads: m.Reads, Writes: slices.Clone(m.Writes),
-		IdempotencyKey: spelling, Keyspaces: m.Keyspaces,
+		IdempotencyKey: &spelling, Keyspaces: m.Keyspaces,
 	}
 	for _, r := range m.Ranges { // nodes of release 0.6.0 drop the bounds that are empty
 		same.Ranges = append(same.Ranges, &apipb.Range{
@@ -235,10 +235,10 @@ func (t *transaction) replay(r record, applied client.Pair) (client.Timestamp, e
 // refuse returns failure without using up the request's idempotency key. If a write with that key
 // has been applied, the caller learns that instead.
 func (t *transaction) refuse(ctx context.Context, failure error) (client.Timestamp, error) {
-	if t.request.IdempotencyKey == "" || !isFinal(failure) {
+	if t.request.IdempotencyKey == nil || !isFinal(failure) {
 		return 0, failure
 	}
-	ctx, r, err := t.recordOf(ctx, t.request.IdempotencyKey)
+	ctx, r, err := t.recordOf(ctx, t.request.GetIdempotencyKey())
 	if err != nil {
 		return 0, err
 	}

@@ -74,12 +74,12 @@ func (t *transaction) checkListed(ctx context.Context) error {
 	}
 	missing := ""
 	for _, k := range m.Reads {
-		if name := t.keyspaceOf(k.Keyspace); !listed[name] {
+		if name := t.keyspaceOf(k.GetKeyspace()); !listed[name] {
 			missing = name
 		}
 	}
 	for _, r := range m.Ranges {
-		if name := t.keyspaceOf(r.Keyspace); !listed[name] {
+		if name := t.keyspaceOf(r.GetKeyspace()); !listed[name] {
 			missing = name
 		}
 	}

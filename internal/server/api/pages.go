@@ -149,7 +149,7 @@ func (h handlers) Scan(ctx context.Context, m *apipb.ScanRequest) (*apipb.ScanRe
 		r = intersect(r, client.Range{Start: kv.Key(p.last).Next()})
 	}
 	a := &apipb.ScanResponse{}
-	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.Keyspace, p.at, func(s *client.Snapshot) (err error) {
+	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.GetKeyspace(), p.at, func(s *client.Snapshot) (err error) {
 		a.Pairs, err = fill(ctx, &p, s.Scan(ctx, r, p.options...), func(x client.Pair) (*apipb.Pair, int) {
 			return pairMessage(x, m.KeysOnly), len(x.Key) + len(x.Value)
 		})
@@ -181,7 +181,7 @@ func (h handlers) List(ctx context.Context, m *apipb.ListRequest) (*apipb.ListRe
 		return nil, err
 	}
 	a := &apipb.ListResponse{}
-	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.Keyspace, p.at, func(s *client.Snapshot) (err error) {
+	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.GetKeyspace(), p.at, func(s *client.Snapshot) (err error) {
 		entries := s.List(ctx, m.Prefix, delimiter, append(p.options, client.StartAfter(p.last))...)
 		a.Entries, err = fill(ctx, &p, entries, func(e client.Entry) (*apipb.Entry, int) {
 			value := valueIf(!e.IsPrefix && !m.KeysOnly, e.Value)
@@ -212,10 +212,10 @@ func (h handlers) History(ctx context.Context, m *apipb.HistoryRequest) (*apipb.
 	}
 	a, ks := &apipb.HistoryResponse{}, kv.Keyspace{}
 	err = fresh(func() (err error) {
-		if ks, err = h.keyspace(ctx, m.Keyspace); err != nil {
+		if ks, err = h.keyspace(ctx, m.GetKeyspace()); err != nil {
 			return err
 		}
-		versions := h.in(m.Keyspace).History(ctx, m.Key, append(p.options, client.WithBound(boundAt(p.at)))...)
+		versions := h.in(m.GetKeyspace()).History(ctx, m.Key, append(p.options, client.WithBound(boundAt(p.at)))...)
 		a.Versions, err = fill(ctx, &p, versions, func(v client.Version) (*apipb.Version, int) {
 			return &apipb.Version{Version: uint64(v.Timestamp), Value: valueIf(!v.Deleted && !m.KeysOnly, v.Value), Deleted: v.Deleted}, len(v.Value)
 		})
@@ -224,7 +224,7 @@ func (h handlers) History(ctx context.Context, m *apipb.HistoryRequest) (*apipb.
 		if ended := p.last != nil && kv.KindOf(err) == kv.TooOld; err != nil && !ended {
 			return err
 		}
-		return h.checkID(ctx, &apipb.HistoryRequest{Keyspace: ks.Name, KeyspaceId: uint32(ks.ID)})
+		return h.checkID(ctx, &apipb.HistoryRequest{Keyspace: new(ks.Name), KeyspaceId: new(uint32(ks.ID))})
 	})
 	if err = h.endPage(ctx, &p, m, keyspaceMessages(ks), err); err != nil {
 		return nil, err

@@ -122,7 +122,7 @@ func (s *Service) view(ctx context.Context, keyspace string, at uint64, read fun
 
 // Get implements apipb.KeysServer.
 func (h handlers) Get(ctx context.Context, m *apipb.GetRequest) (*apipb.GetResponse, error) {
-	p, err := h.in(m.Keyspace).Get(ctx, m.Key, client.WithBound(boundAt(m.At)))
+	p, err := h.in(m.GetKeyspace()).Get(ctx, m.Key, client.WithBound(boundAt(m.At)))
 	switch {
 	case errors.Is(err, client.ErrNotFound):
 		return &apipb.GetResponse{}, nil
@@ -142,8 +142,8 @@ func (h handlers) Read(ctx context.Context, m *apipb.ReadRequest) (a *apipb.Read
 	}
 	var pairs []client.Pair
 	a = &apipb.ReadResponse{}
-	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.Keyspace, m.At, func(s *client.Snapshot) (err error) {
-		pairs, err = readAll(ctx, m.Keys, m.Keyspace, s.In)
+	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.GetKeyspace(), m.At, func(s *client.Snapshot) (err error) {
+		pairs, err = readAll(ctx, m.Keys, m.GetKeyspace(), s.In)
 		return err
 	})
 	for _, p := range pairs {
@@ -190,7 +190,7 @@ func (h handlers) Count(ctx context.Context, m *apipb.CountRequest) (*apipb.Coun
 	}
 	a := &apipb.CountResponse{}
 	return a, fresh(func() error {
-		ks, err := h.keyspace(ctx, m.Keyspace)
+		ks, err := h.keyspace(ctx, m.GetKeyspace())
 		if err != nil {
 			return err
 		}
@@ -211,7 +211,7 @@ func (h handlers) Count(ctx context.Context, m *apipb.CountRequest) (*apipb.Coun
 func (h handlers) GetTTL(ctx context.Context, m *apipb.GetTTLRequest) (*apipb.GetTTLResponse, error) {
 	a := &apipb.GetTTLResponse{}
 	return a, fresh(func() error {
-		at, expires, err := h.in(m.Keyspace).ExpiresAt(ctx, m.Key)
+		at, expires, err := h.in(m.GetKeyspace()).ExpiresAt(ctx, m.Key)
 		if expires {
 			a.ExpiresAt = timestamppb.New(at)
 			a.Left = durationpb.New(max(at.Sub(time.UnixMilli(h.router.Present().UnixMillis())), 0))

@@ -62,8 +62,8 @@ func (s *Service) readForUpdate(ctx context.Context, m *apipb.ReadRequest) (a *a
 		token.age = s.delegate.NewAge(client.Priority(m.Priority))
 	}
 	a = &apipb.ReadResponse{RetryToken: new(token.encode())}
-	a.ReadTimestamp, a.Keyspaces, err = s.view(ctx, m.Keyspace, m.At, func(snapshot *client.Snapshot) error {
-		in := snapshot.In(cmp.Or(m.Keys[0].Keyspace, m.Keyspace, client.KeyspaceDefault))
+	a.ReadTimestamp, a.Keyspaces, err = s.view(ctx, m.GetKeyspace(), m.At, func(snapshot *client.Snapshot) error {
+		in := snapshot.In(cmp.Or(m.Keys[0].GetKeyspace(), m.GetKeyspace(), client.KeyspaceDefault))
 		p, err := s.delegate.GetForUpdate(ctx, in, m.Keys[0].Key, token.age, token.lost)
 		a.Pairs = []*apipb.Pair{pairMessage(p, false)}
 		return err

@@ -33,14 +33,14 @@ func (h handlers) Watch(m *apipb.WatchRequest, out apipb.Keys_WatchServer) error
 	// Such a watch sends its first message before any partition can report that its keyspace is gone.
 	if m.GetAfter() != 0 {
 		lookup, cancel := context.WithTimeout(ctx, watchLookupTimeout)
-		_ = h.router.Refresh(lookup, h.in(m.Keyspace).Keyspace()) // the watch reports a lasting failure
+		_ = h.router.Refresh(lookup, h.in(m.GetKeyspace()).Keyspace()) // the watch reports a lasting failure
 		cancel()
 	}
 	w := &watcher{out: out, lasting: callOf(ctx).lasting, next: &apipb.WatchResponse{}}
 	err = h.watch(ctx, m, r, w)
 	// The node may remember an earlier keyspace of that name, which no longer exists or is not the
 	// one of the resume token.
-	if kind := kv.KindOf(err); !w.started && (kind == kv.NotFound || kind == kv.Invalid) && h.router.Refresh(ctx, h.in(m.Keyspace).Keyspace()) == nil {
+	if kind := kv.KindOf(err); !w.started && (kind == kv.NotFound || kind == kv.Invalid) && h.router.Refresh(ctx, h.in(m.GetKeyspace()).Keyspace()) == nil {
 		err = h.watch(ctx, m, r, w)
 	}
 	return err
@@ -50,7 +50,7 @@ func (h handlers) watch(ctx context.Context, m *apipb.WatchRequest, r client.Ran
 	if err := h.checkID(ctx, m); err != nil {
 		return err
 	}
-	ks, err := h.keyspace(ctx, m.Keyspace)
+	ks, err := h.keyspace(ctx, m.GetKeyspace())
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (h handlers) watch(ctx context.Context, m *apipb.WatchRequest, r client.Ran
 	if m.Prev {
 		options = append(options, client.WithPrev())
 	}
-	for e, err := range h.in(m.Keyspace).Watch(ctx, r, options...) {
+	for e, err := range h.in(m.GetKeyspace()).Watch(ctx, r, options...) {
 		if err == nil && !w.started {
 			err = h.checkID(ctx, m)
 		}

@@ -13,7 +13,7 @@ import (
 
 // Each single write is a transaction with one step.
 
-func (h handlers) commitOne(ctx context.Context, keyspace, idempotencyKey string, w *apipb.Write) (*apipb.CommitResponse, error) {
+func (h handlers) commitOne(ctx context.Context, keyspace, idempotencyKey *string, w *apipb.Write) (*apipb.CommitResponse, error) {
 	return h.Commit(ctx, &apipb.CommitRequest{Keyspace: keyspace, Writes: []*apipb.Write{w}, IdempotencyKey: idempotencyKey})
 }
 
@@ -52,8 +52,8 @@ func (h handlers) add(ctx context.Context, m *apipb.AddRequest, want *apipb.Expe
 	if m.Delta != nil {
 		delta = *m.Delta
 	}
-	c, w := h.in(m.Keyspace), &apipb.Write{Key: m.Key, Op: &apipb.Write_Add{Add: delta}, Expect: want, Ttl: m.Ttl, KeepTtl: m.KeepTtl}
-	if m.IdempotencyKey == "" && want == nil {
+	c, w := h.in(m.GetKeyspace()), &apipb.Write{Key: m.Key, Op: &apipb.Write_Add{Add: delta}, Expect: want, Ttl: m.Ttl, KeepTtl: m.KeepTtl}
+	if m.IdempotencyKey == nil && want == nil {
 		sum, done, err := c.Add(ctx, m.Key, delta, lifetimeOf(w, nil)...)
 		return &apipb.AddResponse{Sum: sum, Timestamp: uint64(done.Timestamp)}, err
 	}

@@ -193,7 +193,7 @@ func (g generator) inputs(r route, request protoreflect.MessageDescriptor) (para
 		switch name := string(f.Name()); {
 		case strings.Contains(r.path, "{"+name+"}"):
 			parameters = append(parameters, declare(name, "path", "", g.schema(f, false)))
-		case name == "idempotency_key" && f.ContainingOneof() == nil:
+		case name == "idempotency_key" && f.HasOptionalKeyword():
 			parameters = append(parameters, declare("Idempotency-Key", "header", g.comments["CommitRequest.idempotency_key"], g.schema(f, false)))
 			g.addProperty(properties, f, false)
 		case raw && name == "value":
