@@ -20,7 +20,7 @@ const (
 type Grant struct {
 	Verb     kv.Verb
 	Keyspace string // empty for VerbAdmin
-	Prefix   []byte // nil means all keys; Admin.Grant refuses any other empty prefix
+	Prefix   []byte // nil means all keys; any other empty prefix is refused
 }
 
 // User is an account. A client authenticates as the user with a certificate in that name, or with
@@ -46,9 +46,6 @@ func (a *Admin) DropUser(ctx context.Context, name string) error {
 
 // Grant adds a permission to a user.
 func (a *Admin) Grant(ctx context.Context, name string, g Grant) error {
-	if g.Prefix != nil && len(g.Prefix) == 0 {
-		return typed(kv.Errorf(kv.Invalid, "the prefix of the grant is empty: pass nil to grant the whole keyspace"))
-	}
 	return a.changeUser(ctx, kv.UserChange{
 		Action:   kv.UserGrant,
 		Name:     name,
@@ -84,20 +81,12 @@ func (a *Admin) NewToken(ctx context.Context, name string) (string, error) {
 
 // RevokeToken revokes the token with the given ID (see User.TokenIDs).
 func (a *Admin) RevokeToken(ctx context.Context, name, id string) error {
-	if id == "" {
-		return typed(kv.Errorf(kv.Invalid, "the token ID is empty: pass one of the user's TokenIDs, or use RevokeAllTokens"))
-	}
 	return a.changeUser(ctx, kv.UserChange{Action: kv.UserRevokeToken, Name: name, TokenID: id})
-}
-
-// RevokeOneToken is the same as RevokeToken.
-func (a *Admin) RevokeOneToken(ctx context.Context, name, id string) error {
-	return a.RevokeToken(ctx, name, id)
 }
 
 // RevokeAllTokens revokes all tokens of a user.
 func (a *Admin) RevokeAllTokens(ctx context.Context, name string) error {
-	return a.changeUser(ctx, kv.UserChange{Action: kv.UserRevokeToken, Name: name})
+	return a.changeUser(ctx, kv.UserChange{Action: kv.UserRevokeToken, Name: name, AllTokens: true})
 }
 
 func (a *Admin) changeUser(ctx context.Context, c kv.UserChange) error {
@@ -109,6 +98,9 @@ func (a *Admin) changeUser(ctx context.Context, c kv.UserChange) error {
 // confirmed the change. If those nodes are running, they enforce the old grants until they reach
 // the cluster's core.
 func (a *Admin) ChangeUser(ctx context.Context, c kv.UserChange) (now User, behind []kv.NodeID, err error) {
+	if err := kv.CheckUserChange(&c); err != nil { // nodes of release 0.6.0 would not refuse it
+		return User{}, nil, typed(err)
+	}
 	// The lease keyspace is created on first use, so create it before granting access to it.
 	if c.Action == kv.UserGrant && c.Keyspace == kv.KeyspaceLeases {
 		if _, err := a.client.leaseKeyspace(ctx); err != nil {

@@ -9,9 +9,6 @@ import (
 // ClusterID returns the ID of the client's cluster, which never changes.
 func (c *Client) ClusterID() uint64 { return c.router.Cluster() }
 
-// PinnedToCluster returns c, because every client stays with its first cluster.
-func (c *Client) PinnedToCluster() *Client { return c }
-
 // errClosed returns the error for a call whose router has ended.
 func (s *shared) errClosed() *kv.Error {
 	return cmp.Or(s.router.Replaced(), kv.Errorf(kv.Closed, "the client is closed"))

@@ -57,10 +57,26 @@ type UserChange struct {
 	// Verb, Keyspace and Prefix describe the grant for UserGrant and UserRevoke.
 	Verb     Verb
 	Keyspace string
-	Prefix   []byte
+	Prefix   []byte // nil covers the whole keyspace; any other empty prefix is refused
 
-	Token   TokenHash // for UserAddToken
-	TokenID string    // for UserRevokeToken; empty revokes all tokens
+	Token TokenHash // for UserAddToken
+	// UserRevokeToken takes either TokenID or AllTokens.
+	TokenID   string
+	AllTokens bool
+}
+
+// CheckUserChange refuses a change that an unset variable may have widened.
+func CheckUserChange(c *UserChange) *Error {
+	switch {
+	case c.Prefix != nil && len(c.Prefix) == 0:
+		return Errorf(Invalid, "the prefix of the grant is empty: leave it out, or in Go pass nil, for the whole keyspace")
+	case c.Action == UserRevokeToken && c.TokenID == "" && !c.AllTokens:
+		return Errorf(Invalid, "the token ID is empty: give the ID of one of the user's tokens, or revoke all with "+
+			"RevokeAllTokens, all_tokens or the all-tokens of a current kvcli")
+	case c.AllTokens && (c.TokenID != "" || c.Action != UserRevokeToken):
+		return Errorf(Invalid, "only a revocation without a token ID can apply to all tokens")
+	}
+	return nil
 }
 
 // SetQuota limits the size of a keyspace.

@@ -162,7 +162,7 @@ func TestExtremeArguments(t *testing.T) {
 			t.Errorf("%d keys are left, %v", n, err)
 		}
 	}
-	wantError(t, "an empty token ID", admin.Admin().RevokeOneToken(ctx, "app", ""), client.ErrInvalid)
+	wantError(t, "an empty token ID", admin.Admin().RevokeToken(ctx, "app", ""), client.ErrInvalid)
 }
 
 func TestRetryCannotLoseAWrite(t *testing.T) {

@@ -100,7 +100,7 @@ func TestTokenFileIsRotated(t *testing.T) {
 	for want := range int64(3) {
 		old := id
 		id = issue()
-		succeed(t, admin.RevokeOneToken(ctx, "app", old))
+		succeed(t, admin.RevokeToken(ctx, "app", old))
 		if n, _, err := c.Add(ctx, []byte("n"), 1); n != want+1 {
 			t.Fatalf("addition %d: %d, %v", want+1, n, err)
 		}
@@ -112,7 +112,7 @@ func TestTokenFileIsRotated(t *testing.T) {
 	}
 	succeed(t, os.Remove(file))
 	succeed(t, errorOf(c.KeyspaceID(ctx)))
-	succeed(t, admin.RevokeOneToken(ctx, "app", id))
+	succeed(t, admin.RevokeToken(ctx, "app", id))
 	wantError(t, "a revoked token", errorOf(c.Get(ctx, []byte("n"))), client.ErrDenied)
 	for i := range 3 {
 		nodes.Kill(i)

@@ -176,7 +176,7 @@ func (r *restorer) restoreRights(ctx context.Context, c *Chain) (err error) {
 		}
 		for name, grants := range rightsIn(a, t.Name).grants {
 			for _, g := range grants {
-				changes[name] = append(changes[name], kv.UserChange{Action: kv.UserGrant, Name: name, Verb: g.Verb, Keyspace: t.Name, Prefix: g.Prefix})
+				changes[name] = append(changes[name], granting(name, g.Verb, t.Name, g.Prefix))
 			}
 		}
 	}
@@ -227,7 +227,7 @@ func (r *restorer) missing(u user, whole bool, planned []kv.UserChange) (all []k
 		same := func(verb kv.Verb, prefix []byte) bool { return verb == g.Verb && bytes.Equal(prefix, g.Prefix) }
 		if !slices.ContainsFunc(now.Grants, func(x kv.Grant) bool { return x.Keyspace == to.ID && same(x.Verb, x.Prefix) }) &&
 			!slices.ContainsFunc(planned, func(x kv.UserChange) bool { return x.Keyspace == to.Name && same(x.Verb, x.Prefix) }) {
-			all = append(all, kv.UserChange{Action: kv.UserGrant, Name: u.Name, Verb: g.Verb, Keyspace: to.Name, Prefix: g.Prefix})
+			all = append(all, granting(u.Name, g.Verb, to.Name, g.Prefix))
 		}
 	}
 	for _, token := range u.Tokens {
@@ -276,4 +276,12 @@ func (r *restorer) changeUser(ctx context.Context, changes []kv.UserChange) erro
 		}
 	}
 	return nil
+}
+
+// granting returns the change that adds a stored grant, whose empty prefix stands for the whole keyspace.
+func granting(user string, verb kv.Verb, keyspace string, prefix []byte) kv.UserChange {
+	if len(prefix) == 0 {
+		prefix = nil
+	}
+	return kv.UserChange{Action: kv.UserGrant, Name: user, Verb: verb, Keyspace: keyspace, Prefix: prefix}
 }

@@ -114,7 +114,7 @@ func nothingRevokedIsRevived(t testing.TB) {
 	saved := w.settings()
 	must(t, w.Admin().DropUser(w.ctx, "fired"))
 	w.changeUser(kv.UserChange{Action: kv.UserRevoke, Name: "app", Verb: kv.VerbWrite, Keyspace: "shop", Prefix: []byte("p")})
-	w.changeUser(kv.UserChange{Action: kv.UserRevokeToken, Name: "app"})
+	w.changeUser(kv.UserChange{Action: kv.UserRevokeToken, Name: "app", AllTokens: true})
 	must(t, w.Admin().SetEtcdAuth(w.ctx, "etcd", etcdUsers(kv.EtcdRoot)))
 	want := w.settings()
 	var notes string

@@ -69,7 +69,7 @@ func newUserRevoke(c *invocation) *cobra.Command {
 			if !all && len(args) != 3 {
 				return usage("specify one token ID from kvcli user list, or all-tokens")
 			}
-			return c.changeUser(cmd, kv.UserChange{Action: kv.UserRevokeToken, Name: c.text(args[0]), TokenID: id})
+			return c.changeUser(cmd, kv.UserChange{Action: kv.UserRevokeToken, Name: c.text(args[0]), TokenID: id, AllTokens: all})
 		},
 	}
 }

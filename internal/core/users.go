@@ -224,7 +224,11 @@ func decodeToken(d *kv.Decoder) (t kv.TokenHash) {
 // planUserChange validates a request and converts it to a command.
 func (s *state) planUserChange(r *kv.UserChange) (*changeUser, *kv.Error) {
 	c := &changeUser{Action: r.Action, Name: r.Name, Token: r.Token, TokenID: r.TokenID}
-	err := kv.CheckUserName(r.Name)
+	checked := *r
+	if s.version < kv.VersionSafeDefaults && r.Action == kv.UserRevokeToken && r.TokenID == "" {
+		checked.AllTokens = true // release 0.6.0 neither sends nor forwards that field
+	}
+	err := cmp.Or(kv.CheckUserName(r.Name), kv.CheckUserChange(&checked))
 	switch {
 	case err != nil:
 	case r.Action < kv.UserAdd || r.Action > kv.UserRevokeToken:

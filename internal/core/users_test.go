@@ -53,11 +53,26 @@ func TestWrongChangesOfUsersChangeNothing(t *testing.T) {
 		{kv.UserChange{Action: kv.UserAddToken, Name: "admin", Token: kv.HashToken("secret")}, kv.Exists, "this token"},
 		{kv.UserChange{Action: kv.UserRevokeToken, Name: "app", TokenID: "00000000"}, kv.NotFound, "no such token"},
 		{kv.UserChange{Action: kv.UserRevokeToken, Name: "app", TokenID: "the token itself"}, kv.Invalid, "8 characters"},
+		{kv.UserChange{Action: kv.UserRevokeToken, Name: "app"}, kv.Invalid, "token ID is empty"},
+		{kv.UserChange{Action: kv.UserRevokeToken, Name: "app", TokenID: "00000000", AllTokens: true}, kv.Invalid, "all tokens"},
+		{kv.UserChange{Action: kv.UserGrant, Name: "app", Verb: kv.VerbRead, Keyspace: "shop", Prefix: []byte{}}, kv.Invalid, "is empty"},
 	} {
 		f.wantError(f.changeUser(c.change), c.kind, c.text)
 	}
 	if p := f.policy(known).Policy; p != nil {
 		t.Errorf("there is a new policy: %+v", p)
+	}
+}
+
+// TestRevokingAllTokens includes the request of release 0.6.0, which has no field for that.
+func TestRevokingAllTokens(t *testing.T) {
+	for version, all := range map[kv.Version]bool{kv.VersionSafeDefaults - 1: false, kv.VersionSafeDefaults: true} {
+		f := withUser(t)
+		f.m.state.version = version
+		f.must(f.changeUser(kv.UserChange{Action: kv.UserRevokeToken, Name: "app", AllTokens: all}))
+		if u, _ := f.policy(0).Policy.User("app"); len(u.Tokens) != 0 {
+			t.Errorf("version %d: the user still has %d tokens", version, len(u.Tokens))
+		}
 	}
 }
 

@@ -45,6 +45,7 @@ func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, op
 func UserChangeMessage(c *kv.UserChange) *kvpb.ChangeUserRequest {
 	return &kvpb.ChangeUserRequest{
 		Action: uint32(c.Action), Name: c.Name, Verb: uint32(c.Verb), Keyspace: c.Keyspace, Prefix: c.Prefix, TokenHash: c.Token[:], TokenId: c.TokenID,
+		AllTokens: c.AllTokens,
 	}
 }
 
@@ -53,6 +54,7 @@ func UserChangeOf(m *kvpb.ChangeUserRequest) *kv.UserChange {
 	return &kv.UserChange{
 		Action: kv.UserAction(min(m.GetAction(), math.MaxUint8)), Name: m.GetName(), Verb: verbOf(m.GetVerb()),
 		Keyspace: m.GetKeyspace(), Prefix: m.GetPrefix(), Token: tokenHashOf(m.GetTokenHash()), TokenID: m.GetTokenId(),
+		AllTokens: m.GetAllTokens(),
 	}
 }
 

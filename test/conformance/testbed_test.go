@@ -132,7 +132,10 @@ func (p *program) grant(verb kv.Verb, keyspace, prefix string) {
 	if p.login.token == "" {
 		return
 	}
-	change := kv.UserChange{Action: kv.UserGrant, Name: p.name, Verb: verb, Keyspace: keyspace, Prefix: []byte(prefix)}
+	change := kv.UserChange{Action: kv.UserGrant, Name: p.name, Verb: verb, Keyspace: keyspace}
+	if prefix != "" {
+		change.Prefix = []byte(prefix)
+	}
 	p.await("the delivery of a grant", func() bool {
 		_, behind, err := p.admin.Admin().ChangeUser(p.ctx, change)
 		p.must(err)
