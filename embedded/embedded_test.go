@@ -254,6 +254,7 @@ var invalidTargets = []string{
 	"", "db1", "data/secret", "./d?token=secret", "./d?secret", "./d?%secret", "./d?memory=1MiB", "./d?memory=secret", "./d?insecure=secret",
 	"./d?cluster_version_max=secret",
 	"./d?join=127.0.0.1:0", "./d?certs=c", "./d?listen=", "./d?listen=7411", "./d?keyspace=a&keyspace=b", "./d?listen=:0", "./d?admin_listen=:0",
+	"./d?listen=127.0.0.1:", "./d?listen=127.0.0.1:0&join=127.0.0.1:", "./d?listen=127.0.0.1:0&advertise=:0",
 	"./d?listen=127.0.0.1:0&join=,", "./d?listen=127.0.0.1:0&certs=missing",
 	"./d?listen=app:secret@127.0.0.1:0", "./d?listen=127.0.0.1:0&join=kvd://app:secret@127.0.0.1:0", "./d?admin_listen=app:secret@127.0.0.1:0",
 	"./d?listen=127.0.0.1:0&advertise=app:secret@127.0.0.1:0", "./d?listen=127.0.0.1:0&certs=secret/kvd_" + strings.Repeat("0", 64),

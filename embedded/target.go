@@ -39,6 +39,9 @@ var (
 	partOfURL = regexp.MustCompile(`^//[^/]*:|kvd:/`)
 	// doubtfulPath matches a port, options without their question mark, and trailing white space.
 	doubtfulPath = regexp.MustCompile(`:\d+$|(keyspace|memory|listen|join|advertise|certs|insecure|locality|prefer_leaders|cluster_version_max)=|\s$`)
+	// These match what an unset variable leaves in a list of addresses. Only a listener may omit its host.
+	blankPort = regexp.MustCompile(`:\s*(,|$)`)
+	blankHost = regexp.MustCompile(`(^|,)\s*:`)
 )
 
 func isRemote(s string) bool {
@@ -83,6 +86,9 @@ func parseTarget(s string) (*config, error) {
 	addresses := strings.Join([]string{o.Listen, join, o.Network.Advertise, o.Network.AdminListen}, ",")
 	if strings.Contains(addresses, "@") || target.HasToken(addresses) || target.HasToken(c.certs) {
 		return nil, kv.Errorf(kv.Invalid, "target: it must not contain a user, password or token; nodes authenticate with certs=DIR")
+	}
+	if blankPort.MatchString(addresses) || blankHost.MatchString(join+","+o.Network.Advertise) {
+		return nil, kv.Errorf(kv.Invalid, "target: an address has an empty host or port; write HOST:PORT")
 	}
 	if o.Listen == "" && join+o.Network.Advertise+c.certs != "" {
 		return nil, kv.Errorf(kv.Invalid, "target: the options join, advertise and certs need a port; add listen=HOST:PORT")
