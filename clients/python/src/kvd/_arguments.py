@@ -1,6 +1,6 @@
 """Checks the arguments of public calls. No error quotes a value: it may be a secret.
 
-The checks are wider than the annotations. Requests carry numbers and flags as text, so values such
+The checks are wider than the annotations. Requests carry numbers as text, so values such
 as "5" and Decimal(5) have always worked there.
 """
 
@@ -23,7 +23,6 @@ from ._types import DATA_TYPES, Range, wrong_type
 F = TypeVar("F", bound=Callable[..., Any])
 
 _INTEGER = re.compile(r"[-+]?\d+(@.+)?")  # kvcli prints a timestamp as NUMBER@TIME
-_FLAGS = {"0", "1", "t", "f", "true", "false"}
 
 
 class InvalidTypeError(TypeError, InvalidError):
@@ -75,10 +74,6 @@ def _is_integer(value: Any) -> bool:
     return type(value) is int or _INTEGER.fullmatch(str(value)) is not None
 
 
-def _is_flag(value: Any) -> bool:
-    return not value or str(value).lower() in _FLAGS
-
-
 def _is_iterable(value: Any) -> bool:
     return isinstance(value, Iterable) or hasattr(value, "__getitem__")
 
@@ -109,11 +104,9 @@ NUMERIC = replace(INTEGER, accepts=lambda v: _is_number(v) and (_is_integer(v) o
 DURATION = Kind(
     "seconds or a timedelta", lambda v: isinstance(v, timedelta) or _is_number(v), ValueTypeError
 )
-FLAG = Kind("a bool", _is_flag, InvalidTypeError)
-ORDER = Kind("a bool", lambda v: not v or v == 1)  # the client sorts by it, so "false" cannot work
+FLAG = Kind("a bool", lambda v: not v or v == 1, InvalidTypeError)  # "false" would count as true
 PATH = Kind("a path", lambda v: isinstance(v, str | os.PathLike))
 FUNCTION = Kind("callable", callable)
-ANYTHING = Kind("anything", lambda _: True)
 
 # An argument has the same kind in all calls, unless one says otherwise. Handles are recognized by
 # their attributes, because their modules import this one.
@@ -124,7 +117,7 @@ _KINDS = {
     **dict.fromkeys(["at", "priority"], NUMERIC),
     **dict.fromkeys(["timeout", "wait", "retention", "ttl"], DURATION),
     **dict.fromkeys(["reverse", "keys_only", "keep_ttl", "initial", "prev"], FLAG),
-    **dict.fromkeys(["discover", "exist_ok", "progress"], ANYTHING),  # only their truth matters
+    **dict.fromkeys(["discover", "exist_ok", "progress"], FLAG),
     **dict.fromkeys(["scheme", "retry_token", "idempotency_key", "commit_token"], TEXT),
     "after": Kind(
         "an int or a Snapshot",

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from types import EllipsisType
 
-from ._arguments import KEY_LIST, KEYS_TO_DELETE, NAME_OR_TEXT, ORDER, BlankError, checked
+from ._arguments import KEY_LIST, KEYS_TO_DELETE, NAME_OR_TEXT, BlankError, checked
 from ._coordination import AnyLease, Leadership, Lock
 from ._errors import ConflictError, InvalidError
 from ._reader import Reader, key_list, pin
@@ -191,7 +191,7 @@ class Transaction:
             own.keys.update(needed)
         return list(map(_apply, writes, map(stored.get, wanted)))
 
-    @checked(reverse=ORDER)
+    @checked()
     def scan(
         self,
         keys: Data | Range = b"",
