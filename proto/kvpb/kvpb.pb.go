@@ -5816,16 +5816,17 @@ func (x *PolicyRequest) GetFormer() string {
 }
 
 type ChangeUserRequest struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Action    uint32                 `protobuf:"varint,1,opt,name=action,proto3" json:"action,omitempty"` // 1 add, 2 drop, 3 grant, 4 revoke, 5 add a token, 6 revoke a token
-	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Verb      uint32                 `protobuf:"varint,3,opt,name=verb,proto3" json:"verb,omitempty"`                           // for grant and revoke: 1 read, 2 write, 3 admin
-	Keyspace  string                 `protobuf:"bytes,4,opt,name=keyspace,proto3" json:"keyspace,omitempty"`                    // for grant and revoke
-	Prefix    []byte                 `protobuf:"bytes,5,opt,name=prefix,proto3" json:"prefix,omitempty"`                        // for grant and revoke, a prefix of user keys; empty means all keys
-	TokenHash []byte                 `protobuf:"bytes,6,opt,name=token_hash,json=tokenHash,proto3" json:"token_hash,omitempty"` // the SHA-256 hash of the token to add
-	// The token to revoke, as the first 4 bytes of its hash in hexadecimal. If it is empty, all
-	// tokens are revoked.
-	TokenId       string `protobuf:"bytes,7,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Action   uint32                 `protobuf:"varint,1,opt,name=action,proto3" json:"action,omitempty"` // 1 add, 2 drop, 3 grant, 4 revoke, 5 add a token, 6 revoke a token
+	Name     string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Verb     uint32                 `protobuf:"varint,3,opt,name=verb,proto3" json:"verb,omitempty"`        // for grant and revoke: 1 read, 2 write, 3 admin
+	Keyspace string                 `protobuf:"bytes,4,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // for grant and revoke
+	// For grant and revoke: a prefix of user keys, which must not be empty. Without it, the grant covers the keyspace.
+	Prefix    []byte `protobuf:"bytes,5,opt,name=prefix,proto3,oneof" json:"prefix,omitempty"`
+	TokenHash []byte `protobuf:"bytes,6,opt,name=token_hash,json=tokenHash,proto3" json:"token_hash,omitempty"` // the SHA-256 hash of the token to add
+	TokenId   string `protobuf:"bytes,7,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`       // the token to revoke, as the first 4 bytes of its hash in hexadecimal
+	// Revoke all tokens instead. Before version 13 of the cluster, an empty token_id means that too.
+	AllTokens     bool `protobuf:"varint,8,opt,name=all_tokens,json=allTokens,proto3" json:"all_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5907,6 +5908,13 @@ func (x *ChangeUserRequest) GetTokenId() string {
 		return x.TokenId
 	}
 	return ""
+}
+
+func (x *ChangeUserRequest) GetAllTokens() bool {
+	if x != nil {
+		return x.AllTokens
+	}
+	return false
 }
 
 type ChangeEtcdAuthRequest struct {
@@ -7072,16 +7080,19 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\rPolicyRequest\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\x04R\x05known\x12\x18\n" +
 	"\aenforce\x18\x02 \x01(\x04R\aenforce\x12\x16\n" +
-	"\x06former\x18\x03 \x01(\tR\x06former\"\xc1\x01\n" +
+	"\x06former\x18\x03 \x01(\tR\x06former\"\xf0\x01\n" +
 	"\x11ChangeUserRequest\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\rR\x06action\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
 	"\x04verb\x18\x03 \x01(\rR\x04verb\x12\x1a\n" +
-	"\bkeyspace\x18\x04 \x01(\tR\bkeyspace\x12\x16\n" +
-	"\x06prefix\x18\x05 \x01(\fR\x06prefix\x12\x1d\n" +
+	"\bkeyspace\x18\x04 \x01(\tR\bkeyspace\x12\x1b\n" +
+	"\x06prefix\x18\x05 \x01(\fH\x00R\x06prefix\x88\x01\x01\x12\x1d\n" +
 	"\n" +
 	"token_hash\x18\x06 \x01(\fR\ttokenHash\x12\x19\n" +
-	"\btoken_id\x18\a \x01(\tR\atokenId\"/\n" +
+	"\btoken_id\x18\a \x01(\tR\atokenId\x12\x1d\n" +
+	"\n" +
+	"all_tokens\x18\b \x01(\bR\tallTokensB\t\n" +
+	"\a_prefix\"/\n" +
 	"\x15ChangeEtcdAuthRequest\x12\x16\n" +
 	"\x06change\x18\x01 \x01(\fR\x06change\"J\n" +
 	"\x0fSetQuotaRequest\x12\x1a\n" +
@@ -7440,6 +7451,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 	if File_proto_kvpb_kvpb_proto != nil {
 		return
 	}
+	file_proto_kvpb_kvpb_proto_msgTypes[78].OneofWrappers = []any{}
 	file_proto_kvpb_kvpb_proto_msgTypes[85].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
