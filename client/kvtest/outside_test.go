@@ -21,7 +21,7 @@ func TestNodeOutsideTheCore(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		if _, err := apipb.NewKeysClient(conn).Put(t.Context(), &apipb.PutRequest{Keyspace: "default", Key: []byte("k")}); err != nil {
+		if _, err := apipb.NewKeysClient(conn).Put(t.Context(), &apipb.PutRequest{Keyspace: new("default"), Key: []byte("k")}); err != nil {
 			t.Errorf("a put at %s: %v", address, err)
 		}
 	}

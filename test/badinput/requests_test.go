@@ -188,7 +188,7 @@ func TestCommitLimits(t *testing.T) {
 		"bytes of a key":    {longKey, kv.KeyBytesMax},
 		"bytes of a value":  {longValue, kv.ValueBytesMax},
 	} {
-		_, err := door.Commit(t.Context(), &apipb.CommitRequest{Keyspace: client.KeyspaceDefault, Writes: b.writes})
+		_, err := door.Commit(t.Context(), &apipb.CommitRequest{Keyspace: new(client.KeyspaceDefault), Writes: b.writes})
 		e := wire.FromStatus(err)
 		if err == nil || e.Kind != kv.Limit || e.LimitValue != b.limit || e.Got <= b.limit || !strings.Contains(e.Message, fmt.Sprint(b.limit)) {
 			t.Errorf("%s: %+v", what, err)

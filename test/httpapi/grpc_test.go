@@ -59,10 +59,10 @@ func overGRPC(admin caller) {
 	s.equal([]any{status.Code(err), proto.Size(status.Convert(err).Proto()) < 2<<10}, "[FailedPrecondition true]") // other libraries accept 8 KiB of headers
 
 	// A range of a hash keyspace covers every bucket.
-	read := result[*apipb.ReadResponse](s)(keys.Read(ctx, &apipb.ReadRequest{Keyspace: "hashed", Keys: []*apipb.Key{{Key: key}}}))
+	read := result[*apipb.ReadResponse](s)(keys.Read(ctx, &apipb.ReadRequest{Keyspace: new("hashed"), Keys: []*apipb.Key{{Key: key}}}))
 	s.equal(read.ReadTimestamp > put.Timestamp, true)
 	commit := &apipb.CommitRequest{
-		Keyspace: "hashed", Keyspaces: read.Keyspaces, ReadTimestamp: read.ReadTimestamp,
+		Keyspace: new("hashed"), Keyspaces: read.Keyspaces, ReadTimestamp: read.ReadTimestamp,
 		Ranges: []*apipb.Range{{Prefix: []byte("grpc/")}}, Writes: []*apipb.Write{{Key: key, Op: &apipb.Write_Value{}}},
 	}
 	result[*apipb.CommitResponse](s)(keys.Commit(ctx, commit))

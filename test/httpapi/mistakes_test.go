@@ -27,7 +27,7 @@ func blankArguments(s caller) {
 	s.fails("400 invalid", "DELETE", "blank/keys/k", "", "Idempotency_Key", "1")
 	for _, w := range []*apipb.Write{{Op: &apipb.Write_Delete{}}, {Op: &apipb.Write_Value{}, Expect: &apipb.Expect{}}} {
 		w.Key = []byte("k")
-		commit := &apipb.CommitRequest{Keyspace: "blank", Writes: []*apipb.Write{w}}
+		commit := &apipb.CommitRequest{Keyspace: new("blank"), Writes: []*apipb.Write{w}}
 		s.equal(kindOf(apipb.NewKeysClient(s.grpc(s.nodes[0])).Commit(s.ctx, commit)), kvpb.ErrorKind_ERROR_KIND_INVALID)
 	}
 	for _, c := range [][3]string{
@@ -134,7 +134,7 @@ func malformedKeepsKey(s caller) {
 func keyspaceIDs(s caller) {
 	s.ok(s.admin.Admin().CreateKeyspace(s.ctx, "ids", client.ByRange()))
 	keys, key := apipb.NewKeysClient(s.grpc(s.nodes[0])), []*apipb.Key{{Key: []byte("k")}}
-	read := result[*apipb.ReadResponse](s)(keys.Read(s.ctx, &apipb.ReadRequest{Keyspace: "ids", Keys: key}))
+	read := result[*apipb.ReadResponse](s)(keys.Read(s.ctx, &apipb.ReadRequest{Keyspace: new("ids"), Keys: key}))
 	applied := s.must("PUT", "ids/keys/k", "", "Idempotency-Key", "ids").text
 	paths, pin := []string{"keys/k", "keys", "list", "count", "history/k"}, fmt.Sprint("?keyspace_id=", read.Keyspaces[0].Id)
 	for _, path := range paths {
@@ -151,11 +151,11 @@ func keyspaceIDs(s caller) {
 		s.fails("404 not_found", "GET", "ids/"+path+pin, "")
 	}
 	s.cluster.Eventually(s, "the new keyspace", func() error {
-		_, err := keys.Read(s.ctx, &apipb.ReadRequest{Keyspace: "ids", Keys: key})
+		_, err := keys.Read(s.ctx, &apipb.ReadRequest{Keyspace: new("ids"), Keys: key})
 		return err
 	})
 	commit := &apipb.CommitRequest{
-		Keyspace: "ids", Keyspaces: read.Keyspaces, ReadTimestamp: read.ReadTimestamp, Reads: key,
+		Keyspace: new("ids"), Keyspaces: read.Keyspaces, ReadTimestamp: read.ReadTimestamp, Reads: key,
 		Writes: []*apipb.Write{{Key: []byte("k"), Op: &apipb.Write_Value{}}},
 	}
 	s.equal(kindOf(keys.Commit(s.ctx, commit)), kvpb.ErrorKind_ERROR_KIND_NOT_FOUND)

@@ -89,7 +89,7 @@ func everyPartOfCommitIsChecked(s *scene) {
 		return nil
 	})), `"parter"`, "write", `"hashed"`)
 	key, put := []byte("c/1"), &apipb.Write_Value{}
-	commit := &apipb.CommitRequest{Keyspace: "shop", Writes: []*apipb.Write{{Key: key, Op: put}, {Keyspace: "hashed", Key: key, Op: put}}}
+	commit := &apipb.CommitRequest{Keyspace: new("shop"), Writes: []*apipb.Write{{Key: key, Op: put}, {Keyspace: new("hashed"), Key: key, Op: put}}}
 	s.denied(errOf(apipb.NewKeysClient(s.grpc(0, "parter")).Commit(s.ctx, commit)), `"hashed"`)
 	s.ok(s.absent(s.admin, "c/1"))
 }
@@ -153,7 +153,7 @@ func oldGrantAfterRevocation(s *scene) {
 		var gets []func() error
 		for i := range s.cluster.Nodes {
 			node, ctx := apipb.NewKeysClient(s.grpc(i, "")), metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+token)
-			gets = append(gets, func() error { return errOf(node.Get(ctx, &apipb.GetRequest{Keyspace: "shop", Key: []byte(name)})) })
+			gets = append(gets, func() error { return errOf(node.Get(ctx, &apipb.GetRequest{Keyspace: new("shop"), Key: []byte(name)})) })
 			s.ok(gets[i]())
 		}
 		events, ended := client.WatchChan(s.ctx, c, client.Prefix([]byte(name)))

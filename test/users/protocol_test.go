@@ -182,7 +182,7 @@ func unknownCallers(s *scene) {
 	s.denied(stream.RecvMsg(&emptypb.Empty{}), "no client certificate or token") // though no body was sent
 
 	known := metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+s.token(kv.UserAdmin))
-	s.ok(errOf(apipb.NewKeysClient(s.grpc(0, "")).Put(known, &apipb.PutRequest{Keyspace: "shop", Key: []byte("large"), Value: make([]byte, 64<<10)})))
+	s.ok(errOf(apipb.NewKeysClient(s.grpc(0, "")).Put(known, &apipb.PutRequest{Keyspace: new("shop"), Key: []byte("large"), Value: make([]byte, 64<<10)})))
 }
 
 // TestTokenOverPlainConnection: the client does not send one, and a node that takes plain connections refuses it there.
@@ -198,7 +198,7 @@ func TestTokenOverPlainConnection(t *testing.T) {
 	conn, err := grpc.NewClient("passthrough:///"+c.Target(), grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	s.ok(err)
 	defer conn.Close()
-	plain, get := apipb.NewKeysClient(conn), &apipb.GetRequest{Keyspace: "default", Key: []byte("k")}
+	plain, get := apipb.NewKeysClient(conn), &apipb.GetRequest{Keyspace: new("default"), Key: []byte("k")}
 	s.ok(errOf(plain.Get(s.ctx, get)))
 	s.denied(errOf(plain.Get(metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+token), get)), "plain connection")
 }

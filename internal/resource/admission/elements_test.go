@@ -12,7 +12,7 @@ import (
 // FuzzElements checks that decoding never creates more elements than were counted, even if it fails.
 func FuzzElements(f *testing.F) {
 	seed, _ := proto.Marshal(&apipb.CommitRequest{
-		Keyspace: "k", ReadTimestamp: 1 << 60, Reads: []*apipb.Key{{}, {Key: []byte{1}}}, Ranges: []*apipb.Range{{}, {}},
+		Keyspace: new("k"), ReadTimestamp: 1 << 60, Reads: []*apipb.Key{{}, {Key: []byte{1}}}, Ranges: []*apipb.Range{{}, {}},
 		Writes: []*apipb.Write{{Key: []byte("\x22\x00")}, {Op: &apipb.Write_DeleteRange{DeleteRange: &apipb.Range{}}}},
 	})
 	f.Add(seed)
