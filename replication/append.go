@@ -35,7 +35,7 @@ func (a *Append) IsMark() bool { return a.group == nil }
 // Partition returns the partition that the write belongs to.
 func (a *Append) Partition() kv.PartitionID { return a.Log.Group }
 
-// Order tells an fairqueue.Line how to order the write, given whether it is worth staging (rule
+// Order tells a fairqueue.Line how to order the write, given whether it is worth staging (rule
 // S15). The creation of a replica overtakes nothing, because after a split the parent's commit
 // index must reach the log first (rule X6).
 func (a *Append) Order(large bool) (fairqueue.Kind, kv.PartitionID) {
@@ -130,6 +130,8 @@ func (l *logStore) setHardState(a *Append, m *raftpb.Message) {
 	}
 	h := l.known
 	voted := h.Term != l.hard.Term || h.Vote != l.hard.Vote
+	// A term or vote is always synced. A replica that forgot it in a crash could vote twice in one
+	// term.
 	if voted || h != l.hard && (len(m.GetEntries()) > 0 || !raft.IsEmptySnap(m.GetSnapshot())) {
 		l.hard = h
 		a.Log.HardState = &h
@@ -154,6 +156,8 @@ func (l *logStore) stored(a *Append, pos []wal.Position) {
 	l.queue = l.queue[1:]
 	l.view.Stored(&a.Log, pos)
 	l.keepLarge(&a.Log, pos)
+	// Raft's responses are held back until step 3 is durable (see Installed), because they tell the
+	// leader that this replica has the snapshot.
 	if a.install != nil {
 		l.group.set.env.Install(l.group, a.install)
 		return
@@ -302,6 +306,7 @@ func (l *logStore) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 		return nil, err
 	}
 	out := make([]*raftpb.Entry, len(es))
+	// Raft's entries have pointer fields. Two backing arrays save three allocations per entry.
 	buf := make([]raftpb.Entry, len(es))
 	nums := make([]uint64, 2*len(es))
 	for i := range es {

@@ -67,6 +67,7 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 			return
 		}
 	case raftpb.MsgTimeoutNow:
+		// A promise from before the restart may still back a lease, so do not campaign (L6).
 		if g.set.env.Now() < g.set.timers.refuseUntil {
 			return
 		}
@@ -89,6 +90,9 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
 		g.bindTo(from, m)
 	case raftpb.MsgTimeoutNow:
+		// If Raft has started the campaign, the binding can end, because the leader gave up its
+		// lease before it sent m (L37). Raft ignores m while a committed configuration change is
+		// not applied, so in that case afterApply delivers it again.
 		if g.status.role == Candidate && uint64(g.status.term) == m.GetTerm()+1 {
 			g.bind = binding{}
 		} else if uint64(g.status.term) == m.GetTerm() && g.applied < g.Commit() {
@@ -105,9 +109,9 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 
 // detectLogLoss stops the replica, and returns true, if heartbeat m proves that the replica has
 // lost entries that it acknowledged. A heartbeat's commit index never exceeds the index that its
-// recipient acknowledged. This is the only way to detect damage to the last synced batch, which the
-// log cannot distinguish from a torn tail. A damaged replica must never respond again (rule 56),
-// and Raft itself would panic on the heartbeat.
+// recipient acknowledged. This catches a loss of synced writes that the log has taken for a torn
+// tail (rule 55). A damaged replica must never respond again (rule 56), and Raft itself would panic
+// on the heartbeat.
 func (g *Group) detectLogLoss(m *raftpb.Message) bool {
 	last := g.log.view.LastIndex()
 	if kv.LogIndex(m.GetCommit()) <= last || m.GetTerm() < uint64(g.status.term) || g.Installing() {
@@ -129,6 +133,10 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 	}
 	force := string(m.GetContext()) == campaignTransfer
 	fromLeader := kv.ReplicaID(m.GetFrom()) == g.bind.leader
+	// Two kinds of request prove that no lease rests on the binding any more. A transfer begins
+	// only after the leader has given up its lease, and a replica that asks for votes no longer
+	// leads. The comparison of terms keeps a delayed request, such as the one that elected this
+	// leader, from ending the binding.
 	if m.GetTerm() > uint64(g.bind.term) && (force || fromLeader) {
 		g.bind = binding{} // the leader that we are bound to has given up its term
 		if !force && g.status.leader == kv.ReplicaID(m.GetFrom()) {
@@ -173,6 +181,8 @@ func (g *Group) bindTo(from kv.NodeID, m *raftpb.Message) {
 	}
 	g.elect.cancel()
 	g.bind = binding{}
+	// Without an active promise the replica follows unbound. Its responses then carry no epoch, so
+	// the leader does not count it toward a lease.
 	if p := g.set.support.pair(from); p != nil && p.active {
 		g.bind = binding{leader: g.status.leader, node: from, term: g.status.term, epoch: p.epoch}
 	}

@@ -195,6 +195,7 @@ func (e *election) rankOf(replica kv.ReplicaID, dead kv.NodeID) int {
 	slices.Sort(left)
 	i := slices.Index(left, uint64(replica))
 	if i < 0 {
+		// A replica that is not in the list ranks behind all that are.
 		return len(left) + 2
 	}
 	return (i + int(g.id%1024)) % len(left)
@@ -259,6 +260,8 @@ func (e *election) releaseIfPostponed() {
 	}
 }
 
+// class returns the pass of Set.campaigns in which the group may campaign. The core goes first,
+// because no partition can commit without its timestamps.
 func (e *election) class() int {
 	switch {
 	case e.group.id == kv.SystemPartition:
@@ -269,11 +272,15 @@ func (e *election) class() int {
 	return 2
 }
 
+// due reports whether the planned campaign should start now, and cancels one that has become
+// pointless.
 func (e *election) due() bool {
 	g := e.group
 	if now := g.set.env.Now(); g.stopped || e.at == 0 || now < e.at || now < e.startTime() || g.bound() {
 		return false
 	}
+	// A replica that is no voter cannot win. It still keeps its plan during the term in which it
+	// stepped down, because campaign then releases its former followers (L82).
 	if g.status.leader != 0 || g.status.role == Leader || !g.isVoter(g.replica) && e.led != g.status.term {
 		e.cancel()
 		e.voting = false // a vote request can arrive after the election that it was meant for
@@ -301,12 +308,17 @@ func (e *election) startTime() kv.Instant {
 	return due
 }
 
-// defers reports whether this replica leaves the election to healthier voters (L84).
+// defers reports whether this replica leaves the election to healthier voters (L84). A replica
+// whose disk is full or stalled defers for as long as that lasts, because a candidate must sync its
+// own vote. One whose disk is merely slow defers only deferralsMax times.
 func (e *election) defers() bool {
 	a := e.group.quorumAdvantage()
 	return e.group.set.health.diskBlocked || a == workingDisk || a == fasterDisk && e.deferred < deferralsMax
 }
 
+// campaign starts a pre-vote, unless the replica is no voter or defers to others. It always plans
+// the next attempt, because nothing reports that a campaign has failed. Winning, or hearing from a
+// leader, cancels that plan.
 func (e *election) campaign() {
 	g := e.group
 	p, env := g.set.params, g.set.env

@@ -57,6 +57,8 @@ func (g *Group) learnCommit(f Frame) {
 		Type: raftpb.MsgApp.Enum(), From: self, To: self, Term: new(g.rn.BasicStatus().GetTerm()),
 		Index: new(uint64(f.Commit)), LogTerm: new(f.Tag), Commit: new(uint64(f.Commit)),
 	})
+	// Raft now takes the sender of the append, this replica, for the leader, and would ignore vote
+	// requests on its behalf.
 	_ = g.rn.ForgetLeader()
 	g.refresh()
 	// This replica may now be the one that can win.

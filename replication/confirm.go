@@ -38,6 +38,8 @@ func (g *Group) Confirm() (uint64, bool) {
 		return 0, false
 	}
 	c, rs := &g.lead.confirm, &g.set.rounds
+	// A round in flight does not count. A follower may have responded to it and then voted for a
+	// successor, which committed a write before the caller's read arrived.
 	c.wanted = rs.latest.Seq + 1
 	rs.due = true
 	if !c.listed {
@@ -108,6 +110,8 @@ func (c *confirmation) quorumRound(reached func(kv.ReplicaID) Round) Round {
 			}
 		}
 		slices.SortFunc(rounds, func(a, b Round) int { return cmp.Compare(b.Seq, a.Seq) })
+		// The newest rounds come first, so a majority has reached the one in the middle. With three
+		// voters at rounds 9, 7 and 4, that is round 7.
 		if len(rounds) > 0 && rounds[len(rounds)/2].Seq < result.Seq {
 			result = rounds[len(rounds)/2]
 		}
@@ -157,6 +161,9 @@ func (c *confirmation) ask(now kv.Instant) {
 		}
 	})
 	slices.SortFunc(fit, func(a, b candidate) int { return a.x.compare(b.x) })
+	// Find the shortest prefix of fit that completes a majority. It is empty for a sole voter. A
+	// deadline that is already set stays, or a steady stream of new rounds would postpone ReadIndex
+	// forever.
 	for n := 0; n <= len(fit) && c.bindingsCount(); n++ {
 		chosen := func(id kv.ReplicaID) bool {
 			return slices.ContainsFunc(fit[:n], func(f candidate) bool { return f.id == id })
@@ -184,6 +191,8 @@ func (c *confirmation) askRaft() {
 		return
 	}
 	c.viaRaft = r.Seq
+	// Raft returns the context unchanged, so it carries the whole round and no table of outstanding
+	// requests is needed.
 	ctx := binary.BigEndian.AppendUint64(nil, uint64(g.status.term))
 	ctx = binary.BigEndian.AppendUint64(ctx, r.Seq)
 	g.rn.ReadIndex(binary.BigEndian.AppendUint64(ctx, uint64(r.Observed)))
@@ -210,6 +219,8 @@ func (c *confirmation) report() {
 		return
 	}
 	c.reported = seq
+	// No deadline is needed once every wanted round that has begun is confirmed. Otherwise the
+	// exchanges have shown progress, and the later rounds get a full timeout.
 	if seq >= min(c.wanted, g.set.rounds.latest.Seq) {
 		c.deadline = 0
 	} else if c.deadline != 0 {

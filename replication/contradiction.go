@@ -32,6 +32,9 @@ func (l *logStore) contradiction(m *raftpb.Message) error {
 		e := entries[min(commit-index, kv.LogIndex(len(entries)))-1]
 		index, term = kv.LogIndex(e.GetIndex()), kv.Term(e.GetTerm())
 	}
+	// Terms never decrease along a log. A log that holds the committed entry therefore has no lower
+	// term at or after its index, and no higher term at or before it. Below the commit index, the
+	// terms can also be compared exactly, unless the local entry was compacted.
 	differs := index >= commit && term < commitTerm || index <= commit && term > commitTerm
 	if index < commit && index >= l.view.FirstIndex() {
 		own, err := l.view.Term(index)

@@ -16,8 +16,8 @@
 // A Group connects Raft to parts that have their own state: the log (append.go), the election
 // (campaign.go), and a leader's lease, confirmation, append filter and transfer (leader.go).
 //
-// Comments cite the rules of docs/design/liveness.md (L1 to L88) and of docs/design/storage.md (43
-// to 57). In summary:
+// Comments cite the rules of docs/design/liveness.md (such as L19) and of docs/design/storage.md
+// (43 to 57). In summary:
 //
 //   - Node X sends a heartbeat to node Y, and Y responds with a promise of support that lasts for
 //     SupportDuration (Support). While the promise is active, every replica on Y that follows a

@@ -102,5 +102,8 @@ func (s *Set) graceFor(l silentLeader, planned kv.Instant) kv.Instant {
 		// replica from campaigning.
 		return resumed
 	}
+	// If this loop was paused, the leader's heartbeats may still be on their way, so listen for
+	// them first. The wait ends at resumed, so that repeated pauses cannot postpone the election
+	// forever.
 	return max(due, min(s.jitter.listenUntil, resumed))
 }

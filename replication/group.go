@@ -221,7 +221,9 @@ func (g *Group) nodeOf(id kv.ReplicaID) kv.NodeID {
 	return 0
 }
 
-// learnNode records the node of a replica that is not in the descriptor.
+// learnNode records the node of a replica that is not in the descriptor. A follower that is behind
+// may have a leader that its own descriptor does not list yet, and must be able to respond to it in
+// order to catch up.
 func (g *Group) learnNode(id kv.ReplicaID, n kv.NodeID) {
 	if g.nodeOf(id) != 0 {
 		return
@@ -270,6 +272,7 @@ func (g *Group) refresh() {
 	g.status = now
 	g.noteLeaderChange(was, now)
 	if now.lostSince(was) {
+		// The deferred appends go out first, because end discards them.
 		g.lead.appends.sendDeferred()
 		g.lead.end()
 	}

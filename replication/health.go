@@ -100,8 +100,8 @@ func (s *Set) DiskSlow(slow bool) { s.health.diskBlocked = slow }
 //
 // During a stall the node stops requesting support, which releases the followers of the stalled
 // loop's leaders. The leaders on loop 0 could keep their followers but would have no lease, so they
-// transfer their leadership; without a lease, the core could not allocate timestamps. Leaders on
-// other loops continue without leases or are replaced.
+// transfer their leadership; with Options.Leases, the core could otherwise allocate no timestamps.
+// Leaders on other loops continue without leases or are replaced.
 func (s *Set) LoopStalled(stalled bool) {
 	if !stalled {
 		s.health.stalledSince = 0
@@ -192,6 +192,10 @@ func (s *Set) compareHealth(now kv.Instant) {
 	}
 }
 
+// advantageOf returns the reason, if any, why a responding peer would be a better leader. The order
+// of the cases matters, and an empty case rules out those below it. For example, a peer whose own
+// write is pending unusually long is no cure for a stalled write here, but it is still better than
+// a full disk.
 func (s *Set) advantageOf(now kv.Instant, p *peerHealth) advantage {
 	own, peer := &s.health.disk, &p.report.Disk
 	if own.Median <= max(slowMin, slowFactor*peer.Median) {
@@ -273,7 +277,9 @@ func (g *Group) whyYield() string {
 	}
 }
 
-// rest starts or extends the period in which the node asks not to be given leaderships (L85).
+// rest starts or extends the period in which the node asks not to be given leaderships (L85). The
+// period doubles only if the trouble returns within one period after a rest has ended. Calls during
+// a rest merely restart it, because a single stall makes every leader of the node yield.
 func (h *ownHealth) rest(now kv.Instant) {
 	switch {
 	case now < h.restUntil:
@@ -310,6 +316,8 @@ func (g *Group) diskSlack() time.Duration {
 	}
 	slices.Sort(peers)
 	recent := s.health.disk.Recent
+	// Besides this replica, a quorum needs half of the voters, rounded down. The slowest of those
+	// sets the pace.
 	if needed := min(len(g.conf.Voters)/2, len(peers)); needed > 0 {
 		recent = max(recent, peers[needed-1])
 	}

@@ -69,6 +69,8 @@ func (l *largeAppends) admit(m *raftpb.Message, flow *Flow, env Env) bool {
 	if duplicate {
 		return false
 	}
+	// This append replaces the records that it overlaps, so that resent entries are not counted
+	// twice against the limit.
 	l.inflight = slices.DeleteFunc(l.inflight, func(x inflightAppend) bool {
 		return x.to == to && x.prev < last && prev < x.last
 	})

@@ -109,6 +109,8 @@ func (g *Group) stuck() bool {
 	now, limit := g.set.env.Now(), g.set.params.ProposalAgeMax
 	// Each resting voter (one that declines leaderships) may have given up leadership for the same
 	// reason without effect, so each doubles the time limit (L85).
+	//
+	// The first comparison is implied by the second, and only saves computing the allowances.
 	return now > since.Add(limit) &&
 		now > since.Add(limit<<g.restingVoters()+g.diskSlack()+g.set.jitter.grace+2*g.distance())
 }

@@ -14,7 +14,8 @@ type leaderState struct {
 	pendingSince kv.Instant // since when proposals have waited without progress; 0 if none (L68)
 
 	// announced is the highest commit index sent to a follower, and delivered is the last index
-	// passed to Env.Apply.
+	// passed to Env.Apply. Their difference tells whether a follower can be ahead of the leader's
+	// own state machine (see Set.FollowersAhead).
 	announced, delivered kv.LogIndex
 }
 

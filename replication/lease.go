@@ -66,6 +66,8 @@ func (l *lease) recordAck(f Frame) {
 		l.acks = append(l.acks, followerAck{replica: id})
 		m = &l.acks[len(l.acks)-1]
 	}
+	// Responses may be reordered. A node's epochs only grow, so a lower one is from a promise that
+	// has ended and must not replace the record.
 	if m.term != g.status.term || f.Tag > m.epoch {
 		*m = followerAck{replica: id, term: g.status.term, epoch: f.Tag}
 	}
@@ -108,6 +110,8 @@ func (l *lease) quorumUntil(voters []uint64) kv.Instant {
 		until = append(until, l.promisedUntil(kv.ReplicaID(id)))
 	}
 	slices.Sort(until)
+	// A majority of n/2+1 voters has promised at least until the expiry that many places from the
+	// end.
 	return until[len(until)-(len(until)/2+1)]
 }
 
@@ -120,6 +124,9 @@ func (l *lease) promisedUntil(id kv.ReplicaID) kv.Instant {
 	}
 	epoch, until, _ := g.set.support.supported(g.set.env.Now(), g.nodeOf(id), g.id)
 	m := l.ackOf(id)
+	// The node's promise alone is not enough. Between two epochs the replica was free, and may have
+	// voted for a successor. Only an acknowledgment under the promise's own epoch shows that this
+	// promise binds the replica to this leader.
 	if m == nil || m.term != g.status.term || m.epoch == 0 || m.epoch != epoch {
 		return 0
 	}

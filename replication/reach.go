@@ -38,7 +38,9 @@ const (
 )
 
 // outranks reports whether a node is certainly better connected than another. Peers that flap for
-// both nodes cancel out, because each would otherwise hide a peer that only the other node has lost.
+// both nodes cancel out, because each would otherwise hide a peer that only the other node has
+// lost. It compares this node's lower bound, Steady, with the other's upper bound, Recent, so a
+// node whose contacts are just changing cannot win by that.
 func (r Reach) outranks(other Reach) bool {
 	shared := min(r.Flapping, other.Flapping)
 	return other.Recent != 0 && r.Steady+shared > other.Recent
@@ -63,6 +65,9 @@ func (c *contact) note(now kv.Instant, up bool) {
 // notePeer is like note, and also lengthens the probation of a peer that fails again. The oracle has
 // no such probation: it fails at each election in the core, and no leader can work without it.
 func (c *contact) notePeer(now kv.Instant, up bool, period time.Duration) {
+	// Only the start of an outage counts. The first one is free, and the second doubles the
+	// probation. Later ones double it only if the peer had completed its probation, because
+	// otherwise the current length was enough to keep the peer out of the steady score.
 	if !up && c.upAt > c.downAt {
 		switch {
 		case !c.failed || now > c.downAt.Add(failuresForgottenAfter):
@@ -153,6 +158,8 @@ func (s *Set) noteIsolation(now kv.Instant) {
 		}
 	}
 	was := r.isolated
+	// During a long outage, lately falls to 0 as well. The second term keeps the node isolated
+	// until a peer responds, so that one outage counts once.
 	r.isolated = 2*up < lately || was && up == 0
 	if !r.isolated || was {
 		return

@@ -110,6 +110,8 @@ func (s *Set) beginRound(now kv.Instant, observed kv.Timestamp) {
 			if !x.due {
 				continue
 			}
+			// Further inquiries to a silent loop must not restart its timeout, or it would never
+			// become overdue under a steady load of reads.
 			if !x.inFlight() {
 				x.silentSince = now
 			}
@@ -141,7 +143,8 @@ func (s *Set) Epoch(n kv.NodeID) uint64 {
 	return 0
 }
 
-// Inquiry responds to an inquiry from another node. It does not extend the promise.
+// Inquiry responds to an inquiry from another node. It does not extend the promise. The epoch is
+// current, because Advance has ended the expired promises before this input.
 func (s *Set) Inquiry(from kv.NodeID, q Inquiry) {
 	q.Supporter = s.support.loop
 	q.Epoch = s.Epoch(from)

@@ -28,7 +28,9 @@ func (s *Set) wakeLeaders(p *pair, loop int) {
 
 // canSleep reports whether the leader has no work left. Every replica on a supporting node must
 // have the whole log, know that it is committed, and be bound to this leader under the current
-// epoch (L26).
+// epoch (L26). A sleeping leader sends nothing, so whatever a follower lacks now it would lack
+// until the next wake-up. An unbound follower would also keep ticking, and campaign when its
+// election timeout passes.
 func (g *Group) canSleep(bs raft.BasicStatus) bool {
 	now := g.set.env.Now()
 	last := g.log.view.LastIndex()

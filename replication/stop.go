@@ -27,9 +27,13 @@ func (s *Set) prepareStop(g *Group) bool {
 		return g.status.leader != 0 || !g.isVoter(g.replica) || !s.othersCanElect(g)
 	}
 	best := g.lead.transfer.bestSuccessor()
+	// Stopping is the worst drawback of a successor, so if the best one is stopping, all responding
+	// voters are. A transfer would only pass the leadership back and forth.
 	if len(g.conf.Voters) == 1 || g.healthOf(best).report.Stopping {
 		return true
 	}
+	// A successor that has just restarted would ignore the transfer (L6), so keep serving until a
+	// later call.
 	if !g.lead.transfer.restarted(best) {
 		g.HandOver()
 	}

@@ -159,6 +159,8 @@ func (s *Support) heartbeat(now kv.Instant, n kv.NodeID, h Heartbeat) (Heartbeat
 		p.health = peerHealth{}
 	}
 	p.arrivals.arrived(now, &s.params)
+	// After any gap, however short, this loop's replicas were free to vote. A new epoch tells the
+	// peer's leaders that their earlier acknowledgments no longer count (L15).
 	if !p.active {
 		s.epochs++
 		p.active = true
@@ -183,6 +185,9 @@ func (s *Support) ack(now kv.Instant, n kv.NodeID, a HeartbeatAck) {
 		q.epoch = a.Epoch
 		q.until = 0
 	}
+	// The peer counts its promise from the heartbeat's arrival, which is after it was sent.
+	// Counting from the send therefore ends the promise here first, however long either message was
+	// delayed.
 	from := a.Sent
 	q.until = max(q.until, from.Add(s.params.SupportDuration-s.params.Margin()))
 	q.valid = now < q.until
@@ -205,6 +210,8 @@ func (s *Support) promise(now kv.Instant, p *pair, a *HeartbeatAck) *promise {
 	switch incarnation := a.Epoch >> incarnationShift; {
 	case incarnation > p.promisedIncarnation:
 		had := p.promising()
+		// The peer restarted at some time before now, so its refusal to campaign ends by then. The
+		// first incarnation that this loop sees is no evidence of a restart.
 		if p.promisedIncarnation != 0 {
 			p.refusesUntil = now.Add(s.params.SupportDuration)
 		}

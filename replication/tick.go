@@ -89,6 +89,7 @@ func (s *Set) tickAwake() {
 			g.listed = false
 		}
 	}
+	// Keep the groups that were added to the list during the ticks above.
 	s.lists.awake = append(kept, s.lists.awake...)
 }
 
@@ -103,6 +104,8 @@ func (g *Group) tickRaft(diskSlack time.Duration) {
 	if s.farthest > 0 {
 		slowed += 2 * g.distance()
 	}
+	// Raft's timeout is a fixed number of ticks, so it is stretched by passing on only the fraction
+	// timeout/slowed of them. To turn 600 ms into 900 ms, Raft gets two ticks out of three.
 	g.tickProgress += timeout
 	switch {
 	case g.tickProgress >= slowed:
@@ -120,6 +123,9 @@ func (g *Group) stepLocal(t raftpb.MessageType) {
 	_ = g.rn.Step(&raftpb.Message{Type: t.Enum(), From: new(uint64(raft.LocalAppendThread))})
 }
 
+// tickLeader ticks an awake leader, and then takes at most one decision. A transfer that has failed
+// or is still running comes first, then the reasons to start one. The leader sleeps only if none of
+// them applies.
 func (g *Group) tickLeader() {
 	// Raft may have output from this iteration that has not been drained yet.
 	busy := g.dirty
@@ -146,6 +152,7 @@ func (g *Group) tickLeader() {
 	case g.lead.transfer.transferIfLagging(now):
 	case g.lead.transfer.transferIfCutOff(now):
 	case g.stuck() && g.awaitsBareQuorum():
+		// A successor would wait for the same followers, so stay and restart the timeout (L114).
 		g.lead.pendingSince = now
 	case g.stuck():
 		waited := time.Duration(now - g.lead.pendingSince)
