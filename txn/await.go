@@ -49,7 +49,8 @@ func (t *Table) AwaitSpan(a *Await, s kv.Span) bool {
 	return t.awaitLast(a, last)
 }
 
-// Forget cancels an await, so that NextReady never returns it.
+// Forget cancels an await, so that NextReady never returns it. Its nodes stay in the latches' lists
+// until those writes finish, which saves a search.
 func (t *Table) Forget(a *Await) { a.done = true }
 
 // Awaited reports whether a read is waiting for one of the guard's writes.
@@ -141,6 +142,8 @@ func (t *Table) reassignAwaits(l *Latch) {
 // before returns the in-flight write of the same key that a read at r must wait for instead of l,
 // or nil if there is none.
 func (l *Latch) before(r kv.Timestamp) *Latch {
+	// Unless l is pending, prev is its predecessor in the key's queue. If that one awaits its
+	// timestamp, as in a run of Blind latches, it may still receive one at or below r.
 	if p := l.position.prev; l.guard.state != pending && p != nil && p.guard.state == awaitingTimestamp {
 		return p
 	}

@@ -75,6 +75,7 @@ func (k *keyState) eachLock(f func(key kv.Key, g *Guard) bool) bool {
 			return false
 		}
 	}
+	// Shared and Add locks conflict, so the list holds only one kind, and its head tells which.
 	for l := k.shared.head; l != nil && l.Mode == Add; l = l.position.next {
 		if !f(k.key, l.guard) {
 			return false

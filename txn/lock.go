@@ -15,6 +15,8 @@ type locks struct {
 	handedOn, resolved bool
 }
 
+// lessLocked orders span locks by start key. Several guards can lock spans with the same start, and
+// the tree would treat those as one item without the second criterion.
 func lessLocked(a, b *Latch) bool {
 	if c := bytes.Compare(a.Span.Start, b.Span.Start); c != 0 {
 		return c < 0

@@ -63,6 +63,8 @@ func (t *Table) makePending(l *Latch, c kv.Timestamp) {
 		violated("the versions of a key must have ascending timestamps (rule B4): %x proposed at %d after %d",
 			k.key, c, newest.Write.Timestamp)
 	}
+	// Guards that were granted together receive ascending timestamps in queue order. If one
+	// overtook another here, the key's versions would reach the log out of order (rule B4).
 	if l.position.prev != nil {
 		violated("the writes of a key must be proposed in grant order: %x", k.key)
 	}

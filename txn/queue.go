@@ -33,6 +33,8 @@ func (r *reservations) olderThan(g *Guard) int {
 // l. Blind latches do not wait for each other, because they could then no longer be granted
 // together.
 func (r *reservations) elder(l *Latch, e *Guard) *Guard {
+	// If all reservations have l's own mode, none conflicts. The count saves a walk over the whole
+	// list for each waiter of a hot key.
 	if l.Mode != Exclusive && int(r.modes[l.Mode]) == len(r.latches) {
 		return e
 	}
@@ -108,6 +110,9 @@ func (t *Table) unreserve(g *Guard) {
 // Sweep marks the locks that already existed at its previous call as stalled. The guards that wait
 // for those have no reservations, so that a transaction with an unreachable anchor blocks only its
 // own keys.
+//
+// The table has no clock, so it measures age in calls: a lock is stalled once it has existed for
+// one to two of the caller's intervals.
 func (t *Table) Sweep() {
 	t.stalled = t.swept
 	t.swept = t.sequence

@@ -56,6 +56,9 @@ func NewSeen(idsMax int) *Seen {
 func (s *Seen) Len() int { return len(s.ids) }
 
 // Window returns the as-of timestamp at or below which finished IDs may have been evicted.
+//
+// Above it, an Unknown ID was never seen in this term, so its commit can run. At or below it,
+// Unknown proves nothing, and the commit may be a duplicate of one that has finished.
 func (s *Seen) Window() kv.Timestamp { return s.window }
 
 // Look returns the entry for id. Its Status is Unknown if id is not in the set.
@@ -125,7 +128,9 @@ func (s *Seen) Slide(w kv.Timestamp) {
 // bucketEnd returns the greatest as-of timestamp that falls into a bucket.
 func bucketEnd(number uint64) kv.Timestamp { return kv.Timestamp((number+1)<<bucketBits - 1) }
 
-// dropBucket evicts the oldest bucket, except for running IDs, and advances the window past it.
+// dropBucket evicts the oldest bucket, except for running IDs, and advances the window past it. A
+// running ID then belongs to no bucket. It does not leak, because put deletes it when it finishes
+// at or below the window.
 func (s *Seen) dropBucket() {
 	b := s.buckets[0]
 	for _, id := range b.ids {

@@ -58,6 +58,8 @@ func NewTable(waitersPerKeyMax int) *Table {
 	}
 }
 
+// lessWide orders span latches by start key, and those with the same start by the order in which
+// their guards were queued.
 func lessWide(a, b *Latch) bool {
 	if c := bytes.Compare(a.Span.Start, b.Span.Start); c != 0 {
 		return c < 0
@@ -93,7 +95,9 @@ func (t *Table) Acquire(g *Guard) bool {
 }
 
 // enqueue inserts the guard's latches into their queues. If a queue already has waitersMax latches,
-// it undoes the insertions and returns false.
+// it undoes the insertions and returns false. All latches of a guard are queued in one step, so any
+// two guards have the same order in every queue that they share. That is why waiting for latches
+// cannot deadlock.
 func (t *Table) enqueue(g *Guard, waitersMax int) bool {
 	t.sequence++
 	g.state = waiting
@@ -138,6 +142,8 @@ func (t *Table) insertKey(l *Latch, waitersMax int) bool {
 	if last != nil && last.guard == l.guard {
 		violated("a guard must not contain a key twice: %x", k.key)
 	}
+	// The latch must be compatible with the whole queue, not only with the holders. A reader that
+	// passed a waiting writer could otherwise starve it.
 	free := last == nil || l.Mode == Shared && k.writers == 0 || l.Mode == Add && k.adders == k.length
 	l.position.key = k
 	k.queue.push(l)
@@ -255,6 +261,8 @@ func (t *Table) leave(l *Latch) {
 // unqueue removes a key latch from its queue without granting other latches.
 func (t *Table) unqueue(l *Latch) {
 	k := l.position.key
+	// If l was one of a run of Blind latches, its predecessor may still await a timestamp, and new
+	// reads must wait for that one.
 	if k.lastUndecided == l {
 		k.lastUndecided = nil
 		if p := l.position.prev; p != nil && p.guard.state == awaitingTimestamp {
@@ -272,6 +280,8 @@ func (t *Table) release(l *Latch) {
 	l.dependents = nil
 	for _, x := range ds {
 		d := x.latch
+		// A guard that is dropped does not remove itself from the lists of dependents. If it has
+		// been queued again since, this record is not part of its new count.
 		if d.guard.state != waiting || d.guard.order != x.order {
 			continue
 		}
@@ -296,6 +306,8 @@ func (t *Table) advance(k *keyState) {
 		return
 	}
 	for mode := l.Mode; l != nil && l.Mode == mode; l = l.position.next {
+		// Writers keep their queue order, so one that waits for a span latch also stops those
+		// behind it. Shared and Add latches commute, and may pass one that waits.
 		if l.blocks > 0 && !mode.shareable() {
 			return
 		}
@@ -332,7 +344,8 @@ func (t *Table) find(key kv.Key) *keyState {
 	return k
 }
 
-// removeIfEmpty removes k from the tree if it has no latches, locks or pending versions.
+// removeIfEmpty removes k from the tree if it has no latches, locks or pending versions. It then
+// clears k and may reuse it for another key, so the caller must not use k afterwards.
 func (t *Table) removeIfEmpty(k *keyState) {
 	if !k.empty() {
 		return

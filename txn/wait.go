@@ -92,6 +92,9 @@ func (k *keyState) blocker(l *Latch, b *Guard) *Guard {
 func (t *Table) Wait(g, holder *Guard) {
 	invariant.Check(g.state == held, "Wait requires a guard that holds its latches")
 	invariant.Check(holder.locks != nil || holder.reserves, "Wait requires a holder that has locks or reservations")
+	// A reservation would pass the stall on to all other keys of g (see Sweep). Otherwise reserve
+	// before the latches are dropped: reserve finds the keys through them, and the reservations
+	// keep those keyStates alive.
 	if t.isStalled(holder) {
 		t.unreserve(g)
 	} else {
@@ -121,6 +124,8 @@ func (t *Table) wake(g *Guard) {
 	for _, w := range waiters {
 		w.state = idle
 		w.holder = nil
+		// The queue limit does not apply, because the guard was admitted already and there is no
+		// caller to reject it.
 		t.enqueue(w, math.MaxInt)
 	}
 }
