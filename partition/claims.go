@@ -60,6 +60,7 @@ func (ks *claims) add(r *read, id RequestID) {
 		return
 	}
 	k.guard.Age = q.Claim
+	// A claim only takes its latches and writes nothing, so it skips the evaluation.
 	k.declared.blind = true
 	if ks.bytes+k.size() > claimBytesMax || !ks.table.Acquire(&k.guard) {
 		ks.proceed(r, id) // too many claims or waiters: read without a claim
@@ -184,6 +185,7 @@ func (ks *claims) releaseAll() {
 // meanwhile.
 func (k *claim) overtakenBy(x *intent) *kv.Error {
 	id := x.owner.transaction()
+	// The check only saves a wait, so a commit for which it would be expensive just waits.
 	const comparisonsMax = 1 << 20
 	reads := len(x.req.Reads) + len(x.req.Spans)
 	if id.IsZero() || reads == 0 || reads*len(x.req.Writes) > comparisonsMax {

@@ -50,9 +50,14 @@ func (p *Partition) Close(t kv.Timestamp) bool {
 // there is nothing left to wait for.
 func (s *services) advanceClosed() {
 	c := &s.closing
+	// A request with a token below tokenLimit was made before Close, so its commit may receive a
+	// timestamp below c.next without being queued yet. That wait has no time limit, because
+	// followers would miss the write. The wait for in-memory locks may time out, because closedAt
+	// then rejects their Stage.
 	if c.next == 0 || s.timestamps.first < c.tokenLimit || c.inMemoryLocks > 0 && s.sink.Now() < c.until {
 		return
 	}
+	// A commit that is validating has its timestamp, but is not queued either (rule K6).
 	if s.timestamps.withholds(c.next) {
 		return
 	}

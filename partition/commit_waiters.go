@@ -67,6 +67,8 @@ func (c *commit) leave(t *lead.Ticket) {
 	}
 }
 
+// Canceled aborts the commit once no duplicate waits for it. From phaseQueued on, only the log can
+// decide the outcome, so the commit continues without a client.
 func (c *commit) Canceled(t *lead.Ticket) {
 	c.leave(t)
 	if c.tickets == nil && c.phase < phaseQueued {
@@ -91,6 +93,9 @@ func (c *commit) Expired(t *lead.Ticket) {
 	c.in.abort(c, err)
 }
 
+// Deposed reports an ambiguous outcome only if the command has reached the log, where a successor
+// may still commit it. A command that is merely queued is discarded with this leader's state. An
+// outcome query is safe to repeat, so it is always sent on to the successor.
 func (c *commit) Deposed(t *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
 	if c.phase >= phaseProposed && !t.Outcome {
 		return c.in.ambiguous(c, "the leader that proposed it was replaced")

@@ -52,7 +52,7 @@ type commit struct {
 type results struct {
 	sums []int64 // results of the WriteAdds, in order
 	// unwritten is true if the commit wrote nothing. No log entry then proves leadership, so every
-	// response to it requires the leader lease.
+	// response to it needs a confirmation, as a read does (rule D5).
 	unwritten bool
 	// unfolded is true while sums is incomplete, because the commit has taken add locks (rule F16).
 	unfolded bool
@@ -80,6 +80,8 @@ func (cs *commits) ageOf(q *kv.Commit) kv.Age {
 
 func ageAt(t kv.Timestamp, id kv.TxID) (age kv.Age) {
 	binary.BigEndian.PutUint64(age[:], uint64(t))
+	// Only half of the ID fits. Both halves are mixed in, because clients may vary just one of
+	// them.
 	binary.BigEndian.PutUint64(age[8:], binary.BigEndian.Uint64(id[:])^binary.BigEndian.Uint64(id[8:]))
 	return age
 }
@@ -135,6 +137,7 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 		cs.sink.Reply(id, nil, err)
 		return
 	}
+	// A commit that runs alone is always admitted, or one above the limit could never run.
 	if cs.admittedBytes > 0 && cs.admittedBytes+c.declared.bytes > cs.opts.CommitBytesMax {
 		cs.sink.Reply(id, nil, cs.overloaded("bytes of unapplied commits", cs.opts.CommitBytesMax))
 		return
@@ -211,7 +214,8 @@ func (c *commit) rejectOnValue(f *failure) {
 }
 
 // reveal responds with an error that reveals a key's value. It is served like a strong read of the
-// key: after the version is applied, and under the lease.
+// key: after the version is applied, and with the leadership confirmed. The value may come from a
+// pending version, which a leader change could still discard.
 func (cs *commits) reveal(t *lead.Ticket, err *kv.Error) {
 	cs.requests.Remove(t)
 	r := &read{in: cs.reads, keys: []kv.Key{err.Key}, at: txn.Strong, task: view.Task{Known: &view.Result{Err: err}}}
@@ -266,6 +270,9 @@ func (c *commit) timestampReceived(ts kv.Timestamp) {
 
 // propose proposes a commit once it has received its timestamp.
 func (cs *commits) propose(c *commit, ts kv.Timestamp) {
+	// ts was allocated after the commit arrived, so it exceeds every timestamp that the client can
+	// have observed. Otherwise the client's timestamp is not from this oracle, and the commit would
+	// be ordered before its own reads, or below the AsOf above which its outcome is searched.
 	if q := c.req; ts <= q.Start || ts <= q.AsOf {
 		cs.abort(c, cs.futureTimestamp(max(q.Start, q.AsOf)))
 		return
@@ -290,7 +297,7 @@ func (cs *commits) propose(c *commit, ts kv.Timestamp) {
 }
 
 // validated finishes a commit that writes nothing. Its reads were still valid at its timestamp,
-// provided that this node was the leader then, so the response requires the lease.
+// provided that this node was the leader then, so the response needs a confirmation (rule D5).
 func (cs *commits) validated(c *commit) {
 	cs.table.Drop(&c.guard)
 	cs.end(c)

@@ -128,6 +128,8 @@ func (ds *distributed) blocks(id kv.TxID) bool {
 	if !running || c.coordination == nil {
 		return false
 	}
+	// A two-phase commit hands its locks on once its record is queued. A parallel commit can still
+	// abort then, and keeps them until all its parts are durable (rule F8).
 	return c.phase < phaseQueued || distributedOf(c).staging != nil && c.phase < phaseCommitted
 }
 
@@ -178,6 +180,8 @@ func (ds *distributed) join(id kv.TxID, t *lead.Ticket) bool {
 
 func (ds *distributed) markInMemoryLocks(closing uint64) (n int) {
 	for x := ds.participant.first; x != nil; x = x.next {
+		// A part delays only one closing. If its coordinator is gone, it would otherwise delay each
+		// of them by closingWaitMax.
 		if x.phase == inMemory && x.staged.closingNumber == 0 {
 			x.staged.closingNumber = closing
 			n++

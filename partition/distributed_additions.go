@@ -80,17 +80,22 @@ func (k *counter) load(v *view.FoundVersion) {
 }
 
 // consistent reports whether the bounds of every holder, and the 64-bit range, hold whichever of
-// the other holders commit before it (rule F11).
+// the other holders commit before it (rule F11). Any holder may abort or commit first, so each must
+// tolerate the extremes: all negative deltas of the others, and all positive ones. For example, a
+// counter at 10 admits two withdrawals of 4 that each require a value of at least 4, because each
+// sees at least 6. It does not admit a third, which could see 2.
 func (k *counter) consistent() bool {
 	low, high := k.sum, k.sum
 	for _, a := range k.holders {
 		lower, higher := low+min(a.Delta, 0), high+max(a.Delta, 0)
+		// A sum that moves in the wrong direction has overflowed.
 		if lower > low || higher < high {
 			return false
 		}
 		low, high = lower, higher
 	}
 	for _, a := range k.holders {
+		// The bounds apply to the value before the holder's own addition, so leave its delta out.
 		if low-min(a.Delta, 0) < a.Min || high-max(a.Delta, 0) > a.Max {
 			return false
 		}
@@ -165,6 +170,8 @@ func (p *prepared) admitAdditions() bool {
 		k := a.counter
 		k.load(&p.evaluation.bases[a.write])
 		k.holders = append(k.holders, a)
+		// The counter is not loaded if the key's value is no integer. Under an exclusive lock, the
+		// ordinary evaluation then reports that error.
 		if !k.loaded || len(k.holders) > holdersMax || !k.consistent() {
 			rejected = append(rejected, p.latchOf(a.write))
 		}
@@ -173,6 +180,8 @@ func (p *prepared) admitAdditions() bool {
 		return true
 	}
 	p.detach()
+	// The table forbids changing a queued latch, so leave the queues first. The part is evaluated
+	// again when it is granted, and its writes must then be encoded again too.
 	p.in.table.Drop(&p.guard)
 	for _, l := range rejected {
 		l.Mode = txn.Exclusive

@@ -56,7 +56,10 @@ func (fs *folds) run() {
 }
 
 // try folds a part if no holder of its keys can commit before it. Otherwise it blocks those keys
-// for the rest of the pass and, if the fold is urgent, queries the anchors of their holders.
+// for the rest of the pass and, if the fold is urgent, queries the anchors of their holders. The
+// version at c must contain exactly the deltas that committed at or below c. For example, if A adds
+// 1 at timestamp 10 and B adds 5 at timestamp 20, B's outcome may arrive first. Folding it at once
+// would write a version at 20 that lacks A's 1.
 func (fs *folds) try(p *prepared) (folded bool) {
 	c, ready := p.finalOutcome.commit, true
 	for _, a := range p.additions {
@@ -97,6 +100,7 @@ func (fs *folds) try(p *prepared) (folded bool) {
 // that is not acknowledged yet will commit above every timestamp that is known now (rule B2).
 func (p *prepared) floor() kv.Timestamp {
 	switch {
+	// The outcome is known. If the part has committed, its place in folds.committed orders it.
 	case p.phase > locked:
 		return mvcc.MaxTimestamp
 	case p.staged.at != 0:
@@ -110,6 +114,9 @@ func (p *prepared) floor() kv.Timestamp {
 // fold computes the sums of a committed part, and resolves it.
 func (p *prepared) fold() {
 	c := p.finalOutcome.commit
+	// Folds happen in timestamp order, so a version at or above c means that this transaction was
+	// folded before and its Prepare has arrived again (rule F13). A part is folded into all its
+	// keys at once, so one key decides.
 	p.duplicate = c <= p.additions[0].counter.newest
 	if !p.duplicate {
 		for _, a := range p.additions {
@@ -194,6 +201,8 @@ func (q prober) handleResponse(_ int, resp *kv.Response, err *kv.Error) {
 		p.in.remote.retryLater(q, 0)
 		return
 	default:
+		// The anchor responds "undecided" only while the transaction has no timestamp. It will
+		// receive one above all that were known when the query was sent.
 		x.undecided = x.sent
 	}
 	reads := x.reads

@@ -68,6 +68,7 @@ func (pa *participant) admitResolve(id RequestID, q *kv.Resolve) {
 		// The Prepare was a late duplicate, or the transaction aborted (rules H9, P12).
 		p.reject(pa.aborted(p.ID))
 		pa.confirm(id, q)
+	// The removal is committed, so the locks are gone under any later leader too (rule H7).
 	case p.phase == unlocking:
 		pa.sink.Reply(id, pa.acknowledgement(), nil)
 	default:
@@ -263,6 +264,8 @@ func (pa *participant) queryAnchor(p *prepared, kind kv.AskKind) {
 	if p.unclaimed || p.phase != locked && p.phase != inMemory {
 		return
 	}
+	// A wound in flight also yields the outcome, so it covers a plain query. The reverse does not
+	// hold: an older waiter must wound the holder, or the two could wait for each other.
 	if p.anchorQuery.pending && (p.anchorQuery.kind == kv.AskWound || p.anchorQuery.kind == kind) {
 		return
 	}
@@ -280,6 +283,7 @@ func (pa *participant) outcomeRequest(p *prepared, kind kv.AskKind, at kv.Timest
 
 // handleResponse handles the anchor's response to queryAnchor.
 func (p *prepared) handleResponse(kind int, resp *kv.Response, err *kv.Error) {
+	// A wound may have been sent after a plain query. The query's response then leaves it pending.
 	if int(p.anchorQuery.kind) == kind {
 		p.anchorQuery.pending = false
 	}
@@ -314,6 +318,7 @@ func (p *prepared) retry(_ int) {
 	if p.phase != locked && p.phase != inMemory || p.anchorQuery.pending {
 		return
 	}
+	// Only the oldest waiter matters: if any waiter may wound the holder, that one may.
 	p.in.table.Waiters(&p.guard, func(oldest *txn.Guard) bool {
 		p.in.queryAnchor(p, queryKind(p, oldest))
 		return false

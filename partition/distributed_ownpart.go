@@ -33,6 +33,9 @@ func (ds *distributed) contended(c *commit) bool {
 	})
 }
 
+// prepareOwnPart moves the commit's local reads and writes into one more part, and sends that part
+// to this partition as a Prepare. What remains is a two-phase commit without keys of its own, which
+// logs only the record (rule F15).
 func (ds *distributed) prepareOwnPart(c *commit) {
 	co, q := &ds.coordinator, c.req
 	if c.coordination == nil {
@@ -55,6 +58,7 @@ func (ds *distributed) prepareOwnPart(c *commit) {
 
 	ds.releaseGuard(&c.guard)
 	ds.admittedBytes -= c.declared.bytes
+	// The original request belongs to the caller and must not be modified, so replace it.
 	c.req = &kv.Commit{
 		ID:    q.ID,
 		Term:  q.Term,
@@ -67,6 +71,8 @@ func (ds *distributed) prepareOwnPart(c *commit) {
 	c.declared = declared{blind: true}
 	c.encoded = nil
 	c.evaluation = evaluation{}
+	// A guard without latches is granted at once and cannot be rejected. The commit then reaches
+	// lockOwnPart like any other.
 	ds.table.Acquire(&c.guard)
 	co.prepareAt(c, len(q.Parts))
 }
@@ -85,6 +91,8 @@ func (pa *participant) localCommitOf(q *kv.Prepare) *commit {
 // respondWithSums responds to a commit whose only part has been folded.
 func (p *prepared) respondWithSums() {
 	c := p.localCommit
+	// sums has one element per WriteAdd, and additions one per add lock, both in the order of the
+	// writes. An addition under an exclusive lock already has its sum from the evaluation.
 	sums, additions := c.results.sums, p.additions
 	for i, w := range c.req.Parts[0].Writes {
 		if w.Kind != kv.WriteAdd {

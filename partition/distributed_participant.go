@@ -148,6 +148,8 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		pa.sink.Reply(id, nil, err)
 		return
 	}
+	// Derive the age that the coordinator will derive in ageOf. All partitions must rank the
+	// transaction alike, or two transactions could each wait for the other without a wound.
 	if q.Ahead && q.Age.IsZero() {
 		p.Age = ageAt(q.AsOf, q.ID)
 	}
@@ -210,6 +212,8 @@ func (p *prepared) blocked() bool { return false }
 // ready proposes the locks together with the evaluated values. In a parallel commit it takes the
 // locks in memory instead.
 func (p *prepared) ready() {
+	// Without this check, a late duplicate of a Prepare could lock a key again and be resolved
+	// below the GC threshold, where it could restore a deleted value (rules H3, J2).
 	if p.oldest < p.in.retained.gcProposed {
 		p.reject(limits.TooOld(p.in.id, p.oldest, p.in.retained.gcProposed))
 		return
@@ -369,6 +373,8 @@ func (p *prepared) locks() int {
 	return n
 }
 
+// Canceled drops only a Prepare that a client has sent and that is not proposed. One from a
+// coordinator keeps its place in the queues, so that a retry finds it again.
 func (p *prepared) Canceled(t *lead.Ticket) {
 	p.leave(t)
 	if p.unclaimed && p.phase == preparing && p.tickets == nil {

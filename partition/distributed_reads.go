@@ -166,6 +166,8 @@ func (lr *lockedReads) serveRead(r *read) {
 // seen returns the lock holder's commit timestamp if the read must see its write, and 0 otherwise.
 func (k lockConflict) seen(r *read) kv.Timestamp {
 	c := k.p.finalOutcome.commit
+	// The anchor has reported that a parallel commit is committed, but its locks must not be
+	// resolved yet, so finalOutcome is still unset (rule P6).
 	if k.p.staged.durable {
 		c = k.p.staged.at
 	}

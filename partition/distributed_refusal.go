@@ -123,6 +123,8 @@ func (k *recheck) prepareFor(p *kv.Part) *kv.Prepare {
 		q.Spans = p.Spans
 	}
 	for _, w := range p.Writes {
+		// Only writes whose failure would take precedence are sent. The Prepare never commits, so a
+		// write needs to keep only what can make it fail.
 		switch {
 		case w.Kind == kv.WriteAdd && failureorder.Rank{Class: failureorder.Sum, Key: w.Key}.Precedes(k.of.rank):
 			q.Writes = append(q.Writes, w)
@@ -173,6 +175,8 @@ func (k *recheck) handleResponse(i int, _ *kv.Response, err *kv.Error) {
 	k.left--
 	switch {
 	case k.left > 0:
+	// The round has found a failure that takes precedence, which needs a round of its own. Each new
+	// failure ranks strictly before the last, so the rounds end.
 	case k.failure != k.of:
 		k.recheck(k.id)
 	default:

@@ -53,6 +53,10 @@ func (pa *participant) admitStage(id RequestID, q *kv.Stage) {
 		pa.sink.Reply(id, p.acknowledgement(), nil)
 	case p != nil && p.staged.at == q.Commit && p.phase == locking:
 		pa.awaitStaged(p, id)
+	// The part is not in the log, and must never get there. A recovery only asks, and needs a final
+	// answer. Locks from another term, or none at all, mean that the locks under which the
+	// coordinator obtained its timestamp were lost, so other writers may have passed in between
+	// (rule P3).
 	case q.Recover, p == nil, p.phase != inMemory, q.Term != pa.term,
 		pa.closedAt(q.Commit), p.alreadyResolved(q.Commit):
 		pa.rejectStage(id, q, p)
@@ -100,6 +104,7 @@ func (pa *participant) awaitStaged(p *prepared, id RequestID) {
 // in the given term. The recipient may abort the transaction while a deposed coordinator is still
 // collecting acknowledgments, so the promise must hold for the rest of the term (rule P7).
 func (pa *participant) rejectStage(id RequestID, q *kv.Stage, p *prepared) {
+	// A Stage for an earlier term needs no mark, because admitStage rejects it for its term alone.
 	if q.Term == pa.term {
 		if pa.seen.Full(pa.sink.Heard()) {
 			pa.sink.Reply(id, nil, pa.overloaded("recent transaction IDs", pa.opts.SeenIDsMax))
@@ -127,6 +132,9 @@ func (q lockQuery) handleStagedResponse(i int, resp *kv.Response, err *kv.Error)
 	f, ok := finalOutcomeOf(resp, err)
 	switch {
 	case p.phase > locked || p.finalOutcome.known:
+	// A read is told "committed" before the decision is in the anchor's log. Resolving the locks
+	// now could make a recovery find this part missing, and abort a committed transaction (rule
+	// P6).
 	case ok && f.commit != 0 && p.phase != inMemory:
 		p.staged.durable = true
 	case ok:

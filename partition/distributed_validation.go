@@ -104,6 +104,8 @@ func (v *validation) propose() {
 	v.c.phase = phaseQueued
 	v.c.timer.Begin(v.in.sink.Now())
 	v.in.proposals.Add(v.c)
+	// The command is queued by now, so a closed timestamp at or above c covers it, and the entries
+	// of the writers that pass the locks follow it in the log (rules K5, K6).
 	v.in.timestamps.release(v.c.timestamp)
 	v.handOn()
 }

@@ -95,8 +95,8 @@
 //     The versions of a key are proposed in ascending timestamp order (B4).
 //   - A proposed write does not block other writers, which treat it as a version (C5b). Reads wait
 //     until it is applied.
-//   - The node sends any response that reveals the state of a key under the leader lease. This
-//     covers reads and failed compare-and-sets (D5).
+//   - The node sends a response that reveals the state of a key only if its leadership is
+//     confirmed. This covers reads and failed compare-and-sets (D5).
 //   - A durable lock is removed only by a command in this partition's log, and only on the anchor's
 //     response (F4).
 //   - Every wait and every queue has a limit (Options), and every request receives one response.

@@ -47,6 +47,8 @@ func (fs *feeds) admit(id RequestID, req *kv.Request) {
 		fs.timestamps.request(fs)
 	}
 	f := req.Scan.Feed
+	// A request may wait only if the tracked writes show that there is nothing to deliver yet. If
+	// they do not reach back to f.After, only the engine can tell.
 	if f.Wait <= 0 || !fs.recent.covers(f.After) || fs.recent.any(req.Scan.Span, f.After) {
 		fs.read(id, req)
 		return
@@ -136,6 +138,8 @@ func (fs *feeds) tick() {
 		w.resume()
 		return true
 	})
+	// While since is 0, the timestamp request from admit is in flight. Tracking must not stop then,
+	// or its response would declare a list complete that nobody fills.
 	if fs.tracking && fs.recent.since != 0 && len(fs.waiting) == 0 && now >= fs.lastRequest.Add(feedRetention) {
 		fs.tracking = false
 		fs.recent = recentWrites{}

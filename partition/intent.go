@@ -135,6 +135,8 @@ func (x *intent) declareMany() *kv.Error {
 	latches := make([]txn.Latch, 0, len(uses)+len(spans))
 	x.declared.at = make([]int, len(x.req.Writes))
 	for i, u := range uses {
+		// The writes of a key sort first, so a write that is not the key's first use is a second
+		// write. A read is covered by the latch that the key already has.
 		if i > 0 && bytes.Equal(u.key, uses[i-1].key) {
 			if u.write >= 0 {
 				return limits.KeyError(kv.Invalid, u.key, "written twice in one commit; keep only the last write")

@@ -28,6 +28,10 @@ func (in *intents) granted(x *intent) {
 		return
 	}
 	// The latches take the place of the transaction's claims.
+	//
+	// They end only now, so that no waiter can take the keys in between. A claim, which has no ID,
+	// must not end the other claims of its transaction. Neither must a commit without latches,
+	// whose keys have moved to a Prepare (see prepareOwnPart).
 	if len(in.claims.byAge) > 0 && len(x.guard.Latches) > 0 && !x.owner.transaction().IsZero() {
 		in.claims.release(x.guard.Age)
 	}
@@ -68,6 +72,8 @@ func (in *intents) passes(x *intent) bool {
 		}
 		if !x.owner.blocked() {
 			in.table.Wait(&x.guard, g)
+			// An older waiter that only has reservations needs no query or wound. It wakes x when
+			// it proceeds or gives up.
 			if g.Locked() {
 				other.awaited(x)
 			}
@@ -138,6 +144,8 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 		x.owner.reject(limits.TooOld(x.in.id, x.req.Start, x.in.retained.gcProposed))
 		return
 	}
+	// Evaluation.Newest lists, in the order of the writes, the keys that evaluate could not take
+	// from a pending version. r.Versions is parallel to it.
 	next := 0
 	for i := range x.req.Writes {
 		w := &x.req.Writes[i]

@@ -25,6 +25,8 @@ func (o *outcomes) lookUp(k *lookup, id RequestID) {
 	}
 	k.ticket.ID = id
 	k.ticket.Outcome = k.commit == nil
+	// The engine alone would mislead. A parallel commit in recovery, or a commit whose additions
+	// are not folded yet, has no version at its anchor key, although it may be committed.
 	if o.distributed.join(k.id, &k.ticket) {
 		return
 	}
@@ -64,6 +66,8 @@ func (k *lookup) evaluated(_ *view.Task, r *view.Result) {
 // old to enter it (rule I6).
 func (o *outcomes) notFound(k *lookup, horizon kv.Timestamp) {
 	switch {
+	// The version that proved a commit may have been collected, so its absence proves nothing.
+	// Reporting an abort could make the client run a committed transaction again (rule I3).
 	case horizon != 0 && k.asOf <= horizon:
 		e := kv.Errorf(kv.Expired,
 			"commit %v dates from %v, but outcomes are kept only since %v; this attempt was not executed, and the outcome of earlier attempts is unknown",

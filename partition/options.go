@@ -14,7 +14,8 @@ type CommitMode uint8
 // anchor that takes add locks uses two-phase commit.
 const (
 	// Auto uses parallel commit if this node leads all participants when the commit begins, and
-	// two-phase commit otherwise.
+	// two-phase commit otherwise. A commit that only reads single keys elsewhere may need neither
+	// (rule K3).
 	Auto CommitMode = iota
 	// TwoPhase prepares all participants and then writes the record (section H).
 	TwoPhase

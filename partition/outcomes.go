@@ -37,6 +37,7 @@ func (o *outcomes) admit(id RequestID, q *kv.OutcomeOf) {
 	case txn.Aborted:
 		o.respondAborted(t, nil)
 	default:
+		// Full may evict IDs and advance the window, so it must run before the window is checked.
 		full := o.seen.Full(o.sink.Heard())
 		if o.beforeWindow(q.AsOf) {
 			o.lookUpOutcome(id, q)
@@ -73,6 +74,8 @@ func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) 
 		o.respondCommitted(t, c.timestamp, nil)
 	case c.phase >= phaseQueued && q.Ask == kv.AskFinal:
 		o.commits.await(c, t, t.ID) // already proposed, so it can no longer be aborted; wait for it
+	// "Undecided" promises a timestamp above the reader's. Once the timestamp has been requested,
+	// it may already be allocated and lower, so the query must wait (rules E3, E4).
 	case c.phase >= phaseQueued, c.phase >= phaseAwaitingTimestamp && nonAborting:
 		o.requests.Add(t, t.ID, c)
 		t.Copy = c.outcomeWaiters

@@ -205,6 +205,7 @@ func (p *Partition) Tick() {
 	}
 	l.feeds.tick()
 	l.run()
+	// This comes last, so that it includes the commands that the steps above have deferred.
 	l.proposals.FlushDeferred()
 }
 

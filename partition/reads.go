@@ -53,6 +53,8 @@ func (rs *reads) admit(id RequestID, req *kv.Request) {
 		rs.readAt(r, id, q.NotBefore)
 	case q.Newest:
 		rs.readNewest(r, id)
+	// One key cannot be inconsistent with another, so its newest version needs no timestamp from
+	// the oracle.
 	case len(q.Keys) == 1 && !q.Stamped:
 		r.at = txn.Strong
 		rs.await(r, id)
@@ -214,8 +216,8 @@ func (r *read) past() kv.Timestamp {
 	return 0
 }
 
-// serveKnown responds to a request with a precomputed result, which the node sends only if it still
-// holds the leader lease.
+// serveKnown responds to a request with a precomputed result, which the node sends only if its
+// leadership is confirmed (rule D5).
 func (rs *reads) serveKnown(t *lead.Ticket, res *view.Result) {
 	rs.requests.Remove(t)
 	rs.sink.Read(&view.Task{Request: t.ID, Partition: rs.id, Term: rs.term, Serve: true, Known: res})

@@ -56,6 +56,8 @@ func (x *recentWrites) drop(n int) {
 		x.bytes -= len(w.Key)
 	}
 	x.forgotten = max(x.forgotten, x.list[n-1].At)
+	// The list is now complete only above the evicted versions. If since is not known yet, from
+	// applies that limit later.
 	if x.since != 0 {
 		x.from(x.since)
 	}

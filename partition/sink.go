@@ -36,7 +36,7 @@ type Sink interface {
 	Leads(p kv.PartitionID) bool
 	// Closed reports that every write at or below t is applied, proposed or queued (rule G1). Once
 	// the queued commands are proposed, the node may publish t with the log's last index. The node
-	// must check its lease after t was allocated.
+	// must confirm that this leader had no successor when t was allocated.
 	Closed(p *Partition, t kv.Timestamp)
 	// Propose signals that commands are queued. At the end of the event-loop iteration, the node
 	// calls TakeProposal until it returns nil.

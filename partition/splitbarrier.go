@@ -101,6 +101,7 @@ func (l *leader) mustPark(q *kv.Request) bool {
 	case l.barrier.phase == barrierShut:
 		return true
 	case q.Commit != nil:
+		// A duplicate of a known commit starts no new work, so it need not wait.
 		return l.seen.Look(q.Commit.ID).Status == txn.Unknown
 	}
 	return q.Read != nil && !q.Read.Claim.IsZero() && !q.Read.Validates()

@@ -48,6 +48,8 @@ func (s *timestamps) take(token uint64) timestampWaiter {
 	r := s.queue.At(int(token - s.first))
 	w := r.waiter
 	r.waiter = nil
+	// A request that ends out of order leaves a hole, so that tokens remain offsets into the queue.
+	// The head is always a live request, on which advanceClosed and below rely.
 	for s.queue.Len() > 0 && s.queue.At(0).waiter == nil {
 		s.queue.Pop()
 		s.first++
@@ -70,7 +72,9 @@ func (s *timestamps) withholds(ts kv.Timestamp) bool {
 	return len(s.withheld) > 0 && s.withheld[0] <= ts
 }
 
-// below reports whether a commit that is not queued yet could have a timestamp at or below ts.
+// below reports whether a commit that is not queued yet could have a timestamp at or below ts. A
+// request receives a timestamp above the one that was observed when it was made. Observed
+// timestamps only grow, so the oldest request has the lowest bound.
 func (s *timestamps) below(ts kv.Timestamp) bool {
 	return s.queue.Len() > 0 && s.queue.At(0).observed < ts || s.withholds(ts)
 }

@@ -109,6 +109,7 @@ func (g *Proposals) wakeOnce() {
 // is empty. The entry exceeds maxBytes only if it holds a single command.
 func (g *Proposals) Take(maxBytes int) []byte {
 	g.woken = false
+	// Deferred commands join an entry that is proposed anyway, but do not cause one.
 	if g.queue.Len() > 0 {
 		g.queueDeferred()
 	}
@@ -169,6 +170,7 @@ func (g *Proposals) Commit(index kv.LogIndex) (waits bool) {
 	e.index = index
 	g.committed.Push(e)
 	for _, c := range e.proposals {
+		// The call comes first, so that every command is notified even if waits is already true.
 		waits = c.Committed() || waits
 	}
 	return waits

@@ -192,6 +192,9 @@ func (m *Machine) resolve(c *command.Command, b *mvcc.Batch) error {
 	if c.Timestamp != 0 && c.Timestamp <= m.state.GC {
 		invariant.Violated("a write must be above the GC threshold: %d, %d", c.Timestamp, m.state.GC)
 	}
+	// A late duplicate of a Prepare can be resolved a second time, and must not replace the version
+	// from the first, whose sum may differ (rule F3). Finding that version costs a lookup, which
+	// First says is unnecessary.
 	put := b.PutResolved
 	if c.First {
 		put = b.PutFirst

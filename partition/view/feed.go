@@ -65,6 +65,8 @@ func (t *Task) changes(r *mvcc.Reader) ([]mvcc.Changed, kv.Timestamp, error) {
 	all := make([]mvcc.Changed, 0, len(t.Recent.Writes))
 	for i := range t.Recent.Writes {
 		w := &t.Recent.Writes[i]
+		// A full page ends only between two timestamps, so that no transaction is split (rule W3).
+		// left starts positive, so i is above 0 here.
 		if left <= 0 && w.At != all[i-1].Timestamp {
 			return all, w.At - 1, nil
 		}
@@ -117,6 +119,8 @@ func (t *Task) addCommittedLocks(
 	slices.SortFunc(changes, func(a, b mvcc.Changed) int {
 		return cmp.Or(cmp.Compare(a.Timestamp, b.Timestamp), bytes.Compare(a.Key, b.Key))
 	})
+	// A lock that was resolved before the snapshot was taken can appear twice: as a version, and as
+	// a candidate.
 	return slices.CompactFunc(changes, func(a, b mvcc.Changed) bool {
 		return a.Timestamp == b.Timestamp && bytes.Equal(a.Key, b.Key)
 	}), nil

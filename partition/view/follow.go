@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/partition/limits"
 )
 
-// Follow holds the state of a follower read (rule G5). The read needs no lease, because below a
+// Follow holds the state of a follower read (rule G5). The read needs no leader, because below a
 // closed timestamp the only possible change is that locks become versions.
 type Follow struct {
 	// replica and applied are the replica ID and log index with which the node verified that the

@@ -35,7 +35,7 @@ type Task struct {
 	Evaluation *Evaluation
 	Lookup     *Lookup
 	Restore    *Restore
-	Known      *Result // precomputed result that only needs the lease check
+	Known      *Result // precomputed result that only needs the leadership confirmed
 	Look       Look
 
 	Recent *Recent      // writes tracked by the leader for a feed; nil if incomplete
