@@ -88,6 +88,8 @@ func (p *planner) bestSource(lightestFirst []*Node, to *Node, pairs int) (*parti
 		if part := p.bestReplica(from, to); part != nil {
 			return part, from
 		}
+		// Remember the failure for the rest of this plan, which would otherwise repeat the search
+		// after every move.
 		to.refused[from] = true
 	}
 	return nil, nil
@@ -110,6 +112,10 @@ func (p *planner) bestReplica(from, to *Node) (best *partition) {
 	most := 0.0
 	for part := range window(from.holds, p.view.Round+from.outgoing+int(to.Node), sampleMax) {
 		size := p.scaled(part.Bytes)
+		// If two nodes differ by d, moving s between them lowers the sum of their squares by 2(sd -
+		// s*s). gain adds this up for the count, where s is one replica, and for the bytes. A move
+		// must gain at least half of step, which is the margin. An empty partition thus moves only
+		// if the counts differ by two or more.
 		step := fixedOne*fixedOne + size*size
 		gain := fixedOne*number + size*bytes - step // half of what the move lowers the nodes' squared loads by
 		if 2*gain < step || !part.keepsSpread(from, to) || !part.changeable() || part.Pinned || !to.Takes(part.Partition, ForBalance) || !p.toleratesReplica(part, from, to) {
@@ -118,6 +124,8 @@ func (p *planner) bestReplica(from, to *Node) (best *partition) {
 		if !part.keepsPreferred(from, to) || part.Kept && from == part.leader {
 			continue
 		}
+		// The root of step is the size of the move, so a large partition does not win merely by
+		// being large.
 		score := float64(gain) / math.Sqrt(float64(step))
 		if best == nil || cmp.Or(cmp.Compare(best.disturbance(from), part.disturbance(from)), cmp.Compare(score, most)) > 0 {
 			best, most = part, score

@@ -128,7 +128,8 @@ func (c *chooser) clear() {
 
 // best returns the index of the best next node for the partition, or -1 if all nodes are taken.
 // byLoad means that c.order is sorted by load, so the search can stop at the first node that shares
-// no domain with the taken nodes.
+// no domain with the taken nodes. No later node can beat that one: none has a better spread, and
+// all have more load.
 func (c *chooser) best(byLoad bool) int {
 	best := -1
 	for _, i := range c.order {
@@ -161,6 +162,8 @@ func (c *chooser) better(x, o *choice) bool {
 	if d := c.shared(x.place, len(x.place)) - c.shared(o.place, len(o.place)); d != 0 {
 		return d < 0
 	}
+	// The complete localities were compared above. Among equals, an unused region beats an unused
+	// zone in a region that already has a replica.
 	for depth := 1; len(c.taken) > 0 && depth < max(len(x.place), len(o.place)); depth++ {
 		if d := c.shared(x.place, depth) - c.shared(o.place, depth); d != 0 {
 			return d < 0

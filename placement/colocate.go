@@ -113,6 +113,7 @@ func (p *planner) relieve() {
 			}
 		}
 		slices.SortStableFunc(leads, func(a, b *partition) int {
+			// This compares Requests/(Draws+1), multiplied out to stay in integers.
 			return cmp.Compare(b.Load.Requests*(a.Load.Draws+1), a.Load.Requests*(b.Load.Draws+1))
 		})
 		for _, part := range leads {
@@ -154,6 +155,8 @@ func (p *planner) nearWriters(part *partition, from *Node) *Node {
 	if to == nil || p.roundTrips(part, writers, from)-p.roundTrips(part, writers, to) <= roundTripGainMin*part.Load.Requests {
 		return nil
 	}
+	// Within the oracle's region, go straight to the node at which leaders gather. Otherwise a
+	// later plan would move the leader a second time.
 	if !to.farFromOracle() {
 		return cmp.Or(p.closestToOracle(part, to), to)
 	}
@@ -224,6 +227,8 @@ func (p *planner) roundTrips(part *partition, writers []writer, leader *Node) in
 			}
 		}
 	}
+	// write and read count the round trips to other regions that one request needs after it has
+	// reached the leader. The first is for a majority, and the second for the timestamp.
 	if near <= voters/2 {
 		write++
 		if !p.view.Leases {
@@ -343,9 +348,13 @@ func (p *planner) conflictsWithLoad(part *partition, from, to *Node) bool {
 		return true
 	case part.Load.Drew && p.movesAway(part, from, to):
 		return true
+	// gather would move the leader back to from, or on to a third node.
 	case part.Load.Drew && !to.farFromOracle() && (p.attracts(part, from, to) || p.closestToOracle(part, to) != nil):
 		return true
 	}
+	// A leader with requests must neither fill its target nor use up the CPU of a node at which
+	// leaders gather. It may still move if the target has CPU to spare, or ends clearly less busy
+	// than from.
 	return part.Load.Requests > 0 && (to.Load.CPU+p.work(part) > cpuFull || p.gathersAt(to)) && !p.hasSpareCPU(to, part) && !p.relieves(to, from, part)
 }
 

@@ -52,6 +52,8 @@ func (n *Node) roundTrip(o *Node) (time.Duration, bool) {
 	}
 	there, back := n.reportedTrip(o), o.reportedTrip(n)
 	if there == unmeasured || back == unmeasured {
+		// unmeasured is negative, so max picks the one figure that is known. The two are equal only
+		// if neither is.
 		return max(there, back, 0), there != back
 	}
 	return min(there, back), true
@@ -93,6 +95,8 @@ func (part *partition) measure() {
 		slices.Sort(trips)
 		part.distances[i] = unmeasured
 		if len(trips) >= majority {
+			// trips includes the voter itself at 0. With three voters, the distance is therefore
+			// the round trip to the nearer of the other two.
 			part.distances[i] = trips[majority-1]
 		}
 	}
@@ -108,6 +112,8 @@ func (part *partition) distance(n *Node) time.Duration {
 }
 
 // farther reports whether n is known to be farther from a majority than another voter, by a margin.
+// For example, with leaveMargin and regionGap, n must be beyond 11 ms if the other voter is at 1
+// ms, and beyond 90 ms if it is at 60 ms.
 func (part *partition) farther(n, than *Node, m margin) bool {
 	far, near := part.distance(n), part.distance(than)
 	return near != unmeasured && far-near > max(near, 2*n.gapTo(than))*time.Duration(m)/100

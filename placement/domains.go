@@ -65,6 +65,8 @@ func capacity(nodes []choice, voters int, usable func(*choice) bool) (n int) {
 // partitions depend on the same domain, and nodes that join elsewhere do not change the choice.
 func markHome(nodes []choice, voters int, usable func(*choice) bool) {
 	voters = max(3, Voters(voters, len(slices.DeleteFunc(slices.Clone(nodes), func(c choice) bool { return !usable(&c) }))))
+	// suffices marks the given domains as home, and reports whether the voters then fit. The loop
+	// below ends on a call with the best domains, which leaves their marks in place.
 	suffices := func(domains ...[]int) bool {
 		for i := range nodes {
 			nodes[i].home = 0

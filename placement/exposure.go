@@ -49,6 +49,8 @@ func (e *Exposure) Add(d *kv.Descriptor, damaged []kv.ReplicaID) (crowded string
 			}
 		}
 	}
+	// spare is the number of live voters that the partition can lose and keep its quorum. The loss
+	// of a domain is fatal if it holds more than that.
 	spare := len(liveVoters) - (voters/2 + 1)
 	e.stopped = e.stopped || spare < 0
 	for _, i := range liveVoters {

@@ -74,6 +74,8 @@ func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
 			break
 		}
 		next := part.successor(part.mayLead)
+		// A difference of one is balanced, because a move would only reverse it. The last term
+		// keeps an earlier candidate whose target leads no more partitions than this one.
 		if next == nil || from.Leaders-next.Leaders <= max(1, from.Leaders/numberTolerance) || to != nil && next.Leaders >= to.Leaders {
 			continue
 		}

@@ -97,6 +97,8 @@ func (p *planner) spread() (found bool) {
 		if !p.mayMove() {
 			break
 		}
+		// Move the most crowded voter. Among equals, spare the core's leader, for which all writes
+		// would wait. Then take from the heaviest node, and prefer a follower.
 		from := slices.MaxFunc(part.voters, func(a, b *Node) int {
 			return cmp.Or(
 				cmp.Compare(part.crowding(a, a), part.crowding(b, b)),

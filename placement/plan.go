@@ -10,7 +10,9 @@ import (
 )
 
 // Plan returns the next steps for the cluster, most urgent first. Each partition gets at most one
-// step. Plan also returns advice for the operator about badly placed leaders.
+// step. Plan also returns advice for the operator about badly placed leaders. The order of the
+// calls is their priority: a step marks its partition as touched and uses up limits, and the later
+// ones plan as if it had completed.
 func Plan(v *View) (steps []Operator, advice []string) {
 	p := newPlanner(v)
 	p.repair()

@@ -35,6 +35,7 @@ func (p *planner) repair() {
 		}
 	}
 	slices.SortFunc(unhealthy, func(a, b *partition) int {
+		// The difference is 1 for a partition that has a bare majority left.
 		return cmp.Or(cmp.Compare(a.liveVoters-a.members()/2, b.liveVoters-b.members()/2), cmp.Compare(a.id, b.id))
 	})
 	waiting := 0
@@ -66,6 +67,8 @@ func (p *planner) repairStep(part *partition) (Operator, bool) {
 	case present < part.members():
 		r := p.lostVoters(part)[0]
 		return remove(r.Node, ForRepair, p.whyLost(part, r)), true
+	// Shrink only while every voter is live. With a suspected voter, removing a live one could cost
+	// the quorum.
 	case present > part.Want && part.liveVoters == present:
 		return p.shrinkStep(part)
 	}
@@ -84,6 +87,7 @@ func (p *planner) learnerStep(part *partition) (Operator, bool) {
 		case part.Paused && part.Pinned && present >= part.Want: // keep a learner that an administrator added
 		case part.lost(r, n):
 			return remove(r.Node, ForSurplus, p.whyLost(part, r)), true
+		// A learner on a suspected node is left alone until that node returns or counts as lost.
 		case n.Liveness != kv.NodeLive:
 		case present < part.Want && p.hasBetterTarget(part, n):
 			return remove(r.Node, ForRepair, fmt.Sprintf("replica %d has failed to catch up, and another node is available", r.ID)), true

@@ -140,6 +140,8 @@ func (p *planner) shedReplicas() {
 		var target *Node
 		most := 0.0
 		for _, part := range p.busiest(from.holds, from) {
+			// The list is sorted by work, so all remaining replicas are too small as well (see
+			// copyShare).
 			if copyShare*part.workOn(from)*int64(from.Replicas) < from.work {
 				break
 			}
@@ -150,6 +152,8 @@ func (p *planner) shedReplicas() {
 			if to == nil {
 				continue
 			}
+			// meanBytesMin keeps the divisor above 0, and tiny partitions from winning by size
+			// alone.
 			if score := float64(relief(from, to, part.workOn(from))) / float64(part.Bytes+meanBytesMin); score > most {
 				best, target, most = part, to, score
 			}

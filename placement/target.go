@@ -50,7 +50,8 @@ func sameDomain(a, b *Node) bool { return a.place[len(a.place)-1] == b.place[len
 
 // closeness scores how likely two nodes are to fail together. The most significant byte of the
 // score is set if they are in the same domain. One byte follows for each shared tier, coarsest
-// first. Sums of scores therefore rank nodes in the same order as Choose.
+// first. Sums of scores therefore rank nodes in the same order as Choose. Scores of up to 255 nodes
+// can be added without a carry from one byte into the next.
 func closeness(a, b *Node) (c uint64) {
 	if sameDomain(a, b) {
 		c = 1 << (8 * tiersMax)

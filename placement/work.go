@@ -79,6 +79,8 @@ func (p *planner) weigh(all []partition) {
 	}
 	for i := range p.nodes {
 		if n := &p.nodes[i]; n.Load.Capacity > 0 {
+			// used/total is the CPU time that one unit of work costs, averaged over the cluster.
+			// Dividing by the capacity turns it into a share of this node.
 			n.unit = levelPerCPU * float64(used) / float64(total) / float64(n.Load.Capacity)
 		}
 	}
@@ -146,7 +148,9 @@ func (part *partition) workOn(n *Node) int64 {
 }
 
 // relief returns by how much moving work lowers the higher level of two nodes. It returns 0 if the
-// move lacks the margin (rule Z10).
+// move lacks the margin (rule Z10). For example, with equal capacities and levels of 90 and 50,
+// moving 20 gives 70 and 70, a relief of 20. Moving 35 is refused: the target would end at 85,
+// within a quarter of the moved work of the source's 90.
 func relief(from, to *Node, work int64) int64 {
 	before, after := from.level(), to.levelOf(to.work+work)
 	if to.unit == 0 || after+max(before/levelMargin, from.levelOf(work)/movedMargin) > before {
