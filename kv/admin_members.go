@@ -1,13 +1,5 @@
 package kv
 
-// VersionMembers is the first version in which the core records etcd's members, and the numbers of
-// voters follow the number of members.
-const VersionMembers = 9
-
-// VersionMemberCopies is the first version in which an etcd learner and a fourth member hold the
-// data, the core sets Member.Awaited, and the files that etcd left behind are marked as outdated.
-const VersionMemberCopies = 10
-
 // Limits of a MemberChange.
 const (
 	MemberTextBytesMax = 1024 // a name or a URL

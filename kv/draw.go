@@ -26,9 +26,6 @@ func IsLargeCluster(registry []NodeInfo) bool {
 	return missing == 0
 }
 
-// VersionPacing is the first version in which a busy oracle asks nodes to pause between batches.
-const VersionPacing = 10
-
 // BatchedDrawRequest is like DrawRequest, but any node serves it, from its next batch of timestamp
 // requests. Nodes of release 0.3.0 treat it as a DrawRequest.
 func BatchedDrawRequest() *Request {

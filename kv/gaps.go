@@ -90,10 +90,6 @@ func JumpTarget(now Timestamp, newest Revision) (to Revision, byClock bool) {
 	return newest + increment, false
 }
 
-// MakesGap reports whether the request makes the keyspace skip revisions, which requires the
-// cluster version VersionGaps.
-func (q *Revised) MakesGap() bool { return q.Jump != nil || q.Import != nil && len(q.Import.Gaps) > 0 }
-
 // StateWithGaps calls ask to query the state of a keyspace, including its gaps (skipped revisions).
 // A node before VersionGaps rejects that query as Invalid. Its keyspaces have no gaps, so
 // StateWithGaps then queries the plain state.

@@ -5,9 +5,6 @@ import (
 	"sort"
 )
 
-// VersionLeaseScopes is the first version in which nodes forward a LeaseScope with a request.
-const VersionLeaseScopes = 9
-
 // LeaseScope describes a caller that may write only part of a revisioned keyspace. The node that
 // authenticated the caller adds it to the request, because only the leader knows which keys are
 // attached to a lease.

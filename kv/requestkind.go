@@ -1,7 +1,5 @@
 package kv
 
-import "slices"
-
 // The methods in this file classify a Request. Other packages call them instead of testing
 // its fields, unless they go on to use the field. A new kind of request needs a decision in each
 // method; TestEveryRequestDescribesItself fails until it has one.
@@ -142,17 +140,6 @@ func (q *Request) IsWatch() bool {
 func (q *Request) IsLongPoll() bool {
 	return q.Scan != nil && q.Scan.Feed != nil && q.Scan.Feed.Wait > 0 ||
 		q.Revised != nil && q.Revised.Changes != nil && q.Revised.Changes.Wait > 0
-}
-
-// UsesBounds reports whether a write of q has a condition of the kind ExpectBetween.
-func (q *Request) UsesBounds() bool {
-	bounded := func(all []Write) bool {
-		return slices.ContainsFunc(all, func(w Write) bool { return w.Expect.Kind == ExpectBetween })
-	}
-	if q.Commit == nil {
-		return q.Prepare != nil && bounded(q.Prepare.Writes)
-	}
-	return bounded(q.Commit.Writes) || slices.ContainsFunc(q.Commit.Parts, func(p Part) bool { return bounded(p.Writes) })
 }
 
 // UsesWriteID reports whether q carries a WriteID or queries the receipt of one.

@@ -2,15 +2,15 @@ package kv
 
 import "fmt"
 
-// Version numbers the protocol between nodes and the formats that they store. A binary supports all
-// versions from VersionOldest to VersionNewest. The cluster version is the one on which all nodes
-// have agreed; a feature's new messages and formats are used only once the cluster has reached its
-// version.
+// Version numbers the protocol between nodes and the formats that they store. The cluster version is
+// the one on which all nodes have agreed; a feature's new messages and formats are used only once the
+// cluster has reached its version.
 type Version uint32
 
-// The range of versions that this binary supports.
+// The versions that this binary supports.
 const (
-	VersionOldest = 7 // the version of the first release, commit dce36af
+	VersionOldest = 7  // the oldest version of stored data: that of release 0.1.0
+	VersionFloor  = 12 // the oldest version of a peer, and of a running cluster: that of release 0.6.0
 	VersionNewest = 13
 )
 

@@ -11,8 +11,7 @@ import "github.com/kvd-db/kvd/kv"
 var indexKinds = [...]byte{kindHead, kindChangeList}
 
 // EnableIndexes makes the store index the versions of revisioned keyspaces that are written from
-// now on. Earlier releases do not maintain the indexes, so it must not be called before the cluster
-// has reached kv.VersionIndexes.
+// now on. Releases before 0.3.0 do not maintain the indexes, so the store must be closed to them.
 func (e *Engine) EnableIndexes() { e.indexing.Store(true) }
 
 // indexes reports whether new versions of k are indexed.

@@ -202,11 +202,10 @@ const (
 	countersBytes = 24
 	// stateFormat is the first byte of the state record.
 	stateFormat byte = 1
-	// stateSealed is the last byte of a sealed partition's state record. It was added in
-	// kv.VersionSeals.
+	// stateSealed is the last byte of a sealed partition's state record.
 	stateSealed byte = 1
 	// stateFrozen, followed by MergingInto, ends a frozen partition's state record. A partition is never
-	// both sealed and frozen. It was added in kv.VersionMerges.
+	// both sealed and frozen.
 	stateFrozen byte = 2
 )
 

@@ -32,7 +32,6 @@ func (s *benchSink) Read(t *view.Task) {
 	s.last = t
 }
 func (s *benchSink) Farthest() time.Duration                          { return 0 }
-func (s *benchSink) Version() kv.Version                              { return kv.VersionOldest }
 func (s *benchSink) Reply(_ RequestID, _ *kv.Response, err *kv.Error) { s.replies++ }
 func (s *benchSink) Closed(*Partition, kv.Timestamp)                  {}
 func (s *benchSink) Propose(*Partition)                               {}

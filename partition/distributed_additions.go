@@ -26,7 +26,7 @@ func (s *services) commuting(x *intent) (writes []int) {
 	for i := range q.Writes {
 		w := &q.Writes[i]
 		commutes := w.Kind == kv.WriteAdd && (w.Expect.Kind == kv.ExpectNothing || w.Expect.Kind == kv.ExpectBetween)
-		if commutes && !x.reads(w.Key) && s.version() >= kv.VersionAdditions {
+		if commutes && !x.reads(w.Key) {
 			writes = append(writes, i)
 		}
 	}

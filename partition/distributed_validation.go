@@ -39,7 +39,7 @@ func (co *coordinator) validates(q *kv.Commit) bool {
 	if q.Start == 0 || slices.ContainsFunc(q.Parts, needsLocks) || co.observedSince(q.Start) > kv.ClaimTimeoutMax {
 		return false
 	}
-	return co.opts.Commit == Auto && co.version() >= kv.VersionValidation && co.sink.Now() >= co.lockUntil
+	return co.opts.Commit == Auto && co.sink.Now() >= co.lockUntil
 }
 
 func (v *validation) begin() {}

@@ -23,7 +23,6 @@ func (n *node) Propose(*partition.Partition)              { fmt.Println("command
 func (n *node) Closed(*partition.Partition, kv.Timestamp) {}
 func (n *node) Now() kv.Instant                           { return 0 }
 func (n *node) Farthest() time.Duration                   { return 0 }
-func (n *node) Version() kv.Version                       { return kv.VersionOldest }
 func (n *node) Heard() kv.Timestamp                       { return n.heard }
 
 func (n *node) Call(*partition.Partition, uint64, kv.PartitionID, *kv.Request) {}

@@ -62,11 +62,6 @@ func (s *services) limits() limits.Limits {
 	return limits.Limits{Partition: s.id, Descriptor: s.desc, GC: s.retained.gc, SplitOff: s.barrier.splitOff}
 }
 
-// version returns the cluster version.
-func (s *services) version() kv.Version {
-	return s.sink.Version()
-}
-
 // roundTrips returns the time to add to a timeout for n round trips to other nodes (rule L120).
 func (s *services) roundTrips(n time.Duration) time.Duration {
 	return n * s.sink.Farthest()

@@ -50,6 +50,4 @@ type Sink interface {
 	Heard() kv.Timestamp
 	// Farthest returns the time to add to a timeout for each round trip to another node.
 	Farthest() time.Duration
-	// Version returns the cluster version.
-	Version() kv.Version
 }

@@ -116,12 +116,7 @@ func newStory(t testing.TB, path string) *story {
 	}
 	s := &story{world: newWorld(t, opts)}
 	s.heard = 5
-	if strings.HasPrefix(filepath.Base(path), "additions") {
-		s.version = kv.VersionAdditions
-	}
-	if strings.HasPrefix(filepath.Base(path), "unlocked") {
-		s.version = kv.VersionValidation
-	}
+	s.validating = strings.HasPrefix(filepath.Base(path), "unlocked")
 	return s
 }
 

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
@@ -35,9 +36,11 @@ type world struct {
 	log      []logEntry
 	applied  int // number of applied entries of log
 	term     kv.Term
-	version  kv.Version
-	slowly   bool             // a new leader does not load its locks at once
-	ledHere  []kv.PartitionID // other partitions that this node leads
+	// validating lets commits validate reads without locks. Otherwise they lock them, as after a
+	// validation has timed out.
+	validating bool
+	slowly     bool             // a new leader does not load its locks at once
+	ledHere    []kv.PartitionID // other partitions that this node leads
 
 	onReply func(id RequestID, resp *kv.Response, err *kv.Error)
 }
@@ -139,8 +142,6 @@ func (w *world) Closed(_ *Partition, t kv.Timestamp) { w.say("closed at %s", sta
 
 func (w *world) Leads(p kv.PartitionID) bool { return slices.Contains(w.ledHere, p) }
 
-func (w *world) Version() kv.Version { return w.version }
-
 func (w *world) Farthest() time.Duration { return w.farthest }
 
 func (w *world) Propose(*Partition)  { w.say("propose") }
@@ -157,6 +158,9 @@ func (w *world) lead(term kv.Term) {
 	w.applyTo(len(w.log))
 	st := w.machine.State()
 	w.p.Lead(term, w.desc, st.GC, st.Horizon)
+	if ds, ok := w.p.lead.distributed.(*distributed); ok && !w.validating {
+		ds.coordinator.lockUntil = math.MaxInt64
+	}
 }
 
 // depose ends the term; the first survive entries in flight are committed nevertheless.

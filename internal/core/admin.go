@@ -16,7 +16,6 @@ type adminRequests struct {
 	oracle     *oracle
 	partitions *partitionTable
 	nodes      *nodeTable
-	versions   *versions
 	policies   *policies
 	operators  *operators
 	closings   *closings
@@ -245,14 +244,6 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 	}
 	if err := c.check(); err != nil {
 		return nil, err
-	}
-	switch {
-	case c.Scheme == kv.SchemeRevisioned:
-		return c, ar.versions.require("revisioned keyspaces", kv.VersionRevisioned)
-	case c.Name == kv.KeyspaceRequests:
-		return c, ar.versions.require("idempotency keys", kv.VersionRequests)
-	case kv.Keyspace{Name: c.Name, Scheme: c.Scheme}.Own():
-		return c, ar.versions.require("keys with a TTL", kv.VersionRevisioned)
 	}
 	return c, nil
 }

@@ -103,7 +103,7 @@ func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 	ids.Node++
 	s.putIDs(ids)
 	n := kv.NodeInfo{ID: id, Address: c.Address, Locality: c.Locality, Nonce: c.Nonce}
-	if sameAddress != nil && s.version >= kv.VersionIdentities {
+	if sameAddress != nil && s.version >= sinceDisplacements {
 		s.displace(n)
 		if s.roster[sameAddress.ID].learner() { // losing its disk must not promote a learner
 			s.putStage(id, stageLearner)

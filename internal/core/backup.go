@@ -44,7 +44,7 @@ func (c *recordBackup) apply(s *state) result {
 	if s.cluster == nil {
 		return result{}
 	}
-	if s.version >= kv.VersionFollowers {
+	if s.version >= sinceBackupRecords {
 		c.updateContinuous(s)
 	}
 	if c.Restorable > s.backup.Restorable {
@@ -58,7 +58,7 @@ func (c *recordBackup) sameDestination(other recordBackup) bool {
 }
 
 // continuousBackupList returns a copy of the newest report of each continuous backup. Before
-// kv.VersionFollowers, only the newest of all reports was stored.
+// sinceBackupRecords, only the newest of all reports was stored.
 func (s *state) continuousBackupList() []recordBackup {
 	if len(s.continuousBackups) == 0 && s.backup.Continuous {
 		return []recordBackup{s.backup}
@@ -117,13 +117,12 @@ func (s *state) putBackup(c recordBackup) {
 }
 
 func (ar *adminRequests) reportBackup(id RequestID, r *kv.BackupReport) {
-	err := ar.versions.require("backup reports", kv.VersionBackupReports)
+	var err *kv.Error
 	switch {
 	case len(r.Destination) > kv.BackupDestinationBytesMax:
 		err = kv.LimitError("the length of a backup's destination",
 			kv.BackupDestinationBytesMax, int64(len(r.Destination)), "use a shorter path")
-	case r.Restorable == 0 && r.Continuous:
-		err = ar.versions.require("requests to forget a continuous backup", kv.VersionFollowers)
+	case r.Restorable == 0 && r.Continuous: // a request to forget the destination
 	case r.Restorable == 0 || r.Restorable > ar.state.bound: // a point in the future would hide all later failures
 		err = kv.Errorf(kv.Invalid,
 			"this cluster has not allocated the timestamp %d, so it cannot be a restorable point; report a backup of this cluster",

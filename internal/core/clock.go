@@ -21,8 +21,7 @@ type clock struct {
 	readings
 	cluster clusterClock
 	// granted is the offset from the monotonic clock of the last timestamp that this node received,
-	// in ms. It is valid if hasGranted is set. A leader of an older release provides no other
-	// information about cluster time.
+	// in ms. It is valid if hasGranted is set.
 	granted    int64
 	hasGranted bool
 }
@@ -110,7 +109,7 @@ func (m *Machine) keepTime() {
 	o.clock = min(max(m.clusterMillis(), 1), wallMax)
 	o.clockAt = c.now
 	if !o.running {
-		o.start(c.cluster.trust == timeVerified && m.state.version >= kv.VersionClocks)
+		o.start(c.cluster.trust == timeVerified)
 		if m.opts.NoEarlierClients {
 			m.lead.holds.since = 0
 			m.opts.NoEarlierClients = false
@@ -129,7 +128,8 @@ func (m *Machine) establish(walls []int64, voters int) bool {
 	c := m.clock
 	at, agreed := majorityTime(walls, voters)
 	if !agreed {
-		if len(walls) < voters && time.Duration(m.lead.env.listened) < m.agreementWait() {
+		// The voters that elected this leader are running, so their readings take only a round trip.
+		if len(walls) < voters && time.Duration(m.lead.env.listened) < 2*roundTripMax {
 			return false
 		}
 		at = m.guess(walls)
@@ -141,19 +141,6 @@ func (m *Machine) establish(walls []int64, voters int) bool {
 	m.setClusterMillis(at)
 	m.resumeInDoubt()
 	return true
-}
-
-// agreementWait returns how long a new leader waits for more clock readings. The voters that
-// elected it are running, so one round trip is enough unless a clock is wrong. Nodes of older
-// releases never reply.
-func (m *Machine) agreementWait() time.Duration {
-	switch {
-	case m.state.version >= kv.VersionClocks:
-		return 2 * roundTripMax
-	case m.clock.hasGranted: // the cluster was already running, so do not delay the failover
-		return 0
-	}
-	return queryAgainAfter
 }
 
 // guess returns the earliest wall clock that is consistent with the stored upper bound on

@@ -52,10 +52,9 @@ func newClockWorld(t *testing.T) *clockWorld {
 	w := &clockWorld{t: t, keys: map[string][]byte{}, queries: map[kv.NodeID]ClockQuery{}}
 	w.setClocks(0, 0, 0)
 	w.restart(0)
-	if err := w.m.InitCluster(1, founders(3), 3, kv.VersionOldest); err != nil {
+	if err := w.m.InitCluster(1, founders(3), 3, kv.VersionFloor); err != nil {
 		t.Fatal(err)
 	}
-	w.m.lead.env.propose(&raiseVersion{Version: kv.VersionClocks})
 	w.run(time.Minute)
 	return w
 }

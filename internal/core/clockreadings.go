@@ -159,7 +159,7 @@ func (m *Machine) queryClocks() {
 		return
 	}
 	c.queryAt = c.now.Add(queryEvery)
-	if c.cluster.term == 0 && m.state.version >= kv.VersionClocks {
+	if c.cluster.term == 0 {
 		c.queryAt = c.now.Add(queryAgainAfter)
 	}
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {

@@ -235,9 +235,6 @@ func (m *Machine) proposeTime(c recordTime) {
 // timestamp can reflect a step that is not recorded.
 func (m *Machine) stepForward(ms int64) {
 	switch {
-	case m.state.version < kv.VersionClocks:
-		m.clock.cluster.offset += ms
-		m.lead.holds.restart(kv.MakeTimestamp(m.clusterMillis(), 0))
 	case m.guessing() && !m.state.time.inDoubt(): // recordTrust must record the outage first
 	case !m.lead.time.proposed:
 		m.proposeTime(recordTime{Step: ms})
@@ -280,7 +277,7 @@ func (m *Machine) recordTrust() {
 	if !verified && open == nil && k.unverifiedSince == 0 {
 		k.unverifiedSince = max(min(from, o.last), 1)
 	}
-	if m.state.version < kv.VersionClocks || k.proposed {
+	if k.proposed {
 		return
 	}
 	var p kv.TimeRange

@@ -67,7 +67,6 @@ func (m *Machine) timeStatus(problems *problemList) {
 		problems.addf(kv.ProblemClusterTime,
 			"cluster time is %s most wall clocks, and runs a tenth slower until it matches them; keys expire late until then",
 			aheadOrBehind(-k.jump))
-	case m.state.version < kv.VersionClocks:
 	case agreed:
 		problems.add(kv.ProblemClusterTime, "cluster time is not verified yet, and is about to follow most wall clocks")
 	default:

@@ -36,9 +36,7 @@ func (c *mayhem) alive() []kv.NodeID {
 func (c *mayhem) event() {
 	alive := c.alive()
 	victim := alive[c.rng.IntN(len(alive))]
-	if c.m.Version() >= kv.VersionSplits {
-		c.placementEvent(victim)
-	}
+	c.placementEvent(victim)
 	switch c.rng.IntN(11) {
 	case 0: // one node at a time is down, so that every partition keeps its quorum
 		if len(c.down) == 0 && len(alive) > 3 {

@@ -71,5 +71,5 @@ func (ar *adminRequests) planCompaction(r *kv.SetAutoCompaction) (*setCompaction
 	if err := r.Keep.Check(); err != nil {
 		return nil, err
 	}
-	return &setCompaction{Keyspace: k.ID, Keep: r.Keep}, ar.versions.require("automatic compactions", kv.VersionUpkeep)
+	return &setCompaction{Keyspace: k.ID, Keep: r.Keep}, nil
 }

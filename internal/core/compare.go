@@ -101,7 +101,7 @@ func (cs *comparisons) tick() {
 		cs.enforceAt = now.Add(cs.env.opts.OrderRetry)
 		cs.pin()
 	}
-	if cs.env.opts.CompareEvery < 0 || cs.state.version < kv.VersionComparisons {
+	if cs.env.opts.CompareEvery < 0 {
 		return
 	}
 	cs.announce()

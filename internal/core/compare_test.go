@@ -21,7 +21,7 @@ type comparing struct {
 func newComparing(t *testing.T, nodes int, every time.Duration, v kv.Version) *comparing {
 	c := &comparing{fakeCluster: newFakeCluster(t, Options{CompareEvery: every}), started: map[uint64]bool{}}
 	c.found(nodes, nodes, func(int) string { return "" })
-	c.m.InitVersion(v)
+	c.m.lead.env.propose(&raiseVersion{Version: v})
 	c.run(5 * time.Second)
 	return c
 }
@@ -96,7 +96,7 @@ func TestOnlyAMajorityOutvotes(t *testing.T) {
 		"one is down":           {3, map[kv.NodeID]uint64{1: 7}, []kv.NodeID{3}, nil},
 		"most of the reachable": {5, map[kv.NodeID]uint64{1: 7}, []kv.NodeID{4, 5}, nil},
 	} {
-		c := newComparing(t, x.nodes, 0, kv.VersionComparisons)
+		c := newComparing(t, x.nodes, 0, kv.VersionFloor)
 		c.sums = x.sums
 		for _, n := range x.down {
 			c.nodes[n].alive = false
@@ -134,7 +134,7 @@ func TestDifferingReplicasAreSuspended(t *testing.T) {
 }
 
 func TestAlarmEndsOnlyWhenAllReplicasAgree(t *testing.T) {
-	c := newComparing(t, 3, 10*time.Second, kv.VersionComparisons)
+	c := newComparing(t, 3, 10*time.Second, kv.VersionFloor)
 	c.sums = map[kv.NodeID]uint64{3: 7}
 	c.run(20 * time.Second)
 	c.sums, c.nodes[3].alive = nil, false
@@ -149,7 +149,7 @@ func TestAlarmEndsOnlyWhenAllReplicasAgree(t *testing.T) {
 }
 
 func TestOutvotedReplicaStaysWhileTheQuorumNeedsIt(t *testing.T) {
-	c := newComparing(t, 3, 0, kv.VersionComparisons)
+	c := newComparing(t, 3, 0, kv.VersionFloor)
 	c.sums = map[kv.NodeID]uint64{3: 7}
 	c.run(30 * time.Second)
 	c.nodes[2].alive, c.reading = false, true // no later comparison replaces the verdict
@@ -165,7 +165,7 @@ func TestOutvotedReplicaStaysWhileTheQuorumNeedsIt(t *testing.T) {
 }
 
 func TestDisputeStaysPinnedWhileComparisonsAreOff(t *testing.T) {
-	c := newComparing(t, 3, 0, kv.VersionComparisons)
+	c := newComparing(t, 3, 0, kv.VersionFloor)
 	c.sums = map[kv.NodeID]uint64{1: 7, 2: 8}
 	c.run(30 * time.Second)
 	c.opts.CompareEvery = -1
@@ -184,20 +184,18 @@ func TestComparisonSchedule(t *testing.T) {
 			t.Errorf("%s: %d comparisons, want %d", when, len(c.started), n)
 		}
 	}
-	off, old := newComparing(t, 3, -1, kv.VersionComparisons), newComparing(t, 3, 0, kv.VersionComparisons-1)
+	off := newComparing(t, 3, -1, kv.VersionFloor)
 	off.run(time.Minute)
 	want(off, 0, "turned off")
-	old.run(time.Minute)
-	want(old, 0, "before the upgrade")
-	old.m.lead.env.propose(&raiseVersion{Version: kv.VersionComparisons})
-	old.reading = true
-	old.run(time.Minute)
-	want(old, 1, "while the first partition is read")
-	old.reading = false
-	old.run(time.Minute)
-	want(old, 2, "after the upgrade")
+	slow := &comparing{fakeCluster: newFakeCluster(t, Options{}), started: map[uint64]bool{}, reading: true}
+	slow.found(3, 3, func(int) string { return "" })
+	slow.run(time.Minute)
+	want(slow, 1, "while the first partition is read")
+	slow.reading = false
+	slow.run(time.Minute)
+	want(slow, 2, "after it has been read")
 
-	c := newComparing(t, 3, 3*time.Minute, kv.VersionComparisons)
+	c := newComparing(t, 3, 3*time.Minute, kv.VersionFloor)
 	for range 5 {
 		c.run(time.Minute)
 		c.restart()

@@ -9,10 +9,9 @@ import (
 )
 
 // withoutNode2 returns a cluster of three nodes, of which node 2 is unresponsive.
-func withoutNode2(t *testing.T, v kv.Version) *fakeCluster {
+func withoutNode2(t *testing.T) *fakeCluster {
 	f := newFakeCluster(t, Options{Self: 1, DeadAfter: time.Minute, ReplacedKeep: time.Minute})
 	f.found(3, 3, func(int) string { return "" })
-	f.m.InitVersion(v)
 	f.run(4 * time.Second)
 	f.nodes[2].alive = false
 	f.run(4 * time.Second)
@@ -40,7 +39,7 @@ func (f *fakeCluster) wantLiveness(want ...kv.Liveness) {
 }
 
 func TestDisplacedNodeReturnsElsewhere(t *testing.T) {
-	f := withoutNode2(t, kv.VersionIdentities)
+	f := withoutNode2(t)
 	old, _ := f.m.Node(2)
 	f.tryJoin(kv.JoinCluster{Address: old.Address, Nonce: 900}, 0)
 	f.wantLiveness(kv.NodeLive, kv.NodeDead, kv.NodeLive, kv.NodeLive)
@@ -55,7 +54,7 @@ func TestDisplacedNodeReturnsElsewhere(t *testing.T) {
 }
 
 func TestAlarmOutlivesItsNode(t *testing.T) {
-	f := withoutNode2(t, kv.VersionIdentities)
+	f := withoutNode2(t)
 	old, _ := f.m.Node(2)
 	alarmed := func() bool {
 		return slices.ContainsFunc(f.m.status().Problems, func(p kv.ProblemCount) bool { return p.Sort == kv.ProblemContradicted })
@@ -76,16 +75,8 @@ func TestAlarmOutlivesItsNode(t *testing.T) {
 	f.tryJoin(kv.JoinCluster{Address: "elsewhere:1", Nonce: old.Nonce, Node: 2}, kv.Denied)
 }
 
-func TestEarlierVersionKeepsAQuorum(t *testing.T) {
-	f := withoutNode2(t, kv.VersionIdentities-1)
-	f.nodes[3].alive = false
-	f.run(4 * time.Second)
-	f.tryJoin(kv.JoinCluster{Address: "n2:1", Nonce: 900}, 0)
-	f.tryJoin(kv.JoinCluster{Address: "n3:1", Nonce: 901}, kv.Unavailable)
-}
-
 func TestWipedLearnerStaysOne(t *testing.T) {
-	f := withoutNode2(t, kv.VersionIdentities)
+	f := withoutNode2(t)
 	f.m.lead.env.propose(&changeMember{action: kv.MemberAdd, learnersMax: 1, record: memberRecord{peerURLs: []string{"http://n4:1"}}})
 	f.commit()
 	f.tryJoin(kv.JoinCluster{Address: "n4:1", Nonce: 900}, 0)
@@ -99,7 +90,6 @@ func TestWipedLearnerStaysOne(t *testing.T) {
 func TestPromotionBesideADeadMember(t *testing.T) {
 	f := newFakeCluster(t, Options{Self: 1, DeadAfter: 10 * time.Second})
 	f.found(3, CoreVotersMax, func(int) string { return "" })
-	f.m.InitVersion(kv.VersionMemberCopies)
 	f.run(4 * time.Second)
 	f.nodes[2].alive = false
 	f.run(15 * time.Second)
@@ -116,7 +106,8 @@ func TestPromotionBesideADeadMember(t *testing.T) {
 }
 
 func TestCompletedRemovalIsFinal(t *testing.T) {
-	f := withoutNode2(t, kv.VersionNewest)
+	f := withoutNode2(t)
+	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionNewest})
 	f.tryJoin(kv.JoinCluster{Address: "n4:1", Nonce: 900}, 0)
 	f.m.lead.env.propose(&changeMember{action: kv.MemberRemove, node: 4})
 	f.commit()

@@ -150,20 +150,6 @@ func (f *fakeCluster) wantCore(voters int, survived, fatal string) {
 	}
 }
 
-// A core that an older release has put into one zone is reported, and repaired after the upgrade.
-func TestCoreLeavesAZoneAfterAnUpgrade(t *testing.T) {
-	f := zoned(t, 3, kv.VersionDomains-1, zones("aaabc")...)
-	f.run(20 * time.Second)
-	f.wantCore(5, "any node, zone=b, zone=c", "zone=a")
-	if s := f.m.status(); !slices.Equal(s.Problems, []kv.ProblemCount{{Sort: kv.ProblemDomains, Count: 1}}) {
-		t.Errorf("the problems are %q, want only one about failure domains", s.Unhealthy)
-	}
-	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionDomains})
-	f.run(10 * time.Second)
-	f.wantCore(3, "any node, any zone", "")
-	f.wantHealthy()
-}
-
 func TestCoreSizeFollowsZones(t *testing.T) {
 	f := zoned(t, 3, kv.VersionNewest, zones("abcaaa")...)
 	f.run(10 * time.Second)

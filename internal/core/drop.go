@@ -166,9 +166,8 @@ func (ar *adminRequests) beginDrop(id RequestID, name string) {
 		return
 	}
 	var c command = &sealKeyspace{dropKeyspace{Keyspace: k.ID}}
-	// Cross-keyspace transactions never include a revisioned keyspace, and older clusters cannot
-	// seal.
-	if ar.state.version < kv.VersionSeals || k.ID.Revisioned() {
+	// Cross-keyspace transactions never include a revisioned keyspace.
+	if k.ID.Revisioned() {
 		c = &dropKeyspace{Keyspace: k.ID}
 	}
 	ar.proposeFor(w, c)

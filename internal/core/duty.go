@@ -236,9 +236,6 @@ func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	if r.Duty > kv.DutyRemoved {
 		return kv.Errorf(kv.Invalid, "unknown duty %d: a node can be active, drained, leaving or removed", r.Duty)
 	}
-	if err := ar.versions.require("node drains and removals", kv.VersionSplits); err != nil {
-		return err
-	}
 	switch n, ok := ar.state.node(r.Node); {
 	case !ok || n.Replaced || r.Duty == kv.DutyLeaving:
 		return nil

@@ -111,8 +111,6 @@ func TestLeavingIsTakenBack(t *testing.T) {
 }
 
 func TestNodeIsDeclaredLost(t *testing.T) {
-	old := founded(t)
-	old.wantError(old.setDuty(3, kv.DutyDrained), kv.Unavailable, "require cluster version 8")
 	f := newest(t, 3, Options{})
 	f.wantError(f.setDuty(9, kv.DutyRemoved), kv.NotFound, "node 9")
 	f.wantError(f.setDuty(3, 4), kv.Invalid, "unknown duty 4")
@@ -147,11 +145,6 @@ func TestEventsOfDeath(t *testing.T) {
 	f.run(10 * time.Second)
 	if got := f.eventsOf("node-"); got != "node-silent node-dead node-back" {
 		t.Errorf("unexpected sequence of node events: %s", got)
-	}
-	old := founded(t)
-	old.nodes[3].alive = false
-	if old.run(20 * time.Second); old.eventsOf("") != "" {
-		t.Error("there are events before version 8")
 	}
 }
 

@@ -241,7 +241,7 @@ func (ar *adminRequests) planEtcdAuth(r *kv.EtcdAuthChange) (*changeEtcdAuth, *k
 	default:
 		err = r.Auth.Check()
 	}
-	return (*changeEtcdAuth)(r), cmp.Or(err, ar.versions.require("etcd users and roles", kv.VersionEtcdAuth))
+	return (*changeEtcdAuth)(r), err
 }
 
 // describe returns the text of the event for this change.

@@ -72,7 +72,7 @@ func (ar *adminRequests) planCreation(c *createKeyspace, replicas int) (command,
 		return nil, err
 	}
 	former, _ := ar.state.formerNamed(c.Name)
-	if former.etcd.Enabled && c.Scheme == kv.SchemeRevisioned && ar.state.version >= kv.VersionGuards {
+	if former.etcd.Enabled && c.Scheme == kv.SchemeRevisioned {
 		etcd := kv.KeyspaceEtcdAuth{TokenKey: ar.newTokenKey(), Auth: former.etcd}
 		etcd.Auth.Revision++ // a JWT is valid until the revision increases
 		x := &createInheriting{createKeyspace: *c, Replicas: replicas, Etcd: etcd}
@@ -104,7 +104,7 @@ type DroppedEtcdAuth struct {
 func (s *state) awaitingSuccessor() (all []DroppedEtcdAuth) {
 	for _, seq := range sortedKeys(s.former) {
 		f := s.former[seq]
-		if _, taken := s.names[f.Name]; f.etcd.Enabled && !taken && s.version >= kv.VersionGuards {
+		if _, taken := s.names[f.Name]; f.etcd.Enabled && !taken && s.version >= sinceGuards {
 			all = append(all, DroppedEtcdAuth{Keyspace: f.Keyspace, Auth: f.etcd})
 		}
 	}

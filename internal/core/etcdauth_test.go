@@ -75,14 +75,6 @@ func TestEtcdUsersOfAllKeyspacesAreLimited(t *testing.T) {
 	f.wantError(f.changeEtcdAuth(f.createRevisioned("c"), large), kv.Limit, "all keyspaces")
 }
 
-func TestEtcdUsersNeedTheirClusterVersion(t *testing.T) {
-	f, id := withEtcdUsers(t)
-	f.m.state.version = kv.VersionEtcdAuth - 1
-	if r := f.reply(f.changeEtcdAuth(id, kv.EtcdAuthChange{Action: kv.EtcdAuthDisable, ByAdmin: true})); r.err == nil {
-		t.Error("the change was applied")
-	}
-}
-
 func TestEtcdUsersLastAsLongAsTheirKeyspace(t *testing.T) {
 	f, id := withEtcdUsers(t)
 	before := f.policy(0).Policy

@@ -107,7 +107,7 @@ type eventLog struct {
 
 // add stamps an event with the current time and queues it for the next proposal.
 func (el *eventLog) add(e kv.Event) {
-	if el.state.version >= kv.VersionSplits && len(el.pending) < eventsKept {
+	if len(el.pending) < eventsKept {
 		e.At = kv.MakeTimestamp(el.oracle.clock, 0)
 		e.Text = shorten(e.Text, eventTextBytesMax)
 		el.pending = append(el.pending, e)

@@ -46,7 +46,7 @@ func Example() {
 	}
 	m.Lead(2)
 	founders := core.ChooseCore([]kv.NodeInfo{{ID: 1, Address: "localhost:7001", Nonce: 11}})
-	if err := m.InitCluster(99, founders, 3, kv.VersionOldest); err != nil {
+	if err := m.InitCluster(99, founders, 3, kv.VersionFloor); err != nil {
 		fmt.Println(err)
 	}
 	commit()
@@ -56,5 +56,5 @@ func Example() {
 	m.Admin(1, &kv.AdminRequest{Join: &kv.JoinCluster{Address: "localhost:7002", Nonce: 22}})
 	commit()
 	fmt.Println(l.said, m.CoreVoters(), len(m.Nodes()), m.Revision())
-	// Output: [granted node 2] [1] 2 3
+	// Output: [granted node 2] [1] 2 6
 }

@@ -211,7 +211,7 @@ func (f *fakeCluster) found(n, replicas int, locality func(i int) string) {
 	}
 	f.parts[kv.SystemPartition] = &fakePart{desc: system}
 	f.elect()
-	if err := f.m.InitCluster(77, nodes, replicas, kv.VersionOldest); err != nil {
+	if err := f.m.InitCluster(77, nodes, replicas, kv.VersionFloor); err != nil {
 		f.t.Fatal(err)
 	}
 }

@@ -17,7 +17,9 @@ func TestReplacedNodeIsForgotten(t *testing.T) {
 	f.nodes[2].alive = false
 	f.run(4 * time.Second)
 	id := f.admin(&kv.AdminRequest{Join: &kv.JoinCluster{Address: "n2:1", Nonce: 900}})
+	f.m.state.version = sinceDisplacements - 1 // an old entry replaces a node that still has replicas
 	f.commit()
+	f.m.state.version = kv.VersionFloor
 	if r := f.replies[id]; r.err != nil || r.resp.Join.Node != 4 {
 		t.Fatalf("the join returned %+v, %v; want node 4", r.resp, r.err)
 	}

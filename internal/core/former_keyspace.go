@@ -46,7 +46,7 @@ func decodeFormer(d *kv.Decoder) formerKeyspace {
 // rememberKeyspace saves the record of a keyspace that is being dropped. It replaces the record of
 // an earlier keyspace with the same name.
 func (s *state) rememberKeyspace(k kv.Keyspace) {
-	if s.version < kv.VersionFormerKeyspaces {
+	if s.version < sinceFormerKeyspaces {
 		return
 	}
 	f := formerKeyspace{Keyspace: k, quota: s.quotas[k.ID], etcd: s.etcdAuth[k.ID].Auth}
@@ -146,11 +146,7 @@ func (ar *adminRequests) stampIfReused(c *createKeyspace) (command, *kv.Error) {
 	_, reused := ar.state.formerNamed(c.Name)
 	// kvd creates its own keyspaces at their first use, and readers rely on their empty past.
 	unknown := len(ar.state.former) >= formerMax && !(kv.Keyspace{Name: c.Name, Scheme: c.Scheme}).Own()
-	since := kv.Version(kv.VersionRecreated)
-	if c.Scheme == kv.SchemeRevisioned {
-		since = kv.VersionSafeDefaults
-	}
-	if !reused && !unknown || ar.state.version < since {
+	if !reused && !unknown || c.Scheme == kv.SchemeRevisioned && ar.state.version < kv.VersionSafeDefaults {
 		return c, nil
 	}
 	// With a slow disk, the clock can stay ahead of the limit for timestamps.

@@ -51,7 +51,7 @@ func TestFormerKeyspacesKeepUnrevokedGrants(t *testing.T) {
 
 func TestFormerKeyspacesAreBounded(t *testing.T) {
 	s := newState()
-	s.version = kv.VersionFormerKeyspaces - 1
+	s.version = sinceFormerKeyspaces - 1
 	if s.rememberKeyspace(kv.Keyspace{Name: "early"}); len(s.former) != 0 {
 		t.Error("an older cluster version stores a record")
 	}

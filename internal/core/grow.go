@@ -17,7 +17,7 @@ func (c *setVoters) appendBody(b []byte) []byte { return binary.AppendUvarint(b,
 func (c *setVoters) decodeBody(d *kv.Decoder)   { c.Voters = int(d.Uvarint(kv.ReplicasMax)) }
 
 // apply never lowers the target below coreVotersKept. It lowers the target only from
-// kv.VersionDomains on, because all replicas of the core must apply the command in the same way.
+// sinceVotersFall on, because all replicas of the core must apply the command in the same way.
 func (c *setVoters) apply(s *state) result {
 	switch {
 	case s.cluster == nil:
@@ -27,7 +27,7 @@ func (c *setVoters) apply(s *state) result {
 			CoreVotersMax, c.Voters)}
 	case c.Voters == s.cluster.Voters:
 		return result{}
-	case c.Voters < s.cluster.Voters && (c.Voters < coreVotersKept || s.version < kv.VersionDomains):
+	case c.Voters < s.cluster.Voters && (c.Voters < coreVotersKept || s.version < sinceVotersFall):
 		return result{}
 	case len(s.duties) > 0 && c.Voters > s.remainingNodes(): // a node left after the proposal
 		return result{}
@@ -88,7 +88,7 @@ func (nt *nodeTable) resizeCore() {
 // domains. A core that has merely lost nodes keeps its size, and waits for replacements.
 func (nt *nodeTable) coreTooLarge() bool {
 	has := nt.state.cluster.Voters
-	if has <= coreVotersKept || nt.state.version < kv.VersionDomains {
+	if has <= coreVotersKept {
 		return false
 	}
 	present := func(n kv.NodeID) bool { return nt.liveness(n) != kv.NodeDead }

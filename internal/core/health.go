@@ -1,14 +1,12 @@
 package core
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
 
 // Findings holds the results of a node's own health checks. Each message replaces the previous one.
-// Nodes send it from kv.VersionFindings on.
 type Findings struct {
 	Problems []kv.Problem // ongoing problems
 	Notices  []Notice     // events of the last few minutes
@@ -93,11 +91,10 @@ func (m *Machine) historyStatus(sizes map[kv.KeyspaceID]size, problems *problemL
 }
 
 // domainStatus adds a problem if a partition depends on a single failure domain unnecessarily. It
-// skips a partition with an even number of voters, which is in the middle of a change. It also
-// skips clusters below kv.VersionSplits, which do not move replicas between domains.
+// skips a partition with an even number of voters, which is in the middle of a change.
 func (s *survey) domainStatus(d *kv.Descriptor, ps *partitionState, problems *problemList) {
 	domain := s.exposure.Add(d, ps.damaged)
-	if domain == "" || voters(d)%2 == 0 || s.state.version < kv.VersionSplits {
+	if domain == "" || voters(d)%2 == 0 {
 		return
 	}
 	remedy := "its replicas will move as soon as other nodes can take them"
@@ -106,8 +103,6 @@ func (s *survey) domainStatus(d *kv.Descriptor, ps *partitionState, problems *pr
 		remedy = "an administrator has moved a replica; move it back with kvcli move-replica, or wait an hour"
 	case s.targets.isRaised(d):
 		remedy += "; five replicas need three nodes outside that domain, so add nodes or return to three replicas if there are fewer"
-	case d.Partition == kv.SystemPartition && s.state.version < kv.VersionDomains:
-		remedy = fmt.Sprintf("the core can reduce its voters only from cluster version %d on", kv.VersionDomains)
 	}
 	problems.addf(kv.ProblemDomains,
 		"partition %d has a majority of its voters in %s, although the nodes allow a safer placement: %s",

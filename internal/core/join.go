@@ -2,7 +2,6 @@ package core
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -47,11 +46,8 @@ func (ar *adminRequests) join(id RequestID, r *kv.JoinCluster) {
 }
 
 // checkIdentity refuses a node that belongs to another cluster, or that the registry has forgotten.
-// Before kv.VersionIdentities, it also refuses a new node that would replace one whose data is
-// needed.
 func (ar *adminRequests) checkIdentity(r *kv.JoinCluster) *kv.Error {
 	s := ar.state
-	sameNonce := func(n kv.NodeInfo) bool { return n.Nonce == r.Nonce }
 	switch n, ok := s.node(r.Node); {
 	case r.Cluster != 0 && s.cluster != nil && r.Cluster != s.cluster.ID:
 		return kv.Errorf(kv.Denied,
@@ -63,15 +59,6 @@ func (ar *adminRequests) checkIdentity(r *kv.JoinCluster) *kv.Error {
 			r.Node)
 	case r.Contradiction != "" && !ok:
 		return kv.Errorf(kv.Invalid, "only a registered node can raise an alarm")
-	case r.Contradiction != "":
-		return ar.versions.require("alarms about lost writes", kv.VersionIdentities)
-	case s.version >= kv.VersionIdentities || slices.ContainsFunc(s.nodeList(), sameNonce):
-		return nil
-	}
-	for _, old := range s.sharingAddress(kv.NodeInfo{Address: r.Address}) {
-		if err := s.checkRemovable(old.ID, func(kv.PartitionID) []kv.ReplicaID { return nil }); err != nil {
-			return kv.Errorf(kv.Unavailable, "a new node cannot take the address %s yet: %s", r.Address, err.Message)
-		}
 	}
 	return nil
 }

@@ -88,13 +88,13 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		splits: &l.splits, merges: &l.merges, admin: &l.admin,
 	}
 	l.splits = splits{
-		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, versions: &l.versions,
+		env: &l.env, state: s, partitions: &l.partitions, events: &l.events,
 		operators: &l.operators, reports: &l.reports, admin: &l.admin,
 		early: map[kv.PartitionID]earlyReport{},
 	}
 	l.merges = merges{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, nodes: &l.nodes,
-		versions: &l.versions, operators: &l.operators, admin: &l.admin,
+		operators: &l.operators, admin: &l.admin,
 	}
 	l.plans = plans{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, nodes: &l.nodes,
@@ -114,7 +114,7 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		unsettled: map[kv.PartitionID]unsettled{}, suspected: map[kv.PartitionID]bool{},
 	}
 	l.admin = adminRequests{
-		env: &l.env, state: s, partitions: &l.partitions, nodes: &l.nodes, versions: &l.versions,
+		env: &l.env, state: s, partitions: &l.partitions, nodes: &l.nodes,
 		policies: &l.policies, operators: &l.operators, oracle: l.oracle, closings: &l.closings,
 		waiting: map[RequestID]*pendingRequest{}, proposals: map[uint64]*pendingRequest{},
 		awaitingLeader: map[kv.PartitionID]*pendingRequest{},
@@ -122,7 +122,7 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	l.closings = closings{env: &l.env, state: s, drops: &l.drops, admin: &l.admin}
 	l.roster = roster{
 		env: &l.env, state: s, partitions: &l.partitions, nodes: &l.nodes, operators: &l.operators,
-		versions: &l.versions, plans: &l.plans, admin: &l.admin,
+		plans: &l.plans, admin: &l.admin,
 		removalRequestedAt: map[kv.NodeID]kv.Instant{},
 	}
 	return l

@@ -95,6 +95,7 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 func (m *Machine) Lead(term kv.Term) {
 	invariant.Check(m.lead == nil, "leadership of term %d started before the previous leadership ended", term)
 	m.lead = m.newLeadership(term)
+	m.lead.versions.raiseToFloor()
 	m.startClock()
 	m.startLeadership()
 }
@@ -157,7 +158,8 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 // InitCluster proposes to create the cluster if it does not exist yet. The command registers the
 // founders with their IDs and Core flags, the system partition as SystemDescriptor describes it,
 // and the keyspace "default". replicas is the target number of voters for a data partition, and
-// must be odd. v is the version that InitVersion will get. InitCluster may be called repeatedly until
+// must be odd. v is the version for which all founders have marked their stores. The cluster has it
+// from the start, even if it loses a node at once. InitCluster may be called repeatedly until
 // Initialized returns true.
 func (m *Machine) InitCluster(clusterID uint64, founders []kv.NodeInfo, replicas int, v kv.Version) error {
 	if m.lead == nil || m.state.cluster != nil {
@@ -171,6 +173,7 @@ func (m *Machine) InitCluster(clusterID uint64, founders []kv.NodeInfo, replicas
 		cmd.Default.Placement = placement.Place(asCandidates(cmd.Founders), 1, pairNodes)
 	}
 	m.lead.env.propose(cmd)
+	m.lead.env.propose(&raiseVersion{Version: v})
 	return nil
 }
 

@@ -36,7 +36,6 @@ type merges struct {
 	partitions *partitionTable
 	events     *eventLog
 	nodes      *nodeTable
-	versions   *versions
 	operators  *operators
 	admin      *adminRequests
 

@@ -146,7 +146,7 @@ func (mg *merges) request(id RequestID, r *kv.Split) {
 	case k.Own():
 		err = kv.Errorf(kv.Invalid, "keyspace %q is internal to kvd, and its partitions cannot be merged", k.Name)
 	default:
-		err = cmp.Or(checkSplitAt([][]byte{r.MergeAt}), mg.versions.require("merges", kv.VersionMerges))
+		err = checkSplitAt([][]byte{r.MergeAt})
 	}
 	if err != nil {
 		mg.env.sink.Reply(id, nil, err)

@@ -119,18 +119,15 @@ func TestPartitionsThatStayApart(t *testing.T) {
 func TestOlderBoundariesAreExplicit(t *testing.T) {
 	f := newFakeCluster(t, Options{Self: 1, MergeAfter: time.Second})
 	f.found(3, 3, func(int) string { return "" })
-	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionMerges - 1})
 	f.run(5 * time.Second)
 	f.swell(2)
-	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionMerges})
+	clear(f.m.state.automatic) // as after a split before sinceMerges
 	if f.run(30 * time.Second); len(f.defaultPartitions()) != 2 {
 		t.Error("a boundary from before the upgrade was removed")
 	}
 }
 
 func TestMergesRefused(t *testing.T) {
-	old := founded(t)
-	old.wantError(old.merge("m"), kv.Unavailable, "require cluster version 10")
 	f := newest(t, 3, Options{})
 	f.reply(f.split("default", "m"))
 	f.parts[2].bytes = PartitionBytesDefault

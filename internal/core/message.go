@@ -146,8 +146,7 @@ type ReplicaChange struct {
 	Add        kv.NodeID
 	Remove     kv.NodeID
 	Reason     string
-	// Learner leaves the added replica without a vote. It is set only from kv.VersionMemberCopies
-	// on.
+	// Learner leaves the added replica without a vote.
 	Learner bool
 }
 
@@ -249,14 +248,13 @@ type Report struct {
 	// recently gave up its leaderships for being slow (rule L85).
 	Resting bool
 	// Charges holds the per-keyspace sizes of each expiry index partition in Leaders, once that
-	// partition has been measured. Nodes send it from kv.VersionUpkeep on.
+	// partition has been measured.
 	Charges []Charges
 	// RoundTrips holds the node's round trips to all peers that it has measured, sorted by peer. Loop
-	// 0 sends them in some of its reports, from kv.VersionDistances on.
+	// 0 sends them in some of its reports.
 	RoundTrips []kv.RoundTrip
 	// Unfinished lists the replicas whose creation a crash has interrupted. They do not exist, but hold
-	// back the node's log until they are created or dropped. Complete reports have them from
-	// kv.VersionUnfinished on.
+	// back the node's log until they are created or dropped. Only complete reports have them.
 	Unfinished []ReplicaRef
 }
 
@@ -291,9 +289,9 @@ type LeaderReport struct {
 	Keys       int64
 	Bytes      int64
 	Garbage    int64 // number of old versions
-	Stored     int64 // bytes of all versions, including old ones; 0 before kv.VersionUsers
-	History    int64 // last measured bytes of old versions; 0 before kv.VersionFindings
-	Kept       bool  // see kv.MoveLeader.Keep; false before kv.VersionDistances
+	Stored     int64 // bytes of all versions, including old ones
+	History    int64 // last measured bytes of old versions
+	Kept       bool  // see kv.MoveLeader.Keep
 	// Copied is set if the leader is the only voter, and has learners that have all caught up. It is false
 	// before kv.VersionSafeDefaults.
 	Copied bool

@@ -61,7 +61,7 @@ const (
 	// the clock.
 	latencyTolerated = 150
 	// windowUsualMax is the longest time that a new leader waits for the clock to reach its
-	// predecessor's bound. It is also how far releases before kv.VersionClocks keep the bound ahead
+	// predecessor's bound. It is also how far releases before 0.3.0 kept the bound ahead
 	// of the clock.
 	windowUsualMax = 3000
 	// clockAgeMax is the age beyond which a timestamp request refreshes the clock instead of using

@@ -71,7 +71,7 @@ func newOracleWorld(t *testing.T, rng *rand.Rand) *oracleWorld {
 		w.machines = append(w.machines, New(Options{ownClockOnly: true}, s))
 	}
 	w.elect()
-	if err := w.machines[w.leader].InitCluster(1, founders(3), 3, kv.VersionOldest); err != nil {
+	if err := w.machines[w.leader].InitCluster(1, founders(3), 3, kv.VersionFloor); err != nil {
 		t.Fatal(err)
 	}
 	w.commit(true)
@@ -157,7 +157,7 @@ func TestDrawsWaitingMax(t *testing.T) {
 	for i := range DrawsWaitingMax + 10 {
 		m.Draw(0, 1, Draw{Seq: uint64(i), Count: 1})
 	}
-	if err := m.InitCluster(1, founders(1), 1, kv.VersionOldest); err != nil {
+	if err := m.InitCluster(1, founders(1), 1, kv.VersionFloor); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 3 {
@@ -182,7 +182,7 @@ func BenchmarkDraw(b *testing.B) {
 	s := &countSink{}
 	m := New(Options{ownClockOnly: true}, s)
 	m.Lead(1)
-	m.InitCluster(1, founders(3), 3, kv.VersionOldest) //nolint:errcheck // three founders are fine
+	m.InitCluster(1, founders(3), 3, kv.VersionFloor) //nolint:errcheck // three founders are fine
 	index := kv.LogIndex(0)
 	commit := func() {
 		for len(s.queue) > 0 {

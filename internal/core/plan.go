@@ -128,18 +128,13 @@ func (pl *plans) limits() placement.View {
 		ReturnsMax:     o.DrainMovesMax,
 		Prefer:         pl.env.prefer,
 		Leases:         o.Leases,
-	}
-	// Older releases count a partition above their limit again after every 64 MiB of writes.
-	if pl.state.version >= kv.VersionLaterSplits {
-		v.PartitionBytesEverywhere = o.PartitionBytesEverywhere
+
+		ReplicaMovesMax:          cmp.Or(o.ReplicaMovesMax, 2*nodes),
+		PartitionBytesEverywhere: o.PartitionBytesEverywhere,
 	}
 	if o.LeaderMovesMax < 0 {
 		v.LoadMovesMax = 0
 		v.ReturnsMax = 0
-	}
-	// Older releases truncate their logs during a snapshot transfer, and do not report disk space.
-	if pl.state.version >= kv.VersionSplits {
-		v.ReplicaMovesMax = cmp.Or(o.ReplicaMovesMax, 2*nodes)
 	}
 	return v
 }
@@ -243,7 +238,7 @@ func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partiti
 		Busy:       ps.busy(d, t.now),
 		Paused:     t.now < ps.failure.until,
 		Pinned:     t.now < ps.pinnedUntil,
-		Kept:       t.keepsLeader(k, ps),
+		Kept:       ps.place.kept, // rule Z19
 		HoldDown:   ps.place.crossings.holdDown(t.now),
 	}
 	if d.Partition == kv.SystemPartition {
@@ -253,7 +248,7 @@ func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partiti
 	if led {
 		p.Leader = ps.leader
 	}
-	if h := &ps.split; t.version >= kv.VersionSplits && k.splittable(t.version) {
+	if h := &ps.split; k.splittable(t.version) {
 		p.Split = placement.SplitRights{
 			BySize: h.bytesBefore == 0 && t.now >= h.sizeAfter,
 			ByLoad: t.now >= max(h.loadAfter, h.sampleEnd),
@@ -351,8 +346,7 @@ func (pl *plans) startStep(t *PlanTask, x *placement.Operator) {
 	case placement.AddReplica, placement.ReplaceReplica:
 		o.add = x.Node
 		o.remove = x.Old
-		o.learner = pl.state.roster[x.Node].stage == stageLearner && pl.state.version >= kv.VersionMemberCopies ||
-			t.holdsNewcomer && x.Node == t.newcomer
+		o.learner = pl.state.roster[x.Node].stage == stageLearner || t.holdsNewcomer && x.Node == t.newcomer
 	case placement.RemoveReplica:
 		o.remove = x.Node
 	case placement.MoveLeader:

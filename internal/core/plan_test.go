@@ -251,15 +251,3 @@ func TestReplacementSplitsNothing(t *testing.T) {
 		t.Errorf("three working nodes have %d partitions", len(all))
 	}
 }
-
-func TestOlderClustersSplitEarly(t *testing.T) {
-	f := newFakeCluster(t, Options{Self: 1})
-	f.found(3, 3, func(int) string { return "" })
-	f.m.InitVersion(11)
-	f.run(5 * time.Second)
-	f.parts[2].bytes = 2 * PartitionBytesDefault
-	f.run(time.Minute)
-	if all := f.defaultPartitions(); len(all) != 2 {
-		t.Errorf("a cluster at version %d has %d partitions, want 2", f.m.state.version, len(all))
-	}
-}

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/kvd-db/kvd/kv"
@@ -87,7 +86,7 @@ func (ar *adminRequests) policy(id RequestID, r *kv.PolicyRequest) {
 		ar.env.sink.Reply(id, ar.policies.response(r.Known), nil)
 		return
 	}
-	if err := cmp.Or(err, ar.versions.require("users and quotas", kv.VersionUsers)); err != nil {
+	if err != nil {
 		ar.env.sink.Reply(id, nil, err)
 		return
 	}

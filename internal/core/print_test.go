@@ -29,8 +29,12 @@ func commandString(c command) string {
 		return fmt.Sprintf("record time %+v", *c)
 	case *extendBound:
 		return fmt.Sprintf("extend to %d", c.Bound.UnixMillis()-1_700_000_000_000)
+	case *raiseVersion:
+		return fmt.Sprintf("version %d", c.Version)
+	case *sealKeyspace:
+		return fmt.Sprintf("seal keyspace %d", c.Keyspace)
 	}
-	return "?"
+	return strings.TrimPrefix(fmt.Sprintf("%T", c), "*core.")
 }
 
 func descriptorString(d *kv.Descriptor) string {
@@ -56,6 +60,10 @@ func orderString(o Order) string {
 	case o.ChangeReplicas != nil:
 		c := o.ChangeReplicas
 		return fmt.Sprintf("change p%d/g%d add=%d remove=%d: %s", c.Partition, c.Generation, c.Add, c.Remove, c.Reason)
+	case o.Seal != nil:
+		return fmt.Sprintf("seal p%d", o.Seal.Partition)
+	case o.Compare != nil:
+		return fmt.Sprintf("compare p%d", o.Compare.Partition)
 	case o.Split != nil:
 		return fmt.Sprintf("split p%d/g%d new=%d load=%v", o.Split.Partition, o.Split.Generation, o.Split.New, o.Split.ByLoad)
 	case o.MoveLeader != nil:

@@ -104,7 +104,7 @@ func (r *Records) Keys() ([]Write, error) {
 	s.putBound(r.Bound)
 	(&raiseVersion{Version: r.Version}).apply(s)
 	// Without this minimum, two surviving nodes would drop one of their two replicas.
-	if r.Version >= kv.VersionSplits {
+	if r.Version >= sinceVotersMin {
 		s.put(keyVotersMin, appendNumber(nil, uint64(r.VotersMin)))
 	}
 	if len(r.TimeSteps)+len(r.TimeDoubts) > 0 {

@@ -100,14 +100,8 @@ func (nt *nodeTable) steadyFor(ns *nodeState) time.Duration {
 // while the core can follow its data there: it must be free to return to three voters.
 func (nt *nodeTable) homeRank(locality string) int {
 	rank := nt.env.prefer.Of(locality)
-	if rank == 0 || nt.state.version < kv.VersionDomains || len(nt.state.voterTargets().keyspaces) > 0 {
+	if rank == 0 || len(nt.state.voterTargets().keyspaces) > 0 {
 		return 0
 	}
 	return rank
-}
-
-// keepsLeader reports whether a partition's leader must not move to even out counts (rule Z19).
-// Before kv.VersionDistances, no leader reports that, so it holds for all that serve etcd's API.
-func (t *PlanTask) keepsLeader(k keyspaceRecord, ps *partitionState) bool {
-	return ps.place.kept || t.version < kv.VersionDistances && k.Scheme == kv.SchemeRevisioned && !k.Own()
 }

@@ -10,10 +10,9 @@ import (
 )
 
 // preferring founds a cluster with a node in each of the zones, whose leaders prefer zone a.
-func preferring(t *testing.T, version kv.Version, letters string) *fakeCluster {
+func preferring(t *testing.T, letters string) *fakeCluster {
 	f := newFakeCluster(t, Options{Self: 1, PreferLeaders: "zone=a"})
 	f.found(len(letters), 3, func(i int) string { return zones(letters)[i-1] })
-	f.m.lead.env.propose(&raiseVersion{Version: version})
 	f.run(4 * time.Second)
 	f.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: "h", Scheme: kv.SchemeHash, Partitions: 6}})
 	f.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: "etcd", Scheme: kv.SchemeRevisioned}})
@@ -38,25 +37,22 @@ func (f *fakeCluster) electCore(n kv.NodeID) {
 	f.elect()
 }
 
-// A preference needs no new message, so it also works while the cluster version is held.
 func TestLeadersMoveToThePreferredZone(t *testing.T) {
-	for _, version := range []kv.Version{kv.VersionDistances - 1, kv.VersionDistances} {
-		f := preferring(t, version, "bca")
-		f.electCore(1)
-		if took := f.untilCoreOn(3); took < time.Minute || took > 70*time.Second {
-			t.Errorf("version %d: the core's leader moved after %v", version, took)
-		}
-		for id, p := range f.parts {
-			if p.leader != 3 {
-				t.Errorf("version %d: node %d leads partition %d", version, p.leader, id)
-			}
+	f := preferring(t, "bca")
+	f.electCore(1)
+	if took := f.untilCoreOn(3); took < time.Minute || took > 70*time.Second {
+		t.Errorf("the core's leader moved after %v", took)
+	}
+	for id, p := range f.parts {
+		if p.leader != 3 {
+			t.Errorf("node %d leads partition %d", p.leader, id)
 		}
 	}
 }
 
 // A node with another preference, or a region that keeps failing, sends the core's leader back.
 func TestHandoversOfTheCoreBackOff(t *testing.T) {
-	f := preferring(t, kv.VersionDistances, "bca")
+	f := preferring(t, "bca")
 	var waits []time.Duration
 	for range 6 {
 		f.electCore(1)
@@ -74,7 +70,7 @@ func TestHandoversOfTheCoreBackOff(t *testing.T) {
 
 // The next leader of the core would not know of an administrator's move, and would undo it early.
 func TestHandoverWaitsForAManualMove(t *testing.T) {
-	f := preferring(t, kv.VersionDistances, "bca")
+	f := preferring(t, "bca")
 	f.electCore(1)
 	f.run(50 * time.Second)
 	f.m.LeaderMoved(LeaderMoved{Partition: kv.SystemPartition + 1})
@@ -85,7 +81,7 @@ func TestHandoverWaitsForAManualMove(t *testing.T) {
 
 func TestPreferredZoneBecomesTheHome(t *testing.T) {
 	for letters, want := range map[string]string{"bbaa": "zone=a", "bbbaa": "zone=a", "bbbaaa": "zone=a", "bbba": "zone=b"} {
-		f := preferring(t, kv.VersionDistances, letters)
+		f := preferring(t, letters)
 		f.run(3 * time.Minute)
 		if fatal, _ := f.weakness(); !slices.Equal(fatal, []string{want}) {
 			t.Errorf("zones %s: the cluster depends on %v", letters, fatal)
@@ -95,7 +91,7 @@ func TestPreferredZoneBecomesTheHome(t *testing.T) {
 
 // Five voters need a majority in the larger zone, so all other partitions must keep theirs there.
 func TestPreferenceDoesNotWeakenFiveReplicas(t *testing.T) {
-	f := zoned(t, 3, kv.VersionDistances, zones("bbbaa")...)
+	f := zoned(t, 3, kv.VersionFloor, zones("bbbaa")...)
 	f.run(time.Minute)
 	id := f.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: "five", Scheme: kv.SchemeHash, Partitions: 2, Replicas: 5}})
 	f.run(time.Minute)
@@ -105,20 +101,5 @@ func TestPreferenceDoesNotWeakenFiveReplicas(t *testing.T) {
 	f.run(3 * time.Minute)
 	if fatal, _ := f.weakness(); !slices.Equal(fatal, []string{"zone=b"}) {
 		t.Errorf("the cluster depends on %v", fatal)
-	}
-}
-
-// Before leaders can report etcd's MoveLeader, the core assumes it for every etcd keyspace.
-func TestEtcdLeadersAreKeptAtOlderVersions(t *testing.T) {
-	for version, want := range map[kv.Version]int{kv.VersionDistances - 1: 1, kv.VersionDistances: 0} {
-		kept := 0
-		for _, p := range preferring(t, version, "bcd").m.view().Partitions {
-			if p.Kept {
-				kept++
-			}
-		}
-		if kept != want {
-			t.Errorf("version %d: %d leaders are kept, want %d", version, kept, want)
-		}
 	}
 }

@@ -90,6 +90,7 @@ func logOfVersion(t *testing.T, version kv.Version) (log string) {
 		log += fmt.Sprintf("%x %s\n", data, name)
 	}
 	const always, data = kv.VersionOldest, kv.SystemPartition + 1
+	const splits, revisioned, backups = 8, 8, 9 // the versions that introduced the commands
 	keyspace := func(name string, scheme kv.Scheme) *createKeyspace {
 		return &createKeyspace{Name: name, Scheme: scheme, Placement: [][]kv.NodeID{{1, 2, 3}}}
 	}
@@ -105,11 +106,11 @@ func logOfVersion(t *testing.T, version kv.Version) (log string) {
 	if !ok {
 		t.Fatalf("the cluster was not founded: %v", founding.check())
 	}
-	add(kv.VersionSplits, "reserve a split while the keyspace is being created", &reserveSplit{Partition: data})
+	add(splits, "reserve a split while the keyspace is being created", &reserveSplit{Partition: data})
 	add(always, "finish its creation", &keyspaceReady{Keyspace: whole.Keyspace})
-	add(kv.VersionSplits, "reserve a split", &reserveSplit{Partition: data})
+	add(splits, "reserve a split", &reserveSplit{Partition: data})
 	lower, _ := whole.Split(kv.MakeKey(whole.Keyspace, []byte("m")), 0)
-	add(kv.VersionSplits, "split", &putDescriptor{Descriptor: lower})
+	add(splits, "split", &putDescriptor{Descriptor: lower})
 
 	add(always, "add a fourth node", &join{Address: "node4:7411", Nonce: 4})
 	add(always, "add a fifth node", &join{Address: "node5:7411", Nonce: 5})
@@ -119,10 +120,10 @@ func logOfVersion(t *testing.T, version kv.Version) (log string) {
 
 	add(always, "create a keyspace", keyspace("gone", kv.SchemeRange))
 	add(always, "drop it", &dropKeyspace{Keyspace: m.state.names["gone"]})
-	add(kv.VersionRevisioned, "create an internal keyspace", keyspace(kv.KeyspaceLeases, kv.SchemeRevisioned))
-	add(kv.VersionRevisioned, "drop the internal keyspace", &dropKeyspace{Keyspace: m.state.names[kv.KeyspaceLeases]})
+	add(revisioned, "create an internal keyspace", keyspace(kv.KeyspaceLeases, kv.SchemeRevisioned))
+	add(revisioned, "drop the internal keyspace", &dropKeyspace{Keyspace: m.state.names[kv.KeyspaceLeases]})
 
-	add(kv.VersionBackupReports, "report a continuous backup", &recordBackup{Destination: "/a", Restorable: 100, Continuous: true})
-	add(kv.VersionBackupReports, "report another", &recordBackup{Destination: "/b", Restorable: 200, Continuous: true})
+	add(backups, "report a continuous backup", &recordBackup{Destination: "/a", Restorable: 100, Continuous: true})
+	add(backups, "report another", &recordBackup{Destination: "/b", Restorable: 200, Continuous: true})
 	return log
 }

@@ -171,11 +171,7 @@ func withReplicas(c command, replicas int) command {
 }
 
 func (ar *adminRequests) setReplicas(id RequestID, k kv.Keyspace, replicas int) {
-	err := cmp.Or(
-		ar.checkReplicas(k, replicas),
-		ar.versions.require("changes of the number of replicas", kv.VersionReplicas),
-	)
-	if err != nil {
+	if err := ar.checkReplicas(k, replicas); err != nil {
 		ar.env.sink.Reply(id, nil, err)
 		return
 	}
@@ -209,5 +205,5 @@ func (ar *adminRequests) checkReplicas(k kv.Keyspace, replicas int) *kv.Error {
 		return kv.Errorf(kv.Invalid,
 			"five replicas would put a majority in a zone or region whose loss the cluster survives now: add nodes to the smaller ones first; kvcli nodes lists the localities")
 	}
-	return ar.versions.require("five replicas", kv.VersionReplicas)
+	return nil
 }

@@ -57,9 +57,7 @@ func TestReplicaCountsThatAreRefused(t *testing.T) {
 		f.wantError(f.createFive("k"), kv.Invalid, why)
 		f.wantError(f.setReplicas("default", 5), kv.Invalid, why)
 	}
-	f := zoned(t, 3, kv.VersionReplicas-1, zones("aaabb")...)
-	f.wantError(f.createFive("k"), kv.Unavailable, "version 10")
-	f.wantError(f.setReplicas("default", 3), kv.Unavailable, "version 10")
+	f := zoned(t, 3, kv.VersionNewest, zones("aaabb")...)
 	f.wantError(f.setReplicas("default", 4), kv.Invalid, "choose 3 or 5")
 	f.wantError(f.createFive(kv.KeyspaceRequests), kv.Invalid, "internal")
 }

@@ -72,7 +72,7 @@ func (c *restrict) apply(s *state) result {
 // says otherwise (rule Q12). The default is not stored, so that kvcli can tell it from an
 // administrator's choice, and backups do not copy it.
 func (s *state) protectedByDefault(k keyspaceRecord) bool {
-	return k.Own() && !k.dropped() && s.version >= kv.VersionGuards
+	return k.Own() && !k.dropped() && s.version >= sinceGuards
 }
 
 // checkUnprotected returns an error if a keyspace must not be dropped.
@@ -200,5 +200,5 @@ func (ar *adminRequests) planRestriction(r *kv.RestrictionChange) (*restrict, *k
 	if err != nil {
 		return nil, err
 	}
-	return c, ar.versions.require("limits and protected keyspaces", kv.VersionRestrictions)
+	return c, nil
 }

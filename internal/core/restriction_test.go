@@ -43,29 +43,3 @@ func TestInternalKeyspacesAreProtected(t *testing.T) {
 		f.must(f.drop(q.Name))
 	}
 }
-
-// Release 0.5.0 applies the same log until the cluster has reached the version.
-func TestGuardsWaitForTheirVersion(t *testing.T) {
-	f := newFakeCluster(t, Options{Self: 1})
-	f.found(3, 3, func(int) string { return "" })
-	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionGuards - 1})
-	f.run(5 * time.Second)
-	for _, q := range internalKeyspaces {
-		f.must(f.admin(&kv.AdminRequest{CreateKeyspace: &q}))
-	}
-	f.must(f.drop(kv.KeyspaceExpiry))
-	f.restrict(kv.RestrictionChange{Keyspace: kv.KeyspaceLeases, Protected: new(false)})
-	f.must(f.changeEtcdAuth(f.createRevisioned("etcd"), kv.EtcdAuthChange{Action: kv.EtcdReplace, Auth: kv.EtcdAuth{
-		Enabled: true, Users: []kv.EtcdUser{{Name: "root", Roles: []string{"root"}}},
-	}}))
-	f.must(f.drop("etcd"))
-	dropped := f.m.Records().DroppedEtcdAuth
-	f.createRevisioned("etcd")
-	if p := f.policy(0).Policy; len(p.Restrictions)+len(p.Etcd)+len(dropped) != 0 {
-		t.Errorf("the core stores %+v, %+v and %+v", p.Restrictions, p.Etcd, dropped)
-	}
-	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionGuards})
-	f.run(time.Second)
-	f.wantError(f.drop(kv.KeyspaceLeases), kv.Invalid, "internal")
-	f.wantError(f.drop(kv.KeyspaceRequests), kv.Invalid, "internal")
-}

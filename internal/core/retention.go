@@ -80,7 +80,6 @@ type Retain struct {
 	Revision   kv.Revision
 	Retentions []KeyspaceRetention // keyspaces with an explicit retention, sorted by ID
 
-	// The fields below are set from kv.VersionUpkeep on.
 	CoreVoters  []kv.NodeID
 	Expiry      kv.KeyspaceID // ID of kv.KeyspaceExpiry; 0 if it does not exist
 	Quotas      bool          // a quota exists, so the leaders of Expiry must report Charges
@@ -105,7 +104,7 @@ func (h *holds) retain(loop int) Retain {
 		}
 		return true
 	})
-	if _, ok := h.state.partition(kv.SystemPartition); !ok || h.state.version < kv.VersionUpkeep {
+	if _, ok := h.state.partition(kv.SystemPartition); !ok {
 		return k
 	}
 	k.Quotas = len(h.state.quotas) > 0

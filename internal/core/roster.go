@@ -14,7 +14,6 @@ type roster struct {
 	state      *state
 	partitions *partitionTable
 	nodes      *nodeTable
-	versions   *versions
 	operators  *operators
 	plans      *plans
 	admin      *adminRequests
@@ -80,11 +79,7 @@ func (ro *roster) response(outcome kv.MemberOutcome, added kv.NodeID) *kv.AdminR
 
 // change proposes the next command for a request, or responds at once if there is none.
 func (ro *roster) change(id RequestID, r *kv.MemberChange) {
-	err := ro.versions.require("changes of etcd members", kv.VersionMembers)
-	if err == nil {
-		err = checkMemberChange(r)
-	}
-	if err != nil {
+	if err := checkMemberChange(r); err != nil {
 		ro.env.sink.Reply(id, nil, err)
 		return
 	}

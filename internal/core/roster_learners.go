@@ -26,14 +26,14 @@ type learnerMember struct {
 // That is so if its promotion would add a voter to each.
 func (s *state) getsAllPartitions(n kv.NodeInfo) bool {
 	active := n.Nonce != 0 && !n.Replaced && !s.displaced[n.ID] && s.duties[n.ID] == kv.DutyActive
-	return s.version >= kv.VersionMemberCopies && s.roster[n.ID].stage == stageLearner && active &&
+	return s.roster[n.ID].stage == stageLearner && active &&
 		s.remainingNodes() < min(s.cluster.Replicas, CoreVotersMax)
 }
 
 // note adds a node to the plan if it must not get votes.
 func (l *learnerPlan) note(s *state, n kv.NodeInfo, view placement.Node) {
 	stage := s.roster[n.ID].stage
-	if s.version >= kv.VersionMemberCopies && (stage == stageLearner || stage == stageRemoving) {
+	if stage == stageLearner || stage == stageRemoving {
 		keeps := s.getsAllPartitions(n) && view.Liveness != kv.NodeDead
 		takes := keeps && view.Liveness == kv.NodeLive && !view.Full
 		l.members = append(l.members, learnerMember{n.ID, keeps, takes, "the node is an etcd learner"})

@@ -102,7 +102,7 @@ func (s *state) memberVoters() int {
 // memberCopies returns the number of voters that gives one to each of up to five etcd members, or 0
 // unless kvd etcd founded the cluster (rule O4). It is not stored, so it falls when a node leaves.
 func (s *state) memberCopies() int {
-	if s.version < kv.VersionMemberCopies || len(s.roster) == 0 || s.cluster.Replicas < CoreVotersMax {
+	if len(s.roster) == 0 || s.cluster.Replicas < CoreVotersMax {
 		return 0
 	}
 	return min(s.remainingNodes(), CoreVotersMax)

@@ -183,11 +183,6 @@ func TestTwoFoundersWithNamesBothVote(t *testing.T) {
 	f.wantReplicasOn(1, 2)
 }
 
-func TestMemberChangesWaitForTheClusterVersion(t *testing.T) {
-	f := founded(t)
-	f.wantError(f.admin(&kv.AdminRequest{SetDuty: &kv.SetDuty{Member: new(remove(3))}}), kv.Unavailable, "cluster version 9")
-}
-
 // awaitHealthy runs the cluster until the core awaits nothing for a node.
 func (f *fakeCluster) awaitHealthy(n kv.NodeID) {
 	f.t.Helper()

@@ -40,7 +40,6 @@ type splits struct {
 	state      *state
 	partitions *partitionTable
 	events     *eventLog
-	versions   *versions
 	operators  *operators
 	reports    *reports
 	admin      *adminRequests
@@ -96,7 +95,7 @@ func (sp *splits) request(id RequestID, r *kv.Split) {
 	case len(r.Key) == 0:
 		err = kv.Errorf(kv.Invalid, "the split key is empty; specify the first key of the new partition")
 	default:
-		err = cmp.Or(checkSplitAt([][]byte{r.Key}), sp.versions.require("splits", kv.VersionSplits))
+		err = checkSplitAt([][]byte{r.Key})
 	}
 	if err != nil {
 		sp.env.sink.Reply(id, nil, err)

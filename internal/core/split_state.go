@@ -64,7 +64,7 @@ func (c *reserveSplit) apply(s *state) result {
 // split. Before version 9, all initial replicas had to exist, so one node that was down at creation
 // time prevented every split.
 func (k keyspaceRecord) established(v kv.Version) bool {
-	return k.Phase == phaseReady || k.Phase == phaseCreating && v >= kv.VersionEarlySplits
+	return k.Phase == phaseReady || k.Phase == phaseCreating && v >= sinceEarlySplits
 }
 
 func (k keyspaceRecord) splittable(v kv.Version) bool {
@@ -107,7 +107,7 @@ func (s *state) putUpperHalf(old *kv.Descriptor, at kv.Key) kv.PartitionID {
 	_, upper := old.Split(at, s.splits.next[old.Partition])
 	s.deleteReservation(old.Partition)
 	s.putPartition(upper)
-	if s.version >= kv.VersionMerges {
+	if s.version >= sinceMerges {
 		s.putAutomatic(upper.Partition)
 	}
 	s.splits.newborn[upper.Partition] = upper.NextReplica

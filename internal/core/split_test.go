@@ -146,8 +146,6 @@ func TestSplitsByHand(t *testing.T) {
 }
 
 func TestSplitsRefused(t *testing.T) {
-	old := founded(t)
-	old.wantError(old.split("default", "m"), kv.Unavailable, "require cluster version 8")
 	f := newest(t, 3, Options{})
 	f.reply(f.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: "r", Scheme: kv.SchemeRevisioned}}))
 	f.wantError(f.split("r", "m"), kv.Invalid, "revisioned")

@@ -88,7 +88,7 @@ func (s *story) do(t *testing.T, d *datadriven.TestData) string {
 }
 
 func (s *story) found(t *testing.T, d *datadriven.TestData) {
-	opts := Options{Self: 1, DeadAfter: time.Duration(intArg(t, d, "dead", 10)) * time.Second}
+	opts := Options{Self: 1, DeadAfter: time.Duration(intArg(t, d, "dead", 10)) * time.Second, CompareEvery: -1}
 	s.f = newFakeCluster(t, opts)
 	zones := intArg(t, d, "zones", 1)
 	s.f.found(intArg(t, d, "nodes", 3), intArg(t, d, "replicas", 3), func(i int) string {

@@ -49,7 +49,7 @@ func decodeTimelines(d *kv.Decoder) (all []kv.Timeline) {
 // core has no randomness, so the ID combines cluster time with the nanoseconds of the monotonic
 // clock.
 func (m *Machine) proposeBound(bound kv.Timestamp) {
-	if o := m.lead.oracle; !o.hasTimeline && m.state.version >= kv.VersionTimelines {
+	if o := m.lead.oracle; !o.hasTimeline {
 		o.hasTimeline = true
 		m.lead.env.propose(&beginTimeline{ID: uint64(bound) + uint64(o.clockAt)})
 	}

@@ -40,9 +40,6 @@ func (m *Machine) TransactionReport(from kv.NodeID, r *TransactionReport) {
 }
 
 func (dr *drops) handleReport(from kv.NodeID, r *TransactionReport) {
-	if dr.state.version < kv.VersionSeals {
-		return
-	}
 	dr.markDrained(r.Drained)
 	for i := range r.Unresolved {
 		u := &r.Unresolved[i]

@@ -24,7 +24,7 @@ type Ability struct {
 	Speaks kv.Version // newest version to which the node agrees
 	Marked kv.Version // version that a release must support to open the node's store
 	// Held is set if the operator has limited Speaks (V8). Marking is set while the node writes the
-	// first mark of an upgrade. Only leaders that support kv.VersionHolds understand the two.
+	// first mark of an upgrade.
 	Held, Marking bool
 }
 
@@ -59,15 +59,6 @@ func (c *raiseVersion) apply(s *state) result {
 		s.put(keyVersion, appendNumber(nil, uint64(c.Version)))
 	}
 	return result{}
-}
-
-// InitVersion proposes the version for which all founders have marked their stores. It is called
-// right after InitCluster, so that the cluster has every feature from the start, even if it loses a
-// node immediately.
-func (m *Machine) InitVersion(v kv.Version) {
-	if m.lead != nil && m.state.cluster == nil && v > kv.VersionOldest {
-		m.lead.env.propose(&raiseVersion{Version: v})
-	}
 }
 
 // versions raises the cluster version once all nodes support a newer one.
@@ -173,6 +164,15 @@ func (vs *versions) allConfirm() bool {
 	return all
 }
 
+// raiseToFloor lifts the state of an old cluster to kv.VersionFloor (V11). It waits for no node, because
+// only marked stores can receive the entry (V4). A leader calls it before it proposes anything else, so
+// the rest of the leader may rely on every feature of the floor.
+func (vs *versions) raiseToFloor() {
+	if vs.state.cluster != nil && vs.state.version < kv.VersionFloor {
+		vs.env.propose(&raiseVersion{Version: kv.VersionFloor})
+	}
+}
+
 // maybeRaise advances the upgrade if all nodes support a newer version.
 func (vs *versions) maybeRaise() {
 	if vs.state.cluster == nil {
@@ -181,6 +181,8 @@ func (vs *versions) maybeRaise() {
 	now := vs.state.version
 	supported, marked := vs.abilities()
 	switch {
+	case now < kv.VersionFloor:
+		vs.raiseToFloor() // the first proposal may have been dropped
 	case supported <= now:
 		vs.next = nextVersion{}
 	case supported != vs.next.to:

@@ -34,7 +34,7 @@ func TestHeldVersion(t *testing.T) {
 	u := newUpgrading(t)
 	u.install(previous, 1, 2, 3)
 	u.live(30 * time.Second)
-	u.want(3, previous, "with the hold on all nodes")
+	u.want(0, previous, "with the hold on all nodes")
 	u.says(kv.RollbackPossible, "--cluster-version-max on these nodes: 1 2 3;", "restart each node without")
 	if err := u.m.lead.versions.require("features", kv.VersionNewest); err.Kind != kv.Invalid || !strings.Contains(err.Message, "--cluster-version-max") {
 		t.Errorf("a feature of the next version is refused with %v", err)
@@ -47,7 +47,7 @@ func TestHeldVersion(t *testing.T) {
 	u.live(10 * time.Second)
 	u.says(kv.RollbackPossible, "continues without nodes that have been down for 20s")
 	u.live(20 * time.Second)
-	u.want(3, kv.VersionNewest, "once the only node with the hold is dead")
+	u.want(2, kv.VersionNewest, "once the only node with the hold is dead")
 	u.says(kv.RollbackImpossible)
 }
 
@@ -64,7 +64,7 @@ func TestLastNodeDiesAtOnce(t *testing.T) {
 		u.nodes[3].alive = false
 		u.live(6 * time.Second)
 		if runs <= wait {
-			u.want(0, kv.VersionOldest, "after the last node has run for "+runs.String())
+			u.want(0, kv.VersionFloor, "after the last node has run for "+runs.String())
 		}
 		want := kv.RollbackPossible
 		if len(u.marked) > 0 {

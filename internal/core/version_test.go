@@ -1,6 +1,7 @@
 package core
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 	"time"
@@ -52,17 +53,17 @@ func (u *upgrading) want(marked int, version kv.Version, when string) {
 
 func TestVersionRisesOnceAllNodesSpeakIt(t *testing.T) {
 	u := newUpgrading(t)
-	u.want(0, kv.VersionOldest, "with old programs")
+	u.want(0, kv.VersionFloor, "with old programs")
 	u.programs[1], u.programs[2] = kv.VersionNewest, kv.VersionNewest
 	u.live(30 * time.Second)
-	u.want(0, kv.VersionOldest, "with one old program")
+	u.want(0, kv.VersionFloor, "with one old program")
 	if s := u.m.status().Upgrade; !strings.Contains(s, "supports it: 3;") {
 		t.Errorf("the operator is told %q", s)
 	}
 	u.programs[3] = kv.VersionNewest
 	u.markable = false
 	u.live(10 * time.Second)
-	u.want(0, kv.VersionOldest, "while no store can be marked")
+	u.want(0, kv.VersionFloor, "while no store can be marked")
 	u.markable = true
 	u.live(10 * time.Second)
 	u.want(3, kv.VersionNewest, "with new programs")
@@ -75,8 +76,7 @@ func TestVersionRisesOnceAllNodesSpeakIt(t *testing.T) {
 	}
 }
 
-// TestRevisionedKeyspaces checks that a revisioned keyspace requires its cluster version, and has
-// one partition and no retention.
+// TestRevisionedKeyspaces checks that a revisioned keyspace has one partition and no retention.
 func TestRevisionedKeyspaces(t *testing.T) {
 	u := newUpgrading(t)
 	ask := func(q *kv.AdminRequest) error {
@@ -91,13 +91,6 @@ func TestRevisionedKeyspaces(t *testing.T) {
 		q.Scheme = kv.SchemeRevisioned
 		return ask(&kv.AdminRequest{CreateKeyspace: &q})
 	}
-	if err := create(kv.CreateKeyspace{Name: "early"}); kv.KindOf(err) != kv.Unavailable || !strings.Contains(err.Error(), "require cluster version 8") {
-		t.Errorf("before the nodes speak the version: %v", err)
-	}
-	for n := range u.nodes {
-		u.programs[n] = kv.VersionNewest
-	}
-	u.live(20 * time.Second)
 	for _, bad := range []kv.CreateKeyspace{{Name: "a", Partitions: 2}, {Name: "a", SplitAt: [][]byte{[]byte("m")}}, {Name: "a", Retention: time.Hour}} {
 		if err := create(bad); kv.KindOf(err) != kv.Invalid {
 			t.Errorf("creating %+v returned %v, want it refused", bad, err)
@@ -123,8 +116,7 @@ func TestRevisionedKeyspaces(t *testing.T) {
 	}
 }
 
-// TestOwnKeyspaces checks that the internal keyspaces have reserved names, and require their
-// cluster version.
+// TestOwnKeyspaces checks that the internal keyspaces have reserved names.
 func TestOwnKeyspaces(t *testing.T) {
 	u := newUpgrading(t)
 	create := func(name string, s kv.Scheme) *kv.Error {
@@ -132,13 +124,6 @@ func TestOwnKeyspaces(t *testing.T) {
 		u.live(time.Second)
 		return u.replies[id].err
 	}
-	if err := create(kv.KeyspaceExpiry, kv.SchemeRange); err == nil || err.Kind != kv.Unavailable || !strings.Contains(err.Message, "keys with a TTL require cluster version 8") {
-		t.Errorf("before the nodes speak the version: %v", err)
-	}
-	for n := range u.nodes {
-		u.programs[n] = kv.VersionNewest
-	}
-	u.live(20 * time.Second)
 	if err := create(kv.KeyspaceExpiry, kv.SchemeHash); err == nil || err.Kind != kv.Invalid {
 		t.Errorf("of another scheme: %v", err)
 	}
@@ -150,6 +135,21 @@ func TestOwnKeyspaces(t *testing.T) {
 	}
 }
 
+// TestOldCoreRisesToTheFloorAtOnce checks that the raise is a leader's first command, and waits for no
+// node (rule V11).
+func TestOldCoreRisesToTheFloorAtOnce(t *testing.T) {
+	u := newUpgrading(t)
+	u.m.state.version = kv.VersionOldest
+	u.nodes[3].alive = false
+	u.elect()
+	if raise := encodeCommand(proposed{command: &raiseVersion{Version: kv.VersionFloor}}); !bytes.Equal(u.queue[0], raise) {
+		t.Errorf("the first command is %x, want %x", u.queue[0], raise)
+	}
+	u.queue = nil // the proposal is dropped
+	u.live(5 * time.Second)
+	u.want(0, kv.VersionFloor, "while a node is down")
+}
+
 func TestVersionWaitsForNodesThatMayComeBackOld(t *testing.T) {
 	u := newUpgrading(t)
 	for n := range u.nodes {
@@ -158,10 +158,10 @@ func TestVersionWaitsForNodesThatMayComeBackOld(t *testing.T) {
 	u.live(time.Second)
 	delete(u.programs, 3) // node 3 rolls back before the others could mark their stores
 	u.live(10 * time.Second)
-	u.want(0, kv.VersionOldest, "after one node went back")
+	u.want(0, kv.VersionFloor, "after one node went back")
 	u.nodes[3].alive = false
 	u.live(10 * time.Second)
-	u.want(0, kv.VersionOldest, "while one node is down")
+	u.want(0, kv.VersionFloor, "while one node is down")
 	u.live(20 * time.Second)
 	u.want(2, kv.VersionNewest, "when it counts as dead")
 }

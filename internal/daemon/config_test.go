@@ -149,7 +149,7 @@ func TestBadSettingsAreNamed(t *testing.T) {
 		"retention of 9m0s":        {args: []string{"--data", "d", "--retention", "9m"}},
 		"hold-max 5m0s":            {environ: []string{"KVD_HOLD_MAX=5m", "KVD_DATA=d"}},
 		"cluster-version-max is 9": {file: "data = 'd'\ncluster-version-max = 9\n"},
-		"only versions 10 to":      {environ: []string{"KVD_CLUSTER_VERSION_MAX=110", "KVD_DATA=d"}},
+		"only versions 12 to":      {environ: []string{"KVD_CLUSTER_VERSION_MAX=110", "KVD_DATA=d"}},
 		"be a cluster version":     {args: []string{"--data", "d", "--cluster-version-max", "0.5.0"}},
 		"four heartbeat intervals": {args: []string{"--data", "d", "--support-duration", "1ns"}},
 	} {

@@ -8,7 +8,6 @@ import (
 	"github.com/kvd-db/kvd/internal/etcd/takeover"
 	"github.com/kvd-db/kvd/internal/host"
 	"github.com/kvd-db/kvd/internal/logging"
-	"github.com/kvd-db/kvd/kv"
 )
 
 // etcdFiles looks after etcd's part of the data directory. It finishes an import, and then keeps etcd
@@ -38,10 +37,9 @@ func (f *etcdFiles) prepare(ctx context.Context, n listenerNode) error {
 	return nil
 }
 
-// tend marks etcd's files as outdated, unless the node can still be rolled back to a release that
-// needs them unchanged. It also replaces a notice that was deleted.
+// tend marks etcd's files as outdated. It also replaces a notice that was deleted.
 func (f *etcdFiles) tend(n listenerNode) {
-	if f.move != nil && n.host.Version() >= kv.VersionMemberCopies {
+	if f.move != nil {
 		if err := f.move.Retire(); err != nil {
 			n.log.Error("etcd's files in the data directory may pass for current data", "error", errorMessage(err))
 		}

@@ -301,11 +301,11 @@ func TestWrongCommandLines(t *testing.T) {
 func TestVersionAndConfigPrint(t *testing.T) {
 	code, stdout, _ := outcome(t, "version", "-o", "json")
 	var v versionInfo
-	if err := json.Unmarshal([]byte(stdout), &v); code != exitOK || err != nil || v.StorageFormat != host.StoreFormat || v.Protocol != host.PeerProtocol || v.Oldest != kv.VersionOldest || v.Go == "" {
+	if err := json.Unmarshal([]byte(stdout), &v); code != exitOK || err != nil || v.StorageFormat != host.StoreFormat || v.Protocol != host.PeerProtocol || v.Oldest != kv.VersionFloor || v.Go == "" {
 		t.Errorf("code %d, %q, %v", code, stdout, err)
 	}
 	code, stdout, _ = outcome(t, "version")
-	if want := fmt.Sprintf("protocols %d to %d\n", kv.VersionOldest, kv.VersionNewest); code != exitOK || !strings.HasSuffix(stdout, want) {
+	if want := fmt.Sprintf("protocols %d to %d\n", kv.VersionFloor, kv.VersionNewest); code != exitOK || !strings.HasSuffix(stdout, want) {
 		t.Errorf("code %d, %q; want %q", code, stdout, want)
 	}
 	code, stdout, _ = outcome(t, "config", "print", "--locality", "zone=a")

@@ -33,7 +33,7 @@ func currentVersion() versionInfo {
 	}
 	return versionInfo{
 		Version: b.Version, Commit: cmp.Or(b.Commit, "unknown"), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
-		StorageFormat: host.StoreFormat, Protocol: host.PeerProtocol, Oldest: kv.VersionOldest,
+		StorageFormat: host.StoreFormat, Protocol: host.PeerProtocol, Oldest: kv.VersionFloor,
 	}
 }
 

@@ -72,7 +72,7 @@ func (x *shard) sweep(ctx context.Context, c cluster, index kv.Keyspace) {
 // locate updates the shard's locators, unless an update is running. It is independent of the sweeps,
 // because the first update of a large shard takes long.
 func (x *shard) locate(c cluster, index kv.Keyspace) {
-	if r := c.options.Router; r.ClusterVersion() >= kv.VersionLifetimes && x.locating.TryLock() {
+	if r := c.options.Router; x.locating.TryLock() {
 		defer x.locating.Unlock()
 		store := countingStore{lifetime.Store{Router: r, Context: c.ctx}, &x.added}
 		r.ReportRetry("updating the locators of expiring keys", locator.Update(store, index, x.No))

@@ -106,7 +106,7 @@ func (t *clientCerts) expiring(now time.Time) (soon []clientCert) {
 
 // problems logs the certificates that expire soon, and returns them as one piece of advice. An
 // expired one is advice too, because it does not make the cluster unhealthy.
-func (t *clientCerts) problems(version kv.Version) []kv.Problem {
+func (t *clientCerts) problems() []kv.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
@@ -126,7 +126,7 @@ func (t *clientCerts) problems(version kv.Version) []kv.Problem {
 			named = append(named, fmt.Sprintf("the client certificate of user %.64q %s at %s", c.user, verb, at))
 		}
 	}
-	if len(soon) == 0 || version < kv.VersionAdvice {
+	if len(soon) == 0 {
 		return nil
 	}
 	if more := len(soon) - len(named); more > 0 {

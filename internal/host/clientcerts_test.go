@@ -20,7 +20,7 @@ func TestClientCertificateAdvice(t *testing.T) {
 		expect := func(after time.Duration, want string) {
 			t.Helper()
 			time.Sleep(after)
-			got := c.problems(kv.VersionAdvice)
+			got := c.problems()
 			if want == "" && got != nil || want != "" && (len(got) != 1 || got[0].Sort != kv.SortAdvice || !strings.Contains(got[0].Text, want)) {
 				t.Fatalf("got %v, want %q", got, want)
 			}
@@ -29,8 +29,9 @@ func TestClientCertificateAdvice(t *testing.T) {
 		closeOld := c.presented("app", old)
 		expect(59*day, "")
 		expect(2*day, `user "app" expires`) // on a connection that is two months old
-		if got := c.problems(kv.VersionAdvice - 1); got != nil || strings.Count(log.String(), "user=app") != 1 {
-			t.Errorf("an older core would get %v, and the log has %q", got, &log)
+		c.problems()
+		if strings.Count(log.String(), "user=app") != 1 {
+			t.Errorf("the log has %q", &log)
 		}
 		closeNew := c.presented("app", renewed)
 		expect(30*day, `user "app" expired`)

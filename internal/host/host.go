@@ -103,7 +103,7 @@ func Open(o Options) (*Host, error) {
 	h.tls = certificates{folder: o.Network.Certs, insecure: o.Network.Insecure, log: o.Log}
 	h.tls.clients = &clientCerts{log: o.Log.Named("certs"), uses: map[clientCert]*certUse{}}
 	h.checks.feeds = &h.metrics.requests.feeds
-	h.AddCheck(func() []kv.Problem { return h.tls.problems(h.Version()) })
+	h.AddCheck(h.tls.problems)
 	if n := o.Limits.MemoryBytes; n > 0 {
 		h.memory = memory.New(n)
 		h.AddCheck(memoryCheck(h.memory))
@@ -113,7 +113,7 @@ func Open(o Options) (*Host, error) {
 	h.life.woken = make(chan struct{})
 	h.AddCheck(h.checkForeigners)
 	h.AddCheck(h.checkLinks)
-	h.AddCheck(func() []kv.Problem { return h.tls.clients.problems(h.Version()) })
+	h.AddCheck(h.tls.clients.problems)
 	h.AddCheck(h.versionMaxCheck())
 	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
 	h.guard.Cluster = h

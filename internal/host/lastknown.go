@@ -32,8 +32,6 @@ const (
 	lastKnownFile        = "last-known"
 	lastKnownMagic       = "KVDKNOWN"
 	lastKnownHeaderBytes = len(lastKnownMagic) + 12
-	// lastKnownVersion is the first cluster version at which the file is written.
-	lastKnownVersion kv.Version = 9
 )
 
 // replicaTimeSlack is how far the timestamp stored in an up-to-date replica of the core can trail
@@ -65,9 +63,6 @@ func (h *Host) Remember(s *kv.Status, t *kv.Topology) {
 
 func (k *lastKnown) store(r *clusterRecord) {
 	k.record.Store(r)
-	if r.status.Version < lastKnownVersion {
-		return
-	}
 	if b, err := r.encode(); err == nil {
 		// A failure is not logged: the log and the engine already report disk problems.
 		_ = durable.WriteFile(k.dir.File(lastKnownFile), b, durable.Unsynced)

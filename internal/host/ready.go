@@ -43,9 +43,6 @@ const (
 	// leaderlessWaitMax is how long a leaderless partition keeps this node unready. After that,
 	// other nodes are assumed to be the cause.
 	leaderlessWaitMax = 10 * time.Second
-	// newReplicasWaitMax is how long a new node waits to be assigned more replicas after its own
-	// have caught up, in a cluster below kv.VersionMemberCopies.
-	newReplicasWaitMax = 2 * time.Minute
 	// missingNodeWait is the time that the core needs to notice an unresponsive node.
 	missingNodeWait = 5 * time.Second
 	// readyWaitMax is how long a readiness query waits for a positive result. The node prints its
@@ -150,28 +147,25 @@ func (h *Host) coreSilent(r *running) string {
 
 // readinessCheck compares this node's replicas with those that the core has assigned to it.
 type readinessCheck struct {
-	host         *Host
-	running      *running
-	begun        time.Time
-	settled      bool // the node has been ready before, so it awaits no new replicas
-	starting     bool // the node has not been ready since it started
-	done         bool
-	learner      bool                           // the node is an etcd learner, so its replicas need no votes
-	incompleteAt time.Time                      // when a local replica was last behind; initially begun
-	leaderless   map[kv.PartitionID]time.Time   // when each partition was first seen without a leader
-	commits      map[kv.PartitionID]kv.LogIndex // the leaders' commit indexes at the last check
-	silent       map[kv.NodeID]bool             // live leaders that did not respond at the last check
+	host       *Host
+	running    *running
+	begun      time.Time
+	settled    bool // the node has been ready before, so it awaits no new replicas
+	starting   bool // the node has not been ready since it started
+	done       bool
+	learner    bool                           // the node is an etcd learner, so its replicas need no votes
+	leaderless map[kv.PartitionID]time.Time   // when each partition was first seen without a leader
+	commits    map[kv.PartitionID]kv.LogIndex // the leaders' commit indexes at the last check
+	silent     map[kv.NodeID]bool             // live leaders that did not respond at the last check
 }
 
 func newReadinessCheck(h *Host, r *running, settledBefore bool) *readinessCheck {
-	now := time.Now()
 	return &readinessCheck{
-		host:         h,
-		running:      r,
-		begun:        now,
-		incompleteAt: now,
-		settled:      settledBefore,
-		leaderless:   map[kv.PartitionID]time.Time{},
+		host:       h,
+		running:    r,
+		begun:      time.Now(),
+		settled:    settledBefore,
+		leaderless: map[kv.PartitionID]time.Time{},
 	}
 }
 
@@ -185,12 +179,9 @@ func (c *readinessCheck) run(ctx context.Context) string {
 			h.address, listed)
 	}
 	// The core's count comes first, so that the topology has every replica that it no longer counts.
-	counted := h.dir.Current().Oldest() >= kv.VersionMemberCopies
-	if counted || !c.settled && h.options.EtcdMember && h.Version() >= kv.VersionMembers {
-		waits := c.askRoster(ctx)
-		if waits != "" {
-			return waits
-		}
+	waits := c.askRoster(ctx)
+	if waits != "" {
+		return waits
 	}
 	a, err := h.askCore(ctx, c.running, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
 	if err != nil {
@@ -215,13 +206,12 @@ func (c *readinessCheck) run(ctx context.Context) string {
 		return err.Error()
 	}
 	var lacks []string
-	member, others := false, false
+	others := false
 	for _, p := range a.Topology.Partitions {
 		if _, mine := p.Descriptor.ReplicaOn(own.Info.ID); !mine {
 			others = true
 			continue
 		}
-		member = true
 		why := c.replicaShortfall(&p, own, before)
 		if why != "" {
 			lacks = append(lacks, why)
@@ -229,7 +219,6 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	}
 	switch {
 	case len(lacks) > 0:
-		c.incompleteAt = time.Now()
 		return summary(lacks)
 	case listed == "": // the node registry has not arrived from the core yet
 		return "waiting for the cluster's registry"
@@ -239,8 +228,6 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	case early && len(c.running.peers.Missing()) > 0:
 		return fmt.Sprintf("waiting for nodes %v: this node is new and may have to take over their replicas",
 			c.running.peers.Missing())
-	case !counted && !c.learner && c.awaitsMore(member):
-		return c.awaitsReplicas(ctx)
 	}
 	return ""
 }
@@ -263,13 +250,9 @@ func (c *readinessCheck) askRoster(ctx context.Context) string {
 	case !self.Joined || c.host.options.EtcdMember && self.Name == "": // the first name raises the numbers of voters
 		return "waiting until the cluster lists this node as a member"
 	case self.Awaited > 0:
-		return lackReplicas(self.Awaited)
+		return fmt.Sprintf("%d partitions lack replicas, and this new node is expected to receive some", self.Awaited)
 	}
 	return ""
-}
-
-func lackReplicas(partitions int) string {
-	return fmt.Sprintf("%d partitions lack replicas, and this new node is expected to receive some", partitions)
 }
 
 // summary joins the first few descriptions and counts the rest.
@@ -381,25 +364,6 @@ func (c *readinessCheck) replicaShortfall(
 	last, known := before[p]
 	if has := own.Replicas[i].Applied; has < commit && (!known || has < last) {
 		return fmt.Sprintf("partition %d: this node's replica has applied %d of %d log entries", p, has, commit)
-	}
-	return ""
-}
-
-// awaitsMore reports whether the node should wait to be assigned more replicas. Other partitions
-// may stay under-replicated forever, so a node whose own replicas have all caught up waits for at
-// most newReplicasWaitMax.
-func (c *readinessCheck) awaitsMore(member bool) bool {
-	return !c.settled && (!member || time.Since(c.incompleteAt) < newReplicasWaitMax)
-}
-
-// awaitsReplicas stands in for askRoster in a cluster below kv.VersionMemberCopies.
-func (c *readinessCheck) awaitsReplicas(ctx context.Context) string {
-	a, err := c.host.askCore(ctx, c.running, &kv.AdminRequest{Status: &kv.StatusQuery{}})
-	if err != nil {
-		return fmt.Sprintf("waiting for the cluster's core to report whether replicas are missing: %v", err)
-	}
-	if n := a.Status.Partitions; n.UnderReplicated+n.Unknown > 0 {
-		return lackReplicas(n.UnderReplicated + n.Unknown)
 	}
 	return ""
 }

@@ -55,26 +55,6 @@ func TestWhatAReplicaIsShortOf(t *testing.T) {
 	}
 }
 
-func TestHowLongReplicasOfOthersAreAwaited(t *testing.T) {
-	for name, x := range map[string]struct {
-		settled, member bool
-		whole           time.Duration // since its own replicas lacked something
-		want            bool
-	}{
-		"new, with nothing yet":          {whole: 2 * newReplicasWaitMax, want: true},
-		"new, its replicas just came":    {member: true, want: true},
-		"new, and nothing more comes":    {member: true, whole: newReplicasWaitMax},
-		"settled before since the start": {settled: true, member: true},
-		"settled before, with nothing":   {settled: true},
-	} {
-		l := newReadinessCheck(nil, nil, x.settled)
-		l.incompleteAt = l.incompleteAt.Add(-x.whole)
-		if got := l.awaitsMore(x.member); got != x.want {
-			t.Errorf("%s: %v, want %v", name, got, x.want)
-		}
-	}
-}
-
 func TestTheNextLookComesSoon(t *testing.T) {
 	for took, want := range map[time.Duration]time.Duration{
 		time.Millisecond:       readyCheckMax,

@@ -97,7 +97,7 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 	d := &recovery.Description{
 		Cluster:     st.Cluster,
 		Incarnation: st.Incarnation,
-		Version:     st.Version(),
+		Version:     max(st.Reached, kv.VersionOldest), // that of the data, which may be below the floor
 		Clock:       wallTimestamp(),
 		Peers:       st.Peers,
 		Node:        kv.NodeInfo{ID: st.Node, Address: st.Address, Nonce: st.Nonce},
@@ -240,6 +240,10 @@ func (s *Survivor) Check(plan *recovery.Plan, restarted bool) error {
 func (s *Survivor) Begin(plan *recovery.Plan) error {
 	if s.Has(plan) {
 		return nil
+	}
+	// Apply runs old entries through this release's applier, which writes the formats of the floor (V11).
+	if err := s.dir.Update(func(st *Store) { st.Versions = st.Migrated() }); err != nil {
+		return s.incompleteError(err)
 	}
 	if err := s.markOldCopy(plan); err != nil {
 		return s.incompleteError(err)

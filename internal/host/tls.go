@@ -157,7 +157,7 @@ func (c *certificates) stop() {
 // problems returns a problem for each expired certificate, and advice for each that expires soon.
 // The report can still reach the core's leader, because established connections outlive the
 // certificate.
-func (c *certificates) problems(version kv.Version) (found []kv.Problem) {
+func (c *certificates) problems() (found []kv.Problem) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, x := range c.watched {
@@ -167,7 +167,7 @@ func (c *certificates) problems(version kv.Version) (found []kv.Problem) {
 			found = append(found, kv.Problem{Sort: kv.ProblemCertificates, Text: fmt.Sprintf(
 				"its %s certificate expired at %s, so new connections fail; %s",
 				x.name, end.UTC().Format(time.RFC3339), remedy)})
-		case left < expiryWarnBefore && version >= kv.VersionAdvice:
+		case left < expiryWarnBefore:
 			found = append(found, kv.Problem{Sort: kv.SortAdvice, Text: fmt.Sprintf(
 				"its %s certificate expires at %s; %s", x.name, end.UTC().Format(time.RFC3339), remedy)})
 		}

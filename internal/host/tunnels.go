@@ -126,8 +126,8 @@ func (h *Host) extendNodeTunnel(r *running, c net.Conn, q relay.Request, to kv.N
 		return noTarget("node %d does not know node %d", h.node.Load(), to)
 	}
 	leg := x.State()
-	if !leg.Up || leg.Via != route.Direct || leg.Protocol < kv.VersionRoutes {
-		return noTarget("node %d has no direct link to node %d that can carry a tunnel", h.node.Load(), to)
+	if !leg.Up || leg.Via != route.Direct {
+		return noTarget("node %d has no direct link to node %d", h.node.Load(), to)
 	}
 	return h.extendTunnel(c, relay.NodeMagic, leg.Address, q)
 }

@@ -37,8 +37,8 @@ func (h *Host) markVersions(r *running, v node.Versions) error {
 	return nil
 }
 
-// ClusterVersionMaxMin is the lowest value of Options.ClusterVersionMax. A return to the releases
-// before that version is not tested.
+// ClusterVersionMaxMin is the lowest value of Options.ClusterVersionMax, as in release 0.6.0. A value
+// below kv.VersionFloor starts a node only if its store's mark outranks it.
 const ClusterVersionMaxMin = 10
 
 // validateVersionMax also refuses versions that do not exist yet, because a mistyped value would
@@ -47,7 +47,7 @@ func (o *Options) validateVersionMax() error {
 	if v := o.ClusterVersionMax; v != 0 && (v < ClusterVersionMaxMin || v > kv.VersionNewest) {
 		return kv.Errorf(kv.Invalid,
 			"cluster-version-max is %d, but this release can hold only versions %d to %d; use the version that kvcli status shows, or 0 to let it advance",
-			v, ClusterVersionMaxMin, kv.VersionNewest)
+			v, kv.VersionFloor, kv.VersionNewest)
 	}
 	return nil
 }
@@ -69,9 +69,6 @@ func (h *Host) versionMaxCheck() func() []kv.Problem {
 			h.options.Log.Warn(
 				"the store is marked for a version above --cluster-version-max, so a kvd without that version cannot open it",
 				"marked", s.Oldest(), "max", limit)
-		}
-		if s.Version() < kv.VersionAdvice {
-			return nil
 		}
 		return []kv.Problem{{Sort: kv.SortAdvice, Text: fmt.Sprintf(
 			"its --cluster-version-max is %d, but its store is already marked for version %d; raise or remove the setting", limit, s.Oldest())}}

@@ -226,7 +226,6 @@ const (
 	ClaimNotExtended       Mutant = "ClaimNotExtended"       // an extension leaves a claim's time unchanged
 	SpansUnclaimed         Mutant = "SpansUnclaimed"         // a protected read does not claim its ranges
 	AdditionsExclude       Mutant = "AdditionsExclude"       // additions take exclusive locks
-	AddLocksEarly          Mutant = "AddLocksEarly"          // additions take add locks at any cluster version
 	NewcomerBounds         Mutant = "NewcomerBounds"         // an add lock is granted if its own bounds hold
 	FoldOnArrival          Mutant = "FoldOnArrival"          // add locks are folded in the order in which their outcomes arrive
 	RestoredFloor          Mutant = "RestoredFloor"          // a new leader assumes that restored add locks commit above the timestamps that it knows
@@ -285,7 +284,6 @@ const (
 
 // Mutants of validation without locks (rules K3 to K7).
 const (
-	ValidationEarly        Mutant = "ValidationEarly"        // reads are validated without locks at any cluster version
 	ValidationNoAwait      Mutant = "ValidationNoAwait"      // a validation does not wait for in-flight writes
 	ValidationIgnoresLocks Mutant = "ValidationIgnoresLocks" // a validation ignores the locks of committed transactions
 	ValidationNoLease      Mutant = "ValidationNoLease"      // a leader confirms reads without its lease

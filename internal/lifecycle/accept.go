@@ -40,6 +40,8 @@ func (p *Process) accept(t Task, req *peerpb.FormRequest) error {
 			refused = kv.Errorf(kv.Denied, "the data directory of the node at %s was wiped after the cluster began to form; wipe the data directories of all nodes", p.Address)
 		case req.GetVersion() > kv.VersionNewest:
 			refused = kv.Errorf(kv.Denied, "the cluster is being founded at version %d, but the kvd at %s supports versions up to %d; upgrade kvd on that node", req.GetVersion(), p.Address, kv.VersionNewest)
+		case req.GetVersion() < kv.VersionFloor:
+			refused = BelowFloor("one of the founders")
 		case agreed != nil:
 			refused = agreed
 		default:

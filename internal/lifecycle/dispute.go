@@ -71,7 +71,7 @@ func (p *Process) CheckWitness(t Task, peer kv.NodeID, address string) error {
 	in := reply.GetFrom()
 	p.noteAddresses(in, reply.GetOthers())
 	// A node that has been contradicted withholds its history while it exits.
-	withheld := len(in.GetHistory()) == 0 && in.GetSpeaks() >= kv.VersionIdentities
+	withheld := len(in.GetHistory()) == 0
 	if kv.NodeID(in.GetNodeId()) != peer || withheld && !isForeign(p.Machine.Store(), in) {
 		return kv.Errorf(kv.Unavailable, "node %d has refused this node, but has not stated its own history yet", peer)
 	}
@@ -127,11 +127,11 @@ func (p *Process) recordSides(s *survey) {
 }
 
 // raiseAlarmsForCopies reports the served copies that this node has met. A copy does so too, but it may
-// exit before the cluster has a quorum, or run release 0.4.0.
+// exit before the cluster has a quorum.
 func (p *Process) raiseAlarmsForCopies(t Task) {
 	copies := p.continuity.copies
 	for _, id := range slices.Sorted(maps.Keys(copies)) {
-		if copies[id] == nil || p.Machine.Store().Version() < kv.VersionIdentities || !p.coreResponds() {
+		if copies[id] == nil || !p.coreResponds() {
 			continue
 		}
 		_, err := p.Node.AskCore(t, &kv.AdminRequest{Join: copies[id]})

@@ -143,8 +143,11 @@ func checkCompatible(s *Store, answers []*introduction) error {
 			return kv.Errorf(kv.Denied, "the node at %s has a support duration of %s, but this node has %s; configure the same value on all nodes",
 				a.GetAddress(), time.Duration(a.GetSupportNanos()), s.Support)
 		}
-		if v := a.GetProtocol(); v < kv.VersionOldest || v > kv.VersionNewest {
-			return kv.Errorf(kv.Denied, "the node at %s belongs to a cluster at version %d, but this kvd supports versions %d to %d; run the same kvd version as that node", a.GetAddress(), v, kv.VersionOldest, kv.VersionNewest)
+		if a.GetSpeaks() < kv.VersionFloor {
+			return BelowFloor("the node at " + a.GetAddress())
+		}
+		if v := a.GetProtocol(); v > kv.VersionNewest {
+			return kv.Errorf(kv.Denied, "the node at %s belongs to a cluster at version %d, but this kvd supports versions %d to %d; run the same kvd version as that node", a.GetAddress(), v, kv.VersionFloor, kv.VersionNewest)
 		}
 	}
 	return nil
@@ -286,7 +289,7 @@ func (p *Process) notifyFounders(t Task, s *Store, byMajority bool) error {
 
 // sendFounders sends the list of founders to the node at an address.
 func (p *Process) sendFounders(t Task, s *Store, address string) error {
-	req := &peerpb.FormRequest{ClusterId: s.Cluster, Version: uint32(s.Reached)}
+	req := &peerpb.FormRequest{ClusterId: s.Cluster, Version: uint32(s.Version())}
 	for _, n := range s.Founders {
 		req.Founders = append(req.Founders, &peerpb.Founder{NodeId: uint64(n.ID), Address: n.Address, Nonce: n.Nonce, Locality: n.Locality})
 	}

@@ -9,20 +9,6 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-func TestOlderFounderKeepsTheFirstVersion(t *testing.T) {
-	v := newVillage(t)
-	v.older = "b:1"
-	a, b := v.start(v.empty(), "a:1", "a:1", "b:1"), v.start(v.empty(), "b:1", "a:1", "b:1")
-	if !steps(t, a, b) {
-		t.Fatal("no cluster was formed")
-	}
-	for _, f := range []*villager{a, b} {
-		if s := f.store; s.Oldest() != kv.VersionOldest {
-			t.Errorf("%s is marked for version %d", f.Address, s.Marked)
-		}
-	}
-}
-
 func TestThreeEmptyNodesFormOneCluster(t *testing.T) {
 	v := newVillage(t)
 	list := []string{"c:1", "a:1", "b:1"}

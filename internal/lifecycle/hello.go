@@ -8,9 +8,6 @@ import (
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
-// StoreFormatStated is the store format that nodes of the first release require their peers to report.
-const StoreFormatStated = 2
-
 // introduction is the identity and state that a node reports in a Hello call.
 type introduction = peerpb.Introduction
 
@@ -21,7 +18,7 @@ func (p *Process) introduce(to *introduction) *introduction {
 	s := p.Machine.Store()
 	in := &introduction{
 		State: peerpb.StoreState_STORE_EMPTY, Address: p.Address, Nonce: s.Nonce, SupportNanos: int64(s.Support),
-		Format: StoreFormatStated, Protocol: uint32(s.Oldest()), Locality: p.Locality,
+		Protocol: uint32(s.Oldest()), Locality: p.Locality,
 		Speaks: uint32(s.Offered(kv.VersionNewest, p.VersionMax)),
 	}
 	if p.Founding != nil {

@@ -62,6 +62,9 @@ func New(c Config) *Process {
 // Start founds or joins a cluster if the store belongs to none, and starts the node. It waits for other
 // nodes until the task is stopped. An error means that the process must exit.
 func (p *Process) Start(t Task) error {
+	if err := p.checkHold(); err != nil {
+		return err
+	}
 	if err := p.becomeMember(t); err != nil {
 		return err
 	}
@@ -74,6 +77,9 @@ func (p *Process) startNode(t Task) error {
 	found, err := p.consultPeers(t)
 	p.waits = ""
 	if err != nil {
+		return err
+	}
+	if err := p.migrate(t); err != nil {
 		return err
 	}
 	if err := p.recoverNode(t, found); err != nil {
@@ -214,9 +220,6 @@ func (p *Process) raiseAlarm(t Task, why string) error {
 		if !RetriesElsewhere(err) {
 			break
 		}
-	}
-	if err == nil && p.Machine.Store().Version() < kv.VersionIdentities {
-		return kv.Errorf(kv.Unavailable, "a cluster below version %d ignores the alarm", kv.VersionIdentities)
 	}
 	return err
 }

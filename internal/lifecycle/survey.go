@@ -60,6 +60,9 @@ func (p *Process) consultPeers(t Task) (*survey, error) {
 		if t.Stopped() {
 			return nil, errStoppedConsulting
 		}
+		if err := s.checkFloor(); err != nil {
+			return nil, err
+		}
 		p.obey(s)
 		if s.ruling.Outcome == witness.Stop {
 			continue

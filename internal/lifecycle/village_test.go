@@ -24,7 +24,7 @@ type village struct {
 	nodes map[string]*villager // by address; those that run
 	names map[string][]string  // the IP addresses of each name
 	deaf  map[string]bool      // addresses whose Form calls fail
-	older string               // the address of a node that does not say which versions it speaks
+	older string               // the address of a node of a release that does not say which versions it speaks
 	joins int
 }
 

@@ -50,7 +50,6 @@ func (s *applies) deferredBytesMax() int64 {
 // add submits work to the applier or defers it. The work for one replica always runs in the order
 // in which it was added.
 func (s *applies) add(a *Apply) {
-	a.indexed = s.loop.id.Version() >= kv.VersionIndexes
 	switch {
 	case a.deferred:
 		s.deferred.Add(s.loop.now, a)

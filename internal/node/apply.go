@@ -36,7 +36,6 @@ type Apply struct {
 	kind     applyKind
 	rep      *replica
 	deferred bool
-	indexed  bool // the cluster has reached kv.VersionIndexes
 
 	// These fields are the input of applyEntries.
 	entries []*raftpb.Entry
@@ -249,9 +248,7 @@ func (r *runner) commit() error {
 }
 
 func (r *runner) run(a *Apply) error {
-	if a.indexed {
-		r.engine.EnableIndexes()
-	}
+	r.engine.EnableIndexes()
 	switch a.kind {
 	case applyClaim:
 		return r.claim(a)

@@ -14,17 +14,13 @@ import (
 
 // QueryClock sends a request for another node's wall clock, stamped with this node's incarnation.
 func (s coreSink) QueryClock(to kv.NodeID, q core.ClockQuery) {
-	if l := &s.n.loop; l.id.Speaks >= kv.VersionClocks {
-		q.Incarnation = l.id.Incarnation
-		l.send(to, Message{ClockQuery: &q})
-	}
+	q.Incarnation = s.n.loop.id.Incarnation
+	s.n.loop.send(to, Message{ClockQuery: &q})
 }
 
 // ReplyClock sends this node's clock readings to the node that requested them.
 func (s coreSink) ReplyClock(to kv.NodeID, r core.ClockReply) {
-	if l := &s.n.loop; l.id.Speaks >= kv.VersionClocks {
-		l.send(to, Message{ClockReply: &r})
-	}
+	s.n.loop.send(to, Message{ClockReply: &r})
 }
 
 // clockReplied passes a clock reply to the core. It drops a reply addressed to an earlier

@@ -70,7 +70,7 @@ func (t *DigestTask) pending() *core.Checksum {
 func (c *comparisons) suspect(p kv.PartitionID) { c.send(&core.Checksum{Partition: p}) }
 
 func (c *comparisons) send(sum *core.Checksum) {
-	if to := c.locator.leader(); to != 0 && c.loop.id.Marked >= kv.VersionComparisons {
+	if to := c.locator.leader(); to != 0 {
 		c.loop.send(to, Message{Checksum: sum})
 	}
 }

@@ -102,13 +102,11 @@ func (c *coreReplica) form() {
 	}
 	replicas := cmp.Or(c.loop.cfg.Replicas, 3)
 	id := &c.loop.id
-	if err := c.machine.InitCluster(id.Cluster, core.ChooseCore(id.Founders), replicas, id.Marked); err != nil {
+	// The store's mark can only have been set when the cluster was founded, so it becomes the initial
+	// cluster version.
+	if err := c.machine.InitCluster(id.Cluster, core.ChooseCore(id.Founders), replicas, id.Oldest()); err != nil {
 		c.health.fault(kv.SystemPartition, err)
-		return
 	}
-	// The store's minimum version can only have been set when the cluster was founded, so it
-	// becomes the initial cluster version.
-	c.machine.InitVersion(c.loop.id.Marked)
 }
 
 // handleTimestampRequest handles a timestamp request sent to this node as the oracle.
@@ -134,7 +132,7 @@ func (c *coreReplica) handleTimestampRequest(from kv.NodeID, d *core.Draw) {
 func (c *coreReplica) sendTimestamps(to kv.NodeID, g core.Grant) {
 	// These timestamps are used up even if the message is dropped.
 	c.loop.observe(g.First + kv.Timestamp(g.Count) - 1)
-	if to != c.loop.id.Node && kv.IsLargeCluster(c.locator.nodes) && c.loop.id.Version() >= kv.VersionPacing {
+	if to != c.loop.id.Node && kv.IsLargeCluster(c.locator.nodes) {
 		g.Pause = c.pacer.next(c.loop.now)
 	}
 	s := Send{To: to, Message: Message{Grant: &g}}

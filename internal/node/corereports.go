@@ -116,9 +116,7 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 		}
 		rep.Bytes = p.bytes
 		rep.Held = slices.Concat(rep.Held, rep.Damaged, p.creations.logOnly.refs())
-		if p.loop.id.Version() >= kv.VersionUnfinished {
-			rep.Unfinished = p.creations.unfinishedRefs()
-		}
+		rep.Unfinished = p.creations.unfinishedRefs()
 	} else {
 		for _, r := range p.unreported {
 			if p.loop.replicas[r.group.Partition()] == r {
@@ -143,7 +141,7 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 // if they are due, or cover more peers: all nodes together send a figure for each pair.
 func (p *coreReports) addRoundTrips(rep *core.Report) {
 	l := p.loop
-	if l.id.Loop != 0 || l.id.Version() < kv.VersionDistances {
+	if l.id.Loop != 0 {
 		return
 	}
 	if rep.Complete || l.now >= p.tripsAt+completeInterval+reportInterval || l.groups.MeasuredPeers() > p.tripsSent {
@@ -166,15 +164,9 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 		Keys:      r.applied.Keys,
 		Bytes:     r.applied.Bytes,
 		Garbage:   r.applied.Garbage,
-	}
-	if p.loop.id.Version() >= kv.VersionUsers {
-		l.Stored = r.stored()
-	}
-	if p.loop.id.Version() >= kv.VersionFindings {
-		l.History = r.sizing.found.OldBytes
-	}
-	if p.loop.id.Version() >= kv.VersionDistances {
-		l.Kept = r.keptTerm == g.Term()
+		Stored:    r.stored(),
+		History:   r.sizing.found.OldBytes,
+		Kept:      r.keptTerm == g.Term(),
 	}
 	if c := g.Conf(); p.loop.id.Version() >= kv.VersionSafeDefaults && len(c.Voters) == 1 && len(c.Learners) > 0 {
 		l.Copied = true

@@ -16,7 +16,7 @@ func (n *Node) Farthest() time.Duration { return n.loop.groups.Farthest() }
 func (l *loop) distanceAdvice() (advice kv.Problem, found bool) {
 	support := l.cfg.Replication.SupportDuration
 	limit := max(support*2/3, kv.RoundTripSupported)
-	if l.id.Version() < kv.VersionAdvice || l.groups.Farthest() <= kv.RoundTripSupported {
+	if l.groups.Farthest() <= kv.RoundTripSupported {
 		return advice, false
 	}
 	var farthest kv.RoundTrip

@@ -32,7 +32,8 @@ func (e env) SendHeartbeatAck(to kv.NodeID, a replication.HeartbeatAck) {
 	e.n.loop.send(to, Message{Ack: &a})
 }
 
-// SendInquiry is not gated on the cluster version, for the same reason as SendHealth.
+// SendInquiry is not gated on the cluster version: an inquiry stores nothing, and a link drops it if
+// the peer does not know the message.
 func (e env) SendInquiry(to kv.NodeID, q replication.Inquiry) {
 	e.n.loop.send(to, Message{Inquiry: &q})
 }
@@ -41,17 +42,11 @@ func (e env) SendInquiryResponse(to kv.NodeID, q replication.Inquiry) {
 	e.n.loop.send(to, Message{InquiryResponse: &q})
 }
 
-// SendHealth sends a health report. It is not gated on the cluster version: a report stores nothing
-// on disk, and a peer link drops it if the peer does not know the message.
+// SendHealth sends a health report.
 func (e env) SendHealth(to kv.NodeID, h replication.Health) {
-	if e.n.loop.id.Speaks >= kv.VersionHealth {
-		e.n.space.report(&h)
-		h.Pressure = e.n.throttle.engines[e.n.loop.id.Node]
-		if e.n.loop.id.Version() < kv.VersionRoutes { // older nodes must still get the other fields
-			h.Reach = replication.Reach{}
-		}
-		e.n.loop.send(to, Message{Health: &h})
-	}
+	e.n.space.report(&h)
+	h.Pressure = e.n.throttle.engines[e.n.loop.id.Node]
+	e.n.loop.send(to, Message{Health: &h})
 }
 
 func (e env) Append(a *replication.Append) {
@@ -83,7 +78,6 @@ type partitionSink struct{ n *Node }
 func (s partitionSink) Farthest() time.Duration { return s.n.loop.groups.Farthest() }
 
 func (s partitionSink) Now() kv.Instant     { return s.n.loop.now }
-func (s partitionSink) Version() kv.Version { return s.n.loop.id.Version() }
 func (s partitionSink) Heard() kv.Timestamp { return s.n.loop.observed }
 
 func (s partitionSink) Draw(p *partition.Partition, token uint64) {

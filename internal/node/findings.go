@@ -89,7 +89,7 @@ func (f *findings) notice(now kv.Instant, kind, text string) {
 // send sends the node's problems and notices after a report to the core. It repeats them with every
 // complete report, to make up for lost messages and to inform a new leader.
 func (f *findings) send(l *loop, to kv.NodeID, complete bool) {
-	if l.id.Loop != 0 || l.id.Version() < kv.VersionFindings || !complete && !f.changed {
+	if l.id.Loop != 0 || !complete && !f.changed {
 		return
 	}
 	m := &core.Findings{Problems: f.problems}

@@ -29,9 +29,6 @@ func (n *Node) Capacity(now kv.Instant, thousandths int) {
 	n.core.load.cpus = thousandths
 }
 
-// versionCapacity is the cluster version from which load reports end with the node's capacity.
-const versionCapacity = 10
-
 // inUse records the current CPU utilization.
 func (x *loadReports) inUse(thousandths int) {
 	x.latest = thousandths
@@ -39,15 +36,9 @@ func (x *loadReports) inUse(thousandths int) {
 	x.usual += (thousandths - x.usual) / 4
 }
 
-// enabled reports whether load reports are sent to the core.
-func (x *loadReports) enabled() bool {
-	const since = kv.Version(8) // cluster version that introduced load reports
-	return x.known && x.loop.id.Version() >= since
-}
-
 // moved notifies the core that an administrator has moved a partition's leader.
 func (x *loadReports) moved(p kv.PartitionID) {
-	if to := x.locator.leader(); to != 0 && x.enabled() {
+	if to := x.locator.leader(); to != 0 && x.known {
 		x.loop.send(to, Message{LeaderMoved: &core.LeaderMoved{Partition: p}})
 	}
 }
@@ -56,19 +47,17 @@ func (x *loadReports) moved(p kv.PartitionID) {
 func (x *loadReports) send(to kv.NodeID) {
 	const soonest = reportInterval - reportInterval/10
 	span := x.loop.now - x.at
-	if !x.enabled() || span < soonest {
+	if !x.known || span < soonest {
 		return
 	}
 	x.at = x.loop.now
 	// Report a rise in load immediately, so that no leader is moved to a node that is already busy.
 	rep := &core.LoadReport{
-		Loop: x.loop.id.Loop,
-		CPU:  max(x.latest, x.usual),
-		Draw: x.timestamps.distance(),
-		Disk: x.disk,
-	}
-	if x.loop.id.Version() >= versionCapacity {
-		rep.Capacity = x.cpus
+		Loop:     x.loop.id.Loop,
+		CPU:      max(x.latest, x.usual),
+		Draw:     x.timestamps.distance(),
+		Disk:     x.disk,
+		Capacity: x.cpus,
 	}
 	for _, r := range x.loop.active {
 		if !r.leading {

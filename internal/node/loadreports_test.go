@@ -9,12 +9,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// loads sets the cluster version and reports the nodes' CPU utilization. It returns the newest load
+// loads reports the nodes' CPU utilization. It returns the newest load
 // report of the partition's leader.
-func (f *followed) loads(v kv.Version) **core.LoadReport {
+func (f *followed) loads() **core.LoadReport {
 	newest := new(*core.LoadReport)
 	for _, n := range f.nodes {
-		n.Marked(f.now, Versions{Marked: v, Reached: v})
 		n.InUse(f.now, 300)
 	}
 	f.lose = func(m *Message) bool {
@@ -30,7 +29,7 @@ func (f *followed) loads(v kv.Version) **core.LoadReport {
 // the partition once it is idle.
 func TestLoadReports(t *testing.T) {
 	f := newFollowed(t)
-	newest := f.loads(8)
+	newest := f.loads()
 	for range 300 {
 		f.put("v")
 		f.run(10 * time.Millisecond)
@@ -47,20 +46,6 @@ func TestLoadReports(t *testing.T) {
 	f.run(5 * time.Second)
 	if *newest != nil {
 		t.Errorf("after 15 s without requests this is reported: %+v", *newest)
-	}
-}
-
-// TestLoadReportsWaitForTheCluster checks that load reports wait for their cluster version, because
-// an older release cannot decode them.
-func TestLoadReportsWaitForTheCluster(t *testing.T) {
-	f := newFollowed(t)
-	newest := f.loads(kv.VersionOldest)
-	for range 100 {
-		f.put("v")
-		f.run(10 * time.Millisecond)
-	}
-	if *newest != nil {
-		t.Errorf("a cluster of version %d reports %+v", kv.VersionOldest, *newest)
 	}
 }
 
@@ -135,7 +120,7 @@ func TestPartsAreCountedOnce(t *testing.T) {
 // if the leader is already on that node.
 func TestManualMoveIsReported(t *testing.T) {
 	f := newFollowed(t)
-	f.loads(8)
+	f.loads()
 	told := 0
 	f.lose = func(m *Message) bool {
 		if m.LeaderMoved != nil && m.LeaderMoved.Partition == f.p {
@@ -152,20 +137,18 @@ func TestManualMoveIsReported(t *testing.T) {
 	}
 }
 
-func TestCapacityWaitsForTheClusterVersion(t *testing.T) {
-	for version, want := range map[kv.Version]int{versionCapacity - 1: 0, versionCapacity: 1500} {
-		f := newFollowed(t)
-		newest := f.loads(version)
-		for _, n := range f.nodes {
-			n.Capacity(f.now, 1500)
-		}
-		for range 100 {
-			f.put("v")
-			f.run(10 * time.Millisecond)
-		}
-		d := kv.NewDecoder("load report", appendLoadReport(nil, *newest))
-		if got := decodeLoadReport(d).Capacity; got != want || d.Finish() != nil {
-			t.Errorf("version %d: the capacity is %d, want %d: %v", version, got, want, d.Finish())
-		}
+func TestLoadReportsHaveTheCapacity(t *testing.T) {
+	f := newFollowed(t)
+	newest := f.loads()
+	for _, n := range f.nodes {
+		n.Capacity(f.now, 1500)
+	}
+	for range 100 {
+		f.put("v")
+		f.run(10 * time.Millisecond)
+	}
+	d := kv.NewDecoder("load report", appendLoadReport(nil, *newest))
+	if got := decodeLoadReport(d).Capacity; got != 1500 || d.Finish() != nil {
+		t.Errorf("the capacity is %d, want 1500: %v", got, d.Finish())
 	}
 }

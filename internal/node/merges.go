@@ -213,7 +213,7 @@ const partitionMerged = "merged partition"
 // had no locks left, which decides the response to a Resolve or a Stage. followAnchor redirects a
 // query (rule X18).
 func (c *outboundRequests) followMerge(x *outboundRequest, e *kv.Error) bool {
-	if !x.find || e.Kind != kv.WrongPartition || c.loop.id.Version() < kv.VersionMerges {
+	if !x.find || e.Kind != kv.WrongPartition {
 		return false
 	}
 	switch q := x.req; {

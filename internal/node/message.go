@@ -49,66 +49,17 @@ type Message struct {
 	Inquiry, InquiryResponse *replication.Inquiry
 }
 
-// Since returns the protocol version that introduced the message. The message is not sent to peers
-// with an older version.
+// Since returns the protocol version that introduced the message, or the floor. The message is not
+// sent to peers with an older version.
 func (m *Message) Since() kv.Version {
 	if m.Inquiry != nil || m.InquiryResponse != nil || m.Draw != nil && m.Draw.Epoch != 0 {
 		return kv.VersionSafeDefaults
-	}
-	if q := m.RemoteRequest; q != nil && q.Request != nil && q.Request.Read != nil {
-		return kv.VersionValidation
 	}
 	if m.Findings != nil && len(m.Findings.Detours) > 0 || m.Retain != nil && len(m.Retain.Suspended) > 0 ||
 		m.Order != nil && m.Order.Floor != 0 {
 		return kv.VersionSafeDefaults
 	}
-	if m.Ability != nil && hasFlags(m.Ability) {
-		return kv.VersionHolds
-	}
-	if m.Checksum != nil || m.Order != nil && (m.Order.Compare != nil || m.Order.Stop != nil) {
-		return kv.VersionComparisons
-	}
-	if m.Frozen != nil || m.Order != nil && (m.Order.Freeze != nil || m.Order.Convert != nil) {
-		return kv.VersionMerges
-	}
-	if m.Progress != nil {
-		return kv.VersionIdentities
-	}
-	if m.Grant != nil && m.Grant.Pause != 0 {
-		return kv.VersionPacing
-	}
-	if m.Report != nil && len(m.Report.Unfinished) > 0 {
-		return kv.VersionUnfinished
-	}
-	if m.Report != nil && len(m.Report.RoundTrips) > 0 {
-		return kv.VersionDistances
-	}
-	if m.Health != nil && m.Health.Reach != (replication.Reach{}) {
-		return kv.VersionRoutes
-	}
-	if m.Health != nil {
-		return kv.VersionHealth
-	}
-	if m.Retain != nil && hasUpkeep(m.Retain) {
-		return kv.VersionUpkeep
-	}
-	if m.Findings != nil {
-		return kv.VersionFindings
-	}
-	if m.ClockQuery != nil || m.ClockReply != nil {
-		return kv.VersionClocks
-	}
-	if m.Transactions != nil || m.Order != nil && (m.Order.Seal != nil || m.Order.Settle != nil) {
-		return kv.VersionSeals
-	}
-	if m.Ability != nil || m.Advance != nil || m.LoadReport != nil || m.LeaderMoved != nil {
-		return 8
-	}
-	if m.SplitDeclined != nil || m.Birth != nil || m.Order != nil && m.Order.Split != nil ||
-		m.RemoteRequest != nil && m.RemoteRequest.Key != nil {
-		return kv.VersionSplits
-	}
-	return kv.VersionOldest
+	return kv.VersionFloor
 }
 
 // Urgent reports whether the message must overtake all other messages queued on a connection (L8).

@@ -191,6 +191,8 @@ func TestOutboundFollowsRedirects(t *testing.T) {
 		t.Errorf("the next request went to node %d: %+v", to, c)
 	}
 	a.done(to, c, nil, &kv.Error{Kind: kv.WrongPartition, Partition: p})
+	to, c = a.sent() // a lookup by key tells a merge from a drop
+	a.done(to, c, nil, &kv.Error{Kind: kv.WrongPartition, Partition: p})
 	if x := a.only(token); x.err == nil || x.err.Kind != kv.WrongPartition {
 		t.Errorf("a partition that the core does not know: %v", x.err)
 	}
@@ -221,7 +223,10 @@ func TestOutboundGivesUpHopping(t *testing.T) {
 // its partition.
 func TestOutboundToAnUnknownPartition(t *testing.T) {
 	a, _ := newRequester(t, 1)
-	token := a.ask(900)
+	const token, dropped = 1, 99
+	q := outcomeOf(token)
+	q.Outcome.Anchor = kv.MakeKey(dropped, []byte("k"))
+	a.node.remote.outbound.send(a.node.loop.replicas[a.from], token, 900, q)
 	a.run(50 * time.Millisecond)
 	if x := a.only(token); x.err == nil || x.err.Kind != kv.WrongPartition || len(x.err.Descriptors) != 0 {
 		t.Errorf("got %v, want WrongPartition without descriptors", x.err)

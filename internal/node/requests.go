@@ -51,12 +51,6 @@ func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Pr
 			"the disk of %s on node %d, which leads partition %d, is full; nothing was written; "+
 				"free some space there",
 			q.loop.cfg.DataDir, q.loop.id.Node, req.Partition))
-	case r.leading && req.Revised != nil && req.Revised.MakesGap() && q.loop.id.Version() < kv.VersionGaps:
-		q.reply(id, nil, kv.Errorf(kv.Unavailable,
-			"a gap in the revisions requires cluster version %d; upgrade all nodes first", kv.VersionGaps))
-	case r.leading && q.loop.id.Version() < kv.VersionBounds && req.UsesBounds():
-		q.reply(id, nil, kv.Errorf(kv.Invalid,
-			"a condition with bounds requires cluster version %d; upgrade all nodes first", kv.VersionBounds))
 	case r.leading:
 		q.serve(r, id, req, prepared)
 	case req.Revised != nil && req.Revised.Local:

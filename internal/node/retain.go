@@ -23,7 +23,7 @@ func decodeRetain(d *kv.Decoder) *core.Retain {
 
 func keyspaceID(d *kv.Decoder) kv.KeyspaceID { return kv.KeyspaceID(d.Uvarint(1<<32 - 1)) }
 
-// hasUpkeep reports whether r has the fields added in kv.VersionUpkeep. CoreVoters serves as the
+// hasUpkeep reports whether r has the fields of its long form. CoreVoters serves as the
 // marker, because the core always has a voter.
 func hasUpkeep(r *core.Retain) bool { return len(r.CoreVoters) > 0 }
 

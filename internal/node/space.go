@@ -95,7 +95,7 @@ func (s *space) report(h *replication.Health) {
 // reporting.
 func (s *space) of(n kv.NodeID) int64 {
 	switch r, known := s.rooms[n]; {
-	case !known && (n == s.loop.id.Node || s.loop.id.Version() < kv.VersionHealth):
+	case !known && n == s.loop.id.Node:
 		return unlimitedRoom
 	case !known, n != s.loop.id.Node && s.loop.now > r.at+roomStaleAfter:
 		return -1

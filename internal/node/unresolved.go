@@ -31,7 +31,7 @@ func (k *coreOrders) settle(s *kv.Settlement) {
 // reportUnresolved reports long-unresolved transactions to the core's leader. It checks only the
 // active replicas, because a leader with such transactions is always active.
 func (p *coreReports) reportUnresolved(to kv.NodeID) {
-	if p.loop.now < p.unresolvedAt+reportInterval || p.loop.id.Version() < kv.VersionSeals {
+	if p.loop.now < p.unresolvedAt+reportInterval {
 		return
 	}
 	p.unresolvedAt = p.loop.now

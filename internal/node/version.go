@@ -17,21 +17,22 @@ type Versions struct {
 	Reached kv.Version
 }
 
-// Oldest returns the minimum version that a binary must support.
-func (v Versions) Oldest() kv.Version { return max(v.Marked, kv.VersionOldest) }
+// Oldest returns the minimum version that a peer must support.
+func (v Versions) Oldest() kv.Version { return max(v.Marked, kv.VersionFloor) }
 
-// Version returns the cluster version.
-func (v Versions) Version() kv.Version { return max(v.Reached, kv.VersionOldest) }
+// Version returns the version whose features the node may use. That is at least the floor even while
+// an old core has yet to record it, because a node exchanges messages only with marked stores (V11).
+func (v Versions) Version() kv.Version { return max(v.Reached, kv.VersionFloor) }
 
-// Join merges v with the versions known to another source. It never sets Marked to the oldest
-// version, which every release supports.
+// Join merges v with the versions known to another source.
 func (v Versions) Join(w Versions) Versions {
-	known := Versions{Marked: max(v.Marked, w.Marked, v.Reached, w.Reached), Reached: max(v.Reached, w.Reached)}
-	if known.Marked == kv.VersionOldest {
-		return Versions{}
-	}
-	return known
+	return Versions{Marked: max(v.Marked, w.Marked, v.Reached, w.Reached), Reached: max(v.Reached, w.Reached)}
 }
+
+// Migrated returns v with the mark that must be durable before this release writes to the store (V11).
+// Reached stays as it is. After a rollback, release 0.6.0 would otherwise send no Ability, and a core
+// below the floor would never rise.
+func (v Versions) Migrated() Versions { return v.Join(Versions{Marked: kv.VersionFloor}) }
 
 // Offered returns the newest version to which a node with this store agrees, if its binary supports
 // speaks and the operator holds the cluster at limit, which is 0 without a hold. A mark cannot be
@@ -58,18 +59,12 @@ func (l *loop) sendAbility(to kv.NodeID) {
 	if id.Loop != 0 || id.Speaks <= id.Version() {
 		return
 	}
-	plain := core.Ability{Speaks: id.offered(), Marked: id.Marked}
-	full := plain
-	full.Held = plain.Speaks < id.Speaks
-	full.Marking = l.firstMark > id.Marked
-	if full.Marking {
+	a := core.Ability{Speaks: id.offered(), Marked: id.Marked, Marking: l.firstMark > id.Marked}
+	a.Held = a.Speaks < id.Speaks
+	if a.Marking {
 		l.recordVersions(Versions{Marked: l.firstMark}) // the write may have failed
-	} else if plain.Speaks > id.Version() {
-		l.send(to, Message{Ability: &plain}) // an older leader receives only this form
 	}
-	if hasFlags(&full) {
-		l.send(to, Message{Ability: &full})
-	}
+	l.send(to, Message{Ability: &a})
 }
 
 // advanceVersion handles the response of the core's leader to an Ability. The first mark of an upgrade

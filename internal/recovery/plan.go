@@ -77,7 +77,7 @@ func (p *Plan) Reaches(a Anchor) bool {
 		return false
 	}
 	// Before there were merges, only the anchor's partition itself redirected a query.
-	return p.Core.Version >= kv.VersionMerges || slices.ContainsFunc(p.Partitions, func(x Partition) bool {
+	return p.Core.HasMerges() || slices.ContainsFunc(p.Partitions, func(x Partition) bool {
 		return x.Descriptor.Partition == a.Partition
 	})
 }

@@ -32,7 +32,7 @@ func TestPlanIsNeededOnlyWithoutAMajority(t *testing.T) {
 // An owner from before the anchor's split does not know the transaction's outcome.
 func TestOlderOwnerIsNotReached(t *testing.T) {
 	p := mustMake(t, newWorld(0).describe(1))
-	p.Core.Version = kv.VersionMerges
+	p.Core.Version = kv.VersionFloor
 	owner := p.Partitions[1].Descriptor.Partition
 	for anchor, want := range map[kv.PartitionID]bool{owner: true, owner + 1: false} {
 		if got := p.Reaches(Anchor{Partition: anchor, Key: key(0)}); got != want {

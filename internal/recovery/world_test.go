@@ -143,7 +143,7 @@ func (w *world) catchUp(n kv.NodeID, g *state) {
 
 func (w *world) record(n kv.NodeID) {
 	r := &core.Records{
-		Cluster: 7, Version: kv.VersionMerges, Replicas: 3, Voters: 3, NextNode: worldNodes + 1, NextKeyspace: 2, NextPartition: kv.PartitionID(len(w.groups) + 2),
+		Cluster: 7, Version: kv.VersionFloor, Replicas: 3, Voters: 3, NextNode: worldNodes + 1, NextKeyspace: 2, NextPartition: kv.PartitionID(len(w.groups) + 2),
 		Keyspaces: []kv.Keyspace{{ID: 1, Name: "default", Scheme: kv.SchemeRange, Partitions: 1}}, Partitions: []kv.Descriptor{*onFirstThree(1, 0)},
 	}
 	index := kv.LogIndex(0)

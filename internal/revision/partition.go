@@ -38,8 +38,6 @@ type Sink interface {
 	// FollowersAhead reports whether followers have been told of commits that have not been reported
 	// to Partition.Committed yet.
 	FollowersAhead(p *Partition) bool
-	// Version returns the cluster version.
-	Version() kv.Version
 }
 
 // Partition processes the requests of one replica while its node leads the partition's Raft group.

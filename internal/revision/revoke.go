@@ -47,8 +47,7 @@ func (s *leases) tooManyToList(x *lease) bool {
 // entryBytesMax. Still larger leases come only from imports and older releases, and their keys are
 // listed.
 func (s *leases) endsUnlisted(x *lease) bool {
-	version := s.leader.partition.sink.Version()
-	return s.tooManyToList(x) && x.size <= leaseBytesMax+entryBytesMax && version >= kv.VersionRevoke
+	return s.tooManyToList(x) && x.size <= leaseBytesMax+entryBytesMax
 }
 
 // revoke ends a lease and deletes its keys.

@@ -10,17 +10,6 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// upgraded is a world whose cluster has reached the newest version.
-type upgraded struct{ *world }
-
-func (upgraded) Version() kv.Version { return kv.VersionNewest }
-
-func newUpgradedWorld(t *testing.T, opts Options) *world {
-	w := newWorld(t, opts)
-	w.p.sink = upgraded{w}
-	return w
-}
-
 func grantOf(id kv.LeaseID, ttl time.Duration) *kv.Revised {
 	return &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: id, TTL: ttl}}}
 }
@@ -42,7 +31,7 @@ func (w *world) count() int64 {
 // clients get the same responses and the same changes. Lease IDs are granted again at once.
 func TestUnlistedRevocationsEqualListedOnes(t *testing.T) {
 	for seed := range uint64(40) {
-		listed, found := newWorld(t, Options{}), newUpgradedWorld(t, Options{RecentBytesMax: 800})
+		listed, found := newWorld(t, Options{}), newWorld(t, Options{RecentBytesMax: 800})
 		found.rng = rand.New(rand.NewPCG(seed, 1))
 		rng := rand.New(rand.NewPCG(seed, 2))
 		f := follower{w: found, previous: true}
@@ -89,7 +78,7 @@ func TestUnlistedRevocationsEqualListedOnes(t *testing.T) {
 
 func TestLargeLeaseEndsInOneSmallEntry(t *testing.T) {
 	const keys = 7000
-	w := newUpgradedWorld(t, Options{})
+	w := newWorld(t, Options{})
 	w.ok(grantOf(1, leaseTTLMin))
 	w.attach(1, keys)
 	w.depose(0)
@@ -106,7 +95,7 @@ func TestLargeLeaseEndsInOneSmallEntry(t *testing.T) {
 }
 
 func TestOnlyItsOwnKeysWaitForUnlistedRevocation(t *testing.T) {
-	w := newUpgradedWorld(t, Options{RecentBytesMax: 16})
+	w := newWorld(t, Options{RecentBytesMax: 16})
 	w.ok(grantOf(1, time.Hour))
 	w.attach(1, 1)
 	w.ask(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: 1}})
@@ -124,7 +113,7 @@ func TestOnlyItsOwnKeysWaitForUnlistedRevocation(t *testing.T) {
 
 func TestLeasesThatEndTogetherAreSpreadOverTicks(t *testing.T) {
 	const leases, keys = 10, 20
-	w := newUpgradedWorld(t, Options{RecentBytesMax: 16 * 2 * keys * attachedBytes(len(key("10/000000")))})
+	w := newWorld(t, Options{RecentBytesMax: 16 * 2 * keys * attachedBytes(len(key("10/000000")))})
 	for id := range kv.LeaseID(leases) {
 		w.ok(grantOf(id+1, leaseTTLMin))
 		w.attach(id+1, keys)
@@ -165,6 +154,8 @@ func TestListedRevocationSpansEntries(t *testing.T) {
 		}
 		before = w.ok(q).Revision
 	}
+	imported, _ := w.p.lead.leases.byID.Min()
+	imported.size += leaseBytesMax + entryBytesMax // only a lease from an import is this large, and is listed
 	if a := w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: 1}}); a.Revision != before+2 {
 		t.Errorf("the revocation took %d revisions, want 2", a.Revision-before)
 	}

@@ -257,4 +257,3 @@ func text(rows []kv.KeyValue) (s string) {
 }
 
 func (w *world) FollowersAhead(*Partition) bool { return false }
-func (w *world) Version() kv.Version            { return kv.VersionOldest }

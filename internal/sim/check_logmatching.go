@@ -29,7 +29,7 @@ func (l logs) match(w *World, p *process, a *replication.Append) {
 		if was, ok := group[at]; ok && was != sum {
 			w.violate("log matching", "", "partition %d has two entries at index %d in term %d, one of them on node %d", a.Partition(), e.Index, e.Term, p.m.id)
 		} else if !ok && a.Partition() != kv.SystemPartition {
-			p.noteAdditions(a.Partition(), e.Data)
+			p.noteAdditions(e.Data)
 		}
 		group[at] = sum
 	}

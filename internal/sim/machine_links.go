@@ -60,16 +60,11 @@ func (t *links) now() kv.Instant { return t.p.m.clock.now() }
 
 // relays reports whether the process accepts tunnels from other nodes.
 func (p *process) relays() bool {
-	return p.m.program.speaks >= kv.VersionRoutes && !p.m.noTunnels
+	return !p.m.noTunnels
 }
 
 func (t *links) newConnection(to, via kv.NodeID) *connection {
 	return &connection{net: t.p.w.net, from: t.p, peer: to, via: via, legs: legsOf(t.p.m.id, via, to)}
-}
-
-// version returns the protocol version of a connection that its receiver has accepted.
-func (c *connection) version() kv.Version {
-	return min(c.from.m.program.speaks, c.receiver().m.program.speaks)
 }
 
 // openLink replaces the link to a peer by one that is dialed after d.
@@ -81,7 +76,7 @@ func (t *links) openLink(x *peerLinks, via kv.NodeID, d ns) {
 		if !c.closed {
 			c.dial(x.timeout, func() { c.receiver().links.accept(c) }, func() {
 				x.wait, x.timeout = reconnectMin, handshakeTimeout
-				t.table.Opened(t.now(), x.id, via, c.version())
+				t.table.Opened(t.now(), x.id, via)
 			})
 		}
 	})
@@ -172,9 +167,6 @@ func (t *links) tick() {
 			c.watch()
 			c.send(0, func() { t.pulse(c, func() { t.table.Probed(t.now(), x.id) }) })
 		}
-	}
-	if p.m.program.speaks < kv.VersionRoutes {
-		return
 	}
 	for _, q := range t.table.Tick(t.now()) {
 		if c := t.peers[q.Relay-1].link; c.open {

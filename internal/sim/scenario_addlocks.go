@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/invariant"
-	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/internal/sim/check"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -50,37 +49,16 @@ func additionScenarios() []*Scenario {
 	early := adding("additions-ahead", "add locks from early Prepares that arrive before, after or without their commits")
 	early.Load.Ahead, early.Clients.Double, early.Network.Spike = true, 0.01, 0.03
 
-	upgraded := adding("additions-upgrading", "additions while the cluster rises to the version that has add locks")
-	upgraded.Upgrade, upgraded.Script.Act, upgraded.Duration = true, rollOut, 8*time.Second
-	upgraded.Load.Think = 40 * ms
-	upgraded.Node = func(n *node.Config) {
-		n.Core.SuspectAfter, n.Core.PlanEvery = 700*time.Millisecond, 200*time.Millisecond
-	}
-	// An old cluster rejects bounds without recording the ID, so the network must not duplicate the request.
-	upgraded.Clients.Double = 0
-
 	turns := twoPhase("outcomes")
 	turns.Name, turns.About = "turns", "commits that queue at hot keys, while their leaders are colocated, separated and crashed"
 	turns.Load.Mix, turns.Load.Keys = []Share{{"hot", 6}, {"twins", 4}, {"wide", 1}, {"claimer", 1}}, 1
 	turns.Traps = append(turns.Traps, heldStages, gathers)
 
 	return []*Scenario{
-		faulty, leaders, late, queries, early, upgraded, turns,
+		faulty, leaders, late, queries, early, turns,
 		inParallel("additions-parallel", "add locks in parallel commits, with late Stage requests and duplicate Prepares", adding("", ""), heldStages, Trap{"late", 0}),
 		splitting("additions-splits", "splits between keys that have add locks", adding("", "")),
 	}
-}
-
-// rollOut restarts one machine with the oldest program, and later again until it picks the newest.
-func rollOut(w *World) {
-	m := w.anyMachine(false)
-	m.program.back = goes
-	m.crash(ms)
-	w.regularly(time.Second, w.phase.endOf, func() {
-		if m.program.speaks < kv.VersionNewest {
-			m.crash(w.upTo(50 * ms))
-		}
-	})
 }
 
 // stocks picks one or two stocks in each partition of a transaction.
@@ -175,22 +153,18 @@ func stocktake(c *client, then func()) {
 	}
 }
 
-// noteAdditions counts the commands of add locks in a new log entry, and checks that the cluster version
-// allows them.
-func (p *process) noteAdditions(id kv.PartitionID, entry []byte) {
+// noteAdditions counts the commands of add locks in a new log entry.
+func (p *process) noteAdditions(entry []byte) {
 	w := p.w
 	_ = command.Each(entry, func(c *command.Command) *kv.Error { // Raft's own entries have no commands
 		if what := additionCommand(c); what != "" {
 			w.hist.counts[what]++
-			if v := p.at(id).node.Version(); v < kv.VersionAdditions {
-				w.violate("programs know what they meet", "", "partition %d logs %s at cluster version %d", id, what, v)
-			}
 		}
 		return nil
 	})
 }
 
-// additionCommand returns the counter for a command that requires kv.VersionAdditions, or "".
+// additionCommand returns the counter for a command of an add lock, or "".
 func additionCommand(c *command.Command) string {
 	adds := slices.ContainsFunc(c.Locks, func(k mvcc.Lock) bool { return k.Write == kv.WriteAdd })
 	ownPart := c.Kind == command.KindRecord && len(c.Versions) == 0
@@ -214,7 +188,6 @@ func additionCommand(c *command.Command) string {
 func additionMutants() []MutantCase {
 	late, leaders := []string{"additions-late"}, []string{"additions-leaders"}
 	return []MutantCase{
-		{Mutant: invariant.AddLocksEarly, Scenarios: []string{"additions-upgrading"}, Seeds: 3},
 		{Mutant: invariant.NewcomerBounds, Scenarios: late, Seeds: 10},
 		{Mutant: invariant.FoldOnArrival, Scenarios: late, Seeds: 3},
 		{Mutant: invariant.RestoredFloor, Scenarios: leaders, Seeds: 10},

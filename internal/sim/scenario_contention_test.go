@@ -21,7 +21,6 @@ func TestContention(t *testing.T) {
 		{"additions-ahead", 2 * time.Second, []string{"folds", "prepared by a client"}},
 		{"additions-parallel", 2 * time.Second, []string{"folds", "staged add locks"}},
 		{"additions-splits", 2 * time.Second, []string{"folds", "split"}},
-		{"additions-upgrading", 0, []string{"folds"}},
 		{"live-additions", 0, []string{"folds"}},
 		{"live-wide", 0, []string{"folds"}},
 		{"live-claims", 0, []string{"transaction again"}},

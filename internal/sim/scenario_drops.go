@@ -132,33 +132,31 @@ func (x *dropping) next() {
 // drop drops a keyspace, often in the middle of a split.
 func (x *dropping) drop(d *doomed) {
 	w := x.w
-	w.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}}, final, func(a answer) {
-		forced := w.chance(x.force)
-		d.undrained = forced || a.admin.Status.Version < kv.VersionSeals
-		wait := 10 * ms
-		if x.merges {
-			wait <<= 2 + w.rng.IntN(7)
-			w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: d.Name, MergeAt: []byte("b")}})
-		} else if w.chance(0.5) {
-			w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: d.Name, Key: []byte("c")}})
+	forced := w.chance(x.force)
+	d.undrained = forced
+	wait := 10 * ms
+	if x.merges {
+		wait <<= 2 + w.rng.IntN(7)
+		w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: d.Name, MergeAt: []byte("b")}})
+	} else if w.chance(0.5) {
+		w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: d.Name, Key: []byte("c")}})
+	}
+	w.after(w.upTo(wait), func() {
+		asked := w.now
+		if forced { // a second administrator does not wait for the seals
+			w.after(w.between(2*ms, 20*ms), func() { w.askCore(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: d.Name}}) })
 		}
-		w.after(w.upTo(wait), func() {
-			asked := w.now
-			if forced { // a second administrator does not wait for the seals
-				w.after(w.between(2*ms, 20*ms), func() { w.askCore(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: d.Name}}) })
+		w.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: d.Name}}, final, func(a answer) {
+			if a.err == nil && !d.undrained && w.now-asked < 2*s { // the core has not given up waiting
+				x.checkClosed(d)
 			}
-			w.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: d.Name}}, final, func(a answer) {
-				if a.err == nil && !d.undrained && w.now-asked < 2*s { // the core has not given up waiting
-					x.checkClosed(d)
-				}
-				w.hist.counts["keyspace dropped"]++
-				d.dropped = true
-				if !forced {
-					x.next()
-					return
-				}
-				w.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: d.Name}}, final, func(answer) { x.next() })
-			})
+			w.hist.counts["keyspace dropped"]++
+			d.dropped = true
+			if !forced {
+				x.next()
+				return
+			}
+			w.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: d.Name}}, final, func(answer) { x.next() })
 		})
 	})
 }

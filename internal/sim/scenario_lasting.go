@@ -77,10 +77,10 @@ func routedLeases() *Scenario {
 	return c
 }
 
-// routedUpgrade mixes nodes that take part in routing with older ones.
+// routedUpgrade relays the links between nodes of two releases.
 func routedUpgrade() *Scenario {
 	c := upgrading()
-	c.Name, c.About = "routed-upgrade", "the scenario upgrading with routes, in which older nodes take no part"
+	c.Name, c.About = "routed-upgrade", "the scenario upgrading with routes around broken links"
 	c.Routes, c.Links.Firewall, c.Load.Clients, c.Duration = true, 3*time.Second, 4, 15*time.Second
 	return c
 }

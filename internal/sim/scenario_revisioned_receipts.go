@@ -27,7 +27,7 @@ func (w *World) gatewayOf(c *client) *gateway {
 	if w.cfg.Limits.Budget.Judged { // only a write with an ID can be held to a budget of failures
 		i %= gateways
 	}
-	if i == gateways || w.machines[i%len(w.machines)].program.store.Version() < kv.VersionReceipts {
+	if i == gateways {
 		return nil
 	}
 	g := &w.spaces.gateways[i]

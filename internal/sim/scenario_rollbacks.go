@@ -138,7 +138,7 @@ func (w *World) readRollback() {
 		w.violate("the hold keeps all stores unmarked", "", "node %d has marked its store", before.id)
 	}
 	p, _ := w.leader(kv.SystemPartition)
-	if p == nil || p.m.program.speaks < kv.VersionHolds {
+	if p == nil {
 		return
 	}
 	p.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}}, func(a answer) {

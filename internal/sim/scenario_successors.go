@@ -33,7 +33,7 @@ func (x *successors) step() {
 	if w.now >= w.phase.endOf {
 		return
 	}
-	if p, _ := w.leader(kv.SystemPartition); p != nil && p.m.program.store.Version() >= kv.VersionGuards && w.rng.IntN(5) == 0 {
+	if p, _ := w.leader(kv.SystemPartition); p != nil && w.rng.IntN(5) == 0 {
 		q := x.request()
 		p.admin(q, func(a answer) { x.answered(q, a) })
 	}

@@ -45,14 +45,12 @@ func upgrading() *Scenario {
 
 // firstProgram returns the program with which machines start. It changes only in upgrade scenarios.
 func (w *World) firstProgram() program {
-	if w.cfg.installs != nil {
-		return program{speaks: versionPrevious, store: node.Versions{Marked: versionPrevious, Reached: versionPrevious}}
-	}
+	previous := node.Versions{Marked: versionPrevious, Reached: versionPrevious}
 	if w.cfg.Upgrade {
-		return program{speaks: kv.VersionOldest}
+		return program{speaks: versionPrevious, store: previous}
 	}
 	if w.cfg.Revisioned > 0 { // the version rises during the run
-		return program{speaks: kv.VersionNewest}
+		return program{speaks: kv.VersionNewest, store: previous}
 	}
 	return program{speaks: kv.VersionNewest, store: node.Versions{Marked: kv.VersionNewest, Reached: kv.VersionNewest}}
 }

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/invariant"
-	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/internal/sim/check"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -34,13 +33,6 @@ func validationScenarios() []*Scenario {
 	leased := validating("validations-leases", "commits that only read other partitions, with --read-mode=lease")
 	leased.Leases = true
 
-	upgraded := validating("validations-upgrading", "commits that only read other partitions, while the cluster version rises")
-	upgraded.Upgrade, upgraded.Script.Act, upgraded.Duration = true, rollOut, 8*time.Second
-	upgraded.Load.Mix, upgraded.Load.Think = []Share{{"consult", 3}, {"skew", 1}}, 40*ms
-	upgraded.configure(func(n *node.Config) {
-		n.Core.SuspectAfter, n.Core.PlanEvery = 700*time.Millisecond, 200*time.Millisecond
-	})
-
 	old := collected()
 	old.Name, old.About = "validations-collected", "commits that only read other partitions, while the GC threshold jumps forward"
 	old.Load.Mix, old.Load.Think, old.Partitions, old.Duration = []Share{{"consult", 1}}, 500*ms, 3, 80*time.Second
@@ -54,21 +46,17 @@ func validationScenarios() []*Scenario {
 	merges := validating("", "")
 	merges.Duration = 8 * time.Second
 	return []*Scenario{
-		faulty, slow, leased, upgraded, old, crossed, lost,
+		faulty, slow, leased, old, crossed, lost,
 		merged("validations-merges", "splits and merges under commits that only read other partitions", merges, 0),
 	}
 }
 
-// losesValidation counts a request that validates reads, and checks that the cluster version allows it. It
-// reports whether a trap drops the request.
-func (w *World) losesValidation(from kv.NodeID, q *kv.Request) bool {
+// losesValidation counts a request that validates reads, and reports whether a trap drops the request.
+func (w *World) losesValidation(q *kv.Request) bool {
 	if q == nil || q.Read == nil {
 		return false
 	}
 	w.hist.counts["validations"]++
-	if v := w.machine(from).program.store.Marked; v < kv.VersionValidation {
-		w.violate("programs know what they meet", "", "node %d validates reads without locks at cluster version %d", from, v)
-	}
 	return w.traps.byEvent[lostValidations] && !w.phase.calm && w.chance(0.02)
 }
 
@@ -112,7 +100,6 @@ func consult(c *client, then func()) {
 
 func validationMutants() []MutantCase {
 	return []MutantCase{
-		{Mutant: invariant.ValidationEarly, Scenarios: []string{"validations-upgrading"}, Seeds: 3},
 		{Mutant: invariant.ValidationNoAwait, Scenarios: []string{"live-validations"}, Seeds: 3},
 		{Mutant: invariant.ValidationIgnoresLocks, Scenarios: []string{"validations"}, Seeds: 20},
 		{Mutant: invariant.ValidationAwaitsLater, Scenarios: []string{"live-validations"}, Seeds: 3},

@@ -38,7 +38,7 @@ func watch(c *client, then func()) {
 	if w.rng.IntN(4) == 0 {
 		q.Bytes = 1 + w.rng.IntN(200)
 	}
-	q.Bounded = w.machines[0].program.store.Version() >= kv.VersionPieces && w.rng.IntN(2) == 0
+	q.Bounded = w.rng.IntN(2) == 0
 	if rest := c.watches.piece; rest != nil {
 		q.Keys, q.Piece, q.Bounded, q.Wait, wait = *rest, true, false, 0, 0
 	}

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/kvd-db/kvd/kv"
 )
 
 const (
@@ -33,11 +31,8 @@ func startWithoutPeers(t *testing.T, n *Node) {
 
 // grown returns a cluster that has grown from its first node, which is stopped. rollBack restores that
 // node's directory from the time when it was alone. The nodes run the given binary, if any.
-func grown(t *testing.T, kvd string) (c *Cluster, rollBack func()) {
+func grown(t *testing.T) (c *Cluster, rollBack func()) {
 	c = New(t, 3)
-	for _, n := range c.Nodes {
-		n.KVD = kvd
-	}
 	first := c.Nodes[0]
 	startWithoutPeers(t, first)
 	eventuallyPrints(t, c, "", "put", "k", "old")
@@ -57,7 +52,7 @@ func grown(t *testing.T, kvd string) (c *Cluster, rollBack func()) {
 // and the copy must keep its own write.
 func TestCopyThatServedAlone(t *testing.T) {
 	t.Parallel()
-	c, rollBack := grown(t, "")
+	c, rollBack := grown(t)
 	old, intact := c.Nodes[0], c.Nodes[1:]
 	status, err := c.Status(t)
 	noError(t, err)
@@ -94,7 +89,7 @@ func TestCopyThatHasGrown(t *testing.T) {
 	for _, added := range []int{1, 2} {
 		t.Run(fmt.Sprint("by ", added), func(t *testing.T) {
 			t.Parallel()
-			c, rollBack := grown(t, "")
+			c, rollBack := grown(t)
 			old, intact, other := c.Nodes[0], c.Nodes[1:], New(t, added)
 			for _, n := range intact {
 				n.Stop(t)
@@ -139,28 +134,11 @@ func launchUntilUnlinked(t *testing.T, n *Node) {
 	})
 }
 
-// TestCopyMeetsReleasedWitnesses needs the copy to give way, because those witnesses would stop for it.
-func TestCopyMeetsReleasedWitnesses(t *testing.T) {
-	t.Parallel()
-	c, rollBack := grown(t, BuildReleased(t, FourthRelease).KVD)
-	old := c.Nodes[0]
-	c.KillAll(t)
-	rollBack()
-	old.KVD = ""
-	old.Restart(t)
-	eventuallyPrints(t, c, fmt.Sprintf(`"version":%d`, kv.VersionNewest), "status") // alone, it upgrades its cluster
-	c.Restart(t)
-	exitsDenied(t, old, keptMessage)
-	eventuallyPrints(t, c, "new", "get", "k")
-	refusedStart(t, old, keptMessage)
-	eventuallyPrints(t, c, lostWriteAlarm, "status")
-}
-
 // TestCopyFromWhenAlone covers a copy that has not run since. It must never serve its own data, even
 // after the cluster has removed its node.
 func TestCopyFromWhenAlone(t *testing.T) {
 	t.Parallel()
-	c, rollBack := grown(t, "")
+	c, rollBack := grown(t)
 	old := c.Nodes[0]
 	rollBack()
 	refusedStart(t, old, "is a copy of it")

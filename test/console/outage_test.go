@@ -74,21 +74,3 @@ func byCore(t *testing.T, c *cluster.Cluster) (inside []*cluster.Node, outside *
 	}
 	return inside, outside
 }
-
-func TestBesideTheFirstRelease(t *testing.T) {
-	t.Parallel()
-	b := openBrowser(t)
-	c := cluster.New(t, 3)
-	for _, n := range c.Nodes {
-		n.KVD = cluster.BuildReleased(t, cluster.FirstRelease).KVD
-	}
-	c.Restart(t)
-	upgraded := c.Nodes[0]
-	upgraded.Stop(t)
-	upgraded.KVD = ""
-	b.visit(launch(t, c, upgraded))
-	b.awaitText("#verdict", "Healthy")
-	b.awaitText("#nodes", "older release")
-	b.awaitText("#partitions", "default all keys node")
-	b.awaitText("#heat", "No samples were received")
-}

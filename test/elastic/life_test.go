@@ -40,7 +40,7 @@ func TestLife(t *testing.T) {
 	l.Nodes, l.spare = slices.Clone(l.Nodes[:3]), l.Nodes[3:]
 	for _, n := range l.Nodes {
 		if l.configure(n); long {
-			n.KVD, n.Flags = cluster.BuildReleased(t, cluster.FirstRelease).KVD, nil
+			n.KVD, n.Flags = cluster.BuildReleased(t, cluster.SixthRelease).KVD, nil
 		}
 	}
 	l.Restart(t)
@@ -48,7 +48,6 @@ func TestLife(t *testing.T) {
 	l.client = l.Client(t)
 	defer load.report()
 	if long {
-		load.phase("first release", l.refuseSplit)
 		load.phase("upgrade one by one", l.restartOneByOne)
 	}
 	load.phase("three nodes", func() { l.MustCLI(t, "split", "account00050", "list/") })
@@ -82,12 +81,6 @@ func (l *life) succeed(args ...string) {
 		}
 		return nil
 	})
-}
-
-func (l *life) refuseSplit() {
-	if r := l.CLI(l.t, "split", "m"); r.Code == 0 || !strings.Contains(r.Stderr, "upgrade all nodes") {
-		l.t.Errorf("a split in the first release: %s", r)
-	}
 }
 
 func (l *life) restartOneByOne() {

@@ -33,7 +33,7 @@ type build struct {
 func buildsOf(b *testing.B, round int) []build {
 	old := cluster.Binaries{Dir: *baseline, KVD: filepath.Join(*baseline, "kvd"), KVCLI: filepath.Join(*baseline, "kvcli")}
 	if *baseline == "" {
-		old = cluster.BuildReleased(b, cluster.FifthRelease)
+		old = cluster.BuildReleased(b, cluster.SixthRelease)
 	}
 	all := []build{{"this", cluster.Build(b)}, {"baseline", old}}
 	if round%2 == 1 {

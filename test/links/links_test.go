@@ -262,16 +262,3 @@ func TestNodeThatIsReachedButNotHeard(t *testing.T) {
 	})
 	x.verify(t)
 }
-
-// Nodes of 0.5.0 neither relay nor report their links to the core.
-func TestOlderNodes(t *testing.T) {
-	old := cluster.BuildReleased(t, cluster.FifthRelease)
-	old.KVCLI = cluster.Build(t).KVCLI
-	x := begin(t, setup{nodes: 3, binaries: &old})
-	n := x.leaderFirst(t)
-	x.fault("the status names the link", func(t *testing.T) {
-		x.FilterBetween(t, n[0], n[1], cluster.DropPackets)
-		x.awaitStatus(t, fmt.Sprintf("link between node %d and node %d is broken, and no node relays", min(n[0].ID, n[1].ID), max(n[0].ID, n[1].ID)))
-	})
-	x.verify(t)
-}

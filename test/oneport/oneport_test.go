@@ -315,30 +315,6 @@ func noTunnels(c *cluster.Cluster, n *cluster.Node) (err error) {
 	return nil
 }
 
-// TestReleasedNodesCannotRelay: the errors name the advertised address, and not a missing leader.
-func TestReleasedNodesCannotRelay(t *testing.T) {
-	t.Parallel()
-	for _, secure := range []bool{false, true} {
-		c := cluster.NewIsolated(t, 1)
-		if c.Nodes[0].KVD = cluster.BuildReleased(t, cluster.ThirdRelease).KVD; secure {
-			c.Secure(t)
-		}
-		c.Restart(t)
-		for _, command := range []string{"put k v", "get k", "status"} {
-			c.Eventually(t, "the cause", func() error {
-				r := c.CLI(t, strings.Fields("--timeout 2s "+command)...)
-				for _, want := range []string{c.Nodes[0].Address, "advertised address is unreachable", "does not support relaying"} {
-					if said := r.Stdout + r.Stderr; !strings.Contains(said, want) || strings.Contains(said, "no leader") {
-						return fmt.Errorf("%v", r)
-					}
-				}
-				t.Log(r)
-				return nil
-			})
-		}
-	}
-}
-
 // TestMappedPort: a single node cannot reach the address that it advertises, as in a container.
 func TestMappedPort(t *testing.T) {
 	t.Parallel()

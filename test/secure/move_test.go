@@ -113,18 +113,17 @@ func TestFromPlainToEncryptedUnderLoad(t *testing.T) {
 	awaitMetric(t, c, c.Nodes[2], `kvd_snapshots_total\{direction="received"\} [1-9]`)
 }
 
-func TestBesideTheFirstRelease(t *testing.T) {
-	released := cluster.BuildReleased(t, cluster.FirstRelease)
+func TestBesideANodeWithoutTLS(t *testing.T) {
 	c := cluster.New(t, 3, "--insecure")
 	c.Secure(t)
 	old, admin := c.Nodes[0], c.ClientCerts
-	old.KVD, old.Certs, c.ClientCerts = released.KVD, "", ""
+	old.Certs, c.ClientCerts = "", ""
 	c.Restart(t)
 	for _, n := range c.Nodes[1:] {
 		awaitMetric(t, c, n, fmt.Sprintf(`kvd_peer_up\{\w+="%d"\} 1`, old.ID))
 		awaitMetric(t, c, n, `kvd_connections\{kind="link",port="listen",tls="yes"\} 1`)
 	}
-	wantExit(t, cluster.Run(t, nil, released.KVCLI, "--target", c.Target(), "put", "k", "v"), 0, "version")
+	wantExit(t, c.CLI(t, "put", "k", "v"), 0, "version")
 	wantExit(t, c.CLI(t, "--certs", admin, "--target", old.Address, "get", "k"), 7, "does not use TLS")
 	for range 8 { // the node that is asked first is drawn
 		c.MustCLI(t, "--certs", admin, "keyspace", "list")

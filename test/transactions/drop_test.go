@@ -162,7 +162,6 @@ func dismissAll(t *testing.T, c *cluster.Cluster, lost []lostWrite) {
 func TestDropUnderTransactions(t *testing.T) {
 	t.Parallel()
 	c := cluster.Start(t, 3)
-	awaitVersion(t, c, kv.VersionSeals)
 	c.MustCLI(t, "keyspace", "create", "kept")
 	db, w := c.Client(t), &crossWriters{kept: []string{"default", "kept"}}
 	for round := range 3 {
@@ -237,7 +236,6 @@ func strand(t *testing.T, c *cluster.Cluster, w *crossWriters, name string) (kil
 func TestDropWaitsAndCanBeForced(t *testing.T) {
 	t.Parallel()
 	c := cluster.Start(t, 5, "--commit", "two-phase")
-	awaitVersion(t, c, kv.VersionSeals)
 	db, w := c.Client(t), &crossWriters{kept: []string{"default"}}
 	killed := strand(t, c, w, "doomed")
 	c.MustCLI(t, "keyspace", "drop", "doomed", "--yes")
@@ -270,7 +268,7 @@ func TestLocksLeftByTheSecondReleaseAreCleared(t *testing.T) {
 			c := cluster.New(t, 1, "--commit", mode)
 			c.Nodes[0].KVD = cluster.BuildReleased(t, cluster.SecondRelease).KVD
 			c.Restart(t)
-			awaitVersion(t, c, kv.VersionRevisioned)
+			awaitVersion(t, c, 8)
 			c.MustCLI(t, "keyspace", "create", "kept")
 			db, w := c.Client(t), &crossWriters{kept: []string{"default", "kept"}}
 			round := 0

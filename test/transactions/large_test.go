@@ -34,7 +34,7 @@ func TestLargeCluster(t *testing.T) {
 	}
 	old := cluster.Binaries{KVD: *released + "/kvd", KVCLI: *released + "/kvcli"}
 	if *released == "" {
-		old = cluster.BuildReleased(t, cluster.ThirdRelease)
+		old = cluster.BuildReleased(t, cluster.SixthRelease)
 	}
 	c := &largeCluster{Cluster: cluster.NewBehindProxies(t, 16, "--leaders", "spread")}
 	for _, n := range c.Nodes {

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/embedded"
-	"github.com/kvd-db/kvd/internal/host"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
@@ -113,34 +112,25 @@ func TestHeldUpgradeIsFinished(t *testing.T) {
 	c.Check(t)
 }
 
-// TestHeldStoreOpensInRelease founds a single node with each possible hold, and writes every kind of
-// data. The previous release must return the same answers from that store after a crash.
+// TestHeldStoreOpensInRelease founds a single node with the hold, and writes every kind of data. The
+// previous release must return the same answers from that store after a crash.
 func TestHeldStoreOpensInRelease(t *testing.T) {
 	t.Parallel()
-	for v := kv.Version(host.ClusterVersionMaxMin); v <= previous.version; v++ {
-		t.Run(fmt.Sprint(v), func(t *testing.T) {
-			t.Parallel()
-			c, etcd := newNode(t, previous, holdAt(v)...)
-			c.Restart(t)
-			c.WaitHealthy(t)
-			questions := slices.Concat(writeVersion8(t, c, etcd), writeVersion9(t, c, etcd))
-			if v >= kv.VersionRestrictions {
-				writeRestrictions(t, c)
-			} else if r := c.CLI(t, "keyspace", "set", "default", "--protect"); r.Code == 0 || !strings.Contains(r.Stderr, "--cluster-version-max") {
-				t.Errorf("a feature of a later version: %v", r)
-			}
-			keepsVersion(t, c, v)
-			answers := filepath.Join(t.TempDir(), "answers.txt")
-			saveAnswers(t, c, etcd, answers, questions...)
-			c.KillAll(t)
+	c, etcd := newNode(t, previous, holdAt(previous.version)...)
+	c.Restart(t)
+	c.WaitHealthy(t)
+	questions := slices.Concat(writeVersion8(t, c, etcd), writeVersion9(t, c, etcd))
+	writeRestrictions(t, c)
+	keepsVersion(t, c, previous.version)
+	answers := filepath.Join(t.TempDir(), "answers.txt")
+	saveAnswers(t, c, etcd, answers, questions...)
+	c.KillAll(t)
 
-			c.Nodes[0].KVD = cluster.BuildReleased(t, previous.commit).KVD
-			c.Restart(t)
-			c.WaitHealthy(t)
-			checkAnswers(t, c, etcd, answers)
-			c.Check(t)
-		})
-	}
+	c.Nodes[0].KVD = cluster.BuildReleased(t, previous.commit).KVD
+	c.Restart(t)
+	c.WaitHealthy(t)
+	checkAnswers(t, c, etcd, answers)
+	c.Check(t)
 }
 
 // TestHeldEmbeddedStoreOpensInRelease does the same for a release's embedded store.

@@ -155,7 +155,7 @@ func (k killed) write(t *testing.T) {
 	c.MustCLI(t, "keyspace", "create", "thirds", "--split-at", "g,p")
 	c.MustCLI(t, "keyspace", "create", "gone")
 	run(t, c, "default", "put a first\nput z last\n")
-	if k.at >= kv.VersionRevisioned {
+	if k.at >= second.version {
 		c.MustCLI(t, "lease", "grant", "1h")
 	}
 	c.WaitHealthy(t)
@@ -187,15 +187,15 @@ func (k killed) write(t *testing.T) {
 // changeCore makes the changes whose effect on the core depends on the cluster version.
 func (k killed) changeCore(t *testing.T, c *cluster.Cluster) {
 	c.MustCLI(t, "keyspace", "drop", "gone", "--yes")
-	if k.at >= kv.VersionSplits {
+	if k.at >= second.version {
 		c.MustCLI(t, "split", "m")
 	}
-	if k.at >= kv.VersionBackupReports {
+	if k.at >= third.version {
 		follower := follow(t, c, filepath.Join(t.TempDir(), destination))
 		awaitRestorable(t, c)
 		follower.Kill()
 	}
-	if k.at >= kv.VersionRevisioned && k.at < kv.VersionGuards {
+	if k.at >= second.version && k.at < sixth.version {
 		must(t, c.Client(t).Admin().DropKeyspace(t.Context(), kv.KeyspaceLeases))
 	}
 	c.MustCLI(t, "put", "missed", "by the last node")

@@ -84,7 +84,7 @@ func openStore(t *testing.T, r release) {
 // newNode prepares a cluster of one node, with an etcd port if the release can serve one.
 func newNode(t *testing.T, r release, flags ...string) (*cluster.Cluster, *grpc.ClientConn) {
 	c := cluster.New(t, 1, flags...)
-	if r.version < kv.VersionRevisioned {
+	if r.version < second.version {
 		return c, nil
 	}
 	return c, openEtcdPorts(t, c)[0]

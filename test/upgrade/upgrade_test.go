@@ -126,32 +126,6 @@ func upgradeOneByOne(t *testing.T, r release, c *cluster.Cluster) {
 	c.WaitHealthy(t)
 }
 
-// TestMixedClustersReachTheirCommonVersion checks that nodes of the second release and of this tree
-// go to version 8 together and no further, whichever of them leads the core.
-func TestMixedClustersReachTheirCommonVersion(t *testing.T) {
-	t.Parallel()
-	start := func(t *testing.T, last release) *cluster.Cluster {
-		t.Parallel()
-		c := cluster.New(t, 3)
-		c.Nodes[1].KVD, c.Nodes[2].KVD = cluster.BuildReleased(t, second.commit).KVD, cluster.BuildReleased(t, last.commit).KVD
-		c.Restart(t)
-		c.WaitHealthy(t)
-		return c
-	}
-	t.Run("founded together", func(t *testing.T) { reachesVersion(t, start(t, second), second.version) })
-	for leader, name := range []string{"this tree leads", "the second release leads"} {
-		t.Run(name, func(t *testing.T) {
-			c := start(t, first)
-			lead(t, c, c.Nodes[leader], "(system)")
-			keepsVersion(t, c, first.version)
-			replace(t, c, c.Nodes[2], c.Binaries.KVD)
-			reachesVersion(t, c, second.version)
-			c.MustCLI(t, "split", "m")
-			c.Check(t)
-		})
-	}
-}
-
 // startReleased starts a cluster whose first nodes run a release, and a client of that release.
 func startReleased(t *testing.T, c *cluster.Cluster, r release, old int) (cluster.Binaries, *traffic) {
 	t.Helper()

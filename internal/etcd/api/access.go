@@ -218,7 +218,6 @@ type guardedStore struct {
 	Store
 	guard    *access.Guard
 	keyspace kv.KeyspaceID
-	version  func() kv.Version
 	local    bool // Store is the node's own replica
 }
 
@@ -236,9 +235,6 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 	}
 	rights := c.Rights()
 	rights.NameLease(q, s.keyspace)
-	if !rights.Etcd() && (s.version == nil || s.version() < kv.VersionLeaseScopes) {
-		q.Scope = nil
-	}
 	p := access.Permit{Rights: rights, Request: &kv.Request{Revised: q}, Revisioned: s.keyspace}
 	err := rights.Request(p.Request, s.keyspace)
 	if err == nil {

@@ -103,7 +103,7 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 	if ok {
 		return nil
 	}
-	events, a, err := s.read(w, &kv.Changes{Keys: w.keys, Bytes: s.page, Bounded: s.server.hasPieces()})
+	events, a, err := s.read(w, &kv.Changes{Keys: w.keys, Bytes: s.page, Bounded: true})
 	switch {
 	case err != nil:
 		return err

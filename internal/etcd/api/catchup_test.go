@@ -44,7 +44,7 @@ func servePaged(t *testing.T, budget int64) *paged {
 		t.Fatal(err)
 	}
 	p := &paged{model: newModel(), t: t, budget: memory.New(budget), address: l.Addr().String()}
-	p.server = New(Options{Store: p, Keyspace: 9, Memory: p.budget, Version: func() kv.Version { return kv.VersionPieces }})
+	p.server = New(Options{Store: p, Keyspace: 9, Memory: p.budget})
 	port := mux.Open(l, p.server.Protocols(), mux.Options{})
 	p.server.Serve(port)
 	t.Cleanup(func() {

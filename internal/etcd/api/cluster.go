@@ -60,7 +60,6 @@ func (s *Server) announce(ctx context.Context) {
 	}
 	urls := o.URL
 	if o.Name != "" && o.Membership != nil {
-		// This succeeds only at kv.VersionMembers, where all nodes can read a list of client URLs.
 		retry(func() *kv.Error { return s.describe(ctx) })
 		urls = cmp.Or(strings.Join(o.ClientURLs, ","), urls)
 	}
@@ -106,16 +105,9 @@ func (s *Server) askCore(ctx context.Context, q *kv.AdminRequest) (*kv.MembersAn
 	return a, err
 }
 
-// hasMembership reports whether the core keeps the list of members. A node that has just joined
-// may get a response from the core before it learns the cluster version.
-func (s *Server) hasMembership() bool {
-	o := &s.options
-	return s.roster.last.Load() != nil || o.Membership != nil && o.Version != nil && o.Version() >= kv.VersionMembers
-}
-
 // nodes requests the cluster's nodes from the core's leader, and retries until ctx is done.
 func (s *Server) nodes(ctx context.Context) ([]kv.Member, error) {
-	if !s.hasMembership() {
+	if s.options.Membership == nil {
 		return s.registeredNodes(), nil
 	}
 	for end := time.Now().Add(kv.RequestTimeoutDefault); ; {
@@ -135,7 +127,7 @@ func (s *Server) nodes(ctx context.Context) ([]kv.Member, error) {
 // knownNodes is like nodes, but falls back to this node's own knowledge if the core's leader does
 // not respond promptly.
 func (s *Server) knownNodes(ctx context.Context) []kv.Member {
-	if !s.hasMembership() {
+	if s.options.Membership == nil {
 		return s.registeredNodes()
 	}
 	if s.leader.absent.signal().Err() == nil {

@@ -233,7 +233,7 @@ func (h *hub) begin(ctx context.Context) *kv.Error {
 // follow polls once for the changes after h.dispatched, and dispatches them.
 func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 	all := kv.Keys{Key: h.server.space.full(nil), End: h.server.space.end}
-	q := kv.Changes{Keys: all, After: h.dispatched, Wait: pollWait, Bounded: h.server.hasPieces()}
+	q := kv.Changes{Keys: all, After: h.dispatched, Wait: pollWait, Bounded: true}
 	h.mu.Lock()
 	q.Previous = h.previous > 0
 	h.interrupt = nil
@@ -281,11 +281,6 @@ func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 		h.sendProgress(s)
 	}
 	return nil
-}
-
-// hasPieces reports whether the cluster version allows reading a revision in pieces.
-func (s *Server) hasPieces() bool {
-	return s.options.Version != nil && s.options.Version() >= kv.VersionPieces
 }
 
 // errSkipped makes the hub restart after a gap in the revisions. Its watchers then read from the

@@ -82,11 +82,9 @@ func hash32(digest uint64) uint32 { return uint32(digest>>32) ^ uint32(digest) }
 // replica has not yet applied a revision that clients have already seen, digest waits for it.
 func (s *maintenanceService) digest(ctx context.Context, at kv.Revision) (*kv.Response, error) {
 	const again, timeout = 10 * time.Millisecond, 5 * time.Second
-	version := s.server.options.Version
-	stable := version != nil && version() >= kv.VersionStableDigest // all nodes must compute the same hash
 	for end := time.Now().Add(timeout); ; {
 		a, err := s.server.observeResponse(s.server.replicaFirst(ctx, &kv.Revised{
-			Digest: &kv.RevisionDigest{Revision: at, Stable: stable},
+			Digest: &kv.RevisionDigest{Revision: at, Stable: true},
 			Local:  true,
 		}))
 		if !errors.Is(err, rpctypes.ErrGRPCFutureRev) || uint64(at) > s.server.newest.revision.Load() ||

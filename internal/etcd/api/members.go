@@ -49,11 +49,10 @@ type memberCall struct {
 	added  kv.NodeID
 }
 
-// begin reads the current members. It fails if the cluster does not support member changes.
+// begin reads the current members. It fails without Options.Membership.
 func (s *clusterService) begin(ctx context.Context) (*memberCall, error) {
-	if !s.server.hasMembership() {
-		return nil, refused("change members", fmt.Sprintf(
-			"that needs cluster version %d; use kvd start --join and kvcli decommission", kv.VersionMembers))
+	if s.server.options.Membership == nil {
+		return nil, refused("change members", "use kvd start --join and kvcli decommission")
 	}
 	a, state, err := s.server.state(ctx)
 	if err != nil {

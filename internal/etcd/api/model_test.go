@@ -70,6 +70,9 @@ func (m *model) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error
 	if q.State == nil { // the leader monitor asks for it at any time
 		m.asked = append(m.asked, q)
 	}
+	if s := q.Scope; s != nil && !s.Shared && slices.ContainsFunc(leasesOf(q), func(l kv.LeaseID) bool { return l != 0 && !s.Owns(l) }) {
+		return nil, kv.Errorf(kv.Denied, "the lease belongs to another user")
+	}
 	if ctx.Err() != nil {
 		return nil, kv.Errorf(kv.Canceled, "nobody waits")
 	}
@@ -462,4 +465,22 @@ func (m *model) digest(r kv.Revision) (uint64, *kv.Error) {
 		h.Write(append(slices.Clone(x.Key), x.Value...))
 	}
 	return h.Sum64(), err
+}
+
+// leasesOf returns the leases that a request uses, whose owner the leader checks against its scope.
+func leasesOf(q *kv.Revised) (all []kv.LeaseID) {
+	if l := q.Lease; l != nil {
+		all = append(slices.Clone(l.Renew), l.Revoke)
+		if l.Look != nil {
+			all = append(all, l.Look.ID)
+		}
+	}
+	if q.Transaction != nil {
+		for _, o := range q.Transaction.Then {
+			if o.Put != nil {
+				all = append(all, o.Put.Lease)
+			}
+		}
+	}
+	return all
 }

@@ -40,7 +40,7 @@ func (s *Server) askReplica(ctx context.Context, q *kv.Revised) (*kv.Response, *
 	if o.Replica == nil || o.replicaIncomplete() {
 		return nil, errNoReplica
 	}
-	a, err := guardedStore{o.Replica, o.Guard, o.Keyspace, o.Version, true}.Ask(ctx, q)
+	a, err := guardedStore{o.Replica, o.Guard, o.Keyspace, true}.Ask(ctx, q)
 	if err != nil && (err.Kind == kv.WrongPartition || err.Kind == kv.NotLeader || err.Kind == kv.Unavailable ||
 		err.Kind == kv.Closed) {
 		return nil, errNoReplica

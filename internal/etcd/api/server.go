@@ -62,9 +62,6 @@ type Options struct {
 	// Replica serves serializable reads, and some other reads while there is no leader. If it is
 	// nil, all reads go to Store.
 	Replica Replica
-	// Version returns the cluster version. If it is nil, features that need a newer version are
-	// off, and access to a lease is checked by ownership alone.
-	Version func() kv.Version
 	// ReportRetry, if set, logs the persistent errors of background tasks.
 	ReportRetry func(task string, err *kv.Error)
 	// Farthest, if set, returns the time to add to a timeout for each round trip to another node.
@@ -120,8 +117,7 @@ type Options struct {
 	// after there is space again, and a disarm removes it until the next rejected write.
 	DisarmAlarms bool
 
-	// Membership serves the member API from cluster version 9 on. If it is nil, members can only be
-	// listed.
+	// Membership serves the member API. If it is nil, members can only be listed.
 	Membership Membership
 	// Name is this member's name. If it is set, the member list shows PeerURLs, which are then
 	// required, and ClientURLs. Otherwise it shows "node" with the ID, the node's address, and URL.
@@ -189,7 +185,7 @@ func New(o Options) *Server { return newServer(o, lostAfter) }
 
 func newServer(o Options, lostAfter time.Duration) *Server {
 	o.setDefaults()
-	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace, o.Version, false}
+	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace, false}
 	s := &Server{options: o, space: newSpace(o.Keyspace), calls: newCalls(), leader: newLeaderMonitor(lostAfter)}
 	s.authority = newAuthority(&s.options)
 	s.grpc = grpc.NewServer(append(s.options.grpcOptions(), grpc.InTapHandle(s.tap),

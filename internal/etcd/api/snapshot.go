@@ -65,9 +65,7 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, to pb.Maintenance_S
 // revisions.
 func (x *snapshots) make(ctx context.Context) (*snapshot.Writer, error) {
 	s := x.server
-	if v := s.options.Version; v != nil && v() >= kv.VersionUpkeep {
-		defer router.HoldCompaction(ctx, func(ctx context.Context, q *kv.Revised) { _, _ = s.options.Store.Ask(ctx, q) })()
-	}
+	defer router.HoldCompaction(ctx, func(ctx context.Context, q *kv.Revised) { _, _ = s.options.Store.Ask(ctx, q) })()
 	if _, hasReplica := s.options.knownLeader(ctx); !hasReplica {
 		return x.makeFrom(ctx, s.options.Store)
 	}
@@ -88,7 +86,6 @@ func (x *snapshots) makeFrom(ctx context.Context, store Store) (*snapshot.Writer
 		store:     store,
 		space:     x.server.space,
 		authority: x.server.authority,
-		bounded:   x.server.hasPieces(),
 	}
 	for i := 1; ; i++ {
 		file, err := snapshot.Create(x.server.options.Scratch, x.prefix)
@@ -110,7 +107,6 @@ type snapshotSource struct {
 	store     Store
 	space     space
 	authority *authority
-	bounded   bool // large revisions can be read in pieces
 }
 
 // fill writes the keyspace as of the revision at which the leases were listed, so that every lease
@@ -201,7 +197,7 @@ func (x snapshotSource) base(ctx context.Context, file *snapshot.Writer, at kv.R
 func (x snapshotSource) changes(ctx context.Context, file *snapshot.Writer, after, upTo kv.Revision) error {
 	keys := kv.Keys{Key: x.space.full(nil), End: x.space.end}
 	for after < upTo {
-		a, err := x.ask(ctx, &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after, Bounded: x.bounded}})
+		a, err := x.ask(ctx, &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after, Bounded: true}})
 		if err != nil {
 			return err
 		}

@@ -277,7 +277,7 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: on, Keep: true}})
 			return err
 		},
-		ProgressEvery: p.opts.ProgressInterval, Scratch: p.opts.ScratchDir, Guard: n.Host.Guard(), Meter: n.Host.Meter(), Version: n.Host.Version,
+		ProgressEvery: p.opts.ProgressInterval, Scratch: p.opts.ScratchDir, Guard: n.Host.Guard(), Meter: n.Host.Meter(),
 		Farthest:    n.Host.Farthest,
 		ReportRetry: store.router.ReportRetry,
 		Memory:      n.Host.Port().Budget, Pacing: n.Host.Port().Pacing, Metrics: n.Host.Metrics(),

@@ -76,8 +76,7 @@ func isMissing(path string) bool {
 }
 
 // Retire renames etcd's outdated database and puts a notice in its place. It may be called only
-// after Finish, and only from kv.VersionMemberCopies on, because earlier releases refuse to start
-// on the result. A second call completes one that was interrupted.
+// after Finish. A second call completes one that was interrupted.
 func (m *Move) Retire() error {
 	o := &m.options
 	var err error

@@ -13,19 +13,8 @@ import (
 
 // Find answers a query with a node's router. The caller must have authorized it.
 func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifetime, *kv.Error) {
-	v := r.ClusterVersion()
-	if v < kv.VersionLifetimes { // a node that has just joined does not know the version yet
-		a, err := r.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{}})
-		if err != nil {
-			return nil, err
-		}
-		v = max(v, a.Status.Version)
-	}
-	switch {
-	case q.Version <= 1 || q.At < q.Version || q.Version >= kv.ExpiryDueReserved:
+	if q.Version <= 1 || q.At < q.Version || q.Version >= kv.ExpiryDueReserved {
 		return nil, kv.Errorf(kv.Invalid, "a query for the lifetime of a key needs its version, and a timestamp at which it has that version")
-	case v < kv.VersionLifetimes:
-		return nil, kv.Errorf(kv.TooNew, "reading, renewing or keeping a TTL needs version %d of the cluster, which has version %d: upgrade all nodes first", kv.VersionLifetimes, v)
 	}
 	index, err := r.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
 	if err != nil && err.Kind == kv.NotFound { // no key has ever had a TTL or a lease

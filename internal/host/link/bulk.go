@@ -16,7 +16,6 @@ import (
 const (
 	bulkBytesMin = 1 << 20   // size of values at which a message counts as bulk
 	bulkBytesMax = 512 << 20 // queue limit per peer; large, as the data is in memory anyway
-	partsSince   = 8         // first protocol version that sends large messages in parts
 
 	// framePart is the first byte of a frame that holds a part of the output of node.AppendBulk. No
 	// regular message starts with this byte. The layout is [framePart][remaining bytes including

@@ -40,7 +40,7 @@ func TestBulkGivesWay(t *testing.T) {
 	behind, heartbeat, draw := appendTo(7, 2, 1), node.Message{Heartbeat: &replication.Heartbeat{Incarnation: 1}}, node.Message{Draw: &core.Draw{Seq: 2}}
 	for _, large := range []node.Message{appendTo(7, 1, bulkBytesMin), prepareOf(bulkBytesMin)} {
 		o := newOutbox()
-		o.opened(Protocol)
+		o.opened()
 		o.add(&large)
 		var in assembly
 		var got []node.Message
@@ -77,21 +77,6 @@ func TestBulkGivesWay(t *testing.T) {
 	}
 }
 
-// TestBulkToOlderNodes: who knows no parts is sent what it was always sent.
-func TestBulkToOlderNodes(t *testing.T) {
-	for _, large := range []node.Message{appendTo(7, 1, bulkBytesMin), prepareOf(bulkBytesMin)} {
-		o := newOutbox()
-		o.opened(protocolFixed)
-		o.add(&large)
-		if b := o.take(nil); !bytes.Equal(b, appendFrame(nil, &large)) {
-			t.Errorf("%d bytes, and other ones", len(b))
-		}
-		if n := o.queued(); n != 0 {
-			t.Errorf("%d bytes are left", n)
-		}
-	}
-}
-
 // TestBulkIsBounded, and the node hears of what is dropped, also if there is no link.
 func TestBulkIsBounded(t *testing.T) {
 	large := appendTo(7, 1, 32<<20)
@@ -99,7 +84,7 @@ func TestBulkIsBounded(t *testing.T) {
 	if o.add(&large); !o.flush() {
 		t.Error("a large message is lost without a link, and nobody hears of it")
 	}
-	o.opened(Protocol)
+	o.opened()
 	for n := 0; !o.flush(); n++ {
 		if o.add(&large); n > 100 {
 			t.Fatal("nothing is ever dropped")

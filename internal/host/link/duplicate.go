@@ -3,7 +3,6 @@ package link
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -16,20 +15,6 @@ import (
 
 func instanceOf(h *Handshake) peering.Instance {
 	return peering.Instance{Incarnation: h.Incarnation, ID: h.Instance, Address: h.Address}
-}
-
-// decodeReleasedDuplicate parses the refusal that a protocol 7 peer sends when it has accepted a
-// process with a newer incarnation. That text does not include the other process's address. It
-// returns nil for any other refusal.
-func decodeReleasedDuplicate(why, self string) *peering.Duplicate {
-	e := &peering.Duplicate{Self: self}
-	var mine uint64
-	n, _ := fmt.Sscanf(why, "node %d has been started again since (incarnation %d, this is %d)",
-		&e.Node, &e.Other.Incarnation, &mine)
-	if n != 3 {
-		return nil
-	}
-	return e
 }
 
 // The response to a duplicate is [verdictDuplicate][incarnation 8][instance 8][node 8][address].
@@ -46,12 +31,8 @@ func appendDuplicate(b []byte, e *peering.Duplicate) []byte {
 	return append(b, e.Other.Address...)
 }
 
-// refuseDuplicate notifies the sender, in its protocol version, that another process has been
-// accepted under its node ID.
-func (l *link) refuseDuplicate(protocol uint32, e *peering.Duplicate) error {
-	if protocol == protocolFixed {
-		return l.refuse(protocol, kv.Errorf(kv.Denied, "%v", e))
-	}
+// refuseDuplicate notifies the sender that another process has been accepted under its node ID.
+func (l *link) refuseDuplicate(e *peering.Duplicate) error {
 	_ = l.answer(appendDuplicate([]byte{verdictDuplicate}, e))
 	return e
 }

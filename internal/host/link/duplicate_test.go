@@ -20,10 +20,9 @@ func copiesAreNotHeard(t testing.TB) {
 	first := sampleHandshake()
 	restart := first
 	restart.Incarnation, restart.Instance = first.Incarnation+1, 6
-	copied, old, released := first, first, first
+	copied, old := first, first
 	copied.Instance, copied.Address = 6, "127.0.0.1:9"
 	old.Instance, old.Incarnation = 6, first.Incarnation-1
-	released.Instance, released.Protocol, released.Address = 0, protocolFixed, "127.0.0.1:9"
 	for name, c := range map[string]struct {
 		second Handshake
 		ended  bool          // the first one's link
@@ -37,7 +36,6 @@ func copiesAreNotHeard(t testing.TB) {
 		"a copy of a stopped node":          {copied, false, 0, false},
 		"when the first has gone":           {copied, true, time.Hour, false},
 		"an old copy":                       {old, true, time.Hour, false},
-		"of the first release":              {released, true, time.Hour, false},
 	} {
 		r := testReceiver(func() Handshake { return Handshake{} }, func(kv.NodeID, []node.Message, int) bool { return true })
 		now := time.Now()
@@ -111,7 +109,7 @@ func TestDuplicateIsTold(t *testing.T) {
 	first, copied := sampleHandshake(), sampleHandshake()
 	copied.Instance, copied.Address = 6, "127.0.0.1:9"
 	r := testReceiver(func() Handshake {
-		return Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: 7, Node: 1, Support: time.Second}
+		return Handshake{Protocol: Protocol, Oldest: kv.VersionFloor, Cluster: 7, Node: 1, Support: time.Second}
 	}, func(kv.NodeID, []node.Message, int) bool { return true })
 	if _, _, err := r.begin(&first, time.Now()); err != nil {
 		t.Fatal(err)
@@ -125,19 +123,6 @@ func TestDuplicateIsTold(t *testing.T) {
 	want := &peering.Duplicate{Node: copied.Node, Self: copied.Address, Other: instanceOf(&first)}
 	if !reflect.DeepEqual(err, want) {
 		t.Errorf("it is told %v, want %v", err, want)
-	}
-}
-
-// Peers of the first release say in a sentence that they hear a newer process.
-func TestDuplicateToldByReleasedPeer(t *testing.T) {
-	self := sampleHandshake()
-	why := "node 3 has been started again since (incarnation 10, this is 9)"
-	e := decodeReleasedDuplicate(why, self.Address)
-	if e == nil || e.Node != 3 || !instanceOf(&self).Yields(e.Other) || strings.Contains(e.Error(), "at  ") {
-		t.Errorf("%q is read as %v", why, e)
-	}
-	if e := decodeReleasedDuplicate("node 3 was looked for at 127.0.0.1:1, where node 2 answers", self.Address); e != nil {
-		t.Errorf("another refusal is read as %v", e)
 	}
 }
 

@@ -18,63 +18,39 @@ const Protocol = kv.VersionNewest
 // the first frame of a link and part of the header of a snapshot transfer.
 //
 //	[magic "KVDP"][protocol 4][cluster 8][node 8][incarnation 8][support 8][oldest protocol 8]
-//	[to node 8][address: length uvarint, bytes][instance 8][history, since protocol 10]
-//	[lane 1, nonce 8, since protocol 12][fields added by newer versions, or padding]
+//	[to node 8][address: length uvarint, bytes][instance 8][history][lane 1][nonce 8]
+//	[fields added by newer versions, or padding]
 //
 // Both sides state the range of protocol versions that they support, and use the newest common one.
-// Protocol 7 has no range: its handshake holds the store format in place of the oldest version, and
-// ends after the address.
 type Handshake struct {
 	Protocol    uint32 // newest version that the sender offers on this stream
-	Oldest      uint32 // oldest version that the sender accepts; 7 if Protocol is 7
+	Oldest      uint32 // oldest version that the sender accepts
 	Cluster     uint64
 	Node        kv.NodeID
 	Incarnation uint64
 	Support     time.Duration
 	To          kv.NodeID
 	Address     string
-	Instance    uint64 // random per process; 0 in protocol 7
+	Instance    uint64 // random per process
 	History     witness.History
-	Nonce       uint64 // of the sender's store; 0 before protocol 12
+	Nonce       uint64 // of the sender's store
 	lane        lane
 }
 
-const (
-	handshakeMagic = "KVDP"
-	// protocolFixed is the protocol version of the first release, whose nodes reject every other
-	// version.
-	protocolFixed = kv.VersionOldest
-	// StoreFormatFixed is the store format that nodes of the first release require their peers to
-	// report.
-	StoreFormatFixed = lifecycle.StoreFormatStated
-)
+const handshakeMagic = "KVDP"
 
 func (h *Handshake) Append(b []byte) []byte {
-	fixed := h.Protocol == protocolFixed
 	b = append(b, handshakeMagic...)
 	b = binary.BigEndian.AppendUint32(b, h.Protocol)
 	b = binary.BigEndian.AppendUint64(b, h.Cluster)
 	b = binary.BigEndian.AppendUint64(b, uint64(h.Node))
 	b = binary.BigEndian.AppendUint64(b, h.Incarnation)
 	b = binary.BigEndian.AppendUint64(b, uint64(h.Support))
-	if fixed {
-		b = binary.BigEndian.AppendUint64(b, StoreFormatFixed)
-	} else {
-		b = binary.BigEndian.AppendUint64(b, uint64(h.Oldest))
-	}
+	b = binary.BigEndian.AppendUint64(b, uint64(h.Oldest))
 	b = binary.BigEndian.AppendUint64(b, uint64(h.To))
 	b = kv.AppendString(b, h.Address)
-	if fixed {
-		return b
-	}
 	b = binary.BigEndian.AppendUint64(b, h.Instance)
-	if h.Protocol < kv.VersionIdentities {
-		return b
-	}
 	b = h.History.Append(b)
-	if h.Protocol < kv.VersionRoutes {
-		return b
-	}
 	return binary.BigEndian.AppendUint64(append(b, byte(h.lane)), h.Nonce)
 }
 
@@ -85,11 +61,6 @@ func decodeHandshake(b []byte) (Handshake, error) {
 			"a peer connection starts with %q instead of a kvd handshake; list only kvd nodes in --join", b[:min(len(b), 4)])
 	}
 	h := Handshake{Protocol: binary.BigEndian.Uint32(b[len(handshakeMagic):])}
-	if h.Protocol < protocolFixed {
-		return h, kv.Errorf(kv.Invalid,
-			"a node uses peer protocol version %d, but this node supports versions %d to %d; start a newer kvd there",
-			h.Protocol, protocolFixed, Protocol)
-	}
 	d := kv.NewDecoder("the handshake", b[head:])
 	h.Cluster = d.Uint64()
 	h.Node = kv.NodeID(d.Uint64())
@@ -98,19 +69,14 @@ func decodeHandshake(b []byte) (Handshake, error) {
 	oldest := d.Uint64()
 	h.To = kv.NodeID(d.Uint64())
 	h.Address = d.String(kv.AddressBytesMax)
-	if h.Protocol == protocolFixed {
-		h.Oldest = protocolFixed
-		return h, d.Finish()
+	if h.Protocol < kv.VersionFloor { // the handshakes of all releases agree up to here
+		return h, lifecycle.BelowFloor("the node at " + h.Address)
 	}
 	h.Oldest = uint32(min(oldest, math.MaxUint32))
 	h.Instance = d.Uint64()
-	if h.Protocol >= kv.VersionIdentities {
-		h.History = witness.DecodeHistory(d)
-	}
-	if h.Protocol >= kv.VersionRoutes {
-		h.lane = lane(d.Uvarint(uint64(laneProbe)))
-		h.Nonce = d.Uint64()
-	}
+	h.History = witness.DecodeHistory(d)
+	h.lane = lane(d.Uvarint(uint64(laneProbe)))
+	h.Nonce = d.Uint64()
 	return h, d.Err() // newer versions may append fields
 }
 

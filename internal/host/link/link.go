@@ -32,7 +32,7 @@ type link struct {
 	pulseAt    time.Time     // when the next pulse is due
 }
 
-// lane is the purpose of a connection. Protocols before kv.VersionRoutes have only laneMain.
+// lane is the purpose of a connection.
 type lane byte
 
 const (
@@ -55,9 +55,8 @@ const ConnsMax = 4096
 const (
 	verdictWelcome byte = 0 // accepted; the receiver's handshake follows
 	verdictLater   byte = 1 // refused, possibly temporarily
-	verdictRefused byte = 2 // refused until an operator intervenes or the protocol changes
 	verdictFinal   byte = 3 // refused until an operator intervenes
-	// verdictRolledBack stands for ErrRolledBack. Value 4 is verdictDuplicate.
+	// verdictRolledBack stands for ErrRolledBack. Value 4 is verdictDuplicate, and 2 is retired.
 	verdictRolledBack byte = 5
 )
 
@@ -146,24 +145,18 @@ func wholeFrames(b []byte) (n int) {
 
 // welcome accepts the link by responding with the receiver's handshake.
 func (l *link) welcome(self *Handshake) error {
-	l.pulseEvery = time.Second
-	if self.Protocol >= kv.VersionRoutes {
-		l.pulseEvery = route.Timing{Support: self.Support}.Pulse()
-	}
+	l.pulseEvery = route.Timing{Support: self.Support}.Pulse()
 	return l.answer(self.Append([]byte{verdictWelcome}))
 }
 
-// refuse sends why to the sender, with the verdict that suits its protocol version, and returns
-// why.
-func (l *link) refuse(protocol uint32, why error) error {
-	verdict := verdictRefused
+// refuse sends why to the sender, and returns it.
+func (l *link) refuse(why error) error {
+	verdict := verdictFinal
 	switch k := kv.KindOf(why); {
 	case why == ErrRolledBack:
 		verdict = verdictRolledBack
 	case k == kv.NotFound || k == kv.Unavailable:
 		verdict = verdictLater
-	case protocol > protocolFixed:
-		verdict = verdictFinal
 	}
 	_ = l.answer(append([]byte{verdict}, kv.AsError(why).Message...))
 	return why
@@ -179,7 +172,6 @@ func (l *link) answer(b []byte) error {
 type refusedError struct {
 	why       string
 	permanent bool // persists until an operator intervenes
-	older     bool // the receiver may support only protocol 7
 }
 
 func (e *refusedError) Error() string { return e.why }
@@ -188,7 +180,7 @@ func (e *refusedError) Error() string { return e.why }
 // caller sets the connection's deadline; greet clears it on success.
 func (l *link) greet(h *Handshake) (Handshake, error) {
 	raw := h.Append(nil)
-	if h.Protocol >= kv.VersionRoutes && h.lane != laneUrgent {
+	if h.lane != laneUrgent {
 		raw = append(raw, make([]byte, paddingBytes)...)
 	}
 	b := binary.BigEndian.AppendUint32([]byte(Magic), uint32(len(raw)))
@@ -206,14 +198,7 @@ func (l *link) greet(h *Handshake) (Handshake, error) {
 	case answer[0] == verdictDuplicate:
 		return Handshake{}, decodeDuplicate(answer[1:], h.Address)
 	case answer[0] != verdictWelcome:
-		if e := decodeReleasedDuplicate(string(answer[1:]), h.Address); e != nil {
-			return Handshake{}, e
-		}
-		return Handshake{}, &refusedError{
-			why:       string(answer[1:]),
-			permanent: answer[0] != verdictLater,
-			older:     answer[0] == verdictRefused && h.Protocol > protocolFixed,
-		}
+		return Handshake{}, &refusedError{why: string(answer[1:]), permanent: answer[0] != verdictLater}
 	}
 	_ = l.conn.SetDeadline(time.Time{})
 	return decodeHandshake(answer[1:])
@@ -224,6 +209,6 @@ func (l *link) greet(h *Handshake) (Handshake, error) {
 func Refuse(c net.Conn, why string) {
 	l := newLink(c)
 	if _, err := l.handshake(); err == nil { // closing with unread data would discard the response
-		_ = l.refuse(protocolFixed, kv.Errorf(kv.Unavailable, "%s", why))
+		_ = l.refuse(kv.Errorf(kv.Unavailable, "%s", why))
 	}
 }

@@ -82,7 +82,7 @@ func TestLinkRefusesHugeFrames(t *testing.T) {
 }
 
 func TestLinkHandshake(t *testing.T) {
-	self := Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: 7, Node: 1, Support: time.Second, Address: "127.0.0.1:2"}
+	self := Handshake{Protocol: Protocol, Oldest: kv.VersionFloor, Cluster: 7, Node: 1, Support: time.Second, Address: "127.0.0.1:2"}
 	got := make(chan node.Message, len(sampleMessages()))
 	r := testReceiver(func() Handshake { return self }, func(_ kv.NodeID, ms []node.Message, _ int) bool {
 		for _, m := range ms {

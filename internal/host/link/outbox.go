@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 
 	"github.com/kvd-db/kvd/internal/node"
-	"github.com/kvd-db/kvd/kv"
 )
 
 // outboxBytesMax limits the bytes queued for one peer, excluding bulk messages. Further messages
@@ -29,10 +28,7 @@ type outbox struct {
 	bytes  int      // total size of chunks
 	spare  [][]byte // buffers for reuse
 
-	bulk  bulkQueue
-	parts bool // the peer can reassemble bulk messages from parts
-
-	signals bool // the peer understands query frames
+	bulk bulkQueue
 
 	added  atomic.Int64 // calls of add
 	unsent atomic.Int64 // messages that add has dropped
@@ -97,12 +93,11 @@ func (o *outbox) addIfOpen(m *node.Message) bool {
 	return o.open
 }
 
-// signal sends a query frame at once, ahead of all messages. It returns false if the link is down, or
-// its protocol has no such frames.
+// signal sends a query frame at once, ahead of all messages. It returns false if the link is down.
 func (o *outbox) signal(frame []byte) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.open || !o.signals {
+	if !o.open {
 		return false
 	}
 	o.urgent = append(o.urgent, frame...)
@@ -146,9 +141,6 @@ func (o *outbox) take(sent []byte) []byte {
 		if load == nil {
 			return b
 		}
-		if !o.parts {
-			return appendFrame(nil, load)
-		}
 		o.bulkEncoded(node.AppendBulk(load)) // encode without the lock, which event loops need
 		sent = nil
 	}
@@ -183,12 +175,7 @@ func (o *outbox) next(sent []byte) (frames []byte, load *node.Message) {
 			f.othersSent = false
 			return f.part(o.buffer()), nil
 		case len(f.waiting) > 0:
-			load = f.waiting[0]
-			if !o.parts {
-				f.othersSent = false
-				f.sent()
-			}
-			return nil, load
+			return nil, f.waiting[0]
 		}
 		o.chunks = nil
 		o.idle = true
@@ -207,14 +194,11 @@ func (o *outbox) bulkEncoded(pieces [][]byte) {
 	}
 }
 
-// opened starts queuing messages for a new link with the given protocol version. It returns false if
-// the outbox is closed.
-func (o *outbox) opened(version uint32) bool {
+// opened starts queuing messages for a new link. It returns false if the outbox is closed.
+func (o *outbox) opened() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.open = !o.closed
-	o.parts = version >= partsSince
-	o.signals = version >= kv.VersionRoutes
 	return o.open
 }
 

@@ -78,7 +78,7 @@ func (r *Receiver) Serve(c net.Conn, reserveLane func() bool) error {
 	}
 	h, err := r.Admit(raw)
 	if err != nil {
-		return l.refuse(h.Protocol, err)
+		return l.refuse(err)
 	}
 	switch h.lane {
 	case laneUrgent:
@@ -92,11 +92,11 @@ func (r *Receiver) Serve(c net.Conn, reserveLane func() bool) error {
 func (r *Receiver) serveMain(l *link, h *Handshake) error {
 	x, serial, duplicate := r.begin(h, time.Now())
 	if duplicate != nil {
-		return l.refuseDuplicate(h.Protocol, duplicate)
+		return l.refuseDuplicate(duplicate)
 	}
 	defer x.end(serial)
 	if err := r.verify(h); err != nil {
-		return l.refuse(h.Protocol, err)
+		return l.refuse(err)
 	}
 	r.mu.Lock()
 	r.instances[h.Node] = h.Instance
@@ -116,13 +116,13 @@ func (r *Receiver) serveMain(l *link, h *Handshake) error {
 func (r *Receiver) serveUrgent(l *link, h *Handshake, reserve func() bool) error {
 	reserved := reserve()
 	if !reserved {
-		return l.refuse(h.Protocol, kv.Errorf(kv.Unavailable,
+		return l.refuse(kv.Errorf(kv.Unavailable,
 			"the node has too few open files for a second connection from each peer; raise ulimit -n"))
 	}
 	x := r.sender(h.Node)
 	serial, ok := x.current(h)
 	if !ok {
-		return l.refuse(h.Protocol, kv.Errorf(kv.Unavailable, "node %d has no open link from this process", h.To))
+		return l.refuse(kv.Errorf(kv.Unavailable, "node %d has no open link from this process", h.To))
 	}
 	return r.receive(l, h, func(messages []node.Message, bytes int) bool {
 		return r.accept(x, serial, h.Node, messages, bytes)
@@ -134,7 +134,7 @@ func (r *Receiver) serveUrgent(l *link, h *Handshake, reserve func() bool) error
 func (r *Receiver) receive(l *link, h *Handshake, accept func(messages []node.Message, bytes int) bool) error {
 	back := r.self()
 	if err := h.checkProtocol(&back); err != nil { // an upgrade may have begun since Admit
-		return l.refuse(h.Protocol, err)
+		return l.refuse(err)
 	}
 	back.To = h.Node
 	back.Protocol = h.common(&back)

@@ -87,10 +87,7 @@ func isPermanent(err error) bool {
 // openMain opens the main connection of a link, at the newest version that the peer supports.
 func (p *Peers) openMain(x *Peer, on *path, timeout time.Duration) (*link, error) {
 	p.locate(x)
-	l, err := p.open(on.ctx, x, on, laneMain, Protocol, timeout)
-	if r := (*refusedError)(nil); errors.As(err, &r) && r.older && p.self().Oldest == protocolFixed {
-		l, err = p.open(on.ctx, x, on, laneMain, protocolFixed, timeout)
-	}
+	l, err := p.open(on.ctx, x, on, laneMain, timeout)
 	if err == nil && on.relay != nil {
 		// A tunnel confirms no candidate address, so the probe and snapshots use the announced one.
 		p.locate(x)
@@ -98,11 +95,8 @@ func (p *Peers) openMain(x *Peer, on *path, timeout time.Duration) (*link, error
 	return l, err
 }
 
-// open dials a peer, offers the given protocol version, and verifies the peer's identity. The peer
-// may choose an older version.
-func (p *Peers) open(
-	ctx context.Context, x *Peer, on *path, lane lane, protocol uint32, timeout time.Duration,
-) (*link, error) {
+// open dials a peer, and verifies its identity. The peer may choose an older protocol version.
+func (p *Peers) open(ctx context.Context, x *Peer, on *path, lane lane, timeout time.Duration) (*link, error) {
 	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := p.dialer.Dial(dialing, p.connector(x, on, p.dial), *x.address.Load(), certs.ProtocolKVD)
@@ -113,7 +107,7 @@ func (p *Peers) open(
 	defer stop()
 	l, h := newLink(conn), p.self()
 	h.To = x.id
-	h.Protocol = protocol
+	h.Protocol = Protocol
 	h.lane = lane
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	back, err := l.greet(&h)
@@ -127,8 +121,6 @@ func (p *Peers) open(
 	case back.Cluster != h.Cluster || back.Node != x.id:
 		err = kv.Errorf(kv.NotFound, "expected node %d, but found node %d of cluster %s",
 			x.id, back.Node, kv.DescribeCluster(back.Cluster))
-	case lane != laneMain && back.common(&h) < kv.VersionRoutes:
-		err = kv.Errorf(kv.Unavailable, "node %d has restarted with an older release", x.id)
 	default:
 		if err = p.screen(&back); err != nil {
 			break

@@ -106,7 +106,7 @@ func (m *mesh) newNode(id kv.NodeID, configure func(*Options)) *meshNode {
 	}
 	o := Options{
 		Self: func() Handshake {
-			return Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: 7, Node: id, Incarnation: 1, Support: meshSupport, Address: fmt.Sprint(id)}
+			return Handshake{Protocol: Protocol, Oldest: kv.VersionFloor, Cluster: 7, Node: id, Incarnation: 1, Support: meshSupport, Address: fmt.Sprint(id)}
 		},
 		Log: hclog.New(&hclog.LoggerOptions{Output: &n.log}), Deliver: n.deliver,
 		Dial: func(_ context.Context, address string) (net.Conn, error) { return m.connect(leg{id, idAt(address)}) },

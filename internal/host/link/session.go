@@ -34,7 +34,7 @@ type session struct {
 // begin starts sending a peer's messages on a new link. It closes the link if it returns an error.
 func (p *Peers) begin(x *Peer, on *path, l *link) (*session, error) {
 	x.version.Store(l.version)
-	open := x.out.opened(l.version)
+	open := x.out.opened()
 	if !open {
 		_ = l.conn.Close()
 		return nil, context.Canceled
@@ -49,7 +49,7 @@ func (p *Peers) begin(x *Peer, on *path, l *link) (*session, error) {
 	x.via.Store(uint64(on.via()))
 	x.up.Store(true)
 	p.duplicates.linkChanged(nil, true, time.Now())
-	p.routes.report(on, func(t *route.Table, now kv.Instant) { t.Opened(now, x.id, on.via(), kv.Version(l.version)) })
+	p.routes.report(on, func(t *route.Table, now kv.Instant) { t.Opened(now, x.id, on.via()) })
 	s := &session{peers: p, peer: x, path: on, ended: make(chan struct{})}
 	s.ctx, s.fail = context.WithCancelCause(x.ctx)
 	p.group.Go(func() { s.run(l) })
@@ -66,9 +66,7 @@ func (s *session) close() {
 
 func (s *session) run(main *link) {
 	var sides sync.WaitGroup
-	if main.version >= kv.VersionRoutes {
-		sides.Go(s.runUrgentLane)
-	}
+	sides.Go(s.runUrgentLane)
 	if s.path.relay != nil {
 		sides.Go(s.probe)
 	}
@@ -131,7 +129,7 @@ func (s *session) openSide(on *path, lane lane) *link {
 	p, next := s.peers, firstAttempts()
 	for s.ctx.Err() == nil {
 		begun := time.Now()
-		l, err := p.open(s.ctx, s.peer, on, lane, Protocol, next.timeout)
+		l, err := p.open(s.ctx, s.peer, on, lane, next.timeout)
 		if err == nil {
 			return l
 		}
@@ -148,7 +146,7 @@ func (s *session) openSide(on *path, lane lane) *link {
 func (s *session) runUrgentLane() {
 	l := s.openSide(s.path, laneUrgent)
 	if l != nil {
-		s.peer.urgent.opened(l.version)
+		s.peer.urgent.opened()
 		s.send(l, s.peer.urgent)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -21,36 +22,24 @@ import (
 const releasedHandshake = "4b56445000000007" + "0000000000000007" + "0000000000000002" + "0000000000000009" +
 	"000000003b9aca00" + "0000000000000002" + "0000000000000001" + "0b3132372e302e302e313a31"
 
-func TestReleasedNodesAreUnderstoodAndAnswered(t *testing.T) {
+func TestNodesBelowTheFloorAreRefused(t *testing.T) {
 	raw, _ := hex.DecodeString(releasedHandshake)
-	h, err := decodeHandshake(raw)
-	if err != nil || h.Node != 2 || h.Address != "127.0.0.1:1" || h.Instance != 0 {
-		t.Fatalf("read as %+v, %v", h, err)
-	}
-	if back := h.Append(nil); string(back) != string(raw) {
-		t.Errorf("in protocol 7 it is written as %x", back)
-	}
-	self := Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: 7, Node: 1, Support: time.Second, Address: "127.0.0.1:2"}
-	if err := h.check(&self); err != nil || h.common(&self) != protocolFixed {
-		t.Errorf("refused: %v", err)
-	}
-	self.Oldest++
-	if err := h.check(&self); err == nil || !strings.Contains(err.Message, "the cluster is at version 8") {
-		t.Errorf("after the cluster's version rose: %v", err)
+	if _, err := decodeHandshake(raw); !reflect.DeepEqual(err, lifecycle.BelowFloor("the node at 127.0.0.1:1")) {
+		t.Errorf("got %v", err)
 	}
 }
 
 func TestNewerHandshakesMaySayMore(t *testing.T) {
 	h := sampleHandshake()
 	h.Protocol++
-	self := Handshake{Protocol: Protocol, Oldest: protocolFixed}
+	self := Handshake{Protocol: Protocol, Oldest: kv.VersionFloor}
 	got, err := decodeHandshake(append(h.Append(nil), "more"...))
 	if err != nil || !reflect.DeepEqual(got, h) || got.common(&self) != Protocol {
 		t.Errorf("%+v became %+v, %v", h, got, err)
 	}
 }
 
-// releasedNode answers links as the first release does: with its protocol alone.
+// releasedNode answers links as release 0.6.0 does: with the protocol of the floor.
 func releasedNode(t *testing.T) (address string, met chan uint32) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -72,29 +61,21 @@ func releasedNode(t *testing.T) (address string, met chan uint32) {
 				_ = c.Close()
 				continue
 			}
-			protocol := binary.BigEndian.Uint32(raw[len(handshakeMagic):])
-			if protocol != protocolFixed {
-				_ = x.answer(append([]byte{verdictRefused}, "speaks another protocol"...))
-				_ = c.Close()
-			} else {
-				_ = x.welcome(&Handshake{Protocol: protocolFixed, Cluster: 7, Node: 1, Address: l.Addr().String()})
-			}
-			met <- protocol
+			_ = x.welcome(&Handshake{Protocol: kv.VersionFloor, Cluster: 7, Node: 1, Address: l.Addr().String()})
+			met <- binary.BigEndian.Uint32(raw[len(handshakeMagic):])
 		}
 	}()
 	return l.Addr().String(), met
 }
 
-func TestLinksFallBackToTheFirstRelease(t *testing.T) {
+func TestLinksUseTheNewestCommonProtocol(t *testing.T) {
 	address, met := releasedNode(t)
 	self := sampleHandshake()
 	p := NewPeers(Options{Self: func() Handshake { return self }, Lost: func(kv.NodeID) {}, Log: hclog.NewNullLogger()})
 	defer p.Close()
 	p.Connect([]kv.NodeInfo{{ID: 1, Address: address}})
-	for _, want := range []uint32{Protocol, protocolFixed} {
-		if got := <-met; got != want {
-			t.Fatalf("greeted in protocol %d, want %d", got, want)
-		}
+	if got := <-met; got != Protocol {
+		t.Fatalf("greeted in protocol %d, want %d", got, Protocol)
 	}
 	deadline := time.Now().Add(10 * time.Second)
 	for !p.Get(1).up.Load() {
@@ -103,15 +84,15 @@ func TestLinksFallBackToTheFirstRelease(t *testing.T) {
 		}
 		time.Sleep(time.Millisecond)
 	}
-	if got := p.Get(1).version.Load(); got != protocolFixed {
+	if got := p.Get(1).version.Load(); got != kv.VersionFloor {
 		t.Errorf("the link speaks protocol %d", got)
 	}
 }
 
-func TestARefusalByANewNodeIsNotTriedAgainInAnOldProtocol(t *testing.T) {
+func TestRefusalOfAnotherClusterIsPermanent(t *testing.T) {
 	a, b := pipe(t)
 	r := testReceiver(func() Handshake {
-		return Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: 8, Node: 1, Support: time.Second}
+		return Handshake{Protocol: Protocol, Oldest: kv.VersionFloor, Cluster: 8, Node: 1, Support: time.Second}
 	}, func(kv.NodeID, []node.Message, int) bool { return true })
 	go func() {
 		_, _ = io.ReadFull(b, make([]byte, len(Magic)))
@@ -119,17 +100,17 @@ func TestARefusalByANewNodeIsNotTriedAgainInAnOldProtocol(t *testing.T) {
 	}()
 	h := sampleHandshake()
 	_, err := newLink(a).greet(&h)
-	if x, ok := err.(*refusedError); !ok || !x.permanent || x.older {
+	if x, ok := err.(*refusedError); !ok || !x.permanent {
 		t.Errorf("got %#v", err)
 	}
 }
 
 // TestOlderNodesAreNotHeardAfterTheMark: not over a link that was there before, either.
 func TestOlderNodesAreNotHeardAfterTheMark(t *testing.T) {
-	for _, protocol := range []uint32{protocolFixed, Protocol} {
+	for _, protocol := range []uint32{kv.VersionFloor, Protocol} {
 		h := sampleHandshake()
 		h.Protocol = protocol
-		self := Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: h.Cluster, Node: h.To, Support: h.Support}
+		self := Handshake{Protocol: Protocol, Oldest: kv.VersionFloor, Cluster: h.Cluster, Node: h.To, Support: h.Support}
 		heard := make(chan int, 10)
 		r := testReceiver(func() Handshake { return self }, func(_ kv.NodeID, ms []node.Message, _ int) bool { heard <- len(ms); return true })
 		a, b := pipe(t)
@@ -145,11 +126,11 @@ func TestOlderNodesAreNotHeardAfterTheMark(t *testing.T) {
 		_, _ = a.Write(appendFrame(nil, &sampleMessages()[0]))
 		select {
 		case <-heard:
-			if protocol == protocolFixed {
+			if protocol == kv.VersionFloor {
 				t.Error("an older node is heard after the mark")
 			}
 		case <-ended:
-			if protocol != protocolFixed {
+			if protocol != kv.VersionFloor {
 				t.Error("a node that speaks the version is not heard any more")
 			}
 		}
@@ -165,13 +146,13 @@ func TestTheMarkComesWhileNodesGreet(t *testing.T) {
 		h.Oldest = oldest.Load()
 		return h
 	}
-	oldest.Store(protocolFixed)
+	oldest.Store(kv.VersionFloor)
 	address, met := releasedNode(t)
 	p := NewPeers(Options{Self: self, Lost: func(kv.NodeID) {}, Log: hclog.NewNullLogger()})
 	defer p.Close()
 	p.follow = mark
 	p.Connect([]kv.NodeInfo{{ID: 1, Address: address}})
-	for greetings := 0; greetings < 3; { // in both protocols, and then again in the newer one
+	for greetings := 0; greetings < 3; {
 		select {
 		case <-met:
 			greetings++
@@ -182,7 +163,7 @@ func TestTheMarkComesWhileNodesGreet(t *testing.T) {
 		}
 	}
 
-	oldest.Store(protocolFixed)
+	oldest.Store(kv.VersionFloor)
 	r := testReceiver(self, func(kv.NodeID, []node.Message, int) bool { return true })
 	r.follow = mark
 	a, b := pipe(t)
@@ -191,7 +172,7 @@ func TestTheMarkComesWhileNodesGreet(t *testing.T) {
 		_ = r.Serve(b, anyLane)
 	}()
 	h := sampleHandshake()
-	h.Protocol, h.Node, h.To = protocolFixed, 1, 2
+	h.Protocol, h.Node, h.To = kv.VersionFloor, 1, 2
 	if _, err := newLink(a).greet(&h); err == nil || !strings.Contains(err.Error(), "start a newer kvd") {
 		t.Errorf("an older node is answered by %v", err)
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 func sampleHandshake() Handshake {
-	return Handshake{Protocol: Protocol, Cluster: 7, Node: 2, Incarnation: 9, Oldest: protocolFixed, Support: time.Second, To: 1, Address: "127.0.0.1:1", Instance: 5}
+	return Handshake{Protocol: Protocol, Cluster: 7, Node: 2, Incarnation: 9, Oldest: kv.VersionFloor, Support: time.Second, To: 1, Address: "127.0.0.1:1", Instance: 5}
 }
 
 func TestHandshakeTravels(t *testing.T) {
@@ -26,13 +26,13 @@ func TestHandshakeTravels(t *testing.T) {
 }
 
 func TestHandshakeRefusals(t *testing.T) {
-	self := Handshake{Protocol: Protocol, Oldest: protocolFixed, Cluster: 7, Node: 1, Support: time.Second, Address: "127.0.0.1:2"}
+	self := Handshake{Protocol: Protocol, Oldest: kv.VersionFloor, Cluster: 7, Node: 1, Support: time.Second, Address: "127.0.0.1:2"}
 	for name, c := range map[string]struct {
 		change func(*Handshake)
 		kind   kv.Kind
 		says   string
 	}{
-		"ancient":    {func(h *Handshake) { h.Protocol = protocolFixed - 1 }, kv.Invalid, "start a newer kvd there"},
+		"ancient":    {func(h *Handshake) { h.Protocol = kv.VersionFloor - 1 }, kv.Denied, "before 0.6.0"},
 		"behind":     {func(h *Handshake) { h.Oldest = Protocol + 1 }, kv.Denied, "start a newer kvd there"},
 		"cluster":    {func(h *Handshake) { h.Cluster++ }, kv.Denied, "correct --join"},
 		"other node": {func(h *Handshake) { h.To = 5 }, kv.NotFound, "expected node 5"},
@@ -145,7 +145,7 @@ func TestOutboxLetsHeartbeatsOvertake(t *testing.T) {
 	if o.flush(); o.queued() != 0 {
 		t.Error("a message was kept though there is no stream")
 	}
-	o.opened(Protocol)
+	o.opened()
 	o.add(&node.Message{Draw: &core.Draw{Seq: 2}})
 	o.add(&node.Message{Heartbeat: &replication.Heartbeat{Incarnation: 1}})
 	if o.flush() {
@@ -162,14 +162,14 @@ func TestOutboxLetsHeartbeatsOvertake(t *testing.T) {
 		t.Errorf("took %x from a shut outbox", b)
 	}
 	o.close()
-	if o.opened(Protocol) {
+	if o.opened() {
 		t.Error("a closed outbox was opened")
 	}
 }
 
 func TestOutboxIsBounded(t *testing.T) {
 	o := newOutbox()
-	o.opened(Protocol)
+	o.opened()
 	big := node.Message{OrderDone: &core.OrderDone{Err: strings.Repeat("x", 1000)}}
 	sent := 0
 	for !o.flush() {
@@ -202,7 +202,7 @@ func TestOutboxIsBounded(t *testing.T) {
 
 func TestOutboxWakesItsSender(t *testing.T) {
 	o := newOutbox()
-	o.opened(Protocol)
+	o.opened()
 	got := make(chan []byte)
 	go func() { got <- o.take(nil) }()
 	o.add(&node.Message{Draw: &core.Draw{Seq: 7}})

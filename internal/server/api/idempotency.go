@@ -101,8 +101,6 @@ func (s *Service) recordKeyspace(ctx context.Context) (kv.Keyspace, error) {
 		}
 		switch _, err := s.router.Admin(ctx, "", create); {
 		case err == nil || err.Kind == kv.Exists && s.router.Wait(ctx, s.router.Jitter(failures)):
-		case err.Kind == kv.Invalid: // the core's leader runs an older release
-			return ks, kv.Errorf(kv.Unavailable, "idempotency keys need version %d of the cluster: upgrade all nodes first", kv.VersionRequests)
 		case err.Kind == kv.Exists, err.Kind == kv.Ambiguous: // neither applies to the caller's write
 			return ks, kv.Errorf(kv.Unavailable, "keyspace %q is not ready yet: try again", kv.KeyspaceRequests)
 		default:

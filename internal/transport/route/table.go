@@ -46,12 +46,11 @@ type peer struct {
 	id  kv.NodeID
 	via kv.NodeID
 
-	open     bool   // a link is open on the route
-	opening  bool   // evidence has chosen the route, and its first link has neither opened nor failed
-	relaying bool   // the node's release takes part in relaying, according to its newest link
-	link     pulses // of the link
-	probe    pulses
-	rounds   int // queries since the route was last heard
+	open    bool   // a link is open on the route
+	opening bool   // evidence has chosen the route, and its first link has neither opened nor failed
+	link    pulses // of the link
+	probe   pulses
+	rounds  int // queries since the route was last heard
 	// crowdedUntil is how long another relay is sought, because the present one has refused a connection.
 	crowdedUntil kv.Instant
 
@@ -149,12 +148,11 @@ func (t *Table) on(id, via kv.NodeID) *peer {
 	return nil
 }
 
-// Opened records that a link has completed its handshake at the given protocol version.
-func (t *Table) Opened(now kv.Instant, id, via kv.NodeID, version kv.Version) {
+// Opened records that a link has completed its handshake.
+func (t *Table) Opened(now kv.Instant, id, via kv.NodeID) {
 	if p := t.on(id, via); p != nil {
 		p.open = true
 		p.opening = false
-		p.relaying = version >= kv.VersionRoutes
 		p.link = pulses{last: now}
 		p.tried = p.tried || via == Direct
 	}
@@ -290,7 +288,7 @@ func (t *Table) Offered(now kv.Instant, relay kv.NodeID, targets []kv.NodeID) {
 
 // isLeg reports whether the link to a peer may be a part of a route through a relay.
 func (t *Table) isLeg(now kv.Instant, p *peer) bool {
-	return p.via == Direct && p.open && p.relaying && p.link.isSteady(now, t.timing) && now >= p.link.since.Add(t.timing.settled())
+	return p.via == Direct && p.open && p.link.isSteady(now, t.timing) && now >= p.link.since.Add(t.timing.settled())
 }
 
 func (t *Table) needsRoute(now kv.Instant, p *peer) bool {

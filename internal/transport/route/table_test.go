@@ -75,7 +75,7 @@ func (m *mesh) transmit(a, b kv.NodeID) {
 		t.Heard(m.now, b, via)
 	case m.works(a, via, b):
 		m.open[link] = true
-		t.Opened(m.now, b, via, kv.VersionRoutes)
+		t.Opened(m.now, b, via)
 	case !m.open[link]:
 		t.Failed(m.now, b, via)
 	}

@@ -18,8 +18,7 @@ func (t Timing) Pulse() time.Duration { return min(t.Support/4, time.Second) }
 // have expired by then, so nothing is lost by leaving it.
 func (t Timing) silent() time.Duration { return t.Support }
 
-// cutOff is the time without a pulse after which no relay is to be expected either. It spans several
-// pulses of a release before kv.VersionRoutes, which sends one per second.
+// cutOff is the time without a pulse after which no relay is to be expected either.
 func (t Timing) cutOff() time.Duration { return max(5*t.Support, 3*time.Second) }
 
 // fresh is the age of the newest pulse up to which a relay vouches for a node. It is so much shorter
