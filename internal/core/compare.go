@@ -31,6 +31,17 @@ type Checksum struct {
 // administrator's check, these bits hold a node ID.
 const comparisonBits uint64 = 0xffff << 48
 
+// requestedBit distinguishes the ID of a ProposeCheck from those of the background comparisons.
+const requestedBit uint64 = 1 << 47
+
+// ProposeCheck makes each replica of the core send a Checksum to this leader, and returns the ID that it
+// will carry. The ID has the form of a comparison's, because the state machine ignores any other.
+func (m *Machine) ProposeCheck(seq uint64) uint64 {
+	id := comparisonBits | requestedBit | uint64(m.lead.env.term)<<24 | seq&(1<<24-1)
+	m.lead.env.propose(&markComparison{ID: id})
+	return id
+}
+
 // IsComparison reports whether the ID of a digest command belongs to a background comparison.
 func IsComparison(id uint64) bool { return id&comparisonBits == comparisonBits }
 

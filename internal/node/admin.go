@@ -155,14 +155,7 @@ func (a *admin) moveLeader(r *replica, id RequestID, req *kv.AdminRequest) {
 	a.reply(id, nil, err)
 }
 
-func (a *admin) check(r *replica, id RequestID, _ *kv.AdminRequest) {
-	if r.server == nil {
-		a.reply(id, nil, kv.Errorf(kv.Invalid, "partition %d is the cluster's core, which has no versions to compare",
-			r.group.Partition()))
-		return
-	}
-	a.checks.begin(r, id)
-}
+func (a *admin) check(r *replica, id RequestID, _ *kv.AdminRequest) { a.checks.begin(r, id) }
 
 func (a *admin) transactions(r *replica, id RequestID, _ *kv.AdminRequest) {
 	p := r.group.Partition()

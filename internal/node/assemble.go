@@ -239,6 +239,8 @@ func (n *Node) assembleMaintenance() {
 		health:     &n.health,
 		space:      &n.space,
 	}
-	n.maintenance.checks = checks{loop: &n.loop, admin: &n.admin, comparisons: &n.maintenance.comparisons}
+	n.maintenance.checks = checks{
+		loop: &n.loop, admin: &n.admin, comparisons: &n.maintenance.comparisons, core: &n.core.replica,
+	}
 	n.maintenance.comparisons = comparisons{loop: &n.loop, locator: &n.core.locator}
 }

@@ -66,6 +66,7 @@ type checks struct {
 	open  []*check
 
 	comparisons *comparisons
+	core        *coreReplica
 }
 
 // check is one consistency check. A replica never responds if a snapshot took it past the digest
@@ -146,13 +147,17 @@ func (s *checks) begin(r *replica, id RequestID) {
 func (s *checks) proposeDigest(c *check) {
 	s.next++
 	seq := s.next*kv.LoopsMax + uint64(s.loop.id.Loop)
-	c.id = uint64(s.loop.id.Node)<<checkNodeShift ^ s.loop.id.Incarnation<<24 ^ seq
 	c.index = 0
 	c.checksums = nil
 	c.incomplete = false
 	c.overdue = 0
 	c.pause = max(attemptPause, 2*c.pause)
 	c.retryAt = s.loop.now + c.pause
+	if c.desc.Partition == kv.SystemPartition {
+		c.id = s.core.machine.ProposeCheck(seq)
+		return
+	}
+	c.id = uint64(s.loop.id.Node)<<checkNodeShift ^ s.loop.id.Incarnation<<24 ^ seq
 	c.rep.server.ProposeDigest(c.id)
 }
 
@@ -218,6 +223,14 @@ func (s *checks) receive(from kv.NodeID, d *Digest) {
 	}
 	if len(c.checksums) == len(c.desc.Replicas) {
 		s.finish(i)
+	}
+}
+
+// receiveChecksum takes a response to a check of the core, which has the form of a comparison's. It
+// ignores all other checksums.
+func (s *checks) receiveChecksum(from kv.NodeID, sum *core.Checksum) {
+	if sum.Partition == kv.SystemPartition && sum.ID != 0 && !sum.Pending {
+		s.receive(from, &Digest{Partition: sum.Partition, Check: sum.ID, Index: sum.Index, Sum: kv.ReplicaDigest{Hash: sum.Hash}})
 	}
 }
 

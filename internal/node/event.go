@@ -138,6 +138,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.core.replica.machine.LoadReport(from, m.LoadReport)
 	case m.Checksum != nil:
 		n.core.replica.machine.Checksum(from, m.Checksum)
+		n.maintenance.checks.receiveChecksum(from, m.Checksum)
 	case m.Findings != nil:
 		n.core.replica.machine.Findings(from, m.Findings)
 	case m.Transactions != nil:

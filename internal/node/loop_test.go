@@ -286,6 +286,10 @@ func TestTrio(t *testing.T) {
 			t.Errorf("transactions %+v %v, want those of node %d: none", x.Response, x.Err, node)
 		}
 	}
+	c := w.tell(core, &kv.AdminRequest{Check: &kv.CheckQuery{Partition: kv.SystemPartition}})
+	if c.Err != nil || !c.Response.Check.Equal || len(c.Response.Check.Digests) != 3 || c.Response.Check.Digests[0].Hash == 0 {
+		t.Errorf("check of the core: %+v %v", c.Response, c.Err)
+	}
 	if x := w.tell(core, &kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: kv.SystemPartition}}); kv.KindOf(x.Err) != kv.Invalid {
 		t.Errorf("transactions of the core: %v", x.Err)
 	}
