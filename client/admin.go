@@ -67,7 +67,7 @@ func (a *Admin) CreateKeyspace(ctx context.Context, name string, s Scheme, opts 
 			return err
 		}
 	}
-	err := a.client.createKeyspace(ctx, q)
+	_, err := a.client.router.Admin(ctx, "", &kv.AdminRequest{CreateKeyspace: q})
 	if err == nil {
 		a.refreshCached(ctx, name)
 	}
@@ -79,21 +79,6 @@ func (a *Admin) refreshCached(ctx context.Context, name string) {
 	if _, ok := a.client.router.Keyspaces()[name]; ok {
 		_ = a.client.router.Refresh(ctx, name) // otherwise the next request finds out
 	}
-}
-
-// createKeyspace creates a keyspace. If the cluster's version is too old for revisioned keyspaces,
-// it replaces the cluster's generic Invalid error with one that says to upgrade.
-func (s *shared) createKeyspace(ctx context.Context, q *kv.CreateKeyspace) *kv.Error {
-	_, err := s.router.Admin(ctx, "", &kv.AdminRequest{CreateKeyspace: q})
-	if err == nil || err.Kind != kv.Invalid || q.Scheme != kv.SchemeRevisioned {
-		return err
-	}
-	a, bad := s.router.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{}})
-	if bad == nil && a.Status != nil && a.Status.Version < kv.VersionRevisioned {
-		return kv.Errorf(kv.Unavailable,
-			"revisioned keyspaces, leases, groups and locks need version %d of the cluster: upgrade all nodes first", kv.VersionRevisioned)
-	}
-	return err
 }
 
 // SetRetention changes the minimum time for which a keyspace's overwritten versions stay readable

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -37,10 +36,6 @@ func (a *Admin) Merge(ctx context.Context, key []byte) (kv.PartitionInfo, error)
 			a.client.keyspace, key))
 	}
 	p, err := a.ask(ctx, "", &kv.AdminRequest{Split: &kv.Split{Keyspace: a.client.keyspace, MergeAt: key}})
-	if err != nil && strings.Contains(err.Error(), "the split key is empty") { // an earlier release has ignored MergeAt
-		err = typed(kv.Errorf(kv.Invalid, "merges require cluster version %d; upgrade all nodes first",
-			kv.VersionMerges))
-	}
 	if err != nil {
 		return kv.PartitionInfo{}, err
 	}

@@ -47,7 +47,7 @@ func (a *Admin) SetDuty(ctx context.Context, node kv.NodeID, d kv.Duty) error {
 }
 
 // Placement is like Topology, and adds each partition's Detail: its load, its problems, and the
-// reason for its placement. Detail is nil if a node of the first release responded. If the core has
+// reason for its placement. If the core has
 // no leader, Placement returns the last known map, marked Stale, and a *StaleError.
 func (a *Admin) Placement(ctx context.Context, keyspace string) (*kv.Topology, error) {
 	return a.topologyOrStale(ctx, &kv.TopologyQuery{Keyspace: keyspace, Detail: true})

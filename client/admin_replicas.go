@@ -23,16 +23,12 @@ func (a *Admin) SetReplicas(ctx context.Context, name string, n int) error {
 	return err
 }
 
-// checkReplicas validates a number of replicas. It also checks the cluster version, because an older
-// node would ignore the number and create a keyspace with three.
+// checkReplicas validates a number of replicas. It also fetches a map, whose check refuses the old
+// nodes that would ignore the number and create a keyspace with three.
 func (a *Admin) checkReplicas(ctx context.Context, n int) error {
 	if err := kv.CheckReplicas(n); err != nil || n == kv.ReplicasDefault {
 		return typed(err)
 	}
-	p, err := a.ask(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{}})
-	if err == nil && p.Status.Version < kv.VersionReplicas {
-		return typed(kv.Errorf(kv.TooNew,
-			"five replicas need version %d of the cluster: upgrade all nodes first; kvcli status shows the version", kv.VersionReplicas))
-	}
+	_, err := a.Topology(ctx, "")
 	return err
 }

@@ -185,9 +185,6 @@ func (s *shared) expiryKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
 			if !s.router.Wait(ctx, s.router.Jitter(failures)) {
 				return ks, err
 			}
-		case err.Kind == kv.Invalid: // the core's leader runs an older release
-			return ks, kv.Errorf(kv.Unavailable,
-				"expiring keys need version %d of the cluster: upgrade all nodes first", kv.VersionRevisioned)
 		default:
 			return ks, err
 		}

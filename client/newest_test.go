@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/kv"
 )
 
 // rounds is a number that each commit raises in all keys of several partitions, which different nodes lead: every state
@@ -177,25 +176,22 @@ func TestOneState(t *testing.T) {
 	for _, x := range []struct {
 		about string
 		deaf  bool
-		first []kv.NodeID
 		opts  []client.Option
 	}{
 		{about: "nodes that know all"},
 		{about: "nodes that know little", deaf: true},
 		{about: "lazy snapshots", deaf: true, opts: []client.Option{client.WithLazySnapshots()}},
-		{about: "one of the first release", first: []kv.NodeID{2}},
-		{about: "all of the first release", first: []kv.NodeID{1, 2, 3}},
 	} {
 		t.Run(x.about, func(t *testing.T) {
 			w := newWorld(t, 3)
-			w.do(func() { w.deaf, w.first = x.deaf, x.first })
+			w.do(func() { w.deaf = x.deaf })
 			r := &rounds{keys: [][]byte{[]byte("a"), []byte("b"), []byte("c"), []byte("d")}}
 			if err := w.open(t).Admin().CreateKeyspace(t.Context(), "rounds", client.ByRange(r.keys[1:]...)); err != nil {
 				t.Fatal(err)
 			}
 			r.run(t, func() *client.Client { return w.open(t, x.opts...).In("rounds") })
 			w.do(func() {
-				if all := len(x.first) == 3; w.newest == 0 != all {
+				if w.newest == 0 {
 					t.Errorf("%d reads of newest versions", w.newest)
 				}
 			})
@@ -249,62 +245,34 @@ func (x *rounds) run(t *testing.T, open func() *client.Client) {
 	writer.Wait()
 }
 
-// TestSettleAtFirstRelease: a snapshot that has read without a timestamp gets one from nodes that do not know what
-// is asked, too: the last one at which nothing that it has read had changed.
-func TestSettleAtFirstRelease(t *testing.T) {
-	for _, first := range [][]kv.NodeID{nil, {1, 2, 3}} {
-		w, other := opened(t)
-		c := w.open(t, client.WithLazySnapshots())
-		put(t, other, "changes", "1")
-		put(t, other, "new", "1")
-		err := c.View(t.Context(), func(ctx context.Context, s *client.Snapshot) error {
-			if v := text(t, s, "changes") + text(t, s, "comes"); v != "1-" {
-				t.Errorf("read %q", v)
-			}
-			before := put(t, other, "new", "2")
-			for _, v := range []string{"2", "3"} {
-				put(t, other, "comes", v)
-				put(t, other, "changes", v)
-				put(t, other, "new", "3")
-			}
-			w.do(func() { w.first = first })
-			if v := text(t, s, "new"); v != "2" || s.Timestamp() < before.Timestamp {
-				t.Errorf("read %q at %v, and 2 was written at %v", v, s.Timestamp(), before.Timestamp)
-			}
-			if v := text(t, s, "changes") + text(t, s, "comes"); v != "1-" {
-				t.Errorf("read %q at last", v)
-			}
-			return nil
-		})
-		if err != nil {
-			t.Error(err)
+// TestSettleBeforeTheFirstChange: a snapshot that has read without a timestamp gets the last one at which nothing that it
+// has read had changed.
+func TestSettleBeforeTheFirstChange(t *testing.T) {
+	w, other := opened(t)
+	c := w.open(t, client.WithLazySnapshots())
+	put(t, other, "changes", "1")
+	put(t, other, "new", "1")
+	err := c.View(t.Context(), func(ctx context.Context, s *client.Snapshot) error {
+		if v := text(t, s, "changes") + text(t, s, "comes"); v != "1-" {
+			t.Errorf("read %q", v)
 		}
-	}
-}
-
-// TestFirstReleaseIsLeftAlone: nodes that refuse to read newest versions are not asked again at once.
-func TestFirstReleaseIsLeftAlone(t *testing.T) {
-	w, c := opened(t)
-	refused := 0
-	w.do(func() {
-		w.first = []kv.NodeID{1, 2, 3}
-		w.fault = func(_ *node, q *kv.Request) fault {
-			if q.Read != nil && q.Read.Newest {
-				refused++
-			}
-			return none
+		before := put(t, other, "new", "2")
+		for _, v := range []string{"2", "3"} {
+			put(t, other, "comes", v)
+			put(t, other, "changes", v)
+			put(t, other, "new", "3")
 		}
+		if v := text(t, s, "new"); v != "2" || s.Timestamp() < before.Timestamp {
+			t.Errorf("read %q at %v, and 2 was written at %v", v, s.Timestamp(), before.Timestamp)
+		}
+		if v := text(t, s, "changes") + text(t, s, "comes"); v != "1-" {
+			t.Errorf("read %q at last", v)
+		}
+		return nil
 	})
-	for range 5 {
-		if _, err := c.GetMany(t.Context(), [][]byte{[]byte("a"), []byte("b")}); err != nil {
-			t.Fatal(err)
-		}
+	if err != nil {
+		t.Error(err)
 	}
-	w.do(func() {
-		if refused != 1 {
-			t.Errorf("asked %d times", refused)
-		}
-	})
 }
 
 // TestOwnWritesAreNotInAnOpenSnapshot: a program may read a snapshot, change what is there, and read on as it was.

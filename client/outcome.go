@@ -37,9 +37,7 @@ const (
 
 // tokenOf returns the token of an unsettled commit.
 func (c *Client) tokenOf(ref commitRef) string {
-	if c.router.BindsTokens() {
-		ref.cluster = c.router.Cluster()
-	}
+	ref.cluster = c.router.Cluster()
 	return ref.token()
 }
 

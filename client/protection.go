@@ -17,7 +17,7 @@ const ProtectionMax = kv.ClaimExtendedMax
 // its first read until its commit, but for at most d. If the client dies, they wait for one more second.
 //
 // d should exceed the time that an attempt takes, and must be positive and at most ProtectionMax. The user
-// needs a write grant for what it reads. Nodes before release 0.5.0 protect an attempt for only a second.
+// needs a write grant for what it reads.
 func WithProtection(d time.Duration) TxOption {
 	return func(s *txSettings) {
 		s.protection = d

@@ -38,6 +38,7 @@ func (c *counter) Admin(context.Context, *kv.AdminRequest) (*kv.AdminResponse, e
 	ks := kv.Keyspace{ID: 1, Name: kv.KeyspaceLeases, Scheme: kv.SchemeRevisioned}
 	d := &kv.Descriptor{Partition: 2, Keyspace: 1, Span: ks.Span(), Generation: 1, Replicas: []kv.Replica{{ID: 1, Node: 1, Role: kv.RoleVoter}}}
 	return &kv.AdminResponse{Topology: &kv.Topology{
+		Version:   kv.VersionFloor,
 		Keyspaces: []kv.Keyspace{ks}, Nodes: []kv.NodeInfo{c.Info()}, Partitions: []kv.PartitionInfo{{Descriptor: d, Leader: 1, Term: 3}},
 	}}, nil
 }

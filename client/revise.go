@@ -40,11 +40,12 @@ func (s *shared) createLeaseKeyspace(ctx context.Context) *kv.Error {
 		ctx, cancel = context.WithTimeout(ctx, createMax)
 		defer cancel()
 	}
-	return s.createKeyspace(ctx, &kv.CreateKeyspace{
+	_, err := s.router.Admin(ctx, "", &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{
 		Name:       kv.KeyspaceLeases,
 		Scheme:     kv.SchemeRevisioned,
 		Partitions: 1,
-	})
+	}})
+	return err
 }
 
 // revise sends a request to the lease keyspace, and retries until it gets a response or ctx ends.
@@ -175,9 +176,7 @@ func (s *shared) compact(made kv.Revision) {
 		if err != nil {
 			return // errors are ignored; the next compaction catches up
 		}
-		a, err := kv.StateWithGaps(func(q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
-			return s.reviseOnce(ctx, 0, ks, q)
-		})
+		a, err := s.reviseOnce(ctx, 0, ks, &kv.Revised{State: &kv.StateQuery{Gaps: true}})
 		if err != nil || a.State == nil {
 			return
 		}

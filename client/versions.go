@@ -93,9 +93,6 @@ func (h *history) walk(ctx context.Context, v *view, key kv.Key) *kv.Error {
 		case err != nil && err.Kind == kv.TooOld && err.Oldest > oldest:
 			oldest = err.Oldest
 			continue
-		case err != nil && err.Kind == kv.Invalid:
-			return kv.Errorf(kv.Invalid,
-				"a node rejected the request: histories need version 8 or later, and kvcli status shows the version (%s)", err.Message)
 		case err != nil:
 			return err
 		case complete < upTo:

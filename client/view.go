@@ -19,8 +19,8 @@ type view struct {
 	pin     pin
 	drawing chan struct{} // semaphore held by the read that determines the timestamp
 	lazy    bool          // choose the timestamp as late as possible (WithLazySnapshots)
-	// opened has the keyspaces that were cached when the view was opened. Before
-	// kv.VersionRecreated, a successor of one of them would seem to be empty at the view's timestamp.
+	// opened has the keyspaces that were cached when the view was opened. A successor of one of
+	// them would seem to be empty at the view's timestamp if the core had forgotten the name.
 	opened map[string]kv.Keyspace
 
 	mu       sync.Mutex

@@ -131,10 +131,6 @@ func TestWatchEnds(t *testing.T) {
 	if err := why(); !errors.Is(err, context.Canceled) {
 		t.Errorf("canceled: %v", err)
 	}
-	w.do(func() { w.first = []kv.NodeID{1, 2, 3} })
-	if _, err := events(t, c, "never"); err == nil || !strings.Contains(err.Error(), "version 8") {
-		t.Errorf("nodes of the first release: %v", err)
-	}
 }
 
 // TestWatchChanLeavesNoGap: what comes after the end of the context follows what came before, so that its places can be used.

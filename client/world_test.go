@@ -43,8 +43,9 @@ type world struct {
 	// closed is up to where nodes that do not lead answer reads.
 	closed kv.Timestamp
 	// deaf nodes observe what they draw and nothing else.
-	deaf bool
-	// first nodes are of the first release: they refuse to read the newest versions.
+	deaf        bool
+	unversioned bool // maps lack the cluster version, as before release 0.6.0
+	// first nodes refuse early Prepares and timestamp requests.
 	first    []kv.NodeID
 	prepares []*kv.Request // that came from clients
 	// newest counts the reads of newest versions that were answered.
@@ -430,8 +431,6 @@ func (n *node) execute(q *kv.Request) (*kv.Response, *kv.Error) {
 	case q.Read != nil && w.tooOld > 0:
 		w.tooOld--
 		return nil, kv.Errorf(kv.TooOld, "forgotten")
-	case (q.Read != nil && (q.Read.Newest || q.Read.Unchanged != 0) || q.Scan != nil && (q.Scan.Newest || q.Scan.Feed != nil)) && slices.Contains(w.first, n.id):
-		return nil, kv.Errorf(kv.Invalid, "unknown flags")
 	case q.Read != nil && q.Read.Unchanged != 0:
 		return p.answer(n, w.unchanged(p, q.Read)), nil
 	case q.Read != nil && q.Read.Newest:

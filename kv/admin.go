@@ -123,7 +123,7 @@ type NodeQuery struct {
 	// Lifetime asks the node to look up when a key expires instead (AdminResponse.Lifetime).
 	Lifetime *LifetimeQuery
 	Clients  bool // return only the node's Info, Clients and Audited
-	Peers    bool // return only the node's Info and Peers; older releases return everything
+	Peers    bool // return only the node's Info and Peers
 }
 
 // MoveLeader asks a partition's leader to transfer leadership to the voter on node To. If To is 0,
@@ -179,7 +179,7 @@ type Topology struct {
 	Stale bool
 	Age   time.Duration
 	Time  *ClusterTime // nil unless it was requested; without Now and Offset if Stale is set
-	// Timelines is sent with Time, oldest first. It is empty before VersionTimelines.
+	// Timelines is sent with Time, oldest first.
 	Timelines []Timeline
 	// Drawn is the last timestamp that the responding node has obtained from the oracle. It is zero
 	// if the node has obtained none since it started, or runs a release before 0.6.0.
@@ -253,7 +253,7 @@ type Status struct {
 	// The hold lasts until the timestamp oracle may allocate a timestamp above HeldUntil. The
 	// oracle may run up to a second ahead of the clock.
 	HeldUntil Timestamp
-	Version   Version // the cluster version; 0 if the responding node predates versions
+	Version   Version // the cluster version
 	// Upgrade says in a sentence what the next cluster version is waiting for. It is empty if no
 	// upgrade is pending.
 	Upgrade string
@@ -292,7 +292,7 @@ type NodeReport struct {
 	Left []string
 	Disk DiskSpace
 	CPU  int // CPU utilization, in thousandths; 1000 means saturated
-	// RoundTrips is nil unless the node is live and has reported them, from VersionDistances on.
+	// RoundTrips is nil unless the node is live and has reported them.
 	RoundTrips *NodeRoundTrips
 }
 

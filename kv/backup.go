@@ -6,9 +6,9 @@ import "time"
 const BackupDestinationBytesMax = 1024
 
 // BackupReport tells the cluster that it can be restored from a backup. The cluster keeps the
-// report with the newest point, and shows it in its status. It requires VersionBackupReports.
+// report with the newest point, and shows it in its status.
 //
-// From VersionFollowers on, the cluster also keeps the newest continuous report of each destination,
+// The cluster also keeps the newest continuous report of each destination,
 // until it gets a continuous report for that destination in which Restorable is 0.
 type BackupReport struct {
 	Destination string    // the directory or URL, without credentials

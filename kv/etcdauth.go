@@ -6,9 +6,6 @@ import (
 	"slices"
 )
 
-// VersionEtcdAuth is the first version in which revisioned keyspaces have etcd users and roles.
-const VersionEtcdAuth = 9
-
 // Limits on the users and roles of etcd's Auth API. Every node keeps all of them in memory.
 const (
 	EtcdAuthBytesMax      = 1 << 20 // encoded size of the EtcdAuth of one keyspace

@@ -89,14 +89,3 @@ func JumpTarget(now Timestamp, newest Revision) (to Revision, byClock bool) {
 	}
 	return newest + increment, false
 }
-
-// StateWithGaps calls ask to query the state of a keyspace, including its gaps (skipped revisions).
-// A node before VersionGaps rejects that query as Invalid. Its keyspaces have no gaps, so
-// StateWithGaps then queries the plain state.
-func StateWithGaps[A any](ask func(*Revised) (A, *Error)) (A, *Error) {
-	a, err := ask(&Revised{State: &StateQuery{Gaps: true}})
-	if err != nil && err.Kind == Invalid {
-		return ask(&Revised{State: &StateQuery{}})
-	}
-	return a, err
-}

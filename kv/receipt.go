@@ -4,8 +4,7 @@ import "time"
 
 // WriteID identifies one attempt of a write to a revisioned keyspace. The write leaves a receipt
 // under its ID, so the sending node can learn the outcome from any later leader (rules R21 to R27).
-// An ID is sent only once. The zero value means no ID. Only nodes may use IDs, from VersionReceipts
-// on.
+// An ID is sent only once. The zero value means no ID. Only nodes may use IDs.
 type WriteID struct {
 	Node NodeID
 	Slot uint16 // where the receipt is stored; one write of the node uses a slot at a time

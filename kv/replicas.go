@@ -6,9 +6,6 @@ const (
 	ReplicasRaised  = 5 // survives the loss of any two nodes
 )
 
-// VersionReplicas is the first version in which a keyspace can have ReplicasRaised replicas.
-const VersionReplicas = 10
-
 // CheckReplicas returns an error unless a keyspace can have n replicas.
 func CheckReplicas(n int) *Error {
 	if n != ReplicasDefault && n != ReplicasRaised {

@@ -145,7 +145,7 @@ const (
 	ExpectAbsent  ExpectKind = 1
 	ExpectVersion ExpectKind = 2
 	ExpectValue   ExpectKind = 3
-	ExpectBetween ExpectKind = 4 // requires VersionBounds
+	ExpectBetween ExpectKind = 4
 )
 
 // Write is one put, delete or add within a Commit.

@@ -184,12 +184,10 @@ type Changes struct {
 	// Bounded keeps the response within Bytes, unless it consists of a single change. Previous
 	// values count toward the size, as does ChangeOverheadBytes for each change. If the next
 	// revision alone is too large, the response only identifies it: see RevisedAnswer.Omitted.
-	// Bounded requires VersionPieces, or VersionBoundedBefore together with Before.
 	Bounded bool
 	// Piece requests only revision After+1, in key order, as far as it fits in a Bounded response.
 	// Result.Resume is the key at which the next piece starts. The response's Revision is After if
-	// the node does not have that revision yet. The request never waits, and requires
-	// VersionPieces.
+	// the node does not have that revision yet. The request never waits.
 	Piece bool
 }
 
@@ -222,7 +220,7 @@ type LeaseLook struct {
 type RevisionDigest struct {
 	Revision Revision
 	// Stable hashes only the versions that are visible at Revision, so that no compaction changes
-	// the result. Otherwise all versions since the compaction count. It needs VersionStableDigest.
+	// the result. Otherwise all versions since the compaction count.
 	Stable bool
 }
 
@@ -236,11 +234,9 @@ type StateQuery struct {
 	// responses have the same revision, the keyspace was at that revision throughout. A backup uses
 	// this to allocate a timestamp that corresponds to a revision.
 	Pause, Resume bool
-	// Gaps requests KeyspaceState.Gaps, the ranges of skipped revisions, which older clients cannot
-	// decode. See StateWithGaps.
+	// Gaps requests KeyspaceState.Gaps, the ranges of skipped revisions.
 	Gaps bool
-	// Hold suspends automatic compaction for CompactionHold. It requires the cluster version
-	// VersionUpkeep.
+	// Hold suspends automatic compaction for CompactionHold.
 	Hold bool
 }
 
@@ -263,7 +259,7 @@ type Import struct {
 	// keyspace. Reads below Compacted are rejected; 0 means that nothing is compacted.
 	Newest, Compacted Revision
 	// Gaps lists the ranges of skipped revisions, and is set in the last page only. No change may
-	// lie in a gap. Gaps require VersionGaps.
+	// lie in a gap.
 	Gaps RevisionGaps
 }
 

@@ -91,14 +91,7 @@ func (c cluster) revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv
 
 // state returns the state of a revisioned keyspace, including its revision gaps.
 func (c cluster) state(ctx context.Context, k kv.Keyspace) (*kv.RevisedAnswer, error) {
-	a, err := kv.StateWithGaps(func(q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
-		a, err := c.revised(ctx, k, q)
-		return a, kv.AsError(err)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return a, nil
+	return c.revised(ctx, k, &kv.Revised{State: &kv.StateQuery{Gaps: true}})
 }
 
 func (c cluster) commit(ctx context.Context, writes []kv.Write) error {

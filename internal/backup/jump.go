@@ -68,13 +68,8 @@ func (c cluster) endImport(ctx context.Context, name string, last *kv.Import, mo
 	if len(last.Gaps) == 0 {
 		return nil
 	}
-	version, err := c.version(ctx)
 	switch {
-	case err != nil:
-		return err
 	case mode == RevisionsCompact:
-	case version < kv.VersionGaps:
-		c.losef("discarding the history of keyspace %q: keeping it across a revision jump requires cluster version %d", name, kv.VersionGaps)
 	case len(last.Gaps) > kv.RevisionGapsMax:
 		c.losef("discarding the history of keyspace %q: its revision has jumped more than %d times", name, kv.RevisionGapsMax)
 	default:
@@ -121,14 +116,6 @@ func (c cluster) jumpTarget(ctx context.Context, name string, newest kv.Revision
 	}
 }
 
-func (c cluster) version(ctx context.Context) (kv.Version, error) {
-	a, err := c.admin(ctx, &kv.AdminRequest{Status: &kv.StatusQuery{}})
-	if err != nil {
-		return 0, err
-	}
-	return a.Status.Version, nil
-}
-
 func (r *restorer) revisionsOf(t *target) Revisions {
 	if t.Name == kv.KeyspaceLeases {
 		return RevisionsJump
@@ -142,14 +129,6 @@ func (r *restorer) revisionsOf(t *target) Revisions {
 func (r *restorer) advanceTokens(ctx context.Context, m *manifest) error {
 	if r.restoresLeases() {
 		return nil // restoring the lease keyspace itself advances the fencing tokens
-	}
-	version, err := r.version(ctx)
-	if err != nil {
-		return err
-	}
-	if version < kv.VersionGaps {
-		r.losef("fencing tokens may repeat, and restored fences may reject new lock owners: advancing the tokens requires cluster version %d", kv.VersionGaps)
-		return nil
 	}
 	leases, err := r.ensure(ctx, &kv.CreateKeyspace{Name: kv.KeyspaceLeases, Scheme: kv.SchemeRevisioned, Partitions: 1})
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // moment is a point in the history of one cluster.
 type moment struct {
 	cluster  uint64
-	timeline uint64 // 0 before kv.VersionTimelines
+	timeline uint64 // 0 in a backup from before cluster version 10
 	at       kv.Timestamp
 }
 

@@ -8,14 +8,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// changes requests one page of changes. If the cluster's version allows it, the response omits a
-// revision that exceeds the page (rule R35), which could also exceed the node's memory budget.
+// changes requests one page of changes. The response omits a revision that exceeds the page
+// (rule R35), which could also exceed the node's memory budget.
 func (c cluster) changes(ctx context.Context, k kv.Keyspace, q kv.Changes) (*kv.RevisedAnswer, error) {
-	since := kv.Version(kv.VersionPieces)
-	if q.Before != 0 {
-		since = kv.VersionBoundedBefore
-	}
-	q.Bounded = c.router.ClusterVersion() >= since
+	q.Bounded = true
 	return c.revised(ctx, k, &kv.Revised{Changes: &q})
 }
 

@@ -59,26 +59,18 @@ func rightsIn(a *kv.PolicyAnswer, name string) (x rights) {
 	return x
 }
 
-// afterDrop completes the advice to drop a keyspace with its effect on the keyspace's settings.
-func (r *restorer) afterDrop(ctx context.Context) string {
-	if v, err := r.version(ctx); err != nil || v < kv.VersionFormerKeyspaces {
-		return ", which deletes their grants; --revive-users restores those in the backup"
-	}
-	return ", whose grants and quota the restore then brings back"
-}
-
 // planRights decides which grants, quota and etcd users each target gets. It writes nothing.
 func (r *restorer) planRights(ctx context.Context, c *Chain) (err error) {
 	if r.policy, err = r.optionalPolicy(ctx); err != nil {
 		return err
 	} else if r.policy == nil {
-		const omitted = "not restoring users and quotas: this requires an admin and cluster version %d"
+		const omitted = "not restoring users and quotas: this requires an admin"
 		// A keyspace without its etcd users would be open to everybody.
 		guarded := slices.ContainsFunc(r.targets, func(t *target) bool { return !t.from.top().Etcd.Empty() })
 		if hasUsers := len(c.newest.Users) > 0; guarded || hasUsers && (c.whole() || r.Users != UsersKept) {
-			r.losef(omitted, kv.VersionUsers)
+			r.losef(omitted)
 		} else if hasUsers {
-			r.notef(omitted, kv.VersionUsers)
+			r.notef(omitted)
 		}
 		return nil
 	}

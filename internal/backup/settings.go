@@ -36,10 +36,10 @@ func (c cluster) askPolicy(ctx context.Context, q kv.PolicyRequest) (*kv.PolicyA
 	return a.Policy, nil
 }
 
-// optionalPolicy returns nil if the user is not an admin or the cluster runs the first release.
+// optionalPolicy returns nil if the user is not an admin.
 func (c cluster) optionalPolicy(ctx context.Context) (*kv.PolicyAnswer, error) {
 	a, err := c.askPolicy(ctx, kv.PolicyRequest{})
-	if k := kv.KindOf(err); k == kv.Denied || k == kv.TooNew || err == nil && a.Policy == nil {
+	if kv.KindOf(err) == kv.Denied || err == nil && a.Policy == nil {
 		return nil, nil
 	}
 	return a, err
@@ -48,13 +48,13 @@ func (c cluster) optionalPolicy(ctx context.Context) (*kv.PolicyAnswer, error) {
 // saveSettings adds the users and the settings of the keyspaces to a plan. They have no history, so
 // it saves the current ones.
 func (t *taker) saveSettings(ctx context.Context, m *manifest) error {
-	const omitted = "the backup omits users, quotas and compaction settings: reading them requires an admin and cluster version %d"
+	const omitted = "the backup omits users, quotas and compaction settings: reading them requires an admin"
 	a, err := t.askPolicy(ctx, kv.PolicyRequest{})
 	switch kind := kv.KindOf(err); {
 	case kind == kv.Denied && m.Only == "":
-		t.losef(omitted, kv.VersionUsers)
-	case kind == kv.Denied || kind == kv.TooNew || err == nil && a.Policy == nil:
-		t.notef(omitted, kv.VersionUsers)
+		t.losef(omitted)
+	case kind == kv.Denied || err == nil && a.Policy == nil:
+		t.notef(omitted)
 	case err != nil:
 		return err
 	default:

@@ -359,8 +359,6 @@ func (x *task) explain(e *kv.Error) error {
 	case e.Kind == kv.TooOld:
 		return kv.Errorf(kv.TooOld, "keyspace %q retains no data before %v, but the base backup was taken at %v: take a full backup, and make the retention longer "+
 			"than the time between two backups (kvcli keyspace set %s --retention)", x.Name, e.Oldest, kv.Timestamp(x.After), x.Name)
-	case e.Kind == kv.Invalid && x.After != 0:
-		return errHopeless("a node does not support incremental backups (%s): upgrade all nodes, or take a full backup", e.Message)
 	}
 	return e
 }

@@ -144,7 +144,7 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 		}
 	}
 	if len(obstacles) > 0 {
-		return kv.Errorf(kv.Exists, "%s; nothing was written: restore under another name with --keyspace K --as NAME, or drop the conflicting keyspaces%s", joinLimited(obstacles), r.afterDrop(ctx))
+		return kv.Errorf(kv.Exists, "%s; nothing was written: restore under another name with --keyspace K --as NAME, or drop the conflicting keyspaces, whose grants and quota the restore then brings back", joinLimited(obstacles))
 	}
 	return r.planRights(ctx, c)
 }

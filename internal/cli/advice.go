@@ -22,9 +22,6 @@ func adviceOn(st *kv.Status, links linkmap.Map) (all []string) {
 		}
 		return []string{adviceRecover}
 	}
-	if st.Version < kv.VersionSplits {
-		return nil
-	}
 	running, down, cutOff := links.Running(), false, len(links.Unrelayed()) > 0
 	for _, n := range st.Nodes {
 		switch id := n.Info.ID; {

@@ -10,7 +10,7 @@ import (
 
 func TestAdviceSparesRunningNodes(t *testing.T) {
 	status := func(third kv.Liveness) *kv.Status {
-		st := &kv.Status{CoreLeader: 1, Version: kv.VersionRoutes, Partitions: kv.PartitionCounts{Total: 2, Unavailable: 1}}
+		st := &kv.Status{CoreLeader: 1, Version: kv.VersionFloor, Partitions: kv.PartitionCounts{Total: 2, Unavailable: 1}}
 		for i, l := range []kv.Liveness{kv.NodeLive, kv.NodeLive, third} {
 			st.Nodes = append(st.Nodes, kv.NodeReport{Info: kv.NodeInfo{ID: kv.NodeID(i + 1)}, Liveness: l})
 		}

@@ -104,13 +104,12 @@ func statusRecord(st *kv.Status, links linkmap.Map) output.Record {
 	}, staleFields(st.Stale, st.Age)...)
 }
 
-// versionOfCluster returns the cluster version, or nil if no node remembers it during an outage. A
-// leader that predates cluster versions counts as the oldest version.
+// versionOfCluster returns the cluster version, or nil if no node remembers it during an outage.
 func versionOfCluster(st *kv.Status) any {
 	if st.CoreLeader == 0 && st.Version == 0 {
 		return nil
 	}
-	return uint64(max(st.Version, kv.VersionOldest))
+	return uint64(st.Version)
 }
 
 // heldText returns t as an output value, or nil if t is zero.

@@ -69,11 +69,11 @@ func hotReports(ctx context.Context, c *invocation, s store.Store) (*store.Local
 // checkReports warns of the nodes that have not reported something, and fails if none has.
 func checkReports(c *invocation, told *store.Local, what string) error {
 	if len(told.Nodes) == 0 {
-		return kv.Errorf(kv.Unavailable, "no node reported %s: the nodes are slow to respond, or run an older kvd", what)
+		return kv.Errorf(kv.Unavailable, "no node reported %s: the nodes are slow to respond", what)
 	}
 	for _, n := range told.Topology.Nodes {
 		if !n.Replaced && !slices.ContainsFunc(told.Nodes, func(a *kv.NodeStatus) bool { return a.Info.ID == n.ID }) {
-			warnf(c, "node %d at %q does not respond or runs an older kvd: its requests are not counted", n.ID, n.Address)
+			warnf(c, "node %d at %q does not respond: its requests are not counted", n.ID, n.Address)
 		}
 	}
 	return nil

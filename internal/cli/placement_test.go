@@ -43,7 +43,7 @@ func (c *changing) Status(ctx context.Context) (*kv.Status, error) {
 	if c.node != nil {
 		err = c.node(&n, time.Since(c.began))
 	}
-	s.Nodes, s.Version = append(s.Nodes, n), kv.VersionSplits
+	s.Nodes, s.Version = append(s.Nodes, n), kv.VersionFloor
 	return s, err
 }
 

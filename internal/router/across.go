@@ -3,7 +3,6 @@ package router
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/internal/router/routing"
@@ -16,17 +15,13 @@ import (
 const (
 	// acrossTimeout bounds such a request. A live node responds within a quarter of this time.
 	acrossTimeout = time.Second
-	// acrossPause is how long none is sent after a node has rejected one, which means that it runs an
-	// earlier release.
-	acrossPause = 10 * time.Second
 	// portionsMin is the number of portions from which a node gets such a request.
 	portionsMin = 2
 )
 
-// acrossSender sends the requests across partitions, unless a node has recently rejected one.
+// acrossSender sends the requests across partitions.
 type acrossSender struct {
-	router      *Router
-	pausedUntil atomic.Int64 // in Unix nanoseconds; see acrossPause
+	router *Router
 }
 
 // bundle is the portions of one request across partitions.
@@ -40,9 +35,6 @@ type bundle struct {
 // portions whose leader is unknown or leads too few of them.
 func (x *acrossSender) bundles(all []kv.Portion) (found []*bundle) {
 	r := x.router
-	if time.Now().UnixNano() < x.pausedUntil.Load() {
-		return nil
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	open := map[kv.NodeID]*bundle{}
@@ -91,8 +83,6 @@ func (x *acrossSender) ask(
 		for i, c := range calls {
 			if a, err := c.Finish(ctx); err == nil {
 				take(some[i], a)
-			} else if err.Kind == kv.Invalid {
-				x.pausedUntil.Store(time.Now().Add(acrossPause).UnixNano())
 			}
 			c.Release()
 		}

@@ -439,7 +439,7 @@ func (c *ClientCall) decode(ctx context.Context, d delivery, ok bool) (routing.A
 		}
 		err = kv.Errorf(kv.Internal, "the request was executed, but its response cannot be decoded: %s", err.Message)
 	case errored:
-		err = afterExecution(&c.Op.Request, wire.DecodeError(d.body))
+		err = wire.DecodeError(d.body)
 	case lost:
 		return c.step(func(m *routing.Retrier) routing.Action { return m.Lost(err) }), err
 	}

@@ -34,7 +34,7 @@ func TestRecordedTimeLearnsTheKeyspace(t *testing.T) {
 		l.topology = func() (*kv.Topology, *kv.Error) {
 			ks := kv.Keyspace{ID: step.listed, Name: "a", Scheme: kv.SchemeRange}
 			d := &kv.Descriptor{Partition: kv.PartitionID(2 * ks.ID), Keyspace: ks.ID, Span: ks.Span(), Generation: 1}
-			return &kv.Topology{Keyspaces: []kv.Keyspace{ks}, Partitions: []kv.PartitionInfo{{Descriptor: d}}, Time: &kv.ClusterTime{}}, nil
+			return &kv.Topology{Version: kv.VersionFloor, Keyspaces: []kv.Keyspace{ks}, Partitions: []kv.PartitionInfo{{Descriptor: d}}, Time: &kv.ClusterTime{}}, nil
 		}
 		if r.RecordedTime(t.Context(), "a") == nil {
 			t.Fatal("the node's record was not returned")

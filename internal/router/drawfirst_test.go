@@ -17,7 +17,7 @@ func threeLeaders(t *testing.T, core kv.NodeID) *Router {
 	r := New(Config{Log: slog.New(slog.DiscardHandler)})
 	t.Cleanup(func() { _ = r.Close() })
 	ranges, hashes := kv.Keyspace{ID: 1, Name: "ranges", Scheme: kv.SchemeRange}, kv.Keyspace{ID: 2, Name: "hashes", Scheme: kv.SchemeHash, Partitions: 3}
-	m := &kv.Topology{CoreLeader: core, Keyspaces: []kv.Keyspace{ranges, hashes}}
+	m := &kv.Topology{Version: kv.VersionFloor, CoreLeader: core, Keyspaces: []kv.Keyspace{ranges, hashes}}
 	cuts := [][]kv.Key{
 		{ranges.Span().Start, kv.MakeKey(1, []byte("h")), kv.MakeKey(1, []byte("p")), ranges.Span().End},
 		{hashes.Span().Start, kv.MakeHashKey(2, 1, nil), kv.MakeHashKey(2, 2, nil), hashes.Span().End},

@@ -257,9 +257,6 @@ func (f *Feed) take(a feedAnswer) *kv.Error {
 	case a.err.Kind == kv.NotFound:
 		return kv.Errorf(kv.NotFound, "keyspace %q has been dropped: there will be no more changes",
 			f.query.Keyspace.Name)
-	case a.err.Kind == kv.Invalid:
-		return kv.Errorf(kv.Invalid,
-			"a node rejected the watch: watches need version 8 or later, and kvcli status shows the version (%s)", a.err.Message)
 	case !isTransient(a.err):
 		return a.err
 	}

@@ -195,7 +195,7 @@ func (x *openHolds) send(q kv.Hold, timeout time.Duration) {
 		q.Owner = fmt.Sprintf("(a call at node %d)", local.Info().ID)
 	}
 	a, err := r.Admin(ctx, "", &kv.AdminRequest{Hold: &q})
-	if at != 0 { // a leader before release 0.5.0 rejects a release
+	if at != 0 { // a failed release leaves no snapshot unprotected
 		r.ReportRetry("protecting open snapshots from garbage collection", err)
 	}
 	x.mu.Lock()

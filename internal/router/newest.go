@@ -2,29 +2,11 @@ package router
 
 import (
 	"context"
-	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
-
-// newestPause is how long reads of the newest versions are disabled after a node has rejected one,
-// which means that it runs the first release.
-const newestPause = 10 * time.Second
-
-// newestSwitch disables reads of the newest versions for newestPause after a rejection.
-type newestSwitch struct {
-	pausedUntil atomic.Pointer[time.Time]
-}
-
-func (s *newestSwitch) enabled() bool {
-	until := s.pausedUntil.Load()
-	return until == nil || time.Now().After(*until)
-}
-
-func (s *newestSwitch) pause() { s.pausedUntil.Store(new(time.Now().Add(newestPause))) }
 
 // ReadNow reads a consistent state of the keys from some point in time after the call began.
 func (r *Router) ReadNow(ctx context.Context, keys []kv.Key) ([]Found, *kv.Error) {
@@ -40,7 +22,7 @@ func (r *Router) ReadNow(ctx context.Context, keys []kv.Key) ([]Found, *kv.Error
 // ReadNewest reads the newest versions of keys from all partitions in parallel, without allocating
 // a timestamp. It returns the interval in which all results were valid (rule D11). If the interval
 // is empty, the caller must read again at a new timestamp. That fallback also handles moved
-// partitions, large responses and nodes of the first release.
+// partitions and large responses.
 //
 // If until is set, it is an allocated timestamp at which the interval ends at the latest. That spares
 // the leaders a confirmation (rule L124).
@@ -59,7 +41,7 @@ func (r *Router) ReadNewest(
 func (r *Router) readNewest(
 	ctx context.Context, keys []kv.Key, until kv.Timestamp, meter *Meter, d *timestampRequest,
 ) ([]Found, routing.Held, *kv.Error) {
-	if !r.newest.enabled() || r.changing.among(keys, time.Now()) {
+	if r.changing.among(keys, time.Now()) {
 		return nil, routing.Never, nil
 	}
 	m := &multiRead{
@@ -71,17 +53,13 @@ func (r *Router) readNewest(
 		draw:   d,
 	}
 	held, err := m.newest(ctx)
-	if err == nil {
+	switch {
+	case err == nil:
 		return m.found, held, nil
+	case err.Kind == kv.WrongPartition || err.Kind == kv.Limit:
+		return nil, routing.Never, nil
 	}
-	switch err.Kind {
-	case kv.Invalid:
-		r.newest.pause()
-	case kv.WrongPartition, kv.Limit:
-	default:
-		return nil, routing.Never, err
-	}
-	return nil, routing.Never, nil
+	return nil, routing.Never, err
 }
 
 // newest reads the newest versions from all partitions in parallel, and returns the interval in
@@ -145,44 +123,5 @@ func (r *Router) Unchanged(
 	ctx context.Context, keys []kv.Key, read, latest kv.Timestamp, meter *Meter,
 ) (kv.Timestamp, *kv.Error) {
 	_, until, err := r.ReadMany(ctx, keys, From{At: latest, Unchanged: read}, meter)
-	if err != nil && err.Kind == kv.Invalid {
-		r.newest.pause()
-		until, err = r.compare(ctx, keys, read, meter)
-		if latest != 0 {
-			until = min(until, latest)
-		}
-	}
 	return until, err
-}
-
-// compare implements Unchanged for partitions that are now led by nodes of the first release. It
-// finds the time of a change by binary search.
-func (r *Router) compare(
-	ctx context.Context, keys []kv.Key, read kv.Timestamp, meter *Meter,
-) (kv.Timestamp, *kv.Error) {
-	was, _, err := r.ReadMany(ctx, keys, From{At: read}, meter)
-	if err != nil {
-		return 0, err
-	}
-	now, changed, err := r.ReadMany(ctx, keys, From{}, meter)
-	if err != nil || sameVersions(was, now) {
-		return changed, err
-	}
-	for changed-read > 1 {
-		between := read + (changed-read)/2
-		found, _, err := r.ReadMany(ctx, keys, From{At: between}, meter)
-		switch {
-		case err != nil:
-			return 0, err
-		case sameVersions(was, found):
-			read = between
-		default:
-			changed = between
-		}
-	}
-	return read, nil
-}
-
-func sameVersions(a, b []Found) bool {
-	return slices.EqualFunc(a, b, func(a, b Found) bool { return a.Ok == b.Ok && a.Row.Version == b.Row.Version })
 }

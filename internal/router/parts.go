@@ -54,14 +54,3 @@ func (l *link) dropAbandonedParts() {
 		}
 	}
 }
-
-// afterExecution corrects the error with which earlier releases replace a response that is too
-// long. They send it after the transaction has committed, so it must not look like a refusal.
-func afterExecution(q *kv.Request, err *kv.Error) *kv.Error {
-	writes := q.Revised != nil && q.Revised.Transaction != nil && q.Revised.Transaction.WriteBytes() > 0
-	if !writes || err.Kind != kv.Limit || err.What != "bytes of one answer" {
-		return err
-	}
-	return kv.Errorf(kv.Ambiguous,
-		"the transaction was executed, but its node cannot send a response of %d bytes: upgrade that node", err.Got)
-}

@@ -137,7 +137,7 @@ func (rf *refresher) fetch(ctx context.Context, q *kv.TopologyQuery, key refresh
 // endsRound reports whether every node would return the same error to a topology query, so that
 // querying more nodes is pointless.
 func endsRound(err *kv.Error, local bool) bool {
-	return err.Kind == kv.NotFound && !local || err.Kind == kv.Denied
+	return err.Kind == kv.NotFound && !local || err.Kind == kv.Denied || err.Kind == kv.TooNew
 }
 
 // queryNodes queries each node once until one returns the map. It moves on as soon as a node fails
@@ -270,6 +270,10 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 		if bad := r.pin.verify(address, cluster); bad != nil {
 			return nil, bad
 		}
+	}
+	// The first map of a node of 0.6.0 may have a version below the floor, but never lacks one.
+	if err == nil && q.Topology != nil && a.Topology.Version == 0 && !a.Topology.Stale {
+		return nil, wire.OldNode("the node at " + address)
 	}
 	if err == nil && a.Node != nil && l.route.seed && !l.tunneled.Load() {
 		if wrong := l.route.checkNode(a.Node.Info.ID); wrong != nil {

@@ -12,10 +12,9 @@ import (
 // Revised sends a request to the leader of a revisioned keyspace's partition. With q.Local, it
 // sends it to the node in this process if that node has a replica.
 //
-// A write (a Transaction, a Compact, or a lease Grant or Revoke) is never executed twice. Once the
-// cluster has reached kv.VersionReceipts, Config.WriteIDs gives each write an ID, which serves to
-// query the outcome if the response is lost. Without an ID, a lost response immediately yields
-// Ambiguous. All other requests are retried until there is a response.
+// A write (a Transaction, a Compact, or a lease Grant or Revoke) is never executed twice. With
+// Config.WriteIDs, each write has an ID by which its outcome is queried if the response is lost. Without
+// one, a lost response yields Ambiguous at once. All other requests are retried until there is a response.
 //
 // If ctx has no deadline, the call times out after kv.RequestTimeoutDefault plus the Wait of
 // Changes, or after kv.ReceiptWindow for a write with an ID. The caller must not modify q
@@ -83,13 +82,12 @@ func halfOf(changes []kv.Change) int {
 	return half
 }
 
-// startWriter reports whether writes get IDs. It creates the session's Writer once the cluster
-// version allows it.
+// startWriter reports whether writes get IDs. It creates the session's Writer once the node runs.
 func (r *Router) startWriter() bool {
 	if r.writer.Load() {
 		return true
 	}
-	if !r.config.WriteIDs || r.ClusterVersion() < kv.VersionReceipts {
+	if !r.config.WriteIDs {
 		return false
 	}
 	node := r.config.Local.Info().ID

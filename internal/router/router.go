@@ -137,7 +137,6 @@ type Router struct {
 	tokenKeys atomic.Pointer[[]kv.EtcdTokenKey] // see keepTokenKey; replaced under mu
 
 	across   acrossSender
-	newest   newestSwitch
 	changing changing
 	undated  undated
 	writer   atomic.Bool // the session has a Writer, so revisioned writes get IDs

@@ -29,7 +29,7 @@ var key = kv.MakeKey(1, []byte("k"))
 func (l *lone) Info() kv.NodeInfo      { return kv.NodeInfo{ID: 1, Address: "here"} }
 func (l *lone) Observed() kv.Timestamp { return 99 }
 func (l *lone) ClusterID() uint64      { return 0 }
-func (l *lone) Version() kv.Version    { return kv.VersionOldest }
+func (l *lone) Version() kv.Version    { return kv.VersionFloor }
 
 func (l *lone) Route(direct certs.Connect) certs.Connect { return direct }
 
@@ -68,7 +68,7 @@ func whole() (*kv.Topology, *kv.Error) {
 	ks := kv.Keyspace{ID: 1, Name: "a", Scheme: kv.SchemeRange}
 	d := &kv.Descriptor{Partition: 2, Keyspace: 1, Span: ks.Span(), Generation: 1, Replicas: []kv.Replica{{ID: 1, Node: 1, Role: kv.RoleVoter}}}
 	return &kv.Topology{
-		Keyspaces: []kv.Keyspace{ks}, Nodes: []kv.NodeInfo{{ID: 1, Address: "here"}},
+		Version: kv.VersionFloor, Keyspaces: []kv.Keyspace{ks}, Nodes: []kv.NodeInfo{{ID: 1, Address: "here"}},
 		Partitions: []kv.PartitionInfo{{Descriptor: d, Leader: 1, Term: 3}},
 	}, nil
 }

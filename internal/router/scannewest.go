@@ -26,7 +26,7 @@ const newestRoundsMax = 4
 func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	q := &s.query
 	if !q.Alone || q.From != (From{}) || q.Limit == 0 || q.Limit > newestRowsMax || len(s.all) == 0 ||
-		len(s.all) > parallelMax || !s.router.newest.enabled() {
+		len(s.all) > parallelMax {
 		return false, nil
 	}
 	keyspace := []kv.Key{kv.MakeKey(q.Keyspace.ID, nil)}
@@ -35,9 +35,6 @@ func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	}
 	held, enough, err := s.newestRows()
 	switch {
-	case err != nil && err.Kind == kv.Invalid:
-		s.router.newest.pause()
-		return false, nil
 	case err != nil:
 		return false, err
 	case held.Empty() || !enough:

@@ -17,7 +17,7 @@ const (
 	// timestampWaitFactor is the margin over the longest recent wait.
 	timestampWaitFactor = 4
 	// oracleBackoff is how long the router remembers that a node was slow or failed to serve a
-	// timestamp. The node may run an older release, or be unreachable from this client.
+	// timestamp. The node may be unreachable from this client.
 	oracleBackoff = 10 * time.Second
 )
 

@@ -54,7 +54,7 @@ func (f *policyFollower) run(ctx context.Context, s *Server) {
 		}
 		err := f.fetch(ctx, s)
 		pause = cadence.Until(policyInterval)
-		if err != nil && kv.KindOf(err) != kv.TooNew { // TooNew: no users at this version
+		if err != nil {
 			s.router.ReportRetry("fetching users and grants", kv.AsError(err))
 			pause = policyRetry
 		}

@@ -26,18 +26,17 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		_, err := c.DropKeyspace(ctx, &kvpb.DropKeyspaceRequest{Name: r.Name, Force: r.Force, DismissThrough: r.DismissThrough}, opts...)
 		return &kv.AdminResponse{}, err
 	case q.SetKeyspace != nil && q.SetKeyspace.Replicas != 0:
-		// This needs its own method, because an older node would reset the retention instead.
 		_, err := c.SetReplicas(ctx, &kvpb.SetReplicasRequest{Name: q.SetKeyspace.Name, Replicas: int64(q.SetKeyspace.Replicas)}, opts...)
-		return &kv.AdminResponse{}, explainUnimplemented(err, "change the number of replicas")
+		return &kv.AdminResponse{}, explainUnimplemented(err)
 	case q.NodeStatus != nil && q.NodeStatus.Hot:
 		m, err := c.HotKeys(ctx, &kvpb.HotKeysRequest{}, opts...)
-		return &kv.AdminResponse{Node: NodeStatusOf(m)}, explainUnimplemented(err, "list hot keys")
+		return &kv.AdminResponse{Node: NodeStatusOf(m)}, explainUnimplemented(err)
 	case q.NodeStatus != nil && q.NodeStatus.Clients:
 		m, err := c.Clients(ctx, &kvpb.ClientsRequest{}, opts...)
-		return &kv.AdminResponse{Node: NodeStatusOf(m)}, explainUnimplemented(err, "list its clients")
+		return &kv.AdminResponse{Node: NodeStatusOf(m)}, explainUnimplemented(err)
 	case q.Hold != nil && q.Hold.End:
 		m, err := c.EndHold(ctx, &kvpb.EndHoldRequest{Timestamp: uint64(q.Hold.Timestamp)}, opts...)
-		return &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: kv.Timestamp(m.GetOldest())}}, explainUnimplemented(err, "end a hold")
+		return &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: kv.Timestamp(m.GetOldest())}}, explainUnimplemented(err)
 	case q.SetKeyspace != nil:
 		r := q.SetKeyspace
 		_, err := c.SetKeyspace(ctx, &kvpb.SetKeyspaceRequest{Name: r.Name, RetentionNanos: int64(r.Retention)}, opts...)
@@ -76,15 +75,20 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		return &kv.AdminResponse{Transactions: TransactionsOf(m)}, err
 	}
 	a, err := callSince8(ctx, c, q, opts)
-	if status.Code(err) == codes.Unimplemented {
-		return nil, kv.Errorf(kv.TooNew, "a node runs an older kvd that does not support this request, which needs version %d of the cluster: upgrade all nodes first; kvcli status shows the version", kv.VersionSplits)
-	}
-	return a, err
+	return a, explainUnimplemented(err)
 }
 
-func explainUnimplemented(err error, action string) error {
+// OldNode returns a client's refusal of a node whose release is below kv.VersionFloor.
+func OldNode(node string) *kv.Error {
+	return kv.Errorf(kv.TooNew,
+		"%s runs a release before 0.6.0, which this client does not support: upgrade the nodes, or use the client of their release",
+		node)
+}
+
+// explainUnimplemented serves the methods that some releases lack. A client can call them before it has a map.
+func explainUnimplemented(err error) error {
 	if status.Code(err) == codes.Unimplemented {
-		return kv.Errorf(kv.TooNew, "a node runs an older kvd that cannot %s: upgrade all nodes first", action)
+		return OldNode("a node")
 	}
 	return err
 }

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -14,9 +12,6 @@ import (
 
 func callLifetime(ctx context.Context, c kvpb.AdminClient, q *kv.LifetimeQuery, opts []grpc.CallOption) (*kv.AdminResponse, error) {
 	m, err := c.Lifetime(ctx, &kvpb.LifetimeRequest{FullKey: q.Key, Version: uint64(q.Version), Timestamp: uint64(q.At)}, opts...)
-	if status.Code(err) == codes.Unimplemented {
-		return nil, kv.Errorf(kv.TooNew, "reading, renewing or keeping a TTL needs version %d of the cluster, but a node runs an older kvd: upgrade all nodes first", kv.VersionLifetimes)
-	}
 	life := &kv.Lifetime{End: kv.Timestamp(m.GetEnd()), Left: time.Duration(m.GetLeftNanos()), Lease: kv.LeaseID(m.GetLease()), Over: m.GetOver()}
 	return &kv.AdminResponse{Lifetime: life}, err
 }

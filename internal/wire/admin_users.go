@@ -7,8 +7,6 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -23,17 +21,12 @@ func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, op
 	case q.Quota != nil:
 		return c.SetQuota(ctx, &kvpb.SetQuotaRequest{Keyspace: q.Quota.Keyspace, BytesMax: q.Quota.BytesMax}, opts...)
 	case q.EtcdAuth != nil:
-		m, err := c.ChangeEtcdAuth(ctx, &kvpb.ChangeEtcdAuthRequest{Change: kv.AppendEtcdAuthChange(nil, q.EtcdAuth)}, opts...)
-		if status.Code(err) == codes.Unimplemented {
-			return nil, kv.Errorf(kv.TooNew, "etcd users and roles need version %d of the cluster, and a node runs an older kvd: upgrade all nodes first", kv.VersionEtcdAuth)
-		}
-		return m, err
+		return c.ChangeEtcdAuth(ctx, &kvpb.ChangeEtcdAuthRequest{Change: kv.AppendEtcdAuthChange(nil, q.EtcdAuth)}, opts...)
 	case q.Restrict != nil && !utf8.ValidString(q.Restrict.User+" "+q.Restrict.Keyspace):
 		return nil, kv.Errorf(kv.Invalid, "user %q, keyspace %q: names must be valid UTF-8", q.Restrict.User, q.Restrict.Keyspace)
 	case q.Restrict != nil:
 		x := q.Restrict
-		m, err := c.Restrict(ctx, &kvpb.RestrictRequest{User: x.User, Keyspace: x.Keyspace, Requests: x.Requests, Bytes: x.Bytes, Connections: x.Connections, Protected: x.Protected}, opts...)
-		return m, explainUnimplemented(err, "limit users or protect keyspaces")
+		return c.Restrict(ctx, &kvpb.RestrictRequest{User: x.User, Keyspace: x.Keyspace, Requests: x.Requests, Bytes: x.Bytes, Connections: x.Connections, Protected: x.Protected}, opts...)
 	case q.Compaction != nil:
 		x := q.Compaction
 		return c.SetAutoCompaction(ctx, &kvpb.SetAutoCompactionRequest{Keyspace: x.Keyspace, AgeNanos: int64(x.Keep.Age), Revisions: x.Keep.Revisions}, opts...)

@@ -1,10 +1,12 @@
 package transactions
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -29,31 +31,72 @@ type crossWriters struct {
 // start starts writers and waits until some have committed. stop cancels them.
 func (w *crossWriters) start(t *testing.T, c *cluster.Cluster, db *client.Client, doomed string, ttl bool) (stop func()) {
 	t.Helper()
+	return w.run(t, c, func(ctx context.Context, i int) {
+		for n := 0; ctx.Err() == nil; n++ {
+			key := fmt.Appendf(nil, "%s-%d-%d", doomed, i, n)
+			_, err := db.In(doomed).Update(ctx, func(_ context.Context, tx *client.Tx) error {
+				if ttl && i%2 == 0 {
+					tx.Put(key, key, client.WithTTL(time.Hour))
+				} else {
+					tx.Put(key, key)
+				}
+				for _, name := range w.kept {
+					tx.In(name).Put(key, key)
+				}
+				return nil
+			})
+			if kv.KindOf(err) == kv.NotFound {
+				return
+			} else if err == nil {
+				w.acked.Store(string(key), true)
+				w.count.Add(1)
+			}
+		}
+	})
+}
+
+// startScripts is like start, but each writer is a script of the cluster's kvcli. A script ends at its
+// first error.
+func (w *crossWriters) startScripts(t *testing.T, c *cluster.Cluster, doomed string) (stop func()) {
+	t.Helper()
+	return w.run(t, c, func(ctx context.Context, i int) {
+		var script strings.Builder
+		for n := range 5000 {
+			put := fmt.Sprintf("put %s-%d-%d %[1]s-%[2]d-%[3]d", doomed, i, n)
+			fmt.Fprintf(&script, "use %s\nbegin\n%s%s\n", doomed, put, []string{" --ttl 1h", ""}[i%2])
+			for _, name := range w.kept {
+				fmt.Fprintf(&script, "use %s\n%s\n", name, put)
+			}
+			script.WriteString("commit\n")
+		}
+		cmd := exec.CommandContext(ctx, c.Binaries.KVCLI, "--target", c.Target())
+		cmd.Env, cmd.Stdin = cluster.Environment(), strings.NewReader(script.String())
+		out, err := cmd.StdoutPipe()
+		if err == nil {
+			err = cmd.Start()
+		}
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		for n, lines := 0, bufio.NewScanner(out); lines.Scan(); {
+			if strings.HasPrefix(lines.Text(), `{"version":`) { // the result of a commit
+				w.acked.Store(fmt.Sprintf("%s-%d-%d", doomed, i, n), true)
+				w.count.Add(1)
+				n++
+			}
+		}
+		_ = cmd.Wait() // the drop or the context ends the script
+	})
+}
+
+// run runs writers in parallel, and waits until some of their transactions have committed.
+func (w *crossWriters) run(t *testing.T, c *cluster.Cluster, write func(ctx context.Context, writer int)) (stop func()) {
+	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	for i := range 16 {
-		running.Go(func() {
-			for n := 0; ctx.Err() == nil; n++ {
-				key := fmt.Appendf(nil, "%s-%d-%d", doomed, i, n)
-				_, err := db.In(doomed).Update(ctx, func(_ context.Context, tx *client.Tx) error {
-					if ttl && i%2 == 0 {
-						tx.Put(key, key, client.WithTTL(time.Hour))
-					} else {
-						tx.Put(key, key)
-					}
-					for _, name := range w.kept {
-						tx.In(name).Put(key, key)
-					}
-					return nil
-				})
-				if kv.KindOf(err) == kv.NotFound {
-					return
-				} else if err == nil {
-					w.acked.Store(string(key), true)
-					w.count.Add(1)
-				}
-			}
-		})
+		running.Go(func() { write(ctx, i) })
 	}
 	stop = func() {
 		cancel()
@@ -267,16 +310,18 @@ func TestLocksLeftByTheSecondReleaseAreCleared(t *testing.T) {
 			t.Parallel()
 			c := cluster.New(t, 1, "--commit", mode)
 			c.Nodes[0].KVD = cluster.BuildReleased(t, cluster.SecondRelease).KVD
+			current := c.Binaries.KVCLI
+			c.Binaries.KVCLI = cluster.BuildReleased(t, cluster.SixthRelease).KVCLI // the last that supports that node
 			c.Restart(t)
 			awaitVersion(t, c, 8)
 			c.MustCLI(t, "keyspace", "create", "kept")
-			db, w := c.Client(t), &crossWriters{kept: []string{"default", "kept"}}
+			w := &crossWriters{kept: []string{"default", "kept"}}
 			round := 0
 			c.Eventually(t, "the release leaves a lock", func() error {
 				round++
 				name := fmt.Sprint("doomed", round)
 				c.MustCLI(t, "keyspace", "create", name)
-				stop := w.start(t, c, db, name, true)
+				stop := w.startScripts(t, c, name)
 				c.MustCLI(t, "keyspace", "drop", name, "--yes")
 				stop()
 				c.Nodes[0].Stop(t) // locks in memory do not count
@@ -290,8 +335,9 @@ func TestLocksLeftByTheSecondReleaseAreCleared(t *testing.T) {
 
 			c.Nodes[0].Stop(t)
 			c.Nodes[0].KVD = ""
+			c.Binaries.KVCLI = current
 			c.Restart(t)
-			lost := w.verify(t, c, db)
+			lost := w.verify(t, c, c.Client(t))
 			if len(lost) == 0 {
 				t.Fatal("no write was saved")
 			}

@@ -4,10 +4,12 @@
 set -euo pipefail
 release=31db806d87ccbd0a5fdef32b29d95c836eef4f52
 # The tests that rely on behavior for whose change CHANGELOG.md has an upgrade step. Each line is
-# PACKAGE:TEST with a comment that names the change. PACKAGE is released, current or both.
+# PACKAGE:TEST or PACKAGE:FILE with a comment that names the change. PACKAGE is released, current or both.
 excused=(
-	current:tests/test_identity.py::test_adoption # a running client never adopts another cluster
-	current:tests/test_identity.py::test_stray_address # it calls the check for an adoption
+	current:tests/test_identity.py # it imports the check for nodes of 0.3.0, and adopts another cluster
+	current:tests/test_retries.py::test_node_without # nodes of 0.3.0 are refused
+	current:tests/test_bodies.py::test_older_node_and_short_urls # nodes of 0.3.0 are refused
+	'current:tests/test_bodies.py::test_same_meaning[True-65000]' # nodes of 0.3.0 are refused
 	both:tests/test_mistakes.py::test_blank_arguments # blank conditions and prefixes are refused
 	both:tests/test_parity.py::test_exceptions_and_context # it deletes an empty prefix
 	both:tests/test_transactions.py::test_reads_see_own_writes # it deletes ranges with blank bounds
@@ -27,11 +29,12 @@ trap 'wait; rm -rf "$work"' EXIT
 
 # run released|current ARGS... runs the release's tests with that package.
 run() {
-	local package=$1 entry
+	local package=$1 entry option
 	shift
 	for entry in ${excused[@]+"${excused[@]}"}; do
 		if [[ $entry == "$package":* || $entry == both:* ]]; then
-			set -- --deselect "${entry#*:}" "$@"
+			[[ $entry == *::* ]] && option=--deselect || option=--ignore
+			set -- "$option" "${entry#*:}" "$@"
 		fi
 	done
 	# The tests also read the release's manual and test data.

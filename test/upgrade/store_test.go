@@ -177,7 +177,7 @@ func awaitExpiry(t *testing.T, c *cluster.Cluster, key string) {
 func releaseToWrite(t *testing.T, oldest release) release {
 	i := slices.IndexFunc(releases, func(r release) bool { return r.name() == os.Getenv("KVD_WRITE_STORE") })
 	if i < 0 || releases[i].version < oldest.version {
-		t.Skip("set KVD_WRITE_STORE to the short commit of a release to write its files again")
+		t.Skip("set KVD_WRITE_STORE to the short commit of a release to write its files again; before 0.6.0, do so at commit ab7ca24, whose client supports it")
 	}
 	must(t, os.MkdirAll(releases[i].file(""), 0o755))
 	return releases[i]

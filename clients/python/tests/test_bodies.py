@@ -6,7 +6,6 @@ import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-import pytest
 from cluster import PATIENCE, Cluster
 
 import kvd
@@ -15,18 +14,16 @@ LONG = "k" * 5000
 
 
 @contextlib.contextmanager
-def behind_proxy(node: str, keyspace: str, older: bool, url_max: int) -> Iterator[kvd.Client]:
+def behind_proxy(node: str, keyspace: str) -> Iterator[kvd.Client]:
     class Proxy(BaseHTTPRequestHandler):
         def forward(self) -> None:
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            if len(self.path) > url_max:
+            if len(self.path) > 4500:
                 self.send_error(414)
                 return
-            # A node treats an unknown parameter as an older node treats "method".
-            target = self.path.replace("?method=", "?unknown=") if older else self.path
             with contextlib.closing(http.client.HTTPConnection(node)) as upstream:
                 dropped = self.command in ("GET", "DELETE")
-                upstream.request(self.command, target, None if dropped else body)
+                upstream.request(self.command, self.path, None if dropped else body)
                 response = upstream.getresponse()
                 self.send_response_only(response.status)
                 self.end_headers()
@@ -44,22 +41,13 @@ def behind_proxy(node: str, keyspace: str, older: bool, url_max: int) -> Iterato
             server.shutdown()
 
 
-@pytest.mark.parametrize(("older", "url_max"), [(False, 4500), (True, 65000)])
-def test_same_meaning(cluster: Cluster, db: kvd.Client, older: bool, url_max: int) -> None:
+def test_same_meaning(cluster: Cluster, db: kvd.Client) -> None:
     db.put("-", "placeholder")
     db.put(LONG, "long", ttl=3600)
-    with behind_proxy(cluster.nodes[0].address, db._keyspace, older, url_max) as behind:
+    with behind_proxy(cluster.nodes[0].address, db._keyspace) as behind:
         assert behind.count(LONG) == 1
         assert [entry.value for entry in behind.children(LONG)] == [b"long"]
         assert [version.value for version in behind.history(LONG)] == [b"long"]
         assert behind.expires_at(LONG)
         behind._transport.call("DELETE", f"/v1/{db._keyspace}/keys/{LONG}")
     assert [pair.key for pair in db.scan()] == [b"-"]
-
-
-def test_older_node_and_short_urls(cluster: Cluster, db: kvd.Client) -> None:
-    with (
-        behind_proxy(cluster.nodes[0].address, db._keyspace, True, 4500) as behind,
-        pytest.raises(kvd.InvalidError, match="URL is too long"),
-    ):
-        behind.count(LONG)

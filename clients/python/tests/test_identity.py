@@ -1,16 +1,12 @@
 """Addresses that lead to another cluster."""
 
-import contextlib
 import json
-import random
-import socket
 from pathlib import Path
 
 import pytest
 from cluster import PATIENCE, Cluster, Node
 
 import kvd
-from kvd._identity import ask_over_grpc
 
 
 @pytest.fixture(autouse=True)
@@ -61,24 +57,6 @@ def test_replaced_cluster(tmp_path: Path) -> None:
         own.wait_ready()
         db._transport.timeout = PATIENCE
         assert db.get("k") == b"old"
-
-
-def test_id_over_grpc(cluster: Cluster) -> None:
-    host, port = cluster.nodes[0].address.split(":")
-    with socket.create_connection((host, int(port)), PATIENCE) as sock:
-        assert ask_over_grpc(sock, None, b"") == id_of(cluster)
-
-    response, rng = bytes.fromhex("000008 00 00 00000001 00 00000003 08 ac02"), random.Random(1)
-    for changes in range(500):
-        damaged = bytearray(response)
-        for _ in range(changes % 4):
-            at = rng.randrange(len(damaged))
-            damaged[at : at + 1] = rng.randbytes(rng.randrange(3))
-        ours, theirs = socket.socketpair()
-        with ours, contextlib.closing(theirs):
-            theirs.sendall(damaged)
-            theirs.shutdown(socket.SHUT_WR)
-            assert ask_over_grpc(ours, "Bearer " + "x" * changes, b"") == 300 or damaged != response
 
 
 @pytest.mark.parametrize("bad", ["", 0, -1, 1 << 64, "prod", True])

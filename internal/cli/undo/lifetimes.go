@@ -130,9 +130,7 @@ func (o *ordinary) clock(ctx context.Context) (clock *kv.ClusterTime, err *kv.Er
 		switch clock, err = o.router.ClusterTime(ctx, o.Keyspace.Name); {
 		case err != nil:
 			return err
-		case clock == nil:
-			return kv.Errorf(kv.TooNew, "an undo needs version %d of the cluster: upgrade all nodes first", kv.VersionLifetimes)
-		case clock.Now == 0:
+		case clock == nil || clock.Now == 0:
 			return kv.Errorf(kv.Unavailable, "cluster time is not established yet, so expired keys cannot be recognized")
 		}
 		return nil

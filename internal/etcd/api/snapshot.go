@@ -117,12 +117,9 @@ func (x snapshotSource) fill(ctx context.Context, file *snapshot.Writer, history
 		return err
 	}
 	leases, upTo := a.Revised.Leases, a.Revised.Revision
-	a, bad := kv.StateWithGaps(func(q *kv.Revised) (*kv.Response, *kv.Error) {
-		a, err := x.ask(ctx, q)
-		return a, kv.AsError(err)
-	})
-	if bad != nil {
-		return bad
+	a, err = x.ask(ctx, &kv.Revised{State: &kv.StateQuery{Gaps: true}})
+	if err != nil {
+		return err
 	}
 	index, term, from := a.Revised.State.Index, a.Term, a.Revised.Compacted
 	for _, g := range a.Revised.State.Gaps.Between(from, upTo) { // etcd has no gaps: treat them as compacted

@@ -62,8 +62,8 @@ func (s *Service) openPage(ctx context.Context, m paged, reverse bool) (p page, 
 	return p, nil
 }
 
-// bind ties a page to its request, and refuses the token of another one. A token from before
-// kv.VersionBoundTokens can only be checked by fits, which says whether its position suits the request.
+// bind ties a page to its request, and refuses the token of another one. A token without a listing
+// can only be checked by fits, which says whether its position suits the request.
 func (s *Service) bind(ctx context.Context, p *page, m paged, fits bool, kind string, reverse bool, fields ...[]byte) error {
 	if s.router.Cluster() == 0 { // this is the router's first request
 		if _, err := s.keyspace(ctx, m.GetKeyspace()); err != nil {
@@ -74,9 +74,7 @@ func (s *Service) bind(ctx context.Context, p *page, m paged, fits bool, kind st
 	if p.last != nil && (!fits || p.listing != 0 && p.listing != listing) {
 		return errOtherListing()
 	}
-	if s.router.BindsTokens() {
-		p.listing = listing
-	}
+	p.listing = listing
 	return nil
 }
 

@@ -15,7 +15,7 @@ type position struct {
 	keyspace kv.KeyspaceID // otherwise a recreated keyspace would look like the end of the range
 	at       uint64        // the timestamp to continue at
 	last     []byte        // the last key that was returned
-	listing  uint64        // see listingOf; 0 before kv.VersionBoundTokens
+	listing  uint64        // see listingOf; 0 in some tokens of release 0.6.0 and earlier
 }
 
 // The first byte of a page token.

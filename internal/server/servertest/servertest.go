@@ -19,7 +19,7 @@ const Cluster = 7
 type Unguarded struct{}
 
 func (Unguarded) ClusterID() uint64                        { return Cluster }
-func (Unguarded) Version() kv.Version                      { return kv.VersionOldest }
+func (Unguarded) Version() kv.Version                      { return kv.VersionFloor }
 func (Unguarded) Route(direct certs.Connect) certs.Connect { return direct }
 func (Unguarded) Guard() *access.Guard                     { return nil }
 func (Unguarded) Meter() *usage.Meter                      { return nil }

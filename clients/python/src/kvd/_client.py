@@ -7,7 +7,6 @@ import inspect
 import itertools
 import os
 import ssl
-import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -275,10 +274,7 @@ class Client(Reader):
     @checked()
     def ttl(self, key: Data) -> float | None:
         """Return the seconds until expires_at, by the cluster's clock and at least 0."""
-        at, left = self._expiry(key)
-        if at is not None and left is None:  # a node of protocol 9
-            return max(at.timestamp() - time.time(), 0)
-        return left
+        return self._expiry(key)[1]
 
     def _expiry(self, key: Data) -> tuple[datetime | None, float | None]:
         try:
@@ -297,20 +293,10 @@ class Client(Reader):
         target = path(self._keyspace, "ttl", to_bytes(key))
         try:
             self._transport.write(target, {"ttl": duration_text(ttl)}, "PUT")
-            return
         except KvdError as error:
             if error.kind == "key_not_found":
                 raise KeyError(key) from None
-            if not str(error).startswith('"idempotency_key" is not a field'):
-                raise
-
-        # A node of protocol 9 could apply a renewal twice. A commit is safe, but drops the lease.
-        def rewrite(tx: Transaction) -> None:
-            if (value := tx.get(key)) is None:
-                raise KeyError(key)
-            tx.put(key, value, ttl=ttl)
-
-        self.transact(rewrite)
+            raise
 
     @checked()
     def transact(

@@ -218,8 +218,8 @@ def _was_held(lease: Lease, released: Response) -> bool:
     held: bool | None = released.json().get("held")
     if held or (held is not None and not released.repeated):
         return held
-    # The node is too old to tell, or the response that told was lost. The lease outlives the
-    # release, and only a call that names it can take the lock away without ending it.
+    # The response that told may have been lost. The lease outlives the release, and only
+    # a call that names it can take the lock away without ending it.
     try:
         lease._send("GET", path("_leases", str(lease.id)))
     except LeaseLostError:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from urllib.parse import quote, unquote_to_bytes, urlencode
 
 from ._types import Data, Json, encode, to_bytes
@@ -16,12 +16,6 @@ _WORD = re.compile(rb"[\w:@=,-][\w:@=,.-]*")
 # The fields of a path by their positions, for the paths that do not start with a keyspace.
 _NAMES = {"_locks": {3: "name"}, "_groups": {3: "group", 5: "name"}}
 
-# How a node of protocol 9 refuses what it lacks. The request has the same effect without it.
-_NO_FENCE_LEASE = '"lease" is not a field of Fence'
-_NO_HINT = re.compile(r'"(retry_token|priority|for_update)" is not a field of (Commit|Read)Request')
-_NO_PLACEHOLDERS = re.compile(r"(key|name|group) is given twice")
-_NO_METHOD = re.compile(r'this path takes |"\w+" is not a field of ')
-
 
 @dataclass(frozen=True)
 class Request:
@@ -29,8 +23,6 @@ class Request:
     path: str
     fields: Json
     idempotency_key: str = ""  # set for a write
-    placeholders: bool = True  # whether keys and names may move from the path to the fields
-    as_post: bool = True  # whether a long GET or DELETE may be sent as a POST
     urgent: bool = False  # whether it maintains a lease, and may use what is reserved for that
 
 
@@ -70,26 +62,11 @@ def _protect(target: str) -> tuple[str, Json]:
 
 
 def prepare(request: Request) -> Prepared:
-    target, moved = _protect(request.path) if request.placeholders else (request.path, {})
+    target, moved = _protect(request.path)
     fields = encode({"idempotency_key": request.idempotency_key or None} | request.fields | moved)
     if request.method not in ("GET", "DELETE"):
         return Prepared(request.method, target, {}, json.dumps(fields).encode())
     # A proxy may drop the body of a GET or DELETE, and the rest would be a different, valid call.
-    if request.as_post and len(urlencode(fields)) > _QUERY_BYTES_MAX:
+    if len(urlencode(fields)) > _QUERY_BYTES_MAX:
         return Prepared("POST", target, {"method": request.method}, json.dumps(fields).encode())
     return Prepared(request.method, target, fields, None)
-
-
-def for_older_node(request: Request, refusal: str) -> Request | None:
-    """Return a request without the feature that a node has refused, or None for other errors."""
-    fields = request.fields
-    if refusal.startswith(_NO_FENCE_LEASE):
-        fences = [fence | {"lease": None} for fence in fields["fences"]]
-        return replace(request, fields=fields | {"fences": fences})
-    if hint := _NO_HINT.match(refusal):
-        return replace(request, fields=fields | {hint[1]: None})
-    if _NO_METHOD.match(refusal) and prepare(request).method != request.method:
-        return replace(request, as_post=False)
-    if request.placeholders and _NO_PLACEHOLDERS.match(refusal):
-        return replace(request, placeholders=False)
-    return None

@@ -347,7 +347,7 @@ class Transaction:
         try:
             return int(self._transport.write(path(self._keyspace, "commit"), fields)["timestamp"])
         except ConflictError as error:
-            # An older node returns no token, and neither does the kind "aborted".
+            # The kind "aborted" has no token.
             error.retry_token = error.retry_token or state.retry_token
             raise
 

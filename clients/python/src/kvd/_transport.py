@@ -32,9 +32,9 @@ from ._errors import (
     error_of,
     without_verdict,
 )
-from ._identity import ask_over_grpc, majority
+from ._identity import majority
 from ._pool import Pool
-from ._request import Prepared, Request, for_older_node, path, prepare
+from ._request import Prepared, Request, path, prepare
 from ._runtime import COORDINATION, WAITERS, Runtime, Tls
 from ._types import Json
 
@@ -193,32 +193,22 @@ class Connection(http.client.HTTPConnection):
         self._verified = transport.cluster
 
     def identify(self) -> int:
-        """Return the node's cluster ID, or 0 for a node of protocol 9 behind an HTTP proxy."""
+        """Return the node's cluster ID."""
         self._headers = _PROGRAM
         response, content = self._get(path("_cluster"))
+        self._headers = self._transport.headers()
+        if response.status in (401, 403):  # a proxy may want the token
+            response, content = self._get(path("_cluster"))
         if response.status == 200:
             with contextlib.suppress(ValueError, KeyError, TypeError):
                 return int(json.loads(content)["cluster_id"])
-        self._headers = self._transport.headers()
-        if response.status not in (401, 403, 404):
-            raise self.failure_of(response, content)
-        if cluster := self._identify_old(b"default"):  # the map of all keyspaces can be large
-            return cluster
-        response, content = self._get(path("_nodes"))  # tells if the node is starting, or denies
-        if response.status != 200:
-            raise self.failure_of(response, content)
-        return self._identify_old(b"")
-
-    def _identify_old(self, keyspace: bytes) -> int:
-        with contextlib.closing(Connection(self.address, self._transport, self.urgent)) as other:
-            other.timeout = self.timeout
-            other.connect()
-            try:
-                return ask_over_grpc(other.sock, self._headers.get("Authorization"), keyspace)
-            except TimeoutError as cause:
-                raise self._failure(cause, UnavailableError) from cause
-            except OSError:  # a proxy may reset the connection
-                return 0
+        if response.status == 404 and content.startswith(b'{"error"'):
+            message = (
+                f"the node at {self.address} runs a release before 0.6.0, which this client does "
+                "not support: upgrade the nodes, or use the client of their release"
+            )
+            raise error_of({"kind": "too_new", "message": message})
+        raise self.failure_of(response, content)
 
     def _introduce(self) -> None:
         """Authenticate with a small request. A node reads little from an unknown caller."""
@@ -456,6 +446,8 @@ class Transport:
             try:
                 self._pin(connection.identify())
             except KvdError as error:
+                if error.kind == "too_new":
+                    raise
                 ignored = last and isinstance(error.__cause__, TimeoutError)
                 if isinstance(error, UnavailableError | AmbiguousError) and not ignored:
                     raise UnavailableError(str(error)) from error
@@ -599,9 +591,6 @@ class Transport:
                 self.responded(address, limit)
                 self._discover(address, request.urgent, deadline)
                 return replace(response, repeated=response.repeated or failures.count > 0)
-            if error.kind == "invalid" and (older := for_older_node(request, str(error))):
-                request, prepared = older, prepare(older)
-                continue
             in_doubt = in_doubt or isinstance(error, AmbiguousError) or error.kind == "internal"
             if not failures.add(error) or (blind and in_doubt):
                 break

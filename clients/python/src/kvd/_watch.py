@@ -11,7 +11,7 @@ from collections.abc import Callable, Generator, Iterator
 from typing import Generic, TypeVar
 
 from ._errors import AmbiguousError, KvdError, UnavailableError
-from ._request import Request, for_older_node, prepare
+from ._request import Request, prepare
 from ._transport import Connection, Failures, Transport, now
 from ._types import Changes, Event, Json, bytes_of, pair_of
 
@@ -66,9 +66,6 @@ class Stream:
             except KvdError as error:
                 if self._closed.is_set():
                     return
-                if error.kind == "invalid" and (older := for_older_node(self.request, str(error))):
-                    self.request = older
-                    continue
                 if not failures.add(error):
                     raise
                 if now() > deadline:
