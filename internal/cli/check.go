@@ -21,7 +21,8 @@ func newCheck(c *invocation) *cobra.Command {
 		Use:   "check",
 		Short: "Check that the replicas of every partition are identical; exit code 1 if they differ",
 		Long: `check asks the replicas of each partition for a checksum of all their versions at the same applied
-index, and compares the checksums. With --keyspace, it checks only that keyspace.
+index, and compares the checksums. Partition 1 is the core, for which it counts no keys. With
+--keyspace, it checks only that keyspace.
 
 It reports the first difference with exit code 1. If an expected replica could not be compared, because
 its node does not respond or the replica has not been created yet, the exit code is 5.`,
@@ -49,7 +50,7 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 		warnf(c, "each partition of this cluster has one replica, so there is nothing to compare it with")
 	}
 	l := c.list()
-	seen := map[kv.PartitionID]bool{kv.SystemPartition: true} // the core has no versions to compare
+	seen := map[kv.PartitionID]bool{}
 	vanished := map[kv.PartitionID]bool{}
 	var differs, missing error
 	for {
@@ -59,10 +60,17 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 		}
 		for _, p := range due {
 			id, wanted := p.Descriptor.Partition, replicasWanted(t, p.Descriptor.Keyspace)
+			if id == kv.SystemPartition {
+				wanted = 1 // the core's size depends on failure domains, so only its listed replicas are expected
+			}
 			seen[id] = true
 			a, err := compare(ctx, s, id, wanted, touch)
 			if kv.KindOf(err) == kv.NotFound && !vanished[id] { // if it was merged, the next round lists its successor
 				vanished[id], seen[id] = true, false
+				continue
+			}
+			if id == kv.SystemPartition && kv.KindOf(err) == kv.Invalid {
+				warnf(c, "the core was not compared, because its leader runs release 0.6.0")
 				continue
 			}
 			if err != nil {

@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
-	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -54,9 +51,6 @@ func TestKilledClustersOfReleasesOpenWhole(t *testing.T) {
 				checkAnswers(t, c, nil, k.path(".txt"))
 				checkTransactions(t, c, k)
 				c.Check(t)
-				if coresDiffer(t, c) {
-					t.Errorf("replicas differ:\n%s", c.MustCLI(t, "events"))
-				}
 			})
 		})
 	}
@@ -65,8 +59,8 @@ func TestKilledClustersOfReleasesOpenWhole(t *testing.T) {
 // open starts the cluster, and calls use once it has the newest version.
 func (k killed) open(t *testing.T, use func(*cluster.Cluster)) {
 	// The stores name each other's old ports, which another test may be using by now.
-	c := cluster.NewIsolated(t, 3, "--compare-interval", "20s")
-	c.Entrance = "" // kvcli runs inside the nodes' network
+	c := cluster.NewIsolated(t, 3, "--compare-interval", "off") // a repair would hide a difference
+	c.Entrance = ""                                             // kvcli runs inside the nodes' network
 	must(t, unpack(k.path(".tar.gz"), c.Dir))
 	c.Inside(func() {
 		c.Restart(t)
@@ -97,38 +91,6 @@ func checkTransactions(t *testing.T, c *cluster.Cluster, k killed) {
 		}
 		return nil
 	})
-}
-
-// coresDiffer waits for the background comparison, because kvcli check leaves out the core.
-func coresDiffer(t *testing.T, c *cluster.Cluster) (differ bool) {
-	// A request would connect from another goroutine, which is outside the nodes' network.
-	transport := &http.Transport{DisableKeepAlives: true, DialContext: dialInside(c)}
-	c.Eventually(t, "a comparison of all replicas", func() error {
-		for _, n := range c.Nodes {
-			r, err := (&http.Client{Transport: transport}).Get("http://" + n.Admin + "/metrics")
-			if err != nil {
-				return err
-			}
-			page, err := io.ReadAll(r.Body)
-			if err = errors.Join(err, r.Body.Close()); err != nil {
-				return err
-			}
-			has := func(line string) bool { return strings.Contains(string(page), "\n"+line) }
-			differ = has("kvd_replica_mismatches ") && !has("kvd_replica_mismatches 0\n")
-			if differ || has("kvd_partitions_unverified 0\n") {
-				return nil
-			}
-		}
-		return errors.New("some partitions are unverified")
-	})
-	return differ
-}
-
-func dialInside(c *cluster.Cluster) func(context.Context, string, string) (net.Conn, error) {
-	return func(_ context.Context, network, address string) (conn net.Conn, err error) {
-		c.Inside(func() { conn, err = net.DialTimeout(network, address, cluster.Patience) })
-		return conn, err
-	}
 }
 
 // TestWriteKilled has a release write the stores of its killed clusters.

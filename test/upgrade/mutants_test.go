@@ -3,6 +3,8 @@
 package upgrade
 
 import (
+	"errors"
+	"strings"
 	"testing"
 
 	"github.com/kvd-db/kvd/internal/invariant"
@@ -22,9 +24,12 @@ func TestKilledClustersShowMutants(t *testing.T) {
 		t.Run(string(m), func(t *testing.T) {
 			t.Setenv("PLANTED_BUG", string(m))
 			k.open(t, func(c *cluster.Cluster) {
-				if !coresDiffer(t, c) {
-					t.Error("the replicas agree")
-				}
+				c.Eventually(t, "the replicas of the core differ", func() error {
+					if r := c.CLI(t, "check"); !strings.Contains(r.Stderr, "partition 1 differs") {
+						return errors.New(r.String())
+					}
+					return nil
+				})
 			})
 		})
 	}
