@@ -92,6 +92,8 @@ func (c *backlogCache) use(s kv.Span, after, at kv.Timestamp, seen uint64) (b *b
 		return nil, state
 	}
 	b.idle = 0
+	// The page has used up the listed part, so the next part is listed, starting where the page
+	// begins. If the listing already starts there, a new one would find the same versions.
 	if b.listed && at >= b.listedTo && after > b.after {
 		b.listed = false
 		b.versions = nil
@@ -103,6 +105,7 @@ func (c *backlogCache) use(s kv.Span, after, at kv.Timestamp, seen uint64) (b *b
 			return nil, state
 		}
 		b.after = after
+		// No other read may use the backlog, and age must not drop it, until publish tags it again.
 		b.batch = changing
 		c.resize(b, share)
 	}
@@ -119,6 +122,7 @@ func (c *backlogCache) makeRoom(next *backlog) (share int) {
 			scanned += b.scanned
 		}
 	}
+	// The denominator is at least twice the backlog's own cost, which limits its share to half.
 	shareOf := func(b *backlog) int {
 		return int(int64(c.bytesMax) * int64(b.scanned) / int64(max(scanned, 2*b.scanned)))
 	}

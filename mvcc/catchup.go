@@ -56,6 +56,9 @@ func (c *changeScan) findBehind(s kv.Span) error {
 			c.r.e.opts.Interleave.At(interleave.Reading)
 			cache.publish(b, &state)
 		}
+		// The backlog is complete only up to the lower of its two bounds: a late write lowers upTo,
+		// and a lack of memory lowers listedTo. Versions above covered come from the next part of
+		// the listing, or from the scan below.
 		covered := max(min(state.upTo, state.listedTo), c.after)
 		if err := c.takeBacklog(state.between(c.after, min(c.upTo, covered))); err != nil || c.upTo <= covered {
 			return err
@@ -71,6 +74,8 @@ func (c *changeScan) findBehind(s kv.Span) error {
 		return err
 	}
 	c.drop()
+	// Looking up the page's versions by name would have been cheaper than this scan, so the next
+	// page is worth a listing.
 	if c.looked > scannedPerLookup*(len(c.found)+1) {
 		cache.announce(s, from, asked, c.looked)
 	}
@@ -122,6 +127,8 @@ func (c *changeScan) list(b *backlog) error {
 		b.bytes += v.memory()
 		for b.bytes > bytesMax { // give up the newest third
 			slices.SortFunc(b.versions, byTime)
+			// Cut between two timestamps, because a listing must have all versions of each
+			// timestamp that it covers. The rest of the scan ignores the timestamps above the cut.
 			b.listedTo = b.versions[len(b.versions)*2/3].ts - 1
 			n := len(b.between(b.after, b.listedTo))
 			for _, v := range b.versions[n:] {
@@ -159,6 +166,8 @@ func (c *changeScan) takeBacklog(rest []backlogVersion) error {
 			}
 			named = append(named, *v)
 			lookups++
+			// The page ends with this timestamp. The loop still takes its remaining versions,
+			// because a page never separates the versions of one timestamp.
 			if lookups == pageLookupsMax && v.ts < c.upTo {
 				c.upTo = v.ts
 				c.dropped = true

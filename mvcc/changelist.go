@@ -49,6 +49,9 @@ type changeListWriter struct {
 	unlisted    bool         // the revision last has too many keys
 }
 
+// add appends a version to the current list. A reader takes a list for the complete set of versions
+// in (after, last], so a list ends only between two revisions and never spans a revision that this
+// batch did not write. Revisions that no list covers are found by a scan.
 func (w *changeListWriter) add(b *Batch, k kv.Key, ts kv.Timestamp, stored []byte) error {
 	if same := k.Keyspace() == w.keyspace; !same || ts != w.last || len(w.value) == 0 && !w.unlisted {
 		if !same || ts != w.last+1 || len(w.value) >= changeListBytes {
@@ -75,6 +78,9 @@ func (w *changeListWriter) add(b *Batch, k kv.Key, ts kv.Timestamp, stored []byt
 	if len(w.value) <= changeListBytesMax {
 		return nil
 	}
+	// The revision does not fit. Take back its entries, end the list with the previous revision,
+	// and ignore the remaining keys of this one. A list with only some of them would hide the
+	// others.
 	w.value = w.value[:w.lastAt]
 	w.last = ts - 1
 	err := w.finish(b)
@@ -177,6 +183,8 @@ func (c *changeScan) findListed(s kv.Span) error {
 			if err := x.lookUp(); err != nil || c.dropped {
 				return err
 			}
+			// Try the scan on a copy, so that an unfinished trial leaves the candidates unchanged.
+			// A scan runs in key order, so its partial result is complete for no timestamp.
 			trial := *c
 			trial.found = append([]foundVersion(nil), c.found...)
 			trial.lookedMax = c.looked + allowed/listedPerScanned
@@ -196,6 +204,7 @@ func (c *changeScan) findListed(s kv.Span) error {
 	if err := x.lookUp(); err != nil || c.dropped || c.after >= upTo {
 		return err
 	}
+	// No list covers the remaining revisions.
 	return c.findBehind(s)
 }
 
@@ -298,6 +307,7 @@ func (x *listedScan) lookUp() error {
 	if c.size > max(c.kept, c.bytes) {
 		c.drop()
 	}
+	// Assume that the next versions have the average size of those found so far.
 	if c.size > 0 {
 		x.batch = min(1+(c.bytes-c.size)*len(c.found)/c.size, lookupsMax)
 	}

@@ -261,6 +261,9 @@ func (c *changeScan) add(x foundVersion, ts kv.Timestamp) (dropped bool) {
 	}
 	c.found = append(c.found, x)
 	c.size += x.size
+	// drop sorts all candidates, so it waits for another page of them. The baseline is kept if that
+	// is larger, because the oldest timestamp alone may exceed the limit, and drop would otherwise
+	// run for each of its versions.
 	if c.size <= max(c.kept, c.bytes)+c.bytes {
 		return false
 	}
@@ -282,6 +285,9 @@ func (c *changeScan) drop() {
 		for ; next < len(c.sizes) && c.sizes[next].ts == c.sizes[i].ts; next++ {
 			sum += c.sizes[next].size
 		}
+		// The oldest timestamp (i == 0) is kept even if it is too large, so that the reader
+		// advances. A strict scan makes that exception only for a single version, which cannot be
+		// divided.
 		if sum > c.bytes && (i > 0 || c.strict && next > 1) {
 			c.dropped = true
 			c.upTo = c.sizes[i].ts - 1
@@ -294,7 +300,7 @@ func (c *changeScan) drop() {
 	c.kept = c.size
 }
 
-// fetch reads the large values. take defers reading them because most candidates are dropped again.
+// fetch reads the large values. keep defers reading them because most candidates are dropped again.
 func (c *changeScan) fetch() error {
 	for i := range c.found {
 		x := &c.found[i]

@@ -77,6 +77,8 @@ func separator(dst, a, b []byte) []byte {
 	}
 	n := len(dst)
 	dst = pebble.DefaultComparer.Separator(dst, x, y)
+	// The key could not be shortened. x with a sentinel but no suffix would sort before a version
+	// of x, and so possibly before a.
 	if bytes.Equal(dst[n:], x) {
 		return append(dst[:n], a...)
 	}

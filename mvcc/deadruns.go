@@ -97,6 +97,8 @@ func (d *deadRuns) begin(n uint64) bool {
 func (d *deadRuns) write(k kv.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	// A claim keeps the side of k from which its scan started, because that is where the tombstones
+	// that led to the claim are. The other side may hold none.
 	for _, c := range d.claims {
 		switch {
 		case !c.span.Contains(k):
@@ -108,6 +110,8 @@ func (d *deadRuns) write(k kv.Key) {
 	}
 	if i := d.after(k); i < len(d.runs) && d.runs[i].span.Contains(k) {
 		lower := d.remove(i)
+		// The position of k among the run's keys is unknown, so each side is assumed to have half
+		// of them. A run that is split repeatedly thus falls below keysMin, and insert discards it.
 		lower.keys /= 2
 		upper := lower
 		lower.span.End = slices.Clone(k)
@@ -168,6 +172,7 @@ func (d *deadRuns) settle(c *claim, x deadRun) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	at := slices.Index(d.claims, c)
+	// clear has dropped the claim, so the scan may have seen data that has since been replaced.
 	if at < 0 {
 		return
 	}
@@ -231,6 +236,8 @@ func (s *runDetector) dead(k kv.Key, ts kv.Timestamp) {
 	s.run.newest = max(s.run.newest, ts)
 	s.last = append(s.last[:0], k...)
 	s.run.keys++
+	// Claim the span as soon as the run is long enough, rather than at its end. Any batch that
+	// begins between the opening of the view and the claim makes the claim fail.
 	if s.run.keys == s.runs.keysMin {
 		s.runs.lookups.misses.Add(1)
 		s.claim = s.runs.claim(s.run.span, s.reverse, s.run.batch)

@@ -138,6 +138,8 @@ func (r *Reader) digestVersions(s kv.Span, gc, ts kv.Timestamp, d *Digest, h *di
 		if err != nil {
 			return err
 		}
+		// Mirror CollectGarbage: the first version at or below gc hides all older ones, and is
+		// garbage itself if it is a tombstone.
 		shadowed = t <= gc
 		if shadowed && v.Tombstone {
 			continue

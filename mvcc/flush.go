@@ -40,7 +40,11 @@ func (f *flushing) begin(e *Engine) (done <-chan struct{}, all bool, err error) 
 // instead of waiting.
 func (e *Engine) Flush() error {
 	defer e.pace.suspendPacing()()
+	// Load the count before the flush starts, so that the flush includes every batch that it
+	// counts.
 	owned := e.ownership.committed.Load()
+	// A flush that was requested earlier and is being retried lacks the writes since then. Once it
+	// succeeds, a second round flushes those.
 	for all := false; !all; {
 		failed := e.health.nextFailure()
 		// Open the barrier, which blocks file creation after a failed flush, before this flush starts.

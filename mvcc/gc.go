@@ -77,6 +77,8 @@ func (e *Engine) collectOnce(a GCArgs) (GCResult, error) {
 	}
 	defer r.Close()
 	if a.Partition != 0 {
+		// The span and threshold come from the same view as the versions, so they describe exactly
+		// the data that the step sees (rule S18). If the replica is gone, there is nothing to do.
 		own, ok, err := r.ReplicaState(a.Partition)
 		if !ok {
 			return GCResult{}, err
@@ -89,6 +91,7 @@ func (e *Engine) collectOnce(a GCArgs) (GCResult, error) {
 	}
 	g := collector{r: r, a: a, b: e.NewBatch()}
 	g.b.basis = r
+	// Change lists are ordered by revision, not by key, so only the last step of a span trims them.
 	if err = g.run(); err == nil && g.res.Resume == nil {
 		err = g.b.trimChangeLists(a.Span, a.Threshold)
 	}
@@ -181,6 +184,9 @@ func (g *collector) collect(it *pebble.Iterator) (done bool, err error) {
 	if deleted {
 		tombstoneKey = slices.Clone(it.Key())
 	}
+	// The iterator is at the version that a read at the threshold sees, and all older ones are
+	// garbage. If the step ends among them, that version remains and still hides the rest. Deleting
+	// a tombstone first would bring the key back with an older value.
 	for older := 0; it.Next() && g.atKey(it); older++ {
 		if g.res.Versions >= g.a.Deleted {
 			return false, nil

@@ -69,6 +69,7 @@ func (g *growth) observe(m *pebble.Metrics) {
 	}
 	withheld, limit := int64(0), g.opts.blockCacheBytes()
 	if blocks := sizing.BlocksInUse(weight, g.loaded.Load(), limit); blocks < limit {
+		// Pebble charges its memtables to the cache, so they must not be withheld as well.
 		memTables := max(int64(m.MemTable.Size+m.MemTable.ZombieSize), 2*g.memTable.Load())
 		withheld = max(g.opts.pebbleCacheBytes()-blocks-memTables, 0)
 	}
@@ -91,6 +92,8 @@ func (g *growth) lend(bytes int) (release func()) {
 
 // reserve replaces the reservation in Pebble's cache. g.mu must be held.
 func (g *growth) reserve(withheld, lent int64) {
+	// The reservation is the larger of the two and not their sum, because backlogs first use the
+	// memory that is withheld from the blocks anyway.
 	before, after := max(g.withheld, g.lent), max(withheld, lent)
 	g.withheld = withheld
 	g.lent = lent

@@ -194,6 +194,8 @@ func (h *health) wait(done, failed <-chan struct{}) error {
 			return nil
 		case <-failed:
 		}
+		// Take the next channel before checking the error, so that no failure falls between the
+		// two. The error may have been cleared already, in which case the wait continues.
 		failed = h.nextFailure()
 		select {
 		case <-done: // a retry of the flush has succeeded

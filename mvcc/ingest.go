@@ -176,6 +176,8 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	if err := s.e.flushBeforeIngest(s.args.Partition); err != nil {
 		return err
 	}
+	// The sstables that are written from here on depend on the old replica's current keys and span.
+	// A failed attempt discards them but keeps the received ones, so a retry needs no new transfer.
 	was, indexWas := s.tables.received(), s.index.received()
 	s.widen()
 	err := s.tables.finish(state)

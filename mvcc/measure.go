@@ -117,6 +117,8 @@ func (c *Census) add(it *pebble.Iterator) error {
 	}
 	size, newer := int64(len(k)+value.Len()), c.newer
 	c.newer = ts
+	// An older version becomes garbage when the threshold reaches the version that overwrote it,
+	// not its own timestamp. Versions sort newest first, so that is the one counted just before.
 	if samePrefix(ek, c.prefix) {
 		c.addGarbage(size, newer)
 		return nil

@@ -52,6 +52,7 @@ func (r *Reader) walkToMiddle() (middle, lone kv.Key, err error) {
 	if len(stones) == 1 {
 		return nil, stones[0].key, nil
 	}
+	// The first milestone is the first key, and a split there would leave the lower half empty.
 	return slices.MinFunc(stones[1:], func(a, b milestone) int {
 		return cmp.Compare(imbalance(a.before, total), imbalance(b.before, total))
 	}).key, nil, nil

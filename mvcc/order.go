@@ -15,6 +15,10 @@ import (
 var errReplaced = errors.New("a replica was replaced after the batch's view was opened")
 
 // commit updates the caches for a batch and commits it.
+//
+// A batch with a basis is checked under the lock that numbers the changes. A replacement therefore
+// either has a lower number, and the check sees it, or has a higher one and is ordered after the
+// batch. A rejected batch still uses up its number, as a change that does nothing.
 func (c *versionCache) commit(b *Batch) error {
 	outdated := false
 	err := c.numbered(func() error {
@@ -61,6 +65,8 @@ func (c *versionCache) numbered(do func() error, update func(n uint64)) error {
 	update(n)
 	c.commits.Unlock()
 	defer func() { // also after a panic, since later changes would wait forever
+		// Changes can finish out of order, but visible must not skip one: a view that loads n
+		// relies on having every change up to n.
 		c.await(n - 1)
 		c.commits.Lock()
 		defer c.commits.Unlock()

@@ -47,6 +47,9 @@ func (e *Engine) newBackgroundReader() (*Reader, error) {
 }
 
 func (e *Engine) newReader(o *pebble.IterOptions) (*Reader, error) {
+	// The iterator may include more batches than lastBatch says, which only makes the view ignore
+	// some cache entries. A number that was loaded afterward could name a batch that the iterator
+	// lacks, and the view would then mix cached results of that batch with older data.
 	lastBatch := e.versionCache.visible.Load() // must be loaded before the iterator is opened
 	e.opts.Interleave.At(interleave.Opening)
 	it, err := e.frozen.open(e.db, o)
@@ -122,6 +125,8 @@ func (r *Reader) lookup(k kv.Key, ts kv.Timestamp, mayCut bool) (Version, bool, 
 		return v, true, nil
 	}
 	r.e.versionCache.misses.Add(1)
+	// Only a read of the newest version can fill the cache, so try that first. It is also the
+	// answer unless the key was written after ts, which costs a second seek.
 	if res == cacheMiss && ts != MaxTimestamp {
 		var ok bool
 		var err error
@@ -143,6 +148,7 @@ func (r *Reader) get(k kv.Key, ts kv.Timestamp, mayCut bool) (Version, bool, err
 		if v, ok, err := r.head(); ok || err != nil {
 			return v, ok, err
 		}
+		// The version has no head, and looking for one has moved the iterator. Seek again.
 		return r.get(k, ts, false)
 	}
 	v, stored, err := r.version()

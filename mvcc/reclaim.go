@@ -81,6 +81,9 @@ func (r *reclaiming) settled() (spans []freedSpan) {
 	})
 	for i := range r.freed {
 		r.freed[i].age++
+		// The first call after a GC step makes the age 1, so 2 means a whole interval without one.
+		// A span that is not compacted now keeps its bytes. The next GC step in it resets its age,
+		// so small collections add up until a compaction is worthwhile.
 		if r.freed[i].age == 2 {
 			spans = append(spans, r.freed[i])
 		}

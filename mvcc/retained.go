@@ -57,6 +57,8 @@ func (e *Engine) changeReplicas(changes replicaChanges, commit func() error) err
 		old, _ := e.Replica(p)
 		e.retained.set(p, old, changing)
 	}
+	// After an error, the entries keep the tag changing. Views then read the state from the store,
+	// which is right whether or not the commit took effect.
 	if err := commit(); err != nil {
 		return err
 	}

@@ -48,6 +48,10 @@ func (b *Batch) DeleteRow(k kv.Key) error {
 
 // TakeRows deletes the rows in s, including rows written by this batch, and calls fn with each key
 // in order. The key is valid only during the call, and fn must not write rows.
+//
+// It merges two sorted sequences: the rows that this batch has put, and the stored rows that the
+// batch has not changed. A stored row that the batch has overwritten is thus reported once, and one
+// that it has deleted is not reported.
 func (b *Batch) TakeRows(s kv.Span, fn func(k kv.Key) error) error {
 	var own []kv.Key
 	for _, r := range b.rows.at { // iteration order does not matter; the keys are sorted below

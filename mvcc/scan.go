@@ -82,6 +82,9 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 	s.heads = newHeadReader(r, &a)
 	defer s.heads.close()
 	runs := &r.e.versionCache.dead
+	// A scan with After returns deleted keys as rows, so it must not skip them. It also skips old
+	// blocks, and so could mistake a span with live keys for a run of tombstones. An empty bound is
+	// excluded because cut and the runs use the bounds as keys, where an empty end means no limit.
 	if a.After != 0 || len(a.Span.Start) == 0 || len(a.Span.End) == 0 || runs.keysMin == 0 {
 		runs = nil
 	}
@@ -98,6 +101,7 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 			return s.rows, s.resume, s.count, nil
 		}
 		runs.lookups.hits.Add(1)
+		// The page depends on the skipped tombstones just as if it had read them.
 		s.observe(skipped)
 	}
 }
@@ -255,6 +259,7 @@ func (s *scan) candidate(k kv.Key, ts kv.Timestamp, stored []byte) (more bool, e
 		return false, err
 	}
 	if v.Tombstone {
+		// A tombstone below a newer version does not show that the key is dead for later readers.
 		if !s.hidden {
 			s.runDetector.dead(k, ts)
 		}
@@ -377,6 +382,8 @@ func (s *scan) take(k kv.Key, ts kv.Timestamp) (more bool, err error) {
 // stored value in s.stored. ts is 0 if no version is visible. left reports whether the iterator has
 // already moved to the previous key.
 func (s *scan) newestBackward() (ts kv.Timestamp, left bool, err error) {
+	// A reverse scan meets the newest version last. Only stepping off the key proves that none lies
+	// above the read timestamp, so hidden stays set on the paths that seek.
 	s.hidden = true
 	for range reverseStepsMax {
 		s.left--

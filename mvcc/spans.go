@@ -60,8 +60,8 @@ func (e *Engine) ReleaseSpan(p kv.PartitionID) {
 	}
 }
 
-// HoldSpan records the span of a replica after a split. The keys must already be claimed by this
-// replica or by the replica from which it was split.
+// HoldSpan records the span of a replica after a split or an ingestion. The keys must already be
+// claimed by this replica or by the replica from which it was split.
 func (e *Engine) HoldSpan(p kv.PartitionID, span kv.Span) {
 	if e.spans != nil {
 		e.ReleaseSpan(p)

@@ -51,6 +51,8 @@ func (t *tables) set(k, v []byte) error {
 		return err
 	}
 	prefix := k[:splitKey(k)]
+	// An sstable ends only between two prefixes. The new prefix then sorts after all keys of the
+	// finished sstable and not after k, so it can separate their range deletions.
 	if t.w != nil && t.bytes >= t.bytesMax && !bytes.Equal(prefix, t.prefix) {
 		if err := t.closeTable(prefix); err != nil {
 			return err

@@ -149,6 +149,9 @@ func (c *versionCache) add(k kv.Key, ts kv.Timestamp, stored []byte, seen uint64
 	s := c.shard(hash)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// A batch that the view may lack has written to this shard. If it wrote k, it may have found no
+	// entry to update, and this older version would then pass for the newest. The shard does not
+	// remember which keys were written, so any such batch prevents the addition.
 	if s.written > seen {
 		return
 	}
@@ -182,6 +185,8 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 		if err != nil {
 			return false
 		}
+		// Only a new version, including a tombstone, can invalidate a run or a backlog. A point
+		// deletion comes from garbage collection, which both of them tolerate.
 		if runs && kind == pebble.InternalKeyKindSet {
 			c.dead.write(k)
 		}
@@ -334,6 +339,8 @@ func (s *cacheShard) room(need int) int {
 func (s *cacheShard) evict(to int) {
 	for s.oldest < to {
 		e := s.entry(s.oldest)
+		// An entry that outgrew its space was written again elsewhere in the ring. The map then
+		// points to the new copy, which must survive the eviction of the old one.
 		if at, ok := s.offsets[e.hash()]; ok && int(at) == s.oldest {
 			delete(s.offsets, e.hash())
 		}
