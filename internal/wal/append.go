@@ -126,6 +126,7 @@ func (s *state) apply(a *Append) bool {
 	if a.HardState != nil {
 		s.hard = *a.HardState
 	}
+	// A checkpoint only copies old entries, so it must not end an installation that is in progress.
 	if len(a.Entries) > 0 && m.Kind != MarkCheckpoint {
 		s.install = point{}
 	}

@@ -124,6 +124,9 @@ func (l *Log) openEndFile(names []string) error {
 func (l *Log) writeEnd() error {
 	k := &l.endFile
 	now := durableEnd{segment: l.end.segment.number, next: l.end.next}
+	// One update for each segment suffices to detect the loss of that segment, and spares all other
+	// writes a second sync. It waits until the segment has a frame and the log has a new record,
+	// because checkEnd detects a loss only by record numbers.
 	if l.end.fresh || now.next <= k.written.next || now.segment == k.segment {
 		return nil
 	}

@@ -69,6 +69,10 @@ func (c *groupReplay) apply(m *image, off uint32, r *record, verify bool) bool {
 	return ok
 }
 
+// begin prepares for a record whose entries start at first. An append replaces all entries from its
+// first index on (rule 47), so whatever a lost record wrote there no longer matters, and the log is
+// complete from first. After a hole, it is complete only from first, even if no record was lost:
+// the entries before the hole may have been in a released segment.
 func (c *groupReplay) begin(r *record, first kv.LogIndex) {
 	hole := !restarts(r.mark, &r.state) && first > c.view.LastIndex()+1
 	if hole || first < c.trustedFrom {
@@ -78,6 +82,11 @@ func (c *groupReplay) begin(r *record, first kv.LogIndex) {
 }
 
 // healthy reports whether all records that the group needs were recovered.
+//
+// For example, a group loses the record with entries 5 to 7, and then appends from 8 on. It is
+// healthy again once a later state has a low-water mark of at least 7. If it has neither appended
+// nor restarted its log since the loss, no state suffices, because the lost record may have held
+// its last entries.
 func (c *groupReplay) healthy() bool {
 	return c.stateKnown &&
 		(c.trustedFrom == 0 || c.trustedFrom != neverTrusted && c.trustedFrom <= c.view.state.low.Index+1)

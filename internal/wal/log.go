@@ -191,6 +191,8 @@ func (l *Log) raiseBase(segment uint64) error {
 	if err := l.checkRelease(segment); err != nil {
 		return err
 	}
+	// Without the corrupt segment, the next recovery could take a damaged group for healthy.
+	// Starting a new segment writes a directory that flags it.
 	if l.damageUnlisted {
 		if err := l.roll(2 * l.directoryBytes(0)); err != nil {
 			return err
@@ -210,6 +212,8 @@ func (l *Log) raiseBase(segment uint64) error {
 func (l *Log) checkRelease(segment uint64) error {
 	holder := kv.PartitionID(0)
 	for g, t := range l.groups {
+		// A damaged group cannot write a checkpoint, and directories preserve its replica ID and
+		// tombstone. The lowest ID is reported so that the error does not depend on map order.
 		if t.stateSegment < segment && !t.damaged && (holder == 0 || g < holder) {
 			holder = g
 		}

@@ -175,6 +175,8 @@ func (l *Log) recover(inv *inventory) (*Recovered, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A log without any frame is valid only if it is new. Segment 1 is released only after a later
+	// frame says so, and so its absence proves that frames existed.
 	if last == nil {
 		if inv.segments[0] != 1 {
 			return nil, kv.Errorf(kv.Corruption,
@@ -190,6 +192,8 @@ func (l *Log) recover(inv *inventory) (*Recovered, error) {
 		r.synced = f.synced
 		l.base = f.base
 	}
+	// Both are lower bounds on what was durable. The end file can know more if the last frames are
+	// lost, and their loss must then not pass for a torn tail.
 	r.synced = max(r.synced, l.endFile.written.next)
 	if err := l.replay(r, inv, last); err != nil {
 		return nil, err
@@ -257,6 +261,8 @@ func (l *Log) loadNewest(inv *inventory, bytesMax int64) (last *image, empty []*
 // replay passes the segments that are still needed to r, in order. last is the newest segment with
 // a valid frame, and is already in memory.
 func (l *Log) replay(r *replay, inv *inventory, last *image) error {
+	// Nothing was released, so the replay starts at record 1 with no groups. Otherwise it has to
+	// learn the record number from the first valid frame, and the groups from the first directory.
 	if l.base == 1 {
 		r.baseKnown = true
 		r.pos.next = 1
@@ -391,6 +397,7 @@ func (l *Log) resumeAt(r *replay, last *image, empty []*image) error {
 	p := &r.pos
 	l.end = end{
 		segment: l.files.files[last.segment], off: p.off, fresh: p.fresh, sealed: p.sealed,
+		// Everything that was replayed is durable, because load has synced each segment.
 		prev: p.prev, next: p.next, synced: p.next,
 	}
 	l.files.current = last.segment
@@ -402,6 +409,8 @@ func (l *Log) resumeAt(r *replay, last *image, empty []*image) error {
 	for i := len(empty) - 1; i >= 0; i-- {
 		m := empty[i]
 		s := l.files.files[m.segment]
+		// Only an intact successor can serve as the prepared segment. The others hold no valid
+		// frame, so dropping them loses nothing.
 		if m.segment != last.segment+1 || m.headerBad || m.incomplete {
 			if err := l.drop(m.segment); err != nil {
 				return err

@@ -52,6 +52,12 @@ type replayPos struct {
 }
 
 // loss tracks the records that recovery has found missing since the last directory frame.
+//
+// Records are counted in two ways, and comparing the counts can clear the groups that wrote nothing
+// later. Suppose that records 10 and 11 are unreadable, so lost is 2. If group A's sequence then
+// jumps from 4 to 7, accounted is 2 as well: both records were A's, and no other group is affected.
+// If it jumps from 4 to 6, one record has no known owner, and it may have been the last vote of any
+// group that has not written since.
 type loss struct {
 	count     int    // number of times that records were found missing; never reset
 	damage    int    // index in replay.damage of the latest loss
@@ -102,6 +108,8 @@ func (r *replay) segment(m *image) {
 		r.pos.prev = start.prev
 		r.pos.prevKnown = start.prevKnown
 	}
+	// A crash does not shorten a segment or make it unreadable, so this is no torn tail. No later
+	// frame tells how many records the missing part held.
 	if m.incomplete && m.segment == r.lastSegment {
 		d := r.damaged(m.segment, r.pos.off, 0, "the file is truncated or unreadable")
 		r.lose(d, 0, true)
@@ -110,6 +118,8 @@ func (r *replay) segment(m *image) {
 
 // follows reports whether the valid frame f can be the next frame. A stale frame that was
 // overwritten and has reappeared fails the check of its predecessor's checksum.
+//
+// A frame may skip record numbers, which skipTo counts as a loss, but it may never repeat one.
 func (r *replay) follows(f *frame) bool {
 	return (!r.pos.prevKnown || f.prev == r.pos.prev) && (!r.pos.nextKnown || f.first >= r.pos.next)
 }
@@ -117,6 +127,7 @@ func (r *replay) follows(f *frame) bool {
 // wasDurable reports whether record number first in segment m is known to have been durable, so
 // that its loss cannot be a torn tail.
 func (r *replay) wasDurable(m *image, first uint64) bool {
+	// A segment receives writes only after the previous one is completely durable.
 	if m.segment < r.lastSegment {
 		return true
 	}
@@ -150,8 +161,12 @@ func (r *replay) resume(m *image) (frame, bool) {
 		if p.nextKnown && f.first < p.next {
 			continue
 		}
+		// The record numbers tell whether the region held records. If they are unknown, only a
+		// region that is no larger than one frame header surely held none.
 		missing := p.nextKnown && f.first > p.next || !p.nextKnown && f.off-from > frameHeaderBytes
 		wasDurable := r.wasDurable(m, p.next)
+		// The sectors of unsynced writes reach the disk in any order, so a valid frame can follow a
+		// torn one. It was not synced either, so it is truncated too.
 		if missing && !wasDurable {
 			p.torn = true
 			return frame{}, false
@@ -164,6 +179,7 @@ func (r *replay) resume(m *image) (frame, bool) {
 		p.prevKnown = false
 		return f, true
 	}
+	// An earlier segment was durable up to its closing directory, so its rest must be corrupt.
 	if m.segment < r.lastSegment {
 		r.region(m, from, uint32(len(m.data)), true)
 		p.prevKnown = false
@@ -189,6 +205,9 @@ func (r *replay) region(m *image, from, to uint32, records bool) {
 // frame replays a frame whose header is valid. It returns false if the log ends before the frame.
 func (r *replay) frame(m *image, f *frame) bool {
 	intact := m.intact(f)
+	// The log ends here only if the frame may never have been synced. Even then, a batch whose
+	// damage no crash can explain may have been acknowledged, and is replayed as corrupt (rule 55).
+	// A torn opening directory holds no record, so the frames after it decide.
 	if !intact && !r.wasDurable(m, f.first) && (f.typ == frameBatch && !m.damagedBody(f) || f.typ == frameClosing) {
 		r.pos.torn = true
 		return false
@@ -299,6 +318,8 @@ func (r *replay) newGroup(g kv.PartitionID, before uint64) *groupReplay {
 	if r.baseKnown {
 		return c // any earlier records are missing, which the caller detects as a gap
 	}
+	// The group's earlier records may have been in released segments, so they are not a gap. But if
+	// recovery has already lost records, some of those may have been this group's.
 	c.sequence = before
 	if r.loss.count > 0 && before > 0 {
 		c.lose(r.loss.damage)
@@ -333,6 +354,8 @@ func (r *replay) directory(m *image, f *frame, ds []directoryEntry) {
 		c.replica = d.replica
 		c.tombstone = d.tombstone
 	}
+	// A directory lists every group, so any other was forgotten, even if that record is lost. It
+	// also gives each group's sequence number, so all losses up to here now have their owners.
 	maps.DeleteFunc(r.groups, func(g kv.PartitionID, _ *groupReplay) bool { return !listed[g] })
 	r.baseKnown = true
 	r.loss.lost = 0
@@ -381,6 +404,8 @@ func (r *replay) finish() (groups []*GroupState, unaccounted bool) {
 		}
 		gs := &GroupState{Group: g, View: c.view}
 		if !c.healthy() {
+			// The lost records may have created or removed a replica. Take the highest known IDs,
+			// so that the log does not accept one of them again (rule 56).
 			st := &c.view.state
 			st.replica = max(st.replica, c.directoryReplica())
 			st.tombstone = max(st.tombstone, c.tombstone)

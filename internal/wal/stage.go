@@ -148,6 +148,9 @@ func (s *Staged) abandon() {
 // Write. After an error of kind DiskFull it may be called again.
 func (l *Log) WriteStaged(s *Staged) ([][]Position, error) {
 	t := l.groups[s.append.Group]
+	// The file was written for one position. Its checksums depend on the segment number, its offset
+	// on the size of the opening directory and thus on the number of groups, and its head on the
+	// group's previous record.
 	if s.file == nil || l.fault.get() != nil || s.segment != l.end.segment.number+1 ||
 		s.groups != len(l.groups) || t == nil || t.sequence != s.sequence {
 		s.abandon()
@@ -165,6 +168,8 @@ func (l *Log) WriteStaged(s *Staged) ([][]Position, error) {
 	s.file = nil
 	l.enterNext()
 
+	// Only the frame headers remain to be written. Fill could not write them, because they hold the
+	// record number and the checksum of the previous frame, which change with every other write.
 	f := l.frame(frameBatch, l.beginBuffer().crc)
 	at := l.enc.beginFrame()
 	f.off = l.enc.base + uint32(at)
@@ -173,6 +178,7 @@ func (l *Log) WriteStaged(s *Staged) ([][]Position, error) {
 	f.bodyCRC = s.body.bodyCRC
 	f.encode(l.enc.buf[at:], seedAt(l.enc.seed, f.off))
 	if err := l.writeBuffer(&f); err != nil {
+		// The staged body is already in the file, so the next write must erase that too.
 		l.end.wipe = f.end()
 		return nil, err
 	}

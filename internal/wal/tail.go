@@ -27,10 +27,14 @@ func (m *image) damagedBody(f *frame) bool {
 	if !ok { // only padding differs, which is zero whether it was written or not
 		return true
 	}
+	// Look at all sectors that the invalid part touches, but only at this frame's bytes in them.
+	// The first may start with an earlier write, which stays intact even if this one never arrived.
 	sectors := m.data[:min(f.end(), (to+sectorBytes-1)&^(sectorBytes-1))]
 	if hasZeroSector(sectors, max(f.off, from&^(sectorBytes-1))) {
 		return false
 	}
+	// No sector is missing. The remaining explanation is a write that stopped within a sector,
+	// which leaves only zeros from there to the end of the frame.
 	return !allZeros(m.data[to:f.end()]) || !cutShort(m.data[from:to], seedAt(m.seed, from))
 }
 
@@ -113,6 +117,9 @@ func cutShort(b []byte, seed uint32) bool {
 		top := change >> 31
 		change = (change^top*crc32.Castagnoli)<<1 | top
 	}
+	// Each trailing zero may stand for a byte that was never written, so shift out the part of the
+	// change that falls on it. Any remainder would alter a byte that was written. The check above
+	// ensures that the loop ends within four bytes.
 	for i := len(b) - 1; b[i] == 0; i-- {
 		change <<= 8
 	}

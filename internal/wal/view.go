@@ -215,6 +215,8 @@ func (v *View) setState(st state, segment uint64) {
 	if st == (state{}) { // an empty state means that MarkForget has removed the group
 		v.stateSegment = 0
 	}
+	// The stored low-water mark has caught up with Compact, so recovery no longer needs the entries
+	// that were discarded from memory.
 	if st.low.Index >= v.base.Index {
 		v.pinned = 0
 		v.rebase(st.low)

@@ -97,6 +97,9 @@ func checkBatchBytes(batch []Append) error {
 func (l *Log) write(batch []Append) ([][]Position, error) {
 	out, entries := newPositions(batch)
 	last, err := l.encode(batch, out)
+	// The batch must leave room for the mark frame that follows its sync. If it does not fit, it is
+	// encoded again, because its checksums depend on the segment and the offset. The trackers are
+	// rolled back first, since the closing directory must not count records that come after it.
 	if err == nil && !l.fits(frameHeaderBytes) {
 		l.rollback()
 		if err = l.roll(len(l.enc.buf) + frameHeaderBytes + 2*l.directoryBytes(len(batch))); err == nil {
@@ -259,6 +262,8 @@ func (l *Log) roll(n int) error {
 	if size > segmentMax {
 		return kv.LimitError("BatchBytesMax", BatchBytesMax, int64(n), "write fewer entries at a time")
 	}
+	// Prepare before sealing. If the disk is full, the current segment then stays open for smaller
+	// writes, such as the mark frame that allows old segments to be released.
 	if err := l.files.prepare(size); err != nil {
 		return err
 	}
@@ -326,6 +331,8 @@ func (l *Log) writeSync(f *frame) error {
 // move.
 func (l *Log) writeBuffer(f *frame) error {
 	e := &l.end
+	// A failed write may have left valid records that the caller was told are not written. A
+	// shorter write would not cover them all, and recovery could find the rest.
 	if err := l.erase(e.segment, e.off, e.wipe); err != nil {
 		return err
 	}
