@@ -208,6 +208,10 @@ func (x *previousLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		if err := readPrevious(r, c, gc); err != nil {
 			return view.Failed(err)
 		}
+		// Once the page is over its limit, a piece ends before this key, and any other page before
+		// this revision. If the first revision alone is too large, a bounded request gets only its
+		// span (rule R35), and an unbounded one gets all of it. A single change cannot be divided,
+		// so it may exceed the limit.
 		left -= changeBytes(x.q, c)
 		switch {
 		case left >= 0 || i == 0:

@@ -23,6 +23,8 @@ func (l *leader) compact(id RequestID, write kv.WriteID, at kv.Revision) {
 	w := l.leases.wait(id, true)
 	a := &kv.RevisedAnswer{Revision: h.proposed, Compacted: at}
 	switch {
+	// Both rejections may rest on proposals that a leader change could lose, so they wait for
+	// those.
 	case at <= h.compacting:
 		w.proposed = false
 		l.sequencer.replyAfterCommit(&w.ticket, nil, compacted(at, h.compacting))
@@ -101,6 +103,7 @@ const pinSteps = 64
 // pin protects revision r from garbage collection for at least Options.ReceiptWindow from now.
 func (p *Partition) pin(r kv.Revision) {
 	now, step, q := p.sink.Now(), kv.Instant(p.opts.ReceiptWindow/pinSteps+1), &p.pins.queue
+	// Round up to the end of the interval, so that merging never shortens a pin.
 	expires := (now - now%step + step).Add(p.opts.ReceiptWindow)
 	if n := q.Len(); n > 0 && q.At(n-1).expires == expires {
 		q.At(n - 1).revision = min(q.At(n-1).revision, r)

@@ -62,6 +62,9 @@ func (c *counts) growthOf(s kv.Span, committed kv.Revision) growth {
 }
 
 // split returns the index of the interval that starts at a key, which it inserts if necessary.
+//
+// The lower part keeps the whole net count of a divided interval. Every tracked range contains both
+// parts or neither, so its sum is unchanged, and a new range uses only later differences.
 func (c *counts) split(at string) int {
 	i := sort.Search(len(c.intervals), func(i int) bool { return c.intervals[i].start >= at })
 	if i == len(c.intervals) || c.intervals[i].start != at {
@@ -71,6 +74,9 @@ func (c *counts) split(at string) int {
 }
 
 // add records the changes of a committed entry.
+//
+// A put creates a key exactly if its version is 1. An entry that does not list its changes could
+// have changed any range by any amount, so all tracking starts again.
 func (c *counts) add(e *entry) {
 	if e.unlisted != nil {
 		*c = counts{}
@@ -90,6 +96,9 @@ func (c *counts) add(e *entry) {
 }
 
 // count returns the number of keys in a span at revision at, up to which the span has grown by g.
+//
+// The cache always holds the count as of g.since, so one entry serves all later revisions. On a
+// miss, that count is derived from the current one, since g.since may be compacted by now.
 func (g growth) count(r *mvcc.Reader, s kv.Span, at kv.Revision) (int64, error) {
 	if g.since == 0 {
 		return r.CountAt(s, kv.Timestamp(at))

@@ -120,6 +120,9 @@ func (e *evaluation) eachDirect(k kv.Keys, at kv.Revision, heads bool, fn func(k
 
 // canCountInEngine reports whether the engine can count the range by itself, so that no rows beyond
 // the range's limit have to be read.
+//
+// That requires a count alone, or a limit on rows in key order. The engine knows nothing of the
+// transaction's own changes, so the range must have none or be read at an explicit revision.
 func (e *evaluation) canCountInEngine(q *kv.Range) bool {
 	if e.direct == nil || len(q.End) == 0 || !q.CountOnly && (q.Limit <= 0 || !plain(q)) {
 		return false
@@ -155,6 +158,9 @@ func (e *evaluation) readCounted(q *kv.Range) (r kv.Result, err error) {
 }
 
 // checkErased rejects a put of a key that the transaction has already deleted as part of a range.
+//
+// The keys of such a range are not in e.changes, so write cannot detect the second change. A key
+// that the engine does not have was not deleted, and may be put.
 func (e *evaluation) checkErased(k kv.Key) error {
 	if e.direct == nil || !e.direct.erases(k) {
 		return nil

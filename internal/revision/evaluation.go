@@ -34,6 +34,9 @@ const manyChanges = 16
 
 // transaction evaluates all comparisons against the state before the outermost transaction, and
 // then executes the selected branches.
+//
+// Both passes walk the lookups in the order of gather.plan, which covers both branches. They
+// therefore advance e.next past the comparisons and branches that they do not evaluate.
 func (e *evaluation) transaction(t *kv.Transaction) (kv.TransactionResult, *kv.Error) {
 	c, err := e.compare(t)
 	if err != nil {
@@ -84,6 +87,8 @@ func (e *evaluation) compare(t *kv.Transaction) (c choice, err error) {
 }
 
 func (e *evaluation) holds(c *kv.Compare) (bool, error) {
+	// As in etcd, a missing key has version, revisions and lease 0, but fails every comparison of
+	// its value. A comparison on a range must hold for all its keys.
 	holds := c.Target != kv.CompareValue && compares(c, &kv.KeyValue{}) // the result if no key matches
 	err := e.each(c.Keys, 0, c.Target != kv.CompareValue, func(x kv.KeyValue) error {
 		holds = compares(c, &x)
@@ -246,6 +251,8 @@ func (e *evaluation) put(q *kv.RevisionPut) (r kv.Result, err error) {
 	if err != nil {
 		return r, err
 	}
+	// A row that was read without its value cannot serve as the previous value for watchers. The
+	// feed then reads that from the engine (rule R18).
 	known := before == nil || e.direct != nil || !e.gathered.lacksValue(e.next, before)
 	return r, e.change(change{KeyValue: x, previous: previous{known: known, value: before}})
 }
@@ -267,6 +274,8 @@ func (e *evaluation) delete(q *kv.RevisionDelete) (r kv.Result, err error) {
 		}
 		return e.change(c)
 	}
+	// The keys alone suffice if the response needs no previous values, no deleted key can have a
+	// lease row to remove, and the transaction has no change of its own to merge into the range.
 	if erases && !q.Previous && e.direct.unleased(q.Span()) && len(e.newer(q.Span(), 0)) == 0 {
 		err = e.direct.eachKey(q.Span(), remove)
 	} else {

@@ -71,6 +71,9 @@ func skipped(at kv.Revision, g kv.RevisionGap) *kv.Error {
 // checkWatchStart rejects a watcher that has seen a revision inside a gap, because that revision
 // belongs to a lost history (rule R30). The watcher may restart at the end of the gap, which the
 // error names.
+//
+// A watcher whose first revision is exactly that end is therefore accepted, although after lies
+// inside the gap.
 func checkWatchStart(gaps kv.RevisionGaps, after kv.Revision) *kv.Error {
 	if g, ok := gaps.Around(after); ok && after+1 < g.To {
 		return skipped(after+1, g)

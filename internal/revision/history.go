@@ -112,6 +112,8 @@ func (h *history) trim(upTo kv.Revision) {
 	for h.order.Len() > 0 && (*h.order.At(0)).ModRevision <= upTo {
 		r, _ := h.order.Pop()
 		h.indexed = max(h.indexed-1, 0)
+		// A change that a newer one has replaced in sorted must not be deleted there. The tree
+		// compares only keys, so that would remove the newer change.
 		if r.inSorted {
 			h.sorted.Delete(r)
 		}

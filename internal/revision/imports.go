@@ -143,6 +143,8 @@ func (x *importEntry) Applied() {
 	if l.requests.Has(&x.ticket) {
 		l.requests.Answer(&x.ticket, l.response(&kv.RevisedAnswer{Revision: max(x.newest, firstRevision)}), nil)
 	}
+	// The pages have bypassed the history and the leases in memory, which still describe an empty
+	// keyspace. Requests are parked until both are loaded.
 	if x.newest != 0 {
 		l.restoring = true
 		l.restore()

@@ -124,6 +124,10 @@ func (w *largeWrite) holdsBack(q *kv.Revised) bool {
 
 // advanceLarge moves the current large write, if any, to its next phase. It reports whether the
 // transactions queued behind it may be decided.
+//
+// Later transactions wait until the entry is proposed, because the evaluation assumes that it gets
+// the next revision. After that, only those that refer to its keys wait (see hides). Jumps and
+// compactions do not wait at all, so the result is checked against them before it is proposed.
 func (s *sequencer) advanceLarge() bool {
 	w, l, h := s.large, s.leader, &s.leader.history
 	if w == nil {
@@ -134,6 +138,7 @@ func (s *sequencer) advanceLarge() bool {
 		w.phase = largeWaiting
 	}
 	switch {
+	// A running evaluation owns part of w, so even a canceled write must wait for it to end.
 	case w.phase == largeRunning, w.phase == largeEvaluated && s.paused():
 	case w.of.state == forgotten:
 		s.large = nil
@@ -196,6 +201,7 @@ func (s *sequencer) decideLarge(w *largeWrite) {
 func (s *sequencer) moveKeys(w *largeWrite) {
 	n := min(len(w.moves), 4*s.leader.partition.opts.RangeKeysMax)
 	now := s.leader.partition.sink.Now()
+	// The time is constant within an event, so this skips the further calls for the same one.
 	if w.moved == now {
 		n = 0
 	}

@@ -126,6 +126,8 @@ func (s *leases) validate(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.
 		return kv.Errorf(kv.Denied,
 			"the user may not use lease %s: using another user's lease, or a lease with a chosen ID, requires a grant without a prefix", kv.DescribeLease(id))
 	}
+	// All keys lie between first and last, so a scope that covers that range needs no check of
+	// each.
 	if len(x.keys) == 0 ||
 		scope.CoversBetween([]byte(x.first[kv.KeyspacePrefixBytes:]), []byte(x.last[kv.KeyspacePrefixBytes:])) {
 		return nil
@@ -175,6 +177,7 @@ func (s *leases) tick() {
 			return
 		}
 		switch x := s.ends[0]; {
+		// The lease was renewed. A renewal only sets end, and leaves the heap to be corrected here.
 		case x.end > s.time:
 			x.due = x.end
 			heap.Fix(&s.ends, 0)

@@ -102,6 +102,8 @@ func (g *gather) add(w lookup) {
 				if x.same != 0 {
 					w.same = x.same
 				}
+				// The first lookup reads for all of them, so it needs the value if any of them
+				// does.
 				first := &g.lookups[w.same-1]
 				first.heads = first.heads && w.heads
 				break
@@ -223,6 +225,7 @@ const gatherBytesMax = 16 << 20
 func (g *gather) scan(r *mvcc.Reader, i int, left *gatherBudget) error {
 	w, before := &g.lookups[i], left.bytes
 	args := scanOf(w.Span(), readTimestamp(w.at), w.heads)
+	// One more key than the budget allows tells a range that just fits from one that does not.
 	args.Keys = max(left.keys, 0) + 1
 	err := pages(r, args, func(x kv.KeyValue) error {
 		left.keys--

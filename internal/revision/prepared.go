@@ -69,6 +69,8 @@ func (p *Prepared) evaluate() bool {
 	}
 	done, err := x.evaluate(&evaluation{gathered: &p.gather, history: noHistory})
 	x.entry.room.reply.answer.Succeeded = done.Succeeded
+	// number fills in only ModRevision. A put that creates its key would also need the revision as
+	// its CreateRevision, so it is evaluated on the event loop.
 	return err == nil && len(done.Results) == 1 && len(x.entry.changes) == 1 && x.entry.changes[0].previous.value != nil
 }
 

@@ -38,6 +38,8 @@ func (x *rangeLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if refused != nil {
 		return view.Failed(refused)
 	}
+	// A read of the current state must not fail because a compaction has overtaken it. The oldest
+	// revision left was committed while the read was in progress, so it is linearizable too.
 	if x.at < oldest {
 		if x.q.Revision != 0 {
 			return view.Failed(compacted(x.at, oldest))

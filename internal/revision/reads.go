@@ -26,6 +26,9 @@ type read struct {
 // current returns the revision of a linearizable read. If a follower may already have shown a
 // client a revision that is not known here to be committed, the read must wait for all proposals
 // (R8).
+//
+// An entry commits once a majority has it, which need not include this node's disk. A client could
+// then read revision 8 from a follower, and afterward revision 7 from the leader.
 func (s *reads) current() kv.Revision {
 	p, h := s.leader.partition, &s.leader.history
 	if h.proposed > h.committed && p.sink.FollowersAhead(p) {
@@ -42,6 +45,9 @@ func (s *reads) admitRange(id RequestID, q *kv.Range) {
 		l.replyUnderLease(id, nil, err)
 		return
 	}
+	// If known is set, every change of these keys up to at is committed, and is in the history or
+	// in the engine. The read then waits for the applier only if it is a range with unapplied
+	// changes.
 	known := at <= h.committed && !l.leases.hides(q.Keys)
 	if len(q.End) == 0 && known {
 		if r := h.newest(q.Key, at); r != nil { // committed, but possibly not yet applied

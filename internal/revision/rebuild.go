@@ -49,6 +49,8 @@ func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if !ok {
 		return view.Failed(replicaRemoved(t.Partition))
 	}
+	// The state at the GC threshold itself is complete, and a pin may hold the threshold exactly
+	// there. The compacted revision does not matter, because the write has passed that check.
 	stored := readable{oldest: kv.Revision(gc), newest: x.revision - 1}
 	if stored.newest < stored.oldest {
 		return view.Failed(outcomeUnknown("the state before the write was compacted"))

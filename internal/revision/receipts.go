@@ -59,6 +59,9 @@ func (s *receipts) begin(stored map[kv.NodeID]*writer) {
 	s.swept = p.sink.Now()
 	for _, w := range stored { // the order does not matter
 		w.used = s.swept
+		// Pin what a stored receipt needs to rebuild its response, unless it has an outline
+		// instead, an earlier term on this node has pinned it already, or the versions may be
+		// collected.
 		for _, x := range w.slots {
 			if r := &x.receipt; r.oldest != 0 && r.revision > p.pins.covered && kv.Timestamp(r.oldest) >= h.threshold {
 				p.pin(r.oldest)
@@ -99,6 +102,8 @@ func (s *receipts) validate(id kv.WriteID) *kv.Error {
 	if id.Seq == 0 {
 		return nil
 	}
+	// closeID records its promise only in memory, where the next leader does not find it. The
+	// promise holds anyway, because no later term executes the ID (rules R22 and R23).
 	if id.Term != s.leader.term {
 		return s.leader.otherTerm(id)
 	}
@@ -135,6 +140,10 @@ func (s *receipts) record(e *entry) {
 
 // closeID prevents any future execution of a write ID, and returns its receipt. If there is no
 // receipt, the error says whether the write was not executed or its outcome is unknown.
+//
+// The ID must be closed even though no receipt exists, because the write may only be delayed. The
+// sender retries under a new ID as soon as it learns "not executed", and the original would then
+// take effect a second time.
 func (s *receipts) closeID(id kv.WriteID) (receipt, *kv.Error) {
 	if id.Term > s.leader.term { // a later leader may execute it
 		return receipt{}, s.leader.otherTerm(id)
@@ -168,6 +177,9 @@ func (s *receipts) sweep() {
 
 // discard replaces the receipts of a node with a single row that holds their highest sequence
 // number.
+//
+// Without that row, a missing receipt would prove that a write was not executed, and a late query
+// would make its sender repeat it (rule R27).
 func (s *receipts) discard(n kv.NodeID, w *writer) {
 	keyspace := s.leader.desc.Keyspace
 	var rows []command.Row

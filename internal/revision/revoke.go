@@ -114,6 +114,10 @@ func (s *leases) applied(revision kv.Revision) {
 
 // appliedUnlisted records that a revision whose changes bypassed the in-memory history has been
 // applied: a revoke command or a large write.
+//
+// The history overrides the engine. An older put that stayed in it would therefore bring back a key
+// that this revision has deleted. Trimming takes those changes from the transactions that are still
+// queued, which is why sequencer.outdated makes them read again.
 func (s *leases) appliedUnlisted(revision kv.Revision) {
 	s.unlisted = revision
 	s.leader.history.trim(revision) // older changes may contain keys that this revision deleted

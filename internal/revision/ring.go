@@ -120,6 +120,7 @@ const pageChangesExpected = 128
 func (r *ring) page(q *kv.Changes, seen, newest kv.Revision) page {
 	left := pageBytes(q)
 	p, span := page{upTo: newest}, q.Span()
+	// The revisions are consecutive, so entry i holds revision r.from+1+i.
 	for i := max(0, int(seen-r.from)); i < r.entries.Len(); i++ {
 		e := r.entries.At(i)
 		before := len(p.changes)
@@ -136,6 +137,9 @@ func (r *ring) page(q *kv.Changes, seen, newest kv.Revision) page {
 			p.changes = append(p.changes, x)
 			p.unknown = p.unknown || q.Previous && !c.previous.known && c.previous.value != nil
 		}
+		// A revision that does not fit, or whose changes the ring lacks, first ends the page before
+		// it. It is omitted only at the start of a page, so a response never has both changes and a
+		// span.
 		absent := e.span != nil && e.span.Overlaps(span)
 		switch {
 		case before > 0 && (left < 0 || absent):

@@ -64,6 +64,9 @@ func passes(q *kv.Range, x *kv.KeyValue) bool {
 }
 
 // cut sorts the collected rows and truncates them to the limit.
+//
+// Rows arrive in key order and the sort is stable, so equal rows stay in key order however often
+// the selection is cut.
 func (s *selection) cut() {
 	if s.q.Sort != kv.SortKey || s.q.Descending {
 		slices.SortStableFunc(s.rows, s.compare)

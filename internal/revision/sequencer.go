@@ -34,6 +34,8 @@ type transaction struct {
 	id     kv.WriteID
 	scope  *kv.LeaseScope
 	t      *kv.Transaction
+	// since is the applied revision when the read-ahead began. The rows include every change up to
+	// it and may lack any later one, so the history must keep those while the transaction waits.
 	gather *gather // nil until the read-ahead has finished
 	since  kv.Revision
 	size   int
@@ -141,6 +143,10 @@ func (x *transaction) read(r *view.Result) {
 
 // run decides the queued transactions in order, as far as their read-ahead has finished. It then
 // trims the history, and sends the deferred replies that are due.
+//
+// The history is trimmed only as far as the oldest queued transaction has read. Suppose that it
+// read a key at revision 7, and that revision 8 then changed the key and was applied. Without that
+// change in the history, the transaction would be evaluated on the old value (rule R1).
 func (s *sequencer) run() {
 	open := s.advanceLarge()
 	for open && s.queue.Len() > 0 && (*s.queue.At(0)).state != reading && !s.paused() {
@@ -181,6 +187,10 @@ func (s *sequencer) run() {
 
 // decide evaluates a transaction and proposes its changes. It returns false, and has no effect, if
 // the transaction needs more rows than were read ahead.
+//
+// The result of Prepare stands if the history has no change of its key. The rows were current when
+// the transaction was admitted, and a newer change would still be in the history (rule R1a). If one
+// has bypassed the history, outdated has already replaced the rows.
 func (s *sequencer) decide(x *transaction) bool {
 	refused := s.refuse(x)
 	if refused {
@@ -269,6 +279,10 @@ func (s *sequencer) conclude(x *transaction, done kv.TransactionResult, err *kv.
 
 // replyAfterCommit replies to a request that changed nothing, once all commands proposed so far are
 // committed.
+//
+// The reply may depend on those commands. For example, a comparison can fail because of a proposed
+// put. If a leader change then lost the put, the client would have seen a state that never existed
+// (rule R4).
 func (s *sequencer) replyAfterCommit(t *lead.Ticket, a *kv.RevisedAnswer, err *kv.Error) {
 	s.deferred.Push(deferredReply{after: s.decided, ticket: t, answer: a, err: err})
 }
