@@ -140,10 +140,13 @@ func (c *call) decode(request any) error {
 // reserve charges the memory budget for a request of the given size, waiting if necessary.
 func (c *call) reserve(bytes int) *kv.Error {
 	cost := memory.BodyCopies * int64(bytes)
+	// The fixed charge of a call covers a tiny request. A small one that finds no room in its class
+	// is not rejected, but queues like a large one.
 	if bytes <= memory.LongBodyBytes && (cost < callBytes/4 || c.Small.Grow(cost) == nil) {
 		return nil
 	}
 	return c.port.Queue(c.Context, bytes, func(ctx context.Context) *kv.Error {
+		// Queue has charged the call as Standing for the duration of the wait.
 		c.Small.Release()
 		return c.WaitForBody(ctx, clientOf(ctx), cost)
 	})

@@ -18,6 +18,7 @@ const elementBytesMin = 2
 // checkElements rejects an encoded request whose lists have more than p.ElementsMax elements.
 func (p *Port) checkElements(data mem.BufferSlice, request any) *kv.Error {
 	m, ok := request.(proto.Message)
+	// A request that is too short to hold more than the limit need not be parsed.
 	if !ok || p.ElementsMax == 0 || data.Len() <= elementBytesMin*p.ElementsMax {
 		return nil
 	}

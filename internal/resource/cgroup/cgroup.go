@@ -99,6 +99,7 @@ func (l *Limits) Memory() int64 {
 	for _, dir := range l.memory {
 		inherited := positive(field(l.read(dir, "memory.stat"), "hierarchical_memory_limit")) // includes hidden parents
 		for _, n := range append(l.memoryLimits(dir), inherited) {
+			// Version 1 reports "no limit" as a huge number, which the machine's size filters out.
 			if n > 0 && n <= cmp.Or(lowest, machine) {
 				lowest = n
 			}

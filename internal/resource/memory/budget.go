@@ -134,6 +134,8 @@ func (b *Budget) fits(c *Charge, n int64, first bool) bool {
 	if after[c.class] += n; after[c.class] <= b.floor[c.class] {
 		return true
 	}
+	// What a class uses beyond its floor comes from the shared memory. An unused floor is never
+	// lent to another class, so it is available at once when its own class needs it.
 	var borrowed [classes]int64
 	var all int64
 	for class, used := range after {
@@ -146,7 +148,9 @@ func (b *Budget) fits(c *Charge, n int64, first bool) bool {
 	case Standing:
 		return all <= b.shared && borrowed[Standing] <= b.shared/2
 	}
-	// Standing memory may never be released, so a single large charge may exceed the budget.
+	// Standing memory may never be released, so a charge near the maximum size could wait forever
+	// for all to fit. It may therefore exceed the budget if no other Page or Bulk charge uses
+	// shared memory, which admits only one such charge at a time (rule M4).
 	after[c.class] -= c.bytes + n
 	alone := after[Bulk] == 0 && after[Page] <= b.floor[Page]
 	return first && (all <= b.shared || alone)

@@ -100,6 +100,8 @@ func (c *Call) Receive(q *kv.Request, a *kv.Response) *kv.Error {
 	if err := b.Check(need); err != nil {
 		return err
 	}
+	// Reserve the estimated rest of a listing now, so that it fails on its first page instead of
+	// after most of its work. Only need is certain, so an estimate above the maximum is no error.
 	total := min(need+rest, b.Max())
 	if total <= held {
 		return nil
@@ -178,6 +180,9 @@ func (c *Call) HoldsBulk() bool { return c != nil && c.Bulk.Bytes() > 0 }
 
 // Restart is called after the call has failed. If it failed for lack of memory and had no effect,
 // Restart waits for enough memory and returns true, and the call should run again.
+//
+// A call with a large request body is not restarted. It would have to keep the body's memory while
+// it waits, and two such calls could wait for each other (rule M4).
 func (c *Call) Restart(client any) (bool, *kv.Error) {
 	c.mu.Lock()
 	want, again := c.want, c.want > 0 && !c.wrote && c.body == 0

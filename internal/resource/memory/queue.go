@@ -60,6 +60,9 @@ type waiter struct {
 
 func (q *queue) length() int { return len(q.waiters[Page]) + len(q.waiters[Bulk]) }
 
+// push queues w by its virtual finish time, which is its size added to the finish time of its
+// client's previous waiter, or to the present. If client A queues three charges of 1 MiB and B then
+// queues one, they finish at 1, 2, 3 and 1 MiB from now, so B waits for only one of A's.
 func (q *queue) push(w *waiter) {
 	if q.clients == nil {
 		q.clients, q.starts = map[any]*backlog{}, map[any]int64{}
@@ -126,6 +129,8 @@ func (b *Budget) grant() {
 			}
 		}
 		w := q.first()
+		// Do not try later waiters. Freed memory must accumulate for this one, or a stream of
+		// smaller charges would starve it.
 		if !b.fits(w.charge, w.bytes, true) {
 			break
 		}
@@ -200,6 +205,7 @@ func (c *Charge) Wait(ctx context.Context, purpose Purpose, client any, bytes in
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	// The memory was granted just as ctx ended. It is already in the charge, so the wait succeeds.
 	if !q.remove(w) {
 		return nil
 	}

@@ -25,6 +25,9 @@ func (c *Controller) YieldForBatch() {
 
 func (c *Controller) inBulk() bool { return c.now().Add(bulkGrace) < kv.Instant(c.bulkDrained.Load()) }
 
+// addBulk fills the bucket, whose level is stored as the time at which it will be empty, so that it
+// drains without a timer. Each unit of work postpones that time by bulkWeight units. The cap makes
+// the bulk state end at most bulkLasts after the work does.
 func (c *Controller) addBulk(worked time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -80,7 +80,12 @@ type sample struct {
 // account is the time until which the work so far has used up an allowance.
 type account struct{ until kv.Instant }
 
-// charge adds a slice at an allowance of the given number of CPUs, and returns the pause that is due.
+// charge adds a slice at an allowance of the given number of CPUs, and returns the pause that is
+// due.
+//
+// Work of 1 ms at a quarter of a CPU, for example, uses up 4 ms of the allowance, and the worker
+// sleeps for the part that has not passed yet. An idle period earns a credit of at most creditMax,
+// and the debt never exceeds what one pause can repay.
 func (a *account) charge(s sample, cpus float64) time.Duration {
 	from := max(a.until, s.now.Add(-s.worked-s.yielded-creditMax))
 	a.until = min(from.Add(time.Duration(float64(s.worked)/cpus)), s.now.Add(pauseMax))
@@ -102,14 +107,19 @@ func (p *policy) next(s sample, own *account) (pause, slice time.Duration) {
 	cpus := max(p.cpus, 1) // the timeouts of clients and peers do not grow with a smaller quota
 	least := classes[s.class].share * cpus
 	pause = p.accounts[s.class].charge(s, max(least, p.spare*cpus))
+	// The worker may continue as soon as either its class's allowance or its own permits.
 	if s.urgency > 0 {
 		pause = min(pause, own.charge(s, s.urgency))
 	}
+	// The account keeps the debt, so it adds to a later pause.
 	if pause < pauseMin {
 		pause = 0
 	}
 	// On starved CPUs the yields alone would keep the worker below its share, so it yields less
 	// often. It never works for longer than it has just let others work, less its debt.
+	//
+	// A worker that alternates between a slice and a yield gets the share slice/(slice+yield).
+	// Solving that for the share least gives the factor least/(1-least), which is 1 at 0.5.
 	least = min(max(least, s.urgency), 0.5)
 	return pause, min(max(time.Duration(float64(s.yielded-pause)*least/(1-least)), sliceMin), sliceMax)
 }
