@@ -71,6 +71,8 @@ func (d *Disk) Times(now kv.Instant) Times {
 	slices.Sort(syncs[:])
 	t := Times{Median: syncs[medianOf/2], Pending: d.pending(now)}
 	t.Recent = max(t.Median, t.Pending, d.stalls.Longest(now, recentSeconds, 1))
+	// Over the whole minute, only the second longest stall counts, so one alone is forgotten
+	// sooner.
 	t.Worst = max(t.Recent, d.stalls.Longest(now, isolatedSeconds, 1), d.stalls.Longest(now, WindowSeconds, 2))
 	return t
 }

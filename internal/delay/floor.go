@@ -38,6 +38,9 @@ func (f *Floor) Add(now kv.Instant, d time.Duration) {
 }
 
 // Shortest returns the shortest recent delay, or 0 if there was none.
+//
+// It includes the previous period, because the current one may so far have only samples that met a
+// queue.
 func (f *Floor) Shortest() time.Duration {
 	if f.full {
 		return min(f.current, f.previous)

@@ -26,6 +26,7 @@ func second(now kv.Instant) int64 { return int64(now)/int64(time.Second) + 1<<40
 // Add records a delay that ended now.
 func (w *Window) Add(now kv.Instant, d time.Duration) {
 	at := max(second(now), w.newest)
+	// The slots of the seconds since the last Add still hold delays from an earlier minute.
 	for s := max(w.newest+1, at-WindowSeconds+1); s <= at; s++ {
 		w.longest[s%WindowSeconds] = 0
 	}
@@ -38,6 +39,7 @@ func (w *Window) Add(now kv.Instant, d time.Duration) {
 func (w *Window) Longest(now kv.Instant, seconds, n int) time.Duration {
 	var buf [WindowSeconds]time.Duration
 	seen := buf[:0]
+	// The loop ends at the last Add, because the slots of later seconds have not been cleared yet.
 	for s := max(second(now)-int64(seconds), w.newest-WindowSeconds) + 1; s <= w.newest; s++ {
 		seen = append(seen, w.longest[s%WindowSeconds])
 	}

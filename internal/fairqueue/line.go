@@ -37,6 +37,9 @@ func (l *Line[T]) Admit(items []T) []T {
 	ready := items[:0]
 	for _, x := range items {
 		kind, p := l.Classify(x)
+		// A large item is always held, so that Start hands it out. A small item overtakes the held
+		// ones unless one of them belongs to its partition. An item that is held blocks its own
+		// partition in turn, which keeps each partition in order.
 		if kind != Large && (len(l.held) == 0 || kind == Small && !l.partitions[p]) {
 			ready = append(ready, x)
 			continue
@@ -63,6 +66,9 @@ func (l *Line[T]) Start() (x T, ok bool) {
 
 // Finish removes the completed large item from the queue, and returns the queued items that can now
 // run.
+//
+// The items are admitted again in their order of arrival, so the next large one moves to the front
+// and again holds back those that must follow it.
 func (l *Line[T]) Finish() []T {
 	waiting := l.held[1:]
 	clear(l.held[:1])
