@@ -43,7 +43,7 @@ type member struct {
 	kv.NodeInfo
 	activity *consolepb.ActivityResponse // nil if the node did not respond
 	failure  string                      // why the node did not respond
-	older    bool                        // its release has no console; activity has only a status
+	older    bool                        // it serves no console, like an embedded node; activity has only a status
 }
 
 // surveyContext returns the context for one round of requests. It is independent of any viewer,

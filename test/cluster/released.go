@@ -11,8 +11,7 @@ import (
 	"testing"
 )
 
-// FirstRelease is the commit of the first release, whose wire and storage formats must remain
-// readable.
+// FirstRelease is the commit of the first release, whose stored formats must remain readable.
 const FirstRelease = "dce36af3ff1c8ab5f0ca98ee6d47671d8e9de62a"
 
 // SecondRelease is the commit of the second release, which speaks cluster version 8.
