@@ -13,9 +13,9 @@ import (
 const Hidden = "(hidden)"
 
 var (
-	// A sentence that was shortened may lack the closing quote. A quote after a space therefore closes
-	// nothing, because it may open a string of the next sentence.
-	quoted = regexp.MustCompile(`(?:\bkeyspace |--[a-z-]+ )"[\w.,=:-]*"|"(?: "|[^"\\]|\\.?)*"?`)
+	// A sentence that was shortened may lack the closing quote. A quote after a space may therefore
+	// close a string or open one of the next sentence, so all that follows it is hidden.
+	quoted = regexp.MustCompile(`(?:\bkeyspace |--[a-z-]+ )"[\w.,=:-]*"|"(?: "(?s:.*)|[^"\\]|\\.?)*"?`)
 	// Errors of the storage engine print full keys in hexadecimal. Those have the ID of a keyspace near
 	// their start, whose upper bytes are zero except for the bit of revisioned keyspaces.
 	hexadecimal = regexp.MustCompile(`\b(?:(key )[0-9a-f]{8,}|(?:[0-9a-f]{2}){0,2}[08]000[0-9a-f]{6,})`)
