@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -40,7 +41,7 @@ type GroupState struct {
 // Find returns the state of group g, or nil if the log does not contain the group.
 func (r *Recovered) Find(g kv.PartitionID) *GroupState {
 	i, ok := slices.BinarySearchFunc(r.Groups, g, func(s *GroupState, g kv.PartitionID) int {
-		return int(min(1, max(-1, int64(s.Group)-int64(g))))
+		return cmp.Compare(s.Group, g)
 	})
 	if !ok {
 		return nil
