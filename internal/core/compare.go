@@ -42,7 +42,11 @@ func (m *Machine) ProposeCheck(seq uint64) uint64 {
 	return id
 }
 
-// IsComparison reports whether the ID of a digest command belongs to a background comparison.
+// IsRequested reports whether the ID of a comparison is from ProposeCheck.
+func IsRequested(id uint64) bool { return id&requestedBit != 0 }
+
+// IsComparison reports whether the replicas respond to a digest command with a Checksum, as they do in
+// a background comparison.
 func IsComparison(id uint64) bool { return id&comparisonBits == comparisonBits }
 
 const (

@@ -43,7 +43,9 @@ func (t *DigestTask) Run(pace func(bytes int) error) {
 
 // Background reports whether the task belongs to the background comparison, so that no request
 // waits for it.
-func (t *DigestTask) Background() bool { return core.IsComparison(t.digest.Check) }
+func (t *DigestTask) Background() bool {
+	return core.IsComparison(t.digest.Check) && !core.IsRequested(t.digest.Check)
+}
 
 // Close releases the task's view of the engine. It is needed only for a task that never runs.
 func (t *DigestTask) Close() {

@@ -248,7 +248,7 @@ func (n *Node) DigestDone(now kv.Instant, t *DigestTask) {
 	if t.err != nil {
 		n.lifecycle.damage.stopReplica(t.digest.Partition, t.digest.Replica, t.err)
 	}
-	if t.Background() {
+	if core.IsComparison(t.digest.Check) {
 		n.maintenance.comparisons.done(t)
 	} else if t.err == nil {
 		n.maintenance.checks.send(t.digest)
