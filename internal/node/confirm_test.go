@@ -31,7 +31,7 @@ func (f *followed) atOnce(q kv.Read) (Reply, bool) {
 }
 
 // TestReadsOfThePresentAreConfirmed checks that a valid lease does not suffice by default, and that one
-// inquiry serves all waiting reads.
+// inquiry serves all reads of an iteration.
 //
 // Shows D5.
 func TestReadsOfThePresentAreConfirmed(t *testing.T) {
@@ -43,7 +43,12 @@ func TestReadsOfThePresentAreConfirmed(t *testing.T) {
 	}
 	inquiries, first := f.countConfirmations(false), f.nextID+1
 	for range 10 {
-		if r, ok := f.atOnce(kv.Read{}); ok {
+		f.nextID++
+		f.nodes[f.leader].Request(f.now, f.nextID, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}}})
+	}
+	f.turn(f.leader)
+	for id := first; id <= f.nextID; id++ {
+		if r, ok := f.replies[id]; ok {
 			t.Fatalf("got %+v %v without a confirmation", r.Response, r.Err)
 		}
 	}
@@ -55,9 +60,8 @@ func TestReadsOfThePresentAreConfirmed(t *testing.T) {
 		}
 		f.want(f.replies[id], "v")
 	}
-	// The first read begins a round, and the others share the next.
-	if *inquiries != 2 {
-		t.Errorf("ten reads took %d inquiries, want 2", *inquiries)
+	if *inquiries != 1 {
+		t.Errorf("ten reads took %d inquiries, want 1", *inquiries)
 	}
 }
 
