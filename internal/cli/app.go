@@ -13,10 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/shell"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/internal/router/target"
 	"github.com/kvd-db/kvd/internal/transport/dial"
@@ -63,7 +63,9 @@ type app struct {
 	// lookupEnv looks up an environment variable.
 	lookupEnv func(name string) (string, bool)
 	// connect opens a connection to a cluster.
-	connect func(ctx context.Context, target string, o store.Options) (store.Store, error)
+	connect func(ctx context.Context, target string, o connectOptions) (*client.Client, error)
+	// adminOf returns the administrative calls of a connection.
+	adminOf func(*client.Client) clusterAdmin
 	// edit opens the prompt's line editor, which calls complete for tab completion.
 	edit func(complete lineCompleter) (editor, error)
 	// interruptible returns a context that Ctrl-C cancels.
@@ -86,12 +88,12 @@ type connection struct {
 	clusterID string
 	certs     string
 	login     login
-	store     store.Store
+	db        *client.Client
 }
 
-// open returns the store for the target and keyspace in g, reconnecting if the target or the
+// open returns the client for the target and keyspace in g, reconnecting if the target or the
 // credentials changed.
-func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
+func (a *app) open(ctx context.Context, g *globals) (*client.Client, error) {
 	if g.target == "" {
 		return nil, usage("no cluster specified: pass --target HOST:PORT,... or set KVD_TARGET")
 	}
@@ -99,7 +101,7 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 	if a.session != nil && a.connection.clusterID != g.clusterID {
 		return nil, usage("a transaction (%s) is open: commit or rollback before changing --cluster-id", a.session.Name())
 	}
-	if a.connection.store == nil || a.connection.clusterID != g.clusterID || a.connection.target != g.target || a.connection.certs != g.certs || a.connection.login != g.login {
+	if a.connection.db == nil || a.connection.clusterID != g.clusterID || a.connection.target != g.target || a.connection.certs != g.certs || a.connection.login != g.login {
 		if a.session != nil && a.connection.target == g.target {
 			return nil, usage("the open transaction (%s) belongs to another user: commit or rollback before changing the user", a.session.Name())
 		}
@@ -110,19 +112,19 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 			return nil, err
 		}
 		a.close()
-		s, err := a.connect(ctx, g.target, store.Options{ClusterID: g.clusterID, Certs: g.certs, User: g.login.user, Token: g.login.token, TokenFile: g.login.file, EtcdPasswordFile: g.login.etcdPasswordFile, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
+		db, err := a.connect(ctx, g.target, connectOptions{ClusterID: g.clusterID, Certs: g.certs, User: g.login.user, Token: g.login.token, TokenFile: g.login.file, EtcdPasswordFile: g.login.etcdPasswordFile, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
 		if kv.KindOf(err) == kv.Unavailable && g.target == kv.AddressDefault {
 			err = kv.Errorf(kv.Unavailable, "%s (use --target or KVD_TARGET to connect to another cluster)", kv.AsError(err).Message)
 		}
 		if err != nil {
 			return nil, err
 		}
-		a.connection = connection{target: g.target, clusterID: g.clusterID, certs: g.certs, login: g.login, store: s}
+		a.connection = connection{target: g.target, clusterID: g.clusterID, certs: g.certs, login: g.login, db: db}
 	}
 	if g.keyspace == "" {
-		return a.connection.store, nil
+		return a.connection.db, nil
 	}
-	return a.connection.store.In(g.keyspace), nil
+	return a.connection.db.In(g.keyspace), nil
 }
 
 func (a *app) logger(g *globals) *slog.Logger {
@@ -141,8 +143,8 @@ func (a *app) setVerbose(verbose bool) {
 
 // close closes the connection, if there is one.
 func (a *app) close() {
-	if a.connection.store != nil {
-		_ = a.connection.store.Close() // a failure leaves nothing to clean up
+	if a.connection.db != nil {
+		_ = a.connection.db.Close() // a failure leaves nothing to clean up
 		a.connection = connection{}
 	}
 }
@@ -202,36 +204,28 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 	return err
 }
 
-// store returns the command's store. The time to connect counts against the deadline of ctx.
-func (c *invocation) store(ctx context.Context) (store.Store, error) {
+// client returns the command's client. The time to connect counts against the deadline of ctx.
+func (c *invocation) client(ctx context.Context) (*client.Client, error) {
 	return c.app.open(ctx, &c.globals)
 }
 
-// pinnedStore is like invocation.store, for a command that sends many independent requests. They
+// pinnedClient is like invocation.client, for a command that sends many independent requests. They
 // must not continue in a new keyspace of the same name.
-func pinnedStore(ctx context.Context, c *invocation) (store.Store, error) {
-	s, err := c.store(ctx)
+func pinnedClient(ctx context.Context, c *invocation) (*client.Client, error) {
+	db, err := c.client(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return store.Pin(ctx, s)
+	return pin(ctx, db)
 }
 
-// keyspaceOf returns the name of the keyspace that a command uses through s.
-func keyspaceOf(c *invocation, s store.Store) string {
-	if connected, ok := s.(*store.Client); ok {
-		return connected.Keyspace()
-	}
-	return cmp.Or(c.globals.keyspace, "default")
-}
-
-// data returns the open transaction if there is one, and otherwise the store.
-func (c *invocation) data(ctx context.Context) (store.Data, error) {
-	s, err := c.store(ctx)
+// data returns the open transaction if there is one, and otherwise the client.
+func (c *invocation) data(ctx context.Context) (opentx.Data, error) {
+	db, err := c.client(ctx)
 	if err != nil || c.app.session == nil {
-		return s, err
+		return direct{db}, err
 	}
-	return c.app.session.In(c.globals.keyspace), c.app.used.add(ctx, s)
+	return c.app.session.In(c.globals.keyspace), c.app.used.add(ctx, db)
 }
 
 // within returns a context that expires after --timeout, for a command that sends one request.

@@ -8,37 +8,46 @@ import (
 	"flag"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
-	"github.com/kvd-db/kvd/internal/cli/store/storetest"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// testApp is an app over a fake cluster, whose streams are buffers.
+// testApp is an app whose streams are buffers, and whose target is a node in the test's process.
 type testApp struct {
 	*app
-	fake     *storetest.Fake
+	node     *testNode // nil until it is needed
+	keyspace string
 	out, err bytes.Buffer
 	connects int
 }
 
+// newAppAlone returns an app with a node of its own, for a test that uses more than one keyspace.
+func newAppAlone(t *testing.T, stdin string) *testApp {
+	a := newTestApp(stdin)
+	a.node = startNode(t)
+	a.keyspace = "default"
+	return a
+}
+
+// newTestApp returns an app with an empty keyspace of the shared node, which is created when it connects.
 func newTestApp(stdin string) *testApp {
-	t := &testApp{fake: storetest.New()}
+	t := new(testApp)
 	t.app = &app{
 		streams:     streams{in: strings.NewReader(stdin), out: &t.out, err: &t.err},
-		defaults:    globals{target: "fake:1", timeout: 5 * time.Second},
-		usualTarget: "fake:1",
+		defaults:    globals{target: "test:1", timeout: time.Minute},
+		usualTarget: "test:1",
 		lookupEnv:   func(string) (string, bool) { return "", false },
-		connect: func(_ context.Context, target string, _ store.Options) (store.Store, error) {
+		adminOf:     adminOf,
+		connect: func(ctx context.Context, target string, o connectOptions) (*client.Client, error) {
 			t.connects++
-			if target != "fake:1" {
+			if target != "test:1" {
 				return nil, kv.Errorf(kv.Unavailable, "no node at %s", target)
 			}
-			return t.fake, nil
+			return t.open(ctx, o)
 		},
 		interruptible: func(ctx context.Context) (context.Context, context.CancelFunc) { return context.WithCancel(ctx) },
 	}
@@ -76,7 +85,7 @@ func TestExitCodes(t *testing.T) {
 		text string
 	}{
 		{kv.Errorf(kv.Unavailable, "no leader"), 5, "kvcli status"},
-		{storetest.Ambiguous(kv.TxID{1}), 6, "kvcli outcome t-01"},
+		{errLost, 6, "kvcli outcome t-01"},
 		{kv.Errorf(kv.Denied, "no"), 7, "no"},
 		{kv.Errorf(kv.Timeout, "late"), 124, "--timeout"},
 		{kv.Errorf(kv.Corruption, "bad sum"), 1, "kvcli check"},
@@ -84,7 +93,7 @@ func TestExitCodes(t *testing.T) {
 		{errors.New("something else"), 1, "something else"},
 	} {
 		a := newTestApp("")
-		a.fake.FailWith(func(string, []byte) error { return c.err })
+		a.failWith(c.err)
 		_, talk, code := a.run("put", "k", "v")
 		if code != c.code || !strings.Contains(talk, c.text) || strings.Count(talk, "\n") != 1 {
 			t.Errorf("%v: exit code %d, %q; want %d and one sentence with %q", c.err, code, talk, c.code, c.text)
@@ -106,46 +115,50 @@ func TestExitCodes(t *testing.T) {
 }
 
 func TestTimeoutAndInterrupt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newTestApp("")
-		a.fake.FailWith(func(string, []byte) error { time.Sleep(20 * time.Millisecond); return nil })
-		if _, talk, code := a.run("get", "k", "--timeout", "1ms"); code != exitTimeout {
-			t.Errorf("a slow cluster: exit code %d, want 124: %s", code, talk)
-		}
-		if _, talk, code := a.run("scan", "--timeout", "1ms"); code != exitTimeout {
-			t.Errorf("a slow scan: exit code %d, want 124: %s", code, talk)
-		}
-		ctx, cancel := context.WithCancel(context.Background())
-		cancel()
-		a.err.Reset()
-		if code := a.report(ctx, []string{"get", "k"}); code != exitInterrupted {
-			t.Errorf("an interrupt: exit code %d, want 130: %s", code, &a.err)
-		}
+	a := newTestApp("")
+	a.must(t, "put", "k", "v")
+	ended := make(chan struct{})
+	defer close(ended)
+	a.intercept(t, func(s *kv.Submission) bool {
+		go func() {
+			<-ended
+			refuse(s, kv.Error{Kind: kv.Canceled})
+		}()
+		return true
 	})
+	if _, talk, code := a.run("get", "k", "--timeout", "10ms"); code != exitTimeout {
+		t.Errorf("a slow cluster: exit code %d, want 124: %s", code, talk)
+	}
+	if _, talk, code := a.run("scan", "--timeout", "10ms"); code != exitTimeout {
+		t.Errorf("a slow scan: exit code %d, want 124: %s", code, talk)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	a.err.Reset()
+	if code := a.report(ctx, []string{"get", "k"}); code != exitInterrupted {
+		t.Errorf("an interrupt: exit code %d, want 130: %s", code, &a.err)
+	}
 }
 
 // TestInterruptedScriptKeepsItsExitCode: errors before Ctrl-C do not hide it, but an unknown outcome stays one.
 func TestInterruptedScriptKeepsItsExitCode(t *testing.T) {
-	for _, c := range []struct {
-		first error
-		code  int
-	}{{nil, exitInterrupted}, {store.NotFound([]byte("none")), exitInterrupted}, {storetest.Ambiguous(kv.TxID{1}), exitAmbiguous}} {
-		a := newTestApp("put first v\nput second v\nput never v\n")
+	for first, want := range map[string]int{
+		"put first v": exitInterrupted, "get none": exitInterrupted, "put lost v --timeout 300ms": exitAmbiguous,
+	} {
+		a := newTestApp("count\n" + first + "\nget second\nput never v\n")
 		ctx, interrupt := context.WithCancel(t.Context())
-		a.fake.FailWith(func(_ string, key []byte) error {
-			switch string(key) {
-			case "first":
-				return c.first
-			case "second":
+		a.intercept(t, func(s *kv.Submission) bool {
+			if r := s.Request.Read; r != nil && len(r.Keys) > 0 && bytes.HasSuffix(r.Keys[0], []byte("second")) {
 				interrupt()
-				return ctx.Err()
-			case "never":
+				return refuse(s, kv.Error{Kind: kv.Canceled})
+			}
+			if q := s.Request.Commit; q != nil && bytes.HasSuffix(q.Writes[0].Key, []byte("never")) {
 				t.Error("a line after the interrupt ran")
 			}
-			return nil
+			return want == exitAmbiguous && loseCommit(s, false)
 		})
-		if code := a.report(ctx, []string{"--keep-going"}); code != c.code {
-			t.Errorf("after %v: exit code %d, want %d: %s", c.first, code, c.code, &a.err)
+		if code := a.report(ctx, []string{"--keep-going"}); code != want {
+			t.Errorf("after %s: exit code %d, want %d: %s", first, code, want, &a.err)
 		}
 		interrupt()
 	}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -35,22 +35,10 @@ func autoCompactionField(keep kv.AutoCompaction) output.Field {
 	return output.Field{Name: "auto_compact", Value: text}
 }
 
-func setAutoCompaction(ctx context.Context, s store.Store, keyspace string, keep kv.AutoCompaction) error {
-	c, ok := s.(store.Compactor)
-	if !ok {
-		return kv.Errorf(kv.TooNew, "this store does not support automatic compaction")
-	}
-	return c.SetAutoCompaction(ctx, keyspace, keep)
-}
-
 // autoCompactionsByKeyspace returns each keyspace's automatic compaction setting. It returns nil if
 // the user is not an admin or the cluster runs the first release.
-func autoCompactionsByKeyspace(ctx context.Context, s store.Store) (map[kv.KeyspaceID]kv.AutoCompaction, error) {
-	c, ok := s.(store.Compactor)
-	if !ok {
-		return nil, nil
-	}
-	all, err := c.AutoCompactions(ctx)
+func autoCompactionsByKeyspace(ctx context.Context, db *client.Client) (map[kv.KeyspaceID]kv.AutoCompaction, error) {
+	all, err := db.Admin().AutoCompactions(ctx)
 	if k := kv.KindOf(err); k == kv.Denied || k == kv.TooNew {
 		return nil, nil
 	}

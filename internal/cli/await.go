@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -29,7 +28,7 @@ type progress struct {
 // await calls poll until the operation is done, with no time limit as long as it makes progress. It
 // prints the remaining work to standard error when that changes. exitNotice tells the user what
 // state the cluster is left in if the wait ends early.
-func (c *invocation) await(cmd *cobra.Command, exitNotice string, poll func(context.Context, store.Store) (progress, error)) error {
+func (c *invocation) await(cmd *cobra.Command, exitNotice string, poll func(context.Context, clusterAdmin) (progress, error)) error {
 	waitLimit := max(stallDefault, c.globals.timeout)
 	if cmd.Flags().Changed("timeout") {
 		waitLimit = c.globals.timeout
@@ -37,8 +36,8 @@ func (c *invocation) await(cmd *cobra.Command, exitNotice string, poll func(cont
 	moved, said, saidAt := time.Now(), "", time.Time{}
 	for {
 		var p progress
-		err := c.withStore(cmd, func(ctx context.Context, s store.Store) (err error) {
-			p, err = poll(ctx, s)
+		err := c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) (err error) {
+			p, err = poll(ctx, admin)
 			return err
 		})
 		switch {

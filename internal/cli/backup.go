@@ -13,7 +13,6 @@ import (
 
 	"github.com/kvd-db/kvd/internal/backup"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -287,12 +286,9 @@ func (b *backupCommand) show(p backup.Progress) {
 func (b *backupCommand) router(ctx context.Context) (*router.Router, error) {
 	ctx, cancel := b.within(ctx)
 	defer cancel()
-	s, err := b.store(ctx)
+	db, err := b.client(ctx)
 	if err != nil {
 		return nil, cause(ctx, err)
 	}
-	if c, ok := s.(*store.Client); ok {
-		return c.Router(), nil
-	}
-	return nil, kv.Errorf(kv.Internal, "this store does not support backups")
+	return db.Admin().Router(), nil
 }

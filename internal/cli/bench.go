@@ -114,10 +114,10 @@ func (c *invocation) benchRun(cmd *cobra.Command, flags *benchFlags) error {
 	}
 	o.Observe.Progress = func(p load.Progress) { fmt.Fprintln(c.app.err, p) }
 	ctx, cancel := c.within(cmd.Context())
-	s, err := pinnedStore(ctx, c)
+	db, err := pinnedClient(ctx, c)
 	var target *benchTarget
 	if err == nil {
-		target, err = newBenchTarget(ctx, s, c.globals.target, keyspaceOf(c, s))
+		target, err = newBenchTarget(ctx, db, c.globals.target, db.Keyspace())
 	}
 	err = cause(ctx, err)
 	cancel()

@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/internal/load"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// benchTarget adapts a store to the interfaces of package load.
+// benchTarget adapts a client to the interfaces of package load.
 type benchTarget struct {
-	store       store.Store
+	db          *client.Client
 	description load.Description
 	keyspace    kv.Keyspace
 	starts      []kv.Key // start keys of the partitions when the target was created
@@ -24,11 +24,11 @@ type benchTarget struct {
 
 // newBenchTarget returns a target for a keyspace. It fetches the topology to describe the cluster
 // in the result.
-func newBenchTarget(ctx context.Context, s store.Store, target, keyspace string) (*benchTarget, error) {
+func newBenchTarget(ctx context.Context, db *client.Client, target, keyspace string) (*benchTarget, error) {
 	if keyspace == "" {
 		keyspace = "default"
 	}
-	t, err := s.Topology(ctx, keyspace)
+	t, err := db.Admin().Topology(ctx, keyspace)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func newBenchTarget(ctx context.Context, s store.Store, target, keyspace string)
 		starts = append(starts, p.Descriptor.Span.Start)
 	}
 	slices.SortFunc(starts, func(a, b kv.Key) int { return bytes.Compare(a, b) })
-	return &benchTarget{store: s, keyspace: t.Keyspaces[0], starts: starts, description: load.Description{Name: "kvd", Facts: map[string]string{
+	return &benchTarget{db: db, keyspace: t.Keyspaces[0], starts: starts, description: load.Description{Name: "kvd", Facts: map[string]string{
 		"target": target, "keyspace": keyspace, "scheme": t.Keyspaces[0].Scheme.String(),
 		"nodes": fmt.Sprint(len(nodes)), "partitions": fmt.Sprint(len(t.Partitions)), "replicas": fmt.Sprint(replicas),
 	}}}, nil
@@ -55,27 +55,26 @@ func newBenchTarget(ctx context.Context, s store.Store, target, keyspace string)
 func (b *benchTarget) Describe() load.Description { return b.description }
 
 // Client implements load.Native.
-func (b *benchTarget) Client() *client.Client { return store.Native(b.store) }
+func (b *benchTarget) Client() *client.Client { return b.db }
 
 func (b *benchTarget) Get(ctx context.Context, key []byte) (load.Record, error) {
-	p, err := b.store.Get(ctx, key, store.Bound{})
-	var e *kv.Error
-	if errors.As(err, &e) && e.Kind == kv.NotFound && e.Key != nil {
+	p, err := b.db.Get(ctx, key)
+	if errors.Is(err, client.ErrNotFound) {
 		return load.Record{}, load.ErrNotFound
 	}
-	return load.Record{Key: p.Key, Value: p.Value, Version: uint64(p.Version)}, err
+	return load.Record{Key: p.Key, Value: p.Value, Version: uint64(p.Version)}, benchError(err)
 }
 
 func (b *benchTarget) Put(ctx context.Context, key, value []byte) error {
-	_, err := b.store.Put(ctx, key, value)
-	return err
+	_, err := b.db.Put(ctx, key, value)
+	return benchError(err)
 }
 
 func (b *benchTarget) Scan(ctx context.Context, start, end []byte, limit int) ([]load.Record, error) {
 	var found []load.Record
-	for p, err := range b.store.Scan(ctx, store.Range{Start: start, End: end, Limit: limit}) {
+	for p, err := range (query.Range{Start: start, End: end, Limit: limit}).Scan(ctx, b.db) {
 		if err != nil {
-			return nil, err
+			return nil, benchError(err)
 		}
 		found = append(found, load.Record{Key: p.Key, Value: p.Value, Version: uint64(p.Version)})
 	}
@@ -83,15 +82,15 @@ func (b *benchTarget) Scan(ctx context.Context, start, end []byte, limit int) ([
 }
 
 func (b *benchTarget) CompareAndSet(ctx context.Context, key []byte, version uint64, value []byte) error {
-	want := kv.Expect{Kind: kv.ExpectVersion, Version: kv.Timestamp(version)}
-	if version == 0 {
-		want = kv.Expect{Kind: kv.ExpectAbsent}
+	want := client.Absent()
+	if version != 0 {
+		want = client.VersionIs(kv.Timestamp(version))
 	}
-	_, err := b.store.CompareAndSet(ctx, key, want, value)
+	_, err := b.db.CompareAndSet(ctx, key, want, value)
 	if kv.KindOf(err) == kv.Expectation {
 		return load.ErrConflict
 	}
-	return err
+	return benchError(err)
 }
 
 // Partition implements load.Partitioner. It returns the index, in key order, of the partition that
@@ -108,32 +107,50 @@ func (b *benchTarget) Partition(key []byte) int {
 }
 
 func (b *benchTarget) Update(ctx context.Context, fn func(ctx context.Context, tx load.Tx) error) (load.Attempts, error) {
-	e, err := b.store.Update(ctx, func(ctx context.Context, a store.Attempt) error { return fn(ctx, benchTx{a}) })
-	if e.Undone {
-		err = fmt.Errorf("%w: %w", load.ErrConflict, err)
+	var own error // the result of the last call of fn
+	done, err := b.db.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+		own = fn(ctx, benchTx{tx})
+		return own
+	})
+	a := load.Attempts{Made: done.Stats.Attempts, Aborted: max(0, done.Stats.Attempts-1)}
+	switch {
+	case err != nil && own != nil:
+		return a, own
+	case errors.Is(err, client.ErrConflict):
+		a.Aborted = a.Made
+		return a, fmt.Errorf("%w: %w", load.ErrConflict, benchError(err))
 	}
-	return load.Attempts{Made: e.Attempts, Aborted: e.Aborted}, err
+	return a, benchError(err)
 }
 
 func (b *benchTarget) View(ctx context.Context, keys [][]byte, staleBy time.Duration) (uint64, []load.Record, error) {
-	at, found, err := b.store.View(ctx, keys, store.Bound{StaleBy: staleBy})
-	return uint64(at), recordsOf(found), err
+	at, found, err := readSeveral(ctx, b.db, keys, query.Bound{StaleBy: staleBy})
+	return uint64(at), recordsOf(found), benchError(err)
 }
 
 // benchTx adapts one transaction attempt to load.Tx.
-type benchTx struct{ attempt store.Attempt }
+type benchTx struct{ attempt *client.Tx }
 
 func (t benchTx) GetMany(ctx context.Context, keys ...[]byte) ([]load.Record, error) {
 	found, err := t.attempt.GetMany(ctx, keys...)
-	return recordsOf(found), err
+	return recordsOf(found), benchError(err)
 }
 
 func (t benchTx) Put(key, value []byte) { t.attempt.Put(key, value) }
 
-func recordsOf(found []store.Pair) []load.Record {
+func recordsOf(found []client.Pair) []load.Record {
 	all := make([]load.Record, len(found))
 	for i, p := range found {
 		all[i] = load.Record{Key: p.Key, Value: p.Value, Version: uint64(p.Version)}
 	}
 	return all
+}
+
+// benchError reduces an error to its kind and message. A client's error can also match a context's error,
+// and package load would then count a write with an unknown outcome as a timeout.
+func benchError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return translate(err)
 }

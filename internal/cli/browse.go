@@ -8,19 +8,9 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/kv"
 )
-
-// storeAs opens the store, and returns it as one of its optional interfaces.
-func storeAs[T any](ctx context.Context, c *invocation) (T, error) {
-	s, err := c.store(ctx)
-	t, ok := s.(T)
-	if err == nil && !ok {
-		err = kv.Errorf(kv.Invalid, "this store does not support the command")
-	}
-	return t, err
-}
 
 // outsideTransaction returns an error if a transaction is open, because what would not be part of it.
 func outsideTransaction(c *invocation, what string) error {
@@ -54,7 +44,7 @@ func printAll[T any](c *invocation, all iter.Seq2[T, error], row func(T) output.
 // browseFlags holds the flags that list and history share.
 type browseFlags struct {
 	bound boundFlags
-	store.Range
+	query.Range
 }
 
 func (b *browseFlags) add(cmd *cobra.Command) {
@@ -64,7 +54,7 @@ func (b *browseFlags) add(cmd *cobra.Command) {
 }
 
 // run checks the flags and calls print, which must call touch after each row.
-func (b *browseFlags) run(c *invocation, cmd *cobra.Command, print func(ctx context.Context, s store.Browser, touch func()) error) (err error) {
+func (b *browseFlags) run(c *invocation, cmd *cobra.Command, print func(ctx context.Context, db *client.Client, touch func()) error) (err error) {
 	if err := outsideTransaction(c, cmd.Name()); err != nil {
 		return err
 	}
@@ -79,9 +69,9 @@ func (b *browseFlags) run(c *invocation, cmd *cobra.Command, print func(ctx cont
 	}
 	ctx, touch, cancel := c.idle(cmd.Context())
 	defer cancel()
-	s, err := storeAs[store.Browser](ctx, c)
+	db, err := c.client(ctx)
 	if err == nil {
-		err = print(ctx, s, touch)
+		err = print(ctx, db, touch)
 	}
 	return cause(ctx, err)
 }
@@ -121,7 +111,7 @@ keys below it are not read.`,
 			}
 		}
 		row := func(e client.Entry) output.Record {
-			rec := c.rowOf(store.Pair(e.Pair), flags.KeysOnly)
+			rec := c.rowOf(e.Pair, flags.KeysOnly)
 			switch {
 			case c.format == output.Raw && e.IsPrefix:
 				return rec[:1]
@@ -133,8 +123,9 @@ keys below it are not read.`,
 			}
 			return append(rec, output.Field{Name: "prefix", Value: e.IsPrefix})
 		}
-		return flags.run(c, cmd, func(ctx context.Context, s store.Browser, touch func()) error {
-			return printAll(c, s.List(ctx, words[2], words[0], words[1], flags.Range), row, touch)
+		return flags.run(c, cmd, func(ctx context.Context, db *client.Client, touch func()) error {
+			opts := append(flags.Options(), client.StartAfter(words[1]))
+			return printAll(c, db.List(ctx, words[2], words[0], opts...), row, touch)
 		})
 	}
 	return cmd
@@ -174,8 +165,8 @@ long history, pass --limit, and then the last version of each page to --before, 
 			}
 			return append(rec, output.Field{Name: "value", Value: output.Bytes(v.Value)})
 		}
-		return flags.run(c, cmd, func(ctx context.Context, s store.Browser, touch func()) error {
-			err := printAll(c, s.Versions(ctx, words[0], flags.Range), row, touch)
+		return flags.run(c, cmd, func(ctx context.Context, db *client.Client, touch func()) error {
+			err := printAll(c, db.History(ctx, words[0], flags.Options()...), row, touch)
 			if *before != "" && kv.KindOf(err) == kv.TooOld {
 				c.printNotice("no version before " + *before + " is retained")
 				return nil

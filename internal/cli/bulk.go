@@ -9,11 +9,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/backup"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/cli/transfer"
 	"github.com/kvd-db/kvd/internal/literal"
+	"github.com/kvd-db/kvd/kv"
 )
 
 func newImport(c *invocation) *cobra.Command {
@@ -81,18 +82,14 @@ func newVerify(c *invocation) *cobra.Command {
 }
 
 // runImport imports the items, and reports the keys that thereby lose their TTL or lease.
-func (c *invocation) runImport(ctx context.Context, s store.Store, all items, o transfer.Options) (transfer.Summary, error) {
-	lifetimes, ok := s.(store.Lifetimes)
-	if !ok {
-		return transfer.Import(ctx, s, all, o)
-	}
+func (c *invocation) runImport(ctx context.Context, db *client.Client, all items, o transfer.Options) (transfer.Summary, error) {
 	searching, cancel := context.WithTimeout(ctx, timeCheckMax)
 	defer cancel()
-	removals, failed := lifetimes.TrackRemovals(searching)
+	removals, failed := transfer.TrackRemovals(searching, db)
 	if failed == nil {
 		o.Written = func(item *transfer.Item) { removals.Wrote(item.Key, !item.Expires.IsZero()) }
 	}
-	sum, err := transfer.Import(ctx, s, all, o)
+	sum, err := transfer.Import(ctx, transfer.KeyspaceOf(db), all, o)
 	var n int64
 	if failed == nil {
 		counting, cancel := c.within(ctx)
@@ -103,23 +100,21 @@ func (c *invocation) runImport(ctx context.Context, s store.Store, all items, o 
 	case failed == nil && n > 0:
 		warnf(c, "this import has removed the TTL or lease of %s, which will not expire", plural(n, "key"))
 	case failed != nil && sum.Keys > 0:
-		warnf(c, "it is unknown whether this import has replaced keys that had a TTL or lease, because the search for them failed: %v", failed)
+		warnf(c, "it is unknown whether this import has replaced keys that had a TTL or lease, because the search for them failed: %v", kv.AsError(failed))
 	}
 	return sum, err
 }
 
-func runVerify(ctx context.Context, s store.Store, all items, o transfer.Options) (transfer.Summary, error) {
-	if lifetimes, ok := s.(store.Lifetimes); ok {
-		searching, cancel := context.WithTimeout(ctx, timeCheckMax)
-		defer cancel()
-		if expiring, err := lifetimes.TrackRemovals(searching); err == nil { // otherwise each key is looked up
-			o.Permanent = expiring.Permanent
-		}
+func runVerify(ctx context.Context, db *client.Client, all items, o transfer.Options) (transfer.Summary, error) {
+	searching, cancel := context.WithTimeout(ctx, timeCheckMax)
+	defer cancel()
+	if expiring, err := transfer.TrackRemovals(searching, db); err == nil { // otherwise each key is looked up
+		o.Permanent = expiring.Permanent
 	}
-	return transfer.Verify(ctx, s, all, o)
+	return transfer.Verify(ctx, transfer.KeyspaceOf(db), all, o)
 }
 
-type transferFunc func(context.Context, store.Store, items, transfer.Options) (transfer.Summary, error)
+type transferFunc func(context.Context, *client.Client, items, transfer.Options) (transfer.Summary, error)
 
 // transfer runs an import or a verification. It prints the summary even if the run fails.
 func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb string, run transferFunc) error {
@@ -129,7 +124,7 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 	}
 	defer closer()
 	connectCtx, cancel := c.within(cmd.Context())
-	s, err := pinnedStore(connectCtx, c)
+	db, err := pinnedClient(connectCtx, c)
 	err = cause(connectCtx, err)
 	cancel()
 	if err != nil {
@@ -137,7 +132,7 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 	}
 	meter := c.progressMeter(verb)
 	meter.source = source.position
-	sum, err := run(cmd.Context(), s, all, transfer.Options{
+	sum, err := run(cmd.Context(), db, all, transfer.Options{
 		Workers: source.workers, RetryFor: source.retryFor, OpTimeout: c.globals.timeout, Progress: meter.show,
 		Repeats: source.dir == "", // only a directory tree cannot repeat a key
 		Skipped: func(key []byte, why string) {
@@ -234,13 +229,13 @@ To write a file, add > FILE. A PREFIX that ends like the name of one, as in .jso
 			}
 			ctx, touch, cancel := c.idle(cmd.Context())
 			defer cancel()
-			s, err := c.store(ctx)
+			db, err := c.client(ctx)
 			if err != nil {
 				return cause(ctx, err)
 			}
 			dir := c.text(dir)
 			var lost lostLifetimes
-			pairs := lost.count(s.Export(ctx, r, store.ExportOptions{WithoutExpiry: withoutExpiry, Alive: touch}))
+			pairs := lost.count(transfer.Export(ctx, db, r, transfer.ExportOptions{WithoutExpiry: withoutExpiry, Alive: touch}))
 			if err := c.export(pairs, dir, touch); err != nil {
 				return cause(ctx, err)
 			}
@@ -259,9 +254,9 @@ To write a file, add > FILE. A PREFIX that ends like the name of one, as in .jso
 // lostLifetimes counts the exported keys whose lifetime a format may be unable to hold.
 type lostLifetimes struct{ leased, expiring int64 }
 
-func (l *lostLifetimes) count(pairs iter.Seq2[store.Lasting, error]) iter.Seq2[store.Lasting, error] {
-	return func(yield func(store.Lasting, error) bool) {
-		pairs(func(p store.Lasting, err error) bool {
+func (l *lostLifetimes) count(pairs iter.Seq2[transfer.Lasting, error]) iter.Seq2[transfer.Lasting, error] {
+	return func(yield func(transfer.Lasting, error) bool) {
+		pairs(func(p transfer.Lasting, err error) bool {
 			if p.Leased {
 				l.leased++
 			}
@@ -288,12 +283,12 @@ func (l *lostLifetimes) check(toFiles, withoutLeases bool) error {
 
 // export writes pairs to standard output, or to files under dir if dir is set. It prints a summary
 // only in the second case, so that the summary never mixes with the data.
-func (c *invocation) export(pairs iter.Seq2[store.Lasting, error], dir string, touch func()) error {
+func (c *invocation) export(pairs iter.Seq2[transfer.Lasting, error], dir string, touch func()) error {
 	meter := c.progressMeter("exported")
 	if dir == "" && c.app.outTTY { // the keys themselves show the progress
 		meter = &progressMeter{}
 	}
-	touched := func(yield func(store.Lasting, error) bool) {
+	touched := func(yield func(transfer.Lasting, error) bool) {
 		defer meter.clear()
 		var done transfer.Progress
 		began := time.Now()

@@ -2,13 +2,11 @@ package cli
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/kvd-db/kvd/kv"
@@ -63,11 +61,11 @@ func TestImportVerifyExport(t *testing.T) {
 		t.Errorf("a difference: %d, %s", code, talk)
 	}
 	b.must(t, "del", "a.txt")
-	before := b.fake.Writes()
+	before := b.must(t, "scan")
 	if _, talk, code := b.run("import", "--verify", "--from-dir", dir); code != exitError || !strings.Contains(talk, "a.txt is missing") {
 		t.Errorf("a missing key: %d, %s", code, talk)
 	}
-	if b.fake.Writes() != before {
+	if b.must(t, "scan") != before {
 		t.Error("import --verify has written something")
 	}
 	for _, args := range []string{"import", "import --from-dir x --jsonl y", "import --from-dir /nonexistent/dir", "import --jsonl /nonexistent/file", "export --jsonl --to-dir x", "verify --from-dir . --workers 0"} {
@@ -144,16 +142,8 @@ func TestBenchTransactions(t *testing.T) {
 		t.Errorf("a bank that loads its accounts: %d\n%s%s", code, out, talk)
 	}
 	// Money that appears from nowhere while the bank is open.
-	var commits atomic.Int64 // the first one loads the accounts
-	a.fake.FailWith(func(op string, key []byte) error {
-		if op == "commit" && commits.Add(1) == 2 {
-			_, err := a.fake.Put(context.Background(), []byte("account00001"), []byte("5000"))
-			return err
-		}
-		return nil
-	})
-	out, talk, code = a.run("bench", "run", "--workload", "bank", "--accounts", "2", "--duration", "50ms", "--no-warmup")
-	a.fake.FailWith(nil)
+	a.beforeCommit(t, 10, a.overwrite(t, "account00001", "5000")) // the first commits load the accounts
+	out, talk, code = a.run("bench", "run", "--workload", "bank", "--accounts", "2", "--workers", "2", "--operations", "200")
 	if code != exitError || !strings.Contains(out, "verdict: INVALID") || strings.Count(talk, "2 accounts hold") != 1 {
 		t.Errorf("a wrong sum: %d\n%s%s", code, out, talk)
 	}

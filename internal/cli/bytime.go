@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -28,11 +28,8 @@ func (c *invocation) checkTime(ctx context.Context, word string) error {
 	} else if err != nil {
 		return nil
 	}
-	return within(ctx, c, c.store, func(ctx context.Context, s store.Store) error {
-		if checker, ok := s.(store.TimeChecker); ok {
-			return checker.CheckTime(ctx, at, at)
-		}
-		return nil
+	return within(ctx, c, c.client, func(ctx context.Context, db *client.Client) error {
+		return db.CheckTime(ctx, at, at)
 	})
 }
 
@@ -43,19 +40,29 @@ func (c *invocation) checkStaleness(ctx context.Context, ago time.Duration) erro
 	if ago == 0 {
 		return nil
 	}
-	return within(router.PreferLocalMap(ctx), c, c.store, func(ctx context.Context, s store.Store) error {
-		checker, ok := s.(store.TimeChecker)
-		if !ok {
-			return nil
-		}
-		ctx, cancel := context.WithTimeout(ctx, timeCheckMax+store.Distance(s))
+	return within(router.PreferLocalMap(ctx), c, c.client, func(ctx context.Context, db *client.Client) error {
+		ctx, cancel := context.WithTimeout(ctx, timeCheckMax+db.Admin().Router().Distance())
 		defer cancel()
 		now := time.Now()
-		if err := store.CheckRecordedTime(ctx, checker, now.Add(-ago), now); ctx.Err() == nil {
+		if err := checkRecordedTime(ctx, db, now.Add(-ago), now); ctx.Err() == nil {
 			return err
 		}
 		return nil
 	})
+}
+
+// checkRecordedTime is like Client.CheckTime, but asks the nearest replica of the core instead of its
+// leader, if one responds.
+func checkRecordedTime(ctx context.Context, db *client.Client, from, to time.Time) error {
+	t := db.Admin().Router().RecordedTime(ctx, db.Keyspace())
+	if t == nil {
+		return db.CheckTime(ctx, from, to)
+	}
+	at := func(t time.Time) kv.Timestamp { return kv.MakeTimestamp(max(t.UnixMilli(), 0), 0) }
+	if err := router.CheckTime(t, at(from), at(to)); err != nil {
+		return err
+	}
+	return nil
 }
 
 // check verifies the time that the flags select.

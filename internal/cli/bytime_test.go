@@ -1,26 +1,24 @@
 package cli
 
 import (
-	"context"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// unverifiedStore is a cluster whose clocks disagreed at all times.
-type unverifiedStore struct{ store.Store }
-
-func (unverifiedStore) CheckTime(context.Context, time.Time, time.Time) error {
-	return kv.Errorf(kv.Unavailable, "cluster time is not verified")
-}
-
 func TestReadAtUnverifiedTimeFails(t *testing.T) {
 	t.Chdir(t.TempDir())
-	a := newTestApp("")
-	a.connect = func(context.Context, string, store.Options) (store.Store, error) { return unverifiedStore{a.fake}, nil }
+	a := newAppAlone(t, "")
+	a.awaitVerifiedTime(t)
+	a.node.onAdmin.Store(new(func(r *kv.AdminResponse) {
+		if r.Topology != nil && r.Topology.Time != nil {
+			topology, clock := *r.Topology, *r.Topology.Time
+			clock.Verified = false
+			topology.Time = &clock
+			r.Topology = &topology
+		}
+	}))
 	version := strings.TrimSpace(a.must(t, "put", "k", "v", "-o", "raw"))
 	lines := []string{"get k --stale-by 1s", "scan --max-stale 1s"}
 	for _, command := range []string{

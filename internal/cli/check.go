@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/placement"
 )
@@ -30,9 +29,9 @@ its node does not respond or the replica has not been created yet, the exit code
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, touch, cancel := c.idle(cmd.Context())
 			defer cancel()
-			s, err := c.store(ctx)
+			admin, err := c.cluster(ctx)
 			if err == nil {
-				err = c.check(ctx, cmd, s, touch)
+				err = c.check(ctx, cmd, admin, touch)
 			}
 			return cause(ctx, err)
 		},
@@ -41,8 +40,8 @@ its node does not respond or the replica has not been created yet, the exit code
 
 // check compares the replicas of all partitions. It refetches the topology until no new partition
 // appears, because a partition that splits before it is checked moves keys to a new partition.
-func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Store, touch func()) error {
-	t, err := c.topology(ctx, cmd, s.Topology)
+func (c *invocation) check(ctx context.Context, cmd *cobra.Command, admin clusterAdmin, touch func()) error {
+	t, err := c.topology(ctx, cmd, admin.Topology)
 	if err != nil {
 		return err
 	}
@@ -64,7 +63,7 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 				wanted = 1 // the core's size depends on failure domains, so only its listed replicas are expected
 			}
 			seen[id] = true
-			a, err := compare(ctx, s, id, wanted, touch)
+			a, err := compare(ctx, admin, id, wanted, touch)
 			if kv.KindOf(err) == kv.NotFound && !vanished[id] { // if it was merged, the next round lists its successor
 				vanished[id], seen[id] = true, false
 				continue
@@ -83,7 +82,7 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 			differs, missing = cmp.Or(differs, d), cmp.Or(missing, m)
 		}
 		touch()
-		if t, err = c.topology(ctx, cmd, s.Topology); err != nil {
+		if t, err = c.topology(ctx, cmd, admin.Topology); err != nil {
 			return cmp.Or(l.Close(), differs, err)
 		}
 	}
@@ -91,9 +90,9 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 
 // compare compares the replicas of a partition. It tries a second time if a replica was being
 // moved, because a removed replica does not respond.
-func compare(ctx context.Context, s store.Store, p kv.PartitionID, wanted int, touch func()) (*kv.CheckAnswer, error) {
+func compare(ctx context.Context, admin clusterAdmin, p kv.PartitionID, wanted int, touch func()) (*kv.CheckAnswer, error) {
 	touch()
-	a, err := s.Check(ctx, p)
+	a, err := admin.Check(ctx, p)
 	if err != nil || len(a.Digests) <= wanted {
 		return a, err
 	}
@@ -101,7 +100,7 @@ func compare(ctx context.Context, s store.Store, p kv.PartitionID, wanted int, t
 		return a, nil
 	}
 	touch()
-	return s.Check(ctx, p)
+	return admin.Check(ctx, p)
 }
 
 // replicasWanted returns the expected number of replicas per partition of a keyspace, which is three

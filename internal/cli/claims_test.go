@@ -1,47 +1,31 @@
 package cli
 
 import (
-	"context"
-	"slices"
+	"sync"
 	"testing"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/kv"
 )
-
-// claimRecorder records the keys that the transactions of a real store claim.
-type claimRecorder struct {
-	store.Store
-	keys []string
-}
-
-func (r *claimRecorder) Begin(ctx context.Context) (store.Tx, error) {
-	tx, err := r.Store.Begin(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return recordedTx{tx, tx.(store.Contender), r}, nil
-}
-
-type recordedTx struct {
-	store.Tx
-	store.Contender
-	recorder *claimRecorder
-}
-
-func (t recordedTx) GetForUpdate(ctx context.Context, key []byte) (store.Pair, error) {
-	t.recorder.keys = append(t.recorder.keys, string(key))
-	return t.Contender.GetForUpdate(ctx, key)
-}
 
 // A claim changes no output, so TestEveryDataFlagHasAnEffect cannot see it.
 func TestForUpdateClaimsTheKey(t *testing.T) {
-	a, r := servingApp(t), new(claimRecorder)
-	a.connect = func(ctx context.Context, target string, o store.Options) (_ store.Store, err error) {
-		r.Store, err = store.Open(ctx, target, o)
-		return r, err
-	}
+	a := newTestApp("")
+	var mu sync.Mutex
+	claimed := map[string]bool{}
+	a.intercept(t, func(s *kv.Submission) bool {
+		mu.Lock()
+		defer mu.Unlock()
+		if r := s.Request.Read; r != nil && r.Claim != (kv.Age{}) {
+			for _, key := range r.Keys {
+				claimed[string(key[kv.KeyspacePrefixBytes:])] = true
+			}
+		}
+		return false
+	})
 	out, code := a.runScript("put a 1\nput b 2\nbegin\nget a --for-update\nget b\ncommit")
-	if code != 0 || !slices.Equal(r.keys, []string{"a"}) {
-		t.Errorf("claimed %q with exit code %d, want only a: %s", r.keys, code, out)
+	mu.Lock()
+	defer mu.Unlock()
+	if code != 0 || len(claimed) != 1 || !claimed["a"] {
+		t.Errorf("claimed %v with exit code %d, want only a: %s", claimed, code, out)
 	}
 }

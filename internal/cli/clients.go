@@ -9,7 +9,6 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -52,22 +51,11 @@ func newClients(c *invocation) *cobra.Command {
 	return cmd
 }
 
-// withAdmin is like withStore, for calls that store.Store lacks.
+// withAdmin is like withClient, for administrative calls.
 func (c *invocation) withAdmin(cmd *cobra.Command, run func(context.Context, *client.Admin) error) error {
-	return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-		admin, err := adminOf(s)
-		if err != nil {
-			return err
-		}
-		return run(ctx, admin)
+	return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+		return run(ctx, db.Admin())
 	})
-}
-
-func adminOf(s store.Store) (*client.Admin, error) {
-	if native := store.Native(s); native != nil {
-		return native.Admin(), nil
-	}
-	return nil, kv.Errorf(kv.TooNew, "this store does not support the command")
 }
 
 // warnOfUnaudited warns if only some nodes write an audit log.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/internal/transport/linkmap"
 	"github.com/kvd-db/kvd/kv"
@@ -25,15 +25,15 @@ func newStatus(c *invocation) *cobra.Command {
 		Short: "Show the health of the cluster",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				st, lost, err := clusterStatus(ctx, s)
+			return c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error {
+				st, lost, err := clusterStatus(ctx, admin)
 				if err != nil {
 					return err
 				}
 				var routes output.Record
 				var probing sync.WaitGroup
-				probing.Go(func() { routes = routeFields(ctx, s, st) })
-				links := addBrokenLinks(ctx, s, st)
+				probing.Go(func() { routes = routeFields(ctx, admin, st) })
+				links := addBrokenLinks(ctx, admin, st)
 				probing.Wait()
 				if strict && lost == nil && len(st.Unhealthy) > 0 {
 					lost = fmt.Errorf("the cluster is not healthy: %s", strings.Join(st.Unhealthy, "; "))
@@ -49,10 +49,10 @@ func newStatus(c *invocation) *cobra.Command {
 
 // clusterStatus returns the status that the core's leader reports. If the core has no leader, it
 // returns the stale status known to the nodes, and lost holds the error.
-func clusterStatus(ctx context.Context, s store.Store) (st *kv.Status, lost, err error) {
+func clusterStatus(ctx context.Context, admin clusterAdmin) (st *kv.Status, lost, err error) {
 	ctx, cancel := withCoreTimeout(ctx)
 	defer cancel()
-	if st, err = s.Status(ctx); st != nil && st.Stale {
+	if st, err = admin.Status(ctx); st != nil && st.Stale {
 		return st, err, nil
 	}
 	return st, nil, err
@@ -130,8 +130,8 @@ rtt_core is a node's round trip to the core's leader, rtt_majority to the neares
 rtt_max to the farthest of them. They include any relay, and are empty below cluster version 12.`,
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				st, lost, err := clusterStatus(ctx, s)
+			return c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error {
+				st, lost, err := clusterStatus(ctx, admin)
 				if err != nil {
 					return err
 				}
@@ -260,8 +260,8 @@ func newLocate(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				rec, err := c.locate(ctx, s, words[0])
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+				rec, err := c.locate(ctx, db, words[0])
 				if err != nil {
 					return err
 				}
@@ -271,9 +271,9 @@ func newLocate(c *invocation) *cobra.Command {
 	}
 }
 
-func (c *invocation) locate(ctx context.Context, s store.Store, key []byte) (output.Record, error) {
-	name := keyspaceOf(c, s)
-	t, err := s.Placement(ctx, name)
+func (c *invocation) locate(ctx context.Context, db *client.Client, key []byte) (output.Record, error) {
+	name := db.Keyspace()
+	t, err := c.app.adminOf(db).Placement(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -329,8 +329,8 @@ func newMoveLeader(c *invocation) *cobra.Command {
 					return usage("node %q: must be a node ID, and cannot be combined with --to; kvcli nodes lists the nodes", args[1])
 				}
 			}
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				if err := s.MoveLeader(ctx, p, kv.NodeID(to)); err != nil {
+			return c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error {
+				if err := admin.MoveLeader(ctx, p, kv.NodeID(to)); err != nil {
 					return err
 				}
 				return c.one(output.Record{{Name: "partition", Value: uint64(p)}, {Name: "to", Value: to}}, "partition")

@@ -7,28 +7,22 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 )
 
 func TestKeyspaces(t *testing.T) {
-	a := newTestApp("")
-	a.must(t, "keyspace", "create", "r", "--scheme", "range", "--split-at", `m,"a,b"`, "--split-at", "0xff", "--notation")
+	a := newAppAlone(t, "")
+	a.must(t, "keyspace", "create", "r", "--scheme", "range", "--split-at", `"a,b",m`, "--split-at", "0xff", "--notation")
 	a.must(t, "keyspace", "create", "h", "--scheme", "hash", "--partitions", "8")
-	if got := a.must(t, "keyspace", "list", "-o", "raw"); got != "default\t1\trange\t1\tdefault\nr\t2\trange\t1\tdefault\nh\t3\thash\t1\tdefault\n" {
+	if got := a.must(t, "keyspace", "list", "-o", "raw"); got != "default\t1\trange\t1\tdefault\nr\t2\trange\t4\tdefault\nh\t3\thash\t8\tdefault\n" {
 		t.Errorf("list: %q", got)
 	}
-	topology, err := a.fake.Topology(t.Context(), "r")
-	if err != nil || topology.Keyspaces[0].Partitions != 4 {
-		t.Errorf("r was created as %+v, %v; want three split points", topology.Keyspaces, err)
-	}
 	a.must(t, "keyspace", "create", "k", "--retention", "90m")
-	if err := a.fake.CreateKeyspace(t.Context(), kv.CreateKeyspace{Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange}); err != nil { // it is not listed
-		t.Fatal(err)
-	}
+	a.must(t, "put", "brief", "v", "--ttl", "1h") // the keyspace of the expiry index is not listed
 	a.must(t, "keyspace", "set", "r", "--retention", "10m")
 	a.must(t, "keyspace", "set", "h", "--retention", "36h0m30s")
-	if got := a.must(t, "keyspace", "list", "-o", "csv"); got != "name,id,scheme,partitions,retention\ndefault,1,range,1,default\nr,2,range,1,10m\nh,3,hash,1,36h0m30s\nk,4,range,1,1h30m\n" {
+	if got := a.must(t, "keyspace", "list", "-o", "csv"); got != "name,id,scheme,partitions,retention\ndefault,1,range,1,default\nr,2,range,4,10m\nh,3,hash,8,36h0m30s\nk,4,range,1,1h30m\n" {
 		t.Errorf("list: %q", got)
 	}
 	if got := a.must(t, "keyspace", "set", "r", "--retention", "default", "-o", "json"); !strings.Contains(got, `"retention": "default"`) {
@@ -77,7 +71,7 @@ func TestKeyspaces(t *testing.T) {
 
 func TestDropAsksAPerson(t *testing.T) {
 	for answer, code := range map[string]int{"default\n": exitOK, "defualt\n": exitUsage, "": exitUsage} {
-		a := newTestApp(answer)
+		a := newAppAlone(t, answer)
 		a.inTTY, a.errTTY = true, true
 		if _, talk, got := a.run("keyspace", "drop", "default"); got != code || !strings.Contains(talk, "will be lost") {
 			t.Errorf("the answer %q: exit code %d, want %d: %s", answer, got, code, talk)
@@ -86,7 +80,7 @@ func TestDropAsksAPerson(t *testing.T) {
 }
 
 func TestCluster(t *testing.T) {
-	a := newTestApp("")
+	a, cluster := newScriptedApp(t)
 	var status struct {
 		ClusterID  string                                            `json:"cluster_id"`
 		Nodes      struct{ Live, Suspected, Dead int }               `json:"nodes"`
@@ -106,19 +100,19 @@ func TestCluster(t *testing.T) {
 	if string(status.Held) != `"1125899906842624"` || string(status.HeldUntil) != `"2251799813685248"` {
 		t.Errorf("what is held: %s", out)
 	}
-	if !strings.Contains(out, `"version": 7`) || !strings.Contains(out, `"upgrade": "version 8 waits for node 3"`) {
+	if !strings.Contains(out, `"version": 12`) || !strings.Contains(out, `"upgrade": "version 13 waits for node 3"`) {
 		t.Errorf("versions: %s", out)
 	}
 	if got := a.must(t, "status", "-o", "table"); !strings.Contains(got, "nodes.live") || !strings.Contains(got, "partitions.under_replicated  1") {
 		t.Errorf("status as a table:\n%s", got)
 	}
-	if got := a.must(t, "nodes", "-o", "csv"); !strings.Contains(got, "last_heard_ms") || !strings.Contains(got, "3,127.0.0.1:7403,suspected,3000,") {
+	if got := a.must(t, "nodes", "-o", "csv"); !strings.Contains(got, "last_heard_ms") || !strings.Contains(got, "3,"+cluster.address+",suspected,3000,") {
 		t.Errorf("nodes: %s", got)
 	}
 	if got := a.must(t, "nodes", "-o", "table"); !strings.Contains(got, "LAST HEARD") || !strings.Contains(got, "3s") {
 		t.Errorf("nodes as a table:\n%s", got)
 	}
-	if got := a.must(t, "keyspace", "create", "h", "--scheme", "hash"); !strings.Contains(got, `"partitions":16`) {
+	if got := newAppAlone(t, "").must(t, "keyspace", "create", "h", "--scheme", "hash"); !strings.Contains(got, `"partitions":16`) {
 		t.Errorf("the default of partitions: %s", got)
 	}
 	if got := a.must(t, "partitions"); !strings.Contains(got, `"garbage":5`) || strings.Count(got, "\n") != 2 || !strings.Contains(got, `"start":"bucket 0"`) || !strings.Contains(got, `"replicas":[{"node":1,"role":"voter"}`) {
@@ -131,31 +125,32 @@ func TestCluster(t *testing.T) {
 		t.Errorf("partitions as a table:\n%s", got)
 	}
 	for _, unresponsive := range []string{"status", "node-status"} {
-		a.fake.FailWith(func(op string, _ []byte) error {
-			if op == unresponsive {
+		cluster.fail = func(call string, _ kv.PartitionID) error {
+			if call == unresponsive {
 				return kv.Errorf(kv.Unavailable, "it does not answer")
 			}
 			return nil
-		})
+		}
 		if got := a.must(t, "partitions"); !strings.Contains(got, `"closed_age_ms":null,"closed":[{"node":1,"age_ms":null}`) {
 			t.Errorf("partitions when %s fails: %s", unresponsive, got)
 		}
 	}
-	a.fake.FailWith(nil)
-	if got := a.must(t, "partitions", "--keyspace", "h"); strings.Count(got, "\n") != 1 {
+	cluster.fail = nil
+	a.says(t, "status --strict", exitError, "not healthy: node 3")
+	if got := a.must(t, "partitions", "--keyspace", "users"); strings.Count(got, "\n") != 1 {
 		t.Errorf("partitions of h: %s", got)
 	}
 	if _, _, code := a.run("partitions", "--keyspace", "none"); code != exitNotFound {
 		t.Errorf("partitions of no keyspace: exit code %d", code)
 	}
-	if got := a.must(t, "locate", "k"); !strings.Contains(got, `"partition":10,"leader":1,"leader_address":"127.0.0.1:7401"`) {
+	if got := a.must(t, "locate", "k", "--keyspace", "default"); !strings.Contains(got, `"partition":10,"leader":1,"leader_address":"`+cluster.address) {
 		t.Errorf("locate: %s", got)
 	}
-	if got := a.must(t, "locate", "k", "--keyspace", "h", "-o", "raw"); got != "11\n" {
+	if got := a.must(t, "locate", "k", "--keyspace", "users", "-o", "raw"); got != "11\n" {
 		t.Errorf("locate in h: %q", got)
 	}
 	a.must(t, "move-leader", "10", "--to", "2")
-	if m := a.fake.Moves(); len(m) != 1 || m[0] != (kv.MoveLeader{Partition: 10, To: 2}) {
+	if m := cluster.moves; len(m) != 1 || m[0] != (kv.MoveLeader{Partition: 10, To: 2}) {
 		t.Errorf("moves: %+v", m)
 	}
 	if _, _, code := a.run("move-leader", "x"); code != exitUsage {
@@ -163,15 +158,13 @@ func TestCluster(t *testing.T) {
 	}
 }
 
-// staleStore answers as package client does while the core has no leader.
-type staleStore struct{ store.Store }
+// staleReports answers as package client does while the core has no leader.
+type staleReports struct{ clusterAdmin }
 
 var errStale = kv.Errorf(kv.Unavailable, "the cluster's core has no leader")
 
-func (s staleStore) In(string) store.Store { return s }
-
-func (s staleStore) Status(ctx context.Context) (*kv.Status, error) {
-	st, err := s.Store.Status(ctx)
+func (s staleReports) Status(ctx context.Context) (*kv.Status, error) {
+	st, err := s.clusterAdmin.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -179,8 +172,8 @@ func (s staleStore) Status(ctx context.Context) (*kv.Status, error) {
 	return st, errStale
 }
 
-func (s staleStore) Placement(ctx context.Context, keyspace string) (*kv.Topology, error) {
-	t, err := s.Store.Placement(ctx, keyspace)
+func (s staleReports) Placement(ctx context.Context, keyspace string) (*kv.Topology, error) {
+	t, err := s.clusterAdmin.Placement(ctx, keyspace)
 	if err != nil {
 		return nil, err
 	}
@@ -190,8 +183,8 @@ func (s staleStore) Placement(ctx context.Context, keyspace string) (*kv.Topolog
 
 // TestWithoutALeader: status, nodes and partitions mark a stale answer, and end with exit code 5.
 func TestWithoutALeader(t *testing.T) {
-	a := newTestApp("")
-	a.connect = func(context.Context, string, store.Options) (store.Store, error) { return staleStore{a.fake}, nil }
+	a, cluster := newScriptedApp(t)
+	a.adminOf = func(*client.Client) clusterAdmin { return staleReports{cluster} }
 	const marked = `"stale":true,"stale_age_ms":90000`
 	for command, says := range map[string][]string{
 		"status -o json":                {`"cluster_id": "77"`, `"healthy": false`, `"core_leader": 0`, `"stale": true`, `"stale_age_ms": 90000`},
@@ -212,7 +205,7 @@ func TestWithoutALeader(t *testing.T) {
 			}
 		}
 	}
-	a.fake.FailWith(func(string, []byte) error { return kv.Errorf(kv.Unavailable, "nobody answers") })
+	cluster.fail = func(string, kv.PartitionID) error { return kv.Errorf(kv.Unavailable, "nobody answers") }
 	if out, talk, code := a.run("status"); code != exitUnavailable || out != "" || !strings.Contains(talk, "nobody answers") {
 		t.Errorf("without any node: exit code %d, %s%s", code, out, talk)
 	}
@@ -222,8 +215,8 @@ func TestCheck(t *testing.T) {
 	digest := func(n kv.NodeID, hash uint64) kv.ReplicaDigest {
 		return kv.ReplicaDigest{Node: n, Hash: hash, Keys: 2, Versions: 3}
 	}
-	a := newTestApp("")
-	a.must(t, "keyspace", "create", "second")
+	a, cluster := newScriptedApp(t)
+	cluster.checks = map[kv.PartitionID]*kv.CheckAnswer{}
 	if got := a.must(t, "check"); strings.Count(got, `"equal":true`) != 2 {
 		t.Errorf("check: %s", got)
 	}
@@ -234,12 +227,12 @@ func TestCheck(t *testing.T) {
 		"a silent node":     {[]kv.ReplicaDigest{digest(1, 5), {Node: 2, Missing: true}, digest(3, 5)}, "partition 10: node 2 did not respond: only the replicas on nodes 1, 3 were compared"},
 		"a replica too few": {[]kv.ReplicaDigest{digest(1, 5), digest(3, 5)}, "partition 10 has 2 replicas but should have 3: only the replicas on nodes 1, 3 were compared"},
 	} {
-		a.fake.SetCheck(&kv.CheckAnswer{Partition: 10, Index: 7, Equal: true, Digests: c.digests})
+		cluster.checks[10] = &kv.CheckAnswer{Partition: 10, Index: 7, Equal: true, Digests: c.digests}
 		if out, talk, code := a.run("check"); code != exitUnavailable || !strings.Contains(talk, c.says) || !strings.Contains(out, `"partition":10,"index":7,"equal":null,`) {
 			t.Errorf("%s: %d, %s%s", name, code, out, talk)
 		}
 	}
-	a.fake.SetCheck(&kv.CheckAnswer{Partition: 11, Index: 9, Digests: []kv.ReplicaDigest{digest(1, 5), digest(2, 5), digest(3, 6)}})
+	cluster.checks[11] = &kv.CheckAnswer{Partition: 11, Index: 9, Digests: []kv.ReplicaDigest{digest(1, 5), digest(2, 5), digest(3, 6)}}
 	out, talk, code := a.run("check")
 	if code != exitError || !strings.Contains(talk, "partition 11 differs at index 9: node 1") || !strings.Contains(talk, "node 3") {
 		t.Errorf("a difference: %d, %s", code, talk)
@@ -250,7 +243,7 @@ func TestCheck(t *testing.T) {
 }
 
 func TestDropOfInternalKeyspaceNamesItsEffect(t *testing.T) {
-	for name, effect := range map[string]string{kv.KeyspaceExpiry: "never expire", kv.KeyspaceLeases: "fencing tokens", kv.KeyspaceRequests: "applied twice"} {
+	for name, effect := range map[string]string{kv.KeyspaceExpiry: "never expire", kv.KeyspaceLeases: "locks end", kv.KeyspaceRequests: "applied twice"} {
 		if _, talk, code := newTestApp("").run("keyspace", "drop", name); code == 0 || !strings.Contains(talk, effect) {
 			t.Errorf("%s: exit code %d: %s", name, code, talk)
 		}

@@ -12,7 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -45,22 +46,22 @@ func (c *invocation) completeKeys(cmd *cobra.Command, _ []string, partial string
 	if err != nil || strings.HasPrefix(partial, "@") {
 		return nil, cobra.ShellCompDirectiveDefault
 	}
-	return c.completeFrom(cmd, func(ctx context.Context, s store.Store) []string {
-		r := store.Range{Start: prefix, End: kv.PrefixEnd(prefix), Limit: completionKeysMax, KeysOnly: true}
-		keys := appendKeys(nil, s.Scan(ctx, r))
+	return c.completeFrom(cmd, func(ctx context.Context, db *client.Client) []string {
+		r := query.Range{Start: prefix, End: kv.PrefixEnd(prefix), Limit: completionKeysMax, KeysOnly: true}
+		keys := appendKeys(nil, r.Scan(ctx, db))
 		// The list is truncated. Add the last matching key, so that the common prefix of the
 		// candidates is that of all matching keys.
 		if len(keys) == completionKeysMax {
 			r.Start, r.Limit, r.Reverse = kv.Key(keys[len(keys)-1]).Next(), 1, true
-			keys = appendKeys(keys, s.Scan(ctx, r))
+			keys = appendKeys(keys, r.Scan(ctx, db))
 		}
 		return c.formatCandidates(keys, partial)
 	})
 }
 
 func (c *invocation) completeKeyspace(cmd *cobra.Command, _ []string, partial string) ([]string, cobra.ShellCompDirective) {
-	return c.completeFrom(cmd, func(ctx context.Context, s store.Store) (names []string) {
-		t, err := s.Topology(ctx, "")
+	return c.completeFrom(cmd, func(ctx context.Context, db *client.Client) (names []string) {
+		t, err := db.Admin().Topology(ctx, "")
 		if err != nil {
 			return nil
 		}
@@ -75,19 +76,19 @@ func (c *invocation) completeKeyspace(cmd *cobra.Command, _ []string, partial st
 
 // completeFrom fetches completion candidates from the cluster. It returns none if the cluster does
 // not respond within completionTimeMax.
-func (c *invocation) completeFrom(cmd *cobra.Command, ask func(context.Context, store.Store) []string) ([]string, cobra.ShellCompDirective) {
+func (c *invocation) completeFrom(cmd *cobra.Command, ask func(context.Context, *client.Client) []string) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeMax)
 	defer cancel()
-	s, err := c.store(ctx)
+	db, err := c.client(ctx)
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return ask(ctx, s), cobra.ShellCompDirectiveNoFileComp
+	return ask(ctx, db), cobra.ShellCompDirectiveNoFileComp
 }
 
 // appendKeys appends the keys of a scan. It returns nil if the scan fails or times out, because the
 // editor would insert a prefix that only some of the matching keys have.
-func appendKeys(keys [][]byte, pairs iter.Seq2[store.Pair, error]) [][]byte {
+func appendKeys(keys [][]byte, pairs iter.Seq2[client.Pair, error]) [][]byte {
 	for p, err := range pairs {
 		if err != nil {
 			return nil

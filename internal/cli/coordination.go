@@ -11,7 +11,6 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -41,7 +40,7 @@ func parseLease(s string) (client.LeaseID, error) {
 	return client.LeaseID(id), nil
 }
 
-func leaseRecord(l store.Lease) output.Record {
+func leaseRecord(l client.LeaseInfo) output.Record {
 	return output.Record{{Name: "id", Value: leaseText(l.ID)}, {Name: "ttl", Value: l.TTL}, {Name: "left", Value: l.Left.Round(time.Millisecond)}}
 }
 
@@ -55,12 +54,13 @@ func newLeaseGrant(c *invocation) *cobra.Command {
 			if err != nil || ttl <= 0 {
 				return usage("%q is not a valid lease TTL: use a positive duration such as 60s", args[0])
 			}
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				l, err := s.GrantLease(ctx, ttl)
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+				l, err := db.GrantLease(ctx, ttl)
 				if err != nil {
 					return err
 				}
-				return c.one(leaseRecord(l), "id")
+				l.Detach()
+				return c.one(leaseRecord(client.LeaseInfo{ID: l.ID(), TTL: l.TTL(), Left: l.TTL()}), "id")
 			})
 		},
 	}
@@ -76,9 +76,9 @@ func newLeaseKeepAlive(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.hold(cmd.Context(), "lease "+args[0], c.within, func(ctx context.Context, s store.Store) (store.Held, error) {
-				return s.KeepAlive(ctx, id)
-			}, func(store.Held) output.Record { return output.Record{{Name: "id", Value: leaseText(id)}} })
+			return c.hold(cmd.Context(), "lease "+args[0], c.within, func(ctx context.Context, db *client.Client) (held, error) {
+				return keepAlive(ctx, db, id)
+			}, func(held) output.Record { return output.Record{{Name: "id", Value: leaseText(id)}} })
 		},
 	}
 }
@@ -93,8 +93,8 @@ func newLeaseRevoke(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				if err := s.RevokeLease(ctx, id); err != nil {
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+				if err := db.RevokeLease(ctx, id); err != nil {
 					return err
 				}
 				return c.one(output.Record{{Name: "id", Value: leaseText(id)}, {Name: "revoked", Value: true}}, "id")
@@ -109,12 +109,12 @@ func newLeaseList(c *invocation) *cobra.Command {
 		Short: "List all leases, including the leases of groups and locks",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				all, err := s.Leases(ctx)
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+				all, err := db.Leases(ctx)
 				if err != nil {
 					return err
 				}
-				l := c.list().Like(leaseRecord(store.Lease{}))
+				l := c.list().Like(leaseRecord(client.LeaseInfo{}))
 				for _, x := range all {
 					if err := l.Row(leaseRecord(x)); err != nil {
 						return err
@@ -157,9 +157,9 @@ Without VALUE, elect only prints the current leader. The exit code is 3 if the g
 			if err != nil {
 				return err
 			}
-			return c.hold(cmd.Context(), "the leadership of "+args[0], context.WithCancel, func(ctx context.Context, s store.Store) (store.Held, error) {
-				return s.Elect(ctx, args[0], value, ttl)
-			}, func(h store.Held) output.Record { return leaderRecord(args[0], value, h.Token) })
+			return c.hold(cmd.Context(), "the leadership of "+args[0], context.WithCancel, func(ctx context.Context, db *client.Client) (held, error) {
+				return elect(ctx, db, args[0], value, ttl)
+			}, func(h held) output.Record { return leaderRecord(args[0], value, h.Token) })
 		},
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", ttlDefault, ttlUsage)
@@ -172,8 +172,8 @@ func leaderRecord(group string, value []byte, token uint64) output.Record {
 }
 
 func (c *invocation) leader(cmd *cobra.Command, group string) error {
-	return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-		m, err := s.Leader(ctx, group)
+	return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+		m, err := db.Group(group).Leader(ctx)
 		if err != nil {
 			return err
 		}
@@ -194,12 +194,12 @@ func newMembers(c *invocation) *cobra.Command {
 			if args[0] = c.text(args[0]); follow {
 				return c.followMembers(cmd.Context(), args[0])
 			}
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				for all, err := range s.Members(ctx, args[0]) {
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+				for all, err := range db.Group(args[0]).Watch(ctx) {
 					if err != nil {
 						return err
 					}
-					l := c.list().Like(memberRecord(&store.Member{}))
+					l := c.list().Like(memberRecord(&client.Member{}))
 					for i := range all {
 						if err := l.Row(memberRecord(&all[i])); err != nil {
 							return err
@@ -215,21 +215,21 @@ func newMembers(c *invocation) *cobra.Command {
 	return cmd
 }
 
-func memberRecord(m *store.Member) output.Record {
+func memberRecord(m *client.Member) output.Record {
 	return output.Record{{Name: "name", Value: m.Name}, {Name: "data", Value: output.Bytes(m.Data)}, {Name: "epoch", Value: m.Epoch}}
 }
 
 // followMembers prints one record each time the group's membership changes, until ctx is canceled.
 func (c *invocation) followMembers(ctx context.Context, group string) error {
 	connecting, cancel := c.within(ctx)
-	s, err := c.store(connecting)
+	db, err := c.client(connecting)
 	err = cause(connecting, err)
 	cancel()
 	if err != nil {
 		return err
 	}
 	l := c.list()
-	for all, err := range s.Members(ctx, group) {
+	for all, err := range db.Group(group).Watch(ctx) {
 		if err != nil {
 			return err
 		}
@@ -250,7 +250,7 @@ func (c *invocation) followMembers(ctx context.Context, group string) error {
 // hold acquires a lease, lock or leadership with take, prints its record, and holds it until the
 // command is interrupted. waitLimit limits the wait to acquire it, and what names it in errors.
 func (c *invocation) hold(ctx context.Context, what string, waitLimit func(context.Context) (context.Context, context.CancelFunc),
-	take func(context.Context, store.Store) (store.Held, error), record func(store.Held) output.Record,
+	take func(context.Context, *client.Client) (held, error), record func(held) output.Record,
 ) error {
 	h, err := c.take(ctx, waitLimit, take)
 	if err != nil {
@@ -269,24 +269,24 @@ func (c *invocation) hold(ctx context.Context, what string, waitLimit func(conte
 
 // take connects within --timeout and then calls take under the context from waitLimit.
 func (c *invocation) take(ctx context.Context, waitLimit func(context.Context) (context.Context, context.CancelFunc),
-	take func(context.Context, store.Store) (store.Held, error),
-) (store.Held, error) {
+	take func(context.Context, *client.Client) (held, error),
+) (held, error) {
 	connecting, cancel := c.within(ctx)
-	s, err := c.store(connecting)
+	db, err := c.client(connecting)
 	err = cause(connecting, err)
 	cancel()
 	if err != nil {
-		return store.Held{}, err
+		return held{}, err
 	}
 	waiting, cancel := waitLimit(ctx)
 	defer cancel()
-	h, err := take(waiting, s)
-	return h, cause(waiting, err)
+	h, err := take(waiting, db)
+	return h, cause(waiting, withKind(err))
 }
 
 // releaseHeld releases h even if ctx is canceled. It fails if h was lost, and sends no request if
 // that is already known, because the cluster may then be unreachable.
-func (c *invocation) releaseHeld(ctx context.Context, what string, h store.Held) error {
+func (c *invocation) releaseHeld(ctx context.Context, what string, h held) error {
 	select {
 	case <-h.Lost:
 		return lostError(what, h)
@@ -294,7 +294,7 @@ func (c *invocation) releaseHeld(ctx context.Context, what string, h store.Held)
 	}
 	ctx, cancel := c.within(context.WithoutCancel(ctx))
 	defer cancel()
-	err := h.Release(ctx)
+	err := withKind(h.Release(ctx))
 	if kv.KindOf(err) == kv.NoLease {
 		return lostError(what, h)
 	}
@@ -302,7 +302,7 @@ func (c *invocation) releaseHeld(ctx context.Context, what string, h store.Held)
 }
 
 // lostError has the same exit code for every cause, because scripts test for it.
-func lostError(what string, h store.Held) error {
+func lostError(what string, h held) error {
 	if h.Refusal != nil && h.Refusal() != nil {
 		return kv.Errorf(kv.NoLease, "%s was lost, because its renewal was not allowed: %v", what, h.Refusal())
 	}

@@ -10,20 +10,22 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/internal/literal"
 	verdicts "github.com/kvd-db/kvd/internal/verdict"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// withStore calls do with the store and a context that expires after --timeout.
-func (c *invocation) withStore(cmd *cobra.Command, do func(ctx context.Context, s store.Store) error) error {
-	return within(cmd.Context(), c, c.store, do)
+// withClient calls do with the client and a context that expires after --timeout.
+func (c *invocation) withClient(cmd *cobra.Command, do func(ctx context.Context, db *client.Client) error) error {
+	return within(cmd.Context(), c, c.client, do)
 }
 
-// withData is like withStore, but uses the open transaction if there is one.
-func (c *invocation) withData(cmd *cobra.Command, do func(ctx context.Context, d store.Data) error) error {
+// withData is like withClient, but uses the open transaction if there is one.
+func (c *invocation) withData(cmd *cobra.Command, do func(ctx context.Context, d opentx.Data) error) error {
 	return within(cmd.Context(), c, c.data, do)
 }
 
@@ -40,24 +42,24 @@ func within[T any](ctx context.Context, c *invocation, open func(context.Context
 
 // written prints the result of a write. A write that is buffered in a transaction has no version
 // yet, so it prints nothing in the raw format.
-func (c *invocation) written(key []byte, d store.Commit) error {
-	if d.Version == store.Buffered && c.format == output.Raw {
+func (c *invocation) written(key []byte, d client.Commit) error {
+	if d.Timestamp == client.Buffered && c.format == output.Raw {
 		return nil
 	}
 	return c.one(writtenRecord(key, d), "version")
 }
 
-func writtenRecord(key []byte, d store.Commit) output.Record {
-	if d.Version == store.Buffered {
+func writtenRecord(key []byte, d client.Commit) output.Record {
+	if d.Timestamp == client.Buffered {
 		return output.Record{{Name: "key", Value: output.Bytes(key)}, {Name: "buffered", Value: true}}
 	}
-	return output.Record{{Name: "key", Value: output.Bytes(key)}, {Name: "version", Value: d.Version}, {Name: "id", Value: d.ID.String()}}
+	return output.Record{{Name: "key", Value: output.Bytes(key)}, {Name: "version", Value: d.Timestamp}, {Name: "id", Value: d.ID.String()}}
 }
 
 // versionOf returns a version as an output value. A transaction's own uncommitted writes are shown
 // as "buffered".
 func versionOf(t kv.Timestamp) any {
-	if t == store.Buffered {
+	if t == client.Buffered {
 		return "buffered"
 	}
 	return t
@@ -78,14 +80,12 @@ func newPut(c *invocation) *cobra.Command {
 			if err := flags.check(cmd); err != nil {
 				return err
 			}
-			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
-				var done store.Commit
-				life, err := flags.lifetime(ctx, c)
-				if err == nil && flags.given() {
-					done, err = d.PutFor(ctx, words[0], words[1], life)
-				} else if err == nil {
-					done, err = d.Put(ctx, words[0], words[1])
+			return c.withData(cmd, func(ctx context.Context, d opentx.Data) error {
+				opts, err := flags.options(ctx, c)
+				if err != nil {
+					return err
 				}
+				done, err := d.Put(ctx, words[0], words[1], opts...)
 				if err != nil {
 					return err
 				}
@@ -116,7 +116,7 @@ func (b *boundFlags) add(f *pflag.FlagSet) {
 	f.DurationVar(&b.maxStale, "max-stale", 0, "read a state that is at most this old")
 }
 
-func (b *boundFlags) bound() (store.Bound, error) {
+func (b *boundFlags) bound() (query.Bound, error) {
 	set := 0
 	for _, given := range []bool{b.at != "", b.staleBy != 0, b.maxStale != 0} {
 		if given {
@@ -124,18 +124,18 @@ func (b *boundFlags) bound() (store.Bound, error) {
 		}
 	}
 	if set > 1 {
-		return store.Bound{}, usage("--at, --stale-by and --max-stale are mutually exclusive")
+		return query.Bound{}, usage("--at, --stale-by and --max-stale are mutually exclusive")
 	}
 	if b.staleBy < 0 || b.maxStale < 0 {
-		return store.Bound{}, usage("cannot read a state in the future: --stale-by and --max-stale must not be negative")
+		return query.Bound{}, usage("cannot read a state in the future: --stale-by and --max-stale must not be negative")
 	}
-	bound := store.Bound{StaleBy: b.staleBy, MaxStale: b.maxStale, Peek: b.peek}
+	bound := query.Bound{StaleBy: b.staleBy, MaxStale: b.maxStale, Peek: b.peek}
 	if ago, ok := parseAgo(b.at); ok {
 		bound.StaleBy = ago
 	} else if b.at != "" {
 		var err error
 		if bound.At, err = parseTimestamp(b.at); err != nil {
-			return store.Bound{}, err
+			return query.Bound{}, err
 		}
 	}
 	return bound, nil
@@ -166,8 +166,12 @@ func newCas(c *invocation) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return c.withData(cmd, func(ctx context.Context, d store.Data) error {
-			done, err := flags.compareAndSet(ctx, c, d, words[0], want, words[1])
+		return c.withData(cmd, func(ctx context.Context, d opentx.Data) error {
+			opts, err := flags.options(ctx, c)
+			if err != nil {
+				return err
+			}
+			done, err := d.CompareAndSet(ctx, words[0], want, words[1], opts...)
 			if err != nil {
 				return err
 			}
@@ -229,16 +233,16 @@ An addition with bounds must be the transaction's first write of its key.`,
 			if err != nil {
 				return err
 			}
-			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
-				sum, done, err := addWithin(ctx, c, cmd, &flags, d, words[0], n)
+			return c.withData(cmd, func(ctx context.Context, _ opentx.Data) error {
+				sum, done, err := addWithin(ctx, c, cmd, &flags, words[0], n)
 				if err != nil {
 					return err
 				}
 				flags.warnOfRemoval(ctx, c, words[0], done)
-				if done.Version == store.Buffered { // the sum is unknown until the commit
+				if done.Timestamp == client.Buffered { // the sum is unknown until the commit
 					return c.written(words[0], done)
 				}
-				return c.one(output.Record{{Name: "key", Value: output.Bytes(words[0])}, {Name: "value", Value: sum}, {Name: "version", Value: done.Version}, {Name: "id", Value: done.ID.String()}}, "value")
+				return c.one(output.Record{{Name: "key", Value: output.Bytes(words[0])}, {Name: "value", Value: sum}, {Name: "version", Value: done.Timestamp}, {Name: "id", Value: done.ID.String()}}, "value")
 			})
 		},
 	}
@@ -257,14 +261,14 @@ that write. Within the prompt or script that made the write, the 32-digit transa
 The result is final: a transaction that is reported as aborted can never commit.`,
 		Args: exactly("ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			err := c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				o, err := outcome(ctx, s, args[0])
+			err := c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+				o, err := outcome(ctx, db, args[0])
 				if err != nil {
 					return err
 				}
-				names := map[kv.Outcome]string{kv.OutcomeUnknown: "unknown", kv.OutcomeCommitted: "committed", kv.OutcomeAborted: "aborted"}
+				names := map[client.Outcome]string{client.Unknown: "unknown", client.Committed: "committed", client.Aborted: "aborted"}
 				err = c.one(output.Record{{Name: "id", Value: args[0]}, {Name: "outcome", Value: names[o]}}, "outcome")
-				if o == kv.OutcomeUnknown {
+				if o == client.Unknown {
 					err = errors.Join(err, kv.Errorf(kv.Ambiguous, "the outcome cannot be determined now: try again when the cluster is healthy"))
 				}
 				return err
@@ -286,12 +290,12 @@ func stillUnknown(err error) error {
 
 // outcome looks up an outcome by token or by transaction ID. An ID works only in the process that
 // made the write.
-func outcome(ctx context.Context, s store.Store, name string) (kv.Outcome, error) {
+func outcome(ctx context.Context, db *client.Client, name string) (client.Outcome, error) {
 	id, err := kv.ParseTxID(name)
 	if err != nil {
-		return s.OutcomeOf(ctx, name)
+		return db.OutcomeOf(ctx, name)
 	}
-	o, err := s.Outcome(ctx, id)
+	o, err := db.Outcome(ctx, id)
 	if kv.KindOf(err) == kv.Invalid {
 		return o, kv.Errorf(kv.Ambiguous, "the outcome of %s cannot be determined from its ID alone: pass the token from the commit's error message", id)
 	}

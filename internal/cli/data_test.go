@@ -7,9 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -132,13 +130,9 @@ func TestScan(t *testing.T) {
 func TestPutForAWhile(t *testing.T) {
 	a := newTestApp("")
 	a.must(t, "put", "k", "v", "--ttl", "1m30s")
-	if got := a.fake.Lifetime("k").TTL; got != 90*time.Second {
-		t.Errorf("the key is put for %v", got)
-	}
+	a.expect(t, "ttl k", exitOK, `"left_ms":([3-8]\d{4}|9\d{4})}`)
 	a.must(t, "put", "stays", "v")
-	if got := a.fake.Lifetime("stays"); got != (store.Lifetime{}) {
-		t.Errorf("without --ttl a key is put for %+v", got)
-	}
+	a.expect(t, "ttl stays", exitOK, `"expires":null`)
 	for _, bad := range []string{"0s", "-1s", "ever", "2000000h"} {
 		if _, talk, code := a.run("put", "k", "v", "--ttl="+bad); code != exitUsage || !strings.Contains(talk, "--ttl") {
 			t.Errorf("--ttl=%s: exit code %d, %s", bad, code, talk)
@@ -148,9 +142,14 @@ func TestPutForAWhile(t *testing.T) {
 
 func TestReadsOfThePast(t *testing.T) {
 	a := newTestApp("")
+	before := strings.TrimSpace(a.must(t, "del", "k", "-o", "raw"))
 	version := strings.TrimSpace(a.must(t, "put", "k", "old", "-o", "raw"))
 	a.must(t, "put", "k", "new")
-	for _, at := range []string{version, version + "@2026-11-24T06:00:00.000Z"} {
+	written, err := parseVersion(version)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, at := range []string{version, written.String()} {
 		if got := a.must(t, "get", "k", "--at", at, "-o", "raw"); got != "old\n" {
 			t.Errorf("--at %s: %q, want old", at, got)
 		}
@@ -158,11 +157,11 @@ func TestReadsOfThePast(t *testing.T) {
 	if got := a.must(t, "scan", "--at", version, "-o", "raw"); got != "k\told\n" {
 		t.Errorf("scan --at: %q", got)
 	}
-	if got := a.must(t, "count", "--at", "1@", "-o", "raw"); got != "0\n" {
-		t.Errorf("count --at 1: %q", got)
+	if got := a.must(t, "count", "--at", before, "-o", "raw"); got != "0\n" {
+		t.Errorf("count before the put: %q", got)
 	}
-	if _, _, code := a.run("get", "k", "--at", "2020-01-01T00:00:00Z"); code != exitNotFound {
-		t.Errorf("a time before the key: exit code %d, want 3", code)
+	if _, _, code := a.run("get", "k", "--at", before); code != exitNotFound {
+		t.Errorf("a version before the key: exit code %d, want 3", code)
 	}
 	for _, args := range [][]string{
 		{"get", "k", "--at", "yesterday"},
@@ -174,7 +173,8 @@ func TestReadsOfThePast(t *testing.T) {
 			t.Errorf("%q: exit code %d, want 2", args, code)
 		}
 	}
-	if got := a.must(t, "get", "k", "--max-stale", "5s", "-o", "raw"); got != "new\n" {
+	a.awaitVerifiedTime(t)
+	if got := a.must(t, "get", "k", "--max-stale", "1ns", "-o", "raw"); got != "new\n" {
 		t.Errorf("--max-stale: %q", got)
 	}
 }
@@ -203,19 +203,11 @@ func TestValuesFromElsewhere(t *testing.T) {
 
 func TestOutcome(t *testing.T) {
 	a := newTestApp("")
-	id := kv.TxID{9}
-	a.fake.SetOutcome(id, kv.OutcomeCommitted)
-	for _, name := range []string{id.String(), "t-" + id.String()} {
-		if got := a.must(t, "outcome", name, "-o", "raw"); got != "committed\n" {
-			t.Errorf("outcome %s: %q", name, got)
-		}
+	var put struct{ ID string }
+	if err := json.Unmarshal([]byte(a.must(t, "put", "k", "v")), &put); err != nil {
+		t.Fatal(err)
 	}
-	other := kv.TxID{8}
-	out, _, code := a.run("outcome", other.String(), "-o", "raw")
-	if code != exitAmbiguous || out != "unknown\n" {
-		t.Errorf("an unknown outcome: %d, %q", code, out)
-	}
-	if _, _, code := a.run("outcome", "rubbish"); code != exitUsage {
-		t.Errorf("no id: exit code %d", code)
-	}
+	a.expect(t, "outcome -o raw "+put.ID, exitOK, "^committed\n$")
+	a.expect(t, "outcome "+kv.TxID{8}.String(), exitAmbiguous, "cannot be determined from its ID alone")
+	a.expect(t, "outcome rubbish", exitUsage, "not the commit token")
 }

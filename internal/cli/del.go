@@ -10,8 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -64,14 +66,14 @@ func newDel(c *invocation) *cobra.Command {
 			return err
 		}
 		if flags.dryRun {
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error { return c.countNamed(ctx, s, keys) })
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error { return c.countNamed(ctx, db, keys) })
 		}
-		return c.withData(cmd, func(ctx context.Context, d store.Data) error { return c.delNamed(ctx, d, keys) })
+		return c.withData(cmd, func(ctx context.Context, d opentx.Data) error { return c.delNamed(ctx, d, keys) })
 	}
 	return cmd
 }
 
-func (c *invocation) delNamed(ctx context.Context, d store.Data, keys [][]byte) error {
+func (c *invocation) delNamed(ctx context.Context, d opentx.Data, keys [][]byte) error {
 	done, err := d.Delete(ctx, keys...)
 	switch {
 	case err != nil:
@@ -88,13 +90,13 @@ func (c *invocation) delNamed(ctx context.Context, d store.Data, keys [][]byte) 
 	return c.listed(l)
 }
 
-func (c *invocation) countNamed(ctx context.Context, s store.Store, keys [][]byte) error {
+func (c *invocation) countNamed(ctx context.Context, db *client.Client, keys [][]byte) error {
 	slices.SortFunc(keys, bytes.Compare)
-	found, err := c.view(ctx, s, slices.CompactFunc(keys, bytes.Equal), store.Bound{})
+	found, err := c.view(ctx, db, slices.CompactFunc(keys, bytes.Equal), query.Bound{})
 	if err != nil {
 		return err
 	}
-	return c.deleted(len(slices.DeleteFunc(found, func(p store.Pair) bool { return p.Version == 0 })), true)
+	return c.deleted(len(slices.DeleteFunc(found, func(p client.Pair) bool { return p.Version == 0 })), true)
 }
 
 func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
@@ -111,7 +113,9 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 	defer cancel()
 	d, err := c.data(ctx)
 	if err == nil && c.app.session == nil {
-		d, err = pinnedStore(ctx, c)
+		var pinned *client.Client
+		pinned, err = pinnedClient(ctx, c)
+		d = direct{pinned}
 	}
 	if err != nil {
 		return cause(ctx, err)
@@ -121,9 +125,9 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 	n := 0
 	for keys, err := range batches(d.Scan(ctx, r), c.app.session != nil && !flags.dryRun) {
 		if touch(); err == nil && !flags.dryRun {
-			var done store.Commit
+			var done client.Commit
 			if done, err = d.Delete(ctx, keys...); err == nil {
-				first, last = cmp.Or(first, done.Version), done.Version
+				first, last = cmp.Or(first, done.Timestamp), done.Timestamp
 			}
 		}
 		if err != nil {
@@ -140,7 +144,7 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 
 // batches groups the keys of a scan into batches that fit in one transaction. If single is set, it
 // yields an error when the keys need more than one batch.
-func batches(pairs iter.Seq2[store.Pair, error], single bool) iter.Seq2[[][]byte, error] {
+func batches(pairs iter.Seq2[client.Pair, error], single bool) iter.Seq2[[][]byte, error] {
 	return func(yield func([][]byte, error) bool) {
 		var keys [][]byte
 		size := 0

@@ -5,13 +5,13 @@
 //	kvcli < script       one command per line
 //	          │
 //	          ▼ the same cobra command tree, rebuilt for each line
-//	literal ─► arguments ─► store (package client) ─► output
-//	                └─► opentx ───┘  between begin and commit
+//	literal ─► arguments ─► package client ─► output
+//	                └─► opentx ──┘  between begin and commit
 //
 // The packages below this one are:
 //
 //	output    table, json, jsonl, csv, raw      shell     prompt, scripts, completion
-//	transfer  import, export, verify            store     interface to the cluster
+//	transfer  import, export, verify            query     ranges and timestamps of reads
 //	opentx    the open transaction              sheet     CSV for spreadsheets
 //	charset   text encodings                    terminal  line editor, history, pasting
 //	undo      reverting an interval             job       programs that run under a lock

@@ -7,14 +7,14 @@ import (
 )
 
 func TestDaysAndRelativeTimes(t *testing.T) {
+	a := newTestApp("")
+	a.must(t, "put", "k", "old", "--ttl", "1d", "--timeout", "0.5d")
+	a.expect(t, "put k v --ttl 1day", exitUsage, `"1day" is not a duration such as`)
+	a.expect(t, "get k --at 10s", exitUsage, "or -10s")
+	if b, err := (&boundFlags{at: "-1d1h"}).bound(); err != nil || b.StaleBy != 25*time.Hour || b.At != 0 {
+		t.Errorf("--at -1d1h is %+v, %v", b, err)
+	}
 	synctest.Test(t, func(t *testing.T) {
-		a := newTestApp("")
-		a.must(t, "put", "k", "old", "--ttl", "1d", "--timeout", "0.5d")
-		a.expect(t, "put k v --ttl 1day", exitUsage, `"1day" is not a duration such as`)
-		a.expect(t, "get k --at 10s", exitUsage, "or -10s")
-		if b, err := (&boundFlags{at: "-1d1h"}).bound(); err != nil || b.StaleBy != 25*time.Hour || b.At != 0 {
-			t.Errorf("--at -1d1h is %+v, %v", b, err)
-		}
 		if at, err := parseTimestamp("-10s"); err != nil || at.UnixMillis() != time.Now().UnixMilli()-10_000 {
 			t.Errorf("-10s is %v, %v", at, err)
 		}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -70,8 +70,8 @@ func (c *invocation) addDuty(cmd *cobra.Command, duty kv.Duty, f *dutyFlags) {
 
 func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *dutyFlags) error {
 	var n kv.NodeReport
-	err := c.withStore(cmd, func(ctx context.Context, s store.Store) (err error) {
-		n, err = findNode(ctx, s, name)
+	err := c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) (err error) {
+		n, err = findNode(ctx, admin, name)
 		return err
 	})
 	if f.ifExists && kv.KindOf(err) == kv.NotFound {
@@ -82,7 +82,7 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 	}
 	id := n.Info.ID
 	if f.lost && !n.Info.Replaced {
-		if err := c.withStore(cmd, func(ctx context.Context, s store.Store) error { return c.checkLost(ctx, s, id) }); err != nil {
+		if err := c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error { return c.checkLost(ctx, admin, id) }); err != nil {
 			return err
 		}
 	}
@@ -94,7 +94,7 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 				return err
 			}
 		}
-		if err := c.withStore(cmd, func(ctx context.Context, s store.Store) error { return s.SetDuty(ctx, id, duty) }); err != nil {
+		if err := c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error { return admin.SetDuty(ctx, id, duty) }); err != nil {
 			return err
 		}
 	}
@@ -123,9 +123,9 @@ type dutyWait struct {
 	once bool
 }
 
-func (w *dutyWait) poll(ctx context.Context, s store.Store) (progress, error) {
+func (w *dutyWait) poll(ctx context.Context, admin clusterAdmin) (progress, error) {
 	before, id := w.node, w.node.Info.ID
-	n, err := findNode(ctx, s, fmt.Sprint(id))
+	n, err := findNode(ctx, admin, fmt.Sprint(id))
 	if kv.KindOf(err) == kv.NotFound { // the core has already forgotten the removed node
 		n, err = kv.NodeReport{Info: before.Info, Duty: kv.DutyRemoved}, nil
 	}
@@ -150,18 +150,18 @@ func (w *dutyWait) poll(ctx context.Context, s store.Store) (progress, error) {
 	}
 	// Any replica move counts as progress, because a snapshot transfer can take hours and repairs
 	// of other partitions have priority.
-	operators, err := s.Operators(ctx)
+	operators, err := admin.Operators(ctx)
 	p.moving = p.moving || slices.ContainsFunc(operators, func(o kv.OperatorStatus) bool { return strings.HasSuffix(o.Kind, "-replica") })
 	return p, err
 }
 
 // findNode returns the node with the given ID or address.
-func findNode(ctx context.Context, s store.Store, name string) (kv.NodeReport, error) {
+func findNode(ctx context.Context, admin clusterAdmin, name string) (kv.NodeReport, error) {
 	id, err := strconv.ParseUint(name, 10, 64)
 	if err != nil && !strings.Contains(name, ":") {
 		return kv.NodeReport{}, usage("%q is not a node ID or address; kvcli nodes lists the nodes", name)
 	}
-	st, err := s.Status(ctx)
+	st, err := admin.Status(ctx)
 	if err != nil {
 		return kv.NodeReport{}, err
 	}
@@ -184,8 +184,8 @@ func findNode(ctx context.Context, s store.Store, name string) (kv.NodeReport, e
 }
 
 func (c *invocation) completeNode(cmd *cobra.Command, _ []string, partial string) ([]string, cobra.ShellCompDirective) {
-	return c.completeFrom(cmd, func(ctx context.Context, s store.Store) (ids []string) {
-		st, err := s.Status(ctx)
+	return c.completeFrom(cmd, func(ctx context.Context, db *client.Client) (ids []string) {
+		st, err := db.Admin().Status(ctx)
 		if err != nil {
 			return nil
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -19,8 +18,8 @@ func newOperators(c *invocation) *cobra.Command {
 		Short: "List the moves, splits and merges in progress, with their reasons",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				all, err := s.Operators(ctx)
+			return c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error {
+				all, err := admin.Operators(ctx)
 				if err != nil {
 					return err
 				}
@@ -87,8 +86,8 @@ func newEvents(c *invocation) *cobra.Command {
 
 // printEvents prints the events that match q and advances q past them.
 func (c *invocation) printEvents(cmd *cobra.Command, l *output.List, q *kv.EventsQuery) error {
-	return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-		all, err := s.Events(ctx, *q)
+	return c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error {
+		all, err := admin.Events(ctx, *q)
 		if err != nil {
 			return err
 		}

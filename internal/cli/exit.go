@@ -8,7 +8,6 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -66,10 +65,10 @@ func explain(err error) string {
 }
 
 func errorText(err error) string {
-	var e *kv.Error
-	if !errors.As(err, &e) {
+	if !errors.As(err, new(*kv.Error)) {
 		return err.Error()
 	}
+	e := translate(err)
 	text := e.Message
 	if text == "" {
 		text = e.Kind.String()
@@ -112,8 +111,8 @@ func forShell(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-// userKey returns the key of an error from package store, and nil for other errors. Those errors
-// carry keys in the cluster's internal encoding, which would confuse users.
+// userKey returns the key of an error that translate or withKey has given a user key, and nil for other
+// errors. Those carry keys in the cluster's internal encoding, which would confuse users.
 func userKey(e *kv.Error) []byte {
 	switch e.Kind {
 	case kv.NotFound, kv.Expectation, kv.Ambiguous:
@@ -138,9 +137,9 @@ func remedy(err error, e *kv.Error) string {
 		}
 		return "nothing was written, try again"
 	case kv.Ambiguous:
-		var a *store.AmbiguousError
+		var a *client.AmbiguousError
 		if errors.As(err, &a) && a.Token != "" {
-			return fmt.Sprintf("%s may or may not have been written; to find out, run: kvcli outcome %s", a.Cause.ID, a.Token)
+			return fmt.Sprintf("%s may or may not have been written; to find out, run: kvcli outcome %s", a.ID, a.Token)
 		}
 	case kv.Unavailable, kv.NotLeader, kv.WrongPartition, kv.StaleTerm:
 		var stale *client.StaleError

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -58,25 +58,25 @@ func newExplain(c *invocation) *cobra.Command {
 // explain runs a command, discards its output, and prints its requests in the output format that
 // the command selected.
 func (c *invocation) explain(ctx context.Context, args []string) error {
-	trace := &store.Trace{}
+	sent := &trace{}
 	inner := &invocation{app: c.app, globals: c.globals}
 	out := c.app.out
 	c.app.out, c.app.traced = io.Discard, true
-	failed := inner.run(store.WithTrace(ctx, trace), args)
+	failed := inner.run(withTrace(ctx, sent), args)
 	c.app.out = out
 	if !inner.started {
 		return failed
 	}
 	c.format = inner.format
-	if err := c.requests(ctx, inner, trace.Requests()); err != nil && failed == nil {
+	if err := c.requests(ctx, inner, sent.requests()); err != nil && failed == nil {
 		failed = err
 	}
 	return failed
 }
 
 // requests prints one row for each traced request and each of its participants.
-func (c *invocation) requests(ctx context.Context, inner *invocation, all []store.Request) error {
-	l := c.list().Like(requestRecord(&store.Request{}, 0, 0, nil))
+func (c *invocation) requests(ctx context.Context, inner *invocation, all []client.RPCInfo) error {
+	l := c.list().Like(requestRecord(&client.RPCInfo{}, 0, 0, nil))
 	var nodes map[string]kv.NodeID
 	if len(all) > 0 {
 		nodes = c.nodes(ctx, inner)
@@ -108,11 +108,11 @@ func (c *invocation) nodes(ctx context.Context, inner *invocation) map[string]kv
 	nodes := map[string]kv.NodeID{}
 	ctx, cancel := inner.within(ctx)
 	defer cancel()
-	s, err := inner.store(ctx)
+	db, err := inner.client(ctx)
 	if err != nil {
 		return nodes
 	}
-	t, err := s.Topology(ctx, "")
+	t, err := db.Admin().Topology(ctx, "")
 	if err != nil {
 		return nodes
 	}
@@ -131,7 +131,7 @@ func known[N ~uint64](n N) any {
 }
 
 // taken returns the duration d that a node reported for r, or nil if the node reported no timings.
-func taken(r *store.Request, d time.Duration) *time.Duration {
+func taken(r *client.RPCInfo, d time.Duration) *time.Duration {
 	if !r.Told() {
 		return nil
 	}
@@ -140,14 +140,14 @@ func taken(r *store.Request, d time.Duration) *time.Duration {
 
 // staged returns how long a part of a parallel commit took to become durable, or nil if r is not
 // such a part.
-func staged(r *store.Request) *time.Duration {
+func staged(r *client.RPCInfo) *time.Duration {
 	if r.Staged == 0 {
 		return nil
 	}
 	return &r.Staged
 }
 
-func requestRecord(r *store.Request, attempt int, start time.Duration, nodes map[string]kv.NodeID) output.Record {
+func requestRecord(r *client.RPCInfo, attempt int, start time.Duration, nodes map[string]kv.NodeID) output.Record {
 	var timestamp any
 	if r.Timestamp != 0 {
 		timestamp = r.Timestamp

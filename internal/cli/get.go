@@ -2,13 +2,16 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -33,20 +36,20 @@ func newGet(c *invocation) *cobra.Command {
 				return err
 			case out != "" && len(keys) > 1:
 				return usage("--out needs exactly one key; use export --to-dir to write several values")
-			case forUpdate && (len(keys) > 1 || b != store.Bound{}):
+			case forUpdate && (len(keys) > 1 || b != query.Bound{}):
 				return usage("--for-update takes exactly one key, and none of --peek, --at, --stale-by and --max-stale")
 			}
 			if err := bound.check(cmd.Context(), c); err != nil {
 				return err
 			}
 			if len(keys) > 1 {
-				return c.withStore(cmd, func(ctx context.Context, s store.Store) error { return c.getSeveral(ctx, s, keys, b) })
+				return c.withClient(cmd, func(ctx context.Context, db *client.Client) error { return c.getSeveral(ctx, db, keys, b) })
 			}
-			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
-				p, err := getOne(ctx, d, keys[0], b, forUpdate)
+			return c.withData(cmd, func(ctx context.Context, d opentx.Data) error {
+				p, err := getOne(ctx, c, d, keys[0], b, forUpdate)
 				switch {
 				case err != nil:
-					return err
+					return withKey(keys[0], err)
 				case out != "":
 					return c.writeValue(out, p.Value)
 				}
@@ -75,12 +78,12 @@ func (c *invocation) writeValue(file string, value []byte) error {
 
 // getSeveral prints the keys that exist in the same form as scan, and returns an error that lists
 // the missing keys.
-func (c *invocation) getSeveral(ctx context.Context, s store.Store, keys [][]byte, b store.Bound) error {
-	found, err := c.view(ctx, s, keys, b)
+func (c *invocation) getSeveral(ctx context.Context, db *client.Client, keys [][]byte, b query.Bound) error {
+	found, err := c.view(ctx, db, keys, b)
 	if err != nil {
 		return err
 	}
-	l := c.list().Like(pairRecord(store.Pair{}))
+	l := c.list().Like(pairRecord(client.Pair{}))
 	var missing []string
 	for i, p := range found {
 		if p.Version == 0 {
@@ -97,30 +100,30 @@ func (c *invocation) getSeveral(ctx context.Context, s store.Store, keys [][]byt
 
 // view reads keys in the open transaction, or from a snapshot if there is none. A missing key has
 // version 0.
-func (c *invocation) view(ctx context.Context, s store.Store, keys [][]byte, b store.Bound) ([]store.Pair, error) {
+func (c *invocation) view(ctx context.Context, db *client.Client, keys [][]byte, b query.Bound) ([]client.Pair, error) {
 	if c.app.session == nil {
-		_, found, err := s.View(ctx, keys, b)
+		_, found, err := readSeveral(ctx, db, keys, b)
 		return found, err
 	}
-	if err := c.app.used.add(ctx, s); err != nil {
+	if err := c.app.used.add(ctx, db); err != nil {
 		return nil, err
 	}
-	found := make([]store.Pair, len(keys))
+	found := make([]client.Pair, len(keys))
 	for i, key := range keys {
 		var err error
-		if found[i], err = c.app.session.In(c.globals.keyspace).Get(ctx, key, b); err != nil && !store.IsMissingKey(err) {
+		if found[i], err = c.app.session.In(c.globals.keyspace).Get(ctx, key, b); err != nil && !errors.Is(err, client.ErrNotFound) {
 			return nil, err
 		}
 	}
 	return found, nil
 }
 
-func pairRecord(p store.Pair) output.Record {
+func pairRecord(p client.Pair) output.Record {
 	return output.Record{{Name: "key", Value: output.Bytes(p.Key)}, {Name: "value", Value: output.Bytes(p.Value)}, {Name: "version", Value: versionOf(p.Version)}}
 }
 
 // printPair prints the result of a get. In the table format it prints a row, as scan does.
-func (c *invocation) printPair(p store.Pair) error {
+func (c *invocation) printPair(p client.Pair) error {
 	if c.format != output.Table {
 		return c.one(pairRecord(p), "value")
 	}

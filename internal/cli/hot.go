@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -24,8 +24,8 @@ func newHot(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{Use: "hot", Short: "List the keys that receive the most requests", Long: hotLong, Args: exactly()}
 	limit := cmd.Flags().Uint("limit", topDefault, "`N` maximum number of keys to list; 0 lists all")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-			told, err := hotReports(ctx, c, s)
+		return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+			told, err := hotReports(ctx, c, db)
 			if err != nil {
 				return err
 			}
@@ -54,12 +54,8 @@ func newHot(c *invocation) *cobra.Command {
 }
 
 // hotReports asks all nodes for their hot keys, and warns of those that send no report.
-func hotReports(ctx context.Context, c *invocation, s store.Store) (*store.Local, error) {
-	native, ok := s.(*store.Client)
-	if !ok {
-		return nil, kv.Errorf(kv.TooNew, "this store does not report hot keys")
-	}
-	told, err := native.HotKeys(ctx)
+func hotReports(ctx context.Context, c *invocation, db *client.Client) (*client.Local, error) {
+	told, err := db.Admin().HotKeys(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +63,7 @@ func hotReports(ctx context.Context, c *invocation, s store.Store) (*store.Local
 }
 
 // checkReports warns of the nodes that have not reported something, and fails if none has.
-func checkReports(c *invocation, told *store.Local, what string) error {
+func checkReports(c *invocation, told *client.Local, what string) error {
 	if len(told.Nodes) == 0 {
 		return kv.Errorf(kv.Unavailable, "no node reported %s: the nodes are slow to respond", what)
 	}

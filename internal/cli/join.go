@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 )
 
 func newJoin(c *invocation) *cobra.Command {
@@ -28,7 +28,7 @@ Keys that are written with put --lease and that lease are deleted when the membe
 		if updates && c.app.mode != modeOnce {
 			return usage("--updates reads standard input, so it cannot be used in a prompt or script")
 		}
-		group, m := c.text(args[0]), store.Member{Name: c.text(args[1])}
+		group, m := c.text(args[0]), client.Member{Name: c.text(args[1])}
 		if len(args) > 2 {
 			if m.Data, err = c.parseInline(args[2]); err != nil {
 				return err
@@ -36,22 +36,22 @@ Keys that are written with put --lease and that lease are deleted when the membe
 		}
 		ctx, fail := context.WithCancelCause(cmd.Context())
 		defer fail(nil)
-		var joined store.Joined
-		err = c.hold(ctx, "the membership of "+m.Name, c.within, func(taking context.Context, _ store.Store) (store.Held, error) {
-			s, err := storeAs[store.Groups](taking, c)
-			if err == nil {
-				joined, err = s.Join(taking, group, m, ttl)
+		var joined *client.Membership
+		err = c.hold(ctx, "the membership of "+m.Name, c.within, func(taking context.Context, db *client.Client) (_ held, err error) {
+			joined, err = db.Group(group).Join(taking, m, ttl)
+			if err != nil {
+				return held{}, err
 			}
-			if err == nil && updates {
+			if updates {
 				go func() { // a read of standard input cannot be interrupted, so this ends with the process
 					if err := updateFromLines(ctx, bufio.NewScanner(c.app.in), joined); err != nil {
 						fail(err)
 					}
 				}()
 			}
-			return joined.Held, err
-		}, func(h store.Held) output.Record {
-			return output.Record{{Name: "group", Value: group}, {Name: "name", Value: m.Name}, {Name: "token", Value: h.Token}, {Name: "lease", Value: leaseText(joined.Lease)}}
+			return newHeld(joined.Member().Epoch, joined.Context(), joined.Leave), nil
+		}, func(h held) output.Record {
+			return output.Record{{Name: "group", Value: group}, {Name: "name", Value: m.Name}, {Name: "token", Value: h.Token}, {Name: "lease", Value: leaseText(joined.Lease().ID())}}
 		})
 		if err == nil && cmd.Context().Err() == nil {
 			err = context.Cause(ctx)
@@ -62,10 +62,10 @@ Keys that are written with put --lease and that lease are deleted when the membe
 }
 
 // updateFromLines makes each line the member's data.
-func updateFromLines(ctx context.Context, lines *bufio.Scanner, m store.Joined) error {
+func updateFromLines(ctx context.Context, lines *bufio.Scanner, m *client.Membership) error {
 	for lines.Scan() {
 		if err := m.Update(ctx, lines.Bytes()); err != nil {
-			return err
+			return withKind(err)
 		}
 	}
 	if err := lines.Err(); err != nil {
@@ -78,14 +78,14 @@ func updateFromLines(ctx context.Context, lines *bufio.Scanner, m store.Joined) 
 // canceled. The value and the token are empty while there is no leader.
 func followLeader(ctx context.Context, c *invocation, group string) error {
 	connecting, cancel := c.within(ctx)
-	s, err := storeAs[store.Groups](connecting, c)
+	db, err := c.client(connecting)
 	err = cause(connecting, err)
 	cancel()
 	if err != nil {
 		return err
 	}
 	l := c.list()
-	for m, err := range s.WatchLeader(ctx, group) {
+	for m, err := range db.Group(group).WatchLeader(ctx) {
 		if err != nil {
 			return err
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
@@ -61,8 +61,8 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 			if q.Scheme == kv.SchemeRevisioned && q.Retention != 0 {
 				return usage("--retention does not apply to a revisioned keyspace, which keeps old revisions until it is compacted")
 			}
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				if err := s.CreateKeyspace(ctx, q); err != nil {
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+				if err := createKeyspace(ctx, db, q); err != nil {
 					return err
 				}
 				r := output.Record{{Name: "name", Value: q.Name}, {Name: "scheme", Value: q.Scheme.String()}, {Name: "partitions", Value: max(q.Partitions, len(q.SplitAt)+1)}, {Name: "retention", Value: retentionOf(q.Scheme, q.Retention)}}
@@ -78,6 +78,19 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 	replicas.add(f)
 	c.mustComplete(cmd, "scheme", []string{"range", "hash", "revisioned"})
 	return cmd
+}
+
+// createKeyspace creates a keyspace and waits until its partitions have leaders.
+func createKeyspace(ctx context.Context, db *client.Client, q kv.CreateKeyspace) error {
+	scheme := client.ByRange(q.SplitAt...)
+	switch q.Scheme {
+	case kv.SchemeHash:
+		scheme = client.ByHash(q.Partitions)
+	case kv.SchemeRevisioned:
+		scheme = client.Revisioned()
+	}
+	return db.Admin().CreateKeyspace(ctx, q.Name, scheme,
+		client.WithRetention(q.Retention), client.WithReplicas(q.Replicas))
 }
 
 // defaultRetention is the --retention value that selects the nodes' configured retention.
@@ -153,26 +166,26 @@ func newKeyspaceSet(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
 				r := output.Record{{Name: "name", Value: args[0]}}
 				if cmd.Flags().Changed("retention") {
-					err = s.SetKeyspace(ctx, kv.SetKeyspace{Name: args[0], Retention: d})
+					err = db.Admin().SetRetention(ctx, args[0], d)
 					r = append(r, output.Field{Name: "retention", Value: retentionText(d)})
 				}
 				if err == nil && cmd.Flags().Changed("quota") {
-					err = s.SetQuota(ctx, args[0], bytesMax)
+					err = db.Admin().SetQuota(ctx, args[0], bytesMax)
 					r = append(r, quotaFields(kv.Quota{BytesMax: bytesMax})[0])
 				}
 				if err == nil && cmd.Flags().Changed("auto-compact") {
-					err = setAutoCompaction(ctx, s, args[0], history)
+					err = db.Admin().SetAutoCompaction(ctx, args[0], history)
 					r = append(r, autoCompactionField(history))
 				}
 				if err == nil && replicas != 0 {
-					err = s.SetKeyspace(ctx, kv.SetKeyspace{Name: args[0], Replicas: int(replicas)})
+					err = db.Admin().SetReplicas(ctx, args[0], int(replicas))
 					r = append(r, replicas.fields()...)
 				}
 				if err == nil && cmd.Flags().Changed("protect") {
-					_, err = c.restrict(ctx, s, kv.RestrictionChange{Keyspace: args[0], Protected: &protect})
+					_, err = c.restrict(ctx, db, kv.RestrictionChange{Keyspace: args[0], Protected: &protect})
 					r = append(r, output.Field{Name: "protected", Value: protect})
 				}
 				if err != nil {
@@ -213,8 +226,8 @@ func quotaFields(q kv.Quota) output.Record {
 
 // quotasByKeyspace returns each keyspace's quota. It returns nil if the user is not an admin or the
 // cluster runs the first release.
-func quotasByKeyspace(ctx context.Context, s store.Store) (map[kv.KeyspaceID]kv.Quota, error) {
-	all, err := s.Quotas(ctx)
+func quotasByKeyspace(ctx context.Context, db *client.Client) (map[kv.KeyspaceID]kv.Quota, error) {
+	all, err := db.Admin().Quotas(ctx)
 	if k := kv.KindOf(err); k == kv.Denied || k == kv.TooNew {
 		return nil, nil
 	}
@@ -272,20 +285,20 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 		Short: "List the keyspaces",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				t, err := s.Topology(ctx, "")
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+				t, err := db.Admin().Topology(ctx, "")
 				if err != nil {
 					return err
 				}
-				quotas, err := quotasByKeyspace(ctx, s)
+				quotas, err := quotasByKeyspace(ctx, db)
 				if err != nil {
 					return err
 				}
-				compactions, err := autoCompactionsByKeyspace(ctx, s)
+				compactions, err := autoCompactionsByKeyspace(ctx, db)
 				if err != nil {
 					return err
 				}
-				_, restrictions, err := restrictionsOf(ctx, s)
+				_, restrictions, err := restrictionsOf(ctx, db)
 				if err != nil {
 					return err
 				}
@@ -338,8 +351,8 @@ the deletion, kvcli status reports it, and force-drop ends the wait.`,
 					return err
 				}
 			}
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				if err := c.dropConfirmed(ctx, s, args[0]); err != nil {
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+				if err := c.dropConfirmed(ctx, db, args[0]); err != nil {
 					return err
 				}
 				return c.one(output.Record{{Name: "name", Value: args[0]}, {Name: "dropped", Value: true}}, "name")
@@ -352,15 +365,15 @@ the deletion, kvcli status reports it, and force-drop ends the wait.`,
 
 // dropConfirmed drops a keyspace. The confirmation overrides the default protection of an internal
 // keyspace, but not a protection that an admin has set.
-func (c *invocation) dropConfirmed(ctx context.Context, s store.Store, name string) error {
-	err := s.DropKeyspace(ctx, name)
+func (c *invocation) dropConfirmed(ctx context.Context, db *client.Client, name string) error {
+	err := db.Admin().DropKeyspace(ctx, name)
 	if err == nil || kv.AsError(err).What != kv.InternalKeyspaceRule {
 		return err
 	}
-	if _, err := c.restrict(ctx, s, kv.RestrictionChange{Keyspace: name, Protected: new(false)}); err != nil {
+	if _, err := c.restrict(ctx, db, kv.RestrictionChange{Keyspace: name, Protected: new(false)}); err != nil {
 		return err
 	}
-	err = s.DropKeyspace(ctx, name)
+	err = db.Admin().DropKeyspace(ctx, name)
 	if err != nil {
 		c.printNotice(fmt.Sprintf("keyspace %q is no longer protected: repeat the drop, or run kvcli keyspace set %s --protect", name, name))
 	}

@@ -8,21 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
-
-// withDrops is like withStore, for commands that need store.Drops.
-func (c *invocation) withDrops(cmd *cobra.Command, do func(context.Context, store.Drops) error) error {
-	return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-		d, ok := s.(store.Drops)
-		if !ok {
-			return usage("%s needs a connection to a cluster", cmd.Name())
-		}
-		return do(ctx, d)
-	})
-}
 
 func newForceDrop(c *invocation) *cobra.Command {
 	var yes bool
@@ -40,8 +29,8 @@ applied; lost-writes lists the writes that were not applied.`,
 					return err
 				}
 			}
-			return c.withDrops(cmd, func(ctx context.Context, d store.Drops) error {
-				if err := d.ForceDrop(ctx, args[0]); err != nil {
+			return c.withAdmin(cmd, func(ctx context.Context, admin *client.Admin) error {
+				if err := admin.ForceDrop(ctx, args[0]); err != nil {
 					return err
 				}
 				return c.one(output.Record{{Name: "name", Value: args[0]}, {Name: "forced", Value: true}}, "name")
@@ -65,8 +54,8 @@ Repair the data as your application requires, then run dismiss-writes with the l
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var t *kv.Topology
-			err := c.withStore(cmd, func(ctx context.Context, s store.Store) (err error) {
-				t, err = s.Topology(ctx, "")
+			err := c.withClient(cmd, func(ctx context.Context, db *client.Client) (err error) {
+				t, err = db.Admin().Topology(ctx, "")
 				return err
 			})
 			if err != nil {
@@ -75,8 +64,8 @@ Repair the data as your application requires, then run dismiss-writes with the l
 			l := c.list().Like(lostRecord(t, &kv.LostWrite{}))
 			for after := uint64(0); ; {
 				var page []kv.LostWrite
-				err := c.withDrops(cmd, func(ctx context.Context, d store.Drops) (err error) {
-					page, err = d.LostWrites(ctx, after)
+				err := c.withAdmin(cmd, func(ctx context.Context, admin *client.Admin) (err error) {
+					page, err = admin.LostWrites(ctx, after)
 					return err
 				})
 				if err != nil {
@@ -136,8 +125,8 @@ func newDismiss(c *invocation) *cobra.Command {
 					return err
 				}
 			}
-			return c.withDrops(cmd, func(ctx context.Context, d store.Drops) error {
-				if err := d.DismissLostWrites(ctx, through); err != nil {
+			return c.withAdmin(cmd, func(ctx context.Context, admin *client.Admin) error {
+				if err := admin.DismissLostWrites(ctx, through); err != nil {
 					return err
 				}
 				return c.one(output.Record{{Name: "dismissed_through", Value: through}}, "dismissed_through")

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -36,7 +36,7 @@ func newKeyspaceLimit(c *invocation) *cobra.Command {
 func newLimit(c *invocation, name func(*kv.RestrictionChange) *string) *cobra.Command {
 	cmd := &cobra.Command{Use: "limit NAME [--requests N] [--bytes BYTES] [--connections N]", Long: limitLong, Args: exactly("NAME")}
 	var change kv.RestrictionChange
-	number := func(s string) (int64, error) { return strconv.ParseInt(s, 10, 64) }
+	number := func(db string) (int64, error) { return strconv.ParseInt(db, 10, 64) }
 	f := cmd.Flags()
 	f.Var(limitFlag{&change.Requests, number}, "requests", "`N` requests per second on each node, or none")
 	f.Var(limitFlag{&change.Bytes, units.ParseBytes}, "bytes", "`BYTES` of keys and values read and written per second on each node, such as 10MiB, or none")
@@ -46,8 +46,8 @@ func newLimit(c *invocation, name func(*kv.RestrictionChange) *string) *cobra.Co
 			return usage("specify a limit to change: --requests N, --bytes BYTES or --connections N")
 		}
 		*name(&change) = c.text(args[0])
-		return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-			r, err := c.restrict(ctx, s, change)
+		return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+			r, err := c.restrict(ctx, db, change)
 			if kv.KindOf(err) == kv.NotFound && namesOtherClient(change.User) {
 				return kv.Errorf(kv.NotFound, "%q is not one of the cluster's users, so it has no limits of its own: "+
 					"limit all etcd clients of a keyspace with kvcli keyspace limit, or give the client a user and TLS", change.User)
@@ -88,12 +88,8 @@ func (f limitFlag) Set(s string) error {
 	return nil
 }
 
-func (c *invocation) restrict(ctx context.Context, s store.Store, change kv.RestrictionChange) (kv.Restriction, error) {
-	admin, err := adminOf(s)
-	if err != nil {
-		return kv.Restriction{}, err
-	}
-	r, behind, err := admin.Restrict(ctx, change)
+func (c *invocation) restrict(ctx context.Context, db *client.Client, change kv.RestrictionChange) (kv.Restriction, error) {
+	r, behind, err := db.Admin().Restrict(ctx, change)
 	if change.Protected == nil { // the core enforces that itself
 		for _, n := range behind {
 			c.printNotice(fmt.Sprintf("node %d has not confirmed the change: if it is running, it applies the old limits until it reconnects to the cluster", n))
@@ -119,12 +115,8 @@ func limitFields(r kv.Restriction) output.Record {
 
 // restrictionsOf returns the restrictions of users and of keyspaces. Both are empty if the user is not an
 // admin or the cluster runs an older release.
-func restrictionsOf(ctx context.Context, s store.Store) (users map[string]kv.Restriction, keyspaces map[kv.KeyspaceID]kv.Restriction, _ error) {
-	var all []kv.Restriction
-	admin, err := adminOf(s)
-	if err == nil {
-		all, err = admin.Restrictions(ctx)
-	}
+func restrictionsOf(ctx context.Context, db *client.Client) (users map[string]kv.Restriction, keyspaces map[kv.KeyspaceID]kv.Restriction, _ error) {
+	all, err := db.Admin().Restrictions(ctx)
 	if k := kv.KindOf(err); k == kv.Denied || k == kv.TooNew {
 		return nil, nil, nil
 	}

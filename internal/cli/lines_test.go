@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -44,7 +45,16 @@ func TestScripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			a := newTestApp(string(text))
+			a := newAppAlone(t, "")
+			if bytes.Contains(text, []byte("1ns")) {
+				a.awaitVerifiedTime(t)
+			}
+			if bytes.Contains(text, []byte("$EARLIER")) {
+				earlier := strings.TrimSpace(a.must(t, "put", "a", "1", "-o", "raw"))
+				text = bytes.ReplaceAll(text, []byte("$EARLIER"), []byte(earlier))
+			}
+			a.mode = modeOnce
+			a.in = bytes.NewReader(text)
 			var both bytes.Buffer // in the order in which a person would see it
 			a.app.out, a.app.err = &prefixed{w: &both}, &prefixed{w: &both, prefix: "! "}
 			var args []string
@@ -53,9 +63,13 @@ func TestScripts(t *testing.T) {
 			}
 			code := a.report(t.Context(), args)
 			fmt.Fprintf(&both, "exit code %d\n", code)
+			got := stable(both.String())
+			if filepath.Base(path) == "explain.kv" {
+				got = withoutMeasurements(got)
+			}
 			golden := strings.TrimSuffix(path, ".kv") + ".golden"
 			if *update {
-				if err := os.WriteFile(golden, both.Bytes(), 0o666); err != nil {
+				if err := os.WriteFile(golden, []byte(got), 0o666); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -63,11 +77,40 @@ func TestScripts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !bytes.Equal(both.Bytes(), want) {
-				t.Errorf("%s gives\n%s\nwant\n%s", path, &both, want)
+			if got != string(want) {
+				t.Errorf("%s gives\n%s\nwant\n%s", path, got, want)
 			}
 		})
 	}
+}
+
+// stable replaces the versions, IDs and times in an output, which differ from run to run.
+func stable(text string) string {
+	for _, x := range [][2]string{
+		{`\b[0-9a-f]{32}\b`, "ID"},
+		{`\b[0-9]{18}(@\S+Z)?`, "V"},
+		{`tx [0-9a-f]{4}…`, "tx 3f2a…"},
+		{`ro \d\d:\d\d:\d\d\.\d{3}`, "ro 06:00:00.000"},
+		{`127\.0\.0\.1:\d+`, "ADDRESS"},
+	} {
+		text = regexp.MustCompile(x[0]).ReplaceAllString(text, x[1])
+	}
+	return text
+}
+
+// withoutMeasurements replaces the numbers in the rows of explain, and the padding that depends on them. It
+// omits the requests for a timestamp, which run beside the others.
+func withoutMeasurements(text string) (kept string) {
+	number := regexp.MustCompile(`([ ,:])-?[0-9][0-9.]*([nµm]?s)?`)
+	for line := range strings.Lines(text) {
+		switch {
+		case strings.HasPrefix(line, "! "), strings.HasPrefix(line, "exit code"):
+			kept += line
+		case !strings.Contains(line, `"request":"draw"`):
+			kept += number.ReplaceAllString(strings.Join(strings.Fields(line), " "), "${1}N") + "\n"
+		}
+	}
+	return kept
 }
 
 // prefixed puts a prefix before each line.
@@ -138,7 +181,7 @@ func TestPrompt(t *testing.T) {
 
 func TestPromptCompletion(t *testing.T) {
 	ed := &fakeEditor{}
-	a := newTestApp("")
+	a := newAppAlone(t, "")
 	a.inTTY, a.outTTY = true, true
 	a.edit = func(c lineCompleter) (editor, error) { ed.complete = c; return ed, nil }
 	for _, k := range []string{"user:1", "user:2", "user 3"} {

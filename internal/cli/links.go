@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/transport/linkmap"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -24,12 +23,8 @@ const (
 )
 
 // surveyLinks asks all nodes of a status for their links.
-func surveyLinks(ctx context.Context, s store.Store, st *kv.Status) linkmap.Map {
-	native := store.Native(s)
-	if native == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, linksTimeout+linksRoundTrips*store.Distance(s))
+func surveyLinks(ctx context.Context, admin clusterAdmin, st *kv.Status) linkmap.Map {
+	ctx, cancel := context.WithTimeout(ctx, linksTimeout+linksRoundTrips*admin.Router().Distance())
 	defer cancel()
 	reports := make([]*kv.NodeStatus, len(st.Nodes))
 	var asking sync.WaitGroup
@@ -38,7 +33,7 @@ func surveyLinks(ctx context.Context, s store.Store, st *kv.Status) linkmap.Map 
 			continue
 		}
 		asking.Go(func() {
-			a, err := native.Admin().Router().AskNode(ctx, n.Info.Address, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Peers: true}})
+			a, err := admin.Router().AskNode(ctx, n.Info.Address, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Peers: true}})
 			if err == nil && a.Node != nil && a.Node.Info.ID == n.Info.ID {
 				reports[i] = a.Node
 			}
@@ -56,15 +51,15 @@ func surveyLinks(ctx context.Context, s store.Store, st *kv.Status) linkmap.Map 
 
 // addBrokenLinks adds to a status the broken links that the core's leader does not know of, and
 // returns the nodes' reports. A stale status was built from such reports, and names its links already.
-func addBrokenLinks(ctx context.Context, s store.Store, st *kv.Status) linkmap.Map {
+func addBrokenLinks(ctx context.Context, admin clusterAdmin, st *kv.Status) linkmap.Map {
 	if st.Stale {
 		return nil
 	}
-	m := surveyLinks(ctx, s, st)
+	m := surveyLinks(ctx, admin, st)
 	broken := linkmap.Unreported(m.Broken(), st)
 	if len(broken) > 0 {
 		pause(ctx, linksSettle)
-		if again := surveyLinks(ctx, s, st); ctx.Err() == nil {
+		if again := surveyLinks(ctx, admin, st); ctx.Err() == nil {
 			m = again
 			lasting := m.Broken()
 			broken = slices.DeleteFunc(broken, func(l linkmap.Link) bool { return !slices.Contains(lasting, l) })
@@ -77,8 +72,8 @@ func addBrokenLinks(ctx context.Context, s store.Store, st *kv.Status) linkmap.M
 // checkLost refuses to declare a node lost that a live node reaches. It only warns of a running node
 // that is cut off from all live nodes, because removing it may be the only way to repair the cluster.
 // The core's leader refuses a node that it hears itself.
-func (c *invocation) checkLost(ctx context.Context, s store.Store, id kv.NodeID) error {
-	st, err := s.Status(ctx)
+func (c *invocation) checkLost(ctx context.Context, admin clusterAdmin, id kv.NodeID) error {
+	st, err := admin.Status(ctx)
 	if err != nil {
 		return err
 	}
@@ -90,7 +85,7 @@ func (c *invocation) checkLost(ctx context.Context, s store.Store, id kv.NodeID)
 		return nil
 	}
 	for end := time.Now().Add(linksLinger); ; {
-		m := surveyLinks(ctx, s, st)
+		m := surveyLinks(ctx, admin, st)
 		if ctx.Err() != nil {
 			return kv.Errorf(kv.Timeout, "the check that no node reaches node %d did not finish; try again with a longer --timeout", id)
 		}

@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/job"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -67,23 +67,18 @@ func newLock(c *invocation) *cobra.Command {
 				}
 				return context.WithTimeoutCause(ctx, wait, kv.Errorf(kv.Timeout, "the lock %q did not become free within %v", args[0], wait))
 			}
-			take := func(ctx context.Context, s store.Store) (store.Held, error) { return s.Lock(ctx, args[0], ttl) }
+			take := func(ctx context.Context, db *client.Client) (held, error) {
+				return acquireLock(ctx, db, args[0], ttl, try)
+			}
 			if try {
 				waitLimit = c.within
-				take = func(ctx context.Context, _ store.Store) (store.Held, error) {
-					s, err := storeAs[store.Groups](ctx, c)
-					if err != nil {
-						return store.Held{}, err
-					}
-					return s.TryLock(ctx, args[0], ttl)
-				}
 			}
 			what := "the lock " + args[0]
 			if len(args) == 1 && cmd.ArgsLenAtDash() == 0 && !strings.HasPrefix(args[0], "-") {
 				return usage("no NAME precedes --: write lock NAME -- %s", args[0])
 			}
 			if len(args) == 1 {
-				return c.hold(cmd.Context(), what, waitLimit, take, func(h store.Held) output.Record {
+				return c.hold(cmd.Context(), what, waitLimit, take, func(h held) output.Record {
 					return output.Record{{Name: "name", Value: args[0]}, {Name: "token", Value: h.Token}}
 				})
 			}
@@ -138,7 +133,7 @@ func (a *app) runJob(j *job.Job) (job.Result, error) {
 }
 
 // runHeld runs a job while a lock is held, and then releases the lock.
-func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h store.Held) error {
+func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h held) error {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	j.Signals, j.End = signals, h.Lost

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/term"
 
 	"github.com/kvd-db/kvd/internal/cli/shell"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/cli/terminal"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -31,7 +30,8 @@ func Main() int {
 		args:      os.Args,
 		defaults:  defaultsOf(os.Getenv),
 		lookupEnv: os.LookupEnv,
-		connect:   store.Open,
+		connect:   connect,
+		adminOf:   adminOf,
 		edit: func(complete lineCompleter) (editor, error) {
 			return terminal.Open(terminal.HistoryPath(os.LookupEnv), complete)
 		},

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -38,7 +37,7 @@ func newMoveReplica(c *invocation) *cobra.Command {
 				return usage("specify both nodes: use move-replica PARTITION FROM TO, or --from and --to")
 			}
 			m := &replicaMove{partition: p, step: c.globals.timeout / 4}
-			if err := c.withStore(cmd, func(ctx context.Context, s store.Store) error { return m.check(ctx, s, from, to) }); err != nil {
+			if err := c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error { return m.check(ctx, admin, from, to) }); err != nil {
 				return err
 			}
 			if err := c.await(cmd, "the move may still be in progress: check with kvcli operators", m.poll); err != nil {
@@ -70,17 +69,17 @@ type replicaMove struct {
 
 // check resolves the nodes, and rejects a move that cannot finish or would leave the partition
 // short of a replica.
-func (m *replicaMove) check(ctx context.Context, s store.Store, fromName, toName string) error {
-	from, err := findNode(ctx, s, fromName)
+func (m *replicaMove) check(ctx context.Context, admin clusterAdmin, fromName, toName string) error {
+	from, err := findNode(ctx, admin, fromName)
 	if err != nil {
 		return err
 	}
-	to, err := findNode(ctx, s, toName)
+	to, err := findNode(ctx, admin, toName)
 	if err != nil {
 		return err
 	}
 	m.from, m.to = from.Info.ID, to.Info.ID
-	source, target, err := m.roles(ctx, s)
+	source, target, err := m.roles(ctx, admin)
 	switch {
 	case err != nil:
 		return err
@@ -100,8 +99,8 @@ func (m *replicaMove) check(ctx context.Context, s store.Store, fromName, toName
 
 // roles returns the roles of the partition's replicas on the source and target nodes. A zero role
 // means that the node has no replica.
-func (m *replicaMove) roles(ctx context.Context, s store.Store) (from, to kv.Role, err error) {
-	t, err := s.Topology(ctx, "")
+func (m *replicaMove) roles(ctx context.Context, admin clusterAdmin) (from, to kv.Role, err error) {
+	t, err := admin.Topology(ctx, "")
 	if err != nil {
 		return 0, 0, err
 	}
@@ -116,15 +115,15 @@ func (m *replicaMove) roles(ctx context.Context, s store.Store) (from, to kv.Rol
 
 // poll reports the move's progress. It resends the request until the move is done, because the
 // leader that accepted it may have failed.
-func (m *replicaMove) poll(ctx context.Context, s store.Store) (progress, error) {
+func (m *replicaMove) poll(ctx context.Context, admin clusterAdmin) (progress, error) {
 	var refused error
 	if !m.answered {
 		step, cancel := context.WithTimeout(ctx, m.step)
-		refused = s.MoveReplica(step, m.partition, m.from, m.to)
+		refused = admin.ChangeReplicas(step, m.partition, m.to, m.from)
 		cancel()
 		m.answered = refused == nil
 	}
-	source, target, err := m.roles(ctx, s)
+	source, target, err := m.roles(ctx, admin)
 	switch {
 	case err != nil:
 		return progress{}, err
@@ -135,7 +134,7 @@ func (m *replicaMove) poll(ctx context.Context, s store.Store) (progress, error)
 	case target == 0 || !transient(refused):
 		return progress{}, refused
 	}
-	to, err := findNode(ctx, s, fmt.Sprint(m.to))
+	to, err := findNode(ctx, admin, fmt.Sprint(m.to))
 	text := fmt.Sprintf("partition %d is moving to node %d, which is %v", m.partition, m.to, to.Liveness)
 	return progress{moving: target == kv.RoleLearner && to.Liveness == kv.NodeLive, text: text}, err
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -34,8 +33,8 @@ func newPartitions(c *invocation) *cobra.Command {
 			if err := view.check(cmd.Flags()); err != nil {
 				return err
 			}
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				t, ages, lost, err := c.partitions(ctx, cmd, s)
+			return c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error {
+				t, ages, lost, err := c.partitions(ctx, cmd, admin)
 				if err != nil {
 					return err
 				}
@@ -60,16 +59,16 @@ func newPartitions(c *invocation) *cobra.Command {
 
 // partitions returns the topology and the lag of each replica. If the core has no leader, it
 // returns the stale information known to the nodes, and lost holds the error.
-func (c *invocation) partitions(ctx context.Context, cmd *cobra.Command, s store.Store) (t *kv.Topology, ages closedAges, lost, err error) {
+func (c *invocation) partitions(ctx context.Context, cmd *cobra.Command, admin clusterAdmin) (t *kv.Topology, ages closedAges, lost, err error) {
 	soon, cancel := withCoreTimeout(ctx)
 	defer cancel()
-	switch t, err = c.topology(soon, cmd, s.Placement); {
+	switch t, err = c.topology(soon, cmd, admin.Placement); {
 	case err == nil:
-		return t, fetchClosedAges(ctx, s), nil, nil
+		return t, fetchClosedAges(ctx, admin), nil, nil
 	case t == nil || !t.Stale:
 		return nil, nil, nil, err
 	}
-	if local, bad := s.Local(ctx); bad == nil {
+	if local, bad := admin.Local(ctx); bad == nil {
 		ages = agesOf(local.Nodes)
 	}
 	return t, ages, err, nil
@@ -111,10 +110,10 @@ const closedTimeout = 2 * time.Second
 
 // fetchClosedAges queries all live nodes for their closed timestamps. It skips nodes that do not
 // respond.
-func fetchClosedAges(ctx context.Context, s store.Store) closedAges {
-	ctx, cancel := context.WithTimeout(ctx, closedTimeout+linksRoundTrips*store.Distance(s))
+func fetchClosedAges(ctx context.Context, admin clusterAdmin) closedAges {
+	ctx, cancel := context.WithTimeout(ctx, closedTimeout+linksRoundTrips*admin.Router().Distance())
 	defer cancel()
-	st, err := s.Status(ctx)
+	st, err := admin.Status(ctx)
 	if err != nil {
 		return nil
 	}
@@ -123,7 +122,7 @@ func fetchClosedAges(ctx context.Context, s store.Store) closedAges {
 	for i := range st.Nodes {
 		if n := &st.Nodes[i]; n.Liveness == kv.NodeLive {
 			asking.Go(func() {
-				if a, err := s.NodeStatus(ctx, n.Info.ID); err == nil {
+				if a, err := admin.NodeStatus(ctx, n.Info.ID); err == nil {
 					answers[i] = a
 				}
 			})

@@ -7,13 +7,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // changing is a cluster that changes as a test says: by the time since it began. Node 4 is the one that is given duties.
 type changing struct {
-	store.Store
+	clusterAdmin
 	began      time.Time
 	duty       kv.Duty
 	node       func(*kv.NodeReport, time.Duration) error
@@ -22,12 +22,13 @@ type changing struct {
 	events     func(kv.EventsQuery) ([]kv.Event, error)
 }
 
-// withChanging runs a test in virtual time.
+// withChanging runs a test in virtual time, in which its commands must not use the network.
 func withChanging(t *testing.T, test func(*testing.T, *testApp, *changing)) {
+	a, cluster := newScriptedApp(t)
+	a.defaults.timeout = 5 * time.Second
 	synctest.Test(t, func(t *testing.T) {
-		a := newTestApp("")
-		c := &changing{Store: a.fake, began: time.Now()}
-		a.connect = func(context.Context, string, store.Options) (store.Store, error) { return c, nil }
+		c := &changing{clusterAdmin: cluster, began: time.Now()}
+		a.adminOf = func(*client.Client) clusterAdmin { return c }
 		test(t, a, c)
 	})
 }
@@ -38,12 +39,12 @@ func (c *changing) SetDuty(_ context.Context, _ kv.NodeID, d kv.Duty) error {
 }
 
 func (c *changing) Status(ctx context.Context) (*kv.Status, error) {
-	s, err := c.Store.Status(ctx)
+	s, err := c.clusterAdmin.Status(ctx)
 	n := kv.NodeReport{Info: kv.NodeInfo{ID: 4, Address: "db4:7411"}, Liveness: kv.NodeLive, Duty: c.duty}
 	if c.node != nil {
 		err = c.node(&n, time.Since(c.began))
 	}
-	s.Nodes, s.Version = append(s.Nodes, n), kv.VersionFloor
+	s.Nodes = append(s.Nodes, n)
 	return s, err
 }
 
@@ -55,7 +56,7 @@ func (c *changing) Operators(context.Context) (all []kv.OperatorStatus, _ error)
 }
 
 func (c *changing) Topology(ctx context.Context, keyspace string) (*kv.Topology, error) {
-	t, err := c.Store.Topology(ctx, keyspace)
+	t, err := c.clusterAdmin.Topology(ctx, keyspace)
 	t.Partitions = c.partitions(time.Since(c.began))
 	return t, err
 }
@@ -68,7 +69,7 @@ func (c *changing) Events(_ context.Context, q kv.EventsQuery) ([]kv.Event, erro
 	return c.events(q)
 }
 
-func (*changing) MoveReplica(ctx context.Context, _ kv.PartitionID, _, _ kv.NodeID) error {
+func (*changing) ChangeReplicas(ctx context.Context, _ kv.PartitionID, _, _ kv.NodeID) error {
 	<-ctx.Done()
 	return kv.Errorf(kv.Ambiguous, "it goes on")
 }
@@ -135,7 +136,13 @@ func TestDuties(t *testing.T) {
 			t.Fatalf("a refused command has made the node %v", c.duty)
 		}
 		a.says(t, "drain 4 -o raw", exitOK, "drained")
-		a.says(t, "status", exitOK, "kvcli drain 4 --undo", "kvcli decommission 3 --lost", "partitions --unhealthy")
+		st, _ := c.Status(t.Context())
+		advice := strings.Join(adviceOn(st, nil), "\n")
+		for _, want := range []string{"kvcli drain 4 --undo", "kvcli decommission 3 --lost", "partitions --unhealthy"} {
+			if !strings.Contains(advice, want) {
+				t.Errorf("the advice lacks %q: %s", want, advice)
+			}
+		}
 		c.node = func(n *kv.NodeReport, at time.Duration) error {
 			if n.Left = []string{"no node has room"}; at > stallDefault+5*time.Second {
 				n.Duty = kv.DutyActive
@@ -194,7 +201,8 @@ func TestFollowEvents(t *testing.T) {
 }
 
 func TestPartitionViews(t *testing.T) {
-	newTestApp("").says(t, "partitions --unhealthy", exitError, "upgrade all nodes")
+	withoutDetails, _ := newScriptedApp(t)
+	withoutDetails.says(t, "partitions --unhealthy", exitError, "upgrade all nodes")
 	withChanging(t, func(t *testing.T, a *testApp, c *changing) {
 		c.partitions = func(time.Duration) []kv.PartitionInfo {
 			all := []kv.PartitionInfo{partitionOn(10), partitionOn(11), partitionOn(12)}
@@ -214,7 +222,7 @@ func TestPartitionViews(t *testing.T) {
 		}
 		a.says(t, "partitions --hot -o table", exitOK, "hot key  visits")
 		a.says(t, "partitions --why -o table", exitOK, "node 2 was full")
-		a.says(t, "locate k", exitOK, `"reason":"node 2 was full"`)
+		a.says(t, "locate k --keyspace default", exitOK, `"reason":"node 2 was full"`)
 	})
 }
 

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -10,51 +9,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
-	"google.golang.org/grpc"
-
-	"github.com/kvd-db/kvd/internal/cli/store"
-	"github.com/kvd-db/kvd/internal/host"
-	"github.com/kvd-db/kvd/internal/server"
-	"github.com/kvd-db/kvd/internal/transport/mux"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// startNode starts a cluster of one, with a real disk and a real port, and returns its address.
-func startNode(t *testing.T) string {
-	t.Helper()
-	var clients *server.Server
-	h, err := host.Open(host.Options{
-		Data: t.TempDir(), Listen: "127.0.0.1:0",
-		Storage: host.Storage{CacheBytes: 8 << 20, MemTableBytes: 4 << 20, EntryCacheBytes: 4 << 20, LogSegmentBytes: 4 << 20, ReserveBytes: 1 << 20},
-		Log:     hclog.NewNullLogger(),
-		Services: func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
-			clients = server.Register(r, h, server.Options{})
-			return clients.Protocols()
-		},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = clients.Close()
-		if err := h.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	if err := h.Start(ctx); err != nil {
-		t.Fatal(err)
-	}
-	return h.Address()
-}
-
-// newRealApp is an app whose cluster is a real one.
+// newRealApp is an app that connects to its target as kvcli does.
 func newRealApp(t *testing.T, address string) *testApp {
 	a := newTestApp("")
 	a.defaults.target = address
-	a.connect = store.Open
+	a.connect = connect
 	t.Cleanup(a.close)
 	return a
 }
@@ -64,7 +26,7 @@ func TestRealCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a node")
 	}
-	address := startNode(t)
+	address := startNode(t).Address()
 	waitUntilServing(t, newRealApp(t, address))
 	a := newRealApp(t, address)
 	for _, c := range []struct {
@@ -255,7 +217,7 @@ func TestRealTransactions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a node")
 	}
-	address := startNode(t)
+	address := startNode(t).Address()
 	waitUntilServing(t, newRealApp(t, address))
 	ada, bob := newRealApp(t, address), newRealApp(t, address)
 	bob.must(t, "keyspace", "create", "r", "--split-at", "g,p")
@@ -323,7 +285,7 @@ func TestDropOfInternalKeyspace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a node")
 	}
-	a := newRealApp(t, startNode(t))
+	a := newRealApp(t, startNode(t).Address())
 	waitUntilServing(t, a)
 	for range 2 {
 		a.must(t, "put", "k", "v", "--ttl", "1h")

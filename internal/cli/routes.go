@@ -6,25 +6,20 @@ import (
 	"sync"
 
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // routeFields lists the live nodes that this client reaches only through a relay, and those that it
 // does not reach at all. Empty fields are omitted.
-func routeFields(ctx context.Context, s store.Store, st *kv.Status) (fields output.Record) {
-	native := store.Native(s)
-	if native == nil {
-		return nil
-	}
+func routeFields(ctx context.Context, admin clusterAdmin, st *kv.Status) (fields output.Record) {
 	ctx, cancel := context.WithTimeout(ctx, router.SilenceMax)
 	defer cancel()
 	isRelayed, errs := make([]bool, len(st.Nodes)), make([]*kv.Error, len(st.Nodes))
 	var probes sync.WaitGroup
 	for i, n := range st.Nodes {
 		if n.Liveness == kv.NodeLive {
-			probes.Go(func() { isRelayed[i], errs[i] = native.Admin().Router().Probe(ctx, n.Info.Address) })
+			probes.Go(func() { isRelayed[i], errs[i] = admin.Router().Probe(ctx, n.Info.Address) })
 		}
 	}
 	probes.Wait()

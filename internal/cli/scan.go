@@ -7,8 +7,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -30,7 +32,7 @@ func (r *rangeFlags) addEnds(f *pflag.FlagSet) {
 }
 
 // read returns the intersection of the optional PREFIX argument and the range given by the flags.
-func (r *rangeFlags) read(c *invocation, cmd *cobra.Command, args []string) (out store.Range, err error) {
+func (r *rangeFlags) read(c *invocation, cmd *cobra.Command, args []string) (out query.Range, err error) {
 	if out.Bound, err = r.bound.bound(); err != nil {
 		return out, err
 	}
@@ -90,7 +92,7 @@ func newScan(c *invocation) *cobra.Command {
 		defer cancel()
 		d, err := c.data(ctx)
 		if err == nil {
-			err = printAll(c, d.Scan(ctx, r), func(p store.Pair) output.Record { return c.rowOf(p, keysOnly) }, touch)
+			err = printAll(c, d.Scan(ctx, r), func(p client.Pair) output.Record { return c.rowOf(p, keysOnly) }, touch)
 		}
 		return cause(ctx, err)
 	}
@@ -98,7 +100,7 @@ func newScan(c *invocation) *cobra.Command {
 }
 
 // rowOf returns the output row for one pair of a scan. The raw format omits the version.
-func (c *invocation) rowOf(p store.Pair, keysOnly bool) output.Record {
+func (c *invocation) rowOf(p client.Pair, keysOnly bool) output.Record {
 	rec := pairRecord(p)
 	switch {
 	case keysOnly && c.format == output.Raw:
@@ -123,7 +125,7 @@ func newCount(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
+			return c.withData(cmd, func(ctx context.Context, d opentx.Data) error {
 				n, err := d.Count(ctx, r)
 				if err != nil {
 					return err

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -31,8 +31,8 @@ func newSlow(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{Use: "slow", Short: "List recent slow requests with a breakdown of their time", Long: slowLong, Args: exactly()}
 	limit := cmd.Flags().Uint("limit", 0, "`N` maximum number of rows to list; 0 lists all")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-			told, err := s.Slow(ctx)
+		return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+			told, err := db.Admin().Slow(ctx)
 			if err != nil {
 				return err
 			}
@@ -55,7 +55,7 @@ func newSlow(c *invocation) *cobra.Command {
 	return cmd
 }
 
-func (c *invocation) newestSlow(told *store.Local) (all []slowAt) {
+func (c *invocation) newestSlow(told *client.Local) (all []slowAt) {
 	answered := map[kv.NodeID]bool{}
 	for _, n := range told.Nodes {
 		answered[n.Info.ID] = true

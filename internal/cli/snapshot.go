@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/backup"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/cli/transfer"
 	"github.com/kvd-db/kvd/internal/etcd/snapshot"
 	"github.com/kvd-db/kvd/kv"
@@ -51,12 +51,12 @@ func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions b
 	}
 	opening, cancel := c.within(cmd.Context())
 	defer cancel()
-	s, err := c.store(opening)
+	db, err := c.client(opening)
 	if err == nil {
-		err = c.prepareImport(opening, s, auth)
+		err = c.prepareImport(opening, db, auth)
 	}
 	if err == nil {
-		s, err = store.Pin(opening, s)
+		db, err = pin(opening, db)
 	}
 	if err != nil {
 		return cause(opening, err)
@@ -65,7 +65,7 @@ func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions b
 		return err
 	}
 	h.End = c.endImport(revisions, retryFor)
-	sum, err := transfer.ImportHistory(cmd.Context(), s, h, transfer.Options{RetryFor: retryFor, OpTimeout: c.globals.timeout, Progress: writing.show})
+	sum, err := transfer.ImportHistory(cmd.Context(), db.Admin(), h, transfer.Options{RetryFor: retryFor, OpTimeout: c.globals.timeout, Progress: writing.show})
 	writing.clear()
 	c.note = plural(sum.Keys, "change")
 	r := summaryRecord(sum, "imported")
@@ -93,11 +93,11 @@ func checkStopped(path string) error {
 
 // emptyKeyspace ensures that an empty revisioned keyspace with the given name exists. It drops and
 // recreates a keyspace left by an unfinished import, and rejects a keyspace that is in use.
-func emptyKeyspace(ctx context.Context, s store.Store, name string) error {
-	a, err := s.History(ctx)
+func emptyKeyspace(ctx context.Context, db *client.Client, name string) error {
+	a, err := db.Admin().History(ctx)
 	switch {
 	case err == nil && a.State.Importing:
-		if err := s.DropKeyspace(ctx, name); err != nil {
+		if err := db.Admin().DropKeyspace(ctx, name); err != nil {
 			return err
 		}
 	case err == nil && a.Revision > 1:
@@ -105,7 +105,7 @@ func emptyKeyspace(ctx context.Context, s store.Store, name string) error {
 	case err == nil || kv.KindOf(err) != kv.NotFound:
 		return err
 	}
-	err = s.CreateKeyspace(ctx, kv.CreateKeyspace{Name: name, Scheme: kv.SchemeRevisioned, Partitions: 1})
+	err = db.Admin().CreateKeyspace(ctx, name, client.Revisioned())
 	if kv.KindOf(err) == kv.Exists { // a node that serves it to etcd clients created it first
 		return nil
 	}
@@ -139,30 +139,26 @@ func (c *invocation) reportNotImported(file *snapshot.File, skipUsers bool) erro
 // prepareImport creates the empty keyspace and gives it the file's users, so that no imported key
 // is ever unprotected. If the file has none, the keyspace keeps the users that it had, even if it
 // has to be recreated.
-func (c *invocation) prepareImport(ctx context.Context, s store.Store, auth *kv.EtcdAuth) error {
+func (c *invocation) prepareImport(ctx context.Context, db *client.Client, auth *kv.EtcdAuth) error {
 	name, done := c.globals.keyspace, "imported"
-	keeper, ok := s.(store.EtcdAuthKeeper)
-	if ok && auth.Empty() {
+	if auth.Empty() {
 		var err error
-		auth, err = keeper.EtcdAuth(ctx, name)
+		auth, err = db.Admin().EtcdAuth(ctx, name)
 		if kv.KindOf(err) == kv.NotFound { // a new keyspace can inherit the users of a dropped one
-			if err := emptyKeyspace(ctx, s, name); err != nil {
+			if err := emptyKeyspace(ctx, db, name); err != nil {
 				return err
 			}
-			auth, err = keeper.EtcdAuth(ctx, name)
+			auth, err = db.Admin().EtcdAuth(ctx, name)
 		}
 		if err != nil {
 			return err
 		}
 		done = "kept the keyspace's"
 	}
-	if err := emptyKeyspace(ctx, s, name); err != nil || auth.Empty() {
+	if err := emptyKeyspace(ctx, db, name); err != nil || auth.Empty() {
 		return err
 	}
-	if !ok {
-		return kv.Errorf(kv.Invalid, "this store cannot keep etcd users; %s", skipUsersAdvice)
-	}
-	if err := keeper.SetEtcdAuth(ctx, name, auth); err != nil {
+	if err := db.Admin().SetEtcdAuth(ctx, name, auth); err != nil {
 		return fmt.Errorf("cannot import the etcd users: %w; %s", err, skipUsersAdvice)
 	}
 	state := "disabled"

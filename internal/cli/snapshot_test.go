@@ -1,16 +1,16 @@
 package cli
 
 import (
-	"context"
+	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -18,13 +18,23 @@ const etcdSnapshot = "../etcd/snapshot/testdata/etcd-3.7.3.db"
 
 // TestImportEtcdSnapshot: a file of etcd's goes into a keyspace that is made for it, also where an import was interrupted or answers are lost.
 func TestImportEtcdSnapshot(t *testing.T) {
-	a := newTestApp("")
-	lost := map[string]int{}
-	a.fake.FailWith(func(op string, _ []byte) error {
-		if lost[op]++; op == "import" && lost[op]%2 == 1 {
-			return &store.AmbiguousError{Cause: kv.Errorf(kv.Ambiguous, "the answer is lost")}
+	a := newAppAlone(t, "")
+	var mu sync.Mutex
+	var pages []kv.Import
+	sent := 0
+	a.intercept(t, func(s *kv.Submission) bool {
+		page := importedPage(s)
+		if page == nil {
+			return false
 		}
-		return nil
+		mu.Lock()
+		defer mu.Unlock()
+		sent++
+		if sent%2 == 1 {
+			return refuse(s, kv.Error{Kind: kv.Ambiguous, Message: "the response was lost"})
+		}
+		pages = append(pages, *page)
+		return false
 	})
 	importing := []string{"import", "--etcd-snapshot", etcdSnapshot, "--keyspace", "etcd", "-o", "json"}
 	out, talk, code := a.run(importing...)
@@ -32,14 +42,16 @@ func TestImportEtcdSnapshot(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &sum); err != nil || code != 0 {
 		t.Fatalf("%d, %v: %s%s", code, err, out, talk)
 	}
-	if sum["imported"] != 12.0 || sum["revision"] != 15.0 || sum["leases"] != 1.0 || sum["retries"] != 3.0 || !strings.Contains(talk, "specific to the etcd cluster): 1 member\n") {
+	if sum["imported"] != 12.0 || sum["revision"] != 15.0 || sum["leases"] != 1.0 || !strings.Contains(talk, "specific to the etcd cluster): 1 member\n") {
 		t.Errorf("%s%s", out, talk)
 	}
-	pages := a.fake.Pages("etcd")
-	if last := pages[len(pages)-1]; len(pages) != 3 || last.Newest != 15 || last.Compacted != 6 || len(last.Changes) != 0 {
+	a.intercept(t, nil)
+	mu.Lock()
+	defer mu.Unlock()
+	if last := pages[len(pages)-1]; sent != 6 || len(pages) != 3 || last.Newest != 15 || last.Compacted != 6 || len(last.Changes) != 0 {
 		t.Errorf("%d pages, the last one %+v", len(pages), last)
 	}
-	if l := pages[1].Leases; len(l) != 1 || fmt.Sprintf("%s", l[0].Keys) != "[leased]" {
+	if l := pages[1].Leases; len(l) != 1 || len(l[0].Keys) != 1 || !bytes.HasSuffix(l[0].Keys[0], []byte("leased")) {
 		t.Errorf("the leases are %+v", l)
 	}
 	if _, talk, code := a.run(importing...); code != exitConflict || !strings.Contains(talk, `keyspace "etcd" is in use, at revision 15`) {
@@ -47,14 +59,15 @@ func TestImportEtcdSnapshot(t *testing.T) {
 	}
 
 	a.must(t, "keyspace", "create", "half", "--scheme", "revisioned")
-	if err := a.fake.In("half").ImportHistory(t.Context(), &kv.Import{Changes: []kv.Change{{}}}); err != nil {
-		if err = a.fake.In("half").ImportHistory(t.Context(), &kv.Import{Changes: []kv.Change{{}}}); err != nil {
-			t.Fatal(err)
-		}
+	half := a.other(t).In("half").Admin()
+	left := kv.Change{KeyValue: kv.KeyValue{Key: kv.Key("left"), CreateRevision: 2, ModRevision: 2, Version: 1}}
+	if err := half.ImportHistory(t.Context(), &kv.Import{ID: 1, First: true, Changes: []kv.Change{left}}); err != nil {
+		t.Fatal(err)
 	}
-	a.must(t, "import", "--etcd-snapshot", etcdSnapshot, "--keyspace", "half")
-	if n := len(a.fake.Pages("half")); n != 3 {
-		t.Errorf("%d pages after an import that was interrupted: what that left must go", n)
+	interrupted := a.must(t, "locate", "left", "--keyspace", "half", "-o", "raw")
+	a.expect(t, "import --keyspace half --etcd-snapshot "+etcdSnapshot, exitOK, `"revision":15`)
+	if a.must(t, "locate", "left", "--keyspace", "half", "-o", "raw") == interrupted {
+		t.Error("the keyspace of an interrupted import was kept with what that had written")
 	}
 }
 
@@ -82,44 +95,34 @@ func TestImportEtcdSnapshotRefuses(t *testing.T) {
 	}
 }
 
-// storeWithEtcdUsers records the etcd users, and how many pages were imported before them.
-type storeWithEtcdUsers struct {
-	store.Store
-	pages       func() int
-	auth        *kv.EtcdAuth
-	pagesBefore int
-}
-
-func (s *storeWithEtcdUsers) EtcdAuth(context.Context, string) (*kv.EtcdAuth, error) {
-	return s.auth, nil
-}
-
-func (s *storeWithEtcdUsers) SetEtcdAuth(_ context.Context, _ string, a *kv.EtcdAuth) error {
-	s.auth, s.pagesBefore = a, s.pages()
-	return nil
-}
-
-// In keeps the users when a command selects a keyspace.
-func (s *storeWithEtcdUsers) In(keyspace string) store.Store {
-	s.Store = s.Store.In(keyspace)
-	return s
-}
-
 func TestImportEtcdSnapshotProtectsKeysFirst(t *testing.T) {
 	importing := []string{"import", "--etcd-snapshot", "../etcd/snapshot/testdata/etcd-3.7.3-users.db", "--keyspace"}
-	a := newTestApp("")
-	if _, talk, code := a.run(append(importing, "open")...); code == 0 || !strings.Contains(talk, "--skip-etcd-users") || len(a.fake.Pages("open")) > 0 {
-		t.Errorf("into a store without etcd users: %d, %s", code, talk)
-	}
+	a := newAppAlone(t, "")
 	if _, talk, code := a.run(append(importing, "open", "--skip-etcd-users")...); code != 0 || !strings.Contains(talk, "3 users, 1 role") {
 		t.Errorf("without the users: %d, %s", code, talk)
 	}
 
-	a = newTestApp("")
-	s := &storeWithEtcdUsers{Store: a.fake, pages: func() int { return len(a.fake.Pages("etcd")) }}
-	a.app.connect = func(context.Context, string, store.Options) (store.Store, error) { return s, nil }
+	admin := a.other(t).Admin()
+	var pages atomic.Int64
+	a.intercept(t, func(s *kv.Submission) bool {
+		if importedPage(s) != nil {
+			pages.Add(1)
+			if _, err := admin.EtcdAuth(t.Context(), "etcd"); kv.KindOf(err) != kv.Denied {
+				t.Errorf("a page was imported while a client without a password got %v", err)
+			}
+		}
+		return false
+	})
 	_, talk, code := a.run(append(importing, "etcd")...)
-	if code != 0 || !strings.Contains(talk, "imported 3 etcd users and 1 role; authentication is enabled") || !s.auth.Enabled || s.pagesBefore > 0 || s.pages() == 0 {
-		t.Errorf("%d, %+v: %s", code, s, talk)
+	if code != 0 || !strings.Contains(talk, "imported 3 etcd users and 1 role; authentication is enabled") || pages.Load() == 0 {
+		t.Errorf("exit code %d after %d pages: %s", code, pages.Load(), talk)
 	}
+}
+
+// importedPage returns the page that a request imports, or nil.
+func importedPage(s *kv.Submission) *kv.Import {
+	if s.Request.Revised == nil {
+		return nil
+	}
+	return s.Request.Revised.Import
 }

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -25,8 +25,8 @@ func newSplit(c *invocation) *cobra.Command {
 		Args:              atLeastOne("KEY"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return eachBoundary(c, cmd, args, "split", func(ctx context.Context, s store.Store, key []byte) (output.Record, error) {
-				sides, err := s.Split(ctx, key)
+			return eachBoundary(c, cmd, args, "split", func(ctx context.Context, db *client.Client, key []byte) (output.Record, error) {
+				sides, err := db.Admin().Split(ctx, key)
 				return splitRecord(key, sides), err
 			})
 		},
@@ -40,11 +40,6 @@ must be healthy.
 Small, idle partitions merge automatically, except at boundaries that were requested with split or
 keyspace create, or that are older than cluster version 10. Hash buckets never merge.`
 
-// merger is implemented by store.Client, but other Stores need not implement it.
-type merger interface {
-	Merge(ctx context.Context, key []byte) (kv.PartitionInfo, error)
-}
-
 func newMerge(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:               "merge KEY...",
@@ -53,12 +48,8 @@ func newMerge(c *invocation) *cobra.Command {
 		Args:              atLeastOne("KEY"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return eachBoundary(c, cmd, args, "merged", func(ctx context.Context, s store.Store, key []byte) (output.Record, error) {
-				m, ok := s.(merger)
-				if !ok {
-					return nil, usage("this connection cannot merge partitions")
-				}
-				p, err := m.Merge(ctx, key)
+			return eachBoundary(c, cmd, args, "merged", func(ctx context.Context, db *client.Client, key []byte) (output.Record, error) {
+				p, err := db.Admin().Merge(ctx, key)
 				if err != nil {
 					return nil, err
 				}
@@ -73,7 +64,7 @@ func newMerge(c *invocation) *cobra.Command {
 }
 
 // eachBoundary validates all keys, and then calls change for each and prints its row.
-func eachBoundary(c *invocation, cmd *cobra.Command, args []string, done string, change func(context.Context, store.Store, []byte) (output.Record, error)) error {
+func eachBoundary(c *invocation, cmd *cobra.Command, args []string, done string, change func(context.Context, *client.Client, []byte) (output.Record, error)) error {
 	keys, err := c.parse(args...)
 	if err != nil {
 		return err
@@ -85,8 +76,8 @@ func eachBoundary(c *invocation, cmd *cobra.Command, args []string, done string,
 	}
 	l := c.list()
 	for _, key := range keys {
-		err := c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-			row, err := change(ctx, s, key)
+		err := c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+			row, err := change(ctx, db, key)
 			if err != nil {
 				return err
 			}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/client"
 )
 
 func TestTargetPrecedence(t *testing.T) {
@@ -20,9 +20,9 @@ func TestTargetPrecedence(t *testing.T) {
 	} {
 		a, got := newTestApp("put k v\n"), ""
 		a.defaults.certs, a.defaults.login.token = "env", "env"
-		a.connect = func(_ context.Context, _ string, o store.Options) (store.Store, error) {
+		a.connect = func(ctx context.Context, _ string, o connectOptions) (*client.Client, error) {
 			got = o.Certs + "," + o.Token + "," + o.TokenFile
-			return a.fake, nil
+			return a.open(ctx, connectOptions{Log: o.Log})
 		}
 		if a.must(t, strings.Fields(line)...); got != want {
 			t.Errorf("%s: the certificates, token and token file are %s, want %s", line, got, want)
@@ -34,7 +34,7 @@ func TestTargetHidesSecrets(t *testing.T) {
 	for _, target := range []string{"kvd://app:hunter2@127.0.0.1:1", "kvd://127.0.0.1:1?cluster_id=hunter2"} {
 		for line, want := range map[string]int{"get k --verbose": exitUsage, "--help": 0, "get --help": 0} {
 			a := newTestApp("")
-			a.defaults.target, a.connect = target, store.Open
+			a.defaults.target, a.connect = target, connect
 			if out, talk, code := a.run(strings.Fields(line)...); code != want || strings.Contains(out+talk, "hunter2") {
 				t.Errorf("%s with %s: exit code %d: %s%s", line, target, code, out, talk)
 			}

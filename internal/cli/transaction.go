@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -60,8 +60,8 @@ func newBegin(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withStore(cmd, func(ctx context.Context, _ store.Store) error {
-				return c.begin(store.WithPriority(ctx, client.Priority(priority)), readOnly, b)
+			return c.withClient(cmd, func(ctx context.Context, _ *client.Client) error {
+				return c.begin(ctx, readOnly, b, client.Priority(priority))
 			})
 		},
 	}
@@ -78,7 +78,7 @@ func completeBegin(_ *cobra.Command, args []string, _ string) ([]string, cobra.S
 }
 
 // parseBegin parses the arguments of begin: none, "ro", or "ro at TIME".
-func parseBegin(args []string) (readOnly bool, b store.Bound, err error) {
+func parseBegin(args []string) (readOnly bool, b query.Bound, err error) {
 	switch {
 	case len(args) == 0:
 		return false, b, nil
@@ -91,7 +91,7 @@ func parseBegin(args []string) (readOnly bool, b store.Bound, err error) {
 		if d > 0 {
 			return false, b, usage("%q: cannot read a state in the future; for a time in the past, write -%v", args[2], d)
 		}
-		return true, store.Bound{StaleBy: -d}, nil
+		return true, query.Bound{StaleBy: -d}, nil
 	}
 	b.At, err = parseTimestamp(args[2])
 	return true, b, err
@@ -123,12 +123,12 @@ func (c *invocation) discardFailed(ctx context.Context) error {
 
 // begin opens a transaction in the connection's default keyspace. Later commands can select other
 // keyspaces.
-func (c *invocation) begin(ctx context.Context, readOnly bool, b store.Bound) (err error) {
+func (c *invocation) begin(ctx context.Context, readOnly bool, b query.Bound, p client.Priority) (err error) {
 	var s *opentx.Session
 	if readOnly {
-		s, err = opentx.BeginReadOnly(ctx, c.app.connection.store, b)
+		s, err = opentx.BeginReadOnly(ctx, c.app.connection.db, b)
 	} else {
-		s, err = opentx.Begin(ctx, c.app.connection.store)
+		s, err = opentx.Begin(ctx, c.app.connection.db, p)
 	}
 	if err != nil {
 		return err
@@ -180,7 +180,7 @@ Exit code 6 means that the response was lost; the error message contains the tok
 		RunE: c.inTransaction(func(cmd *cobra.Command, s *opentx.Session) error {
 			ctx, cancel := c.within(cmd.Context())
 			defer cancel()
-			if err := c.app.used.check(ctx, c.app.connection.store); err != nil && !s.ReadOnly() {
+			if err := c.app.used.check(ctx, c.app.connection.db); err != nil && !s.ReadOnly() {
 				return err
 			}
 			done, err := s.Commit(ctx)
@@ -207,15 +207,15 @@ func (e *refusedError) Error() string { return e.cause.Error() }
 // Unwrap returns the commit's error.
 func (e *refusedError) Unwrap() error { return e.cause }
 
-func committed(s *opentx.Session, done store.Commit) output.Record {
+func committed(s *opentx.Session, done client.Commit) output.Record {
 	if s.ReadOnly() {
-		return output.Record{{Name: "version", Value: done.Version}, {Name: "read_only", Value: true}}
+		return output.Record{{Name: "version", Value: done.Timestamp}, {Name: "read_only", Value: true}}
 	}
 	return output.Record{
-		{Name: "version", Value: done.Version},
+		{Name: "version", Value: done.Timestamp},
 		{Name: "id", Value: done.ID.String()},
-		{Name: "reads", Value: done.Stats.Reads},
-		{Name: "writes", Value: done.Stats.Writes},
+		{Name: "reads", Value: done.Stats.ReadKeys},
+		{Name: "writes", Value: done.Stats.WrittenKeys},
 		{Name: "partitions", Value: done.Stats.Partitions},
 		{Name: "one_phase", Value: done.Stats.OnePhase},
 	}
@@ -251,7 +251,7 @@ The transaction is then marked as failed; use rollback to end it.`,
 			ctx, touch, cancel := c.idle(cmd.Context())
 			defer cancel()
 			n, err := s.Retry(ctx, touch)
-			if err = cmp.Or(c.app.used.check(ctx, c.app.connection.store), err); err != nil {
+			if err = cmp.Or(c.app.used.check(ctx, c.app.connection.db), err); err != nil {
 				return cause(ctx, err)
 			}
 			return c.event(output.Record{{Name: "id", Value: s.ID().String()}, {Name: "commands", Value: n}})
@@ -282,16 +282,12 @@ func (a *app) abandon() error {
 // attempt to them, so retry would otherwise replay the writes in a new keyspace of the same name.
 type usedKeyspaces map[string]kv.KeyspaceID
 
-// add records the keyspace of s, and fails if its name has been reused since. The cached ID is
+// add records the keyspace of db, and fails if its name has been reused since. The cached ID is
 // enough, because a request with a stale ID fails.
-func (u usedKeyspaces) add(ctx context.Context, s store.Store) error {
-	c, ok := s.(*store.Client)
-	if !ok {
-		return nil
-	}
+func (u usedKeyspaces) add(ctx context.Context, db *client.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, timeCheckMax) // buffering a write must work during an outage
 	defer cancel()
-	if ks, err := c.Router().Keyspace(ctx, c.Keyspace()); err == nil { // otherwise the read or commit fails
+	if ks, err := db.Admin().Router().Keyspace(ctx, db.Keyspace()); err == nil { // otherwise the read or commit fails
 		if u[ks.Name] = cmp.Or(u[ks.Name], ks.ID); u[ks.Name] != ks.ID {
 			return kv.Errorf(kv.NotFound, "keyspace %q was dropped and created again during the transaction: rollback and begin again", ks.Name)
 		}
@@ -300,9 +296,9 @@ func (u usedKeyspaces) add(ctx context.Context, s store.Store) error {
 }
 
 // check fails if the name of any recorded keyspace has been reused.
-func (u usedKeyspaces) check(ctx context.Context, s store.Store) (err error) {
+func (u usedKeyspaces) check(ctx context.Context, db *client.Client) (err error) {
 	for name := range u {
-		err = cmp.Or(err, u.add(ctx, s.In(name)))
+		err = cmp.Or(err, u.add(ctx, db.In(name)))
 	}
 	return err
 }

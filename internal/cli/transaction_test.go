@@ -10,40 +10,29 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store/storetest"
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // versionLine is a version alone on a line.
 var versionLine = regexp.MustCompile(`(?m)^[0-9]{18}$`)
 
-// script runs lines and returns what they print and the exit code. before hears of every operation.
-func (ta *testApp) script(before func(op string) error, args []string, lines ...string) (out, talk string, code int) {
+// script runs lines and returns what they print and the exit code.
+func (ta *testApp) script(args []string, lines ...string) (out, talk string, code int) {
 	ta.out.Reset()
 	ta.err.Reset()
 	ta.app.in = strings.NewReader(strings.Join(lines, "\n"))
-	ta.fake.FailWith(func(op string, _ []byte) error { return before(op) })
 	ta.app.mode = modeOnce
 	code = ta.app.report(context.Background(), args)
-	return ta.out.String(), ta.err.String(), code
-}
-
-// once calls a function before the first operation of a name.
-func once(op string, do func()) func(string) error {
-	done := false
-	return func(now string) error {
-		if now == op && !done {
-			done = true
-			do()
-		}
-		return nil
-	}
+	return ta.out.String(), stable(ta.err.String()), code
 }
 
 // overwrite sets a key behind the back of whoever runs.
 func (ta *testApp) overwrite(t *testing.T, key, value string) func() {
+	db := ta.other(t)
 	return func() {
-		if _, err := ta.fake.Put(t.Context(), []byte(key), []byte(value)); err != nil {
+		if _, err := db.Put(t.Context(), []byte(key), []byte(value)); err != nil {
 			t.Error(err)
 		}
 	}
@@ -57,9 +46,9 @@ func TestConflict(t *testing.T) {
 		out, talk  string
 		code       int
 	}{
-		{"overtaken", "a", "2", "begin\nget a\nput b 1\ncommit", "1\n", "line 4: key \"a\" was written", exitConflict},
+		{"overtaken", "a", "2", "begin\nget a\nput b 1\ncommit", "1\n", "line 4: key \"a\": modified after", exitConflict},
 		{"nothing read", "a", "2", "begin\nput a 1\ncommit\nget a", "V\n1\n", "", 0},
-		{"phantom", "user:2", "x", "begin\nscan user:\nput b 1\ncommit", "", "was written after it was read", exitConflict},
+		{"phantom", "user:2", "x", "begin\nscan user:\nput b 1\ncommit", "", "key \"user:2\": modified after", exitConflict},
 		{"retry of what is the same", "a", "1", "begin\nget a\nput b 1\ncommit\nretry\ncommit\nget b", "1\nV\n1\n", "line 4", exitConflict},
 		{"retry of what has changed", "a", "2", "begin\nget a\nput b 1\ncommit\nretry\nget b\nrollback\nget b", "1\n", "line 5: get a returned 1 before but returns 2 now, so the later commands were not run", exitConflict},
 		{"other rows", "user:2", "x", "begin\nscan user:\nput b 1\ncommit\nretry\nrollback", "", "scan user: returned 0 rows before but returns 1 row now", exitConflict},
@@ -76,7 +65,8 @@ func TestConflict(t *testing.T) {
 	} {
 		a := newTestApp("")
 		a.must(t, "put", "a", "1")
-		out, talk, code := a.script(once("commit", a.overwrite(t, c.key, c.value)), []string{"-o", "raw", "--keep-going"}, strings.Split(c.lines, "\n")...)
+		a.beforeCommit(t, 1, a.overwrite(t, c.key, c.value))
+		out, talk, code := a.script([]string{"-o", "raw", "--keep-going"}, strings.Split(c.lines, "\n")...)
 		if got := versionLine.ReplaceAllString(out, "V"); got != c.out || !strings.Contains(talk, c.talk) || c.talk == "" && talk != "" || code != c.code {
 			t.Errorf("%s: printed %q, want %q; said %q, want %q; exit code %d, want %d", c.name, got, c.out, talk, c.talk, code, c.code)
 		}
@@ -89,12 +79,13 @@ func TestConflict(t *testing.T) {
 // A script stops at the conflict, as at every error.
 func TestConflictEndsAScript(t *testing.T) {
 	a := newTestApp("")
-	_, talk, code := a.script(once("commit", a.overwrite(t, "a", "2")), nil, "begin", "get a", "put b 1", "commit", "put c 1")
+	_, talk, code := a.script(nil, "begin", "get a", "put b 1", "commit", "put c 1")
 	if code != exitNotFound {
 		t.Errorf("get of a missing key: exit code %d: %s", code, talk)
 	}
 	a.must(t, "put", "a", "1")
-	_, talk, code = a.script(once("commit", a.overwrite(t, "a", "2")), nil, "begin", "get a", "put b 1", "commit", "put c 1")
+	a.beforeCommit(t, 1, a.overwrite(t, "a", "2"))
+	_, talk, code = a.script(nil, "begin", "get a", "put b 1", "commit", "put c 1")
 	if code != exitConflict || strings.Count(talk, "\n") != 1 {
 		t.Errorf("exit code %d, said %q", code, talk)
 	}
@@ -106,45 +97,35 @@ func TestConflictEndsAScript(t *testing.T) {
 // A commit that timed out and was not sent says so: it is no unknown outcome.
 func TestCommitThatWasNotSent(t *testing.T) {
 	a := newTestApp("")
-	late := func(op string) error {
-		if op == "commit" {
-			return kv.Errorf(kv.Timeout, "no answer")
-		}
-		return nil
-	}
-	if _, talk, code := a.script(late, nil, "begin", "put a 1", "commit"); code != exitTimeout || !strings.Contains(talk, "no answer; nothing was written: raise --timeout") {
+	if _, talk, code := a.script(nil, "begin", "put a 1", "commit --timeout 1ns"); code != exitTimeout || !strings.Contains(talk, "; nothing was written: raise --timeout") {
 		t.Errorf("exit code %d, said %q", code, talk)
 	}
 }
 
 func TestUnknownOutcome(t *testing.T) {
-	id := kv.TxID{0: 0x3f, 1: 0x2a, 15: 1}
-	lost := func(op string) error {
-		if op == "commit" {
-			return storetest.Ambiguous(id)
-		}
-		return nil
-	}
-	for _, c := range []struct {
-		outcome kv.Outcome
-		prints  string
-		code    int
-	}{{kv.OutcomeCommitted, "committed\n", 0}, {kv.OutcomeAborted, "aborted\n", 0}, {kv.OutcomeUnknown, "unknown\n", exitAmbiguous}} {
+	advice := regexp.MustCompile(`(\w{32}) may or may not have been written; to find out, run: kvcli outcome (\S+)`)
+	for outcome, applied := range map[string]bool{"committed": true, "aborted": false} {
 		a := newTestApp("")
-		a.fake.SetOutcome(id, c.outcome)
-		_, talk, code := a.script(lost, nil, "begin", "put a 1", "commit")
-		if code != exitAmbiguous || !strings.Contains(talk, id.String()) || !strings.Contains(talk, "kvcli outcome t-"+id.String()) || strings.Contains(talk, "rolled back") {
-			t.Errorf("exit code %d, said %q", code, talk)
-		}
-		for _, name := range []string{id.String(), "t-" + id.String()} {
-			if out, talk, code := a.run("outcome", name, "-o", "raw"); out != c.prints || code != c.code {
-				t.Errorf("outcome %s: %q, exit code %d: %s", name, out, code, talk)
-			}
+		a.must(t, "count") // so that the short timeout need not cover the connection
+		a.intercept(t, func(s *kv.Submission) bool { return loseCommit(s, applied) })
+		_, talk, code := a.script(nil, "begin", "put a 1", "commit --timeout 500ms")
+		names := advice.FindStringSubmatch(a.err.String())
+		if code != exitAmbiguous || names == nil || strings.Contains(talk, "rolled back") {
+			t.Fatalf("exit code %d, said %q", code, talk)
 		}
 		// It has ended: another attempt could do it twice.
-		_, talk, code = a.script(lost, []string{"--keep-going"}, "begin", "put a 1", "commit", "retry")
+		_, talk, code = a.script([]string{"--keep-going"}, "begin", "put b 1", "commit --timeout 500ms", "retry")
 		if code != exitAmbiguous || !strings.Contains(talk, "line 4: no transaction is open") {
 			t.Errorf("exit code %d, said %q", code, talk)
+		}
+		a.intercept(t, func(s *kv.Submission) bool {
+			s.Caller.Answer(&kv.Response{Outcome: kv.OutcomeUnknown}, nil)
+			return true
+		})
+		a.expect(t, "outcome --timeout 500ms -- "+names[2], exitAmbiguous, "cannot be determined now")
+		a.intercept(t, nil)
+		for _, name := range names[1:] {
+			a.expect(t, "outcome -o raw -- "+name, exitOK, "^"+outcome+"\n$")
 		}
 	}
 }
@@ -152,7 +133,7 @@ func TestUnknownOutcome(t *testing.T) {
 func TestOutcomeThatIsNotToBeHad(t *testing.T) {
 	for _, kind := range []kv.Kind{kv.Unavailable, kv.Timeout, kv.NotLeader} {
 		a := newTestApp("")
-		a.fake.FailWith(func(string, []byte) error { return kv.Errorf(kind, "nobody answers") })
+		a.failWith(kv.Errorf(kind, "nobody answers"))
 		if out, talk, code := a.run("outcome", "t-"+kv.TxID{1}.String()); code != exitAmbiguous || out != "" || !strings.Contains(talk, "nobody answers") {
 			t.Errorf("%s: exit code %d, printed %q, said %q", kind, code, out, talk)
 		}
@@ -175,14 +156,14 @@ func TestTransactionAtThePrompt(t *testing.T) {
 		"use other", "begin ro", "put x 1", "commit", "use default",
 		"begin", "put c 1", "exit",
 	}}
-	a := newTestApp("")
+	a := newAppAlone(t, "")
 	a.must(t, "put", "a", "1")
 	a.must(t, "keyspace", "create", "other")
 	a.inTTY, a.outTTY, a.errTTY = true, true, true
 	a.edit = func(lineCompleter) (editor, error) { return ed, nil }
-	interfere := once("commit", a.overwrite(t, "a", "2"))
-	a.fake.FailWith(func(op string, _ []byte) error { return interfere(op) })
+	a.beforeCommit(t, 1, a.overwrite(t, "a", "2"))
 	_, talk, code := a.run()
+	talk = stable(talk)
 	if code != 0 || !strings.Contains(talk, "(tx 3f2a…) was still open and was rolled back") || !strings.Contains(talk, "nothing was written: use retry to run") {
 		t.Errorf("exit code %d, said %s", code, talk)
 	}
@@ -191,7 +172,7 @@ func TestTransactionAtThePrompt(t *testing.T) {
 		"kvd:other> ", "kvd:other(ro 06:00:00.000)> ", "kvd:other(ro 06:00:00.000)> ", "kvd:other> ",
 		"kvd:default> ", "kvd:default(tx 3f2a…)> ", "kvd:default(tx 3f2a…)*> ",
 	}
-	if got := strings.Join(ed.prompts, "|"); got != strings.Join(want, "|") {
+	if got := stable(strings.Join(ed.prompts, "|")); got != strings.Join(want, "|") {
 		t.Errorf("the prompts were\n%s\nwant\n%s", got, strings.Join(want, "|"))
 	}
 	if _, _, code := a.run("get", "c"); code != exitNotFound {
@@ -201,20 +182,21 @@ func TestTransactionAtThePrompt(t *testing.T) {
 
 // Ctrl-C is told once, and the open transaction is not committed.
 func TestInterruptedTransaction(t *testing.T) {
-	a := newTestApp("begin\nput a 1\ncommit\n")
+	a := newTestApp("begin\nput a 1\nget b\ncommit\n")
 	ctx, interrupt := context.WithCancel(t.Context())
-	a.fake.FailWith(func(op string, _ []byte) error {
-		if op == "commit" {
-			interrupt()
-			return ctx.Err()
+	defer interrupt()
+	a.intercept(t, func(s *kv.Submission) bool {
+		if s.Request.Read == nil {
+			return false
 		}
-		return nil
+		interrupt()
+		return refuse(s, kv.Error{Kind: kv.Canceled})
 	})
 	code := a.report(ctx, nil)
 	if talk := a.err.String(); code != exitInterrupted || strings.Count(talk, "interrupted") != 1 {
 		t.Errorf("exit code %d, said %q", code, talk)
 	}
-	a.fake.FailWith(nil)
+	a.intercept(t, nil)
 	if _, _, code := a.run("get", "a"); code != exitNotFound {
 		t.Error("what was interrupted is there")
 	}
@@ -237,7 +219,7 @@ func TestPromptOfThePage(t *testing.T) {
 	a.must(t, "put", "alice", "100")
 	a.inTTY, a.outTTY, a.errTTY = true, true, true
 	a.edit = func(lineCompleter) (editor, error) { return ed, nil }
-	if _, talk, code := a.run(); code != 0 || strings.Join(ed.prompts, "|") != strings.Join(want, "|") {
+	if _, talk, code := a.run(); code != 0 || stable(strings.Join(ed.prompts, "|")) != strings.Join(want, "|") {
 		t.Errorf("exit code %d, the prompts were %q, the page has %q; said %s", code, ed.prompts, want, talk)
 	}
 }
@@ -269,32 +251,35 @@ func TestCompletionReadsOutsideOfTheTransaction(t *testing.T) {
 // What is explained fails as it does otherwise, and the request that failed is shown.
 func TestExplainOfAConflict(t *testing.T) {
 	a := newTestApp("")
+	a.traced = true // all commands share the first connection
 	a.must(t, "put", "a", "1")
-	refused := func(op string) error {
-		if op == "commit" {
-			return kv.Errorf(kv.Conflict, "overtaken")
-		}
-		return nil
+	conflict := func(timing *kv.Timing) (out, talk string, code int) {
+		a.intercept(t, func(s *kv.Submission) bool {
+			return s.Request.Commit != nil && refuse(s, kv.Error{Kind: kv.Conflict, Message: "overtaken", Timing: timing})
+		})
+		return a.script([]string{"-o", "csv"}, "begin", "get a", "put b 1", "explain commit")
 	}
-	out, talk, code := a.script(refused, []string{"-o", "csv"}, "begin", "get a", "put b 1", "explain commit")
-	if code != exitConflict || !strings.HasSuffix(out, "1,commit,10,anchor,1,127.0.0.1:7401,0,1,,,,,,0,,conflict,overtaken\n") || !strings.HasPrefix(talk, "line 4: overtaken") {
+	const anchor = `\n1,commit,\d+,anchor,1,[\d.:]+,0,[\d.]+,`
+	out, talk, code := conflict(nil)
+	if code != exitConflict || !regexp.MustCompile(anchor+`,,,,,\d+,,conflict,overtaken\n$`).MatchString(out) ||
+		!strings.HasPrefix(talk, "line 4: overtaken") {
 		t.Errorf("exit code %d, printed %q, said %q", code, out, talk)
 	}
-	waited := func(op string) error {
-		err := refused(op)
-		if e := kv.AsError(err); e != nil {
-			e.Timing = &kv.Timing{Spent: kv.Spent{LockWait: 7 * time.Millisecond}, Parts: []kv.PartTiming{{
-				Partition: 11, Node: 2, Elapsed: 9 * time.Millisecond, Staged: 3 * time.Millisecond, Spent: kv.Spent{Consensus: 5 * time.Millisecond},
-			}}}
-		}
-		return err
-	}
-	out, _, code = a.script(waited, []string{"-o", "csv"}, "begin", "get a", "put b 1", "explain commit")
-	if code != exitConflict || !strings.HasSuffix(out, "1,commit,10,anchor,1,127.0.0.1:7401,0,1,,7,0,0,0,0,,conflict,overtaken\n1,prepare,11,participant,2,127.0.0.1:7402,0,9,3,0,0,5,0,30,,ok,\n") {
+	out, _, code = conflict(&kv.Timing{Spent: kv.Spent{LockWait: 7 * time.Millisecond}})
+	if code != exitConflict || !regexp.MustCompile(anchor+`,7,0,0,0,\d+,,conflict,overtaken\n$`).MatchString(out) {
 		t.Errorf("exit code %d, printed %q", code, out)
 	}
-	a.fake.FailWith(nil)
-	if out := a.must(t, "explain", "get", "a", "-o", "raw"); !strings.HasPrefix(out, "1\tread\t10\treader\t") {
-		t.Errorf("explained once: %q", out)
+	refused := client.RPCInfo{
+		Method: "commit", Err: &kv.Error{Kind: kv.Conflict, Timing: &kv.Timing{}},
+		Participants: []client.RPCInfo{{
+			Method: "prepare", Role: client.RoleParticipant, Partition: 11, Node: "db2:7411", Bytes: 30,
+			Elapsed: 9 * time.Millisecond, Staged: 3 * time.Millisecond, Spent: kv.Spent{Consensus: 5 * time.Millisecond},
+		}},
 	}
+	c := &invocation{app: a.app, globals: a.defaults, format: output.CSV}
+	err := c.requests(t.Context(), c, []client.RPCInfo{refused})
+	if err != nil || !strings.HasSuffix(a.out.String(), "\n1,prepare,11,participant,,db2:7411,0,9,3,0,0,5,0,30,,ok,\n") {
+		t.Errorf("the participant of a refused commit is printed as %q: %v", &a.out, err)
+	}
+	a.expect(t, "explain get a -o raw", exitOK, `^1\tread\t\d+\treader\t`)
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -73,18 +72,18 @@ range extends to the end of the keyspace. The id field is the transaction ID sho
 func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row func(*output.List, *kv.Topology, *kv.TransactionsAnswer, *kv.TransactionStatus) error) error {
 	ctx, cancel := c.within(cmd.Context())
 	defer cancel()
-	s, err := c.store(ctx)
+	admin, err := c.cluster(ctx)
 	if err != nil {
 		return cause(ctx, err)
 	}
-	t, err := c.topology(ctx, cmd, s.Topology)
+	t, err := c.topology(ctx, cmd, admin.Topology)
 	if err != nil {
 		return cause(ctx, err)
 	}
 	l := c.list().Like(like)
 	var missing error
 	unresponsive := 0
-	for _, x := range c.queryLeaders(cmd.Context(), s, t) {
+	for _, x := range c.queryLeaders(cmd.Context(), admin, t) {
 		if kv.KindOf(x.err) == kv.Denied { // a denial is not an unresponsive leader, so stop
 			return errors.Join(l.Close(), x.err)
 		}
@@ -129,7 +128,7 @@ type leaderAnswer struct {
 
 // queryLeaders queries the partitions in t for their transactions and returns the responses in the
 // same order. Each query has its own --timeout.
-func (c *invocation) queryLeaders(ctx context.Context, s store.Store, t *kv.Topology) []leaderAnswer {
+func (c *invocation) queryLeaders(ctx context.Context, admin clusterAdmin, t *kv.Topology) []leaderAnswer {
 	alone := map[kv.KeyspaceID]bool{} // keyspaces without cross-partition transactions
 	for _, k := range t.Keyspaces {
 		alone[k.ID] = k.Scheme == kv.SchemeRevisioned
@@ -150,7 +149,7 @@ func (c *invocation) queryLeaders(ctx context.Context, s store.Store, t *kv.Topo
 			defer func() { <-room }()
 			ctx, cancel := c.within(ctx)
 			defer cancel()
-			a, err := s.Transactions(ctx, p)
+			a, err := admin.Transactions(ctx, p)
 			if kv.KindOf(err) == kv.NotFound { // it was merged or dropped meanwhile
 				a, err = &kv.TransactionsAnswer{Partition: p}, nil
 			}

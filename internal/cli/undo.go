@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/cli/transfer"
 	"github.com/kvd-db/kvd/internal/cli/undo"
 	"github.com/kvd-db/kvd/internal/literal"
@@ -99,15 +98,11 @@ func openUndo(c *invocation, cmd *cobra.Command, flags *undoFlags, prefix string
 	}
 	ctx, cancel := c.within(cmd.Context())
 	defer cancel()
-	s, err := pinnedStore(ctx, c)
+	db, err := pinnedClient(ctx, c)
 	if err != nil {
 		return nil, cause(ctx, err)
 	}
-	connected, ok := s.(*store.Client)
-	if !ok {
-		return nil, usage("undo needs a connection to a cluster")
-	}
-	ks, failed := connected.Router().Keyspace(ctx, connected.Keyspace())
+	ks, failed := db.Admin().Router().Keyspace(ctx, db.Keyspace())
 	if failed != nil {
 		return nil, cause(ctx, failed)
 	}
@@ -121,7 +116,7 @@ func openUndo(c *invocation, cmd *cobra.Command, flags *undoFlags, prefix string
 	if flags.since != "" && o.After > 1 { // no commit has the revision 1
 		o.After--
 	}
-	u, failed := undo.Open(cmd.Context(), connected.Router(), o)
+	u, failed := undo.Open(cmd.Context(), db.Admin().Router(), o)
 	if failed != nil {
 		return nil, failed
 	}

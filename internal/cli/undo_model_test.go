@@ -14,7 +14,6 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/cli/undo"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -33,7 +32,7 @@ func TestUndoModel(t *testing.T) {
 func undoAccountsForEveryKey(t testing.TB) {
 	cluster := kvtest.NewCluster(t, 3)
 	a := newTestApp("")
-	a.defaults.target, a.defaults.timeout, a.connect = cluster.Target(), time.Minute, store.Open
+	a.defaults.target, a.defaults.timeout, a.connect = cluster.Target(), time.Minute, connect
 	defer a.close()
 	var all []*history
 	schemes := []client.Scheme{client.ByRange([]byte("1/4"), []byte("2/4")), client.ByHash(3), client.Revisioned()}

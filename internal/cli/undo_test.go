@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"context"
 	"os/exec"
 	"strings"
 	"testing"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/literal"
 )
 
@@ -65,6 +67,10 @@ func TestUndoIsOfferedOnlyWhereItApplies(t *testing.T) {
 		}
 	}
 	a = newTestApp("")
+	a.connect = func(ctx context.Context, _ string, o connectOptions) (*client.Client, error) {
+		o.Token = "" // it would need an encrypted connection
+		return a.open(ctx, o)
+	}
 	a.errTTY = true
 	a.must(t, "put", "p1", "v")
 	if _, talk, _ := a.run("del", "--prefix", "p", "--token", "secret"); !strings.HasSuffix(offered(t, talk), "--token ...") {

@@ -46,7 +46,7 @@ func TestCompressedSources(t *testing.T) {
 			}
 			a := newTestApp("")
 			out, talk, code := a.run("import", "--csv", path)
-			if cut == 0 && !strings.Contains(out, `"imported":2`) || cut > 0 && (code == 0 || a.fake.Writes() > 0 || !strings.Contains(talk, fmt.Sprint("unpack the ", format))) {
+			if cut == 0 && !strings.Contains(out, `"imported":2`) || cut > 0 && (code == 0 || a.keys(t) > 0 || !strings.Contains(talk, fmt.Sprint("unpack the ", format))) {
 				t.Errorf("%s without its last %d bytes: %d, %s%s", format, cut, code, out, talk)
 			}
 		}
@@ -61,7 +61,7 @@ func importFile(t *testing.T, flag string, content []byte) (talk string, code, w
 	}
 	a := newTestApp("")
 	_, talk, code = a.run("import", flag, path)
-	return talk, code, int(a.fake.Writes())
+	return talk, code, a.keys(t)
 }
 
 // gzipped returns a gzip member in which the text is stored as it is.

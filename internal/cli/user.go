@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -101,8 +101,8 @@ func (c *invocation) changeGrant(cmd *cobra.Command, action kv.UserAction, args 
 }
 
 func (c *invocation) changeUser(cmd *cobra.Command, change kv.UserChange) error {
-	return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-		u, behind, err := s.ChangeUser(ctx, change)
+	return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+		u, behind, err := db.Admin().ChangeUser(ctx, change)
 		if err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (c *invocation) changeUser(cmd *cobra.Command, change kv.UserChange) error 
 }
 
 // userRecord returns the output row for a user, with each grant in the syntax that revoke accepts.
-func userRecord(u store.User) output.Record {
+func userRecord(u client.User) output.Record {
 	grants := []string{}
 	for _, g := range u.Grants {
 		words := strings.TrimSpace(g.Verb.String() + " " + g.Keyspace)
@@ -137,9 +137,9 @@ func newUserToken(c *invocation) *cobra.Command {
 		Args:              exactly("NAME"),
 		ValidArgsFunction: firstOnly(c.completeGrant),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
 				name := c.text(args[0])
-				token, err := s.NewToken(ctx, name)
+				token, err := db.Admin().NewToken(ctx, name)
 				if err != nil {
 					return err
 				}
@@ -159,12 +159,12 @@ func newUserList(c *invocation) *cobra.Command {
 		Short: "List the users with their grants and token IDs",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
-				all, err := s.Users(ctx)
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+				all, err := db.Admin().Users(ctx)
 				if err != nil {
 					return err
 				}
-				limits, _, err := restrictionsOf(ctx, s)
+				limits, _, err := restrictionsOf(ctx, db)
 				if err != nil {
 					return err
 				}
@@ -189,8 +189,8 @@ func (c *invocation) completeGrant(cmd *cobra.Command, args []string, partial st
 	other := func(word string) bool { return !strings.HasPrefix(word, partial) }
 	switch len(args) {
 	case 0:
-		return c.completeFrom(cmd, func(ctx context.Context, s store.Store) (names []string) {
-			all, _ := s.Users(ctx) // offer nothing on error
+		return c.completeFrom(cmd, func(ctx context.Context, db *client.Client) (names []string) {
+			all, _ := db.Admin().Users(ctx) // offer nothing on error
 			for _, u := range all {
 				names = append(names, u.Name)
 			}

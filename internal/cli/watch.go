@@ -13,7 +13,6 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -60,17 +59,17 @@ func newWatch(c *invocation) *cobra.Command {
 		if n := cmd.ArgsLenAtDash(); n >= 0 {
 			args, run = args[:n], c.texts(args[n:])
 		}
-		o, err := w.options()
+		opts, err := w.options()
 		if err != nil {
 			return err
 		}
 		if err := c.checkTime(cmd.Context(), w.from); err != nil {
 			return err
 		}
-		o.OnWait = func(why error) {
+		opts = append(opts, client.OnWait(func(why error) {
 			fmt.Fprintf(c.app.err, "the watch is stalled: %s; kvcli locks shows whether a transaction is blocking it\n", explain(why))
-		}
-		var r store.Range
+		}))
+		var r client.Range
 		if len(args) > 0 {
 			words, err := c.parse(args[0])
 			if err != nil {
@@ -81,39 +80,42 @@ func newWatch(c *invocation) *cobra.Command {
 		ctx := cmd.Context()
 		opening, cancel := c.within(ctx)
 		defer cancel()
-		s, err := c.store(opening)
+		db, err := c.client(opening)
 		if err != nil {
 			return cause(opening, err)
 		}
-		return c.watch(ctx, s.Watch(ctx, r, o), &w, run)
+		return c.watch(ctx, db.Watch(ctx, r, opts...), &w, run)
 	}
 	return cmd
 }
 
 // options converts the flags into watch options, including the starting point.
-func (w *watchFlags) options() (store.WatchOptions, error) {
-	o := store.WatchOptions{Initial: w.initial, Prev: w.prev}
+func (w *watchFlags) options() (opts []client.WatchOption, _ error) {
 	if w.limit < 0 {
-		return o, usage("--limit %d: must be 0 or more", w.limit)
+		return nil, usage("--limit %d: must be 0 or more", w.limit)
+	}
+	if w.initial {
+		opts = append(opts, client.WithInitialScan())
+	}
+	if w.prev {
+		opts = append(opts, client.WithPrev())
 	}
 	if strings.HasPrefix(w.from, client.ResumePrefix) {
-		o.Resume = w.from
-		return o, nil
+		return append(opts, client.ResumeFrom(client.ResumeToken(w.from))), nil
 	}
 	if w.from == "" {
-		return o, nil
+		return opts, nil
 	}
-	var err error
-	o.After, err = parseTimestamp(w.from)
-	return o, err
+	after, err := parseTimestamp(w.from)
+	return append(opts, client.FromTimestamp(after)), err
 }
 
 // errWatchLost marks the error of a watch that cannot be resumed.
 var errWatchLost = errors.New("the watch has missed changes")
 
 // watch prints events, or runs the command in run once per transaction.
-func (c *invocation) watch(ctx context.Context, events func(func(store.Event, error) bool), w *watchFlags, run []string) (err error) {
-	l := c.list().Like(watchRecord(&store.Event{}, w.prev))
+func (c *invocation) watch(ctx context.Context, events func(func(client.Event, error) bool), w *watchFlags, run []string) (err error) {
+	l := c.list().Like(watchRecord(&client.Event{}, w.prev))
 	input := &bytes.Buffer{}
 	if len(run) > 0 {
 		l = output.NewList(input, output.JSONLines)
@@ -132,16 +134,16 @@ func (c *invocation) watch(ctx context.Context, events func(func(store.Event, er
 				return err
 			}
 		}
-		if e.Resume == "" {
+		if len(e.Resume) == 0 {
 			continue
 		}
 		if err = l.Flush(); err == nil && len(run) > 0 && input.Len() > 0 {
-			err = c.runWatched(ctx, run, input, e.Resume)
+			err = c.runWatched(ctx, run, input, string(e.Resume))
 		}
 		if err != nil {
 			break
 		}
-		place = e.Resume
+		place = string(e.Resume)
 		if e.Kind != client.Resolved {
 			told++
 		}
@@ -161,7 +163,7 @@ func (c *invocation) watch(ctx context.Context, events func(func(store.Event, er
 }
 
 // watchRecord returns the output row for one event.
-func watchRecord(e *store.Event, prev bool) output.Record {
+func watchRecord(e *client.Event, prev bool) output.Record {
 	var key, value, before, id, resume any
 	if e.Kind != client.Resolved {
 		key = output.Bytes(e.Pair.Key)
@@ -169,8 +171,8 @@ func watchRecord(e *store.Event, prev bool) output.Record {
 	if e.Kind == client.Put {
 		value = output.Bytes(e.Pair.Value)
 	}
-	if !e.ID.IsZero() {
-		id = e.ID.String()
+	if !e.TxID.IsZero() {
+		id = e.TxID.String()
 	}
 	r := output.Record{{Name: "kind", Value: e.Kind.String()}, {Name: "key", Value: key}, {Name: "value", Value: value}, {Name: "version", Value: e.Pair.Version}}
 	if prev {
@@ -179,8 +181,8 @@ func watchRecord(e *store.Event, prev bool) output.Record {
 		}
 		r = append(r, output.Field{Name: "prev", Value: before})
 	}
-	if e.Resume != "" {
-		resume = e.Resume
+	if len(e.Resume) > 0 {
+		resume = string(e.Resume)
 	}
 	return append(r, output.Field{Name: "id", Value: id}, output.Field{Name: "resume", Value: resume})
 }

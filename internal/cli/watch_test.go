@@ -11,10 +11,11 @@ import (
 // TestWatchPrints transactions as lines, from a place on, and to a command.
 func TestWatchPrints(t *testing.T) {
 	a := newTestApp("")
+	from := strings.TrimSpace(a.must(t, "del", "none", "-o", "raw"))
 	for _, args := range [][]string{{"put", "a", "1"}, {"put", "b", "2"}, {"put", "a", "3"}, {"del", "a"}} {
 		a.must(t, args...)
 	}
-	out, talk, code := a.run("watch", "a", "--prev", "--limit", "3")
+	out, talk, code := a.run("watch", "a", "--from", from, "--prev", "--limit", "3")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	if code != 0 || len(lines) != 3 || !strings.Contains(talk, "watching from w1.") {
 		t.Fatalf("exit code %d, %q, %q", code, talk, out)
@@ -26,11 +27,11 @@ func TestWatchPrints(t *testing.T) {
 	if !strings.HasPrefix(lines[2], `{"kind":"delete","key":"a","value":null,`) {
 		t.Error(lines[2])
 	}
-	out, talk, code = a.run("watch", "--", "sh", "-c", `cat; test "$KVD_RESUME"`)
-	if code != 0 || strings.Count(out, "\n") != 4 || !strings.Contains(talk, "resume with --from "+second.Resume[:4]) {
+	out, talk, code = a.run("watch", "--from", from, "--limit", "4", "--", "sh", "-c", `cat; test "$KVD_RESUME"`)
+	if code != 0 || strings.Count(out, "\n") != 4 || strings.Count(out, `"resume":"w1.`) != 4 {
 		t.Errorf("exit code %d, %q, %q", code, talk, out)
 	}
-	if _, talk, code = a.run("watch", "--", "false"); code != exitError || !strings.Contains(talk, "resume with --from w1.0") {
+	if _, talk, code = a.run("watch", "--from", from, "--", "false"); code != exitError || !strings.Contains(talk, "resume with --from w1.") {
 		t.Errorf("exit code %d, %q", code, talk)
 	}
 	for _, args := range [][]string{{"a", "b"}, {"--limit", "-1"}, {"--from", "yesterday"}, {"a", "--"}} {
@@ -43,8 +44,9 @@ func TestWatchPrints(t *testing.T) {
 // A newer position would skip changes, so the usual remedy for an old read must not be given.
 func TestWatchThatIsTooOldStartsOver(t *testing.T) {
 	a := newTestApp("")
-	a.fake.FailWith(func(string, []byte) error { return kv.Errorf(kv.TooOld, "too old") })
-	if _, talk, code := a.run("watch", "--from", "1@"); code != exitError || !strings.Contains(talk, "--initial") || strings.Contains(talk, "newer") {
+	from := strings.TrimSpace(a.must(t, "put", "k", "v", "-o", "raw"))
+	a.intercept(t, func(s *kv.Submission) bool { return refuse(s, kv.Error{Kind: kv.TooOld, Message: "too old"}) })
+	if _, talk, code := a.run("watch", "--from", from); code != exitError || !strings.Contains(talk, "--initial") || strings.Contains(talk, "newer") {
 		t.Errorf("exit code %d, %q", code, talk)
 	}
 }

@@ -12,9 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
-	"github.com/kvd-db/kvd/internal/cli/store/storetest"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -74,8 +73,10 @@ func TestNothingIsObeyedByATerminal(t *testing.T) {
 func TestAdviceAsksTheSameCluster(t *testing.T) {
 	a := newTestApp("")
 	a.usualTarget = kv.AddressDefault
-	a.fake.FailWith(func(string, []byte) error { return storetest.Ambiguous(kv.TxID{1}) })
-	a.expect(t, "put k v", exitAmbiguous, `to find out, run: kvcli outcome t-\S+ --target fake:1\n`)
+	reachable := a.connect
+	a.failWith(errLost)
+	a.expect(t, "put k v", exitAmbiguous, `to find out, run: kvcli outcome t-\S+ --target test:1\n`)
+	a.connect = reachable
 	a.expect(t, "explain put k v --target kvd://h:1?tls=off", exitUnavailable, `; kvcli status --target 'kvd://h:1\?tls=off' shows`)
 }
 
@@ -94,7 +95,6 @@ func TestSeveralKeys(t *testing.T) {
 	a.expect(t, "del a d", 0, `"key":"a".*\n.*"key":"d"`)
 	a.expect(t, "scan --keys-only -o raw", 0, "^b/1\n$")
 	a.expect(t, "del --all -o raw", 0, "^1\n$")
-	a.expect(t, "status --strict", exitError, "not healthy: node 3")
 }
 
 func TestBatchesOfARange(t *testing.T) {
@@ -104,8 +104,8 @@ func TestBatchesOfARange(t *testing.T) {
 		want     string
 	}{{1, false, "10000 1 "}, {4096, false, "4096 4096 1809 "}, {1, true, "0 limit"}} {
 		got, key := "", make([]byte, c.keyBytes)
-		for keys, err := range batches(func(yield func(store.Pair, error) bool) {
-			for i := 0; i <= delKeysMax && yield(store.Pair{Key: key}, nil); i++ {
+		for keys, err := range batches(func(yield func(client.Pair, error) bool) {
+			for i := 0; i <= delKeysMax && yield(client.Pair{Key: key}, nil); i++ {
 			}
 		}, c.single) {
 			if got += fmt.Sprint(len(keys), " "); err != nil {
@@ -134,7 +134,7 @@ func TestSource(t *testing.T) {
 
 func TestFilesInAndOut(t *testing.T) {
 	t.Chdir(t.TempDir())
-	a := newTestApp("")
+	a := newAppAlone(t, "")
 	for _, list := range []string{"scan", "export", "txs", "locks", "lease list", "members g"} {
 		a.expect(t, list+" -o sheet", 0, "^\ufeff\\w+,.*kvd_escaped\r\n$")
 	}

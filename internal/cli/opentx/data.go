@@ -8,22 +8,37 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// data implements store.Data for a session and one keyspace.
-type data struct {
+// Data is what the commands that work both inside and outside a transaction need. A missing key is
+// client.ErrNotFound. A write in a transaction has the timestamp client.Buffered.
+type Data interface {
+	Get(ctx context.Context, key []byte, b query.Bound) (client.Pair, error)
+	Scan(ctx context.Context, r query.Range) iter.Seq2[client.Pair, error]
+	Count(ctx context.Context, r query.Range) (int64, error)
+	Put(ctx context.Context, key, value []byte, opts ...client.WriteOption) (client.Commit, error)
+	// Delete removes the keys atomically. At least one key is required.
+	Delete(ctx context.Context, keys ...[]byte) (client.Commit, error)
+	CompareAndSet(
+		ctx context.Context, key []byte, want kv.Expect, value []byte, opts ...client.WriteOption,
+	) (client.Commit, error)
+}
+
+// View runs commands in one keyspace of a session. It implements Data.
+type View struct {
 	session  *Session
 	keyspace string
 }
 
 // In returns the session's view of a keyspace. An empty name selects the keyspace that the session
 // began in.
-func (s *Session) In(keyspace string) store.Data { return &data{session: s, keyspace: keyspace} }
+func (s *Session) In(keyspace string) *View { return &View{session: s, keyspace: keyspace} }
 
-func (d *data) reader() store.Reader {
+func (d *View) reader() client.Reader {
 	s := d.session
 	switch {
 	case s.tx != nil:
@@ -35,7 +50,7 @@ func (d *data) reader() store.Reader {
 }
 
 // room returns an error if the transaction cannot accept another command.
-func (d *data) room() error {
+func (d *View) room() error {
 	if err := d.session.usable(); err != nil {
 		return err
 	}
@@ -46,15 +61,15 @@ func (d *data) room() error {
 }
 
 // readable returns an error if a read with the bound b cannot run in the transaction.
-func (d *data) readable(b store.Bound) error {
-	if b != (store.Bound{Peek: b.Peek}) {
+func (d *View) readable(b query.Bound) error {
+	if b != (query.Bound{Peek: b.Peek}) {
 		return kv.Errorf(kv.Invalid, "a transaction reads a single snapshot: omit --at, --stale-by and --max-stale; to read an older snapshot, use begin ro at -5s")
 	}
 	return d.room()
 }
 
 // note records a command for Retry. It skips read-only transactions, which are never retried.
-func (d *data) note(x step) {
+func (d *View) note(x step) {
 	if d.session.tx != nil {
 		x.keyspace = d.keyspace
 		d.session.steps = append(d.session.steps, x)
@@ -62,31 +77,31 @@ func (d *data) note(x step) {
 }
 
 // Get reads a key in the transaction and records the result for Retry.
-func (d *data) Get(ctx context.Context, key []byte, b store.Bound) (store.Pair, error) {
+func (d *View) Get(ctx context.Context, key []byte, b query.Bound) (client.Pair, error) {
 	if err := d.readable(b); err != nil {
-		return store.Pair{}, err
+		return client.Pair{}, err
 	}
 	if r, ok := d.peeker(b); ok {
 		return r.Get(ctx, key)
 	}
 	p, err := d.reader().Get(ctx, key)
 	if first, bad := shownValue(p, err); bad == nil {
-		d.note(step{name: "get " + literal.Format(key), first: first, run: func(ctx context.Context, tx store.Tx) (shown, error) {
+		d.note(step{name: "get " + literal.Format(key), first: first, run: func(ctx context.Context, tx *client.Tx) (shown, error) {
 			return shownValue(tx.Get(ctx, key))
 		}})
 	}
 	return p, err
 }
 
-// Scan implements store.Data. An interrupted scan is recorded as a scan limited to the rows that it
+// Scan implements Data. An interrupted scan is recorded as a scan limited to the rows that it
 // returned.
-func (d *data) Scan(ctx context.Context, r store.Range) iter.Seq2[store.Pair, error] {
+func (d *View) Scan(ctx context.Context, r query.Range) iter.Seq2[client.Pair, error] {
 	if from, ok := d.peeker(r.Bound); ok && d.readable(r.Bound) == nil {
-		return from.Scan(ctx, r)
+		return r.Scan(ctx, from)
 	}
-	return func(yield func(store.Pair, error) bool) {
+	return func(yield func(client.Pair, error) bool) {
 		if err := d.readable(r.Bound); err != nil {
-			yield(store.Pair{}, err)
+			yield(client.Pair{}, err)
 			return
 		}
 		var seen rowsSum
@@ -96,10 +111,10 @@ func (d *data) Scan(ctx context.Context, r store.Range) iter.Seq2[store.Pair, er
 				r.Limit = seen.count
 			}
 			if whole || seen.count > 0 {
-				d.note(step{name: name("scan", r), first: seen.shown(), run: func(ctx context.Context, tx store.Tx) (shown, error) { return scanAgain(ctx, tx, r) }})
+				d.note(step{name: name("scan", r), first: seen.shown(), run: func(ctx context.Context, tx *client.Tx) (shown, error) { return scanAgain(ctx, tx, r) }})
 			}
 		}()
-		for p, err := range d.reader().Scan(ctx, r) {
+		for p, err := range r.Scan(ctx, d.reader()) {
 			if err == nil {
 				seen.add(p)
 			}
@@ -111,9 +126,9 @@ func (d *data) Scan(ctx context.Context, r store.Range) iter.Seq2[store.Pair, er
 	}
 }
 
-func scanAgain(ctx context.Context, tx store.Tx, r store.Range) (shown, error) {
+func scanAgain(ctx context.Context, tx *client.Tx, r query.Range) (shown, error) {
 	var seen rowsSum
-	for p, err := range tx.Scan(ctx, r) {
+	for p, err := range r.Scan(ctx, tx) {
 		if err != nil {
 			return shown{}, err
 		}
@@ -123,7 +138,7 @@ func scanAgain(ctx context.Context, tx store.Tx, r store.Range) (shown, error) {
 }
 
 // name describes a command over a range for use in messages.
-func name(command string, r store.Range) string {
+func name(command string, r query.Range) string {
 	switch {
 	case len(r.Start) > 0 && bytes.Equal(r.End, kv.PrefixEnd(r.Start)):
 		return command + " " + literal.Format(r.Start)
@@ -135,7 +150,7 @@ func name(command string, r store.Range) string {
 
 // Count counts the keys in a range by scanning it in the transaction, and records the result for
 // Retry.
-func (d *data) Count(ctx context.Context, r store.Range) (int64, error) {
+func (d *View) Count(ctx context.Context, r query.Range) (int64, error) {
 	if err := d.readable(r.Bound); err != nil {
 		return 0, err
 	}
@@ -145,7 +160,7 @@ func (d *data) Count(ctx context.Context, r store.Range) (int64, error) {
 	}
 	n, err := count(ctx, d.reader(), r)
 	if err == nil {
-		d.note(step{name: name("count", r), first: shownCount(n), run: func(ctx context.Context, tx store.Tx) (shown, error) {
+		d.note(step{name: name("count", r), first: shownCount(n), run: func(ctx context.Context, tx *client.Tx) (shown, error) {
 			n, err := count(ctx, tx, r)
 			return shownCount(n), err
 		}})
@@ -155,8 +170,8 @@ func (d *data) Count(ctx context.Context, r store.Range) (int64, error) {
 
 func shownCount(n int64) shown { return shown{text: strconv.FormatInt(n, 10)} }
 
-func count(ctx context.Context, from store.Reader, r store.Range) (n int64, err error) {
-	for _, err := range from.Scan(ctx, r) {
+func count(ctx context.Context, from client.Reader, r query.Range) (n int64, err error) {
+	for _, err := range r.Scan(ctx, from) {
 		if err != nil {
 			return 0, err
 		}
@@ -166,44 +181,36 @@ func count(ctx context.Context, from store.Reader, r store.Range) (n int64, err 
 }
 
 // write buffers a write and records it for Retry.
-func (d *data) write(name string, do func(tx store.Tx)) (store.Commit, error) {
+func (d *View) write(name string, do func(tx *client.Tx)) (client.Commit, error) {
 	if err := d.writable(); err != nil {
-		return store.Commit{}, err
+		return client.Commit{}, err
 	}
 	do(in(d.session.tx, d.keyspace))
 	d.session.written = true
-	d.note(step{name: name, run: func(_ context.Context, tx store.Tx) (shown, error) {
+	d.note(step{name: name, run: func(_ context.Context, tx *client.Tx) (shown, error) {
 		do(tx)
 		return shown{}, nil
 	}})
 	return d.buffered(), nil
 }
 
-func (d *data) writable() error {
+func (d *View) writable() error {
 	if d.session.tx == nil {
 		return kv.Errorf(kv.Denied, "the transaction (%s) is read-only: to write, use begin without ro", d.session.Name())
 	}
 	return d.room()
 }
 
-func (d *data) buffered() store.Commit {
-	return store.Commit{Version: store.Buffered, ID: d.session.ID()}
+func (d *View) buffered() client.Commit {
+	return client.Commit{Timestamp: client.Buffered, ID: d.session.ID()}
 }
 
 // Put buffers a write in the transaction and records it for Retry.
-func (d *data) Put(_ context.Context, key, value []byte) (store.Commit, error) {
+func (d *View) Put(_ context.Context, key, value []byte, opts ...client.WriteOption) (client.Commit, error) {
 	if err := checkSizes(key, value); err != nil {
-		return store.Commit{}, err
+		return client.Commit{}, err
 	}
-	return d.write("put "+literal.Format(key), func(tx store.Tx) { tx.Put(key, value) })
-}
-
-// PutFor is like Put, for a key that expires after the lifetime l.
-func (d *data) PutFor(_ context.Context, key, value []byte, l store.Lifetime) (store.Commit, error) {
-	if err := checkSizes(key, value); err != nil {
-		return store.Commit{}, err
-	}
-	return d.write("put "+literal.Format(key), func(tx store.Tx) { tx.PutFor(key, value, l) })
+	return d.write("put "+literal.Format(key), func(tx *client.Tx) { tx.Put(key, value, opts...) })
 }
 
 // checkSizes rejects an invalid key or value size immediately, instead of at commit.
@@ -220,62 +227,54 @@ func checkSizes(key, value []byte) error {
 }
 
 // Delete buffers the deletion of keys in the transaction and records it for Retry.
-func (d *data) Delete(_ context.Context, keys ...[]byte) (store.Commit, error) {
+func (d *View) Delete(_ context.Context, keys ...[]byte) (client.Commit, error) {
 	for _, key := range keys {
 		if err := checkSizes(key, nil); err != nil {
-			return store.Commit{}, err
+			return client.Commit{}, err
 		}
 	}
-	return d.write("del "+literal.Format(keys[0]), func(tx store.Tx) {
+	return d.write("del "+literal.Format(keys[0]), func(tx *client.Tx) {
 		for _, key := range keys {
 			tx.Delete(key)
 		}
 	})
 }
 
-// Add implements store.Data. It does not read the key, so additions do not conflict with each
-// other. The returned sum is always 0, and the commit fails if the value is not an integer.
-func (d *data) Add(_ context.Context, key []byte, delta int64) (int64, store.Commit, error) {
+// Add buffers an addition. It does not read the key, so additions do not conflict with each other. The
+// commit fails if the value is not an integer.
+func (d *View) Add(key []byte, delta int64) (client.Commit, error) {
 	if err := checkSizes(key, nil); err != nil {
-		return 0, store.Commit{}, err
+		return client.Commit{}, err
 	}
-	done, err := d.write("add "+literal.Format(key), func(tx store.Tx) { tx.Add(key, delta) })
-	return 0, done, err
+	return d.write("add "+literal.Format(key), func(tx *client.Tx) { tx.Add(key, delta) })
 }
 
-// CompareAndSet implements store.Data as a read followed by a write, so it sees the transaction's
-// own writes. A failed comparison reveals information, and is therefore recorded as a read.
-func (d *data) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, value []byte) (store.Commit, error) {
-	return d.compareAndSet(ctx, key, want, value, func(tx store.Tx) { tx.Put(key, value) })
-}
-
-// CompareAndSetFor implements store.ExpiringSetter.
-func (d *data) CompareAndSetFor(ctx context.Context, key []byte, want kv.Expect, value []byte, l store.Lifetime) (store.Commit, error) {
-	return d.compareAndSet(ctx, key, want, value, func(tx store.Tx) { tx.PutFor(key, value, l) })
-}
-
-func (d *data) compareAndSet(ctx context.Context, key []byte, want kv.Expect, value []byte, put func(store.Tx)) (store.Commit, error) {
+// CompareAndSet implements Data as a read followed by a write, so it sees the transaction's own writes. A
+// failed comparison reveals information, and is therefore recorded as a read.
+func (d *View) CompareAndSet(
+	ctx context.Context, key []byte, want kv.Expect, value []byte, opts ...client.WriteOption,
+) (client.Commit, error) {
 	if err := checkSizes(key, value); err != nil {
-		return store.Commit{}, err
+		return client.Commit{}, err
 	}
 	if err := d.writable(); err != nil {
-		return store.Commit{}, err
+		return client.Commit{}, err
 	}
 	p, err := in(d.session.tx, d.keyspace).Get(ctx, key)
 	found, bad := shownValue(p, err)
 	if bad != nil {
-		return store.Commit{}, bad
+		return client.Commit{}, bad
 	}
 	title := "cas " + literal.Format(key)
 	if err := refusal(key, p, err == nil, want); err != nil {
-		d.note(step{name: title, first: found, run: func(ctx context.Context, tx store.Tx) (shown, error) {
+		d.note(step{name: title, first: found, run: func(ctx context.Context, tx *client.Tx) (shown, error) {
 			return shownValue(tx.Get(ctx, key))
 		}})
-		return store.Commit{}, err
+		return client.Commit{}, err
 	}
-	put(in(d.session.tx, d.keyspace))
+	in(d.session.tx, d.keyspace).Put(key, value, opts...)
 	d.session.written = true
-	d.note(step{name: title, run: func(ctx context.Context, tx store.Tx) (shown, error) {
+	d.note(step{name: title, run: func(ctx context.Context, tx *client.Tx) (shown, error) {
 		p, err := tx.Get(ctx, key)
 		if _, bad := shownValue(p, err); bad != nil {
 			return shown{}, bad
@@ -283,14 +282,14 @@ func (d *data) compareAndSet(ctx context.Context, key []byte, want kv.Expect, va
 		if err := refusal(key, p, err == nil, want); err != nil {
 			return shown{}, err
 		}
-		put(tx)
+		tx.Put(key, value, opts...)
 		return shown{}, nil
 	}})
 	return d.buffered(), nil
 }
 
 // refusal returns an Expectation error if the key does not match want, and nil if it does.
-func refusal(key []byte, p store.Pair, found bool, want kv.Expect) error {
+func refusal(key []byte, p client.Pair, found bool, want kv.Expect) error {
 	switch {
 	case want.Kind == kv.ExpectAbsent && !found,
 		want.Kind == kv.ExpectVersion && found && p.Version == want.Version,
@@ -299,7 +298,7 @@ func refusal(key []byte, p store.Pair, found bool, want kv.Expect) error {
 	}
 	e := &kv.Error{Kind: kv.Expectation, Message: "the key is absent", Key: key}
 	switch {
-	case found && p.Version == store.Buffered:
+	case found && p.Version == client.Buffered:
 		e.Message = "the key is not as expected after the transaction's own write to it"
 	case found:
 		e.Message = "the key is not as expected"
@@ -310,9 +309,9 @@ func refusal(key []byte, p store.Pair, found bool, want kv.Expect) error {
 
 // peeker returns the reader for a read that must not conflict, or false for an ordinary read. Such
 // a read is not a step, because a retry may see other data.
-func (d *data) peeker(b store.Bound) (store.Reader, bool) {
-	if p, ok := d.reader().(store.Peeker); ok && b.Peek {
-		return p.Peek(), true
+func (d *View) peeker(b query.Bound) (client.Reader, bool) {
+	if d.session.tx != nil && b.Peek {
+		return in(d.session.tx, d.keyspace).Peek(), true
 	}
 	return nil, false
 }

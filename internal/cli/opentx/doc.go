@@ -1,7 +1,7 @@
 // Package opentx holds the open transaction of a prompt or script. It runs the user's commands in
 // the transaction and records them, so that they can be replayed after a conflict.
 //
-//	          commands ─► data ─► store.Tx, store.Snapshot
+//	          commands ─► View ─► client.Tx, client.Snapshot
 //	                       │
 //	                       ▼ step: the command and its result
 //	open ──Commit: conflict──► failed ──Retry──► replay the steps in a new attempt ──► open

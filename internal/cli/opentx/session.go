@@ -4,7 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -13,8 +14,8 @@ const StepsMax = kv.CommitKeysMax
 
 // Session is an open read-write transaction or read-only snapshot.
 type Session struct {
-	tx       store.Tx       // nil if read-only
-	snapshot store.Snapshot // nil if read-write
+	tx       *client.Tx       // nil if read-only
+	snapshot *client.Snapshot // nil if read-write
 	steps    []step
 	written  bool // there are writes to commit
 	failed   bool
@@ -22,8 +23,8 @@ type Session struct {
 }
 
 // Begin opens a read-write transaction.
-func Begin(ctx context.Context, s store.Store) (*Session, error) {
-	tx, err := s.Begin(ctx)
+func Begin(ctx context.Context, db *client.Client, p client.Priority) (*Session, error) {
+	tx, err := db.Begin(ctx, client.WithPriority(p))
 	if err != nil {
 		return nil, err
 	}
@@ -31,8 +32,8 @@ func Begin(ctx context.Context, s store.Store) (*Session, error) {
 }
 
 // BeginReadOnly opens a read-only transaction on the snapshot that b selects.
-func BeginReadOnly(ctx context.Context, s store.Store, b store.Bound) (*Session, error) {
-	snapshot, err := s.Snapshot(ctx, b)
+func BeginReadOnly(ctx context.Context, db *client.Client, b query.Bound) (*Session, error) {
+	snapshot, err := db.Snapshot(ctx, b.SnapshotOption())
 	if err != nil {
 		return nil, err
 	}
@@ -103,22 +104,27 @@ func (s *Session) usable() error {
 // Commit commits the transaction. If the commit is rejected, nothing was written, and the
 // transaction is marked as failed and can be retried. If the outcome is unknown, the transaction
 // ends, because another attempt could apply it twice.
-func (s *Session) Commit(ctx context.Context) (store.Commit, error) {
+func (s *Session) Commit(ctx context.Context) (client.Commit, error) {
 	if err := s.usable(); err != nil {
-		return store.Commit{}, err
+		return client.Commit{}, err
 	}
 	if s.tx == nil {
 		s.ended = true
-		return store.Commit{Version: s.Timestamp()}, s.snapshot.Close()
+		return client.Commit{Timestamp: s.Timestamp()}, s.snapshot.Close()
 	}
 	done, err := s.tx.Commit(ctx)
+	s.settle(err)
+	return done, err
+}
+
+// settle records the result of a commit.
+func (s *Session) settle(err error) {
 	switch kv.KindOf(err) {
 	case 0, kv.Ambiguous, kv.Expired, kv.Internal, kv.Corruption: // committed, or the outcome is unknown
 		s.ended = true
 	default:
 		s.failed = true
 	}
-	return done, err
 }
 
 // Rollback ends the transaction and discards its writes.

@@ -5,9 +5,10 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -16,7 +17,7 @@ import (
 type step struct {
 	keyspace string // empty for the transaction's initial keyspace
 	name     string // the command and its key or range
-	run      func(ctx context.Context, tx store.Tx) (shown, error)
+	run      func(ctx context.Context, tx *client.Tx) (shown, error)
 	first    shown
 }
 
@@ -28,14 +29,14 @@ type shown struct {
 }
 
 // in returns tx bound to keyspace, or tx itself if keyspace is empty.
-func in(tx store.Tx, keyspace string) store.Tx {
+func in(tx *client.Tx, keyspace string) *client.Tx {
 	if keyspace == "" {
 		return tx
 	}
 	return tx.In(keyspace)
 }
 
-func (x *step) again(ctx context.Context, tx store.Tx) error {
+func (x *step) again(ctx context.Context, tx *client.Tx) error {
 	now, err := x.run(ctx, in(tx, x.keyspace))
 	change := ""
 	switch {
@@ -64,8 +65,8 @@ func describe(now, before shown) string {
 const valueShownMax = 64
 
 // shownValue summarizes the result of reading one key. A missing key is a result, not an error.
-func shownValue(p store.Pair, err error) (shown, error) {
-	if store.IsMissingKey(err) {
+func shownValue(p client.Pair, err error) (shown, error) {
+	if errors.Is(err, client.ErrNotFound) {
 		return shown{text: "nothing"}, nil
 	}
 	if err != nil {
@@ -85,7 +86,7 @@ type rowsSum struct {
 	sum   [sha256.Size]byte
 }
 
-func (r *rowsSum) add(p store.Pair) {
+func (r *rowsSum) add(p client.Pair) {
 	r.count++
 	r.bytes.Reset()
 	r.bytes.Write(r.sum[:])

@@ -13,8 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
-	"github.com/kvd-db/kvd/internal/cli/store/storetest"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -32,18 +31,18 @@ type batching struct {
 	rows     int // applied
 	commits  int
 	spanning int // commits with several partitions
-	outcomes map[kv.TxID]kv.Outcome
+	outcomes map[kv.TxID]client.Outcome
 }
 
 func newBatching(seed uint64) *batching {
-	return &batching{random: rand.New(rand.NewPCG(seed, 0)), stored: map[string]string{}, ttls: map[string]time.Duration{}, outcomes: map[kv.TxID]kv.Outcome{}}
+	return &batching{random: rand.New(rand.NewPCG(seed, 0)), stored: map[string]string{}, ttls: map[string]time.Duration{}, outcomes: map[kv.TxID]client.Outcome{}}
 }
 
 func lastByte(key []byte) kv.PartitionID { return kv.PartitionID(key[len(key)-1]) }
 
 func (b *batching) Partitioner(context.Context) func([]byte) kv.PartitionID { return lastByte }
 
-func (b *batching) PutMany(ctx context.Context, rows []store.Row) error {
+func (b *batching) PutMany(ctx context.Context, rows []Row) error {
 	if b.link != nil {
 		if err := b.link(ctx, len(rows)*len(rows[0].Value)); err != nil {
 			return err
@@ -65,27 +64,23 @@ func (b *batching) PutMany(ctx context.Context, rows []store.Row) error {
 		}
 	}
 	id, lost := kv.TxID{1, byte(b.commits >> 16), byte(b.commits >> 8), byte(b.commits)}, b.lossy && b.random.IntN(3) == 0
-	if b.outcomes[id] = kv.OutcomeAborted; !lost || b.random.IntN(2) == 0 {
-		b.outcomes[id], b.rows = kv.OutcomeCommitted, b.rows+len(rows)
+	if b.outcomes[id] = client.Aborted; !lost || b.random.IntN(2) == 0 {
+		b.outcomes[id], b.rows = client.Committed, b.rows+len(rows)
 		for _, r := range rows {
 			b.stored[string(r.Key)], b.ttls[string(r.Key)] = string(r.Value), r.TTL
 		}
 	}
 	if lost {
-		return storetest.Ambiguous(id)
+		return lostResponse(id)
 	}
 	return nil
 }
 
-func (b *batching) Put(ctx context.Context, key, value []byte) (store.Commit, error) {
-	return b.PutFor(ctx, key, value, store.Lifetime{})
+func (b *batching) Put(ctx context.Context, r Row) error {
+	return b.PutMany(ctx, []Row{r})
 }
 
-func (b *batching) PutFor(ctx context.Context, key, value []byte, l store.Lifetime) (store.Commit, error) {
-	return store.Commit{}, b.PutMany(ctx, []store.Row{{Key: key, Value: value, TTL: l.TTL}})
-}
-
-func (b *batching) Outcome(_ context.Context, id kv.TxID) (kv.Outcome, error) {
+func (b *batching) Outcome(_ context.Context, id kv.TxID) (client.Outcome, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.outcomes[id], nil

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/charset"
 	"github.com/kvd-db/kvd/internal/cli/sheet"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -85,8 +85,8 @@ func TestTablesThatAreRefused(t *testing.T) {
 // checkSheet: a pair comes back exactly, and an independent reader finds no cell that a spreadsheet would run.
 func checkSheet(t *testing.T, key, value string) {
 	var text strings.Builder
-	if _, err := ExportSheet(&text, func(yield func(store.Lasting, error) bool) {
-		yield(store.Lasting{Pair: store.Pair{Key: []byte(key), Value: []byte(value)}}, nil)
+	if _, err := ExportSheet(&text, func(yield func(Lasting, error) bool) {
+		yield(Lasting{Pair: client.Pair{Key: []byte(key), Value: []byte(value)}}, nil)
 	}); err != nil {
 		t.Fatal(err)
 	}

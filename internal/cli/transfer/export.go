@@ -14,7 +14,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/kvd-db/kvd/internal/cli/output"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
@@ -25,8 +24,8 @@ import (
 const expiresField = "kvd_expires"
 
 // ExportLines writes pairs as JSON lines that Lines can read.
-func ExportLines(w io.Writer, pairs iter.Seq2[store.Lasting, error]) (Summary, error) {
-	return exportList(output.NewList(w, output.JSONLines), pairs, func(p store.Lasting) output.Record {
+func ExportLines(w io.Writer, pairs iter.Seq2[Lasting, error]) (Summary, error) {
+	return exportList(output.NewList(w, output.JSONLines), pairs, func(p Lasting) output.Record {
 		if p.Expires.IsZero() {
 			return exportRecord(p)[:2]
 		}
@@ -35,11 +34,11 @@ func ExportLines(w io.Writer, pairs iter.Seq2[store.Lasting, error]) (Summary, e
 }
 
 // ExportSheet writes pairs as a table that CSV can read.
-func ExportSheet(w io.Writer, pairs iter.Seq2[store.Lasting, error]) (Summary, error) {
-	return exportList(output.NewList(w, output.Sheet).Like(exportRecord(store.Lasting{})), pairs, exportRecord)
+func ExportSheet(w io.Writer, pairs iter.Seq2[Lasting, error]) (Summary, error) {
+	return exportList(output.NewList(w, output.Sheet).Like(exportRecord(Lasting{})), pairs, exportRecord)
 }
 
-func exportRecord(p store.Lasting) output.Record {
+func exportRecord(p Lasting) output.Record {
 	var expires any
 	if !p.Expires.IsZero() {
 		expires = p.Expires.Format(time.RFC3339Nano)
@@ -47,8 +46,8 @@ func exportRecord(p store.Lasting) output.Record {
 	return output.Record{{Name: "key", Value: output.Bytes(p.Key)}, {Name: "value", Value: output.Bytes(p.Value)}, {Name: expiresField, Value: expires}}
 }
 
-func exportList(list *output.List, pairs iter.Seq2[store.Lasting, error], record func(store.Lasting) output.Record) (Summary, error) {
-	s, err := export(pairs, func(p store.Lasting) error { return list.Row(record(p)) })
+func exportList(list *output.List, pairs iter.Seq2[Lasting, error], record func(Lasting) output.Record) (Summary, error) {
+	s, err := export(pairs, func(p Lasting) error { return list.Row(record(p)) })
 	if closeErr := list.Close(); err == nil {
 		err = closeErr
 	}
@@ -58,8 +57,8 @@ func exportList(list *output.List, pairs iter.Seq2[store.Lasting, error], record
 // ExportTree writes each pair to a file under root, using the key as the path. It overwrites
 // existing files, and fails if a key is not a clean relative path. The files are durable when it
 // returns without an error.
-func ExportTree(root string, pairs iter.Seq2[store.Lasting, error]) (Summary, error) {
-	s, err := export(pairs, func(p store.Lasting) error {
+func ExportTree(root string, pairs iter.Seq2[Lasting, error]) (Summary, error) {
+	s, err := export(pairs, func(p Lasting) error {
 		name := string(p.Key)
 		if !isPlainPath(name) {
 			return kv.Errorf(kv.Invalid, "key %s is not a valid relative path: export it with --jsonl", literal.Format(p.Key))
@@ -102,7 +101,7 @@ func isPlainPath(name string) bool {
 		filepath.IsLocal(filepath.FromSlash(name))
 }
 
-func export(pairs iter.Seq2[store.Lasting, error], write func(store.Lasting) error) (Summary, error) {
+func export(pairs iter.Seq2[Lasting, error], write func(Lasting) error) (Summary, error) {
 	var s Summary
 	began := time.Now()
 	for p, err := range pairs {

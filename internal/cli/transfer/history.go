@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/etcd/importer"
 	"github.com/kvd-db/kvd/internal/etcd/snapshot"
 	"github.com/kvd-db/kvd/internal/literal"
@@ -37,8 +36,14 @@ func ReadHistory(ctx context.Context, f *snapshot.File, o Options) (*History, er
 	return &History{Newest: h.Newest, Changes: h.Changes, Leases: h.Leases, file: f}, nil
 }
 
+// Historian is the part of client.Admin that ImportHistory uses.
+type Historian interface {
+	History(ctx context.Context) (*kv.RevisedAnswer, error)
+	ImportHistory(ctx context.Context, page *kv.Import) error
+}
+
 // ImportHistory writes a history into a revisioned keyspace that has never been written to.
-func ImportHistory(ctx context.Context, s store.Historian, h *History, o Options) (Summary, error) {
+func ImportHistory(ctx context.Context, s Historian, h *History, o Options) (Summary, error) {
 	r := newRunner(o)
 	stop := r.reportProgress()
 	r.meter.start()
@@ -47,7 +52,7 @@ func ImportHistory(ctx context.Context, s store.Historian, h *History, o Options
 	return r.meter.finish(err != nil), err
 }
 
-func (r *runner) importHistory(ctx context.Context, s store.Historian, h *History) error {
+func (r *runner) importHistory(ctx context.Context, s Historian, h *History) error {
 	id := rand.Uint64()
 	if err := importer.Send(h.file, h.Leases, id, func(p *kv.Import, bytes int) error { return r.send(ctx, s, p, bytes) }); err != nil {
 		return err
@@ -63,7 +68,7 @@ func (r *runner) importHistory(ctx context.Context, s store.Historian, h *Histor
 }
 
 // send sends a page, retrying until it is known to be written. Writing a page twice is harmless.
-func (r *runner) send(ctx context.Context, s store.Historian, p *kv.Import, bytes int) error {
+func (r *runner) send(ctx context.Context, s Historian, p *kv.Import, bytes int) error {
 	for retry := (retries{until: time.Now().Add(r.options.RetryFor)}); ; {
 		err := r.attempt(ctx, func(ctx context.Context) error { return s.ImportHistory(ctx, p) })
 		if err == nil {
@@ -79,7 +84,7 @@ func (r *runner) send(ctx context.Context, s store.Historian, p *kv.Import, byte
 
 // end sends the last page. That page makes the keyspace available, so it must not be written twice.
 // Before a retry, end checks the keyspace's state to see whether the page arrived.
-func (r *runner) end(ctx context.Context, s store.Historian, last *kv.Import) error {
+func (r *runner) end(ctx context.Context, s Historian, last *kv.Import) error {
 	for retry := (retries{until: time.Now().Add(r.options.RetryFor)}); ; {
 		err := r.attempt(ctx, func(ctx context.Context) error {
 			if retry.pause > 0 {

@@ -10,8 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
-	"github.com/kvd-db/kvd/internal/cli/store/storetest"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/etcd/snapshot"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -74,14 +73,14 @@ func TestHistoryInPages(t *testing.T) {
 	if err != nil || h.Newest != 20 || h.Changes != 10*3+1+deletions+1 {
 		t.Fatalf("%v, %+v", err, h)
 	}
-	s := storetest.New()
+	s := new(pageRecorder)
 	sum, err := ImportHistory(t.Context(), s, h, Options{})
 	if err != nil || sum.Keys != h.Changes {
 		t.Fatalf("%v, %+v", err, sum)
 	}
 	changes, lastOf := 0, kv.Revision(0)
 	var leases []string
-	pages := s.Pages("default")
+	pages := s.pages
 	for i, p := range pages {
 		if p.ID != pages[0].ID || p.First != (i == 0) {
 			t.Errorf("page %d is of import %d (first: %v), the first one of %d", i, p.ID, p.First, pages[0].ID)
@@ -133,15 +132,28 @@ func TestHistoryEndsOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &forgetful{Historian: storetest.New()}
+	s := &forgetful{Historian: new(pageRecorder)}
 	if sum, err := ImportHistory(t.Context(), s, h, Options{}); err != nil || sum.Keys != 1 || s.ends != 1 {
 		t.Errorf("%v, %+v, the end was sent %d times", err, sum, s.ends)
 	}
 }
 
+// pageRecorder is a Historian that keeps the pages.
+type pageRecorder struct{ pages []kv.Import }
+
+func (r *pageRecorder) ImportHistory(_ context.Context, page *kv.Import) error {
+	r.pages = append(r.pages, *page)
+	return nil
+}
+
+func (r *pageRecorder) History(context.Context) (*kv.RevisedAnswer, error) {
+	newest := r.pages[len(r.pages)-1].Newest
+	return &kv.RevisedAnswer{Revision: max(newest, 1), State: &kv.KeyspaceState{Importing: newest == 0}}, nil
+}
+
 // forgetful does what it is asked for, and loses the answer.
 type forgetful struct {
-	store.Historian
+	Historian
 	pages, ends int
 }
 
@@ -155,5 +167,5 @@ func (s *forgetful) ImportHistory(ctx context.Context, page *kv.Import) error {
 	if err != nil {
 		return err
 	}
-	return &store.AmbiguousError{Cause: kv.Errorf(kv.Ambiguous, "the answer is lost")}
+	return &client.AmbiguousError{Cause: kv.Errorf(kv.Ambiguous, "the answer is lost")}
 }

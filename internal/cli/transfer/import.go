@@ -2,30 +2,24 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Writer is the subset of a store that Import uses.
-type Writer interface {
-	Put(ctx context.Context, key, value []byte) (store.Commit, error)
-	PutFor(ctx context.Context, key, value []byte, l store.Lifetime) (store.Commit, error)
-	Outcome(ctx context.Context, id kv.TxID) (kv.Outcome, error)
-}
-
-// Import writes all items. It stops at the first item that cannot be written. If w is a store.Batcher
-// and there are several workers, the items of each partition share commits.
+// Import writes all items. It stops at the first item that cannot be written. If there are several
+// workers, the items of each partition share commits.
 func Import(ctx context.Context, w Writer, items iter.Seq2[Item, error], o Options) (Summary, error) {
 	x := &importRun{runner: newRunner(o), to: w, written: newRepeats(repeatsTrackedMax)}
 	h := handler{one: x.writeOne}
-	if b, ok := w.(store.Batcher); ok && x.options.Workers > 1 {
-		x.size, h.partition = newCommitSize(x.options.OpTimeout), b.Partitioner(ctx)
-		h.batch = func(ctx context.Context, batch []job) (int, error) { return x.writeBatch(ctx, b, batch) }
+	if x.options.Workers > 1 {
+		x.size, h.partition = newCommitSize(x.options.OpTimeout), w.Partitioner(ctx)
+		h.batch = x.writeBatch
 	}
 	sum, err := x.run(ctx, items, h)
 	sum.Replaced = x.written.found
@@ -49,13 +43,8 @@ func (i *Item) ttl() time.Duration {
 }
 
 func (x *importRun) writeOne(ctx context.Context, j *job) error {
-	err := x.write(ctx, x.to, func(ctx context.Context) (err error) {
-		if ttl := j.item.ttl(); ttl == 0 {
-			_, err = x.to.Put(ctx, j.item.Key, j.value)
-		} else {
-			_, err = x.to.PutFor(ctx, j.item.Key, j.value, store.Lifetime{TTL: ttl})
-		}
-		return err
+	err := x.write(ctx, x.to, func(ctx context.Context) error {
+		return x.to.Put(ctx, Row{Key: j.item.Key, Value: j.value, TTL: j.item.ttl()})
 	})
 	if err != nil {
 		return named(j.item.Key, err)
@@ -65,17 +54,17 @@ func (x *importRun) writeOne(ctx context.Context, j *job) error {
 }
 
 // writeBatch writes a batch in as few commits as x.size allows. It returns how many jobs it has written.
-func (x *importRun) writeBatch(ctx context.Context, to store.Batcher, batch []job) (done int, _ error) {
-	var rows []store.Row
+func (x *importRun) writeBatch(ctx context.Context, batch []job) (done int, _ error) {
+	var rows []Row
 	for ; done < len(batch); done += len(rows) {
 		err := x.write(ctx, x.to, func(ctx context.Context) error {
 			jobs, bytes := x.size.fit(batch[done:]) // a retry may be smaller
 			rows = rows[:0]
 			for _, j := range jobs {
-				rows = append(rows, store.Row{Key: j.item.Key, Value: j.value, TTL: j.item.ttl()})
+				rows = append(rows, Row{Key: j.item.Key, Value: j.value, TTL: j.item.ttl()})
 			}
 			began := time.Now()
-			err := to.PutMany(ctx, rows)
+			err := x.to.PutMany(ctx, rows)
 			x.size.adapt(bytes, time.Since(began), err)
 			return err
 		})
@@ -117,10 +106,10 @@ func (r *runner) write(ctx context.Context, w Writer, commit func(context.Contex
 		}
 		if kv.KindOf(err) == kv.Ambiguous {
 			outcome := r.resolve(ctx, w, err, &p)
-			if outcome == kv.OutcomeCommitted {
+			if outcome == client.Committed {
 				return nil
 			}
-			if outcome == kv.OutcomeUnknown {
+			if outcome == client.Unknown {
 				return err
 			}
 		} else if !retryable(err) {
@@ -134,22 +123,22 @@ func (r *runner) write(ctx context.Context, w Writer, commit func(context.Contex
 
 // resolve queries the outcome of a write whose response was lost, retrying until it is known. The
 // query makes the outcome final, so an aborted write can safely be resent.
-func (r *runner) resolve(ctx context.Context, w Writer, ambiguous error, p *retries) kv.Outcome {
-	id := kv.AsError(ambiguous).ID
-	if id.IsZero() {
-		return kv.OutcomeUnknown
+func (r *runner) resolve(ctx context.Context, w Writer, ambiguous error, p *retries) client.Outcome {
+	var lost *client.AmbiguousError
+	if !errors.As(ambiguous, &lost) || lost.ID.IsZero() {
+		return client.Unknown
 	}
 	for {
-		outcome := kv.OutcomeUnknown
+		outcome := client.Unknown
 		err := r.attempt(ctx, func(ctx context.Context) (err error) {
-			outcome, err = w.Outcome(ctx, id)
+			outcome, err = w.Outcome(ctx, lost.ID)
 			return err
 		})
-		if err == nil && outcome != kv.OutcomeUnknown {
+		if err == nil && outcome != client.Unknown {
 			return outcome
 		}
 		if err != nil && !retryable(err) || !r.wait(ctx, p) {
-			return kv.OutcomeUnknown
+			return client.Unknown
 		}
 	}
 }

@@ -10,8 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
-	"github.com/kvd-db/kvd/internal/cli/store/storetest"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -32,7 +31,7 @@ func repeated(keys, rounds int, grouped bool) iter.Seq2[Item, error] {
 }
 
 // slowly makes each operation of a store take a time of its own.
-func slowly(string, []byte) error {
+func slowly([]byte) error {
 	time.Sleep(rand.N(10 * time.Millisecond))
 	return nil
 }
@@ -42,25 +41,25 @@ func TestTheLastOneWins(t *testing.T) {
 	for _, grouped := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			const keys, rounds = 7, 400
-			fake := storetest.New()
-			fake.FailWith(slowly)
-			sum, err := Import(t.Context(), fake, repeated(keys, rounds, grouped), Options{Workers: 16})
+			to := newRecorder()
+			to.before = slowly
+			sum, err := importSingly(t.Context(), to, repeated(keys, rounds, grouped), Options{Workers: 16})
 			if err != nil || sum.Keys != keys*rounds {
 				t.Fatalf("%+v, %v", sum, err)
 			}
 			for k := range keys {
-				if p, err := fake.Get(t.Context(), fmt.Appendf(nil, "k%d", k), store.Bound{}); err != nil || string(p.Value) != fmt.Sprint(rounds-1) {
+				if p, err := to.Get(t.Context(), fmt.Appendf(nil, "k%d", k)); err != nil || string(p.Value) != fmt.Sprint(rounds-1) {
 					t.Errorf("k%d holds round %s, %v", k, p.Value, err)
 				}
 			}
-			if sum, err := Verify(t.Context(), fake, repeated(keys, rounds, grouped), Options{Workers: 16, Repeats: true}); err != nil || sum.Keys != keys {
+			if sum, err := Verify(t.Context(), to, repeated(keys, rounds, grouped), Options{Workers: 16, Repeats: true}); err != nil || sum.Keys != keys {
 				t.Errorf("verify: %+v, %v", sum, err)
 			}
-			if _, err := fake.Put(t.Context(), []byte("k3"), []byte("0")); err != nil {
+			if err := to.Put(t.Context(), Row{Key: []byte("k3"), Value: []byte("0")}); err != nil {
 				t.Fatal(err)
 			}
 			var d *Difference
-			if _, err := Verify(t.Context(), fake, repeated(keys, rounds, grouped), Options{Workers: 16, Repeats: true}); !errors.As(err, &d) || string(d.Key) != "k3" {
+			if _, err := Verify(t.Context(), to, repeated(keys, rounds, grouped), Options{Workers: 16, Repeats: true}); !errors.As(err, &d) || string(d.Key) != "k3" {
 				t.Errorf("an older value passes for the last one: %v", err)
 			}
 		})
@@ -70,15 +69,15 @@ func TestTheLastOneWins(t *testing.T) {
 // TestARetryBringsNothingOldBack: while it is not known how a write ended, no later one of its key is begun.
 func TestARetryBringsNothingOldBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &lossy{Fake: storetest.New(), puts: map[string]int{}, outcomes: map[kv.TxID]kv.Outcome{}, unknown: 40}
+		l := &lossy{recorder: newRecorder(), puts: map[string]int{}, outcomes: map[kv.TxID]client.Outcome{}, unknown: 40}
 		l.lose = func(n int) (bool, bool) { return n%2 == 0, n%3 == 0 }
 		const keys, rounds = 5, 60
-		if sum, err := Import(t.Context(), l, repeated(keys, rounds, false), Options{Workers: 8}); err != nil || sum.Retries == 0 {
+		if sum, err := importSingly(t.Context(), l, repeated(keys, rounds, false), Options{Workers: 8}); err != nil || sum.Retries == 0 {
 			t.Fatalf("%+v, %v", sum, err)
 		}
 		for k := range keys {
 			key := fmt.Sprintf("k%d", k)
-			if p, err := l.Get(context.Background(), []byte(key), store.Bound{}); err != nil || string(p.Value) != fmt.Sprint(rounds-1) || l.puts[key] != rounds {
+			if p, err := l.Get(context.Background(), []byte(key)); err != nil || string(p.Value) != fmt.Sprint(rounds-1) || l.puts[key] != rounds {
 				t.Errorf("%s holds round %s after %d writes, %v", key, p.Value, l.puts[key], err)
 			}
 		}
@@ -88,18 +87,18 @@ func TestARetryBringsNothingOldBack(t *testing.T) {
 // TestWaitingIsBounded: a source that has one key only is not read into memory.
 func TestWaitingIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fake := storetest.New()
-		fake.FailWith(func(string, []byte) error { time.Sleep(time.Second); return nil })
+		to := newRecorder()
+		to.before = func([]byte) error { time.Sleep(time.Second); return nil }
 		read, most := 0, 0
 		items := func(yield func(Item, error) bool) {
 			for it, err := range repeated(1, 3000, true) {
 				read++
-				if most = max(most, read-fake.Writes()); !yield(it, err) {
+				if most = max(most, read-to.written()); !yield(it, err) {
 					return
 				}
 			}
 		}
-		if _, err := Import(t.Context(), fake, items, Options{Workers: 4}); err != nil {
+		if _, err := importSingly(t.Context(), to, items, Options{Workers: 4}); err != nil {
 			t.Fatal(err)
 		}
 		if most > waitingMax+4+2 {

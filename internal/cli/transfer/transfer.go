@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/backoff"
-	"github.com/kvd-db/kvd/internal/cli/store"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -247,9 +247,9 @@ func prefixed(keys string, err error) error {
 	}
 	c := *e
 	c.Message = keys + ": " + e.Message
-	var ambiguous *store.AmbiguousError
+	var ambiguous *client.AmbiguousError
 	if errors.As(err, &ambiguous) {
-		return &store.AmbiguousError{Cause: &c, Token: ambiguous.Token}
+		return &client.AmbiguousError{ID: ambiguous.ID, Cause: &c, Token: ambiguous.Token}
 	}
 	return &c
 }

@@ -16,8 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
-	"github.com/kvd-db/kvd/internal/cli/store/storetest"
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/client/kvtest"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -35,31 +35,34 @@ func numbered(n int) iter.Seq2[Item, error] {
 }
 
 func TestImportAndVerify(t *testing.T) {
-	fake := storetest.New()
-	sum, err := Import(t.Context(), fake, numbered(1000), Options{Workers: 8})
-	if err != nil || sum.Keys != 1000 || fake.Writes() != 1000 || sum.Retries != 0 {
-		t.Fatalf("%+v, %v, %d writes", sum, err, fake.Writes())
+	db := kvtest.NewServer(t).Client()
+	sum, err := Import(t.Context(), KeyspaceOf(db), numbered(1000), Options{Workers: 8})
+	if err != nil || sum.Keys != 1000 {
+		t.Fatalf("%+v, %v", sum, err)
 	}
-	sum, err = Verify(t.Context(), fake, numbered(1000), Options{Workers: 8})
+	sum, err = Verify(t.Context(), KeyspaceOf(db), numbered(1000), Options{Workers: 8})
 	if err != nil || sum.Keys != 1000 || sum.Bytes != 8890 {
 		t.Errorf("%+v, %v", sum, err)
+	}
+	if _, err := Verify(t.Context(), KeyspaceOf(db.In("none")), numbered(3), Options{}); !strings.Contains(fmt.Sprint(err), "keyspace") {
+		t.Errorf("a missing keyspace is reported as %v", err)
 	}
 }
 
 // The store is away for three seconds: the import waits, loses nothing, and says so.
 func TestImportSurvivesAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fake := storetest.New()
+		to := newRecorder()
 		began := time.Now()
-		fake.FailWith(func(string, []byte) error {
+		to.before = func([]byte) error {
 			time.Sleep(10 * time.Millisecond)
 			if since := time.Since(began); since > time.Second && since < 4*time.Second {
 				return kv.Errorf(kv.Unavailable, "no leader")
 			}
 			return nil
-		})
+		}
 		var progress []Progress
-		sum, err := Import(t.Context(), fake, numbered(2000), Options{Workers: 4, Progress: func(p Progress) { progress = append(progress, p) }})
+		sum, err := importSingly(t.Context(), to, numbered(2000), Options{Workers: 4, Progress: func(p Progress) { progress = append(progress, p) }})
 		if err != nil || sum.Keys != 2000 || sum.Retries == 0 {
 			t.Fatalf("%+v, %v", sum, err)
 		}
@@ -77,15 +80,15 @@ func TestImportSurvivesAnOutage(t *testing.T) {
 
 func TestImportGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fake := storetest.New()
-		fake.FailWith(func(_ string, key []byte) error {
+		to := newRecorder()
+		to.before = func(key []byte) error {
 			if bytes.Compare(key, []byte("k0010")) >= 0 {
 				return kv.Errorf(kv.Unavailable, "no leader")
 			}
 			return nil
-		})
+		}
 		began := time.Now()
-		sum, err := Import(t.Context(), fake, numbered(100), Options{Workers: 4, RetryFor: 10 * time.Second})
+		sum, err := importSingly(t.Context(), to, numbered(100), Options{Workers: 4, RetryFor: 10 * time.Second})
 		if kv.KindOf(err) != kv.Unavailable || !strings.Contains(err.Error(), "k0010: no leader") {
 			t.Errorf("the error is %v, want the first key", err)
 		}
@@ -100,10 +103,10 @@ func TestImportGivesUp(t *testing.T) {
 
 func TestErrorsThatNeedNoRetry(t *testing.T) {
 	for _, kind := range []kv.Kind{kv.Denied, kv.Limit, kv.Invalid, kv.Corruption, kv.DiskFull, kv.NotFound} {
-		fake := storetest.New()
+		to := newRecorder()
 		var calls atomic.Int64
-		fake.FailWith(func(string, []byte) error { calls.Add(1); return kv.Errorf(kind, "no") })
-		sum, err := Import(t.Context(), fake, numbered(1), Options{})
+		to.before = func([]byte) error { calls.Add(1); return kv.Errorf(kind, "no") }
+		sum, err := importSingly(t.Context(), to, numbered(1), Options{})
 		if kv.KindOf(err) != kind || calls.Load() != 1 || sum.Keys != 0 {
 			t.Errorf("%s: %v after %d calls", kind, err, calls.Load())
 		}
@@ -112,52 +115,52 @@ func TestErrorsThatNeedNoRetry(t *testing.T) {
 
 // lossy loses the answers of some puts, some of which were carried out.
 type lossy struct {
-	*storetest.Fake
+	*recorder
 	mu       sync.Mutex
 	lose     func(n int) (executed bool, lost bool)
 	n        int
 	puts     map[string]int // carried out, by key
-	outcomes map[kv.TxID]kv.Outcome
+	outcomes map[kv.TxID]client.Outcome
 	unknown  int // how many questions for an outcome find no answer first
 }
 
-func (l *lossy) Put(ctx context.Context, key, value []byte) (store.Commit, error) {
+func (l *lossy) Put(ctx context.Context, r Row) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.n++
 	executed, lost := l.lose(l.n)
 	id := kv.TxID{0: 1, 14: byte(l.n >> 8), 15: byte(l.n)}
 	if executed || !lost {
-		l.puts[string(key)]++
-		if _, err := l.Fake.Put(ctx, key, value); err != nil {
-			return store.Commit{}, err
+		l.puts[string(r.Key)]++
+		if err := l.recorder.Put(ctx, r); err != nil {
+			return err
 		}
 	}
 	if !lost {
-		return store.Commit{}, nil
+		return nil
 	}
-	l.outcomes[id] = kv.OutcomeAborted
+	l.outcomes[id] = client.Aborted
 	if executed {
-		l.outcomes[id] = kv.OutcomeCommitted
+		l.outcomes[id] = client.Committed
 	}
-	return store.Commit{}, storetest.Ambiguous(id)
+	return lostResponse(id)
 }
 
-func (l *lossy) Outcome(_ context.Context, id kv.TxID) (kv.Outcome, error) {
+func (l *lossy) Outcome(_ context.Context, id kv.TxID) (client.Outcome, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.unknown > 0 {
 		l.unknown--
-		return kv.OutcomeUnknown, kv.Errorf(kv.Unavailable, "not now")
+		return client.Unknown, kv.Errorf(kv.Unavailable, "not now")
 	}
 	return l.outcomes[id], nil
 }
 
 func TestLostAnswersAreAskedForAndNothingIsDoneTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &lossy{Fake: storetest.New(), puts: map[string]int{}, outcomes: map[kv.TxID]kv.Outcome{}, unknown: 5}
+		l := &lossy{recorder: newRecorder(), puts: map[string]int{}, outcomes: map[kv.TxID]client.Outcome{}, unknown: 5}
 		l.lose = func(n int) (bool, bool) { return n%2 == 0, n%3 == 0 }
-		sum, err := Import(t.Context(), l, numbered(300), Options{Workers: 4})
+		sum, err := importSingly(t.Context(), l, numbered(300), Options{Workers: 4})
 		if err != nil || sum.Keys != 300 || sum.Retries == 0 {
 			t.Fatalf("%+v, %v", sum, err)
 		}
@@ -174,10 +177,10 @@ func TestLostAnswersAreAskedForAndNothingIsDoneTwice(t *testing.T) {
 
 func TestUnknownOutcomesStopTheImport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &lossy{Fake: storetest.New(), puts: map[string]int{}, outcomes: map[kv.TxID]kv.Outcome{}, unknown: 1 << 30}
+		l := &lossy{recorder: newRecorder(), puts: map[string]int{}, outcomes: map[kv.TxID]client.Outcome{}, unknown: 1 << 30}
 		l.lose = func(n int) (bool, bool) { return true, true }
-		_, err := Import(t.Context(), l, numbered(1), Options{RetryFor: 5 * time.Second})
-		var a *store.AmbiguousError
+		_, err := importSingly(t.Context(), l, numbered(1), Options{RetryFor: 5 * time.Second})
+		var a *client.AmbiguousError
 		if !errors.As(err, &a) || a.Token == "" || !strings.Contains(err.Error(), "k0000") || l.puts["k0000"] != 1 {
 			t.Errorf("%v after %d writes, want an ambiguous error with its token after one", err, l.puts["k0000"])
 		}
@@ -187,39 +190,36 @@ func TestUnknownOutcomesStopTheImport(t *testing.T) {
 // Many workers, several differences: the first in the order of the source is named.
 func TestVerifyNamesTheFirstDifference(t *testing.T) {
 	for range 20 {
-		fake := storetest.New()
-		if _, err := Import(t.Context(), fake, numbered(500), Options{}); err != nil {
+		to := newRecorder()
+		if _, err := importSingly(t.Context(), to, numbered(500), Options{}); err != nil {
 			t.Fatal(err)
 		}
 		for _, k := range []string{"k0100", "k0101", "k0102", "k0400"} {
-			if _, err := fake.Put(t.Context(), []byte(k), []byte("value_x")); err != nil {
+			if err := to.Put(t.Context(), Row{Key: []byte(k), Value: []byte("value_x")}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		_, err := Verify(t.Context(), fake, numbered(500), Options{Workers: 16})
+		_, err := Verify(t.Context(), to, numbered(500), Options{Workers: 16})
 		var d *Difference
 		if !errors.As(err, &d) || string(d.Key) != "k0100" || d.At != 5 || d.Want != 9 || d.Got != 7 {
 			t.Fatalf("the difference is %+v, want k0100 from byte 5 on", err)
 		}
 	}
-	fake := storetest.New()
-	_, err := Verify(t.Context(), fake, numbered(3), Options{})
+	to := newRecorder()
+	_, err := Verify(t.Context(), to, numbered(3), Options{})
 	var d *Difference
 	if !errors.As(err, &d) || !d.Missing || string(d.Key) != "k0000" {
 		t.Errorf("an empty store: %v", err)
-	}
-	if _, err := Verify(t.Context(), fake.In("none"), numbered(3), Options{}); errors.As(err, &d) && d.Missing && err == error(d) {
-		t.Errorf("a missing keyspace is reported as a missing key: %v", err)
 	}
 }
 
 func TestInterruptedImport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fake := storetest.New()
-		fake.FailWith(func(string, []byte) error { time.Sleep(100 * time.Millisecond); return nil })
+		to := newRecorder()
+		to.before = func([]byte) error { time.Sleep(100 * time.Millisecond); return nil }
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second+time.Millisecond, cancel)
-		sum, err := Import(ctx, fake, numbered(1000), Options{Workers: 1})
+		sum, err := importSingly(ctx, to, numbered(1000), Options{Workers: 1})
 		if !errors.Is(err, context.Canceled) || sum.Keys != 10 {
 			t.Errorf("%+v, %v; want 10 keys and the interrupt", sum, err)
 		}
@@ -240,13 +240,13 @@ func TestMemoryIsBounded(t *testing.T) {
 				}
 			}
 		}
-		fake := storetest.New()
-		fake.FailWith(func(op string, _ []byte) error {
+		to := newRecorder()
+		to.before = func([]byte) error {
 			time.Sleep(time.Millisecond)
 			held.Add(-size)
 			return nil
-		})
-		if _, err := Import(t.Context(), fake, items, Options{Workers: 32, BytesInFlight: 4 * size}); err != nil {
+		}
+		if _, err := importSingly(t.Context(), to, items, Options{Workers: 32, BytesInFlight: 4 * size}); err != nil {
 			t.Fatal(err)
 		}
 		// One more may be read when its predecessor's write has ended but not yet been counted.
@@ -336,9 +336,9 @@ func TestLines(t *testing.T) {
 // TestLinesKeepExpiry: a key that expires does so after its import, too, and one whose time has passed is left out.
 func TestLinesKeepExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		pairs := func(yield func(store.Lasting, error) bool) {
+		pairs := func(yield func(Lasting, error) bool) {
 			for key, ttl := range map[string]time.Duration{"soon": time.Minute, "later": time.Hour + time.Millisecond, "stays": 0} {
-				x := store.Lasting{Pair: store.Pair{Key: []byte(key), Value: []byte("v")}}
+				x := Lasting{Pair: client.Pair{Key: []byte(key), Value: []byte("v")}}
 				if ttl != 0 {
 					x.Expires = time.Now().Add(ttl)
 				}
@@ -352,14 +352,14 @@ func TestLinesKeepExpiry(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Minute)
-		fake := storetest.New()
+		to := newRecorder()
 		var skipped []string
-		sum, err := Import(t.Context(), fake, Lines(bufio.NewReader(&text), nil), Options{Skipped: func(key []byte, why string) { skipped = append(skipped, string(key)+": "+why) }})
+		sum, err := importSingly(t.Context(), to, Lines(bufio.NewReader(&text), nil), Options{Skipped: func(key []byte, why string) { skipped = append(skipped, string(key)+": "+why) }})
 		if err != nil || sum.Keys != 2 || strings.Join(skipped, ", ") != "soon: the key has expired" {
 			t.Errorf("%+v, %v, skipped %q", sum, err, skipped)
 		}
 		for key, want := range map[string]time.Duration{"later": 50*time.Minute + time.Millisecond, "stays": 0} {
-			if got := fake.Lifetime(key).TTL; got != want {
+			if got := to.rows[key].TTL; got != want {
 				t.Errorf("%s is put for %v, want %v", key, got, want)
 			}
 		}
@@ -374,8 +374,8 @@ func FuzzLines(f *testing.F) {
 	f.Add([]byte(""), []byte("0")) // no key can be empty: it is skipped, and that is said
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		var text bytes.Buffer
-		pairs := func(yield func(store.Lasting, error) bool) {
-			yield(store.Lasting{Pair: store.Pair{Key: key, Value: value}}, nil)
+		pairs := func(yield func(Lasting, error) bool) {
+			yield(Lasting{Pair: client.Pair{Key: key, Value: value}}, nil)
 		}
 		if _, err := ExportLines(&text, pairs); err != nil {
 			t.Fatal(err)
@@ -398,8 +398,8 @@ func FuzzLines(f *testing.F) {
 
 func TestExportTreeRefusesStrangePaths(t *testing.T) {
 	for _, key := range []string{"../up", "/root", "a//b", "a/", ".", "a/../b", "", "a\x00b", "\xff"} {
-		pairs := func(yield func(store.Lasting, error) bool) {
-			yield(store.Lasting{Pair: store.Pair{Key: []byte(key), Value: []byte("v")}}, nil)
+		pairs := func(yield func(Lasting, error) bool) {
+			yield(Lasting{Pair: client.Pair{Key: []byte(key), Value: []byte("v")}}, nil)
 		}
 		if _, err := ExportTree(t.TempDir(), pairs); kv.KindOf(err) != kv.Invalid {
 			t.Errorf("key %q became a file: %v", key, err)

@@ -9,14 +9,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/store"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Reader is the subset of a store that Verify uses.
+// Reader is what Verify compares the items with. A missing key is client.ErrNotFound.
 type Reader interface {
-	Get(ctx context.Context, key []byte, b store.Bound) (store.Pair, error)
+	Get(ctx context.Context, key []byte) (client.Pair, error)
+	LifetimeAt(ctx context.Context, key []byte, at kv.Timestamp) (kv.Lifetime, error)
 }
 
 // Verify compares all items with their stored values, and the lifetimes if the source states
@@ -135,10 +136,10 @@ func (r *runner) compare(ctx context.Context, rd Reader, item *Item, want []byte
 	key := item.Key
 	p := retries{until: time.Now().Add(r.options.RetryFor)}
 	for {
-		var got store.Pair
+		var got client.Pair
 		var life *kv.Lifetime
 		err := r.attempt(ctx, func(ctx context.Context) (err error) {
-			if got, err = rd.Get(ctx, key, store.Bound{}); err == nil {
+			if got, err = rd.Get(ctx, key); err == nil {
 				life, err = r.lifetime(ctx, rd, item, got.Version)
 			}
 			return err
@@ -148,7 +149,7 @@ func (r *runner) compare(ctx context.Context, rd Reader, item *Item, want []byte
 			return &Difference{Key: key, At: firstDifference(got.Value, want), Want: len(want), Got: len(got.Value)}
 		case err == nil:
 			return compareLifetime(item, life)
-		case store.IsMissingKey(err):
+		case errors.Is(err, client.ErrNotFound):
 			return &Difference{Key: key, Missing: true}
 		case !retryable(err) || !r.wait(ctx, &p):
 			return named(key, err)
@@ -158,14 +159,13 @@ func (r *runner) compare(ctx context.Context, rd Reader, item *Item, want []byte
 
 // lifetime returns the lifetime of a stored item. It returns nil if that is not to be compared.
 func (r *runner) lifetime(ctx context.Context, rd Reader, item *Item, version kv.Timestamp) (*kv.Lifetime, error) {
-	lifetimes, ok := rd.(store.Lifetimes)
 	switch {
-	case !ok || !item.Timed:
+	case !item.Timed:
 		return nil, nil
 	case r.options.Permanent != nil && r.options.Permanent(item.Key, version):
 		return &kv.Lifetime{}, nil
 	}
-	life, err := lifetimes.LifetimeAt(ctx, item.Key, 0)
+	life, err := rd.LifetimeAt(ctx, item.Key, 0)
 	return &life, err
 }
 

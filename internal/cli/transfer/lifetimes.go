@@ -1,4 +1,4 @@
-package store
+package transfer
 
 import (
 	"bytes"
@@ -7,14 +7,21 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // Lasting is a Pair with its expiry time.
 type Lasting struct {
-	Pair
+	client.Pair
 	Expires time.Time // millisecond precision; zero if the key has no TTL
 	Leased  bool      // the key is deleted when a lease ends
+}
+
+// ExportOptions configures an export.
+type ExportOptions struct {
+	WithoutExpiry bool   // do not read expiry times
+	Alive         func() // called on progress, even before the first key
 }
 
 // end records when a version of a key expires.
@@ -24,45 +31,45 @@ type end struct {
 	leased  bool
 }
 
-// Export implements Exporter. It first loads the expiry times into memory, because the expiry index
-// is not in key order.
-func (c *Client) Export(ctx context.Context, r Range, o ExportOptions) iter.Seq2[Lasting, error] {
+// Export iterates over the keys of r, at its Bound, with their lifetimes. It first loads the expiry times
+// into memory, because the expiry index is not in key order.
+func Export(ctx context.Context, db *client.Client, r query.Range, o ExportOptions) iter.Seq2[Lasting, error] {
 	return func(yield func(Lasting, error) bool) {
-		s, err := c.client.Snapshot(ctx, client.WithSnapshotBound(r.Bound.snapshot()))
+		s, err := db.Snapshot(ctx, r.Bound.SnapshotOption())
 		if err != nil {
-			yield(Lasting{}, translate(nil, err))
+			yield(Lasting{}, err)
 			return
 		}
 		defer s.Close()
 		var ends map[string]end
 		if !o.WithoutExpiry {
-			if ends, err = c.ends(ctx, s, r, o.Alive); err != nil {
-				yield(Lasting{}, translate(nil, err))
+			if ends, err = readEnds(ctx, db, s, r, o.Alive); err != nil {
+				yield(Lasting{}, err)
 				return
 			}
 		}
-		for p, err := range s.Scan(ctx, client.Range{Start: r.Start, End: r.End}) {
-			x := Lasting{Pair: Pair(p)}
+		for p, err := range s.Scan(ctx, r.Keys()) {
+			x := Lasting{Pair: p}
 			if e, ok := ends[string(p.Key)]; ok && e.version == p.Version { // otherwise the key has been overwritten
 				if x.Leased = e.leased; e.at != 0 {
 					x.Expires = time.UnixMilli(e.at.UnixMillis()).UTC()
 				}
 			}
-			if !yield(x, translate(nil, err)) {
+			if !yield(x, err) {
 				return
 			}
 		}
 	}
 }
 
-// entries returns the entries of the expiry index. For an authenticated user, a node returns only
+// expiryEntries returns the entries of the expiry index. For an authenticated user, a node returns only
 // the entries that the user may read.
-func (c *Client) entries(ctx context.Context, s *client.Snapshot, alive func()) iter.Seq2[client.Pair, error] {
-	if !c.Router().IsUser() {
+func expiryEntries(ctx context.Context, db *client.Client, s *client.Snapshot, alive func()) iter.Seq2[client.Pair, error] {
+	if !db.Admin().Router().IsUser() {
 		return s.In(kv.KeyspaceExpiry).Scan(ctx, client.All())
 	}
 	return func(yield func(client.Pair, error) bool) {
-		for page, err := range c.Router().ExpiryEntries(ctx, s.Timestamp()) {
+		for page, err := range db.Admin().Router().ExpiryEntries(ctx, s.Timestamp()) {
 			if err != nil {
 				yield(client.Pair{}, err)
 				return
@@ -77,17 +84,17 @@ func (c *Client) entries(ctx context.Context, s *client.Snapshot, alive func()) 
 	}
 }
 
-// ends returns the expiry times of the keys in a range, taken from each key's newest index entry.
-func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive func()) (map[string]end, error) {
+// readEnds returns the expiry times of the keys in a range, taken from each key's newest index entry.
+func readEnds(ctx context.Context, db *client.Client, s *client.Snapshot, r query.Range, alive func()) (map[string]end, error) {
 	ends := map[string]end{}
 	var ks *kv.Keyspace
 	var clock *kv.ClusterTime
 	rows, retryAt := 0, 4*rowsPerLookup
-	for p, err := range c.entries(ctx, s, alive) {
+	for p, err := range expiryEntries(ctx, db, s, alive) {
 		switch kv.KindOf(err) {
 		case 0:
 		case kv.NotFound:
-			if index, _ := c.Router().Keyspace(ctx, kv.KeyspaceExpiry); index.CheckReadAt(s.Timestamp()) == nil {
+			if index, _ := db.Admin().Router().Keyspace(ctx, kv.KeyspaceExpiry); index.CheckReadAt(s.Timestamp()) == nil {
 				return nil, nil // no key has ever had an expiry
 			}
 			fallthrough
@@ -97,19 +104,19 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 			return nil, err
 		}
 		if ks == nil {
-			t, err := c.client.Admin().Topology(ctx, c.client.Keyspace())
+			t, err := db.Admin().Topology(ctx, db.Keyspace())
 			if err != nil || len(t.Keyspaces) == 0 {
 				return nil, err
 			}
 			ks = &t.Keyspaces[0]
 			var failed *kv.Error
-			if clock, failed = c.Router().ClusterTime(ctx, ks.Name); failed != nil {
+			if clock, failed = db.Admin().Router().ClusterTime(ctx, ks.Name); failed != nil {
 				return nil, failed
 			}
 		}
 		alive()
 		if rows++; rows == retryAt && !clock.Provisional(s.Timestamp()) {
-			if found, ok := c.lookUpEnds(ctx, s, ks, r, rows/rowsPerLookup, alive); ok {
+			if found, ok := lookUpEnds(ctx, db, s, ks, r, rows/rowsPerLookup, alive); ok {
 				return found, nil
 			}
 			retryAt *= 2
@@ -147,11 +154,11 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 // rowsPerLookup is about how many rows of the expiry index a scan reads in the time of one key's lookup.
 const rowsPerLookup = 256
 
-// lookUpEnds is like ends, but asks for each key, so that a small export does not pay for the TTLs of other
+// lookUpEnds is like readEnds, but asks for each key, so that a small export does not pay for the TTLs of other
 // keyspaces. It returns false if the range has more than keysMax keys, or the cluster cannot answer.
-func (c *Client) lookUpEnds(ctx context.Context, s *client.Snapshot, ks *kv.Keyspace, r Range, keysMax int, alive func()) (map[string]end, bool) {
+func lookUpEnds(ctx context.Context, db *client.Client, s *client.Snapshot, ks *kv.Keyspace, r query.Range, keysMax int, alive func()) (map[string]end, bool) {
 	ends := map[string]end{}
-	for p, err := range s.Scan(ctx, client.Range{Start: r.Start, End: r.End}, client.KeysOnly(), client.Limit(keysMax+1)) {
+	for p, err := range s.Scan(ctx, r.Keys(), client.KeysOnly(), client.Limit(keysMax+1)) {
 		if err != nil || len(ends) == keysMax {
 			return nil, false
 		}
@@ -159,7 +166,7 @@ func (c *Client) lookUpEnds(ctx context.Context, s *client.Snapshot, ks *kv.Keys
 	}
 	for key, e := range ends {
 		q := &kv.LifetimeQuery{Key: ks.FullKey([]byte(key)), Version: e.version, At: s.Timestamp()}
-		a, err := c.Router().Admin(ctx, "", &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: q}})
+		a, err := db.Admin().Router().Admin(ctx, "", &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: q}})
 		if alive(); err != nil || a.Lifetime == nil {
 			return nil, false
 		}

@@ -1,4 +1,4 @@
-package store
+package transfer
 
 import (
 	"context"
@@ -6,28 +6,31 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // Removals counts the keys that lose their TTL or lease to a series of writes.
 type Removals struct {
-	client *Client
-	at     kv.Timestamp   // precedes the writes
-	ends   map[string]end // may include keys that were already permanent or deleted by then
+	db   *client.Client
+	at   kv.Timestamp   // precedes the writes
+	ends map[string]end // may include keys that were already permanent or deleted by then
 
 	mu        sync.Mutex
 	permanent map[string]bool // the keys in ends whose last write had no lifetime
 }
 
-// TrackRemovals implements Lifetimes.
-func (c *Client) TrackRemovals(ctx context.Context) (*Removals, error) {
-	s, err := c.client.Snapshot(ctx)
+// TrackRemovals finds the keys that expire now, in order to tell which of them later writes make
+// permanent.
+func TrackRemovals(ctx context.Context, db *client.Client) (*Removals, error) {
+	s, err := db.Snapshot(ctx)
 	if err != nil {
-		return nil, translate(nil, err)
+		return nil, err
 	}
 	defer s.Close()
-	ends, err := c.ends(ctx, s, Range{}, func() {})
-	return &Removals{client: c, at: s.Timestamp(), ends: ends, permanent: map[string]bool{}}, translate(nil, err)
+	ends, err := readEnds(ctx, db, s, query.Range{}, func() {})
+	return &Removals{db: db, at: s.Timestamp(), ends: ends, permanent: map[string]bool{}}, err
 }
 
 // Permanent reports whether a key's current version is known to have no TTL and no lease.
@@ -57,9 +60,9 @@ func (r *Removals) Count(ctx context.Context) (n int64, _ error) {
 	if len(r.permanent) == 0 {
 		return 0, nil
 	}
-	s, err := r.client.client.Snapshot(ctx, Bound{At: r.at}.snapshotOptions()...)
+	s, err := r.db.Snapshot(ctx, client.WithSnapshotBound(client.At(r.at)))
 	if err != nil {
-		return 0, translate(nil, err)
+		return 0, err
 	}
 	defer s.Close()
 	for names := range slices.Chunk(slices.Sorted(maps.Keys(r.permanent)), removalsPerRead) {
@@ -69,7 +72,7 @@ func (r *Removals) Count(ctx context.Context) (n int64, _ error) {
 		}
 		found, err := s.GetMany(ctx, keys...)
 		if err != nil {
-			return n, translate(nil, err)
+			return n, err
 		}
 		for i, p := range found {
 			if p.Version == r.ends[names[i]].version { // the index keeps the entries of replaced versions
