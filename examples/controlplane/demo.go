@@ -5,15 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/child"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -27,15 +24,6 @@ type demo struct {
 	brokers []*process
 	client  *client.Client
 }
-
-// process is a program that can be killed and started again.
-type process struct {
-	*child.Process // nil until it is started
-	name, address  string
-	args           []string
-}
-
-func (p *process) running() bool { return p.Process != nil && p.Running() }
 
 // runDemo runs the demonstration in a temporary directory, which it keeps only after a failure.
 func runDemo(ctx context.Context, kvd string, once bool) error {
@@ -59,21 +47,13 @@ func runDemo(ctx context.Context, kvd string, once bool) error {
 	return os.RemoveAll(dir)
 }
 
-func stop(all []*process) {
-	var started []*child.Process
-	for _, p := range all {
-		started = append(started, p.Process)
-	}
-	child.Stop(5*time.Second, started...)
-}
-
 // begin starts the kvd nodes and connects to them.
 func (d *demo) begin(ctx context.Context, kvd string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	addresses, err := child.FreeAddresses(3)
+	addresses, err := freeAddresses(3)
 	if err != nil {
 		return err
 	}
@@ -91,8 +71,8 @@ func (d *demo) begin(ctx context.Context, kvd string) error {
 		return err
 	}
 	for _, n := range d.nodes {
-		if _, err := n.WaitReady(ctx, repairTimeout); err != nil {
-			return fmt.Errorf("%s %w", n.name, err)
+		if err := n.awaitReady(ctx); err != nil {
+			return err
 		}
 	}
 	say("demo", "kvd is at %s", target)
@@ -106,15 +86,10 @@ func (d *demo) start(all ...*process) error {
 		if p.running() {
 			continue
 		}
-		cmd := exec.Command(p.args[0], p.args[1:]...)
-		cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "KVD_CERTS=") }) // the demo has no TLS
-		cmd.Stdout = os.Stdout
-		started, err := child.Start(cmd, child.Options{Log: filepath.Join(d.dir, p.name+".log"), Orphaned: syscall.SIGKILL})
-		if err != nil {
+		if err := p.start(filepath.Join(d.dir, p.name+".log")); err != nil {
 			return err
 		}
-		p.Process = started
-		say("demo", "started %s as process %d", p.name, p.PID())
+		say("demo", "started %s as process %d", p.name, p.pid())
 	}
 	return nil
 }
@@ -151,8 +126,8 @@ func (d *demo) show(ctx context.Context) error {
 }
 
 func kill(p *process) {
-	say("demo", "kill -9 %d (%s)", p.PID(), p.name)
-	p.Kill()
+	say("demo", "kill -9 %d (%s)", p.pid(), p.name)
+	p.kill()
 }
 
 // killLeader kills the node that leads the keyspace of leases and groups.
@@ -219,7 +194,7 @@ func (d *demo) supervise(ctx context.Context) error {
 		return err
 	}
 	for _, p := range all {
-		fmt.Printf("kill -9 %-8d # %s\n", p.PID(), p.name)
+		fmt.Printf("kill -9 %-8d # %s\n", p.pid(), p.name)
 	}
 	fmt.Printf("Killed processes restart after %v. To pause the controller, use kill -STOP and kill -CONT. Ctrl-C stops everything.\n", restartAfter)
 	alive := map[*process]time.Time{}

@@ -119,6 +119,23 @@ func TestImportsGoDown(t *testing.T) {
 	}
 }
 
+// TestExamplesCanBeCopied keeps the examples to the packages that a program in another module may import.
+// Their tests may use kvd's own helpers.
+func TestExamplesCanBeCopied(t *testing.T) {
+	for _, s := range sources(t) {
+		if !within(s.pkg, "examples") || s.test {
+			continue
+		}
+		for _, imp := range s.file.Imports {
+			path, _ := strconv.Unquote(imp.Path.Value)
+			pkg, ours := strings.CutPrefix(path, module)
+			if ours && !within(pkg, "client", "embedded", "kv", "proto/apipb", "proto/kvpb", "examples") {
+				t.Errorf("%s imports %s, which is not promised to programs", s.path, pkg)
+			}
+		}
+	}
+}
+
 // bannedCalls lists, by package, the functions that make their caller nondeterministic.
 var bannedCalls = map[string][]string{
 	"time": {"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "Tick", "NewTimer", "NewTicker"},
