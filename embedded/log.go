@@ -43,7 +43,8 @@ func startLog(to *slog.Logger) *logQueue {
 // logger returns a logger that writes only to the queue.
 func (q *logQueue) logger() hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{
-		Name: "kvd", Level: q.least, Output: io.Discard, Exclude: func(hclog.Level, string, ...any) bool { return true },
+		Name: "kvd", Level: q.least, Output: io.Discard,
+		Exclude: func(hclog.Level, string, ...any) bool { return true },
 	})
 	l.RegisterSink(q)
 	return l
@@ -65,7 +66,8 @@ func (q *logQueue) deliver(b logqueue.Batch[slog.Record]) {
 		_ = q.handler.Handle(context.Background(), r) // there is nowhere to report this
 	}
 	if b.Dropped > 0 {
-		slog.New(q.handler).Warn("dropped log records because the handler was slow", "module", "kvd", "records", b.Dropped)
+		slog.New(q.handler).Warn("dropped log records because the handler was slow",
+			"module", "kvd", "records", b.Dropped)
 	}
 }
 

@@ -56,7 +56,8 @@ func start(ctx context.Context, target string, log *slog.Logger) (*router.Embedd
 		return nil, err
 	}
 	n := &node{config: c, log: startLog(log), ready: make(chan struct{}), done: make(chan struct{})}
-	c.host.Log, c.host.Timing.Wall = n.log.logger(), wallClock
+	c.host.Log = n.log.logger()
+	c.host.Timing.Wall = wallClock
 	c.host.Timing.Core.ClockSynchronized = clockSynchronized
 	c.host.Embedded = true
 	if n.Node, err = assembly.Open(assembly.Options{Host: c.host}); err != nil {
@@ -142,7 +143,8 @@ func (n *node) failure() error {
 // run starts the node, and returns when it is ready to be closed.
 func (n *node) run() error {
 	failed := n.Start(n.life, nil)
-	if n.upkeep.started(); failed != nil {
+	n.upkeep.started()
+	if failed != nil {
 		return failed
 	}
 	if n.Host.InProcess() != nil { // no other node or client exists
@@ -181,7 +183,8 @@ func (n *node) awaitCluster() error {
 	for n.life.Err() == nil {
 		ctx, cancel := context.WithTimeout(n.life, checkEvery)
 		err := n.AwaitCluster(ctx)
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			if err := n.upkeep.catchUp(n.life); err != nil && n.life.Err() == nil {
 				n.config.host.Log.Warn("cannot catch up on the work that earlier runs have left", "error", err)
 			}
@@ -199,7 +202,8 @@ func (n *node) awaitCluster() error {
 func (n *node) checkDamage() error {
 	a, err := n.Host.Admin(n.life, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
 	if err != nil || len(a.Node.Peers) > 0 || len(a.Node.Faulty) == 0 ||
-		slices.ContainsFunc(a.Node.Replicas, func(r kv.ReplicaStatus) bool { return r.Partition == kv.SystemPartition }) {
+		slices.ContainsFunc(a.Node.Replicas,
+			func(r kv.ReplicaStatus) bool { return r.Partition == kv.SystemPartition }) {
 		return nil
 	}
 	return kv.Errorf(kv.Corruption, "the data directory %s is damaged: %s; restore a backup, or see docs/operate/recovery.md", n.config.host.Data, strings.Join(a.Node.Faulty, "; "))

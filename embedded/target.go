@@ -69,7 +69,8 @@ func parseTarget(s string) (*config, error) {
 	}
 	join, insecure, memory, versionMax := "", "false", strconv.Itoa(memoryDefault), "0"
 	options := map[string]*string{
-		"keyspace": &c.keyspace, "memory": &memory, "listen": &o.Listen, "join": &join, "advertise": &o.Network.Advertise,
+		"keyspace": &c.keyspace, "memory": &memory, "listen": &o.Listen,
+		"join": &join, "advertise": &o.Network.Advertise,
 		"certs": &c.certs, "insecure": &insecure, "locality": &o.Locality, "admin_listen": &o.Network.AdminListen,
 		"prefer_leaders": &o.Timing.Core.PreferLeaders, "cluster_version_max": &versionMax,
 	}
@@ -111,7 +112,8 @@ func parseTarget(s string) (*config, error) {
 	o.ClusterVersionMax = kv.Version(version)
 	bytes, err := units.ParseBytes(memory)
 	if err != nil || bytes < memoryMin {
-		return nil, kv.Errorf(kv.Invalid, "target: the option memory must be a size of at least %s", kv.FormatBytes(memoryMin))
+		return nil, kv.Errorf(kv.Invalid, "target: the option memory must be a size of at least %s",
+			kv.FormatBytes(memoryMin))
 	}
 	divideMemory(o, bytes)
 	return c, nil

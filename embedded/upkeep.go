@@ -91,10 +91,12 @@ func (u *upkeep) catchUp(ctx context.Context) (err error) {
 	}
 	sweeping, cancel := context.WithTimeout(ctx, expireMax)
 	defer cancel()
-	if u.node.Sweeper().Sweep(sweeping, &u.Pruned); !portless {
+	u.node.Sweeper().Sweep(sweeping, &u.Pruned)
+	if !portless {
 		return nil
 	}
-	if ran := u.ended.Sub(u.Opened); !u.Opened.IsZero() && ran < shortRun && (u.Next != nil || now.Sub(u.Round).Abs() >= collectEvery) {
+	if ran := u.ended.Sub(u.Opened); !u.Opened.IsZero() && ran < shortRun &&
+		(u.Next != nil || now.Sub(u.Round).Abs() >= collectEvery) {
 		if u.Next == nil {
 			u.Round = now
 		}
@@ -124,16 +126,20 @@ func (u *upkeep) endLeases(ctx context.Context, now time.Time) error {
 		return err
 	}
 	was := u.ledger
-	u.Cluster, u.Incarnation, u.Leases = u.node.Host.ClusterID(), u.node.Host.Incarnation(), map[kv.LeaseID]time.Time{}
+	u.Cluster = u.node.Host.ClusterID()
+	u.Incarnation = u.node.Host.Incarnation()
+	u.Leases = map[kv.LeaseID]time.Time{}
 	for _, l := range found.Revised.Leases {
 		end, known := was.Leases[l.ID]
 		switch {
-		case was.Cluster != u.Cluster || was.Incarnation != u.Incarnation || u.ended.IsZero(): // a run in between may have had a port
+		// A run in between may have had a port.
+		case was.Cluster != u.Cluster || was.Incarnation != u.Incarnation || u.ended.IsZero():
 			end = time.Time{}
 		case !known:
 			end = u.ended.Add(logQuietMax + l.TTL)
 		}
-		if u.Leases[l.ID] = end; !end.IsZero() && now.After(end) {
+		u.Leases[l.ID] = end
+		if !end.IsZero() && now.After(end) {
 			// If this fails, the next run tries again.
 			_, _ = r.Revised(ctx, keyspace, &kv.Revised{Lease: &kv.LeaseRequest{Revoke: l.ID}})
 		}

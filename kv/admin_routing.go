@@ -21,9 +21,11 @@ func (q *AdminRequest) Partition() PartitionID {
 // DropKeyspace does no harm, but may fail with Exists or NotFound.
 func (q *AdminRequest) Idempotent() bool {
 	switch {
-	case q.Topology != nil, q.Status != nil, q.NodeStatus != nil, q.Check != nil, q.Transactions != nil, q.Events != nil:
+	case q.Topology != nil, q.Status != nil, q.NodeStatus != nil, q.Check != nil,
+		q.Transactions != nil, q.Events != nil:
 		return true
-	case q.CreateKeyspace != nil, q.DropKeyspace != nil, q.SetKeyspace != nil, q.Join != nil, q.Hold != nil, q.Split != nil:
+	case q.CreateKeyspace != nil, q.DropKeyspace != nil, q.SetKeyspace != nil,
+		q.Join != nil, q.Hold != nil, q.Split != nil:
 		return true
 	case q.SetDuty != nil:
 		return q.SetDuty.Member == nil

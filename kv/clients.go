@@ -49,7 +49,8 @@ func BusiestClients(nodes ...*NodeStatus) (all []ClientUsage) {
 	}
 	slices.SortFunc(all, func(a, b ClientUsage) int {
 		return cmp.Or(
-			cmp.Compare(b.RequestsPerSecond, a.RequestsPerSecond), cmp.Compare(b.Connections, a.Connections), cmp.Compare(b.Requests, a.Requests),
+			cmp.Compare(b.RequestsPerSecond, a.RequestsPerSecond), cmp.Compare(b.Connections, a.Connections),
+			cmp.Compare(b.Requests, a.Requests),
 			cmp.Compare(a.User, b.User), cmp.Compare(a.Address, b.Address), cmp.Compare(a.Keyspace, b.Keyspace))
 	})
 	return all

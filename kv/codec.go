@@ -108,7 +108,8 @@ func (d *Descriptor) Validate() error {
 	case d.Span.IsEmpty():
 		return Errorf(Invalid, "the span of partition %d is empty", d.Partition)
 	case len(d.Replicas) == 0 || len(d.Replicas) > ReplicasMax:
-		return Errorf(Invalid, "partition %d has %d replicas; it needs 1 to %d", d.Partition, len(d.Replicas), ReplicasMax)
+		return Errorf(Invalid, "partition %d has %d replicas; it needs 1 to %d",
+			d.Partition, len(d.Replicas), ReplicasMax)
 	}
 	nodes := make([]NodeID, 0, len(d.Replicas))
 	for i, r := range d.Replicas {
@@ -342,15 +343,20 @@ func (d *Decoder) Keyspace() Keyspace {
 	d.Format(keyspaceFormat)
 	k := Keyspace{ID: KeyspaceID(d.Uvarint(1<<32 - 1)), Name: d.String(KeyspaceNameBytesMax), Scheme: Scheme(d.Byte())}
 	if k.Scheme&schemeRaised != 0 {
-		k.Scheme, k.Replicas = k.Scheme&^schemeRaised, ReplicasRaised
+		k.Scheme = k.Scheme &^ schemeRaised
+		k.Replicas = ReplicasRaised
 	}
 	if k.Scheme&schemeRecreated != 0 {
-		if k.Scheme, k.Recreated = k.Scheme&^schemeRecreated, Timestamp(d.Uint64()); k.Recreated == 0 {
+		k.Scheme = k.Scheme &^ schemeRecreated
+		k.Recreated = Timestamp(d.Uint64())
+		if k.Recreated == 0 {
 			d.Fail("the timestamp of the creation is 0")
 		}
 	}
 	if k.Scheme&schemeMerged != 0 {
-		if k.Scheme, k.FirstPartition = k.Scheme&^schemeMerged, PartitionID(d.Uvarint(maxUint64)); k.FirstPartition == 0 {
+		k.Scheme = k.Scheme &^ schemeMerged
+		k.FirstPartition = PartitionID(d.Uvarint(maxUint64))
+		if k.FirstPartition == 0 {
 			d.Fail("the first partition is 0")
 		}
 	}
@@ -365,7 +371,10 @@ func (d *Decoder) Keyspace() Keyspace {
 // NodeInfo reads one entry of the node registry.
 func (d *Decoder) NodeInfo() NodeInfo {
 	d.Format(nodeInfoFormat)
-	n := NodeInfo{ID: NodeID(d.Uvarint(maxUint64)), Address: d.String(AddressBytesMax), Locality: d.String(LocalityBytesMax), Nonce: d.Uint64()}
+	n := NodeInfo{
+		ID: NodeID(d.Uvarint(maxUint64)), Address: d.String(AddressBytesMax),
+		Locality: d.String(LocalityBytesMax), Nonce: d.Uint64(),
+	}
 	flags := d.Byte()
 	if !d.in.Failed() && flags&^(nodeFlagCore|nodeFlagReplaced) != 0 {
 		d.Newer("unknown flags %#x", flags)

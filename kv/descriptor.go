@@ -83,7 +83,8 @@ func (k Keyspace) RevisionFloor() Revision {
 
 // Own reports whether k is one of kvd's internal keyspaces, which listings for users can omit.
 func (k Keyspace) Own() bool {
-	return k.Name == KeyspaceLeases && k.Scheme == SchemeRevisioned || k.Name == KeyspaceExpiry && k.Scheme == SchemeRange ||
+	return k.Name == KeyspaceLeases && k.Scheme == SchemeRevisioned ||
+		k.Name == KeyspaceExpiry && k.Scheme == SchemeRange ||
 		k.Name == KeyspaceRequests && k.Scheme == SchemeHash
 }
 
@@ -179,7 +180,8 @@ func (d *Descriptor) Split(at Key, id PartitionID) (lower, upper *Descriptor) {
 	lower.Generation++
 	upper.Generation++
 	lower.Span.End = slices.Clone(at)
-	upper.Partition, upper.Span.Start = id, slices.Clone(at)
+	upper.Partition = id
+	upper.Span.Start = slices.Clone(at)
 	return lower, upper
 }
 

@@ -42,9 +42,11 @@ func AppendLostWrite(b []byte, w *LostWrite) []byte {
 // LostWrite decodes a value written by AppendLostWrite.
 func (d *Decoder) LostWrite() (w LostWrite) {
 	copy(w.ID[:], d.in.Take(len(w.ID)))
-	w.AsOf, w.Dropped = Timestamp(d.Uvarint(maxUint64)), KeyspaceID(d.Uvarint(math.MaxUint32))
+	w.AsOf = Timestamp(d.Uvarint(maxUint64))
+	w.Dropped = KeyspaceID(d.Uvarint(math.MaxUint32))
 	w.Key = d.Bytes(KeyspacePrefixBytes + BucketBytes + KeyBytesMax)
-	w.Kind, w.Value = WriteKind(d.Byte()), d.Bytes(ValueBytesMax)
+	w.Kind = WriteKind(d.Byte())
+	w.Value = d.Bytes(ValueBytesMax)
 	return w
 }
 

@@ -72,10 +72,13 @@ const (
 )
 
 var kindNames = [...]string{
-	Internal: "internal", Invalid: "invalid", NotFound: "not found", Exists: "exists", Limit: "limit", NotLeader: "not leader",
+	Internal: "internal", Invalid: "invalid", NotFound: "not found", Exists: "exists",
+	Limit: "limit", NotLeader: "not leader",
 	WrongPartition: "wrong partition", StaleTerm: "stale term", Conflict: "conflict", Expectation: "expectation failed",
-	Expired: "expired", Aborted: "aborted", Unavailable: "unavailable", Ambiguous: "ambiguous", TooOld: "too old", Future: "future",
-	Corruption: "corruption", Timeout: "timeout", Canceled: "canceled", Denied: "denied", DiskFull: "disk full", Closed: "closed", TooNew: "too new",
+	Expired: "expired", Aborted: "aborted", Unavailable: "unavailable",
+	Ambiguous: "ambiguous", TooOld: "too old", Future: "future",
+	Corruption: "corruption", Timeout: "timeout", Canceled: "canceled", Denied: "denied",
+	DiskFull: "disk full", Closed: "closed", TooNew: "too new",
 	NoLease: "no lease",
 }
 

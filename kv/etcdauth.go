@@ -70,12 +70,16 @@ func (a *EtcdAuth) Empty() bool { return a == nil || !a.Enabled && len(a.Users)+
 
 // FindUser returns the index that a user has or would have in Users, and whether it exists.
 func (a *EtcdAuth) FindUser(name string) (int, bool) {
-	return slices.BinarySearchFunc(a.Users, name, func(u EtcdUser, name string) int { return cmp.Compare(u.Name, name) })
+	return slices.BinarySearchFunc(a.Users, name, func(u EtcdUser, name string) int {
+		return cmp.Compare(u.Name, name)
+	})
 }
 
 // FindRole returns the index that a role has or would have in Roles, and whether it exists.
 func (a *EtcdAuth) FindRole(name string) (int, bool) {
-	return slices.BinarySearchFunc(a.Roles, name, func(r EtcdRole, name string) int { return cmp.Compare(r.Name, name) })
+	return slices.BinarySearchFunc(a.Roles, name, func(r EtcdRole, name string) int {
+		return cmp.Compare(r.Name, name)
+	})
 }
 
 // HasRole reports whether a user exists and has a role.
@@ -100,7 +104,8 @@ func (a *EtcdAuth) Check() *Error {
 	}
 	permissions := 0
 	for i, u := range a.Users {
-		if u.Name == "" || len(u.Name) > EtcdNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name || !slices.IsSorted(u.Roles) {
+		if u.Name == "" || len(u.Name) > EtcdNameBytesMax || i > 0 && u.Name <= a.Users[i-1].Name ||
+			!slices.IsSorted(u.Roles) {
 			return Errorf(Invalid, "etcd user %.64q: the users must have distinct names of 1 to %d bytes, and they and their roles must be sorted by name", u.Name, EtcdNameBytesMax)
 		}
 		for _, role := range u.Roles {
@@ -111,7 +116,8 @@ func (a *EtcdAuth) Check() *Error {
 	}
 	switch {
 	case permissions > EtcdPermissionsMax:
-		return LimitError("the sum of the permissions of a keyspace's etcd users", EtcdPermissionsMax, int64(permissions), remedy)
+		return LimitError("the sum of the permissions of a keyspace's etcd users",
+			EtcdPermissionsMax, int64(permissions), remedy)
 	case a.Enabled && !a.HasRole(EtcdRoot, EtcdRoot):
 		return Errorf(Invalid, "etcd authentication cannot be enabled without the user root, which must have the role root")
 	}
@@ -243,14 +249,17 @@ func AppendEtcdAuthChange(b []byte, c *EtcdAuthChange) []byte {
 func (d *Decoder) EtcdAuthChange() EtcdAuthChange {
 	const most = EtcdAuthBytesMax
 	c := EtcdAuthChange{
-		Action: EtcdAuthAction(d.Byte()), ByAdmin: d.truth(), Actor: d.String(most), User: d.String(most), Role: d.String(most),
+		Action: EtcdAuthAction(d.Byte()), ByAdmin: d.truth(), Actor: d.String(most),
+		User: d.String(most), Role: d.String(most),
 		PasswordHash: d.Bytes(most), NoPassword: d.truth(), Permission: d.etcdPermission(),
 	}
 	if c.Action > EtcdRoleRevokePermission {
 		d.Newer("unknown action %d", c.Action)
 	}
 	k := d.KeyspaceEtcdAuth()
-	c.Keyspace, c.TokenKey, c.Auth = k.Keyspace, k.TokenKey, k.Auth
+	c.Keyspace = k.Keyspace
+	c.TokenKey = k.TokenKey
+	c.Auth = k.Auth
 	return c
 }
 

@@ -134,7 +134,8 @@ func DecodeExpiry(key, value []byte, version Timestamp) (e Expiry, err error) {
 	v := NewDecoder("expiry index entry", value)
 	v.Format(expiryFormat)
 	e.TTL = time.Duration(v.Uvarint(uint64(TTLMax.Milliseconds()))) * time.Millisecond
-	if e.Version = Timestamp(v.Uvarint(math.MaxUint64)); e.Version == 0 {
+	e.Version = Timestamp(v.Uvarint(math.MaxUint64))
+	if e.Version == 0 {
 		e.Version = version
 	}
 	e.Key = v.Bytes(KeyspacePrefixBytes + BucketBytes + KeyBytesMax)

@@ -56,5 +56,6 @@ func (t *Transaction) eachPut(fn func(Key, int, bool)) {
 // full forever.
 func (p *RevisionPut) startsCompaction() bool {
 	const key, valueBytesMax = "compact_rev_key", 20 // a revision in decimal digits
-	return len(p.Value) <= valueBytesMax && len(p.Key) > KeyspacePrefixBytes && string(p.Key[KeyspacePrefixBytes:]) == key
+	return len(p.Value) <= valueBytesMax && len(p.Key) > KeyspacePrefixBytes &&
+		string(p.Key[KeyspacePrefixBytes:]) == key
 }

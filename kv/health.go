@@ -35,9 +35,12 @@ const SortAdvice = "advice"
 // ProblemSorts returns all problem categories that this release reports.
 func ProblemSorts() []string {
 	return []string{
-		ProblemNodes, ProblemUnavailable, ProblemUnderReplicated, ProblemDamaged, ProblemRepairs, ProblemTroubles, ProblemQuotas,
-		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates, ProblemClusterTime, ProblemUnresolved, ProblemSpace,
-		ProblemMemory, ProblemConnections, ProblemDiverged, ProblemContradicted, ProblemForeign, ProblemBacklogs, ProblemLinks,
+		ProblemNodes, ProblemUnavailable, ProblemUnderReplicated, ProblemDamaged,
+		ProblemRepairs, ProblemTroubles, ProblemQuotas,
+		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates,
+		ProblemClusterTime, ProblemUnresolved, ProblemSpace,
+		ProblemMemory, ProblemConnections, ProblemDiverged, ProblemContradicted,
+		ProblemForeign, ProblemBacklogs, ProblemLinks,
 	}
 }
 

@@ -22,7 +22,8 @@ func HottestKeys(nodes ...*NodeStatus) (all []HotKey) {
 				all[i].Reads += k.Reads
 				all[i].Writes += k.Writes
 			} else {
-				index[string(k.Key)], all = len(all), append(all, k)
+				index[string(k.Key)] = len(all)
+				all = append(all, k)
 			}
 		}
 	}

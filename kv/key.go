@@ -77,7 +77,8 @@ func (s Span) ContainsSpan(o Span) bool {
 
 // Overlaps reports whether the two spans have a key in common.
 func (s Span) Overlaps(o Span) bool {
-	return (len(s.End) == 0 || bytes.Compare(o.Start, s.End) < 0) && (len(o.End) == 0 || bytes.Compare(s.Start, o.End) < 0)
+	return (len(s.End) == 0 || bytes.Compare(o.Start, s.End) < 0) &&
+		(len(o.End) == 0 || bytes.Compare(s.Start, o.End) < 0)
 }
 
 // IsEmpty reports whether the span contains no keys.

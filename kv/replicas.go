@@ -9,7 +9,8 @@ const (
 // CheckReplicas returns an error unless a keyspace can have n replicas.
 func CheckReplicas(n int) *Error {
 	if n != ReplicasDefault && n != ReplicasRaised {
-		return Errorf(Invalid, "a keyspace cannot have %d replicas: choose %d or %d", n, ReplicasDefault, ReplicasRaised)
+		return Errorf(Invalid, "a keyspace cannot have %d replicas: choose %d or %d",
+			n, ReplicasDefault, ReplicasRaised)
 	}
 	return nil
 }

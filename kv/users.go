@@ -100,7 +100,9 @@ func (p *Policy) User(name string) (User, bool) {
 
 // KeyspaceName returns the name of a keyspace, or "" if there is no keyspace with that ID.
 func (p *Policy) KeyspaceName(id KeyspaceID) string {
-	i, ok := slices.BinarySearchFunc(p.Keyspaces, id, func(k Keyspace, id KeyspaceID) int { return cmp.Compare(k.ID, id) })
+	i, ok := slices.BinarySearchFunc(p.Keyspaces, id, func(k Keyspace, id KeyspaceID) int {
+		return cmp.Compare(k.ID, id)
+	})
 	if !ok {
 		return ""
 	}

@@ -54,7 +54,8 @@ func (p *planner) advise() (advice []string) {
 		default:
 			distant.add(part, func() string { return part.describeDistances(to) + "; " + part.obstacle(to) })
 		}
-		if available && part.healthy && !slices.ContainsFunc(part.voters, func(n *Node) bool { return n.preference > 0 }) {
+		if available && part.healthy &&
+			!slices.ContainsFunc(part.voters, func(n *Node) bool { return n.preference > 0 }) {
 			voterless.add(part, func() string { return "move a replica there with kvcli move-replica" })
 		}
 	}

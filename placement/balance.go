@@ -45,7 +45,8 @@ func (p *planner) balanceReplicas() {
 		if n := &p.nodes[i]; n.eligible() {
 			sources, sum = append(sources, n), sum+p.weight(n)
 			if !n.Unsteady && !n.Full {
-				targets, n.refused = append(targets, n), map[*Node]bool{}
+				targets = append(targets, n)
+				n.refused = map[*Node]bool{}
 			}
 		}
 	}
@@ -82,7 +83,8 @@ func (p *planner) bestSource(lightestFirst []*Node, to *Node, pairs int) (*parti
 		if !sameDomain(from, to) && asked >= pairs/2 && (i+p.view.Round)%stride != 0 {
 			continue
 		}
-		if asked++; to.refused[from] {
+		asked++
+		if to.refused[from] {
 			continue
 		}
 		if part := p.bestReplica(from, to); part != nil {
@@ -101,7 +103,8 @@ func (p *planner) even(from, to *Node) bool {
 	if p.view.Settled && from.Load.Lasting && to.Load.Lasting {
 		times = settledTolerance
 	}
-	return from.Replicas-to.Replicas <= times*max(1, from.Replicas/numberTolerance) && from.Bytes-to.Bytes <= int64(times)*from.Bytes/bytesTolerance
+	return from.Replicas-to.Replicas <= times*max(1, from.Replicas/numberTolerance) &&
+		from.Bytes-to.Bytes <= int64(times)*from.Bytes/bytesTolerance
 }
 
 // bestReplica returns the replica whose move balances two nodes most, relative to its size, or nil
@@ -118,7 +121,8 @@ func (p *planner) bestReplica(from, to *Node) (best *partition) {
 		// if the counts differ by two or more.
 		step := fixedOne*fixedOne + size*size
 		gain := fixedOne*number + size*bytes - step // half of what the move lowers the nodes' squared loads by
-		if 2*gain < step || !part.keepsSpread(from, to) || !part.changeable() || part.Pinned || !to.Takes(part.Partition, ForBalance) || !p.toleratesReplica(part, from, to) {
+		if 2*gain < step || !part.keepsSpread(from, to) || !part.changeable() || part.Pinned ||
+			!to.Takes(part.Partition, ForBalance) || !p.toleratesReplica(part, from, to) {
 			continue
 		}
 		if !part.keepsPreferred(from, to) || part.Kept && from == part.leader {
@@ -127,7 +131,8 @@ func (p *planner) bestReplica(from, to *Node) (best *partition) {
 		// The root of step is the size of the move, so a large partition does not win merely by
 		// being large.
 		score := float64(gain) / math.Sqrt(float64(step))
-		if best == nil || cmp.Or(cmp.Compare(best.disturbance(from), part.disturbance(from)), cmp.Compare(score, most)) > 0 {
+		if best == nil ||
+			cmp.Or(cmp.Compare(best.disturbance(from), part.disturbance(from)), cmp.Compare(score, most)) > 0 {
 			best, most = part, score
 		}
 	}

@@ -217,7 +217,8 @@ func (c *chooser) reposition(i int) {
 func tiers(c Candidate) []string {
 	var all []string
 	for part := range strings.SplitSeq(c.Locality, ",") {
-		if part = strings.TrimSpace(part); part != "" {
+		part = strings.TrimSpace(part)
+		if part != "" {
 			all = append(all, part)
 		}
 	}

@@ -86,9 +86,11 @@ func (p *planner) gather() {
 		from := part.leader
 		to, why := p.nearWriters(part, from), "its clients then need fewer round trips between regions"
 		if to == nil && !from.farFromOracle() {
-			if to = p.closestToOracle(part, from); to != nil {
+			to = p.closestToOracle(part, from)
+			if to != nil {
 				why = fmt.Sprintf("it requests %d timestamps per second, which take %v on node %d and %v on node %d",
-					part.Load.Draws, from.Load.Draw.Round(10*time.Microsecond), from.Node, to.Load.Draw.Round(10*time.Microsecond), to.Node)
+					part.Load.Draws, from.Load.Draw.Round(10*time.Microsecond), from.Node,
+					to.Load.Draw.Round(10*time.Microsecond), to.Node)
 			}
 		}
 		if to != nil && p.acceptsMoreWork(to, part) {
@@ -120,14 +122,19 @@ func (p *planner) relieve() {
 			if from.Load.CPU < cpuFull || p.used.loadMoves >= p.view.LoadMovesMax {
 				break
 			}
-			to := p.best(part, func(n *Node) bool { return p.relieves(n, from, part) && !n.farFromOracle() }, func(a, b *Node) int {
-				if p.hasSpareCPU(a, part) && p.hasSpareCPU(b, part) && from.closerToOracle(a) != from.closerToOracle(b) {
+			to := p.best(part, func(n *Node) bool {
+				return p.relieves(n, from, part) &&
+					!n.farFromOracle()
+			}, func(a, b *Node) int {
+				if p.hasSpareCPU(a, part) && p.hasSpareCPU(b, part) &&
+					from.closerToOracle(a) != from.closerToOracle(b) {
 					return cmp.Compare(a.Load.Draw, b.Load.Draw)
 				}
 				return cmp.Compare(a.Load.CPU, b.Load.CPU)
 			})
 			if to != nil {
-				p.moveLeader(part, to, ForLoad, fmt.Sprintf("node %d is at %d%% CPU, and node %d at %d%%", from.Node, from.Load.CPU/10, to.Node, to.Load.CPU/10))
+				p.moveLeader(part, to, ForLoad, fmt.Sprintf("node %d is at %d%% CPU, and node %d at %d%%",
+					from.Node, from.Load.CPU/10, to.Node, to.Load.CPU/10))
 			}
 		}
 	}
@@ -136,7 +143,10 @@ func (p *planner) relieve() {
 // closestToOracle returns the node with the lowest timestamp latency among the partition's voters
 // that have spare CPU. It returns nil if the gain over from would not justify a move.
 func (p *planner) closestToOracle(part *partition, from *Node) *Node {
-	return p.best(part, func(n *Node) bool { return p.hasSpareCPU(n, part) && p.attracts(part, n, from) && p.mayGather(n, from) }, func(a, b *Node) int {
+	return p.best(part, func(n *Node) bool {
+		return p.hasSpareCPU(n, part) && p.attracts(part, n, from) &&
+			p.mayGather(n, from)
+	}, func(a, b *Node) int {
 		return cmp.Compare(a.Load.Draw, b.Load.Draw)
 	})
 }
@@ -150,9 +160,11 @@ func (p *planner) nearWriters(part *partition, from *Node) *Node {
 		return nil
 	}
 	to := p.best(part, func(n *Node) bool { return p.hasSpareCPU(n, part) }, func(a, b *Node) int {
-		return cmp.Or(cmp.Compare(p.roundTrips(part, writers, a), p.roundTrips(part, writers, b)), cmp.Compare(sharedWith(writers, b), sharedWith(writers, a)), cmp.Compare(a.Load.Draw, b.Load.Draw))
+		return cmp.Or(cmp.Compare(p.roundTrips(part, writers, a), p.roundTrips(part, writers, b)),
+			cmp.Compare(sharedWith(writers, b), sharedWith(writers, a)), cmp.Compare(a.Load.Draw, b.Load.Draw))
 	})
-	if to == nil || p.roundTrips(part, writers, from)-p.roundTrips(part, writers, to) <= roundTripGainMin*part.Load.Requests {
+	if to == nil ||
+		p.roundTrips(part, writers, from)-p.roundTrips(part, writers, to) <= roundTripGainMin*part.Load.Requests {
 		return nil
 	}
 	// Within the oracle's region, go straight to the node at which leaders gather. Otherwise a
@@ -178,7 +190,8 @@ func (p *planner) place(locality string) *place {
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		if c := sharedTiers(x.tiers, tiers(n.Candidate)); n.Load.Draw != 0 && c > most {
-			x.nearest, most = n, c
+			x.nearest = n
+			most = c
 		}
 	}
 	p.places[locality] = x
@@ -222,7 +235,8 @@ func (p *planner) roundTrips(part *partition, writers []writer, leader *Node) in
 	near, voters := 0, 0
 	for _, r := range part.Descriptor.Replicas {
 		if n := p.node(r.Node); r.Role == kv.RoleVoter {
-			if voters++; n != nil && n.sameRegion(leader) {
+			voters++
+			if n != nil && n.sameRegion(leader) {
 				near++
 			}
 		}
@@ -264,7 +278,8 @@ func sharedTiers(a, b []string) (count int) {
 // sameRegion reports whether two nodes are in the same region: either both are in the oracle's
 // region, or both are outside it and share their first tier.
 func (n *Node) sameRegion(o *Node) bool {
-	return n.farFromOracle() == o.farFromOracle() && (!n.farFromOracle() || n.Node == o.Node || sharedTiers(tiers(n.Candidate), tiers(o.Candidate)) > 0)
+	return n.farFromOracle() == o.farFromOracle() &&
+		(!n.farFromOracle() || n.Node == o.Node || sharedTiers(tiers(n.Candidate), tiers(o.Candidate)) > 0)
 }
 
 // farFromOracle reports whether a node is in a different region from the oracle.
@@ -355,7 +370,8 @@ func (p *planner) conflictsWithLoad(part *partition, from, to *Node) bool {
 	// A leader with requests must neither fill its target nor use up the CPU of a node at which
 	// leaders gather. It may still move if the target has CPU to spare, or ends clearly less busy
 	// than from.
-	return part.Load.Requests > 0 && (to.Load.CPU+p.work(part) > cpuFull || p.gathersAt(to)) && !p.hasSpareCPU(to, part) && !p.relieves(to, from, part)
+	return part.Load.Requests > 0 && (to.Load.CPU+p.work(part) > cpuFull || p.gathersAt(to)) &&
+		!p.hasSpareCPU(to, part) && !p.relieves(to, from, part)
 }
 
 // movesAway reports whether a move would increase the number of cross-region round trips.

@@ -60,7 +60,9 @@ func (n *Node) roundTrip(o *Node) (time.Duration, bool) {
 }
 
 func (n *Node) reportedTrip(to *Node) time.Duration {
-	i, ok := slices.BinarySearchFunc(n.RoundTrips, to.Node, func(t kv.RoundTrip, id kv.NodeID) int { return cmp.Compare(t.Node, id) })
+	i, ok := slices.BinarySearchFunc(n.RoundTrips, to.Node, func(t kv.RoundTrip, id kv.NodeID) int {
+		return cmp.Compare(t.Node, id)
+	})
 	if !ok {
 		return unmeasured
 	}

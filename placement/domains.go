@@ -64,7 +64,9 @@ func capacity(nodes []choice, voters int, usable func(*choice) bool) (n int) {
 // Ties go to the preferred domain, and then to the one with the most core voters, so that all
 // partitions depend on the same domain, and nodes that join elsewhere do not change the choice.
 func markHome(nodes []choice, voters int, usable func(*choice) bool) {
-	voters = max(3, Voters(voters, len(slices.DeleteFunc(slices.Clone(nodes), func(c choice) bool { return !usable(&c) }))))
+	voters = max(3, Voters(voters, len(slices.DeleteFunc(slices.Clone(nodes), func(c choice) bool {
+		return !usable(&c)
+	}))))
 	// suffices marks the given domains as home, and reports whether the voters then fit. The loop
 	// below ends on a call with the best domains, which leaves their marks in place.
 	suffices := func(domains ...[]int) bool {
@@ -87,7 +89,8 @@ func markHome(nodes []choice, voters int, usable func(*choice) bool) {
 		}
 		for _, d := range domains {
 			c := homeScoreOf(nodes, d)
-			switch order := cmp.Or(cmp.Compare(c.preferred, most.preferred), cmp.Compare(c.core, most.core), cmp.Compare(c.replicas, most.replicas)); {
+			switch order := cmp.Or(cmp.Compare(c.preferred, most.preferred), cmp.Compare(c.core, most.core),
+				cmp.Compare(c.replicas, most.replicas)); {
 			case order < 0 || !suffices(d):
 			case order > 0:
 				best, most = [][]int{d}, c
@@ -103,7 +106,8 @@ func domainsAt(nodes []choice, depth int) (all [][]int) {
 	seen := map[int]bool{}
 	for i := range nodes {
 		if place := nodes[i].place; len(place) >= depth && !seen[place[depth-1]] {
-			seen[place[depth-1]], all = true, append(all, place[:depth])
+			seen[place[depth-1]] = true
+			all = append(all, place[:depth])
 		}
 	}
 	return all
@@ -118,7 +122,8 @@ func homeScoreOf(nodes []choice, domain []int) (c homeScore) {
 	for i := range nodes {
 		if n := &nodes[i]; n.shares(domain) == len(domain) {
 			c.preferred = max(c.preferred, n.Home)
-			if c.replicas += n.Replicas; n.Core {
+			c.replicas += n.Replicas
+			if n.Core {
 				c.core++
 			}
 		}

@@ -22,13 +22,17 @@ type Exposure struct {
 // NewExposure returns an Exposure without partitions. voters is the target number of voters of a
 // data partition.
 func NewExposure(nodes []Node, voters int) *Exposure {
-	e := &Exposure{nodes: slices.Clone(nodes), index: make(map[kv.NodeID]int, len(nodes)), needed: make([]bool, len(nodes))}
+	e := &Exposure{
+		nodes: slices.Clone(nodes), index: make(map[kv.NodeID]int, len(nodes)), needed: make([]bool, len(nodes)),
+	}
 	locate(e.nodes, voters)
 	domains := 0
 	for i := range e.nodes {
-		e.index[e.nodes[i].Node], domains = i, max(domains, slices.Max(e.nodes[i].place)+1)
+		e.index[e.nodes[i].Node] = i
+		domains = max(domains, slices.Max(e.nodes[i].place)+1)
 	}
-	e.domains, e.fatal = make([]int, domains), make([]bool, domains)
+	e.domains = make([]int, domains)
+	e.fatal = make([]bool, domains)
 	return e
 }
 
@@ -87,7 +91,8 @@ func (e *Exposure) AddLink(from, to kv.NodeID, relays []kv.NodeID) {
 func (e *Exposure) visitAbove(nodes []int, limit int, visit func(n *Node, tier int)) {
 	for _, i := range nodes {
 		for tier, p := range e.nodes[i].place {
-			if e.domains[p]++; e.domains[p] > limit {
+			e.domains[p]++
+			if e.domains[p] > limit {
 				visit(&e.nodes[i], tier)
 			}
 		}

@@ -17,7 +17,8 @@ func (p *planner) drain() {
 			continue
 		}
 		if to := cmp.Or(part.successor(part.readyToLead), part.successor(part.canLead)); to != nil {
-			if part.lingers = p.mayLinger(part, to); !part.lingers {
+			part.lingers = p.mayLinger(part, to)
+			if !part.lingers {
 				p.drainLeader(part, to)
 			}
 		}
@@ -55,7 +56,8 @@ func (p *planner) balanceLeaders() {
 	for len(sources) > 0 && p.used.leaderMoves < p.view.LeaderMovesMax {
 		from := slices.MaxFunc(sources, func(a, b *Node) int { return cmp.Compare(a.Leaders, b.Leaders) })
 		if part, to := p.bestMoveFrom(from); part != nil {
-			p.moveLeader(part, to, ForBalance, fmt.Sprintf("node %d leads %d partitions, while node %d leads %d", from.Node, from.Leaders, to.Node, to.Leaders))
+			p.moveLeader(part, to, ForBalance, fmt.Sprintf("node %d leads %d partitions, while node %d leads %d",
+				from.Node, from.Leaders, to.Node, to.Leaders))
 		} else {
 			sources = slices.DeleteFunc(sources, func(n *Node) bool { return n == from })
 		}
@@ -70,13 +72,15 @@ func (p *planner) bestMoveFrom(from *Node) (best *partition, to *Node) {
 		if part.system() || part.touched || !part.healthy || part.Kept {
 			continue
 		}
-		if seen++; seen > sampleMax && best != nil {
+		seen++
+		if seen > sampleMax && best != nil {
 			break
 		}
 		next := part.successor(part.mayLead)
 		// A difference of one is balanced, because a move would only reverse it. The last term
 		// keeps an earlier candidate whose target leads no more partitions than this one.
-		if next == nil || from.Leaders-next.Leaders <= max(1, from.Leaders/numberTolerance) || to != nil && next.Leaders >= to.Leaders {
+		if next == nil || from.Leaders-next.Leaders <= max(1, from.Leaders/numberTolerance) ||
+			to != nil && next.Leaders >= to.Leaders {
 			continue
 		}
 		if !p.conflictsWithLoad(part, from, next) {
@@ -125,5 +129,7 @@ func (p *planner) moveLeader(part *partition, to *Node, cause Cause, why string)
 	from.requests -= part.Load.Requests
 	to.requests += part.Load.Requests
 	crosses := cause == ForRegion || cause != ForDrain && from.apart(to)
-	p.emit(part, Operator{Kind: MoveLeader, Cause: cause, Node: to.Node, Old: from.Node, Work: work, Crosses: crosses, Reason: why})
+	p.emit(part, Operator{
+		Kind: MoveLeader, Cause: cause, Node: to.Node, Old: from.Node, Work: work, Crosses: crosses, Reason: why,
+	})
 }

@@ -17,7 +17,8 @@ const triesMax = 1024
 func (p *planner) evacuate() {
 	var all []*partition
 	for _, part := range p.parts {
-		if part.leaving() != nil && part.healthy && part.changeable() && (!part.leader.Leaving || part.lingers || part.successor(part.canLead) == nil) {
+		if part.leaving() != nil && part.healthy && part.changeable() &&
+			(!part.leader.Leaving || part.lingers || part.successor(part.canLead) == nil) {
 			all = append(all, part)
 		}
 	}
@@ -43,7 +44,10 @@ func (p *planner) evacuate() {
 }
 
 func evacuation(from *Node, to kv.NodeID) Operator {
-	return Operator{Kind: ReplaceReplica, Cause: ForLeaving, Old: from.Node, Node: to, Reason: fmt.Sprintf("node %d is leaving", from.Node)}
+	return Operator{
+		Kind: ReplaceReplica, Cause: ForLeaving, Old: from.Node, Node: to,
+		Reason: fmt.Sprintf("node %d is leaving", from.Node),
+	}
 }
 
 // leaving returns a leaving node that holds a voter of the partition, or nil if there is none. The
@@ -78,8 +82,10 @@ func (p *planner) freeDisks() {
 			if !part.changeable() || part.Bytes == 0 {
 				continue
 			}
-			if to := p.target(part, from, ForBalance); to != nil && !p.saturated(to, ForBalance) && part.keepsSpread(from, to) {
-				p.moveReplica(part, from, to, fmt.Sprintf("the disk of node %d has only %s free", from.Node, bytesString(from.Disk.Free)))
+			if to := p.target(part, from, ForBalance); to != nil && !p.saturated(to, ForBalance) &&
+				part.keepsSpread(from, to) {
+				p.moveReplica(part, from, to,
+					fmt.Sprintf("the disk of node %d has only %s free", from.Node, bytesString(from.Disk.Free)))
 				break
 			}
 		}
@@ -111,7 +117,8 @@ func (p *planner) spread() (found bool) {
 		if to == nil || part.crowding(to, from) >= part.crowding(from, from) {
 			continue
 		}
-		if found = true; !p.saturated(to, ForBalance) {
+		found = true
+		if !p.saturated(to, ForBalance) {
 			p.moveReplica(part, from, to, fmt.Sprintf("node %d shares a failure domain with more of the other replicas than node %d does", from.Node, to.Node))
 		}
 	}

@@ -30,5 +30,6 @@ func (n *Node) occupied() bool { return n.Load.Lasting && n.incoming > 0 }
 
 // maySplitByWork requires many requests, because a node that others starve of CPU is overloaded too.
 func (p *planner) maySplitByWork(part *partition) bool {
-	return part.Split.ByLoad && part.Load.Requests >= hotRequests && p.splits(part) && p.used.splits <= len(p.nodes)/nodesPerSplit
+	return part.Split.ByLoad && part.Load.Requests >= hotRequests && p.splits(part) &&
+		p.used.splits <= len(p.nodes)/nodesPerSplit
 }

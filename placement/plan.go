@@ -103,7 +103,8 @@ func newPlanner(v *View) *planner {
 	p.weigh(all)
 	p.rankVoters()
 	for _, o := range v.Running {
-		if i, ok := slices.BinarySearchFunc(all, o.Partition, func(x partition, id kv.PartitionID) int { return cmp.Compare(x.id, id) }); ok {
+		if i, ok := slices.BinarySearchFunc(all, o.Partition,
+			func(x partition, id kv.PartitionID) int { return cmp.Compare(x.id, id) }); ok {
 			p.account(&all[i], o)
 		}
 	}
@@ -111,11 +112,14 @@ func newPlanner(v *View) *planner {
 }
 
 func (p *planner) addNodes() {
-	p.nodes, p.byID = slices.Clone(p.view.Nodes), map[kv.NodeID]*Node{}
+	p.nodes = slices.Clone(p.view.Nodes)
+	p.byID = map[kv.NodeID]*Node{}
 	locate(p.nodes, fewestVoters(p.view.Partitions))
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		n.tally = tally{position: n.position, leads: make([]*partition, 0, n.Leaders), holds: make([]*partition, 0, n.Replicas)}
+		n.tally = tally{
+			position: n.position, leads: make([]*partition, 0, n.Leaders), holds: make([]*partition, 0, n.Replicas),
+		}
 		p.byID[n.Node] = n
 	}
 }
@@ -144,7 +148,8 @@ func (p *planner) addPartitions() []partition {
 		}
 		part.leader.requests += part.Load.Requests
 		if n := len(part.Descriptor.Replicas); !part.Busy {
-			part.voters, voters = voters[:0:n], voters[n:]
+			part.voters = voters[:0:n]
+			voters = voters[n:]
 			p.addPartition(part)
 		}
 	}
@@ -164,7 +169,8 @@ func (p *planner) addPartition(part *partition) {
 		}
 	}
 	part.healthy = part.liveVoters == part.Want && len(part.Descriptor.Replicas) == part.Want
-	p.parts, part.leader.leads = append(p.parts, part), append(part.leader.leads, part)
+	p.parts = append(p.parts, part)
+	part.leader.leads = append(part.leader.leads, part)
 	if part.healthy && !part.system() {
 		for _, n := range part.voters {
 			n.holds = append(n.holds, part)
@@ -205,9 +211,11 @@ func (part *partition) addIncoming(n *Node) {
 	if n == nil {
 		return
 	}
-	n.incoming, n.incomingBytes = n.incoming+1, n.incomingBytes+part.Bytes
+	n.incoming = n.incoming + 1
+	n.incomingBytes = n.incomingBytes + part.Bytes
 	if _, has := part.Descriptor.ReplicaOn(n.Node); !has {
-		n.Replicas, n.Bytes = n.Replicas+1, n.Bytes+part.Bytes
+		n.Replicas = n.Replicas + 1
+		n.Bytes = n.Bytes + part.Bytes
 	}
 }
 
@@ -217,7 +225,8 @@ func (part *partition) addOutgoing(n *Node) {
 	}
 	n.outgoing++
 	if _, has := part.Descriptor.ReplicaOn(n.Node); has {
-		n.Replicas, n.Bytes = n.Replicas-1, n.Bytes-part.Bytes
+		n.Replicas = n.Replicas - 1
+		n.Bytes = n.Bytes - part.Bytes
 	}
 }
 

@@ -77,7 +77,8 @@ func (p *planner) outranks(part *partition, n *Node) bool {
 // compareStanding orders two voters by preference, and then by whether a nearer voter could lead.
 func (part *partition) compareStanding(a, b *Node) int {
 	distant := func(n *Node) bool {
-		return part.distances != nil && slices.ContainsFunc(part.voters, func(o *Node) bool { return part.isNearer(o, n) })
+		return part.distances != nil &&
+			slices.ContainsFunc(part.voters, func(o *Node) bool { return part.isNearer(o, n) })
 	}
 	return cmp.Or(cmp.Compare(b.preference, a.preference), compareFlags(distant(a), distant(b)))
 }
@@ -103,7 +104,8 @@ func (p *planner) returnTarget(part *partition) (best *Node) {
 		if !part.readyToLead(n) || n.Unsteady || n.SteadyFor < part.HoldDown || !p.outranks(part, n) {
 			continue
 		}
-		if best == nil || cmp.Or(part.compareStanding(n, best), part.compareTimestamps(n, best), fewerLeaders(n, best)) < 0 {
+		if best == nil ||
+			cmp.Or(part.compareStanding(n, best), part.compareTimestamps(n, best), fewerLeaders(n, best)) < 0 {
 			best = n
 		}
 	}

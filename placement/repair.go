@@ -96,7 +96,8 @@ func (p *planner) learnerStep(part *partition) (Operator, bool) {
 		case part.leaving() != nil && part.liveVoters == part.members() && part.changeable() && n.eligible() && !n.Full:
 			return evacuation(part.leaving(), r.Node), true
 		default:
-			return remove(r.Node, ForSurplus, fmt.Sprintf("replica %d is a learner that is no longer needed", r.ID)), true
+			return remove(r.Node, ForSurplus,
+				fmt.Sprintf("replica %d is a learner that is no longer needed", r.ID)), true
 		}
 	}
 	return Operator{}, false
@@ -151,7 +152,8 @@ func (p *planner) shrinkStep(part *partition) (Operator, bool) {
 			cmp.Compare(p.weight(a), p.weight(b)),
 		)
 	})
-	return remove(worst.Node, ForSurplus, fmt.Sprintf("it has %d voters, but needs only %d", part.members(), part.Want)), worst != part.leader && !part.Paused
+	return remove(worst.Node, ForSurplus, fmt.Sprintf("it has %d voters, but needs only %d",
+		part.members(), part.Want)), worst != part.leader && !part.Paused
 }
 
 func (p *planner) whyLost(part *partition, r kv.Replica) string {

@@ -84,7 +84,8 @@ func (p *planner) shedLeaders() {
 			if to == nil {
 				continue
 			}
-			if from.helped = true; !part.Load.Rests && p.used.loadMoves < p.view.LoadMovesMax {
+			from.helped = true
+			if !part.Load.Rests && p.used.loadMoves < p.view.LoadMovesMax {
 				p.moveLeader(part, to, ForLoad, workReason(from, to, work))
 			}
 		}
@@ -95,7 +96,8 @@ func (p *planner) shedLeaders() {
 // are fit and would relieve from. It returns nil if there is none.
 func lightest(nodes []*Node, from *Node, work int64, fit func(*Node) bool) (best *Node) {
 	for _, n := range nodes {
-		if (best == nil || n.levelOf(n.work+work) < best.levelOf(best.work+work)) && relief(from, n, work) > 0 && n.canRelieve(from) && fit(n) {
+		if (best == nil || n.levelOf(n.work+work) < best.levelOf(best.work+work)) &&
+			relief(from, n, work) > 0 && n.canRelieve(from) && fit(n) {
 			best = n
 		}
 	}
@@ -125,7 +127,8 @@ func (part *partition) mayReplace(from, to *Node) bool {
 	if from == part.leader && (to.preference < from.preference || to.apart(from)) {
 		return false
 	}
-	return !part.Pinned && to.Takes(part.Partition, ForBalance) && part.keepsSpread(from, to) && part.keepsPreferred(from, to)
+	return !part.Pinned && to.Takes(part.Partition, ForBalance) &&
+		part.keepsSpread(from, to) && part.keepsPreferred(from, to)
 }
 
 // shedReplicas moves one replica at a time off each burdened node that leader moves do not help. It
@@ -148,7 +151,9 @@ func (p *planner) shedReplicas() {
 			if !part.changeable() || part.leader == from && part.Load.Rests {
 				continue
 			}
-			to := lightest(targets, from, part.workOn(from), func(n *Node) bool { return part.mayReplace(from, n) && !p.saturated(n, ForBalance) })
+			to := lightest(targets, from, part.workOn(from), func(n *Node) bool {
+				return part.mayReplace(from, n) && !p.saturated(n, ForBalance)
+			})
 			if to == nil {
 				continue
 			}
@@ -161,7 +166,10 @@ func (p *planner) shedReplicas() {
 		if best == nil {
 			continue
 		}
-		o := Operator{Kind: ReplaceReplica, Cause: ForBalance, Old: from.Node, Node: target.Node, Reason: workReason(from, target, best.workOn(from))}
+		o := Operator{
+			Kind: ReplaceReplica, Cause: ForBalance, Old: from.Node, Node: target.Node,
+			Reason: workReason(from, target, best.workOn(from)),
+		}
 		if best.leader == from {
 			o.Cause = ForLoad
 		}
@@ -187,7 +195,8 @@ func (p *planner) splitByWork() {
 			// Room for a half is too much to ask, because further splits may follow.
 			lone := p.exceeds(from.levelOf(part.Load.LeaderWork), loneExcess)
 			to := lightest(targets, from, part.Load.LeaderWork/8, func(n *Node) bool {
-				return slices.Contains(part.voters, n) && part.mayLead(n) && (lone || !n.Load.Overloaded) || part.mayReplace(from, n)
+				return slices.Contains(part.voters, n) && part.mayLead(n) && (lone || !n.Load.Overloaded) ||
+					part.mayReplace(from, n)
 			})
 			if to != nil {
 				p.emit(part, Operator{Kind: Split, Cause: ForLoad, Node: from.Node, Reason: workReason(from, to, work)})

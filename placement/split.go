@@ -52,10 +52,13 @@ func (p *planner) splitBySize() {
 			large = append(large, part)
 		}
 	}
-	slices.SortFunc(large, func(a, b *partition) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.id, b.id)) })
+	slices.SortFunc(large, func(a, b *partition) int {
+		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.id, b.id))
+	})
 	for _, part := range large {
 		if p.splits(part) {
-			why := fmt.Sprintf("it holds %s, more than %s", bytesString(part.Bytes), bytesString(p.sizeLimit(part, nodes)))
+			why := fmt.Sprintf("it holds %s, more than %s", bytesString(part.Bytes),
+				bytesString(p.sizeLimit(part, nodes)))
 			p.emit(part, Operator{Kind: Split, Cause: ForSize, Node: part.Leader, Reason: why})
 		}
 	}

@@ -39,7 +39,10 @@ func (v *View) Count() {
 	nodes := map[kv.NodeID]*Node{}
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
-		nodes[n.Node], n.Replicas, n.Leaders, n.Bytes = n, 0, 0, 0
+		nodes[n.Node] = n
+		n.Replicas = 0
+		n.Leaders = 0
+		n.Bytes = 0
 	}
 	for i := range v.Partitions {
 		part := &v.Partitions[i]
@@ -169,7 +172,8 @@ type Operator struct {
 
 func (o Operator) String() string {
 	if o.Kind == ReplaceReplica {
-		return fmt.Sprintf("%v of partition %d on node %d by one on node %d: %s", o.Kind, o.Partition, o.Old, o.Node, o.Reason)
+		return fmt.Sprintf("%v of partition %d on node %d by one on node %d: %s",
+			o.Kind, o.Partition, o.Old, o.Node, o.Reason)
 	}
 	return fmt.Sprintf("%v of partition %d on node %d: %s", o.Kind, o.Partition, o.Node, o.Reason)
 }

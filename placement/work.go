@@ -48,12 +48,14 @@ func (p *planner) weigh(all []partition) {
 	var total, leaving, replicas, used, capacity int64
 	add := func(n *Node, work int64) {
 		if n != nil {
-			n.work, total = n.work+work, total+work
+			n.work = n.work + work
+			total = total + work
 		}
 	}
 	for i := range all {
 		part := &all[i]
-		if replicas += int64(len(part.Descriptor.Replicas)); part.Load.LeaderWork == 0 {
+		replicas += int64(len(part.Descriptor.Replicas))
+		if part.Load.LeaderWork == 0 {
 			continue
 		}
 		add(part.leader, part.Load.LeaderWork)
@@ -106,7 +108,8 @@ func (p *planner) weighGathering(all []partition) {
 			}
 		}
 	}
-	p.load.fits, p.load.covered = p.oracle.levelOf(written) <= cpuRoom*levelPerCPU, 10*absent <= written
+	p.load.fits = p.oracle.levelOf(written) <= cpuRoom*levelPerCPU
+	p.load.covered = 10*absent <= written
 }
 
 func (p *planner) weighed() bool { return p.load.mean > 0 }
@@ -114,7 +117,8 @@ func (p *planner) weighed() bool { return p.load.mean > 0 }
 // mayGather reports whether n may take leaders from another node for the sake of their timestamps
 // (rule Z11). On a fast network, gathering only some of the leaders gains little and slows the oracle.
 func (p *planner) mayGather(n, from *Node) bool {
-	return !n.Load.Strained && (n != p.oracle || !p.weighed() || p.load.fits && (p.load.covered || n.closerToOracle(from)))
+	return !n.Load.Strained &&
+		(n != p.oracle || !p.weighed() || p.load.fits && (p.load.covered || n.closerToOracle(from)))
 }
 
 // accountWork moves the work that an operator will move, unless the descriptor already shows it.

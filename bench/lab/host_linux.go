@@ -30,15 +30,20 @@ func newHost(address netip.Addr) (*Host, *os.File, error) {
 	go func() {
 		runtime.LockOSThread() // never unlocked, so no other goroutine runs in the namespace
 		var m made
-		if m.err = unix.Unshare(unix.CLONE_NEWNET); m.err != nil {
+		m.err = unix.Unshare(unix.CLONE_NEWNET)
+		if m.err != nil {
 			m.err = fmt.Errorf("making a network namespace: %w", m.err)
-		} else if m.device, m.err = openDevice(address); m.err == nil {
+		} else {
+			m.device, m.err = openDevice(address)
+		}
+		if m.err == nil {
 			m.namespace, m.err = ownNamespace()
 		}
 		done <- m
 	}()
 	m := <-done
-	if errors.Is(m.err, unix.EPERM) || errors.Is(m.err, unix.EACCES) || errors.Is(m.err, unix.ENOENT) || errors.Is(m.err, unix.ENODEV) {
+	if errors.Is(m.err, unix.EPERM) || errors.Is(m.err, unix.EACCES) ||
+		errors.Is(m.err, unix.ENOENT) || errors.Is(m.err, unix.ENODEV) {
 		m.err = fmt.Errorf("%w (%w)", ErrNotAllowed, m.err)
 	}
 	if m.err != nil {

@@ -56,7 +56,8 @@ func Open(hosts int) (*Lab, error) {
 			l.Close()
 			return nil, err
 		}
-		l.hosts, devices = append(l.hosts, h), append(devices, device)
+		l.hosts = append(l.hosts, h)
+		devices = append(devices, device)
 	}
 	if err := l.startHub(devices); err != nil {
 		l.Close()
@@ -69,7 +70,8 @@ func (l *Lab) startHub(devices []*os.File) error {
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Args[0] = "lab-hub" // the name in process listings
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", asHub, len(devices)))
-	cmd.ExtraFiles, cmd.Stderr = devices, os.Stderr
+	cmd.ExtraFiles = devices
+	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must not stop the hub before the servers
 	orders, err := cmd.StdinPipe()
 	if err != nil {
@@ -82,7 +84,9 @@ func (l *Lab) startHub(devices []*os.File) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	l.hub, l.orders, l.answers = cmd, orders, answers
+	l.hub = cmd
+	l.orders = orders
+	l.answers = answers
 	return nil
 }
 
@@ -138,7 +142,8 @@ func (h *Host) Do(f func() error) error {
 	}
 	err = f()
 	if back := unix.Setns(before, unix.CLONE_NEWNET); back != nil {
-		return errors.Join(err, fmt.Errorf("leaving host %s: %w", h.address, back)) // the thread stays locked, so it is not reused
+		// The thread stays locked, so it is not reused.
+		return errors.Join(err, fmt.Errorf("leaving host %s: %w", h.address, back))
 	}
 	runtime.UnlockOSThread()
 	return err

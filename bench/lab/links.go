@@ -54,7 +54,8 @@ func (l *links) send(now time.Duration, from, to int, data []byte) {
 	}
 	var buffer []byte
 	if n := len(l.free); n > 0 {
-		buffer, l.free = l.free[n-1], l.free[:n-1]
+		buffer = l.free[n-1]
+		l.free = l.free[:n-1]
 	}
 	way.waiting = append(way.waiting, packet{due, append(buffer[:0], data...)})
 }

@@ -60,7 +60,10 @@ func (d *demo) begin(ctx context.Context, kvd string) error {
 	target := strings.Join(addresses, ",")
 	for i, address := range addresses {
 		name := fmt.Sprint("kvd-", i+1)
-		args := []string{kvd, "start", "--data", filepath.Join(d.dir, name), "--listen", address, "--admin-listen", "127.0.0.1:0", "--console-data", "local", "--join", target}
+		args := []string{
+			kvd, "start", "--data", filepath.Join(d.dir, name), "--listen", address, "--admin-listen",
+			"127.0.0.1:0", "--console-data", "local", "--join", target,
+		}
 		d.nodes = append(d.nodes, &process{name: name, address: address, args: args})
 	}
 	for i := range 4 {
@@ -98,7 +101,9 @@ func (d *demo) start(all ...*process) error {
 func (d *demo) show(ctx context.Context) error {
 	var controller string
 	killBroker := func(isController bool) error {
-		i := slices.IndexFunc(d.brokers, func(p *process) bool { return p.running() && (p.name == controller) == isController })
+		i := slices.IndexFunc(d.brokers, func(p *process) bool {
+			return p.running() && (p.name == controller) == isController
+		})
 		kill(d.brokers[i])
 		return nil
 	}
@@ -138,7 +143,8 @@ func (d *demo) killLeader(ctx context.Context) error {
 	}
 	victim := d.nodes[0] // any node will do during an election
 	for _, n := range t.Nodes {
-		if i := slices.IndexFunc(d.nodes, func(p *process) bool { return p.address == n.Address }); n.ID == t.Partitions[0].Leader {
+		if i := slices.IndexFunc(d.nodes,
+			func(p *process) bool { return p.address == n.Address }); n.ID == t.Partitions[0].Leader {
 			victim = d.nodes[i]
 		}
 	}
@@ -172,7 +178,8 @@ func (d *demo) inOrder(members []client.Member) bool {
 	var names, running, served []string
 	for _, m := range members {
 		own := strings.Fields(string(m.Data))
-		if names, served = append(names, m.Name), append(served, own...); len(own) < partitions/len(members) {
+		names, served = append(names, m.Name), append(served, own...)
+		if len(own) < partitions/len(members) {
 			return false
 		}
 	}

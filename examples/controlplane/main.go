@@ -22,7 +22,8 @@ func main() {
 	name := flag.String("broker", "", "run only one broker with this `name`, in the cluster at -target")
 	target := flag.String("target", "127.0.0.1:7411", "`addresses` of kvd nodes, for -broker")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt,
+		syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
 	var err error
 	if *name != "" {

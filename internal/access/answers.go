@@ -32,7 +32,8 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 	case refusal == nil:
 	case !q.Writes():
 		return nil, refusal
-	case q.Commit == nil || err != nil || len(a.Sums) > 0: // only a commit acknowledgment without data may still be returned
+		// Only a commit acknowledgment without data may still be returned.
+	case q.Commit == nil || err != nil || len(a.Sums) > 0:
 		return nil, Unsure(refusal)
 	}
 	switch {
@@ -82,7 +83,8 @@ func withoutIDs(a *kv.Response) *kv.Response {
 // them.
 func (r *Rights) ownLeases(a *kv.Response, checked bool) *kv.Response {
 	shown, revised := *a, *a.Revised
-	shown.Revised, revised.Leases = &revised, nil
+	shown.Revised = &revised
+	revised.Leases = nil
 	for _, l := range a.Revised.Leases {
 		if checked || r.owns(l.ID) {
 			l.Keys = slices.DeleteFunc(slices.Clone(l.Keys), func(k kv.Key) bool { return !r.mayKey(kv.VerbRead, k) })

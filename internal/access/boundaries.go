@@ -56,10 +56,12 @@ func (r *Rights) Map(t *kv.Topology) *kv.Topology {
 	var omitted kv.PartitionInfo // the sum of the partitions before the first visible one of a keyspace
 	for _, p := range t.Partitions {
 		last, keyspace := len(shown.Partitions)-1, p.Descriptor.Keyspace
-		switch p.Descriptor = r.descriptor(p.Descriptor); {
+		p.Descriptor = r.descriptor(p.Descriptor)
+		switch {
 		case p.Descriptor != nil:
 			addSize(&p, omitted)
-			shown.Partitions, omitted = append(shown.Partitions, p), kv.PartitionInfo{}
+			shown.Partitions = append(shown.Partitions, p)
+			omitted = kv.PartitionInfo{}
 		case last >= 0 && shown.Partitions[last].Descriptor.Keyspace == keyspace:
 			addSize(&shown.Partitions[last], p)
 		default:
@@ -87,7 +89,8 @@ func (r *Rights) Redirection(err *kv.Error) *kv.Error {
 		shown.Descriptors[i] = r.descriptor(d)
 	}
 	shown.Descriptors = slices.DeleteFunc(shown.Descriptors, func(d *kv.Descriptor) bool { return d == nil })
-	if shown.Key = r.boundary(err.Key); !bytes.Equal(shown.Key, err.Key) { // it may be the partition's end
+	shown.Key = r.boundary(err.Key)
+	if !bytes.Equal(shown.Key, err.Key) { // it may be the partition's end
 		shown.Message = "the request extends beyond its partition; look up the partition again"
 	}
 	return &shown

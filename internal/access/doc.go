@@ -4,7 +4,7 @@
 //	kv.Policy ─► Guard.SetPolicy ─► a read-only table
 //	                                      │
 //	certificate, token ─► Caller ─► Rights ─┬─► Method, Message   gRPC calls (methods.go)
-//	(per connection or call)       (current)├─► Request           keys and spans (requests.go, revised.go, expiry.go, leases.go)
+//	(per connection or call)       (current)├─► Request           keys and spans (requests.go and others)
 //	                                        └─► Review            the response, before it is sent (answers.go)
 //
 // The users and roles of etcd's Auth API are compiled into Rights too (etcd.go). They also lock their

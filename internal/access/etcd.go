@@ -70,7 +70,9 @@ var (
 )
 
 func etcdUnauthenticated(text string) *Rights {
-	return &Rights{etcd: true, unknown: &kv.Error{Kind: kv.Denied, What: kv.EtcdAuthRule, Message: "etcdserver: " + text}}
+	return &Rights{
+		etcd: true, unknown: &kv.Error{Kind: kv.Denied, What: kv.EtcdAuthRule, Message: "etcdserver: " + text},
+	}
 }
 
 // Etcd reports whether the rights follow from etcd's Auth API, and not from the cluster's users.
@@ -104,7 +106,9 @@ func (e *EtcdTable) rightsOf(u kv.EtcdUser) *Rights {
 	k := e.table.keyspaces[e.Keyspace]
 	return &Rights{
 		table: e.table, user: u.Name, etcd: true, all: slices.Contains(u.Roles, kv.EtcdRoot),
-		keyspaces: []keyspaceGrants{{id: k.ID, prefixBytes: len(k.FullKey(nil)), span: k.Span(), read: merge(read), write: merge(write)}},
+		keyspaces: []keyspaceGrants{
+			{id: k.ID, prefixBytes: len(k.FullKey(nil)), span: k.Span(), read: merge(read), write: merge(write)},
+		},
 	}
 }
 
@@ -140,7 +144,8 @@ func (r *Rights) shareLeases(q *kv.Revised, id kv.KeyspaceID) {
 func (r *Rights) reviewSharedLeases(a *kv.Response, id kv.KeyspaceID) *kv.Error {
 	for _, l := range a.Revised.Leases {
 		if slices.ContainsFunc(l.Keys, func(k kv.Key) bool { return !r.mayKey(kv.VerbRead, k) }) {
-			return r.refuseIn(id, kv.VerbRead, "the keys of lease "+kv.DescribeLease(l.ID), "permissions must cover all of them")
+			return r.refuseIn(id, kv.VerbRead, "the keys of lease "+kv.DescribeLease(l.ID),
+				"permissions must cover all of them")
 		}
 	}
 	return nil

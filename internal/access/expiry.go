@@ -47,18 +47,21 @@ func reserved(k kv.Key) bool {
 func decodeCanonicalEntry(w *kv.Write) (kv.Expiry, bool) {
 	given := w.Key[kv.KeyspacePrefixBytes:]
 	e, err := kv.DecodeExpiry(given, w.Value, 0)
-	if err != nil || w.Kind != kv.WritePut || e.Shard >= kv.ExpiryShards || e.Lease != 0 && (e.TTL != 0 || e.Version != 0) {
+	if err != nil || w.Kind != kv.WritePut || e.Shard >= kv.ExpiryShards ||
+		e.Lease != 0 && (e.TTL != 0 || e.Version != 0) {
 		return e, false
 	}
 	key, _ := e.Encode()
-	return e, bytes.Equal(key, given) && e.End() >= e.Version && e.End() < kv.ExpiryDueReserved/2 // the sweeper moves an entry to its End
+	// The sweeper moves an entry to its End.
+	return e, bytes.Equal(key, given) && e.End() >= e.Version && e.End() < kv.ExpiryDueReserved/2
 }
 
 // removable reports whether a partition would accept the sweeper's deletion of k.
 func (r *Rights) removable(k kv.Key) bool {
 	ks := r.keyspace(k.Keyspace())
 	user := ks.UserKey(k)
-	return ks.Scheme != kv.SchemeRevisioned && len(user) > 0 && len(user) <= kv.KeyBytesMax && bytes.Equal(k, ks.FullKey(user))
+	return ks.Scheme != kv.SchemeRevisioned && len(user) > 0 && len(user) <= kv.KeyBytesMax &&
+		bytes.Equal(k, ks.FullKey(user))
 }
 
 // Entry returns a row of the expiry index with its transaction ID removed. It returns false if the

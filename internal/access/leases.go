@@ -40,7 +40,8 @@ func (r *Rights) NameLease(q *kv.Revised, id kv.KeyspaceID) {
 		if l.Grant.ID == 0 {
 			l.Grant.ID = r.leaseTag | kv.LeaseID(rand.Uint32())
 		}
-	case l != nil && (l.Revoke != 0 || r.leaseRequest(l, id) != nil), q.Transaction != nil && r.attachesToOthers(q.Transaction):
+	case l != nil && (l.Revoke != 0 || r.leaseRequest(l, id) != nil),
+		q.Transaction != nil && r.attachesToOthers(q.Transaction):
 		q.Scope = &kv.LeaseScope{Owner: r.leaseTag, Writable: r.in(id).spans(kv.VerbWrite), Marks: r.sharesLeases(id)}
 	}
 }
@@ -49,7 +50,8 @@ func (r *Rights) NameLease(q *kv.Revised, id kv.KeyspaceID) {
 // not own.
 func (r *Rights) attachesToOthers(t *kv.Transaction) bool {
 	attaches := func(o kv.Operation) bool {
-		return o.Put != nil && o.Put.Lease != 0 && !r.owns(o.Put.Lease) || o.Transaction != nil && r.attachesToOthers(o.Transaction)
+		return o.Put != nil && o.Put.Lease != 0 && !r.owns(o.Put.Lease) ||
+			o.Transaction != nil && r.attachesToOthers(o.Transaction)
 	}
 	return slices.ContainsFunc(t.Then, attaches) || slices.ContainsFunc(t.Else, attaches)
 }

@@ -149,10 +149,12 @@ func (t *table) withoutDropped(a *kv.AdminResponse) *kv.AdminResponse {
 	if a.Node != nil {
 		n := *a.Node
 		n.Hot = slices.DeleteFunc(slices.Clone(n.Hot), func(k kv.HotKey) bool { return dropped(k.Key) })
-		n.Slow, n.Clients = slices.Clone(n.Slow), slices.Clone(n.Clients)
+		n.Slow = slices.Clone(n.Slow)
+		n.Clients = slices.Clone(n.Clients)
 		for i := range n.Slow {
 			if s := &n.Slow[i]; len(s.Key) == 0 || dropped(s.Key) {
-				s.Key, s.Client = nil, withoutEtcdUser(s.Client)
+				s.Key = nil
+				s.Client = withoutEtcdUser(s.Client)
 			}
 		}
 		for i := range n.Clients {
@@ -186,7 +188,9 @@ func (r *Rights) withoutLocked(a *kv.AdminResponse) *kv.AdminResponse {
 	}
 	if a.Status != nil {
 		s := *a.Status
-		s.Unhealthy, s.Advice, s.HeldBy = redact.Texts(s.Unhealthy), redact.Texts(s.Advice), withoutEtcdUser(s.HeldBy)
+		s.Unhealthy = redact.Texts(s.Unhealthy)
+		s.Advice = redact.Texts(s.Advice)
+		s.HeldBy = withoutEtcdUser(s.HeldBy)
 		shown.Status = &s
 	}
 	if a.Events != nil {
@@ -217,7 +221,9 @@ func (r *Rights) reviewDetails(t kv.Topology) *kv.Topology {
 	for i, p := range t.Partitions {
 		if p.Detail != nil && r.hidesKey(p.Descriptor.Span.Start) {
 			d := *p.Detail
-			d.SkewKey, d.Trouble, d.Reason = nil, redact.Text(d.Trouble), redact.Text(d.Reason)
+			d.SkewKey = nil
+			d.Trouble = redact.Text(d.Trouble)
+			d.Reason = redact.Text(d.Reason)
 			t.Partitions[i].Detail = &d
 		}
 	}
@@ -227,10 +233,12 @@ func (r *Rights) reviewDetails(t kv.Topology) *kv.Topology {
 func (r *Rights) reviewNode(n kv.NodeStatus) *kv.NodeStatus {
 	n.Faulty = redact.Texts(n.Faulty)
 	n.Hot = slices.DeleteFunc(slices.Clone(n.Hot), func(k kv.HotKey) bool { return r.hidesKey(k.Key) })
-	n.Slow, n.Clients = slices.Clone(n.Slow), slices.Clone(n.Clients)
+	n.Slow = slices.Clone(n.Slow)
+	n.Clients = slices.Clone(n.Clients)
 	for i := range n.Slow {
 		s := &n.Slow[i]
-		if s.Client = withoutEtcdUser(s.Client); r.hidesKey(s.Key) {
+		s.Client = withoutEtcdUser(s.Client)
+		if r.hidesKey(s.Key) {
 			s.Key = nil
 		}
 	}

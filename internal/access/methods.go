@@ -90,7 +90,8 @@ var userServices = map[string]bool{
 // ruleOf returns the rule for a method name as the caller sent it. gRPC may serve a name that lacks
 // the leading slash.
 func ruleOf(method string) (r rule, ok bool) {
-	if r, ok = rules[method]; ok {
+	r, ok = rules[method]
+	if ok {
 		return r, true
 	}
 	method = path.Join("/", method)
@@ -158,8 +159,10 @@ func (r *Rights) Message(message any) *kv.Error {
 // first needs one of kvd's internal keyspaces.
 func createsInternalKeyspace(m *kvpb.CreateKeyspaceRequest) bool {
 	is := func(name string, s kv.Scheme, partitions uint32, splitAt [][]byte) bool {
-		return m.GetName() == name && m.GetScheme() == uint32(s) && m.GetPartitions() == partitions && m.GetRetentionNanos() == 0 &&
+		return m.GetName() == name && m.GetScheme() == uint32(s) &&
+			m.GetPartitions() == partitions && m.GetRetentionNanos() == 0 &&
 			m.GetReplicas() == 0 && slices.EqualFunc(m.GetSplitAt(), splitAt, bytes.Equal)
 	}
-	return is(kv.KeyspaceLeases, kv.SchemeRevisioned, 1, nil) || is(kv.KeyspaceExpiry, kv.SchemeRange, 0, kv.ExpirySplitAt())
+	return is(kv.KeyspaceLeases, kv.SchemeRevisioned, 1, nil) ||
+		is(kv.KeyspaceExpiry, kv.SchemeRange, 0, kv.ExpirySplitAt())
 }

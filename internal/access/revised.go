@@ -21,7 +21,8 @@ func (r *Rights) revised(q *kv.Revised, id kv.KeyspaceID) *kv.Error {
 		return r.checkAnyGrant(kv.VerbRead, id) // even a transaction without keys needs some grant
 	case q.Lease != nil:
 		return r.leaseRequest(q.Lease, id)
-	case q.Compact != nil && r.sharesLeases(id): // any client may compact the leases keyspace: none needs its old revisions
+		// Any client may compact the leases keyspace: none needs its old revisions.
+	case q.Compact != nil && r.sharesLeases(id):
 		return nil
 	case q.Compact != nil:
 		return r.whole(kv.VerbWrite, id, "a compaction")
@@ -89,7 +90,8 @@ func (r *Rights) change(id kv.KeyspaceID, k kv.Keys, previous bool) *kv.Error {
 
 func (r *Rights) put(p *kv.RevisionPut, id kv.KeyspaceID) *kv.Error {
 	err := r.change(id, kv.Keys{Key: p.Key}, p.Previous)
-	if err == nil && r.ownsMark(p.Key) && (len(p.Value) > 0 || p.Lease == 0) { // storing data in a lease's marker key needs an ordinary grant
+	// Storing data in a lease's marker key needs an ordinary grant.
+	if err == nil && r.ownsMark(p.Key) && (len(p.Value) > 0 || p.Lease == 0) {
 		err = r.Key(kv.VerbWrite, p.Key)
 	}
 	if err == nil && p.Lease != 0 {

@@ -100,14 +100,16 @@ func (r *Rights) Span(v kv.Verb, s kv.Span) *kv.Error {
 	if s.IsEmpty() { // do not rely on how readers treat a span whose ends are swapped
 		between = kv.Span{Start: s.End, End: s.Start}
 	}
-	if r.in(between.Start.Keyspace()).hasSpan(v, between) || r.unknown == nil && len(s.End) > 0 && bytes.Equal(s.Start, s.End) {
+	if r.in(between.Start.Keyspace()).hasSpan(v, between) ||
+		r.unknown == nil && len(s.End) > 0 && bytes.Equal(s.Start, s.End) {
 		return nil
 	}
 	end := r.quote(s.End)
 	if end == `""` {
 		end = "the end"
 	}
-	return r.refuseIn(id, v, fmt.Sprintf("the keys from %s to %s", r.quote(s.Start), end), "grants must cover the whole range")
+	return r.refuseIn(id, v, fmt.Sprintf("the keys from %s to %s", r.quote(s.Start), end),
+		"grants must cover the whole range")
 }
 
 // Keys authorizes access to a key or range of a revisioned keyspace.
@@ -196,7 +198,8 @@ func (r *Rights) refuse(action, why string) *kv.Error {
 		who = "etcd " + who
 	}
 	if r.unknown != nil {
-		if why = r.unknown.Message; r.unknown.Kind != kv.Denied || r.etcd {
+		why = r.unknown.Message
+		if r.unknown.Kind != kv.Denied || r.etcd {
 			return &kv.Error{Kind: r.unknown.Kind, What: r.unknown.What, Message: why}
 		}
 	}

@@ -71,7 +71,8 @@ func (t *table) rightsOf(u kv.User) *Rights {
 	for _, id := range slices.Sorted(maps.Keys(grants)) {
 		k := t.keyspaces[id]
 		r.keyspaces = append(r.keyspaces, keyspaceGrants{
-			id: id, prefixBytes: len(k.FullKey(nil)), span: k.Span(), read: spansOf(grants[id], kv.VerbRead), write: spansOf(grants[id], kv.VerbWrite),
+			id: id, prefixBytes: len(k.FullKey(nil)), span: k.Span(), read: spansOf(grants[id], kv.VerbRead),
+			write: spansOf(grants[id], kv.VerbWrite),
 		})
 	}
 	return r
@@ -97,7 +98,8 @@ func (g *keyspaceGrants) spans(v kv.Verb) spans {
 
 func (g *keyspaceGrants) hasKey(v kv.Verb, k kv.Key) bool {
 	all := g.spans(v)
-	return all.whole() || len(all) > 0 && len(k) >= g.prefixBytes && all.nearest(k[g.prefixBytes:]).Contains(k[g.prefixBytes:])
+	return all.whole() ||
+		len(all) > 0 && len(k) >= g.prefixBytes && all.nearest(k[g.prefixBytes:]).Contains(k[g.prefixBytes:])
 }
 
 // hasSpan reports whether the grants cover s, which must start in the keyspace. Unless all keys are

@@ -44,7 +44,8 @@ type login struct {
 // Proving returns the caller of a node's own port, with the proof that it has presented in the call of
 // ctx. The proof may be empty.
 func (c Caller) Proving(ctx context.Context, p proof.Proof) Caller {
-	if c.login = nil; c.unverified && !p.Empty() {
+	c.login = nil
+	if c.unverified && !p.Empty() {
 		c.login = &login{proof: p, call: ctx}
 	}
 	c.lockable = c.unverified
@@ -54,7 +55,8 @@ func (c Caller) Proving(ctx context.Context, p proof.Proof) Caller {
 // outsider reports whether locks apply to the caller. Before kv.VersionSafeDefaults, some nodes might
 // send no proof.
 func (c Caller) outsider() bool {
-	if !c.lockable || c.guard.Cluster == nil || c.claimsMembership() && c.guard.Cluster.IsInstance(c.login.proof.Instance) {
+	if !c.lockable || c.guard.Cluster == nil ||
+		c.claimsMembership() && c.guard.Cluster.IsInstance(c.login.proof.Instance) {
 		return false
 	}
 	return c.guard.Upgraded()
@@ -120,7 +122,8 @@ func (t *table) anonymous(base *Rights) *Rights {
 // locked returns a copy of r with locks, which may be empty.
 func (r *Rights) locked(t *table, k *locks) *Rights {
 	with := *r
-	if with.table = t; k.all || len(k.keyspaces) > 0 {
+	with.table = t
+	if k.all || len(k.keyspaces) > 0 {
 		with.locks = k
 	}
 	return &with

@@ -50,7 +50,8 @@ func Open(o Options) (_ *Node, err error) {
 		o.Host.Log = hclog.NewNullLogger()
 	}
 	n := &Node{log: o.Host.Log}
-	o.Server.Certs, o.Server.Log = o.Host.Network.Dialer(), n.log.Named("doors")
+	o.Server.Certs = o.Host.Network.Dialer()
+	o.Server.Log = n.log.Named("doors")
 	var opened atomic.Pointer[host.Host] // a restarting member of kvd etcd makes calls during host.Open
 	connect := func(ctx context.Context, address string) (net.Conn, error) {
 		if h := opened.Load(); h != nil {

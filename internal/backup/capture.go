@@ -53,7 +53,9 @@ func (c *capture) read(ctx context.Context, before *segment, force bool) error {
 		return err
 	}
 	listed := *c.catalog
-	listed.Timestamp, listed.Keyspaces, c.Revisions = c.now, nil, map[kv.KeyspaceID]kv.Revision{}
+	listed.Timestamp = c.now
+	listed.Keyspaces = nil
+	c.Revisions = map[kv.KeyspaceID]kv.Revision{}
 	var tasks []func(context.Context) error
 	for _, k := range c.catalog.all() {
 		state := states[k.ID]
@@ -68,7 +70,9 @@ func (c *capture) read(ctx context.Context, before *segment, force bool) error {
 			return errOtherHistory(before.To)
 		default:
 			c.Revisions[k.ID] = state.Revision
-			tasks = append(tasks, func(ctx context.Context) error { return c.readRevisions(ctx, k, before.Revisions[k.ID], state) })
+			tasks = append(tasks, func(ctx context.Context) error {
+				return c.readRevisions(ctx, k, before.Revisions[k.ID], state)
+			})
 		}
 		if k != c.catalog.Index {
 			listed.Keyspaces = append(listed.Keyspaces, k)
@@ -88,7 +92,8 @@ func (c *capture) read(ctx context.Context, before *segment, force bool) error {
 			return err
 		}
 	}
-	return parallel(ctx, c.Workers, tasks, func(ctx context.Context, task func(context.Context) error) error { return task(ctx) })
+	return parallel(ctx, c.Workers, tasks,
+		func(ctx context.Context, task func(context.Context) error) error { return task(ctx) })
 }
 
 func (c *capture) states(ctx context.Context) (map[kv.KeyspaceID]*kv.RevisedAnswer, error) {
@@ -146,7 +151,9 @@ func (c *capture) readExisting(ctx context.Context, k *keyspace, span kv.Span) e
 // readChanges reads every version in a span from after to the end of the interval.
 func (c *capture) readChanges(ctx context.Context, k *keyspace, span kv.Span, after kv.Timestamp) error {
 	for at := after; at < c.To && !span.IsEmpty(); {
-		a, err := c.page(ctx, kv.Scan{Span: span, Timestamp: c.To, Bytes: kv.ScanPageBytesMax / 2, Feed: &kv.Feed{After: at}})
+		a, err := c.page(ctx, kv.Scan{
+			Span: span, Timestamp: c.To, Bytes: kv.ScanPageBytesMax / 2, Feed: &kv.Feed{After: at},
+		})
 		for i := 0; err == nil && i < len(a.Changes); i++ {
 			err = c.addChange(ctx, k, &a.Changes[i])
 		}
@@ -176,7 +183,8 @@ func (c *capture) addChange(ctx context.Context, k *keyspace, x *kv.Changed) err
 		return nil
 	}
 	clock, err := c.clock()
-	if r.Key = stripKeyspace(x.Key); err == nil {
+	r.Key = stripKeyspace(x.Key)
+	if err == nil {
 		err = summarizeEntry(&r, clock)
 	}
 	if err != nil || len(lifetimeOf(&r).Key) == 0 { // nodes derive the rows that name no key
@@ -207,7 +215,8 @@ func (c *capture) readRevisions(ctx context.Context, k *keyspace, reached kv.Rev
 		end, before := min(at+step, c.To), l.reached
 		if step > sliceSpan {
 			span := l.keyspace.Span()
-			a, err := c.changes(ctx, l.keyspace, kv.Changes{Keys: kv.Keys{Key: span.Start, End: span.End}, After: before, Before: end, Bytes: 1})
+			a, err := c.changes(ctx, l.keyspace,
+				kv.Changes{Keys: kv.Keys{Key: span.Start, End: span.End}, After: before, Before: end, Bytes: 1})
 			if err != nil || a.Revision > before {
 				step = sliceSpan
 				continue
@@ -215,7 +224,8 @@ func (c *capture) readRevisions(ctx context.Context, k *keyspace, reached kv.Rev
 		} else if err := l.readSlice(ctx, at+1, end); err != nil {
 			return err
 		}
-		if at = end; l.reached == before {
+		at = end
+		if l.reached == before {
 			step *= 2
 		}
 	}
@@ -229,9 +239,11 @@ func (c *capture) readRevisions(ctx context.Context, k *keyspace, reached kv.Rev
 func (l *revisionLog) readSlice(ctx context.Context, start, end kv.Timestamp) error {
 	err := l.copy(ctx, start, end)
 	// kvd compacts its own lease keyspace automatically, and newer leases are harmless.
-	for try := 0; try < timestampTries && kv.KindOf(err) == kv.TooOld && (l.keyspace.Own() || l.router.Present() <= start+recopySpan); try++ {
+	for try := 0; try < timestampTries && kv.KindOf(err) == kv.TooOld &&
+		(l.keyspace.Own() || l.router.Present() <= start+recopySpan); try++ {
 		if l.state, err = l.cluster.state(ctx, l.keyspace); err == nil {
-			l.reached, l.ttls = 0, nil
+			l.reached = 0
+			l.ttls = nil
 			err = l.copy(ctx, start, 0)
 		}
 	}
@@ -242,12 +254,17 @@ func (l *revisionLog) readSlice(ctx context.Context, start, end kv.Timestamp) er
 }
 
 func (l *revisionLog) copy(ctx context.Context, start, end kv.Timestamp) error {
-	q := historyQuery{keyspace: l.keyspace, after: l.reached, compacted: l.state.Compacted, upTo: l.state.Revision, before: end}
+	q := historyQuery{
+		keyspace: l.keyspace, after: l.reached, compacted: l.state.Compacted, upTo: l.state.Revision, before: end,
+	}
 	if q.after == 0 {
 		l.mu.Lock()
 		delete(l.Settled, l.keyspace.ID) // a copy is restored whole or not at all
 		l.mu.Unlock()
-		if err := l.add(ctx, (&note{Keyspace: l.keyspace.ID, Begin: true, History: &history{Compacted: q.compacted}}).records(start)...); err != nil {
+		if err := l.add(ctx,
+			(&note{
+				Keyspace: l.keyspace.ID, Begin: true, History: &history{Compacted: q.compacted},
+			}).records(start)...); err != nil {
 			return err
 		}
 	}
@@ -257,7 +274,9 @@ func (l *revisionLog) copy(ctx context.Context, start, end kv.Timestamp) error {
 				return err
 			}
 		}
-		x.Key, x.written, x.expires = kv.MakeKey(l.keyspace.ID, x.Key), start, l.ttls[x.Lease].Milliseconds()
+		x.Key = kv.MakeKey(l.keyspace.ID, x.Key)
+		x.written = start
+		x.expires = l.ttls[x.Lease].Milliseconds()
 		if x.ModRevision > q.compacted {
 			l.observe(x.Key, end, x.ModRevision)
 		}
@@ -270,6 +289,8 @@ func (l *revisionLog) copy(ctx context.Context, start, end kv.Timestamp) error {
 		return kv.Errorf(kv.TooOld, "revision %d is compacted", reached)
 	}
 	l.reached = reached
-	h := &history{Revision: reached, Compacted: min(q.compacted, reached), Gaps: l.state.State.Gaps.Between(q.after, reached)}
+	h := &history{
+		Revision: reached, Compacted: min(q.compacted, reached), Gaps: l.state.State.Gaps.Between(q.after, reached),
+	}
 	return l.add(ctx, (&note{Keyspace: l.keyspace.ID, History: h}).records(start)...)
 }

@@ -57,7 +57,9 @@ func OpenAt(ctx context.Context, dir, only string, at kv.Timestamp, bases []stri
 }
 
 // openAt opens a backup. For a log, resumed may return a point that overrides at.
-func (r *run) openAt(ctx context.Context, from blob.Dir, only string, at kv.Timestamp, bases []string, resumed func() kv.Timestamp) (_ *Chain, err error) {
+func (r *run) openAt(
+	ctx context.Context, from blob.Dir, only string, at kv.Timestamp, bases []string, resumed func() kv.Timestamp,
+) (_ *Chain, err error) {
 	p := &opener{run: r, Chain: &Chain{only: only}, latest: at == 0}
 	if p.scratchKeys, err = r.keys.ephemeral(); err != nil {
 		return nil, err
@@ -68,7 +70,8 @@ func (r *run) openAt(ctx context.Context, from blob.Dir, only string, at kv.Time
 		err = p.openLog(ctx, from, chains, cmp.Or(resumed(), at))
 	} else if err == nil || errors.Is(err, fs.ErrPermission) || kv.KindOf(err) == kv.Denied {
 		// A single backup may be readable even if listing fails.
-		if opened := p.openBackup(ctx, from, at, bases); err == nil || p.newest != nil || kv.KindOf(opened) != kv.NotFound {
+		if opened := p.openBackup(ctx, from, at, bases); err == nil || p.newest != nil ||
+			kv.KindOf(opened) != kv.NotFound {
 			err = opened
 		}
 	}
@@ -79,7 +82,8 @@ func (r *run) openAt(ctx context.Context, from blob.Dir, only string, at kv.Time
 	for i := range p.sources {
 		p.sources[i].lifetimes = lifetimes[p.sources[i].from.top().ID]
 	}
-	p.Summary.Timestamp, p.Summary.Keyspaces = p.newest.Timestamp, len(p.sources)
+	p.Summary.Timestamp = p.newest.Timestamp
+	p.Summary.Keyspaces = len(p.sources)
 	p.reportOmissions()
 	return p.Chain, err
 }
@@ -94,7 +98,10 @@ type opener struct {
 
 // reset discards what an earlier attempt has read.
 func (r *opener) reset() {
-	r.sources, r.doubts, r.Summary, r.lifetimes = nil, nil, Summary{}, r.newSorter(r.scratchKeys, mergeLifetimes)
+	r.sources = nil
+	r.doubts = nil
+	r.Summary = Summary{}
+	r.lifetimes = r.newSorter(r.scratchKeys, mergeLifetimes)
 }
 
 // reportOmissions names what the cluster had, but the backup lacks.
@@ -139,7 +146,8 @@ func (r *opener) openBackup(ctx context.Context, dir blob.Dir, at kv.Timestamp, 
 		if err != nil {
 			return err
 		}
-		r.sources, layers = append(r.sources, source{from: s}), append(layers, s...)
+		r.sources = append(r.sources, source{from: s})
+		layers = append(layers, s...)
 	}
 	if r.only != "" && len(r.sources) == 0 {
 		return kv.Errorf(kv.NotFound, "the backup in %s has no keyspace %q: it contains %q", dir, r.only, m.names())
@@ -183,10 +191,12 @@ func (r *run) stackOf(ctx context.Context, k *keyspace, backups *[]*manifest, ba
 	for i := 0; ; i++ {
 		m := (*backups)[i]
 		here := m.find(k.ID)
-		if here == nil || here.Scheme != k.Scheme || len(here.Files) == 0 || slices.ContainsFunc(s, func(l layer) bool { return l.backup.ID == m.ID }) {
+		if here == nil || here.Scheme != k.Scheme || len(here.Files) == 0 ||
+			slices.ContainsFunc(s, func(l layer) bool { return l.backup.ID == m.ID }) {
 			return nil, damaged(m.dir.Path(manifestName), "lacks keyspace %q", k.Name)
 		}
-		if s = slices.Insert(s, 0, layer{here, m}); here.After == 0 {
+		s = slices.Insert(s, 0, layer{here, m})
+		if here.After == 0 {
 			return s, nil
 		}
 		if i+1 == len(*backups) {
@@ -267,7 +277,8 @@ func (r *opener) check(ctx context.Context, layers []layer, backups []*manifest)
 			defer mu.Unlock()
 			return r.lifetimes.add(ctx, lifetimeOf(entry))
 		})
-		x.file.Start, x.file.End = span.Start, span.End
+		x.file.Start = span.Start
+		x.file.End = span.End
 		r.advance(x.file.Keys, x.file.Bytes)
 		if kv.KindOf(err) != kv.Corruption {
 			return err
@@ -279,7 +290,8 @@ func (r *opener) check(ctx context.Context, layers []layer, backups []*manifest)
 	})
 	for _, l := range layers {
 		if len(faults) == 0 && !l.valid() {
-			faults = append(faults, fmt.Sprintf("the files of keyspace %q in %s do not fit together", l.Name, l.backup.dir))
+			faults = append(faults,
+				fmt.Sprintf("the files of keyspace %q in %s do not fit together", l.Name, l.backup.dir))
 		}
 	}
 	if err != nil || len(faults) == 0 {

@@ -32,7 +32,8 @@ func retry[T any](ctx context.Context, c cluster, step func(context.Context) (T,
 		if err == nil {
 			return result, nil
 		}
-		passing := slices.Contains([]kv.Kind{kv.Unavailable, kv.Timeout, kv.Ambiguous, kv.WrongPartition, kv.Conflict}, err.Kind)
+		passing := slices.Contains([]kv.Kind{kv.Unavailable, kv.Timeout, kv.Ambiguous, kv.WrongPartition, kv.Conflict},
+			err.Kind)
 		if !passing || time.Since(began) >= c.RetryFor || !c.router.Wait(ctx, c.router.Jitter(failures)) {
 			return result, c.orReplaced(err)
 		}

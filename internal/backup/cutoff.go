@@ -40,8 +40,10 @@ func (p *replay) addHistory(n *note, start kv.Timestamp) {
 		return
 	}
 	if reached := min(h.Revision, cutoff); reached > l.history.Revision {
-		l.history.Revision, l.history.Gaps = reached, append(l.history.Gaps, h.Gaps.Between(0, reached)...)
-		l.compacted, l.undated = min(h.Compacted, reached), !p.latest && p.at < p.outage.to
+		l.history.Revision = reached
+		l.history.Gaps = append(l.history.Gaps, h.Gaps.Between(0, reached)...)
+		l.compacted = min(h.Compacted, reached)
+		l.undated = !p.latest && p.at < p.outage.to
 	}
 	if h.Revision > l.history.Revision && l.history.Until == 0 {
 		l.history.Until = max(start-1, p.full.Timestamp)
@@ -76,7 +78,9 @@ func (r *restorer) checkTime(ctx context.Context, c *Chain) error {
 		return err
 	}
 	// The present state of the clocks must not keep an operator from restoring.
-	if past, at := (kv.ClusterTime{Unverified: a.Topology.Time.Unverified, Verified: true}), c.Summary.Timestamp; !past.Verifies(at, at) {
+	if past, at := (kv.ClusterTime{
+		Unverified: a.Topology.Time.Unverified, Verified: true,
+	}), c.Summary.Timestamp; !past.Verifies(at, at) {
 		r.losef("cluster time was not verified at %s, so the restore may reach another time, unless --at is a version", timeOf(at))
 	}
 	return nil

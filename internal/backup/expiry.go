@@ -48,7 +48,8 @@ func summarizeEntry(x *record, clock *kv.ClusterTime) error {
 	if err != nil {
 		return err
 	}
-	x.Value, x.Lease = append(binary.BigEndian.AppendUint64(nil, uint64(e.Version)), e.Key...), e.Lease
+	x.Value = append(binary.BigEndian.AppendUint64(nil, uint64(e.Version)), e.Key...)
+	x.Lease = e.Lease
 	if e.Lease == 0 {
 		x.expires = clock.End(&e).UnixMillis()
 	}
@@ -58,9 +59,11 @@ func summarizeEntry(x *record, clock *kv.ClusterTime) error {
 // lifetimeOf returns the full key and version that a summarized entry refers to, with their expiry.
 func lifetimeOf(entry *record) (x record) {
 	if len(entry.Value) >= versionBytes {
-		x.written, x.Key = kv.Timestamp(binary.BigEndian.Uint64(entry.Value)), entry.Value[versionBytes:]
+		x.written = kv.Timestamp(binary.BigEndian.Uint64(entry.Value))
+		x.Key = entry.Value[versionBytes:]
 	}
-	x.expires, x.Lease = entry.expires, entry.Lease
+	x.expires = entry.expires
+	x.Lease = entry.Lease
 	return x
 }
 
@@ -77,7 +80,8 @@ func mergeLifetimes(older, newer *record) record {
 	if older.written > x.written {
 		return *older
 	} else if older.written == x.written {
-		x.expires, x.Lease = cmp.Or(x.expires, older.expires), cmp.Or(x.Lease, older.Lease)
+		x.expires = cmp.Or(x.expires, older.expires)
+		x.Lease = cmp.Or(x.Lease, older.Lease)
 	}
 	return x
 }
@@ -91,7 +95,8 @@ func (p piece) wanted(ctx context.Context) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
 		err := join(records, p.lifetimes.in(ctx, p.span), func(x, life *record) bool {
 			if x != nil && life != nil && x.written == life.written { // otherwise the key has been overwritten
-				x.expires, x.Lease = life.expires, life.Lease
+				x.expires = life.expires
+				x.Lease = life.Lease
 			}
 			return x == nil || yield(*x, nil)
 		})

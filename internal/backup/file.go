@@ -50,7 +50,10 @@ func (l label) encode() []byte {
 }
 
 func (l label) file() file {
-	return file{Range: int(l.Range), Part: int(l.Part), Keys: l.Keys, Raw: l.Raw, Bytes: int64(labelBytes) + l.BodyBytes, CRC: l.BodyCRC}
+	return file{
+		Range: int(l.Range), Part: int(l.Part), Keys: l.Keys, Raw: l.Raw,
+		Bytes: int64(labelBytes) + l.BodyBytes, CRC: l.BodyCRC,
+	}
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -105,12 +108,17 @@ func decodeRecord(r *codec.Reader) (x record) {
 	if flags&^(recordDeleted|recordExpiry|recordRevisions|recordWritten) != 0 {
 		r.Fail("unknown flags")
 	}
-	x.Key, x.Value, x.deleted = r.Bytes(), r.Bytes(), flags&recordDeleted != 0
+	x.Key = r.Bytes()
+	x.Value = r.Bytes()
+	x.deleted = flags&recordDeleted != 0
 	if flags&recordExpiry != 0 {
-		x.expires, x.Lease = int64(r.Uvarint()), kv.LeaseID(r.Uvarint())
+		x.expires = int64(r.Uvarint())
+		x.Lease = kv.LeaseID(r.Uvarint())
 	}
 	if flags&recordRevisions != 0 {
-		x.ModRevision, x.CreateRevision, x.Version = kv.Revision(r.Uvarint()), kv.Revision(r.Uvarint()), int64(r.Uvarint())
+		x.ModRevision = kv.Revision(r.Uvarint())
+		x.CreateRevision = kv.Revision(r.Uvarint())
+		x.Version = int64(r.Uvarint())
 	}
 	if flags&recordWritten != 0 {
 		x.written = kv.Timestamp(r.Uvarint())

@@ -71,7 +71,8 @@ var errClosed error = kv.Errorf(kv.Closed, "the connection to the cluster was cl
 // that may pass, and reports it through o.Note.
 func Follow(ctx context.Context, r *router.Router, dest string, s Schedule, o Options) (err error) {
 	o.Progress = nil
-	s.tick, s.logBytes = cmp.Or(s.tick, tickDefault), cmp.Or(s.logBytes, logBytesDefault)
+	s.tick = cmp.Or(s.tick, tickDefault)
+	s.logBytes = cmp.Or(s.logBytes, logBytesDefault)
 	r.EndWhenReplaced() // rule N10
 	f := &follower{cluster: cluster{newRun(o), r}, Schedule: s}
 	if f.dest, err = f.open(dest); err != nil {
@@ -152,7 +153,8 @@ func (f *follower) finish(ctx context.Context) error {
 	f.stopping.Store(true)
 	now, err := f.present(ctx)
 	for covered := false; err == nil; {
-		if covered, err = f.covers(ctx, now); covered {
+		covered, err = f.covers(ctx, now)
+		if covered {
 			return errStopped
 		} else if err == nil && !f.router.Wait(ctx, f.tick/4) {
 			err = errors.New("the log has not reached the present, or its first full backup is not complete")
@@ -250,7 +252,8 @@ func (f *follower) signal(ctx context.Context) {
 			reported = p.restorable
 		}
 		for _, k := range p.catalog.Keyspaces {
-			if stalled := time.Since(p.when) / f.tick; stalled >= reportTicks && stalled < holdTicks && k.History != nil && !k.History.Keep.Off() {
+			if stalled := time.Since(p.when) / f.tick; stalled >= reportTicks && stalled < holdTicks &&
+				k.History != nil && !k.History.Keep.Off() {
 				within, cancel := context.WithTimeout(ctx, kv.CompactionHold/5)
 				_, _ = f.router.Revised(within, k.definition(), &kv.Revised{State: &kv.StateQuery{Hold: true}})
 				cancel()

@@ -56,13 +56,15 @@ func (t *taker) copyHistory(ctx context.Context, x *task) error {
 		if err != nil {
 			return err
 		}
-		if h.Compacted = a.Compacted; h.Compacted > kv.Revision(x.After)+1 {
+		h.Compacted = a.Compacted
+		if h.Compacted > kv.Revision(x.After)+1 {
 			x.After = 0 // changes since the base were compacted; save everything
 		}
 		// kvd compacts its own lease keyspace automatically. Save it at its current revision
 		// instead of failing, because newer leases are harmless.
 		if k.Own() && h.Compacted > h.Revision {
-			h.Revision, h.Exact = a.Revision, false
+			h.Revision = a.Revision
+			h.Exact = false
 		}
 		if h.Compacted > h.Revision || h.Compacted == tried {
 			return kv.Errorf(kv.TooOld, "keyspace %q is compacted to revision %d, which is later than %v: back up a later timestamp, or select another keyspace with --keyspace",
@@ -79,7 +81,10 @@ func (t *taker) writeHistory(ctx context.Context, x *task) error {
 	// Two attempts may copy different histories, so each has its own file names.
 	w := &writer{layer: x.layer, limit: t.fileBytes, file: file{Range: rand.Int()}}
 	defer func() { x.files = w.done }()
-	q := historyQuery{keyspace: x.definition(), after: kv.Revision(x.After), compacted: x.History.Compacted, upTo: x.History.Revision}
+	q := historyQuery{
+		keyspace: x.definition(), after: kv.Revision(x.After),
+		compacted: x.History.Compacted, upTo: x.History.Revision,
+	}
 	if !x.History.Exact && !q.keyspace.Own() {
 		q.before = cmp.Or(x.History.Until, x.backup.Timestamp)
 	}
@@ -92,7 +97,9 @@ func (t *taker) writeHistory(ctx context.Context, x *task) error {
 	}
 	if x.History.Until != 0 {
 		span := q.keyspace.Span()
-		a, err := t.changes(ctx, q.keyspace, kv.Changes{Keys: kv.Keys{Key: span.Start, End: span.End}, After: reached, Before: x.backup.Timestamp, Bytes: 1})
+		a, err := t.changes(ctx, q.keyspace, kv.Changes{
+			Keys: kv.Keys{Key: span.Start, End: span.End}, After: reached, Before: x.backup.Timestamp, Bytes: 1,
+		})
 		if err != nil {
 			return err
 		} else if a.Revision == reached { // no revision is in doubt
@@ -149,7 +156,8 @@ func (c cluster) readHistory(ctx context.Context, q historyQuery, take func(*rec
 // before it.
 func (c cluster) readCompacted(ctx context.Context, q historyQuery, keys kv.Keys, each func(record) error) error {
 	for q.compacted > 1 && keys.Key != nil {
-		a, err := c.revised(ctx, q.keyspace, &kv.Revised{Range: &kv.Range{Keys: keys, Revision: q.compacted, Uncounted: true, Bytes: pageBytes}})
+		a, err := c.revised(ctx, q.keyspace,
+			&kv.Revised{Range: &kv.Range{Keys: keys, Revision: q.compacted, Uncounted: true, Bytes: pageBytes}})
 		if err != nil {
 			return err
 		}

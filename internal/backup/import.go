@@ -69,7 +69,8 @@ func (r *restorer) importHistory(ctx context.Context, t *target) error {
 	if err := m.sendLeases(ctx); err != nil {
 		return err
 	}
-	m.page.Newest, m.page.Compacted = t.from.top().History.Revision, compacted
+	m.page.Newest = t.from.top().History.Revision
+	m.page.Compacted = compacted
 	m.page.Gaps = t.from.gaps().Between(compacted, m.page.Newest)
 	if err := r.endImport(ctx, t.Name, &m.page, r.revisionsOf(t)); err != nil {
 		return err
@@ -103,7 +104,8 @@ func (m *importer) add(ctx context.Context, x *record) error {
 // sendLeases sends the leases that the newest layer lists, and those that have keys.
 func (m *importer) sendLeases(ctx context.Context) error {
 	add := func(l kv.LeaseState) error {
-		if m.page.Leases = append(m.page.Leases, l); len(m.page.Leases) < batchKeys {
+		m.page.Leases = append(m.page.Leases, l)
+		if len(m.page.Leases) < batchKeys {
 			return nil
 		}
 		return m.send(ctx)
@@ -136,7 +138,9 @@ func (m *importer) send(ctx context.Context) error {
 		return err
 	}
 	m.advance(m.keys, m.bytes)
-	m.page, m.keys, m.bytes = kv.Import{ID: page.ID}, 0, 0
+	m.page = kv.Import{ID: page.ID}
+	m.keys = 0
+	m.bytes = 0
 	return nil
 }
 

@@ -63,7 +63,8 @@ func (c cluster) endImport(ctx context.Context, name string, last *kv.Import, mo
 		if err != nil {
 			return err
 		}
-		last.Newest, last.Gaps = to, append(last.Gaps, kv.RevisionGap{After: last.Newest, To: to})
+		last.Gaps = append(last.Gaps, kv.RevisionGap{After: last.Newest, To: to})
+		last.Newest = to
 	}
 	if len(last.Gaps) == 0 {
 		return nil
@@ -75,7 +76,8 @@ func (c cluster) endImport(ctx context.Context, name string, last *kv.Import, mo
 	default:
 		return nil
 	}
-	last.Compacted, last.Gaps = last.Gaps[len(last.Gaps)-1].To, nil
+	last.Compacted = last.Gaps[len(last.Gaps)-1].To
+	last.Gaps = nil
 	return nil
 }
 
@@ -130,7 +132,8 @@ func (r *restorer) advanceTokens(ctx context.Context, m *manifest) error {
 	if r.restoresLeases() {
 		return nil // restoring the lease keyspace itself advances the fencing tokens
 	}
-	leases, err := r.ensure(ctx, &kv.CreateKeyspace{Name: kv.KeyspaceLeases, Scheme: kv.SchemeRevisioned, Partitions: 1})
+	leases, err := r.ensure(ctx,
+		&kv.CreateKeyspace{Name: kv.KeyspaceLeases, Scheme: kv.SchemeRevisioned, Partitions: 1})
 	if err != nil {
 		return err
 	}

@@ -43,7 +43,8 @@ func parseKeys(recipients, identities []string) (k keyring, _ error) {
 			return k, kv.Errorf(kv.Invalid, "--encrypt-to needs an age public key, %s: create one with kvcli backup keygen FILE", recipientProblem(text))
 		}
 		for _, r := range parsed {
-			k.recipients, names = append(k.recipients, r), append(names, fmt.Sprint(r))
+			k.recipients = append(k.recipients, r)
+			names = append(names, fmt.Sprint(r))
 		}
 	}
 	for _, text := range identities {

@@ -100,7 +100,8 @@ func chainsIn(ctx context.Context, dest blob.Dir) (all []*logChain, _ error) {
 
 func (c *logChain) listFulls(ctx context.Context) error {
 	entries, err := c.dir.List(ctx)
-	c.begun, c.fulls = nil, nil
+	c.begun = nil
+	c.fulls = nil
 	for _, e := range entries {
 		if n := numbers(fullName, e.Name); n != nil {
 			c.begun = append(c.begun, n[0])
@@ -132,7 +133,8 @@ func (c *logChain) listLog(ctx context.Context) error {
 			return err
 		}
 		var all []logObject
-		c.log, c.spare = nil, nil
+		c.log = nil
+		c.spare = nil
 		for _, e := range entries {
 			if n := numbers(segmentName, e.Name); n != nil {
 				all = append(all, logObject{e, n[0], n[0]})
@@ -142,7 +144,9 @@ func (c *logChain) listLog(ctx context.Context) error {
 				c.spare = append(c.spare, logObject{e, n[0], n[0]})
 			}
 		}
-		slices.SortFunc(all, func(a, b logObject) int { return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(b.last, a.last)) })
+		slices.SortFunc(all, func(a, b logObject) int {
+			return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(b.last, a.last))
+		})
 		for _, x := range all {
 			if len(c.log) > 0 && x.last <= c.log[len(c.log)-1].last {
 				c.spare = append(c.spare, x)
@@ -303,7 +307,9 @@ func (r *run) intervals(ctx context.Context, chains []*logChain) (all []Interval
 				}
 			}
 			if end != nil && fulls[0].ready <= end.To {
-				all = append(all, Interval{From: fulls[0].ready, To: end.To, Fulls: len(fulls), Encrypted: end.Recipients != ""})
+				all = append(all, Interval{
+					From: fulls[0].ready, To: end.To, Fulls: len(fulls), Encrypted: end.Recipients != "",
+				})
 			}
 		}
 	}

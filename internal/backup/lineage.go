@@ -110,7 +110,9 @@ func (c cluster) has(ctx context.Context, k kv.Keyspace, w witness) (bool, error
 		span = kv.Span{Start: w.key, End: w.key.Next()}
 	}
 	if w.Revision != 0 {
-		a, err := c.changes(ctx, k, kv.Changes{Keys: kv.Keys{Key: span.Start, End: span.End}, After: w.Revision - 1, Before: w.At, Bytes: 1})
+		a, err := c.changes(ctx, k, kv.Changes{
+			Keys: kv.Keys{Key: span.Start, End: span.End}, After: w.Revision - 1, Before: w.At, Bytes: 1,
+		})
 		if err == nil && a.Omitted != nil {
 			return a.Revision == w.Revision, nil
 		}

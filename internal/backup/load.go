@@ -49,7 +49,8 @@ func (r *restorer) load(ctx context.Context, p piece) (err error) {
 		err = r.compare(ctx, p, func(absent []record) error {
 			err := r.write(ctx, p.ID, absent)
 			if err == nil {
-				p.span.Start, try = absent[len(absent)-1].Key, 0
+				p.span.Start = absent[len(absent)-1].Key
+				try = 0
 			}
 			return err
 		})
@@ -69,7 +70,9 @@ func (r *restorer) write(ctx context.Context, to kv.KeyspaceID, records []record
 	var size int64
 	for i := range records {
 		x := &records[i]
-		writes[i] = kv.Write{Kind: kv.WritePut, Key: kv.MakeKey(to, x.Key), Value: x.Value, Expect: kv.Expect{Kind: kv.ExpectAbsent}}
+		writes[i] = kv.Write{
+			Kind: kv.WritePut, Key: kv.MakeKey(to, x.Key), Value: x.Value, Expect: kv.Expect{Kind: kv.ExpectAbsent},
+		}
 		size += x.size()
 	}
 	if err = r.commit(ctx, append(writes, entries...)); err == nil {
@@ -153,7 +156,8 @@ func (b *batch) add(ctx context.Context, x *record, found bool) error {
 	} else {
 		b.absent = append(b.absent, *x)
 	}
-	if b.bytes += x.size(); b.bytes < pageBytes && len(b.absent) < batchKeys {
+	b.bytes += x.size()
+	if b.bytes < pageBytes && len(b.absent) < batchKeys {
 		return nil
 	}
 	return b.flush(ctx)

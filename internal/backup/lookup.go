@@ -37,8 +37,13 @@ func (t *taker) prefersLookups(ctx context.Context, m *manifest) bool {
 	}
 	allowed := int(min(indexBytes/indexBytesPerLookup, lookupsMax))
 	var oldest kv.Row
-	for row, err := range t.rows(ctx, kv.Scan{Span: k.definition().Span(), Timestamp: m.Timestamp, After: kv.Timestamp(k.After), KeysOnly: true, Keys: allowed + 1}) {
-		if allowed--; err != nil || allowed < 0 {
+	for row, err := range t.rows(ctx,
+		kv.Scan{
+			Span: k.definition().Span(), Timestamp: m.Timestamp,
+			After: kv.Timestamp(k.After), KeysOnly: true, Keys: allowed + 1,
+		}) {
+		allowed--
+		if err != nil || allowed < 0 {
 			return false
 		}
 		if row.Version != 0 && (oldest.Version == 0 || row.Version < oldest.Version) {
@@ -62,7 +67,8 @@ func (t *taker) lookedUp(ctx context.Context, m *manifest, span kv.Span) iter.Se
 		if k.History != nil {
 			return
 		}
-		for row, err := range t.rows(ctx, kv.Scan{Span: fullSpan(k.ID, span), Timestamp: m.Timestamp, After: kv.Timestamp(k.After), KeysOnly: true}) {
+		for row, err := range t.rows(ctx,
+			kv.Scan{Span: fullSpan(k.ID, span), Timestamp: m.Timestamp, After: kv.Timestamp(k.After), KeysOnly: true}) {
 			var entry []record
 			if err == nil && row.Version != 0 {
 				entry, err = t.lookUp(ctx, &row, m.Timestamp)
@@ -84,7 +90,9 @@ func (t *taker) lookedUp(ctx context.Context, m *manifest, span kv.Span) iter.Se
 
 // lookUp returns the entry of a key, or none if the key is permanent.
 func (t *taker) lookUp(ctx context.Context, row *kv.Row, at kv.Timestamp) ([]record, error) {
-	a, err := t.admin(ctx, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{Key: row.Key, Version: row.Version, At: at}}})
+	a, err := t.admin(ctx, &kv.AdminRequest{
+		NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{Key: row.Key, Version: row.Version, At: at}},
+	})
 	switch {
 	case err != nil:
 		return nil, err
@@ -94,7 +102,10 @@ func (t *taker) lookUp(ctx context.Context, row *kv.Row, at kv.Timestamp) ([]rec
 		return nil, nil
 	}
 	value := append(binary.BigEndian.AppendUint64(nil, uint64(row.Version)), row.Key...)
-	entry := record{KeyValue: kv.KeyValue{Key: stripKeyspace(row.Key), Value: value, Lease: a.Lifetime.Lease}, written: row.Version}
+	entry := record{
+		KeyValue: kv.KeyValue{Key: stripKeyspace(row.Key), Value: value, Lease: a.Lifetime.Lease},
+		written:  row.Version,
+	}
 	entry.expires = a.Lifetime.End.UnixMillis()
 	return []record{entry}, nil
 }

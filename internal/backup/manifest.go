@@ -113,7 +113,8 @@ func (k *keyspace) definition() kv.Keyspace {
 func between(bounds [][]byte) []kv.Span {
 	spans := make([]kv.Span, len(bounds)+1)
 	for i, b := range bounds {
-		spans[i].End, spans[i+1].Start = b, b
+		spans[i].End = b
+		spans[i+1].Start = b
 	}
 	return spans
 }
@@ -171,7 +172,8 @@ type envelope struct {
 }
 
 func wrap(body []byte) []byte {
-	return fmt.Appendf(nil, "{\"kvd_backup\": %d, \"crc32c\": %d, \"backup\": %s}\n", format, crc32.Checksum(body, castagnoli), body)
+	return fmt.Appendf(nil, "{\"kvd_backup\": %d, \"crc32c\": %d, \"backup\": %s}\n",
+		format, crc32.Checksum(body, castagnoli), body)
 }
 
 // unwrap verifies an envelope, decodes its contents into v, and returns its format version.
@@ -193,11 +195,13 @@ func unwrap(path string, b []byte, v any) (int, error) {
 // public returns a copy of the manifest without keys, users and roles.
 func (m *manifest) public() *manifest {
 	strip := func(k keyspace) *keyspace {
-		k.Bounds, k.Etcd = nil, nil
+		k.Bounds = nil
+		k.Etcd = nil
 		return &k
 	}
 	p := *m
-	p.Users, p.Keyspaces = nil, nil
+	p.Users = nil
+	p.Keyspaces = nil
 	for _, k := range m.Keyspaces {
 		p.Keyspaces = append(p.Keyspaces, strip(*k))
 	}
@@ -237,7 +241,9 @@ func (m *manifest) unsealed() (*manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	if whole.dir, whole.keys = m.dir, m.keys; whole.ID != m.ID {
+	whole.dir = m.dir
+	whole.keys = m.keys
+	if whole.ID != m.ID {
 		return nil, damaged(path, "is damaged: its encrypted part belongs to another backup")
 	}
 	return whole, nil
@@ -251,7 +257,8 @@ func (r *run) readManifest(ctx context.Context, dir blob.Dir, name string) (*man
 	}
 	m, err := decodeManifest(dir.Path(name), b)
 	if err == nil {
-		m.dir, m.keys = dir, r.keys
+		m.dir = dir
+		m.keys = r.keys
 	}
 	return m, err
 }

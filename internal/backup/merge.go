@@ -52,15 +52,16 @@ func (s stack) merged(ctx context.Context, span kv.Span, combine combiner) iter.
 		return s[0].in(ctx, span)
 	}
 	return func(yield func(record, error) bool) {
-		err := join(s[:len(s)/2].merged(ctx, span, combine), s[len(s)/2:].merged(ctx, span, combine), func(older, newer *record) bool {
-			switch {
-			case older == nil:
-				return yield(*newer, nil)
-			case newer == nil:
-				return yield(*older, nil)
-			}
-			return yield(combine(older, newer), nil)
-		})
+		err := join(s[:len(s)/2].merged(ctx, span, combine), s[len(s)/2:].merged(ctx, span, combine),
+			func(older, newer *record) bool {
+				switch {
+				case older == nil:
+					return yield(*newer, nil)
+				case newer == nil:
+					return yield(*older, nil)
+				}
+				return yield(combine(older, newer), nil)
+			})
 		if err != nil {
 			yield(record{}, err)
 		}

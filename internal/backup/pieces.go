@@ -16,7 +16,9 @@ func (c cluster) changes(ctx context.Context, k kv.Keyspace, q kv.Changes) (*kv.
 }
 
 // readOmitted passes the changes of an omitted revision to each, in the order of their transaction.
-func (c cluster) readOmitted(ctx context.Context, k kv.Keyspace, omitted *kv.RevisedAnswer, each func(record) error) error {
+func (c cluster) readOmitted(
+	ctx context.Context, k kv.Keyspace, omitted *kv.RevisedAnswer, each func(record) error,
+) error {
 	const rankBytes = 8
 	keys, err := c.keys.ephemeral()
 	if err != nil {

@@ -50,7 +50,8 @@ func (t *taker) resume(ctx context.Context, dir blob.Dir) (*manifest, error) {
 		t.notef("starting over: an earlier release began the backup in %s", dir)
 		discard(ctx, dir)
 		return nil, checkEmpty(ctx, dir, partialPlan)
-	case t.At != 0 && t.At != m.Timestamp || t.Keyspace != m.Only || t.WithoutExpiry != m.WithoutExpiry || t.keys.fingerprint != m.Recipients ||
+	case t.At != 0 && t.At != m.Timestamp || t.Keyspace != m.Only || t.WithoutExpiry != m.WithoutExpiry ||
+		t.keys.fingerprint != m.Recipients ||
 		(t.base == nil) != (m.Base == nil) || t.base != nil && t.base.ID != m.Base.ID:
 		return nil, kv.Errorf(kv.Exists, "%s contains an unfinished backup that was started with other flags: use the same flags, or specify a new directory", dir)
 	}
@@ -105,7 +106,8 @@ func (t *taker) replan(ctx context.Context, m *manifest, k *keyspace) error {
 // plan chooses the keyspaces to copy and the timestamp to copy them at.
 func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 	m := &manifest{
-		ID: rand.Uint64(), Cluster: t.topology.ClusterID, Only: t.Keyspace, WithoutExpiry: t.WithoutExpiry, Recipients: t.keys.fingerprint,
+		ID: rand.Uint64(), Cluster: t.topology.ClusterID, Only: t.Keyspace,
+		WithoutExpiry: t.WithoutExpiry, Recipients: t.keys.fingerprint,
 		dir: dir, keys: t.keys, format: format,
 	}
 	now, exact, err := t.chooseTimestamp(ctx)
@@ -116,7 +118,8 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	if m.Timestamp = now; t.At > now {
+	m.Timestamp = now
+	if t.At > now {
 		return nil, kv.Errorf(kv.Future, "--at %v is in the future: the cluster is at %v", t.At, now)
 	} else if t.At != 0 {
 		m.Timestamp = t.At
@@ -129,7 +132,8 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 		return nil, err
 	}
 	m.Timeline = taken.timeline
-	if t.topology, err = t.cluster.topology(ctx, ""); err != nil { // refetch to see all keyspaces created before the timestamp
+	// Refetch to see all keyspaces created before the timestamp.
+	if t.topology, err = t.cluster.topology(ctx, ""); err != nil {
 		return nil, err
 	}
 	for _, d := range t.chosen() {
@@ -162,8 +166,11 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 		if index.CheckReadAt(t.At) != nil {
 			return nil, kv.Errorf(kv.TooOld, "the key expiry times of %v were dropped: back up a later timestamp, or add --without-expiry", t.At)
 		}
-		if m.Index = describe(index, t.topology); t.Keyspace != "" && t.prefersLookups(ctx, m) {
-			m.Index.LookedUp, m.Index.Bounds, m.Index.Partitions = true, nil, nil
+		m.Index = describe(index, t.topology)
+		if t.Keyspace != "" && t.prefersLookups(ctx, m) {
+			m.Index.LookedUp = true
+			m.Index.Bounds = nil
+			m.Index.Partitions = nil
 		}
 	}
 	return m, nil
@@ -189,11 +196,13 @@ func describe(d kv.Keyspace, topology *kv.Topology) *keyspace {
 	}
 	for i := range topology.Partitions {
 		if p := topology.Partitions[i].Descriptor; p.Keyspace == d.ID {
-			k.Bounds, k.Partitions = append(k.Bounds, stripKeyspace(p.Span.Start)), append(k.Partitions, p.Partition)
+			k.Bounds = append(k.Bounds, stripKeyspace(p.Span.Start))
+			k.Partitions = append(k.Partitions, p.Partition)
 		}
 	}
 	first := min(1, len(k.Bounds))
-	k.Bounds, k.Partitions = k.Bounds[first:], k.Partitions[first:]
+	k.Bounds = k.Bounds[first:]
+	k.Partitions = k.Partitions[first:]
 	return k
 }
 
@@ -235,8 +244,12 @@ const timestampTries = 5
 
 // chooseTimestamp allocates the backup's timestamp. It briefly pauses the revisioned keyspaces, and
 // returns the revision at that timestamp of each keyspace that did not change.
-func (t *taker) chooseTimestamp(ctx context.Context) (now kv.Timestamp, exact map[kv.KeyspaceID]kv.Revision, err error) {
-	revisioned := slices.DeleteFunc(t.chosen(), func(k kv.Keyspace) bool { return k.Scheme != kv.SchemeRevisioned || t.At != 0 })
+func (t *taker) chooseTimestamp(
+	ctx context.Context,
+) (now kv.Timestamp, exact map[kv.KeyspaceID]kv.Revision, err error) {
+	revisioned := slices.DeleteFunc(t.chosen(), func(k kv.Keyspace) bool {
+		return k.Scheme != kv.SchemeRevisioned || t.At != 0
+	})
 	if now, err = t.newTimestamp(ctx); err != nil { // connect and find the leader before pausing writers
 		return 0, nil, err
 	}
@@ -276,7 +289,9 @@ func (t *taker) newTimestamp(ctx context.Context) (kv.Timestamp, error) {
 
 // newTimestampIn allocates a timestamp by reading from one of the keyspaces. If none of them uses
 // timestamps, it returns heard, the core's newest timestamp.
-func (c cluster) newTimestampIn(ctx context.Context, keyspaces []kv.Keyspace, heard kv.Timestamp) (kv.Timestamp, error) {
+func (c cluster) newTimestampIn(
+	ctx context.Context, keyspaces []kv.Keyspace, heard kv.Timestamp,
+) (kv.Timestamp, error) {
 	for _, k := range keyspaces {
 		if k.Scheme == kv.SchemeRevisioned {
 			continue

@@ -18,7 +18,8 @@ import (
 )
 
 var decompressor = sync.OnceValue(func() *zstd.Decoder {
-	d, _ := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(blockBytesMax), zstd.WithDecoderConcurrency(0)) // the options are valid
+	// The options are valid.
+	d, _ := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(blockBytesMax), zstd.WithDecoderConcurrency(0))
 	return d
 })
 
@@ -74,11 +75,13 @@ func (l layer) decode(in io.Reader, path string, f *file, each func(*record) err
 	if found := body.file(); found.CRC != f.CRC || found.Bytes != f.Bytes || found.Keys != f.Keys {
 		return r.span, damaged(path, "does not match the manifest")
 	}
-	if r.in = body; body.Encrypted {
+	r.in = body
+	if body.Encrypted {
 		r.in, err = age.Decrypt(body, l.backup.keys.identities...)
 	}
 	if err == nil {
-		if err = r.all(l.head(f), each); r.stopped {
+		err = r.all(l.head(f), each)
+		if r.stopped {
 			return r.span, err
 		}
 	}
@@ -111,7 +114,8 @@ func (l layer) readLabel(in io.Reader, path string, f *file) (*storedBody, error
 	switch {
 	case !bytes.Equal(body.encode(), b):
 		return nil, damaged(path, "is damaged or is not a kvd backup file: the checksum of its label is wrong")
-	case body.Backup != l.backup.ID || body.Keyspace != l.ID || body.Range != int64(f.Range) || body.Part != int64(f.Part) ||
+	case body.Backup != l.backup.ID || body.Keyspace != l.ID ||
+		body.Range != int64(f.Range) || body.Part != int64(f.Part) ||
 		body.Encrypted != (l.backup.Recipients != ""):
 		return nil, damaged(path, "belongs to another backup, or was renamed")
 	}
@@ -123,7 +127,8 @@ func (s *storedBody) Read(b []byte) (int, error) {
 		return 0, s.failed
 	}
 	n, err := s.in.Read(b)
-	s.bytes, s.crc = s.bytes+int64(n), crc32.Update(s.crc, castagnoli, b[:n])
+	s.bytes = s.bytes + int64(n)
+	s.crc = crc32.Update(s.crc, castagnoli, b[:n])
 	if err != io.EOF {
 		s.failed = err
 	}
@@ -161,13 +166,16 @@ func (r *reader) all(head []byte, each func(*record) error) error {
 	}
 	start, ok := bytes.CutPrefix(b, head)
 	in := codec.NewReader(start)
-	if r.span.Start = in.Bytes(); !ok || !in.Done() {
+	r.span.Start = in.Bytes()
+	if !ok || !in.Done() {
 		return damaged(r.path, "belongs to another backup, or was renamed")
 	}
 	var x record
-	for b, err = r.block(); err == nil && b[0] == blockRecords; b, err = r.block() {
+	b, err = r.block()
+	for ; err == nil && b[0] == blockRecords; b, err = r.block() {
 		for in := codec.NewReader(b[1:]); !in.Done(); r.keys++ {
-			if x = decodeRecord(&in); in.Failed() {
+			x = decodeRecord(&in)
+			if in.Failed() {
 				return damaged(r.path, "is damaged: a record before byte %d cannot be read", r.offset)
 			}
 			if err := each(&x); err != nil {
@@ -204,10 +212,12 @@ func (r *reader) block() ([]byte, error) {
 	if err := r.fill(b); err != nil {
 		return nil, err
 	}
-	if r.crc = crc32.Update(r.crc, castagnoli, b); r.crc != binary.BigEndian.Uint32(frame[4:]) {
+	r.crc = crc32.Update(r.crc, castagnoli, b)
+	if r.crc != binary.BigEndian.Uint32(frame[4:]) {
 		return nil, damaged(r.path, "is damaged: the checksum of the block at byte %d is wrong", r.offset)
 	}
-	if r.offset += frameBytes + int64(n); b[0] != blockCompressed {
+	r.offset += frameBytes + int64(n)
+	if b[0] != blockCompressed {
 		return bytes.Clone(b), nil // a restore keeps the bounds of every file, so not the whole buffer
 	}
 	b, err := decompressor().DecodeAll(b[1:], []byte{blockRecords})

@@ -27,7 +27,10 @@ func (r *opener) openLog(ctx context.Context, dest blob.Dir, chains []*logChain,
 		for _, anchor := range anchors {
 			at = until
 			r.reset()
-			p := &replay{opener: r, chain: c, at: at, anchor: anchor, selected: map[kv.KeyspaceID]bool{}, logged: map[kv.KeyspaceID]*loggedKeyspace{}}
+			p := &replay{
+				opener: r, chain: c, at: at, anchor: anchor, selected: map[kv.KeyspaceID]bool{},
+				logged: map[kv.KeyspaceID]*loggedKeyspace{},
+			}
 			err := p.run(ctx)
 			e := kv.AsError(err)
 			switch {
@@ -156,12 +159,14 @@ func (p *replay) run(ctx context.Context) (err error) {
 	} else if err != nil {
 		return err
 	}
-	p.to, p.changes = newScratch(p.scratchKeys), p.newSorter(p.scratchKeys, takeNewer)
+	p.to = newScratch(p.scratchKeys)
+	p.changes = p.newSorter(p.scratchKeys, takeNewer)
 	p.to.ID = p.full.ID ^ uint64(p.at)
 	var layers []layer
 	for _, k := range p.full.Keyspaces {
 		l := &loggedKeyspace{saved: k}
-		if p.logged[k.ID] = l; k.History != nil {
+		p.logged[k.ID] = l
+		if k.History != nil {
 			l.history.Revision = k.History.Revision
 		}
 		if p.selects(k) {
@@ -186,14 +191,17 @@ func (p *replay) readLog(ctx context.Context) error {
 	var last *segment
 	for next := p.anchor; ; next = last.Last + 1 {
 		segments, err := p.chain.segmentsFrom(ctx, next)
-		if p.broken = len(segments) == 0; err != nil {
+		p.broken = len(segments) == 0
+		if err != nil {
 			return err
 		} else if len(segments) == 0 {
 			return errNotCovered(p.at)
 		}
 		p.Summary.Files++
 		for _, s := range segments {
-			if last == nil && (s.Cluster != p.full.Cluster || s.Recipients != p.full.Recipients || s.To > p.full.Timestamp || p.full.Timestamp > p.at || p.full.Base != nil || p.full.Only != "") {
+			if last == nil &&
+				(s.Cluster != p.full.Cluster || s.Recipients != p.full.Recipients || s.To > p.full.Timestamp ||
+					p.full.Timestamp > p.at || p.full.Base != nil || p.full.Only != "") {
 				return damaged(s.path, "does not continue %s: one of them belongs to another chain", p.full.dir)
 			} else if last != nil && !s.follows(last) {
 				return damaged(s.path, "does not continue %s: one of them belongs to another chain", last.path)
@@ -203,7 +211,8 @@ func (p *replay) readLog(ctx context.Context) error {
 					return err
 				}
 			}
-			if last = s; s.To >= p.at {
+			last = s
+			if s.To >= p.at {
 				return p.apply(ctx, s, false)
 			}
 		}
@@ -212,7 +221,8 @@ func (p *replay) readLog(ctx context.Context) error {
 
 // apply adds the changes of a segment. followed means that the next one ends by the restored point.
 func (p *replay) apply(ctx context.Context, s *segment, followed bool) error {
-	p.segment, p.followed = s, followed
+	p.segment = s
+	p.followed = followed
 	onRecord := func(x *record) error { return p.addRecord(ctx, x) }
 	if err := p.chain.readSegment(ctx, s, p.keys, onRecord, p.addNote); err != nil {
 		return err
@@ -245,10 +255,12 @@ func (p *replay) addRecord(ctx context.Context, x *record) error {
 	case !id.Revisioned() && (l.saved == nil || x.written > p.full.Timestamp):
 		p.Summary.Keys++
 		return p.changes.add(ctx, *x)
-	case id.Revisioned() && (l.saved == nil || x.ModRevision > l.saved.History.Revision) && x.ModRevision <= p.cutoff(id, x.written):
+	case id.Revisioned() && (l.saved == nil || x.ModRevision > l.saved.History.Revision) &&
+		x.ModRevision <= p.cutoff(id, x.written):
 		if l.out == nil {
 			l.out = p.to.writer(&keyspace{ID: id})
-			l.out.unordered, l.out.file.Range = true, int(p.Summary.Keys) // a second copy needs other names
+			l.out.unordered = true
+			l.out.file.Range = int(p.Summary.Keys) // a second copy needs other names
 		}
 		p.Summary.Keys++
 		x.Key = stripKeyspace(x.Key)
@@ -289,7 +301,8 @@ func (p *replay) setCatalog(m *manifest, at kv.Timestamp) {
 		}
 		// The last changes of a dropped keyspace cannot be read, so it may have existed until the
 		// follower saw the drop. That is much later if the follower was down.
-		if p.lost = at - 1; p.at <= m.Timestamp && !p.latest {
+		p.lost = at - 1
+		if p.at <= m.Timestamp && !p.latest {
 			p.doubts = append(p.doubts, fmt.Sprintf("keyspace %q may still have existed at that time, but it was dropped before the backup process read it again: its last restorable point is %v", k.Name, p.lost))
 		}
 	}
@@ -303,12 +316,17 @@ func (p *replay) assemble(ctx context.Context) error {
 		return err
 	}
 	m := p.to.manifest
-	m.Cluster, m.Timestamp, m.Keyspaces, m.Index, m.Users = p.catalog.Cluster, p.at, p.catalog.Keyspaces, p.catalog.Index, p.catalog.Users
+	m.Cluster = p.catalog.Cluster
+	m.Timestamp = p.at
+	m.Keyspaces = p.catalog.Keyspaces
+	m.Index = p.catalog.Index
+	m.Users = p.catalog.Users
 	m.Skipped = p.catalog.Skipped
 	for _, k := range m.Keyspaces {
 		l := p.keyspace(k.ID)
 		if k.History != nil {
-			l.history.Keep, k.History = k.History.Keep, &l.history
+			l.history.Keep = k.History.Keep
+			k.History = &l.history
 		}
 		switch {
 		case !p.selects(k):
@@ -330,7 +348,8 @@ func (p *replay) assemble(ctx context.Context) error {
 		}
 		p.sources = append(p.sources, s)
 	}
-	switch p.newest = m; {
+	p.newest = m
+	switch {
 	case p.only == "" || len(p.sources) > 0:
 		return nil
 	case p.lost != 0:

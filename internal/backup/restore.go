@@ -82,7 +82,9 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 		return Summary{}, err
 	}
 	s := c.Summary
-	s.Keyspaces, s.Keys, s.Bytes = len(r.targets), r.progress.Keys, r.progress.Bytes
+	s.Keyspaces = len(r.targets)
+	s.Keys = r.progress.Keys
+	s.Bytes = r.progress.Bytes
 	_, err := r.admin(ctx, &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: r.journal.Name}})
 	if kv.KindOf(err) == kv.NotFound { // an earlier send of this request dropped the journal
 		err = nil

@@ -25,7 +25,8 @@ func (r *restorer) restoreRestrictions(ctx context.Context, c *Chain) error {
 	add := func(user string, k kv.Keyspace, x restriction) {
 		if x != (restriction{}) && r.policy.Policy.Restriction(user, k.ID) == (kv.Restriction{}) {
 			changes = append(changes, kv.RestrictionChange{
-				User: user, Keyspace: k.Name, Requests: &x.Requests, Bytes: &x.Bytes, Connections: &x.Connections, Protected: &x.Protected,
+				User: user, Keyspace: k.Name, Requests: &x.Requests, Bytes: &x.Bytes,
+				Connections: &x.Connections, Protected: &x.Protected,
 			})
 		}
 	}
@@ -43,7 +44,8 @@ func (r *restorer) restoreRestrictions(ctx context.Context, c *Chain) error {
 		switch _, err := r.askPolicy(ctx, kv.PolicyRequest{Restrict: &change}); kv.KindOf(err) {
 		case 0:
 		case kv.TooNew, kv.NotFound:
-			r.losef("could not restore the limits or the protection of %q: %s", change.User+change.Keyspace, kv.AsError(err).Message)
+			r.losef("could not restore the limits or the protection of %q: %s",
+				change.User+change.Keyspace, kv.AsError(err).Message)
 		default:
 			return err
 		}

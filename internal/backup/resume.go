@@ -24,17 +24,22 @@ type Command struct {
 
 // Open is like OpenAt, but selects the point of an earlier run of the command if that restore is
 // incomplete. It calls connect only if Follow writes to the directory.
-func (q Command) Open(ctx context.Context, connect func(context.Context) (*router.Router, error), o Options) (*Chain, error) {
+func (q Command) Open(
+	ctx context.Context, connect func(context.Context) (*router.Router, error), o Options,
+) (*Chain, error) {
 	r := newRun(o)
 	dir, err := r.open(q.Dir)
 	if err != nil {
 		return nil, err
 	}
-	id := fmt.Sprintf("%016x ", xxhash.Sum64String(fmt.Sprintf("%q", []string{absolute(dir), q.Keyspace, q.As, q.AtText, o.Revisions.String()})))
+	id := fmt.Sprintf("%016x ", xxhash.Sum64String(fmt.Sprintf("%q", []string{
+		absolute(dir), q.Keyspace, q.As, q.AtText, o.Revisions.String(),
+	})))
 	var unreachable error // a problem of the backup is reported first
 	c, err := r.openAt(ctx, dir, q.Keyspace, q.At, q.Bases, func() (at kv.Timestamp) {
 		var to *router.Router
-		if to, unreachable = connect(ctx); unreachable == nil {
+		to, unreachable = connect(ctx)
+		if unreachable == nil {
 			at, unreachable = cluster{r, to}.interruptedAt(ctx, id)
 		}
 		return at
@@ -64,7 +69,8 @@ func (c cluster) interruptedAt(ctx context.Context, command string) (kv.Timestam
 		}
 		text, same := strings.CutPrefix(j.command, command)
 		delete(j.states, 0)
-		abandoned := len(j.states) > 0 && !slices.ContainsFunc(topology.Keyspaces, func(k kv.Keyspace) bool { return j.states[k.ID] != "" })
+		abandoned := len(j.states) > 0 &&
+			!slices.ContainsFunc(topology.Keyspaces, func(k kv.Keyspace) bool { return j.states[k.ID] != "" })
 		if at, err := strconv.ParseUint(text, 10, 64); same && !abandoned && err == nil {
 			c.notef("an earlier run of this command began to restore the state at %s; to select a new point instead, drop its keyspaces and %s", timeOf(kv.Timestamp(at)), k.Name)
 			return kv.Timestamp(at), nil

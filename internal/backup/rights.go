@@ -101,7 +101,8 @@ func (r *restorer) revives() bool { return r.isNew || r.Users != UsersKept }
 // keyspace with the name that the target has in the backup.
 func (r *restorer) planTarget(t *target, former rights) error {
 	saved, current, latest := t.from.top(), rightsIn(r.policy, t.Name), former
-	if t.rights.quota = saved.Quota; t.Name == saved.Name {
+	t.rights.quota = saved.Quota
+	if t.Name == saved.Name {
 		t.rights.grants = former.grants
 		if former.known && (r.own || former.quota != 0) {
 			t.rights.quota = former.quota
@@ -155,7 +156,8 @@ func (r *restorer) restoreRights(ctx context.Context, c *Chain) (err error) {
 	changes := map[string][]kv.UserChange{}
 	for _, t := range r.targets {
 		if t.rights.quota != 0 && rightsIn(r.policy, t.Name).quota == 0 {
-			if _, err := r.askPolicy(ctx, kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: t.Name, BytesMax: t.rights.quota}}); err != nil {
+			if _, err := r.askPolicy(ctx,
+				kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: t.Name, BytesMax: t.rights.quota}}); err != nil {
 				return err
 			}
 		}
@@ -177,7 +179,8 @@ func (r *restorer) restoreRights(ctx context.Context, c *Chain) (err error) {
 		missing := r.missing(u, c.only == "", changes[u.Name])
 		if r.revives() {
 			// A token opens everything that its user is ever granted, not only the chosen keyspace.
-			if isToken := func(x kv.UserChange) bool { return x.Action == kv.UserAddToken }; !c.whole() && r.Users == UsersKept && slices.ContainsFunc(missing, isToken) {
+			if isToken := func(x kv.UserChange) bool { return x.Action == kv.UserAddToken }; !c.whole() &&
+				r.Users == UsersKept && slices.ContainsFunc(missing, isToken) {
 				missing, tokenless = slices.DeleteFunc(missing, isToken), append(tokenless, u.Name)
 			}
 			changes[u.Name] = append(changes[u.Name], missing...)
@@ -217,14 +220,21 @@ func (r *restorer) missing(u user, whole bool, planned []kv.UserChange) (all []k
 			continue
 		}
 		same := func(verb kv.Verb, prefix []byte) bool { return verb == g.Verb && bytes.Equal(prefix, g.Prefix) }
-		if !slices.ContainsFunc(now.Grants, func(x kv.Grant) bool { return x.Keyspace == to.ID && same(x.Verb, x.Prefix) }) &&
-			!slices.ContainsFunc(planned, func(x kv.UserChange) bool { return x.Keyspace == to.Name && same(x.Verb, x.Prefix) }) {
+		if !slices.ContainsFunc(now.Grants, func(x kv.Grant) bool {
+			return x.Keyspace == to.ID &&
+				same(x.Verb, x.Prefix)
+		}) &&
+			!slices.ContainsFunc(planned, func(x kv.UserChange) bool {
+				return x.Keyspace == to.Name &&
+					same(x.Verb, x.Prefix)
+			}) {
 			all = append(all, granting(u.Name, g.Verb, to.Name, g.Prefix))
 		}
 	}
 	for _, token := range u.Tokens {
 		var hash kv.TokenHash
-		if copy(hash[:], token); !slices.Contains(now.Tokens, hash) {
+		copy(hash[:], token)
+		if !slices.Contains(now.Tokens, hash) {
 			all = append(all, kv.UserChange{Action: kv.UserAddToken, Name: u.Name, Token: hash})
 		}
 	}
@@ -242,7 +252,8 @@ func describeMissing(changes []kv.UserChange) string {
 	if count[kv.UserAdd] > 0 {
 		return fmt.Sprintf("user %q", changes[0].Name)
 	}
-	return fmt.Sprintf("%d of the grants and %d of the tokens of user %q", count[kv.UserGrant], count[kv.UserAddToken], changes[0].Name)
+	return fmt.Sprintf("%d of the grants and %d of the tokens of user %q",
+		count[kv.UserGrant], count[kv.UserAddToken], changes[0].Name)
 }
 
 // changeUser applies the changes of one user, and says what it has installed.
@@ -250,15 +261,18 @@ func (r *restorer) changeUser(ctx context.Context, changes []kv.UserChange) erro
 	count, role := map[kv.UserAction]int{}, ""
 	defer func() {
 		if count[kv.UserAdd] > 0 {
-			r.notef("installed user %q%s (grants: %d, tokens: %d)", changes[0].Name, role, count[kv.UserGrant], count[kv.UserAddToken])
+			r.notef("installed user %q%s (grants: %d, tokens: %d)", changes[0].Name,
+				role, count[kv.UserGrant], count[kv.UserAddToken])
 		} else if len(count) > 0 {
-			r.notef("added to the existing user %q%s (grants: %d, tokens: %d)", changes[0].Name, role, count[kv.UserGrant], count[kv.UserAddToken])
+			r.notef("added to the existing user %q%s (grants: %d, tokens: %d)", changes[0].Name,
+				role, count[kv.UserGrant], count[kv.UserAddToken])
 		}
 	}()
 	for _, x := range changes {
 		switch _, err := r.askPolicy(ctx, kv.PolicyRequest{User: &x}); kv.KindOf(err) {
 		case 0, kv.Exists: // an earlier send may have made the change
-			if count[x.Action]++; x.Action == kv.UserGrant && x.Verb == kv.VerbAdmin {
+			count[x.Action]++
+			if x.Action == kv.UserGrant && x.Verb == kv.VerbAdmin {
 				role = " as an admin"
 			}
 		case kv.Limit, kv.NotFound:

@@ -76,8 +76,10 @@ type run struct {
 }
 
 func newRun(o Options) *run {
-	o.Workers, o.Timeout = cmp.Or(o.Workers, WorkersDefault), cmp.Or(o.Timeout, kv.RequestTimeoutDefault)
-	o.fileBytes, o.sortBytes = cmp.Or(o.fileBytes, fileBytesDefault), cmp.Or(o.sortBytes, sortBytesDefault)
+	o.Workers = cmp.Or(o.Workers, WorkersDefault)
+	o.Timeout = cmp.Or(o.Timeout, kv.RequestTimeoutDefault)
+	o.fileBytes = cmp.Or(o.fileBytes, fileBytesDefault)
+	o.sortBytes = cmp.Or(o.sortBytes, sortBytesDefault)
 	return &run{Options: o}
 }
 
@@ -86,12 +88,15 @@ func (r *run) open(location string) (_ blob.Dir, err error) {
 	if r.keys, err = parseKeys(r.EncryptTo, r.Identities); err != nil {
 		return blob.Dir{}, err
 	}
-	return blob.Open(location, blob.Options{Endpoint: r.Endpoint, Addressing: r.Addressing, Timeout: r.Timeout, RetryFor: r.RetryFor})
+	return blob.Open(location, blob.Options{
+		Endpoint: r.Endpoint, Addressing: r.Addressing, Timeout: r.Timeout, RetryFor: r.RetryFor,
+	})
 }
 
 // phase starts a new progress phase. No worker may be running.
 func (r *run) phase(name string, total int64) {
-	r.progress, r.began = Progress{Phase: name, Total: total}, time.Now()
+	r.progress = Progress{Phase: name, Total: total}
+	r.began = time.Now()
 }
 
 func (r *run) advance(keys, bytes int64) {

@@ -124,7 +124,8 @@ func decodeSegment(path string, b []byte) (s *segment, rest []byte, _ error) {
 func (c *logChain) salvage(path string, b []byte, number int64) (all []*segment) {
 	for {
 		s, rest, err := decodeSegment(path, b)
-		switch b = rest; {
+		b = rest
+		switch {
 		case err == nil && s.Last < number:
 		case err != nil || s.Chain != c.number || s.First > number || c.inspect(s) != nil:
 			return all
@@ -143,17 +144,21 @@ func (c *logChain) layer(s *segment, keys keyring) layer {
 }
 
 // readSegment passes the records and notes of a segment to the two functions.
-func (c *logChain) readSegment(ctx context.Context, s *segment, keys keyring, onRecord func(*record) error, onNote func(*note, kv.Timestamp)) (err error) {
+func (c *logChain) readSegment(
+	ctx context.Context, s *segment, keys keyring, onRecord func(*record) error, onNote func(*note, kv.Timestamp),
+) (err error) {
 	var text []byte
 	each := func(x *record) error {
 		if len(x.Key) >= kv.KeyspacePrefixBytes {
 			return onRecord(x)
 		}
-		if text = append(text, x.Value...); x.deleted {
+		text = append(text, x.Value...)
+		if x.deleted {
 			return nil
 		}
 		var n note
-		if json.Unmarshal(text, &n) != nil || n.Catalog != nil && !n.Catalog.valid() || n.Keyspace.Revisioned() != (n.History != nil) {
+		if json.Unmarshal(text, &n) != nil || n.Catalog != nil && !n.Catalog.valid() ||
+			n.Keyspace.Revisioned() != (n.History != nil) {
 			return damaged(s.path, "is damaged: a note in segment %d cannot be read", s.First)
 		}
 		text = nil

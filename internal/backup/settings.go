@@ -124,7 +124,9 @@ func Forget(ctx context.Context, r *router.Router, dest string, o Options) error
 	var known []string
 	for _, b := range a.Status.ContinuousBackups {
 		if b.Destination == dest || invalid == nil && b.Destination == absolute(dir) {
-			_, err := c.admin(ctx, &kv.AdminRequest{Status: &kv.StatusQuery{Backup: &kv.BackupReport{Destination: b.Destination, Continuous: true}}})
+			_, err := c.admin(ctx, &kv.AdminRequest{
+				Status: &kv.StatusQuery{Backup: &kv.BackupReport{Destination: b.Destination, Continuous: true}},
+			})
 			return err
 		}
 		known = append(known, b.Destination)
@@ -156,7 +158,8 @@ func (r *restorer) restoreCompaction(ctx context.Context, t *target) error {
 // still gets the data, with a warning.
 func (r *restorer) restoreReplicas(ctx context.Context, t *target) {
 	if n := t.from.top().Replicas; n > t.Replicas {
-		if _, err := r.router.Admin(ctx, "", &kv.AdminRequest{SetKeyspace: &kv.SetKeyspace{Name: t.Name, Replicas: n}}); err != nil {
+		if _, err := r.router.Admin(ctx, "",
+			&kv.AdminRequest{SetKeyspace: &kv.SetKeyspace{Name: t.Name, Replicas: n}}); err != nil {
 			r.notef("warning: could not set keyspace %q to the %d replicas that it had: %s", t.Name, n, err.Message)
 		}
 	}

@@ -62,13 +62,16 @@ func (r *run) newSorter(keys keyring, combine combiner) *sorter {
 }
 
 func (s *sorter) add(ctx context.Context, x record) error {
-	x.Key, x.Value = bytes.Clone(x.Key), bytes.Clone(x.Value) // do not retain the whole block
+	x.Key = bytes.Clone(x.Key)
+	x.Value = bytes.Clone(x.Value) // do not retain the whole block
 	s.buffer = append(s.buffer, x)
-	if s.bytes += x.size() + int64(unsafe.Sizeof(x)); s.bytes < s.limit {
+	s.bytes += x.size() + int64(unsafe.Sizeof(x))
+	if s.bytes < s.limit {
 		return nil
 	}
 	err := s.spill(ctx, s.drain(), 0)
-	for n := len(s.runs); err == nil && n >= sortFanIn && s.runs[n-sortFanIn].level == s.runs[n-1].level; n = len(s.runs) {
+	for n := len(s.runs); err == nil && n >= sortFanIn &&
+		s.runs[n-sortFanIn].level == s.runs[n-1].level; n = len(s.runs) {
 		level := s.runs[n-1].level + 1
 		err = s.spill(ctx, s.merge(ctx, sortFanIn), level)
 	}
@@ -97,7 +100,8 @@ func (s *sorter) drain() iter.Seq2[record, error] {
 			}
 		}
 		clear(s.buffer)
-		s.buffer, s.bytes = s.buffer[:0], 0
+		s.buffer = s.buffer[:0]
+		s.bytes = 0
 	}
 }
 

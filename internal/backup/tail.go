@@ -54,7 +54,8 @@ func (x *tail) run(ctx context.Context) error {
 		} else if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
-		if dropped = 0; !x.written.IsZero() {
+		dropped = 0
+		if !x.written.IsZero() {
 			start()
 		}
 		if !behind && !x.router.Wait(ctx, x.tick-time.Since(began)) {
@@ -73,7 +74,8 @@ func (x *tail) attach(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	x.chain, x.last = chainAt(x.dest, 1), &segment{Cluster: topology.ClusterID, Last: -1, Recipients: x.keys.fingerprint}
+	x.chain = chainAt(x.dest, 1)
+	x.last = &segment{Cluster: topology.ClusterID, Last: -1, Recipients: x.keys.fingerprint}
 	for i, c := range slices.Backward(chains) {
 		newest := i == len(chains)-1
 		tip, err := c.tip(ctx)
@@ -108,7 +110,9 @@ func (x *tail) attach(ctx context.Context) error {
 			x.notef("the keys have changed, so a new chain begins with a full backup")
 		case newest && intact && c.number > x.broken:
 			x.notef("continuing chain %d in %s at %v", c.number, x.dest, tip.To)
-			x.chain, x.last, x.scanned = c, tip, tip.To
+			x.chain = c
+			x.last = tip
+			x.scanned = tip.To
 			x.protect()
 		}
 		break
@@ -128,7 +132,9 @@ func (x *tail) checkHistory(ctx context.Context, tip *segment, topology *kv.Topo
 	for _, d := range topology.Keyspaces {
 		all = append(all, describe(d, &kv.Topology{}))
 	}
-	x.last.To, x.last.Timeline, x.last.Witnesses = tip.To, tip.Timeline, tip.Witnesses
+	x.last.To = tip.To
+	x.last.Timeline = tip.Timeline
+	x.last.Witnesses = tip.Witnesses
 	return x.checkWitnesses(ctx, tip, all)
 }
 
@@ -198,7 +204,8 @@ func (x *tail) updateCatalog(ctx context.Context) error {
 	m := &manifest{Cluster: topology.ClusterID}
 	for _, d := range a.Policy.Keyspaces {
 		k := describe(d, topology)
-		if k.Partitions = nil; d.Scheme == kv.SchemeRevisioned {
+		k.Partitions = nil
+		if d.Scheme == kv.SchemeRevisioned {
 			k.History = &history{}
 		}
 		if d.Name == kv.KeyspaceExpiry {
@@ -208,7 +215,9 @@ func (x *tail) updateCatalog(ctx context.Context) error {
 		}
 	}
 	m.setSettings(a)
-	x.catalog, x.serial, x.listed = m, a.Policy.Serial, time.Now()
+	x.catalog = m
+	x.serial = a.Policy.Serial
+	x.listed = time.Now()
 	return nil
 }
 
@@ -234,11 +243,14 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 	}
 	next := x.last.Last + 1
 	s := &segment{
-		Cluster: x.last.Cluster, Chain: x.chain.number, First: next, Last: next, Recipients: x.last.Recipients, Serial: x.serial,
+		Cluster: x.last.Cluster, Chain: x.chain.number, First: next, Last: next,
+		Recipients: x.last.Recipients, Serial: x.serial,
 		From: x.last.To, To: min(now, x.scanned+max(x.stride, strideMin)), Newest: x.last.Newest, ID: rand.Uint64(),
 	}
 	if next == 0 {
-		s.From, s.To, x.scanned = now, now, now-1
+		s.From = now
+		s.To = now
+		x.scanned = now - 1
 	} else if s.To == now {
 		s.Settled = settled
 	}
@@ -250,7 +262,8 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 		x.scanned = x.last.To
 	}
 	x.timeline = end.timeline
-	s.Timeline, s.Witnesses = end.timeline, map[kv.KeyspaceID]witness{}
+	s.Timeline = end.timeline
+	s.Witnesses = map[kv.KeyspaceID]witness{}
 	c := &capture{cluster: x.cluster, segment: s, after: x.scanned, now: now, catalog: x.catalog, outage: x.outage}
 	c.clock = sync.OnceValues(func() (*kv.ClusterTime, error) { return x.clusterTime(ctx, s.To) })
 	c.out = &writer{layer: x.chain.layer(s, x.keys), limit: x.fileBytes, unordered: true, file: file{Range: int(next)}}
@@ -274,10 +287,12 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 		x.upkeep.wantsAnchor.Store(false)
 		x.upkeep.anchors <- next
 	}
-	if x.stride = 0; quiet { // cross a jump of the clock in few steps
+	x.stride = 0
+	if quiet { // cross a jump of the clock in few steps
 		x.stride = 2 * (s.To - c.after)
 	}
-	x.scanned, x.outage = s.To, outage{}
+	x.scanned = s.To
+	x.outage = outage{}
 	p := &progress{when: time.Now(), catalog: x.catalog}
 	if ready := kv.Timestamp(x.upkeep.ready.Load()); ready != 0 && ready <= x.last.To {
 		p.restorable = x.last.To
@@ -292,13 +307,15 @@ func (x *tail) append(ctx context.Context, s *segment, out *writer) error {
 		return err
 	}
 	if out.file.Keys == 0 {
-		s.ID, s.Settled = 0, nil
+		s.ID = 0
+		s.Settled = nil
 	} else {
 		l, err := out.close(nil, true)
 		if err != nil {
 			return err
 		}
-		s.Files, s.inline = append(out.done, l.file()), out.out.Bytes()
+		s.Files = append(out.done, l.file())
+		s.inline = out.out.Bytes()
 	}
 	log := x.chain.dir.Sub(logName)
 	if err := log.Create(ctx, logObjectName(s.First, s.Last), s.append(nil)); errors.Is(err, fs.ErrExist) {
@@ -318,7 +335,10 @@ func (x *tail) append(ctx context.Context, s *segment, out *writer) error {
 		x.notef("chain %d begins in %s at %v", s.Chain, x.dest, s.To)
 	}
 	s.inline = nil
-	x.last, x.scanned, x.written, x.appended = s, s.To, time.Now(), time.Now()
+	x.last = s
+	x.scanned = s.To
+	x.written = time.Now()
+	x.appended = time.Now()
 	x.upkeep.end.Store(new(s.moment()))
 	x.protect()
 	return nil

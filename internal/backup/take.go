@@ -211,7 +211,8 @@ func (t *taker) work(ctx context.Context, m *manifest, tasks []*task) error {
 	}
 	for _, x := range tasks {
 		for _, f := range x.files {
-			f.Start, f.End = nil, nil
+			f.Start = nil
+			f.End = nil
 			x.Files = append(x.Files, f)
 		}
 		if x.dropped {
@@ -223,7 +224,8 @@ func (t *taker) work(ctx context.Context, m *manifest, tasks []*task) error {
 
 func (t *taker) skipDropped(m *manifest, k *keyspace) {
 	if i := slices.Index(m.Keyspaces, k); i >= 0 {
-		m.Keyspaces, m.Skipped = slices.Delete(m.Keyspaces, i, i+1), append(m.Skipped, k.Name)
+		m.Keyspaces = slices.Delete(m.Keyspaces, i, i+1)
+		m.Skipped = append(m.Skipped, k.Name)
 	} else if k == m.Index {
 		m.Index = nil
 		t.losef("the backup lacks the expiry times, so restored keys never expire")
@@ -274,7 +276,8 @@ func (t *taker) copyRange(ctx context.Context, x *task) error {
 			return err
 		}
 		t.advance(found.Keys, found.Raw)
-		if w.next(found.file()); found.Last {
+		w.next(found.file())
+		if found.Last {
 			return nil
 		}
 		saved += found.Keys
@@ -330,7 +333,10 @@ func (t *taker) scan(ctx context.Context, x *task, span kv.Span, keysOnly bool) 
 			}
 			records = records[:0]
 			for i := 0; i < len(rows) && err == nil; i++ {
-				r := record{KeyValue: kv.KeyValue{Key: stripKeyspace(rows[i].Key), Value: rows[i].Value}, deleted: rows[i].Version == 0}
+				r := record{
+					KeyValue: kv.KeyValue{Key: stripKeyspace(rows[i].Key), Value: rows[i].Value},
+					deleted:  rows[i].Version == 0,
+				}
 				if m.Index != nil { // only index entries refer to versions
 					r.written = rows[i].Version
 				}

@@ -48,7 +48,8 @@ var journalName = regexp.MustCompile(`^kvd-restore-[0-9a-f]{16}$`)
 
 func (c cluster) readJournal(ctx context.Context, t *kv.Topology, name string) (journal, error) {
 	j := journal{Keyspace: named(t, name), states: map[kv.KeyspaceID]string{}, quotas: map[kv.KeyspaceID]int64{}}
-	if j.Name = name; j.ID == 0 {
+	j.Name = name
+	if j.ID == 0 {
 		return j, nil
 	}
 	for row, err := range c.rows(ctx, kv.Scan{Span: j.Span()}) {
@@ -107,12 +108,14 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	if r.Revisions != RevisionsJump {
 		what += r.Revisions.String()
 	}
-	if r.journal, err = r.readJournal(ctx, topology, fmt.Sprintf("kvd-restore-%016x", xxhash.Sum64String(what))); err != nil {
+	if r.journal, err = r.readJournal(ctx, topology,
+		fmt.Sprintf("kvd-restore-%016x", xxhash.Sum64String(what))); err != nil {
 		return err
 	} else if r.journal.ID != 0 && r.Users != UsersOnly {
 		r.notef("resuming an incomplete restore")
 	}
-	r.leases, r.own = named(topology, kv.KeyspaceLeases), topology.ClusterID == c.newest.Cluster
+	r.leases = named(topology, kv.KeyspaceLeases)
+	r.own = topology.ClusterID == c.newest.Cluster
 	var obstacles []string
 	for _, s := range c.sources {
 		name := cmp.Or(as, s.from.top().Name)
@@ -123,7 +126,8 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 				r.targets = append(r.targets, t)
 			} else if c.only != "" {
 				return kv.Errorf(kv.NotFound, "keyspace %q does not exist, so it can have no users: restore it with --revive-users instead of --users-only", name)
-			} else if k := s.from.top(); !k.Etcd.Empty() || slices.ContainsFunc(c.newest.Users, func(u user) bool { return u.hasGrantOn(k.ID) }) {
+			} else if k := s.from.top(); !k.Etcd.Empty() ||
+				slices.ContainsFunc(c.newest.Users, func(u user) bool { return u.hasGrantOn(k.ID) }) {
 				r.losef("keyspace %q does not exist, so its grants and etcd users are left out", name)
 			}
 			continue
@@ -135,7 +139,8 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 			r.targets = append(r.targets, t)
 		case t.Own() && len(c.sources) > 1:
 			report := r.notef
-			if h := s.from.top().History; !r.own && h != nil && len(h.Leases) > 0 { // in their own cluster, they have lived on
+			// In their own cluster, they have lived on.
+			if h := s.from.top().History; !r.own && h != nil && len(h.Leases) > 0 {
 				report = r.losef
 			}
 			report("the cluster already has leases and locks: skipping the leases and locks in the backup")
@@ -228,7 +233,8 @@ func (r *restorer) applyDefinition(ctx context.Context, t *target) (err error) {
 		return nil
 	}
 	for _, key := range q.SplitAt {
-		if _, err := r.router.Admin(ctx, "", &kv.AdminRequest{Split: &kv.Split{Keyspace: t.Name, Key: key}}); err != nil {
+		if _, err := r.router.Admin(ctx, "",
+			&kv.AdminRequest{Split: &kv.Split{Keyspace: t.Name, Key: key}}); err != nil {
 			r.notef("keyspace %q has fewer partitions than in the backup: %s", t.Name, err.Message)
 			break
 		}

@@ -138,7 +138,8 @@ func (u *upkeep) takeFull(ctx context.Context, from int64) (err error) {
 	o.Note = func(text string) { u.notef("%s", text) }
 	o.AcceptLoss = true // the log has the keyspaces that the backup skips
 	t := &taker{cluster: cluster{newRun(o), u.router}}
-	t.keys, t.continues = u.keys, *u.end.Load()
+	t.keys = u.keys
+	t.continues = *u.end.Load()
 	if t.topology, err = u.topology(ctx, ""); err != nil {
 		return err
 	}
@@ -166,7 +167,8 @@ func (u *upkeep) takeFull(ctx context.Context, from int64) (err error) {
 	if err != nil {
 		return err
 	}
-	f.ready, f.bytes = kv.MakeTimestamp(now.UnixMillis()+1, 0), m.summary().Bytes
+	f.ready = kv.MakeTimestamp(now.UnixMillis()+1, 0)
+	f.bytes = m.summary().Bytes
 	if err := u.chain.dir.Create(ctx, f.marker(), nil); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -230,7 +232,9 @@ func (u *upkeep) writePack(ctx context.Context, group []logObject) error {
 			case !s.follows(last):
 				return damaged(s.path, "does not continue %s", last.path)
 			case len(s.Files) == 0 && len(last.Files) == 0:
-				last.Last, last.To, last.Timeline = s.Last, s.To, s.Timeline
+				last.Last = s.Last
+				last.To = s.To
+				last.Timeline = s.Timeline
 			default:
 				all = append(all, s)
 			}

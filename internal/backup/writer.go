@@ -18,7 +18,8 @@ import (
 
 // compressor uses the fastest level, because kvcli often shares its CPUs with a node.
 var compressor = sync.OnceValue(func() *zstd.Encoder {
-	e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderCRC(false), // the options are valid
+	// The options are valid.
+	e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderCRC(false),
 		zstd.WithWindowSize(blockBytes), zstd.WithAllLitEntropyCompression(true))
 	return e
 })
@@ -44,7 +45,9 @@ func (w *writer) open() (err error) {
 	}
 	w.out.Reset()
 	w.out.Write(make([]byte, labelBytes))
-	if w.body, w.crc = &w.out, 0; w.backup.Recipients != "" {
+	w.body = &w.out
+	w.crc = 0
+	if w.backup.Recipients != "" {
 		if w.body, err = age.Encrypt(&w.out, w.backup.keys.recipients...); err != nil {
 			return err
 		}
@@ -55,7 +58,8 @@ func (w *writer) open() (err error) {
 
 func (w *writer) write(block []byte) error {
 	w.crc = crc32.Update(w.crc, castagnoli, block)
-	if _, err := w.body.Write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(len(block))), w.crc)); err != nil {
+	if _, err := w.body.Write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(len(block))),
+		w.crc)); err != nil {
 		return err
 	}
 	_, err := w.body.Write(block)
@@ -65,8 +69,10 @@ func (w *writer) write(block []byte) error {
 // flush writes the current block of records.
 func (w *writer) flush() error {
 	block := w.block
-	w.file.Raw, w.block = w.file.Raw+int64(len(block)), block[:1]
-	if w.packed = compressor().EncodeAll(block[1:], append(w.packed[:0], blockCompressed)); len(w.packed) < len(block) {
+	w.file.Raw = w.file.Raw + int64(len(block))
+	w.block = block[:1]
+	w.packed = compressor().EncodeAll(block[1:], append(w.packed[:0], blockCompressed))
+	if len(w.packed) < len(block) {
 		block = w.packed
 	}
 	return w.write(block)
@@ -86,7 +92,8 @@ func (w *writer) add(ctx context.Context, x *record) error {
 		return err
 	}
 	w.file.Keys++
-	if w.block = x.append(w.block); len(w.block) < blockBytes {
+	w.block = x.append(w.block)
+	if len(w.block) < blockBytes {
 		return nil
 	}
 	return w.flush()
@@ -127,7 +134,8 @@ func (w *writer) store(ctx context.Context, end []byte, last bool) error {
 	name := w.fileName(&w.file)
 	if err = w.backup.dir.Create(ctx, name, w.out.Bytes()); errors.Is(err, fs.ErrExist) {
 		var found label
-		switch found, err = w.inspect(ctx, &w.file); {
+		found, err = w.inspect(ctx, &w.file)
+		switch {
 		case kv.KindOf(err) == kv.Corruption:
 			err = w.backup.dir.Replace(ctx, name, w.out.Bytes())
 		case err == nil && (found.Keys != l.Keys || found.Last != l.Last):
@@ -140,7 +148,8 @@ func (w *writer) store(ctx context.Context, end []byte, last bool) error {
 		return err
 	}
 	whole := l.file()
-	whole.Start, whole.End = w.file.Start, end
+	whole.Start = w.file.Start
+	whole.End = end
 	w.next(whole)
 	return nil
 }
@@ -148,5 +157,6 @@ func (w *writer) store(ctx context.Context, end []byte, last bool) error {
 // next records a completed file and advances to the file after it.
 func (w *writer) next(whole file) {
 	w.done = append(w.done, whole)
-	w.body, w.file = nil, file{Range: whole.Range, Part: whole.Part + 1, Start: whole.End}
+	w.body = nil
+	w.file = file{Range: whole.Range, Part: whole.Part + 1, Start: whole.End}
 }

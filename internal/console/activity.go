@@ -29,9 +29,11 @@ func (s *survey) slowRows(keys keyPrinter) []slowRow {
 		for _, r := range wire.NodeStatusOf(m.activity.GetStatus()).Slow {
 			row := slowRow{
 				At: millis(time.Duration(r.UnixNanos)), Node: m.ID, Request: r.Request, Partition: r.Partition,
-				Keyspace: keys.keyspace(r.Key.Keyspace()).Name, Key: keys.key(r.Key), Elapsed: millis(r.Elapsed), Client: r.Client,
+				Keyspace: keys.keyspace(r.Key.Keyspace()).Name, Key: keys.key(r.Key),
+				Elapsed: millis(r.Elapsed), Client: r.Client,
 				Spent: map[string]float64{
-					"lock wait": millis(r.LockWait), "draw": millis(r.Draw), "consensus": millis(r.Consensus), "storage": millis(r.Storage),
+					"lock wait": millis(r.LockWait), "draw": millis(r.Draw), "consensus": millis(r.Consensus),
+					"storage":      millis(r.Storage),
 					"participants": millis(r.Participants), "other": millis(r.Other()),
 				},
 			}
@@ -84,7 +86,8 @@ func (s *survey) transactionList(keys keyPrinter) transactionList {
 			a := wire.TransactionsOf(message)
 			for _, t := range a.Transactions {
 				list.Rows = append(list.Rows, transactionRow{
-					ID: t.ID.String(), Partition: a.Partition, Node: a.Node, Role: t.Role, State: t.State, Since: millis(t.Since),
+					ID: t.ID.String(), Partition: a.Partition, Node: a.Node, Role: t.Role,
+					State: t.State, Since: millis(t.Since),
 					Waiters: t.Waiters, Missing: t.Missing, Locks: lockRows(t.Locks, keys), MoreLocks: t.MoreLocks,
 				})
 			}
@@ -92,7 +95,8 @@ func (s *survey) transactionList(keys keyPrinter) transactionList {
 	}
 	slices.SortStableFunc(list.Rows, func(a, b transactionRow) int { return cmp.Compare(b.Since, a.Since) })
 	rows, more := head(list.Rows, listedMax)
-	list.Rows, list.More = rows, list.More+int64(more)
+	list.Rows = rows
+	list.More = list.More + int64(more)
 	return list
 }
 
@@ -100,7 +104,8 @@ func lockRows(locks []kv.LockStatus, keys keyPrinter) []lockRow {
 	var rows []lockRow
 	for _, l := range locks {
 		rows = append(rows, lockRow{
-			Keyspace: keys.keyspace(l.Span.Start.Keyspace()).Name, Start: keys.key(l.Span.Start), End: keys.key(l.Span.End),
+			Keyspace: keys.keyspace(l.Span.Start.Keyspace()).Name,
+			Start:    keys.key(l.Span.Start), End: keys.key(l.Span.End),
 			Range: len(l.Span.End) > 0, Exclusive: l.Exclusive,
 		})
 	}

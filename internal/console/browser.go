@@ -137,8 +137,10 @@ func (b *keyBrowser) versionRow(v version) versionRow {
 	}
 	shown := v.Value[:end]
 	row.Partial = end < len(v.Value)
-	row.Quoted = !utf8.Valid(shown) || bytes.ContainsFunc(shown, func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' })
-	if row.Lines = strings.Split(string(shown), "\n"); row.Quoted {
+	row.Quoted = !utf8.Valid(shown) ||
+		bytes.ContainsFunc(shown, func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' })
+	row.Lines = strings.Split(string(shown), "\n")
+	if row.Quoted {
 		row.Lines = []string{b.keys.format(shown)}
 	}
 	return row
@@ -148,7 +150,8 @@ func (b *keyBrowser) versionRow(v version) versionRow {
 type ordinaryKeyspace struct{ db *client.Client }
 
 func (k ordinaryKeyspace) list(ctx context.Context, prefix, after []byte) iter.Seq2[client.Entry, error] {
-	return k.db.List(ctx, prefix, []byte(delimiter), client.KeysOnly(), client.Limit(entriesPerPage+1), client.StartAfter(after))
+	return k.db.List(ctx, prefix, []byte(delimiter), client.KeysOnly(),
+		client.Limit(entriesPerPage+1), client.StartAfter(after))
 }
 
 func (k ordinaryKeyspace) history(ctx context.Context, key []byte, upTo uint64) iter.Seq2[version, error] {
@@ -179,7 +182,8 @@ type reviser interface {
 // first returns the first row that q selects, or nil. A page that meets very many deleted keys ends
 // without a row, which is not the end of the range.
 func (k revisionedKeyspace) first(ctx context.Context, q kv.Range) (*kv.KeyValue, *kv.Error) {
-	q.Limit, q.Uncounted = 1, true
+	q.Limit = 1
+	q.Uncounted = true
 	for len(q.Key) > 0 {
 		a, err := k.router.Revised(ctx, k.keyspace, &kv.Revised{Range: new(q)})
 		if err != nil {
@@ -217,7 +221,8 @@ func (k revisionedKeyspace) list(ctx context.Context, prefix, after []byte) iter
 				return
 			}
 			var e client.Entry
-			if e, start = entryOf(k.keyspace.UserKey(row.Key)); !yield(e, nil) {
+			e, start = entryOf(k.keyspace.UserKey(row.Key))
+			if !yield(e, nil) {
 				return
 			}
 		}
@@ -232,7 +237,9 @@ func (k revisionedKeyspace) history(ctx context.Context, key []byte, upTo uint64
 			if err != nil && err.Kind != kv.TooOld {
 				yield(version{}, err)
 			}
-			if row == nil || !yield(version{Version: client.Version{Timestamp: kv.Timestamp(row.ModRevision), Value: row.Value}}, nil) || row.Version == 1 {
+			if row == nil ||
+				!yield(version{Version: client.Version{Timestamp: kv.Timestamp(row.ModRevision), Value: row.Value}},
+					nil) || row.Version == 1 {
 				return
 			}
 			at = row.ModRevision - 1

@@ -24,7 +24,9 @@ func (s *survey) clientRows() (rows []clientRow) {
 	}
 	busiest, _ := head(kv.BusiestClients(nodes...), listedMax)
 	for _, u := range busiest {
-		rows = append(rows, clientRow{u.User, u.Address, u.Keyspace, u.RequestsPerSecond, u.BytesPerSecond, u.Errors, u.Limited, u.Connections})
+		rows = append(rows, clientRow{
+			u.User, u.Address, u.Keyspace, u.RequestsPerSecond, u.BytesPerSecond, u.Errors, u.Limited, u.Connections,
+		})
 	}
 	return rows
 }

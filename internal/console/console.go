@@ -73,7 +73,11 @@ type Console struct {
 // New returns the console of a node, which need not have started yet. The console does no work
 // until it receives a request.
 func New(n Node, o Options) *Console {
-	c := &Console{node: n, options: o, service: &service{node: n, options: o, started: time.Now()}, peers: &peers{dial: n.DialNode}}
+	c := &Console{
+		node: n, options: o,
+		service: &service{node: n, options: o, started: time.Now()},
+		peers:   &peers{dial: n.DialNode},
+	}
 	c.dataReads = make(chan struct{}, dataReadsMax)
 	c.routes = c.newRoutes()
 	return c

@@ -60,7 +60,9 @@ func (c *Console) coordination(r *router.Router) *coordination {
 	return c.coordinations.get(snapshotFresh, func(*coordination) *coordination {
 		ctx, cancel := context.WithTimeout(context.Background(), dataTimeout)
 		defer cancel()
-		x := coordinationReader{router: r, keys: keyPrinter{format: c.options.FormatKey}, holds: map[kv.LeaseID][]string{}}
+		x := coordinationReader{
+			router: r, keys: keyPrinter{format: c.options.FormatKey}, holds: map[kv.LeaseID][]string{},
+		}
 		if err := x.read(ctx); err != nil && err.Kind != kv.NotFound { // the first lease creates the keyspace
 			return &coordination{Trouble: err.Message}
 		}
@@ -106,7 +108,8 @@ type queue struct {
 func (x *coordinationReader) queues(ctx context.Context, prefix string) (all []queue, _ *kv.Error) {
 	start := x.keyspace.FullKey([]byte(prefix))
 	a, err := x.router.Revised(ctx, x.keyspace, &kv.Revised{Range: &kv.Range{
-		Keys: kv.Keys{Key: start, End: kv.PrefixEnd(start)}, Revision: x.revision, Limit: coordinationKeysMax, Bytes: coordinationBytesMax,
+		Keys: kv.Keys{Key: start, End: kv.PrefixEnd(start)}, Revision: x.revision,
+		Limit: coordinationKeysMax, Bytes: coordinationBytesMax,
 		KeysOnly: prefix != "elections/", Uncounted: true, // the value of a candidate is its name
 	}})
 	if err != nil {
@@ -124,7 +127,8 @@ func (x *coordinationReader) queues(ctx context.Context, prefix string) (all []q
 		all[len(all)-1].rows = append(all[len(all)-1].rows, row)
 	}
 	if len(result.Rows) == coordinationKeysMax || len(result.Resume) > 0 {
-		all, x.Partial = all[:max(len(all)-1, 0)], true // the owner of the last queue may be missing
+		all = all[:max(len(all)-1, 0)]
+		x.Partial = true // the owner of the last queue may be missing
 	}
 	for _, q := range all {
 		slices.SortFunc(q.rows, func(a, b kv.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) })
@@ -153,7 +157,9 @@ func (x *coordinationReader) hold(row *kv.KeyValue, what string) {
 func (x *coordinationReader) addLocks(locks []queue) {
 	for _, q := range locks {
 		holder := &q.rows[0]
-		x.Locks = append(x.Locks, namedLockRow{Name: q.name, Lease: leaseText(holder.Lease), Token: holder.CreateRevision, Waiters: len(q.rows) - 1})
+		x.Locks = append(x.Locks, namedLockRow{
+			Name: q.name, Lease: leaseText(holder.Lease), Token: holder.CreateRevision, Waiters: len(q.rows) - 1,
+		})
 		x.hold(holder, "holds lock "+q.name)
 		for i := range q.rows[1:] {
 			x.hold(&q.rows[i+1], "waits for lock "+q.name)
@@ -173,12 +179,15 @@ func (x *coordinationReader) addGroups(groups, elections []queue) {
 	for _, q := range groups {
 		row := groupRow{Name: q.name, MemberCount: len(q.rows)}
 		for i := range q.rows {
-			if x.hold(&q.rows[i], "member of "+q.name); i < membersMax {
+			x.hold(&q.rows[i], "member of "+q.name)
+			if i < membersMax {
 				row.Members = append(row.Members, x.name(string(q.rows[i].Key)))
 			}
 		}
 		if rows := candidates[q.name]; len(rows) > 0 {
-			row.Leader, row.Token, row.Candidates = x.keys.userKey(rows[0].Value), rows[0].CreateRevision, len(rows)-1
+			row.Leader = x.keys.userKey(rows[0].Value)
+			row.Token = rows[0].CreateRevision
+			row.Candidates = len(rows) - 1
 		}
 		x.Groups = append(x.Groups, row)
 	}
@@ -192,6 +201,8 @@ func (x *coordinationReader) addLeases(leases []kv.LeaseState) {
 	x.LeaseCount = len(leases)
 	leases, _ = head(leases, listedMax)
 	for _, l := range leases {
-		x.Leases = append(x.Leases, leaseRow{ID: leaseText(l.ID), TTL: millis(l.TTL), Left: millis(l.Left), Holds: x.holds[l.ID]})
+		x.Leases = append(x.Leases, leaseRow{
+			ID: leaseText(l.ID), TTL: millis(l.TTL), Left: millis(l.Left), Holds: x.holds[l.ID],
+		})
 	}
 }

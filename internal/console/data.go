@@ -100,7 +100,9 @@ func (c *Console) readCoordination(_ context.Context, _ *http.Request, r *router
 
 // browse returns a handler for one of the key browser's queries, whose parameters key and after are
 // hexadecimal. The optional parameter id is the keyspace's ID on an earlier page.
-func (c *Console) browse(read func(b *keyBrowser, ctx context.Context, key, after []byte) (any, error)) http.HandlerFunc {
+func (c *Console) browse(
+	read func(b *keyBrowser, ctx context.Context, key, after []byte) (any, error),
+) http.HandlerFunc {
 	return c.dataHandler(func(ctx context.Context, r *http.Request, rt *router.Router) (any, error) {
 		q := r.URL.Query()
 		key, err := hex.DecodeString(q.Get("key"))

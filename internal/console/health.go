@@ -46,15 +46,19 @@ func (s *survey) health(partitions []partitionRow) health {
 	case s.self.ID == 0:
 		h.Sentence = sentence("Waiting", append([]string{"this node is starting, or is waiting for the other nodes of its cluster"}, findings...))
 	case s.status == nil:
-		h.Level, h.Sentence = levelBad, sentence("Unavailable", append([]string{"the core has no reachable leader"}, findings...))
+		h.Level = levelBad
+		h.Sentence = sentence("Unavailable", append([]string{"the core has no reachable leader"}, findings...))
 	case leaderless > 0:
-		h.Level, h.Sentence = levelBad, sentence("Partly unavailable", findings)
+		h.Level = levelBad
+		h.Sentence = sentence("Partly unavailable", findings)
 	case len(findings) > 0:
 		h.Sentence = sentence("Degraded", findings)
 	case len(h.Details) > 0:
-		h.Sentence, h.Details = sentence("Degraded", h.Details[:1]), h.Details[1:]
+		h.Sentence = sentence("Degraded", h.Details[:1])
+		h.Details = h.Details[1:]
 	default:
-		h.Level, h.Sentence = levelGood, "Healthy: every node responds, and every partition has a leader and all its replicas."
+		h.Level = levelGood
+		h.Sentence = "Healthy: every node responds, and every partition has a leader and all its replicas."
 	}
 	if age := s.topology.Age; s.status == nil && age != 0 {
 		stale := fmt.Sprintf("the partition map and sizes are stale: last confirmed %v ago", age.Round(time.Second))
@@ -96,7 +100,8 @@ func (s *survey) findings(partitions []partitionRow) (clauses []string, leaderle
 			clauses = append(clauses, fmt.Sprint(n, " ", many))
 		}
 	}
-	add(len(unresponsive), strings.Join(unresponsive, "")+" does not respond", fmt.Sprintf("of %d nodes do not respond", len(s.members)))
+	add(len(unresponsive), strings.Join(unresponsive, "")+" does not respond",
+		fmt.Sprintf("of %d nodes do not respond", len(s.members)))
 	add(leaderless, "1 partition has no leader", "partitions have no leader")
 	if s.status != nil {
 		add(s.status.Partitions.UnderReplicated, "1 partition lacks a replica", "partitions lack a replica")

@@ -49,7 +49,8 @@ func (s *sampleSet) heatMap(v heatView) *heatMap {
 	defer s.mu.Unlock()
 	m := s.drawn[v]
 	if m == nil {
-		if m = s.draw(v); m.Samples > 0 { // do not cache views of unknown keyspace names
+		m = s.draw(v)
+		if m.Samples > 0 { // do not cache views of unknown keyspace names
 			s.drawn[v] = m
 		}
 	}
@@ -60,7 +61,10 @@ func (s *sampleSet) draw(v heatView) *heatMap {
 	interval := s.resolution.Interval()
 	shown, more := head(s.choose(v), heatKeyspacesMax)
 	slices.SortFunc(shown, func(a, b traffic) int { return usersFirst(a.keyspace, b.keyspace) })
-	m := &heatMap{Start: (time.Duration(s.newest-heat.Intervals+1) * interval).Milliseconds(), Interval: millis(interval), MoreKeyspaces: more, Missing: s.missing}
+	m := &heatMap{
+		Start:    (time.Duration(s.newest-heat.Intervals+1) * interval).Milliseconds(),
+		Interval: millis(interval), MoreKeyspaces: more, Missing: s.missing,
+	}
 	for _, t := range shown {
 		block := heatBlock{Name: t.keyspace.Name}
 		var before []byte
@@ -77,7 +81,8 @@ func (s *sampleSet) draw(v heatView) *heatMap {
 // drawRow aggregates keys into one row. before is the last key of the previous row.
 func (s *sampleSet) drawRow(keys []sampledKey, before []byte) heatRow {
 	first, last := keys[0], keys[len(keys)-1]
-	row := heatRow{First: s.print(first, first.key), Last: s.print(last, last.key), Hot: first.hot && !first.points[0].truncated}
+	row := heatRow{First: s.print(first, first.key), Last: s.print(last, last.key), Hot: first.hot &&
+		!first.points[0].truncated}
 	row.Label = s.print(first, label(before, first.key, last.key))
 	for _, k := range keys {
 		for _, p := range k.points {

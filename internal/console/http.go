@@ -38,7 +38,9 @@ func (c *Console) newRoutes() *http.ServeMux {
 	routes.HandleFunc("GET /console/{file}", serveFile)
 	routes.HandleFunc("GET /console/overview.json", c.serveOverview)
 	routes.HandleFunc("GET /console/heat.json", c.serveHeat)
-	routes.HandleFunc("GET /console/trend.json", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, c.trend()) })
+	routes.HandleFunc("GET /console/trend.json", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, c.trend())
+	})
 	routes.HandleFunc("GET /console/coordination.json", c.dataHandler(c.readCoordination))
 	routes.HandleFunc("GET /console/keys.json", c.browse((*keyBrowser).list))
 	routes.HandleFunc("GET /console/history.json", c.browse((*keyBrowser).history))
@@ -70,7 +72,9 @@ func (c *Console) serveOverview(w http.ResponseWriter, r *http.Request) {
 
 var (
 	heatSpans = map[string]heat.Resolution{"5m": heat.Fine, "1h": heat.Coarse}
-	heatKinds = map[string]heatView{"all": {reads: true, writes: true}, "reads": {reads: true}, "writes": {writes: true}}
+	heatKinds = map[string]heatView{
+		"all": {reads: true, writes: true}, "reads": {reads: true}, "writes": {writes: true},
+	}
 )
 
 func (c *Console) serveHeat(w http.ResponseWriter, r *http.Request) {

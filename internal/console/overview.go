@@ -26,11 +26,12 @@ type snapshot struct {
 // overview holds the page's data about the state of the cluster. Times and durations are in
 // milliseconds.
 type overview struct {
-	Node         kv.NodeID       `json:"node"` // the serving node; 0 if it has no cluster yet
-	Cluster      string          `json:"cluster"`
-	ClusterID    uint64          `json:"cluster_id,string"` // the same in decimal, as kvcli status prints it
-	CoreLeader   kv.NodeID       `json:"coreLeader"`        // 0 if none responded; partition load is then unknown
-	StaleAge     float64         `json:"staleAge"`          // age of the map and sizes if the core has no leader; 0 if unknown
+	Node       kv.NodeID `json:"node"` // the serving node; 0 if it has no cluster yet
+	Cluster    string    `json:"cluster"`
+	ClusterID  uint64    `json:"cluster_id,string"` // the same in decimal, as kvcli status prints it
+	CoreLeader kv.NodeID `json:"coreLeader"`        // 0 if none responded; partition load is then unknown
+	// Age of the map and sizes if the core has no leader; 0 if unknown.
+	StaleAge     float64         `json:"staleAge"`
 	Health       health          `json:"health"`
 	Nodes        []nodeRow       `json:"nodes"`
 	Keyspaces    []keyspaceRow   `json:"keyspaces"`
@@ -54,7 +55,8 @@ func (c *Console) snapshot() *snapshot {
 			if t.Age != 0 || old.survey.status != nil {
 				t.Age += s.at.Sub(old.survey.at)
 			}
-			s.topology, s.events = &t, old.survey.events
+			s.topology = &t
+			s.events = old.survey.events
 		}
 		s.topology = cmp.Or(s.topology, &kv.Topology{})
 		return c.describe(s)
@@ -65,8 +67,10 @@ func (c *Console) describe(s *survey) *snapshot {
 	keys := newKeyPrinter(s.topology.Keyspaces, c.options.FormatKey)
 	partitions := s.partitionRows(keys)
 	o := overview{
-		Node: s.self.ID, Health: s.health(partitions), Nodes: s.nodeRows(partitions), Keyspaces: s.keyspaceRows(partitions, c.node.Quotas()),
-		HotKeys: s.hotKeyRows(keys), Slow: s.slowRows(keys), Clients: s.clientRows(), Transactions: s.transactionList(keys), Watchers: s.watcherList(keys), Events: s.eventRows(),
+		Node: s.self.ID, Health: s.health(partitions), Nodes: s.nodeRows(partitions),
+		Keyspaces: s.keyspaceRows(partitions, c.node.Quotas()),
+		HotKeys:   s.hotKeyRows(keys), Slow: s.slowRows(keys), Clients: s.clientRows(),
+		Transactions: s.transactionList(keys), Watchers: s.watcherList(keys), Events: s.eventRows(),
 		Users: userRows(c.node.Policy(), c.options.FormatKey), Unchecked: c.allowsPlaintext(),
 	}
 	if id := s.topology.ClusterID; id != 0 {
@@ -135,9 +139,12 @@ func (s *survey) nodeRows(partitions []partitionRow) []nodeRow {
 	for _, m := range s.members {
 		a, r := m.activity, reports[m.ID]
 		rows = append(rows, nodeRow{
-			ID: m.ID, Address: m.Address, Locality: m.Locality, State: m.state(r), Answers: a != nil, Older: m.older, Core: m.Core,
-			Version: a.GetVersion(), Uptime: millis(time.Duration(a.GetUptimeNanos())), Leaders: leaders[m.ID], Replicas: a.GetReplicas(),
-			Reads: a.GetReadsPerSecond(), Writes: a.GetWritesPerSecond(), CPU: r.CPU, DiskFree: r.Disk.Free, DiskSize: r.Disk.Total,
+			ID: m.ID, Address: m.Address, Locality: m.Locality, State: m.state(r),
+			Answers: a != nil, Older: m.older, Core: m.Core,
+			Version: a.GetVersion(), Uptime: millis(time.Duration(a.GetUptimeNanos())),
+			Leaders: leaders[m.ID], Replicas: a.GetReplicas(),
+			Reads: a.GetReadsPerSecond(), Writes: a.GetWritesPerSecond(), CPU: r.CPU,
+			DiskFree: r.Disk.Free, DiskSize: r.Disk.Total,
 			Links: notes[m.ID], RoundTrips: roundTripsOf(r.RoundTrips),
 		})
 	}
@@ -190,7 +197,10 @@ func (s *survey) keyspaceRows(partitions []partitionRow, quotas []kv.Quota) []ke
 	}
 	for i, k := range slices.SortedFunc(slices.Values(s.topology.Keyspaces), usersFirst) {
 		t := tolerances[k.Name]
-		rows[i] = keyspaceRow{Name: k.Name, Scheme: k.Scheme.String(), Internal: k.Own(), Replicas: t.Replicas, Failures: t.Failures, LimitedBy: t.LimitedBy}
+		rows[i] = keyspaceRow{
+			Name: k.Name, Scheme: k.Scheme.String(), Internal: k.Own(), Replicas: t.Replicas,
+			Failures: t.Failures, LimitedBy: t.LimitedBy,
+		}
 		byID[k.ID] = &rows[i]
 	}
 	for _, p := range partitions {
@@ -203,7 +213,8 @@ func (s *survey) keyspaceRows(partitions []partitionRow, quotas []kv.Quota) []ke
 	}
 	for _, q := range quotas {
 		if k := byID[q.Keyspace]; k != nil {
-			k.Quota, k.QuotaUsed = q.BytesMax, q.Bytes
+			k.Quota = q.BytesMax
+			k.QuotaUsed = q.Bytes
 		}
 	}
 	return rows
@@ -230,7 +241,9 @@ func userRows(p *kv.Policy, format func([]byte) string) []userRow {
 	for _, u := range p.Users {
 		row := userRow{Name: u.Name, Tokens: len(u.Tokens)}
 		for _, g := range u.Grants {
-			row.Grants = append(row.Grants, grantRow{Verb: g.Verb.String(), Keyspace: keys.keyspace(g.Keyspace).Name, Prefix: keys.userKey(g.Prefix)})
+			row.Grants = append(row.Grants, grantRow{
+				Verb: g.Verb.String(), Keyspace: keys.keyspace(g.Keyspace).Name, Prefix: keys.userKey(g.Prefix),
+			})
 		}
 		rows = append(rows, row)
 	}

@@ -37,7 +37,9 @@ func (s *survey) partitionRows(keys keyPrinter) []partitionRow {
 	rows := make([]partitionRow, len(s.topology.Partitions))
 	for i, p := range s.topology.Partitions {
 		row := newPartitionRow(p.Descriptor, keys)
-		row.Leader, row.Keys, row.Bytes = claimed[row.ID], p.Keys, p.Bytes
+		row.Leader = claimed[row.ID]
+		row.Keys = p.Keys
+		row.Bytes = p.Bytes
 		if s.status != nil {
 			// Use the leader that the core reports if it is up, because it may be unreachable only
 			// from this node.
@@ -45,7 +47,10 @@ func (s *survey) partitionRows(keys keyPrinter) []partitionRow {
 				row.Leader = cmp.Or(row.Leader, p.Leader)
 			}
 			if d := p.Detail; d != nil {
-				row.Requests, row.Trouble, row.Skew, row.SkewKey = d.Requests, d.Trouble, d.Skew.String(), keys.key(d.SkewKey)
+				row.Requests = d.Requests
+				row.Trouble = d.Trouble
+				row.Skew = d.Skew.String()
+				row.SkewKey = keys.key(d.SkewKey)
 				row.Reason = d.Reason
 			}
 		}
@@ -57,7 +62,10 @@ func (s *survey) partitionRows(keys keyPrinter) []partitionRow {
 
 func newPartitionRow(d *kv.Descriptor, keys keyPrinter) partitionRow {
 	k := keys.keyspace(d.Keyspace)
-	row := partitionRow{ID: d.Partition, Keyspace: k.Name, Start: keys.key(d.Span.Start), End: keys.key(d.Span.End), keyspaceID: k.ID, internal: k.Own()}
+	row := partitionRow{
+		ID: d.Partition, Keyspace: k.Name, Start: keys.key(d.Span.Start),
+		End: keys.key(d.Span.End), keyspaceID: k.ID, internal: k.Own(),
+	}
 	if k.Scheme == kv.SchemeHash {
 		var prefix [kv.KeyspacePrefixBytes + kv.BucketBytes]byte // the first bucket's start key may omit the bucket
 		copy(prefix[:], d.Span.Start)
@@ -85,7 +93,8 @@ func (p *partitionRow) applyLiveness(up map[kv.NodeID]bool) {
 	}
 	switch {
 	case n <= len(p.Voters)/2:
-		p.Leader, p.Trouble = 0, fmt.Sprintf("no leader: %d of %d voters up", n, len(p.Voters))
+		p.Leader = 0
+		p.Trouble = fmt.Sprintf("no leader: %d of %d voters up", n, len(p.Voters))
 	case p.Leader == 0:
 		p.Trouble = "no leader"
 	case n < len(p.Voters):
@@ -99,7 +108,8 @@ func (s *survey) claimedLeaders() map[kv.PartitionID]kv.NodeID {
 	for _, m := range s.members {
 		for _, r := range m.activity.GetStatus().GetReplicas() {
 			if p := kv.PartitionID(r.GetPartition()); r.GetRole() == roleLeader && r.GetTerm() >= terms[p] {
-				leaders[p], terms[p] = m.ID, r.GetTerm()
+				leaders[p] = m.ID
+				terms[p] = r.GetTerm()
 			}
 		}
 	}
@@ -178,5 +188,6 @@ func (p *partitionRow) matches(word string) bool {
 		return slices.Contains(p.Voters, kv.NodeID(n)) || slices.Contains(p.Learners, kv.NodeID(n))
 	}
 	texts := []string{cmp.Or(p.Keyspace, "core"), p.Start, p.End, p.Trouble, p.Skew, p.SkewKey}
-	return word == strconv.FormatUint(uint64(p.ID), 10) || slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, word) })
+	return word == strconv.FormatUint(uint64(p.ID), 10) ||
+		slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, word) })
 }

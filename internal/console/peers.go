@@ -63,5 +63,6 @@ func (p *peers) close() {
 		known.idle.Stop()
 		_ = known.conn.Close() // fails only if already closed
 	}
-	p.byAddress, p.closed = nil, true
+	p.byAddress = nil
+	p.closed = true
 }

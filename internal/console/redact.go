@@ -28,14 +28,16 @@ func hide(texts ...*string) {
 func partitionsWithoutKeys(rows []partitionRow) []partitionRow {
 	return edited(rows, func(p *partitionRow) {
 		hide(&p.Start, &p.End, &p.SkewKey)
-		p.Trouble, p.Reason = redact.Text(p.Trouble), redact.Text(p.Reason)
+		p.Trouble = redact.Text(p.Trouble)
+		p.Reason = redact.Text(p.Reason)
 	})
 }
 
 // withoutKeys returns the overview for a viewer who may not see stored data, for the given reason.
 func (o overview) withoutKeys(why string) overview {
 	o.Hidden = why
-	o.Health.Sentence, o.Health.Details = redact.Text(o.Health.Sentence), redact.Texts(o.Health.Details)
+	o.Health.Sentence = redact.Text(o.Health.Sentence)
+	o.Health.Details = redact.Texts(o.Health.Details)
 	o.HotKeys = edited(o.HotKeys, func(k *hotKeyRow) { hide(&k.Key) })
 	o.Slow = edited(o.Slow, func(r *slowRow) { hide(&r.Key) })
 	o.Watchers.Rows = edited(o.Watchers.Rows, func(w *watcherRow) { hide(&w.Start, &w.End) })

@@ -63,7 +63,9 @@ func (c *Console) sampleSet(r heat.Resolution) *sampleSet {
 	})
 }
 
-func (c *Console) querySamples(ctx context.Context, n kv.NodeInfo, q *consolepb.SamplesRequest) (*consolepb.SamplesResponse, error) {
+func (c *Console) querySamples(
+	ctx context.Context, n kv.NodeInfo, q *consolepb.SamplesRequest,
+) (*consolepb.SamplesResponse, error) {
 	if same(n, c.node.Info()) {
 		return c.service.Samples(ctx, q)
 	}
@@ -75,7 +77,10 @@ func (c *Console) querySamples(ctx context.Context, n kv.NodeInfo, q *consolepb.
 }
 
 func newSampleSet(r heat.Resolution, unixNanos int64, keys keyPrinter) *sampleSet {
-	return &sampleSet{resolution: r, newest: r.Number(unixNanos), keys: keys, points: map[kv.KeyspaceID][]point{}, drawn: map[heatView]*heatMap{}}
+	return &sampleSet{
+		resolution: r, newest: r.Number(unixNanos), keys: keys,
+		points: map[kv.KeyspaceID][]point{}, drawn: map[heatView]*heatMap{},
+	}
 }
 
 // add adds the samples of a node that was queried at askedUnixNanos, correcting for any offset of
@@ -88,10 +93,14 @@ func (s *sampleSet) add(m *consolepb.SamplesResponse, askedUnixNanos int64) {
 		if column < 0 || column >= heat.Intervals {
 			continue
 		}
-		p := point{perSecond: float32(sample.GetPerSecond() / float64(len(sample.GetKeys()))), column: uint8(column), write: sample.GetWrite()}
+		p := point{
+			perSecond: float32(sample.GetPerSecond() / float64(len(sample.GetKeys()))),
+			column:    uint8(column), write: sample.GetWrite(),
+		}
 		for _, key := range sample.GetKeys() {
 			if k := s.keys.keyspace(kv.Key(key).Keyspace()); k.ID != 0 {
-				p.key, p.truncated = k.UserKey(key), len(key) >= heat.KeyBytesMax
+				p.key = k.UserKey(key)
+				p.truncated = len(key) >= heat.KeyBytesMax
 				s.points[k.ID] = append(s.points[k.ID], p)
 			}
 		}

@@ -39,7 +39,8 @@ type service struct {
 // Activity returns this node's status, request rates, slow requests, hot keys, watchers and
 // transactions. The response is cached for activityFresh.
 func (s *service) Activity(context.Context, *consolepb.ActivityRequest) (*consolepb.ActivityResponse, error) {
-	return s.activity.get(activityFresh, func(*consolepb.ActivityResponse) *consolepb.ActivityResponse { return s.inspect() }), nil
+	return s.activity.get(activityFresh,
+		func(*consolepb.ActivityResponse) *consolepb.ActivityResponse { return s.inspect() }), nil
 }
 
 func (s *service) inspect() *consolepb.ActivityResponse {
@@ -87,13 +88,18 @@ func (s *service) rates() (reads, writes float64) {
 // queryTransactions returns one response for each partition in leaders except the core. An entry is
 // nil if the partition did not respond.
 func (s *service) queryTransactions(ctx context.Context, leaders []kv.ReplicaStatus) []*kv.TransactionsAnswer {
-	leaders = slices.DeleteFunc(slices.Clone(leaders), func(r kv.ReplicaStatus) bool { return r.Partition == kv.SystemPartition })
+	leaders = slices.DeleteFunc(slices.Clone(leaders), func(r kv.ReplicaStatus) bool {
+		return r.Partition == kv.SystemPartition
+	})
 	answers := make([]*kv.TransactionsAnswer, len(leaders))
 	var group sync.WaitGroup
 	for first := range min(partitionQueriesMax, len(leaders)) {
 		group.Go(func() {
 			for i := first; i < len(leaders) && ctx.Err() == nil; i += partitionQueriesMax {
-				if a, err := s.node.Inspect(ctx, &kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: leaders[i].Partition}}); err == nil {
+				if a, err := s.node.Inspect(ctx,
+					&kv.AdminRequest{
+						Transactions: &kv.TransactionsQuery{Partition: leaders[i].Partition},
+					}); err == nil {
 					answers[i] = a.Transactions
 				}
 			}
@@ -140,7 +146,8 @@ func head[T any](list []T, n int) (first []T, more int) {
 // Samples returns the request keys that this node has sampled for the heat map.
 func (s *service) Samples(_ context.Context, q *consolepb.SamplesRequest) (*consolepb.SamplesResponse, error) {
 	if q.GetResolution() >= uint32(heat.Resolutions) {
-		return nil, wire.Status(kv.Errorf(kv.Invalid, "resolution %d: must be less than %d", q.GetResolution(), heat.Resolutions))
+		return nil, wire.Status(kv.Errorf(kv.Invalid, "resolution %d: must be less than %d",
+			q.GetResolution(), heat.Resolutions))
 	}
 	samples, now := s.node.Samples(heat.Resolution(q.GetResolution()), int(min(q.GetKeysMax(), heat.KeysMax)))
 	m := &consolepb.SamplesResponse{NowUnixNanos: now}
@@ -149,7 +156,8 @@ func (s *service) Samples(_ context.Context, q *consolepb.SamplesRequest) (*cons
 		for i, key := range sample.Keys {
 			keys[i] = []byte(key)
 		}
-		m.Samples = append(m.Samples, &consolepb.Sample{Number: sample.Number, Write: sample.Write, PerSecond: sample.PerSecond, Keys: keys})
+		m.Samples = append(m.Samples,
+			&consolepb.Sample{Number: sample.Number, Write: sample.Write, PerSecond: sample.PerSecond, Keys: keys})
 	}
 	return m, nil
 }
@@ -160,5 +168,7 @@ func (s *service) CoreState(ctx context.Context, _ *consolepb.CoreStateRequest) 
 	if err != nil {
 		return nil, wire.Status(kv.AsError(err))
 	}
-	return &consolepb.CoreStateResponse{Topology: wire.TopologyMessage(a.Topology), Events: wire.EventsMessage(a.Events)}, nil
+	return &consolepb.CoreStateResponse{
+		Topology: wire.TopologyMessage(a.Topology), Events: wire.EventsMessage(a.Events),
+	}, nil
 }

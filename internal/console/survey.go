@@ -64,25 +64,32 @@ func (c *Console) survey() *survey {
 	group.Go(func() { s.members = each(known, func(n kv.NodeInfo) member { return c.queryMember(ctx, n) }) })
 	var joined []member // nodes that this node does not know yet
 	if a := c.queryCore(ctx, known); a != nil {
-		s.status, s.topology = a.Status, a.Topology
+		s.status = a.Status
+		s.topology = a.Topology
 		if a.Events != nil {
 			s.events = a.Events.Events
 		}
 		unknown := slices.DeleteFunc(slices.Clone(a.Topology.Nodes), func(n kv.NodeInfo) bool {
-			return a.Status == nil || n.Replaced || slices.ContainsFunc(known, func(k kv.NodeInfo) bool { return same(k, n) })
+			return a.Status == nil || n.Replaced ||
+				slices.ContainsFunc(known, func(k kv.NodeInfo) bool { return same(k, n) })
 		})
 		joined = each(unknown, func(n kv.NodeInfo) member { return c.queryMember(ctx, n) })
 	}
 	group.Wait()
 	s.members = append(s.members, joined...)
-	slices.SortFunc(s.members, func(a, b member) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Address, b.Address)) })
+	slices.SortFunc(s.members, func(a, b member) int {
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Address, b.Address))
+	})
 	return s
 }
 
 // nodes returns the nodes that are expected to respond, including this node.
 func (c *Console) nodes() []kv.NodeInfo {
 	self := c.node.Info()
-	return append(slices.DeleteFunc(c.node.KnownNodes(), func(n kv.NodeInfo) bool { return n.Replaced || same(n, self) }), self)
+	return append(slices.DeleteFunc(c.node.KnownNodes(), func(n kv.NodeInfo) bool {
+		return n.Replaced ||
+			same(n, self)
+	}), self)
 }
 
 // same reports whether a and b are the same node. Nodes have no IDs before the cluster is formed,
@@ -108,7 +115,8 @@ func each[Q, A any](all []Q, ask func(Q) A) []A {
 func (c *Console) queryMember(ctx context.Context, n kv.NodeInfo) member {
 	m := member{NodeInfo: n}
 	a, err := c.queryActivity(ctx, n)
-	if m.older = status.Code(err) == codes.Unimplemented; m.older {
+	m.older = status.Code(err) == codes.Unimplemented
+	if m.older {
 		a, err = c.queryOlderNode(ctx, n)
 	}
 	switch id := kv.NodeID(a.GetStatus().GetInfo().GetId()); {
@@ -144,7 +152,8 @@ func (c *Console) queryOlderNode(ctx context.Context, n kv.NodeInfo) (*consolepb
 	if err != nil {
 		return nil, err
 	}
-	return &consolepb.ActivityResponse{Status: wire.NodeStatusMessage(a.Node), Replicas: int64(len(a.Node.Replicas))}, nil
+	return &consolepb.ActivityResponse{Status: wire.NodeStatusMessage(a.Node), Replicas: int64(len(a.Node.Replicas))},
+		nil
 }
 
 func (c *Console) queryAdmin(ctx context.Context, n kv.NodeInfo, q *kv.AdminRequest) (*kv.AdminResponse, error) {
@@ -173,11 +182,16 @@ func (c *Console) queryCore(ctx context.Context, known []kv.NodeInfo) *kv.AdminR
 }
 
 func (c *Console) queryLeader(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
-	requests := []*kv.AdminRequest{{Status: &kv.StatusQuery{}}, {Topology: &kv.TopologyQuery{Detail: true}}, {Events: &kv.EventsQuery{Limit: listedMax}}}
+	requests := []*kv.AdminRequest{
+		{Status: &kv.StatusQuery{}},
+		{Topology: &kv.TopologyQuery{Detail: true}},
+		{Events: &kv.EventsQuery{Limit: listedMax}},
+	}
 	answers := each(requests, func(q *kv.AdminRequest) kv.AdminResponse {
 		a, err := c.node.Inspect(ctx, q)
 		if kv.KindOf(err) == kv.NotLeader {
-			if i := slices.IndexFunc(known, func(n kv.NodeInfo) bool { return n.ID == kv.AsError(err).Leader }); i >= 0 {
+			if i := slices.IndexFunc(known,
+				func(n kv.NodeInfo) bool { return n.ID == kv.AsError(err).Leader }); i >= 0 {
 				a, err = c.queryAdmin(ctx, known[i], q)
 			}
 		}
@@ -215,9 +229,11 @@ func (c *Console) queryReplicas(ctx context.Context, known []kv.NodeInfo) *kv.Ad
 	}
 	for i := range a.Topology.Partitions {
 		p := &a.Topology.Partitions[i]
-		p.Keys, p.Bytes = sizes[p.Descriptor.Partition].Keys, sizes[p.Descriptor.Partition].Bytes
+		p.Keys = sizes[p.Descriptor.Partition].Keys
+		p.Bytes = sizes[p.Descriptor.Partition].Bytes
 	}
-	a.Topology.Stale, a.Topology.Age = true, own.Topology.Age
+	a.Topology.Stale = true
+	a.Topology.Age = own.Topology.Age
 	return a
 }
 

@@ -43,7 +43,8 @@ func (s *service) Trend(context.Context, *consolepb.TrendRequest) (*consolepb.Tr
 	for i := range points {
 		p := &points[i]
 		m.Points = append(m.Points, &consolepb.TrendPoint{
-			StartUnixNanos: p.Start, ElapsedNanos: int64(p.Elapsed), Requests: p.Requests[:], Latencies: p.Latencies[:], DiskBytes: p.DiskBytes,
+			StartUnixNanos: p.Start, ElapsedNanos: int64(p.Elapsed), Requests: p.Requests[:],
+			Latencies: p.Latencies[:], DiskBytes: p.DiskBytes,
 		})
 	}
 	return m, nil
@@ -93,17 +94,22 @@ func mergeTrends(answers []*consolepb.TrendResponse, asked time.Time) *trend {
 		for _, p := range slices.Backward(m.GetPoints()) {
 			start := time.Unix(0, p.GetStartUnixNanos()).Add(-ahead).Add(timerSlack)
 			if i := int(start.Sub(first) / interval); !start.Before(first) && i < next {
-				points[i], next = points[i].with(p), i
+				points[i] = points[i].with(p)
+				next = i
 			}
 		}
 	}
 	skipped := max(slices.IndexFunc(points, func(p *trendPoint) bool { return p != nil }), 0)
 	for _, p := range points {
 		if p != nil {
-			p.P50, p.P99 = float32(millis(p.latencies.Percentile(0.5))), float32(millis(p.latencies.Percentile(0.99)))
+			p.P50 = float32(millis(p.latencies.Percentile(0.5)))
+			p.P99 = float32(millis(p.latencies.Percentile(0.99)))
 		}
 	}
-	return &trend{Start: first.Add(time.Duration(skipped) * interval).UnixMilli(), Interval: millis(interval), Points: points[skipped:]}
+	return &trend{
+		Start:    first.Add(time.Duration(skipped) * interval).UnixMilli(),
+		Interval: millis(interval), Points: points[skipped:],
+	}
 }
 
 // timerSlack allows an interval to start slightly early, as it does while the clock is slewed.

@@ -26,7 +26,8 @@ func (s *service) addWatchers(m *consolepb.ActivityResponse) {
 	m.MoreWatchers = int64(untracked)
 	for i, w := range all {
 		if i < listedMax {
-			m.Watched = append(m.Watched, &consolepb.Watched{Start: w.Span.Start, End: w.Span.End, Watchers: int64(w.Watchers)})
+			m.Watched = append(m.Watched,
+				&consolepb.Watched{Start: w.Span.Start, End: w.Span.End, Watchers: int64(w.Watchers)})
 		} else {
 			m.MoreWatchers += int64(w.Watchers)
 		}
@@ -62,20 +63,24 @@ func (s *survey) watcherList(keys keyPrinter) (list watcherList) {
 	for _, m := range s.members {
 		list.More += m.activity.GetMoreWatchers()
 		for name, n := range m.activity.GetEtcdWatchers() {
-			if hasPort[name] = true; n > 0 {
+			hasPort[name] = true
+			if n > 0 {
 				add(watchedKeys{Keyspace: name, Shape: "etcd"}, m.ID, func(sum int64) int64 { return sum + n })
 			}
 		}
 		for _, w := range m.activity.GetWatched() {
 			// In a hash keyspace, the same watchers wait at every partition.
-			add(keys.watched(w.GetStart(), w.GetEnd()), m.ID, func(most int64) int64 { return max(most, w.GetWatchers()) })
+			add(keys.watched(w.GetStart(), w.GetEnd()), m.ID, func(most int64) int64 {
+				return max(most, w.GetWatchers())
+			})
 		}
 	}
 	maps.DeleteFunc(rows, func(w watchedKeys, _ watcherRow) bool {
 		return hasPort[w.Keyspace] && w.Shape != "etcd" // the ports' own requests on behalf of their watchers
 	})
 	for _, row := range slices.SortedFunc(maps.Values(rows), func(a, b watcherRow) int {
-		return cmp.Or(cmp.Compare(b.Watchers, a.Watchers), cmp.Compare(a.Keyspace, b.Keyspace), cmp.Compare(a.Start, b.Start), cmp.Compare(a.End, b.End))
+		return cmp.Or(cmp.Compare(b.Watchers, a.Watchers), cmp.Compare(a.Keyspace, b.Keyspace),
+			cmp.Compare(a.Start, b.Start), cmp.Compare(a.End, b.End))
 	}) {
 		if len(list.Rows) == listedMax {
 			list.More += row.Watchers

@@ -38,7 +38,8 @@ func newCertCA() *cobra.Command {
 		Short:   "Create the CA of a cluster; its ca.key gives full access to the cluster",
 		Args:    noArgs,
 	}
-	return issueCommand(c, certs.CALifetimeDefault, func(r certs.Request, _ []string) (*x509.Certificate, error) { return certs.MakeCA(r) })
+	return issueCommand(c, certs.CALifetimeDefault,
+		func(r certs.Request, _ []string) (*x509.Certificate, error) { return certs.MakeCA(r) })
 }
 
 func newCertNode() *cobra.Command {
@@ -66,7 +67,9 @@ func newCertClient() *cobra.Command {
 
 // signedIssueCommand is like issueCommand, and adds the --ca flag for a certificate that a CA
 // signs.
-func signedIssueCommand(c *cobra.Command, issue func(*certs.Authority, certs.Request, ...string) (*x509.Certificate, error)) *cobra.Command {
+func signedIssueCommand(
+	c *cobra.Command, issue func(*certs.Authority, certs.Request, ...string) (*x509.Certificate, error),
+) *cobra.Command {
 	dir := c.Flags().String("ca", "", "`directory` of the signing CA, as created by kvd cert ca")
 	return issueCommand(c, certs.LifetimeDefault, func(r certs.Request, args []string) (*x509.Certificate, error) {
 		if *dir == "" {
@@ -84,7 +87,9 @@ const day = 24 * time.Hour
 
 // issueCommand adds the flags and the run function of a command that issues one certificate. usual
 // is the default lifetime.
-func issueCommand(c *cobra.Command, usual time.Duration, issue func(certs.Request, []string) (*x509.Certificate, error)) *cobra.Command {
+func issueCommand(
+	c *cobra.Command, usual time.Duration, issue func(certs.Request, []string) (*x509.Certificate, error),
+) *cobra.Command {
 	var r certs.Request
 	c.Flags().StringVar(&r.Dir, "out", "", "`directory` to write the certificate and key to; created if it does not exist")
 	c.Flags().BoolVar(&r.Renew, "renew", false, "replace the certificate in the --out directory, and keep its key")
@@ -103,7 +108,8 @@ func issueCommand(c *cobra.Command, usual time.Duration, issue func(certs.Reques
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(c.OutOrStdout(), "%s: %s, valid until %s\n", r.Dir, describeCertificate(made), made.NotAfter.Format(time.RFC3339))
+		_, err = fmt.Fprintf(c.OutOrStdout(), "%s: %s, valid until %s\n", r.Dir,
+			describeCertificate(made), made.NotAfter.Format(time.RFC3339))
 		return err
 	}
 	return c

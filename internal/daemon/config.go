@@ -25,7 +25,10 @@ const (
 
 // clientEnvVars lists the KVD_ variables that belong to clients, and that the server ignores.
 // That includes KVD_CLUSTER_ID: a shell that exports it for kvcli must still be able to start new clusters.
-var clientEnvVars = []string{"KVD_TARGET", "KVD_CLUSTER_ID", "KVD_KEYSPACE", "KVD_TIMEOUT", "KVD_USER", "KVD_TOKEN", "KVD_TOKEN_FILE", "KVD_LOCK_TOKEN", "KVD_RESUME"}
+var clientEnvVars = []string{
+	"KVD_TARGET", "KVD_CLUSTER_ID", "KVD_KEYSPACE", "KVD_TIMEOUT", "KVD_USER", "KVD_TOKEN",
+	"KVD_TOKEN_FILE", "KVD_LOCK_TOKEN", "KVD_RESUME",
+}
 
 // serviceLink matches the variables that Kubernetes creates for a Service, and Docker for a link,
 // whose name starts with kvd. Examples are KVD_SERVICE_HOST=10.0.0.11 and
@@ -191,11 +194,13 @@ func fromEnvironment(environ []string) (values map[string]string, file string, e
 		key := strings.ReplaceAll(strings.ToLower(rest), "_", "-")
 		switch {
 		case key == configFlag:
-			if file = value; isBlank(value) {
+			file = value
+			if isBlank(value) {
 				err = errBlank
 			}
 		case settingOf(key) != nil:
-			values[key], err = value, settingOf(key).checkGiven(value)
+			values[key] = value
+			err = settingOf(key).checkGiven(value)
 		case !serviceLink.MatchString(e):
 			return nil, "", unknown(name, "the environment")
 		}
@@ -244,7 +249,10 @@ func (l *layers) build() (*config, error) {
 }
 
 func newConfig() *cobra.Command {
-	c := &cobra.Command{Use: "config", Example: "  kvd config print --data /var/lib/kvd", Short: "Show or check the settings that kvd start would use"}
+	c := &cobra.Command{
+		Use: "config", Example: "  kvd config print --data /var/lib/kvd",
+		Short: "Show or check the settings that kvd start would use",
+	}
 	c.AddCommand(newConfigPrint(), newConfigCheck())
 	return c
 }

@@ -29,7 +29,8 @@ func newConsole(h *host.Host, cfg *config) *console.Console {
 
 func applyConsoleData(c *config, v string) error {
 	c.consoleData = console.DataAccess(v)
-	if !slices.Contains([]console.DataAccess{console.DataAdmins, console.DataLocal, console.DataAll, console.DataOff}, c.consoleData) {
+	if !slices.Contains([]console.DataAccess{console.DataAdmins, console.DataLocal, console.DataAll, console.DataOff},
+		c.consoleData) {
 		return invalidValue("console-data", v, "must be admins, local, all or off")
 	}
 	return nil

@@ -44,7 +44,8 @@ func newDemo() *cobra.Command {
 			if o.nodes < 3 || o.nodes > 9 {
 				return kv.Errorf(kv.Invalid, "--nodes %d: must be 3 to 9, so that the cluster survives the loss of one node", o.nodes)
 			}
-			ctx, stop := signal.NotifyContext(c.Context(), append(stopSignals(), syscall.SIGPIPE)...) // catch the signals, so that the nodes are stopped
+			// Catch the signals, so that the nodes are stopped.
+			ctx, stop := signal.NotifyContext(c.Context(), append(stopSignals(), syscall.SIGPIPE)...)
 			defer stop()
 			return runDemo(ctx, o, c.OutOrStdout())
 		},
@@ -145,13 +146,15 @@ func (d *demo) keyspaces(ctx context.Context) error {
 
 // kvcli runs a kvcli command against the cluster and returns its standard output.
 func (d *demo) kvcli(ctx context.Context, args ...string) ([]byte, error) {
-	c := exec.CommandContext(ctx, d.tools.kvcli, append([]string{"--target", d.cluster.targets(), "-o", "json"}, args...)...)
+	c := exec.CommandContext(ctx, d.tools.kvcli,
+		append([]string{"--target", d.cluster.targets(), "-o", "json"}, args...)...)
 	child.EndWithParent(c, syscall.SIGKILL)
 	var talk strings.Builder
 	c.Stderr = &talk
 	out, err := c.Output()
 	if err != nil {
-		return out, kv.Errorf(kv.Internal, "kvcli %s: %v: %s", strings.Join(args, " "), err, strings.TrimSpace(talk.String()))
+		return out, kv.Errorf(kv.Internal, "kvcli %s: %v: %s", strings.Join(args, " "),
+			err, strings.TrimSpace(talk.String()))
 	}
 	for line := range strings.Lines(talk.String()) {
 		d.report("  %s", strings.TrimSpace(line)) // reports of skipped files

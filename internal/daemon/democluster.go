@@ -83,7 +83,8 @@ func (c *demoCluster) restart(ctx context.Context, n *demoNode) error {
 
 // launch starts the process of a node.
 func (c *demoCluster) launch(n *demoNode) error {
-	cmd := exec.Command(c.kvd, "start", "--data", filepath.Join(c.dir, n.name), "--listen", n.Address, "--admin-listen", "127.0.0.1:0", "--console-data", "local", "--join", c.targets())
+	cmd := exec.Command(c.kvd, "start", "--data", filepath.Join(c.dir, n.name), "--listen", n.Address,
+		"--admin-listen", "127.0.0.1:0", "--console-data", "local", "--join", c.targets())
 	// The nodes have small caches unless the user's environment says otherwise.
 	cmd.Env = slices.Concat([]string{"KVD_CACHE_BYTES=128MiB"}, os.Environ())
 	p, err := child.Start(cmd, child.Options{Log: filepath.Join(c.dir, n.name+".log"), Orphaned: syscall.SIGTERM})

@@ -155,7 +155,9 @@ func (d *demo) compare(ctx context.Context) error {
 
 // check compares the replicas of all partitions.
 func (d *demo) check(ctx context.Context) error {
-	for _, pair := range [][2]string{{"amber", "a resin"}, {"jade", "a stone"}, {"opal", "a stone"}, {"pearl", "no stone"}} {
+	for _, pair := range [][2]string{
+		{"amber", "a resin"}, {"jade", "a stone"}, {"opal", "a stone"}, {"pearl", "no stone"},
+	} {
 		if _, err := d.kvcli(ctx, "--keyspace", "names", "put", pair[0], pair[1]); err != nil {
 			return err
 		}

@@ -19,7 +19,12 @@ func init() {
 		setting{key: "etcd-root-password-file", example: "FILE", help: "if etcd's authentication is disabled in the keyspace of an etcd port, give the user root the password in this file and enable it, before the port serves", apply: setEtcdRootPassword},
 		duration("etcd-progress-interval", "10m", "interval between progress notifications to idle etcd watchers that request them", setEtcdProgress),
 		list("etcd-allow-origin", "ORIGIN", "web origin, such as https://example.com, whose pages may call etcd's JSON gateway, or * for all; may be repeated", addEtcdOrigin))
-	flagGroups = append(flagGroups, flagGroup{"etcd API", []string{"etcd-listen", "etcd-anonymous", "etcd-root-password-file", "etcd-progress-interval", "etcd-allow-origin"}})
+	flagGroups = append(flagGroups, flagGroup{
+		"etcd API",
+		[]string{
+			"etcd-listen", "etcd-anonymous", "etcd-root-password-file", "etcd-progress-interval", "etcd-allow-origin",
+		},
+	})
 }
 
 // etcdKeyspaceDefault is served if --etcd-listen names no keyspace.
@@ -43,7 +48,8 @@ func addEtcdPort(c *config, v string) error {
 			return nil
 		}
 	}
-	c.listeners = append(c.listeners, &etcdListener{options: port.Options{Keyspace: keyspace, Addresses: []string{address}}})
+	c.listeners = append(c.listeners,
+		&etcdListener{options: port.Options{Keyspace: keyspace, Addresses: []string{address}}})
 	return nil
 }
 
@@ -70,7 +76,8 @@ func setEtcdRootPassword(c *config, path string) error {
 	err = kv.Errorf(kv.Invalid, "the password protects only the ports of kvd start --etcd-listen, and there is none: add one, or remove the setting and run etcdctl auth enable")
 	for _, l := range c.listeners {
 		if l, ok := l.(*etcdListener); ok {
-			l.options.RootPassword, err = password, nil
+			l.options.RootPassword = password
+			err = nil
 		}
 	}
 	return err

@@ -99,7 +99,8 @@ func startEtcd(e *flags.Config) error {
 
 func moveOptions(e *flags.Config) takeover.Options {
 	return takeover.Options{
-		DataDir: e.DataDir, WALDir: e.WALDir, StoreDir: filepath.Join(e.DataDir, etcdStoreDir), Keyspace: flags.Keyspace, ServedV2: e.ServedV2,
+		DataDir: e.DataDir, WALDir: e.WALDir, StoreDir: filepath.Join(e.DataDir, etcdStoreDir),
+		Keyspace: flags.Keyspace, ServedV2: e.ServedV2,
 	}
 }
 

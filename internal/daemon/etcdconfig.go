@@ -64,12 +64,14 @@ func etcdConfig(e *flags.Config, environ []string) (*config, error) {
 		return nil, kv.Errorf(kv.Invalid, "cannot create the data directory %s: %v; choose another with --data-dir", e.DataDir, err)
 	}
 	private.Restrict(e.DataDir)
-	c.host.Replicas, c.host.EtcdMember = etcdReplicas, e.Name != ""
+	c.host.Replicas = etcdReplicas
+	c.host.EtcdMember = e.Name != ""
 	n := &c.host.Network
 	if n.Certs, err = openEtcdCerts(e, e.PeerTLS, slices.Concat(e.Cluster.Listen, e.Cluster.Advertise)); err != nil {
 		return nil, err
 	}
-	n.Insecure, n.AssumeSelf = n.Certs == nil, true
+	n.Insecure = n.Certs == nil
+	n.AssumeSelf = true
 	for _, u := range e.Cluster.Listen[1:] {
 		n.AlsoListen = append(n.AlsoListen, u.Address)
 	}
@@ -105,7 +107,8 @@ func etcdSettings(e *flags.Config) (map[string]string, error) {
 	return map[string]string{
 		"data": data, "listen": e.Cluster.Listen[0].Address, "advertise": advertise, "join": strings.Join(join, ","),
 		"certs": "", "insecure": "true", // etcdConfig replaces both
-		"etcd-listen": "", "log-level": e.Log.Level, "log-format": e.Log.Format, "slow-request": max(e.Log.SlowRequest, 1).String(),
+		"etcd-listen": "", "log-level": e.Log.Level, "log-format": e.Log.Format,
+		"slow-request": max(e.Log.SlowRequest, 1).String(),
 	}, nil
 }
 
@@ -147,15 +150,19 @@ func addEtcdServices(c *config, e *flags.Config) error {
 			Keyspace: s.Keyspace, Sockets: etcdSockets(s.Listen), Certs: folder, ScratchDir: c.host.Data,
 			Anonymous: true, AuthToken: e.Auth.Token, TokenTTL: e.Auth.TokenTTL, PasswordCost: e.Auth.BcryptCost,
 			Upkeep:  &port.Upkeep{QuotaBytes: e.QuotaBytes, Compaction: e.Compaction},
-			Origins: e.HTTP.Origins, Hosts: e.HTTP.Hosts, NoGateway: !e.HTTP.Gateway, AlarmsFailHealth: true, DisarmAlarms: true,
-			TxnOpsMax: e.Limits.TxnOpsMax, RequestBytesMax: e.Limits.RequestBytesMax, ProgressInterval: e.Limits.ProgressInterval,
-			KeepaliveInterval: e.Limits.KeepaliveInterval, KeepaliveTimeout: e.Limits.KeepaliveTimeout, KeepaliveMinTime: e.Limits.KeepaliveMinTime,
-			Name: e.Name, ClientURLs: flags.Texts(s.Advertise), PeerURLs: flags.Texts(e.Cluster.Advertise),
+			Origins: e.HTTP.Origins, Hosts: e.HTTP.Hosts, NoGateway: !e.HTTP.Gateway,
+			AlarmsFailHealth: true, DisarmAlarms: true,
+			TxnOpsMax: e.Limits.TxnOpsMax, RequestBytesMax: e.Limits.RequestBytesMax,
+			ProgressInterval:  e.Limits.ProgressInterval,
+			KeepaliveInterval: e.Limits.KeepaliveInterval, KeepaliveTimeout: e.Limits.KeepaliveTimeout,
+			KeepaliveMinTime: e.Limits.KeepaliveMinTime,
+			Name:             e.Name, ClientURLs: flags.Texts(s.Advertise), PeerURLs: flags.Texts(e.Cluster.Advertise),
 			StrictReconfig: e.Cluster.Strict, LearnersMax: e.Cluster.LearnersMax,
 		}
 		// Each keyspace has its own root, so only that of the first may manage the members.
 		if s.Keyspace == flags.Keyspace {
-			o.RootManages, o.Monitoring = true, etcdSockets(e.MetricsURLs)
+			o.RootManages = true
+			o.Monitoring = etcdSockets(e.MetricsURLs)
 		}
 		c.host.Limits.Ports += len(o.Sockets) + len(o.Monitoring)
 		c.listeners = append(c.listeners, &etcdListener{options: o})
@@ -171,7 +178,8 @@ func etcdSockets(urls []flags.URL) (all []port.Socket) {
 		if i < 0 || u.Network == "tcp" && strings.HasSuffix(u.Address, ":0") { // each port 0 is another port
 			i, all = len(all), append(all, port.Socket{Network: u.Network, Address: u.Address})
 		}
-		all[i].TLS, all[i].Plain = all[i].TLS || u.TLS, all[i].Plain || !u.TLS
+		all[i].TLS = all[i].TLS || u.TLS
+		all[i].Plain = all[i].Plain || !u.TLS
 	}
 	return all
 }

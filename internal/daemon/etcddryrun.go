@@ -34,7 +34,9 @@ const (
 
 // dryRunEtcd prints what a move of this member would meet, and fails if there is an obstacle.
 func dryRunEtcd(ctx context.Context, e *flags.Config, w io.Writer) error {
-	o := takeover.Options{DataDir: e.DataDir, WALDir: e.WALDir, StoreDir: filepath.Join(e.DataDir, etcdStoreDir), ServedV2: e.ServedV2}
+	o := takeover.Options{
+		DataDir: e.DataDir, WALDir: e.WALDir, StoreDir: filepath.Join(e.DataDir, etcdStoreDir), ServedV2: e.ServedV2,
+	}
 	s := &takeover.Survey{Obstacles: e.Refusals, Notes: e.Warnings}
 	s.Inspect(ctx, o, host.InCluster(o.StoreDir))
 	for _, i := range e.Ignored {
@@ -90,9 +92,11 @@ func surveySettings(s *takeover.Survey, e flags.Config) (storage host.Storage) {
 	if _, err := os.Stat(e.DataDir); err != nil || len(e.Cluster.Listen) == 0 || s.Block(e.Adopt(s.Own, s.Others)) {
 		return storage
 	}
-	e.ClientTLS, e.PeerTLS = nil, nil
+	e.ClientTLS = nil
+	e.PeerTLS = nil
 	c, err := etcdConfig(&e, os.Environ())
-	if s.Block(err); c != nil {
+	s.Block(err)
+	if c != nil {
 		storage = c.host.Storage
 	}
 	return storage
@@ -119,7 +123,8 @@ func surveyDisk(s *takeover.Survey, store string, o host.Storage) string {
 	free, size := host.DiskSpace(selfOrParent(store)) // some network filesystems report no size
 
 	segments := 2 * cmp.Or(o.LogSegmentBytes, wal.SegmentBytesDefault)
-	headroom := min(segments+2*cmp.Or(o.MemTableBytes, mvcc.MemTableBytesDefault)+min(size/100, 1<<30), size/4) // as in package host
+	// As in package host.
+	headroom := min(segments+2*cmp.Or(o.MemTableBytes, mvcc.MemTableBytesDefault)+min(size/100, 1<<30), size/4)
 	// The data may be in the log, and in both the input and the output of a compaction.
 	data := s.Bytes + s.Changes*moveBytesPerChange
 	needed := 2*data + min(data, cmp.Or(o.LogKeepBytes, host.LogKeepBytesDefault)) +

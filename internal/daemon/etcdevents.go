@@ -43,7 +43,8 @@ func (e *etcdEvents) Close() {
 
 func (e *etcdEvents) open(n listenerNode) {
 	ctx, cancel := context.WithCancel(context.Background())
-	e.cancel, n.log = cancel, n.log.Named("etcd")
+	e.cancel = cancel
+	n.log = n.log.Named("etcd")
 	e.group.Go(func() { e.logServing(ctx, n) })
 	e.group.Go(func() {
 		const askEvery = time.Second
@@ -53,7 +54,8 @@ func (e *etcdEvents) open(n listenerNode) {
 }
 
 func (e *etcdEvents) logServing(ctx context.Context, n listenerNode) {
-	if e.ports.await(ctx); ctx.Err() != nil {
+	e.ports.await(ctx)
+	if ctx.Err() != nil {
 		return
 	}
 	n.log.Info("published local member to cluster through raft")
@@ -77,20 +79,25 @@ func (e *etcdEvents) logPeers(ctx context.Context, n listenerNode) bool {
 		if address == "" {
 			return n.host.Admin(ctx, q)
 		}
-		return server.AdminDialer{Certs: e.config.host.Network.Dialer(), Connect: n.host.Route(certs.TCP)}.Ask(ctx, address, q)
+		return server.AdminDialer{
+			Certs: e.config.host.Network.Dialer(), Connect: n.host.Route(certs.TCP),
+		}.Ask(ctx, address, q)
 	}
 	self := n.host.Info().ID
 	listsSelf := func(address string) bool {
 		a, err := ask(address, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
-		return err == nil && a.Members != nil && slices.ContainsFunc(a.Members.Members, func(m kv.Member) bool { return m.ID == self })
+		return err == nil && a.Members != nil &&
+			slices.ContainsFunc(a.Members.Members, func(m kv.Member) bool { return m.ID == self })
 	}
 	for _, p := range n.host.KnownNodes() {
 		if p.ID == self || p.Replaced {
 			continue
 		}
 		a, err := ask(p.Address, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
-		if err == nil && a.Topology != nil && a.Topology.ClusterID == n.host.ClusterID() && (listsSelf(p.Address) || listsSelf("")) {
-			n.log.Info("established TCP streaming connection with remote peer", "remote-peer-id", fmt.Sprintf("%x", uint64(p.ID)))
+		if err == nil && a.Topology != nil && a.Topology.ClusterID == n.host.ClusterID() &&
+			(listsSelf(p.Address) || listsSelf("")) {
+			n.log.Info("established TCP streaming connection with remote peer",
+				"remote-peer-id", fmt.Sprintf("%x", uint64(p.ID)))
 			return true
 		}
 	}

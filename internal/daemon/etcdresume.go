@@ -31,7 +31,8 @@ func resumeMember(c *config, e *flags.Config, flag []string, move *takeover.Move
 		n.PeerDialer = folder.MixedDialer(list.Security)
 	}
 	if n.Certs != nil && list.ListensPlain() {
-		n.Insecure, n.PlainAt = true, list.PlainAt()
+		n.Insecure = true
+		n.PlainAt = list.PlainAt()
 	}
 	var imported []string
 	var others [][]string
@@ -62,7 +63,9 @@ func resumeMember(c *config, e *flags.Config, flag []string, move *takeover.Move
 	note := followMembers(c, list, dialOnly)
 	for _, l := range c.listeners {
 		if l, ok := l.(*etcdListener); ok {
-			if l.options.PeerURLs, l.options.KeepPeerURLs = urls, !replace; l.options.Keyspace == flags.Keyspace {
+			l.options.PeerURLs = urls
+			l.options.KeepPeerURLs = !replace
+			if l.options.Keyspace == flags.Keyspace {
 				l.options.OnMembers = note
 			}
 		}
@@ -86,10 +89,12 @@ func followMembers(c *config, list *peers.List, dialOnly *certs.Folder) func([]k
 			n.host.WatchCerts("dial", dialOnly)
 		}
 		scheme := "http://"
-		if log = n.log; n.host.HasCerts() {
+		log = n.log
+		if n.host.HasCerts() {
 			scheme = "https://"
 		}
-		if report(list.Started(n.host.Info().ID, scheme+n.host.Address())); next == nil {
+		report(list.Started(n.host.Info().ID, scheme+n.host.Address()))
+		if next == nil {
 			return nil
 		}
 		return next(ctx, n)

@@ -22,12 +22,21 @@ var flagGroups = []flagGroup{
 	{"General", []string{"data", "cluster-version-max", configFlag, "output", "help"}},
 	{"Network", []string{"listen", "advertise", "admin-listen", "join", "cluster-id"}},
 	{"Security", []string{"certs", "insecure", "http-hosts", "console-data"}},
-	{"Replication and placement", []string{"locality", "leaders", "prefer-leaders", "partition-size", "merge-after", "snapshot-bytes-per-second", "dead-after", "compare-interval", "support-duration"}},
+	{
+		"Replication and placement",
+		[]string{
+			"locality", "leaders", "prefer-leaders", "partition-size", "merge-after",
+			"snapshot-bytes-per-second", "dead-after", "compare-interval", "support-duration",
+		},
+	},
 	{"Reads and transactions", []string{"read-mode", "commit", "retention", "hold-max"}},
 	{"Request processing", []string{"loops", "requests-max", "request-bytes-max", "drain-timeout"}},
 	{"Memory", []string{memoryLimit, "cache-bytes", "memtable-bytes", "entry-cache-bytes", "gc-percent"}},
 	{"Disk", []string{"log-segment-bytes", "log-keep-bytes", "headroom-bytes", "reserve-bytes"}},
-	{"Logging and diagnostics", []string{"log-level", "log-format", "slow-request", "audit-log", "audit-log-bytes", "audit-reads", "dev"}},
+	{
+		"Logging and diagnostics",
+		[]string{"log-level", "log-format", "slow-request", "audit-log", "audit-log-bytes", "audit-reads", "dev"},
+	},
 }
 
 // printGroupedUsage prints the usage of a command that takes settings, with its flags grouped by

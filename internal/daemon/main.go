@@ -109,7 +109,8 @@ func errorMessage(err error) string {
 // noArgs rejects positional arguments with an error that points to the help.
 func noArgs(c *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return kv.Errorf(kv.Invalid, "%s takes no argument %q: see %s --help", c.CommandPath(), args[0], c.CommandPath())
+		return kv.Errorf(kv.Invalid, "%s takes no argument %q: see %s --help",
+			c.CommandPath(), args[0], c.CommandPath())
 	}
 	return nil
 }

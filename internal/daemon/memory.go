@@ -70,11 +70,15 @@ func (l *layers) deriveSizesOn(machine, heap int64) {
 	if limit == 0 || l.source[memoryLimit] == fromParent { // nothing has promised this memory to the node
 		memory, source = sizing.Unlimited(cmp.Or(memory, machine), origin.OnLoopback(l.values["listen"])), fromMachine
 	}
-	if heap = max(heap, heapPlanMin); heap < memory {
+	heap = max(heap, heapPlanMin)
+	if heap < memory {
 		memory, source = heap, fromHeap
 	}
 	c := sizing.Server(memory)
-	sizes := map[string]int64{"cache-bytes": c.Engine, "memtable-bytes": c.MemTable, "entry-cache-bytes": c.Entries, "log-segment-bytes": c.LogSegment}
+	sizes := map[string]int64{
+		"cache-bytes": c.Engine, "memtable-bytes": c.MemTable,
+		"entry-cache-bytes": c.Entries, "log-segment-bytes": c.LogSegment,
+	}
 	if limit > 0 {
 		sizes["request-bytes-max"] = min(max(sizing.Share(limit, 8), requestBytesMin), host.RequestBytesMaxDefault)
 	}
@@ -154,7 +158,8 @@ func tuneMemory(c *config, log hclog.Logger) {
 	if limit > 0 && limit < need {
 		s := &c.host.Storage
 		log.Warn(name+" is less than the node needs with full caches; raise it, or reduce the cache sizes", name, kv.FormatBytes(limit),
-			"takes", kv.FormatBytes(need), "cache-bytes", kv.FormatBytes(s.CacheBytes), "memtable-bytes", kv.FormatBytes(s.MemTableBytes), "entry-cache-bytes", kv.FormatBytes(s.EntryCacheBytes))
+			"takes", kv.FormatBytes(need), "cache-bytes", kv.FormatBytes(s.CacheBytes), "memtable-bytes",
+			kv.FormatBytes(s.MemTableBytes), "entry-cache-bytes", kv.FormatBytes(s.EntryCacheBytes))
 	}
 	limitCollector(c, c.memoryLimit)
 }

@@ -38,7 +38,8 @@ type recoverCommand struct {
 func newRecover() *cobra.Command {
 	r := &recoverCommand{}
 	all := &cobra.Command{
-		Use: "recover --data DIR", Short: "Recover the remaining data after the loss of a majority", Long: recoverHelp, Args: noArgs, RunE: r.withSurvivors(r.all),
+		Use: "recover --data DIR", Short: "Recover the remaining data after the loss of a majority",
+		Long: recoverHelp, Args: noArgs, RunE: r.withSurvivors(r.all),
 		Example: "  kvd recover --data /var/lib/kvd\n  kvd recover --data /var/lib/kvd --confirm CLUSTER",
 	}
 	describe := &cobra.Command{
@@ -50,7 +51,8 @@ func newRecover() *cobra.Command {
 		Example: "  kvd recover plan a.store b.store --out recovery.plan",
 	}
 	apply := &cobra.Command{
-		Use: "apply PLAN --data DIR", Short: "Step 3, on each surviving node: apply the plan", RunE: r.withSurvivors(r.apply),
+		Use: "apply PLAN --data DIR", Short: "Step 3, on each surviving node: apply the plan",
+		RunE:    r.withSurvivors(r.apply),
 		Example: "  kvd recover apply recovery.plan --data /var/lib/kvd --confirm CLUSTER",
 	}
 	for _, c := range []*cobra.Command{all, describe, apply} {
@@ -73,7 +75,9 @@ func newRecover() *cobra.Command {
 
 // withSurvivors returns a run function that opens and locks all --data directories, and then runs
 // step.
-func (r *recoverCommand) withSurvivors(step func(*cobra.Command, []string, []*host.Survivor) error) func(*cobra.Command, []string) error {
+func (r *recoverCommand) withSurvivors(
+	step func(*cobra.Command, []string, []*host.Survivor) error,
+) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		if len(r.data) == 0 {
 			return kv.Errorf(kv.Invalid, "--data is missing: see %s --help", c.CommandPath())
@@ -170,7 +174,8 @@ func (r *recoverCommand) plan(c *cobra.Command, files []string) error {
 func (r *recoverCommand) makePlan(c *cobra.Command, stores []*recovery.Description) (*recovery.Plan, error) {
 	const marginMax = 24 * time.Hour
 	if r.clockMargin < recovery.ClockMarginDefault || r.clockMargin > marginMax {
-		return nil, kv.Errorf(kv.Invalid, "--clock-margin is %v: must be from %v to %v", r.clockMargin, recovery.ClockMarginDefault, marginMax)
+		return nil, kv.Errorf(kv.Invalid, "--clock-margin is %v: must be from %v to %v",
+			r.clockMargin, recovery.ClockMarginDefault, marginMax)
 	}
 	plan, err := recovery.Make(stores, r.clockMargin)
 	if err != nil || plan.Needed() {
@@ -194,7 +199,8 @@ func (r *recoverCommand) apply(c *cobra.Command, files []string, survivors []*ho
 func (r *recoverCommand) checkLost(ctx context.Context, plan *recovery.Plan) error {
 	dir := r.certs
 	if fromEnv, set := os.LookupEnv("KVD_CERTS"); set && dir == "" {
-		if dir = fromEnv; isBlank(dir) {
+		dir = fromEnv
+		if isBlank(dir) {
 			return kv.Errorf(kv.Invalid, "KVD_CERTS in the environment: %v", errBlank)
 		}
 	}
@@ -217,7 +223,8 @@ func (r *recoverCommand) applyPlan(c *cobra.Command, plan *recovery.Plan, surviv
 		return err
 	}
 	id, out := fmt.Sprintf("%016x", plan.Cluster), c.OutOrStdout()
-	if r.confirm != "" && r.confirm != id && r.confirm != fmt.Sprint(plan.Cluster) { // kvcli status prints the ID in decimal
+	// kvcli status prints the ID in decimal.
+	if r.confirm != "" && r.confirm != id && r.confirm != fmt.Sprint(plan.Cluster) {
 		return kv.Errorf(kv.Denied, "--confirm is %q, but this is cluster %s: nothing was changed; check that these are the right directories", r.confirm, kv.DescribeCluster(plan.Cluster))
 	}
 	printPlan(out, plan)

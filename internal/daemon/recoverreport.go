@@ -42,7 +42,8 @@ func printPlan(w io.Writer, plan *recovery.Plan) {
 		count[p.Action]++
 		if d := &p.Descriptor; p.Action != recovery.Keep {
 			k := keyspaces[d.Keyspace]
-			fmt.Fprintf(table, "%d\t%s\t%s\t%d\t%s\t%s\n", d.Partition, k.Name, keyRange(k, d.Span), d.Replicas[0].Node, newestKept(p), mayBeMissing(p))
+			fmt.Fprintf(table, "%d\t%s\t%s\t%d\t%s\t%s\n", d.Partition, k.Name, keyRange(k, d.Span),
+				d.Replicas[0].Node, newestKept(p), mayBeMissing(p))
 		}
 	}
 	_ = table.Flush()
@@ -92,7 +93,8 @@ func printWarnings(w io.Writer, plan *recovery.Plan, keyspaces map[kv.KeyspaceID
 			}
 		}
 		if p.Damage != "" && p.Action != recovery.Keep {
-			warn("Partition %d is recovered from a damaged replica: %s.", p.Descriptor.Partition, strconv.Quote(p.Damage))
+			warn("Partition %d is recovered from a damaged replica: %s.",
+				p.Descriptor.Partition, strconv.Quote(p.Damage))
 		}
 	}
 }

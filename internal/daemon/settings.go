@@ -78,18 +78,22 @@ var settings = []setting{
 		return nil
 	}),
 	{key: "console-data", def: string(console.DataAdmins), example: "WHO", help: "which viewers of the console see stored keys, values and locks: admins (who log in over HTTPS), local (also viewers on this machine over plain HTTP), all or off", apply: applyConsoleData},
-	text("log-format", "text", "FORMAT", "format of log messages: text or json", func(c *config) *string { return &c.logFormat }),
+	text("log-format", "text", "FORMAT", "format of log messages: text or json",
+		func(c *config) *string { return &c.logFormat }),
 	text("log-level", "info", "LEVEL", "minimum level of log messages: trace, debug, info, warn or error", func(c *config) *string { return &c.logLevel }),
 	flag("dev", "has no effect, because gRPC reflection is always on", func(c *config) *bool { return &c.dev }),
-	number("requests-max", host.RequestsMaxDefault, "maximum number of in-flight requests on this node", func(c *config, n int64) { c.host.Limits.RequestsMax = int(n) }),
-	size("request-bytes-max", host.RequestBytesMaxDefault, "maximum total size of in-flight writes on this node", func(c *config, n int64) { c.host.Limits.RequestBytesMax = n }),
+	number("requests-max", host.RequestsMaxDefault, "maximum number of in-flight requests on this node",
+		func(c *config, n int64) { c.host.Limits.RequestsMax = int(n) }),
+	size("request-bytes-max", host.RequestBytesMaxDefault, "maximum total size of in-flight writes on this node",
+		func(c *config, n int64) { c.host.Limits.RequestBytesMax = n }),
 	sizeOrOff("partition-size", core.PartitionBytesDefault, "size above which a partition is split automatically, at least 64KiB; \"off\" allows only manual splits. Unless this is set, a partition that every node stores may grow to 4GiB. The value on the core's leader applies", func(c *config, n int64) { c.host.Timing.Core.PartitionBytes = n }),
 	sizeOrOff("snapshot-bytes-per-second", host.SnapshotBytesPerSecondDefault, "rate limit for sending replica snapshots to other nodes; \"off\" removes the limit", func(c *config, n int64) { c.host.Limits.SnapshotBytesPerSecond = n }),
 	size("cache-bytes", 0, "size of the storage engine's caches of blocks and newest versions; 0, the default, lets it grow with the data, up to a size that is derived from the memory", func(c *config, n int64) { c.host.Storage.CacheBytes = n }),
 	size("memtable-bytes", 0, "size of a memtable, in which the storage engine buffers writes before it flushes them to disk; 0, the default, lets it grow with the data, up to a size that is derived from the memory", func(c *config, n int64) { c.host.Storage.MemTableBytes = n }),
 	size("entry-cache-bytes", host.EntryCacheBytesDefault, "maximum size of the in-memory cache of write-ahead log entries that are still to be applied or replicated", func(c *config, n int64) { c.host.Storage.EntryCacheBytes = n }),
 	size("log-keep-bytes", host.LogKeepBytesDefault, "size of the write-ahead log that triggers a flush of the storage engine, so that the log can be truncated", func(c *config, n int64) { c.host.Storage.LogKeepBytes = n }),
-	size("log-segment-bytes", 64<<20, "size of one segment file of the write-ahead log", func(c *config, n int64) { c.host.Storage.LogSegmentBytes = n }),
+	size("log-segment-bytes", 64<<20, "size of one segment file of the write-ahead log",
+		func(c *config, n int64) { c.host.Storage.LogSegmentBytes = n }),
 	size("reserve-bytes", host.ReserveBytesDefault, "size of a reserve file that is deleted to free space when the disk is full", func(c *config, n int64) { c.host.Storage.ReserveBytes = n }),
 	sizeOrOff("headroom-bytes", 0, "free disk space below which writes that add data are rejected; 0, the default, derives it from the sizes of the disk, log segments and memtables; \"off\" disables the check", func(c *config, n int64) { c.host.Storage.HeadroomBytes = n }),
 	duration("support-duration", "", "how long a node promises another not to elect new leaders, which bounds leader leases and delays failover; fixed for the whole cluster at its first start", func(c *config, d time.Duration) { c.host.Timing.Support = d }),
@@ -128,7 +132,8 @@ func text(key, def, example, help string, field func(*config) *string) setting {
 func list(key, example, help string, add func(*config, string) error) setting {
 	return setting{key: key, example: example, help: help, isList: true, apply: func(c *config, v string) error {
 		for part := range strings.SplitSeq(v, ",") {
-			if part = strings.TrimSpace(part); part != "" {
+			part = strings.TrimSpace(part)
+			if part != "" {
 				if err := add(c, part); err != nil {
 					return err
 				}
@@ -150,7 +155,9 @@ func flag(key, help string, field func(*config) *bool) setting {
 }
 
 func number(key string, def int64, help string, set func(*config, int64)) setting {
-	return setting{key: key, def: strconv.FormatInt(def, 10), example: "N", help: help, apply: func(c *config, v string) error {
+	return setting{key: key, def: strconv.FormatInt(def, 10), example: "N", help: help, apply: func(
+		c *config, v string,
+	) error {
 		n, err := strconv.ParseInt(v, 10, 64)
 		if err != nil || n < 0 {
 			return invalidValue(key, v, "must be 0 or a positive number")
@@ -161,7 +168,9 @@ func number(key string, def int64, help string, set func(*config, int64)) settin
 }
 
 func size(key string, def int64, help string, set func(*config, int64)) setting {
-	return setting{key: key, def: kv.FormatBytes(def), example: "BYTES", help: help, apply: func(c *config, v string) error {
+	return setting{key: key, def: kv.FormatBytes(def), example: "BYTES", help: help, apply: func(
+		c *config, v string,
+	) error {
 		n, err := units.ParseBytes(v)
 		if err != nil {
 			return invalidValue(key, v, "must be a number of bytes, optionally with a unit, like 4GB or 64MiB")
@@ -224,7 +233,8 @@ func applyClusterID(c *config, v string) error {
 func applyJoin(c *config, v string) error {
 	c.host.Join = nil
 	for a := range strings.SplitSeq(v, ",") {
-		if a = strings.TrimSpace(a); a != "" {
+		a = strings.TrimSpace(a)
+		if a != "" {
 			c.host.Join = append(c.host.Join, a)
 		}
 	}

@@ -104,8 +104,12 @@ func start(cfg *config, out *logWriter) error {
 		return err
 	}
 	defer cfg.listeners.close()
-	n := &process{signals: signals, out: out, log: log, listeners: cfg.listeners, prepare: cfg.prepare, asEtcd: cfg.asEtcd, drainTimeout: cmp.Or(cfg.host.Timing.Drain, host.DrainDefault)}
-	cfg.host.Log, cfg.host.Timing.Wall = log, testWallClock(cfg.host.Data)
+	n := &process{
+		signals: signals, out: out, log: log, listeners: cfg.listeners, prepare: cfg.prepare,
+		asEtcd: cfg.asEtcd, drainTimeout: cmp.Or(cfg.host.Timing.Drain, host.DrainDefault),
+	}
+	cfg.host.Log = log
+	cfg.host.Timing.Wall = testWallClock(cfg.host.Data)
 	var err error
 	n.node, err = assembly.Open(assembly.Options{
 		Host: cfg.host, Server: server.Options{Hosts: cfg.httpHosts},
@@ -184,13 +188,16 @@ func (p *process) run() error {
 			_ = p.close() // the startup error is the one to report
 			return err
 		}
-		fmt.Fprintln(p.out, child.Ready{Address: p.host.Address(), Admin: p.host.AdminAddress(), Node: p.host.Info().ID}.String()+p.listeners.ready())
+		fmt.Fprintln(p.out,
+			child.Ready{Address: p.host.Address(), Admin: p.host.AdminAddress(), Node: p.host.Info().ID}.String()+
+				p.listeners.ready())
 		p.notify.ready()
 		return p.serve(removed)
 	case err := <-removed:
 		cancel()
 		<-started
-		if _ = p.close(); p.asEtcd {
+		_ = p.close()
+		if p.asEtcd {
 			p.logRemoval(err)
 			return nil
 		}

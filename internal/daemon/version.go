@@ -32,7 +32,8 @@ func currentVersion() versionInfo {
 		b.Commit += release.ModifiedSuffix
 	}
 	return versionInfo{
-		Version: b.Version, Commit: cmp.Or(b.Commit, "unknown"), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
+		Version: b.Version, Commit: cmp.Or(b.Commit, "unknown"), Go: runtime.Version(),
+		Platform:      runtime.GOOS + "/" + runtime.GOARCH,
 		StorageFormat: host.StoreFormat, Protocol: host.PeerProtocol, Oldest: kv.VersionFloor,
 	}
 }
@@ -42,7 +43,9 @@ func buildInfo() prometheus.Collector {
 	v := currentVersion()
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "kvd_build_info", Help: "Always 1. The labels identify the running build.",
-		ConstLabels: prometheus.Labels{"version": v.Version, "commit": v.Commit, "go": v.Go, "protocol": strconv.Itoa(v.Protocol)},
+		ConstLabels: prometheus.Labels{
+			"version": v.Version, "commit": v.Commit, "go": v.Go, "protocol": strconv.Itoa(v.Protocol),
+		},
 	}, func() float64 { return 1 })
 }
 

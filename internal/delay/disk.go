@@ -43,7 +43,8 @@ type Disk struct {
 // Begin records the start of a write. allowance is the time that a write of this size is expected
 // to take; it is subtracted from the measured latency.
 func (d *Disk) Begin(now kv.Instant, allowance time.Duration) {
-	d.writing, d.from = true, now.Add(allowance)
+	d.writing = true
+	d.from = now.Add(allowance)
 }
 
 // End records the end of the write in flight.
@@ -54,7 +55,8 @@ func (d *Disk) End(now kv.Instant, synced bool) {
 		d.stalls.Add(now, took)
 	}
 	if synced {
-		d.syncs[d.next], d.next = took, (d.next+1)%medianOf
+		d.syncs[d.next] = took
+		d.next = (d.next + 1) % medianOf
 	}
 }
 

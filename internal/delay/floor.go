@@ -31,7 +31,8 @@ func (f *Floor) Add(now kv.Instant, d time.Duration) {
 		*f = Floor{previous: f.current, full: true}
 	}
 	if f.samples == 0 {
-		f.current, f.since = d, now
+		f.current = d
+		f.since = now
 	}
 	f.current = min(f.current, d)
 	f.samples++

@@ -67,7 +67,8 @@ func prose(text string) []string {
 	var lines []string
 	fenced := false
 	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line, "```") {
+		line = strings.TrimSpace(line)
+		if strings.HasPrefix(line, "```") {
 			fenced = !fenced
 		} else if !fenced {
 			lines = append(lines, line)

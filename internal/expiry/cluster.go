@@ -25,7 +25,9 @@ type cluster struct {
 // Times returns the local clock, and the router's observed and estimated timestamps.
 func (c cluster) Times() sweep.Times {
 	observed, _ := c.options.Router.Observed()
-	return sweep.Times{Clock: kv.Instant(time.Since(c.started)), Observed: observed, Present: c.options.Router.Present()}
+	return sweep.Times{
+		Clock: kv.Instant(time.Since(c.started)), Observed: observed, Present: c.options.Router.Present(),
+	}
 }
 
 // Draw obtains a fresh timestamp from the oracle by reading key.
@@ -78,7 +80,10 @@ func (c cluster) Versions(keys []kv.Key) (all []kv.Timestamp, first *kv.Error) {
 		calls := make([]*router.ClientCall, len(part))
 		for i, k := range part {
 			calls[i] = c.options.Router.NewCall()
-			calls[i].Op = routing.Op{Key: k, Request: kv.Request{Scan: &kv.Scan{Span: kv.Span{Start: k, End: k.Next()}, KeysOnly: true, Keys: 1}}}
+			calls[i].Op = routing.Op{
+				Key:     k,
+				Request: kv.Request{Scan: &kv.Scan{Span: kv.Span{Start: k, End: k.Next()}, KeysOnly: true, Keys: 1}},
+			}
 			calls[i].Start(ctx)
 		}
 		for _, call := range calls {
@@ -94,7 +99,8 @@ func (c cluster) Versions(keys []kv.Key) (all []kv.Timestamp, first *kv.Error) {
 			}
 			call.Release()
 		}
-		if cancel(); first != nil {
+		cancel()
+		if first != nil {
 			return nil, first
 		}
 	}

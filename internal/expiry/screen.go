@@ -91,7 +91,8 @@ func (s *Sweeper) reviewTime(ctx context.Context, present kv.Timestamp) *kv.Erro
 	}
 	var index kv.Keyspace
 	if _, doubted := clock.InDoubt(); doubted || doubt != nil {
-		if index, err = s.options.Router.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry); err != nil && err.Kind != kv.NotFound {
+		if index, err = s.options.Router.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry); err != nil &&
+			err.Kind != kv.NotFound {
 			return err
 		}
 	}

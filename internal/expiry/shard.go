@@ -84,7 +84,8 @@ func (x *shard) prune(c cluster, index kv.Keyspace, next *[]byte) {
 	if x.pruning.TryLock() {
 		defer x.pruning.Unlock()
 		x.pruner.Next = *next
-		c.options.Router.ReportRetry("pruning the index of expiring keys", x.pruner.Prune(c, index, x.No, int(x.added.Swap(0))))
+		c.options.Router.ReportRetry("pruning the index of expiring keys",
+			x.pruner.Prune(c, index, x.No, int(x.added.Swap(0))))
 		*next = x.pruner.Next
 	}
 }

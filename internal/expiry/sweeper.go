@@ -48,7 +48,9 @@ func Start(o Options) *Sweeper {
 	s := &Sweeper{options: o, metrics: newMetrics(), started: time.Now()}
 	for i := range s.shards {
 		x := &s.shards[i]
-		x.No, x.busy, x.log = uint8(i), make(chan struct{}, 1), o.Log
+		x.No = uint8(i)
+		x.busy = make(chan struct{}, 1)
+		x.log = o.Log
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
@@ -99,7 +101,8 @@ func (s *Sweeper) run(ctx context.Context) {
 		}
 		if rounds%refreshRounds == 0 {
 			led = nil
-			if index = s.index(ctx); index.ID != 0 {
+			index = s.index(ctx)
+			if index.ID != 0 {
 				led = s.led(index)
 			} else {
 				for i := range s.shards {

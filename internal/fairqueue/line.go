@@ -47,7 +47,8 @@ func (l *Line[T]) Admit(items []T) []T {
 		if l.partitions == nil {
 			l.partitions = map[kv.PartitionID]bool{}
 		}
-		l.held, l.partitions[p] = append(l.held, x), p != 0
+		l.held = append(l.held, x)
+		l.partitions[p] = p != 0
 		l.bytes += l.Size(x)
 	}
 	clear(items[len(ready):])
@@ -73,7 +74,9 @@ func (l *Line[T]) Finish() []T {
 	waiting := l.held[1:]
 	clear(l.held[:1])
 	clear(l.partitions)
-	l.held, l.bytes, l.started = nil, 0, false
+	l.held = nil
+	l.bytes = 0
+	l.started = false
 	return l.Admit(waiting)
 }
 

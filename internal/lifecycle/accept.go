@@ -88,7 +88,8 @@ func (p *Process) checkFounders(founders []kv.NodeInfo) error {
 		}
 		if i < 0 {
 			if !answered {
-				return kv.Errorf(kv.Unavailable, "the node at %s has not received a response from %s yet", p.Address, address)
+				return kv.Errorf(kv.Unavailable, "the node at %s has not received a response from %s yet",
+					p.Address, address)
 			}
 			return kv.Errorf(kv.Denied, "the node at %s lists %s in --join, which is not among the founders; start all nodes with the same --join", p.Address, address)
 		}

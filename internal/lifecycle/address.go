@@ -27,7 +27,8 @@ const (
 
 // NoteRegistry takes a new registry from the core, and this node's own entry. SaveRegistry must follow.
 func (p *Process) NoteRegistry(self kv.NodeInfo, nodes []kv.NodeInfo) {
-	p.registry, p.replaced = nodes, self.Replaced
+	p.registry = nodes
+	p.replaced = self.Replaced
 	p.Machine.Witness(func(s *witness.State) { s.Retain(nodes) })
 }
 
@@ -42,7 +43,10 @@ func (p *Process) SaveRegistry(t Task) {
 	for p.registryChanged {
 		p.registryChanged = false
 		registry, peers := p.registry, p.Addresses.WithAnnounced(p.registry)
-		err := t.UpdateStore(func(s *Store) { s.Peers, s.Address = peers, cmp.Or(AddressIn(registry, s.Node), s.Address) })
+		err := t.UpdateStore(func(s *Store) {
+			s.Peers = peers
+			s.Address = cmp.Or(AddressIn(registry, s.Node), s.Address)
+		})
 		if err != nil {
 			p.RareLog.Error("failed to save the node registry", "error", err)
 		}

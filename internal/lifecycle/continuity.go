@@ -49,7 +49,9 @@ type continuity struct {
 
 // beginRun durably starts a run at the end of the recovered log, and returns the replicas that the
 // directory has given up.
-func (p *Process) beginRun(t Task, end uint64, held map[kv.PartitionID]kv.ReplicaID) (outdated map[kv.PartitionID]kv.ReplicaID, err error) {
+func (p *Process) beginRun(
+	t Task, end uint64, held map[kv.PartitionID]kv.ReplicaID,
+) (outdated map[kv.PartitionID]kv.ReplicaID, err error) {
 	p.continuity.startedWith = *p.Machine.Store()
 	alone := servesAlone(p.Machine.Store()) && !p.isRolledBack()
 	p.Machine.Witness(func(s *witness.State) {
@@ -117,7 +119,10 @@ func (p *Process) RolledBack(by kv.NodeID) {
 // markRolledBack makes the next run give up the directory's replicas.
 func (p *Process) markRolledBack(by kv.NodeID) {
 	known := false
-	p.Machine.Witness(func(s *witness.State) { known, s.RolledBack = s.RolledBack, true })
+	p.Machine.Witness(func(s *witness.State) {
+		known = s.RolledBack
+		s.RolledBack = true
+	})
 	if !known {
 		p.RareLog.Error("this data directory is an old copy, because another node remembers log records that it lacks; its replicas stop for good and are rebuilt from other nodes. "+
 			"If the newer directory still exists, start this node on it instead. If most nodes were rolled back, see kvd recover", "data", p.Data, "witness", by)
@@ -170,7 +175,8 @@ func (p *Process) Progress(end uint64) (m *node.Progress, serves bool) {
 	p.Machine.Witness(func(s *witness.State) {
 		began = serves && s.Serve()
 		if run := s.Own.Current(); began || end > s.Own.End {
-			s.Own.End, m = end, &node.Progress{Run: run.ID, End: end, Served: run.Served}
+			s.Own.End = end
+			m = &node.Progress{Run: run.ID, End: end, Served: run.Served}
 		}
 	})
 	if began {

@@ -53,7 +53,9 @@ func (p *Process) Screen(peer Peer) error {
 // knowsNamesake reports whether this node knows another store by a peer's ID. A node that has just started
 // publishes an old registry until it has applied its log, so the registry from before the start counts too.
 func (p *Process) knowsNamesake(peer Peer) bool {
-	return peer.Nonce != 0 && (isNamesake(p.Machine.Store(), peer.Node, peer.Nonce) || isNamesake(&p.continuity.startedWith, peer.Node, peer.Nonce))
+	return peer.Nonce != 0 &&
+		(isNamesake(p.Machine.Store(), peer.Node, peer.Nonce) ||
+			isNamesake(&p.continuity.startedWith, peer.Node, peer.Nonce))
 }
 
 // opposes reports whether a survey has found a peer on the other side of a fork.
@@ -67,7 +69,8 @@ func (c *continuity) opposes(peer kv.NodeID) bool {
 // and its refusal can precede every survey. The task's calls must take the route of the refused link.
 func (p *Process) CheckWitness(t Task, peer kv.NodeID, address string) error {
 	// The next refusal repeats a call that fails.
-	reply, _ := t.Hello(Call{Address: address, Timeout: aloneSurveyTimeout}, &peerpb.HelloRequest{From: p.introduce(nil)})
+	reply, _ := t.Hello(Call{Address: address, Timeout: aloneSurveyTimeout},
+		&peerpb.HelloRequest{From: p.introduce(nil)})
 	in := reply.GetFrom()
 	p.noteAddresses(in, reply.GetOthers())
 	// A node that has been contradicted withholds its history while it exits.
@@ -118,7 +121,10 @@ func (p *Process) recordSides(s *survey) {
 		c.sides[r.id()] = false
 		if _, known := c.copies[r.id()]; !known && slices.Contains(s.ruling.Copies, r.statement) {
 			p.RareLog.Error("refusing a node whose data directory is an old copy that has served; it may hold writes of its own", "node", r.id(), "address", r.GetAddress())
-			c.copies[r.id()] = &kv.JoinCluster{Address: r.GetAddress(), Nonce: r.GetNonce(), Cluster: s.store.Cluster, Node: r.id(), Contradiction: servedCopy(r.id())}
+			c.copies[r.id()] = &kv.JoinCluster{
+				Address: r.GetAddress(), Nonce: r.GetNonce(), Cluster: s.store.Cluster,
+				Node: r.id(), Contradiction: servedCopy(r.id()),
+			}
 		}
 	}
 	for _, r := range s.agreeing() {

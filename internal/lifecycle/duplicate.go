@@ -63,7 +63,8 @@ func (p *Process) checkTwins(t Task, s *survey) (waits string, err error) {
 	for _, twin := range s.twins {
 		if twin.statement != nil && own.ServedBeyond(twin.statement.State.Own) {
 			// If both have served, only witnesses can decide, and only within a branch.
-			if theirs := twin.statement.State.Own; !theirs.ServedBeyond(own) || theirs.Branch == own.Branch && !s.self.Alone {
+			if theirs := twin.statement.State.Own; !theirs.ServedBeyond(own) ||
+				theirs.Branch == own.Branch && !s.self.Alone {
 				waits = "waiting until the process at " + twin.GetAddress() + " exits, because it runs on an old copy of this node's data directory"
 				continue
 			}
@@ -79,7 +80,8 @@ func (p *Process) checkTwins(t Task, s *survey) (waits string, err error) {
 func (p *Process) yieldToTwin(s *survey) error {
 	own := s.self.State.Own
 	for _, twin := range s.twins {
-		if twin.statement != nil && twin.statement.State.Own.ServedBeyond(own) && !own.ServedBeyond(twin.statement.State.Own) {
+		if twin.statement != nil && twin.statement.State.Own.ServedBeyond(own) &&
+			!own.ServedBeyond(twin.statement.State.Own) {
 			return duplicateError(s.store.Node, p.Address, twin.GetAddress())
 		}
 	}

@@ -21,7 +21,9 @@ func isForeign(s *Store, in *introduction) bool {
 
 // isNamesake reports whether a store's registry lists a node ID with another nonce than the given one.
 func isNamesake(s *Store, id kv.NodeID, nonce uint64) bool {
-	return slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool { return n.ID == id && n.Nonce != 0 && n.Nonce != nonce })
+	return slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool {
+		return n.ID == id && n.Nonce != 0 && n.Nonce != nonce
+	})
 }
 
 // checkForeign returns an error if this node must give way to another cluster (rule L101).
@@ -31,7 +33,8 @@ func (p *Process) checkForeign(t Task, s *survey) error {
 			continue
 		}
 		return kv.Errorf(kv.Denied, "the data directory %s belongs to node %d of cluster %s, but the node at %s belongs to cluster %s; correct --join or --data (an empty directory joins as a new node), or, after a recovery or --force-new-cluster, keep the recovered directory and stop the nodes that have the old data",
-			p.Data, s.store.Node, kv.DescribeCluster(s.store.Cluster), f.GetAddress(), kv.DescribeCluster(f.GetClusterId()))
+			p.Data, s.store.Node, kv.DescribeCluster(s.store.Cluster), f.GetAddress(),
+			kv.DescribeCluster(f.GetClusterId()))
 	}
 	return nil
 }
@@ -82,13 +85,17 @@ func (p *Process) encounter(t Task, s *survey, f respondent) encounter {
 	// A node that is alone may be a copy from before the survivor joined.
 	formerPeer := len(members) == 0 || hasNonce(s.store.Peers, f.GetNonce())
 	// A survivor does not state this cluster's ID after a second recovery, without its plan, or in 0.4.0.
-	declaredLost := slices.ContainsFunc(registry, func(n kv.NodeInfo) bool { return n.Replaced && n.Nonce == s.store.Nonce })
+	declaredLost := slices.ContainsFunc(registry, func(n kv.NodeInfo) bool {
+		return n.Replaced && n.Nonce == s.store.Nonce
+	})
 	registered := s.store.lastAddress()
 	e := encounter{
 		starting: !s.self.Running, serving: p.coreResponds(), moved: registered != "" && registered != p.Address,
 		members: 1 + len(members), running: 1, listed: 1,
 		recovered: formerPeer && (f.GetRecoveredFrom() == s.store.Cluster || declaredLost),
-		expected:  slices.ContainsFunc(registry, func(n kv.NodeInfo) bool { return n.Address == p.Address && !n.Replaced }),
+		expected: slices.ContainsFunc(registry, func(n kv.NodeInfo) bool {
+			return n.Address == p.Address && !n.Replaced
+		}),
 	}
 	for _, n := range members {
 		if slices.ContainsFunc(s.peers, func(r respondent) bool { return r.id() == n.ID && r.GetRunning() }) {

@@ -74,7 +74,10 @@ func (p *Process) step(t Task) error {
 		return err
 	}
 	if s.Forming() && p.overtaken(s, distinct(all)) {
-		return updateUnlessMember(t, func(s *Store) { s.Cluster, s.Founders = 0, nil })
+		return updateUnlessMember(t, func(s *Store) {
+			s.Cluster = 0
+			s.Founders = nil
+		})
 	}
 	if s.Forming() {
 		return p.notifyFounders(t, s, p.majoritySuffices(distinct(all)))
@@ -171,7 +174,8 @@ func (p *Process) contactJoin(t Task) []contact {
 		timeout = 2 * callTimeout
 	}
 	heard := p.contactAll(t, p.Join, timeout)
-	f.heard, f.took = heard, p.Machine.Now()-begun
+	f.heard = heard
+	f.took = p.Machine.Now() - begun
 	return heard
 }
 
@@ -235,7 +239,8 @@ func (p *Process) foundCluster(t Task, answers []*introduction) error {
 		p.waitFor("the nodes in --join are empty and this node is not among them; waiting for them to form a cluster: " + describeClusters(answers))
 		return nil
 	case answers[0].GetNonce() != s.Nonce:
-		p.waitFor("all nodes have responded; waiting for the node at " + answers[0].GetAddress() + " to found the cluster" + p.founder.refusal)
+		p.waitFor("all nodes have responded; waiting for the node at " + answers[0].GetAddress() +
+			" to found the cluster" + p.founder.refusal)
 		return nil
 	}
 	p.founder.listedAt = p.Machine.Now()
@@ -247,10 +252,12 @@ func (p *Process) foundCluster(t Task, answers []*introduction) error {
 		if s.Cluster != 0 { // another founder's list has arrived since the responses
 			return
 		}
-		s.Cluster, s.Versions = cluster, s.Join(node.Versions{Reached: version})
+		s.Cluster = cluster
+		s.Versions = s.Join(node.Versions{Reached: version})
 		for i, a := range answers {
 			s.Founders = append(s.Founders, kv.NodeInfo{
-				ID: kv.NodeID(i + 1), Address: a.GetAddress(), Locality: a.GetLocality(), Nonce: a.GetNonce(), Core: i < coreVoters(len(answers)),
+				ID: kv.NodeID(i + 1), Address: a.GetAddress(), Locality: a.GetLocality(),
+				Nonce: a.GetNonce(), Core: i < coreVoters(len(answers)),
 			})
 		}
 	})
@@ -291,7 +298,8 @@ func (p *Process) notifyFounders(t Task, s *Store, byMajority bool) error {
 func (p *Process) sendFounders(t Task, s *Store, address string) error {
 	req := &peerpb.FormRequest{ClusterId: s.Cluster, Version: uint32(s.Version())}
 	for _, n := range s.Founders {
-		req.Founders = append(req.Founders, &peerpb.Founder{NodeId: uint64(n.ID), Address: n.Address, Nonce: n.Nonce, Locality: n.Locality})
+		req.Founders = append(req.Founders,
+			&peerpb.Founder{NodeId: uint64(n.ID), Address: n.Address, Nonce: n.Nonce, Locality: n.Locality})
 	}
 	reply, err := t.Form(Call{Address: address, Timeout: 2 * callTimeout}, req)
 	if err == nil && reply.GetRefused() != "" {
@@ -304,7 +312,10 @@ func (p *Process) sendFounders(t Task, s *Store, address string) error {
 func becomeFounder(s *Store, cluster uint64, founders []kv.NodeInfo) {
 	for _, n := range founders {
 		if n.Nonce == s.Nonce {
-			s.Cluster, s.Node, s.Founders, s.Peers = cluster, n.ID, founders, founders
+			s.Cluster = cluster
+			s.Node = n.ID
+			s.Founders = founders
+			s.Peers = founders
 		}
 	}
 }

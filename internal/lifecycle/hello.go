@@ -27,7 +27,9 @@ func (p *Process) introduce(to *introduction) *introduction {
 	if !s.IsMember() {
 		return in
 	}
-	in.State, in.ClusterId, in.NodeId = peerpb.StoreState_STORE_INITIALISED, s.Cluster, uint64(s.Node)
+	in.State = peerpb.StoreState_STORE_INITIALISED
+	in.ClusterId = s.Cluster
+	in.NodeId = uint64(s.Node)
 	in.RecoveredFrom = p.RecoveredFrom
 	if to.GetState() == peerpb.StoreState_STORE_EMPTY && hasNonce(s.Founders, to.GetNonce()) {
 		in.State = peerpb.StoreState_STORE_UNSPECIFIED
@@ -128,7 +130,10 @@ func (p *Process) ServeHello(t Task, req *peerpb.HelloRequest) (*peerpb.HelloRep
 // testify adds this node's histories to its response to a caller of the same cluster.
 func (p *Process) testify(store *Store, from, reply *introduction) {
 	caller, branched := kv.NodeID(from.GetNodeId()), false
-	p.Machine.Witness(func(s *witness.State) { reply.History, branched = s.Testimony(), s.Branched(caller) })
+	p.Machine.Witness(func(s *witness.State) {
+		reply.History = s.Testimony()
+		branched = s.Branched(caller)
+	})
 	alone := servesAlone(store)
 	if (alone || p.running && caller == store.Node) && from.GetAddress() != p.Address {
 		p.doubt(from.GetAddress())

@@ -22,7 +22,9 @@ func (p *Process) joinThrough(t Task, member *introduction) error {
 		return kv.Errorf(kv.Internal, "the node at %s accepted this node without assigning it an ID; please report this bug", address)
 	}
 	return updateUnlessMember(t, func(s *Store) {
-		s.Cluster, s.Node, s.Peers = a.ClusterID, a.Node, a.Nodes
+		s.Cluster = a.ClusterID
+		s.Node = a.Node
+		s.Peers = a.Nodes
 		s.Versions = s.Join(node.Versions{Marked: kv.Version(member.GetProtocol())})
 	})
 }

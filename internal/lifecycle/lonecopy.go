@@ -39,7 +39,8 @@ func (p *Process) callLoneCopies(t Task) {
 // isSettled reports whether a responder is a member of this cluster or of another one.
 func (p *Process) isSettled(in *introduction) bool {
 	s := p.Machine.Store()
-	return isForeign(s, in) || slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool { return n.Nonce == in.GetNonce() && !n.Replaced })
+	return isForeign(s, in) ||
+		slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool { return n.Nonce == in.GetNonce() && !n.Replaced })
 }
 
 // loneAddresses returns the addresses without a link that a node may have had while it was the core's

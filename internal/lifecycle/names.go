@@ -145,7 +145,8 @@ func (p *Process) listedFounders(heard []contact) (founders []*introduction, wai
 			return c.found, "" // foundCluster refuses nodes that advertise one address
 		}
 	}
-	if a, b := findClones(responses(heard)); a != nil { // a list that counts them as one would be refused once one is emptied
+	// A list that counts them as one would be refused once one is emptied.
+	if a, b := findClones(responses(heard)); a != nil {
 		return nil, fmt.Sprintf("the data directories at %s and %s are copies of each other; waiting until one of those nodes starts with an empty directory", a.GetAddress(), b.GetAddress())
 	}
 	founders = distinct(slices.DeleteFunc(slices.Clone(heard), contact.shared))
@@ -173,7 +174,8 @@ func (p *Process) findAlias(heard []contact) *contact {
 		if len(c.found) != 1 || p.isSelf(c.found[0]) || p.EtcdMember {
 			continue
 		}
-		if !slices.ContainsFunc(p.Join, func(a string) bool { return spelling(a) == spelling(c.found[0].GetAddress()) }) {
+		if !slices.ContainsFunc(p.Join,
+			func(a string) bool { return spelling(a) == spelling(c.found[0].GetAddress()) }) {
 			return &heard[i]
 		}
 	}

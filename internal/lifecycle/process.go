@@ -50,7 +50,8 @@ type Process struct {
 // New returns a process that has not started yet. It can serve calls at once.
 func New(c Config) *Process {
 	if len(c.Join) == 0 {
-		c.Join, c.AssumeSelf = []string{c.Address}, true
+		c.Join = []string{c.Address}
+		c.AssumeSelf = true
 	}
 	return &Process{
 		Config:     c,
@@ -226,7 +227,8 @@ func (p *Process) raiseAlarm(t Task, why string) error {
 
 // RetriesElsewhere reports whether an admin request that has failed may succeed on another node.
 func RetriesElsewhere(err error) bool {
-	return slices.Contains([]kv.Kind{kv.NotLeader, kv.Unavailable, kv.Timeout, kv.Canceled, kv.Ambiguous}, kv.KindOf(err))
+	return slices.Contains([]kv.Kind{kv.NotLeader, kv.Unavailable, kv.Timeout, kv.Canceled, kv.Ambiguous},
+		kv.KindOf(err))
 }
 
 // Waits says for which other nodes a start is waiting, and why. It returns "" if it waits for none.

@@ -22,7 +22,8 @@ func AddedAgain(t Task, c Config) bool {
 	}
 	end := c.Machine.Now() + CoreSilenceMax
 	for left := CoreSilenceMax; left > 0; left = end - c.Machine.Now() {
-		a, err := t.Admin(Call{Address: through, Timeout: left}, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
+		a, err := t.Admin(Call{Address: through, Timeout: left},
+			&kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
 		if err == nil {
 			return expectsSuccessor(a.Members.Members, s.Node, c.Address)
 		}
@@ -76,5 +77,7 @@ func askRegistry(t Task, address string, cluster uint64) []kv.NodeInfo {
 func expectsSuccessor(members []kv.Member, old kv.NodeID, address string) bool {
 	here := func(url string) bool { return strings.HasSuffix(url, "://"+address) }
 	return !slices.ContainsFunc(members, func(m kv.Member) bool { return m.ID == old }) &&
-		slices.ContainsFunc(members, func(m kv.Member) bool { return m.ID > old && !m.Joined && slices.ContainsFunc(m.PeerURLs, here) })
+		slices.ContainsFunc(members, func(m kv.Member) bool {
+			return m.ID > old && !m.Joined && slices.ContainsFunc(m.PeerURLs, here)
+		})
 }

@@ -31,7 +31,8 @@ func (p *Process) AwaitRemoval(t Task) error {
 		}
 		pause = removalSilence
 		a, err := p.Node.AskCore(t, &kv.AdminRequest{Status: &kv.StatusQuery{}})
-		if self := p.Machine.Store(); err == nil && a.Status.ClusterID == self.Cluster && isRemoved(a.Status, self.Node) {
+		if self := p.Machine.Store(); err == nil && a.Status.ClusterID == self.Cluster &&
+			isRemoved(a.Status, self.Node) {
 			return p.removedError()
 		}
 	}

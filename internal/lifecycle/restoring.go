@@ -47,7 +47,9 @@ func (p *Process) majoritySuffices(answers []*introduction) bool {
 // are still being founded from this node's snapshot, neither gets a majority until this node has accepted a
 // list or has given up its own.
 func (p *Process) breaksTie(answers []*introduction) bool {
-	listed := slices.ContainsFunc(answers, func(a *introduction) bool { return a.GetState() == peerpb.StoreState_STORE_UNSPECIFIED })
+	listed := slices.ContainsFunc(answers, func(a *introduction) bool {
+		return a.GetState() == peerpb.StoreState_STORE_UNSPECIFIED
+	})
 	return p.restored(answers) == len(answers) && (listed || p.Machine.Store().Forming())
 }
 
@@ -55,11 +57,14 @@ func (p *Process) breaksTie(answers []*introduction) bool {
 // only as the first at its address. Otherwise the snapshot has been restored a second time, and
 // joining would silently undo that.
 func (p *Process) agreeToJoin(t Task, answers []*introduction, member *introduction) (bool, error) {
-	members := slices.DeleteFunc(slices.Clone(answers), func(a *introduction) bool { return a.GetClusterId() != member.GetClusterId() })
+	members := slices.DeleteFunc(slices.Clone(answers), func(a *introduction) bool {
+		return a.GetClusterId() != member.GetClusterId()
+	})
 	if p.restored(members) > 0 && !p.NoAdmin {
 		// A stale registry suffices to refuse, so that needs no leader.
 		for _, local := range []bool{true, false} {
-			a, err := t.Admin(Call{Address: member.GetAddress(), Timeout: adminTimeout}, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: local}})
+			a, err := t.Admin(Call{Address: member.GetAddress(), Timeout: adminTimeout},
+				&kv.AdminRequest{Topology: &kv.TopologyQuery{Local: local}})
 			if err != nil {
 				p.waitFor(fmt.Sprintf("waiting for the restored cluster at %s: %v", member.GetAddress(), err))
 				return false, nil

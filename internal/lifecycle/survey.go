@@ -152,7 +152,8 @@ func (p *Process) survey(t Task, addresses []string, timeout time.Duration, runn
 	seen := []*introduction{p.introduce(nil)} // a process may have several addresses
 	var statements []*witness.Statement
 	for _, r := range p.collect(s, p.contactAll(t, addresses, timeout)) {
-		if r.GetClusterId() == 0 || slices.ContainsFunc(seen, func(in *introduction) bool { return sameProcess(in, r.introduction) }) {
+		if r.GetClusterId() == 0 ||
+			slices.ContainsFunc(seen, func(in *introduction) bool { return sameProcess(in, r.introduction) }) {
 			continue
 		}
 		seen = append(seen, r.introduction)
@@ -206,7 +207,9 @@ func (p *Process) collect(s *survey, heard []contact) (all []respondent) {
 
 // agreeing returns the peers that continue the same history as this node.
 func (s *survey) agreeing() []respondent {
-	return slices.DeleteFunc(slices.Clone(s.peers), func(r respondent) bool { return slices.Contains(s.ruling.Opponents, r.statement) })
+	return slices.DeleteFunc(slices.Clone(s.peers), func(r respondent) bool {
+		return slices.Contains(s.ruling.Opponents, r.statement)
+	})
 }
 
 // absent lists the members that have not responded, for a message.
@@ -228,7 +231,8 @@ func recordPeers(t Task, found *survey) error {
 	return t.UpdateStore(func(s *Store) {
 		for _, r := range found.agreeing() {
 			if !slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool { return n.ID == r.id() }) {
-				s.Peers = append(slices.Clone(s.Peers), kv.NodeInfo{ID: r.id(), Address: r.GetAddress(), Locality: r.GetLocality(), Nonce: r.GetNonce()})
+				s.Peers = append(slices.Clone(s.Peers),
+					kv.NodeInfo{ID: r.id(), Address: r.GetAddress(), Locality: r.GetLocality(), Nonce: r.GetNonce()})
 			}
 			// After an old copy has run in its place, the intact directory would be taken for a duplicate.
 			s.Incarnation = max(s.Incarnation, r.GetCallerIncarnation())
@@ -259,7 +263,8 @@ func (p *Process) registryOf(t Task, r respondent) []kv.NodeInfo {
 }
 
 func registryAt(t Task, address string, cluster uint64) []kv.NodeInfo {
-	a, err := t.Admin(Call{Address: address, Timeout: adminTimeout}, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
+	a, err := t.Admin(Call{Address: address, Timeout: adminTimeout},
+		&kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
 	if err != nil || a.Topology.ClusterID != cluster {
 		return nil
 	}

@@ -49,7 +49,8 @@ func split(line string, typed bool) ([]Word, error) {
 		}
 		if m := singleQuoted.FindStringSubmatch(line[i:]); typed && m != nil {
 			words = append(words, Word{Text: m[0], Start: i})
-			if i += len(m[0]); m[3] == "" || i < len(line) && !isSpace(line[i]) {
+			i += len(m[0])
+			if m[3] == "" || i < len(line) && !isSpace(line[i]) {
 				return words, kv.Errorf(kv.Invalid, `%s: the word must end with a closing quote; use double quotes for text that contains '`, m[0])
 			}
 			continue

@@ -35,7 +35,8 @@ func newBank(r *run) (*bank, error) {
 	b := &bank{run: r, accounts: accountKeys(n), total: int64(n) * balanceAtFirst}
 	if r.options.Bank.Unread {
 		var ok bool
-		if b.unread, ok = as[Transferer](r.target); !ok {
+		b.unread, ok = as[Transferer](r.target)
+		if !ok {
 			return nil, kv.Errorf(kv.Invalid, "%s cannot transfer without reading: choose another workload", describe(r.target).Name)
 		}
 	}
@@ -52,9 +53,10 @@ func accountKeys(n int) (keys [][]byte) {
 }
 
 func (b *bank) load(ctx context.Context) (*LoadResult, error) {
-	return loadPairs(ctx, b.run.target, b.run.options, len(b.accounts), func(n int, key, value []byte) ([]byte, []byte) {
-		return append(key, b.accounts[n]...), strconv.AppendInt(value, balanceAtFirst, 10)
-	})
+	return loadPairs(ctx, b.run.target, b.run.options, len(b.accounts),
+		func(n int, key, value []byte) ([]byte, []byte) {
+			return append(key, b.accounts[n]...), strconv.AppendInt(value, balanceAtFirst, 10)
+		})
 }
 
 // begin records a timestamp at which all accounts exist, and runs the first audit. With SkipLoad,
@@ -178,7 +180,8 @@ func (a *auditor) operate(ctx context.Context, s *sample) {
 	s.kind = audit
 	staleBy := time.Duration(0)
 	if a.turn && a.stale > 0 {
-		s.kind, staleBy = staleAudit, a.stale
+		s.kind = staleAudit
+		staleBy = a.stale
 	}
 	a.turn = !a.turn
 	at, found, err := a.tx.View(ctx, a.accounts, staleBy)

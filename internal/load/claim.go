@@ -146,7 +146,8 @@ func bankAmong(found []Record, n int) (size, foreign int) {
 		if err != nil {
 			break
 		}
-		if sum += balance; i > 0 && sum == uint64(i+1)*balanceAtFirst {
+		sum += balance
+		if i > 0 && sum == uint64(i+1)*balanceAtFirst {
 			size = i + 1
 		}
 	}

@@ -127,7 +127,10 @@ type line struct {
 	xs, ys []float64
 }
 
-func (l *line) add(x, y float64) { l.xs, l.ys = append(l.xs, x), append(l.ys, y) }
+func (l *line) add(x, y float64) {
+	l.xs = append(l.xs, x)
+	l.ys = append(l.ys, y)
+}
 
 func (c *chart) mark(x float64) {
 	if x > 0 {
@@ -167,7 +170,8 @@ func (c *chart) bounds() (xMax, low, high float64) {
 	case high == 0:
 		return max(xMax, 1), 0.1, 1
 	case c.logY:
-		return max(xMax, 1e-9), math.Pow(10, math.Floor(math.Log10(low))), math.Pow(10, math.Ceil(math.Log10(high)+1e-9))
+		return max(xMax, 1e-9), math.Pow(10, math.Floor(math.Log10(low))), math.Pow(10,
+			math.Ceil(math.Log10(high)+1e-9))
 	}
 	return max(xMax, 1e-9), 0, high * 1.05
 }
@@ -177,7 +181,8 @@ func (c *chart) svg() template.HTML {
 	x := func(v float64) float64 { return chartLeft + (chartWidth-chartLeft-chartRight)*v/xMax }
 	y := func(v float64) float64 { return 20 + (chartHeight-20-chartBottom)*(1-c.scaleY(v, low, high)) }
 	var b strings.Builder
-	fmt.Fprintf(&b, `<svg viewBox="0 0 %d %d" role="img" aria-label="%s">`, chartWidth, chartHeight, template.HTMLEscapeString(c.title))
+	fmt.Fprintf(&b, `<svg viewBox="0 0 %d %d" role="img" aria-label="%s">`, chartWidth,
+		chartHeight, template.HTMLEscapeString(c.title))
 	fmt.Fprintf(&b, `<text x="%d" y="13" class="t">%s</text>`, chartLeft, template.HTMLEscapeString(c.title))
 	for _, tick := range c.ticks(low, high) {
 		fmt.Fprintf(&b, `<path d="M%d %.1fH%d" class="g"/><text x="%d" y="%.1f" class="y">%s</text>`, chartLeft, y(tick), chartWidth-chartRight, chartLeft-6, y(tick)+4, tickText(tick))
@@ -194,7 +199,8 @@ func (c *chart) svg() template.HTML {
 		for j := range s.xs {
 			fmt.Fprintf(&b, "%.1f,%.1f ", x(s.xs[j]), y(s.ys[j]))
 		}
-		fmt.Fprintf(&b, `"/><text x="%d" y="13" fill="%s">%s</text>`, chartWidth-200+65*i, color, template.HTMLEscapeString(s.name))
+		fmt.Fprintf(&b, `"/><text x="%d" y="13" fill="%s">%s</text>`, chartWidth-200+65*i,
+			color, template.HTMLEscapeString(s.name))
 	}
 	b.WriteString("</svg>")
 	return template.HTML(b.String())

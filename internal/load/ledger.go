@@ -65,7 +65,10 @@ const (
 )
 
 func newLedger(run uint64, writer uint32, begun *atomic.Uint64) *ledger {
-	return &ledger{run: run, writer: writer, begun: begun, acked: make([]ledgerEntry, ledgerEntries), tainted: map[uint64]struct{}{}}
+	return &ledger{
+		run: run, writer: writer, begun: begun,
+		acked: make([]ledgerEntry, ledgerEntries), tainted: map[uint64]struct{}{},
+	}
 }
 
 // begin returns the stamp for the next write.

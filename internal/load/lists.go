@@ -94,7 +94,8 @@ func (l *lists) finish(ctx context.Context) *AuditResult {
 	began := time.Now()
 	findings := check.Lists(all)
 	h.CheckS = time.Since(began).Seconds()
-	h.Transactions, h.Findings = len(all), len(findings)
+	h.Transactions = len(all)
+	h.Findings = len(findings)
 	for _, t := range all {
 		switch t.Result {
 		case check.Done:
@@ -128,7 +129,8 @@ func (l *lists) readAll(ctx context.Context, first, last uint64) (*check.Transac
 	if err != nil {
 		return nil, err
 	}
-	t.Return, t.Result = l.now(), check.Done
+	t.Return = l.now()
+	t.Result = check.Done
 	for i, r := range found {
 		list, err := l.seen.parse(first+uint64(i), r)
 		if err != nil {
@@ -230,12 +232,15 @@ func (j *listJob) choose() (reads bool) {
 
 // begin creates the history entry for an attempt.
 func (j *listJob) begin(attempt int) *check.Transaction {
-	return &check.Transaction{Name: fmt.Sprintf("T%d.%d.%d", j.number, j.count, attempt), Call: j.now(), Return: check.Never}
+	return &check.Transaction{
+		Name: fmt.Sprintf("T%d.%d.%d", j.number, j.count, attempt), Call: j.now(), Return: check.Never,
+	}
 }
 
 // end records the result of an attempt in the history.
 func (j *listJob) end(t *check.Transaction, r check.Result) {
-	if t.Result = r; r != check.Unknown {
+	t.Result = r
+	if r != check.Unknown {
 		t.Return = j.now()
 	}
 	j.history = append(j.history, t)

@@ -35,7 +35,8 @@ const loadWriter = math.MaxUint32
 func load(ctx context.Context, t Target, runID uint64, order ycsb.Order, o Options) (*LoadResult, error) {
 	return loadPairs(ctx, t, o, o.Keys, func(n int, key, value []byte) ([]byte, []byte) {
 		key = ycsb.AppendKey(key, uint64(n), order)
-		return key, AppendValue(value, key, Stamp{Run: runID, Writer: loadWriter, Sequence: uint64(n) + 1}, o.ValueBytes)
+		return key, AppendValue(value, key, Stamp{Run: runID, Writer: loadWriter, Sequence: uint64(n) + 1},
+			o.ValueBytes)
 	})
 }
 
@@ -55,7 +56,9 @@ func checkLoaded(ctx context.Context, r *run, records int, order ycsb.Order) err
 }
 
 // loadPairs writes count pairs. appendPair appends the key and value of pair n to empty buffers.
-func loadPairs(ctx context.Context, t Target, o Options, count int, appendPair func(n int, key, value []byte) ([]byte, []byte)) (*LoadResult, error) {
+func loadPairs(
+	ctx context.Context, t Target, o Options, count int, appendPair func(n int, key, value []byte) ([]byte, []byte),
+) (*LoadResult, error) {
 	l := &loader{target: t, options: o, count: count, appendPair: appendPair}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -73,7 +76,11 @@ func loadPairs(ctx context.Context, t Target, o Options, count int, appendPair f
 		return nil, context.Cause(ctx)
 	}
 	seconds := time.Since(began).Seconds()
-	return &LoadResult{Records: count, Seconds: seconds, RecordsPerSecond: float64(count) / max(seconds, 1e-9), Retries: l.retries.Load()}, nil
+	return &LoadResult{
+		Records: count, Seconds: seconds,
+		RecordsPerSecond: float64(count) / max(seconds, 1e-9),
+		Retries:          l.retries.Load(),
+	}, nil
 }
 
 type loader struct {
@@ -124,7 +131,8 @@ func retry(ctx context.Context, o Options, operation func(context.Context) error
 		opCtx, cancel := context.WithTimeout(ctx, o.OpTimeout)
 		err := operation(opCtx)
 		cancel()
-		if k := kv.KindOf(err); err == nil || ctx.Err() != nil || attempt == loadAttemptsMax || k == kv.Denied || k == kv.Exists {
+		if k := kv.KindOf(err); err == nil || ctx.Err() != nil || attempt == loadAttemptsMax ||
+			k == kv.Denied || k == kv.Exists {
 			return err
 		}
 		pause(ctx, time.Duration(attempt)*loadRetryPause)

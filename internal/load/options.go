@@ -124,7 +124,8 @@ func (o Options) WithDefaults() Options {
 		o.Workload = "put"
 	}
 	if o.Operations > 0 {
-		o.Duration, o.Warmup = cmp.Or(o.Duration, time.Hour), cmp.Or(o.Warmup, -1)
+		o.Duration = cmp.Or(o.Duration, time.Hour)
+		o.Warmup = cmp.Or(o.Warmup, -1)
 	}
 	if o.Duration == 0 {
 		o.Duration = 30 * time.Second
@@ -133,7 +134,8 @@ func (o Options) WithDefaults() Options {
 	case o.Warmup == 0 && !o.noWarmup:
 		o.Warmup = min(o.Duration/10, 10*time.Second)
 	case o.Warmup < 0:
-		o.Warmup, o.noWarmup = 0, true
+		o.Warmup = 0
+		o.noWarmup = true
 	}
 	if o.Seed == 0 {
 		o.Seed = 1
@@ -159,7 +161,10 @@ func (o Options) Validate() error {
 		unitOfText string
 	}{
 		{"keys", int64(o.Keys), 1, KeysMax, ""},
-		{"value-bytes", int64(o.ValueBytes), ValueBytesMin, kv.ValueBytesMax, " (each value includes a header for validation)"},
+		{
+			"value-bytes", int64(o.ValueBytes), ValueBytesMin, kv.ValueBytesMax,
+			" (each value includes a header for validation)",
+		},
 		{"operations", int64(o.Operations), 0, math.MaxInt64, ""},
 		{"workers", int64(o.Workers), 1, WorkersMax, ""},
 		{"duration in ms", o.Duration.Milliseconds(), 1, (30 * 24 * time.Hour).Milliseconds(), ""},
@@ -169,7 +174,8 @@ func (o Options) Validate() error {
 		{"warehouses", int64(o.Orders.Warehouses), 1, orders.WarehousesMax, ""},
 	} {
 		if c.got < c.low || c.got > c.high {
-			return kv.Errorf(kv.Invalid, "%s is %d, but must be between %d and %d%s", c.name, c.got, c.low, c.high, c.unitOfText)
+			return kv.Errorf(kv.Invalid, "%s is %d, but must be between %d and %d%s",
+				c.name, c.got, c.low, c.high, c.unitOfText)
 		}
 	}
 	if o.Rate < 0 || o.Rate > 10_000_000 {

@@ -40,7 +40,9 @@ func claimOrders(ctx context.Context, t Target) error {
 
 func newOrderEntry(r *run) (*orderEntry, error) {
 	store, err := orderStoreOf(r.target)
-	return &orderEntry{run: r, store: store, ledger: &orders.Ledger{Store: store, Size: orders.Size(r.options.Orders)}}, err
+	return &orderEntry{
+		run: r, store: store, ledger: &orders.Ledger{Store: store, Size: orders.Size(r.options.Orders)},
+	}, err
 }
 
 func (w *orderEntry) distribution() string { return "nurand" }
@@ -98,7 +100,9 @@ type orderJob struct {
 func (j orderJob) operate(ctx context.Context, s *sample) {
 	in := j.terminal.Next()
 	r, err := j.ledger.Execute(ctx, in)
-	s.kind, s.attempts, s.err = firstOrderKind+kind(in.Kind), Attempts{Made: r.Attempts, Aborted: max(0, r.Attempts-1)}, err
+	s.kind = firstOrderKind + kind(in.Kind)
+	s.attempts = Attempts{Made: r.Attempts, Aborted: max(0, r.Attempts-1)}
+	s.err = err
 	if errors.Is(err, client.ErrConflict) {
 		s.attempts.Aborted = r.Attempts
 	}

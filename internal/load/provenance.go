@@ -27,8 +27,10 @@ type Hardware = machine.Hardware
 
 func provenance(command []string, began time.Time) Provenance {
 	p := Provenance{
-		Command: command, Started: began.UTC().Round(time.Millisecond), Ended: time.Now().UTC().Round(time.Millisecond), Version: "unknown",
-		Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, GOMAXPROCS: runtime.GOMAXPROCS(0), Hardware: machine.ReadHardware(),
+		Command: command, Started: began.UTC().Round(time.Millisecond),
+		Ended: time.Now().UTC().Round(time.Millisecond), Version: "unknown",
+		Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
+		GOMAXPROCS: runtime.GOMAXPROCS(0), Hardware: machine.ReadHardware(),
 	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

@@ -94,7 +94,8 @@ func Ratio(ctx context.Context, o RatioOptions, contenders ...Contender) ([]Stan
 				return nil, fmt.Errorf("%s, round %d: %w", c.Name, round+1, err)
 			}
 			if r.Verdict == VerdictInvalid {
-				return nil, kv.Errorf(kv.Corruption, "%s, round %d: %s", c.Name, round+1, strings.Join(r.ViolationExamples, "; "))
+				return nil, kv.Errorf(kv.Corruption, "%s, round %d: %s", c.Name, round+1,
+					strings.Join(r.ViolationExamples, "; "))
 			}
 			results[i] = append(results[i], r)
 			if o.Done != nil {

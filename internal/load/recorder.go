@@ -170,7 +170,8 @@ func (r *recorder) takeInterval(sum *interval) {
 	sum.errors += r.interval.errors
 	sum.effort.merge(r.interval.effort)
 	r.interval.latency.Reset()
-	r.interval.errors, r.interval.effort = 0, effort{}
+	r.interval.errors = 0
+	r.interval.effort = effort{}
 }
 
 // mergeTallies sums the tallies of all workers. The workers must have stopped.

@@ -17,7 +17,8 @@ func (o Options) RecordMix() (ycsb.Mix, error) {
 		return *o.Mix, nil
 	}
 	m, err := mixOf(o.Workload)
-	m.HotRecords, m.HotRequests = ycsb.HotRecordsDefault, ycsb.HotRequestsDefault
+	m.HotRecords = ycsb.HotRecordsDefault
+	m.HotRequests = ycsb.HotRequestsDefault
 	return m, err
 }
 

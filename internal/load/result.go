@@ -95,7 +95,10 @@ type Effort struct {
 }
 
 func (e effort) result() Effort {
-	return Effort{Retries: max(0, e.attempts-e.transactions), Aborts: e.aborts, Transactions: e.transactions, Attempts: e.attempts, AttemptsPerTx: e.perTransaction()}
+	return Effort{
+		Retries: max(0, e.attempts-e.transactions), Aborts: e.aborts, Transactions: e.transactions,
+		Attempts: e.attempts, AttemptsPerTx: e.perTransaction(),
+	}
 }
 
 // Total is the sum over all kinds of operation.
@@ -187,7 +190,8 @@ func (r *run) result() *Result {
 		Settings: Settings{
 			Workload: o.Workload, Mode: o.Mode(), Keys: o.Keys, ValueBytes: o.ValueBytes, Workers: o.Workers,
 			DurationS: o.Duration.Seconds(), WarmupS: o.Warmup.Seconds(), Rate: o.Rate, Seed: o.Seed,
-			OpTimeoutS: o.OpTimeout.Seconds(), Distribution: r.workload.distribution(), Loaded: !o.SkipLoad, Ordered: o.Ordered,
+			OpTimeoutS: o.OpTimeout.Seconds(), Distribution: r.workload.distribution(),
+			Loaded: !o.SkipLoad, Ordered: o.Ordered,
 			Subject: o.subject(), Dials: o.dials(),
 		},
 		Target: describe(r.target), Provenance: provenance(o.Observe.Command, r.began), Series: r.series,
@@ -202,7 +206,8 @@ func (r *run) result() *Result {
 		res.Beside, counts = operations(&r.beside.recorder.tally, elapsed)
 		res.Errors = append(res.Errors, counts...)
 	}
-	res.Violations, res.ViolationExamples = r.bad.count.Load(), r.bad.examples
+	res.Violations = r.bad.count.Load()
+	res.ViolationExamples = r.bad.examples
 	res.judge()
 	res.Warnings = append(res.Warnings, r.warnings...)
 	if o.Observe.Device != "" && (res.Resources == nil || !r.usage.last.HasDevice) {
@@ -295,7 +300,9 @@ func (r *run) generator(t *tally) Generator {
 	if s := r.schedule; s != nil {
 		taken := s.taken
 		n, oldest := s.leftOver()
-		g.PlannedOps, g.NotSent, g.NotSentOldestMS = taken+n, n, millis(oldest)
+		g.PlannedOps = taken + n
+		g.NotSent = n
+		g.NotSentOldestMS = millis(oldest)
 		if s.waits > 0 {
 			g.LatenessP50MS = millis(micros(s.lateness.ValueAtQuantile(50)))
 			g.LatenessP99MS = millis(micros(s.lateness.ValueAtQuantile(99)))
@@ -316,7 +323,8 @@ const (
 // judge sets the verdict and the warnings.
 func (res *Result) judge() {
 	warn := func(format string, args ...any) { res.Warnings = append(res.Warnings, fmt.Sprintf(format, args...)) }
-	res.Verdict, res.Warnings = VerdictOK, []string{}
+	res.Verdict = VerdictOK
+	res.Warnings = []string{}
 	t, g := &res.Total, &res.Generator
 	if want := res.Settings.Rate; want > 0 {
 		if got := t.OpsPerSecond; g.NotSent > 0 || got+float64(t.Errors)/t.ElapsedS < want*achievedMin {
@@ -335,7 +343,8 @@ func (res *Result) judge() {
 			warn("%d of %d operations of kind %s failed", o.Errors, o.Ops+o.Errors, o.Kind)
 		}
 	}
-	if res.Settings.Workload == workloadBank && !slices.ContainsFunc(res.Beside, func(o Operation) bool { return o.Ops > 0 }) {
+	if res.Settings.Workload == workloadBank &&
+		!slices.ContainsFunc(res.Beside, func(o Operation) bool { return o.Ops > 0 }) {
 		warn("no audit succeeded during the transfers")
 	}
 	if t.Ops == 0 {

@@ -56,7 +56,9 @@ func Run(ctx context.Context, t Target, options Options) (*Result, error) {
 	}
 	audited := r.workload.finish(ctx)
 	result := r.result()
-	result.Load, result.Audit, result.History = loaded, audited, r.history
+	result.Load = loaded
+	result.Audit = audited
+	result.History = r.history
 	return result, ctx.Err()
 }
 
@@ -200,7 +202,8 @@ func (p *reporter) point(start, last time.Time, merged *interval) time.Time {
 	now := time.Now()
 	h := merged.latency
 	h.Reset()
-	merged.errors, merged.effort = 0, effort{}
+	merged.errors = 0
+	merged.effort = effort{}
 	for _, w := range p.run.workers {
 		w.recorder.takeInterval(merged)
 	}

@@ -29,7 +29,9 @@ type schedule struct {
 }
 
 func newSchedule(start, end time.Time, o Options) *schedule {
-	s := &schedule{start: start, end: end, cutoff: end.Add(drainMax), rate: o.Rate, lateness: newHistogram(latencyDigits)}
+	s := &schedule{
+		start: start, end: end, cutoff: end.Add(drainMax), rate: o.Rate, lateness: newHistogram(latencyDigits),
+	}
 	if o.Poisson {
 		s.rand = rand.New(rand.NewPCG(o.Seed, 0x5eed))
 	}

@@ -28,17 +28,20 @@ func Title(o Options) string { return o.WithDefaults().title() }
 func (res *Result) WriteText(w io.Writer) error {
 	var b strings.Builder
 	s, t := &res.Settings, &res.Total
-	fmt.Fprintf(&b, "%s on %s: %d workers, %s, %s loop, seed %d\n", s.Workload, res.Target.Name, s.Workers, s.Subject, s.Mode, s.Seed)
+	fmt.Fprintf(&b, "%s on %s: %d workers, %s, %s loop, seed %d\n", s.Workload,
+		res.Target.Name, s.Workers, s.Subject, s.Mode, s.Seed)
 	fmt.Fprintf(&b, "measured %.1f s after %.1f s of warm-up; longest gap without a success %.0f ms\n", t.ElapsedS, s.WarmupS, t.LongestGapMS)
 	if l := res.Load; l != nil {
-		fmt.Fprintf(&b, "loaded %d records in %.1f s (%.0f/s, %d retries)\n", l.Records, l.Seconds, l.RecordsPerSecond, l.Retries)
+		fmt.Fprintf(&b, "loaded %d records in %.1f s (%.0f/s, %d retries)\n",
+			l.Records, l.Seconds, l.RecordsPerSecond, l.Retries)
 	}
 	b.WriteString("\n")
 	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(tw, "operation\tops\top/s\terrors\tretries\taborts\tattempts/tx\tmean ms\tp50\tp95\tp99\tp99.9\tmax\t")
 	row := func(name string, ops int64, rate float64, errs int64, e Effort, l Latency) {
 		fmt.Fprintf(tw, "%s\t%d\t%.0f\t%d\t%d\t%d\t%s\t%.3f\t%.3f\t%.3f\t%.3f\t%.3f\t%.3f\t\n",
-			name, ops, rate, errs, e.Retries, e.Aborts, e.perTransaction(), l.MeanMS, l.P50MS, l.P95MS, l.P99MS, l.P999MS, l.MaxMS)
+			name, ops, rate, errs, e.Retries, e.Aborts, e.perTransaction(), l.MeanMS,
+			l.P50MS, l.P95MS, l.P99MS, l.P999MS, l.MaxMS)
 	}
 	for _, o := range res.Operations {
 		row(o.Kind, o.Ops, o.OpsPerSecond, o.Errors, o.Effort, o.Latency)

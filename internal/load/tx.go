@@ -57,7 +57,8 @@ func (w *txWorkload) sort() error {
 		i, ok := number[partition]
 		if !ok {
 			i = len(lists)
-			number[partition], lists = i, append(lists, nil)
+			number[partition] = i
+			lists = append(lists, nil)
 		}
 		lists[i] = append(lists[i], n)
 	}
@@ -65,7 +66,8 @@ func (w *txWorkload) sort() error {
 		return kv.Errorf(kv.Invalid, "all %d records in use are in one partition, so no transaction can cross partitions: choose a keyspace with more partitions, or set tx-cross to 0", w.hot)
 	}
 	for _, l := range lists {
-		if needed := (x.Keys + len(lists) - 1) / len(lists); x.Cross > 0 && len(l) < needed || x.Cross >= 0 && x.Cross < 1 && len(l) < x.Keys {
+		if needed := (x.Keys + len(lists) - 1) / len(lists); x.Cross > 0 && len(l) < needed ||
+			x.Cross >= 0 && x.Cross < 1 && len(l) < x.Keys {
 			return kv.Errorf(kv.Invalid, "a partition holds only %d of the records in use, too few for transactions of %d keys: use more records", len(l), x.Keys)
 		}
 	}
@@ -89,11 +91,16 @@ func (w *txWorkload) begin(ctx context.Context) error {
 }
 
 func (w *txWorkload) job(number int) job {
-	j := &txJob{txWorkload: w, marker: w.marks.of(number), rand: rand.New(rand.NewPCG(w.run.options.Seed, uint64(number)))}
+	j := &txJob{
+		txWorkload: w, marker: w.marks.of(number), rand: rand.New(rand.NewPCG(w.run.options.Seed, uint64(number))),
+	}
 	j.order = j.rand.Perm(len(w.byPartition))
 	n := w.run.options.Tx.Keys
-	j.records, j.keys = make([]uint64, 0, n), make([][]byte, n)
-	j.before, j.stamps, j.read = make([]uint64, n), make([]Stamp, n), make([]Stamp, n)
+	j.records = make([]uint64, 0, n)
+	j.keys = make([][]byte, n)
+	j.before = make([]uint64, n)
+	j.stamps = make([]Stamp, n)
+	j.read = make([]Stamp, n)
 	w.jobs = append(w.jobs, j)
 	return j
 }
@@ -135,7 +142,8 @@ func (j *txJob) operate(ctx context.Context, s *sample) {
 	}
 	// Round randomly, so that the fraction of writes is correct on average.
 	writes := int(float64(len(j.keys))*(1-j.run.options.Tx.Reads) + j.rand.Float64())
-	if writes = min(writes, len(j.keys)); writes == 0 {
+	writes = min(writes, len(j.keys))
+	if writes == 0 {
 		s.kind = snapshot
 		s.err = j.view(ctx)
 	} else {
@@ -168,7 +176,8 @@ func (j *txJob) choose() {
 		if len(j.byPartition) > 1 { // weight each partition by its size
 			at := j.rand.IntN(j.hot)
 			for _, l := range j.byPartition {
-				if list = l; at < len(l) {
+				list = l
+				if at < len(l) {
 					break
 				}
 				at -= len(l)

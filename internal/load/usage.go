@@ -101,12 +101,15 @@ type usageSpan struct {
 }
 
 func (s *usageSpan) begin(m *usageMeter) {
-	s.begun, s.first, s.firstGC = true, m.read(), gcPauseTotal()
+	s.begun = true
+	s.first = m.read()
+	s.firstGC = gcPauseTotal()
 }
 
 func (s *usageSpan) end(m *usageMeter) {
 	if s.begun {
-		s.last, s.lastGC = m.read(), gcPauseTotal()
+		s.last = m.read()
+		s.lastGC = gcPauseTotal()
 	}
 }
 

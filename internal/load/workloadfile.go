@@ -45,13 +45,15 @@ func ReadWorkload(r io.Reader) (o Options, unused []string, err error) {
 func (p *properties) mix() *ycsb.Mix {
 	m := &ycsb.Mix{
 		Name: WorkloadCustom, Request: ycsb.Distribution(p.choice("requestdistribution", ycsb.Distributions()...)),
-		HotRecords: p.number("hotspotdatafraction", ycsb.HotRecordsDefault), HotRequests: p.number("hotspotopnfraction", ycsb.HotRequestsDefault),
-		ScanMin: p.count("minscanlength", 1), ScanMax: p.count("maxscanlength", 1000),
+		HotRecords:  p.number("hotspotdatafraction", ycsb.HotRecordsDefault),
+		HotRequests: p.number("hotspotopnfraction", ycsb.HotRequestsDefault),
+		ScanMin:     p.count("minscanlength", 1), ScanMax: p.count("maxscanlength", 1000),
 		ScanZipfian: p.choice("scanlengthdistribution", "uniform", "zipfian") == "zipfian",
 	}
 	m.SetWeights([ycsb.KindCount]float64{
-		ycsb.Read: p.number("readproportion", 0.95), ycsb.Update: p.number("updateproportion", 0.05), ycsb.Insert: p.number("insertproportion", 0),
-		ycsb.Scan: p.number("scanproportion", 0), ycsb.ReadModifyWrite: p.number("readmodifywriteproportion", 0),
+		ycsb.Read: p.number("readproportion", 0.95), ycsb.Update: p.number("updateproportion", 0.05),
+		ycsb.Insert: p.number("insertproportion", 0),
+		ycsb.Scan:   p.number("scanproportion", 0), ycsb.ReadModifyWrite: p.number("readmodifywriteproportion", 0),
 	})
 	return m
 }
@@ -76,7 +78,8 @@ func readProperties(r io.Reader) (*properties, error) {
 	}
 	p := &properties{left: map[string]string{}}
 	for n, line := range strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(text)), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' || line[0] == '!' {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' || line[0] == '!' {
 			continue
 		}
 		m := property.FindStringSubmatch(line)

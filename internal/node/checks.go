@@ -232,7 +232,9 @@ func (s *checks) receive(from kv.NodeID, d *Digest) {
 // ignores all other checksums.
 func (s *checks) receiveChecksum(from kv.NodeID, sum *core.Checksum) {
 	if sum.Partition == kv.SystemPartition && sum.ID != 0 && !sum.Pending {
-		s.receive(from, &Digest{Partition: sum.Partition, Check: sum.ID, Index: sum.Index, Sum: kv.ReplicaDigest{Hash: sum.Hash}})
+		s.receive(from, &Digest{
+			Partition: sum.Partition, Check: sum.ID, Index: sum.Index, Sum: kv.ReplicaDigest{Hash: sum.Hash},
+		})
 	}
 }
 

@@ -51,18 +51,24 @@ type planner struct {
 // Make plans a recovery from the descriptions of all survivors, which may be in any order. Every
 // other node is considered lost.
 func Make(stores []*Description, clockMargin time.Duration) (*Plan, error) {
-	stores = slices.SortedFunc(slices.Values(stores), func(a, b *Description) int { return cmp.Compare(a.Node.ID, b.Node.ID) })
+	stores = slices.SortedFunc(slices.Values(stores), func(a, b *Description) int {
+		return cmp.Compare(a.Node.ID, b.Node.ID)
+	})
 	if err := checkStores(stores); err != nil {
 		return nil, err
 	}
-	p := &planner{stores: stores, byPartition: map[kv.PartitionID][]storedReplica{}, plan: Plan{Cluster: stores[0].Cluster, ClockMargin: clockMargin}}
+	p := &planner{
+		stores: stores, byPartition: map[kv.PartitionID][]storedReplica{},
+		plan: Plan{Cluster: stores[0].Cluster, ClockMargin: clockMargin},
+	}
 	for _, s := range stores {
 		verdict := judge(s, stores)
 		old := verdict != witness.Continues
 		if err := checkNamesakes(s, stores); err != nil && !old {
 			return nil, err
 		}
-		p.plan.Survivors = append(p.plan.Survivors, Survivor{Node: s.Node, Incarnation: s.Incarnation, Content: s.Content(), OldCopy: old})
+		p.plan.Survivors = append(p.plan.Survivors,
+			Survivor{Node: s.Node, Incarnation: s.Incarnation, Content: s.Content(), OldCopy: old})
 		for _, r := range s.Replicas {
 			if old && r.Damage == "" {
 				r.Damage = oldCopyDamage
@@ -117,7 +123,8 @@ func (p *planner) chooseCore() {
 	// The cluster may remain smaller than it was. The core adds voters automatically if it can.
 	c.Voters = min(c.Voters, replicasDefault)
 	c.Keyspaces = slices.Clone(c.Keyspaces)
-	p.records, c.Partitions = c.Partitions, nil
+	p.records = c.Partitions
+	c.Partitions = nil
 	p.plan.Core = c
 }
 
@@ -127,7 +134,8 @@ func (p *planner) adoptKeyspaces() {
 	c := &p.plan.Core
 	var ids []kv.KeyspaceID
 	if c.NextKeyspace == 1 { // the default keyspace is created with the cluster
-		c.Keyspaces, c.NextKeyspace = []kv.Keyspace{{ID: 1, Name: core.DefaultKeyspace, Scheme: kv.SchemeRange, Partitions: 1}}, 2
+		c.Keyspaces = []kv.Keyspace{{ID: 1, Name: core.DefaultKeyspace, Scheme: kv.SchemeRange, Partitions: 1}}
+		c.NextKeyspace = 2
 	}
 	for _, r := range p.replicas {
 		if id := r.Descriptor.Keyspace; serial(id) >= c.NextKeyspace {
@@ -144,7 +152,8 @@ func (p *planner) adoptKeyspaces() {
 		for slices.ContainsFunc(c.Keyspaces, func(o kv.Keyspace) bool { return o.Name == k.Name }) {
 			k.Name += "_"
 		}
-		c.Keyspaces, c.NextKeyspace = append(c.Keyspaces, k), max(c.NextKeyspace, serial(id)+1)
+		c.Keyspaces = append(c.Keyspaces, k)
+		c.NextKeyspace = max(c.NextKeyspace, serial(id)+1)
 	}
 	slices.SortFunc(c.Keyspaces, func(a, b kv.Keyspace) int { return cmp.Compare(a.ID, b.ID) })
 }
@@ -156,7 +165,8 @@ func serial(id kv.KeyspaceID) kv.KeyspaceID { return id &^ kv.KeyspaceID(0).For(
 func (p *planner) advanceCounters() {
 	c := &p.plan.Core
 	observe := func(d *kv.Descriptor) {
-		p.generation, p.replica = max(p.generation, d.Generation), max(p.replica, d.NextReplica)
+		p.generation = max(p.generation, d.Generation)
+		p.replica = max(p.replica, d.NextReplica)
 		c.NextPartition = max(c.NextPartition, d.Partition+1)
 		for _, r := range d.Replicas {
 			c.NextNode = max(c.NextNode, r.Node+1)
@@ -176,7 +186,8 @@ func (p *planner) advanceCounters() {
 		}
 	}
 	for _, s := range p.stores {
-		c.Bound, c.Version = max(c.Bound, s.Clock), max(c.Version, s.Version)
+		c.Bound = max(c.Bound, s.Clock)
+		c.Version = max(c.Version, s.Version)
 	}
 	p.generation += groupJump
 	p.replica += groupJump

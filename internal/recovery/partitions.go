@@ -19,7 +19,8 @@ func bestFirst(a, b storedReplica) int {
 		return -1
 	}
 	return cmp.Or(
-		cmp.Compare(b.End.Partition, a.End.Partition), cmp.Compare(b.End.Term, a.End.Term), cmp.Compare(b.End.Index, a.End.Index),
+		cmp.Compare(b.End.Partition, a.End.Partition), cmp.Compare(b.End.Term, a.End.Term),
+		cmp.Compare(b.End.Index, a.End.Index),
 		cmp.Compare(len(a.Damage), len(b.Damage)),
 	)
 }
@@ -42,7 +43,8 @@ func (p *planner) partitions() {
 		x := &pieces[i]
 		switch s := x.source; {
 		case x.id != 0:
-		case s.Replica != nil && !exists[s.Descriptor.Partition] && bytes.Equal(s.Descriptor.Span.Start, x.span.Start) && !p.superseded(s.Descriptor.Partition, x.span):
+		case s.Replica != nil && !exists[s.Descriptor.Partition] &&
+			bytes.Equal(s.Descriptor.Span.Start, x.span.Start) && !p.superseded(s.Descriptor.Partition, x.span):
 			x.id = s.Descriptor.Partition // a split that may not have committed is now treated as committed
 		default:
 			x.id = p.plan.Core.NextPartition
@@ -66,8 +68,10 @@ func (p *planner) partitions() {
 	}
 	for i, x := range pieces {
 		// The system partition is always rebuilt, because its state is rewritten.
-		if part := &p.plan.Partitions[i]; part.Action == Regroup && x.id != kv.SystemPartition && p.quiescent(x.source) && !p.hasOrphans(x.id, exists) {
-			part.Action, part.Descriptor = Keep, x.source.Descriptor
+		if part := &p.plan.Partitions[i]; part.Action == Regroup && x.id != kv.SystemPartition &&
+			p.quiescent(x.source) && !p.hasOrphans(x.id, exists) {
+			part.Action = Keep
+			part.Descriptor = x.source.Descriptor
 		}
 	}
 }
@@ -86,7 +90,9 @@ func (p *planner) known() []kv.Descriptor {
 // superseded reports whether a partition with a higher ID has had keys of the span. The span then
 // needs a new ID, because nodes and clients rely on the ID of a key's owner only growing.
 func (p *planner) superseded(id kv.PartitionID, span kv.Span) bool {
-	return slices.ContainsFunc(p.known(), func(d kv.Descriptor) bool { return d.Partition > id && d.Span.Overlaps(span) })
+	return slices.ContainsFunc(p.known(), func(d kv.Descriptor) bool {
+		return d.Partition > id && d.Span.Overlaps(span)
+	})
 }
 
 // pieces assigns each key to the best replica that contains it. A new piece starts wherever that
@@ -177,9 +183,10 @@ func (p *planner) hasMajority(x piece) bool {
 func (p *planner) quiescent(best storedReplica) bool {
 	d := &best.Descriptor
 	for _, member := range d.Replicas {
-		if _, survives := p.plan.Survivor(member.Node); survives && !slices.ContainsFunc(p.byPartition[d.Partition], func(r storedReplica) bool {
-			return r.ID == member.ID && r.Descriptor.Generation == d.Generation && !r.Changing
-		}) {
+		if _, survives := p.plan.Survivor(member.Node); survives &&
+			!slices.ContainsFunc(p.byPartition[d.Partition], func(r storedReplica) bool {
+				return r.ID == member.ID && r.Descriptor.Generation == d.Generation && !r.Changing
+			}) {
 			return false
 		}
 	}
@@ -199,7 +206,10 @@ func (p *planner) partition(x piece, action Action) Partition {
 	part := Partition{Action: action}
 	store := p.stores[len(p.plan.Partitions)%len(p.stores)] // assign empty partitions round-robin
 	if s := x.source; s.Replica != nil {
-		store, part.Source, part.Newest, part.Damage = s.store, s.Descriptor.Partition, s.Newest, s.Damage
+		store = s.store
+		part.Source = s.Descriptor.Partition
+		part.Newest = s.Newest
+		part.Damage = s.Damage
 	}
 	part.Descriptor = kv.Descriptor{
 		Partition: x.id, Keyspace: x.span.Start.Keyspace(), Span: x.span, Generation: p.generation,

@@ -123,14 +123,16 @@ func (p *Plan) validate() error {
 	rest, seen := p.Partitions, map[kv.PartitionID]bool{}
 	for _, k := range withSystem(p.Core.Keyspaces) {
 		for left := k.Span(); !bytes.Equal(left.Start, left.End); rest = rest[1:] {
-			if len(rest) == 0 || rest[0].Descriptor.Keyspace != k.ID || !bytes.Equal(rest[0].Descriptor.Span.Start, left.Start) {
+			if len(rest) == 0 || rest[0].Descriptor.Keyspace != k.ID ||
+				!bytes.Equal(rest[0].Descriptor.Span.Start, left.Start) {
 				return kv.Errorf(kv.Invalid, "the partitions do not cover keyspace %d exactly once", k.ID)
 			}
 			d := &rest[0].Descriptor
 			if seen[d.Partition] || !p.feasible(&rest[0]) {
 				return kv.Errorf(kv.Invalid, "the action for partition %d cannot be applied: the partition is listed twice, or the action is unknown or does not fit the partition and the surviving nodes", d.Partition)
 			}
-			seen[d.Partition], left.Start = true, d.Span.End
+			seen[d.Partition] = true
+			left.Start = d.Span.End
 		}
 	}
 	if len(rest) > 0 {

@@ -131,7 +131,8 @@ func adminOptions(connect certs.Connect) []grpc.DialOption {
 			MinConnectTimeout: mux.ClientSilenceMax,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: router.SilenceMax}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MessageBytesMax)), // the status of a node with many partitions is large
+		// The status of a node with many partitions is large.
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MessageBytesMax)),
 	}
 }
 

@@ -30,7 +30,8 @@ func (svc *adminService) admin(ctx context.Context, q *kv.AdminRequest) (*kv.Adm
 	if a.Policy != nil {
 		answer := *a.Policy
 		var refusal *kv.Error
-		if answer.Policy, refusal = caller.ReviewPolicy(answer.Policy, q.Policy.Former != ""); refusal != nil {
+		answer.Policy, refusal = caller.ReviewPolicy(answer.Policy, q.Policy.Former != "")
+		if refusal != nil {
 			return nil, s.guard.Refused(refusal)
 		}
 		shown.Policy = &answer
@@ -53,7 +54,8 @@ func (s *Server) admitAdmin(ctx context.Context, caller access.Caller, q *kv.Adm
 	}
 	var keyspace kv.KeyspaceID
 	if p := q.Partition(); p != 0 && rights.Locked() && !rights.Undecided() {
-		if keyspace = s.router.KeyspaceOf(p); keyspace == 0 {
+		keyspace = s.router.KeyspaceOf(p)
+		if keyspace == 0 {
 			if err := s.router.Refresh(ctx, ""); err != nil {
 				return err
 			}

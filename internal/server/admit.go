@@ -34,15 +34,18 @@ type streamOrigin struct {
 // admitPipe authenticates a new pipe connection. If the certificate does not identify a user, the
 // first batch must contain a token.
 func (s *Server) admitPipe(conn net.Conn) (e streamOrigin, err *kv.Error) {
-	if t, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok && t.ConnectionState().NegotiatedProtocol == identity.Protocol {
+	if t, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok &&
+		t.ConnectionState().NegotiatedProtocol == identity.Protocol {
 		_ = wire.NewPipe(conn, 0).Send(identity.Greeting(s.backend)) // if this fails, so does the next read
 	}
-	e.peer, e.from = certs.PeerOfConn(conn), conn.RemoteAddr()
+	e.peer = certs.PeerOfConn(conn)
+	e.from = conn.RemoteAddr()
 	e.caller = s.guard.Caller(e.peer, "", "").Proving(context.Background(), proof.Proof{})
 	if e.peer.Encrypted && !s.guard.Knows(e.peer) {
 		_ = conn.SetReadDeadline(time.Now().Add(mux.PrefaceTimeout)) // the listener may close the connection sooner
 		var broken error
-		if e.first, broken = wire.ReadFirstBatch(conn); errors.As(broken, &err) {
+		e.first, broken = wire.ReadFirstBatch(conn)
+		if errors.As(broken, &err) {
 			return e, err
 		}
 		if errors.Is(broken, io.EOF) { // not a denial: the client may have wanted another cluster
@@ -76,7 +79,8 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 		return p, nil
 	}
 	if q.Revised != nil {
-		if p.Revisioned = s.router.KeyspaceOf(q.Partition); p.Revisioned == 0 {
+		p.Revisioned = s.router.KeyspaceOf(q.Partition)
+		if p.Revisioned == 0 {
 			return p, kv.Errorf(kv.Unavailable, "this node does not know the keyspace of partition %d yet: try again", q.Partition)
 		}
 		if rights.Undecided() && p.Revisioned == s.router.Keyspaces()[kv.KeyspaceLeases].ID {
@@ -120,7 +124,8 @@ type permitted struct {
 func (svc *kvService) permit(ctx context.Context, q *kv.Request) (p permitted, err *kv.Error) {
 	p.caller = svc.server.guard.CallerOf(ctx)
 	rights := p.caller.Rights()
-	p.client, p.keyspace = svc.server.meter.CallerOf(ctx, rights), q.FirstKey().Keyspace()
+	p.client = svc.server.meter.CallerOf(ctx, rights)
+	p.keyspace = q.FirstKey().Keyspace()
 	if p.permit, err = svc.server.permit(rights, q); err != nil {
 		p.done(nil, err)
 		return p, err

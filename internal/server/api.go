@@ -25,5 +25,7 @@ func (s *Server) serveAPI(g grpc.ServiceRegistrar, o Options) {
 	s.api.Register(g)
 	names := func() []string { return append(s.backend.Names(), o.Hosts...) }
 	log := o.Log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Warn})
-	s.http = httpapi.New(s.api, httpapi.Options{Node: s.backend, Guard: s.guard, Meter: s.meter, Names: names, Log: log})
+	s.http = httpapi.New(s.api, httpapi.Options{
+		Node: s.backend, Guard: s.guard, Meter: s.meter, Names: names, Log: log,
+	})
 }

@@ -91,7 +91,9 @@ func (m meter) Received(step, length int, took time.Duration) bool {
 	port, u := m.stream.server.port, &m.stream.receiver.upload
 	if u.pace == nil {
 		u.pace = port.Pacing.Pacer(pace.Commit, m.ended.Done())
-		u.unwatch = port.Budget.Watch(memory.Transfer{Timeout: memory.TransferTimeout(int64(length)) - took, Disconnect: func() { u.stalled.Store(true) }})
+		u.unwatch = port.Budget.Watch(memory.Transfer{
+			Timeout: memory.TransferTimeout(int64(length)) - took, Disconnect: func() { u.stalled.Store(true) },
+		})
 	}
 	u.pace.Transferred(step)
 	return !u.stalled.Load()
@@ -115,7 +117,8 @@ func (s *stream) charge(o *streamRequest, n int) *kv.Error {
 		c.body = b.Open(memory.Standing)
 		return c.body.Grow(cost)
 	}
-	if c.body = b.Open(memory.Small); s.held.Load() > b.Share() || c.body.Grow(cost) != nil {
+	c.body = b.Open(memory.Small)
+	if s.held.Load() > b.Share() || c.body.Grow(cost) != nil {
 		c.body = b.Open(memory.Page)
 		if err := c.body.Grow(cost); err != nil {
 			return err

@@ -9,7 +9,9 @@ import (
 )
 
 // ChangeEtcdAuth implements kvpb.AdminServer.
-func (svc *adminService) ChangeEtcdAuth(ctx context.Context, m *kvpb.ChangeEtcdAuthRequest) (*kvpb.PolicyResponse, error) {
+func (svc *adminService) ChangeEtcdAuth(
+	ctx context.Context, m *kvpb.ChangeEtcdAuthRequest,
+) (*kvpb.PolicyResponse, error) {
 	d := kv.NewDecoder("the change to etcd users", m.GetChange())
 	c := d.EtcdAuthChange()
 	if err := d.Finish(); err != nil {

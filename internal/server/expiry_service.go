@@ -15,7 +15,8 @@ const entriesPage = 256
 // wholeIndex reports whether m scans the entire expiry index. Users may not scan with bounds, which
 // would let them search for the transaction IDs in the entries' keys.
 func wholeIndex(m *kvpb.ScanRequest) bool {
-	return m.GetKeyspace() == kv.KeyspaceExpiry && len(m.GetStart())+len(m.GetEnd()) == 0 && m.GetLimit() == 0 && !m.GetCountOnly() && !m.GetKeysOnly()
+	return m.GetKeyspace() == kv.KeyspaceExpiry && len(m.GetStart())+len(m.GetEnd()) == 0 &&
+		m.GetLimit() == 0 && !m.GetCountOnly() && !m.GetKeysOnly()
 }
 
 // scanEntries serves a user's scan of the expiry index, which counts as one request.
@@ -44,10 +45,12 @@ func sendEntries(s *router.Scan, index kv.Keyspace, caller access.Caller, out kv
 			if err != nil {
 				return wire.Status(err)
 			}
-			if more = ok; !ok {
+			more = ok
+			if !ok {
 				break
 			}
-			if row, ok = rights.Entry(row); ok {
+			row, ok = rights.Entry(row)
+			if ok {
 				page.Pairs = append(page.Pairs, pairMessage(index, &row))
 			}
 		}

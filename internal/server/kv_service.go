@@ -153,7 +153,8 @@ func sendPages(s *router.Scan, ks kv.Keyspace, out kvpb.KV_ScanServer) error {
 			return out.Send(page)
 		}
 		page.Pairs = append(page.Pairs, pairMessage(ks, &row))
-		if n += len(row.Key) + len(row.Value); n >= wire.BatchBytes {
+		n += len(row.Key) + len(row.Value)
+		if n >= wire.BatchBytes {
 			page.Timestamp = uint64(s.Timestamp())
 			if err := out.Send(page); err != nil {
 				return err

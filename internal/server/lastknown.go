@@ -29,7 +29,8 @@ func (s *Server) trackCluster() (stop func()) {
 		for pause := trackIntervalFirst; s.router.Wait(ctx, pause); {
 			if status, t := s.fetchCluster(ctx); t != nil {
 				s.backend.Remember(status, t)
-				pause = max(cadence.Until(trackIntervalMin), trackPerPartition*time.Duration(len(t.Partitions)*len(t.Nodes)))
+				pause = max(cadence.Until(trackIntervalMin),
+					trackPerPartition*time.Duration(len(t.Partitions)*len(t.Nodes)))
 			}
 		}
 	})

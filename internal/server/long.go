@@ -44,7 +44,8 @@ func (s *stream) appendLong(b []byte, r *reply) (_ []byte, whole bool) {
 	}
 	fits := body.Left() <= limit
 	if parts && fits {
-		s.inFlight.long = append(s.inFlight.long, &longReply{id: r.id, reserved: r.reserved, charges: r.charges, body: body})
+		s.inFlight.long = append(s.inFlight.long,
+			&longReply{id: r.id, reserved: r.reserved, charges: r.charges, body: body})
 	}
 	s.mu.Unlock()
 	switch {

@@ -74,7 +74,8 @@ func (f *policyFollower) fetch(ctx context.Context, s *Server) error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		close(f.changed)
-		f.serial, f.changed = p.Serial, make(chan struct{})
+		f.serial = p.Serial
+		f.changed = make(chan struct{})
 	}
 	return nil
 }
@@ -138,7 +139,8 @@ func (s *Server) confirms(ctx context.Context, n kv.NodeInfo, serial uint64) boo
 	}
 	c, err := s.peers.admin(s.backend, n.Address)
 	if err == nil { // wait for a connection: the node may have just restarted
-		_, err = wire.CallAdmin(wire.PassOn(ctx), c, &kv.AdminRequest{Policy: &kv.PolicyRequest{Enforce: serial}}, grpc.WaitForReady(true))
+		_, err = wire.CallAdmin(wire.PassOn(ctx), c, &kv.AdminRequest{Policy: &kv.PolicyRequest{Enforce: serial}},
+			grpc.WaitForReady(true))
 	}
 	return err == nil
 }

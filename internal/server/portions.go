@@ -17,8 +17,10 @@ func checkPortions(q *kv.Request) *kv.Error {
 		if p.Partition == 0 || (len(p.Keys) > 0) != (q.Read != nil) {
 			return kv.Errorf(kv.Invalid, "each portion must name its partition, and have keys for a read or a span for a scan")
 		}
-		if keys += len(p.Keys); keys > kv.GetManyKeysMax {
-			return kv.LimitError("keys of one read", kv.GetManyKeysMax, int64(keys), "split the read into several requests")
+		keys += len(p.Keys)
+		if keys > kv.GetManyKeysMax {
+			return kv.LimitError("keys of one read", kv.GetManyKeysMax, int64(keys),
+				"split the read into several requests")
 		}
 		for _, k := range p.Keys {
 			if err := checkKey(k); err != nil {

@@ -31,7 +31,8 @@ func checkRevised(q *kv.Revised) *kv.Error {
 		}
 	case q.State != nil:
 		if e := q.State.Announce; e != nil && len(e.URL) > kv.AddressBytesMax {
-			return kv.LimitError("bytes of an endpoint's URL", kv.AddressBytesMax, int64(len(e.URL)), "announce a shorter URL")
+			return kv.LimitError("bytes of an endpoint's URL", kv.AddressBytesMax,
+				int64(len(e.URL)), "announce a shorter URL")
 		}
 	case q.Receipt != nil && q.Receipt.Write != nil:
 		return checkRevised(q.Receipt.Write)
@@ -49,7 +50,8 @@ func (c *revisedCheck) imported(q *kv.Import) *kv.Error {
 		if err := c.key(x.Key); err != nil {
 			return err
 		}
-		if x.ModRevision == 0 || !x.Deleted && (x.CreateRevision == 0 || x.CreateRevision > x.ModRevision || x.Version <= 0) {
+		if x.ModRevision == 0 ||
+			!x.Deleted && (x.CreateRevision == 0 || x.CreateRevision > x.ModRevision || x.Version <= 0) {
 			return kv.Errorf(kv.Invalid, "cannot import a key with create revision %d, mod revision %d and version %d: the combination is invalid", x.CreateRevision, x.ModRevision, x.Version)
 		}
 		c.totals.keys++
@@ -91,7 +93,8 @@ func (c *revisedCheck) keys(k kv.Keys) *kv.Error {
 	}
 	for _, end := range [...]kv.Key{k.Key, k.End} {
 		if len(end) > fullKeyBytesMax+1 { // allows for the successor of the longest key
-			return kv.LimitError("key bytes", kv.KeyBytesMax, int64(len(end)-kv.KeyspacePrefixBytes), "use a shorter key")
+			return kv.LimitError("key bytes", kv.KeyBytesMax,
+				int64(len(end)-kv.KeyspacePrefixBytes), "use a shorter key")
 		}
 	}
 	if err := c.in(k.Key); err != nil {
@@ -107,7 +110,8 @@ func (c *revisedCheck) keys(k kv.Keys) *kv.Error {
 // transactions.
 func (c *revisedCheck) transaction(q *kv.Transaction, depth int) *kv.Error {
 	if depth > kv.TransactionDepthMax {
-		return kv.LimitError("transactions within each other", kv.TransactionDepthMax, int64(depth), "reduce the nesting depth")
+		return kv.LimitError("transactions within each other", kv.TransactionDepthMax,
+			int64(depth), "reduce the nesting depth")
 	}
 	c.totals.keys += len(q.Compares) + len(q.Then) + len(q.Else)
 	if err := c.totals.check(); err != nil {

@@ -90,7 +90,8 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 			r.err = s.server.errorFor(rights, r.err)
 		}
 		var whole bool
-		if buf, whole = s.appendReply(buf, r); whole {
+		buf, whole = s.appendReply(buf, r)
+		if whole {
 			sent, reserved = sent+1, reserved+r.reserved
 		} else {
 			r.charges = nil // now owned by the longReply

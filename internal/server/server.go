@@ -65,7 +65,9 @@ func GRPCOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(wire.MessageBytesMax),
 		grpc.MaxSendMsgSize(wire.MessageBytesMax),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
+			MinTime: 5 * time.Second, PermitWithoutStream: true,
+		}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: mux.ClientSilenceMax}),
 		grpc.InitialWindowSize(4 << 20),
 		grpc.InitialConnWindowSize(16 << 20),
@@ -119,7 +121,8 @@ func (s *Server) Protocols() mux.Protocols {
 func refusePipe(conn net.Conn, why string) { endPipe(conn, kv.Errorf(kv.Unavailable, "%s", why)) }
 
 func endPipe(conn net.Conn, why *kv.Error) {
-	_ = wire.NewPipe(conn, 0).Send(wire.AppendError(wire.AppendHead(nil, 0), 0, why)) // the client may have disconnected
+	// The client may have disconnected.
+	_ = wire.NewPipe(conn, 0).Send(wire.AppendError(wire.AppendHead(nil, 0), 0, why))
 }
 
 // servePipe serves a pipe connection until the client disconnects, the server closes, or the client
@@ -182,7 +185,8 @@ func checkLimits(q *kv.Request) *kv.Error {
 		if n := len(q.Read.Keys); n == 0 {
 			return kv.Errorf(kv.Invalid, "a read must name at least one key")
 		} else if n > kv.GetManyKeysMax {
-			return kv.LimitError("keys of one read", kv.GetManyKeysMax, int64(n), "split the read into several requests")
+			return kv.LimitError("keys of one read", kv.GetManyKeysMax, int64(n),
+				"split the read into several requests")
 		}
 		for _, k := range q.Read.Keys {
 			if err := checkKey(k); err != nil {
@@ -267,7 +271,8 @@ func (t *totals) add(reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) *k
 	if n == 0 {
 		return kv.Errorf(kv.Invalid, "a commit must read or write something in each of its partitions")
 	}
-	if t.keys += n; t.keys > kv.CommitKeysMax {
+	t.keys += n
+	if t.keys > kv.CommitKeysMax {
 		return t.check()
 	}
 	for i := range writes {
@@ -277,7 +282,8 @@ func (t *totals) add(reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) *k
 		}
 		for _, v := range [][]byte{w.Value, w.Expect.Value} {
 			if len(v) > kv.ValueBytesMax {
-				return kv.LimitError("value bytes", kv.ValueBytesMax, int64(len(v)), "split the value across several keys")
+				return kv.LimitError("value bytes", kv.ValueBytesMax, int64(len(v)),
+					"split the value across several keys")
 			}
 		}
 		t.bytes += len(w.Key) + len(w.Value)

@@ -112,7 +112,8 @@ type transport interface {
 func newStream(server *Server, over transport, e streamOrigin) *stream {
 	s := &stream{
 		server: server, backend: server.backend, transport: over, wake: make(chan struct{}, 1),
-		inFlight: inFlight{waiting: map[uint64]*streamRequest{}}, receiver: receiver{streamOrigin: e}, sender: sender{known: time.Now()},
+		inFlight: inFlight{waiting: map[uint64]*streamRequest{}}, receiver: receiver{streamOrigin: e},
+		sender: sender{known: time.Now()},
 	}
 	s.caller.Store(&e.caller)
 	return s
@@ -157,7 +158,8 @@ func (s *stream) end() []*streamRequest {
 	for _, r := range s.inFlight.long {
 		s.release(r.charges)
 	}
-	s.inFlight.ready, s.inFlight.long = nil, nil
+	s.inFlight.ready = nil
+	s.inFlight.long = nil
 	return left
 }
 
@@ -171,13 +173,15 @@ func (s *stream) receive(meter meter) (bad *kv.Error) {
 		m, err = s.transport.Recv(meter)
 	}
 	if err == nil {
-		if e.caller, bad = s.server.callerOfBatch(e, m); bad != nil {
+		e.caller, bad = s.server.callerOfBatch(e, m)
+		if bad != nil {
 			return bad
 		}
 		s.caller.Store(&e.caller)
 	}
 	for first := true; err == nil; first = false {
-		if bad = s.handleBatch(m, first); bad != nil {
+		bad = s.handleBatch(m, first)
+		if bad != nil {
 			return bad
 		}
 		m, err = s.transport.Recv(meter)
@@ -229,7 +233,8 @@ func (s *stream) handleFrame(f wire.Frame) {
 			err = s.charge(o, len(f.Body))
 		}
 		o.frame.Request.Locality = s.receiver.locality
-		switch err = s.admit(o, len(f.Body), err); {
+		err = s.admit(o, len(f.Body), err)
+		switch {
 		case err != nil:
 			s.release(&o.charges)
 		case o.delay != nil:
@@ -280,10 +285,12 @@ func (s *stream) prove(p proof.Proof) {
 // joinGroup adds a request to the current group, whose replies are sent together. more is true if
 // the next request belongs to the group as well.
 func (s *stream) joinGroup(o *streamRequest, more bool) {
-	if o.group = s.receiver.group; o.group == nil && more {
+	o.group = s.receiver.group
+	if o.group == nil && more {
 		o.group = o
 	}
-	if s.receiver.group = nil; more {
+	s.receiver.group = nil
+	if more {
 		s.receiver.group = o.group
 	}
 }
@@ -296,10 +303,13 @@ func (s *stream) newRequest(id uint64) *streamRequest {
 		if len(s.receiver.slab) == 0 {
 			s.receiver.slab = make([]streamRequest, requestsSlab)
 		}
-		o, s.receiver.slab = &s.receiver.slab[0], s.receiver.slab[1:]
+		o = &s.receiver.slab[0]
+		s.receiver.slab = s.receiver.slab[1:]
 	}
-	o.stream, o.id = s, id
-	o.Request, o.Caller = &o.frame.Request, o
+	o.stream = s
+	o.id = id
+	o.Request = &o.frame.Request
+	o.Caller = o
 	return o
 }
 
@@ -385,7 +395,8 @@ func (o *streamRequest) Answer(a *kv.Response, err *kv.Error) {
 		s.release(&o.charges)
 	} else {
 		delete(s.inFlight.waiting, o.id)
-		s.inFlight.ready = append(s.inFlight.ready, reply{id: o.id, reserved: o.reserved, charges: &o.charges, permit: &o.permit, response: a, err: err})
+		s.inFlight.ready = append(s.inFlight.ready,
+			reply{id: o.id, reserved: o.reserved, charges: &o.charges, permit: &o.permit, response: a, err: err})
 	}
 	s.mu.Unlock()
 	if wake {

@@ -23,7 +23,9 @@ func (r *receiver) setOwner(owner string) {
 	if !r.rights.Node() {
 		return
 	}
-	r.forwarded, r.client, r.owner = true, nil, owner
+	r.forwarded = true
+	r.client = nil
+	r.owner = owner
 	if release := r.streamOrigin.release; release != nil {
 		release()
 	}
@@ -32,8 +34,10 @@ func (r *receiver) setOwner(owner string) {
 // authorize applies the caller's grants and limits to a request.
 func (s *stream) authorize(o *streamRequest) (err *kv.Error) {
 	q := o.Request
-	o.client, o.Client = s.receiver.client, s.receiver.owner
-	if o.keyspace = q.FirstKey().Keyspace(); o.client != nil && o.keyspace == 0 && q.Revised != nil {
+	o.client = s.receiver.client
+	o.Client = s.receiver.owner
+	o.keyspace = q.FirstKey().Keyspace()
+	if o.client != nil && o.keyspace == 0 && q.Revised != nil {
 		o.keyspace = s.server.router.KeyspaceOf(q.Partition)
 	}
 	if !s.receiver.rights.All() {
@@ -77,7 +81,8 @@ func (o *streamRequest) cancel() {
 	if d := o.delay; d != nil {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if d.canceled = true; !d.submitted {
+		d.canceled = true
+		if !d.submitted {
 			return
 		}
 	}

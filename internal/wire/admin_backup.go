@@ -13,7 +13,9 @@ func backupReportMessage(r *kv.BackupReport) *kvpb.BackupReport {
 
 // BackupReportOf converts a protobuf message to a kv.BackupReport.
 func BackupReportOf(m *kvpb.BackupReport) *kv.BackupReport {
-	return &kv.BackupReport{Destination: m.GetDestination(), Restorable: kv.Timestamp(m.GetRestorable()), Continuous: m.GetContinuous()}
+	return &kv.BackupReport{
+		Destination: m.GetDestination(), Restorable: kv.Timestamp(m.GetRestorable()), Continuous: m.GetContinuous(),
+	}
 }
 
 func backupStatusMessage(s *kv.BackupStatus) *kvpb.BackupStatus {

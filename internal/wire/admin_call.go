@@ -16,17 +16,21 @@ import (
 
 // CallAdmin calls the method of service Admin that corresponds to q. Errors from gRPC are returned
 // unconverted: see FromStatus and Answered.
-func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts ...grpc.CallOption) (*kv.AdminResponse, error) {
+func CallAdmin(
+	ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts ...grpc.CallOption,
+) (*kv.AdminResponse, error) {
 	switch {
 	case q.CreateKeyspace != nil:
 		_, err := c.CreateKeyspace(ctx, CreateKeyspaceMessage(q.CreateKeyspace), opts...)
 		return &kv.AdminResponse{}, err
 	case q.DropKeyspace != nil:
 		r := q.DropKeyspace
-		_, err := c.DropKeyspace(ctx, &kvpb.DropKeyspaceRequest{Name: r.Name, Force: r.Force, DismissThrough: r.DismissThrough}, opts...)
+		_, err := c.DropKeyspace(ctx,
+			&kvpb.DropKeyspaceRequest{Name: r.Name, Force: r.Force, DismissThrough: r.DismissThrough}, opts...)
 		return &kv.AdminResponse{}, err
 	case q.SetKeyspace != nil && q.SetKeyspace.Replicas != 0:
-		_, err := c.SetReplicas(ctx, &kvpb.SetReplicasRequest{Name: q.SetKeyspace.Name, Replicas: int64(q.SetKeyspace.Replicas)}, opts...)
+		_, err := c.SetReplicas(ctx,
+			&kvpb.SetReplicasRequest{Name: q.SetKeyspace.Name, Replicas: int64(q.SetKeyspace.Replicas)}, opts...)
 		return &kv.AdminResponse{}, explainUnimplemented(err)
 	case q.NodeStatus != nil && q.NodeStatus.Hot:
 		m, err := c.HotKeys(ctx, &kvpb.HotKeysRequest{}, opts...)
@@ -39,13 +43,22 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		return &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: kv.Timestamp(m.GetOldest())}}, explainUnimplemented(err)
 	case q.SetKeyspace != nil:
 		r := q.SetKeyspace
-		_, err := c.SetKeyspace(ctx, &kvpb.SetKeyspaceRequest{Name: r.Name, RetentionNanos: int64(r.Retention)}, opts...)
+		_, err := c.SetKeyspace(ctx, &kvpb.SetKeyspaceRequest{Name: r.Name, RetentionNanos: int64(r.Retention)},
+			opts...)
 		return &kv.AdminResponse{}, err
 	case q.Hold != nil:
-		m, err := c.Hold(ctx, &kvpb.HoldRequest{Timestamp: uint64(q.Hold.Timestamp), Holder: q.Hold.Holder, Sequence: q.Hold.Sequence, Late: q.Hold.Late, Owner: q.Hold.Owner}, opts...)
+		m, err := c.Hold(ctx,
+			&kvpb.HoldRequest{
+				Timestamp: uint64(q.Hold.Timestamp), Holder: q.Hold.Holder,
+				Sequence: q.Hold.Sequence, Late: q.Hold.Late, Owner: q.Hold.Owner,
+			}, opts...)
 		return &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: kv.Timestamp(m.GetOldest())}}, err
 	case q.Topology != nil:
-		m, err := c.Topology(ctx, &kvpb.TopologyRequest{Keyspace: q.Topology.Keyspace, Local: q.Topology.Local, Detail: q.Topology.Detail, Time: q.Topology.Time}, opts...)
+		m, err := c.Topology(ctx,
+			&kvpb.TopologyRequest{
+				Keyspace: q.Topology.Keyspace, Local: q.Topology.Local,
+				Detail: q.Topology.Detail, Time: q.Topology.Time,
+			}, opts...)
 		return &kv.AdminResponse{Topology: TopologyOf(m)}, err
 	case q.Join != nil:
 		m, err := c.Join(ctx, &kvpb.JoinRequest{
@@ -57,21 +70,28 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		m, err := c.Status(ctx, &kvpb.StatusRequest{Local: q.Status.Local}, opts...)
 		return &kv.AdminResponse{Status: StatusOf(m)}, err
 	case q.NodeStatus != nil && q.NodeStatus.Lifetime == nil:
-		m, err := c.NodeStatus(ctx, &kvpb.NodeStatusRequest{Slow: q.NodeStatus.Slow, Peers: q.NodeStatus.Peers}, opts...)
+		m, err := c.NodeStatus(ctx, &kvpb.NodeStatusRequest{Slow: q.NodeStatus.Slow, Peers: q.NodeStatus.Peers},
+			opts...)
 		return &kv.AdminResponse{Node: NodeStatusOf(m)}, err
 	case q.MoveLeader != nil:
-		_, err := c.MoveLeader(ctx, &kvpb.MoveLeaderRequest{Partition: uint64(q.MoveLeader.Partition), To: uint64(q.MoveLeader.To), Keep: q.MoveLeader.Keep}, opts...)
+		_, err := c.MoveLeader(ctx,
+			&kvpb.MoveLeaderRequest{
+				Partition: uint64(q.MoveLeader.Partition), To: uint64(q.MoveLeader.To), Keep: q.MoveLeader.Keep,
+			}, opts...)
 		return &kv.AdminResponse{}, err
 	case q.Check != nil:
 		m, err := c.Check(ctx, &kvpb.CheckRequest{Partition: uint64(q.Check.Partition)}, opts...)
 		return &kv.AdminResponse{Check: CheckOf(m)}, err
 	case q.ChangeReplicas != nil:
 		r := q.ChangeReplicas
-		_, err := c.ChangeReplicas(ctx, &kvpb.ChangeReplicasRequest{Partition: uint64(r.Partition), Add: uint64(r.Add), Remove: uint64(r.Remove)}, opts...)
+		_, err := c.ChangeReplicas(ctx,
+			&kvpb.ChangeReplicasRequest{Partition: uint64(r.Partition), Add: uint64(r.Add), Remove: uint64(r.Remove)},
+			opts...)
 		return &kv.AdminResponse{}, err
 	case q.Transactions != nil:
 		r := q.Transactions
-		m, err := c.Transactions(ctx, &kvpb.TransactionsRequest{Partition: uint64(r.Partition), Lost: r.Lost, LostAfter: r.LostAfter}, opts...)
+		m, err := c.Transactions(ctx,
+			&kvpb.TransactionsRequest{Partition: uint64(r.Partition), Lost: r.Lost, LostAfter: r.LostAfter}, opts...)
 		return &kv.AdminResponse{Transactions: TransactionsOf(m)}, err
 	}
 	a, err := callSince8(ctx, c, q, opts)
@@ -94,10 +114,13 @@ func explainUnimplemented(err error) error {
 }
 
 // callSince8 calls the methods that were added in version 8.
-func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts []grpc.CallOption) (*kv.AdminResponse, error) {
+func callSince8(
+	ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts []grpc.CallOption,
+) (*kv.AdminResponse, error) {
 	switch {
 	case q.Split != nil:
-		m, err := c.Split(ctx, &kvpb.SplitRequest{Keyspace: q.Split.Keyspace, Key: q.Split.Key, MergeAt: q.Split.MergeAt}, opts...)
+		m, err := c.Split(ctx,
+			&kvpb.SplitRequest{Keyspace: q.Split.Keyspace, Key: q.Split.Key, MergeAt: q.Split.MergeAt}, opts...)
 		return &kv.AdminResponse{Topology: TopologyOf(m)}, err
 	case q.NodeStatus != nil:
 		return callLifetime(ctx, c, q.NodeStatus.Lifetime, opts)
@@ -105,7 +128,8 @@ func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opt
 		_, err := c.ReportBackup(ctx, backupReportMessage(q.Status.Backup), opts...)
 		return &kv.AdminResponse{}, err
 	case q.SetDuty != nil && q.SetDuty.Member == nil:
-		_, err := c.SetDuty(ctx, &kvpb.SetDutyRequest{Node: uint64(q.SetDuty.Node), Duty: uint32(q.SetDuty.Duty)}, opts...)
+		_, err := c.SetDuty(ctx, &kvpb.SetDutyRequest{Node: uint64(q.SetDuty.Node), Duty: uint32(q.SetDuty.Duty)},
+			opts...)
 		return &kv.AdminResponse{}, err
 	case q.Status != nil && q.Status.Operators:
 		m, err := c.Operators(ctx, &kvpb.OperatorsRequest{}, opts...)
@@ -120,7 +144,9 @@ func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opt
 		m, err := callPolicy(ctx, c, q.Policy, opts)
 		return &kv.AdminResponse{Policy: PolicyOf(m)}, err
 	case q.Events != nil:
-		m, err := c.Events(ctx, &kvpb.EventsRequest{After: q.Events.After, Limit: uint32(min(max(q.Events.Limit, 0), math.MaxInt32))}, opts...)
+		m, err := c.Events(ctx,
+			&kvpb.EventsRequest{After: q.Events.After, Limit: uint32(min(max(q.Events.Limit, 0), math.MaxInt32))},
+			opts...)
 		return &kv.AdminResponse{Events: EventsOf(m)}, err
 	}
 	return nil, kv.Errorf(kv.Invalid, "the admin request has no operation set")
@@ -128,13 +154,17 @@ func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opt
 
 // CreateKeyspaceMessage converts a kv.CreateKeyspace to its protobuf message.
 func CreateKeyspaceMessage(q *kv.CreateKeyspace) *kvpb.CreateKeyspaceRequest {
-	return &kvpb.CreateKeyspaceRequest{Name: q.Name, Scheme: uint32(q.Scheme), Partitions: uint32(q.Partitions), SplitAt: q.SplitAt, RetentionNanos: int64(q.Retention), Replicas: int64(q.Replicas)}
+	return &kvpb.CreateKeyspaceRequest{
+		Name: q.Name, Scheme: uint32(q.Scheme), Partitions: uint32(q.Partitions), SplitAt: q.SplitAt,
+		RetentionNanos: int64(q.Retention), Replicas: int64(q.Replicas),
+	}
 }
 
 // CreateKeyspaceOf is the inverse of CreateKeyspaceMessage.
 func CreateKeyspaceOf(m *kvpb.CreateKeyspaceRequest) *kv.CreateKeyspace {
 	return &kv.CreateKeyspace{
-		Name: m.GetName(), Scheme: kv.Scheme(min(cmp.Or(m.GetScheme(), uint32(m.GetNamedScheme())), math.MaxUint8)), Partitions: int(m.GetPartitions()), SplitAt: m.GetSplitAt(),
+		Name: m.GetName(), Scheme: kv.Scheme(min(cmp.Or(m.GetScheme(), uint32(m.GetNamedScheme())), math.MaxUint8)),
+		Partitions: int(m.GetPartitions()), SplitAt: m.GetSplitAt(),
 		Retention: time.Duration(m.GetRetentionNanos()), Replicas: int(m.GetReplicas()),
 	}
 }

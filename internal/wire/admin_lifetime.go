@@ -10,15 +10,23 @@ import (
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-func callLifetime(ctx context.Context, c kvpb.AdminClient, q *kv.LifetimeQuery, opts []grpc.CallOption) (*kv.AdminResponse, error) {
-	m, err := c.Lifetime(ctx, &kvpb.LifetimeRequest{FullKey: q.Key, Version: uint64(q.Version), Timestamp: uint64(q.At)}, opts...)
-	life := &kv.Lifetime{End: kv.Timestamp(m.GetEnd()), Left: time.Duration(m.GetLeftNanos()), Lease: kv.LeaseID(m.GetLease()), Over: m.GetOver()}
+func callLifetime(
+	ctx context.Context, c kvpb.AdminClient, q *kv.LifetimeQuery, opts []grpc.CallOption,
+) (*kv.AdminResponse, error) {
+	m, err := c.Lifetime(ctx,
+		&kvpb.LifetimeRequest{FullKey: q.Key, Version: uint64(q.Version), Timestamp: uint64(q.At)}, opts...)
+	life := &kv.Lifetime{
+		End: kv.Timestamp(m.GetEnd()), Left: time.Duration(m.GetLeftNanos()),
+		Lease: kv.LeaseID(m.GetLease()), Over: m.GetOver(),
+	}
 	return &kv.AdminResponse{Lifetime: life}, err
 }
 
 // LifetimeQueryOf converts a protobuf message to a kv.LifetimeQuery.
 func LifetimeQueryOf(m *kvpb.LifetimeRequest) *kv.LifetimeQuery {
-	return &kv.LifetimeQuery{Key: m.GetFullKey(), Version: kv.Timestamp(m.GetVersion()), At: kv.Timestamp(m.GetTimestamp())}
+	return &kv.LifetimeQuery{
+		Key: m.GetFullKey(), Version: kv.Timestamp(m.GetVersion()), At: kv.Timestamp(m.GetTimestamp()),
+	}
 }
 
 // LifetimeMessage converts a kv.Lifetime to its protobuf message.

@@ -54,7 +54,8 @@ func OperatorsOf(m *kvpb.OperatorsResponse) *kv.OperatorsAnswer {
 	a := &kv.OperatorsAnswer{}
 	for _, o := range m.GetOperators() {
 		a.Operators = append(a.Operators, kv.OperatorStatus{
-			Partition: kv.PartitionID(o.GetPartition()), Kind: o.GetKind(), From: kv.NodeID(o.GetFrom()), To: kv.NodeID(o.GetTo()),
+			Partition: kv.PartitionID(o.GetPartition()), Kind: o.GetKind(),
+			From: kv.NodeID(o.GetFrom()), To: kv.NodeID(o.GetTo()),
 			Reason: o.GetReason(), Step: o.GetStep(), Age: time.Duration(o.GetAgeNanos()),
 		})
 	}
@@ -66,7 +67,8 @@ func EventsMessage(a *kv.EventsAnswer) *kvpb.EventsResponse {
 	m := &kvpb.EventsResponse{}
 	for _, e := range a.Events {
 		m.Events = append(m.Events, &kvpb.Event{
-			Seq: e.Seq, At: uint64(e.At), Kind: e.Kind, Partition: uint64(e.Partition), Node: uint64(e.Node), Text: validText(e.Text),
+			Seq: e.Seq, At: uint64(e.At), Kind: e.Kind, Partition: uint64(e.Partition),
+			Node: uint64(e.Node), Text: validText(e.Text),
 		})
 	}
 	return m

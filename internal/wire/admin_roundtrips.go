@@ -11,7 +11,9 @@ func roundTripsMessage(t *kv.NodeRoundTrips) *kvpb.RoundTrips {
 	if t == nil {
 		return nil
 	}
-	return &kvpb.RoundTrips{CoreNanos: int64(t.Core), MajorityNanos: int64(t.Majority), FarthestNanos: int64(t.Farthest)}
+	return &kvpb.RoundTrips{
+		CoreNanos: int64(t.Core), MajorityNanos: int64(t.Majority), FarthestNanos: int64(t.Farthest),
+	}
 }
 
 func roundTripsOf(m *kvpb.RoundTrips) *kv.NodeRoundTrips {
@@ -19,6 +21,7 @@ func roundTripsOf(m *kvpb.RoundTrips) *kv.NodeRoundTrips {
 		return nil
 	}
 	return &kv.NodeRoundTrips{
-		Core: time.Duration(m.GetCoreNanos()), Majority: time.Duration(m.GetMajorityNanos()), Farthest: time.Duration(m.GetFarthestNanos()),
+		Core: time.Duration(m.GetCoreNanos()), Majority: time.Duration(m.GetMajorityNanos()),
+		Farthest: time.Duration(m.GetFarthestNanos()),
 	}
 }

@@ -12,7 +12,9 @@ import (
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, opts []grpc.CallOption) (*kvpb.PolicyResponse, error) {
+func callPolicy(
+	ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, opts []grpc.CallOption,
+) (*kvpb.PolicyResponse, error) {
 	switch {
 	case q.User != nil && !utf8.ValidString(q.User.Name+" "+q.User.Keyspace+" "+q.User.TokenID):
 		return nil, kv.Errorf(kv.Invalid, "user %q, keyspace %q: names and token IDs must be valid UTF-8", q.User.Name, q.User.Keyspace)
@@ -21,15 +23,24 @@ func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, op
 	case q.Quota != nil:
 		return c.SetQuota(ctx, &kvpb.SetQuotaRequest{Keyspace: q.Quota.Keyspace, BytesMax: q.Quota.BytesMax}, opts...)
 	case q.EtcdAuth != nil:
-		return c.ChangeEtcdAuth(ctx, &kvpb.ChangeEtcdAuthRequest{Change: kv.AppendEtcdAuthChange(nil, q.EtcdAuth)}, opts...)
+		return c.ChangeEtcdAuth(ctx, &kvpb.ChangeEtcdAuthRequest{Change: kv.AppendEtcdAuthChange(nil, q.EtcdAuth)},
+			opts...)
 	case q.Restrict != nil && !utf8.ValidString(q.Restrict.User+" "+q.Restrict.Keyspace):
-		return nil, kv.Errorf(kv.Invalid, "user %q, keyspace %q: names must be valid UTF-8", q.Restrict.User, q.Restrict.Keyspace)
+		return nil, kv.Errorf(kv.Invalid, "user %q, keyspace %q: names must be valid UTF-8",
+			q.Restrict.User, q.Restrict.Keyspace)
 	case q.Restrict != nil:
 		x := q.Restrict
-		return c.Restrict(ctx, &kvpb.RestrictRequest{User: x.User, Keyspace: x.Keyspace, Requests: x.Requests, Bytes: x.Bytes, Connections: x.Connections, Protected: x.Protected}, opts...)
+		return c.Restrict(ctx,
+			&kvpb.RestrictRequest{
+				User: x.User, Keyspace: x.Keyspace, Requests: x.Requests, Bytes: x.Bytes,
+				Connections: x.Connections, Protected: x.Protected,
+			}, opts...)
 	case q.Compaction != nil:
 		x := q.Compaction
-		return c.SetAutoCompaction(ctx, &kvpb.SetAutoCompactionRequest{Keyspace: x.Keyspace, AgeNanos: int64(x.Keep.Age), Revisions: x.Keep.Revisions}, opts...)
+		return c.SetAutoCompaction(ctx,
+			&kvpb.SetAutoCompactionRequest{
+				Keyspace: x.Keyspace, AgeNanos: int64(x.Keep.Age), Revisions: x.Keep.Revisions,
+			}, opts...)
 	}
 	return c.Policy(ctx, &kvpb.PolicyRequest{Known: q.Known, Enforce: q.Enforce, Former: q.Former}, opts...)
 }
@@ -37,7 +48,8 @@ func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, op
 // UserChangeMessage converts a kv.UserChange to its protobuf message.
 func UserChangeMessage(c *kv.UserChange) *kvpb.ChangeUserRequest {
 	return &kvpb.ChangeUserRequest{
-		Action: uint32(c.Action), Name: c.Name, Verb: uint32(c.Verb), Keyspace: c.Keyspace, Prefix: c.Prefix, TokenHash: c.Token[:], TokenId: c.TokenID,
+		Action: uint32(c.Action), Name: c.Name, Verb: uint32(c.Verb), Keyspace: c.Keyspace,
+		Prefix: c.Prefix, TokenHash: c.Token[:], TokenId: c.TokenID,
 		AllTokens: c.AllTokens,
 	}
 }
@@ -65,7 +77,8 @@ func tokenHashOf(b []byte) (h kv.TokenHash) {
 func PolicyMessage(a *kv.PolicyAnswer) *kvpb.PolicyResponse {
 	m := &kvpb.PolicyResponse{}
 	if p := a.Policy; p != nil {
-		m.Serial, m.Keyspaces = p.Serial, keyspaceMessages(p.Keyspaces)
+		m.Serial = p.Serial
+		m.Keyspaces = keyspaceMessages(p.Keyspaces)
 		for _, u := range p.Users {
 			m.Users = append(m.Users, userMessage(u))
 		}
@@ -77,10 +90,14 @@ func PolicyMessage(a *kv.PolicyAnswer) *kvpb.PolicyResponse {
 		}
 	}
 	for _, q := range a.Quotas {
-		m.Quotas = append(m.Quotas, &kvpb.Quota{Keyspace: uint32(q.Keyspace), BytesMax: q.BytesMax, Bytes: q.Bytes, Partition: uint64(q.Partition)})
+		m.Quotas = append(m.Quotas, &kvpb.Quota{
+			Keyspace: uint32(q.Keyspace), BytesMax: q.BytesMax, Bytes: q.Bytes, Partition: uint64(q.Partition),
+		})
 	}
 	for _, c := range a.Compactions {
-		m.Compactions = append(m.Compactions, &kvpb.AutoCompaction{Keyspace: uint32(c.Keyspace), AgeNanos: int64(c.Keep.Age), Revisions: c.Keep.Revisions})
+		m.Compactions = append(m.Compactions, &kvpb.AutoCompaction{
+			Keyspace: uint32(c.Keyspace), AgeNanos: int64(c.Keep.Age), Revisions: c.Keep.Revisions,
+		})
 	}
 	for _, n := range a.Behind {
 		m.Behind = append(m.Behind, uint64(n))
@@ -104,11 +121,15 @@ func PolicyOf(m *kvpb.PolicyResponse) *kv.PolicyAnswer {
 		}
 	}
 	for _, q := range m.GetQuotas() {
-		a.Quotas = append(a.Quotas, kv.Quota{Keyspace: kv.KeyspaceID(q.GetKeyspace()), BytesMax: q.GetBytesMax(), Bytes: q.GetBytes(), Partition: kv.PartitionID(q.GetPartition())})
+		a.Quotas = append(a.Quotas, kv.Quota{
+			Keyspace: kv.KeyspaceID(q.GetKeyspace()), BytesMax: q.GetBytesMax(),
+			Bytes: q.GetBytes(), Partition: kv.PartitionID(q.GetPartition()),
+		})
 	}
 	for _, c := range m.GetCompactions() {
 		keep := kv.AutoCompaction{Age: time.Duration(c.GetAgeNanos()), Revisions: c.GetRevisions()}
-		a.Compactions = append(a.Compactions, kv.KeyspaceCompaction{Keyspace: kv.KeyspaceID(c.GetKeyspace()), Keep: keep})
+		a.Compactions = append(a.Compactions,
+			kv.KeyspaceCompaction{Keyspace: kv.KeyspaceID(c.GetKeyspace()), Keep: keep})
 	}
 	for _, n := range m.GetBehind() {
 		a.Behind = append(a.Behind, kv.NodeID(n))
@@ -140,7 +161,9 @@ func userMessage(u kv.User) *kvpb.User {
 func userOf(m *kvpb.User) kv.User {
 	u := kv.User{Name: m.GetName()}
 	for _, g := range m.GetGrants() {
-		u.Grants = append(u.Grants, kv.Grant{Verb: verbOf(g.GetVerb()), Keyspace: kv.KeyspaceID(g.GetKeyspace()), Prefix: g.GetPrefix()})
+		u.Grants = append(u.Grants, kv.Grant{
+			Verb: verbOf(g.GetVerb()), Keyspace: kv.KeyspaceID(g.GetKeyspace()), Prefix: g.GetPrefix(),
+		})
 	}
 	for _, t := range m.GetTokenHashes() {
 		u.Tokens = append(u.Tokens, tokenHashOf(t))

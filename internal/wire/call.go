@@ -52,7 +52,10 @@ func decodeStage(r *reader) *kv.Stage {
 	if flags&^stageRecover != 0 {
 		r.fail()
 	}
-	return &kv.Stage{Recover: flags == stageRecover, ID: r.id(), AsOf: r.timestamp(), Commit: r.timestamp(), Term: kv.Term(r.Uvarint())}
+	return &kv.Stage{
+		Recover: flags == stageRecover, ID: r.id(), AsOf: r.timestamp(),
+		Commit: r.timestamp(), Term: kv.Term(r.Uvarint()),
+	}
 }
 
 func appendResolve(b []byte, q *kv.Resolve) []byte {
@@ -69,14 +72,20 @@ func decodeAsk(r *reader) *kv.OutcomeOf {
 		r.fail()
 	}
 	q := decodeOutcome(r)
-	q.Ask, q.At = ask, at
+	q.Ask = ask
+	q.At = at
 	return q
 }
 
 func decodePrepare(r *reader, part byte) *kv.Prepare {
 	q := &kv.Prepare{InMemory: part == partLock, Ahead: part == partAhead}
-	q.ID, q.Term, q.AsOf, q.Age = r.id(), kv.Term(r.Uvarint()), r.timestamp(), r.age()
-	q.Partition, q.Anchor, q.Start = kv.PartitionID(r.Uvarint()), r.Bytes(), r.timestamp()
+	q.ID = r.id()
+	q.Term = kv.Term(r.Uvarint())
+	q.AsOf = r.timestamp()
+	q.Age = r.age()
+	q.Partition = kv.PartitionID(r.Uvarint())
+	q.Anchor = r.Bytes()
+	q.Start = r.timestamp()
 	q.Reads, q.Spans, q.Writes = decodeBody(r, nil)
 	return q
 }

@@ -12,7 +12,8 @@ func clusterTimeMessage(t *kv.ClusterTime) *kvpb.ClusterTime {
 		return nil
 	}
 	m := &kvpb.ClusterTime{Now: uint64(t.Now), OffsetNanos: int64(t.Offset), Verified: t.Verified}
-	m.Steps, m.Doubts = timeStepMessages(t.Steps), timeStepMessages(t.Doubts)
+	m.Steps = timeStepMessages(t.Steps)
+	m.Doubts = timeStepMessages(t.Doubts)
 	for _, r := range t.Unverified {
 		m.Unverified = append(m.Unverified, &kvpb.TimeRange{From: uint64(r.From), To: uint64(r.To)})
 	}
@@ -23,8 +24,11 @@ func clusterTimeOf(m *kvpb.ClusterTime) *kv.ClusterTime {
 	if m == nil {
 		return nil
 	}
-	t := &kv.ClusterTime{Now: kv.Timestamp(m.GetNow()), Offset: time.Duration(m.GetOffsetNanos()), Verified: m.GetVerified()}
-	t.Steps, t.Doubts = timeStepsOf(m.GetSteps()), timeStepsOf(m.GetDoubts())
+	t := &kv.ClusterTime{
+		Now: kv.Timestamp(m.GetNow()), Offset: time.Duration(m.GetOffsetNanos()), Verified: m.GetVerified(),
+	}
+	t.Steps = timeStepsOf(m.GetSteps())
+	t.Doubts = timeStepsOf(m.GetDoubts())
 	for _, r := range m.GetUnverified() {
 		t.Unverified = append(t.Unverified, kv.TimeRange{From: kv.Timestamp(r.GetFrom()), To: kv.Timestamp(r.GetTo())})
 	}

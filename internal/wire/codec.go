@@ -19,7 +19,9 @@ import (
 // has no sizes between 32 KiB and 1 MiB and zeroes each buffer before use, so a batch of 40 KiB
 // would cost 1 MiB of zeroing.
 func ClientOptions() []grpc.DialOption {
-	return []grpc.DialOption{experimental.WithBufferPool(&buffers), grpc.WithDefaultCallOptions(grpc.ForceCodecV2(grpcCodec{}))}
+	return []grpc.DialOption{
+		experimental.WithBufferPool(&buffers), grpc.WithDefaultCallOptions(grpc.ForceCodecV2(grpcCodec{})),
+	}
 }
 
 // ServerOptions is the server's counterpart of ClientOptions.

@@ -169,7 +169,8 @@ func ErrorOf(m *kvpb.Error) *kv.Error {
 	e := &kv.Error{
 		Kind: kv.Kind(m.GetKind()), Message: m.GetMessage(), Key: m.GetKey(), Leader: kv.NodeID(m.GetLeader()),
 		Partition: kv.PartitionID(m.GetPartition()), Term: kv.Term(m.GetTerm()), What: m.GetWhat(),
-		LimitValue: m.GetLimitValue(), Got: m.GetGot(), Oldest: kv.Timestamp(m.GetOldest()), Closed: kv.Timestamp(m.GetClosed()),
+		LimitValue: m.GetLimitValue(), Got: m.GetGot(), Oldest: kv.Timestamp(m.GetOldest()),
+		Closed: kv.Timestamp(m.GetClosed()),
 	}
 	if k := m.GetKind(); k == 0 || k > uint32(kv.KindMax) {
 		e.Kind = kv.Internal
@@ -216,7 +217,9 @@ func descriptorOf(m *kvpb.Descriptor) *kv.Descriptor {
 		Generation: kv.Generation(m.GetGeneration()), NextReplica: kv.ReplicaID(m.GetNextReplica()),
 	}
 	for _, r := range m.GetReplicas() {
-		d.Replicas = append(d.Replicas, kv.Replica{ID: kv.ReplicaID(r.GetId()), Node: kv.NodeID(r.GetNode()), Role: kv.Role(r.GetRole())})
+		d.Replicas = append(d.Replicas, kv.Replica{
+			ID: kv.ReplicaID(r.GetId()), Node: kv.NodeID(r.GetNode()), Role: kv.Role(r.GetRole()),
+		})
 	}
 	return d
 }

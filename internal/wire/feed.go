@@ -47,7 +47,9 @@ func appendFeedChanges(b []byte, all []kv.Changed, long *LongResponse) []byte {
 	b = binary.AppendUvarint(b, uint64(len(all)))
 	for i := range all {
 		c := &all[i]
-		b = append(b, flag(c.Deleted, feedChangeDeleted)|flag(!c.ID.IsZero(), feedChangeID)|flag(c.Previous != nil, feedChangePrevious))
+		b = append(b,
+			flag(c.Deleted, feedChangeDeleted)|flag(!c.ID.IsZero(), feedChangeID)|flag(c.Previous != nil,
+				feedChangePrevious))
 		b = appendTimestamp(b, c.Version)
 		b = kv.AppendBytes(b, c.Key)
 		if !c.Deleted {
@@ -69,7 +71,8 @@ func decodeFeedChanges(r *reader) []kv.Changed {
 	for range n {
 		flags := r.flags(feedChangeFlagsAll)
 		c := kv.Changed{Deleted: flags&feedChangeDeleted != 0}
-		c.Version, c.Key = r.timestamp(), r.Bytes()
+		c.Version = r.timestamp()
+		c.Key = r.Bytes()
 		if !c.Deleted {
 			c.Value = r.Bytes()
 		}

@@ -102,7 +102,8 @@ func (p *Pipe) longFrame(n int, m Meter) ([]byte, error) {
 		if err := p.fill(rest[:step]); err != nil {
 			return nil, err
 		}
-		if rest = rest[step:]; len(rest) > 0 && !m.Received(step, n, time.Since(began)) {
+		rest = rest[step:]
+		if len(rest) > 0 && !m.Received(step, n, time.Since(began)) {
 			return nil, errStalled
 		}
 	}
@@ -127,7 +128,8 @@ func (p *Pipe) skipFrame(n int) ([]byte, error) {
 		if err != nil {
 			return nil, unexpected(err)
 		}
-		left, p.split.left = left-skipped, p.split.left-skipped
+		left = left - skipped
+		p.split.left = p.split.left - skipped
 	}
 	batch := append([]byte(nil), p.split.head[:]...)
 	return endFrame(beginFrame(batch, FrameType(head[lengthBytes]), id), HeadBytes), nil

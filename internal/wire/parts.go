@@ -56,7 +56,8 @@ func (n *sizes) response(a *kv.Response) {
 	}
 	for i := range a.Changes {
 		c := &a.Changes[i]
-		if n.add(c.Key, c.Value); c.Previous != nil {
+		n.add(c.Key, c.Value)
+		if c.Previous != nil {
 			n.add(nil, c.Previous.Value)
 		}
 	}
@@ -72,7 +73,8 @@ func (n *sizes) revised(a *kv.RevisedAnswer) {
 	}
 	for i := range a.Changes {
 		c := &a.Changes[i]
-		if n.add(c.Key, c.Value); c.Previous != nil {
+		n.add(c.Key, c.Value)
+		if c.Previous != nil {
 			n.add(c.Previous.Key, c.Previous.Value)
 		}
 	}
@@ -118,7 +120,8 @@ func NewLongResponse(a *kv.Response) *LongResponse {
 }
 
 func (l *LongResponse) add(piece []byte) {
-	l.pieces, l.left = append(l.pieces, piece), l.left+len(piece)
+	l.pieces = append(l.pieces, piece)
+	l.left = l.left + len(piece)
 }
 
 // appendValue is like kv.AppendBytes, but if l is not nil, a large value becomes a piece of l
@@ -152,14 +155,16 @@ func (l *LongResponse) AppendWhole(b []byte, id uint64) []byte {
 }
 
 func (l *LongResponse) take(b []byte, n int) []byte {
-	for l.left -= n; n > 0; {
+	l.left -= n
+	for n > 0 {
 		p := l.pieces[0]
 		if len(p) > n {
 			l.pieces[0] = p[n:]
 			return kv.AppendInSteps(b, p[:n])
 		}
 		b, n = kv.AppendInSteps(b, p), n-len(p)
-		l.pieces[0], l.pieces = nil, l.pieces[1:]
+		l.pieces[0] = nil
+		l.pieces = l.pieces[1:]
 	}
 	return b
 }
@@ -199,7 +204,8 @@ func (a *Assembly) Add(p Part) ([]byte, *kv.Error) {
 	if missing := cap(a.body) - len(a.body); p.Left != missing {
 		return nil, invalid("response part claims that %d bytes remain, but the response still needs %d", p.Left, missing)
 	}
-	if a.body = kv.AppendInSteps(a.body, p.Bytes); !p.Last() {
+	a.body = kv.AppendInSteps(a.body, p.Bytes)
+	if !p.Last() {
 		return nil, nil
 	}
 	return a.body, nil

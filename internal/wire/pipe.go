@@ -172,7 +172,8 @@ func (p *Pipe) body(n int) ([]byte, error) {
 			return b, nil
 		}
 		steps = append(steps, b)
-		if left -= len(b); left == 0 {
+		left -= len(b)
+		if left == 0 {
 			break
 		}
 		if err := p.renew(); err != nil {

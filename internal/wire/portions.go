@@ -36,7 +36,8 @@ func decodePortions(r *reader) []kv.Portion {
 			p.Keys = append(p.Keys, r.Bytes())
 		}
 		if len(p.Keys) == 0 {
-			p.Span, p.After = r.span(), r.timestamp()
+			p.Span = r.span()
+			p.After = r.timestamp()
 		}
 	}
 	return all

@@ -125,9 +125,10 @@ func appendPart(b []byte, q *kv.Request, omit *omitted) []byte {
 func appendRead(b []byte, q *kv.Read) []byte {
 	switch {
 	case q.Stale != kv.Stale{} || !q.Claim.IsZero() || q.Newest || q.Unchanged != 0 || q.Until != 0:
-		b = append(b, partReadStale, flag(q.Stamped, readStamped)|flag(q.Follower, readFollower)|flag(!q.Claim.IsZero(), readClaim)|
-			flag(q.Newest, readNewest)|flag(q.Unchanged != 0, readUnchanged)|flag(q.Protect != nil, readProtect)|
-			flag(q.Protect != nil && q.Protect.Extend, readExtend)|flag(q.Until != 0, readUntil))
+		b = append(b, partReadStale,
+			flag(q.Stamped, readStamped)|flag(q.Follower, readFollower)|flag(!q.Claim.IsZero(), readClaim)|
+				flag(q.Newest, readNewest)|flag(q.Unchanged != 0, readUnchanged)|flag(q.Protect != nil, readProtect)|
+				flag(q.Protect != nil && q.Protect.Extend, readExtend)|flag(q.Until != 0, readUntil))
 		b = appendTimestamp(b, q.NotBefore)
 		if !q.Claim.IsZero() {
 			b = append(b, q.Claim[:]...)
@@ -157,7 +158,8 @@ func appendRead(b []byte, q *kv.Read) []byte {
 func appendScan(b []byte, q *kv.Scan) []byte {
 	b = appendTimestamp(b, q.Timestamp)
 	b = append(b, flag(q.Reverse, scanReverse)|flag(q.KeysOnly, scanKeysOnly)|flag(q.CountOnly, scanCountOnly)|
-		flag(q.Follower, scanFollower)|flag(q.NotBefore != 0, scanNotBefore)|flag(q.Newest, scanNewest)|flag(q.After != 0, scanAfter))
+		flag(q.Follower, scanFollower)|flag(q.NotBefore != 0,
+		scanNotBefore)|flag(q.Newest, scanNewest)|flag(q.After != 0, scanAfter))
 	if q.NotBefore != 0 {
 		b = appendTimestamp(b, q.NotBefore)
 	}
@@ -295,10 +297,13 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 		if flags&(readProtect|readExtend) == readExtend {
 			r.fail()
 		}
-		op.read.Stamped, op.read.Follower, op.read.Newest = flags&readStamped != 0, flags&readFollower != 0, flags&readNewest != 0
+		op.read.Stamped = flags&readStamped != 0
+		op.read.Follower = flags&readFollower != 0
+		op.read.Newest = flags&readNewest != 0
 		op.read.NotBefore = r.timestamp()
 		if flags&readClaim != 0 {
-			if op.read.Claim = r.age(); op.read.Claim.IsZero() {
+			op.read.Claim = r.age()
+			if op.read.Claim.IsZero() {
 				r.fail()
 			}
 		}
@@ -306,12 +311,14 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 			op.decodeProtection(r, flags&readExtend != 0)
 		}
 		if flags&readUnchanged != 0 {
-			if op.read.Unchanged = r.timestamp(); op.read.Unchanged == 0 {
+			op.read.Unchanged = r.timestamp()
+			if op.read.Unchanged == 0 {
 				r.fail()
 			}
 		}
 		if flags&readUntil != 0 {
-			if op.read.Until = r.timestamp(); op.read.Until == 0 {
+			op.read.Until = r.timestamp()
+			if op.read.Until == 0 {
 				r.fail()
 			}
 		}
@@ -339,7 +346,8 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	default:
 		return invalid("the request has no operation: expected part (operation code) 1 to %d", parts)
 	}
-	if op.setPortions(r, portions); !r.Done() {
+	op.setPortions(r, portions)
+	if !r.Done() {
 		return invalid("malformed request: its contents are invalid or do not match its length")
 	}
 	return nil
@@ -362,7 +370,8 @@ func (op *Op) decodeRead(r *reader) {
 func (op *Op) decodeProtection(r *reader, extend bool) {
 	p := &kv.Protection{For: time.Duration(r.varint()), Extend: extend}
 	p.Reads, p.Spans, p.Writes = decodeBody(r, nil)
-	if op.read.Protect = p; op.read.Claim.IsZero() {
+	op.read.Protect = p
+	if op.read.Claim.IsZero() {
 		r.fail()
 	}
 }
@@ -392,7 +401,10 @@ func (op *Op) decodeScan(r *reader) {
 
 func (op *Op) decodeCommit(r *reader) {
 	c := &op.commit
-	c.ID, c.Term, c.AsOf, c.Start = r.id(), kv.Term(r.Uvarint()), r.timestamp(), r.timestamp()
+	c.ID = r.id()
+	c.Term = kv.Term(r.Uvarint())
+	c.AsOf = r.timestamp()
+	c.Start = r.timestamp()
 	c.Reads, c.Spans, c.Writes = decodeBody(r, op.write[:0])
 	op.Request.Commit = c
 }
@@ -440,7 +452,8 @@ func decodeBody(r *reader, prealloc []kv.Write) (reads []kv.ReadMark, spans []kv
 
 func decodeWrite(r *reader) (w kv.Write) {
 	kinds := r.Byte()
-	w.Kind, w.Expect.Kind = kv.WriteKind(kinds&15), kv.ExpectKind(kinds>>4)
+	w.Kind = kv.WriteKind(kinds & 15)
+	w.Expect.Kind = kv.ExpectKind(kinds >> 4)
 	w.Key = r.Bytes()
 	switch w.Kind {
 	case kv.WritePut:
@@ -458,7 +471,8 @@ func decodeWrite(r *reader) (w kv.Write) {
 	case kv.ExpectValue:
 		w.Expect.Value = r.Bytes()
 	case kv.ExpectBetween:
-		w.Expect.Min, w.Expect.Max = r.varint(), r.varint()
+		w.Expect.Min = r.varint()
+		w.Expect.Max = r.varint()
 	default:
 		r.fail()
 	}

@@ -16,7 +16,8 @@ const (
 	answerState     = 32
 	answerSucceeded = 64 // RevisedAnswer.Succeeded is true; no field follows
 	answerOmitted   = 128
-	answerFlagsAll  = answerOmitted | answerResult | answerResults | answerChanges | answerLeases | answerDigest | answerState | answerSucceeded
+	answerFlagsAll  = answerOmitted | answerResult | answerResults | answerChanges |
+		answerLeases | answerDigest | answerState | answerSucceeded
 )
 
 // The flags of a result indicate which fields follow, in this order.
@@ -46,10 +47,13 @@ const (
 )
 
 func appendRevisedAnswer(b []byte, a *kv.RevisedAnswer, long *LongResponse) []byte {
-	result := len(a.Result.Rows) > 0 || a.Result.Count != 0 || a.Result.More || len(a.Result.Resume) > 0 || a.Result.Transaction != nil
-	b = append(b, flag(result, answerResult)|flag(len(a.Results) > 0, answerResults)|flag(len(a.Changes) > 0, answerChanges)|
-		flag(len(a.Leases) > 0, answerLeases)|flag(a.Digest != 0, answerDigest)|flag(a.State != nil, answerState)|flag(a.Succeeded, answerSucceeded)|
-		flag(a.Omitted != nil, answerOmitted))
+	result := len(a.Result.Rows) > 0 || a.Result.Count != 0 || a.Result.More ||
+		len(a.Result.Resume) > 0 || a.Result.Transaction != nil
+	b = append(b,
+		flag(result, answerResult)|flag(len(a.Results) > 0, answerResults)|flag(len(a.Changes) > 0, answerChanges)|
+			flag(len(a.Leases) > 0, answerLeases)|flag(a.Digest != 0, answerDigest)|
+			flag(a.State != nil, answerState)|flag(a.Succeeded, answerSucceeded)|
+			flag(a.Omitted != nil, answerOmitted))
 	b = binary.AppendUvarint(b, uint64(a.Revision))
 	b = binary.AppendUvarint(b, uint64(a.Compacted))
 	if result {
@@ -85,10 +89,12 @@ func appendResults(b []byte, all []kv.Result, long *LongResponse) []byte {
 }
 
 func appendResult(b []byte, a *kv.Result, long *LongResponse) []byte {
-	b = append(b, flag(len(a.Rows) > 0, resultRows)|flag(a.Count != 0, resultCount)|flag(len(a.Resume) > 0, resultResume)|
-		flag(a.Transaction != nil, resultTransaction)|flag(a.More, resultMore))
+	b = append(b,
+		flag(len(a.Rows) > 0, resultRows)|flag(a.Count != 0, resultCount)|flag(len(a.Resume) > 0, resultResume)|
+			flag(a.Transaction != nil, resultTransaction)|flag(a.More, resultMore))
 	if len(a.Rows) > 0 {
-		if b = binary.AppendUvarint(b, uint64(len(a.Rows))); long == nil {
+		b = binary.AppendUvarint(b, uint64(len(a.Rows)))
+		if long == nil {
 			b = Reserve(b, keyValuesBytes(a.Rows))
 		}
 		for i := range a.Rows {
@@ -124,7 +130,8 @@ func appendKeyValue(b []byte, a *kv.KeyValue, long *LongResponse) []byte {
 }
 
 func appendChange(b []byte, a *kv.Change, long *LongResponse) []byte {
-	b = append(b, flag(a.Deleted, changeDeleted)|flag(a.Previous != nil, changePrevious)|flag(a.Position != 0, changePosition))
+	b = append(b,
+		flag(a.Deleted, changeDeleted)|flag(a.Previous != nil, changePrevious)|flag(a.Position != 0, changePosition))
 	if a.Deleted {
 		b = binary.AppendUvarint(kv.AppendBytes(b, a.Key), uint64(a.ModRevision))
 	} else {
@@ -165,7 +172,9 @@ func appendLeaseState(b []byte, a *kv.LeaseState) []byte {
 }
 
 func appendState(b []byte, a *kv.KeyspaceState) []byte {
-	for _, v := range [...]uint64{uint64(a.Leader), uint64(a.Index), uint64(a.Bytes), uint64(a.Live), uint64(a.Keys), uint64(len(a.Endpoints))} {
+	for _, v := range [...]uint64{
+		uint64(a.Leader), uint64(a.Index), uint64(a.Bytes), uint64(a.Live), uint64(a.Keys), uint64(len(a.Endpoints)),
+	} {
 		b = binary.AppendUvarint(b, v)
 	}
 	for _, e := range a.Endpoints {
@@ -186,7 +195,9 @@ func decodeRevisedAnswer(r *reader) *kv.RevisedAnswer {
 	p := new(smallAnswer)
 	a := &p.answer
 	has := r.flags(answerFlagsAll)
-	a.Succeeded, a.Revision, a.Compacted = has&answerSucceeded != 0, r.revision(), r.revision()
+	a.Succeeded = has&answerSucceeded != 0
+	a.Revision = r.revision()
+	a.Compacted = r.revision()
 	if has&answerResult != 0 {
 		a.Result = r.result(p, 1)
 	}
@@ -238,13 +249,15 @@ func (r *reader) leases() []kv.LeaseState {
 
 func (r *reader) state() *kv.KeyspaceState {
 	a := &kv.KeyspaceState{
-		Leader: kv.NodeID(r.Uvarint()), Index: kv.LogIndex(r.Uvarint()), Bytes: r.int63(), Live: r.int63(), Keys: r.int63(),
+		Leader: kv.NodeID(r.Uvarint()), Index: kv.LogIndex(r.Uvarint()),
+		Bytes: r.int63(), Live: r.int63(), Keys: r.int63(),
 	}
 	for range r.Count(endpointBytesMin) {
 		a.Endpoints = append(a.Endpoints, r.endpoint())
 	}
 	flags := r.flags(stateImporting | flagGaps)
-	a.Importing, a.Gaps = flags&stateImporting != 0, r.gaps(flags)
+	a.Importing = flags&stateImporting != 0
+	a.Gaps = r.gaps(flags)
 	return a
 }
 
@@ -308,14 +321,17 @@ func (r *reader) keyValues(prealloc *smallAnswer) []kv.KeyValue {
 
 func (r *reader) keyValue() kv.KeyValue {
 	return kv.KeyValue{
-		Key: r.Bytes(), Value: r.Bytes(), CreateRevision: r.revision(), ModRevision: r.revision(), Version: r.int63(), Lease: r.lease(),
+		Key: r.Bytes(), Value: r.Bytes(), CreateRevision: r.revision(), ModRevision: r.revision(),
+		Version: r.int63(), Lease: r.lease(),
 	}
 }
 
 func (r *reader) change() (a kv.Change) {
 	flags := r.flags(changeFlagsAll)
-	if a.Deleted = flags&changeDeleted != 0; a.Deleted {
-		a.Key, a.ModRevision = r.Bytes(), r.revision()
+	a.Deleted = flags&changeDeleted != 0
+	if a.Deleted {
+		a.Key = r.Bytes()
+		a.ModRevision = r.revision()
 	} else {
 		a.KeyValue = r.keyValue()
 	}

@@ -41,7 +41,8 @@ func decodeTiming(r *reader) *kv.Timing {
 		t.Parts = make([]kv.PartTiming, 0, n)
 		for range n {
 			t.Parts = append(t.Parts, kv.PartTiming{
-				Partition: kv.PartitionID(r.Uvarint()), Node: kv.NodeID(r.Uvarint()), Elapsed: r.micros(), Staged: r.micros(), Spent: decodeSpent(r),
+				Partition: kv.PartitionID(r.Uvarint()), Node: kv.NodeID(r.Uvarint()), Elapsed: r.micros(),
+				Staged: r.micros(), Spent: decodeSpent(r),
 			})
 		}
 	}
@@ -64,16 +65,20 @@ func (r *reader) micros() time.Duration {
 
 func slowMessage(s *kv.SlowRequest) *kvpb.SlowRequest {
 	return &kvpb.SlowRequest{
-		AtUnixNanos: s.UnixNanos, Request: s.Request, Partition: uint64(s.Partition), Key: s.Key, ElapsedNanos: int64(s.Elapsed),
-		LockWaitNanos: int64(s.LockWait), DrawNanos: int64(s.Draw), ConsensusNanos: int64(s.Consensus), StorageNanos: int64(s.Storage),
+		AtUnixNanos: s.UnixNanos, Request: s.Request, Partition: uint64(s.Partition),
+		Key: s.Key, ElapsedNanos: int64(s.Elapsed),
+		LockWaitNanos: int64(s.LockWait), DrawNanos: int64(s.Draw),
+		ConsensusNanos: int64(s.Consensus), StorageNanos: int64(s.Storage),
 		ParticipantsNanos: int64(s.Participants), Error: uint32(s.Error), Client: s.Client,
 	}
 }
 
 func slowOf(m *kvpb.SlowRequest) kv.SlowRequest {
 	return kv.SlowRequest{
-		UnixNanos: m.GetAtUnixNanos(), Request: m.GetRequest(), Partition: kv.PartitionID(m.GetPartition()), Key: m.GetKey(), Client: m.GetClient(),
-		Elapsed: time.Duration(m.GetElapsedNanos()), Participants: time.Duration(m.GetParticipantsNanos()), Error: kv.Kind(min(m.GetError(), math.MaxUint8)),
+		UnixNanos: m.GetAtUnixNanos(), Request: m.GetRequest(), Partition: kv.PartitionID(m.GetPartition()),
+		Key: m.GetKey(), Client: m.GetClient(),
+		Elapsed: time.Duration(m.GetElapsedNanos()), Participants: time.Duration(m.GetParticipantsNanos()),
+		Error: kv.Kind(min(m.GetError(), math.MaxUint8)),
 		Spent: kv.Spent{
 			LockWait: time.Duration(m.GetLockWaitNanos()), Draw: time.Duration(m.GetDrawNanos()),
 			Consensus: time.Duration(m.GetConsensusNanos()), Storage: time.Duration(m.GetStorageNanos()),

@@ -28,7 +28,8 @@ func CheckToken(user, token string) *kv.Error {
 	switch {
 	case token == "":
 		return kv.Errorf(kv.Invalid, "the token is empty: pass the token that kvcli user token printed")
-	case len(token) > tokenBytesMax || strings.ContainsFunc(token, func(c rune) bool { return c <= ' ' || c == ':' || c > '~' }):
+	case len(token) > tokenBytesMax ||
+		strings.ContainsFunc(token, func(c rune) bool { return c <= ' ' || c == ':' || c > '~' }):
 		return kv.Errorf(kv.Invalid, "a token is at most %d printable ASCII characters, without spaces or ':': pass only the token that kvcli user token printed", tokenBytesMax)
 	case len(user) > kv.UserNameBytesMax:
 		return kv.Errorf(kv.Invalid, "the user name sent with a token is limited to %d bytes; it can be omitted", kv.UserNameBytesMax)

@@ -20,13 +20,16 @@ func TransactionsMessage(a *kv.TransactionsAnswer) *kvpb.TransactionsResponse {
 			x.Missing = append(x.Missing, uint64(p))
 		}
 		for _, k := range t.Locks {
-			x.Locks = append(x.Locks, &kvpb.LockStatus{Start: k.Span.Start, End: k.Span.End, Exclusive: k.Exclusive, Waiters: int64(k.Waiters)})
+			x.Locks = append(x.Locks, &kvpb.LockStatus{
+				Start: k.Span.Start, End: k.Span.End, Exclusive: k.Exclusive, Waiters: int64(k.Waiters),
+			})
 		}
 		m.Transactions = append(m.Transactions, x)
 	}
 	for _, w := range a.Lost {
 		m.Lost = append(m.Lost, &kvpb.LostWrite{
-			Seq: w.Seq, Id: w.ID[:], AsOf: uint64(w.AsOf), Dropped: uint32(w.Dropped), Key: w.Key, Kind: uint32(w.Kind), Value: w.Value,
+			Seq: w.Seq, Id: w.ID[:], AsOf: uint64(w.AsOf), Dropped: uint32(w.Dropped),
+			Key: w.Key, Kind: uint32(w.Kind), Value: w.Value,
 		})
 	}
 	return m
@@ -34,7 +37,9 @@ func TransactionsMessage(a *kv.TransactionsAnswer) *kvpb.TransactionsResponse {
 
 // TransactionsOf is the inverse of TransactionsMessage.
 func TransactionsOf(m *kvpb.TransactionsResponse) *kv.TransactionsAnswer {
-	a := &kv.TransactionsAnswer{Partition: kv.PartitionID(m.GetPartition()), Node: kv.NodeID(m.GetNode()), More: int(m.GetMore())}
+	a := &kv.TransactionsAnswer{
+		Partition: kv.PartitionID(m.GetPartition()), Node: kv.NodeID(m.GetNode()), More: int(m.GetMore()),
+	}
 	for _, x := range m.GetTransactions() {
 		t := kv.TransactionStatus{
 			Role: x.GetRole(), State: x.GetState(), Anchor: kv.PartitionID(x.GetAnchor()), AnchorKey: x.GetAnchorKey(),
@@ -46,7 +51,10 @@ func TransactionsOf(m *kvpb.TransactionsResponse) *kv.TransactionsAnswer {
 			t.Missing = append(t.Missing, kv.PartitionID(p))
 		}
 		for _, k := range x.GetLocks() {
-			t.Locks = append(t.Locks, kv.LockStatus{Span: kv.Span{Start: k.GetStart(), End: k.GetEnd()}, Exclusive: k.GetExclusive(), Waiters: int(k.GetWaiters())})
+			t.Locks = append(t.Locks, kv.LockStatus{
+				Span:      kv.Span{Start: k.GetStart(), End: k.GetEnd()},
+				Exclusive: k.GetExclusive(), Waiters: int(k.GetWaiters()),
+			})
 		}
 		a.Transactions = append(a.Transactions, t)
 	}

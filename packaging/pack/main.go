@@ -185,7 +185,9 @@ func (r release) archive(dir string, files []file) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		header := &tar.Header{Name: dir + "/" + f.name, Mode: f.mode, Size: int64(len(content)), ModTime: time.Unix(r.time, 0)}
+		header := &tar.Header{
+			Name: dir + "/" + f.name, Mode: f.mode, Size: int64(len(content)), ModTime: time.Unix(r.time, 0),
+		}
 		if err := w.WriteHeader(header); err != nil {
 			return nil, err
 		}

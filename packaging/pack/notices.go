@@ -30,7 +30,8 @@ func notices(programs []program) ([]byte, error) {
 			if err != nil {
 				return nil, err
 			}
-			out = fmt.Appendf(out, "\n======== %v%s\n\n%s\n", m, filepath.ToSlash(strings.TrimPrefix(f, all[m].dir)), text)
+			out = fmt.Appendf(out, "\n======== %v%s\n\n%s\n", m,
+				filepath.ToSlash(strings.TrimPrefix(f, all[m].dir)), text)
 		}
 	}
 	return out, nil

@@ -75,7 +75,8 @@ func readProgram(file string) (program, error) {
 // findSources lists a binary's packages for its own platform. After the build, that needs no network.
 func findSources(info *buildinfo.BuildInfo) (map[module]source, error) {
 	list := exec.Command("go", "list", "-buildvcs=false", "-deps", "-json=Dir,Module", info.Path)
-	list.Env, list.Stderr = os.Environ(), os.Stderr
+	list.Env = os.Environ()
+	list.Stderr = os.Stderr
 	for _, s := range info.Settings {
 		if slices.Contains([]string{"GOOS", "GOARCH", "CGO_ENABLED"}, s.Key) {
 			list.Env = append(list.Env, s.Key+"="+s.Value)

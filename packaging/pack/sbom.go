@@ -30,11 +30,15 @@ func billOfMaterials(version string, programs []program) ([]byte, error) {
 		})
 	}
 	for _, m := range slices.SortedFunc(maps.Keys(allModules(programs)), module.compare) {
-		components = append(components, object{"type": "library", "bom-ref": m.purl(), "purl": m.purl(), "name": m.path, "version": m.version})
+		components = append(components, object{
+			"type": "library", "bom-ref": m.purl(), "purl": m.purl(), "name": m.path, "version": m.version,
+		})
 	}
 	text, err := json.MarshalIndent(object{
 		"bomFormat": "CycloneDX", "specVersion": "1.5", "version": 1,
-		"metadata":     object{"component": object{"type": "application", "bom-ref": "release", "name": "kvd", "version": version}},
+		"metadata": object{
+			"component": object{"type": "application", "bom-ref": "release", "name": "kvd", "version": version},
+		},
 		"components":   components,
 		"dependencies": append(dependencies, object{"ref": "release", "dependsOn": names}),
 	}, "", "  ")

@@ -89,7 +89,8 @@ func (f *file) takeOver() (unclean bool, _ error) {
 	if !bytes.HasPrefix([]byte(lineStart), head) && (head[0] != 0 || !bytes.Contains(tail, []byte(lineStart))) {
 		return false, fmt.Errorf("%s has other contents", f.path)
 	}
-	if end -= int64(len(tail) - 1 - bytes.LastIndexByte(tail, '\n')); end < size {
+	end -= int64(len(tail) - 1 - bytes.LastIndexByte(tail, '\n'))
+	if end < size {
 		return true, f.handle.Truncate(end)
 	}
 	return !bytes.HasSuffix(tail, []byte(`"op":"`+opStop+"\"}\n")), nil
@@ -175,5 +176,6 @@ func (f *file) close() {
 	if f.handle != os.Stderr && f.handle != os.Stdout {
 		_, _ = f.handle.Sync(), f.handle.Close() // a pipe cannot be synced, and a nil handle only returns errors
 	}
-	f.handle, f.regular = nil, nil
+	f.handle = nil
+	f.regular = nil
 }

@@ -108,7 +108,8 @@ func (l *Log) allowDenial(now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now.Sub(l.deniedSince) >= time.Second {
-		l.deniedSince, l.denied = now, 0
+		l.deniedSince = now
+		l.denied = 0
 	}
 	l.denied++
 	return l.denied <= deniedPerSecondMax
@@ -164,7 +165,8 @@ func (l *Log) deliver(b logqueue.Batch[*Record]) {
 			l.flush()
 		}
 		r.encode(&l.lines, l.keyspace)
-		if l.buffered++; l.lines.Len() >= chunkBytes {
+		l.buffered++
+		if l.lines.Len() >= chunkBytes {
 			l.flush()
 		}
 	}

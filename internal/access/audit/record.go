@@ -91,7 +91,8 @@ func (r *Record) size() int { return recordBytes + len(r.Detail) + r.keyBytes }
 func (r *Record) awaitsKeyspace(keyspace func(kv.KeyspaceID) kv.Keyspace) bool {
 	unknown := func(id kv.KeyspaceID) bool { return id != 0 && keyspace(id).ID == 0 }
 	return (r.Result == resultOK || r.Result == resultUnknown) &&
-		(unknown(r.keyspace) || slices.ContainsFunc(r.accesses, func(a access) bool { return unknown(a.key.Keyspace()) }))
+		(unknown(r.keyspace) ||
+			slices.ContainsFunc(r.accesses, func(a access) bool { return unknown(a.key.Keyspace()) }))
 }
 
 // line is a record with some of its keys.
@@ -122,7 +123,9 @@ func (r *Record) encode(to *bytes.Buffer, keyspace func(kv.KeyspaceID) kv.Keyspa
 	for _, a := range r.accesses {
 		if size >= lineKeyBytes {
 			_ = out.Encode(&l)
-			l.Keys, l.Continued, size = l.Keys[:0], true, 0
+			l.Keys = l.Keys[:0]
+			l.Continued = true
+			size = 0
 		}
 		l.Keys = append(l.Keys, a.in(keyspace(a.key.Keyspace())))
 		size += accessBytes + len(a.key) + len(a.end)

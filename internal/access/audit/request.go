@@ -73,7 +73,8 @@ func (r *Record) addReads(keys []kv.Key, s kv.Span) {
 func (r *Record) addRevised(q *kv.Revised, a *kv.RevisedAnswer) {
 	var result *kv.TransactionResult
 	if a != nil {
-		r.Revision, result = a.Revision, &kv.TransactionResult{Succeeded: a.Succeeded, Results: a.Results}
+		r.Revision = a.Revision
+		result = &kv.TransactionResult{Succeeded: a.Succeeded, Results: a.Results}
 	}
 	switch {
 	case q.Transaction != nil:
@@ -86,13 +87,16 @@ func (r *Record) addRevised(q *kv.Revised, a *kv.RevisedAnswer) {
 		r.Op = "watch"
 		r.add("read", q.Changes.Key, q.Changes.End)
 	case q.Compact != nil:
-		r.Op, r.Detail = "compact", fmt.Sprint("revision=", q.Compact.Revision)
+		r.Op = "compact"
+		r.Detail = fmt.Sprint("revision=", q.Compact.Revision)
 	case q.Import != nil, q.Jump != nil:
 		r.Op = "import"
 	case q.Lease != nil && q.Lease.Revoke != 0:
-		r.Op, r.Lease = "lease-revoke", fmt.Sprintf("%016x", int64(q.Lease.Revoke))
+		r.Op = "lease-revoke"
+		r.Lease = fmt.Sprintf("%016x", int64(q.Lease.Revoke))
 	case q.Lease != nil && q.Lease.Grant != nil:
-		if r.Op = "lease-grant"; a != nil && len(a.Leases) > 0 {
+		r.Op = "lease-grant"
+		if a != nil && len(a.Leases) > 0 {
 			r.Lease = fmt.Sprintf("%016x", int64(a.Leases[0].ID))
 		}
 	default:

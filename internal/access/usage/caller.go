@@ -46,11 +46,14 @@ func (m *Meter) Caller(r *access.Rights, from net.Addr) *Caller {
 			c.host = host
 		}
 	case r.Etcd():
-		c.user, c.admin = etcdUser(r.User()), r.All()
+		c.user = etcdUser(r.User())
+		c.admin = r.All()
 	case r.Node():
 		c.user = r.User()
 	default:
-		c.user, c.admin, c.account = r.User(), r.All(), subject{user: r.User()}
+		c.user = r.User()
+		c.admin = r.All()
+		c.account = subject{user: r.User()}
 		c.exempt = c.user == kv.UserAdmin
 	}
 	return c
@@ -71,9 +74,11 @@ func (m *Meter) EtcdCaller(ctx context.Context, r *access.Rights, keyspace kv.Ke
 	if c == nil {
 		return nil
 	}
-	if c.port.keyspace = keyspace; r == access.EtcdOpen {
+	c.port.keyspace = keyspace
+	if r == access.EtcdOpen {
 		if name := certs.PeerOfCall(ctx).Name; name != "" {
-			c.user, c.host = etcdUser(name), ""
+			c.user = etcdUser(name)
+			c.host = ""
 		}
 	}
 	return c
@@ -170,7 +175,8 @@ func (c *Caller) Wait(ctx context.Context, keyspace kv.KeyspaceID, q *kv.Request
 		first = true
 		c.unpaced.Store(true)
 		wait, err := c.Reserve(keyspace, q)
-		if c.refusal.Store(err); err == nil && wait > 0 {
+		c.refusal.Store(err)
+		if err == nil && wait > 0 {
 			select {
 			case <-time.After(wait):
 			case <-ctx.Done(): // the router reports it
@@ -262,7 +268,8 @@ func (c *Caller) Denied(err *kv.Error) *kv.Error {
 }
 
 func (c *Caller) record(r *audit.Record) {
-	r.User, r.From = c.user, c.address()
+	r.User = c.user
+	r.From = c.address()
 	c.meter.Audit.Add(r)
 }
 

@@ -12,7 +12,8 @@ import (
 // caller's until it closes. It does so once for each caller, so a proxy's connection counts for each of its
 // users. A refused connection that no other caller uses is closed soon.
 func (c *Caller) Connect(local, remote net.Addr) (refusal *kv.Error) {
-	if refusal = c.Admit(remote); refusal == nil && c != nil {
+	refusal = c.Admit(remote)
+	if refusal == nil && c != nil {
 		mux.Claim(local, c.String(), func(first bool) (release func()) {
 			release, refusal = c.open(first)
 			return release

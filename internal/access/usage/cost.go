@@ -27,7 +27,8 @@ func exempt(keyspace string, q *kv.Request) bool {
 
 // exemptMethods are the calls that no limit refuses, even on a new connection.
 var exemptMethods = map[string]bool{
-	"RenewLease": true, "GetLease": true, "RevokeLease": true, "GetLock": true, "Unlock": true, "Resign": true, "Outcome": true,
+	"RenewLease": true, "GetLease": true, "RevokeLease": true, "GetLock": true,
+	"Unlock": true, "Resign": true, "Outcome": true,
 	"LeaseKeepAlive": true, "LeaseRevoke": true,
 }
 
@@ -88,7 +89,8 @@ func workOf(q *kv.Request, a *kv.Response) (w work) {
 		w.add(a.Changes[i].Key, a.Changes[i].Value)
 	}
 	if r := a.Revised; r != nil {
-		if w.addResult(&r.Result); q.Revised.Range != nil && !q.Revised.Range.CountOnly {
+		w.addResult(&r.Result)
+		if q.Revised.Range != nil && !q.Revised.Range.CountOnly {
 			w.visited = 0 // each page of a listing counts all the keys after it
 		}
 		for i := range r.Results {

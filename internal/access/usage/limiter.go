@@ -48,8 +48,11 @@ type limiter struct {
 
 func newLimiter(r kv.Restriction, keyspace string, now time.Duration) *limiter {
 	l := &limiter{limits: r, requests: bucket{r.Requests, now - burst}, bytes: bucket{r.Bytes, now - burst}}
-	if l.who, l.remedy = fmt.Sprintf("user %q", r.User), "kvcli user limit"; r.User == "" {
-		l.who, l.remedy = fmt.Sprintf("keyspace %q", keyspace), "kvcli keyspace limit"
+	l.who = fmt.Sprintf("user %q", r.User)
+	l.remedy = "kvcli user limit"
+	if r.User == "" {
+		l.who = fmt.Sprintf("keyspace %q", keyspace)
+		l.remedy = "kvcli keyspace limit"
 	}
 	return l
 }
@@ -74,7 +77,8 @@ func reserve(user, port *limiter, requests, bytes int64, now time.Duration) (wai
 			continue
 		}
 		if paid := max(l.requests.paid, l.bytes.paid); paid > now {
-			l.delayed, wait = append(l.delayed, paid), max(wait, paid-now)
+			l.delayed = append(l.delayed, paid)
+			wait = max(wait, paid-now)
 		}
 		l.requests.charge(requests, now, debtMax)
 		l.bytes.charge(bytes, now, debtMax)
@@ -111,6 +115,7 @@ func (l *limiter) charge(requests, bytes int64, now, most time.Duration) {
 // LimitValue makes newer ones wait longer.
 func (l *limiter) refusal(limit int64, unit string) *kv.Error {
 	err := kv.Errorf(kv.Unavailable, "%s is over its limit of %d %s on this node: use fewer, or ask an admin to raise it with %s", l.who, limit, unit, l.remedy)
-	err.What, err.LimitValue = kv.MemoryLimit, limit
+	err.What = kv.MemoryLimit
+	err.LimitValue = limit
 	return err
 }

@@ -54,7 +54,8 @@ const droppedMax = 256
 func New() *Meter {
 	start := time.Now()
 	m := &Meter{now: func() time.Duration { return time.Since(start) }}
-	m.table.rows, m.table.connections = map[rowKey]*row{}, map[subject]int64{}
+	m.table.rows = map[rowKey]*row{}
+	m.table.connections = map[subject]int64{}
 	m.policy.Store(&policy{})
 	return m
 }
@@ -63,7 +64,10 @@ func New() *Meter {
 // called concurrently with itself.
 func (m *Meter) SetPolicy(from *kv.Policy) {
 	old := m.policy.Load()
-	p := &policy{keyspaces: map[kv.KeyspaceID]kv.Keyspace{}, dropped: slices.Clone(old.dropped), limiters: map[subject]*limiter{}}
+	p := &policy{
+		keyspaces: map[kv.KeyspaceID]kv.Keyspace{},
+		dropped:   slices.Clone(old.dropped), limiters: map[subject]*limiter{},
+	}
 	for _, k := range from.Keyspaces {
 		p.keyspaces[k.ID] = k
 	}

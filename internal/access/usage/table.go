@@ -113,7 +113,8 @@ func (t *table) connect(s subject, limit int64) bool {
 func (t *table) disconnect(s subject) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.connections[s]--; t.connections[s] == 0 {
+	t.connections[s]--
+	if t.connections[s] == 0 {
 		delete(t.connections, s)
 	}
 }

@@ -35,7 +35,8 @@ func openBucket(name string, o Options) (*bucket, error) {
 	}
 	endpoint, timeout := cmp.Or(o.Endpoint, s.endpoint), cmp.Or(o.Timeout, kv.RequestTimeoutDefault)
 	u, err := url.Parse(cmp.Or(endpoint, amazon))
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
+		u.User != nil || strings.Trim(u.Path, "/") != "" {
 		return nil, kv.Errorf(kv.Invalid, "the S3 endpoint is not valid: specify https://HOST[:PORT] or http://HOST[:PORT]")
 	}
 	lookup, ok := addressing[cmp.Or(o.Addressing, "auto")]
@@ -57,7 +58,8 @@ func openBucket(name string, o Options) (*bucket, error) {
 	creds := credentials.New(b.keys)
 	b.connect = func(region string) error {
 		client, err := minio.NewCore(u.Host, &minio.Options{
-			Creds: creds, Secure: u.Scheme == "https", Region: region, BucketLookup: lookup, Transport: o.transport, MaxRetries: requestTries,
+			Creds: creds, Secure: u.Scheme == "https", Region: region, BucketLookup: lookup,
+			Transport: o.transport, MaxRetries: requestTries,
 		})
 		if err != nil {
 			return kv.Errorf(kv.Invalid, "the S3 endpoint %s is not valid: %v", u, err)
@@ -73,7 +75,9 @@ func openBucket(name string, o Options) (*bucket, error) {
 func isAmazon(u *url.URL) bool { return s3utils.IsAmazonEndpoint(*u) }
 
 var (
-	addressing = map[string]minio.BucketLookupType{"auto": minio.BucketLookupAuto, "path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS}
+	addressing = map[string]minio.BucketLookupType{
+		"auto": minio.BucketLookupAuto, "path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS,
+	}
 	regionName = regexp.MustCompile(`^[a-z-]+-\d+$`)
 )
 

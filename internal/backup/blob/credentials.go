@@ -48,7 +48,10 @@ func (k *keychain) RetrieveWithCredContext(cc *credentials.CredContext) (credent
 	c, err := k.source.Retrieve(ctx)
 	if err == nil {
 		k.worked.Store(true)
-		return credentials.Value{AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken, SignerType: credentials.SignatureV4}, nil
+		return credentials.Value{
+			AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey,
+			SessionToken: c.SessionToken, SignerType: credentials.SignatureV4,
+		}, nil
 	}
 	why := programOutput.ReplaceAllString(err.Error(), "the output of credential_process is not valid JSON")
 	var status int
@@ -64,7 +67,8 @@ func (k *keychain) RetrieveWithCredContext(cc *credentials.CredContext) (credent
 	case status >= 400, errors.As(err, &unread):
 		return anonymous, kv.Errorf(kv.Denied, "%v from %s (%s): check its settings", errCredentials, k.name, why)
 	}
-	return anonymous, fmt.Errorf("%w from %s (%s): check its settings, or raise --retry-for", errCredentials, k.name, why)
+	return anonymous, fmt.Errorf("%w from %s (%s): check its settings, or raise --retry-for",
+		errCredentials, k.name, why)
 }
 
 // Retrieve implements credentials.Provider.

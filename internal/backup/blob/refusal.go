@@ -46,11 +46,13 @@ func (b *bucket) permanent(name string, err error) error {
 	case e.Code == minio.NoSuchKey:
 		return &fs.PathError{Op: "read", Path: b.path(name), Err: fs.ErrNotExist}
 	case e.Code == minio.NoSuchBucket:
-		return kv.Errorf(kv.NotFound, "bucket %q does not exist at %s: create it first", b.name, b.client.Load().EndpointURL())
+		return kv.Errorf(kv.NotFound, "bucket %q does not exist at %s: create it first",
+			b.name, b.client.Load().EndpointURL())
 	case e.StatusCode == http.StatusPreconditionFailed:
 		return &fs.PathError{Op: "create", Path: b.path(name), Err: fs.ErrExist}
 	case slices.Contains(transientStatuses, e.StatusCode), transientCodes.MatchString(e.Code):
-	case e.StatusCode == http.StatusInsufficientStorage, fullCode.MatchString(e.Code), fullMessage.MatchString(e.Message):
+	case e.StatusCode == http.StatusInsufficientStorage, fullCode.MatchString(e.Code),
+		fullMessage.MatchString(e.Message):
 		return refusal(kv.DiskFull, "the bucket is full: raise its quota or free some space, and the backup can resume")
 	case e.StatusCode == http.StatusRequestEntityTooLarge, e.Code == "EntityTooLarge":
 		return refusal(kv.Limit, "the server or a proxy limits the size of an upload: allow 16 MiB (client_max_body_size in nginx), and the backup can resume")
@@ -60,7 +62,8 @@ func (b *bucket) permanent(name string, err error) error {
 		return refusal(kv.Denied, "bring the object back from its archive storage class")
 	case strings.HasPrefix(e.Code, "KMS.") && e.StatusCode < 500:
 		return refusal(kv.Denied, "check the KMS key with which the bucket is encrypted")
-	case e.StatusCode == http.StatusForbidden, e.StatusCode == http.StatusUnauthorized, strings.HasPrefix(e.Code, "ExpiredToken"),
+	case e.StatusCode == http.StatusForbidden, e.StatusCode == http.StatusUnauthorized,
+		strings.HasPrefix(e.Code, "ExpiredToken"),
 		e.Code == "InvalidToken", e.Code == "InvalidTokenId", e.Code == "TokenRefreshRequired":
 		return refusal(kv.Denied, b.keys.advice())
 	case e.StatusCode >= 300 && e.StatusCode < 500, e.StatusCode == http.StatusNotImplemented:
@@ -73,5 +76,6 @@ func (b *bucket) permanent(name string, err error) error {
 // has no error code, so an expired token looks like any other bad request.
 func (b *bucket) renews(failure error) bool {
 	kind := kv.KindOf(b.permanent("", failure))
-	return minio.ToErrorResponse(failure).StatusCode >= 400 && (kind == kv.Denied || kind == kv.Invalid) && b.keys.forget()
+	return minio.ToErrorResponse(failure).StatusCode >= 400 &&
+		(kind == kv.Denied || kind == kv.Invalid) && b.keys.forget()
 }

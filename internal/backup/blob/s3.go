@@ -114,7 +114,8 @@ func (b *bucket) put(ctx context.Context, name string, data []byte, o minio.PutO
 	sum := md5.Sum(data)
 	o.DisableContentSha256 = true
 	err := b.retry(ctx, name, func() error {
-		_, err := b.client.Load().PutObject(ctx, b.name, name, bytes.NewReader(data), int64(len(data)), base64.StdEncoding.EncodeToString(sum[:]), "", o)
+		_, err := b.client.Load().PutObject(ctx, b.name, name, bytes.NewReader(data),
+			int64(len(data)), base64.StdEncoding.EncodeToString(sum[:]), "", o)
 		return err
 	})
 	if !errors.Is(err, fs.ErrExist) {
@@ -147,7 +148,9 @@ type download struct {
 	body         io.ReadCloser // nil after a failure
 }
 
-var errReplaced = minio.ErrorResponse{StatusCode: http.StatusGone, Code: "Replaced", Message: "the object changed while it was read"}
+var errReplaced = minio.ErrorResponse{
+	StatusCode: http.StatusGone, Code: "Replaced", Message: "the object changed while it was read",
+}
 
 func (d *download) request() error {
 	var o minio.GetObjectOptions
@@ -159,7 +162,8 @@ func (d *download) request() error {
 	case err != nil:
 		return err
 	case d.offset == 0:
-		d.etag, d.size = info.ETag, info.Size
+		d.etag = info.ETag
+		d.size = info.Size
 	case info.ETag != d.etag:
 		_ = body.Close()
 		return errReplaced
@@ -186,7 +190,8 @@ func (d *download) Read(b []byte) (n int, err error) {
 		}
 		n, err = d.body.Read(b)
 		d.offset += int64(n)
-		if ended = err == io.EOF; err != nil {
+		ended = err == io.EOF
+		if err != nil {
 			_ = d.Close()
 		}
 		if n > 0 || ended {
@@ -202,7 +207,8 @@ func (d *download) Read(b []byte) (n int, err error) {
 
 func (d *download) Close() (err error) {
 	if d.body != nil {
-		err, d.body = d.body.Close(), nil
+		err = d.body.Close()
+		d.body = nil
 	}
 	return err
 }
@@ -223,7 +229,8 @@ func (b *bucket) exists(ctx context.Context, name string) (bool, error) {
 func (b *bucket) list(ctx context.Context, dir string) (all []Entry, err error) {
 	o := minio.ListObjectsOptions{Prefix: strings.TrimPrefix(dir+"/", "/"), FetchOwner: new(false)}
 	read := func() error {
-		all, o.UseV1 = all[:0], b.listsV1.Load()
+		all = all[:0]
+		o.UseV1 = b.listsV1.Load()
 		for x := range b.client.Load().ListObjectsIter(ctx, b.name, o) {
 			switch name, _, nested := strings.Cut(strings.TrimPrefix(x.Key, o.Prefix), "/"); {
 			case x.Err != nil:

@@ -32,15 +32,18 @@ type settings struct {
 // neverEmpty lists the variables for which the SDK takes an empty value as none. An unset shell
 // variable would then select another server or another identity.
 var neverEmpty = []string{
-	"AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL_STS", "AWS_CA_BUNDLE", "AWS_REGION", "AWS_DEFAULT_REGION",
-	"AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",
+	"AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL_STS",
+	"AWS_CA_BUNDLE", "AWS_REGION", "AWS_DEFAULT_REGION",
+	"AWS_PROFILE", "AWS_DEFAULT_PROFILE", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE",
+	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",
 	"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI",
 	"AWS_EC2_METADATA_DISABLED", "AWS_EC2_METADATA_SERVICE_ENDPOINT",
 }
 
 // loadConfig ignores the defaults mode, whose value "auto" would ask the instance metadata service.
 func loadConfig(options ...func(*config.LoadOptions) error) (aws.Config, error) {
-	c, err := config.LoadDefaultConfig(context.Background(), append(options, config.WithDefaultsMode(aws.DefaultsModeLegacy))...)
+	c, err := config.LoadDefaultConfig(context.Background(),
+		append(options, config.WithDefaultsMode(aws.DefaultsModeLegacy))...)
 	if err != nil {
 		return c, kv.Errorf(kv.Denied, "cannot load the AWS profile %q (%v): check AWS_PROFILE, the files in ~/.aws, and the other AWS_ variables",
 			cmp.Or(os.Getenv("AWS_PROFILE"), config.DefaultSharedConfigProfile), err)
@@ -54,7 +57,8 @@ func loadSettings() (*settings, error) {
 			return nil, kv.Errorf(kv.Invalid, "%s is empty: give it a value or unset it", name)
 		}
 	}
-	if (os.Getenv("AWS_ACCESS_KEY_ID") == "") != (os.Getenv("AWS_SECRET_ACCESS_KEY") == "") { // the SDK would ignore the half
+	// The SDK would ignore the half.
+	if (os.Getenv("AWS_ACCESS_KEY_ID") == "") != (os.Getenv("AWS_SECRET_ACCESS_KEY") == "") {
 		return nil, kv.Errorf(kv.Denied, "the S3 credentials are incomplete: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
 	c, err := loadConfig(config.WithCredentialsProvider(aws.AnonymousCredentials{}))
@@ -93,19 +97,27 @@ func (s *settings) trusted() *x509.CertPool {
 
 // keychain returns the credentials that the SDK selects for a server.
 func (s *settings) keychain(onAmazon bool, timeout time.Duration) (*keychain, error) {
-	client := awshttp.NewBuildableClient().WithTimeout(timeout).WithTransportOptions(func(t *http.Transport) { t.TLSClientConfig.RootCAs = s.trusted() })
+	client := awshttp.NewBuildableClient().WithTimeout(timeout).WithTransportOptions(func(t *http.Transport) {
+		t.TLSClientConfig.RootCAs = s.trusted()
+	})
 	options := []func(*config.LoadOptions) error{
 		config.WithHTTPClient(client), config.WithDefaultRegion(defaultRegion),
-		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) { o.Client = atEndpoint(o.Client, s.general) }),
-		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) { o.Client = atEndpoint(o.Client, s.general) }),
+		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) {
+			o.Client = atEndpoint(o.Client, s.general)
+		}),
+		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) {
+			o.Client = atEndpoint(o.Client, s.general)
+		}),
 	}
 	k, p := &keychain{}, &s.profile
 	switch {
 	case s.env.Credentials.HasKeys():
 		k.name = "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN"
-	case p.Credentials.HasKeys() || cmp.Or(p.RoleARN, p.CredentialProcess, p.SSOSessionName, p.SSOStartURL, p.LoginSession) != "":
+	case p.Credentials.HasKeys() ||
+		cmp.Or(p.RoleARN, p.CredentialProcess, p.SSOSessionName, p.SSOStartURL, p.LoginSession) != "":
 		// Unless the profile is named here, the SDK prefers a container's web identity to it.
-		k.name, options = "the AWS profile \""+p.Profile+"\"", append(options, config.WithSharedConfigProfile(p.Profile))
+		k.name = "the AWS profile \"" + p.Profile + "\""
+		options = append(options, config.WithSharedConfigProfile(p.Profile))
 	case s.env.WebIdentityTokenFilePath != "":
 		k.name = "the role of AWS_WEB_IDENTITY_TOKEN_FILE"
 	case cmp.Or(s.env.ContainerCredentialsRelativePath, s.env.ContainerCredentialsEndpoint) != "":

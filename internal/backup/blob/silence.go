@@ -37,7 +37,8 @@ type impatient struct {
 }
 
 func (c *impatient) Read(b []byte) (int, error) {
-	for c.progress(0, false); ; {
+	c.progress(0, false)
+	for {
 		_ = c.SetReadDeadline(time.Now().Add(c.timeout / checksPerTimeout)) // Read reports a closed connection
 		n, err := c.Conn.Read(b)
 		if n > 0 {
@@ -50,10 +51,12 @@ func (c *impatient) Read(b []byte) (int, error) {
 }
 
 func (c *impatient) Write(b []byte) (written int, _ error) {
-	for c.progress(len(b), false); ; {
+	c.progress(len(b), false)
+	for {
 		_ = c.SetWriteDeadline(time.Now().Add(c.timeout / checksPerTimeout)) // Write reports a closed connection
 		n, err := c.Conn.Write(b[written:])
-		if written += n; n > 0 {
+		written += n
+		if n > 0 {
 			c.progress(0, false)
 		}
 		if !c.waits(err) {
@@ -65,7 +68,9 @@ func (c *impatient) Write(b []byte) (written int, _ error) {
 func (c *impatient) progress(sent int, answered bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.active, c.unanswered = time.Now(), c.unanswered+sent; answered {
+	c.active = time.Now()
+	c.unanswered = c.unanswered + sent
+	if answered {
 		c.unanswered = 0
 	}
 }
@@ -78,7 +83,8 @@ func (c *impatient) waits(err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if queued := sendQueue(c.Conn); queued != c.queued {
-		c.active, c.queued = time.Now(), queued
+		c.active = time.Now()
+		c.queued = queued
 	}
 	slack, most := time.Duration(c.slack.Load()), time.Duration(c.unanswered)*perByteMax
 	if time.Since(c.active) < c.timeout+min(slack, most) {

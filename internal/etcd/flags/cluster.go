@@ -100,9 +100,11 @@ func (v *values) namedURLs(name string) (all []Member) {
 
 func (v *values) cluster(name string) Cluster {
 	c := Cluster{
-		Listen: v.urls("listen-peer-urls"), Advertise: v.urls("initial-advertise-peer-urls"), Initial: v.namedURLs("initial-cluster"),
-		Existing: v.oneOf("initial-cluster-state", "new", "existing") == "existing", ForceNew: v.boolean("force-new-cluster"),
-		Strict: v.boolean("strict-reconfig-check"), LearnersMax: int(v.number("max-learners", 1, math.MaxInt32)),
+		Listen: v.urls("listen-peer-urls"), Advertise: v.urls("initial-advertise-peer-urls"),
+		Initial:  v.namedURLs("initial-cluster"),
+		Existing: v.oneOf("initial-cluster-state", "new", "existing") == "existing",
+		ForceNew: v.boolean("force-new-cluster"),
+		Strict:   v.boolean("strict-reconfig-check"), LearnersMax: int(v.number("max-learners", 1, math.MaxInt32)),
 	}
 	if v.text("initial-cluster") == "default=http://localhost:2380" { // etcd's default, which stands for this member
 		c.Initial = nil
@@ -116,7 +118,8 @@ func (v *values) cluster(name string) Cluster {
 	}
 	all := slices.Concat(c.Listen, c.Advertise)
 	for _, m := range c.Initial {
-		if all = append(all, m.URLs...); m.Name == name && c.Advertise == nil {
+		all = append(all, m.URLs...)
+		if m.Name == name && c.Advertise == nil {
 			c.Advertise = m.URLs
 		}
 	}
@@ -160,12 +163,14 @@ func (c *Config) Adopt(own []string, others [][]string) error {
 		}
 		return m
 	}
-	c.Cluster.Initial, c.Cluster.Existing = nil, false
+	c.Cluster.Initial = nil
+	c.Cluster.Existing = false
 	if len(others) == 0 { // a restored snapshot often has a placeholder as its only peer URL
 		return nil
 	}
 	self := member(c.Name, own)
-	c.Cluster.Initial, c.Cluster.Advertise = []Member{self}, self.URLs
+	c.Cluster.Initial = []Member{self}
+	c.Cluster.Advertise = self.URLs
 	for _, texts := range others {
 		c.Cluster.Initial = append(c.Cluster.Initial, member("", texts))
 	}
@@ -173,7 +178,13 @@ func (c *Config) Adopt(own []string, others [][]string) error {
 }
 
 func (v *values) services() []Service {
-	all := []Service{{Keyspace, slices.Concat(v.urls("listen-client-urls"), v.urls("listen-client-http-urls")), v.urls("advertise-client-urls")}}
+	all := []Service{
+		{
+			Keyspace,
+			slices.Concat(v.urls("listen-client-urls"), v.urls("listen-client-http-urls")),
+			v.urls("advertise-client-urls"),
+		},
+	}
 	if len(all[0].Listen) == 0 {
 		v.invalid("listen-client-urls", "must have a URL")
 	}

@@ -81,12 +81,20 @@ func Parse(args, environ []string) (*Config, error) {
 func (v *values) config() (*Config, error) {
 	c := &Config{Name: v.text("name"), WALDir: v.text("wal-dir"), Ignored: v.withoutEffect()}
 	c.DataDir = cmp.Or(v.text("data-dir"), c.Name+".etcd")
-	c.Cluster, c.Services, c.MetricsURLs = v.cluster(c.Name), v.services(), v.urls("listen-metrics-urls")
-	c.Compaction, c.QuotaBytes, c.Limits, c.Log = v.compaction(), v.quota(), v.limits(), v.log()
+	c.Cluster = v.cluster(c.Name)
+	c.Services = v.services()
+	c.MetricsURLs = v.urls("listen-metrics-urls")
+	c.Compaction = v.compaction()
+	c.QuotaBytes = v.quota()
+	c.Limits = v.limits()
+	c.Log = v.log()
 	v.security(c)
-	c.Discovery, c.ServedV2 = v.discovery(), v.enabled("enable-v2")
-	c.DryRun, c.Refusals = v.dryRun, v.refusals
-	if c.Warnings = v.warnings; v.err != nil && !c.DryRun {
+	c.Discovery = v.discovery()
+	c.ServedV2 = v.enabled("enable-v2")
+	c.DryRun = v.dryRun
+	c.Refusals = v.refusals
+	c.Warnings = v.warnings
+	if v.err != nil && !c.DryRun {
 		return nil, v.err
 	}
 	return c, nil
@@ -158,8 +166,10 @@ func (v *values) limits() Limits {
 	)
 	l := Limits{
 		TxnOpsMax: v.numberOrDefault("max-txn-ops", 1), RequestBytesMax: v.numberOrDefault("max-request-bytes", 1),
-		KeepaliveInterval: v.duration("grpc-keepalive-interval"), KeepaliveTimeout: v.duration("grpc-keepalive-timeout"),
-		KeepaliveMinTime: v.duration("grpc-keepalive-min-time"), ProgressInterval: v.duration("watch-progress-notify-interval"),
+		KeepaliveInterval: v.duration("grpc-keepalive-interval"),
+		KeepaliveTimeout:  v.duration("grpc-keepalive-timeout"),
+		KeepaliveMinTime:  v.duration("grpc-keepalive-min-time"),
+		ProgressInterval:  v.duration("watch-progress-notify-interval"),
 	}
 	if l.TxnOpsMax > kv.CommitKeysMax || l.RequestBytesMax > kv.CommitBytesMax {
 		v.warn("--max-txn-ops and --max-request-bytes are lowered to at most %d and %d, which are kvd's limits", kv.CommitKeysMax, kv.CommitBytesMax)
@@ -178,13 +188,15 @@ func (v *values) log() Log {
 	l := Log{Format: "json", SlowRequest: cmp.Or(v.duration("warning-unary-request-duration"), slowDefault)}
 	v.given["log-level"] = strings.Replace(strings.ToLower(v.text("log-level")), "warning", "warn", 1)
 	v.given["log-outputs"] = cmp.Or(v.given["log-outputs"], v.given["log-output"])
-	switch l.Level = v.oneOf("log-level", "debug", "info", "warn", "error", "dpanic", "panic", "fatal"); {
+	l.Level = v.oneOf("log-level", "debug", "info", "warn", "error", "dpanic", "panic", "fatal")
+	switch {
 	case v.enabled("debug"):
 		l.Level = "debug"
 	case l.Level != "debug" && l.Level != "info" && l.Level != "warn":
 		l.Level = "error"
 	}
-	if format := v.oneOf("log-format", "json", "console"); v.oneOf("logger", "zap", "capnslog") == "capnslog" || format == "console" {
+	if format := v.oneOf("log-format", "json", "console"); v.oneOf("logger", "zap", "capnslog") == "capnslog" ||
+		format == "console" {
 		l.Format = "text"
 	}
 	for _, out := range v.list("log-outputs") {

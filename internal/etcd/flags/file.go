@@ -18,15 +18,20 @@ import (
 // "" stands for a key without effect.
 var sections = map[string]map[string]string{
 	"client-transport-security": {
-		"cert-file": "cert-file", "key-file": "key-file", "client-cert-file": "client-cert-file", "client-key-file": "client-key-file",
+		"cert-file": "cert-file", "key-file": "key-file", "client-cert-file": "client-cert-file",
+		"client-key-file":  "client-key-file",
 		"client-cert-auth": "client-cert-auth", "trusted-ca-file": "trusted-ca-file", "auto-tls": "auto-tls",
-		"allowed-cn": "client-cert-allowed-cn", "allowed-hostname": "client-cert-allowed-hostname", "skip-client-san-verification": "",
+		"allowed-cn": "client-cert-allowed-cn", "allowed-hostname": "client-cert-allowed-hostname",
+		"skip-client-san-verification": "",
 	},
 	"peer-transport-security": {
-		"cert-file": "peer-cert-file", "key-file": "peer-key-file", "client-cert-file": "peer-client-cert-file", "client-key-file": "peer-client-key-file",
-		"client-cert-auth": "peer-client-cert-auth", "trusted-ca-file": "peer-trusted-ca-file", "auto-tls": "peer-auto-tls",
-		"allowed-cn": "peer-cert-allowed-cn", "allowed-hostname": "peer-cert-allowed-hostname", "skip-client-san-verification": "peer-skip-client-san-verification",
-		"peer-client-cert-auth": "peer-client-cert-auth", // the spelling in the sample file of older releases
+		"cert-file": "peer-cert-file", "key-file": "peer-key-file", "client-cert-file": "peer-client-cert-file",
+		"client-key-file":  "peer-client-key-file",
+		"client-cert-auth": "peer-client-cert-auth", "trusted-ca-file": "peer-trusted-ca-file",
+		"auto-tls":   "peer-auto-tls",
+		"allowed-cn": "peer-cert-allowed-cn", "allowed-hostname": "peer-cert-allowed-hostname",
+		"skip-client-san-verification": "peer-skip-client-san-verification",
+		"peer-client-cert-auth":        "peer-client-cert-auth", // the spelling in the sample file of older releases
 	},
 }
 
@@ -97,13 +102,15 @@ func (v *values) normalize(n *yaml.Node) {
 	for pair := range slices.Chunk(n.Content, 2) {
 		key := pair[0]
 		if key.Kind == yaml.ScalarNode && key.Tag != "!!merge" {
-			key.Tag, key.Value = "!!str", strings.ToLower(key.Value)
+			key.Tag = "!!str"
+			key.Value = strings.ToLower(key.Value)
 		}
 		if i, repeated := valueAt[key.Value]; repeated {
 			v.warn("the configuration file repeats the key %q, and only its last value counts", key.Value)
 			kept[i] = pair[1]
 		} else {
-			valueAt[key.Value], kept = len(kept)+1, append(kept, pair...)
+			valueAt[key.Value] = len(kept) + 1
+			kept = append(kept, pair...)
 		}
 	}
 	n.Content = kept

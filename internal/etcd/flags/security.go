@@ -49,22 +49,31 @@ func (v *values) security(c *Config) {
 	for _, s := range c.Services {
 		clientURLs = slices.Concat(clientURLs, s.Listen)
 	}
-	if c.ClientTLS = v.tls(clientSide, clientURLs, c.DataDir); c.ClientTLS != nil && v.boolean(clientSide.certAuth) {
+	c.ClientTLS = v.tls(clientSide, clientURLs, c.DataDir)
+	if c.ClientTLS != nil && v.boolean(clientSide.certAuth) {
 		c.ClientTLS.Role = certs.RoleUser
 	}
-	if c.PeerTLS = v.tls(peerSide, c.Cluster.Listen, c.DataDir); c.PeerTLS != nil {
+	c.PeerTLS = v.tls(peerSide, c.Cluster.Listen, c.DataDir)
+	if c.PeerTLS != nil {
 		f := c.PeerTLS
-		f.Role, f.CheckSource = certs.RoleNode, !v.boolean("peer-skip-client-san-verification")
-		if f.DialCert, f.DialKey = v.text("peer-client-cert-file"), v.text("peer-client-key-file"); (f.DialCert == "") != (f.DialKey == "") {
+		f.Role = certs.RoleNode
+		f.CheckSource = !v.boolean("peer-skip-client-san-verification")
+		f.DialCert = v.text("peer-client-cert-file")
+		f.DialKey = v.text("peer-client-key-file")
+		if (f.DialCert == "") != (f.DialKey == "") {
 			v.fail("--peer-client-cert-file and --peer-client-key-file belong together: give both or neither")
 		}
 	} else {
 		c.PeerDialTLS = v.dialTLS(c.DataDir)
 	}
-	if slices.ContainsFunc(c.Cluster.Listen, func(u URL) bool { return (!u.TLS || c.PeerTLS.CA == "") && reachableFromOutside(u) }) {
+	if slices.ContainsFunc(c.Cluster.Listen, func(u URL) bool {
+		return (!u.TLS || c.PeerTLS.CA == "") &&
+			reachableFromOutside(u)
+	}) {
 		v.warn("whoever reaches a peer URL can pose as a member, and needs no password unless authentication is enabled; use https with --peer-trusted-ca-file, or a firewall")
 	}
-	if p := c.PeerTLS; p != nil && c.ClientTLS != nil && p.CA != "" && p.CA == c.ClientTLS.CA && p.AllowedNames == nil && p.AllowedHosts == nil {
+	if p := c.PeerTLS; p != nil && c.ClientTLS != nil && p.CA != "" && p.CA == c.ClientTLS.CA &&
+		p.AllowedNames == nil && p.AllowedHosts == nil {
 		v.warn("clients and peers have the same CA, so a client's certificate may also give full access through a peer URL; use --peer-cert-allowed-cn, or a firewall")
 	}
 	c.SelfSignedValidity = time.Duration(v.number("self-signed-cert-validity", 1, 200)) * 365 * 24 * time.Hour
@@ -99,7 +108,8 @@ func (v *values) authToken() string {
 	spec := parts[0]
 	for _, option := range parts[1:] {
 		name, value, _ := strings.Cut(option, "=")
-		if parts[0] == "jwt" && value != "" && slices.Contains([]string{"sign-method", "priv-key", "pub-key", "ttl"}, name) {
+		if parts[0] == "jwt" && value != "" &&
+			slices.Contains([]string{"sign-method", "priv-key", "pub-key", "ttl"}, name) {
 			spec += "," + option
 		} else {
 			v.warn("ignoring the option %q of --auth-token", name)
@@ -116,7 +126,8 @@ func (v *values) dialTLS(dataDir string) *certs.Files {
 	if trial.err != nil {
 		return nil
 	}
-	f.DialCert, f.DialKey = v.text("peer-client-cert-file"), v.text("peer-client-key-file")
+	f.DialCert = v.text("peer-client-cert-file")
+	f.DialKey = v.text("peer-client-key-file")
 	return f
 }
 
@@ -128,8 +139,10 @@ func reachableFromOutside(u URL) bool {
 // tls returns the certificate files of one side, or nil if none of its URLs uses TLS.
 func (v *values) tls(s side, urls []URL, dataDir string) *certs.Files {
 	f := &certs.Files{
-		Cert: v.text(s.cert), Key: v.text(s.key), CA: v.text(s.ca), CRL: v.text(s.crl), AllowedNames: v.list(s.names), AllowedHosts: v.list(s.hosts),
-		CipherSuites: v.cipherSuites(), MinVersion: v.tlsVersion("tls-min-version"), MaxVersion: v.tlsVersion("tls-max-version"),
+		Cert: v.text(s.cert), Key: v.text(s.key), CA: v.text(s.ca), CRL: v.text(s.crl),
+		AllowedNames: v.list(s.names), AllowedHosts: v.list(s.hosts),
+		CipherSuites: v.cipherSuites(), MinVersion: v.tlsVersion("tls-min-version"),
+		MaxVersion: v.tlsVersion("tls-max-version"),
 	}
 	f.SelfSigned = v.boolean(s.auto) && f.Cert == "" && f.Key == ""
 	if f.Cert != "" || f.SelfSigned || v.boolean(s.certAuth) {
@@ -150,7 +163,8 @@ func (v *values) tls(s side, urls []URL, dataDir string) *certs.Files {
 		v.fail("--%s is refused together with settings that verify certificates, because self-signed ones cannot be verified: give --%s and --%s, or remove those settings", s.auto, s.cert, s.key)
 	case f.SelfSigned:
 		dir := filepath.Join(dataDir, "fixtures", s.name) // where etcd keeps them, so that they survive the move
-		f.Cert, f.Key = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
+		f.Cert = filepath.Join(dir, "cert.pem")
+		f.Key = filepath.Join(dir, "key.pem")
 	case f.Cert == "" || f.Key == "":
 		v.fail("a %s URL uses TLS, but there is no certificate: give --%s and --%s, or --%s", s.name, s.cert, s.key, s.auto)
 	case restricted && f.CA == "":

@@ -35,7 +35,10 @@ var used = []definition{
 	{name: "name", def: "default", help: "name of this member"},
 	{name: "data-dir", help: "data directory, NAME.etcd by default; kvd keeps its store in the subdirectory kvd"},
 	{name: "config-file", help: "YAML file that replaces all other flags and ETCD_* variables"},
-	{name: "listen-client-urls", def: "http://localhost:2379", help: "http, https, unix or unixs URLs on which to serve clients"},
+	{
+		name: "listen-client-urls", def: "http://localhost:2379",
+		help: "http, https, unix or unixs URLs on which to serve clients",
+	},
 	{name: "listen-client-http-urls", help: "further URLs on which to serve clients"},
 	{name: "advertise-client-urls", help: "client URLs in the member list"},
 	{name: "listen-metrics-urls", help: "URLs on which to serve only metrics and health checks"},
@@ -46,7 +49,10 @@ var used = []definition{
 	{name: "initial-cluster", help: "NAME=URL pairs of all members"},
 	{name: "initial-cluster-state", def: "new", help: "new, or existing to join a running cluster"},
 	{name: "force-new-cluster", isBool: true, def: "false", help: "continue as the only member, without the writes that only the others have"},
-	{name: "strict-reconfig-check", isBool: true, def: "true", help: "refuse the changes of members that etcd considers unsafe"},
+	{
+		name: "strict-reconfig-check", isBool: true, def: "true",
+		help: "refuse the changes of members that etcd considers unsafe",
+	},
 	{name: "max-learners", def: "1", help: "maximum number of learners"},
 
 	{name: "cert-file", help: "certificate for clients' connections"},
@@ -87,7 +93,10 @@ var used = []definition{
 	{name: "grpc-keepalive-min-time", def: "5s", help: "shortest interval at which a client may ping"},
 	{name: "grpc-keepalive-interval", def: "2h", help: "interval at which idle clients are pinged; 0 disables pings"},
 	{name: "grpc-keepalive-timeout", def: "20s", help: "time for which a ping may go unanswered; 0 disables pings"},
-	{name: "watch-progress-notify-interval", def: "10m", help: "interval between progress notifications to idle watchers"},
+	{
+		name: "watch-progress-notify-interval", def: "10m",
+		help: "interval between progress notifications to idle watchers",
+	},
 
 	{name: "log-level", def: "info", help: "debug, info, warn, error, panic or fatal"},
 	{name: "log-format", def: "json", help: "json or console"},
@@ -112,7 +121,10 @@ var ignored = []struct{ reason, names string }{
 		"pre-vote? raft-read-timeout raft-write-timeout"},
 	{"kvd verifies checksums whenever it reads its files, and compares replicas daily; KVD_COMPARE_INTERVAL sets another interval, or off", "initial-corrupt-check? " +
 		"corrupt-check-time compact-hash-check-enabled? compact-hash-check-time"},
-	{"kvd has its own rules for the remaining time of leases", "enable-lease-checkpoint? enable-lease-checkpoint-persist?"},
+	{
+		"kvd has its own rules for the remaining time of leases",
+		"enable-lease-checkpoint? enable-lease-checkpoint-persist?",
+	},
 	{"kvd gives each new cluster a random ID", "initial-cluster-token"},
 	{"kvd limits calls by their memory", "max-concurrent-streams"},
 	{"kvd chooses its socket options itself", "socket-reuse-port? socket-reuse-address? set-member-localaddr?"},

@@ -46,7 +46,8 @@ func (v *values) text(name string) string { return cmp.Or(v.given[name], definit
 // list returns the distinct values of a comma-separated list, or nil if there are none.
 func (v *values) list(name string) (all []string) {
 	for part := range strings.SplitSeq(v.text(name), ",") {
-		if part = strings.TrimSpace(part); part != "" && !slices.Contains(all, part) {
+		part = strings.TrimSpace(part)
+		if part != "" && !slices.Contains(all, part) {
 			all = append(all, part)
 		}
 	}

@@ -43,7 +43,8 @@ func Send(f *snapshot.File, leases []kv.LeaseState, id uint64, send func(p *kv.I
 			n := min(len(l.Keys), pageKeys)
 			p.Leases = append(p.Leases, kv.LeaseState{ID: l.ID, TTL: l.TTL, Keys: l.Keys[:n]})
 			l.Keys = l.Keys[n:]
-			if p.keys += n + 1; p.keys >= pageKeys {
+			p.keys += n + 1
+			if p.keys >= pageKeys {
 				if err := flush(); err != nil {
 					return err
 				}
@@ -74,7 +75,8 @@ func (p *page) full(c *kv.Change) bool {
 func (p *page) add(c *kv.Change) {
 	own := *c
 	both := append(append(make([]byte, 0, len(c.Key)+len(c.Value)), c.Key...), c.Value...)
-	own.Key, own.Value = both[:len(c.Key):len(c.Key)], both[len(c.Key):]
+	own.Key = both[:len(c.Key):len(c.Key)]
+	own.Value = both[len(c.Key):]
 	p.Changes = append(p.Changes, own)
 	p.bytes += len(both)
 }

@@ -22,7 +22,9 @@ type History struct {
 
 // Read validates the whole file, and calls progress with the size of each value. It keeps the keys
 // that have a lease in memory. quote formats a key for an error message.
-func Read(ctx context.Context, f *snapshot.File, quote func([]byte) string, progress func(bytes int)) (*History, error) {
+func Read(
+	ctx context.Context, f *snapshot.File, quote func([]byte) string, progress func(bytes int),
+) (*History, error) {
 	h := &History{Newest: max(f.Compacted, 1)}
 	leased := map[string]kv.LeaseID{}
 	refused := refusals{quote: quote}
@@ -94,7 +96,8 @@ func (r *refusals) check(c *kv.Change) {
 		return
 	}
 	r.last = string(c.Key)
-	if r.count++; r.count <= refusedNamesMax {
+	r.count++
+	if r.count <= refusedNamesMax {
 		const shown = 64
 		name := r.quote(c.Key[:min(len(c.Key), shown)])
 		if len(c.Key) > shown {

@@ -39,7 +39,8 @@ func Force(dir string, own *certs.Folder, importing bool) (*recovery.Plan, error
 	if importing || !complete(plan) {
 		return nil, kv.Errorf(kv.Denied, "--force-new-cluster is refused, because this member has no intact copy of all data: use another member or a snapshot, or see what is left with kvd recover --data %s", dir)
 	}
-	plan.Core.Voters, plan.Core.VotersMin = 1, 1 // as after member remove, no replacements are awaited
+	plan.Core.Voters = 1
+	plan.Core.VotersMin = 1 // as after member remove, no replacements are awaited
 	if err := s.Begin(plan); err != nil {
 		return nil, err
 	}
@@ -50,5 +51,7 @@ func Force(dir string, own *certs.Folder, importing bool) (*recovery.Plan, error
 func complete(p *recovery.Plan) bool {
 	return len(p.Unnamed) == 0 &&
 		slices.ContainsFunc(p.Core.Keyspaces, func(k kv.Keyspace) bool { return k.Name == flags.Keyspace }) &&
-		!slices.ContainsFunc(p.Partitions, func(x recovery.Partition) bool { return x.Action == recovery.Empty || x.Damage != "" })
+		!slices.ContainsFunc(p.Partitions, func(x recovery.Partition) bool {
+			return x.Action == recovery.Empty || x.Damage != ""
+		})
 }

@@ -103,8 +103,10 @@ func (l *List) save() error {
 // Started saves the result of Resume, once the store belongs to a cluster. url is the peer URL that
 // the node registers if Resume has returned none.
 func (l *List) Started(node kv.NodeID, url string) error {
-	if l.node = node; l.record.Own == nil {
-		l.record.Own, l.record.Derived = []string{url}, url
+	l.node = node
+	if l.record.Own == nil {
+		l.record.Own = []string{url}
+		l.record.Derived = url
 	}
 	return l.save()
 }
@@ -141,7 +143,8 @@ func (l *List) take(members []kv.Member) {
 	}
 	l.setOthers(slices.Sorted(maps.Keys(others)))
 	if !l.record.Pending || slices.Equal(own, l.record.Own) {
-		l.record.Own, l.record.Pending = own, false
+		l.record.Own = own
+		l.record.Pending = false
 	}
 }
 

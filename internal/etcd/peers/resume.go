@@ -25,19 +25,24 @@ func (l *List) Resume(o *host.Options, flag, imported []string) (urls []string, 
 	var known bool
 	var members []kv.Member
 	store := readStore(l.dir)
-	if l.record.Own = imported; store != nil {
+	l.record.Own = imported
+	if store != nil {
 		if known, err = l.load(); err != nil {
 			return nil, false, err
 		}
-		l.node, members = store.Node, l.askMembers(o, store)
+		members = l.askMembers(o, store)
+		l.node = store.Node
 		l.take(members)
 	}
 	if members != nil && !slices.ContainsFunc(members, func(m kv.Member) bool { return m.ID == l.node }) {
-		known, l.record.Own = false, nil // the member was removed, and may have been added again (rule O9)
+		known = false
+		l.record.Own = nil // the member was removed, and may have been added again (rule O9)
 	}
 	unchanged := known && slices.Equal(flag, l.record.Flag)
 	urls, replace = l.choose(flag, known)
-	if l.record.Flag, l.record.Pending = flag, replace; replace {
+	l.record.Flag = flag
+	l.record.Pending = replace
+	if replace {
 		l.record.Own = urls
 	}
 	flagged := o.Network.Advertise
@@ -50,7 +55,9 @@ func (l *List) Resume(o *host.Options, flag, imported []string) (urls []string, 
 	// Another cluster at a --join address can stop the node, whose directory may be the wrong one.
 	// That is ruled out if the node has its old flag, and its own cluster has just listed it.
 	o.Join = slices.DeleteFunc(o.Join, func(address string) bool {
-		return address == flagged || unchanged && members != nil && !slices.ContainsFunc(members, func(m kv.Member) bool { return m.Address == address })
+		return address == flagged ||
+			unchanged && members != nil &&
+				!slices.ContainsFunc(members, func(m kv.Member) bool { return m.Address == address })
 	})
 	for _, u := range l.record.Others { // all members may have moved to their listed URLs at once
 		if known && !slices.ContainsFunc(store.Peers, func(n kv.NodeInfo) bool { return n.Address == addressOf(u) }) {
@@ -85,7 +92,8 @@ func (l *List) listensInstead(url, other string) (exact bool) {
 	name, port, _ := net.SplitHostPort(addressOf(other))
 	for _, u := range l.cluster.Listen {
 		h, p, _ := net.SplitHostPort(u.Address)
-		if ip, want := net.ParseIP(h), net.ParseIP(name); p == port && (ip == nil || want == nil || ip.IsUnspecified() || ip.Equal(want)) {
+		if ip, want := net.ParseIP(h), net.ParseIP(name); p == port &&
+			(ip == nil || want == nil || ip.IsUnspecified() || ip.Equal(want)) {
 			return false
 		}
 		exact = exact || u.Address == addressOf(url)
@@ -125,13 +133,15 @@ func (l *List) askMembers(o *host.Options, s *host.Store) []kv.Member {
 			dial.Await(ctx, n.Address)
 			one, connect, end := dial.WithAdaptiveTimeout(ctx, timeout, certs.TCP)
 			defer end()
-			a, err := server.AdminDialer{Certs: o.Network.Dialer(), Connect: connect}.Ask(one, n.Address, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
+			a, err := server.AdminDialer{Certs: o.Network.Dialer(), Connect: connect}.Ask(one, n.Address,
+				&kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
 			if err == nil && first.CompareAndSwap(nil, a.Members) {
 				cancel()
 			}
 		})
 	}
-	if group.Wait(); first.Load() == nil {
+	group.Wait()
+	if first.Load() == nil {
 		return nil
 	}
 	return first.Load().Members

@@ -14,7 +14,11 @@ import (
 
 // withAuth adds the options of etcd's Auth API.
 func (p *Port) withAuth(ctx context.Context, n Node, o api.Options) api.Options {
-	o.Anonymous, o.RootManages, o.TokenTTL, o.PasswordCost, o.JWT = p.opts.Anonymous, p.opts.RootManages, p.opts.TokenTTL, p.opts.PasswordCost, p.jwt
+	o.Anonymous = p.opts.Anonymous
+	o.RootManages = p.opts.RootManages
+	o.TokenTTL = p.opts.TokenTTL
+	o.PasswordCost = p.opts.PasswordCost
+	o.JWT = p.jwt
 	o.StoredPolicy = storedPolicy(ctx, n, o.Keyspace)
 	o.ChangeAuth = func(ctx context.Context, c *kv.EtcdAuthChange) *kv.Error {
 		user := api.UserOf(ctx) // before the change, which may end the session
@@ -37,7 +41,10 @@ func describeAuthChange(keyspace string, c *kv.EtcdAuthChange) string {
 		text += fmt.Sprintf(" key=%.128q end=%.128q", c.Permission.Key, c.Permission.End)
 	}
 	if c.Action == kv.EtcdRoleGrantPermission {
-		text += " access=" + map[kv.EtcdAccess]string{kv.EtcdRead: "read", kv.EtcdWrite: "write", kv.EtcdReadWrite: "readwrite"}[c.Permission.Access]
+		text += " access=" +
+			map[kv.EtcdAccess]string{
+				kv.EtcdRead: "read", kv.EtcdWrite: "write", kv.EtcdReadWrite: "readwrite",
+			}[c.Permission.Access]
 	}
 	return text
 }
@@ -80,7 +87,8 @@ func (p *Port) warnOfOpenAccess(ctx context.Context, n Node) {
 		case t.Auth.Enabled && guard.AcceptsPlaintext() && !guard.Upgraded():
 			warning = "etcd authentication is enabled, but kvd's own port at " + n.Host.Address() +
 				" accepts plaintext connections, which need no password before cluster version 13; complete the upgrade, or let only the nodes reach it"
-		case !t.Auth.Enabled && p.opts.Anonymous && !p.opts.RootManages && (p.opts.RootPassword == nil || p.server.Load() != nil):
+		case !t.Auth.Enabled && p.opts.Anonymous && !p.opts.RootManages &&
+			(p.opts.RootPassword == nil || p.server.Load() != nil):
 			warning = "every client that reaches the etcd port has full access to the keyspace; protect it with etcdctl auth enable"
 		}
 		if warning != warned && warning != "" {

@@ -17,7 +17,9 @@ func (p *Port) findOrCreate(ctx context.Context, n Node, log hclog.Logger) (*kv.
 	for failures := 0; ; failures++ {
 		a, err := p.lookUp(ctx, n, time.Second<<min(failures, 3))
 		if err != nil && err.Kind == kv.NotFound {
-			a, err = r.Admin(ctx, "", &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: p.opts.Keyspace, Scheme: kv.SchemeRevisioned}})
+			a, err = r.Admin(ctx, "", &kv.AdminRequest{
+				CreateKeyspace: &kv.CreateKeyspace{Name: p.opts.Keyspace, Scheme: kv.SchemeRevisioned},
+			})
 			created = err == nil
 			if err == nil || err.Kind == kv.Exists {
 				continue
@@ -48,11 +50,13 @@ func (p *Port) findOrCreate(ctx context.Context, n Node, log hclog.Logger) (*kv.
 func (p *Port) lookUp(ctx context.Context, n Node, timeout time.Duration) (*kv.AdminResponse, *kv.Error) {
 	remote, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	a, err := n.Clients.Router().Admin(remote, "", &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: p.opts.Keyspace}})
+	a, err := n.Clients.Router().Admin(remote, "",
+		&kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: p.opts.Keyspace}})
 	if err == nil || err.Kind == kv.NotFound {
 		return a, err
 	}
-	if a, failed := n.Host.Admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: p.opts.Keyspace, Local: true}}); failed == nil {
+	if a, failed := n.Host.Admin(ctx,
+		&kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: p.opts.Keyspace, Local: true}}); failed == nil {
 		return a, nil
 	}
 	return nil, err

@@ -22,7 +22,8 @@ func (m membership) follow(ctx context.Context) {
 		running = m.node.Clients.Router().Wait(ctx, interval)
 		remote, cancel := context.WithTimeout(ctx, interval)
 		a, err := m.ask(remote, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			local, cancel := context.WithTimeout(context.WithoutCancel(ctx), interval)
 			a = m.Local(local)
 			cancel()

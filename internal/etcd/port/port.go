@@ -232,7 +232,8 @@ func (p *Port) serve(ctx context.Context, n Node) {
 			return
 		}
 		log.Warn("keyspace of the etcd port was dropped; switching to a new keyspace with the same name")
-		if ports = p.listenAgain(ctx, r, log); ports == nil {
+		ports = p.listenAgain(ctx, r, log)
+		if ports == nil {
 			return
 		}
 	}
@@ -241,7 +242,9 @@ func (p *Port) serve(ctx context.Context, n Node) {
 // accept starts accepting connections before the api.Server exists. After a restart, the TLS
 // handshakes of many clients then overlap with the Raft elections. Requests wait until the serving
 // channel is closed.
-func (p *Port) accept(ctx context.Context, n Node, sockets []net.Listener, serving <-chan struct{}) (ports []net.Listener) {
+func (p *Port) accept(
+	ctx context.Context, n Node, sockets []net.Listener, serving <-chan struct{},
+) (ports []net.Listener) {
 	protocols := api.ProtocolsOf(func() *api.Server {
 		select {
 		case <-serving:
@@ -262,32 +265,42 @@ func closeAll(ports []net.Listener) {
 	}
 }
 
-func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store routedStore, ports []net.Listener) *api.Server {
+func (p *Port) serveKeyspace(
+	ctx context.Context, n Node, m *kv.Topology, store routedStore, ports []net.Listener,
+) *api.Server {
 	replica := localReplica{n, m.Keyspaces[0], m.Partitions[0].Descriptor.Partition}
 	s := api.New(p.withAuth(ctx, n, api.Options{
 		Store: store, Keyspace: m.Keyspaces[0].ID, Cluster: m.ClusterID, Member: n.Host.Info().ID,
 		Floor: m.Keyspaces[0].RevisionFloor(), URL: p.url(n), Replica: replica, Storage: replica,
 		Nodes: n.Host.KnownNodes,
 		MoveLeader: func(ctx context.Context, to kv.NodeID) *kv.Error {
-			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: to}})
+			_, err := store.router.Admin(ctx, "",
+				&kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: to}})
 			n.Host.Audit(ctx, api.UserOf(ctx), "MoveLeader", fmt.Sprintf("keyspace=%q to=%d", p.opts.Keyspace, to), err)
 			return err
 		},
 		KeepLeader: func(ctx context.Context, on kv.NodeID) *kv.Error {
-			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: on, Keep: true}})
+			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{
+				MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: on, Keep: true},
+			})
 			return err
 		},
-		ProgressEvery: p.opts.ProgressInterval, Scratch: p.opts.ScratchDir, Guard: n.Host.Guard(), Meter: n.Host.Meter(),
+		ProgressEvery: p.opts.ProgressInterval, Scratch: p.opts.ScratchDir,
+		Guard: n.Host.Guard(), Meter: n.Host.Meter(),
 		Farthest:    n.Host.Farthest,
 		ReportRetry: store.router.ReportRetry,
 		Memory:      n.Host.Port().Budget, Pacing: n.Host.Port().Pacing, Metrics: n.Host.Metrics(),
 
-		Origins: p.opts.Origins, Hosts: p.opts.Hosts, TxnOpsMax: p.opts.TxnOpsMax, RequestBytesMax: p.opts.RequestBytesMax, AlarmsFailHealth: p.opts.AlarmsFailHealth,
-		KeepaliveInterval: p.opts.KeepaliveInterval, KeepaliveTimeout: p.opts.KeepaliveTimeout, KeepaliveMinTime: p.opts.KeepaliveMinTime,
-		NoGateway: p.opts.NoGateway, DisarmAlarms: p.opts.DisarmAlarms,
+		Origins: p.opts.Origins, Hosts: p.opts.Hosts, TxnOpsMax: p.opts.TxnOpsMax,
+		RequestBytesMax: p.opts.RequestBytesMax, AlarmsFailHealth: p.opts.AlarmsFailHealth,
+		KeepaliveInterval: p.opts.KeepaliveInterval, KeepaliveTimeout: p.opts.KeepaliveTimeout,
+		KeepaliveMinTime: p.opts.KeepaliveMinTime,
+		NoGateway:        p.opts.NoGateway, DisarmAlarms: p.opts.DisarmAlarms,
 
-		Membership: membership{n, p.opts.OnMembers}, KeepPeerURLs: p.opts.KeepPeerURLs, Name: p.opts.Name, ClientURLs: p.opts.ClientURLs, PeerURLs: p.peerURLs(n),
-		StrictReconfig: p.opts.StrictReconfig, LearnersMax: p.opts.LearnersMax, Joined: n.Host.Joined, JoinedBefore: n.Host.JoinedBefore,
+		Membership: membership{n, p.opts.OnMembers}, KeepPeerURLs: p.opts.KeepPeerURLs, Name: p.opts.Name,
+		ClientURLs: p.opts.ClientURLs, PeerURLs: p.peerURLs(n),
+		StrictReconfig: p.opts.StrictReconfig, LearnersMax: p.opts.LearnersMax,
+		Joined: n.Host.Joined, JoinedBefore: n.Host.JoinedBefore,
 		Indexes: replica.Indexes, Rejoined: p.rejoined(n),
 	}))
 	p.server.Store(s)
@@ -319,7 +332,8 @@ func (p *Port) listenAgain(ctx context.Context, r *router.Router, log hclog.Logg
 			continue
 		}
 		log.Warn("cannot reopen the etcd port; retrying", "why", err, "error", err)
-		if failures++; !r.Wait(ctx, r.Jitter(failures)) {
+		failures++
+		if !r.Wait(ctx, r.Jitter(failures)) {
 			closeAll(ports)
 			return nil
 		}

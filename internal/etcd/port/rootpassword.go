@@ -26,7 +26,8 @@ func ReadRootPassword(path string) ([]byte, error) {
 	if err != nil {
 		return nil, kv.Errorf(kv.Invalid, "cannot read the password: %v; name a file that this user may read", err)
 	}
-	if password = bytes.TrimRight(password, "\r\n"); len(password) == 0 || len(password) > bytesMax {
+	password = bytes.TrimRight(password, "\r\n")
+	if len(password) == 0 || len(password) > bytesMax {
 		return nil, kv.Errorf(kv.Invalid, "%s must contain a password of 1 to %d bytes", path, bytesMax)
 	}
 	return password, nil
@@ -46,7 +47,10 @@ func (p *Port) requireAuth(ctx context.Context, n Node, keyspace kv.KeyspaceID, 
 		return err
 	}
 	if created && enforcesAuth(ctx, n, keyspace) {
-		c := &kv.EtcdAuthChange{Keyspace: keyspace, Action: kv.EtcdUserChangePassword, ByAdmin: true, User: kv.EtcdRoot, PasswordHash: hash}
+		c := &kv.EtcdAuthChange{
+			Keyspace: keyspace, Action: kv.EtcdUserChangePassword, ByAdmin: true,
+			User: kv.EtcdRoot, PasswordHash: hash,
+		}
 		_, err := n.Clients.ChangeEtcdAuth(ctx, c) // only once, because a late retry could undo a later change
 		n.Host.Audit(ctx, "", "UserChangePassword", describeAuthChange(p.opts.Keyspace, c), err)
 		if err != nil {

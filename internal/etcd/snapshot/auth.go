@@ -40,7 +40,8 @@ func (f *File) Auth() (*kv.EtcdAuth, error) {
 	left := 4 * kv.EtcdAuthBytesMax
 	read := func(bucket string, parse func(key, value []byte) error) error {
 		return f.each(bucket, func(key, value []byte) error {
-			if left -= len(key) + len(value); left < 0 {
+			left -= len(key) + len(value)
+			if left < 0 {
 				return kv.Errorf(kv.Limit, "the file's users and roles exceed %s: delete unused ones in etcd", kv.FormatBytes(kv.EtcdAuthBytesMax))
 			}
 			if err := parse(key, bytes.Clone(value)); err != nil {

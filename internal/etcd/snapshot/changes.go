@@ -31,7 +31,8 @@ func parseRevisionKey(b []byte) (p revisionKey, ok bool) {
 	if len(b) != revisionKeyBytes && !p.deleted || b[8] != separator {
 		return p, false
 	}
-	p.revision, p.position = kv.Revision(binary.BigEndian.Uint64(b)), binary.BigEndian.Uint64(b[9:])
+	p.revision = kv.Revision(binary.BigEndian.Uint64(b))
+	p.position = binary.BigEndian.Uint64(b[9:])
 	return p, p.revision <= math.MaxInt64
 }
 
@@ -56,7 +57,8 @@ func (f *File) Changes() iter.Seq2[*kv.Change, error] {
 			if at.deleted {
 				c.KeyValue = kv.KeyValue{Key: c.Key, ModRevision: at.revision}
 			}
-			if len(c.Key) > 0 && !c.Deleted && (c.CreateRevision == 0 || c.CreateRevision > c.ModRevision || c.Version <= 0) {
+			if len(c.Key) > 0 && !c.Deleted &&
+				(c.CreateRevision == 0 || c.CreateRevision > c.ModRevision || c.Version <= 0) {
 				return kv.Errorf(kv.Invalid, "the file is damaged: key %q has inconsistent metadata (create revision %d, mod revision %d, version %d)", c.Key, c.CreateRevision, c.ModRevision, c.Version)
 			}
 			if !yield(&c, nil) {
@@ -115,12 +117,14 @@ func fields(b []byte, number func(protowire.Number, uint64), text func(protowire
 		switch kind {
 		case protowire.VarintType:
 			var v uint64
-			if v, n = protowire.ConsumeVarint(b); n >= 0 {
+			v, n = protowire.ConsumeVarint(b)
+			if n >= 0 {
 				number(field, v)
 			}
 		case protowire.BytesType:
 			var v []byte
-			if v, n = protowire.ConsumeBytes(b); n >= 0 {
+			v, n = protowire.ConsumeBytes(b)
+			if n >= 0 {
 				text(field, v)
 			}
 		default:

@@ -176,7 +176,9 @@ type Others struct{ Members, Alarms, Users, Roles int }
 
 // Others counts the members, alarms, users and roles in the file.
 func (f *File) Others() (o Others, err error) {
-	for name, n := range map[string]*int{bucketMembers: &o.Members, bucketAlarm: &o.Alarms, bucketUsers: &o.Users, bucketRoles: &o.Roles} {
+	for name, n := range map[string]*int{
+		bucketMembers: &o.Members, bucketAlarm: &o.Alarms, bucketUsers: &o.Users, bucketRoles: &o.Roles,
+	} {
 		if err := f.each(name, func(_, _ []byte) error { *n++; return nil }); err != nil {
 			return o, err
 		}

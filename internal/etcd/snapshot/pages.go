@@ -53,9 +53,12 @@ type pages struct {
 func (p *pages) open() *kv.Error {
 	for bytes := int64(pageBytesMin); bytes <= pageBytesMax; bytes *= 2 {
 		for _, at := range [...]int64{0, bytes} {
-			if m := p.meta(at); m != nil && int64(order.Uint32(m[8:])) == bytes && (p.bytes == 0 || order.Uint64(m[48:]) > p.transaction) {
+			if m := p.meta(at); m != nil && int64(order.Uint32(m[8:])) == bytes &&
+				(p.bytes == 0 || order.Uint64(m[48:]) > p.transaction) {
 				p.transaction = order.Uint64(m[48:])
-				p.bytes, p.root, p.count = bytes, order.Uint64(m[16:]), order.Uint64(m[40:])
+				p.bytes = bytes
+				p.root = order.Uint64(m[16:])
+				p.count = order.Uint64(m[40:])
 			}
 		}
 	}
@@ -77,7 +80,8 @@ func (p *pages) meta(at int64) []byte {
 	m := b[pageHeaderBytes:]
 	sum := fnv.New64a()
 	_, _ = sum.Write(m[:metaBytes-8]) // it never fails
-	if order.Uint32(m) != metaMagic || order.Uint32(m[4:]) != metaVersion || order.Uint64(m[metaBytes-8:]) != sum.Sum64() {
+	if order.Uint32(m) != metaMagic || order.Uint32(m[4:]) != metaVersion ||
+		order.Uint64(m[metaBytes-8:]) != sum.Sum64() {
 		return nil
 	}
 	return m
@@ -211,7 +215,8 @@ func (w *walk) branch(id uint64, x page, depth int) (more bool, err error) {
 			return false, w.pages.damaged(id, "an element is out of bounds")
 		}
 		if next := x.element(i + 1); w.pages.from != nil && i+1 < x.count() && next != nil {
-			if key, ok := x.slice(i+1, uint64(order.Uint32(next)), uint64(order.Uint32(next[4:]))); ok && bytes.Compare(key, w.pages.from) <= 0 {
+			if key, ok := x.slice(i+1, uint64(order.Uint32(next)), uint64(order.Uint32(next[4:]))); ok &&
+				bytes.Compare(key, w.pages.from) <= 0 {
 				continue
 			}
 		}

@@ -70,7 +70,8 @@ func (s *sorter) spill() (err error) {
 		s.end += int64(len(head) + r.to - r.from)
 	}
 	s.runs = append(s.runs, &run{file: io.NewSectionReader(s.file, begin, s.end-begin)})
-	s.memory, s.records = s.memory[:0], s.records[:0]
+	s.memory = s.memory[:0]
+	s.records = s.records[:0]
 	return out.Flush()
 }
 
@@ -87,13 +88,15 @@ func (s *sorter) drain(each func(number uint64, value []byte) error) error {
 				return err
 			}
 		}
-		s.memory, s.records = nil, nil
+		s.memory = nil
+		s.records = nil
 		return nil
 	}
 	if err := s.spill(); err != nil {
 		return err
 	}
-	s.memory, s.records = nil, nil
+	s.memory = nil
+	s.records = nil
 	return s.merge(each)
 }
 

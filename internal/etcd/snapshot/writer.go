@@ -46,7 +46,10 @@ func Create(below, prefix string) (*Writer, error) {
 	if err == nil {
 		err = w.begin()
 	}
-	for _, name := range []string{bucketKey, bucketLease, bucketMeta, bucketMembers, bucketRemoved, bucketCluster, bucketAlarm, bucketAuth, bucketUsers, bucketRoles} {
+	for _, name := range []string{
+		bucketKey, bucketLease, bucketMeta, bucketMembers, bucketRemoved, bucketCluster,
+		bucketAlarm, bucketAuth, bucketUsers, bucketRoles,
+	} {
 		if err == nil {
 			_, err = w.tx.CreateBucketIfNotExists([]byte(name))
 		}
@@ -90,7 +93,8 @@ func (w *Writer) commit() error {
 	if err := w.begin(); err != nil {
 		return err
 	}
-	w.pending, w.keys = 0, w.tx.Bucket([]byte(bucketKey))
+	w.pending = 0
+	w.keys = w.tx.Bucket([]byte(bucketKey))
 	w.keys.FillPercent = 1 // keys are inserted in ascending order
 	return nil
 }
@@ -160,7 +164,8 @@ func (w *Writer) put(at kv.Revision, deleted bool, value []byte) error {
 		next.position = w.last.position + 1
 	}
 	w.last = next
-	if w.pending += len(value); w.pending > pendingMax {
+	w.pending += len(value)
+	if w.pending > pendingMax {
 		if err := w.commit(); err != nil {
 			return err
 		}
@@ -172,7 +177,8 @@ func (w *Writer) put(at kv.Revision, deleted bool, value []byte) error {
 func (w *Writer) Lease(l *kv.LeaseState) error {
 	seconds := uint64((l.TTL + time.Second - 1) / time.Second)
 	value := appendNumber(appendNumber(nil, fieldLeaseID, uint64(l.ID)), fieldLeaseTTL, seconds)
-	if err := w.tx.Bucket([]byte(bucketLease)).Put(binary.BigEndian.AppendUint64(nil, uint64(l.ID)), value); err != nil {
+	if err := w.tx.Bucket([]byte(bucketLease)).Put(binary.BigEndian.AppendUint64(nil, uint64(l.ID)),
+		value); err != nil {
 		return writeError(err)
 	}
 	return nil

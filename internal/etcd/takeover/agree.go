@@ -41,7 +41,9 @@ func (m *Move) Agree(encoded [][]byte, formed bool) error {
 	if err != nil {
 		return err
 	}
-	next.Revision, next.Importer, next.Imports = max(newest.Revision, revisionMin), newest.Name, newest.Member == own.Member
+	next.Revision = max(newest.Revision, revisionMin)
+	next.Importer = newest.Name
+	next.Imports = newest.Member == own.Member
 	return m.record(next)
 }
 
@@ -66,7 +68,8 @@ func choose(own offer, offers []offer) (offer, error) {
 	for i, o := range offers {
 		present[i] = o.Member
 	}
-	if slices.Sort(present); !slices.Equal(present, slices.Sorted(slices.Values(newest.Members))) {
+	slices.Sort(present)
+	if !slices.Equal(present, slices.Sorted(slices.Values(newest.Members))) {
 		return newest, kv.Errorf(kv.Denied, "the etcd cluster has the members %x, but kvd was started for %x; %s", newest.Members, present, stopCleanly)
 	}
 	for _, o := range offers {

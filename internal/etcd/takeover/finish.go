@@ -53,7 +53,8 @@ func (m *Move) Finish(ctx context.Context, n Node, log hclog.Logger) error {
 // keyspace to clients. An attempt continues an earlier one, whose pages had the same import ID.
 func (m *Move) load(ctx context.Context, k *keyspace) *kv.Error {
 	h, id := m.member.history, m.decision.Cluster
-	k.log.Info("importing etcd's database", "changes", h.Changes, "leases", len(h.Leases), "users", len(m.member.auth.Users))
+	k.log.Info("importing etcd's database", "changes", h.Changes, "leases",
+		len(h.Leases), "users", len(m.member.auth.Users))
 	if err := m.listAbsent(ctx, k); err != nil {
 		return err
 	}
@@ -108,7 +109,8 @@ func (k *keyspace) imported(ctx context.Context, revision kv.Revision) (_ bool, 
 
 // create creates the keyspace if necessary, and replaces its users and roles.
 func (k *keyspace) create(ctx context.Context, auth *kv.EtcdAuth) (err *kv.Error) {
-	_, err = k.router.Admin(ctx, "", &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: k.name, Scheme: kv.SchemeRevisioned}})
+	_, err = k.router.Admin(ctx, "",
+		&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: k.name, Scheme: kv.SchemeRevisioned}})
 	if err == nil || err.Kind == kv.Exists {
 		k.Keyspace, err = k.router.Keyspace(ctx, k.name)
 	}

@@ -113,18 +113,24 @@ func (m *member) readLog(o *Options, log *raftLog) (err error) {
 	if err != nil {
 		return fmt.Errorf("%s: %w", o.database(), err)
 	}
-	if log.keepAbove = applied; exact {
+	log.keepAbove = applied
+	if exact {
 		log.keepAbove = math.MaxUint64
 	}
 	if err := log.read(o.walDir(), applied, raft.index); err != nil {
 		return kv.Errorf(kv.Invalid, "cannot verify that etcd's database has all acknowledged writes: %v; %s", err, stopCleanly)
 	}
 	m.offer = offer{Cluster: log.cluster, Member: log.member, Applied: applied, Term: log.term}
-	m.exact, m.v2Keys, m.peers = exact, raft.v2Keys || log.v2Writes, currentMembers(m.peers, raft, log, applied)
+	m.exact = exact
+	m.v2Keys = raft.v2Keys || log.v2Writes
+	m.peers = currentMembers(m.peers, raft, log, applied)
 	// A learner that never started has no data directory to take over.
-	m.peers = slices.DeleteFunc(m.peers, func(p snapshot.Member) bool { return p.Learner && p.Name == "" && p.ID != m.Member })
+	m.peers = slices.DeleteFunc(m.peers, func(p snapshot.Member) bool {
+		return p.Learner && p.Name == "" && p.ID != m.Member
+	})
 	for _, p := range m.peers {
-		if m.Members = append(m.Members, p.ID); p.ID == m.Member {
+		m.Members = append(m.Members, p.ID)
+		if p.ID == m.Member {
 			m.Name = p.Name
 		}
 	}
@@ -137,7 +143,8 @@ func (m *member) checkMembers(o *Options, log *raftLog) error {
 	listed := slices.Contains(m.Members, m.Member)
 	addsUnlistedFounder := func(e entry) bool {
 		kind, id := e.memberChange()
-		return e.ofMembers && e.term == restoredTerm && e.index > m.Applied && kind == addVoter && !slices.Contains(m.Members, id)
+		return e.ofMembers && e.term == restoredTerm && e.index > m.Applied &&
+			kind == addVoter && !slices.Contains(m.Members, id)
 	}
 	behind := !log.closed && !log.running && log.lastWrite > m.Applied
 	if behind && (!listed || slices.ContainsFunc(log.entries, addsUnlistedFounder)) {
@@ -160,7 +167,10 @@ func (m *member) checkV2(o *Options) error {
 // locate completes the offer with the positions of the database and the log.
 func (m *member) locate(log *raftLog) error {
 	others, err := m.file.Others()
-	t := &tail{changes: m.file.Changes(), compacted: m.file.Compacted, leases: map[uint64]bool{}, guarded: m.auth.Enabled || others.Alarms > 0}
+	t := &tail{
+		changes: m.file.Changes(), compacted: m.file.Compacted, leases: map[uint64]bool{},
+		guarded: m.auth.Enabled || others.Alarms > 0,
+	}
 	for _, l := range m.history.Leases {
 		t.leases[uint64(l.ID)] = true
 	}

@@ -31,7 +31,8 @@ func (m message) fields() iter.Seq[field] {
 			case protowire.VarintType:
 				f.number, _ = protowire.ConsumeVarint(b[tag:])
 			}
-			if b = b[n:]; !yield(f) {
+			b = b[n:]
+			if !yield(f) {
 				return
 			}
 		}

@@ -73,7 +73,8 @@ func Open(ctx context.Context, o Options, founded bool) (_ *Move, err error) {
 	if m.decision.Cluster == 0 && o.hasNotice() { // the member began empty, or its store was deleted after a move
 		m.decision.Done = true
 	}
-	if m.offer = []byte(m.decision.Offer); m.decision.Done && !o.hasDatabase() {
+	m.offer = []byte(m.decision.Offer)
+	if m.decision.Done && !o.hasDatabase() {
 		return m, nil
 	}
 	if err := m.lockAndCompare(founded); err != nil {
@@ -140,7 +141,8 @@ func (m *Move) close() {
 	if m.lock != nil {
 		_ = m.lock.Close()
 	}
-	m.member, m.lock = nil, nil
+	m.member = nil
+	m.lock = nil
 }
 
 func (m *Move) readRecord() error {

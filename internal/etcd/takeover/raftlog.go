@@ -77,7 +77,8 @@ func (l *raftLog) read(dir string, applied, snapshot uint64) error {
 		var sequence, first uint64
 		if strings.HasSuffix(f.Name(), ".tmp") {
 			l.closed = false
-		} else if _, err := fmt.Sscanf(f.Name(), "%016x-%016x.wal", &sequence, &first); err == nil && strings.HasSuffix(f.Name(), ".wal") {
+		} else if _, err := fmt.Sscanf(f.Name(), "%016x-%016x.wal", &sequence, &first); err == nil &&
+			strings.HasSuffix(f.Name(), ".wal") {
 			if first <= snapshot+1 {
 				applied = min(applied, snapshot)
 			}
@@ -129,7 +130,8 @@ func (l *raftLog) readSegment(r io.Reader, size int64) error {
 			return errors.Join(errRecord, err)
 		}
 		length, padding := int64(binary.LittleEndian.Uint64(frame[:])&(1<<56-1)), int64(frame[7]&7)
-		if size -= int64(len(frame)) + length + padding; size < 0 {
+		size -= int64(len(frame)) + length + padding
+		if size < 0 {
 			return errRecord
 		}
 		buffer = append(buffer[:0], make([]byte, length+padding)...)
@@ -138,7 +140,8 @@ func (l *raftLog) readSegment(r io.Reader, size int64) error {
 		}
 		record, data, ok := parse(buffer[:length])
 		kind, want := record[1], uint32(record[2])
-		if sum = crc32.Update(sum, castagnoli, data); kind == recordChecksum {
+		sum = crc32.Update(sum, castagnoli, data)
+		if kind == recordChecksum {
 			sum = want
 		}
 		if !ok || sum != want || !l.add(kind, data) {
@@ -152,9 +155,11 @@ func (l *raftLog) add(kind uint64, m message) bool {
 	number, data, ok := parse(m)
 	switch kind {
 	case recordMetadata:
-		l.member, l.cluster = number[1], number[2]
+		l.member = number[1]
+		l.cluster = number[2]
 	case recordState:
-		l.term, l.commit = number[1], number[3]
+		l.term = number[1]
+		l.commit = number[3]
 	case recordEntry:
 		l.addEntry(entry{term: number[2], index: number[3], ofMembers: number[1] != 0, data: data})
 	}
@@ -163,7 +168,8 @@ func (l *raftLog) add(kind uint64, m message) bool {
 
 // addEntry takes note of an entry, which replaces all entries from its index on.
 func (l *raftLog) addEntry(e entry) {
-	if l.lastWrite = min(l.lastWrite, e.index-1); len(e.data) > 0 {
+	l.lastWrite = min(l.lastWrite, e.index-1)
+	if len(e.data) > 0 {
 		l.lastWrite = e.index
 	}
 	if e.index > l.last+1 || e.index < l.first {
@@ -175,7 +181,8 @@ func (l *raftLog) addEntry(e entry) {
 	}
 	if e.ofMembers || e.index > l.keepAbove && l.keptBytes < keptBytesMax {
 		e.data = bytes.Clone(e.data)
-		l.entries, l.keptBytes = append(l.entries, e), l.keptBytes+len(e.data)
+		l.entries = append(l.entries, e)
+		l.keptBytes = l.keptBytes + len(e.data)
 	}
 	if method := string(e.data.get(requestV2).data); method == "PUT" || method == "POST" {
 		path := e.data.get(3).data

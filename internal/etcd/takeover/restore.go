@@ -24,7 +24,8 @@ func (m *Move) Restored(encoded [][]byte) int {
 	own, same := m.member.offer, map[uint64]bool{}
 	for _, b := range encoded {
 		var o offer
-		if json.Unmarshal(b, &o) == nil && o.untouched() && o.Cluster == own.Cluster && o.sameSnapshot(&own) && slices.Contains(own.Members, o.Member) {
+		if json.Unmarshal(b, &o) == nil && o.untouched() && o.Cluster == own.Cluster &&
+			o.sameSnapshot(&own) && slices.Contains(own.Members, o.Member) {
 			same[o.Member] = true
 		}
 	}
@@ -94,7 +95,9 @@ func (m *Move) listAbsent(ctx context.Context, k *keyspace) *kv.Error {
 			if n.Address != addressOf(urls[0]) {
 				continue
 			}
-			if _, err := change(kv.MemberChange{Action: kv.MemberDescribe, Node: n.ID, Name: p.Name, PeerURLs: urls}); err != nil {
+			if _, err := change(kv.MemberChange{
+				Action: kv.MemberDescribe, Node: n.ID, Name: p.Name, PeerURLs: urls,
+			}); err != nil {
 				return err
 			}
 		}

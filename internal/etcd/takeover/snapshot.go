@@ -48,13 +48,16 @@ func parseRaftSnapshot(file message) raftSnapshot {
 		return raftSnapshot{}
 	}
 	cluster, keys := store.Root.Children["0"], store.Root.Children["1"]
-	s := raftSnapshot{index: metadata.get(2).number, members: map[uint64]snapshot.Member{}, v2Keys: len(keys.Children) > 0}
+	s := raftSnapshot{
+		index: metadata.get(2).number, members: map[uint64]snapshot.Member{}, v2Keys: len(keys.Children) > 0,
+	}
 	for name, node := range cluster.Children["members"].Children {
 		var m snapshot.Member
 		for _, attributes := range node.Children {
 			_ = json.Unmarshal([]byte(attributes.Value), &m) // the result is checked below
 		}
-		if m.ID, _ = strconv.ParseUint(name, 16, 64); m.ID == 0 || len(m.PeerURLs) == 0 {
+		m.ID, _ = strconv.ParseUint(name, 16, 64)
+		if m.ID == 0 || len(m.PeerURLs) == 0 {
 			return raftSnapshot{}
 		}
 		s.members[m.ID] = m

@@ -55,7 +55,8 @@ func (s *Survey) Inspect(ctx context.Context, o Options, founded bool) {
 		s.Block(kv.Errorf(kv.Denied, "%s holds a store from an earlier move; to import etcd's current data, move it away on every member", o.StoreDir))
 	}
 	lock, err := lockDatabase(o.database())
-	if s.Running = err != nil && kv.KindOf(err) == kv.Unavailable; err == nil {
+	s.Running = err != nil && kv.KindOf(err) == kv.Unavailable
+	if err == nil {
 		_ = lock.Close() // etcd must be able to start
 	}
 	m := &member{}
@@ -92,7 +93,8 @@ func (s *Survey) readLog(m *member, o *Options) (log *raftLog, err error) {
 	const attemptsMax, pause = 10, 200 * time.Millisecond // the pause lets a write finish
 	for attempt, reached := 1, uint64(0); ; attempt++ {
 		log = &raftLog{running: s.Running}
-		if err = m.readLog(o, log); err == nil || !s.Running || attempt > 1 && log.last == reached || attempt == attemptsMax {
+		if err = m.readLog(o, log); err == nil || !s.Running ||
+			attempt > 1 && log.last == reached || attempt == attemptsMax {
 			return log, err
 		}
 		reached = log.last
@@ -105,7 +107,8 @@ func (s *Survey) measure(f *snapshot.File) {
 		if s.Block(err) {
 			break
 		}
-		s.Changes, s.Bytes = s.Changes+1, s.Bytes+int64(len(c.Key)+len(c.Value))
+		s.Changes = s.Changes + 1
+		s.Bytes = s.Bytes + int64(len(c.Key)+len(c.Value))
 	}
 	if others, err := f.Others(); !s.Block(err) && others.Alarms > 0 {
 		s.Note("etcd has alarms, which the move clears; see etcdctl alarm list, and resolve their causes first")

@@ -70,8 +70,11 @@ type keyState struct {
 // reflected returns the highest committed index up to which no entry would change the database.
 // behind is set if a later committed entry certainly would.
 func (t *tail) reflected(applied uint64, log *raftLog) (index uint64, behind bool) {
-	entries := slices.DeleteFunc(slices.Clone(log.entries), func(e entry) bool { return e.index <= applied || e.index > log.commit })
-	t.granted, t.revoked = map[uint64]uint64{}, map[uint64]uint64{}
+	entries := slices.DeleteFunc(slices.Clone(log.entries), func(e entry) bool {
+		return e.index <= applied || e.index > log.commit
+	})
+	t.granted = map[uint64]uint64{}
+	t.revoked = map[uint64]uint64{}
 	for _, e := range entries {
 		for f := range e.data.fields() {
 			switch f.id {
@@ -213,10 +216,12 @@ func (t *tail) find(key, end []byte) []string {
 	if t.keys == nil {
 		t.keys = map[string]keyState{}
 		for c, err := range t.changes {
-			if t.err = err; err != nil {
+			t.err = err
+			if err != nil {
 				break
 			}
-			if delete(t.keys, string(c.Key)); !c.Deleted && len(c.Key) > 0 {
+			delete(t.keys, string(c.Key))
+			if !c.Deleted && len(c.Key) > 0 {
 				numbers := [...]int64{c.Version, int64(c.CreateRevision), int64(c.ModRevision), 0, int64(c.Lease)}
 				t.keys[string(c.Key)] = keyState{numbers, sha256.Sum256(c.Value)}
 			}

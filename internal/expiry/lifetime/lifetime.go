@@ -33,7 +33,8 @@ func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifet
 			life = clock.Lifetime(found.Timed)
 		}
 	}
-	if life.Lease = found.Lease; err == nil && life.Lease != 0 && !life.Over {
+	life.Lease = found.Lease
+	if err == nil && life.Lease != 0 && !life.Over {
 		life.Over, err = leaseOver(ctx, r, life.Lease)
 	}
 	if err != nil && err.Kind == kv.NotFound {
@@ -79,7 +80,8 @@ func (s Store) Get(keys []kv.Key, at kv.Timestamp) ([][]byte, kv.Timestamp, *kv.
 func (s Store) Rows(keys kv.Span, at kv.Timestamp, limit int) (rows []kv.Row, err *kv.Error) {
 	index := kv.Keyspace{ID: keys.Start.Keyspace(), Scheme: kv.SchemeRange}
 	scan := s.Router.Scan(s.Context, router.ScanQuery{
-		Keyspace: index, Start: index.UserKey(keys.Start), End: index.UserKey(keys.End), From: router.From{At: at}, Limit: limit, Alone: at == 0,
+		Keyspace: index, Start: index.UserKey(keys.Start), End: index.UserKey(keys.End),
+		From: router.From{At: at}, Limit: limit, Alone: at == 0,
 	})
 	defer scan.Close()
 	for {

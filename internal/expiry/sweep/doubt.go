@@ -71,10 +71,13 @@ func (d *Doubt) Review(c Cluster, index kv.Keyspace, clock *kv.ClusterTime) (*Do
 	if d == nil || d.from != from || d.index != index.ID {
 		return next, nil
 	}
-	if next.list = d.list; d.list != nil && next.wall <= d.list.until {
+	next.list = d.list
+	if d.list != nil && next.wall <= d.list.until {
 		return next, nil
 	}
-	next.list = &dueList{until: next.wall + kv.MakeTimestamp(listAhead.Milliseconds(), 0), rest: map[kv.KeyspaceID]dueSpan{}}
+	next.list = &dueList{
+		until: next.wall + kv.MakeTimestamp(listAhead.Milliseconds(), 0), rest: map[kv.KeyspaceID]dueSpan{},
+	}
 	err := eachEntry(c, index, next.list.until, func(e *kv.Expiry) bool {
 		if end := clock.ClaimedEnd(e); e.Start() < from && end <= next.list.until {
 			next.list.add(dueKey{e.Key, e.Version, end})
@@ -95,7 +98,8 @@ func (d *Doubt) linger(c Cluster, index kv.Keyspace, clock *kv.ClusterTime) (*Do
 		return nil, nil
 	}
 	next := *d
-	if next.wall = clock.Now; next.ended == 0 {
+	next.wall = clock.Now
+	if next.ended == 0 {
 		next.ended = clock.Now
 	}
 	behind := false
@@ -211,7 +215,8 @@ func isRemoval(c *kv.Commit) bool {
 }
 
 func (d *Doubt) isDue(r kv.Row) bool {
-	return r.Version != 0 && d.hasDue(r.Key, r.Version, r.Version) // a scan with After reports deletions without a version
+	// A scan with After reports deletions without a version.
+	return r.Version != 0 && d.hasDue(r.Key, r.Version, r.Version)
 }
 
 // hasDue reports whether a version of key between first and last, inclusive, may be due.

@@ -17,7 +17,9 @@ type group struct {
 func (g *group) deletions() []kv.Write {
 	writes := make([]kv.Write, len(g.entries))
 	for i, e := range g.entries {
-		writes[i] = kv.Write{Kind: kv.WriteDelete, Key: e.Key, Expect: kv.Expect{Kind: kv.ExpectVersion, Version: e.Version}}
+		writes[i] = kv.Write{
+			Kind: kv.WriteDelete, Key: e.Key, Expect: kv.Expect{Kind: kv.ExpectVersion, Version: e.Version},
+		}
 	}
 	return writes
 }

@@ -23,14 +23,18 @@ func (e *Ended) Add(l kv.LeaseID) {
 	if e.leases == nil {
 		e.leases = map[kv.LeaseID]bool{}
 	}
-	if e.leases[l] = true; len(e.leases) > endedMax {
+	e.leases[l] = true
+	if len(e.leases) > endedMax {
 		e.Forget()
 	}
 }
 
 // Forget discards the set and records that ended leases may have been missed, so that the next
 // sweep checks all leases.
-func (e *Ended) Forget() { e.leases, e.all = nil, true }
+func (e *Ended) Forget() {
+	e.leases = nil
+	e.all = true
+}
 
 // Merge adds the leases in others to the set.
 func (e *Ended) Merge(others Ended) {
@@ -101,7 +105,8 @@ func (f *Follower) Follow(c Cluster) (ended Ended) {
 			}
 		}
 		over := a.Revision == f.upTo || len(a.Changes) == 0
-		if f.upTo = a.Revision; over {
+		f.upTo = a.Revision
+		if over {
 			return ended
 		}
 	}
@@ -142,7 +147,8 @@ func (s *sweep) sweepAllLeases() (err *kv.Error) {
 		if err != nil {
 			return err
 		}
-		if start = next; len(first) == 0 {
+		start = next
+		if len(first) == 0 {
 			continue
 		}
 		lease := first[0].Lease

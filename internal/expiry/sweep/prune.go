@@ -36,8 +36,10 @@ type Pruner struct {
 // shard since the last call.
 func (p *Pruner) Prune(c Cluster, index kv.Keyspace, no uint8, added int) *kv.Error {
 	t := c.Times()
-	if p.credit += added; !p.lapped || t.Clock >= p.idleAt {
-		p.credit, p.idleAt = p.credit+pruneEntries, t.Clock.Add(pruneIdleEvery)
+	p.credit += added
+	if !p.lapped || t.Clock >= p.idleAt {
+		p.credit = p.credit + pruneEntries
+		p.idleAt = t.Clock.Add(pruneIdleEvery)
 	}
 	s := &sweep{Shard: &Shard{No: no}, cluster: c, index: index, failed: map[location]bool{}, quiet: true}
 	timed := kv.ExpiryDue(no, 0)
@@ -57,11 +59,14 @@ func (p *Pruner) Prune(c Cluster, index kv.Keyspace, no uint8, added int) *kv.Er
 		if err != nil {
 			return err
 		}
-		if p.credit, p.Next = p.credit-len(entries)+pruneReward*deleted, next; next == nil {
+		p.credit = p.credit - len(entries) + pruneReward*deleted
+		p.Next = next
+		if next == nil {
 			p.Next = after
 		}
 		if p.Next == nil {
-			p.credit, p.lapped = 0, true
+			p.credit = 0
+			p.lapped = true
 		}
 	}
 	return nil
@@ -75,7 +80,8 @@ func (s *sweep) prune(entries []kv.Expiry) (int, *kv.Error) {
 	groups := map[location][]kv.Expiry{}
 	for _, e := range entries {
 		at := s.location(e.Key)
-		if groups[at] = append(groups[at], e); len(groups[at]) == 1 {
+		groups[at] = append(groups[at], e)
+		if len(groups[at]) == 1 {
 			order = append(order, at)
 		}
 	}
@@ -91,7 +97,9 @@ func (s *sweep) prune(entries []kv.Expiry) (int, *kv.Error) {
 			s.loadKeyspaces()
 		}
 		if s.dropped(at.keyspace) {
-			void = slices.DeleteFunc(groups[at], func(e kv.Expiry) bool { return e.Version > subtract(s.cluster.Times().Observed, droppedAfter) })
+			void = slices.DeleteFunc(groups[at], func(e kv.Expiry) bool {
+				return e.Version > subtract(s.cluster.Times().Observed, droppedAfter)
+			})
 		}
 		for i := range void {
 			writes = append(writes, s.drop(&void[i]))
@@ -110,7 +118,8 @@ func compare(c Cluster, entries []kv.Expiry) (valid, void []kv.Expiry, _ *kv.Err
 	position := map[string]int{}
 	for _, e := range entries {
 		if _, ok := position[string(e.Key)]; !ok {
-			position[string(e.Key)], keys = len(keys), append(keys, e.Key)
+			position[string(e.Key)] = len(keys)
+			keys = append(keys, e.Key)
 		}
 	}
 	versions, err := c.Versions(keys)

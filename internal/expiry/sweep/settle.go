@@ -48,7 +48,8 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 			changes = append(changes, s.drop(&e))
 			if e.No&kv.ExpiryKept != 0 { // its start moves with Due, and must stay clear of future steps
 				life := clock.Lifetime(&e)
-				end, e.TTL = life.End, life.Left
+				end = life.End
+				e.TTL = life.Left
 			}
 			e.Due = end
 			// The scan may have passed the new due time, because its end can be ahead of cluster time.

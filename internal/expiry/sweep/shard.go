@@ -49,12 +49,14 @@ func (x *Shard) Sweep(c Cluster, index kv.Keyspace, ended Ended) *kv.Error {
 	if err := s.all(kv.ExpiryDue(x.No, from), kv.ExpiryDue(x.No, t.Present)); err != nil {
 		return err
 	}
-	x.low, x.issued = s.low, t.Observed
+	x.low = s.low
+	x.issued = t.Observed
 	if err := s.sweepLeases(whole); err != nil {
 		return err
 	}
 	if whole {
-		x.whole, x.scanned = c.Times().Clock, true
+		x.whole = c.Times().Clock
+		x.scanned = true
 	}
 	return nil
 }

@@ -118,7 +118,8 @@ func (t *Trend) Answered(write bool, err *kv.Error, elapsed time.Duration) {
 	if !ok {
 		return
 	}
-	if t.requests[class].Add(1); class != Leaderless {
+	t.requests[class].Add(1)
+	if class != Leaderless {
 		t.latencies[bucketOf(elapsed)].Add(1)
 	}
 }
@@ -138,7 +139,8 @@ func (t *Trend) Run(ctx context.Context, diskBytes func() int64) {
 func (t *Trend) turn(diskBytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.diskBytes = diskBytes; !t.start.IsZero() {
+	t.diskBytes = diskBytes
+	if !t.start.IsZero() {
 		t.points = append(t.points, t.open(func(n *atomic.Int64) int64 { return n.Swap(0) }))
 		t.points = slices.Delete(t.points, 0, max(len(t.points)-Intervals, 0))
 	}

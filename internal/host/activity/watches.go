@@ -38,7 +38,8 @@ type waiters struct {
 // settle forgets a peak that is no longer recent.
 func (w *waiters) settle() {
 	if now := time.Now(); w.now >= w.peak || now.Sub(w.peaked) > watchGapMax {
-		w.peak, w.peaked = w.now, now
+		w.peak = w.now
+		w.peaked = now
 	}
 }
 
@@ -58,13 +59,17 @@ func (w *Watches) add(q *kv.Request, delta int) {
 	} else {
 		span = q.Revised.Changes.Span()
 	}
-	r := watchedRange{string(span.Start[:min(len(span.Start), watchedKeyBytesMax)]), string(span.End[:min(len(span.End), watchedKeyBytesMax)])}
+	r := watchedRange{
+		string(span.Start[:min(len(span.Start), watchedKeyBytesMax)]),
+		string(span.End[:min(len(span.End), watchedKeyBytesMax)]),
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.waiting += delta
 	x := w.ranges[r]
 	if x == nil {
-		if w.sweep(); delta < 0 || len(w.ranges) == WatchedMax {
+		w.sweep()
+		if delta < 0 || len(w.ranges) == WatchedMax {
 			return
 		}
 		if w.ranges == nil {
@@ -98,7 +103,8 @@ func (w *Watches) Ranges() (all []Watched, untracked int) {
 	defer w.mu.Unlock()
 	untracked = w.waiting
 	for r, x := range w.ranges {
-		if x.settle(); x.peak > 0 {
+		x.settle()
+		if x.peak > 0 {
 			all = append(all, Watched{kv.Span{Start: kv.Key(r.start), End: kv.Key(r.end)}, x.peak})
 		}
 		untracked -= x.now

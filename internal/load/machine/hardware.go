@@ -23,7 +23,10 @@ func ReadHardware() Hardware {
 	meminfo, _ := os.ReadFile("/proc/meminfo")
 	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
 	memory, _ := parseKiB(string(meminfo), "MemTotal")
-	return Hardware{CPUs: runtime.NumCPU(), CPUModel: parseField(string(cpuinfo), "model name"), MemoryBytes: memory, Kernel: strings.TrimSpace(string(kernel))}
+	return Hardware{
+		CPUs: runtime.NumCPU(), CPUModel: parseField(string(cpuinfo), "model name"),
+		MemoryBytes: memory, Kernel: strings.TrimSpace(string(kernel)),
+	}
 }
 
 // CPUTime returns the machine's busy and total CPU time, summed over all CPUs.

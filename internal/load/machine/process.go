@@ -42,7 +42,10 @@ func parseProcess(stat string) (p Process, err error) {
 		return p, err
 	}
 	reaped, err := sumFields(fields, cutime, cstime)
-	return Process{State: fields[0], Parent: int(parent), CPU: time.Duration(own) * clockTick, ReapedCPU: time.Duration(reaped) * clockTick}, err
+	return Process{
+		State: fields[0], Parent: int(parent), CPU: time.Duration(own) * clockTick,
+		ReapedCPU: time.Duration(reaped) * clockTick,
+	}, err
 }
 
 // Processes returns all processes by PID. The result is empty without /proc.

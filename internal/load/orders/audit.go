@@ -48,7 +48,9 @@ type audit struct {
 }
 
 func newAudit(s Size) *audit {
-	return &audit{size: s, equations: map[equation]*sides{}, buyers: map[id]int{}, billed: map[id]int{}, queues: map[id][]int{}}
+	return &audit{
+		size: s, equations: map[equation]*sides{}, buyers: map[id]int{}, billed: map[id]int{}, queues: map[id][]int{},
+	}
 }
 
 // added returns the growth of a table that starts with one row for each customer.
@@ -142,7 +144,10 @@ func (a *audit) problems() (all []string) {
 	}
 	// A first name is unique in its district, so the last name does not multiply the rows.
 	s := a.size
-	distinct := map[string]int{"w": s.Warehouses, "d": Districts, "c": s.customers(), "i": s.items(), "first_name": s.customers(), "last_name": 1}
+	distinct := map[string]int{
+		"w": s.Warehouses, "d": Districts, "c": s.customers(), "i": s.items(),
+		"first_name": s.customers(), "last_name": 1,
+	}
 	for t, table := range Tables[:history] {
 		want := 1
 		for _, column := range table.Key {

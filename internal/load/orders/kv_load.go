@@ -53,7 +53,8 @@ func (s KV) Load(ctx context.Context, size Size) (rows int, err error) {
 		return 0, err
 	}
 	for batch := range size.Rows() {
-		if _, err := s.Client.Update(ctx, func(_ context.Context, tx *client.Tx) error { write(tx, batch...); return nil }); err != nil {
+		if _, err := s.Client.Update(ctx,
+			func(_ context.Context, tx *client.Tx) error { write(tx, batch...); return nil }); err != nil {
 			return 0, err
 		}
 		rows += len(batch)
@@ -65,14 +66,15 @@ func (s KV) Load(ctx context.Context, size Size) (rows int, err error) {
 // clear deletes the rows in batches, because they can exceed the limits of a transaction.
 func (s KV) clear(ctx context.Context) error {
 	for rest := allRows; ; {
-		last, _, err := client.UpdateValue(ctx, s.Client, func(ctx context.Context, tx *client.Tx) (last []byte, _ error) {
-			rows, err := scan(ctx, tx, rest, client.Limit(batchRows))
-			for _, r := range rows {
-				last = r.key()
-				tx.Delete(last)
-			}
-			return last, err
-		})
+		last, _, err := client.UpdateValue(ctx, s.Client,
+			func(ctx context.Context, tx *client.Tx) (last []byte, _ error) {
+				rows, err := scan(ctx, tx, rest, client.Limit(batchRows))
+				for _, r := range rows {
+					last = r.key()
+					tx.Delete(last)
+				}
+				return last, err
+			})
 		if err != nil || last == nil {
 			return err
 		}

@@ -109,7 +109,9 @@ func read(ctx context.Context, from client.Reader, rows ...*Row) error {
 	return err
 }
 
-func scan(ctx context.Context, from client.Reader, span client.Range, options ...client.ScanOption) (rows []*Row, _ error) {
+func scan(
+	ctx context.Context, from client.Reader, span client.Range, options ...client.ScanOption,
+) (rows []*Row, _ error) {
 	for p, err := range from.Scan(ctx, span, options...) {
 		if err != nil {
 			return nil, err

@@ -52,10 +52,12 @@ func (in Input) newOrder(ctx context.Context, tx *client.Tx) (int, error) {
 		return 0, err
 	}
 	o, sum := next.Values[0], 0
-	write(tx, next.with(o+1), order.row(w, d, o).with(c, len(in.Lines), 0, in.Time), newOrder.row(w, d, o), lastOrder.row(w, d, c).with(o))
+	write(tx, next.with(o+1), order.row(w, d, o).with(c, len(in.Lines), 0, in.Time),
+		newOrder.row(w, d, o), lastOrder.row(w, d, c).with(o))
 	for n, l := range in.Lines {
 		v := stocks[n].Values
-		if v[stockQuantity] -= l.Quantity; v[stockQuantity] < 10 {
+		v[stockQuantity] -= l.Quantity
+		if v[stockQuantity] < 10 {
 			v[stockQuantity] += 91
 		}
 		v[stockYTD] += l.Quantity
@@ -197,7 +199,9 @@ func (in Input) stockLevel(ctx context.Context, s *client.Snapshot) (low int, er
 		return 0, err
 	}
 	o := next.Values[0]
-	lines, err := scan(ctx, s, client.Range{Start: orderLine.row(w, d, max(0, o-recentOrders)).key(), End: orderLine.row(w, d, o).key()})
+	lines, err := scan(ctx, s, client.Range{
+		Start: orderLine.row(w, d, max(0, o-recentOrders)).key(), End: orderLine.row(w, d, o).key(),
+	})
 	if err != nil {
 		return 0, err
 	}
@@ -205,7 +209,8 @@ func (in Input) stockLevel(ctx context.Context, s *client.Snapshot) (low int, er
 	seen := map[int]bool{}
 	for _, l := range lines {
 		if i := l.Values[lineItem]; !seen[i] {
-			seen[i], stocks = true, append(stocks, stock.row(w, i))
+			seen[i] = true
+			stocks = append(stocks, stock.row(w, i))
 		}
 	}
 	if err := read(ctx, s, stocks...); err != nil {

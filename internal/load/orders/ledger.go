@@ -64,7 +64,8 @@ func (l *Ledger) Check(ctx context.Context) (rows int, problems []string, err er
 	}
 	problems = a.problems()
 	for kind, t := range []Table{NewOrder: order, Payment: history} {
-		if n, committed, failed := a.added(t), l.committed[kind].Load(), l.failed[kind].Load(); n < committed || n > committed+failed {
+		if n, committed, failed := a.added(t), l.committed[kind].Load(), l.failed[kind].Load(); n < committed ||
+			n > committed+failed {
 			problems = append(problems, fmt.Sprintf("the table %s has %d new rows after %d commits and %d failures", Tables[t].Name, n, committed, failed))
 		}
 	}

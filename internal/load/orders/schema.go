@@ -50,10 +50,17 @@ var Tables = [...]Definition{
 	lastOrder:    {"last_order", []string{"w", "d", "c"}, []string{"o"}, 0},
 	stock:        {"stock", []string{"w", "i"}, []string{"quantity", "ytd", "orders", "remote"}, 0},
 	stockInfo:    {"stock_info", []string{"w", "i"}, nil, Districts*InfoBytes + 40},
-	history:      {"history", []string{"w", "d", "c", "payment"}, []string{"paid_w", "paid_d", "amount", "entered"}, InfoBytes},
-	order:        {"orders", []string{"w", "d", "o"}, []string{"c", "lines", "carrier", "entered"}, 0},
-	newOrder:     {"new_order", []string{"w", "d", "o"}, nil, 0},
-	orderLine:    {"order_line", []string{"w", "d", "o", "line"}, []string{"i", "supplier", "quantity", "amount", "delivered"}, InfoBytes},
+	history: {
+		"history", []string{"w", "d", "c", "payment"}, []string{"paid_w", "paid_d", "amount", "entered"}, InfoBytes,
+	},
+	order:    {"orders", []string{"w", "d", "o"}, []string{"c", "lines", "carrier", "entered"}, 0},
+	newOrder: {"new_order", []string{"w", "d", "o"}, nil, 0},
+	orderLine: {
+		"order_line",
+		[]string{"w", "d", "o", "line"},
+		[]string{"i", "supplier", "quantity", "amount", "delivered"},
+		InfoBytes,
+	},
 }
 
 // Indexes into Row.Values, for the tables that have several values.

@@ -52,7 +52,10 @@ type Terminal struct {
 // Terminal returns the terminal with a number, counted from 0. Terminals are assigned to the
 // warehouses in turn.
 func (s Size) Terminal(seed uint64, number int) *Terminal {
-	return &Terminal{random{s, rand.New(rand.NewPCG(seed, uint64(number)))}, number%s.Warehouses + 1, number/s.Warehouses%Districts + 1}
+	return &Terminal{
+		random{s, rand.New(rand.NewPCG(seed, uint64(number)))},
+		number%s.Warehouses + 1, number/s.Warehouses%Districts + 1,
+	}
 }
 
 // Next draws the next transaction.
@@ -61,21 +64,28 @@ func (t *Terminal) Next() Input {
 	in.Customer = Customer{Warehouse: in.Warehouse, District: in.District, ID: t.skewed(t.size.customers(), 4)}
 	switch n := t.rand.IntN(100); {
 	case n < 45:
-		in.Kind, in.Lines = NewOrder, t.lines()
+		in.Kind = NewOrder
+		in.Lines = t.lines()
 	case n < 88:
-		in.Kind, in.Amount = Payment, t.between(100, 500_000)
+		in.Kind = Payment
+		in.Amount = t.between(100, 500_000)
 		if w := t.remote(15); w != t.warehouse {
-			in.Customer.Warehouse, in.Customer.District = w, t.between(1, Districts)
+			in.Customer.Warehouse = w
+			in.Customer.District = t.between(1, Districts)
 		}
 	case n < 92:
 		in.Kind = OrderStatus
 	case n < 96:
-		in.Kind, in.Carrier = Delivery, t.between(1, 10)
+		in.Kind = Delivery
+		in.Carrier = t.between(1, 10)
 	default:
-		in.Kind, in.District, in.Threshold = StockLevel, t.district, t.between(10, 20)
+		in.Kind = StockLevel
+		in.District = t.district
+		in.Threshold = t.between(10, 20)
 	}
 	if (in.Kind == Payment || in.Kind == OrderStatus) && t.percent(60) {
-		in.Customer.ID, in.Customer.LastName = 0, t.lastName()
+		in.Customer.ID = 0
+		in.Customer.LastName = t.lastName()
 	}
 	return in
 }

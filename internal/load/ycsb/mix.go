@@ -36,17 +36,21 @@ type Distribution string
 
 // The distributions.
 const (
-	Uniform        Distribution = "uniform"    // over the records that were loaded
-	ZipfianScatter Distribution = "zipfian"    // scrambled Zipfian, as in the core workloads
-	ZipfianPlain   Distribution = "zipf"       // Zipfian over the records: record 0 is the hottest
-	Latest         Distribution = "latest"     // Zipfian counted back from the newest record
-	Hotspot        Distribution = "hotspot"    // Mix.HotRequests of the requests go to the first Mix.HotRecords of the records
-	Sequential     Distribution = "sequential" // the loaded records in order, wrapping around
+	Uniform        Distribution = "uniform" // over the records that were loaded
+	ZipfianScatter Distribution = "zipfian" // scrambled Zipfian, as in the core workloads
+	ZipfianPlain   Distribution = "zipf"    // Zipfian over the records: record 0 is the hottest
+	Latest         Distribution = "latest"  // Zipfian counted back from the newest record
+	// Mix.HotRequests of the requests go to the first Mix.HotRecords of the records.
+	Hotspot    Distribution = "hotspot"
+	Sequential Distribution = "sequential" // the loaded records in order, wrapping around
 )
 
 // Distributions returns the names of all distributions.
 func Distributions() []string {
-	return []string{string(Uniform), string(ZipfianScatter), string(ZipfianPlain), string(Latest), string(Hotspot), string(Sequential)}
+	return []string{
+		string(Uniform), string(ZipfianScatter), string(ZipfianPlain),
+		string(Latest), string(Hotspot), string(Sequential),
+	}
 }
 
 // YCSB's defaults for the Hotspot distribution.
@@ -108,7 +112,8 @@ func (m *Mix) String() string {
 		s += fmt.Sprintf(" (%g of the requests on %g of the records)", m.HotRequests, m.HotRecords)
 	}
 	if m.Shares[Scan] > 0 {
-		if s += fmt.Sprintf(", scans of %d-%d", m.ScanMin, m.ScanMax); m.ScanZipfian {
+		s += fmt.Sprintf(", scans of %d-%d", m.ScanMin, m.ScanMax)
+		if m.ScanZipfian {
 			s += " (zipfian)"
 		}
 	}
@@ -120,17 +125,23 @@ func Core(letter string) (Mix, error) {
 	m := Mix{Name: "ycsb-" + strings.ToLower(letter), Request: ZipfianScatter, ScanMin: 1, ScanMax: 100}
 	switch strings.ToLower(letter) {
 	case "a":
-		m.Shares[Read], m.Shares[Update] = 0.5, 0.5
+		m.Shares[Read] = 0.5
+		m.Shares[Update] = 0.5
 	case "b":
-		m.Shares[Read], m.Shares[Update] = 0.95, 0.05
+		m.Shares[Read] = 0.95
+		m.Shares[Update] = 0.05
 	case "c":
 		m.Shares[Read] = 1
 	case "d":
-		m.Shares[Read], m.Shares[Insert], m.Request = 0.95, 0.05, Latest
+		m.Shares[Read] = 0.95
+		m.Shares[Insert] = 0.05
+		m.Request = Latest
 	case "e":
-		m.Shares[Scan], m.Shares[Insert] = 0.95, 0.05
+		m.Shares[Scan] = 0.95
+		m.Shares[Insert] = 0.05
 	case "f":
-		m.Shares[Read], m.Shares[ReadModifyWrite] = 0.5, 0.5
+		m.Shares[Read] = 0.5
+		m.Shares[ReadModifyWrite] = 0.5
 	default:
 		return Mix{}, fmt.Errorf("unknown core workload %q: use a, b, c, d, e or f", letter)
 	}
@@ -161,7 +172,8 @@ func (m *Mix) Validate() error {
 		return fmt.Errorf("workload %s: the shares of the hot spot are %v and %v, but must be between 0 and 1", m.Name, m.HotRecords, m.HotRequests)
 	}
 	if !slices.Contains(Distributions(), string(m.Request)) {
-		return fmt.Errorf("workload %s: unknown distribution %q: use one of %s", m.Name, m.Request, strings.Join(Distributions(), " "))
+		return fmt.Errorf("workload %s: unknown distribution %q: use one of %s", m.Name,
+			m.Request, strings.Join(Distributions(), " "))
 	}
 	return nil
 }

@@ -87,7 +87,8 @@ func findOpponents(self *Statement, others []*Statement) (r Ruling) {
 	for _, o := range others {
 		before := len(r.Subjects)
 		if o.forkedFor(self) {
-			r.Subjects, r.Copies = append(r.Subjects, o.Node), append(r.Copies, o)
+			r.Subjects = append(r.Subjects, o.Node)
+			r.Copies = append(r.Copies, o)
 		}
 		if self.forkedFor(o) {
 			r.Subjects = append(r.Subjects, self.Node)

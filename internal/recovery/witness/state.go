@@ -46,7 +46,8 @@ type State struct {
 // written. Runs that left no record are dropped, so that a crash loop does not erase the history.
 func (s *State) Begin(id, end uint64) {
 	runs := slices.DeleteFunc(slices.Clone(s.Own.Runs), func(r Run) bool { return r.First >= end })
-	s.Own.Runs, s.Own.End = append(runs[max(len(runs)-runsMax+1, 0):], Run{ID: id, First: end}), end
+	s.Own.Runs = append(runs[max(len(runs)-runsMax+1, 0):], Run{ID: id, First: end})
+	s.Own.End = end
 }
 
 // Serve marks the current run as served, and reports whether that is a change.
@@ -61,7 +62,9 @@ func (s *State) Serve() bool {
 // GiveUp records that the given replicas, which are all that the directory holds, must never run
 // again, and starts a new branch.
 func (s *State) GiveUp(branch uint64, replicas map[kv.PartitionID]kv.ReplicaID) {
-	s.Own, s.RolledBack, s.Outdated = History{Branch: branch}, false, replicas
+	s.Own = History{Branch: branch}
+	s.RolledBack = false
+	s.Outdated = replicas
 }
 
 // Judge compares the history that a peer presents with this node's memory.
@@ -129,7 +132,8 @@ func (s *State) Remember(peer kv.NodeID, h History) {
 func (s *State) Advance(peer kv.NodeID, run, end uint64, served bool) (save bool) {
 	for i, h := range s.peers[peer] {
 		if r := h.Current(); r.ID == run {
-			save, h.End = h.End == r.First, max(h.End, end)
+			save = h.End == r.First
+			h.End = max(h.End, end)
 			if served && !r.Served {
 				save, h = true, h.served()
 			}
@@ -145,7 +149,9 @@ func (s *State) Branched(peer kv.NodeID) bool { return len(s.peers[peer]) > 1 }
 // Retain drops the memory of the nodes that a registry, which is sorted by ID, has forgotten.
 func (s *State) Retain(registry []kv.NodeInfo) {
 	maps.DeleteFunc(s.peers, func(peer kv.NodeID, _ []History) bool {
-		i, found := slices.BinarySearchFunc(registry, peer, func(n kv.NodeInfo, id kv.NodeID) int { return cmp.Compare(n.ID, id) })
+		i, found := slices.BinarySearchFunc(registry, peer, func(n kv.NodeInfo, id kv.NodeID) int {
+			return cmp.Compare(n.ID, id)
+		})
 		return !found && i < len(registry) // a higher ID may have just joined
 	})
 }
@@ -187,7 +193,8 @@ func (s *State) Encode() []byte {
 // Decode decodes the result of State.Encode.
 func Decode(b []byte) (State, error) {
 	n := len(b) - crc32.Size
-	if n < len(magic) || string(b[:len(magic)]) != magic || crc32.Checksum(b[:n], castagnoli) != binary.BigEndian.Uint32(b[n:]) {
+	if n < len(magic) || string(b[:len(magic)]) != magic ||
+		crc32.Checksum(b[:n], castagnoli) != binary.BigEndian.Uint32(b[n:]) {
 		return State{}, kv.Errorf(kv.Corruption, "it has a wrong header or checksum")
 	}
 	d := kv.NewDecoder("the witness file", b[len(magic):n])

@@ -71,7 +71,8 @@ type registrar struct {
 // to the memory budget.
 func (r registrar) RegisterService(desc *grpc.ServiceDesc, service any) {
 	d := *desc
-	d.Methods, d.Streams = nil, nil
+	d.Methods = nil
+	d.Streams = nil
 	for _, m := range desc.Methods {
 		m.Handler = r.port.unary(m.Handler, r.port.Exempt["/"+d.ServiceName+"/"+m.MethodName])
 		d.Methods = append(d.Methods, m)
@@ -101,7 +102,9 @@ type call struct {
 }
 
 func (p *Port) unary(handler grpc.MethodHandler, exempt bool) grpc.MethodHandler {
-	return func(service any, ctx context.Context, _ func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+	return func(
+		service any, ctx context.Context, _ func(any) error, interceptor grpc.UnaryServerInterceptor,
+	) (any, error) {
 		c := &call{port: p, interceptor: interceptor}
 		c.Begin(ctx, p.Budget)
 		defer c.End(nil)
@@ -171,8 +174,11 @@ func (p *Port) Queue(ctx context.Context, bytes int, wait func(context.Context) 
 
 // intercept calls run inside the server's own interceptor, so that the interceptor sees a call only
 // once even if run restarts the handler.
-func (c *call) intercept(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if c.handler = handler; c.interceptor == nil {
+func (c *call) intercept(
+	ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
+) (any, error) {
+	c.handler = handler
+	if c.interceptor == nil {
 		return c.run(ctx, request)
 	}
 	return c.interceptor(ctx, request, info, c.run)

@@ -25,7 +25,8 @@ func (p *Port) checkElements(data mem.BufferSlice, request any) *kv.Error {
 	r := data.Reader()
 	defer r.Close()
 	if n := countElements(r, m.ProtoReflect().Descriptor(), 0); n > p.ElementsMax {
-		return kv.LimitError("keys and ranges of one request", int64(p.ElementsMax), int64(n), "read and write less in one transaction")
+		return kv.LimitError("keys and ranges of one request", int64(p.ElementsMax),
+			int64(n), "read and write less in one transaction")
 	}
 	return nil
 }

@@ -40,7 +40,9 @@ func (x *Exchange) ReserveRequest(bytes int) error {
 func (x *Exchange) ShrinkRequest(bytes int) { x.call.ShrinkBody(memory.BodyCopies * int64(bytes)) }
 
 // Run calls a method's handler inside interceptor. decode supplies the request.
-func (x *Exchange) Run(service any, handler grpc.MethodHandler, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+func (x *Exchange) Run(
+	service any, handler grpc.MethodHandler, decode func(any) error, interceptor grpc.UnaryServerInterceptor,
+) (any, error) {
 	c := &x.call
 	if x.exempt {
 		c.End(nil)

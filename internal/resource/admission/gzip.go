@@ -20,7 +20,9 @@ const gzipEncoding = "gzip"
 // readGzip reads a compressed body of n bytes, and decompresses it once admit has accepted its real
 // size. A first pass finds that size without storing anything, because gzip's trailer may lie, and
 // describes only the last member. The compressed bytes are charged as those of Queue are.
-func (p *Port) readGzip(ctx context.Context, s rawStream, n int, admit func(bytes int) *kv.Error) (mem.BufferSlice, error) {
+func (p *Port) readGzip(
+	ctx context.Context, s rawStream, n int, admit func(bytes int) *kv.Error,
+) (mem.BufferSlice, error) {
 	held := p.Budget.Open(memory.Standing)
 	defer held.Release()
 	packed, err := p.readPlain(ctx, s, n, func(bytes int) *kv.Error { return held.Grow(int64(bytes)) })
@@ -74,7 +76,8 @@ func (p *Port) chargeGzip(handler grpc.StreamHandler) grpc.StreamHandler {
 		return handler
 	}
 	return func(service any, s grpc.ServerStream) error {
-		if raw, ok := grpc.ServerTransportStreamFromContext(s.Context()).(rawStream); ok && raw.RecvCompress() == gzipEncoding {
+		if raw, ok := grpc.ServerTransportStreamFromContext(s.Context()).(rawStream); ok &&
+			raw.RecvCompress() == gzipEncoding {
 			s = gzipStream{s, p}
 		}
 		return handler(service, s)

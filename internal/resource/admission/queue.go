@@ -27,7 +27,8 @@ type markedStream struct {
 
 // SendMsg implements grpc.ServerStream.
 func (s *markedStream) SendMsg(m any) error {
-	if s.messages++; s.messages%markEvery != 0 {
+	s.messages++
+	if s.messages%markEvery != 0 {
 		return s.ServerStream.SendMsg(m)
 	}
 	if s.written != nil {

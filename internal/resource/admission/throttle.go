@@ -68,7 +68,10 @@ type Tap struct {
 // NewTap returns a Tap. waiting holds the full names of the methods whose calls are long-lived, and
 // rejecting reports whether the node has no memory for such calls.
 func NewTap(b *memory.Budget, c *pace.Controller, waiting map[string]bool, rejecting func() bool) *Tap {
-	return &Tap{budget: b, waiting: waiting, rejecting: rejecting, delayRead: mux.DelayRead, pacer: c.Pacer(pace.Burst, nil), open: map[net.Addr]int{}}
+	return &Tap{
+		budget: b, waiting: waiting, rejecting: rejecting, delayRead: mux.DelayRead,
+		pacer: c.Pacer(pace.Burst, nil), open: map[net.Addr]int{},
+	}
 }
 
 // Admit accounts for a call until its context is done. It must be the handler's last check, because
@@ -87,7 +90,8 @@ func (t *Tap) Admit(ctx context.Context, info *tap.Info) *kv.Error {
 		t.delayRead(client, func() {
 			t.pacing.Lock()
 			defer t.pacing.Unlock()
-			if t.pacer.Spend(callCost); flood {
+			t.pacer.Spend(callCost)
+			if flood {
 				t.pacer.Sleep(rejectEvery)
 			}
 		})
@@ -99,7 +103,8 @@ func (t *Tap) add(client net.Addr) (open, started int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if time.Since(t.since) >= time.Second {
-		t.since, t.started = time.Now(), map[net.Addr]int{}
+		t.since = time.Now()
+		t.started = map[net.Addr]int{}
 	}
 	t.open[client]++
 	t.started[client]++
@@ -109,7 +114,8 @@ func (t *Tap) add(client net.Addr) (open, started int) {
 func (t *Tap) remove(client net.Addr) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.open[client]--; t.open[client] == 0 {
+	t.open[client]--
+	if t.open[client] == 0 {
 		delete(t.open, client)
 	}
 }

@@ -44,7 +44,8 @@ func (p *Port) Receive(ctx context.Context, message any, admit func(bytes int) *
 	case compressed && (!p.Gzip || s.RecvCompress() != gzipEncoding):
 		return status.Error(codes.Unimplemented, "grpc: compressed messages are not supported")
 	case n > p.MessageBytes:
-		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", n, p.MessageBytes)
+		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)",
+			n, p.MessageBytes)
 	}
 	read := p.readPlain
 	if compressed {
@@ -68,7 +69,9 @@ func (p *Port) Receive(ctx context.Context, message any, admit func(bytes int) *
 }
 
 // readPlain reads a body of n bytes, once admit has accepted that size.
-func (p *Port) readPlain(ctx context.Context, s rawStream, n int, admit func(bytes int) *kv.Error) (mem.BufferSlice, error) {
+func (p *Port) readPlain(
+	ctx context.Context, s rawStream, n int, admit func(bytes int) *kv.Error,
+) (mem.BufferSlice, error) {
 	if err := admit(n); err != nil {
 		return nil, p.Status(err)
 	}

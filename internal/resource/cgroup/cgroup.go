@@ -35,7 +35,8 @@ func Self() *Limits { return find(os.DirFS("/"), physicalMemory()) }
 func find(root fs.FS, physical int64) *Limits {
 	l := &Limits{root: root, physical: physical}
 	groups, mounts := l.read("/proc/self/cgroup"), parseMounts(l.read("/proc/self/mountinfo"))
-	l.cpu, l.memory = directories("cpu", groups, mounts), directories("memory", groups, mounts)
+	l.cpu = directories("cpu", groups, mounts)
+	l.memory = directories("memory", groups, mounts)
 	l.lxcfsMemory = fromLXCFS("/proc/meminfo", mounts)
 	if fromLXCFS("/proc/cpuinfo", mounts) {
 		l.lxcfsCPUs = strings.Count("\n"+l.read("/proc/cpuinfo"), "\nprocessor")

@@ -131,7 +131,8 @@ func (b *Budget) RejectsStanding() bool {
 // be held.
 func (b *Budget) fits(c *Charge, n int64, first bool) bool {
 	after := b.used
-	if after[c.class] += n; after[c.class] <= b.floor[c.class] {
+	after[c.class] += n
+	if after[c.class] <= b.floor[c.class] {
 		return true
 	}
 	// What a class uses beyond its floor comes from the shared memory. An unused floor is never

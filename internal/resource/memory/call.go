@@ -33,7 +33,9 @@ type callKey struct{}
 
 // Begin initializes c with a parent context and empty charges against b.
 func (c *Call) Begin(ctx context.Context, b *Budget) {
-	c.Context, c.Small, c.Bulk = ctx, b.Open(Small), b.Open(Bulk)
+	c.Context = ctx
+	c.Small = b.Open(Small)
+	c.Bulk = b.Open(Bulk)
 }
 
 // Value implements context.Context. It returns c itself for the key that CallOf uses.
@@ -84,7 +86,8 @@ func (c *Call) Receive(q *kv.Request, a *kv.Response) *kv.Error {
 	if c.Expansion > 1 {
 		cost, rest = cost*c.Expansion, rest*c.Expansion
 	}
-	if c.responses += cost; c.ended || c.responses <= freeBytes {
+	c.responses += cost
+	if c.ended || c.responses <= freeBytes {
 		return nil
 	}
 	held := c.Bulk.Bytes()
@@ -109,7 +112,8 @@ func (c *Call) Receive(q *kv.Request, a *kv.Response) *kv.Error {
 	err := c.Bulk.Grow(total - held)
 	if err != nil {
 		// If the total size is unknown, wait for twice as much, to limit the number of restarts.
-		if c.want = total; rest == 0 && c.responses > cost {
+		c.want = total
+		if rest == 0 && c.responses > cost {
 			c.want = min(2*total, b.Max())
 		}
 	}
@@ -186,7 +190,8 @@ func (c *Call) HoldsBulk() bool { return c != nil && c.Bulk.Bytes() > 0 }
 func (c *Call) Restart(client any) (bool, *kv.Error) {
 	c.mu.Lock()
 	want, again := c.want, c.want > 0 && !c.wrote && c.body == 0
-	c.want, c.responses = 0, 0
+	c.want = 0
+	c.responses = 0
 	c.mu.Unlock()
 	if !again {
 		return false, nil

@@ -76,7 +76,8 @@ func (c *Charge) Grow(bytes int64) *kv.Error {
 	// A Bulk charge that already holds memory may grow ahead of the waiters, because finishing its
 	// call frees memory sooner than restarting it would.
 	if !b.fits(c, bytes, b.waiting == 0 || c.urgent || c.class == Bulk && c.bytes > 0) {
-		if b.refused++; c.class == Standing {
+		b.refused++
+		if c.class == Standing {
 			b.standingRefused = time.Now()
 		}
 		return Exhausted(bytes)

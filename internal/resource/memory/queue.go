@@ -65,7 +65,8 @@ func (q *queue) length() int { return len(q.waiters[Page]) + len(q.waiters[Bulk]
 // queues one, they finish at 1, 2, 3 and 1 MiB from now, so B waits for only one of A's.
 func (q *queue) push(w *waiter) {
 	if q.clients == nil {
-		q.clients, q.starts = map[any]*backlog{}, map[any]int64{}
+		q.clients = map[any]*backlog{}
+		q.starts = map[any]int64{}
 	}
 	b := q.clients[w.client]
 	if b == nil {
@@ -74,7 +75,8 @@ func (q *queue) push(w *waiter) {
 	}
 	b.waiters++
 	start, retried := q.starts[w.client]
-	if delete(q.starts, w.client); !retried {
+	delete(q.starts, w.client)
+	if !retried {
 		start = max(b.finish, q.now)
 	}
 	w.finish = start + w.bytes
@@ -93,7 +95,8 @@ func (q *queue) remove(w *waiter) bool {
 	}
 	q.waiters[w.charge.class] = slices.Delete(list, at, at+1)
 	b := q.clients[w.client]
-	if b.waiters--; b.waiters == 0 {
+	b.waiters--
+	if b.waiters == 0 {
 		delete(q.clients, w.client)
 	}
 	if q.length() == 0 || len(q.starts) >= startsMax {
@@ -134,7 +137,8 @@ func (b *Budget) grant() {
 		if !b.fits(w.charge, w.bytes, true) {
 			break
 		}
-		b.served, q.now = q.served, max(q.now, w.finish)
+		b.served = q.served
+		q.now = max(q.now, w.finish)
 		q.served += max(w.bytes, turnBytesMin)
 		b.give(q, w)
 	}

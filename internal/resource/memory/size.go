@@ -24,7 +24,8 @@ func ResponseCost(r *kv.Response) (n int64) {
 	}
 	for i := range r.Changes {
 		c := &r.Changes[i]
-		if n += RowCost(len(c.Key) + len(c.Value)); c.Previous != nil {
+		n += RowCost(len(c.Key) + len(c.Value))
+		if c.Previous != nil {
 			n += RowCost(len(c.Previous.Value))
 		}
 	}
@@ -34,7 +35,8 @@ func ResponseCost(r *kv.Response) (n int64) {
 	}
 	for i := range a.Changes {
 		c := &a.Changes[i]
-		if n += RowCost(len(c.Key) + len(c.Value)); c.Previous != nil {
+		n += RowCost(len(c.Key) + len(c.Value))
+		if c.Previous != nil {
 			n += RowCost(len(c.Previous.Key) + len(c.Previous.Value))
 		}
 	}
@@ -55,7 +57,8 @@ func rowsCost(rows []kv.KeyValue) (n int64) {
 
 func resultsCost(results []kv.Result) (n int64) {
 	for i := range results {
-		if n += rowsCost(results[i].Rows); results[i].Transaction != nil {
+		n += rowsCost(results[i].Rows)
+		if results[i].Transaction != nil {
 			n += resultsCost(results[i].Transaction.Results)
 		}
 	}

@@ -32,7 +32,8 @@ func (b *Budget) Watch(t Transfer) (end func()) {
 	var took time.Duration
 	endLocked := func() {
 		timer.Stop()
-		if timer = nil; t.Ended != nil {
+		timer = nil
+		if t.Ended != nil {
 			t.Ended()
 		}
 	}
@@ -48,13 +49,15 @@ func (b *Budget) Watch(t Transfer) (end func()) {
 	mu.Lock()
 	defer mu.Unlock()
 	timer = time.AfterFunc(stallCheckEvery, whileActive(func() {
-		if took += stallCheckEvery; t.Progressed != nil && t.Progressed() {
+		took += stallCheckEvery
+		if t.Progressed != nil && t.Progressed() {
 			took = 0
 		}
 		if took >= t.Timeout && (b.short() || t.Short != nil && t.Short()) {
 			t.Disconnect()
 		}
-		if timer.Reset(stallCheckEvery); t.Connected != nil && !t.Connected() {
+		timer.Reset(stallCheckEvery)
+		if t.Connected != nil && !t.Connected() {
 			endLocked()
 		}
 	}))

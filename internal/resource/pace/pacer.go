@@ -27,7 +27,9 @@ type Controller struct {
 
 // NewController returns the Controller of a node with the given number of CPUs.
 func NewController(cpus float64) *Controller {
-	return &Controller{start: time.Now(), yield: func() { runtime.Gosched(); Yield() }, policy: policy{cpus: cpus, spare: 1}}
+	return &Controller{
+		start: time.Now(), yield: func() { runtime.Gosched(); Yield() }, policy: policy{cpus: cpus, spare: 1},
+	}
 }
 
 func (c *Controller) now() kv.Instant { return kv.Instant(time.Since(c.start)) }
@@ -89,15 +91,18 @@ func (p *Pacer) Transferred(bytes int) { p.Spend(time.Duration(bytes) * byteCost
 // Spend is like Pause, for work that cannot be timed because it happens elsewhere or includes waits
 // for the network. cost is the caller's estimate of its CPU time.
 func (p *Pacer) Spend(cost time.Duration) {
-	if p.worked += cost; p.worked < p.slice {
+	p.worked += cost
+	if p.worked < p.slice {
 		return
 	}
 	c, s := p.controller, sample{class: p.class, worked: p.worked, deferrable: p.Deferrable != nil && p.Deferrable()}
 	if classes[p.class].bulk {
 		c.addBulk(p.worked)
 	}
-	if p.worked = 0; p.Urgency != nil {
-		if s.urgency = p.Urgency(c.now()); s.urgency >= 1 {
+	p.worked = 0
+	if p.Urgency != nil {
+		s.urgency = p.Urgency(c.now())
+		if s.urgency >= 1 {
 			return
 		}
 	}

@@ -101,8 +101,11 @@ func (p *policy) next(s sample, own *account) (pause, slice time.Duration) {
 	}
 	if s.yielded > yieldLate {
 		p.spare = max(p.spare*spareDown, spareMin)
-	} else if p.spare = min(p.spare*spareUp, 1); p.spare == 1 {
-		return 0, sliceMin
+	} else {
+		p.spare = min(p.spare*spareUp, 1)
+		if p.spare == 1 {
+			return 0, sliceMin
+		}
 	}
 	cpus := max(p.cpus, 1) // the timeouts of clients and peers do not grow with a smaller quota
 	least := classes[s.class].share * cpus

@@ -74,9 +74,13 @@ const (
 // a version, the start of that TTL or the lease.
 func (s shard) locator(e *kv.Expiry) (kv.Key, []byte) {
 	hash := sha256.Sum256(e.Key)
-	l := kv.Expiry{Shard: s.no, Due: kv.ExpiryDueReserved + e.Version, ID: kv.TxID(hash[:]), No: timed, TTL: e.TTL, Version: e.Start()}
+	l := kv.Expiry{
+		Shard: s.no, Due: kv.ExpiryDueReserved + e.Version, ID: kv.TxID(hash[:]),
+		No: timed, TTL: e.TTL, Version: e.Start(),
+	}
 	if e.Lease != 0 {
-		l.No, l.Version = leased, kv.Timestamp(e.Lease)
+		l.No = leased
+		l.Version = kv.Timestamp(e.Lease)
 	}
 	key, value := l.Encode()
 	return s.index.FullKey(key), value

@@ -27,7 +27,9 @@ func Update(st Store, index kv.Keyspace, no uint8) *kv.Error {
 	if err != nil {
 		return err
 	}
-	u.began, u.stored, u.upTo = now, values[0], u.own(key, values[0]).Version
+	u.upTo = u.own(key, values[0]).Version
+	u.began = now
+	u.stored = values[0]
 	for err == nil && u.upTo < now {
 		if u.upTo == 0 {
 			err = u.rebuild(key)
@@ -132,17 +134,21 @@ func (u *update) rebuild(mark kv.Key) *kv.Error {
 func (u *update) write(writes []kv.Write, upTo kv.Timestamp) *kv.Error {
 	for more := true; more; {
 		n, next := min(len(writes), pageRows), u.upTo
-		if more = n < len(writes); !more {
+		more = n < len(writes)
+		if !more {
 			next = upTo
 		}
 		mark := kv.Write{Kind: kv.WritePut, Expect: kv.Expect{Kind: kv.ExpectValue, Value: u.stored}}
-		if mark.Key, mark.Value = u.mark(next, u.began); u.stored == nil {
+		mark.Key, mark.Value = u.mark(next, u.began)
+		if u.stored == nil {
 			mark.Expect.Kind = kv.ExpectAbsent
 		}
 		if err := u.store.Write(append([]kv.Write{mark}, writes[:n]...)); err != nil {
 			return err
 		}
-		writes, u.stored, u.upTo = writes[n:], mark.Value, next
+		writes = writes[n:]
+		u.stored = mark.Value
+		u.upTo = next
 	}
 	return nil
 }

@@ -85,12 +85,15 @@ func (t Target) withOptions(query string) (Target, *kv.Error) {
 	}
 	if id := options.Get("cluster_id"); id != "" {
 		var bad *kv.Error
-		if t.Cluster, bad = identity.Parse(id); bad != nil {
+		t.Cluster, bad = identity.Parse(id)
+		if bad != nil {
 			return t, invalid("cluster_id is not a cluster ID: use the cluster_id that kvcli status prints")
 		}
 	}
 	tls := options.Get("tls")
-	t.SystemTLS, t.Certs, t.TokenFile = tls == "system", options.Get("certs"), options.Get("token_file")
+	t.SystemTLS = tls == "system"
+	t.Certs = options.Get("certs")
+	t.TokenFile = options.Get("token_file")
 	switch {
 	case tls != "" && t.Certs != "":
 		return t, invalid("certs already selects TLS: omit the option tls")

@@ -28,7 +28,8 @@ func (authorizer) Admit(ctx context.Context, q *kv.Request, keyspace kv.Keyspace
 	c := callOf(ctx)
 	if c == nil {
 		// The client compacts the lease keyspace in the background, which every user may do.
-		if r := q.Revised; r != nil && (r.Compact != nil || r.State != nil && *r.State == kv.StateQuery{Gaps: r.State.Gaps}) {
+		if r := q.Revised; r != nil &&
+			(r.Compact != nil || r.State != nil && *r.State == kv.StateQuery{Gaps: r.State.Gaps}) {
 			return upkeep{q}, nil
 		}
 		return nil, errNoCaller
@@ -70,7 +71,8 @@ func (authorizer) AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error 
 	switch rights, create := c.caller.Rights(), q.CreateKeyspace; {
 	case q.NodeStatus != nil && q.NodeStatus.Lifetime != nil:
 		err = rights.Key(kv.VerbRead, q.NodeStatus.Lifetime.Key)
-	case q.Topology != nil && !q.Topology.Detail, create != nil && kv.Keyspace{Name: create.Name, Scheme: create.Scheme}.Own():
+	case q.Topology != nil && !q.Topology.Detail,
+		create != nil && kv.Keyspace{Name: create.Name, Scheme: create.Scheme}.Own():
 		err = rights.Known()
 	default:
 		err = cmp.Or(rights.Admin("this request"), rights.AdminRequest(q, 0))

@@ -43,7 +43,8 @@ func callOf(ctx context.Context) *call {
 // wrap returns a copy of d whose handlers run inside a call.
 func (s *Service) wrap(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 	wrapped := *d
-	wrapped.Methods, wrapped.Streams = nil, nil
+	wrapped.Methods = nil
+	wrapped.Streams = nil
 	for _, m := range d.Methods {
 		m.Handler = s.unary(m.Handler, s.port.Exempt[fullName(d, m.MethodName)])
 		wrapped.Methods = append(wrapped.Methods, m)
@@ -58,26 +59,29 @@ func (s *Service) wrap(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 // unary wraps a handler. The call begins inside the server's interceptor, which may run it again
 // once it has obtained more memory.
 func (s *Service) unary(generated grpc.MethodHandler, waits bool) grpc.MethodHandler {
-	return func(service any, ctx context.Context, decode func(any) error, outer grpc.UnaryServerInterceptor) (any, error) {
-		return generated(service, ctx, decode, func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			ctx = s.metered(ctx, info.FullMethod) // a second run must not be refused for the first
-			inside := func(ctx context.Context, request any) (response any, _ error) {
-				err := s.run(ctx, waits, func(ctx context.Context) (err error) {
-					if waits {
-						if err := callOf(ctx).lasting.keep(proto.Size(request.(proto.Message))); err != nil {
-							return err
+	return func(
+		service any, ctx context.Context, decode func(any) error, outer grpc.UnaryServerInterceptor,
+	) (any, error) {
+		return generated(service, ctx, decode,
+			func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+				ctx = s.metered(ctx, info.FullMethod) // a second run must not be refused for the first
+				inside := func(ctx context.Context, request any) (response any, _ error) {
+					err := s.run(ctx, waits, func(ctx context.Context) (err error) {
+						if waits {
+							if err := callOf(ctx).lasting.keep(proto.Size(request.(proto.Message))); err != nil {
+								return err
+							}
 						}
-					}
-					response, err = s.handle(ctx, request, handler)
-					return err
-				})
-				return response, err
-			}
-			if outer == nil {
-				return inside(ctx, request)
-			}
-			return outer(ctx, request, info, inside)
-		})
+						response, err = s.handle(ctx, request, handler)
+						return err
+					})
+					return response, err
+				}
+				if outer == nil {
+					return inside(ctx, request)
+				}
+				return outer(ctx, request, info, inside)
+			})
 	}
 }
 
@@ -154,7 +158,8 @@ func (s *Service) runLasting(ctx context.Context, c *call, handler func(context.
 	ctx, l.cancel = context.WithCancelCause(ctx)
 	defer l.cancel(nil)
 	defer context.AfterFunc(s.draining, func() { l.cancel(errDraining) })()
-	if c.lasting = l; !c.caller.Unchecked() {
+	c.lasting = l
+	if !c.caller.Unchecked() {
 		watching.Go(func() {
 			if err := c.caller.Await(ctx, l.recheck); err != nil {
 				l.cancel(s.guard.Refused(c.client.Denied(err)))

@@ -15,7 +15,9 @@ import (
 )
 
 // ListKeyspaces implements apipb.KeyspacesServer.
-func (h handlers) ListKeyspaces(ctx context.Context, _ *apipb.ListKeyspacesRequest) (*apipb.ListKeyspacesResponse, error) {
+func (h handlers) ListKeyspaces(
+	ctx context.Context, _ *apipb.ListKeyspacesRequest,
+) (*apipb.ListKeyspacesResponse, error) {
 	all, err := h.client.Admin().Keyspaces(ctx)
 	slices.SortFunc(all, func(a, b kv.Keyspace) int { return cmp.Compare(a.Name, b.Name) })
 	a := &apipb.ListKeyspacesResponse{}
@@ -33,7 +35,9 @@ func (h handlers) ListKeyspaces(ctx context.Context, _ *apipb.ListKeyspacesReque
 }
 
 // CreateKeyspace implements apipb.KeyspacesServer.
-func (h handlers) CreateKeyspace(ctx context.Context, m *apipb.CreateKeyspaceRequest) (*apipb.CreateKeyspaceResponse, error) {
+func (h handlers) CreateKeyspace(
+	ctx context.Context, m *apipb.CreateKeyspaceRequest,
+) (*apipb.CreateKeyspaceResponse, error) {
 	if strings.HasPrefix(m.Name, "_") { // the authorizer lets every user create an internal keyspace
 		return nil, invalid("the name %.128q is reserved: start it with a letter or a digit", m.Name)
 	}
@@ -45,7 +49,8 @@ func (h handlers) CreateKeyspace(ctx context.Context, m *apipb.CreateKeyspaceReq
 		return nil, err
 	}
 	err = h.client.Admin().CreateKeyspace(ctx, m.Name, scheme, client.WithRetention(m.Retention.AsDuration()))
-	h.audit.Audit(ctx, callOf(ctx).caller.Rights().User(), "CreateKeyspace", fmt.Sprintf("name=%.128q", m.Name), kv.AsError(err))
+	h.audit.Audit(ctx, callOf(ctx).caller.Rights().User(), "CreateKeyspace",
+		fmt.Sprintf("name=%.128q", m.Name), kv.AsError(err))
 	return &apipb.CreateKeyspaceResponse{}, err
 }
 

@@ -127,7 +127,8 @@ func (t *transaction) count(ctx context.Context, keyspace string, key []byte, r 
 	if err != nil {
 		return err
 	}
-	if t.items++; r != nil {
+	t.items++
+	if r != nil {
 		keys, err := rangeOf(r)
 		if err != nil {
 			return err
@@ -138,7 +139,8 @@ func (t *transaction) count(ctx context.Context, keyspace string, key []byte, r 
 		}
 	}
 	if t.items > kv.CommitKeysMax {
-		return kv.LimitError("keys and ranges of one commit", kv.CommitKeysMax, int64(t.items), "read and write less in one transaction")
+		return kv.LimitError("keys and ranges of one commit", kv.CommitKeysMax,
+			int64(t.items), "read and write less in one transaction")
 	}
 	return nil
 }
@@ -218,7 +220,9 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 	}
 	attempt := func(ctx context.Context, tx *client.Tx) error {
 		t.last = tx
-		for _, step := range []func(context.Context, *client.Tx) error{t.pinKeyspaces, t.noteReads, t.checkExpectations, t.passFences, t.write, t.checkOwners} {
+		for _, step := range []func(context.Context, *client.Tx) error{
+			t.pinKeyspaces, t.noteReads, t.checkExpectations, t.passFences, t.write, t.checkOwners,
+		} {
 			if err := step(ctx, tx); err != nil {
 				return t.recheck(ctx, tx, err)
 			}
@@ -248,7 +252,8 @@ func (t *transaction) covers(key []byte) bool {
 		r, _ := rangeOf(m) // already checked
 		return m != nil && kv.Span{Start: r.Start, End: r.End}.Contains(key)
 	}
-	return hasKey(m.Reads, key) || hasKey(m.Writes, key) || hasKey(m.Fences, key) || slices.ContainsFunc(m.Ranges, inRange) ||
+	return hasKey(m.Reads, key) || hasKey(m.Writes, key) || hasKey(m.Fences, key) ||
+		slices.ContainsFunc(m.Ranges, inRange) ||
 		slices.ContainsFunc(m.Writes, func(w *apipb.Write) bool { return inRange(w.GetDeleteRange()) })
 }
 

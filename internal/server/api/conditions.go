@@ -16,7 +16,9 @@ import (
 // checkExpectations evaluates the conditions as reads of the transaction, which the commit then
 // validates. It leaves bounds to the keys' leaders.
 func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) error {
-	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool { return w.Expect == nil || w.Expect.GetBetween() != nil })
+	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool {
+		return w.Expect == nil || w.Expect.GetBetween() != nil
+	})
 	pairs, err := readAll(ctx, conditional, t.request.GetKeyspace(), tx.In)
 	var first kv.Key // the full key of the failure that takes precedence
 	var failure error
@@ -38,7 +40,9 @@ func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) erro
 
 // unmet returns the error for a condition that p does not meet.
 func unmet(p client.Pair) *kv.Error {
-	failed := &kv.Error{Kind: kv.Expectation, Key: p.Key, Message: fmt.Sprintf("key %q does not exist; nothing was written", p.Key)}
+	failed := &kv.Error{
+		Kind: kv.Expectation, Key: p.Key, Message: fmt.Sprintf("key %q does not exist; nothing was written", p.Key),
+	}
 	if p.Version != 0 {
 		failed.Actual = &kv.Row{Key: p.Key, Value: p.Value, Version: p.Version}
 		failed.Message = fmt.Sprintf("key %q has version %d; nothing was written", p.Key, uint64(p.Version))

@@ -17,7 +17,9 @@ import (
 var errNoLease = invalid("give the ID of a lease: grant one first, and keep renewing it")
 
 func leaseMessage(l client.LeaseInfo, err error) (*apipb.Lease, error) {
-	return &apipb.Lease{Id: int64(l.ID), Ttl: durationpb.New(l.TTL), Left: durationpb.New(l.Left.Truncate(time.Millisecond))}, err
+	return &apipb.Lease{
+		Id: int64(l.ID), Ttl: durationpb.New(l.TTL), Left: durationpb.New(l.Left.Truncate(time.Millisecond)),
+	}, err
 }
 
 // GrantLease implements apipb.LeasesServer.
@@ -103,7 +105,9 @@ func contender(group, member string, lease int64) kv.Contender {
 	return kv.Contender{Group: group, Member: member, Lease: client.LeaseID(lease)}
 }
 
-func (h handlers) acquire(ctx context.Context, c kv.Contender, wait *durationpb.Duration, stay bool) (*apipb.Turn, error) {
+func (h handlers) acquire(
+	ctx context.Context, c kv.Contender, wait *durationpb.Duration, stay bool,
+) (*apipb.Turn, error) {
 	waiting := ctx
 	switch d := wait.AsDuration(); {
 	case c.Lease == 0:
@@ -145,7 +149,10 @@ func (h handlers) UpdateMember(ctx context.Context, m *apipb.MemberRequest) (*ap
 	return h.setMember(ctx, m, h.delegate.UpdateMember)
 }
 
-func (h handlers) setMember(ctx context.Context, m *apipb.MemberRequest, set func(context.Context, *client.Group, client.Member, client.LeaseID) (uint64, error)) (*apipb.Member, error) {
+func (h handlers) setMember(
+	ctx context.Context, m *apipb.MemberRequest,
+	set func(context.Context, *client.Group, client.Member, client.LeaseID) (uint64, error),
+) (*apipb.Member, error) {
 	if m.Lease == 0 {
 		return nil, errNoLease
 	}

@@ -44,7 +44,8 @@ func (f *Failure) GRPCStatus() *status.Status {
 		m.Message = strings.ToValidUTF8(m.Message[:statusTextMax/2]+"..."+m.Message[n-statusTextMax/2:], "")
 	}
 	if len(m.Key) > statusTextMax {
-		if m.Key = nil; m.Actual != nil {
+		m.Key = nil
+		if m.Actual != nil {
 			m.Actual.Key = nil
 		}
 	}
@@ -75,7 +76,9 @@ func Fail(err error) error {
 	case errors.As(err, &ambiguous):
 		token = ambiguous.Token
 	case errors.Is(err, client.ErrNotFound):
-		e, named = kv.Error{Kind: kv.NotFound, Message: "the key does not exist"}, kvpb.ErrorKind_ERROR_KIND_KEY_NOT_FOUND
+		e, named = kv.Error{
+			Kind: kv.NotFound, Message: "the key does not exist",
+		}, kvpb.ErrorKind_ERROR_KIND_KEY_NOT_FOUND
 	case err == context.Canceled:
 		e.Kind = kv.Canceled
 	case err == context.DeadlineExceeded:
@@ -90,7 +93,9 @@ func Fail(err error) error {
 		e.Key = nil // it may be a full key
 	}
 	m := wire.ErrorMessage(&e)
-	if m.NamedKind, m.CommitToken = named, token; named == 0 {
+	m.NamedKind = named
+	m.CommitToken = token
+	if named == 0 {
 		m.NamedKind = kvpb.ErrorKind(m.Kind)
 	}
 	if applied, ok := errors.AsType[appliedError](err); ok {

@@ -80,20 +80,27 @@ func (s *Service) recordOf(ctx context.Context, idempotencyKey string) (context.
 		return nil, record{}, invalid("the idempotency key is empty: give a unique string, such as a UUID")
 	}
 	if n := len(bare); n > idempotencyKeyBytesMax {
-		return nil, record{}, kv.LimitError("bytes of an idempotency key", idempotencyKeyBytesMax, int64(n), "use a shorter key, such as a UUID")
+		return nil, record{}, kv.LimitError("bytes of an idempotency key", idempotencyKeyBytesMax,
+			int64(n), "use a shorter key, such as a UUID")
 	}
 	ks, err := s.recordKeyspace(ctx)
 	if err != nil {
 		return nil, record{}, err
 	}
-	r := record{client: s.client.In(ks.Name), user: callOf(ctx).caller.Rights().User(), spellings: []string{strconv.Quote(bare), bare}}
+	r := record{
+		client: s.client.In(ks.Name), user: callOf(ctx).caller.Rights().User(),
+		spellings: []string{strconv.Quote(bare), bare},
+	}
 	r.written = r.spellings[slices.Index(r.spellings, idempotencyKey):]
-	return context.WithValue(ctx, recordKey{}, []kv.Key{ks.FullKey(r.key(r.spellings[0])), ks.FullKey(r.key(bare))}), r, nil
+	return context.WithValue(ctx, recordKey{},
+		[]kv.Key{ks.FullKey(r.key(r.spellings[0])), ks.FullKey(r.key(bare))}), r, nil
 }
 
 // recordKeyspace returns the keyspace of the records, creating it if needed.
 func (s *Service) recordKeyspace(ctx context.Context) (kv.Keyspace, error) {
-	create := &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: kv.KeyspaceRequests, Scheme: kv.SchemeHash, Partitions: recordBuckets}}
+	create := &kv.AdminRequest{
+		CreateKeyspace: &kv.CreateKeyspace{Name: kv.KeyspaceRequests, Scheme: kv.SchemeHash, Partitions: recordBuckets},
+	}
 	for failures := 0; ; failures++ {
 		ks, err := s.keyspace(ctx, kv.KeyspaceRequests)
 		if kv.KindOf(err) != kv.NotFound {
@@ -166,7 +173,8 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 	}
 	at, failure := t.run(ctx, func(tx *client.Tx) {
 		for i, spelling := range r.written {
-			tx.In(kv.KeyspaceRequests).Put(r.key(spelling), hashes[i], client.If(client.Absent()), client.WithTTL(recordTTL))
+			tx.In(kv.KeyspaceRequests).Put(r.key(spelling), hashes[i],
+				client.If(client.Absent()), client.WithTTL(recordTTL))
 		}
 	})
 	switch {
@@ -185,7 +193,8 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 		return 0, err
 	case len(p.Value) > 0:
 		return t.replay(r, p)
-	case kv.KindOf(failure) == kv.Expectation && slices.ContainsFunc(r.written, func(s string) bool { return bytes.Equal(kv.AsError(failure).Key, r.key(s)) }):
+	case kv.KindOf(failure) == kv.Expectation &&
+		slices.ContainsFunc(r.written, func(s string) bool { return bytes.Equal(kv.AsError(failure).Key, r.key(s)) }):
 		return 0, kv.Errorf(kv.Aborted, "an earlier request with this idempotency key was not applied, and that is final: use a new key")
 	}
 	return 0, failure
@@ -212,7 +221,8 @@ func (t *transaction) hash(spelling string) ([]byte, error) {
 		}
 	}
 	for _, f := range m.Fences {
-		same.Fences = append(same.Fences, &apipb.Fence{Keyspace: f.Keyspace, Key: f.Key, Token: f.Token, Owner: f.Owner})
+		same.Fences = append(same.Fences,
+			&apipb.Fence{Keyspace: f.Keyspace, Key: f.Key, Token: f.Token, Owner: f.Owner})
 	}
 	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(same)
 	hash := sha256.Sum256(encoded)

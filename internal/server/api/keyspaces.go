@@ -47,7 +47,8 @@ func (s *Service) checkID(ctx context.Context, request any) error {
 	if !ok || m.GetKeyspaceId() == 0 {
 		return nil
 	}
-	if _, err := KeyspaceWithID(ctx, s.router, cmp.Or(m.GetKeyspace(), client.KeyspaceDefault), kv.KeyspaceID(m.GetKeyspaceId())); err != nil {
+	if _, err := KeyspaceWithID(ctx, s.router, cmp.Or(m.GetKeyspace(), client.KeyspaceDefault),
+		kv.KeyspaceID(m.GetKeyspaceId())); err != nil {
 		return err
 	}
 	return nil

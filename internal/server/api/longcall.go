@@ -67,7 +67,8 @@ func (l *lasting) keep(bytes int) *kv.Error {
 
 func checkLastingRequest(bytes int) *kv.Error {
 	if bytes > LastingRequestBytesMax {
-		return kv.LimitError("bytes of the request of a stream or a wait", LastingRequestBytesMax, int64(bytes), "use shorter keys and names")
+		return kv.LimitError("bytes of the request of a stream or a wait", LastingRequestBytesMax,
+			int64(bytes), "use shorter keys and names")
 	}
 	return nil
 }
@@ -96,7 +97,8 @@ func (l *lasting) endAttempt(p *pass) {
 	defer l.mu.Unlock()
 	delete(l.polls, p)
 	l.polling.Shrink(pollBytes * int64(len(l.polls)))
-	switch l.failures++; {
+	l.failures++
+	switch {
 	case p.answered:
 		l.failures = 0
 	case l.failures == 1:

@@ -64,7 +64,9 @@ func (s *Service) openPage(ctx context.Context, m paged, reverse bool) (p page, 
 
 // bind ties a page to its request, and refuses the token of another one. A token without a listing
 // can only be checked by fits, which says whether its position suits the request.
-func (s *Service) bind(ctx context.Context, p *page, m paged, fits bool, kind string, reverse bool, fields ...[]byte) error {
+func (s *Service) bind(
+	ctx context.Context, p *page, m paged, fits bool, kind string, reverse bool, fields ...[]byte,
+) error {
 	if s.router.Cluster() == 0 { // this is the router's first request
 		if _, err := s.keyspace(ctx, m.GetKeyspace()); err != nil {
 			return err
@@ -109,7 +111,9 @@ func (p *page) checkKeyspace(read *apipb.Keyspace) error {
 }
 
 // fill collects the items of a page, as the messages that convert returns with their sizes.
-func fill[T, M any](ctx context.Context, p *page, items iter.Seq2[T, error], convert func(T) (M, int)) (all []M, _ error) {
+func fill[T, M any](
+	ctx context.Context, p *page, items iter.Seq2[T, error], convert func(T) (M, int),
+) (all []M, _ error) {
 	size, call, costLimit := 0, memory.CallOf(ctx), int64(0)
 	for item, err := range items {
 		if err != nil {
@@ -118,7 +122,8 @@ func fill[T, M any](ctx context.Context, p *page, items iter.Seq2[T, error], con
 		if all == nil { // the first item costs a page of every bucket, which no page could avoid
 			costLimit = call.Gathered() + pageCostMax
 		}
-		if p.more = len(all) == p.limit || size >= pageBytes || len(all) > 0 && call.Gathered() > costLimit; p.more {
+		p.more = len(all) == p.limit || size >= pageBytes || len(all) > 0 && call.Gathered() > costLimit
+		if p.more {
 			break
 		}
 		m, n := convert(item)
@@ -175,7 +180,8 @@ func (h handlers) List(ctx context.Context, m *apipb.ListRequest) (*apipb.ListRe
 	if len(delimiter) == 0 {
 		delimiter = []byte("/")
 	}
-	if err := h.bind(ctx, &p, m, p.continues(m, client.Prefix(m.Prefix)), "list", m.Reverse, m.Prefix, delimiter); err != nil {
+	if err := h.bind(ctx, &p, m, p.continues(m, client.Prefix(m.Prefix)), "list",
+		m.Reverse, m.Prefix, delimiter); err != nil {
 		return nil, err
 	}
 	a := &apipb.ListResponse{}
@@ -183,7 +189,8 @@ func (h handlers) List(ctx context.Context, m *apipb.ListRequest) (*apipb.ListRe
 		entries := s.List(ctx, m.Prefix, delimiter, append(p.options, client.StartAfter(p.last))...)
 		a.Entries, err = fill(ctx, &p, entries, func(e client.Entry) (*apipb.Entry, int) {
 			value := valueIf(!e.IsPrefix && !m.KeysOnly, e.Value)
-			return &apipb.Entry{Key: e.Key, Value: value, Version: uint64(e.Version), IsPrefix: e.IsPrefix}, len(e.Key) + len(e.Value)
+			return &apipb.Entry{Key: e.Key, Value: value, Version: uint64(e.Version), IsPrefix: e.IsPrefix},
+				len(e.Key) + len(e.Value)
 		})
 		return err
 	})
@@ -215,7 +222,8 @@ func (h handlers) History(ctx context.Context, m *apipb.HistoryRequest) (*apipb.
 		}
 		versions := h.in(m.GetKeyspace()).History(ctx, m.Key, append(p.options, client.WithBound(boundAt(p.at)))...)
 		a.Versions, err = fill(ctx, &p, versions, func(v client.Version) (*apipb.Version, int) {
-			return &apipb.Version{Version: uint64(v.Timestamp), Value: valueIf(!v.Deleted && !m.KeysOnly, v.Value), Deleted: v.Deleted}, len(v.Value)
+			return &apipb.Version{Version: uint64(v.Timestamp), Value: valueIf(!v.Deleted &&
+				!m.KeysOnly, v.Value), Deleted: v.Deleted}, len(v.Value)
 		})
 		// If the time before the previous page is no longer retained, that page had the oldest
 		// retained version.

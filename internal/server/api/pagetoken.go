@@ -56,7 +56,9 @@ func parsePageToken(token string) (p position, err error) {
 		if b[0] == pageTokenBound {
 			p.listing = r.Uvarint()
 		}
-		p.keyspace, p.at, p.last = kv.KeyspaceID(r.Uvarint()), r.Uvarint(), r.Rest()
+		p.keyspace = kv.KeyspaceID(r.Uvarint())
+		p.at = r.Uvarint()
+		p.last = r.Rest()
 		if !r.Failed() && p.at != 0 && len(p.last) > 0 && len(p.last) <= kv.KeyBytesMax && *p.token() == token {
 			return p, nil
 		}

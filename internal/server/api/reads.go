@@ -47,8 +47,10 @@ type ranged interface {
 
 // rangeOf returns the keys that m selects. If there are none, both ends are equal and not empty.
 func rangeOf(m ranged) (client.Range, error) {
-	if n := max(len(m.GetStart()), len(m.GetEnd()), len(m.GetPrefix())); n > kv.KeyBytesMax+1 { // the end may follow a longest key
-		return client.Range{}, kv.LimitError("bytes of a range's bound", kv.KeyBytesMax+1, int64(n), "use a shorter key")
+	// The end may follow a longest key.
+	if n := max(len(m.GetStart()), len(m.GetEnd()), len(m.GetPrefix())); n > kv.KeyBytesMax+1 {
+		return client.Range{}, kv.LimitError("bytes of a range's bound",
+			kv.KeyBytesMax+1, int64(n), "use a shorter key")
 	}
 	return intersect(client.Range{Start: m.GetStart(), End: m.GetEnd()}, client.Prefix(m.GetPrefix())), nil
 }
@@ -93,7 +95,9 @@ func fresh(read func() error) error {
 
 // view runs read on a snapshot, and returns the snapshot's timestamp and keyspaces. read may run
 // twice.
-func (s *Service) view(ctx context.Context, keyspace string, at uint64, read func(*client.Snapshot) error) (uint64, []*apipb.Keyspace, error) {
+func (s *Service) view(
+	ctx context.Context, keyspace string, at uint64, read func(*client.Snapshot) error,
+) (uint64, []*apipb.Keyspace, error) {
 	var stamp client.Timestamp
 	var used []kv.Keyspace
 	err := fresh(func() error {
@@ -104,7 +108,8 @@ func (s *Service) view(ctx context.Context, keyspace string, at uint64, read fun
 			if err != nil {
 				return err
 			}
-			if stamp = snapshot.Timestamp(); stamp != 0 {
+			stamp = snapshot.Timestamp()
+			if stamp != 0 {
 				return nil
 			}
 			again, err := s.in(keyspace).Snapshot(ctx) // nothing was read; unlike Timestamp, this reports why it fails
@@ -138,7 +143,8 @@ func (h handlers) Read(ctx context.Context, m *apipb.ReadRequest) (a *apipb.Read
 		return h.readForUpdate(ctx, m)
 	}
 	if len(m.Keys) > kv.GetManyKeysMax {
-		return nil, kv.LimitError("keys of one read", kv.GetManyKeysMax, int64(len(m.Keys)), "read the rest at the same timestamp")
+		return nil, kv.LimitError("keys of one read", kv.GetManyKeysMax, int64(len(m.Keys)),
+			"read the rest at the same timestamp")
 	}
 	var pairs []client.Pair
 	a = &apipb.ReadResponse{}
@@ -159,7 +165,9 @@ type keyed interface {
 }
 
 // readAll returns a pair for each key, with one read for each keyspace.
-func readAll[K keyed, R client.Reader](ctx context.Context, keys []K, keyspace string, in func(string) R) ([]client.Pair, error) {
+func readAll[K keyed, R client.Reader](
+	ctx context.Context, keys []K, keyspace string, in func(string) R,
+) ([]client.Pair, error) {
 	places := map[string][]int{}
 	for i, k := range keys {
 		name := cmp.Or(k.GetKeyspace(), keyspace, client.KeyspaceDefault)
@@ -198,11 +206,15 @@ func (h handlers) Count(ctx context.Context, m *apipb.CountRequest) (*apipb.Coun
 			return bad
 		}
 		// Client.Count makes the same call, but does not return the timestamp.
-		n, at, bad := h.router.Count(ctx, router.ScanQuery{Keyspace: ks, Start: r.Start, End: r.End, From: router.From{At: kv.Timestamp(m.At)}})
+		n, at, bad := h.router.Count(ctx, router.ScanQuery{
+			Keyspace: ks, Start: r.Start, End: r.End, From: router.From{At: kv.Timestamp(m.At)},
+		})
 		if bad != nil {
 			return bad
 		}
-		a.Count, a.ReadTimestamp, a.Keyspaces = n, uint64(at), keyspaceMessages(ks)
+		a.Count = n
+		a.ReadTimestamp = uint64(at)
+		a.Keyspaces = keyspaceMessages(ks)
 		return nil
 	})
 }

@@ -23,7 +23,8 @@ type retryToken struct {
 const retryTokenFormat = 1
 
 func (r *retryToken) encode() string {
-	return base64.RawURLEncoding.EncodeToString(slices.Concat([]byte{retryTokenFormat, byte(min(r.lost, math.MaxUint8))}, r.age[:]))
+	return base64.RawURLEncoding.EncodeToString(slices.Concat([]byte{retryTokenFormat, byte(min(r.lost,
+		math.MaxUint8))}, r.age[:]))
 }
 
 // parse sets r from the result of encode. It accepts "" as no token.
@@ -32,8 +33,10 @@ func (r *retryToken) parse(text string) error {
 		return nil
 	}
 	if size := 2 + len(r.age); len(text) == base64.RawURLEncoding.EncodedLen(size) {
-		if b, err := base64.RawURLEncoding.DecodeString(text); err == nil && len(b) == size && b[0] == retryTokenFormat {
-			r.lost, r.age = int(b[1]), kv.Age(b[2:])
+		if b, err := base64.RawURLEncoding.DecodeString(text); err == nil &&
+			len(b) == size && b[0] == retryTokenFormat {
+			r.lost = int(b[1])
+			r.age = kv.Age(b[2:])
 		}
 	}
 	if r.age.IsZero() {
@@ -96,5 +99,7 @@ func (t *transaction) prepareRetry(ctx context.Context, conflict error) error {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	claimed := t.request.RetryToken != "" && t.delegate.ClaimReads(ctx, t.last, kv.Timestamp(t.request.ReadTimestamp))
-	return retryError{conflict, &apipb.Error{Kind: kv.Conflict.String(), RetryToken: new(next.encode()), Claimed: &claimed}}
+	return retryError{
+		conflict, &apipb.Error{Kind: kv.Conflict.String(), RetryToken: new(next.encode()), Claimed: &claimed},
+	}
 }

@@ -71,7 +71,8 @@ var waitingCalls = []string{apipb.Locks_Lock_FullMethodName, apipb.Groups_Elect_
 func New(o Options) *Service {
 	s := &Service{guard: o.Guard, meter: o.Meter, port: &o.Port, ready: o.Ready, audit: o.Audit}
 	s.port.Status = func(err *kv.Error) error { return Fail(err) }
-	s.port.Exempt, s.port.Pages = map[string]bool{}, nil
+	s.port.Exempt = map[string]bool{}
+	s.port.Pages = nil
 	for _, name := range waitingCalls {
 		s.port.Exempt[name] = true
 	}
@@ -81,7 +82,8 @@ func New(o Options) *Service {
 	s.client = shared.Client
 	s.delegate = shared
 	for _, d := range []*grpc.ServiceDesc{
-		&apipb.Keys_ServiceDesc, &apipb.Leases_ServiceDesc, &apipb.Locks_ServiceDesc, &apipb.Groups_ServiceDesc, &apipb.Cluster_ServiceDesc,
+		&apipb.Keys_ServiceDesc, &apipb.Leases_ServiceDesc, &apipb.Locks_ServiceDesc,
+		&apipb.Groups_ServiceDesc, &apipb.Cluster_ServiceDesc,
 		&apipb.Counters_ServiceDesc, &apipb.Keyspaces_ServiceDesc,
 	} {
 		s.descs = append(s.descs, s.wrap(d))

@@ -40,7 +40,8 @@ func (h handlers) Watch(m *apipb.WatchRequest, out apipb.Keys_WatchServer) error
 	err = h.watch(ctx, m, r, w)
 	// The node may remember an earlier keyspace of that name, which no longer exists or is not the
 	// one of the resume token.
-	if kind := kv.KindOf(err); !w.started && (kind == kv.NotFound || kind == kv.Invalid) && h.router.Refresh(ctx, h.in(m.GetKeyspace()).Keyspace()) == nil {
+	if kind := kv.KindOf(err); !w.started && (kind == kv.NotFound || kind == kv.Invalid) &&
+		h.router.Refresh(ctx, h.in(m.GetKeyspace()).Keyspace()) == nil {
 		err = h.watch(ctx, m, r, w)
 	}
 	return err
@@ -111,15 +112,19 @@ func (w *watcher) add(e client.Event) error {
 		w.lasting.caughtUp(0)
 	} else {
 		deleted := e.Kind == client.Delete
-		m := &apipb.Event{Key: e.Pair.Key, Value: valueIf(!deleted, e.Pair.Value), Version: uint64(e.Pair.Version), Deleted: deleted}
-		if w.cost += memory.RowCost(len(m.Key) + len(m.Value)); e.Prev != nil {
+		m := &apipb.Event{
+			Key: e.Pair.Key, Value: valueIf(!deleted, e.Pair.Value), Version: uint64(e.Pair.Version), Deleted: deleted,
+		}
+		w.cost += memory.RowCost(len(m.Key) + len(m.Value))
+		if e.Prev != nil {
 			m.Prev = pairMessage(*e.Prev, false)
 			w.cost += memory.RowCost(len(e.Prev.Value))
 		}
 		w.next.Events = append(w.next.Events, m)
 	}
 	if e.Resume != nil {
-		w.next.ResumeToken, w.next.Timestamp = new(string(e.Resume)), new(uint64(e.Pair.Version))
+		w.next.ResumeToken = new(string(e.Resume))
+		w.next.Timestamp = new(uint64(e.Pair.Version))
 	} else if w.cost < watchMessageCost {
 		return nil
 	}
@@ -129,6 +134,7 @@ func (w *watcher) add(e client.Event) error {
 func (w *watcher) flush() error {
 	err := w.out.Send(w.next)
 	w.lasting.sent(w.cost)
-	w.next, w.cost = &apipb.WatchResponse{}, 0
+	w.next = &apipb.WatchResponse{}
+	w.cost = 0
 	return err
 }

@@ -13,20 +13,25 @@ import (
 
 // Each single write is a transaction with one step.
 
-func (h handlers) commitOne(ctx context.Context, keyspace, idempotencyKey *string, w *apipb.Write) (*apipb.CommitResponse, error) {
-	return h.Commit(ctx, &apipb.CommitRequest{Keyspace: keyspace, Writes: []*apipb.Write{w}, IdempotencyKey: idempotencyKey})
+func (h handlers) commitOne(
+	ctx context.Context, keyspace, idempotencyKey *string, w *apipb.Write,
+) (*apipb.CommitResponse, error) {
+	return h.Commit(ctx,
+		&apipb.CommitRequest{Keyspace: keyspace, Writes: []*apipb.Write{w}, IdempotencyKey: idempotencyKey})
 }
 
 // Put implements apipb.KeysServer.
 func (h handlers) Put(ctx context.Context, m *apipb.PutRequest) (*apipb.CommitResponse, error) {
 	return h.commitOne(ctx, m.Keyspace, m.IdempotencyKey, &apipb.Write{
-		Key: m.Key, Op: &apipb.Write_Value{Value: m.Value}, Expect: m.Expect, Ttl: m.Ttl, Lease: m.Lease, KeepTtl: m.KeepTtl,
+		Key: m.Key, Op: &apipb.Write_Value{Value: m.Value}, Expect: m.Expect,
+		Ttl: m.Ttl, Lease: m.Lease, KeepTtl: m.KeepTtl,
 	})
 }
 
 // Delete implements apipb.KeysServer.
 func (h handlers) Delete(ctx context.Context, m *apipb.DeleteRequest) (*apipb.CommitResponse, error) {
-	return h.commitOne(ctx, m.Keyspace, m.IdempotencyKey, &apipb.Write{Key: m.Key, Op: &apipb.Write_Delete{Delete: true}, Expect: m.Expect})
+	return h.commitOne(ctx, m.Keyspace, m.IdempotencyKey,
+		&apipb.Write{Key: m.Key, Op: &apipb.Write_Delete{Delete: true}, Expect: m.Expect})
 }
 
 // DeleteRange implements apipb.KeysServer.
@@ -43,8 +48,12 @@ func (h handlers) Add(ctx context.Context, m *apipb.AddRequest) (*apipb.AddRespo
 // AddIf implements apipb.CountersServer. It is a method of its own, because an older node would ignore
 // bounds in a gRPC request for Add.
 func (h handlers) AddIf(ctx context.Context, m *apipb.AddIfRequest) (*apipb.AddResponse, error) {
-	plain := &apipb.AddRequest{Keyspace: m.Keyspace, Key: m.Key, Delta: m.Delta, Ttl: m.Ttl, KeepTtl: m.KeepTtl, IdempotencyKey: m.IdempotencyKey}
-	return h.add(ctx, plain, &apipb.Expect{Is: &apipb.Expect_Between{Between: &apipb.Bounds{AtLeast: m.AtLeast, AtMost: m.AtMost}}})
+	plain := &apipb.AddRequest{
+		Keyspace: m.Keyspace, Key: m.Key, Delta: m.Delta, Ttl: m.Ttl,
+		KeepTtl: m.KeepTtl, IdempotencyKey: m.IdempotencyKey,
+	}
+	return h.add(ctx, plain,
+		&apipb.Expect{Is: &apipb.Expect_Between{Between: &apipb.Bounds{AtLeast: m.AtLeast, AtMost: m.AtMost}}})
 }
 
 func (h handlers) add(ctx context.Context, m *apipb.AddRequest, want *apipb.Expect) (*apipb.AddResponse, error) {
@@ -52,7 +61,9 @@ func (h handlers) add(ctx context.Context, m *apipb.AddRequest, want *apipb.Expe
 	if m.Delta != nil {
 		delta = *m.Delta
 	}
-	c, w := h.in(m.GetKeyspace()), &apipb.Write{Key: m.Key, Op: &apipb.Write_Add{Add: delta}, Expect: want, Ttl: m.Ttl, KeepTtl: m.KeepTtl}
+	c, w := h.in(m.GetKeyspace()), &apipb.Write{
+		Key: m.Key, Op: &apipb.Write_Add{Add: delta}, Expect: want, Ttl: m.Ttl, KeepTtl: m.KeepTtl,
+	}
 	if m.IdempotencyKey == nil && want == nil {
 		sum, done, err := c.Add(ctx, m.Key, delta, lifetimeOf(w, nil)...)
 		return &apipb.AddResponse{Sum: sum, Timestamp: uint64(done.Timestamp)}, err
@@ -84,6 +95,8 @@ func (h handlers) RenewTTL(ctx context.Context, m *apipb.RenewTTLRequest) (*apip
 	if m.Ttl == nil {
 		return nil, invalid("give the new ttl of the key")
 	}
-	request := &apipb.CommitRequest{Keyspace: m.Keyspace, Writes: []*apipb.Write{{Key: m.Key, Ttl: m.Ttl}}, IdempotencyKey: m.IdempotencyKey}
+	request := &apipb.CommitRequest{
+		Keyspace: m.Keyspace, Writes: []*apipb.Write{{Key: m.Key, Ttl: m.Ttl}}, IdempotencyKey: m.IdempotencyKey,
+	}
 	return (&transaction{Service: h.Service, request: request, renews: true}).commit(ctx)
 }

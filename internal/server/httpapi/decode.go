@@ -59,7 +59,8 @@ func (d decoder) find(name string) (protoreflect.FieldDescriptor, bool, error) {
 	for i := range names {
 		names[i] = string(fields.Get(i).Name())
 	}
-	return nil, false, invalid("%.64q is not a field of %s, which has [%s]", name, d.message.Descriptor().Name(), strings.Join(names, ", "))
+	return nil, false, invalid("%.64q is not a field of %s, which has [%s]", name,
+		d.message.Descriptor().Name(), strings.Join(names, ", "))
 }
 
 // claim records that a field is about to be set.
@@ -122,7 +123,8 @@ func parse(f protoreflect.FieldDescriptor, encoded bool, text string) (value any
 		want = "true or false"
 	case protoreflect.Int64Kind:
 		value, err = strconv.ParseInt(text, 10, 64)
-		if err != nil && (f.Name() == "lease" || f.FullName() == "kvd.api.v1.LeaseRequest.id") { // kvcli prints hexadecimal IDs
+		// kvcli prints hexadecimal IDs.
+		if err != nil && (f.Name() == "lease" || f.FullName() == "kvd.api.v1.LeaseRequest.id") {
 			value, err = strconv.ParseInt(strings.TrimPrefix(text, "0x"), 16, 64)
 		}
 		want = "a 64-bit integer"
@@ -224,7 +226,8 @@ func (d decoder) decodeValue(in *jsonBody, f protoreflect.FieldDescriptor, encod
 			}
 		case json.Number:
 			// A larger number has probably been rounded by the client's JSON library.
-			if n, err := t.Int64(); err == nil && n > -1<<53 && n < 1<<53 && kind != protoreflect.BytesKind && kind != protoreflect.StringKind {
+			if n, err := t.Int64(); err == nil && n > -1<<53 && n < 1<<53 &&
+				kind != protoreflect.BytesKind && kind != protoreflect.StringKind {
 				return d.set(f, false, t.String())
 			}
 		}
@@ -244,8 +247,10 @@ func (d decoder) decodeValue(in *jsonBody, f protoreflect.FieldDescriptor, encod
 		if err != nil || t == json.Delim(']') {
 			return err
 		}
-		if in.elements++; in.elements > kv.CommitKeysMax {
-			return kv.LimitError("keys and ranges of one request", kv.CommitKeysMax, int64(in.elements), "read and write less in one transaction")
+		in.elements++
+		if in.elements > kv.CommitKeysMax {
+			return kv.LimitError("keys and ranges of one request", kv.CommitKeysMax,
+				int64(in.elements), "read and write less in one transaction")
 		}
 		if err := decodeNested(in, f, list.AppendMutable().Message(), t); err != nil {
 			return err
@@ -265,7 +270,8 @@ func hasLoneSurrogate(text []byte) bool {
 	for i := bytes.IndexByte(text, '\\'); i >= 0; i = bytes.IndexByte(text, '\\') {
 		text = text[i:]
 		if first := escaped(); utf16.IsSurrogate(first) {
-			if text = text[6:]; utf16.DecodeRune(first, escaped()) == utf8.RuneError {
+			text = text[6:]
+			if utf16.DecodeRune(first, escaped()) == utf8.RuneError {
 				return true
 			}
 		}

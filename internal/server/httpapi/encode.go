@@ -99,11 +99,13 @@ func (e encoder) text(s []byte) {
 		if r >= utf8.RuneSelf {
 			r, n = utf8.DecodeRune(s[i:])
 		}
-		if i += n; r >= ' ' && r != '"' && r != '\\' && (r < 0x7f || r > 0x9f) && r != '\u2028' && r != '\u2029' {
+		i += n
+		if r >= ' ' && r != '"' && r != '\\' && (r < 0x7f || r > 0x9f) && r != '\u2028' && r != '\u2029' {
 			continue
 		}
 		_, _ = e.Write(s[plain : i-n])
-		switch plain = i; r {
+		plain = i
+		switch r {
 		case '"', '\\':
 			e.raw(`\` + string(r))
 		case '\n':

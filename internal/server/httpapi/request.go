@@ -129,7 +129,9 @@ func (x *exchange) bodyLimit() (int, func(got int64) error) {
 	case x.route.call == apipb.Keys_Put_FullMethodName:
 		limit, what, remedy = kv.ValueBytesMax, "value bytes", "store the value in parts"
 	case x.server.port.Exempt[x.route.call] || x.server.methods[x.route.call].Stream != nil:
-		limit, what, remedy = api.LastingRequestBytesMax, "bytes of the request of a stream or a wait", "use shorter keys and names"
+		limit = api.LastingRequestBytesMax
+		what = "bytes of the request of a stream or a wait"
+		remedy = "use shorter keys and names"
 	}
 	return limit, func(got int64) error { return kv.LimitError(what, int64(limit), got, remedy) }
 }
@@ -139,7 +141,8 @@ func (x *exchange) readBody(ctx context.Context, charges *admission.Exchange) er
 	if x.r.ContentLength == 0 {
 		return nil
 	}
-	if h := x.r.Header; h.Get("Content-Range") != "" || h.Get("Content-Encoding") != "" && h.Get("Content-Encoding") != "identity" {
+	if h := x.r.Header; h.Get("Content-Range") != "" ||
+		h.Get("Content-Encoding") != "" && h.Get("Content-Encoding") != "identity" {
 		return invalid("Content-Encoding and Content-Range are not supported: send the whole body as it is")
 	}
 	limit, tooLarge := x.bodyLimit()
@@ -160,7 +163,8 @@ func (x *exchange) readBody(ctx context.Context, charges *admission.Exchange) er
 		if _, err := body.ReadFrom(io.LimitReader(x.r.Body, memory.LongBodyBytes+1)); err != nil {
 			return errBody(err)
 		}
-		if size = body.Len(); size > memory.LongBodyBytes {
+		size = body.Len()
+		if size > memory.LongBodyBytes {
 			size = int(min(int64(limit), budget.Max()/memory.BodyCopies))
 		}
 	}
@@ -173,11 +177,13 @@ func (x *exchange) readBody(ctx context.Context, charges *admission.Exchange) er
 	if _, err := body.ReadFrom(io.LimitReader(x.r.Body, int64(size+1-body.Len()))); err != nil {
 		return errBody(err)
 	}
-	switch x.body = body.Bytes(); {
+	x.body = body.Bytes()
+	switch {
 	case len(x.body) > limit:
 		return tooLarge(int64(len(x.body)))
 	case len(x.body) > size:
-		return kv.LimitError("bytes of a request that fits in the node's memory", int64(size), int64(len(x.body)), "send less in one request, or raise --memory-limit")
+		return kv.LimitError("bytes of a request that fits in the node's memory", int64(size),
+			int64(len(x.body)), "send less in one request, or raise --memory-limit")
 	}
 	x.bodyRead = true
 	charges.ShrinkRequest(len(x.body))
@@ -212,7 +218,8 @@ func (x *exchange) bind(message any) error {
 	}
 	for _, p := range x.parameters {
 		// Unlike ?all, which is true, ?all= is an unset variable.
-		if f, _, _ := d.find(p.name); f != nil && f.Kind() == protoreflect.BoolKind && hasEmptyValue(x.r.URL.RawQuery, p.name) {
+		if f, _, _ := d.find(p.name); f != nil && f.Kind() == protoreflect.BoolKind &&
+			hasEmptyValue(x.r.URL.RawQuery, p.name) {
 			return invalid("%s is empty: give true or false", p.name)
 		}
 		if err := d.setText(p.name, p.value); err != nil {
@@ -227,7 +234,8 @@ func (x *exchange) bind(message any) error {
 			return err
 		}
 	}
-	return cmp.Or(d.checkBlanks(x.route.call == apipb.Keys_DeleteRange_FullMethodName), x.bindConditions(m), x.checkHeaders(d))
+	return cmp.Or(d.checkBlanks(x.route.call == apipb.Keys_DeleteRange_FullMethodName),
+		x.bindConditions(m), x.checkHeaders(d))
 }
 
 // bindConditions converts If-Match and If-None-Match. Those of a read apply to its response.

@@ -121,7 +121,8 @@ func describe(err error) (*apipb.ErrorResponse, int) {
 		e.AppliedAt = &d.AppliedAt
 	}
 	if r := f.Retry; r != nil {
-		e.RetryToken, e.Claimed = r.RetryToken, r.Claimed
+		e.RetryToken = r.RetryToken
+		e.Claimed = r.Claimed
 	}
 	if d.CommitToken != "" {
 		e.CommitToken = &d.CommitToken
@@ -160,7 +161,8 @@ func refuse(conn net.Conn, why string) {
 	var body bytes.Buffer
 	_ = encode(&body, message) // a buffer never fails
 	a := http.Response{
-		StatusCode: status, ProtoMajor: 1, ProtoMinor: 1, Close: true, Header: http.Header{"Content-Type": {"application/json"}},
+		StatusCode: status, ProtoMajor: 1, ProtoMinor: 1, Close: true,
+		Header:        http.Header{"Content-Type": {"application/json"}},
 		ContentLength: int64(body.Len()), Body: io.NopCloser(&body),
 	}
 	protect(a.Header)

@@ -76,10 +76,14 @@ func (r *route) match(path string) (found []parameter, ok bool) {
 	for pattern, more := r.path, true; more; {
 		var want, got string
 		var pathHasMore bool
-		if want, pattern, more = strings.Cut(pattern, "/"); want == "{key}" {
+		want, pattern, more = strings.Cut(pattern, "/")
+		if want == "{key}" {
 			got = path
-		} else if got, path, pathHasMore = strings.Cut(path, "/"); pathHasMore != more {
-			return nil, false
+		} else {
+			got, path, pathHasMore = strings.Cut(path, "/")
+			if pathHasMore != more {
+				return nil, false
+			}
 		}
 		name, isParameter := strings.CutPrefix(want, "{")
 		if !isParameter {

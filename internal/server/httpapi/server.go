@@ -65,7 +65,8 @@ func New(service *api.Service, o Options) *Server {
 	port2.WindowBytes = mux.HTTP2WindowBytes
 	s := &Server{options: o, port: &port, port2: &port2, methods: service.Methods(), ready: service.Ready}
 	s.http = mux.NewHTTPServer(&http.Server{
-		Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytesMax, ErrorLog: o.Log,
+		Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout,
+		MaxHeaderBytes: headerBytesMax, ErrorLog: o.Log,
 	})
 	return s
 }
@@ -88,7 +89,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		_ = x.control.SetReadDeadline(transferDeadline(0))
 	}
 	ctx := callContext(r)
-	if r.URL.Path == "/readyz" && (r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions) {
+	if r.URL.Path == "/readyz" &&
+		(r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions) {
 		s.serveReadiness(ctx, w)
 		return
 	}
@@ -108,7 +110,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	var allowed []string
-	switch x.route, x.path, allowed = findRoute(r); {
+	x.route, x.path, allowed = findRoute(r)
+	switch {
 	case x.route != nil:
 		if err := x.run(ctx); err != nil {
 			x.discardBody()
@@ -117,7 +120,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	case allowed != nil:
 		x.discardBody()
 		w.Header().Set("Allow", strings.Join(allowed, ", "))
-		x.failWith(http.StatusMethodNotAllowed, kv.Errorf(kv.Invalid, "this path takes %s, not %.16s", strings.Join(allowed, " or "), methodOf(r)))
+		x.failWith(http.StatusMethodNotAllowed,
+			kv.Errorf(kv.Invalid, "this path takes %s, not %.16s", strings.Join(allowed, " or "), methodOf(r)))
 	default:
 		x.discardBody()
 		x.failWith(http.StatusNotFound, kv.Errorf(kv.Invalid,
@@ -167,7 +171,8 @@ func callContext(r *http.Request) context.Context {
 	if t, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok {
 		p.AuthInfo = credentials.TLSInfo{State: t.ConnectionState()}
 	}
-	return metadata.NewIncomingContext(peer.NewContext(r.Context(), p), metadata.MD{wire.TokenHeader: r.Header.Values(wire.TokenHeader)})
+	return metadata.NewIncomingContext(peer.NewContext(r.Context(), p),
+		metadata.MD{wire.TokenHeader: r.Header.Values(wire.TokenHeader)})
 }
 
 // admit decides whether a request is served at all. It returns the status of a refusal, or 0 for
@@ -180,7 +185,8 @@ func (s *Server) admit(ctx context.Context, r *http.Request) (status int, _ *kv.
 		return 0, guard.Refused(client.Denied(err))
 	}
 	// With TLS, a browser itself refuses a name that is not in the node's certificate.
-	if !certs.PeerOfCall(ctx).Encrypted && r.Header.Get(programHeader) == "" && !origin.KnownHost(r.Host, s.options.Names()) {
+	if !certs.PeerOfCall(ctx).Encrypted && r.Header.Get(programHeader) == "" &&
+		!origin.KnownHost(r.Host, s.options.Names()) {
 		return 0, guard.Refused(client.Denied(denial("the Host header is not a name of this node: use an IP address, localhost or the name in --advertise, or add the name to --http-hosts")))
 	}
 	node := s.options.Node

@@ -123,7 +123,8 @@ func (s *Server) respond(query []byte) ([]byte, Fault) {
 	response = append(response, query[headerBytes:end+5]...)
 	for _, data := range answers {
 		const nameOfQuestion, classInternet = 0xc000 | headerBytes, 1
-		response = appendWords(response, nameOfQuestion, kind, classInternet, 0, 0, uint16(len(data))) // with a TTL of 0
+		// With a TTL of 0.
+		response = appendWords(response, nameOfQuestion, kind, classInternet, 0, 0, uint16(len(data)))
 		response = append(response, data...)
 	}
 	return response, s.fault

@@ -33,14 +33,18 @@ func NewCA(tb testing.TB) *Pair { return NewCAUntil(tb, time.Time{}) }
 // NewCAUntil creates a CA that expires at the given time, or in a year if that is zero.
 func NewCAUntil(tb testing.TB, end time.Time) *Pair {
 	return create(tb, nil, &x509.Certificate{
-		Subject: pkix.Name{CommonName: "CA " + rand.Text()}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		Subject: pkix.Name{CommonName: "CA " + rand.Text()}, IsCA: true, BasicConstraintsValid: true,
+		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 		NotAfter: end,
 	})
 }
 
 // Issue creates a certificate for servers and clients, which is valid for the hosts.
 func (ca *Pair) Issue(name string, hosts ...string) *Pair {
-	t := &x509.Certificate{Subject: pkix.Name{CommonName: name}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
+	t := &x509.Certificate{
+		Subject:     pkix.Name{CommonName: name},
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+	}
 	for _, h := range hosts {
 		if ip := net.ParseIP(h); ip != nil {
 			t.IPAddresses = append(t.IPAddresses, ip)
@@ -54,7 +58,10 @@ func (ca *Pair) Issue(name string, hosts ...string) *Pair {
 // Revoke returns the path of a revocation list in DER that names the certificate.
 func (ca *Pair) Revoke(p *Pair) string {
 	der, err := x509.CreateRevocationList(rand.Reader, &x509.RevocationList{
-		Number: big.NewInt(1), RevokedCertificateEntries: []x509.RevocationListEntry{{SerialNumber: p.certificate.SerialNumber, RevocationTime: time.Now()}},
+		Number: big.NewInt(1),
+		RevokedCertificateEntries: []x509.RevocationListEntry{
+			{SerialNumber: p.certificate.SerialNumber, RevocationTime: time.Now()},
+		},
 	}, ca.certificate, ca.key)
 	check(ca.tb, err)
 	return write(ca.tb, der)
@@ -73,7 +80,8 @@ func create(tb testing.TB, issuer *Pair, t *x509.Certificate) *Pair {
 	if issuer == nil {
 		issuer = p
 	}
-	t.NotBefore, t.NotAfter = time.Now().Add(-time.Hour), cmp.Or(t.NotAfter, time.Now().AddDate(1, 0, 0))
+	t.NotBefore = time.Now().Add(-time.Hour)
+	t.NotAfter = cmp.Or(t.NotAfter, time.Now().AddDate(1, 0, 0))
 	der, err := x509.CreateCertificate(rand.Reader, t, issuer.certificate, key.Public(), issuer.key)
 	check(tb, err)
 	p.certificate, err = x509.ParseCertificate(der)

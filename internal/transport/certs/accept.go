@@ -84,20 +84,27 @@ func NewAcceptor(f *Folder) *Acceptor {
 // Accept performs the handshake on a connection from which the bytes first have already been read.
 // It negotiates the first of protocols that the client supports. It stops waiting for a slot at the
 // deadline or when ended is closed. The caller must close the connection.
-func (a *Acceptor) Accept(plain net.Conn, first []byte, protocols []string, deadline time.Time, ended <-chan struct{}) (*Conn, error) {
+func (a *Acceptor) Accept(
+	plain net.Conn, first []byte, protocols []string, deadline time.Time, ended <-chan struct{},
+) (*Conn, error) {
 	gate := &gatedConn{Conn: plain, deadline: deadline, ended: ended}
 	defer gate.release()
 	c, id := newConn(plain), a.folder.current.Load()
-	c.socket.Conn, c.socket.unread = gate, first
-	c.tls = tls.Server(&c.socket, &tls.Config{SessionTicketsDisabled: true, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		c.http1 = slices.Contains(hello.SupportedProtos, ProtocolHTTP1)
-		if gate.slots = &a.clients; slices.Contains(hello.SupportedProtos, NodeName) {
-			gate.slots = &a.nodes
-		} else if slices.Contains(protocols, ProtocolKVD) {
-			a.awaitTurn(ended)
-		}
-		return id.serverConfig(protocols), gate.acquire(false)
-	}})
+	c.socket.Conn = gate
+	c.socket.unread = first
+	c.tls = tls.Server(&c.socket,
+		&tls.Config{SessionTicketsDisabled: true, GetConfigForClient: func(
+			hello *tls.ClientHelloInfo,
+		) (*tls.Config, error) {
+			c.http1 = slices.Contains(hello.SupportedProtos, ProtocolHTTP1)
+			gate.slots = &a.clients
+			if slices.Contains(hello.SupportedProtos, NodeName) {
+				gate.slots = &a.nodes
+			} else if slices.Contains(protocols, ProtocolKVD) {
+				a.awaitTurn(ended)
+			}
+			return id.serverConfig(protocols), gate.acquire(false)
+		}})
 	if err := c.tls.Handshake(); err != nil {
 		return nil, err
 	}

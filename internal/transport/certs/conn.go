@@ -55,7 +55,8 @@ func (c *Conn) OfferedHTTP1() bool { return c.http1 }
 func (c *Conn) Read(b []byte) (int, error) {
 	n, err := c.tls.Read(b)
 	if explain := c.firstError; explain != nil {
-		if c.firstError = nil; err != nil {
+		c.firstError = nil
+		if err != nil {
 			return n, explain(err)
 		}
 	}
@@ -135,15 +136,19 @@ func (s *socket) Read(b []byte) (n int, err error) {
 			return n, err
 		}
 		s.in = buffers.Get().(*buffer)
-		if n, err = s.Conn.Read(s.in[:]); n > 0 {
+		n, err = s.Conn.Read(s.in[:])
+		if n > 0 {
 			err = nil // the next read returns the error again
 		}
-		s.unread, s.streaming = s.in[:n], n == len(s.in)
+		s.unread = s.in[:n]
+		s.streaming = n == len(s.in)
 	}
 	n = copy(b, s.unread)
-	if s.unread = s.unread[n:]; len(s.unread) == 0 && s.in != nil {
+	s.unread = s.unread[n:]
+	if len(s.unread) == 0 && s.in != nil {
 		buffers.Put(s.in)
-		s.in, s.unread = nil, nil
+		s.in = nil
+		s.unread = nil
 	}
 	return n, err
 }

@@ -123,9 +123,11 @@ func (d *Dialer) fallsBack(address string, err error) bool {
 // handshake performs the client side of the handshake, and closes the connection on failure.
 func (d *Dialer) handshake(ctx context.Context, plain net.Conn, address string, protocols []string) (*Conn, error) {
 	config := d.config()
-	config.NextProtos, config.DynamicRecordSizingDisabled = slices.Concat(protocols, config.NextProtos), true
+	config.NextProtos = slices.Concat(protocols, config.NextProtos)
+	config.DynamicRecordSizingDisabled = true
 	if d.node {
-		config.NextProtos = append(config.NextProtos, NodeName) // makes the server queue this handshake with those of nodes
+		// Makes the server queue this handshake with those of nodes.
+		config.NextProtos = append(config.NextProtos, NodeName)
 	}
 	if config.ServerName == "" {
 		config.ServerName, _, _ = net.SplitHostPort(address) // valid, because dialing it succeeded

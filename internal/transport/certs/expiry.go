@@ -48,6 +48,7 @@ func (id *identity) findOtherExpiry() {
 // renewedIn reports whether a later certificate with the same name and key takes the place of c.
 func renewedIn(all []*x509.Certificate, c *x509.Certificate) bool {
 	return slices.ContainsFunc(all, func(o *x509.Certificate) bool {
-		return o.NotAfter.After(c.NotAfter) && bytes.Equal(o.RawSubject, c.RawSubject) && bytes.Equal(o.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
+		return o.NotAfter.After(c.NotAfter) && bytes.Equal(o.RawSubject, c.RawSubject) &&
+			bytes.Equal(o.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
 	})
 }

@@ -117,7 +117,8 @@ func (f *Files) parse(in files) (_ *identity, err error) {
 			return nil, err
 		}
 		id.roots = poolOf(id.cas)
-		id.caExpires = slices.MaxFunc(id.cas, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
+		id.caExpires = slices.MaxFunc(id.cas,
+			func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
 	}
 	if f.CRL != "" {
 		if id.foreign.revoked, err = parseRevocations([]byte(in.crl)); err != nil {
@@ -169,9 +170,11 @@ func (f *foreignIdentity) config() *tls.Config {
 
 func (id *identity) foreignServerConfig(protocols []string) *tls.Config {
 	c := id.foreign.config()
-	c.Certificates, c.NextProtos = []tls.Certificate{id.own}, protocols
+	c.Certificates = []tls.Certificate{id.own}
+	c.NextProtos = protocols
 	if id.roots != nil {
-		c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, id.roots
+		c.ClientAuth = tls.RequireAndVerifyClientCert
+		c.ClientCAs = id.roots
 	}
 	return c
 }
@@ -179,8 +182,11 @@ func (id *identity) foreignServerConfig(protocols []string) *tls.Config {
 // foreignClientConfig leaves ServerName empty, so the Dialer verifies the host that it dials.
 func (id *identity) foreignClientConfig() *tls.Config {
 	c := id.foreign.config()
-	c.RootCAs, c.InsecureSkipVerify = id.roots, id.foreign.SelfSigned
-	c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &id.foreign.dial, nil }
+	c.RootCAs = id.roots
+	c.InsecureSkipVerify = id.foreign.SelfSigned
+	c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		return &id.foreign.dial, nil
+	}
 	return c
 }
 
@@ -194,8 +200,10 @@ func (f *foreignIdentity) verify(s tls.ConnectionState) error {
 	case slices.ContainsFunc(slices.Concat(s.VerifiedChains...), f.isRevoked):
 		return rejected(s, "the certificate of %q, or its issuer, is revoked in %s", leaf.Subject.CommonName, f.CRL)
 	case f.AllowedNames != nil && !slices.Contains(f.AllowedNames, leaf.Subject.CommonName):
-		return rejected(s, "the common name %q is not among the allowed names %q", leaf.Subject.CommonName, f.AllowedNames)
-	case f.AllowedHosts != nil && !slices.ContainsFunc(f.AllowedHosts, func(h string) bool { return leaf.VerifyHostname(h) == nil }):
+		return rejected(s, "the common name %q is not among the allowed names %q",
+			leaf.Subject.CommonName, f.AllowedNames)
+	case f.AllowedHosts != nil &&
+		!slices.ContainsFunc(f.AllowedHosts, func(h string) bool { return leaf.VerifyHostname(h) == nil }):
 		return rejected(s, "the certificate of %q is valid for none of the allowed hosts %q", leaf.Subject.CommonName, f.AllowedHosts)
 	}
 	return nil
@@ -205,12 +213,16 @@ func (f *foreignIdentity) verify(s tls.ConnectionState) error {
 // file, so its signature is not checked.
 func (f *foreignIdentity) isRevoked(c *x509.Certificate) bool {
 	return slices.ContainsFunc(f.revoked, func(l *x509.RevocationList) bool {
-		return slices.ContainsFunc(l.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(c.SerialNumber) == 0 })
+		return slices.ContainsFunc(l.RevokedCertificateEntries, func(e x509.RevocationListEntry) bool {
+			return e.SerialNumber.Cmp(c.SerialNumber) == 0
+		})
 	})
 }
 
 func rejected(s tls.ConnectionState, format string, args ...any) error {
-	return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: fmt.Errorf(format, args...)}
+	return &tls.CertificateVerificationError{
+		UnverifiedCertificates: s.PeerCertificates, Err: fmt.Errorf(format, args...),
+	}
 }
 
 // vouch returns the state that an accepted connection reports. Its verified chain is a stand-in

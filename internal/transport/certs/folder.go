@@ -68,7 +68,9 @@ func open(dir string, node bool) (*Folder, error) {
 	}
 	f := &Folder{dir: abs, node: node}
 	if !node && !exists(abs, CAFile) && exists(abs, PeerCAFile) {
-		f.foreign = &Files{CA: filepath.Join(abs, PeerCAFile), Cert: filepath.Join(abs, CertFile), Key: filepath.Join(abs, KeyFile)}
+		f.foreign = &Files{
+			CA: filepath.Join(abs, PeerCAFile), Cert: filepath.Join(abs, CertFile), Key: filepath.Join(abs, KeyFile),
+		}
 	}
 	if _, err := f.Reload(); err != nil {
 		return nil, err
@@ -182,7 +184,8 @@ func (in files) parse(node bool) (_ *identity, err error) {
 			return nil, err
 		}
 	}
-	id.roots, id.clientCAs = poolOf(id.cas), poolOf(slices.Concat(id.cas, extraCAs))
+	id.roots = poolOf(id.cas)
+	id.clientCAs = poolOf(slices.Concat(id.cas, extraCAs))
 	if !node && in.cert == "" && in.key == "" {
 		return id, nil
 	}
@@ -209,7 +212,9 @@ func (id *identity) checkNode(chain []*x509.Certificate) error {
 		return kv.Errorf(kv.Invalid, "%s is a client certificate for %q, but a node certificate must have the DNS name %s: create one with kvd cert node", CertFile, chain[0].Subject.CommonName, NodeName)
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		paths, err := chain[0].Verify(x509.VerifyOptions{Roots: id.roots, Intermediates: poolOf(chain[1:]), KeyUsages: []x509.ExtKeyUsage{usage}})
+		paths, err := chain[0].Verify(x509.VerifyOptions{
+			Roots: id.roots, Intermediates: poolOf(chain[1:]), KeyUsages: []x509.ExtKeyUsage{usage},
+		})
 		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 			if time.Now().Before(invalid.Cert.NotBefore) {
 				return tooEarly("the CA of "+CertFile, invalid.Cert)
@@ -233,7 +238,8 @@ func (id *identity) checkNode(chain []*x509.Certificate) error {
 // tooEarly returns a transient error, because a machine may boot before its clock is set. A service
 // manager then starts the node again.
 func tooEarly(name string, c *x509.Certificate) error {
-	return kv.Errorf(kv.Unavailable, "%s is not valid before %s: check this machine's clock", name, c.NotBefore.Format(time.RFC3339))
+	return kv.Errorf(kv.Unavailable, "%s is not valid before %s: check this machine's clock",
+		name, c.NotBefore.Format(time.RFC3339))
 }
 
 func checkDates(name string, c *x509.Certificate) error {
@@ -245,7 +251,8 @@ func checkDates(name string, c *x509.Certificate) error {
 	case now.After(c.NotAfter):
 		return kv.Errorf(kv.Denied, "%s expired at %s: %s", name, c.NotAfter.Format(time.RFC3339), remedy)
 	case now.Before(c.NotBefore):
-		return kv.Errorf(kv.Denied, "%s is not valid before %s: check this machine's clock", name, c.NotBefore.Format(time.RFC3339))
+		return kv.Errorf(kv.Denied, "%s is not valid before %s: check this machine's clock",
+			name, c.NotBefore.Format(time.RFC3339))
 	}
 	return nil
 }

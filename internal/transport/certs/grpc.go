@@ -33,7 +33,9 @@ func (s serverCredentials) ServerHandshake(c net.Conn) (net.Conn, credentials.Au
 func (s serverCredentials) Clone() credentials.TransportCredentials { return s }
 
 func authInfo(s tls.ConnectionState) credentials.AuthInfo {
-	return credentials.TLSInfo{State: s, CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
+	return credentials.TLSInfo{
+		State: s, CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
+	}
 }
 
 // Credentials returns gRPC client credentials for address. gRPC keeps only the text of an error, so
@@ -55,7 +57,9 @@ type clientCredentials struct {
 
 // ClientHandshake performs the TLS handshake for gRPC. If the peer does not speak TLS and the
 // Dialer allows it, it falls back to a plain connection.
-func (c *clientCredentials) ClientHandshake(ctx context.Context, authority string, plain net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (c *clientCredentials) ClientHandshake(
+	ctx context.Context, authority string, plain net.Conn,
+) (net.Conn, credentials.AuthInfo, error) {
 	if c.dialer.uses(PlainOnly, c.address) {
 		_ = c.explain(nil) // clears an earlier Mismatch
 		return c.TransportCredentials.ClientHandshake(ctx, authority, plain)
@@ -72,7 +76,8 @@ func (c *clientCredentials) ClientHandshake(ctx context.Context, authority strin
 }
 
 func (c *clientCredentials) explain(err error) error {
-	if err = explain(c.address, err); c.note != nil {
+	err = explain(c.address, err)
+	if c.note != nil {
 		m, _ := errors.AsType[*Mismatch](err)
 		c.note(m)
 	}

@@ -66,7 +66,9 @@ func MakeCA(r Request) (*x509.Certificate, error) {
 	}
 	var others [][]byte
 	if old != nil {
-		template.RawSubject, template.SubjectKeyId, others = old.Leaf.RawSubject, old.Leaf.SubjectKeyId, old.Certificate[1:]
+		template.RawSubject = old.Leaf.RawSubject
+		template.SubjectKeyId = old.Leaf.SubjectKeyId
+		others = old.Certificate[1:]
 	}
 	c, err := sign(template, template, key, key)
 	if err != nil {
@@ -108,7 +110,10 @@ func (a *Authority) MakeNode(r Request, names ...string) (*x509.Certificate, err
 	case old != nil && len(names) == 0:
 		names = HostNames(old.Leaf)
 	}
-	t := &x509.Certificate{Subject: pkix.Name{CommonName: NodeName}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
+	t := &x509.Certificate{
+		Subject:     pkix.Name{CommonName: NodeName},
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+	}
 	for _, name := range slices.Concat([]string{NodeName}, names, []string{"localhost", "127.0.0.1", "::1"}) {
 		switch ip, lower := net.ParseIP(name), strings.ToLower(name); {
 		case slices.Contains(HostNames(t), lower):
@@ -144,7 +149,8 @@ func (a *Authority) MakeClient(r Request, user string) (*x509.Certificate, error
 		if isNode(old.Leaf) {
 			return nil, kv.Errorf(kv.Invalid, "%s contains a node certificate: renew it with kvd cert node", r.Dir)
 		}
-		if user = cmp.Or(user, was); user != was {
+		user = cmp.Or(user, was)
+		if user != was {
 			return nil, kv.Errorf(kv.Invalid, "%s belongs to the user %q: use a separate directory for %q", r.Dir, was, user)
 		}
 	}
@@ -154,15 +160,20 @@ func (a *Authority) MakeClient(r Request, user string) (*x509.Certificate, error
 	if err := kv.CheckUserName(user); err != nil {
 		return nil, err
 	}
-	return a.issue(r, &x509.Certificate{Subject: pkix.Name{CommonName: user}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, key)
+	return a.issue(r,
+		&x509.Certificate{
+			Subject: pkix.Name{CommonName: user}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		}, key)
 }
 
 func (a *Authority) issue(r Request, t *x509.Certificate, key crypto.Signer) (*x509.Certificate, error) {
 	if _, err := os.Lstat(filepath.Join(r.Dir, CAKeyFile)); err == nil {
 		return nil, kv.Errorf(kv.Invalid, "%s contains a CA key, which must not be distributed with a certificate: use a different --out", r.Dir)
 	}
-	t.KeyUsage, t.BasicConstraintsValid = x509.KeyUsageDigitalSignature, true
-	t.NotBefore, t.NotAfter = time.Now().Add(-backdate), time.Now().Add(cmp.Or(r.Lifetime, LifetimeDefault))
+	t.KeyUsage = x509.KeyUsageDigitalSignature
+	t.BasicConstraintsValid = true
+	t.NotBefore = time.Now().Add(-backdate)
+	t.NotAfter = time.Now().Add(cmp.Or(r.Lifetime, LifetimeDefault))
 	if t.NotAfter.After(a.pair.Leaf.NotAfter) {
 		t.NotAfter = a.pair.Leaf.NotAfter
 	}
@@ -196,7 +207,9 @@ func (a *Authority) addTrust(r Request) error {
 	return r.replace(CAFile, trusted)
 }
 
-func sign(template, parent *x509.Certificate, key crypto.Signer, parentKey crypto.PrivateKey) (*x509.Certificate, error) {
+func sign(
+	template, parent *x509.Certificate, key crypto.Signer, parentKey crypto.PrivateKey,
+) (*x509.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, key.Public(), parentKey)
 	if err != nil {
 		return nil, kv.Errorf(kv.Invalid, "cannot create the certificate: %v", err)

@@ -36,7 +36,10 @@ func PeerOf(s *tls.ConnectionState) Peer {
 		return Peer{Encrypted: true}
 	}
 	leaf := s.VerifiedChains[0][0]
-	return Peer{Encrypted: true, Node: isNode(leaf), Name: leaf.Subject.CommonName, Unverified: slices.Contains(leaf.DNSNames, unverifiedName)}
+	return Peer{
+		Encrypted: true, Node: isNode(leaf), Name: leaf.Subject.CommonName,
+		Unverified: slices.Contains(leaf.DNSNames, unverifiedName),
+	}
 }
 
 // PeerOfConn returns the peer of a connection. A wrapper around a *tls.Conn must forward

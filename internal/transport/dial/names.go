@@ -38,7 +38,9 @@ func newNames(resolver func() *net.Resolver) *names {
 			}
 			return ips, err
 		}),
-		reverse: newTable(func(ctx context.Context, ip string) ([]string, error) { return resolver().LookupAddr(ctx, ip) }),
+		reverse: newTable(func(ctx context.Context, ip string) ([]string, error) {
+			return resolver().LookupAddr(ctx, ip)
+		}),
 	}
 }
 

@@ -83,7 +83,10 @@ func (t *table[T]) resolve(ctx context.Context, key string) ([]T, *lookup[T], er
 }
 
 func unanswered(key string, cause error) error {
-	return &net.DNSError{Name: key, Err: "the name server has not responded", UnwrapErr: cause, IsTimeout: errors.Is(cause, context.DeadlineExceeded)}
+	return &net.DNSError{
+		Name: key, Err: "the name server has not responded", UnwrapErr: cause,
+		IsTimeout: errors.Is(cause, context.DeadlineExceeded),
+	}
 }
 
 // peek returns a copy of a key's entry, which is zero if there is none.
@@ -125,11 +128,14 @@ func (t *table[T]) run(key string, e *entry[T], l *lookup[T]) {
 	} else if err == nil {
 		err = &net.DNSError{Name: key, Err: "no such host", IsNotFound: true}
 	}
-	l.values, l.err, l.ended = values, err, time.Now()
+	l.values = values
+	l.err = err
+	l.ended = time.Now()
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e.pending, e.last = nil, l
+	e.pending = nil
+	e.last = l
 	if err == nil {
 		e.record = record[T]{Values: values}
 	} else if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
@@ -183,7 +189,8 @@ func (t *table[T]) restore(records map[string]record[T]) {
 	defer t.mu.Unlock()
 	for key, r := range records {
 		if e := t.entry(key); len(e.Values) == 0 {
-			e.Values, e.Missing = r.Values, e.Missing || r.Missing
+			e.Values = r.Values
+			e.Missing = e.Missing || r.Missing
 			t.start(key, e)
 		}
 	}

@@ -21,7 +21,9 @@ type Connect = func(ctx context.Context, address string) (net.Conn, error)
 // to retry with longer timeouts. The call must open its connections with the returned Connect. The
 // context is canceled after timeout plus the round trips of a call, which are measured by the first
 // byte from the peer, and so include any proxy. A peer that stays silent gets only timeout.
-func WithAdaptiveTimeout(ctx context.Context, timeout time.Duration, connect Connect) (context.Context, Connect, context.CancelFunc) {
+func WithAdaptiveTimeout(
+	ctx context.Context, timeout time.Duration, connect Connect,
+) (context.Context, Connect, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	began, timer := time.Now(), time.AfterFunc(timeout, cancel)
 	heard := sync.OnceFunc(func() {

@@ -46,7 +46,8 @@ func (d Dialer) NewClient(address string, options ...grpc.DialOption) (_ *grpc.C
 	connect := func(ctx context.Context, address string) (net.Conn, error) { return dial.TCP(ctx, address, 0) }
 	options = append([]grpc.DialOption{grpc.WithContextDialer(connect)}, options...)
 	v.client, err = grpc.NewClient("passthrough:///"+address,
-		append(options, grpc.WithNoProxy(), grpc.WithTransportCredentials(tracked{d.Transport}), grpc.WithPerRPCCredentials(v))...)
+		append(options, grpc.WithNoProxy(), grpc.WithTransportCredentials(tracked{d.Transport}),
+			grpc.WithPerRPCCredentials(v))...)
 	return v.client, err
 }
 
@@ -86,10 +87,13 @@ type tracked struct {
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
-func (t tracked) ClientHandshake(ctx context.Context, authority string, plain net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (t tracked) ClientHandshake(
+	ctx context.Context, authority string, plain net.Conn,
+) (net.Conn, credentials.AuthInfo, error) {
 	socket, info, err := t.TransportCredentials.ClientHandshake(ctx, authority, plain)
 	c := &connection{AuthInfo: info, socket: socket}
-	if c.SecurityLevel = credentials.NoSecurity; credentials.CheckSecurityLevel(info, credentials.PrivacyAndIntegrity) == nil {
+	c.SecurityLevel = credentials.NoSecurity
+	if credentials.CheckSecurityLevel(info, credentials.PrivacyAndIntegrity) == nil {
 		c.SecurityLevel = credentials.PrivacyAndIntegrity
 	}
 	return socket, c, err
@@ -143,7 +147,8 @@ func (v *verifier) verify(ctx context.Context, c *connection) error {
 	if c.cluster.Load() == 0 {
 		id, err := probe{on: c}.run(ctx, v.client, v.Token != nil)
 		if e := wire.FromStatus(err); e != nil && e.Kind != kv.Denied && status.Code(err) != codes.Unimplemented {
-			return wire.Status(kv.Errorf(kv.Unavailable, "%s: %s", v.address, e.Message)) // the call itself was not sent
+			// The call itself was not sent.
+			return wire.Status(kv.Errorf(kv.Unavailable, "%s: %s", v.address, e.Message))
 		} else if e != nil {
 			return err
 		}
@@ -169,7 +174,8 @@ type probeKey struct{}
 func (p probe) run(ctx context.Context, client *grpc.ClientConn, hasToken bool) (uint64, error) {
 	q := &kvpb.TopologyRequest{Local: true, Keyspace: "default"} // the map of all keyspaces can be large
 	for {
-		t, err := kvpb.NewAdminClient(client).Topology(context.WithValue(ctx, probeKey{}, p), q, grpc.MaxCallRecvMsgSize(wire.MessageBytesMax))
+		t, err := kvpb.NewAdminClient(client).Topology(context.WithValue(ctx, probeKey{}, p),
+			q, grpc.MaxCallRecvMsgSize(wire.MessageBytesMax))
 		e := wire.FromStatus(err)
 		switch id := max(t.GetClusterId(), OfRefusal(e)); {
 		case id != 0:
@@ -180,10 +186,12 @@ func (p probe) run(ctx context.Context, client *grpc.ClientConn, hasToken bool) 
 			p.token = true
 		case e.Kind != kv.Denied && wire.Answered(err) && q.Keyspace != "":
 			// The keyspace may have been dropped. Or the node has no map, and must be free to forward the call.
-			q.Keyspace, ctx = "", metadata.NewOutgoingContext(ctx, nil)
+			q.Keyspace = ""
+			ctx = metadata.NewOutgoingContext(ctx, nil)
 		case e.Kind == kv.NotLeader:
 			// Before version 9, a node outside the core has no map, and so no address to forward to.
-			reply, _ := peerpb.NewPeerClient(client).Hello(context.WithValue(ctx, probeKey{}, p), &peerpb.HelloRequest{})
+			reply, _ := peerpb.NewPeerClient(client).Hello(context.WithValue(ctx, probeKey{}, p),
+				&peerpb.HelloRequest{})
 			if id := reply.GetFrom().GetClusterId(); id != 0 {
 				return id, nil
 			}

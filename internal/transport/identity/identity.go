@@ -82,7 +82,11 @@ func Admit(n Node, stated []string) *kv.Error {
 		case n.ClusterID() == 0:
 			return ErrNoCluster
 		case id != n.ClusterID():
-			return &kv.Error{Kind: kv.Unavailable, What: Mark, Message: fmt.Sprintf(refusalPrefix+" but the request is for cluster %s: check the address", n.ClusterID(), text)}
+			return &kv.Error{
+				Kind: kv.Unavailable, What: Mark,
+				Message: fmt.Sprintf(refusalPrefix+" but the request is for cluster %s: check the address",
+					n.ClusterID(), text),
+			}
 		}
 	}
 	return nil

@@ -53,7 +53,8 @@ func preferHTTP2(alpn []string) []string {
 // isMixed reports whether a connection that starts with first may carry both gRPC and HTTP.
 func (c *conn) isMixed(first []byte) bool {
 	t, ok := c.Conn.(*certs.Conn)
-	return ok && t.OfferedHTTP1() && string(first) == http2.ClientPreface[:MagicBytes] && c.listener.protocols[HTTP].HTTP2
+	return ok && t.OfferedHTTP1() && string(first) == http2.ClientPreface[:MagicBytes] &&
+		c.listener.protocols[HTTP].HTTP2
 }
 
 // mixedProtocol returns the kind and the protocol of a mixed connection. It may be a health probe,

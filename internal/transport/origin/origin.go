@@ -23,7 +23,10 @@ const Any = "*"
 // for those methods. A handler that returns data for a plaintext GET needs AdmitHost too.
 func Check(r *http.Request, allowed []string) *kv.Error {
 	for _, o := range r.Header.Values("Origin") {
-		if !slices.ContainsFunc(allowed, func(a string) bool { return a == Any || strings.EqualFold(strings.TrimSuffix(a, "/"), o) }) {
+		if !slices.ContainsFunc(allowed, func(a string) bool {
+			return a == Any ||
+				strings.EqualFold(strings.TrimSuffix(a, "/"), o)
+		}) {
 			return kv.Errorf(kv.Denied, "requests from web pages of the origin %.128q are refused: an operator can add it to the node's allowed origins", o)
 		}
 	}
@@ -45,7 +48,8 @@ func Share(w http.ResponseWriter, r *http.Request) {
 // Validate returns an error unless entry is Any or an origin, such as https://example.com:8443.
 func Validate(entry string) *kv.Error {
 	u, err := url.Parse(entry)
-	if entry == Any || err == nil && u.Host != "" && strings.EqualFold(u.Scheme+"://"+u.Host, strings.TrimSuffix(entry, "/")) {
+	if entry == Any ||
+		err == nil && u.Host != "" && strings.EqualFold(u.Scheme+"://"+u.Host, strings.TrimSuffix(entry, "/")) {
 		return nil
 	}
 	return kv.Errorf(kv.Invalid, "%q is not a web origin: write SCHEME://HOST[:PORT], or * for all origins", entry)

@@ -84,13 +84,15 @@ func (d Dialer) Open(ctx context.Context, through string, q Request) (net.Conn, 
 	}
 	socket := conn
 	if t, ok := conn.(*certs.Conn); ok {
-		if socket = t.Conn; t.ConnectionState().NegotiatedProtocol != identity.Protocol {
+		socket = t.Conn
+		if t.ConnectionState().NegotiatedProtocol != identity.Protocol {
 			_ = conn.Close()
 			return nil, ErrUnsupported
 		}
 	}
 	keep := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	if err = d.ask(conn, through, q); !keep() {
+	err = d.ask(conn, through, q)
+	if !keep() {
 		err = ctx.Err()
 	}
 	if err != nil {
@@ -175,7 +177,8 @@ func ReadRequest(from io.Reader) (q Request, user, token string, _ error) {
 	if len(b) < 2 || len(b) > 1+kv.AddressBytesMax || b[0] >= flagsEnd {
 		return q, "", "", kv.Errorf(kv.Invalid, "the request for a tunnel is malformed: send known flags, and an address of 1 to %d bytes", kv.AddressBytesMax)
 	}
-	return Request{Target: string(b[1:]), Forwarded: b[0]&flagForwarded != 0, Plain: b[0]&flagPlain != 0}, user, token, nil
+	return Request{Target: string(b[1:]), Forwarded: b[0]&flagForwarded != 0, Plain: b[0]&flagPlain != 0},
+		user, token, nil
 }
 
 // Reply ends the handshake. If refusal is nil, the tunnel is open.
