@@ -149,9 +149,12 @@ func (ar *adminRequests) stampIfReused(c *createKeyspace) (command, *kv.Error) {
 	if !reused && !unknown || c.Scheme == kv.SchemeRevisioned && ar.state.version < kv.VersionSafeDefaults {
 		return c, nil
 	}
+	// The timestamp's milliseconds become the first revision (rule R40). They stand still while they are
+	// ahead of the clock, as after an election, so two keyspaces could get the same ones.
+	early := c.Scheme == kv.SchemeRevisioned && ar.oracle.lead() > 0
 	// With a slow disk, the clock can stay ahead of the limit for timestamps.
 	at, ok := ar.oracle.allocate(1, min(ar.oracle.now(), ar.oracle.limit-2))
-	if !ok {
+	if !ok || early {
 		return nil, kv.Errorf(kv.Unavailable,
 			"the core's leader cannot allocate a timestamp for keyspace %q yet; try again", c.Name)
 	}
