@@ -26,8 +26,8 @@ type coreReplica struct {
 	// the start of its oracle. Followers send them as soon as they learn of the election, and would
 	// retry only after timestampTimeoutMin.
 	earlyRequests []earlyRequest
-	// earlyReports holds the reports from the same period. The next complete ones follow only after
-	// completeInterval, and the core cannot plan without them.
+	// earlyReports holds the reports and findings from the same period. The next complete ones follow
+	// only after completeInterval. Without them, the core cannot plan, and its status is too good.
 	earlyReports []earlyReport
 	pacer        oraclePacer
 	confirmed    confirmedRequest
@@ -42,9 +42,8 @@ type confirmedRequest struct {
 }
 
 type earlyReport struct {
-	from   kv.NodeID
-	term   kv.Term
-	report *core.Report
+	term    kv.Term
+	deliver func()
 }
 
 type earlyRequest struct {
@@ -63,7 +62,7 @@ func (c *coreReplica) Lead(term kv.Term, _ *kv.Descriptor, _, _ kv.Timestamp) {
 	}
 	for _, e := range c.earlyReports {
 		if e.term == term {
-			c.machine.Report(e.from, e.report)
+			e.deliver()
 		}
 	}
 	c.earlyReports = nil
@@ -223,14 +222,28 @@ func (c *coreReplica) notifySilentNodes() {
 
 func (c *coreReplica) reported(from kv.NodeID, rep *core.Report) {
 	if r := c.loop.replicas[kv.SystemPartition]; r == nil || !r.leading {
-		if r != nil && r.group.Leads() && len(c.earlyReports) < core.NodesMax {
-			c.earlyReports = append(c.earlyReports, earlyReport{from, r.group.Term(), rep})
-		}
+		c.holdIfElected(func() { c.machine.Report(from, rep) })
 		c.locator.redirect(from)
 		return
 	}
 	c.machine.Report(from, rep)
 	c.sendRegistry(from, rep)
+}
+
+func (c *coreReplica) handleFindings(from kv.NodeID, f *core.Findings) {
+	if r := c.loop.replicas[kv.SystemPartition]; r == nil || !r.leading {
+		c.holdIfElected(func() { c.machine.Findings(from, f) })
+		return
+	}
+	c.machine.Findings(from, f)
+}
+
+// holdIfElected calls deliver when this replica starts to serve, if it has already won its election.
+func (c *coreReplica) holdIfElected(deliver func()) {
+	const heldMax = 2 * core.NodesMax // a report and the findings of each node
+	if r := c.loop.replicas[kv.SystemPartition]; r != nil && r.group.Leads() && len(c.earlyReports) < heldMax {
+		c.earlyReports = append(c.earlyReports, earlyReport{r.group.Term(), deliver})
+	}
 }
 
 // sendRegistry sends the node registry to a node whose report shows that it has no healthy replica

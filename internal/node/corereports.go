@@ -130,9 +130,10 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 	p.unreported = nil
 	p.addRoundTrips(rep)
 	p.at = p.loop.now
+	// The findings go first, because a new leader trusts its status once it has all complete reports.
+	p.findings.send(p.loop, to, complete)
 	p.loop.send(to, Message{Report: rep})
 	p.load.send(to)
-	p.findings.send(p.loop, to, complete)
 	p.reportUnresolved(to)
 	p.loop.sendAbility(to)
 }

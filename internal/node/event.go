@@ -140,7 +140,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.core.replica.machine.Checksum(from, m.Checksum)
 		n.maintenance.checks.receiveChecksum(from, m.Checksum)
 	case m.Findings != nil:
-		n.core.replica.machine.Findings(from, m.Findings)
+		n.core.replica.handleFindings(from, m.Findings)
 	case m.Transactions != nil:
 		n.core.replica.machine.TransactionReport(from, m.Transactions)
 	case m.LeaderMoved != nil:
