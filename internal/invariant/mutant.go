@@ -16,6 +16,10 @@ const (
 	OldChangeUnbinds     Mutant = "OldChangeUnbinds"     // a configuration from before the leader was a voter ends a binding
 	GrantUnconfirmed     Mutant = "GrantUnconfirmed"     // the oracle responds without a confirmation
 	PastUnconfirmed      Mutant = "PastUnconfirmed"      // a leader serves timestamps that are newer than its confirmation
+	LockedPastServed     Mutant = "LockedPastServed"     // a read of the past that has met a lock needs no confirmation
+	DrawAnyEpoch         Mutant = "DrawAnyEpoch"         // a timestamp request counts although its sender's binding ended
+	DrawOfMinority       Mutant = "DrawOfMinority"       // a timestamp request confirms an oracle with five voters
+	AdminUnconfirmed     Mutant = "AdminUnconfirmed"     // the core serves admin requests without a confirmation
 )
 
 // Mutants of liveness and leases.
@@ -292,6 +296,12 @@ const (
 	RelayKept        Mutant = "RelayKept"        // a route keeps a relay whose tunnel cannot be opened
 	QueriesToAll     Mutant = "QueriesToAll"     // each round of queries goes to all nodes
 	QueriesStayEager Mutant = "QueriesStayEager" // a node that stays silent is asked for at every tick
+)
+
+// Mutants of the status of relays (L133).
+const (
+	RelayUncounted       Mutant = "RelayUncounted"       // the status claims to survive the loss of a sole relay
+	EarlyFindingsDropped Mutant = "EarlyFindingsDropped" // a new leader drops findings that arrive before it serves
 )
 
 // Mutants of the rules for other faults that last (L115 to L119, L122, Z14, Z15 and Z20).

@@ -248,6 +248,8 @@ const (
 	RingAcrossGap    Mutant = "RingAcrossGap"    // the in-memory change history is kept across a jump
 	TokensLeftBehind Mutant = "TokensLeftBehind" // a restore advances fencing tokens only if it restores their keyspace
 	GapsNotSaved     Mutant = "GapsNotSaved"     // a backup omits the gaps
+	FloorUnsent      Mutant = "FloorUnsent"      // a recreated keyspace reuses its predecessor's revisions
+	FloorAhead       Mutant = "FloorAhead"       // a keyspace is recreated while timestamps are ahead of the clock
 	OwnerUnchecked   Mutant = "OwnerUnchecked"   // a commit does not check that its lock is still held
 )
 

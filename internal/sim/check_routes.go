@@ -2,6 +2,8 @@ package sim
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/kvd-db/kvd/internal/transport/route"
 	"github.com/kvd-db/kvd/kv"
@@ -94,6 +96,33 @@ func (x *lasting) judgeLinks() bool {
 	}
 	x.linked = true
 	return true
+}
+
+// checkSoleRelay checks that the status names the only relay of a link, and does not claim to survive its
+// loss. A status without tolerances is from a new leader that has not heard from all nodes yet.
+func (w *World) checkSoleRelay(relay kv.NodeID) {
+	p, _ := w.leader(kv.SystemPartition)
+	if p == nil {
+		return
+	}
+	name := fmt.Sprint("node ", relay)
+	p.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}}, func(a answer) {
+		if a.err != nil || len(a.admin.Status.Tolerances()) == 0 {
+			return
+		}
+		w.hist.counts["statuses checked"]++
+		status := a.admin.Status
+		_, fatal := status.Survival()
+		named := slices.ContainsFunc(status.Advice, func(x string) bool {
+			return strings.HasPrefix(x, name+" is the only relay")
+		})
+		tolerant := slices.ContainsFunc(status.Tolerances(), func(t kv.Tolerance) bool { return t.Failures > 0 })
+		if !named || tolerant || !slices.Contains(fatal, name) {
+			w.violate("the only relay is needed", "",
+				"%s is the only relay, but node %d reports the fatal losses %q, the tolerances %+v and the advice %q",
+				name, p.m.id, fatal, status.Tolerances(), status.Advice)
+		}
+	})
 }
 
 // direct waits until every link between running nodes is open and direct.

@@ -53,6 +53,7 @@ var aimedTraps = map[string]aimed{
 	"iso": trapIso, "mark": trapMark, "slowacks": trapSlowAcks, "drift": trapDrift, "epoch": trapEpoch, "sticky": trapSticky, "regain": trapRegain, "pause": trapPause,
 	"loop": trapLoop, "grants": trapGrants, "oracle": trapOracle, "carry": trapCarry, "rejoin": trapRejoin, "lastwrite": trapLastWrite, "goesback": trapGoesBack, "shortened": trapShortened, "older": trapOlder, "forgetful": trapForgetful,
 	"suspend": trapSuspend, "suspend-oracle": trapSuspendOracle,
+	"suspend-core": trapSuspendCore, "suspend-pair": trapSuspendPair,
 	"ghost": trapGhost, "stale": trapStale, "deaf": trapDeaf, "lastwords": trapLastWords, "unreadable": trapUnreadable, "gather": trapGather,
 }
 

@@ -20,12 +20,16 @@ const (
 	snapshotSilenceMax = 30 * s
 )
 
+// detoursEvery is the interval of the host's health checks.
+const detoursEvery = s
+
 // links holds the connections of one process to all other nodes.
 type links struct {
-	p      *process
-	timing route.Timing
-	table  *route.Table
-	peers  []*peerLinks // by ID-1; nil for the node itself
+	p       *process
+	timing  route.Timing
+	table   *route.Table
+	peers   []*peerLinks    // by ID-1; nil for the node itself
+	detours []kv.PeerStatus // as the node was last told
 }
 
 // peerLinks holds the connections between a process and one other node.
@@ -54,6 +58,27 @@ func (p *process) startLinks() {
 		}
 	}
 	p.later(p.w.upTo(ns(t.timing.Tick())), t.tick)
+	p.later(detoursEvery, t.reportDetours)
+}
+
+// reportDetours tells the node which links are relayed or down, as the host's health checks do.
+func (t *links) reportDetours() {
+	t.p.later(detoursEvery, t.reportDetours)
+	var detours []kv.PeerStatus
+	for _, x := range t.peers {
+		switch {
+		case x == nil:
+		case !x.link.open:
+			detours = append(detours, kv.PeerStatus{Node: x.id})
+		case x.link.via != route.Direct:
+			detours = append(detours, kv.PeerStatus{Node: x.id, Reached: true, Via: x.link.via})
+		}
+	}
+	if !slices.Equal(detours, t.detours) {
+		t.detours = detours
+		l := t.p.loops[0]
+		l.post(fromTimer, func(kv.Instant) { l.node.Detours(detours) })
+	}
 }
 
 func (t *links) now() kv.Instant { return t.p.m.clock.now() }

@@ -10,6 +10,7 @@ import (
 	"github.com/kvd-db/kvd/internal/core"
 	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/internal/node"
+	"github.com/kvd-db/kvd/internal/sim/check"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -22,6 +23,8 @@ func comparisonMutants() []MutantCase {
 		{Mutant: invariant.CopiesVote, Scenarios: []string{"disputed"}, Seeds: 15},
 		{Mutant: invariant.VerdictVolatile, Scenarios: []string{"diverging"}, Seeds: 5},
 		{Mutant: invariant.VerdictByNode, Scenarios: []string{"diverging"}, Seeds: 5},
+		{Mutant: invariant.DisputedServes, Scenarios: []string{"disputed-data"}, Seeds: 2},
+		{Mutant: invariant.SuspensionVolatile, Scenarios: []string{"disputed-data"}, Seeds: 3},
 	}
 }
 
@@ -37,7 +40,7 @@ func comparisonScenarios() []*Scenario {
 		c.Duration = 20 * time.Second
 		compared(c)
 	}
-	return append(all, diverging(), disputed())
+	return append(all, diverging(), disputed(), disputedData())
 }
 
 // compared makes a scenario compare its replicas continuously. Any alarm that no injected divergence
@@ -82,6 +85,48 @@ func disputed() *Scenario {
 	return c
 }
 
+// disputedData makes all replicas of the only data partition differ. No operation may succeed from the
+// alarm on, even after a restart that leaves the core without a leader (rule Y9). The replicas then agree
+// again, so the final checks find a suspension that does not end.
+func disputedData() *Scenario {
+	c := stage("disputed-data", "all replicas of a partition differ, and must not serve until they agree", 0, nil)
+	c.Load.Mix, c.Load.Keys, c.Load.Anywhere = []Share{{"register", 2}, {"stale", 1}}, 4, 0.5
+	c.Load.TimeoutMin, c.Load.TimeoutMax, c.LoopsMax, c.Duration = 100*ms, 500*ms, 2, 18*time.Second
+	c.configure(func(n *node.Config) { n.Core.CompareEvery = 200 * time.Millisecond })
+	c.Script.Act = func(w *World) {
+		const alarmed, restart, agreed = 7 * s, 9 * s, 14 * s
+		since := w.now + alarmed
+		w.after(s, func() { w.injectEverywhere(func(m *machine) []byte { return []byte{byte(m.id)} }) })
+		w.after(restart, func() {
+			w.silence(kv.SystemPartition, 0, 3*s)
+			for _, m := range w.machines {
+				m.crash(w.upTo(100 * ms))
+			}
+		})
+		w.after(agreed, func() {
+			for _, op := range w.hist.ops.Ops {
+				if op.Call >= since && op.Result == check.Done {
+					w.violate("differing replicas serve nothing", "",
+						"this has succeeded during the alarm: %s", op)
+				}
+			}
+			w.injectEverywhere(func(*machine) []byte { return nil })
+		})
+	}
+	return c
+}
+
+// injectEverywhere changes all replicas of the first data partition, and restarts their nodes. A comparison
+// in progress could otherwise see only some of the changes, and outvote a replica.
+func (w *World) injectEverywhere(value func(*machine) []byte) {
+	for _, m := range w.machines {
+		if r, ok := m.process.applier.engine.Replica(w.traps.partitions[0]); ok {
+			w.inject(m.process, r.Descriptor, value(m))
+		}
+		m.crash(10 * ms)
+	}
+}
+
 // divergence injects differences between replicas, and checks the cluster's reaction.
 type divergence struct {
 	w        *World
@@ -108,20 +153,24 @@ func (x *strayReplica) exists() bool {
 }
 
 // inject durably adds a key to one replica, bypassing the log. In a data partition, it adds a
-// version below any GC threshold, as if the version's tombstone had been lost.
-func (d *divergence) inject(p *process, desc *kv.Descriptor) {
+// version below any GC threshold, as if the version's tombstone had been lost. A nil value adds
+// a tombstone in its place.
+func (w *World) inject(p *process, desc *kv.Descriptor, value []byte) {
 	b := p.applier.engine.NewBatch()
 	var err error
-	if desc.Partition == kv.SystemPartition {
+	switch key := append(slices.Clone(desc.Span.Start), 0); {
+	case desc.Partition == kv.SystemPartition:
 		err = b.PutSystem(fmt.Sprintf("core/agreed/%020d", 1<<40+p.m.id), []byte{1, 1})
-	} else {
-		err = b.Put(append(slices.Clone(desc.Span.Start), 0), 1, kv.TxID{}, make([]byte, 32))
+	case value == nil:
+		err = b.Delete(key, 1, kv.TxID{})
+	default:
+		err = b.Put(key, 1, kv.TxID{}, value)
 	}
 	if err = cmp.Or(err, b.Commit(), p.applier.engine.Flush()); err != nil {
-		d.w.fatal(p, "injecting a divergence", err)
+		w.fatal(p, "injecting a divergence", err)
 	}
-	d.w.hist.counts["divergence"]++
-	d.w.trace.line("node %d: its replica of p%d diverges", p.m.id, desc.Partition)
+	w.hist.counts["divergence"]++
+	w.trace.line("node %d: its replica of p%d diverges", p.m.id, desc.Partition)
 }
 
 // settled reports whether every injected divergence has been repaired, and its alarm has ended.
@@ -151,7 +200,7 @@ func (d *divergence) divergeNext() {
 	learner := func(r kv.Replica) bool { return r.Role != kv.RoleVoter }
 	if ok && len(r.Descriptor.Replicas) == 3 && !slices.ContainsFunc(r.Descriptor.Replicas, learner) {
 		d.injected = append(d.injected, &strayReplica{ReplicaRef: core.ReplicaRef{Partition: id, Replica: r.Replica}, m: m})
-		d.inject(m.process, r.Descriptor)
+		w.inject(m.process, r.Descriptor, make([]byte, 32))
 	}
 }
 
@@ -167,7 +216,7 @@ func (d *divergence) dispute() {
 	d.disputed = true
 	for _, m := range w.machines {
 		if r, ok := m.process.applier.engine.Replica(kv.SystemPartition); ok {
-			d.inject(m.process, r.Descriptor)
+			w.inject(m.process, r.Descriptor, make([]byte, 32))
 			move.Remove = m.id
 		} else {
 			move.Add = m.id

@@ -19,7 +19,7 @@ func lastingScenarios() []*Scenario {
 	return []*Scenario{
 		lastingOn(3, "lasting", "faults of all kinds become permanent, and all work that has its majorities must progress"),
 		five, bare, seven, lastingStopped(), lastingFlapping(), lastingBrief(), lastingRefused(), lastingCrowded(),
-		lastingCutOff(), lastingCable(), lastingUnsteady(), lastingBystanders(), lastingSpares(), lastingMove(), liveHungLeader(), routedLeases(), routedUpgrade(),
+		lastingCutOff(), lastingCable(), lastingUnsteady(), lastingBystanders(), lastingSpares(), lastingMove(), lastingRelay(), liveHungLeader(), routedLeases(), routedUpgrade(),
 	}
 }
 
@@ -141,6 +141,24 @@ func lastingCrowded() *Scenario {
 			if via := w.machine(a).alive().links.table.Via(b); via != route.Direct {
 				w.machine(via).noTunnels = true
 			}
+		})
+	}
+	return c
+}
+
+// lastingRelay leaves a link with one possible relay, and checks the status while the core's leader
+// changes (L133).
+func lastingRelay() *Scenario {
+	c := lastingScripted(3, "lasting-relay", "a link is blocked, and the status must count its only relay as needed")
+	c.Disk.SyncTime = 20 * ms // reports reach a new leader of the core before it serves
+	c.Lasting.script = func(d *damage) {
+		w := d.w
+		a, b := w.pair()
+		d.links[a][b], d.healthy = pick(w, linkCut, linkWalled), []kv.NodeID{1, 2, 3}
+		w.after(recoveryMax/2, func() {
+			end := w.now + recoveryMax
+			w.regularly(2*time.Second, end, func() { w.transfer(kv.SystemPartition, pick(w, d.healthy...)) })
+			w.regularly(20*time.Millisecond, end, func() { w.checkSoleRelay(1 + 2 + 3 - a - b) })
 		})
 	}
 	return c
@@ -268,6 +286,8 @@ func lastingMutants() []MutantCase {
 		{Mutant: invariant.RelayNotShunned, Scenarios: []string{"lasting-cutoff"}, Seeds: 3},
 		{Mutant: invariant.RelayKept, Scenarios: refused, Seeds: 10},
 		{Mutant: invariant.CrowdedKept, Scenarios: []string{"lasting-crowded"}, Seeds: 20},
+		{Mutant: invariant.RelayUncounted, Scenarios: []string{"lasting-relay"}, Seeds: 2},
+		{Mutant: invariant.EarlyFindingsDropped, Scenarios: []string{"lasting-relay"}, Seeds: 10},
 		{Mutant: invariant.ReleasePostponed, Scenarios: []string{"live-hung"}, Seeds: 5},
 		{Mutant: invariant.UnfitAwaited, Scenarios: []string{"lasting-move"}, Seeds: 3},
 		{Mutant: invariant.CutOffLeads, Scenarios: []string{"lasting-cutoff"}, Seeds: 5},

@@ -16,7 +16,7 @@ func revisedScenarios() []*Scenario {
 	return []*Scenario{
 		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
 		revisedCut(), revisedImport(), revisedOnce(), revisedLate(), revisedForgetful(), revisedDeposed(), revisedHasty(),
-		revisedRestore(), revisedJump(), revisedRevoked(), revisedLarge(), revisedAuto(), revisedLagging(), revisedTailed(),
+		revisedRestore(), revisedJump(), revisedRecreated(), revisedRevoked(), revisedLarge(), revisedAuto(), revisedLagging(), revisedTailed(),
 	}
 }
 

@@ -138,6 +138,12 @@ var smoke = []struct {
 	{"suspended", []uint64{1}, 6 * time.Second, 0},
 	{"suspended-oracle", []uint64{1}, 6 * time.Second, 0},
 	{"suspended-general", []uint64{1}, 6 * time.Second, 0},
+	{"suspended-core", []uint64{1}, 12 * time.Second, 0},
+	{"suspended-pair", []uint64{1}, 9 * time.Second, 0},
+	{"suspended-locks", []uint64{1}, 0, 0},
+	{"disputed-data", []uint64{1}, 0, 0},
+	{"lasting-relay", []uint64{1}, 0, 0},
+	{"revised-recreated", []uint64{1}, 6 * time.Second, 0},
 }
 
 // TestSeedsTwice checks that each seed passes, and that a second run is identical. Most seeds
