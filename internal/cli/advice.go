@@ -17,7 +17,8 @@ const (
 // that is running according to links.
 func adviceOn(st *kv.Status, links linkmap.Map) (all []string) {
 	if st.CoreLeader == 0 {
-		if st.Partitions.Total > 0 && st.Partitions.Unavailable == 0 { // here, it counts partitions without a running majority
+		// Here, it counts partitions without a running majority.
+		if st.Partitions.Total > 0 && st.Partitions.Unavailable == 0 {
 			return []string{adviceWait}
 		}
 		return []string{adviceRecover}

@@ -101,7 +101,8 @@ func (a *app) open(ctx context.Context, g *globals) (*client.Client, error) {
 	if a.session != nil && a.connection.clusterID != g.clusterID {
 		return nil, usage("a transaction (%s) is open: commit or rollback before changing --cluster-id", a.session.Name())
 	}
-	if a.connection.db == nil || a.connection.clusterID != g.clusterID || a.connection.target != g.target || a.connection.certs != g.certs || a.connection.login != g.login {
+	if a.connection.db == nil || a.connection.clusterID != g.clusterID || a.connection.target != g.target ||
+		a.connection.certs != g.certs || a.connection.login != g.login {
 		if a.session != nil && a.connection.target == g.target {
 			return nil, usage("the open transaction (%s) belongs to another user: commit or rollback before changing the user", a.session.Name())
 		}
@@ -112,7 +113,10 @@ func (a *app) open(ctx context.Context, g *globals) (*client.Client, error) {
 			return nil, err
 		}
 		a.close()
-		db, err := a.connect(ctx, g.target, connectOptions{ClusterID: g.clusterID, Certs: g.certs, User: g.login.user, Token: g.login.token, TokenFile: g.login.file, EtcdPasswordFile: g.login.etcdPasswordFile, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
+		db, err := a.connect(ctx, g.target, connectOptions{
+			ClusterID: g.clusterID, Certs: g.certs, User: g.login.user, Token: g.login.token, TokenFile: g.login.file,
+			EtcdPasswordFile: g.login.etcdPasswordFile, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce,
+		})
 		if kv.KindOf(err) == kv.Unavailable && g.target == kv.AddressDefault {
 			err = kv.Errorf(kv.Unavailable, "%s (use --target or KVD_TARGET to connect to another cluster)", kv.AsError(err).Message)
 		}
@@ -171,7 +175,8 @@ func (a *app) execute(ctx context.Context, args []string) (note string, err erro
 
 // run builds the command tree and runs the command in args.
 func (c *invocation) run(ctx context.Context, args []string) error {
-	c.completing = slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd)
+	c.completing = slices.Contains(args, cobra.ShellCompRequestCmd) ||
+		slices.Contains(args, cobra.ShellCompNoDescRequestCmd)
 	c.words = args
 	root := newRoot(c)
 	root.SetArgs(reorderNegatives(root, args))
@@ -192,7 +197,8 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 	switch known := errors.As(err, &e); {
 	case !known && !c.started:
 		return explainUsage(ran.Root(), err)
-	case known && e.Kind == kv.Invalid && !c.started && !ran.HasParent(): // omit the root command's name, as the caller adds "kvcli:"
+		// Omit the root command's name, as the caller adds "kvcli:".
+	case known && e.Kind == kv.Invalid && !c.started && !ran.HasParent():
 		return usage("%s; usage: %s", e.Message, ran.UseLine())
 	case known && e.Kind == kv.Invalid && !c.started:
 		return usage("%s: %s; usage: %s", ran.Name(), e.Message, ran.UseLine())

@@ -34,7 +34,9 @@ func (l commandLine) path() string {
 // is reports whether the command or its parent is in a comma-separated list.
 func (l commandLine) is(list string) bool {
 	parent, _, _ := strings.Cut(l.path(), " ")
-	return slices.ContainsFunc(strings.Split(list, ", "), func(name string) bool { return name == parent || name == l.path() })
+	return slices.ContainsFunc(strings.Split(list, ", "), func(name string) bool {
+		return name == parent || name == l.path()
+	})
 }
 
 // has reports whether this line turns a flag on or gives it a value.

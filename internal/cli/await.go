@@ -28,7 +28,9 @@ type progress struct {
 // await calls poll until the operation is done, with no time limit as long as it makes progress. It
 // prints the remaining work to standard error when that changes. exitNotice tells the user what
 // state the cluster is left in if the wait ends early.
-func (c *invocation) await(cmd *cobra.Command, exitNotice string, poll func(context.Context, clusterAdmin) (progress, error)) error {
+func (c *invocation) await(
+	cmd *cobra.Command, exitNotice string, poll func(context.Context, clusterAdmin) (progress, error),
+) error {
 	waitLimit := max(stallDefault, c.globals.timeout)
 	if cmd.Flags().Changed("timeout") {
 		waitLimit = c.globals.timeout

@@ -65,7 +65,8 @@ backup, run the same command again.
 		if err != nil {
 			return backup.Summary{}, err
 		}
-		what.Since, what.Keyspace = c.text(what.Since), b.only
+		what.Since = c.text(what.Since)
+		what.Keyspace = b.only
 		return backup.Take(ctx, r, dir, what, b.options)
 	}).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -138,7 +139,8 @@ advance regardless of --revisions.`,
 			}
 		}
 		for _, file := range identities {
-			if strings.HasPrefix(file, "AGE-SECRET-KEY-") || strings.HasPrefix(file, "AGE-PLUGIN-") { // do not repeat it in an error
+			// Do not repeat it in an error.
+			if strings.HasPrefix(file, "AGE-SECRET-KEY-") || strings.HasPrefix(file, "AGE-PLUGIN-") {
 				return backup.Summary{}, usage("--identity takes the name of a file, not the key itself")
 			}
 			text, err := os.ReadFile(c.text(file))
@@ -150,7 +152,8 @@ advance regardless of --revisions.`,
 		for i := range bases {
 			bases[i] = c.text(bases[i])
 		}
-		return b.restore(ctx, backup.Command{Dir: dir, Keyspace: b.only, As: as, Bases: bases, At: until, AtText: at}, check)
+		return b.restore(ctx, backup.Command{Dir: dir, Keyspace: b.only, As: as, Bases: bases, At: until, AtText: at},
+			check)
 	})
 }
 
@@ -193,8 +196,11 @@ const backupWorkersMax = 256
 // frequent collections cost little.
 const backupGCPercent = 25
 
-func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, dir string) (backup.Summary, error)) *cobra.Command {
-	cmd.Flags().IntVar(&b.options.Workers, "workers", backup.WorkersDefault, "number of key ranges to process concurrently")
+func (b *backupCommand) runs(
+	cmd *cobra.Command, run func(ctx context.Context, dir string) (backup.Summary, error),
+) *cobra.Command {
+	cmd.Flags().IntVar(&b.options.Workers, "workers", backup.WorkersDefault,
+		"number of key ranges to process concurrently")
 	cmd.Flags().DurationVar(&b.options.RetryFor, "retry-for", time.Minute, "how long to retry a request while the cluster or the S3 server does not respond")
 	cmd.Flags().BoolVar(&b.options.AcceptLoss, "accept-loss", false, "only warn if data is left out or altered, instead of exiting with an error")
 	cmd.Flags().StringVar(&b.options.Endpoint, "s3-endpoint", "", "`URL` of the S3 server, if it is not Amazon's (env AWS_ENDPOINT_URL)")

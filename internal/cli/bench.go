@@ -35,7 +35,8 @@ func (b *benchFlags) add(f *pflag.FlagSet) {
 	o := &b.options
 	f.StringVar(&o.Workload, "workload", "put", "workload to run: "+strings.Join(load.Workloads(), " "))
 	f.IntVar(&o.Workers, "workers", 64, "maximum number of operations in flight")
-	f.IntVar(&o.ValueBytes, "value-bytes", 100, fmt.Sprintf("size of each value in bytes, at least %d", load.ValueBytesMin))
+	f.IntVar(&o.ValueBytes, "value-bytes", 100,
+		fmt.Sprintf("size of each value in bytes, at least %d", load.ValueBytesMin))
 	f.IntVar(&o.Keys, "keys", 0, "number of records to load before the run (default 100000); for list-append, number of lists in use at a time (default 16)")
 	b.mix.add(f)
 	f.IntVar(&o.Operations, "operations", 0, "`N` stop after this many measured operations")
@@ -200,7 +201,8 @@ func checkWorkloadFlags(f *pflag.FlagSet, workload string) (err error) {
 		}
 		none := x.Value.String() == "0" || x.Value.String() == "0s"
 		switch x.Name {
-		case "workers", "value-bytes", "keys", "duration", "accounts", "audit-stale", "tx-keys", "seed", "warehouses", "scale":
+		case "workers", "value-bytes", "keys", "duration", "accounts", "audit-stale",
+			"tx-keys", "seed", "warehouses", "scale":
 		case "tx-reads":
 			none = none && workload == "list-append"
 		default:

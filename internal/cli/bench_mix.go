@@ -21,7 +21,8 @@ type mixFlags struct{ file, shares, distribution, scanLength string }
 func (m *mixFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&m.file, "workload-file", "", "`FILE` run this YCSB workload file instead of --workload; explicit flags override the file")
 	f.StringVar(&m.shares, "mix", "", "`WEIGHTS` relative frequency of each operation, such as read=80,update=15,scan=5; insert and read_modify_write are also accepted")
-	f.StringVar(&m.distribution, "distribution", "", "distribution used to choose records: "+strings.Join(ycsb.Distributions(), " ")+" (default: the workload's own)")
+	f.StringVar(&m.distribution, "distribution", "", "distribution used to choose records: "+
+		strings.Join(ycsb.Distributions(), " ")+" (default: the workload's own)")
 	f.StringVar(&m.scanLength, "scan-length", "", "`N` records per scan, as a number or a range MIN-MAX (default: the workload's own)")
 }
 
@@ -56,8 +57,10 @@ func (m *mixFlags) apply(c *invocation, f *pflag.FlagSet, o *load.Options) error
 			return usage("--scan-length %q: must be N or MIN-MAX, and the workload must include scans", m.scanLength)
 		}
 	}
-	mix.Name, mix.Request = load.WorkloadCustom, cmp.Or(ycsb.Distribution(m.distribution), mix.Request)
-	o.Workload, o.Mix = load.WorkloadCustom, &mix
+	mix.Name = load.WorkloadCustom
+	mix.Request = cmp.Or(ycsb.Distribution(m.distribution), mix.Request)
+	o.Workload = load.WorkloadCustom
+	o.Mix = &mix
 	return nil
 }
 
@@ -77,7 +80,8 @@ func (m *mixFlags) read(c *invocation, f *pflag.FlagSet, o *load.Options) error 
 	if len(unused) > 0 {
 		fmt.Fprintf(c.app.err, "ignoring unsupported properties: %s\n", strings.Join(unused, " "))
 	}
-	o.Workload, o.Mix = file.Workload, file.Mix
+	o.Workload = file.Workload
+	o.Mix = file.Mix
 	setUnlessFlagged(f, &o.Keys, file.Keys, "keys")
 	setUnlessFlagged(f, &o.ValueBytes, file.ValueBytes, "value-bytes")
 	setUnlessFlagged(f, &o.Workers, file.Workers, "workers")

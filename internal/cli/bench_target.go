@@ -46,10 +46,11 @@ func newBenchTarget(ctx context.Context, db *client.Client, target, keyspace str
 		starts = append(starts, p.Descriptor.Span.Start)
 	}
 	slices.SortFunc(starts, func(a, b kv.Key) int { return bytes.Compare(a, b) })
-	return &benchTarget{db: db, keyspace: t.Keyspaces[0], starts: starts, description: load.Description{Name: "kvd", Facts: map[string]string{
+	description := load.Description{Name: "kvd", Facts: map[string]string{
 		"target": target, "keyspace": keyspace, "scheme": t.Keyspaces[0].Scheme.String(),
 		"nodes": fmt.Sprint(len(nodes)), "partitions": fmt.Sprint(len(t.Partitions)), "replicas": fmt.Sprint(replicas),
-	}}}, nil
+	}}
+	return &benchTarget{db: db, keyspace: t.Keyspaces[0], starts: starts, description: description}, nil
 }
 
 func (b *benchTarget) Describe() load.Description { return b.description }
@@ -106,7 +107,9 @@ func (b *benchTarget) Partition(key []byte) int {
 	return max(0, after-1)
 }
 
-func (b *benchTarget) Update(ctx context.Context, fn func(ctx context.Context, tx load.Tx) error) (load.Attempts, error) {
+func (b *benchTarget) Update(
+	ctx context.Context, fn func(ctx context.Context, tx load.Tx) error,
+) (load.Attempts, error) {
 	var own error // the result of the last call of fn
 	done, err := b.db.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
 		own = fn(ctx, benchTx{tx})

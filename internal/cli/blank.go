@@ -43,7 +43,8 @@ func (l commandLine) checkVariables() error {
 		return nil
 	}
 	for _, v := range variables {
-		if value, set := l.c.app.lookupEnv(v.name); set && strings.TrimSpace(value) == "" && (v.commands == "" || l.is(v.commands)) {
+		if value, set := l.c.app.lookupEnv(v.name); set && strings.TrimSpace(value) == "" &&
+			(v.commands == "" || l.is(v.commands)) {
 			return usage("%s is set but empty: give it a value, or unset it", v.name)
 		}
 	}

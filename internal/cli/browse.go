@@ -31,7 +31,8 @@ func printAll[T any](c *invocation, all iter.Seq2[T, error], row func(T) output.
 			touch()
 			err = l.Row(row(x))
 		}
-		if failed = err; err != nil {
+		failed = err
+		if err != nil {
 			break
 		}
 	}
@@ -54,7 +55,9 @@ func (b *browseFlags) add(cmd *cobra.Command) {
 }
 
 // run checks the flags and calls print, which must call touch after each row.
-func (b *browseFlags) run(c *invocation, cmd *cobra.Command, print func(ctx context.Context, db *client.Client, touch func()) error) (err error) {
+func (b *browseFlags) run(
+	c *invocation, cmd *cobra.Command, print func(ctx context.Context, db *client.Client, touch func()) error,
+) (err error) {
 	if err := outsideTransaction(c, cmd.Name()); err != nil {
 		return err
 	}

@@ -82,7 +82,9 @@ func newVerify(c *invocation) *cobra.Command {
 }
 
 // runImport imports the items, and reports the keys that thereby lose their TTL or lease.
-func (c *invocation) runImport(ctx context.Context, db *client.Client, all items, o transfer.Options) (transfer.Summary, error) {
+func (c *invocation) runImport(
+	ctx context.Context, db *client.Client, all items, o transfer.Options,
+) (transfer.Summary, error) {
 	searching, cancel := context.WithTimeout(ctx, timeCheckMax)
 	defer cancel()
 	removals, failed := transfer.TrackRemovals(searching, db)
@@ -141,7 +143,8 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 		},
 	})
 	meter.clear()
-	if c.note = plural(sum.Keys, "key"); verb == "imported" {
+	c.note = plural(sum.Keys, "key")
+	if verb == "imported" {
 		c.note = plural(sum.Keys-sum.Replaced.Rows, "key")
 		c.reportReplaced(sum)
 	}
@@ -166,7 +169,8 @@ func (c *invocation) reportReplaced(s transfer.Summary) {
 	r := s.Replaced
 	if r.Rows > 0 {
 		fmt.Fprintf(c.app.err, "%s replaced by a later row with the same key, such as %s: %s left %s\n",
-			plural(r.Rows, "row"), literal.Format([]byte(r.Example)), plural(s.Keys, "row"), plural(s.Keys-r.Rows, "key"))
+			plural(r.Rows, "row"), literal.Format([]byte(r.Example)),
+			plural(s.Keys, "row"), plural(s.Keys-r.Rows, "key"))
 	}
 	if r.AtLeast {
 		fmt.Fprintln(c.app.err, "there were too many keys to check all of them for repeats: the count of replaced rows is a lower bound")
@@ -190,7 +194,8 @@ func summaryRecord(s transfer.Summary, verb string) output.Record {
 	if verb != "imported" {
 		return append(r, output.Field{Name: "longest_read_gap", Value: s.LongestGap})
 	}
-	return append(r, output.Field{Name: "longest_write_gap", Value: s.LongestGap}, output.Field{Name: "replaced", Value: s.Replaced.Rows})
+	return append(r, output.Field{Name: "longest_write_gap", Value: s.LongestGap},
+		output.Field{Name: "replaced", Value: s.Replaced.Rows})
 }
 
 // exportFileName matches the names of files for export's formats. In import, --jsonl and --csv take
@@ -235,7 +240,8 @@ To write a file, add > FILE. A PREFIX that ends like the name of one, as in .jso
 			}
 			dir := c.text(dir)
 			var lost lostLifetimes
-			pairs := lost.count(transfer.Export(ctx, db, r, transfer.ExportOptions{WithoutExpiry: withoutExpiry, Alive: touch}))
+			pairs := lost.count(transfer.Export(ctx, db, r,
+				transfer.ExportOptions{WithoutExpiry: withoutExpiry, Alive: touch}))
 			if err := c.export(pairs, dir, touch); err != nil {
 				return cause(ctx, err)
 			}
@@ -294,7 +300,8 @@ func (c *invocation) export(pairs iter.Seq2[transfer.Lasting, error], dir string
 		began := time.Now()
 		for p, err := range pairs {
 			touch()
-			done.Keys, done.Bytes = done.Keys+1, done.Bytes+int64(len(p.Value))
+			done.Keys = done.Keys + 1
+			done.Bytes = done.Bytes + int64(len(p.Value))
 			if meter.w != nil && time.Since(began)-done.Elapsed >= progressEvery {
 				done.Elapsed = time.Since(began)
 				meter.show(done)
@@ -316,7 +323,9 @@ func (c *invocation) export(pairs iter.Seq2[transfer.Lasting, error], dir string
 	sum, err := transfer.ExportTree(dir, touched)
 	c.note = plural(sum.Keys, "key")
 	if printErr := c.one(output.Record{
-		{Name: "exported", Value: sum.Keys}, {Name: "bytes", Value: output.Size(sum.Bytes)}, {Name: "seconds", Value: sum.Elapsed.Seconds()},
+		{Name: "exported", Value: sum.Keys},
+		{Name: "bytes", Value: output.Size(sum.Bytes)},
+		{Name: "seconds", Value: sum.Elapsed.Seconds()},
 	}, ""); err == nil {
 		err = printErr
 	}

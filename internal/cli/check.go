@@ -65,7 +65,8 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, admin cluste
 			seen[id] = true
 			a, err := compare(ctx, admin, id, wanted, touch)
 			if kv.KindOf(err) == kv.NotFound && !vanished[id] { // if it was merged, the next round lists its successor
-				vanished[id], seen[id] = true, false
+				vanished[id] = true
+				seen[id] = false
 				continue
 			}
 			if id == kv.SystemPartition && kv.KindOf(err) == kv.Invalid {
@@ -90,7 +91,9 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, admin cluste
 
 // compare compares the replicas of a partition. It tries a second time if a replica was being
 // moved, because a removed replica does not respond.
-func compare(ctx context.Context, admin clusterAdmin, p kv.PartitionID, wanted int, touch func()) (*kv.CheckAnswer, error) {
+func compare(
+	ctx context.Context, admin clusterAdmin, p kv.PartitionID, wanted int, touch func(),
+) (*kv.CheckAnswer, error) {
 	touch()
 	a, err := admin.Check(ctx, p)
 	if err != nil || len(a.Digests) <= wanted {
@@ -166,17 +169,21 @@ func compareDigests(a *kv.CheckAnswer, wanted int) (differs, missing error) {
 		if first == nil {
 			first = d
 		}
-		if differs == nil && *d != (kv.ReplicaDigest{Node: d.Node, Hash: first.Hash, Keys: first.Keys, Versions: first.Versions}) {
+		if differs == nil &&
+			*d != (kv.ReplicaDigest{Node: d.Node, Hash: first.Hash, Keys: first.Keys, Versions: first.Versions}) {
 			differs = kv.Errorf(kv.Corruption, "partition %d differs at index %d: node %d has %d keys, %d versions, sum %016x; node %d has %d keys, %d versions, sum %016x",
-				a.Partition, a.Index, first.Node, first.Keys, first.Versions, first.Hash, d.Node, d.Keys, d.Versions, d.Hash)
+				a.Partition, a.Index, first.Node, first.Keys, first.Versions, first.Hash,
+				d.Node, d.Keys, d.Versions, d.Hash)
 		}
 	}
 	only := fmt.Sprintf("only the replicas on %s were compared", nodesNamed(compared))
 	switch {
 	case len(unresponsive) > 0:
-		missing = kv.Errorf(kv.Unavailable, "partition %d: %s did not respond: %s", a.Partition, nodesNamed(unresponsive), only)
+		missing = kv.Errorf(kv.Unavailable, "partition %d: %s did not respond: %s",
+			a.Partition, nodesNamed(unresponsive), only)
 	case len(compared) < wanted:
-		missing = kv.Errorf(kv.Unavailable, "partition %d has %s but should have %d: %s", a.Partition, plural(int64(len(compared)), "replica"), wanted, only)
+		missing = kv.Errorf(kv.Unavailable, "partition %d has %s but should have %d: %s", a.Partition,
+			plural(int64(len(compared)), "replica"), wanted, only)
 	case differs == nil && !a.Equal:
 		differs = kv.Errorf(kv.Corruption, "partition %d: the leader reports that the replicas differ at index %d", a.Partition, a.Index)
 	}

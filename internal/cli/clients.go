@@ -33,7 +33,9 @@ func newClients(c *invocation) *cobra.Command {
 			}
 			warnOfUnaudited(c, told.Nodes)
 			only := cmd.Flags().Changed("keyspace")
-			if only && !slices.ContainsFunc(told.Topology.Keyspaces, func(k kv.Keyspace) bool { return k.Name == c.globals.keyspace }) {
+			if only &&
+				!slices.ContainsFunc(told.Topology.Keyspaces,
+					func(k kv.Keyspace) bool { return k.Name == c.globals.keyspace }) {
 				return kv.Errorf(kv.NotFound, "the nodes know no keyspace %q", c.globals.keyspace)
 			}
 			l := c.list().Like(clientRecord(kv.ClientUsage{}))

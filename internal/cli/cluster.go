@@ -39,7 +39,8 @@ func newStatus(c *invocation) *cobra.Command {
 					lost = fmt.Errorf("the cluster is not healthy: %s", strings.Join(st.Unhealthy, "; "))
 				}
 				r := append(statusRecord(st, links), routes...)
-				return errors.Join(c.one(append(r, toleranceField(st, c.format), output.Field{Name: "held_by", Value: st.HeldBy}), ""), lost)
+				return errors.Join(c.one(append(r, toleranceField(st, c.format),
+					output.Field{Name: "held_by", Value: st.HeldBy}), ""), lost)
 			})
 		},
 	}
@@ -52,7 +53,8 @@ func newStatus(c *invocation) *cobra.Command {
 func clusterStatus(ctx context.Context, admin clusterAdmin) (st *kv.Status, lost, err error) {
 	ctx, cancel := withCoreTimeout(ctx)
 	defer cancel()
-	if st, err = admin.Status(ctx); st != nil && st.Stale {
+	st, err = admin.Status(ctx)
+	if st != nil && st.Stale {
 		return st, err, nil
 	}
 	return st, nil, err
@@ -71,7 +73,8 @@ func statusRecord(st *kv.Status, links linkmap.Map) output.Record {
 	}
 	var continuous []output.Record
 	for _, b := range st.ContinuousBackups {
-		continuous = append(continuous, output.Record{{Name: "destination", Value: b.Destination}, {Name: "age", Value: b.Age}})
+		continuous = append(continuous,
+			output.Record{{Name: "destination", Value: b.Destination}, {Name: "age", Value: b.Age}})
 	}
 	return append(output.Record{
 		{Name: "cluster_id", Value: strconv.FormatUint(st.ClusterID, 10)}, // a string, as it may overflow a JSON number
@@ -137,7 +140,8 @@ rtt_max to the farthest of them. They include any relay, and are empty below clu
 				}
 				l := c.list()
 				for _, n := range st.Nodes {
-					if err := l.Row(append(c.markStale(nodeRecord(n), st.Stale, st.Age), roundTripFields(n)...)); err != nil {
+					if err := l.Row(append(c.markStale(nodeRecord(n), st.Stale, st.Age),
+						roundTripFields(n)...)); err != nil {
 						return err
 					}
 				}
@@ -186,12 +190,16 @@ func roundTripFields(n kv.NodeReport) output.Record {
 	if t := n.RoundTrips; t != nil && n.Liveness == kv.NodeLive {
 		core, majority, farthest = &t.Core, &t.Majority, &t.Farthest
 	}
-	return output.Record{{Name: "rtt_core", Value: core}, {Name: "rtt_majority", Value: majority}, {Name: "rtt_max", Value: farthest}}
+	return output.Record{
+		{Name: "rtt_core", Value: core}, {Name: "rtt_majority", Value: majority}, {Name: "rtt_max", Value: farthest},
+	}
 }
 
 // topology calls ask for the topology of the keyspace given by --keyspace, or of all keyspaces if
 // the flag is not set.
-func (c *invocation) topology(ctx context.Context, cmd *cobra.Command, ask func(context.Context, string) (*kv.Topology, error)) (*kv.Topology, error) {
+func (c *invocation) topology(
+	ctx context.Context, cmd *cobra.Command, ask func(context.Context, string) (*kv.Topology, error),
+) (*kv.Topology, error) {
 	name := ""
 	if cmd.Flags().Changed("keyspace") {
 		name = c.globals.keyspace

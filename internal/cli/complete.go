@@ -35,7 +35,9 @@ func firstOnly(complete cobra.CompletionFunc) cobra.CompletionFunc {
 }
 
 // completeKey completes keys for a command that takes a key only as its first argument.
-func (c *invocation) completeKey(cmd *cobra.Command, args []string, partial string) ([]string, cobra.ShellCompDirective) {
+func (c *invocation) completeKey(
+	cmd *cobra.Command, args []string, partial string,
+) ([]string, cobra.ShellCompDirective) {
 	return firstOnly(c.completeKeys)(cmd, args, partial)
 }
 
@@ -52,14 +54,18 @@ func (c *invocation) completeKeys(cmd *cobra.Command, _ []string, partial string
 		// The list is truncated. Add the last matching key, so that the common prefix of the
 		// candidates is that of all matching keys.
 		if len(keys) == completionKeysMax {
-			r.Start, r.Limit, r.Reverse = kv.Key(keys[len(keys)-1]).Next(), 1, true
+			r.Start = kv.Key(keys[len(keys)-1]).Next()
+			r.Limit = 1
+			r.Reverse = true
 			keys = appendKeys(keys, r.Scan(ctx, db))
 		}
 		return c.formatCandidates(keys, partial)
 	})
 }
 
-func (c *invocation) completeKeyspace(cmd *cobra.Command, _ []string, partial string) ([]string, cobra.ShellCompDirective) {
+func (c *invocation) completeKeyspace(
+	cmd *cobra.Command, _ []string, partial string,
+) ([]string, cobra.ShellCompDirective) {
 	return c.completeFrom(cmd, func(ctx context.Context, db *client.Client) (names []string) {
 		t, err := db.Admin().Topology(ctx, "")
 		if err != nil {
@@ -76,7 +82,9 @@ func (c *invocation) completeKeyspace(cmd *cobra.Command, _ []string, partial st
 
 // completeFrom fetches completion candidates from the cluster. It returns none if the cluster does
 // not respond within completionTimeMax.
-func (c *invocation) completeFrom(cmd *cobra.Command, ask func(context.Context, *client.Client) []string) ([]string, cobra.ShellCompDirective) {
+func (c *invocation) completeFrom(
+	cmd *cobra.Command, ask func(context.Context, *client.Client) []string,
+) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeMax)
 	defer cancel()
 	db, err := c.client(ctx)
@@ -103,7 +111,8 @@ func appendKeys(keys [][]byte, pairs iter.Seq2[client.Pair, error]) [][]byte {
 // that need quotes, because the shell would strip them.
 func (c *invocation) formatCandidates(keys [][]byte, partial string) (words []string) {
 	needsQuotes := func(key []byte) bool { return literal.Format(key) != string(key) }
-	quoted := c.app.mode != modeOnce && (strings.HasPrefix(partial, `"`) || partial != "" && slices.ContainsFunc(keys, needsQuotes))
+	quoted := c.app.mode != modeOnce &&
+		(strings.HasPrefix(partial, `"`) || partial != "" && slices.ContainsFunc(keys, needsQuotes))
 	for _, key := range keys {
 		switch {
 		case strings.HasPrefix(partial, "0x"):
@@ -126,7 +135,8 @@ func (c *invocation) formatCandidates(keys [][]byte, partial string) (words []st
 func (a *app) candidates(ctx context.Context, words []string, partial string) []string {
 	quiet := *a // share the connection but capture the output
 	var out bytes.Buffer
-	quiet.streams.out, quiet.streams.err = &out, &bytes.Buffer{}
+	quiet.streams.out = &out
+	quiet.streams.err = &bytes.Buffer{}
 	args := append(append([]string{cobra.ShellCompNoDescRequestCmd}, words...), partial)
 	_, err := quiet.execute(ctx, args)
 	a.connection = quiet.connection

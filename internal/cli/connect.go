@@ -73,7 +73,8 @@ func etcdPasswords(path string) (opts []client.Option, _ error) {
 		text, err = io.ReadAll(io.LimitReader(f, bytesMax))
 	}
 	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "the file of --etcd-root-password-file cannot be read: %v", errors.Unwrap(err))
+		return nil, kv.Errorf(kv.Invalid, "the file of --etcd-root-password-file cannot be read: %v",
+			errors.Unwrap(err))
 	}
 	for password := range strings.FieldsFuncSeq(string(text), func(c rune) bool { return c == '\r' || c == '\n' }) {
 		opts = append(opts, client.WithEtcdRootPassword(password))

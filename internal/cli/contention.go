@@ -13,12 +13,15 @@ import (
 )
 
 // addWithin runs the command add, with the bounds in its flags if it has any. In a transaction, the sum is 0.
-func addWithin(ctx context.Context, c *invocation, cmd *cobra.Command, l *lifetimeFlags, key []byte, n int64) (_ int64, _ client.Commit, err error) {
+func addWithin(
+	ctx context.Context, c *invocation, cmd *cobra.Command, l *lifetimeFlags, key []byte, n int64,
+) (_ int64, _ client.Commit, err error) {
 	limits, bounded := [2]int64{math.MinInt64, math.MaxInt64}, false
 	for i, name := range []string{"if-at-least", "if-at-most"} {
 		if f := cmd.Flags().Lookup(name); f.Changed {
 			bounded = true
-			if limits[i], err = strconv.ParseInt(c.text(f.Value.String()), 10, 64); err != nil { // an integer flag would read 010 as 8
+			// An integer flag would read 010 as 8.
+			if limits[i], err = strconv.ParseInt(c.text(f.Value.String()), 10, 64); err != nil {
 				return 0, client.Commit{}, usage("--%s %q: must be an integer between -2^63 and 2^63-1", name, f.Value)
 			}
 		}
@@ -58,7 +61,9 @@ func addWithin(ctx context.Context, c *invocation, cmd *cobra.Command, l *lifeti
 }
 
 // getOne reads a key, and claims it if forUpdate is set.
-func getOne(ctx context.Context, c *invocation, d opentx.Data, key []byte, b query.Bound, forUpdate bool) (client.Pair, error) {
+func getOne(
+	ctx context.Context, c *invocation, d opentx.Data, key []byte, b query.Bound, forUpdate bool,
+) (client.Pair, error) {
 	if !forUpdate {
 		return d.Get(ctx, key, b)
 	}

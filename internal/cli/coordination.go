@@ -41,7 +41,11 @@ func parseLease(s string) (client.LeaseID, error) {
 }
 
 func leaseRecord(l client.LeaseInfo) output.Record {
-	return output.Record{{Name: "id", Value: leaseText(l.ID)}, {Name: "ttl", Value: l.TTL}, {Name: "left", Value: l.Left.Round(time.Millisecond)}}
+	return output.Record{
+		{Name: "id", Value: leaseText(l.ID)},
+		{Name: "ttl", Value: l.TTL},
+		{Name: "left", Value: l.Left.Round(time.Millisecond)},
+	}
 }
 
 func newLeaseGrant(c *invocation) *cobra.Command {
@@ -76,9 +80,10 @@ func newLeaseKeepAlive(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.hold(cmd.Context(), "lease "+args[0], c.within, func(ctx context.Context, db *client.Client) (held, error) {
-				return keepAlive(ctx, db, id)
-			}, func(held) output.Record { return output.Record{{Name: "id", Value: leaseText(id)}} })
+			return c.hold(cmd.Context(), "lease "+args[0], c.within,
+				func(ctx context.Context, db *client.Client) (held, error) {
+					return keepAlive(ctx, db, id)
+				}, func(held) output.Record { return output.Record{{Name: "id", Value: leaseText(id)}} })
 		},
 	}
 }
@@ -157,9 +162,10 @@ Without VALUE, elect only prints the current leader. The exit code is 3 if the g
 			if err != nil {
 				return err
 			}
-			return c.hold(cmd.Context(), "the leadership of "+args[0], context.WithCancel, func(ctx context.Context, db *client.Client) (held, error) {
-				return elect(ctx, db, args[0], value, ttl)
-			}, func(h held) output.Record { return leaderRecord(args[0], value, h.Token) })
+			return c.hold(cmd.Context(), "the leadership of "+args[0], context.WithCancel,
+				func(ctx context.Context, db *client.Client) (held, error) {
+					return elect(ctx, db, args[0], value, ttl)
+				}, func(h held) output.Record { return leaderRecord(args[0], value, h.Token) })
 		},
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", ttlDefault, ttlUsage)
@@ -168,7 +174,9 @@ Without VALUE, elect only prints the current leader. The exit code is 3 if the g
 }
 
 func leaderRecord(group string, value []byte, token uint64) output.Record {
-	return output.Record{{Name: "name", Value: group}, {Name: "value", Value: output.Bytes(value)}, {Name: "token", Value: token}}
+	return output.Record{
+		{Name: "name", Value: group}, {Name: "value", Value: output.Bytes(value)}, {Name: "token", Value: token},
+	}
 }
 
 func (c *invocation) leader(cmd *cobra.Command, group string) error {
@@ -191,7 +199,8 @@ func newMembers(c *invocation) *cobra.Command {
 		Short: "List the member processes of a group",
 		Args:  exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if args[0] = c.text(args[0]); follow {
+			args[0] = c.text(args[0])
+			if follow {
 				return c.followMembers(cmd.Context(), args[0])
 			}
 			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
@@ -216,7 +225,9 @@ func newMembers(c *invocation) *cobra.Command {
 }
 
 func memberRecord(m *client.Member) output.Record {
-	return output.Record{{Name: "name", Value: m.Name}, {Name: "data", Value: output.Bytes(m.Data)}, {Name: "epoch", Value: m.Epoch}}
+	return output.Record{
+		{Name: "name", Value: m.Name}, {Name: "data", Value: output.Bytes(m.Data)}, {Name: "epoch", Value: m.Epoch},
+	}
 }
 
 // followMembers prints one record each time the group's membership changes, until ctx is canceled.
@@ -249,7 +260,9 @@ func (c *invocation) followMembers(ctx context.Context, group string) error {
 
 // hold acquires a lease, lock or leadership with take, prints its record, and holds it until the
 // command is interrupted. waitLimit limits the wait to acquire it, and what names it in errors.
-func (c *invocation) hold(ctx context.Context, what string, waitLimit func(context.Context) (context.Context, context.CancelFunc),
+func (c *invocation) hold(ctx context.Context, what string, waitLimit func(
+	context.Context,
+) (context.Context, context.CancelFunc),
 	take func(context.Context, *client.Client) (held, error), record func(held) output.Record,
 ) error {
 	h, err := c.take(ctx, waitLimit, take)

@@ -30,7 +30,9 @@ func (c *invocation) withData(cmd *cobra.Command, do func(ctx context.Context, d
 }
 
 // within calls open and then do, both within a single --timeout.
-func within[T any](ctx context.Context, c *invocation, open func(context.Context) (T, error), do func(context.Context, T) error) error {
+func within[T any](
+	ctx context.Context, c *invocation, open func(context.Context) (T, error), do func(context.Context, T) error,
+) error {
 	ctx, cancel := c.within(ctx)
 	defer cancel()
 	opened, err := open(ctx)
@@ -53,7 +55,11 @@ func writtenRecord(key []byte, d client.Commit) output.Record {
 	if d.Timestamp == client.Buffered {
 		return output.Record{{Name: "key", Value: output.Bytes(key)}, {Name: "buffered", Value: true}}
 	}
-	return output.Record{{Name: "key", Value: output.Bytes(key)}, {Name: "version", Value: d.Timestamp}, {Name: "id", Value: d.ID.String()}}
+	return output.Record{
+		{Name: "key", Value: output.Bytes(key)},
+		{Name: "version", Value: d.Timestamp},
+		{Name: "id", Value: d.ID.String()},
+	}
 }
 
 // versionOf returns a version as an output value. A transaction's own uncommitted writes are shown
@@ -242,7 +248,12 @@ An addition with bounds must be the transaction's first write of its key.`,
 				if done.Timestamp == client.Buffered { // the sum is unknown until the commit
 					return c.written(words[0], done)
 				}
-				return c.one(output.Record{{Name: "key", Value: output.Bytes(words[0])}, {Name: "value", Value: sum}, {Name: "version", Value: done.Timestamp}, {Name: "id", Value: done.ID.String()}}, "value")
+				return c.one(output.Record{
+					{Name: "key", Value: output.Bytes(words[0])},
+					{Name: "value", Value: sum},
+					{Name: "version", Value: done.Timestamp},
+					{Name: "id", Value: done.ID.String()},
+				}, "value")
 			})
 		},
 	}
@@ -266,7 +277,9 @@ The result is final: a transaction that is reported as aborted can never commit.
 				if err != nil {
 					return err
 				}
-				names := map[client.Outcome]string{client.Unknown: "unknown", client.Committed: "committed", client.Aborted: "aborted"}
+				names := map[client.Outcome]string{
+					client.Unknown: "unknown", client.Committed: "committed", client.Aborted: "aborted",
+				}
 				err = c.one(output.Record{{Name: "id", Value: args[0]}, {Name: "outcome", Value: names[o]}}, "outcome")
 				if o == client.Unknown {
 					err = errors.Join(err, kv.Errorf(kv.Ambiguous, "the outcome cannot be determined now: try again when the cluster is healthy"))

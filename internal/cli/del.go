@@ -66,7 +66,9 @@ func newDel(c *invocation) *cobra.Command {
 			return err
 		}
 		if flags.dryRun {
-			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error { return c.countNamed(ctx, db, keys) })
+			return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+				return c.countNamed(ctx, db, keys)
+			})
 		}
 		return c.withData(cmd, func(ctx context.Context, d opentx.Data) error { return c.delNamed(ctx, d, keys) })
 	}
@@ -124,7 +126,8 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 	defer func() { offerUndo(c, cmd, r.Start, first, last) }()
 	n := 0
 	for keys, err := range batches(d.Scan(ctx, r), c.app.session != nil && !flags.dryRun) {
-		if touch(); err == nil && !flags.dryRun {
+		touch()
+		if err == nil && !flags.dryRun {
 			var done client.Commit
 			if done, err = d.Delete(ctx, keys...); err == nil {
 				first, last = cmp.Or(first, done.Timestamp), done.Timestamp

@@ -42,7 +42,9 @@ func newDrain(c *invocation) *cobra.Command {
 
 func newDecommission(c *invocation) *cobra.Command {
 	var f dutyFlags
-	cmd := &cobra.Command{Use: "decommission NODE", Short: "Remove a node from the cluster permanently", Long: decommissionLong}
+	cmd := &cobra.Command{
+		Use: "decommission NODE", Short: "Remove a node from the cluster permanently", Long: decommissionLong,
+	}
 	c.addDuty(cmd, kv.DutyLeaving, &f)
 	cmd.Flags().BoolVar(&f.lost, "lost", false, "remove the node immediately, because it is permanently lost")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "with --lost, skip the confirmation prompt")
@@ -52,7 +54,8 @@ func newDecommission(c *invocation) *cobra.Command {
 
 // addDuty sets up cmd to assign a duty, such as drained or leaving, to a node.
 func (c *invocation) addDuty(cmd *cobra.Command, duty kv.Duty, f *dutyFlags) {
-	cmd.Args, cmd.ValidArgsFunction = exactly("NODE"), firstOnly(c.completeNode)
+	cmd.Args = exactly("NODE")
+	cmd.ValidArgsFunction = firstOnly(c.completeNode)
 	cmd.Flags().BoolVar(&f.undo, "undo", false, "make the node active again")
 	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, "return without waiting; kvcli nodes shows the remaining work")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -82,7 +85,8 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 	}
 	id := n.Info.ID
 	if f.lost && !n.Info.Replaced {
-		if err := c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error { return c.checkLost(ctx, admin, id) }); err != nil {
+		if err := c.withCluster(cmd,
+			func(ctx context.Context, admin clusterAdmin) error { return c.checkLost(ctx, admin, id) }); err != nil {
 			return err
 		}
 	}
@@ -90,11 +94,13 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 	// ends the node's alarm.
 	if n.Duty != kv.DutyRemoved || duty < kv.DutyLeaving || f.lost && f.yes {
 		if f.lost && !f.yes {
-			if err := c.confirm(fmt.Sprintf("node %d at %s", id, n.Info.Address), "ID", fmt.Sprint(id), "removed"); err != nil {
+			if err := c.confirm(fmt.Sprintf("node %d at %s", id, n.Info.Address),
+				"ID", fmt.Sprint(id), "removed"); err != nil {
 				return err
 			}
 		}
-		if err := c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error { return admin.SetDuty(ctx, id, duty) }); err != nil {
+		if err := c.withCluster(cmd,
+			func(ctx context.Context, admin clusterAdmin) error { return admin.SetDuty(ctx, id, duty) }); err != nil {
 			return err
 		}
 	}
@@ -141,7 +147,8 @@ func (w *dutyWait) poll(ctx context.Context, admin clusterAdmin) (progress, erro
 	case len(n.Left) == 0 && (w.duty == kv.DutyDrained || n.Duty == kv.DutyRemoved):
 		return progress{done: true}, nil
 	}
-	p := progress{moving: n.Leaders < before.Leaders || n.Replicas < before.Replicas, text: fmt.Sprintf("node %d is %v", id, n.Duty)}
+	p := progress{moving: n.Leaders < before.Leaders ||
+		n.Replicas < before.Replicas, text: fmt.Sprintf("node %d is %v", id, n.Duty)}
 	if len(n.Left) > 0 {
 		p.text = fmt.Sprintf("node %d: %s", id, strings.Join(n.Left, "; "))
 	}
@@ -151,7 +158,8 @@ func (w *dutyWait) poll(ctx context.Context, admin clusterAdmin) (progress, erro
 	// Any replica move counts as progress, because a snapshot transfer can take hours and repairs
 	// of other partitions have priority.
 	operators, err := admin.Operators(ctx)
-	p.moving = p.moving || slices.ContainsFunc(operators, func(o kv.OperatorStatus) bool { return strings.HasSuffix(o.Kind, "-replica") })
+	p.moving = p.moving ||
+		slices.ContainsFunc(operators, func(o kv.OperatorStatus) bool { return strings.HasSuffix(o.Kind, "-replica") })
 	return p, err
 }
 

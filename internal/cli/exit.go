@@ -28,7 +28,8 @@ const (
 
 // exitCodes maps every error kind to an exit code.
 var exitCodes = map[kv.Kind]int{
-	kv.Internal: exitError, kv.Invalid: exitUsage, kv.NotFound: exitNotFound, kv.Exists: exitConflict, kv.Limit: exitError,
+	kv.Internal: exitError, kv.Invalid: exitUsage, kv.NotFound: exitNotFound,
+	kv.Exists: exitConflict, kv.Limit: exitError,
 	kv.NotLeader: exitUnavailable, kv.WrongPartition: exitUnavailable, kv.StaleTerm: exitUnavailable,
 	kv.Conflict: exitConflict, kv.Expectation: exitConflict, kv.Expired: exitAmbiguous, kv.Aborted: exitConflict,
 	kv.Unavailable: exitUnavailable, kv.Ambiguous: exitAmbiguous, kv.TooOld: exitError, kv.Future: exitError,
@@ -81,7 +82,9 @@ func errorText(err error) string {
 	}
 	var elsewhere *targetError
 	if errors.As(err, &elsewhere) {
-		text = advice.ReplaceAllStringFunc(text, func(command string) string { return command + " --target " + forShell(elsewhere.target) })
+		text = advice.ReplaceAllStringFunc(text, func(command string) string {
+			return command + " --target " + forShell(elsewhere.target)
+		})
 	}
 	return text
 }

@@ -38,7 +38,9 @@ func newExplain(c *invocation) *cobra.Command {
 		Short: "Run a command and show the requests that it sent",
 		Long:  explainLong,
 		Args:  cobra.ArbitraryArgs,
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, partial string) ([]string, cobra.ShellCompDirective) {
+		ValidArgsFunction: func(
+			cmd *cobra.Command, args []string, partial string,
+		) ([]string, cobra.ShellCompDirective) {
 			return c.app.candidates(cmd.Context(), args, partial), cobra.ShellCompDirectiveNoFileComp
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -61,7 +63,8 @@ func (c *invocation) explain(ctx context.Context, args []string) error {
 	sent := &trace{}
 	inner := &invocation{app: c.app, globals: c.globals}
 	out := c.app.out
-	c.app.out, c.app.traced = io.Discard, true
+	c.app.out = io.Discard
+	c.app.traced = true
 	failed := inner.run(withTrace(ctx, sent), args)
 	c.app.out = out
 	if !inner.started {

@@ -43,7 +43,9 @@ func newGet(c *invocation) *cobra.Command {
 				return err
 			}
 			if len(keys) > 1 {
-				return c.withClient(cmd, func(ctx context.Context, db *client.Client) error { return c.getSeveral(ctx, db, keys, b) })
+				return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
+					return c.getSeveral(ctx, db, keys, b)
+				})
 			}
 			return c.withData(cmd, func(ctx context.Context, d opentx.Data) error {
 				p, err := getOne(ctx, c, d, keys[0], b, forUpdate)
@@ -111,7 +113,8 @@ func (c *invocation) view(ctx context.Context, db *client.Client, keys [][]byte,
 	found := make([]client.Pair, len(keys))
 	for i, key := range keys {
 		var err error
-		if found[i], err = c.app.session.In(c.globals.keyspace).Get(ctx, key, b); err != nil && !errors.Is(err, client.ErrNotFound) {
+		if found[i], err = c.app.session.In(c.globals.keyspace).Get(ctx, key, b); err != nil &&
+			!errors.Is(err, client.ErrNotFound) {
 			return nil, err
 		}
 	}
@@ -119,7 +122,11 @@ func (c *invocation) view(ctx context.Context, db *client.Client, keys [][]byte,
 }
 
 func pairRecord(p client.Pair) output.Record {
-	return output.Record{{Name: "key", Value: output.Bytes(p.Key)}, {Name: "value", Value: output.Bytes(p.Value)}, {Name: "version", Value: versionOf(p.Version)}}
+	return output.Record{
+		{Name: "key", Value: output.Bytes(p.Key)},
+		{Name: "value", Value: output.Bytes(p.Value)},
+		{Name: "version", Value: versionOf(p.Version)},
+	}
 }
 
 // printPair prints the result of a get. In the table format it prints a row, as scan does.

@@ -21,7 +21,9 @@ may be missing. A request counts for one random key of its own, and a scan for i
 about their first 90 bytes share a row, which is marked as truncated.`
 
 func newHot(c *invocation) *cobra.Command {
-	cmd := &cobra.Command{Use: "hot", Short: "List the keys that receive the most requests", Long: hotLong, Args: exactly()}
+	cmd := &cobra.Command{
+		Use: "hot", Short: "List the keys that receive the most requests", Long: hotLong, Args: exactly(),
+	}
 	limit := cmd.Flags().Uint("limit", topDefault, "`N` maximum number of keys to list; 0 lists all")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {

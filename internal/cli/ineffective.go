@@ -20,7 +20,11 @@ var ineffective = []struct {
 	{"begin", "literal notation", nil, "on the following commands"},
 	{"commit, rollback, retry", "keyspace target certs user token token-file etcd-root-password-file", nil, "on a transaction that is already open"},
 	{"use, exit", "keyspace target certs user token token-file etcd-root-password-file timeout output literal notation verbose", nil, "on the following commands"},
-	{"", "keep-going", func(l commandLine) bool { return l.c.app.inTTY && l.c.app.outTTY }, "at the prompt, which always continues"},
+	{
+		"", "keep-going",
+		func(l commandLine) bool { return l.c.app.inTTY && l.c.app.outTTY },
+		"at the prompt, which always continues",
+	},
 	{"get, scan, count", "peek", func(l commandLine) bool { return l.c.app.session == nil }, "outside a transaction"},
 	{"get", "output", with("out"), "with --out, which writes only the value"},
 	{"watch, lock", "output", runsProgram, "when a program is run"},
@@ -32,11 +36,21 @@ var ineffective = []struct {
 	{"import", "dialect key-field value-field", with("etcd-snapshot"), "with --etcd-snapshot"},
 	{"import, verify", "retry-for", retriesForNoTime, "unless it is positive: the default is used"},
 	{"backup", "at since keyspace without-expiry follow keep encrypt-to sole-writer accept-loss", func(l commandLine) bool { return len(l.args) == 2 }, "on backup list, keygen and forget"},
-	{"backup", "workers retry-for s3-endpoint s3-addressing output", func(l commandLine) bool { return len(l.args) == 2 && l.args[0] == "keygen" }, "on backup keygen"},
+	{
+		"backup", "workers retry-for s3-endpoint s3-addressing output",
+		func(l commandLine) bool { return len(l.args) == 2 && l.args[0] == "keygen" }, "on backup keygen",
+	},
 	{"backup", "s3-endpoint", usesNoBucket, "without an s3:// location: the local directory is used"},
-	{"restore", "as revisions revive-users users-only accept-loss", with("check"), "with --check, which restores nothing"},
+	{
+		"restore", "as revisions revive-users users-only accept-loss", with("check"),
+		"with --check, which restores nothing",
+	},
 	{"restore", "revisions", with("users-only"), "with --users-only"},
-	{"bench run", "poisson", func(l commandLine) bool { return !l.has("rate") && !l.has("workload-file") }, "without --rate"},
+	{
+		"bench run", "poisson",
+		func(l commandLine) bool { return !l.has("rate") && !l.has("workload-file") },
+		"without --rate",
+	},
 	{"bench run", "warmup", with("no-warmup"), "with --no-warmup"},
 	{"bench", "output", func(l commandLine) bool {
 		return !slices.Contains([]output.Format{output.Table, output.JSON, output.JSONLines}, l.c.format)

@@ -37,22 +37,28 @@ Keys that are written with put --lease and that lease are deleted when the membe
 		ctx, fail := context.WithCancelCause(cmd.Context())
 		defer fail(nil)
 		var joined *client.Membership
-		err = c.hold(ctx, "the membership of "+m.Name, c.within, func(taking context.Context, db *client.Client) (_ held, err error) {
-			joined, err = db.Group(group).Join(taking, m, ttl)
-			if err != nil {
-				return held{}, err
-			}
-			if updates {
-				go func() { // a read of standard input cannot be interrupted, so this ends with the process
-					if err := updateFromLines(ctx, bufio.NewScanner(c.app.in), joined); err != nil {
-						fail(err)
-					}
-				}()
-			}
-			return newHeld(joined.Member().Epoch, joined.Context(), joined.Leave), nil
-		}, func(h held) output.Record {
-			return output.Record{{Name: "group", Value: group}, {Name: "name", Value: m.Name}, {Name: "token", Value: h.Token}, {Name: "lease", Value: leaseText(joined.Lease().ID())}}
-		})
+		err = c.hold(ctx, "the membership of "+m.Name, c.within,
+			func(taking context.Context, db *client.Client) (_ held, err error) {
+				joined, err = db.Group(group).Join(taking, m, ttl)
+				if err != nil {
+					return held{}, err
+				}
+				if updates {
+					go func() { // a read of standard input cannot be interrupted, so this ends with the process
+						if err := updateFromLines(ctx, bufio.NewScanner(c.app.in), joined); err != nil {
+							fail(err)
+						}
+					}()
+				}
+				return newHeld(joined.Member().Epoch, joined.Context(), joined.Leave), nil
+			}, func(h held) output.Record {
+				return output.Record{
+					{Name: "group", Value: group},
+					{Name: "name", Value: m.Name},
+					{Name: "token", Value: h.Token},
+					{Name: "lease", Value: leaseText(joined.Lease().ID())},
+				}
+			})
 		if err == nil && cmd.Context().Err() == nil {
 			err = context.Cause(ctx)
 		}
@@ -90,7 +96,9 @@ func followLeader(ctx context.Context, c *invocation, group string) error {
 			return err
 		}
 		rec := leaderRecord(group, nil, 0)
-		if rec[1].Value, rec[2].Value = nil, nil; m != nil {
+		rec[1].Value = nil
+		rec[2].Value = nil
+		if m != nil {
 			rec = leaderRecord(group, m.Data, m.Epoch)
 		}
 		if err := l.Row(rec); err != nil {

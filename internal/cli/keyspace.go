@@ -19,8 +19,11 @@ import (
 )
 
 func newKeyspace(c *invocation) *cobra.Command {
-	cmd := &cobra.Command{Use: "keyspace", Short: "Create, list, configure and drop keyspaces", Args: exactly(), RunE: needSubcommand}
-	cmd.AddCommand(newKeyspaceCreate(c), newKeyspaceList(c), newKeyspaceSet(c), newKeyspaceLimit(c), newKeyspaceDrop(c), newForceDrop(c), newLostWrites(c), newDismiss(c))
+	cmd := &cobra.Command{
+		Use: "keyspace", Short: "Create, list, configure and drop keyspaces", Args: exactly(), RunE: needSubcommand,
+	}
+	cmd.AddCommand(newKeyspaceCreate(c), newKeyspaceList(c), newKeyspaceSet(c), newKeyspaceLimit(c),
+		newKeyspaceDrop(c), newForceDrop(c), newLostWrites(c), newDismiss(c))
 	return cmd
 }
 
@@ -65,7 +68,12 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 				if err := createKeyspace(ctx, db, q); err != nil {
 					return err
 				}
-				r := output.Record{{Name: "name", Value: q.Name}, {Name: "scheme", Value: q.Scheme.String()}, {Name: "partitions", Value: max(q.Partitions, len(q.SplitAt)+1)}, {Name: "retention", Value: retentionOf(q.Scheme, q.Retention)}}
+				r := output.Record{
+					{Name: "name", Value: q.Name},
+					{Name: "scheme", Value: q.Scheme.String()},
+					{Name: "partitions", Value: max(q.Partitions, len(q.SplitAt)+1)},
+					{Name: "retention", Value: retentionOf(q.Scheme, q.Retention)},
+				}
 				return c.one(append(r, replicas.fields()...), "name")
 			})
 		},
@@ -151,7 +159,8 @@ func newKeyspaceSet(c *invocation) *cobra.Command {
 		Args:              exactly("NAME"),
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !slices.ContainsFunc([]string{"retention", "quota", "auto-compact", "protect"}, cmd.Flags().Changed) && replicas == 0 {
+			if !slices.ContainsFunc([]string{"retention", "quota", "auto-compact", "protect"}, cmd.Flags().Changed) &&
+				replicas == 0 {
 				return usage("specify a setting to change: --retention DURATION, --quota BYTES, --auto-compact KEEP, --replicas N or --protect")
 			}
 			d, err := parseRetention(keep)
@@ -263,7 +272,8 @@ func (c *invocation) setScheme(q *kv.CreateKeyspace, scheme string, splitAt []st
 		if len(splitAt) > 0 || q.Partitions > 1 {
 			return usage("a revisioned keyspace has one partition: omit --split-at and --partitions")
 		}
-		q.Scheme, q.Partitions = kv.SchemeRevisioned, 1
+		q.Scheme = kv.SchemeRevisioned
+		q.Partitions = 1
 	default:
 		return usage("unknown scheme %q: use range, hash or revisioned", scheme)
 	}
@@ -312,7 +322,13 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 					if k.Own() {
 						continue
 					}
-					r := output.Record{{Name: "name", Value: k.Name}, {Name: "id", Value: uint32(k.ID)}, {Name: "scheme", Value: k.Scheme.String()}, {Name: "partitions", Value: partitions[k.ID]}, {Name: "retention", Value: retentionOf(k.Scheme, k.Retention)}}
+					r := output.Record{
+						{Name: "name", Value: k.Name},
+						{Name: "id", Value: uint32(k.ID)},
+						{Name: "scheme", Value: k.Scheme.String()},
+						{Name: "partitions", Value: partitions[k.ID]},
+						{Name: "retention", Value: retentionOf(k.Scheme, k.Retention)},
+					}
 					if len(quotas) > 0 {
 						r = append(r, quotaFields(quotas[k.ID])...)
 					}

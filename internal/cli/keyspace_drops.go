@@ -25,7 +25,8 @@ applied; lost-writes lists the writes that were not applied.`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !yes {
-				if err := c.confirm(fmt.Sprintf("the outcomes of the transactions of keyspace %q", args[0]), "name", args[0], "forced"); err != nil {
+				if err := c.confirm(fmt.Sprintf("the outcomes of the transactions of keyspace %q", args[0]),
+					"name", args[0], "forced"); err != nil {
 					return err
 				}
 			}
@@ -121,7 +122,8 @@ func newDismiss(c *invocation) *cobra.Command {
 				return usage("%q is not a sequence number: use a seq value from kvcli keyspace lost-writes", args[0])
 			}
 			if !yes {
-				if err := c.confirm(fmt.Sprintf("the saved writes through %d", through), "seq", args[0], "dismissed"); err != nil {
+				if err := c.confirm(fmt.Sprintf("the saved writes through %d", through),
+					"seq", args[0], "dismissed"); err != nil {
 					return err
 				}
 			}

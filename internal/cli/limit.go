@@ -22,13 +22,15 @@ A limit that is not given stays as it is, and none removes one.`
 
 func newUserLimit(c *invocation) *cobra.Command {
 	cmd := newLimit(c, func(change *kv.RestrictionChange) *string { return &change.User })
-	cmd.Short, cmd.ValidArgsFunction = "Limit a user's requests, bytes and connections", firstOnly(c.completeGrant)
+	cmd.Short = "Limit a user's requests, bytes and connections"
+	cmd.ValidArgsFunction = firstOnly(c.completeGrant)
 	return cmd
 }
 
 func newKeyspaceLimit(c *invocation) *cobra.Command {
 	cmd := newLimit(c, func(change *kv.RestrictionChange) *string { return &change.Keyspace })
-	cmd.Short, cmd.ValidArgsFunction = "Limit the requests, bytes and connections of a keyspace's etcd clients", firstOnly(c.completeKeyspace)
+	cmd.Short = "Limit the requests, bytes and connections of a keyspace's etcd clients"
+	cmd.ValidArgsFunction = firstOnly(c.completeKeyspace)
 	return cmd
 }
 
@@ -88,7 +90,9 @@ func (f limitFlag) Set(s string) error {
 	return nil
 }
 
-func (c *invocation) restrict(ctx context.Context, db *client.Client, change kv.RestrictionChange) (kv.Restriction, error) {
+func (c *invocation) restrict(
+	ctx context.Context, db *client.Client, change kv.RestrictionChange,
+) (kv.Restriction, error) {
 	r, behind, err := db.Admin().Restrict(ctx, change)
 	if change.Protected == nil { // the core enforces that itself
 		for _, n := range behind {
@@ -115,7 +119,9 @@ func limitFields(r kv.Restriction) output.Record {
 
 // restrictionsOf returns the restrictions of users and of keyspaces. Both are empty if the user is not an
 // admin or the cluster runs an older release.
-func restrictionsOf(ctx context.Context, db *client.Client) (users map[string]kv.Restriction, keyspaces map[kv.KeyspaceID]kv.Restriction, _ error) {
+func restrictionsOf(
+	ctx context.Context, db *client.Client,
+) (users map[string]kv.Restriction, keyspaces map[kv.KeyspaceID]kv.Restriction, _ error) {
 	all, err := db.Admin().Restrictions(ctx)
 	if k := kv.KindOf(err); k == kv.Denied || k == kv.TooNew {
 		return nil, nil, nil

@@ -63,7 +63,8 @@ transaction, and a transaction that it leaves open stays open. The commands use 
 // returned error only for the exit code.
 func (a *app) script(ctx context.Context, in io.Reader, name string, keepGoing bool) (left error) {
 	outer := a.mode
-	a.mode, a.scripts = modeScript, a.scripts+1
+	a.mode = modeScript
+	a.scripts = a.scripts + 1
 	s := &shell.Script{
 		Name: name, Talk: a.err, KeepGoing: keepGoing,
 		Explain: unreported,
@@ -76,7 +77,8 @@ func (a *app) script(ctx context.Context, in io.Reader, name string, keepGoing b
 	if outer == modeOnce {
 		left = a.abandon()
 	}
-	a.mode, a.scripts = outer, a.scripts-1
+	a.mode = outer
+	a.scripts = a.scripts - 1
 	if err != nil {
 		return &reportedError{err}
 	}
@@ -106,7 +108,9 @@ func (a *app) prompt(ctx context.Context) error {
 	defer release()
 	signal.Reset(syscall.SIGTERM) // let SIGTERM end the process even during input
 	ed, err := a.edit(func(line string, pos int) (string, []string, string) {
-		return shell.Complete(line, pos, func(words []string, partial string) []string { return a.candidates(ctx, words, partial) })
+		return shell.Complete(line, pos, func(words []string, partial string) []string {
+			return a.candidates(ctx, words, partial)
+		})
 	})
 	if err != nil {
 		return err

@@ -33,7 +33,8 @@ func surveyLinks(ctx context.Context, admin clusterAdmin, st *kv.Status) linkmap
 			continue
 		}
 		asking.Go(func() {
-			a, err := admin.Router().AskNode(ctx, n.Info.Address, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Peers: true}})
+			a, err := admin.Router().AskNode(ctx, n.Info.Address,
+				&kv.AdminRequest{NodeStatus: &kv.NodeQuery{Peers: true}})
 			if err == nil && a.Node != nil && a.Node.Info.ID == n.Info.ID {
 				reports[i] = a.Node
 			}

@@ -65,7 +65,8 @@ func newLock(c *invocation) *cobra.Command {
 				if wait == 0 {
 					return context.WithCancel(ctx)
 				}
-				return context.WithTimeoutCause(ctx, wait, kv.Errorf(kv.Timeout, "the lock %q did not become free within %v", args[0], wait))
+				return context.WithTimeoutCause(ctx, wait,
+					kv.Errorf(kv.Timeout, "the lock %q did not become free within %v", args[0], wait))
 			}
 			take := func(ctx context.Context, db *client.Client) (held, error) {
 				return acquireLock(ctx, db, args[0], ttl, try)
@@ -136,7 +137,8 @@ func (a *app) runJob(j *job.Job) (job.Result, error) {
 func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h held) error {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
-	j.Signals, j.End = signals, h.Lost
+	j.Signals = signals
+	j.End = h.Lost
 	if h.Deadline != nil {
 		// Reserve a twentieth of the TTL for SIGKILL to take effect, and up to a fifth for the job
 		// to clean up.
@@ -153,7 +155,8 @@ func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h hel
 	case r.Ended:
 		// Release the lock, but give up when it expires, because the cluster may be unreachable.
 		if h.Deadline != nil {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(time.Until(h.Deadline()), c.globals.timeout))
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx),
+				min(time.Until(h.Deadline()), c.globals.timeout))
 			defer cancel()
 			// The job is terminated before the lease ends, so the lease has no cause to report yet.
 			if err := h.Release(ctx); kv.KindOf(err) == kv.Denied {

@@ -21,11 +21,13 @@ func (l *login) addFlags(root *cobra.Command) {
 	f.StringVar(&l.user, "user", l.user, "`NAME` user that the token belongs to; optional (env KVD_USER)")
 	// These are function flags, because the help would print the token as a string flag's default.
 	f.Func("token", "`TOKEN` authenticate with this token instead of a certificate; visible to others in the process list (env KVD_TOKEN)", func(token string) error {
-		l.token, l.file = token, ""
+		l.token = token
+		l.file = ""
 		return nil
 	})
 	f.Func("token-file", "`FILE` authenticate with the token in this file, which is read again when it changes (env KVD_TOKEN_FILE)", func(path string) error {
-		l.token, l.file = "", path
+		l.token = ""
+		l.file = path
 		return nil
 	})
 	f.StringVar(&l.etcdPasswordFile, "etcd-root-password-file", l.etcdPasswordFile, "`FILE` root's password, or one per line, for keyspaces that etcd's authentication protects; not needed with a verified certificate (env KVD_ETCD_ROOT_PASSWORD_FILE)")

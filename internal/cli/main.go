@@ -50,7 +50,10 @@ func defaultsOf(getenv func(string) string) globals {
 	return globals{
 		target: cmp.Or(getenv("KVD_TARGET"), kv.AddressDefault), certs: getenv("KVD_CERTS"), timeout: timeoutDefault,
 		clusterID: getenv("KVD_CLUSTER_ID"),
-		login:     login{user: getenv("KVD_USER"), token: getenv("KVD_TOKEN"), file: getenv("KVD_TOKEN_FILE"), etcdPasswordFile: getenv("KVD_ETCD_ROOT_PASSWORD_FILE")},
+		login: login{
+			user: getenv("KVD_USER"), token: getenv("KVD_TOKEN"), file: getenv("KVD_TOKEN_FILE"),
+			etcdPasswordFile: getenv("KVD_ETCD_ROOT_PASSWORD_FILE"),
+		},
 	}
 }
 

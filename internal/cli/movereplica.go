@@ -37,13 +37,22 @@ func newMoveReplica(c *invocation) *cobra.Command {
 				return usage("specify both nodes: use move-replica PARTITION FROM TO, or --from and --to")
 			}
 			m := &replicaMove{partition: p, step: c.globals.timeout / 4}
-			if err := c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error { return m.check(ctx, admin, from, to) }); err != nil {
+			if err := c.withCluster(cmd,
+				func(
+					ctx context.Context, admin clusterAdmin,
+				) error {
+					return m.check(ctx, admin, from, to)
+				}); err != nil {
 				return err
 			}
 			if err := c.await(cmd, "the move may still be in progress: check with kvcli operators", m.poll); err != nil {
 				return err
 			}
-			return c.one(output.Record{{Name: "partition", Value: uint64(p)}, {Name: "from", Value: uint64(m.from)}, {Name: "to", Value: uint64(m.to)}}, "partition")
+			return c.one(output.Record{
+				{Name: "partition", Value: uint64(p)},
+				{Name: "from", Value: uint64(m.from)},
+				{Name: "to", Value: uint64(m.to)},
+			}, "partition")
 		},
 	}
 	cmd.Flags().StringVar(&from, "from", "", "`NODE` node to move the replica from; alternative to the argument FROM")
@@ -78,7 +87,8 @@ func (m *replicaMove) check(ctx context.Context, admin clusterAdmin, fromName, t
 	if err != nil {
 		return err
 	}
-	m.from, m.to = from.Info.ID, to.Info.ID
+	m.from = from.Info.ID
+	m.to = to.Info.ID
 	source, target, err := m.roles(ctx, admin)
 	switch {
 	case err != nil:

@@ -59,10 +59,13 @@ func newPartitions(c *invocation) *cobra.Command {
 
 // partitions returns the topology and the lag of each replica. If the core has no leader, it
 // returns the stale information known to the nodes, and lost holds the error.
-func (c *invocation) partitions(ctx context.Context, cmd *cobra.Command, admin clusterAdmin) (t *kv.Topology, ages closedAges, lost, err error) {
+func (c *invocation) partitions(
+	ctx context.Context, cmd *cobra.Command, admin clusterAdmin,
+) (t *kv.Topology, ages closedAges, lost, err error) {
 	soon, cancel := withCoreTimeout(ctx)
 	defer cancel()
-	switch t, err = c.topology(soon, cmd, admin.Placement); {
+	t, err = c.topology(soon, cmd, admin.Placement)
+	switch {
 	case err == nil:
 		return t, fetchClosedAges(ctx, admin), nil, nil
 	case t == nil || !t.Stale:
@@ -148,7 +151,8 @@ func agesOf(answers []*kv.NodeStatus) closedAges {
 		}
 		for i := range a.Replicas {
 			if r := &a.Replicas[i]; r.Closed != 0 {
-				ages[replicaOn{r.Partition, a.Info.ID}] = time.Duration(max(newest.UnixMillis()-r.Closed.UnixMillis(), 0)) * time.Millisecond
+				ages[replicaOn{r.Partition, a.Info.ID}] = time.Duration(max(newest.UnixMillis()-r.Closed.UnixMillis(),
+					0)) * time.Millisecond
 			}
 		}
 	}

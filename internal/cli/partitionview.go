@@ -51,7 +51,9 @@ func (v *partitionView) choose(all []kv.PartitionInfo) ([]kv.PartitionInfo, erro
 	case v.big:
 		slices.SortStableFunc(all, func(a, b kv.PartitionInfo) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	case v.hot:
-		slices.SortStableFunc(all, func(a, b kv.PartitionInfo) int { return cmp.Compare(b.Detail.Requests, a.Detail.Requests) })
+		slices.SortStableFunc(all, func(a, b kv.PartitionInfo) int {
+			return cmp.Compare(b.Detail.Requests, a.Detail.Requests)
+		})
 	}
 	if v.limit > 0 {
 		all = all[:min(len(all), v.limit)]
@@ -90,7 +92,8 @@ func (v *partitionView) row(f output.Format, plain, detail output.Record) output
 func detailRecord(t *kv.Topology, d *kv.PartitionDetail) output.Record {
 	var requests, written, skew, key, trouble, reason any
 	if d != nil {
-		requests, written, skew, trouble, reason = d.Requests, output.Size(d.Written), d.Skew.String(), d.Trouble, d.Reason
+		requests, written, skew, trouble, reason = d.Requests, output.Size(
+			d.Written), d.Skew.String(), d.Trouble, d.Reason
 		if len(d.SkewKey) > 0 {
 			_, user, _ := userSpan(t, kv.Span{Start: d.SkewKey})
 			key = output.Bytes(user)

@@ -33,7 +33,8 @@ func (m *progressMeter) show(p transfer.Progress) {
 	if m.w == nil || p.Elapsed == 0 {
 		return
 	}
-	line := fmt.Sprintf("%s%s %d keys, %.1f MB, %.0f keys/s", eraseLine, m.verb, p.Keys, float64(p.Bytes)/1e6, float64(p.Keys)/p.Elapsed.Seconds())
+	line := fmt.Sprintf("%s%s %d keys, %.1f MB, %.0f keys/s", eraseLine, m.verb, p.Keys,
+		float64(p.Bytes)/1e6, float64(p.Keys)/p.Elapsed.Seconds())
 	if p.SinceLast > time.Second {
 		line += fmt.Sprintf(", no progress for %.1f s", p.SinceLast.Seconds())
 	} else if m.source != nil {

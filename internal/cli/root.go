@@ -58,7 +58,8 @@ func newRoot(c *invocation) *cobra.Command {
 	c.globals.login.addFlags(root)
 	f.StringVar(&c.globals.keyspace, "keyspace", c.globals.keyspace, "keyspace to use (default: the keyspace in --target, or \"default\")")
 	f.DurationVar(&c.globals.timeout, "timeout", c.globals.timeout, "maximum time to wait for each response")
-	f.StringVarP(&c.globals.format, "output", "o", c.globals.format, "`FORMAT` output format: "+strings.Join(output.Formats(), ", ")+" (default: table on a terminal, otherwise jsonl)")
+	f.StringVarP(&c.globals.format, "output", "o", c.globals.format, "`FORMAT` output format: "+
+		strings.Join(output.Formats(), ", ")+" (default: table on a terminal, otherwise jsonl)")
 	f.BoolVar(&c.globals.verbose, "verbose", c.globals.verbose, "log the client's activity to standard error")
 	f.BoolVar(&c.globals.literal, "literal", c.globals.literal, "use keys and values unchanged, without interpreting quotes, @, -, 0x or b64:")
 	f.BoolVar(&c.globals.notation, "notation", c.globals.notation, "interpret quotes, 0x, b64:, @FILE and - (standard input) in keys and values, as the prompt does")
@@ -68,14 +69,19 @@ func newRoot(c *invocation) *cobra.Command {
 	c.mustComplete(root, "output", output.Formats())
 	root.SetFlagErrorFunc(flagError)
 	root.CompletionOptions.DisableDefaultCmd = c.app.mode != modeOnce
-	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c), newAdd(c), newScan(c), newList(c), newCount(c), newHistory(c),
+	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c),
+		newAdd(c), newScan(c), newList(c), newCount(c), newHistory(c),
 		newTTL(c), newRenew(c), newWatch(c))
 	addGroup(root, "transactions", "Transactions (begin, commit, rollback and retry need a prompt or script):", newBegin(c), newCommit(c), newRollback(c), newRetry(c),
 		newOutcome(c), newTxs(c), newLocks(c), newExplain(c))
-	addGroup(root, "coordination", "Leases, locks and process groups:", newLease(c), newLock(c), newElect(c), newJoin(c), newMembers(c))
-	addGroup(root, "cluster", "Cluster administration:", newKeyspace(c), newUser(c), newStatus(c), newNodes(c), newPartitions(c), newLocate(c), newClients(c), newSlow(c), newHot(c), newEndHold(c),
-		newCheck(c), newMoveLeader(c), newMoveReplica(c), newSplit(c), newMerge(c), newDrain(c), newDecommission(c), newOperators(c), newEvents(c))
-	addGroup(root, bulkGroup, "Bulk operations:", newImport(c), newVerify(c), newExport(c), newBackup(c), newRestore(c), newUndo(c), newBench(c))
+	addGroup(root, "coordination", "Leases, locks and process groups:", newLease(c),
+		newLock(c), newElect(c), newJoin(c), newMembers(c))
+	addGroup(root, "cluster", "Cluster administration:", newKeyspace(c), newUser(c), newStatus(c), newNodes(c),
+		newPartitions(c), newLocate(c), newClients(c), newSlow(c), newHot(c), newEndHold(c),
+		newCheck(c), newMoveLeader(c), newMoveReplica(c), newSplit(c), newMerge(c), newDrain(c),
+		newDecommission(c), newOperators(c), newEvents(c))
+	addGroup(root, bulkGroup, "Bulk operations:", newImport(c), newVerify(c), newExport(c),
+		newBackup(c), newRestore(c), newUndo(c), newBench(c))
 	root.AddCommand(newSource(c), newVersion(c))
 	addHelp(root)
 	if c.app.mode == modeOnce {
@@ -117,7 +123,8 @@ func addLines(root *cobra.Command, c *invocation) {
 
 // start validates the global flags before any command runs.
 func (c *invocation) start(cmd *cobra.Command, args []string) error {
-	if s := c.app.session; s != nil && (cmd.GroupID == bulkGroup || cmd.HasParent() && cmd.Parent().GroupID == bulkGroup) {
+	if s := c.app.session; s != nil &&
+		(cmd.GroupID == bulkGroup || cmd.HasParent() && cmd.Parent().GroupID == bulkGroup) {
 		return usage("this command cannot run in a transaction: commit or rollback (%s) first", s.Name())
 	}
 	c.globals.format = c.text(c.globals.format)
@@ -138,7 +145,10 @@ func (c *invocation) start(cmd *cobra.Command, args []string) error {
 	c.started = true
 	c.globals.explicit.note(cmd.Flags())
 	c.app.setVerbose(c.globals.verbose)
-	for _, word := range []*string{&c.globals.keyspace, &c.globals.target, &c.globals.clusterID, &c.globals.certs, &c.globals.login.file, &c.globals.login.etcdPasswordFile} {
+	for _, word := range []*string{
+		&c.globals.keyspace, &c.globals.target, &c.globals.clusterID, &c.globals.certs,
+		&c.globals.login.file, &c.globals.login.etcdPasswordFile,
+	} {
 		*word = cmp.Or(c.text(*word), *word) // empty quotes must not select the default
 	}
 	line := commandLine{c, cmd, args}

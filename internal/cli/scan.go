@@ -49,7 +49,8 @@ func (r *rangeFlags) read(c *invocation, cmd *cobra.Command, args []string) (out
 	}
 	prefix, from, to := keys[0], keys[1], keys[2]
 	if len(prefix) > 0 {
-		out.Start, out.End = prefix, kv.PrefixEnd(prefix)
+		out.Start = prefix
+		out.End = kv.PrefixEnd(prefix)
 	}
 	if bytes.Compare(from, out.Start) > 0 {
 		out.Start = from
@@ -87,7 +88,9 @@ func newScan(c *invocation) *cobra.Command {
 		if limit < 0 {
 			return usage("--limit %d: must be 0 or more", limit)
 		}
-		r.Limit, r.Reverse, r.KeysOnly = limit, reverse, keysOnly
+		r.Limit = limit
+		r.Reverse = reverse
+		r.KeysOnly = keysOnly
 		ctx, touch, cancel := c.idle(cmd.Context())
 		defer cancel()
 		d, err := c.data(ctx)

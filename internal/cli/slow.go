@@ -28,7 +28,11 @@ type slowAt struct {
 }
 
 func newSlow(c *invocation) *cobra.Command {
-	cmd := &cobra.Command{Use: "slow", Short: "List recent slow requests with a breakdown of their time", Long: slowLong, Args: exactly()}
+	cmd := &cobra.Command{
+		Use:   "slow",
+		Short: "List recent slow requests with a breakdown of their time",
+		Long:  slowLong, Args: exactly(),
+	}
 	limit := cmd.Flags().Uint("limit", 0, "`N` maximum number of rows to list; 0 lists all")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
@@ -36,13 +40,15 @@ func newSlow(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if name := c.globals.keyspace; name != "" && !slices.ContainsFunc(told.Topology.Keyspaces, func(k kv.Keyspace) bool { return k.Name == name }) {
+			if name := c.globals.keyspace; name != "" &&
+				!slices.ContainsFunc(told.Topology.Keyspaces, func(k kv.Keyspace) bool { return k.Name == name }) {
 				return kv.Errorf(kv.NotFound, "the nodes know no keyspace %q", name)
 			}
 			l := c.list().Like(slowRecord(slowAt{}, "", nil))
 			for _, x := range c.newestSlow(told) {
 				in, key, _ := userSpan(told.Topology, kv.Span{Start: x.Key})
-				if cmd.Flags().Changed("keyspace") && in != c.globals.keyspace || *limit > 0 && uint(l.Rows()) == *limit {
+				if cmd.Flags().Changed("keyspace") && in != c.globals.keyspace ||
+					*limit > 0 && uint(l.Rows()) == *limit {
 					continue
 				}
 				if err := l.Row(slowRecord(x, in, key)); err != nil {

@@ -22,7 +22,9 @@ import (
 
 // importSnapshot creates a revisioned keyspace from an etcd snapshot file. It reads the file twice,
 // so that unsupported content is found before anything is written.
-func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions backup.Revisions, retryFor time.Duration, skipUsers bool) (err error) {
+func (c *invocation) importSnapshot(
+	cmd *cobra.Command, path string, revisions backup.Revisions, retryFor time.Duration, skipUsers bool,
+) (err error) {
 	others := "from-dir jsonl json csv encoding prefix workers verify strict records allow-skipped allow-replaced without-expiry ignore-field"
 	for _, other := range append(strings.Fields(others), csvFlags...) {
 		if cmd.Flags().Changed(other) {
@@ -65,12 +67,14 @@ func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions b
 		return err
 	}
 	h.End = c.endImport(revisions, retryFor)
-	sum, err := transfer.ImportHistory(cmd.Context(), db.Admin(), h, transfer.Options{RetryFor: retryFor, OpTimeout: c.globals.timeout, Progress: writing.show})
+	sum, err := transfer.ImportHistory(cmd.Context(), db.Admin(), h,
+		transfer.Options{RetryFor: retryFor, OpTimeout: c.globals.timeout, Progress: writing.show})
 	writing.clear()
 	c.note = plural(sum.Keys, "change")
 	r := summaryRecord(sum, "imported")
 	if err == nil {
-		r = append(r, output.Field{Name: "revision", Value: uint64(h.Newest)}, output.Field{Name: "leases", Value: len(h.Leases)})
+		r = append(r, output.Field{Name: "revision", Value: uint64(h.Newest)},
+			output.Field{Name: "leases", Value: len(h.Leases)})
 	}
 	if printErr := c.one(r, ""); err == nil {
 		err = printErr
@@ -119,7 +123,8 @@ func (c *invocation) reportNotImported(file *snapshot.File, skipUsers bool) erro
 		return err
 	}
 	if !skipUsers {
-		o.Users, o.Roles = 0, 0
+		o.Users = 0
+		o.Roles = 0
 	}
 	var out []string
 	for _, x := range []struct {
@@ -165,7 +170,8 @@ func (c *invocation) prepareImport(ctx context.Context, db *client.Client, auth 
 	if auth.Enabled {
 		state = "enabled on its etcd ports"
 	}
-	fmt.Fprintf(c.app.err, "%s %s and %s; authentication is %s\n", done, plural(int64(len(auth.Users)), "etcd user"), plural(int64(len(auth.Roles)), "role"), state)
+	fmt.Fprintf(c.app.err, "%s %s and %s; authentication is %s\n", done, plural(int64(len(auth.Users)), "etcd user"),
+		plural(int64(len(auth.Roles)), "role"), state)
 	return nil
 }
 

@@ -39,11 +39,17 @@ type sourceFlags struct {
 }
 
 // csvFlags lists the flags that apply only to --csv.
-var csvFlags = []string{"separator", "key-column", "value-column", "whole-row", "header", "no-header", "skip-lines", "cells", "quotes", "no-quotes"}
+var csvFlags = []string{
+	"separator", "key-column", "value-column", "whole-row", "header", "no-header",
+	"skip-lines", "cells", "quotes", "no-quotes",
+}
 
 var dialects = []string{transfer.DialectPlain, transfer.DialectConsul, transfer.DialectEtcd, transfer.DialectMap}
 
-var separators = map[string]byte{"": 0, "comma": ',', ",": ',', "semicolon": ';', ";": ';', "tab": '\t', "\t": '\t', `\t`: '\t', "bar": '|', "|": '|'}
+var separators = map[string]byte{
+	"": 0, "comma": ',', ",": ',', "semicolon": ';', ";": ';', "tab": '\t',
+	"\t": '\t', `\t`: '\t', "bar": '|', "|": '|',
+}
 
 func (s *sourceFlags) add(c *invocation, cmd *cobra.Command) {
 	f := cmd.Flags()
@@ -155,11 +161,14 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 	if err != nil {
 		return nil, nil, err
 	}
-	s.table.Key, s.table.Value = c.text(s.table.Key), c.text(s.table.Value)
-	s.objects.KeyField, s.objects.ValueField = c.text(s.objects.KeyField), c.text(s.objects.ValueField)
+	s.table.Key = c.text(s.table.Key)
+	s.table.Value = c.text(s.table.Value)
+	s.objects.KeyField = c.text(s.objects.KeyField)
+	s.objects.ValueField = c.text(s.objects.ValueField)
 	s.objects.Records = c.text(s.objects.Records)
 	s.ignored.Fields = c.texts(s.ignored.Fields)
-	s.objects.Ignored, s.table.Ignored = s.ignored, s.ignored
+	s.objects.Ignored = s.ignored
+	s.table.Ignored = s.ignored
 	err = precheck(in, func() error { return checkPacked(cmd.Context(), in) })
 	if err == nil {
 		err = precheck(in, func() error { return parseAll(cmd.Context(), s.read(unpacked(in), encoding, prefix)) })

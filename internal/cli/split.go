@@ -25,10 +25,11 @@ func newSplit(c *invocation) *cobra.Command {
 		Args:              atLeastOne("KEY"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return eachBoundary(c, cmd, args, "split", func(ctx context.Context, db *client.Client, key []byte) (output.Record, error) {
-				sides, err := db.Admin().Split(ctx, key)
-				return splitRecord(key, sides), err
-			})
+			return eachBoundary(c, cmd, args, "split",
+				func(ctx context.Context, db *client.Client, key []byte) (output.Record, error) {
+					sides, err := db.Admin().Split(ctx, key)
+					return splitRecord(key, sides), err
+				})
 		},
 	}
 }
@@ -48,23 +49,27 @@ func newMerge(c *invocation) *cobra.Command {
 		Args:              atLeastOne("KEY"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return eachBoundary(c, cmd, args, "merged", func(ctx context.Context, db *client.Client, key []byte) (output.Record, error) {
-				p, err := db.Admin().Merge(ctx, key)
-				if err != nil {
-					return nil, err
-				}
-				return output.Record{
-					{Name: "key", Value: output.Bytes(key)},
-					{Name: "partition", Value: uint64(p.Descriptor.Partition)},
-					{Name: "leader", Value: uint64(p.Leader)},
-				}, nil
-			})
+			return eachBoundary(c, cmd, args, "merged",
+				func(ctx context.Context, db *client.Client, key []byte) (output.Record, error) {
+					p, err := db.Admin().Merge(ctx, key)
+					if err != nil {
+						return nil, err
+					}
+					return output.Record{
+						{Name: "key", Value: output.Bytes(key)},
+						{Name: "partition", Value: uint64(p.Descriptor.Partition)},
+						{Name: "leader", Value: uint64(p.Leader)},
+					}, nil
+				})
 		},
 	}
 }
 
 // eachBoundary validates all keys, and then calls change for each and prints its row.
-func eachBoundary(c *invocation, cmd *cobra.Command, args []string, done string, change func(context.Context, *client.Client, []byte) (output.Record, error)) error {
+func eachBoundary(
+	c *invocation, cmd *cobra.Command, args []string, done string,
+	change func(context.Context, *client.Client, []byte) (output.Record, error),
+) error {
 	keys, err := c.parse(args...)
 	if err != nil {
 		return err

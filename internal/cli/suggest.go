@@ -12,7 +12,8 @@ import (
 // that exists at that level of the command tree is suggested.
 var otherNames = map[string][]string{
 	"set": {"put"}, "insert": {"put"}, "write": {"put"}, "read": {"get"}, "cat": {"get"}, "incr": {"add"},
-	"delete": {"del", "drop", "revoke"}, "rm": {"del", "drop", "revoke"}, "remove": {"del", "drop", "revoke"}, "del": {"drop", "revoke"},
+	"delete": {"del", "drop", "revoke"}, "rm": {"del", "drop", "revoke"},
+	"remove": {"del", "drop", "revoke"}, "del": {"drop", "revoke"},
 	"ls": {"scan", "list"}, "expire": {"renew"}, "keys": {"scan"},
 }
 

@@ -26,7 +26,8 @@ func (g globals) withTarget() *globals {
 		g.certs = t.Certs
 	}
 	if t.TokenFile != "" && !g.explicit.token {
-		g.login.token, g.login.file = "", t.TokenFile
+		g.login.token = ""
+		g.login.file = t.TokenFile
 	}
 	return &g
 }

@@ -133,7 +133,9 @@ func (c *invocation) begin(ctx context.Context, readOnly bool, b query.Bound, p 
 	if err != nil {
 		return err
 	}
-	c.app.session, c.app.used, c.app.plain = s, usedKeyspaces{}, plainWrites{}
+	c.app.session = s
+	c.app.used = usedKeyspaces{}
+	c.app.plain = plainWrites{}
 	if readOnly {
 		return c.event(output.Record{{Name: "read_only", Value: true}, {Name: "timestamp", Value: s.Timestamp()}})
 	}
@@ -151,7 +153,9 @@ func (c *invocation) event(r output.Record) error {
 
 // inTransaction wraps a command that needs an open transaction, and forgets the transaction if the
 // command ends it.
-func (c *invocation) inTransaction(run func(cmd *cobra.Command, s *opentx.Session) error) func(*cobra.Command, []string) error {
+func (c *invocation) inTransaction(
+	run func(cmd *cobra.Command, s *opentx.Session) error,
+) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
 		if err := c.requirePromptOrScript(); err != nil {
 			return err
@@ -288,7 +292,8 @@ func (u usedKeyspaces) add(ctx context.Context, db *client.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, timeCheckMax) // buffering a write must work during an outage
 	defer cancel()
 	if ks, err := db.Admin().Router().Keyspace(ctx, db.Keyspace()); err == nil { // otherwise the read or commit fails
-		if u[ks.Name] = cmp.Or(u[ks.Name], ks.ID); u[ks.Name] != ks.ID {
+		u[ks.Name] = cmp.Or(u[ks.Name], ks.ID)
+		if u[ks.Name] != ks.ID {
 			return kv.Errorf(kv.NotFound, "keyspace %q was dropped and created again during the transaction: rollback and begin again", ks.Name)
 		}
 	}

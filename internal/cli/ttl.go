@@ -95,7 +95,8 @@ func (w plainWrites) warn(ctx context.Context, c *invocation, done client.Commit
 	const remedy = "--keep-ttl keeps them, and --no-ttl omits this warning"
 	for name, db := range w {
 		switch life, err := transfer.KeyspaceOf(db).LifetimeAt(ctx, []byte(name[1]), done.Timestamp-1); {
-		case err == nil && !life.Over && (life.End != 0 || life.Lease != 0) && permanentAt(ctx, db, []byte(name[1]), done.Timestamp):
+		case err == nil && !life.Over && (life.End != 0 || life.Lease != 0) &&
+			permanentAt(ctx, db, []byte(name[1]), done.Timestamp):
 			warnf(c, "this write removes the TTL or lease of %s, so it will not expire: %s", literal.Format([]byte(name[1])), remedy)
 		case ctx.Err() != nil && len(w) > 1:
 			warnf(c, "there was no time to check all writes for TTLs and leases that they remove: %s", remedy)
@@ -112,12 +113,15 @@ func permanentAt(ctx context.Context, db *client.Client, key []byte, at kv.Times
 			return false
 		}
 	}
-	life, _ := transfer.KeyspaceOf(db).LifetimeAt(ctx, key, at) // after an error, the write's own flags are the best evidence
+	// After an error, the write's own flags are the best evidence.
+	life, _ := transfer.KeyspaceOf(db).LifetimeAt(ctx, key, at)
 	return life.End == 0 && life.Lease == 0
 }
 
 // withOneKey calls do with the client and the parsed key, outside a transaction.
-func withOneKey(c *invocation, cmd *cobra.Command, key string, do func(context.Context, *client.Client, []byte) error) error {
+func withOneKey(
+	c *invocation, cmd *cobra.Command, key string, do func(context.Context, *client.Client, []byte) error,
+) error {
 	if err := outsideTransaction(c, cmd.Name()); err != nil {
 		return err
 	}
@@ -144,10 +148,15 @@ empty for a key without a TTL.`,
 				if err != nil {
 					return err
 				}
-				rec := output.Record{{Name: "key", Value: output.Bytes(key)}, {Name: "expires"}, {Name: "left", Value: (*time.Duration)(nil)}}
+				rec := output.Record{
+					{Name: "key", Value: output.Bytes(key)},
+					{Name: "expires"},
+					{Name: "left", Value: (*time.Duration)(nil)},
+				}
 				if ok {
 					now := time.UnixMilli(db.Admin().Router().Present().UnixMillis()) // cluster time, which at is in
-					rec[1].Value, rec[2].Value = at, max(at.Sub(now), 0).Round(time.Millisecond)
+					rec[1].Value = at
+					rec[2].Value = max(at.Sub(now), 0).Round(time.Millisecond)
 				}
 				return c.one(rec, "expires")
 			})

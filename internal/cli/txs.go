@@ -28,9 +28,10 @@ The age of a transaction is the timestamp of its first attempt. When two transac
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			like := transactionRecord(&kv.Topology{}, &kv.TransactionsAnswer{}, &kv.TransactionStatus{})
-			return c.eachTransaction(cmd, like, func(l *output.List, t *kv.Topology, p *kv.TransactionsAnswer, x *kv.TransactionStatus) error {
-				return l.Row(transactionRecord(t, p, x))
-			})
+			return c.eachTransaction(cmd, like,
+				func(l *output.List, t *kv.Topology, p *kv.TransactionsAnswer, x *kv.TransactionStatus) error {
+					return l.Row(transactionRecord(t, p, x))
+				})
 		},
 	}
 }
@@ -51,25 +52,29 @@ range extends to the end of the keyspace. The id field is the transaction ID sho
 				return err
 			}
 			like := lockRecord("", nil, nil, kv.LockStatus{}, &kv.TransactionsAnswer{}, &kv.TransactionStatus{})
-			return c.eachTransaction(cmd, like, func(l *output.List, t *kv.Topology, p *kv.TransactionsAnswer, x *kv.TransactionStatus) error {
-				for _, k := range x.Locks {
-					in, start, end := userSpan(t, k.Span)
-					if len(words) > 0 && !touches(start, end, words[0]) {
-						continue
+			return c.eachTransaction(cmd, like,
+				func(l *output.List, t *kv.Topology, p *kv.TransactionsAnswer, x *kv.TransactionStatus) error {
+					for _, k := range x.Locks {
+						in, start, end := userSpan(t, k.Span)
+						if len(words) > 0 && !touches(start, end, words[0]) {
+							continue
+						}
+						if err := l.Row(lockRecord(in, start, end, k, p, x)); err != nil {
+							return err
+						}
 					}
-					if err := l.Row(lockRecord(in, start, end, k, p, x)); err != nil {
-						return err
-					}
-				}
-				return nil
-			})
+					return nil
+				})
 		},
 	}
 }
 
 // eachTransaction calls row for each transaction known to any partition's leader. If some leaders
 // do not respond, it prints the other results and then returns an error.
-func (c *invocation) eachTransaction(cmd *cobra.Command, like output.Record, row func(*output.List, *kv.Topology, *kv.TransactionsAnswer, *kv.TransactionStatus) error) error {
+func (c *invocation) eachTransaction(
+	cmd *cobra.Command, like output.Record,
+	row func(*output.List, *kv.Topology, *kv.TransactionsAnswer, *kv.TransactionStatus) error,
+) error {
 	ctx, cancel := c.within(cmd.Context())
 	defer cancel()
 	admin, err := c.cluster(ctx)
@@ -169,7 +174,8 @@ func userSpan(t *kv.Topology, s kv.Span) (keyspace string, start, end []byte) {
 		}
 		start = k.UserKey(s.Start)
 		if len(s.End) > 0 {
-			if end = k.UserKey(s.End); end == nil {
+			end = k.UserKey(s.End)
+			if end == nil {
 				end = []byte{}
 			}
 		}
@@ -210,7 +216,9 @@ func transactionRecord(t *kv.Topology, p *kv.TransactionsAnswer, x *kv.Transacti
 	}
 }
 
-func lockRecord(in string, start, end []byte, k kv.LockStatus, p *kv.TransactionsAnswer, x *kv.TransactionStatus) output.Record {
+func lockRecord(
+	in string, start, end []byte, k kv.LockStatus, p *kv.TransactionsAnswer, x *kv.TransactionStatus,
+) output.Record {
 	mode := "shared"
 	if k.Exclusive {
 		mode = "exclusive"

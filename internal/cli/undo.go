@@ -107,7 +107,8 @@ func openUndo(c *invocation, cmd *cobra.Command, flags *undoFlags, prefix string
 		return nil, cause(ctx, failed)
 	}
 	o := undo.Options{Keyspace: ks, Prefix: words[0], AllChanges: flags.allChanges, Timeout: c.globals.timeout}
-	if o.After, err = parseUndoBound(ctx, c, ks, c.text(cmp.Or(flags.after, flags.since)), flags.since != ""); err != nil {
+	if o.After, err = parseUndoBound(ctx, c, ks, c.text(cmp.Or(flags.after, flags.since)),
+		flags.since != ""); err != nil {
 		return nil, err
 	}
 	if o.Until, err = parseUndoBound(ctx, c, ks, c.text(flags.until), false); err != nil {
@@ -147,19 +148,22 @@ func parseUndoBound(ctx context.Context, c *invocation, ks kv.Keyspace, word str
 
 func (u *undoRun) run(ctx context.Context, yes bool) error {
 	labels := map[undo.Outcome]string{
-		undo.Restored: "restore", undo.Removed: "remove", undo.Expired: "expired", undo.Skipped: "skip", undo.Recreated: "skip", undo.Repeated: "check",
+		undo.Restored: "restore", undo.Removed: "remove", undo.Expired: "expired", undo.Skipped: "skip",
+		undo.Recreated: "skip", undo.Repeated: "check",
 		undo.Unleased: "check", undo.RemovedUnleased: "check",
 	}
 	meter := u.c.progressMeter("examined")
 	n, err := u.Plan(ctx, u.reporter(meter, labels, undoSamples))
-	if meter.clear(); err != nil {
+	meter.clear()
+	if err != nil {
 		return err
 	}
 	if n == (undo.Counts{}) {
 		u.c.printNotice(u.nothingFound())
 		return u.print(n, !yes)
 	}
-	u.c.printNotice(fmt.Sprintf("plan: restore %s, and remove %d%s", plural(n[undo.Restored], "key"), n.Removals(), undoExceptions(n)))
+	u.c.printNotice(fmt.Sprintf("plan: restore %s, and remove %d%s",
+		plural(n[undo.Restored], "key"), n.Removals(), undoExceptions(n)))
 	u.c.printNotice("An undo is not atomic, and skipped keys may not fit the restored ones.")
 	if u.AllChanges && n[undo.Restored]+n.Removals() > 0 {
 		warnf(u.c, "--all-changes also lowers counters and fencing tokens that are stored under the prefix")
@@ -171,10 +175,15 @@ func (u *undoRun) run(ctx context.Context, yes bool) error {
 	}
 	u.c.printNotice("If this is interrupted, run: " + line)
 	meter = u.c.progressMeter("finished")
-	labels = map[undo.Outcome]string{undo.Skipped: "skipped", undo.Recreated: "skipped", undo.Repeated: "check", undo.Unleased: "check", undo.RemovedUnleased: "check"}
+	labels = map[undo.Outcome]string{
+		undo.Skipped: "skipped", undo.Recreated: "skipped", undo.Repeated: "check",
+		undo.Unleased: "check", undo.RemovedUnleased: "check",
+	}
 	n, err = u.Apply(ctx, u.reporter(meter, labels, 0))
-	if meter.clear(); err != nil {
-		u.c.printNotice(fmt.Sprintf("at least %s reverted before the error", plural(n[undo.Restored]+n.Removals(), "key")))
+	meter.clear()
+	if err != nil {
+		u.c.printNotice(fmt.Sprintf("at least %s reverted before the error",
+			plural(n[undo.Restored]+n.Removals(), "key")))
 		return err
 	}
 	if err := u.print(n, false); err != nil || undoExceptions(n) == "" {
@@ -213,12 +222,15 @@ func (u *undoRun) nothingFound() string {
 
 // reporter returns a function that shows progress, and names the keys whose outcome has a label.
 // Unless most is 0, it names that many for each outcome.
-func (u *undoRun) reporter(meter *progressMeter, labels map[undo.Outcome]string, most int64) func([]byte, undo.Outcome) {
+func (u *undoRun) reporter(
+	meter *progressMeter, labels map[undo.Outcome]string, most int64,
+) func([]byte, undo.Outcome) {
 	var seen undo.Counts
 	var progress transfer.Progress
 	began := time.Now()
 	return func(key []byte, o undo.Outcome) {
-		if seen[o]++; labels[o] != "" && (most == 0 || seen[o] <= most) {
+		seen[o]++
+		if labels[o] != "" && (most == 0 || seen[o] <= most) {
 			meter.clear()
 			line := labels[o] + " " + literal.Format(key)
 			if o.NeedsCheck() && o != undo.Skipped { // scripts read the plain line as "written after the interval"
@@ -226,7 +238,8 @@ func (u *undoRun) reporter(meter *progressMeter, labels map[undo.Outcome]string,
 			}
 			u.c.printNotice(line)
 		}
-		if progress.Keys++; meter.w != nil && time.Since(began)-progress.Elapsed >= progressEvery {
+		progress.Keys++
+		if meter.w != nil && time.Since(began)-progress.Elapsed >= progressEvery {
 			progress.Elapsed = time.Since(began)
 			fmt.Fprintf(meter.w, "%s%s %d keys", eraseLine, meter.verb, progress.Keys)
 		}

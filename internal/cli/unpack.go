@@ -59,7 +59,8 @@ func (u *unpacker) Read(b []byte) (n int, err error) {
 		n, err = u.out.Read(b)
 	}
 	switch {
-	case errors.Is(err, zstd.ErrWindowSizeExceeded), errors.Is(err, zstd.ErrDecoderSizeExceeded): // the latter for a single segment
+	// The latter for a single segment.
+	case errors.Is(err, zstd.ErrWindowSizeExceeded), errors.Is(err, zstd.ErrDecoderSizeExceeded):
 		err = kv.Errorf(kv.Invalid, "cannot unpack the zstd file, because it is damaged or needs more than %s of memory: pipe the output of zstd -dc --long=31", kv.FormatBytes(zstdWindowMax))
 	case err != nil && err != io.EOF && u.format != "":
 		err = kv.Errorf(kv.Invalid, "cannot unpack the %s file, which may be truncated or damaged: %v", u.format, err)
@@ -76,9 +77,11 @@ func (u *unpacker) open() (err error) {
 		u.out, err = gzip.NewReader(u.in)
 	case bytes.HasPrefix(head, []byte("\x28\xb5\x2f\xfd")), isSkippableFrame(head): // pzstd starts with one
 		u.format = "zstd"
-		u.out, err = zstd.NewReader(u.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(zstdWindowMax)) // starts no goroutine
+		// Starts no goroutine.
+		u.out, err = zstd.NewReader(u.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(zstdWindowMax))
 	case err == nil, err == io.EOF:
-		u.out, err = u.in, nil
+		u.out = u.in
+		err = nil
 	}
 	return err
 }

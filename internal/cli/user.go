@@ -22,7 +22,10 @@ Changes take effect immediately, even on open connections. Permissions are check
 connections: if nodes accept unencrypted connections, any client can do everything through them.`
 
 func newUser(c *invocation) *cobra.Command {
-	cmd := &cobra.Command{Use: "user", Short: "Manage users and their permissions", Long: userLong, Args: exactly(), RunE: needSubcommand}
+	cmd := &cobra.Command{
+		Use: "user", Short: "Manage users and their permissions", Long: userLong,
+		Args: exactly(), RunE: needSubcommand,
+	}
 	cmd.AddCommand(
 		newUserChange(c, "add", "Add a user with no permissions", kv.UserAdd),
 		newUserChange(c, "drop", "Drop a user with its grants and tokens", kv.UserDrop),
@@ -49,7 +52,9 @@ func newUserGrant(c *invocation) *cobra.Command {
 		Long:              "grant adds a permission to a user. write includes read, and admin includes everything.",
 		Args:              between(2, "NAME", "read|write|admin", "[KEYSPACE]", "[PREFIX]"),
 		ValidArgsFunction: c.completeGrant,
-		RunE:              func(cmd *cobra.Command, args []string) error { return c.changeGrant(cmd, kv.UserGrant, args) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.changeGrant(cmd, kv.UserGrant, args)
+		},
 	}
 }
 
@@ -69,7 +74,9 @@ func newUserRevoke(c *invocation) *cobra.Command {
 			if !all && len(args) != 3 {
 				return usage("specify one token ID from kvcli user list, or all-tokens")
 			}
-			return c.changeUser(cmd, kv.UserChange{Action: kv.UserRevokeToken, Name: c.text(args[0]), TokenID: id, AllTokens: all})
+			return c.changeUser(cmd, kv.UserChange{
+				Action: kv.UserRevokeToken, Name: c.text(args[0]), TokenID: id, AllTokens: all,
+			})
 		},
 	}
 }
@@ -126,7 +133,11 @@ func userRecord(u client.User) output.Record {
 		}
 		grants = append(grants, words)
 	}
-	return output.Record{{Name: "name", Value: u.Name}, {Name: "grants", Value: grants}, {Name: "tokens", Value: append([]string{}, u.TokenIDs...)}}
+	return output.Record{
+		{Name: "name", Value: u.Name},
+		{Name: "grants", Value: grants},
+		{Name: "tokens", Value: append([]string{}, u.TokenIDs...)},
+	}
 }
 
 func newUserToken(c *invocation) *cobra.Command {
@@ -147,7 +158,11 @@ func newUserToken(c *invocation) *cobra.Command {
 					_, err = fmt.Fprintln(c.app.out, token)
 					return err
 				}
-				return c.one(output.Record{{Name: "name", Value: name}, {Name: "id", Value: kv.HashToken(token).ID()}, {Name: "token", Value: token}}, "token")
+				return c.one(output.Record{
+					{Name: "name", Value: name},
+					{Name: "id", Value: kv.HashToken(token).ID()},
+					{Name: "token", Value: token},
+				}, "token")
 			})
 		},
 	}
@@ -185,7 +200,9 @@ func newUserList(c *invocation) *cobra.Command {
 }
 
 // completeGrant completes the arguments NAME, VERB and KEYSPACE.
-func (c *invocation) completeGrant(cmd *cobra.Command, args []string, partial string) ([]string, cobra.ShellCompDirective) {
+func (c *invocation) completeGrant(
+	cmd *cobra.Command, args []string, partial string,
+) ([]string, cobra.ShellCompDirective) {
 	other := func(word string) bool { return !strings.HasPrefix(word, partial) }
 	switch len(args) {
 	case 0:

@@ -75,7 +75,8 @@ func newWatch(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r.Start, r.End = words[0], kv.PrefixEnd(words[0])
+			r.Start = words[0]
+			r.End = kv.PrefixEnd(words[0])
 		}
 		ctx := cmd.Context()
 		opening, cancel := c.within(ctx)
@@ -114,7 +115,9 @@ func (w *watchFlags) options() (opts []client.WatchOption, _ error) {
 var errWatchLost = errors.New("the watch has missed changes")
 
 // watch prints events, or runs the command in run once per transaction.
-func (c *invocation) watch(ctx context.Context, events func(func(client.Event, error) bool), w *watchFlags, run []string) (err error) {
+func (c *invocation) watch(
+	ctx context.Context, events func(func(client.Event, error) bool), w *watchFlags, run []string,
+) (err error) {
 	l := c.list().Like(watchRecord(&client.Event{}, w.prev))
 	input := &bytes.Buffer{}
 	if len(run) > 0 {
@@ -174,7 +177,12 @@ func watchRecord(e *client.Event, prev bool) output.Record {
 	if !e.TxID.IsZero() {
 		id = e.TxID.String()
 	}
-	r := output.Record{{Name: "kind", Value: e.Kind.String()}, {Name: "key", Value: key}, {Name: "value", Value: value}, {Name: "version", Value: e.Pair.Version}}
+	r := output.Record{
+		{Name: "kind", Value: e.Kind.String()},
+		{Name: "key", Value: key},
+		{Name: "value", Value: value},
+		{Name: "version", Value: e.Pair.Version},
+	}
 	if prev {
 		if e.Prev != nil {
 			before = output.Bytes(e.Prev.Value)
@@ -190,7 +198,9 @@ func watchRecord(e *client.Event, prev bool) output.Record {
 // runWatched runs the user's command with one transaction's events as its input.
 func (c *invocation) runWatched(ctx context.Context, run []string, input *bytes.Buffer, resume string) error {
 	cmd := exec.CommandContext(ctx, run[0], run[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(input.Bytes()), c.app.out, c.app.err
+	cmd.Stdin = bytes.NewReader(input.Bytes())
+	cmd.Stdout = c.app.out
+	cmd.Stderr = c.app.err
 	cmd.Env = append(os.Environ(), "KVD_RESUME="+resume)
 	input.Reset()
 	if err := cmd.Run(); err != nil {

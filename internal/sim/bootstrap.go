@@ -34,9 +34,12 @@ func (w *World) form() {
 	w.net.quiet = true
 	for _, m := range w.machines {
 		if w.cfg.boots {
-			m.service = service{dir: newDirectory(fmt.Sprint("disk", m.id)), join: addressesOf(w.machines), supervised: true}
+			m.service = service{
+				dir: newDirectory(fmt.Sprint("disk", m.id)), join: addressesOf(w.machines), supervised: true,
+			}
 		}
-		if m.dead = !m.founder(); !m.dead {
+		m.dead = !m.founder()
+		if !m.dead {
 			m.start()
 		}
 	}
@@ -75,38 +78,43 @@ func (w *World) create(all []*kv.CreateKeyspace, then func()) {
 		then()
 		return
 	}
-	w.admin(&kv.AdminRequest{CreateKeyspace: all[0]}, func(a answer) bool { return a.err == nil || a.err.Kind == kv.Exists }, func(answer) { w.create(all[1:], then) })
+	w.admin(&kv.AdminRequest{CreateKeyspace: all[0]}, func(a answer) bool {
+		return a.err == nil ||
+			a.err.Kind == kv.Exists
+	}, func(answer) { w.create(all[1:], then) })
 }
 
 // learn fetches the topology and records the keyspaces and partitions of the run.
 func (w *World) learn(then func()) {
-	w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{}}, func(a answer) bool { return a.err == nil }, func(a answer) {
-		for _, k := range a.admin.Topology.Keyspaces {
-			switch k.Name {
-			case rangeName:
-				w.spaces.ranges = k
-			case hashName:
-				w.spaces.hash = k
-			case kv.KeyspaceExpiry:
-				w.spaces.expiry = k
-			}
-			for _, x := range w.spaces.revised {
-				if x.Name == k.Name {
-					x.Keyspace = k
+	w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{}},
+		func(a answer) bool { return a.err == nil }, func(a answer) {
+			for _, k := range a.admin.Topology.Keyspaces {
+				switch k.Name {
+				case rangeName:
+					w.spaces.ranges = k
+				case hashName:
+					w.spaces.hash = k
+				case kv.KeyspaceExpiry:
+					w.spaces.expiry = k
+				}
+				for _, x := range w.spaces.revised {
+					if x.Name == k.Name {
+						x.Keyspace = k
+					}
 				}
 			}
-		}
-		for _, p := range a.admin.Topology.Partitions {
-			if k := p.Descriptor.Keyspace; k != 0 && (k == w.spaces.ranges.ID || k == w.spaces.hash.ID || k == w.spaces.expiry.ID) {
-				w.traps.partitions = append(w.traps.partitions, p.Descriptor.Partition)
+			for _, p := range a.admin.Topology.Partitions {
+				if k := p.Descriptor.Keyspace; k != 0 &&
+					(k == w.spaces.ranges.ID || k == w.spaces.hash.ID || k == w.spaces.expiry.ID) {
+					w.traps.partitions = append(w.traps.partitions, p.Descriptor.Partition)
+				}
+				if x := w.revisedOf(p.Descriptor.Keyspace); x != nil {
+					x.partition = p.Descriptor.Partition
+					w.traps.partitions = append(w.traps.partitions, x.partition)
+				}
 			}
-			if x := w.revisedOf(p.Descriptor.Keyspace); x != nil {
-				x.partition = p.Descriptor.Partition
-				w.traps.partitions = append(w.traps.partitions, x.partition)
-			}
-		}
-		then()
-	})
+			then()
+		})
 }
 
 // admin retries an admin request until good accepts a response.

@@ -55,12 +55,18 @@ func (w *World) misdirects() (what string) {
 			if _, has := d.ReplicaOn(n.ID); has || n.Replaced {
 				continue
 			}
-			w.send(n.ID, &kv.Request{Partition: d.Partition, Generation: d.Generation, Read: &kv.Read{Keys: []kv.Key{d.Span.Start.Next()}}}, nil, func(a answer) {
-				old := func(o *kv.Descriptor) bool { return o.Partition == d.Partition && o.Generation < d.Generation }
-				if a.err != nil && slices.ContainsFunc(a.err.Descriptors, old) {
-					what = fmt.Sprintf("node %d gives an old descriptor of partition %d", n.ID, d.Partition)
-				}
-			})
+			w.send(n.ID,
+				&kv.Request{
+					Partition: d.Partition, Generation: d.Generation,
+					Read: &kv.Read{Keys: []kv.Key{d.Span.Start.Next()}},
+				}, nil, func(a answer) {
+					old := func(o *kv.Descriptor) bool {
+						return o.Partition == d.Partition && o.Generation < d.Generation
+					}
+					if a.err != nil && slices.ContainsFunc(a.err.Descriptors, old) {
+						what = fmt.Sprintf("node %d gives an old descriptor of partition %d", n.ID, d.Partition)
+					}
+				})
 		}
 	}
 	w.run(w.now + 20*ms)

@@ -46,7 +46,8 @@ func (w *World) spendRequest(c *client, err *kv.Error) {
 	}
 	switch err.Kind {
 	case kv.Timeout, kv.Unavailable, kv.Ambiguous, kv.NotLeader, kv.StaleTerm, kv.Internal:
-		if w.spent.failures++; w.spent.failures > b.Failures {
+		w.spent.failures++
+		if w.spent.failures > b.Failures {
 			w.violate("failed requests", "", "%d requests have failed, the budget is %d; client %d was told: %v", w.spent.failures, b.Failures, c.id, err)
 		}
 	}

@@ -31,7 +31,10 @@ func (g *gaps) acknowledged(w *World, key string) {
 	g.since[p] = w.now
 }
 
-func (g *gaps) reset() { g.since, g.worst = map[kv.PartitionID]ns{}, map[kv.PartitionID]ns{} }
+func (g *gaps) reset() {
+	g.since = map[kv.PartitionID]ns{}
+	g.worst = map[kv.PartitionID]ns{}
+}
 
 // judgeGaps checks that no partition went without writes for longer than Limits.Gap.
 func (w *World) judgeGaps() {
@@ -171,7 +174,8 @@ func (w *World) resolved() {
 			return
 		}
 		if w.now >= end {
-			w.violate("transactions end", "", "partition %d has %s, %d s after the last request was sent", id, what, drainMax/s)
+			w.violate("transactions end", "", "partition %d has %s, %d s after the last request was sent",
+				id, what, drainMax/s)
 			return
 		}
 		w.run(min(end, w.now+100*ms))
@@ -241,7 +245,8 @@ func (p *process) withinLimits() {
 	p.w.hist.counts["log segments"] = max(p.w.hist.counts["log segments"], int(st.Segment))
 	p.w.hist.counts["log segments released"] = max(p.w.hist.counts["log segments released"], int(st.OldestSegment)-1)
 	if b := st.FileBytes; b > logBytesMax {
-		p.w.violate("the log is released", "", "the log of node %d holds %d bytes, more than %d", p.m.id, b, logBytesMax)
+		p.w.violate("the log is released", "", "the log of node %d holds %d bytes, more than %d",
+			p.m.id, b, logBytesMax)
 	}
 }
 
@@ -259,14 +264,15 @@ func (w *World) repaired() {
 	healthy := false
 	var look func()
 	look = func() {
-		w.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}}, func(a answer) bool { return a.err == nil }, func(a answer) {
-			s := a.admin.Status
-			last = fmt.Sprintf("%+v %q", s.Partitions, s.Unhealthy)
-			healthy = s.Partitions.UnderReplicated+s.Partitions.Unavailable+s.Partitions.Unknown == 0
-			if !healthy {
-				w.after(500*ms, look)
-			}
-		})
+		w.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}},
+			func(a answer) bool { return a.err == nil }, func(a answer) {
+				s := a.admin.Status
+				last = fmt.Sprintf("%+v %q", s.Partitions, s.Unhealthy)
+				healthy = s.Partitions.UnderReplicated+s.Partitions.Unavailable+s.Partitions.Unknown == 0
+				if !healthy {
+					w.after(500*ms, look)
+				}
+			})
 	}
 	look()
 	for w.phase.broken == nil && !healthy && w.step(end) {

@@ -25,7 +25,8 @@ func (w *World) end(op *check.Op, done bool, err *kv.Error) {
 		w.hist.count(op, err)
 		return
 	}
-	op.Result, op.Return = check.Done, w.now
+	op.Result = check.Done
+	op.Return = w.now
 	w.hist.count(op, nil)
 	if w.trace.lines {
 		w.trace.line("done %s", op)
@@ -41,20 +42,24 @@ func (w *World) refused(op *check.Op, err *kv.Error) {
 	if err.Kind == kv.Ambiguous {
 		return
 	}
-	op.Result, op.Return = check.Refused, w.now
+	op.Result = check.Refused
+	op.Return = w.now
 	w.noteFailure(op, err)
 	if err.Kind != kv.Expectation {
 		return
 	}
 	saw := check.Seen{Key: string(err.Key)}
 	if err.Actual != nil {
-		saw = check.Seen{Key: string(err.Key), Value: string(err.Actual.Value), Version: err.Actual.Version, Found: true}
+		saw = check.Seen{
+			Key: string(err.Key), Value: string(err.Actual.Value), Version: err.Actual.Version, Found: true,
+		}
 	}
 	if !op.Change.FailsOn(saw) {
 		w.violate("expectations fail", saw.Key, "%s was rejected because of %s, which meets its conditions", op, saw)
 	}
 	w.hist.ops.Ops = append(w.hist.ops.Ops, &check.Op{
-		Client: op.Client, Kind: check.Read, Result: check.Done, Call: op.Call, Return: w.now, Strong: true, Reads: []check.Seen{saw},
+		Client: op.Client, Kind: check.Read, Result: check.Done, Call: op.Call,
+		Return: w.now, Strong: true, Reads: []check.Seen{saw},
 	})
 }
 
@@ -82,7 +87,10 @@ type outcome struct {
 }
 
 func newHistory() *history {
-	return &history{turns: map[string]int{}, outcomes: map[kv.TxID]outcome{}, counts: map[string]int{}, reached: reached{}, lives: map[string]*check.Lifetime{}, alive: map[kv.LeaseID]kv.Timestamp{}}
+	return &history{
+		turns: map[string]int{}, outcomes: map[kv.TxID]outcome{}, counts: map[string]int{}, reached: reached{},
+		lives: map[string]*check.Lifetime{}, alive: map[kv.LeaseID]kv.Timestamp{},
+	}
 }
 
 var opNames = [...]string{check.Read: "read", check.Scan: "scan", check.Commit: "commit"}

@@ -87,7 +87,9 @@ func (x *lasting) learnDescriptors() {
 
 // partitions returns the known descriptors, ordered by partition.
 func (x *lasting) partitions() []*kv.Descriptor {
-	return slices.SortedFunc(maps.Values(x.descriptors), func(a, b *kv.Descriptor) int { return cmp.Compare(a.Partition, b.Partition) })
+	return slices.SortedFunc(maps.Values(x.descriptors), func(a, b *kv.Descriptor) int {
+		return cmp.Compare(a.Partition, b.Partition)
+	})
 }
 
 // hasMajority reports whether a set of nodes has a majority of a partition's voters, whatever becomes
@@ -130,7 +132,8 @@ func (x *lasting) isCovered(id kv.PartitionID) bool {
 // partitionOf returns the descriptor of the partition that has a key, or nil.
 func (x *lasting) partitionOf(k kv.Key) (newest *kv.Descriptor) {
 	for _, d := range x.partitions() {
-		if d.Partition != kv.SystemPartition && d.Span.Contains(k) && (newest == nil || d.Generation > newest.Generation) {
+		if d.Partition != kv.SystemPartition && d.Span.Contains(k) &&
+			(newest == nil || d.Generation > newest.Generation) {
 			newest = d
 		}
 	}
@@ -187,10 +190,13 @@ func (x *lasting) begin() {
 			x.covered = append(x.covered, p.Span)
 		}
 	}
-	w.phase.calm, w.net.quiet = true, true
+	w.phase.calm = true
+	w.net.quiet = true
 	w.net.mend()
 	w.mendMachines()
-	x.damage, x.began, x.changedAt = d, w.now, w.now
+	x.damage = d
+	x.began = w.now
+	x.changedAt = w.now
 	d.impose()
 	for _, c := range w.clients {
 		d.cutClient(c)
@@ -226,14 +232,17 @@ func (x *lasting) elected(id kv.PartitionID, leader kv.NodeID) {
 }
 
 func (x *lasting) changed(format string, args ...any) {
-	x.changedAt, x.change = x.w.now, fmt.Sprintf(format, args...)
+	x.changedAt = x.w.now
+	x.change = fmt.Sprintf(format, args...)
 }
 
 // unrepaired describes a covered partition that has a replica on an absent node or a hung disk,
 // although a healthy node could take it. It returns "" if there is none.
 func (x *lasting) unrepaired() string {
 	for _, d := range x.partitions() {
-		absent := slices.IndexFunc(d.Replicas, func(r kv.Replica) bool { return x.damage.absent(r.Node) || x.damage.nodes[r.Node] == diskHung })
+		absent := slices.IndexFunc(d.Replicas, func(r kv.Replica) bool {
+			return x.damage.absent(r.Node) || x.damage.nodes[r.Node] == diskHung
+		})
 		spare := slices.IndexFunc(x.damage.healthy, func(id kv.NodeID) bool {
 			r, has := d.ReplicaOn(id)
 			return !has || r.Role != kv.RoleVoter

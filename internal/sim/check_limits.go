@@ -58,7 +58,10 @@ func (w *World) worldLoad(p *process) []node.Gauge {
 		l := w.net.link(o.id, p.m.id).load
 		most = linkLoad{max(most.messages, l.messages), max(most.bytes, l.bytes)}
 	}
-	g := []node.Gauge{{Name: "messages on a link", Now: most.messages, Max: messages}, {Name: "bytes on a link", Now: most.bytes, Max: bytes}}
+	g := []node.Gauge{
+		{Name: "messages on a link", Now: most.messages, Max: messages},
+		{Name: "bytes on a link", Now: most.bytes, Max: bytes},
+	}
 	inputs := int64(len(w.machines))*messages + 3*int64(len(p.requests.open))
 	for _, l := range p.loops {
 		g = append(g, node.Gauge{Name: "inputs before a loop", Now: int64(l.waiting), Max: inputs})
@@ -105,18 +108,33 @@ func (w *World) undrained() (*process, node.Gauge) {
 // disconnected from the oracle and from each other.
 func overload() *Scenario {
 	c := base("overload", "far more requests than the limits allow, while disks are slow and leaders and the oracle are cut off")
-	c.Load.Clients, c.Load.Keys, c.Load.Think, c.Load.ValueBytes = 150, 12, 20*ms, 400
-	c.Load.Mix = []Share{{"register", 4}, {"counter", 1}, {"txn", 2}, {"scan", 1}, {"outcome", 2}, {"reader", 2}, {"writer", 2}}
-	c.Load.CopyTimeout, c.Load.TimeoutMin, c.Load.TimeoutMax = 400*ms, 200*ms, 2*s
+	c.Load.Clients = 150
+	c.Load.Keys = 12
+	c.Load.Think = 20 * ms
+	c.Load.ValueBytes = 400
+	c.Load.Mix = []Share{
+		{"register", 4}, {"counter", 1}, {"txn", 2}, {"scan", 1}, {"outcome", 2}, {"reader", 2}, {"writer", 2},
+	}
+	c.Load.CopyTimeout = 400 * ms
+	c.Load.TimeoutMin = 200 * ms
+	c.Load.TimeoutMax = 2 * s
 	// A rejected commit must have no effect. Clients never resend it, so the network must not
 	// duplicate it either.
-	c.Clients.Cancel, c.Clients.Double = 0.9, 0
-	c.Disk.SyncTime, c.Disk.ApplyMax = 2*ms, 4*ms
-	c.Process.Crash, c.Process.Pause, c.Process.Stall, c.Process.Transfer = 6*time.Second, 3*time.Second, 3*time.Second, 4*time.Second
-	c.Links.Cut, c.Links.Slow = 900*time.Millisecond, 3*time.Second
+	c.Clients.Cancel = 0.9
+	c.Clients.Double = 0
+	c.Disk.SyncTime = 2 * ms
+	c.Disk.ApplyMax = 4 * ms
+	c.Process.Crash = 6 * time.Second
+	c.Process.Pause = 3 * time.Second
+	c.Process.Stall = 3 * time.Second
+	c.Process.Transfer = 4 * time.Second
+	c.Links.Cut = 900 * time.Millisecond
+	c.Links.Slow = 3 * time.Second
 	c.Node = func(n *node.Config) {
-		n.Partition.RequestsMax, n.Partition.WaitersPerKeyMax = 40, 16
-		n.Partition.CommitBytesMax, n.Partition.SeenIDsMax = 8<<10, 400
+		n.Partition.RequestsMax = 40
+		n.Partition.WaitersPerKeyMax = 16
+		n.Partition.CommitBytesMax = 8 << 10
+		n.Partition.SeenIDsMax = 400
 		n.Flow = replication.Flow{
 			MessageBytesMax: 2 << 10, ApplyBytesMax: 16 << 10, UncommittedBytesMax: 8 << 10,
 			InflightMessagesMax: 8, InflightBytesMax: 8 << 10,

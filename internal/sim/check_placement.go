@@ -48,11 +48,13 @@ func (w *World) misplaced() string {
 	held := map[kv.NodeID]int{}
 	for _, x := range t.Partitions {
 		d := x.Descriptor
-		if n := len(d.Replicas); x.Leader == 0 || n != min(replicasOf(w.cfg), len(w.machines)) && d.Partition != kv.SystemPartition {
+		if n := len(d.Replicas); x.Leader == 0 ||
+			n != min(replicasOf(w.cfg), len(w.machines)) && d.Partition != kv.SystemPartition {
 			return fmt.Sprintf("partition %d has the leader %d and the replicas %v", d.Partition, x.Leader, d.Replicas)
 		}
 		for _, r := range d.Replicas {
-			if held[r.Node]++; r.Role != kv.RoleVoter || !w.machine(r.Node).holds(d, r.ID) {
+			held[r.Node]++
+			if r.Role != kv.RoleVoter || !w.machine(r.Node).holds(d, r.ID) {
 				return fmt.Sprintf("node %d has no complete, voting replica %d of partition %d", r.Node, r.ID, d.Partition)
 			}
 		}
@@ -75,7 +77,8 @@ func (m *machine) holds(d *kv.Descriptor, id kv.ReplicaID) bool {
 	}
 	term, _, _ := p.lease(d.Partition)
 	st, ok, _ := p.applier.engine.ReplicaState(d.Partition)
-	return ok && term > 0 && st.Replica == id && st.Applied > 0 && st.MergingInto == 0 && st.Descriptor.Generation == d.Generation && bytes.Equal(st.Descriptor.Span.End, d.Span.End)
+	return ok && term > 0 && st.Replica == id && st.Applied > 0 && st.MergingInto == 0 &&
+		st.Descriptor.Generation == d.Generation && bytes.Equal(st.Descriptor.Span.End, d.Span.End)
 }
 
 // coveredOnce checks that the partitions cover each keyspace without gaps or overlaps.
@@ -85,7 +88,8 @@ func (w *World) coveredOnce(t *kv.Topology) {
 		for _, x := range t.Partitions {
 			if d := x.Descriptor; d.Keyspace == k.ID {
 				if !bytes.Equal(d.Span.Start, next) {
-					w.violate("spans cover", "", "partition %d begins at %q, the one before it ends at %q", d.Partition, d.Span.Start, next)
+					w.violate("spans cover", "", "partition %d begins at %q, the one before it ends at %q",
+						d.Partition, d.Span.Start, next)
 				}
 				next = d.Span.End
 			}
@@ -112,8 +116,10 @@ func (p *process) noStrayRows() {
 		if d.Partition == kv.SystemPartition {
 			continue
 		}
-		if gap.End = d.Span.Start; bytes.Compare(gap.End, gap.Start) < 0 {
-			p.w.violate("rows have replicas", "", "on node %d partition %d overlaps the one before it", p.m.id, d.Partition)
+		gap.End = d.Span.Start
+		if bytes.Compare(gap.End, gap.Start) < 0 {
+			p.w.violate("rows have replicas", "", "on node %d partition %d overlaps the one before it",
+				p.m.id, d.Partition)
 		}
 		p.emptyIn(gap)
 		gap = kv.Span{Start: d.Span.End}

@@ -75,7 +75,8 @@ func (x *regionWatch) status(then func(*kv.Status)) {
 // checkAdvice checks whether the status advises about badly placed leaders.
 func (x *regionWatch) checkAdvice(want bool) {
 	x.status(func(s *kv.Status) {
-		if has := slices.ContainsFunc(s.Advice, func(a string) bool { return strings.Contains(a, "leader") }); has != want {
+		if has := slices.ContainsFunc(s.Advice,
+			func(a string) bool { return strings.Contains(a, "leader") }); has != want {
 			x.w.violate("advice on leaders", "", "leaders are badly placed: %v, but the advice is %q", want, s.Advice)
 		}
 	})
@@ -118,7 +119,8 @@ func (x *regionWatch) checkMoves(since ns, most int, matches func(region) bool) 
 		if e.at < since || !matches(w.cfg.geography.regionOf(e.node)) {
 			continue
 		}
-		if moves[e.partition]++; moves[e.partition] > most {
+		moves[e.partition]++
+		if moves[e.partition] > most {
 			w.violate("leaders move rarely", "", "the leader of partition %d made move %d of at most %d within %d s, to node %d",
 				e.partition, moves[e.partition], most, (e.at-since)/s, e.node)
 		}
@@ -141,7 +143,8 @@ func (x *regionWatch) checkLatency(since ns, name string, most ns) {
 		if len(took) == 0 {
 			x.w.violate("latency across regions", "", "client %d has not completed %s", t.c.id, name)
 		} else if median := took[len(took)/2]; median > most {
-			x.w.violate("latency across regions", "", "%s of client %d takes %d ms, and may take %d", name, t.c.id, median/ms, most/ms)
+			x.w.violate("latency across regions", "", "%s of client %d takes %d ms, and may take %d",
+				name, t.c.id, median/ms, most/ms)
 		}
 	}
 }
@@ -167,7 +170,9 @@ func (x *regionWatch) startTimers(pause ns) {
 	}
 	for _, k := range w.spaces.revised {
 		x.startTimer("a revisioned put", pause, func(c *client, done func(bool)) {
-			c.reviseThen(k, putOf(k.FullKey([]byte("timed")), w.value(), 0), done, func(*kv.RevisedAnswer) { done(true) })
+			c.reviseThen(k, putOf(k.FullKey([]byte("timed")), w.value(), 0), done, func(*kv.RevisedAnswer) {
+				done(true)
+			})
 		})
 	}
 }
@@ -175,18 +180,21 @@ func (x *regionWatch) startTimers(pause ns) {
 func (x *regionWatch) startTimer(name string, pause ns, try func(c *client, done func(ok bool))) {
 	w := x.w
 	t := &timer{name: name, c: newClient(w, firstTimer+len(x.timers), w.rng.Uint64()), doneAt: w.now}
-	x.timers, w.clients = append(x.timers, t), append(w.clients, t.c)
+	x.timers = append(x.timers, t)
+	w.clients = append(w.clients, t.c)
 	var next func()
 	next = func() {
 		if w.now > t.doneAt+recoveryMax+requestMax {
-			w.violate("progress across regions", "", "client %d has not completed %s in %d s", t.c.id, name, (w.now-t.doneAt)/s)
+			w.violate("progress across regions", "", "client %d has not completed %s in %d s",
+				t.c.id, name, (w.now-t.doneAt)/s)
 		}
 		began := w.now
 		t.c.busy = true
 		try(t.c, func(ok bool) {
 			t.c.busy = false
 			if ok {
-				t.samples, t.doneAt = append(t.samples, sample{began, w.now - began}), w.now
+				t.samples = append(t.samples, sample{began, w.now - began})
+				t.doneAt = w.now
 			}
 			x.after(pause, next)
 		})

@@ -40,7 +40,8 @@ func (w *World) keyspacesToMake() []*kv.CreateKeyspace {
 	}
 	for i := range w.cfg.Revisioned {
 		x := &revisedSpace{hist: revised.History{End: 1, Drift: float64(w.cfg.ClockPPM) / 1e6}, heard: 1}
-		if x.Name = fmt.Sprintf("%s%d", revisedName, i); w.cfg.Expiring {
+		x.Name = fmt.Sprintf("%s%d", revisedName, i)
+		if w.cfg.Expiring {
 			x.Name = kv.KeyspaceLeases
 		}
 		x.unborn = w.cfg.Imports && i > 0
@@ -48,7 +49,9 @@ func (w *World) keyspacesToMake() []*kv.CreateKeyspace {
 		all = append(all, &kv.CreateKeyspace{Name: x.Name, Scheme: kv.SchemeRevisioned})
 	}
 	if w.cfg.Expiring { // two partitions, so that two nodes sweep
-		all = append(all, &kv.CreateKeyspace{Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, SplitAt: [][]byte{{kv.ExpiryShards / 2}}})
+		all = append(all, &kv.CreateKeyspace{
+			Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, SplitAt: [][]byte{{kv.ExpiryShards / 2}},
+		})
 	}
 	return all
 }
@@ -87,16 +90,19 @@ func (c *client) revise(x *revisedSpace, q *kv.Revised, k asking, then func(*rev
 	var writer *routing.Writer
 	g := w.gatewayOf(c)
 	if g != nil && q.TakesID() {
-		writer, c.s.Writer = g.writer, g.writer
+		writer = g.writer
+		c.s.Writer = g.writer
 		g.calls = append(slices.DeleteFunc(g.calls, func(k *clientCall) bool { return k.ended }), call)
 	}
 	call.done = func(r *kv.Response, err *kv.Error) {
 		switch {
 		case err == nil:
-			op.Answer, op.Return = r.Revised, w.now
+			op.Answer = r.Revised
+			op.Return = w.now
 			x.heard = max(x.heard, op.Answer.Revision)
 		case err.Kind != kv.Ambiguous:
-			op.Refused, op.Return = err.Kind, w.now
+			op.Refused = err.Kind
+			op.Return = w.now
 		}
 		if writer != nil {
 			w.judgeOutcome(op, err, g.writer != writer)
@@ -178,13 +184,14 @@ func (w *World) recorders() {
 // probeRevised retries a put until it is acknowledged.
 func (w *World) probeRevised(c *client, x *revisedSpace, end ns, then func()) {
 	put := kv.Operation{Put: &kv.RevisionPut{Key: x.FullKey([]byte("probe")), Value: w.value()}}
-	c.revise(x, &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{put}}}, asking{timeout: max(end-w.now, ms)}, func(o *revised.Op) {
-		if o.Answer != nil {
-			then()
-		} else if w.now < end {
-			w.after(ms, func() { w.probeRevised(c, x, end, then) })
-		}
-	})
+	c.revise(x, &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{put}}},
+		asking{timeout: max(end-w.now, ms)}, func(o *revised.Op) {
+			if o.Answer != nil {
+				then()
+			} else if w.now < end {
+				w.after(ms, func() { w.probeRevised(c, x, end, then) })
+			}
+		})
 }
 
 // leasesEndMax is how long a lease may survive without renewal after the faults end.

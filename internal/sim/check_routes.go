@@ -48,7 +48,8 @@ func (w *World) routeChanged(from, to, via kv.NodeID) {
 	if x.damage.stopped(to) && lasted > 2*ns(w.params().SupportDuration) {
 		x.violate("no tunnels to stopped nodes", "node %d tries to reach node %d through node %d", from, to, via)
 	}
-	if x.tunnels[t]++; x.tunnels[t] > tunnelsAtOnce+lasted/tunnelEvery {
+	x.tunnels[t]++
+	if x.tunnels[t] > tunnelsAtOnce+lasted/tunnelEvery {
 		x.violate("tunnels back off", "node %d has tried %d times to reach node %d through node %d", from, x.tunnels[t], to, via)
 	}
 }
@@ -69,7 +70,8 @@ func (x *lasting) watchQueries() {
 		}
 		for _, m := range w.machines {
 			if m.queries > queriesPerSecond*period/s {
-				x.violate("few queries for stopped nodes", "node %d has sent %d queries in %d s", m.id, m.queries, period/s)
+				x.violate("few queries for stopped nodes", "node %d has sent %d queries in %d s",
+					m.id, m.queries, period/s)
 			}
 		}
 		x.watchQueries()

@@ -102,7 +102,8 @@ func (x *site) healthy(cluster []*machine) bool {
 				cores++
 			}
 		}
-		if m.alive() == nil || !slices.ContainsFunc(a.Status.Nodes, live) || len(cluster) >= replicas && cores < replicas {
+		if m.alive() == nil || !slices.ContainsFunc(a.Status.Nodes, live) ||
+			len(cluster) >= replicas && cores < replicas {
 			return false
 		}
 	}
@@ -110,7 +111,8 @@ func (x *site) healthy(cluster []*machine) bool {
 }
 
 func (x *site) awaitHealthy(cluster []*machine) {
-	x.await("the cluster becomes healthy", fmt.Sprint(addressesOf(cluster), " to be healthy"), func() bool { return x.healthy(cluster) })
+	x.await("the cluster becomes healthy", fmt.Sprint(addressesOf(cluster), " to be healthy"),
+		func() bool { return x.healthy(cluster) })
 	x.awaitServing(cluster)
 }
 
@@ -177,7 +179,8 @@ func (x *site) verify(cluster []*machine) (apart []write) {
 		case w.by.stale:
 			x.fail("copies acknowledge nothing", "the cluster lacks %s, which the old copy %v acknowledged at %.3fs", printableKey(w.key), w.by, float64(w.at)/1e9)
 		default:
-			x.fail("acknowledged writes are kept", "the cluster lacks %s, which %v acknowledged at %.3fs", printableKey(w.key), w.by, float64(w.at)/1e9)
+			x.fail("acknowledged writes are kept", "the cluster lacks %s, which %v acknowledged at %.3fs",
+				printableKey(w.key), w.by, float64(w.at)/1e9)
 		}
 	}
 	return apart

@@ -17,7 +17,9 @@ func (w *World) judgeVerdict(c *client, err *kv.Error) {
 	if err == nil || err.Kind != kv.Ambiguous {
 		return
 	}
-	for _, claim := range []string{"no effect", "nothing was", "not executed", "was not applied", "never will", "try again", "retry "} {
+	for _, claim := range []string{
+		"no effect", "nothing was", "not executed", "was not applied", "never will", "try again", "retry ",
+	} {
 		if strings.Contains(err.Message, claim) {
 			w.violate("an unknown outcome claims nothing", "", "client %d was told: %v", c.id, err)
 		}

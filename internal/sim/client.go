@@ -53,7 +53,8 @@ type clientCall struct {
 
 // do starts a call. The timeout covers all of its attempts.
 func (c *client) do(op routing.Op, k *clientCall, timeout ns) {
-	k.c, k.revised = c, op.Request.Revised != nil
+	k.c = c
+	k.revised = op.Request.Revised != nil
 	if k.copyTimeout == 0 {
 		k.copyTimeout = c.w.between(max(copyTimeoutMin, c.w.cfg.Load.copyTimeoutMin), c.w.cfg.Load.CopyTimeout)
 	}
@@ -107,7 +108,8 @@ func (k *clientCall) send(a routing.Action, id uint64) {
 	}
 	to := a.Node
 	if k.node != 0 {
-		to, k.node = k.node, 0
+		to = k.node
+		k.node = 0
 	}
 	k.prepare(a)
 	k.copy = k.c.send(to, a.Request, nil, func(x answer) {

@@ -72,13 +72,15 @@ func (c *client) protect(x change, lasts time.Duration, then func(kv.Timestamp))
 		default:
 			key = p.Spans[0].Start
 		}
-		c.claim(key, &kv.Protection{Reads: p.Reads, Spans: p.Spans, Writes: p.Writes, For: lasts}, x.age, func(at kv.Timestamp) {
-			c.extend(key, x.age, lasts-kv.ClaimTimeoutMax)
-			newest = max(newest, at)
-			if left--; left == 0 {
-				then(newest)
-			}
-		})
+		c.claim(key, &kv.Protection{Reads: p.Reads, Spans: p.Spans, Writes: p.Writes, For: lasts},
+			x.age, func(at kv.Timestamp) {
+				c.extend(key, x.age, lasts-kv.ClaimTimeoutMax)
+				newest = max(newest, at)
+				left--
+				if left == 0 {
+					then(newest)
+				}
+			})
 	}
 }
 
@@ -89,7 +91,9 @@ func (c *client) extend(key kv.Key, age kv.Age, left time.Duration) {
 		return
 	}
 	c.w.after(ns(every), func() {
-		c.claim(key, &kv.Protection{For: kv.ClaimTimeoutMax, Extend: true}, age, func(kv.Timestamp) { c.extend(key, age, left-every) })
+		c.claim(key, &kv.Protection{For: kv.ClaimTimeoutMax, Extend: true}, age, func(kv.Timestamp) {
+			c.extend(key, age, left-every)
+		})
 	})
 }
 

@@ -41,7 +41,8 @@ func (r *newestRead) next() {
 	w := r.c.w
 	left := r.keys[len(r.op.Reads):]
 	if len(left) == 0 {
-		r.op.Timestamp, r.op.Newest = r.held.Until, true
+		r.op.Timestamp = r.held.Until
+		r.op.Newest = true
 		w.hist.counts["read without a draw"]++
 		r.end(nil)
 		return
@@ -54,11 +55,13 @@ func (r *newestRead) next() {
 		ask = r.askFirst
 	}
 	ask(left, func(found []check.Seen, held routing.Held) {
-		if held = held.And(r.held); held.Empty() {
+		held = held.And(r.held)
+		if held.Empty() {
 			r.goOn()
 			return
 		}
-		r.held, r.op.Reads = held, append(r.op.Reads, found...)
+		r.held = held
+		r.op.Reads = append(r.op.Reads, found...)
 		if len(r.op.Reads) == len(r.keys) {
 			r.next()
 			return
@@ -84,13 +87,15 @@ func (r *newestRead) askFirst(keys []kv.Key, then func([]check.Seen, routing.Hel
 	var drawn kv.Timestamp
 	left := 2
 	step := func() {
-		switch left--; {
+		left--
+		switch {
 		case left > 0:
 		case drawn == 0 || held.Empty():
 			then(nil, routing.Never)
 		default:
 			r.c.w.hist.counts["snapshot fixed"]++
-			r.op.FixedAt, r.op.Latest = r.c.w.now, held.Latest(drawn)
+			r.op.FixedAt = r.c.w.now
+			r.op.Latest = held.Latest(drawn)
 			then(found, held)
 		}
 	}
@@ -176,26 +181,30 @@ func (r *newestRead) ask(keys []kv.Key, then func([]check.Seen, routing.Held)) {
 	}
 	for i, g := range groups {
 		req := kv.Request{Read: &kv.Read{Keys: g, Newest: true, Until: until}}
-		r.c.do(routing.Op{Key: g[0], Request: req}, &clientCall{node: r.opts.node, done: func(a *kv.Response, err *kv.Error) {
-			switch {
-			case left < 0: // another request has failed
-			case err != nil:
-				left = -1
-				r.end(err)
-			default:
-				answers[i] = a
-				if left--; left == 0 {
-					found, held := together(groups, answers, observed)
-					then(found, held.UpTo(until))
+		r.c.do(routing.Op{Key: g[0], Request: req},
+			&clientCall{node: r.opts.node, done: func(a *kv.Response, err *kv.Error) {
+				switch {
+				case left < 0: // another request has failed
+				case err != nil:
+					left = -1
+					r.end(err)
+				default:
+					answers[i] = a
+					left--
+					if left == 0 {
+						found, held := together(groups, answers, observed)
+						then(found, held.UpTo(until))
+					}
 				}
-			}
-		}}, r.c.timeout(r.opts.timeout))
+			}}, r.c.timeout(r.opts.timeout))
 	}
 }
 
 // together returns the rows of all responses in group order, and the intersection of their validity
 // intervals.
-func together(groups [][]kv.Key, answers []*kv.Response, observed kv.Timestamp) (found []check.Seen, held routing.Held) {
+func together(
+	groups [][]kv.Key, answers []*kv.Response, observed kv.Timestamp,
+) (found []check.Seen, held routing.Held) {
 	held = routing.Always
 	for i, a := range answers {
 		held = held.And(routing.HeldBy(a, observed))
@@ -270,7 +279,8 @@ func (c *client) newestPage(op *check.Op, whole, left kv.Span, held routing.Held
 			c.page(op, whole, whole, o, then)
 		case next.IsEmpty():
 			c.w.hist.counts["scan without a draw"]++
-			op.Timestamp, op.Newest = held.Until, true
+			op.Timestamp = held.Until
+			op.Newest = true
 			c.finishScan(op, o, then)
 		default:
 			c.newestPage(op, whole, next, held, o, then)

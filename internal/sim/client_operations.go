@@ -31,7 +31,8 @@ func (o readOpts) reverse(op *check.Op) bool { return op.Client%2 == 1 && o.limi
 // read reads keys of one partition.
 func (c *client) read(keys []kv.Key, o readOpts, then func(*check.Op)) {
 	op := c.w.begin(c, check.Read)
-	op.Past, op.Told = o.past, o.told
+	op.Past = o.past
+	op.Told = o.told
 	op.Strong = len(keys) == 1 && o.at == 0
 	req := kv.Request{Read: &kv.Read{Keys: keys, Timestamp: o.at}}
 	c.do(routing.Op{Key: keys[0], Request: req}, &clientCall{node: o.node, done: func(r *kv.Response, err *kv.Error) {
@@ -67,7 +68,10 @@ func (c *client) ask(to kv.NodeID, k kv.Key, timeout ns, then func(*check.Op)) {
 		w.end(op, err == nil, err)
 		then(op)
 	}
-	req := &kv.Request{Partition: place.Descriptor.Partition, Generation: place.Descriptor.Generation, Read: &kv.Read{Keys: []kv.Key{k}}}
+	req := &kv.Request{
+		Partition:  place.Descriptor.Partition,
+		Generation: place.Descriptor.Generation, Read: &kv.Read{Keys: []kv.Key{k}},
+	}
 	c.send(to, req, nil, func(a answer) { end(a.response, a.err) })
 	w.after(timeout, func() { end(nil, kv.Errorf(kv.Timeout, "node %d has not answered for %d ms", to, timeout/ms)) })
 }
@@ -96,7 +100,8 @@ func (c *client) timeout(p ns) ns {
 // scan reads a span, page by page, all pages at one timestamp.
 func (c *client) scan(span kv.Span, o readOpts, then func(*check.Op)) {
 	op := c.w.begin(c, check.Scan)
-	op.Past, op.Told = o.past, o.told
+	op.Past = o.past
+	op.Told = o.told
 	if o.alone && c.drawsNothing(o) {
 		c.newestPage(op, span, span, routing.Always, o, then)
 		return
@@ -122,13 +127,19 @@ func (c *client) page(op *check.Op, whole, left kv.Span, o readOpts, then func(*
 
 // askPage adds one page of rows to a scan, and passes the remaining span to then. If the request
 // fails, it ends the scan.
-func (c *client) askPage(op *check.Op, whole, left kv.Span, q *kv.Scan, o readOpts, end func(*check.Op), then func(r *kv.Response, next kv.Span)) {
+func (c *client) askPage(
+	op *check.Op, whole, left kv.Span, q *kv.Scan, o readOpts, end func(*check.Op),
+	then func(r *kv.Response, next kv.Span),
+) {
 	reverse := o.reverse(op)
-	q.Span, q.Keys, q.Reverse = left, 1+c.w.rng.IntN(40), reverse
+	q.Span = left
+	q.Keys = 1 + c.w.rng.IntN(40)
+	q.Reverse = reverse
 	req := kv.Request{Scan: q}
 	target := routing.Op{Key: left.Start, Request: req}
 	if reverse {
-		target.Key, target.Before = left.End, true
+		target.Key = left.End
+		target.Before = true
 	}
 	k := &clientCall{node: o.node}
 	k.done = func(r *kv.Response, err *kv.Error) {
@@ -176,7 +187,8 @@ func addRows(op *check.Op, whole kv.Span, rows []kv.Row) {
 		op.Scanned = []check.Scanned{{Span: whole}}
 	}
 	for _, r := range rows {
-		op.Scanned[0].Rows = append(op.Scanned[0].Rows, check.Seen{Key: string(r.Key), Value: string(r.Value), Version: r.Version, Found: true})
+		op.Scanned[0].Rows = append(op.Scanned[0].Rows,
+			check.Seen{Key: string(r.Key), Value: string(r.Value), Version: r.Version, Found: true})
 	}
 }
 
@@ -217,11 +229,15 @@ func (c *client) commit(x change, then func(*check.Op)) {
 			return
 		}
 		if op != nil { // the session retries under a new ID, so the old ID cannot commit
-			op.Result, op.Return = check.Refused, c.w.now
+			op.Result = check.Refused
+			op.Return = c.w.now
 		}
 		sent = m
 		op = c.w.begin(c, check.Commit)
-		op.ID, op.Reads, op.Scanned, op.Told = m.ID, x.reads, x.spans, x.told
+		op.ID = m.ID
+		op.Reads = x.reads
+		op.Scanned = x.spans
+		op.Told = x.told
 		op.Change = &check.Change{Start: x.start, Writes: x.writes}
 	}
 	k.done = func(r *kv.Response, err *kv.Error) {
@@ -235,7 +251,8 @@ func (c *client) commit(x change, then func(*check.Op)) {
 		}
 		switch {
 		case err == nil:
-			op.Timestamp, op.Change.Sums = r.Timestamp, r.Sums
+			op.Timestamp = r.Timestamp
+			op.Change.Sums = r.Sums
 			c.w.end(op, true, nil)
 		case err.Kind == kv.Ambiguous && !x.forget:
 			anchor := k.anchor()
@@ -262,30 +279,37 @@ func (c *client) resolve(op *check.Op, m *kv.Commit, anchor kv.PartitionID, rese
 		return
 	}
 	req := kv.Request{Partition: anchor, Commit: m}
-	c.do(routing.Op{Key: m.Writes[0].Key, Request: req, Named: true}, &clientCall{done: func(r *kv.Response, err *kv.Error) {
-		switch {
-		case err == nil:
-			op.Timestamp, op.Change.Sums = r.Timestamp, r.Sums
-			c.w.end(op, true, nil)
-		case err.Kind == kv.Aborted:
-			op.Result, op.Return = check.Refused, c.w.now
-		}
-		then(op)
-	}}, opTimeoutMax)
+	c.do(routing.Op{Key: m.Writes[0].Key, Request: req, Named: true},
+		&clientCall{done: func(r *kv.Response, err *kv.Error) {
+			switch {
+			case err == nil:
+				op.Timestamp = r.Timestamp
+				op.Change.Sums = r.Sums
+				c.w.end(op, true, nil)
+			case err.Kind == kv.Aborted:
+				op.Result = check.Refused
+				op.Return = c.w.now
+			}
+			then(op)
+		}}, opTimeoutMax)
 }
 
 // outcome asks for the outcome of a commit until it is known.
 func (c *client) outcome(op *check.Op, m *kv.Commit, anchor kv.PartitionID, then func(*check.Op)) {
-	req := kv.Request{Partition: anchor, Outcome: &kv.OutcomeOf{ID: m.ID, Term: m.Term, AsOf: m.AsOf, Anchor: m.Writes[0].Key}}
+	req := kv.Request{
+		Partition: anchor, Outcome: &kv.OutcomeOf{ID: m.ID, Term: m.Term, AsOf: m.AsOf, Anchor: m.Writes[0].Key},
+	}
 	c.do(routing.Op{Key: m.Writes[0].Key, Request: req}, &clientCall{done: func(r *kv.Response, err *kv.Error) {
 		switch {
 		case err == nil && r.Outcome == kv.OutcomeCommitted:
 			op.Timestamp = r.Timestamp
 			c.w.end(op, true, nil)
 		case err == nil && r.Outcome == kv.OutcomeAborted:
-			op.Result, op.Return = check.Refused, c.w.now
+			op.Result = check.Refused
+			op.Return = c.w.now
 		case err != nil && err.Kind == kv.Aborted:
-			op.Result, op.Return = check.Refused, c.w.now
+			op.Result = check.Refused
+			op.Return = c.w.now
 		}
 		c.w.outcomeTold(m.ID, r, err)
 		then(op)

@@ -104,7 +104,9 @@ func (w *World) send(to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tell
 }
 
 // sendFrom is like send, for a client in a region.
-func (w *World) sendFrom(from region, to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tell func(answer)) *sentRequest {
+func (w *World) sendFrom(
+	from region, to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tell func(answer),
+) *sentRequest {
 	c := &sentRequest{w: w, from: from, to: w.machine(to), req: req, admin: admin, answer: tell}
 	f := w.faults().Clients
 	switch {
@@ -181,7 +183,8 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 	id := p.requests.admit(openRequest{text: text, tell: func(a answer) {
 		if c.req != nil {
 			if err := p.doubt.Screen(c.req, a.response, a.err); err != nil {
-				a.response, a.err = nil, err
+				a.response = nil
+				a.err = err
 			}
 		}
 		refused := c.duplicateRefused(a)
@@ -198,7 +201,8 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 	} else if i := node.AdminLoop(c.admin, len(p.loops)); i > 0 {
 		l = p.loops[i]
 	}
-	c.at, c.id = l, id
+	c.at = l
+	c.id = id
 	l.cpu.request(c.req)
 	w.trace.note(22, uint64(p.m.id), uint64(id))
 	if w.trace.lines {

@@ -80,14 +80,18 @@ func (c *client) try(p plan, lost change, n int, then func(*attempt)) {
 			return
 		}
 		t := w.listed(c, call, a, check.Unknown)
-		x := change{writes: w.anchored(a.writes), reads: a.reads.Reads, spans: a.spans, start: a.start, age: lost.age, told: p.told}
+		x := change{
+			writes: w.anchored(a.writes), reads: a.reads.Reads, spans: a.spans,
+			start: a.start, age: lost.age, told: p.told,
+		}
 		if a.marks != nil {
 			x.reads = a.marks
 		}
 		w.after(p.work+w.upTo(w.cfg.Load.Think/4+1), func() {
 			c.commit(x, func(o *check.Op) {
 				a.commit = o
-				if t.Result = o.Result; t.Result != check.Unknown {
+				t.Result = o.Result
+				if t.Result != check.Unknown {
 					t.Return = w.now
 				}
 				if o.Result != check.Refused || n == cmp.Or(p.attempts, attemptsMax) || w.phase.stopped {
@@ -135,7 +139,8 @@ func (c *client) snapshot(p plan, a *attempt, claim kv.Age, then func(ok bool)) 
 	}
 	first.node = c.somewhere()
 	c.readAll(p.keys, first, func(o *check.Op) {
-		a.reads, a.start = o, o.Timestamp
+		a.reads = o
+		a.start = o.Timestamp
 		if o.Result != check.Done {
 			then(false)
 			return
@@ -176,7 +181,8 @@ func (c *client) scanAll(spans []kv.Span, at kv.Timestamp, a *attempt, then func
 // leader allocates the timestamp if necessary.
 func (c *client) readAll(keys []kv.Key, o readOpts, then func(*check.Op)) {
 	op := c.w.begin(c, check.Read)
-	op.Past, op.Told = o.past, o.told
+	op.Past = o.past
+	op.Told = o.told
 	groups, ok := c.byPartition(keys)
 	if ok {
 		if c.drawsNothing(o) {
@@ -187,7 +193,8 @@ func (c *client) readAll(keys []kv.Key, o readOpts, then func(*check.Op)) {
 		return
 	}
 	c.refresh("", 0, func(*kv.Error) {
-		if groups, ok = c.byPartition(keys); !ok {
+		groups, ok = c.byPartition(keys)
+		if !ok {
 			c.w.end(op, false, kv.Errorf(kv.Unavailable, "the map has no partition for key %q", keys[0]))
 			then(op)
 			return
@@ -233,7 +240,8 @@ func (c *client) readGroups(op *check.Op, groups [][]kv.Key, o readOpts, then fu
 		if o.at == 0 {
 			o.at = r.Timestamp
 		}
-		op.Timestamp, op.Reads = o.at, append(op.Reads, seen(keys, r)...)
+		op.Timestamp = o.at
+		op.Reads = append(op.Reads, seen(keys, r)...)
 		c.readGroups(op, groups[1:], o.next(c, o.at), then)
 	}}, c.timeout(o.timeout))
 }
@@ -266,7 +274,9 @@ func (c *client) parted(x *change) *kv.Commit {
 			return nil
 		}
 		id := p.Descriptor.Partition
-		i, there := slices.BinarySearchFunc(q.Parts, id, func(p kv.Part, id kv.PartitionID) int { return cmp.Compare(p.Partition, id) })
+		i, there := slices.BinarySearchFunc(q.Parts, id, func(p kv.Part, id kv.PartitionID) int {
+			return cmp.Compare(p.Partition, id)
+		})
 		if !there {
 			q.Parts = slices.Insert(q.Parts, i, kv.Part{Partition: id, Generation: p.Descriptor.Generation})
 		}

@@ -114,14 +114,19 @@ func mutantsCommand() *cobra.Command {
 
 // config validates the flags and converts them to a Config.
 func (f *flags) config() (Config, error) {
-	c := Config{Scenario: Find(f.scenario), Duration: f.duration, Nodes: f.nodes, LoopsMax: f.loops, Workload: f.workload, mutant: f.mutant}
+	c := Config{
+		Scenario: Find(f.scenario), Duration: f.duration, Nodes: f.nodes,
+		LoopsMax: f.loops, Workload: f.workload, mutant: f.mutant,
+	}
 	switch {
 	case c.Scenario == nil:
-		return c, kv.Errorf(kv.Invalid, "scenario %q is not known: choose one of %s", f.scenario, strings.Join(Names(), ", "))
+		return c, kv.Errorf(kv.Invalid, "scenario %q is not known: choose one of %s",
+			f.scenario, strings.Join(Names(), ", "))
 	case f.nodes != 0 && (f.nodes < 1 || f.nodes > nodesMax):
 		return c, kv.LimitError("the number of simulated nodes", nodesMax, int64(f.nodes), "choose 1 to 15")
 	case f.loops < 0 || f.loops > kv.LoopsMax:
-		return c, kv.LimitError("the number of loops", kv.LoopsMax, int64(f.loops), "choose 1 to 64, or 0 for the scenario's")
+		return c, kv.LimitError("the number of loops", kv.LoopsMax, int64(f.loops),
+			"choose 1 to 64, or 0 for the scenario's")
 	case f.duration < 0:
 		return c, kv.Errorf(kv.Invalid, "the duration is %s: choose one above 0", f.duration)
 	case f.mutant != "" && !invariant.MutantsBuilt:

@@ -33,7 +33,9 @@ func (m *machine) restore(i image, d ns) {
 	w.trace.line("node %d: its disks are an older image of themselves", m.id)
 	w.hist.counts["older image"]++
 	m.crash(d)
-	m.logFS, m.engineFS, m.incarnation = i.log, i.engine, i.incarnation
+	m.logFS = i.log
+	m.engineFS = i.engine
+	m.incarnation = i.incarnation
 }
 
 // loseSegments deletes the log segments starting at from. It does nothing and returns false if no
@@ -176,24 +178,30 @@ func (w *World) leads(n kv.NodeID, id kv.PartitionID) bool {
 // shortened is like rejoin, but deletes the newest log segments.
 func shortened() *Scenario {
 	c := rejoin()
-	c.Name, c.About = "shortened", "a follower loses log segments with entries that only its leader also has, and the leader is lost"
-	c.Traps, c.Partitions = []Trap{{"shortened", 4 * time.Second}}, 2
+	c.Name = "shortened"
+	c.About = "a follower loses log segments with entries that only its leader also has, and the leader is lost"
+	c.Traps = []Trap{{"shortened", 4 * time.Second}}
+	c.Partitions = 2
 	return c
 }
 
 // older is like rejoin, but restores a follower from an older disk image.
 func older() *Scenario {
 	c := rejoin()
-	c.Name, c.About = "older", "a follower restarts from an older disk image, and the leader that has the missing entries is lost"
-	c.Traps, c.Partitions = []Trap{{"older", 5 * time.Second}}, 1
+	c.Name = "older"
+	c.About = "a follower restarts from an older disk image, and the leader that has the missing entries is lost"
+	c.Traps = []Trap{{"older", 5 * time.Second}}
+	c.Partitions = 1
 	return c
 }
 
 // forgetful is like older, but restores the leader.
 func forgetful() *Scenario {
 	c := rejoin()
-	c.Name, c.About = "forgetful", "a leader restarts from an older disk image, and only one follower has the missing entries"
-	c.Traps, c.Partitions = []Trap{{"forgetful", 2500 * time.Millisecond}}, 1
+	c.Name = "forgetful"
+	c.About = "a leader restarts from an older disk image, and only one follower has the missing entries"
+	c.Traps = []Trap{{"forgetful", 2500 * time.Millisecond}}
+	c.Partitions = 1
 	return c
 }
 
@@ -201,7 +209,9 @@ func forgetful() *Scenario {
 func ancient() *Scenario {
 	c := base("ancient", "a machine restarts from a disk image that predates several replica moves")
 	c.Nodes = 5
-	c.Process, c.Links = ProcessFaults{Flush: 300 * time.Millisecond}, LinkFaults{}
-	c.Traps, c.Duration = []Trap{{"ancient", 12 * time.Second}}, 40*time.Second
+	c.Process = ProcessFaults{Flush: 300 * time.Millisecond}
+	c.Links = LinkFaults{}
+	c.Traps = []Trap{{"ancient", 12 * time.Second}}
+	c.Duration = 40 * time.Second
 	return c
 }

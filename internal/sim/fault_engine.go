@@ -149,7 +149,9 @@ func engineFull() *Scenario {
 	c.Load.ValueBytes = 600
 	c.Node = smallLog
 	c.Process.Engine = EngineFaults{Full: 1200 * time.Millisecond, FullMax: 4 * time.Second, Check: 2 * time.Second}
-	c.Process.Move, c.Process.Crash, c.Process.Flush = 700*time.Millisecond, 3*time.Second, 300*time.Millisecond
+	c.Process.Move = 700 * time.Millisecond
+	c.Process.Crash = 3 * time.Second
+	c.Process.Flush = 300 * time.Millisecond
 	c.Links.Cut = 3 * time.Second
 	c.Traps = []Trap{{"ingestfull", 0}}
 	return c
@@ -158,8 +160,11 @@ func engineFull() *Scenario {
 // engineFault injects I/O errors into the engines' disks, which end their processes.
 func engineFault() *Scenario {
 	c := engineFull()
-	c.Name, c.About = "enginefault", "I/O errors on the engines' disks, with full disks and crashes"
-	c.Process.Engine = EngineFaults{Fail: 900 * time.Millisecond, Full: 4 * time.Second, FullMax: time.Second, Check: 2 * time.Second}
+	c.Name = "enginefault"
+	c.About = "I/O errors on the engines' disks, with full disks and crashes"
+	c.Process.Engine = EngineFaults{
+		Fail: 900 * time.Millisecond, Full: 4 * time.Second, FullMax: time.Second, Check: 2 * time.Second,
+	}
 	c.Process.Crash = 5 * time.Second
 	return c
 }
@@ -167,19 +172,24 @@ func engineFault() *Scenario {
 // engineRot flips bits in the tables of one machine.
 func engineRot() *Scenario {
 	c := engineFull()
-	c.Name, c.About = "enginerot", "bits flip in one machine's tables; corrupt replicas must be replaced and never served"
-	c.Nodes, c.Disk.BlockBytes = 3, 512 // so that one corrupt block does not affect all data
+	c.Name = "enginerot"
+	c.About = "bits flip in one machine's tables; corrupt replicas must be replaced and never served"
+	c.Nodes = 3
+	c.Disk.BlockBytes = 512 // so that one corrupt block does not affect all data
 	c.Process.Engine = EngineFaults{}
-	c.Process.Move, c.Links.Cut = 0, 0 // do not move replicas to a machine that may be lost
+	c.Process.Move = 0
+	c.Links.Cut = 0 // do not move replicas to a machine that may be lost
 	c.Traps = []Trap{{"rot", 2 * time.Second}}
-	c.Load.Keys, c.Load.Anywhere = 10, 0
+	c.Load.Keys = 10
+	c.Load.Anywhere = 0
 	return c
 }
 
 // engineSectors is like engineRot, but the disk returns read errors instead of corrupt data.
 func engineSectors() *Scenario {
 	c := engineRot()
-	c.Name, c.About = "enginesectors", "sectors of one machine's tables become unreadable, and its replicas must be replaced"
+	c.Name = "enginesectors"
+	c.About = "sectors of one machine's tables become unreadable, and its replicas must be replaced"
 	c.Traps = []Trap{{"sector", 2 * time.Second}}
 	return c
 }

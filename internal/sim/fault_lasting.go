@@ -56,7 +56,10 @@ const renewEvery = 500 * ms
 // currentDamage returns the random faults that are active at this moment.
 func (w *World) currentDamage() *damage {
 	n := len(w.machines) + 1
-	d := &damage{w: w, nodes: make([]nodeFault, n), links: make([][]linkFault, n), clocks: make([]ns, n), noTunnels: make([]bool, n)}
+	d := &damage{
+		w: w, nodes: make([]nodeFault, n), links: make([][]linkFault, n),
+		clocks: make([]ns, n), noTunnels: make([]bool, n),
+	}
 	for _, m := range w.machines {
 		switch p := m.alive(); {
 		case p == nil:
@@ -90,13 +93,15 @@ func (d *damage) addFault() {
 	a, b := w.pair()
 	switch w.rng.IntN(16) {
 	case 0, 1, 2, 3:
-		d.links[a][b], d.links[b][a] = linkCut, linkCut
+		d.links[a][b] = linkCut
+		d.links[b][a] = linkCut
 	case 4, 5, 6:
 		d.links[a][b] = pick(w, linkCut, linkWalled, linkWalled)
 	case 7, 8:
 		d.links[a][b] = pick(w, linkLossy, linkFlaps)
 	case 9, 10: // deaf, mute, isolated, behind a bad cable, or left with a single neighbor
-		kind, in, spared := pick(w, linkCut, linkCut, linkWalled, linkLossy, linkFlaps), w.rng.IntN(2) == 0, pick(w, 0, b)
+		kind, in, spared := pick(w, linkCut, linkCut, linkWalled, linkLossy,
+			linkFlaps), w.rng.IntN(2) == 0, pick(w, 0, b)
 		for _, m := range w.machines {
 			switch {
 			case m.id == a || m.id == spared:
@@ -107,7 +112,8 @@ func (d *damage) addFault() {
 			}
 		}
 	case 11, 12, 13:
-		d.nodes[a] = pick(w, nodeDead, nodeDead, nodeFrozen, nodeFrozen, diskHung, diskHung, logFull, engineRoom, disksFull)
+		d.nodes[a] = pick(w, nodeDead, nodeDead, nodeFrozen, nodeFrozen, diskHung,
+			diskHung, logFull, engineRoom, disksFull)
 	case 14:
 		d.clocks[a] = w.between(-3600*s, 3600*s)
 	default:

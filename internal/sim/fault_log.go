@@ -13,7 +13,9 @@ import (
 
 // diskTraps corrupt synced data. They affect only one machine per run, because kvd only guarantees
 // to survive corruption on a minority.
-var diskTraps = map[string]func(*World){"flip": trapFlip, "rollback": trapRollback, "rot": trapRot, "sector": trapSector, "ancient": trapAncient}
+var diskTraps = map[string]func(*World){
+	"flip": trapFlip, "rollback": trapRollback, "rot": trapRot, "sector": trapSector, "ancient": trapAncient,
+}
 
 // victim returns the only machine of the run whose disk may be corrupted.
 func (w *World) victim() *machine {
@@ -141,7 +143,8 @@ func (w *World) loseNewest(id kv.PartitionID, m *machine, leader kv.NodeID, trie
 func rejoin() *Scenario {
 	c := base("rejoin", "corruption destroys entries that only a follower and its leader have, and the leader is lost")
 	c.Partitions = 4
-	c.Load.ValueBytes, c.Load.Think = 200, 10*ms
+	c.Load.ValueBytes = 200
+	c.Load.Think = 10 * ms
 	c.Load.Mix = []Share{{"register", 3}, {"counter", 2}, {"txn", 2}}
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
 	c.Node = smallLog
@@ -181,16 +184,21 @@ func (w *World) loseLastWrite(id kv.PartitionID, m *machine, leader kv.NodeID, t
 // lastWrite is like rejoin, but corrupts the last write of the log.
 func lastWrite() *Scenario {
 	c := rejoin()
-	c.Name, c.About = "lastwrite", "a follower's last write is corrupted, only its leader has that too, and the leader is lost"
-	c.Traps, c.Partitions = []Trap{{"lastwrite", 4 * time.Second}}, 2
+	c.Name = "lastwrite"
+	c.About = "a follower's last write is corrupted, only its leader has that too, and the leader is lost"
+	c.Traps = []Trap{{"lastwrite", 4 * time.Second}}
+	c.Partitions = 2
 	return c
 }
 
 // goesBack is like rejoin, but rolls the log back instead of corrupting it.
 func goesBack() *Scenario {
 	c := rejoin()
-	c.Name, c.About = "goesback", "a log rollback removes entries that only a follower and its leader have, and the leader is lost"
-	c.Traps, c.Partitions, c.Duration = []Trap{{"goesback", 4 * time.Second}}, 2, 40*time.Second
+	c.Name = "goesback"
+	c.About = "a log rollback removes entries that only a follower and its leader have, and the leader is lost"
+	c.Traps = []Trap{{"goesback", 4 * time.Second}}
+	c.Partitions = 2
+	c.Duration = 40 * time.Second
 	return c
 }
 
@@ -255,7 +263,9 @@ func (x *written) clone() written { return written{maps.Clone(x.last), maps.Clon
 // group that has written to the log since.
 func (p *process) knowsMore(then written) bool {
 	flushed := map[kv.PartitionID]kv.LogIndex{}
-	err := p.applier.engine.FlushedReplicaStates(func(id kv.PartitionID, applied kv.LogIndex, _ kv.Term) { flushed[id] = applied })
+	err := p.applier.engine.FlushedReplicaStates(func(id kv.PartitionID, applied kv.LogIndex, _ kv.Term) {
+		flushed[id] = applied
+	})
 	more := err == nil
 	for id, n := range p.log.written.writes { // iteration order does not affect the result
 		if n > then.writes[id] {

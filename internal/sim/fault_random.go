@@ -231,7 +231,8 @@ func (w *World) endFaults() {
 // mendMachines heals all disks, resumes paused processes, and restarts crashed machines.
 func (w *World) mendMachines() {
 	for _, m := range w.machines {
-		m.disk.stall, m.disk.slowEvery = 0, 0
+		m.disk.stall = 0
+		m.disk.slowEvery = 0
 		if m.logFS.FailSync(0) > 0 { // otherwise a sync has failed, and the next write reports it
 			m.disk.broken = false
 		}
@@ -239,7 +240,8 @@ func (w *World) mendMachines() {
 		m.engineDisk.space()
 		m.clock.standStill(w.now)
 		if p := m.process; p != nil && !p.dead {
-			p.pauses.paused, p.pauses.freeze = min(p.pauses.paused, w.now), 0
+			p.pauses.paused = min(p.pauses.paused, w.now)
+			p.pauses.freeze = 0
 			for _, l := range p.loops {
 				l.stalled = min(l.stalled, w.now)
 				l.wake()

@@ -140,31 +140,46 @@ func callScenarios() []*Scenario {
 	late := crossing("late", "duplicate Prepares that arrive after their transactions have finished", Share{"handover", 2}, Share{"twins", 1}, Share{"append", 1})
 	late.Traps = []Trap{{"late", 0}}
 
-	twice := crossing("twice", "duplicate Prepares in quick succession, with slow applies", Share{"handover", 2}, Share{"twins", 1}, Share{"append", 1})
-	twice.Traps, twice.Disk.ApplyMax = []Trap{{"twice", 0}}, 20*ms
+	twice := crossing("twice", "duplicate Prepares in quick succession, with slow applies",
+		Share{"handover", 2}, Share{"twins", 1}, Share{"append", 1})
+	twice.Traps = []Trap{{"twice", 0}}
+	twice.Disk.ApplyMax = 20 * ms
 
 	volatile := crossing("volatile", "leaders change in partitions that a waiting transaction has read", Share{"skew", 1})
-	volatile.Process, volatile.Links = ProcessFaults{Flush: volatile.Process.Flush, Transfer: 100 * time.Millisecond}, LinkFaults{}
-	volatile.Network.Spike, volatile.Network.SpikeMax = 0.05, 150*ms
-	volatile.Load.Keys, volatile.Load.Clients = 3, 24
+	volatile.Process = ProcessFaults{Flush: volatile.Process.Flush, Transfer: 100 * time.Millisecond}
+	volatile.Links = LinkFaults{}
+	volatile.Network.Spike = 0.05
+	volatile.Network.SpikeMax = 150 * ms
+	volatile.Load.Keys = 3
+	volatile.Load.Clients = 24
 
 	ghost := crossing("ghost", "stale leaders, disconnected only from their own group, receive outcome queries", Share{"append", 3}, Share{"handover", 1}, Share{"twins", 1})
-	ghost.Nodes, ghost.Partitions, ghost.Load.Cross = 5, 4, 0.8
-	ghost.Load.CopyTimeout, ghost.Load.TimeoutMax = 200*ms, 3*s
-	ghost.Process, ghost.Links = ProcessFaults{Flush: ghost.Process.Flush}, LinkFaults{}
+	ghost.Nodes = 5
+	ghost.Partitions = 4
+	ghost.Load.Cross = 0.8
+	ghost.Load.CopyTimeout = 200 * ms
+	ghost.Load.TimeoutMax = 3 * s
+	ghost.Process = ProcessFaults{Flush: ghost.Process.Flush}
+	ghost.Links = LinkFaults{}
 	ghost.Params = func(p *replication.Params) { p.ElectionTicks = 50 } // stale leaders last longer
 	ghost.Traps = []Trap{{"ghost", 3 * time.Second}}
 
 	below := collected()
-	below.Name, below.About = "below", "duplicate Prepares that arrive after the GC threshold has passed their transactions"
+	below.Name = "below"
+	below.About = "duplicate Prepares that arrive after the GC threshold has passed their transactions"
 	below.Script.Act = func(w *World) { w.regularly(4*time.Second, w.phase.endOf, w.jumpAll) }
-	below.Load.Mix, below.Load.Cross, below.Load.Keys = []Share{{"handover", 1}, {"twins", 1}}, 0.8, 100
-	below.Disk.ApplyMax, below.Process = 20*ms, ProcessFaults{Flush: below.Process.Flush}
-	below.Traps, below.Duration = []Trap{{"stale", time.Second}}, 70*time.Second
+	below.Load.Mix = []Share{{"handover", 1}, {"twins", 1}}
+	below.Load.Cross = 0.8
+	below.Load.Keys = 100
+	below.Disk.ApplyMax = 20 * ms
+	below.Process = ProcessFaults{Flush: below.Process.Flush}
+	below.Traps = []Trap{{"stale", time.Second}}
+	below.Duration = 70 * time.Second
 
 	one := *below
 	raised := &one
-	raised.Name, raised.About = "raised", "duplicate Prepares that arrive while a new GC threshold is proposed but not applied"
+	raised.Name = "raised"
+	raised.About = "duplicate Prepares that arrive while a new GC threshold is proposed but not applied"
 	raised.Traps = []Trap{{"stale", 20 * time.Second}}
 	return append(confirms(), late, raised, twice, volatile, ghost, below, liveRivals())
 }
@@ -176,7 +191,10 @@ func liveRivals() *Scenario {
 	c := base("live-rivals", "transactions that write the same keys in opposite orders")
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
 	c.Clients = ClientFaults{}
-	c.Load.Mix, c.Load.Cross, c.Load.Keys, c.Load.Think = []Share{{"rival", 1}}, 1, 3, 10*ms
+	c.Load.Mix = []Share{{"rival", 1}}
+	c.Load.Cross = 1
+	c.Load.Keys = 3
+	c.Load.Think = 10 * ms
 	c.Process.Flush = 0
 	c.Duration = 8 * time.Second
 	c.Limits.Wait = 3 * time.Second
@@ -198,7 +216,9 @@ func rival(c *client, then func()) {
 			w.violate("waits end", string(keys[0]), "a transaction has waited for %d ms, under contention but without any fault", limit/ms)
 		}
 	})
-	writes := []kv.Write{{Kind: kv.WritePut, Key: keys[0], Value: w.value()}, {Kind: kv.WritePut, Key: keys[1], Value: w.value()}}
+	writes := []kv.Write{
+		{Kind: kv.WritePut, Key: keys[0], Value: w.value()}, {Kind: kv.WritePut, Key: keys[1], Value: w.value()},
+	}
 	c.commit(change{writes: writes, age: c.age(), timeout: timeout, once: timeout}, func(*check.Op) {
 		over = true
 		then()

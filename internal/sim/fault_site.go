@@ -36,7 +36,8 @@ func (x *site) beginTrouble() {
 	x.net.quiet = false
 	x.trouble = trouble{slowSync: pick(x.World, 0, 0.1, 0.5), crash: pick(x.World, 0, 0.02, 0.15)}
 	for kind := range callKinds {
-		x.trouble.lose[kind], x.trouble.late[kind] = pick(x.World, 0, 0, 0.03, 0.3), pick(x.World, 0, 0, 0.03, 0.3)
+		x.trouble.lose[kind] = pick(x.World, 0, 0, 0.03, 0.3)
+		x.trouble.late[kind] = pick(x.World, 0, 0, 0.03, 0.3)
 	}
 }
 
@@ -53,7 +54,8 @@ func (x *site) release() {
 	for _, deliver := range x.trouble.held {
 		x.after(x.net.delay(), deliver)
 	}
-	x.trouble.delayed, x.trouble.held = nil, nil
+	x.trouble.delayed = nil
+	x.trouble.held = nil
 }
 
 // disturbCall picks the fate of a request or a response. x may be nil.
@@ -130,7 +132,8 @@ func (x *site) reshuffle() {
 // partitionFor runs for d, while the partitions between some machines change at random moments and at
 // the durable steps of a first start.
 func (x *site) partitionFor(d ns, machines []*machine) {
-	x.trouble.machines, x.trouble.reshuffle = machines, pick(x.World, 0, 0.1, 0.4)
+	x.trouble.machines = machines
+	x.trouble.reshuffle = pick(x.World, 0, 0.1, 0.4)
 	for end := x.now + d; x.now < end; x.sleep(min(x.upTo(12*s), end-x.now)) {
 		x.reshuffle()
 	}

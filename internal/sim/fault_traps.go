@@ -50,11 +50,15 @@ type member struct {
 type aimed func(w *World, id kv.PartitionID, x, y, z kv.NodeID)
 
 var aimedTraps = map[string]aimed{
-	"iso": trapIso, "mark": trapMark, "slowacks": trapSlowAcks, "drift": trapDrift, "epoch": trapEpoch, "sticky": trapSticky, "regain": trapRegain, "pause": trapPause,
-	"loop": trapLoop, "grants": trapGrants, "oracle": trapOracle, "carry": trapCarry, "rejoin": trapRejoin, "lastwrite": trapLastWrite, "goesback": trapGoesBack, "shortened": trapShortened, "older": trapOlder, "forgetful": trapForgetful,
+	"iso": trapIso, "mark": trapMark, "slowacks": trapSlowAcks, "drift": trapDrift, "epoch": trapEpoch,
+	"sticky": trapSticky, "regain": trapRegain, "pause": trapPause,
+	"loop": trapLoop, "grants": trapGrants, "oracle": trapOracle, "carry": trapCarry, "rejoin": trapRejoin,
+	"lastwrite": trapLastWrite, "goesback": trapGoesBack, "shortened": trapShortened,
+	"older": trapOlder, "forgetful": trapForgetful,
 	"suspend": trapSuspend, "suspend-oracle": trapSuspendOracle,
 	"suspend-core": trapSuspendCore, "suspend-pair": trapSuspendPair,
-	"ghost": trapGhost, "stale": trapStale, "deaf": trapDeaf, "lastwords": trapLastWords, "unreadable": trapUnreadable, "gather": trapGather,
+	"ghost": trapGhost, "stale": trapStale, "deaf": trapDeaf, "lastwords": trapLastWords,
+	"unreadable": trapUnreadable, "gather": trapGather,
 }
 
 // setTraps schedules or enables the scenario's traps.
@@ -155,7 +159,9 @@ func trapEpoch(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 // trapSticky makes x's lease depend on y, and sends y a late pre-vote rejection with a higher term.
 func trapSticky(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	w.net.cutBoth(x, z, 4*s, false)
-	w.traps.hold, w.traps.avoid, w.traps.avoidUntil = w.now+2800*ms, x, w.now+3100*ms
+	w.traps.hold = w.now + 2800*ms
+	w.traps.avoid = x
+	w.traps.avoidUntil = w.now + 3100*ms
 	faultAfter(w, 700*ms+w.upTo(300*ms), func() {
 		w.net.cut(y, x, 3*s, true)
 		p := w.machine(y).alive()
@@ -164,9 +170,11 @@ func trapSticky(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 		}
 		term, _, _ := p.lease(id)
 		from, to := w.traps.replicas[member{id, z}], w.traps.replicas[member{id, y}]
-		p.receive(z, node.AppendMessage(nil, &node.Message{Raft: &replication.Frame{Partition: id, Message: &raftpb.Message{
-			Type: raftpb.MsgPreVoteResp.Enum(), From: new(uint64(from)), To: new(uint64(to)), Term: new(uint64(term + 1)), Reject: new(true),
-		}}}))
+		p.receive(z,
+			node.AppendMessage(nil, &node.Message{Raft: &replication.Frame{Partition: id, Message: &raftpb.Message{
+				Type: raftpb.MsgPreVoteResp.Enum(), From: new(uint64(from)), To: new(uint64(to)),
+				Term: new(uint64(term + 1)), Reject: new(true),
+			}}}))
 	})
 }
 
@@ -203,7 +211,8 @@ func trapRegain(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	d := 1500*ms + w.upTo(500*ms)
 	w.net.cutBoth(x, y, d, false)
 	w.net.cutBoth(x, z, d, false)
-	w.traps.avoid, w.traps.avoidUntil = x, w.now+d // an in-flight write would block reads of its key
+	w.traps.avoid = x
+	w.traps.avoidUntil = w.now + d // an in-flight write would block reads of its key
 	for _, late := range []ns{5 * ms, 30 * ms, 100 * ms} {
 		w.after(d+late, func() { w.transfer(id, x) })
 	}
@@ -230,7 +239,9 @@ func (t *traps) sent(w *World, from, to kv.NodeID, f *replication.Frame) {
 func (t *traps) appended(w *World, p *process, a *replication.Append) {
 	t.raised(w, p, a)
 	t.loss.appended(w, p, a)
-	if t.onChange != nil && slices.ContainsFunc(a.Log.Entries, func(e wal.Entry) bool { return e.Type == uint8(raftpb.EntryConfChangeV2) }) {
+	if t.onChange != nil &&
+		slices.ContainsFunc(a.Log.Entries,
+			func(e wal.Entry) bool { return e.Type == uint8(raftpb.EntryConfChangeV2) }) {
 		t.onChange(p, a.Partition())
 	}
 	if !t.byEvent["joint"] || w.phase.calm {

@@ -49,7 +49,9 @@ const (
 )
 
 func newMachine(w *World, id kv.NodeID) *machine {
-	m := &machine{w: w, id: id, clock: newClock(w.scheduler, w.cfg.ClockPPM), logFS: wal.NewMemFS(), engineFS: mvcc.NewMemFS()}
+	m := &machine{
+		w: w, id: id, clock: newClock(w.scheduler, w.cfg.ClockPPM), logFS: wal.NewMemFS(), engineFS: mvcc.NewMemFS(),
+	}
 	m.disk = disk{w: w, faults: w.cfg.Disk}
 	m.program = w.firstProgram()
 	return m
@@ -65,7 +67,10 @@ func (m *machine) info() kv.NodeInfo {
 	if g := &m.w.cfg.geography; g.regions != "" && !g.unnamed {
 		locality = fmt.Sprintf("region=%c,%s", g.regionOf(m.id), locality)
 	}
-	return kv.NodeInfo{ID: m.id, Address: cmp.Or(m.address, fmt.Sprintf("node%d:7400", m.id)), Nonce: uint64(m.id), Locality: locality}
+	return kv.NodeInfo{
+		ID: m.id, Address: cmp.Or(m.address, fmt.Sprintf("node%d:7400", m.id)),
+		Nonce: uint64(m.id), Locality: locality,
+	}
 }
 
 func (m *machine) founder() bool { return m.w.cfg.Founders == 0 || int(m.id) <= m.w.cfg.Founders }
@@ -79,7 +84,8 @@ func (m *machine) start() {
 	}
 	fresh := m.incarnation == 0
 	p := m.newProcess(m.id)
-	m.process, m.down = p, 0
+	m.process = p
+	m.down = 0
 	w.trace.note(40, uint64(m.id), m.incarnation)
 	w.trace.line("node %d starts, incarnation %d", m.id, m.incarnation)
 	m.choose()
@@ -88,7 +94,10 @@ func (m *machine) start() {
 		w.unstartable(p, err)
 		return
 	}
-	id := node.Identity{Cluster: 1, Node: m.id, Incarnation: m.incarnation, Fresh: fresh, Info: m.info(), Loops: w.loops(), Speaks: m.program.speaks, VersionMax: m.program.limit, Versions: m.program.store}
+	id := node.Identity{
+		Cluster: 1, Node: m.id, Incarnation: m.incarnation, Fresh: fresh, Info: m.info(), Loops: w.loops(),
+		Speaks: m.program.speaks, VersionMax: m.program.limit, Versions: m.program.store,
+	}
 	for _, o := range w.machines {
 		if o.founder() || o.incarnation > 0 {
 			id.Peers = append(id.Peers, o.info())
@@ -111,7 +120,10 @@ func (m *machine) newProcess(id kv.NodeID) *process {
 	if every := m.w.cfg.Disk.LargeEvery; every > 0 {
 		p.treatAsLarge(every)
 	}
-	p.log.p, p.applier.p, p.readers.p, p.threads.p = p, p, p, p
+	p.log.p = p
+	p.applier.p = p
+	p.readers.p = p
+	p.threads.p = p
 	return p
 }
 
@@ -121,7 +133,9 @@ func (p *process) startLoops(id node.Identity, boot node.Boot) {
 	var err error
 	p.low = node.NewLowWater(id.Loops)
 	for id.Loop = range id.Loops {
-		l := &eventLoop{p: p, index: id.Loop, turned: w.now, inbox: make([][]input, p.from(kv.NodeID(len(w.machines)), 1)+1)}
+		l := &eventLoop{
+			p: p, index: id.Loop, turned: w.now, inbox: make([][]input, p.from(kv.NodeID(len(w.machines)), 1)+1),
+		}
 		if l.node, err = node.New(m.clock.now(), w.nodeConfig(p), id, boot); err != nil {
 			w.fatal(p, "starting the node", err)
 			return
@@ -160,7 +174,9 @@ func (p *process) openLog(store uint64, fresh bool) (recovered *wal.Recovered, e
 	if fresh {
 		open = wal.Create
 	}
-	p.log.log, recovered, err = open(wal.Options{FS: p.m.logFS, Dir: logDir, StoreID: store, SegmentBytes: segmentBytes})
+	p.log.log, recovered, err = open(wal.Options{
+		FS: p.m.logFS, Dir: logDir, StoreID: store, SegmentBytes: segmentBytes,
+	})
 	return recovered, err
 }
 
@@ -170,7 +186,10 @@ func (p *process) openEngine(recovered *wal.Recovered) (node.Boot, error) {
 	if p.w.cfg.charged {
 		cache *= 8 // memtables use up the small cache, so that each read decodes its blocks again
 	}
-	e, err := mvcc.Open(mvcc.Options{Dir: stateDir, FS: p.m.engineDisk.faults.Filesystem(p.m.engineFS), CacheBytes: cache, MemTableBytes: memTable, BlockBytes: p.w.cfg.Disk.BlockBytes, Deterministic: true, Interleave: p.threads.at})
+	e, err := mvcc.Open(mvcc.Options{
+		Dir: stateDir, FS: p.m.engineDisk.faults.Filesystem(p.m.engineFS), CacheBytes: cache, MemTableBytes: memTable,
+		BlockBytes: p.w.cfg.Disk.BlockBytes, Deterministic: true, Interleave: p.threads.at,
+	})
 	if err != nil {
 		return boot, err
 	}
@@ -239,7 +258,8 @@ func (m *machine) powerLoss(p *process) {
 func torn(fs *wal.MemFS, changes int, do func()) *wal.MemFS {
 	var clone *wal.MemFS
 	fs.OnOp = func(wal.Op) {
-		if changes--; changes < 0 && clone == nil {
+		changes--
+		if changes < 0 && clone == nil {
 			clone = fs.Clone()
 		}
 	}

@@ -96,7 +96,9 @@ func call[R any](t *hostTask, kind callKind, c lifecycle.Call, serve func(*hostT
 		}
 		to, silent := h.dial(c)
 		if to == nil && !silent {
-			w.after(2*w.net.delay(), func() { respond(result, kv.Errorf(kv.Unavailable, "%s refuses the connection", c.Address)) })
+			w.after(2*w.net.delay(), func() {
+				respond(result, kv.Errorf(kv.Unavailable, "%s refuses the connection", c.Address))
+			})
 		}
 		if to == nil {
 			return
@@ -142,7 +144,8 @@ func (t *hostTask) Form(c lifecycle.Call, req *peerpb.FormRequest) (*peerpb.Form
 	req = proto.CloneOf(req)
 	return call(t, formCall, c, func(t *hostTask) (*peerpb.FormReply, error) {
 		reply := t.h.life.ServeForm(t, req)
-		t.h.w.trace.line("machine %d receives %d founders of cluster %016x %s", t.h.m.id, len(req.GetFounders()), req.GetClusterId(), reply.GetRefused())
+		t.h.w.trace.line("machine %d receives %d founders of cluster %016x %s", t.h.m.id,
+			len(req.GetFounders()), req.GetClusterId(), reply.GetRefused())
 		return proto.CloneOf(reply), nil
 	})
 }
@@ -160,7 +163,8 @@ func (t *hostTask) admin(c lifecycle.Call, req *kv.AdminRequest, forward bool) (
 		h := t.h
 		switch {
 		case h.links == nil, c.OwnCluster && h.store.Cluster != own:
-			return nil, kv.Errorf(kv.Unavailable, "the node at %s is starting, or belongs to another cluster", h.address())
+			return nil, kv.Errorf(kv.Unavailable, "the node at %s is starting, or belongs to another cluster",
+				h.address())
 		case req.Topology != nil && req.Topology.Local:
 			return h.localTopology(), nil
 		}

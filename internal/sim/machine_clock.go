@@ -51,7 +51,8 @@ func (c *clock) stoodStill() ns { return min(c.sched.now, c.resumes) - c.stopped
 // standStill stops the clocks until the given time, which may also shorten the current period.
 func (c *clock) standStill(until ns) {
 	c.lost += c.stoodStill()
-	c.stopped, c.resumes = c.sched.now, max(until, c.sched.now)
+	c.stopped = c.sched.now
+	c.resumes = max(until, c.sched.now)
 }
 
 // span is how much virtual time passes while the monotonic clock moves by d.

@@ -102,7 +102,8 @@ func (c *connection) dial(timeout ns, accepted, opened func()) {
 		c.send(0, func() {
 			accepted()
 			c.respond(func() {
-				c.open, c.heardAt = true, c.net.w.now
+				c.open = true
+				c.heardAt = c.net.w.now
 				opened()
 			})
 		})
@@ -166,7 +167,8 @@ func (c *connection) transmit(x *stream, lane int, d ns, deliver func()) ns {
 	w := c.net.w
 	x.last[lane] = max(x.last[lane], w.now+d)
 	w.after(x.last[lane]-w.now, func() {
-		if x.held = append(x.held, deliver); len(x.held) == 1 {
+		x.held = append(x.held, deliver)
+		if len(x.held) == 1 {
 			c.flush(x, 0)
 		}
 	})

@@ -26,7 +26,8 @@ func (p *process) run(code func(*script)) {
 		x.wait = yield
 		code(x)
 	})
-	x.stop, p.scripts = stop, append(p.scripts, x)
+	x.stop = stop
+	p.scripts = append(p.scripts, x)
 	var goOn func()
 	goOn = func() {
 		ask, more := next()

@@ -73,7 +73,9 @@ func (c *cpu) charge(now ns, inputs uint64, fx *node.Effects) {
 			cost += entryCost * ns(len(a.Topology.Partitions)+len(a.Topology.Nodes))
 		}
 	}
-	c.extra, c.used, c.until = 0, c.used+cost, now+cost
+	c.extra = 0
+	c.used = c.used + cost
+	c.until = now + cost
 }
 
 // usage is the simulated CPU utilization of an event loop.
@@ -92,7 +94,8 @@ func (l *eventLoop) measure(now kv.Instant) {
 	}
 	latest := min(1000, 1000*u.requests*int(time.Second)/(capacity*int(now-u.at)))
 	u.share += (latest - u.share) / 4
-	u.requests, u.at = 0, now
+	u.requests = 0
+	u.at = now
 	l.node.InUse(now, latest)
 	l.node.Capacity(now, l.p.m.cpus())
 }

@@ -47,7 +47,8 @@ func (d *directory) copy(w *World) *directory {
 	d.copied = true
 	c := &directory{
 		name: fmt.Sprintf("%s@%.1f", d.name, float64(w.now)/1e9), log: d.log.Clone(), engine: mvcc.CrashClone(d.engine),
-		store: d.store, witnessFile: d.witnessFile, recoveredFrom: d.recoveredFrom, snapshot: d.snapshot, copied: true, stale: true,
+		store: d.store, witnessFile: d.witnessFile, recoveredFrom: d.recoveredFrom,
+		snapshot: d.snapshot, copied: true, stale: true,
 	}
 	c.log.Crash(w.rng, wal.CrashLose)
 	return c
@@ -80,7 +81,8 @@ func (d *directory) setStore(w *World, next lifecycle.Store) {
 	w.trace.note(73, next.Cluster, uint64(next.Node))
 	w.trace.line("%s becomes node %d of cluster %016x, which has %d founders", d.name, next.Node, next.Cluster, len(next.Founders))
 	if old.IsMember() {
-		w.violate("members keep their identity", "", "%s was %v, and is now node %d of cluster %016x", d.name, &old, next.Node, next.Cluster)
+		w.violate("members keep their identity", "", "%s was %v, and is now node %d of cluster %016x",
+			d.name, &old, next.Node, next.Cluster)
 	}
 }
 
@@ -147,7 +149,8 @@ func (d *directory) describe(w *World) (*recovery.Description, error) {
 		Node: kv.NodeInfo{ID: s.Node, Address: s.Address, Nonce: s.Nonce},
 	}
 	if i := slices.IndexFunc(s.Peers, func(n kv.NodeInfo) bool { return n.ID == s.Node }); i >= 0 {
-		store.Node.Address, store.Node.Locality = s.Peers[i].Address, s.Peers[i].Locality
+		store.Node.Address = s.Peers[i].Address
+		store.Node.Locality = s.Peers[i].Locality
 	}
 	scratch := directory{log: d.log.Clone(), engine: mvcc.CrashClone(d.engine), store: d.store}
 	return store, scratch.openStopped(&state, func(stopped *node.Stopped) error {
@@ -167,9 +170,12 @@ func (d *directory) apply(w *World, plan *recovery.Plan) error {
 	}
 	err := d.openStopped(&state, func(stopped *node.Stopped) error { return stopped.Recover(plan, w.wallTimestamp()) })
 	s := &d.store
-	s.Cluster, s.Founders, s.Peers = plan.Core.Cluster, nil, plan.Core.Nodes
+	s.Cluster = plan.Core.Cluster
+	s.Founders = nil
+	s.Peers = plan.Core.Nodes
 	s.Incarnation++
-	d.witnessFile, d.recoveredFrom = (&witness.State{Outdated: state.Outdated}).Encode(), plan.Cluster
+	d.witnessFile = (&witness.State{Outdated: state.Outdated}).Encode()
+	d.recoveredFrom = plan.Cluster
 	w.trace.line("%v was recovered from cluster %016x", d, plan.Cluster)
 	return err
 }
@@ -177,11 +183,15 @@ func (d *directory) apply(w *World, plan *recovery.Plan) error {
 // openStopped opens the log and the engine without a node. If the directory was rolled back or
 // contradicts its cluster, it lists all replicas in state.Outdated.
 func (d *directory) openStopped(state *witness.State, use func(*node.Stopped) error) error {
-	log, groups, err := wal.Open(wal.Options{FS: d.log, Dir: logDir, StoreID: d.store.StoreID, SegmentBytes: segmentBytes})
+	log, groups, err := wal.Open(wal.Options{
+		FS: d.log, Dir: logDir, StoreID: d.store.StoreID, SegmentBytes: segmentBytes,
+	})
 	if err != nil {
 		return err
 	}
-	engine, err := mvcc.Open(mvcc.Options{Dir: stateDir, FS: d.engine, CacheBytes: cacheBytes, MemTableBytes: memTable, Deterministic: true})
+	engine, err := mvcc.Open(mvcc.Options{
+		Dir: stateDir, FS: d.engine, CacheBytes: cacheBytes, MemTableBytes: memTable, Deterministic: true,
+	})
 	if err != nil {
 		return err
 	}

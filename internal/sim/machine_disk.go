@@ -44,7 +44,8 @@ func (d *disk) release() {
 	for _, done := range d.waiting {
 		d.w.after(0, done)
 	}
-	d.hung, d.waiting = false, nil
+	d.hung = false
+	d.waiting = nil
 }
 
 // afterDisk is like later, for work that also waits for a disk that hangs.
@@ -59,7 +60,8 @@ func (d *disk) writeTime(sync bool) ns {
 	t := writeWithoutSync
 	if sync {
 		t = d.faults.SyncTime/2 + d.w.upTo(d.faults.SyncTime)
-		if d.syncs++; d.slowEvery > 0 && d.syncs%d.slowEvery == 0 {
+		d.syncs++
+		if d.slowEvery > 0 && d.syncs%d.slowEvery == 0 {
 			t += d.slowBy
 		}
 	}

@@ -37,7 +37,8 @@ func (t *applier) pump() {
 	if len(batch) == 0 {
 		return
 	}
-	t.busy, t.large = true, large
+	t.busy = true
+	t.large = large
 	p.later(max(p.m.disk.applyTime(), t.stalled-p.w.now), func() { t.apply(batch) })
 }
 
@@ -55,7 +56,8 @@ func (t *applier) apply(batch []*node.Apply) {
 	}
 	for i, part := range parts {
 		start(0, applyThread, func() { errs[i] = node.RunApplies(t.engine, part, t.awaitSpace, nil) }, func() {
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				t.applied(batch, cmp.Or(errs...))
 			}
 		})
@@ -100,7 +102,8 @@ func (t *applier) applied(batch []*node.Apply, err error) {
 				l.post(fromApplier, func(now kv.Instant) { l.node.Applied(now, part) })
 			}
 		}
-		if t.busy = false; t.large {
+		t.busy = false
+		if t.large {
 			t.lane.finish()
 		}
 		t.pump()
@@ -171,7 +174,10 @@ func (t readers) add(rs []*node.Read) {
 	const atHandIn = 3 // one in atHandIn reads tries the cache on the event loop
 	for _, r := range rs {
 		cached := t.p.w.between(1, atHandIn) == 1
-		t.p.threads.run(r.Task.Partition, readThread, func() { cached = cached && r.RunAtHand(t.p.applier.engine.Newest()) }, func() {
+		t.p.threads.run(r.Task.Partition, readThread, func() {
+			cached = cached &&
+				r.RunAtHand(t.p.applier.engine.Newest())
+		}, func() {
 			if cached {
 				t.finish(r)
 				return

@@ -184,8 +184,10 @@ func (l *eventLoop) take() input {
 	}
 	in := q[0]
 	q[0] = nil
-	if l.inbox[from] = q[1:]; len(q) == 1 {
-		l.inbox[from], l.open = q[:0], slices.Delete(l.open, pick, pick+1)
+	l.inbox[from] = q[1:]
+	if len(q) == 1 {
+		l.inbox[from] = q[:0]
+		l.open = slices.Delete(l.open, pick, pick+1)
 	}
 	l.waiting--
 	return in
@@ -209,7 +211,8 @@ func (l *eventLoop) tick() {
 	if p.dead {
 		return
 	}
-	if p.w.now >= p.pauses.paused && len(l.inbox[fromTimer]) == 0 && p.w.now-l.ticked >= p.m.clock.span(ns(l.node.TickEvery())-tickInterval/2) {
+	if p.w.now >= p.pauses.paused && len(l.inbox[fromTimer]) == 0 &&
+		p.w.now-l.ticked >= p.m.clock.span(ns(l.node.TickEvery())-tickInterval/2) {
 		l.ticked = p.w.now
 		if l.index == 0 {
 			p.log.probe()

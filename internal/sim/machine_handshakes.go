@@ -113,19 +113,20 @@ func (x *hostLinks) keepOpen(t *hostTask, l *hostLink) {
 // open performs the handshake of a link.
 func (x *hostLinks) open(t *hostTask, l *hostLink) error {
 	h, self := x.h, x.handshake()
-	back, err := call(t, linkCall, lifecycle.Call{Address: l.address, Timeout: time.Duration(handshakeTimeout)}, func(t *hostTask) (handshake, error) {
-		if t.h.links == nil {
-			return handshake{}, kv.Errorf(kv.Unavailable, "the node is starting")
-		}
-		if h.m.service.earlierLinks || t.h.m.service.earlierLinks {
-			self.Nonce = 0
-		}
-		back, err := t.h.links.accept(self, l.node)
-		if self.Nonce == 0 {
-			back.Nonce = 0
-		}
-		return back, err
-	})
+	back, err := call(t, linkCall, lifecycle.Call{Address: l.address, Timeout: time.Duration(handshakeTimeout)},
+		func(t *hostTask) (handshake, error) {
+			if t.h.links == nil {
+				return handshake{}, kv.Errorf(kv.Unavailable, "the node is starting")
+			}
+			if h.m.service.earlierLinks || t.h.m.service.earlierLinks {
+				self.Nonce = 0
+			}
+			back, err := t.h.links.accept(self, l.node)
+			if self.Nonce == 0 {
+				back.Nonce = 0
+			}
+			return back, err
+		})
 	if errors.Is(err, lifecycle.ErrRolledBack) || errors.As(err, new(*peering.Duplicate)) {
 		h.w.trace.line("machine %d reports: node %d refuses it: %.60s", h.m.id, l.node, err)
 		err = cmp.Or(h.life.CheckWitness(t, l.node, l.address), err)
@@ -142,7 +143,8 @@ func (x *hostLinks) open(t *hostTask, l *hostLink) error {
 		return err
 	}
 	h.book.Announce(l.node, back.Address)
-	l.to, l.stream = back.process, h.w.net.link(h.m.id, back.process.m.id).stream
+	l.to = back.process
+	l.stream = h.w.net.link(h.m.id, back.process.m.id).stream
 	return nil
 }
 
@@ -150,7 +152,8 @@ func (x *hostLinks) open(t *hostTask, l *hostLink) error {
 func (x *hostLinks) accept(from handshake, to kv.NodeID) (handshake, error) {
 	h := x.h
 	if from.cluster != h.store.Cluster || to != x.p.id {
-		return handshake{}, kv.Errorf(kv.NotFound, "expected node %d, but found node %d of cluster %016x", to, x.p.id, h.store.Cluster)
+		return handshake{}, kv.Errorf(kv.NotFound, "expected node %d, but found node %d of cluster %016x",
+			to, x.p.id, h.store.Cluster)
 	}
 	if err := h.life.Screen(from.Peer); err != nil {
 		return handshake{}, err
@@ -205,7 +208,8 @@ func (x *hostLinks) watch(t *hostTask, l *hostLink) {
 // broken reports whether the sender of an open link can tell that it has ended.
 func (x *hostLinks) broken(l *hostLink) bool {
 	net, from, to := x.h.w.net, x.p.m.id, l.to.m.id
-	return !net.blocks(leg{from, to}) && (l.to.dead || net.link(from, to).stream != l.stream || !l.to.host.links.hears(x.p))
+	return !net.blocks(leg{from, to}) &&
+		(l.to.dead || net.link(from, to).stream != l.stream || !l.to.host.links.hears(x.p))
 }
 
 // closeBroken makes the links notice at once that a stream has broken. x may be nil.

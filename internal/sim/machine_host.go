@@ -52,14 +52,18 @@ func (m *machine) boot() {
 	w, d := m.w, m.service.dir
 	h := &host{w: w, m: m, dir: d, book: peering.NewAddressBook(), born: m.clock.now()}
 	h.node.h = h
-	m.host, m.down, d.host = h, 0, h
-	m.logFS, m.engineFS = d.log, d.engine
+	m.host = h
+	m.down = 0
+	d.host = h
+	m.logFS = d.log
+	m.engineFS = d.engine
 	w.traps.flipped[m.id] = w.traps.flipped[m.id] || d.copied
 	fresh := d.store.Nonce == 0
 	if fresh {
 		d.store = lifecycle.Store{StoreID: h.RandomID(), Nonce: h.RandomID(), Support: w.params().SupportDuration}
 	}
-	h.store, h.witnessed = d.store, d.loadWitness(w)
+	h.store = d.store
+	h.witnessed = d.loadWitness(w)
 	w.trace.note(70, uint64(m.id), d.store.Nonce)
 	w.trace.line("machine %d starts on %v, to join %v", m.id, d, m.service.join)
 	cfg := lifecycle.Config{
@@ -102,12 +106,16 @@ func (h *host) later(d ns, do func()) {
 // end kills the server, and leaves its directory as a power loss would. No task may call it.
 func (h *host) end() {
 	m := h.m
-	h.dead, h.links, m.host, h.dir.host = true, nil, nil, nil
+	h.dead = true
+	h.links = nil
+	m.host = nil
+	h.dir.host = nil
 	if p := h.node.p; p != nil {
 		p.kill()
 		m.powerLoss(p)
 	}
-	h.dir.log, h.dir.engine = m.logFS, m.engineFS
+	h.dir.log = m.logFS
+	h.dir.engine = m.engineFS
 	for _, t := range h.tasks {
 		t.unwind()
 	}

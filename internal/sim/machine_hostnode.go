@@ -51,12 +51,14 @@ func (n *hostNode) OpenEngine(t lifecycle.Task, rolledBack bool) (map[kv.Partiti
 func (n *hostNode) Start(_ lifecycle.Task, id node.Identity, outdated map[kv.PartitionID]kv.ReplicaID) error {
 	h, p := n.h, n.p
 	h.w.trace.line("machine %d starts node %d of cluster %016x, incarnation %d", h.m.id, id.Node, id.Cluster, id.Incarnation)
-	n.boot.Outdated, id.Loops = outdated, h.w.loops()
+	n.boot.Outdated = outdated
+	id.Loops = h.w.loops()
 	n.votesFrom = 0
 	if !id.Fresh {
 		n.votesFrom = h.m.clock.now().Add(h.store.Support)
 	}
-	h.m.process, h.links = p, newHostLinks(h, p)
+	h.links = newHostLinks(h, p)
+	h.m.process = p
 	p.startLoops(id, n.boot)
 	h.links.connect(id.Peers)
 	return nil
@@ -82,7 +84,8 @@ func (n *hostNode) Stop(lifecycle.Task) error {
 	if h.links != nil {
 		h.links.close()
 	}
-	n.p, h.links = nil, nil
+	n.p = nil
+	h.links = nil
 	p.kill()
 	h.m.engineFS = mvcc.CrashClone(h.m.engineFS)
 	p.abandon()

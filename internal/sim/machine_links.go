@@ -47,7 +47,10 @@ func (p *process) startLinks() {
 	if !p.w.cfg.Routes {
 		return
 	}
-	t := &links{p: p, timing: route.Timing{Support: p.w.params().SupportDuration}, peers: make([]*peerLinks, len(p.w.machines))}
+	t := &links{
+		p: p, timing: route.Timing{Support: p.w.params().SupportDuration},
+		peers: make([]*peerLinks, len(p.w.machines)),
+	}
 	t.table = route.NewTable(p.m.id, t.timing, t.moved)
 	p.links = t
 	for i, m := range p.w.machines {
@@ -100,7 +103,8 @@ func (t *links) openLink(x *peerLinks, via kv.NodeID, d ns) {
 	t.p.later(d, func() {
 		if !c.closed {
 			c.dial(x.timeout, func() { c.receiver().links.accept(c) }, func() {
-				x.wait, x.timeout = reconnectMin, handshakeTimeout
+				x.wait = reconnectMin
+				x.timeout = handshakeTimeout
 				t.table.Opened(t.now(), x.id, via)
 			})
 		}
@@ -151,19 +155,22 @@ func (t *links) moved(id, via kv.NodeID) {
 	if x.link.open {
 		t.lost(id)
 	}
-	x.link.closed, x.link.open = true, false
+	x.link.closed = true
+	x.link.open = false
 	for _, s := range slices.Clone(t.p.snapshots.open) {
 		if s.from == t.p && s.to != nil && s.to.m.id == id {
 			s.end(false)
 		}
 	}
-	x.wait, x.timeout = reconnectMin, handshakeTimeout
+	x.wait = reconnectMin
+	x.timeout = handshakeTimeout
 	t.openLink(x, via, 0)
 	switch {
 	case via != route.Direct && x.probe == nil:
 		t.openProbe(x, 0)
 	case via == route.Direct && x.probe != nil:
-		x.probe.closed, x.probe = true, nil
+		x.probe.closed = true
+		x.probe = nil
 	}
 }
 
@@ -270,7 +277,8 @@ func (n *network) reset(matches func(leg) bool) {
 				continue
 			}
 			for _, c := range []*connection{x.link, x.probe} {
-				if c != nil && c.open && slices.ContainsFunc(c.legs, matches) && !slices.ContainsFunc(c.legs, n.blocks) {
+				if c != nil && c.open && slices.ContainsFunc(c.legs, matches) &&
+					!slices.ContainsFunc(c.legs, n.blocks) {
 					c.fail(n.delay() + n.distance(c.peer, m.id))
 				}
 			}

@@ -14,8 +14,11 @@ import (
 // locatingScenario has nodes maintain the locators of the expiry index, and look up keys with them.
 func locatingScenario() *Scenario {
 	c := expiringAlone()
-	c.Name, c.About = "expiring-found", "nodes look up the expiry times of keys, while several of them update the index for those lookups"
-	c.Locators, c.Load.Clients, c.Duration = true, 8, 8*time.Second
+	c.Name = "expiring-found"
+	c.About = "nodes look up the expiry times of keys, while several of them update the index for those lookups"
+	c.Locators = true
+	c.Load.Clients = 8
+	c.Duration = 8 * time.Second
 	return c
 }
 
@@ -40,12 +43,14 @@ func (x *sweeper) findLifetimes(t *script) {
 			continue
 		}
 		row := r.Rows[0]
-		found, err := locator.Find(index, w.spaces.expiry, &kv.LifetimeQuery{Key: key, Version: row.Version, At: r.Timestamp})
+		found, err := locator.Find(index, w.spaces.expiry,
+			&kv.LifetimeQuery{Key: key, Version: row.Version, At: r.Timestamp})
 		if err != nil {
 			continue
 		}
 		w.hist.counts["lifetimes found"]++
-		got, want := cmp.Or(found.Timed, &kv.Expiry{Version: row.Version}), cmp.Or(w.hist.lives[string(row.Value)], &check.Lifetime{})
+		got, want := cmp.Or(found.Timed, &kv.Expiry{Version: row.Version}), cmp.Or(w.hist.lives[string(row.Value)],
+			&check.Lifetime{})
 		if got.TTL != want.TTL || got.Version != row.Version || found.Lease != want.Lease {
 			w.violate("lifetimes are found", string(key), "%q of %d was written with %+v, but the index has %v from %d and lease %d",
 				row.Value, uint64(row.Version), *want, got.TTL, uint64(got.Version), found.Lease)
@@ -78,8 +83,10 @@ func (x sweeps) Get(keys []kv.Key, at kv.Timestamp) (values [][]byte, _ kv.Times
 		}
 		rows := r.Rows
 		for _, found := range r.Found {
-			if values = append(values, nil); found {
-				values[len(values)-1], rows = rows[0].Value, rows[1:]
+			values = append(values, nil)
+			if found {
+				values[len(values)-1] = rows[0].Value
+				rows = rows[1:]
 			}
 		}
 		keys, at = keys[n:], r.Timestamp
@@ -105,14 +112,18 @@ func (x sweeps) Rows(keys kv.Span, at kv.Timestamp, limit int) (rows []kv.Row, _
 
 // Changes implements locator.Reader. Pages are often short, and now and then the changes count as
 // no longer retained.
-func (x sweeps) Changes(spans []kv.Span, f kv.Feed, upTo kv.Timestamp) (all []kv.Changed, complete kv.Timestamp, _ *kv.Error) {
+func (x sweeps) Changes(
+	spans []kv.Span, f kv.Feed, upTo kv.Timestamp,
+) (all []kv.Changed, complete kv.Timestamp, _ *kv.Error) {
 	w := x.sweeper.p.w
 	if !w.phase.calm && w.rng.IntN(10) == 0 {
 		return nil, 0, kv.Errorf(kv.TooOld, "the changes are no longer retained")
 	}
 	complete = upTo
 	for _, span := range spans {
-		r, err := x.ask(span.Start, kv.Request{Scan: &kv.Scan{Span: span, Timestamp: upTo, Feed: &f, Bytes: 1 + w.rng.IntN(4000)}})
+		r, err := x.ask(span.Start, kv.Request{
+			Scan: &kv.Scan{Span: span, Timestamp: upTo, Feed: &f, Bytes: 1 + w.rng.IntN(4000)},
+		})
 		if err != nil {
 			return nil, 0, err
 		}

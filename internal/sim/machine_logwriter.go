@@ -64,12 +64,14 @@ func (t *logThread) pump() {
 	if t.busy || p.dead {
 		return
 	}
-	if t.batch, t.large.writing = t.large.next(p, &t.queue, t.stage, t.pump); len(t.batch) == 0 {
+	t.batch, t.large.writing = t.large.next(p, &t.queue, t.stage, t.pump)
+	if len(t.batch) == 0 {
 		return
 	}
 	t.begin()
 	if !t.large.line.Busy() {
-		t.freeing, t.freed = max(t.freeing, t.freed), 0
+		t.freeing = max(t.freeing, t.freed)
+		t.freed = 0
 	}
 	p.w.after(p.m.disk.writeTime(syncs(t.batch)), func() {
 		p.m.disk.complete(func() {
@@ -142,7 +144,8 @@ func (t *logThread) finish() {
 func firstOf(pos [][]wal.Position) (first wal.Position) {
 	for _, ps := range pos {
 		for _, p := range ps {
-			if first.Segment == 0 || p.Segment < first.Segment || p.Segment == first.Segment && p.Offset < first.Offset {
+			if first.Segment == 0 || p.Segment < first.Segment ||
+				p.Segment == first.Segment && p.Offset < first.Offset {
 				first = p
 			}
 		}
@@ -176,7 +179,8 @@ func (t *logThread) stored(batch []*replication.Append, pos [][]wal.Position) {
 		}
 		l, as, ps := t.p.loops[i], make([]*replication.Append, len(part)), make([][]wal.Position, len(part))
 		for j, x := range part {
-			as[j], ps[j] = x.append, x.pos
+			as[j] = x.append
+			ps[j] = x.pos
 		}
 		l.post(fromLog, func(now kv.Instant) { l.node.Stored(now, as, ps) })
 	}
@@ -274,11 +278,13 @@ func (t *logThread) probe() {
 }
 
 func (t *logThread) begin() {
-	t.busy, t.began = true, t.p.w.now
+	t.busy = true
+	t.began = t.p.w.now
 	t.meter.Begin(t.p.m.clock.now(), 0)
 }
 
 func (t *logThread) end(synced bool) {
-	t.busy, t.batch = false, nil
+	t.busy = false
+	t.batch = nil
 	t.meter.End(t.p.m.clock.now(), synced)
 }

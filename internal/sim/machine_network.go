@@ -98,7 +98,8 @@ func (n *network) send(from, to kv.NodeID, m *node.Message) {
 			return
 		}
 		n.w.traps.called(n.w, from, to, raw, m.RemoteRequest.Request)
-		if n.w.traps.loses(n.w, to, m.RemoteRequest.Request) || n.w.traps.held(n.w, from, to, raw, m.RemoteRequest.Request) {
+		if n.w.traps.loses(n.w, to, m.RemoteRequest.Request) ||
+			n.w.traps.held(n.w, from, to, raw, m.RemoteRequest.Request) {
 			return
 		}
 	}
@@ -252,7 +253,8 @@ func (n *network) cutBoth(a, b kv.NodeID, d ns, bulk bool) {
 // slow delays the messages from a to b during the next d.
 func (n *network) slow(a, b kv.NodeID, d, by ns) {
 	l := n.link(a, b)
-	l.slow, l.slowBy = n.w.now+d, by
+	l.slow = n.w.now + d
+	l.slowBy = by
 	n.w.trace.note(13, uint64(a), uint64(b), uint64(d), uint64(by))
 	n.w.trace.line("slow %d>%d for %dms by %dms", a, b, d/ms, by/ms)
 }
@@ -265,7 +267,8 @@ func (n *network) heal() {
 			if n.w.now < l.cut || n.w.now < l.cutBulk {
 				n.breakStreams(l.from, l.to) // a long outage breaks the connection
 			}
-			l.cut, l.cutBulk = 0, 0
+			l.cut = 0
+			l.cutBulk = 0
 		}
 	}
 	n.mend()
@@ -275,7 +278,11 @@ func (n *network) heal() {
 func (n *network) mend() {
 	for _, row := range n.links {
 		for _, l := range row {
-			l.cut, l.cutBulk, l.slow, l.walled, l.loss = 0, 0, 0, 0, 0
+			l.cut = 0
+			l.cutBulk = 0
+			l.slow = 0
+			l.walled = 0
+			l.loss = 0
 		}
 	}
 }

@@ -135,7 +135,8 @@ func (p *process) receive(from kv.NodeID, raw []byte) {
 	for i, l := range loops {
 		if i > 0 {
 			in = newInbound()
-			in.from, in.message = from, *m
+			in.from = from
+			in.message = *m
 		}
 		in.to = l.node
 		l.cpu.message(m)
@@ -173,7 +174,8 @@ func (p *process) kill() {
 	}
 	p.dead = true
 	for _, l := range p.loops {
-		l.inbox, l.waiting = nil, 0
+		l.inbox = nil
+		l.waiting = 0
 	}
 	p.requests.close()
 	p.threads.close()

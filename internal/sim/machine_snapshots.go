@@ -164,7 +164,9 @@ func (x *transfer) arrive(chunk []byte) {
 		return
 	}
 	// The Raft message passes through the codec like any other message.
-	raw := node.AppendMessage(nil, &node.Message{Raft: &replication.Frame{Partition: x.args.Partition, Message: x.message}})
+	raw := node.AppendMessage(nil, &node.Message{
+		Raft: &replication.Frame{Partition: x.args.Partition, Message: x.message},
+	})
 	m, err := node.DecodeMessage(raw)
 	if err != nil {
 		w.violate("codec", "", "the message of a snapshot cannot be decoded: %v", err)

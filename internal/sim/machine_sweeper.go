@@ -86,7 +86,8 @@ func (x *sweeper) run(t *script) {
 // watchTime keeps the doubt of the process current.
 func (x *sweeper) watchTime(t *script) {
 	for p, c := x.p, (sweeps{x, t}); t.sleep(sweepEvery) && !p.w.phase.swept; {
-		if heard := p.heard(); heard == 0 || p.doubt == nil && !sweep.Lags(heard, kv.MakeTimestamp(p.m.clock.wallMillis(), 0)) {
+		if heard := p.heard(); heard == 0 ||
+			p.doubt == nil && !sweep.Lags(heard, kv.MakeTimestamp(p.m.clock.wallMillis(), 0)) {
 			continue
 		}
 		if clock, err := c.ClusterTime(); err == nil && (clock == nil || clock.Now != 0) {
@@ -184,7 +185,8 @@ func (x sweeps) Scan(keys kv.Span, limit int) (rows []kv.Row, err *kv.Error) {
 	err = errEnded()
 	x.wait(func(answered func()) {
 		x.c.scan(keys, readOpts{alone: true, limit: limit}, func(o *check.Op) {
-			if err = nil; o.Result != check.Done {
+			err = nil
+			if o.Result != check.Done {
 				err = kv.Errorf(kv.Unavailable, "the index cannot be read")
 			} else {
 				for _, r := range o.Scanned[0].Rows {
@@ -212,7 +214,8 @@ func (x sweeps) Commit(all [][]kv.Write, within time.Duration) []*kv.Error {
 		for i, writes := range all {
 			told := func(err *kv.Error) { errs[i] = err }
 			x.c.commit(change{writes: writes, timeout: patience, forget: true, heard: told}, func(*check.Op) {
-				if left--; left == 0 {
+				left--
+				if left == 0 {
 					answered()
 				}
 			})
@@ -249,11 +252,12 @@ func (x sweeps) Keyspaces() (all []kv.Keyspace, err *kv.Error) {
 	err = errEnded()
 	x.wait(func(answered func()) {
 		q := x.c.s.Map.Ask("")
-		x.sweeper.p.w.admin(&kv.AdminRequest{Topology: &q.TopologyQuery}, func(a answer) bool { return a.err == nil }, func(a answer) {
-			x.c.s.LearnAnswer(q, a.admin.Topology)
-			all, err = a.admin.Topology.Keyspaces, nil
-			answered()
-		})
+		x.sweeper.p.w.admin(&kv.AdminRequest{Topology: &q.TopologyQuery},
+			func(a answer) bool { return a.err == nil }, func(a answer) {
+				x.c.s.LearnAnswer(q, a.admin.Topology)
+				all, err = a.admin.Topology.Keyspaces, nil
+				answered()
+			})
 	})
 	return all, err
 }
@@ -268,7 +272,8 @@ func (x sweeps) Revised(_ kv.Keyspace, q *kv.Revised) (a *kv.RevisedAnswer, err 
 	err = errEnded()
 	x.wait(func(answered func()) {
 		x.c.revise(x.sweeper.p.w.spaces.revised[0], q, asking{}, func(o *revised.Op) {
-			if a, err = o.Answer, nil; a == nil {
+			a, err = o.Answer, nil
+			if a == nil {
 				err = kv.Errorf(o.Refused, "refused")
 			}
 			answered()

@@ -64,7 +64,9 @@ func (t *hostTask) await(interruptible bool, begin func(done func())) {
 	over := false
 	done := func() {
 		if !over {
-			over, t.interrupt, t.woken = true, nil, nil
+			over = true
+			t.interrupt = nil
+			t.woken = nil
 			t.h.later(0, t.step)
 		}
 	}

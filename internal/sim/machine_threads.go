@@ -68,9 +68,12 @@ func (t *threads) start(partition kv.PartitionID, kind threadKind, work, then fu
 }
 
 func (t *threads) resume(x *thread) {
-	x.resumed, x.awaited, t.current = x.resumed+1, 0, x
+	x.resumed = x.resumed + 1
+	x.awaited = 0
+	t.current = x
 	_, suspended := x.next()
-	if t.current = nil; suspended {
+	t.current = nil
+	if suspended {
 		return
 	}
 	t.open = slices.DeleteFunc(t.open, func(o *thread) bool { return o == x })
@@ -117,7 +120,8 @@ func (t *threads) at(point interleave.Point) {
 // stall suspends the current thread for up to d. See thread.awaited for the other arguments.
 func (t *threads) stall(d ns, applies int, spansOnly bool) {
 	t.p.w.hist.counts["threads stalled"]++
-	t.current.awaited, t.current.spansOnly = applies, spansOnly
+	t.current.awaited = applies
+	t.current.spansOnly = spansOnly
 	t.sleep(t.p.w.between(d/2, d))
 }
 
@@ -131,7 +135,8 @@ func (t *threads) applied(batch []*node.Apply) {
 		if x.spansOnly {
 			t.p.w.hist.counts["replicas changed under a thread"]++
 		}
-		if x.awaited--; x.awaited == 0 {
+		x.awaited--
+		if x.awaited == 0 {
 			t.resume(x)
 		}
 	}

@@ -23,7 +23,8 @@ type MutantCase struct {
 func Mutants() []MutantCase {
 	all := append(livenessMutants(), transactionMutants()...)
 	all = append(append(all, twoPhaseMutants()...), append(parallelMutants(), closedMutants()...)...)
-	all = append(append(append(all, storageMutants()...), limitMutants()...), append(newestMutants(), feedMutants()...)...)
+	all = append(append(append(all, storageMutants()...), limitMutants()...),
+		append(newestMutants(), feedMutants()...)...)
 	all = append(all, confirmationMutants()...)
 	all = append(all, splitMutants()...)
 	all = append(all, mergeMutants()...)
@@ -275,7 +276,8 @@ func (v Verdict) String() string {
 	case v.Violation == nil:
 		return fmt.Sprintf("%s MISSED after %d seeds of %v", name, v.Seeds, v.Case.Scenarios)
 	}
-	return fmt.Sprintf("%s caught after %d seeds by %q in %s, seed %d", name, v.Seeds, v.Violation.Check, v.Scenario, v.Seed)
+	return fmt.Sprintf("%s caught after %d seeds by %q in %s, seed %d", name,
+		v.Seeds, v.Violation.Check, v.Scenario, v.Seed)
 }
 
 // Hunt searches for one planted bug, starting at seed. The bug is enabled in the whole process
@@ -287,7 +289,8 @@ func Hunt(c MutantCase, seed uint64) (Verdict, error) {
 	invariant.Plant(c.Mutant)
 	defer invariant.Plant("")
 	v := Verdict{Case: c}
-	for seed += c.SkipSeeds; v.Seeds < c.Seeds; seed++ {
+	seed += c.SkipSeeds
+	for ; v.Seeds < c.Seeds; seed++ {
 		name := c.Scenarios[v.Seeds%len(c.Scenarios)]
 		v.Seeds++
 		r, err := Run(Config{Seed: seed, Scenario: Find(name), Duration: c.Duration})
@@ -295,7 +298,9 @@ func Hunt(c MutantCase, seed uint64) (Verdict, error) {
 			return v, err
 		}
 		if r.Violation != nil {
-			v.Scenario, v.Seed, v.Violation = name, seed, r.Violation
+			v.Scenario = name
+			v.Seed = seed
+			v.Violation = r.Violation
 			return v, nil
 		}
 	}

@@ -71,7 +71,8 @@ func Run(c Config) (*Result, error) {
 	w.live()
 	w.close()
 	r := &Result{
-		Digest: w.trace.digest, Simulated: time.Duration(w.now), Events: w.ran, Ops: len(w.hist.ops.Ops), Counts: w.hist.counts, Violation: w.phase.broken,
+		Digest: w.trace.digest, Simulated: time.Duration(w.now), Events: w.ran, Ops: len(w.hist.ops.Ops),
+		Counts: w.hist.counts, Violation: w.phase.broken,
 		Story: w.trace.story(), reached: w.hist.reached,
 	}
 	return r, w.trace.flush()
@@ -80,7 +81,10 @@ func Run(c Config) (*Result, error) {
 func newWorld(cfg *Scenario, c Config) *World {
 	sched := newScheduler(c.Seed)
 	w := &World{scheduler: sched, cfg: cfg, trace: newTrace(sched), hist: newHistory(), logs: logs{}}
-	w.traps = traps{replicas: map[member]kv.ReplicaID{}, flipped: map[kv.NodeID]bool{}, byEvent: map[string]bool{}, refusals: map[refusal][]ns{}, copies: map[member]copies{}}
+	w.traps = traps{
+		replicas: map[member]kv.ReplicaID{}, flipped: map[kv.NodeID]bool{}, byEvent: map[string]bool{},
+		refusals: map[refusal][]ns{}, copies: map[member]copies{},
+	}
 	w.gaps.reset()
 	if c.Trace != nil {
 		w.trace.writeTo(c.Trace)
@@ -140,7 +144,8 @@ func (w *World) live() {
 // beginFaults starts the clients, the faults and the scenario's script.
 func (w *World) beginFaults() {
 	w.place()
-	w.phase.calm, w.net.quiet = false, false
+	w.phase.calm = false
+	w.net.quiet = false
 	w.phase.endOf = w.now + ns(w.cfg.Duration)
 	w.flushes()
 	w.populate()
@@ -168,7 +173,8 @@ func stack() string {
 		if cut := strings.LastIndex(fn, "("); cut > 0 {
 			fn = fn[:cut]
 		}
-		out = append(out, fmt.Sprintf("    %s %s", fn[strings.LastIndex(fn, "/")+1:], where[strings.LastIndex(where, "/")+1:]))
+		out = append(out,
+			fmt.Sprintf("    %s %s", fn[strings.LastIndex(fn, "/")+1:], where[strings.LastIndex(where, "/")+1:]))
 	}
 	const framesMax = 14
 	return strings.Join(out[:min(len(out), framesMax)], "\n")

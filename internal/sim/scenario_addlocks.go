@@ -20,38 +20,66 @@ import (
 // changes. Its messages are rarely slow, because one slow holder delays all clients of a stock.
 func adding(name, about string, traps ...Trap) *Scenario {
 	c := base(name, about)
-	c.Partitions, c.Duration, c.Traps = 3, 3*time.Second, traps
+	c.Partitions = 3
+	c.Duration = 3 * time.Second
+	c.Traps = traps
 	c.Load.Mix = []Share{{"stock", 12}, {"restock", 1}, {"stocktake", 4}, {"stale", 2}, {"feed", 1}}
-	c.Load.Clients, c.Load.Keys, c.Load.Cross, c.Load.Think, c.Load.CopyTimeout = 20, 2, 0.7, 10*ms, 400*ms
-	c.Network.Spike, c.Network.SpikeMax, c.Network.Drop, c.Network.Break = 0.01, 20*ms, 0.0002, 0.0001
-	c.Clients.LoseAnswer, c.Clients.Double, c.Clients.DoubleLate = 0.05, 0.1, 100*ms
-	c.Disk.ReadMax, c.Disk.ApplyMax = 2*ms, 4*ms
-	c.Process.Transfer, c.Process.DownMax = 700*time.Millisecond, 300*time.Millisecond
+	c.Load.Clients = 20
+	c.Load.Keys = 2
+	c.Load.Cross = 0.7
+	c.Load.Think = 10 * ms
+	c.Load.CopyTimeout = 400 * ms
+	c.Network.Spike = 0.01
+	c.Network.SpikeMax = 20 * ms
+	c.Network.Drop = 0.0002
+	c.Network.Break = 0.0001
+	c.Clients.LoseAnswer = 0.05
+	c.Clients.Double = 0.1
+	c.Clients.DoubleLate = 100 * ms
+	c.Disk.ReadMax = 2 * ms
+	c.Disk.ApplyMax = 4 * ms
+	c.Process.Transfer = 700 * time.Millisecond
+	c.Process.DownMax = 300 * time.Millisecond
 	return c
 }
 
 func additionScenarios() []*Scenario {
 	faulty := adding("additions", "bounded additions to hot keys among other reads and writes, with crashes and cut links")
-	faulty.LoopsMax, faulty.Duration = 2, 5*time.Second
-	faulty.Process.Crash, faulty.Process.CrashAll, faulty.Process.Pause, faulty.Links.Cut = 3*time.Second, 15*time.Second, 8*time.Second, 6*time.Second
+	faulty.LoopsMax = 2
+	faulty.Duration = 5 * time.Second
+	faulty.Process.Crash = 3 * time.Second
+	faulty.Process.CrashAll = 15 * time.Second
+	faulty.Process.Pause = 8 * time.Second
+	faulty.Links.Cut = 6 * time.Second
 
 	leaders := adding("additions-leaders", "add locks that new leaders restore, and duplicates of their commits")
-	leaders.Process.Transfer, leaders.Clients.Double = 100*time.Millisecond, 0.5
+	leaders.Process.Transfer = 100 * time.Millisecond
+	leaders.Clients.Double = 0.5
 
 	late := adding("additions-late", "add locks with reordered messages, and duplicate Prepares that arrive after a lock has become a version", Trap{"late", 0})
-	late.Network.Reorder, late.Network.Double, late.Network.Spike = true, 0.03, 0.05
+	late.Network.Reorder = true
+	late.Network.Double = 0.03
+	late.Network.Spike = 0.05
 
 	// A commit must obtain its timestamp while a response "undecided" travels, and be resolved only later.
 	queries := adding("additions-queries", "many reads of few add locks, whose anchors respond late and log slowly")
-	queries.Load.Mix, queries.Load.Keys, queries.Load.Cross = []Share{{"stock", 1}, {"stocktake", 9}}, 1, 1
-	queries.Network.Reorder, queries.Network.Spike, queries.Disk.SyncTime = true, 0.2, 10*ms
+	queries.Load.Mix = []Share{{"stock", 1}, {"stocktake", 9}}
+	queries.Load.Keys = 1
+	queries.Load.Cross = 1
+	queries.Network.Reorder = true
+	queries.Network.Spike = 0.2
+	queries.Disk.SyncTime = 10 * ms
 
 	early := adding("additions-ahead", "add locks from early Prepares that arrive before, after or without their commits")
-	early.Load.Ahead, early.Clients.Double, early.Network.Spike = true, 0.01, 0.03
+	early.Load.Ahead = true
+	early.Clients.Double = 0.01
+	early.Network.Spike = 0.03
 
 	turns := twoPhase("outcomes")
-	turns.Name, turns.About = "turns", "commits that queue at hot keys, while their leaders are colocated, separated and crashed"
-	turns.Load.Mix, turns.Load.Keys = []Share{{"hot", 6}, {"twins", 4}, {"wide", 1}, {"claimer", 1}}, 1
+	turns.Name = "turns"
+	turns.About = "commits that queue at hot keys, while their leaders are colocated, separated and crashed"
+	turns.Load.Mix = []Share{{"hot", 6}, {"twins", 4}, {"wide", 1}, {"claimer", 1}}
+	turns.Load.Keys = 1
 	turns.Traps = append(turns.Traps, heldStages, gathers)
 
 	return []*Scenario{

@@ -29,9 +29,10 @@ const (
 
 // askTime asks the core's leader for cluster time.
 func (w *World) askTime(then func(*kv.ClusterTime)) {
-	w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{Time: true}}, func(a answer) bool { return a.err == nil }, func(a answer) {
-		then(a.admin.Topology.Time)
-	})
+	w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{Time: true}},
+		func(a answer) bool { return a.err == nil }, func(a answer) {
+			then(a.admin.Topology.Time)
+		})
 }
 
 // timeLimit returns the effective limit. The result is timeByDefault only if no comparison applies.
@@ -64,7 +65,8 @@ func (w *World) judgeTime() {
 	if f := check.WithinBounds(&w.hist.ops, w.hist.staleReads, x.Tolerance); len(f) > 0 {
 		w.violate(f[0].Check, "", "%s", f[0].Story())
 	}
-	if limit >= timeExact && !told.Verified || limit == timeVerified && !told.Verifies(began+kv.MakeTimestamp(5000, 0), told.Now) {
+	if limit >= timeExact && !told.Verified ||
+		limit == timeVerified && !told.Verifies(began+kv.MakeTimestamp(5000, 0), told.Now) {
 		w.violate("right clocks verify cluster time", "", "most clocks are right, and the cluster says %+v", told)
 	}
 }
@@ -72,8 +74,13 @@ func (w *World) judgeTime() {
 // timeStage returns a scenario with keys that expire, whose core changes its leader often.
 func timeStage(name, about string, limit timeLimit, act func(w *World)) *Scenario {
 	c := base(name, about)
-	c.Expiring, c.Revisioned, c.ClockPPM, c.Limits.time = true, 1, 1000, limit
-	c.Load.Clients, c.Load.Think, c.Load.Mix = 6, 120*ms, []Share{{"timed", 2}, {"register", 1}}
+	c.Expiring = true
+	c.Revisioned = 1
+	c.ClockPPM = 1000
+	c.Limits.time = limit
+	c.Load.Clients = 6
+	c.Load.Think = 120 * ms
+	c.Load.Mix = []Share{{"timed", 2}, {"register", 1}}
 	c.Duration = 60 * time.Second
 	c.Script.Act = func(w *World) {
 		w.after(5*s, func() { // by then the cluster has reached its version
@@ -97,7 +104,9 @@ func (w *World) wrongBy() ns {
 
 func timeScenarios() []*Scenario {
 	alone := timeJumps()
-	alone.Name, alone.About, alone.Nodes = "time-jumps-alone", "the scenario time-jumps on a single node", 1
+	alone.Name = "time-jumps-alone"
+	alone.About = "the scenario time-jumps on a single node"
+	alone.Nodes = 1
 	return []*Scenario{timeOutages(), timeJumps(), alone, timeSteps(), timeSlow(), timeAhead(), timeWeek()}
 }
 
@@ -126,14 +135,17 @@ func timeOutages() *Scenario {
 // wantNamed checks that the status names the wall clock of one machine, and no other.
 func (w *World) wantNamed(wrong *machine) {
 	w.after(3*s, func() {
-		w.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}}, func(a answer) bool { return a.err == nil }, func(a answer) {
-			for _, m := range w.machines {
-				text := fmt.Sprintf("the wall clock of node %d ", m.id)
-				if named := strings.Contains(strings.Join(a.admin.Status.Unhealthy, "\n"), text); named != (m == wrong) {
-					w.violate("wrong clocks are named", "", "the clock of node %d is wrong, and the status says %q", wrong.id, a.admin.Status.Unhealthy)
+		w.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}},
+			func(a answer) bool { return a.err == nil }, func(a answer) {
+				for _, m := range w.machines {
+					text := fmt.Sprintf("the wall clock of node %d ", m.id)
+					if named := strings.Contains(strings.Join(a.admin.Status.Unhealthy, "\n"),
+						text); named != (m == wrong) {
+						w.violate("wrong clocks are named", "", "the clock of node %d is wrong, and the status says %q",
+							wrong.id, a.admin.Status.Unhealthy)
+					}
 				}
-			}
-		})
+			})
 	})
 }
 
@@ -178,15 +190,20 @@ func timeSteps() *Scenario {
 			w.after(290*s+ns(after)*48*s, func() {
 				w.askTime(func(t *kv.ClusterTime) {
 					if t.Verified != verified {
-						w.violate("lasting jumps are followed after five minutes", "", "the clocks jumped by %d ms, and the cluster says %+v", by/ms, t)
+						w.violate("lasting jumps are followed after five minutes", "",
+							"the clocks jumped by %d ms, and the cluster says %+v", by/ms, t)
 					}
 				})
 			})
 		}
 	})
-	c.Load.Clients, c.Load.Think, c.Load.Mix = 10, 400*ms, []Share{{"timed", 3}, {"hold", 6}, {"register", 1}}
+	c.Load.Clients = 10
+	c.Load.Think = 400 * ms
+	c.Load.Mix = []Share{{"timed", 3}, {"hold", 6}, {"register", 1}}
 	c.Node = func(n *node.Config) {
-		n.Retention, n.RetainInterval, n.Core.HoldMax = kv.RetentionMin, 2*time.Second, holdMax
+		n.Retention = kv.RetentionMin
+		n.RetainInterval = 2 * time.Second
+		n.Core.HoldMax = holdMax
 	}
 	c.Duration = 345 * time.Second
 	return c
@@ -195,8 +212,11 @@ func timeSteps() *Scenario {
 // timeSlow widens the oracle's window, which each new leader of the core inherits.
 func timeSlow() *Scenario {
 	c := base("time-slow", "disks are slow for a while, and then the core changes its leader")
-	c.Load.Clients, c.Load.Think, c.Load.Mix = 8, 50*ms, []Share{{"register", 1}}
-	c.Limits.time, c.Duration = timeExact, 45*time.Second
+	c.Load.Clients = 8
+	c.Load.Think = 50 * ms
+	c.Load.Mix = []Share{{"register", 1}}
+	c.Limits.time = timeExact
+	c.Duration = 45 * time.Second
 	c.Script.Act = func(w *World) {
 		for at := 5 * s; at < 35*s; at += 14 * s {
 			for _, m := range w.machines {

@@ -10,9 +10,12 @@ import (
 // first, one node lacks the capacity to serve all clients. Later its capacity is raised.
 func gathering() *Scenario {
 	c := base("gathering", "leaders move to the oracle's node under load, as far as its capacity allows")
-	c.Partitions, c.HashPartitions = 6, 2
-	c.Load.Clients, c.Load.Think = 40, 10*ms
-	c.Network.DelayMin, c.Network.DelayMax = 500*us, 600*us
+	c.Partitions = 6
+	c.HashPartitions = 2
+	c.Load.Clients = 40
+	c.Load.Think = 10 * ms
+	c.Network.DelayMin = 500 * us
+	c.Network.DelayMax = 600 * us
 	c.Clients = ClientFaults{}
 	c.Load.Mix = append(c.Load.Mix, Share{"hash", 4})
 	c.Capacity = 800

@@ -11,21 +11,28 @@ import (
 // progressScenarios check that no transaction starves under contention (rules F7, F9 and F10).
 func progressScenarios() []*Scenario {
 	turns := contended("live-turns", "commits of few and of many hot keys on one node, which must get those keys oldest first", 100*time.Millisecond, Share{"hot", 15}, Share{"wide", 1})
-	turns.Nodes, turns.Partitions = 1, 5
+	turns.Nodes = 1
+	turns.Partitions = 5
 
 	additions := contended("live-additions", "additions to hot keys on several nodes, which rarely need a second attempt", 30*time.Millisecond, Share{"hot", 24})
-	additions.Nodes, additions.Script.Act = 5, limitRetries
+	additions.Nodes = 5
+	additions.Script.Act = limitRetries
 
-	scans := contended("live-scans", "a slow transaction that scans keys under constant writes", 4*time.Duration(slowWork), Share{"slow-scan", 1}, Share{"hot", 2}, Share{"insert", 2}, Share{"claimer", 1})
-	scans.Load.Think, scans.Duration = 10*ms, 4*time.Second
+	scans := contended("live-scans", "a slow transaction that scans keys under constant writes",
+		4*time.Duration(slowWork), Share{"slow-scan", 1}, Share{"hot", 2}, Share{"insert", 2}, Share{"claimer", 1})
+	scans.Load.Think = 10 * ms
+	scans.Duration = 4 * time.Second
 
 	long := contended("live-long", "a transaction so slow that it must extend the claims on its reads to finish", 4*time.Duration(longWork), Share{"long-scan", 1}, Share{"hot", 2}, Share{"insert", 2})
-	long.Load.Think, long.Duration = 50*ms, 6*time.Second
+	long.Load.Think = 50 * ms
+	long.Duration = 6 * time.Second
 
-	claims := contended("live-claims", "read-modify-writes that claim hot keys in any order", time.Second, Share{"claimer", 16})
+	claims := contended("live-claims", "read-modify-writes that claim hot keys in any order",
+		time.Second, Share{"claimer", 16})
 	claims.Duration = 2 * time.Second
 
-	ties := contended("live-ties", "commits of equal age that lock hot keys in any order", time.Second, Share{"tied", 6})
+	ties := contended("live-ties", "commits of equal age that lock hot keys in any order",
+		time.Second, Share{"tied", 6})
 	ties.Duration = 2 * time.Second
 
 	return []*Scenario{
@@ -38,9 +45,16 @@ func progressScenarios() []*Scenario {
 // weight in the mix is a number of clients.
 func contended(name, about string, wait time.Duration, mix ...Share) *Scenario {
 	c := liveRivals()
-	c.Name, c.About, c.Limits.Wait = name, about, wait
-	c.Partitions, c.Duration = 3, 300*time.Millisecond
-	c.Load.Mix, c.Load.Clients, c.Load.Think, c.Load.Anywhere, c.Load.TimeoutMin = mix, 0, ms, 0, 3*s
+	c.Name = name
+	c.About = about
+	c.Limits.Wait = wait
+	c.Partitions = 3
+	c.Duration = 300 * time.Millisecond
+	c.Load.Mix = mix
+	c.Load.Clients = 0
+	c.Load.Think = ms
+	c.Load.Anywhere = 0
+	c.Load.TimeoutMin = 3 * s
 	for _, x := range mix {
 		c.Load.Clients += x.Weight
 	}
@@ -171,7 +185,10 @@ const (
 func slowScan(work ns) func(*client, func()) {
 	return func(c *client, then func()) {
 		w := c.w
-		p := plan{work: work, attempts: protectedAttempt, decide: func(a *attempt) { a.put(w.key(c.somePartition(), "rep", 0), w.value()) }}
+		p := plan{
+			work: work, attempts: protectedAttempt,
+			decide: func(a *attempt) { a.put(w.key(c.somePartition(), "rep", 0), w.value()) },
+		}
 		for i := range w.cfg.Partitions {
 			p.spans = append(p.spans, w.span(i, "hot"))
 		}

@@ -26,7 +26,9 @@ func operateCopies(x *site) {
 	} else {
 		k.cluster = x.found(size)
 	}
-	k.victim, k.others, k.own = k.cluster[0], k.cluster[1:], k.cluster[0].service.dir
+	k.victim = k.cluster[0]
+	k.others = k.cluster[1:]
+	k.own = k.cluster[0].service.dir
 	k.old = pick(x.World, append(stages, k.own.copy(x.World))...)
 	x.awaitWitnesses()
 	cases := []func(){k.rollBack, k.rollBack, k.returnAfterLoss, k.cloneBeside, k.unmount, k.moveAll}
@@ -46,7 +48,8 @@ func (k *mistake) stopVictim() {
 func (k *mistake) inspect() {
 	k.note("copy started alone")
 	spare := k.take(1)[0]
-	spare.service.dir, k.old.apart = k.old, true
+	spare.service.dir = k.old
+	k.old.apart = true
 	if k.chance(0.5) {
 		k.isolate(spare)
 	}
@@ -60,7 +63,8 @@ func (k *mistake) inspect() {
 // startCopy starts the old copy on a machine, beside the running nodes or in a cold start of all. It may
 // serve by itself only if it and all of them can miss each other.
 func (k *mistake) startCopy(m *machine, running []*machine) {
-	m.service.dir, k.old.apart = k.old, false
+	m.service.dir = k.old
+	k.old.apart = false
 	k.setJoin([]*machine{m}, addressesOf(k.cluster)...)
 	if k.chance(0.35) {
 		k.note("copy without --join")
@@ -89,7 +93,9 @@ func (k *mistake) finish(cluster []*machine, holders ...*machine) {
 	k.awaitServing(cluster)
 	restarted := pick(k.World, except(cluster, holders...)...)
 	restarted.crash(k.upTo(s))
-	k.await("intact nodes keep running", "an intact node to start again", func() bool { return restarted.alive() != nil })
+	k.await("intact nodes keep running", "an intact node to start again", func() bool {
+		return restarted.alive() != nil
+	})
 	k.awaitServing(cluster)
 	k.verifyKept(k.verify(cluster), holders...)
 }
@@ -128,7 +134,8 @@ func (k *mistake) returnUnasking() {
 	k.note("return of a lost node that has nobody to ask")
 	k.victim.service.unplugged = false
 	rest := k.loseVictim()
-	k.victim.service.dir, k.victim.service.join = k.old, nil
+	k.victim.service.dir = k.old
+	k.victim.service.join = nil
 	k.startWithin(3*s, k.victim)
 	k.awaitRefusal(k.now, k.victim)
 	k.finish(rest, k.victim)
@@ -139,7 +146,9 @@ func (k *mistake) returnAfterLoss() {
 	k.note("return of a lost node")
 	rest := k.loseVictim()
 	if k.chance(0.2) {
-		k.old, k.own.intact, k.own.stale = k.own, false, true
+		k.old = k.own
+		k.own.intact = false
+		k.own.stale = true
 	}
 	m := pick(k.World, k.victim, k.victim, k.take(1)[0])
 	k.startCopy(m, rest)
@@ -166,13 +175,16 @@ func (k *mistake) unmount() {
 	k.note("empty directory")
 	k.stopVictim()
 	empty := k.emptyDirectory()
-	k.victim.service.dir, k.own.intact = empty, false
+	k.victim.service.dir = empty
+	k.own.intact = false
 	k.startInTrouble([]*machine{k.victim}, k.between(s, 6*s))
 	k.stop(k.victim)
 	k.endTrouble()
 	k.victim.service.dir = k.own
 	k.startWithin(0, k.victim)
-	k.await("displaced nodes return or exit", k.own.name+" to return or to exit", func() bool { return k.own.exit != nil || k.healthy(k.cluster) })
+	k.await("displaced nodes return or exit", k.own.name+" to return or to exit", func() bool {
+		return k.own.exit != nil || k.healthy(k.cluster)
+	})
 	if k.own.exit != nil {
 		k.stop(k.victim)
 		k.victim.service.dir = empty
@@ -209,7 +221,8 @@ func operateGrown(x *site) {
 	x.awaitWitnesses()
 	x.stop(k.victim)
 	x.isolate(k.victim, x.unused[0], x.unused[1])
-	k.victim.service.dir, k.old.apart = k.old, true
+	k.victim.service.dir = k.old
+	k.old.apart = true
 	if x.chance(0.5) {
 		k.victim.service.join = nil
 	}
@@ -230,7 +243,8 @@ func operateGrown(x *site) {
 		d := m.service.dir
 		if !slices.ContainsFunc(k.old.store.Peers, func(n kv.NodeInfo) bool { return n.Nonce == d.store.Nonce }) {
 			x.note("copy has not stored a new node") // it can then take the intact node for that one
-			d.stale, d.copied = true, true
+			d.stale = true
+			d.copied = true
 		}
 	}
 	x.net.heal()

@@ -44,7 +44,8 @@ func trapUnreadable(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	})
 	w.after(apart-20*ms, func() {
 		if p := w.machine(x).alive(); p != nil && needed.Len > 0 {
-			p.m.flip(fmt.Sprintf("%s/%016x.log", logDir, needed.Segment), int64(needed.Offset), int64(needed.Offset)+int64(needed.Len))
+			p.m.flip(fmt.Sprintf("%s/%016x.log", logDir, needed.Segment), int64(needed.Offset),
+				int64(needed.Offset)+int64(needed.Len))
 		}
 	})
 }

@@ -16,9 +16,14 @@ import (
 // seeds, the intact directory is put back later.
 func witnessed() *Scenario {
 	c := rejoin()
-	c.Name, c.About = "witnessed", "a node restarts on an old copy of its disks, and can reach only a peer that lags"
-	c.Traps, c.Partitions, c.Duration, c.boots = nil, 2, 20*time.Second, true
-	c.Load.Think, c.LoopsMax = 60*ms, 2
+	c.Name = "witnessed"
+	c.About = "a node restarts on an old copy of its disks, and can reach only a peer that lags"
+	c.Traps = nil
+	c.Partitions = 2
+	c.Duration = 20 * time.Second
+	c.boots = true
+	c.Load.Think = 60 * ms
+	c.LoopsMax = 2
 	c.Script.Act = func(w *World) {
 		order := w.rng.Perm(3)
 		x, y, z := w.machines[order[0]], w.machines[order[1]], w.machines[order[2]]
@@ -47,7 +52,9 @@ func putBack(m *machine, intact *directory) {
 // rollback.
 func unsuspected() *Scenario {
 	c := general()
-	c.Name, c.About, c.boots = "unsuspected", "nodes crash with intact disks, and their peers must not mistake them for old copies", true
+	c.Name = "unsuspected"
+	c.About = "nodes crash with intact disks, and their peers must not mistake them for old copies"
+	c.boots = true
 	return c
 }
 
@@ -55,9 +62,15 @@ func unsuspected() *Scenario {
 // are discarded, and the intact directories return unless the registry refuses them.
 func unmounted() *Scenario {
 	c := stage("unmounted", "two nodes start without their disks, and later with them", 0, nil)
-	c.Nodes, c.Founders, c.Partitions, c.Duration = 7, 5, 8, 30*time.Second
+	c.Nodes = 7
+	c.Founders = 5
+	c.Partitions = 8
+	c.Duration = 30 * time.Second
 	c.Load.Think = 200 * ms
-	c.Node = func(n *node.Config) { n.Core.SuspectAfter, n.Core.OperatorPause = time.Second, time.Second }
+	c.Node = func(n *node.Config) {
+		n.Core.SuspectAfter = time.Second
+		n.Core.OperatorPause = time.Second
+	}
 	c.Script.Act = func(w *World) {
 		w.after(5*s, func() { // by then, the cluster has its newest version
 			registry(w, func(t *kv.Topology) {
@@ -70,7 +83,8 @@ func unmounted() *Scenario {
 }
 
 func registry(w *World, then func(*kv.Topology)) {
-	w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{}}, func(a answer) bool { return a.err == nil }, func(a answer) { then(a.admin.Topology) })
+	w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{}}, func(a answer) bool { return a.err == nil },
+		func(a answer) { then(a.admin.Topology) })
 }
 
 // unmounting is the script of the scenario "unmounted". The intact machines share a partition.
@@ -100,7 +114,8 @@ func (u *unmounting) join() {
 	join := &kv.JoinCluster{Address: m.address, Locality: m.info().Locality, Nonce: m.info().Nonce}
 	w.admin(&kv.AdminRequest{Join: join}, func(a answer) bool { return a.err == nil || w.phase.calm }, func(a answer) {
 		if a.err == nil {
-			u.empty, m.dead = append(u.empty, m), false
+			u.empty = append(u.empty, m)
+			m.dead = false
 			m.start()
 			u.join()
 		}
@@ -123,7 +138,8 @@ func (u *unmounting) mount(t *kv.Topology) {
 	}
 	w.after(12*s, func() {
 		registry(w, func(t *kv.Topology) {
-			if i := slices.IndexFunc(u.empty, func(m *machine) bool { return !t.Nodes[m.id-1].Replaced }); i >= 0 && !w.phase.calm {
+			if i := slices.IndexFunc(u.empty, func(m *machine) bool { return !t.Nodes[m.id-1].Replaced }); i >= 0 &&
+				!w.phase.calm {
 				w.violate("discarded nodes are replaced", "", "node %d still counts, although the intact node has its address again", u.empty[i].id)
 			}
 		})

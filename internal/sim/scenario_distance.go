@@ -14,18 +14,29 @@ import (
 // fail, and leaders change only when the script makes them.
 func distant(name, about string, nodes int, roundTrip time.Duration) *Scenario {
 	c := base(name, about)
-	c.Nodes, c.Partitions, c.Routes, c.Duration = nodes, 4, true, 40*time.Second
+	c.Nodes = nodes
+	c.Partitions = 4
+	c.Routes = true
+	c.Duration = 40 * time.Second
 	c.geography = geography{regions: "abcde"[:nodes], roundTrips: map[string]ns{}, jitter: 0.1}
 	for i, a := range c.geography.regions {
 		for _, b := range c.geography.regions[i+1:] {
 			c.geography.roundTrips[string([]rune{a, b})] = ns(roundTrip)
 		}
 	}
-	c.Network, c.Clients, c.Process.Flush = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}, ClientFaults{}, 0
-	c.Load.Mix, c.Load.Clients, c.Load.Keys, c.Load.Think = []Share{{"counter", 1}}, 24, 64, 15*ms
-	c.Load.CopyTimeout, c.Load.TimeoutMin, c.Load.TimeoutMax = 3*s, 30*s, 34*s
+	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
+	c.Clients = ClientFaults{}
+	c.Process.Flush = 0
+	c.Load.Mix = []Share{{"counter", 1}}
+	c.Load.Clients = 24
+	c.Load.Keys = 64
+	c.Load.Think = 15 * ms
+	c.Load.CopyTimeout = 3 * s
+	c.Load.TimeoutMin = 30 * s
+	c.Load.TimeoutMax = 34 * s
 	c.Load.copyTimeoutMin = c.Load.CopyTimeout // that of the Go client
-	c.Limits.Budget, c.Limits.Heal = Budget{Judged: true, Elections: 10}, 20*time.Second
+	c.Limits.Budget = Budget{Judged: true, Elections: 10}
+	c.Limits.Heal = 20 * time.Second
 	c.configure(func(n *node.Config) { n.Core.LeaderMovesMax = -1 })
 	return c
 }
@@ -33,32 +44,47 @@ func distant(name, about string, nodes int, roundTrip time.Duration) *Scenario {
 func distanceScenarios() []*Scenario {
 	const far = kv.RoundTripSupported
 	three := distant("distant-failovers", "the core's leader keeps crashing, among three nodes 400 ms apart", 3, far)
-	three.Script.Act, three.Limits.Gap = crashLeaders(1), 6*time.Second
+	three.Script.Act = crashLeaders(1)
+	three.Limits.Gap = 6 * time.Second
 
 	five := distant("distant-five", "the core's leader keeps crashing, among five nodes up to 400 ms apart", 5, far)
-	five.Script.Act, five.Limits.Gap = crashLeaders(2), 8*time.Second
+	five.Script.Act = crashLeaders(2)
+	five.Limits.Gap = 8 * time.Second
 	for pair, d := range map[string]ns{"ab": 30 * ms, "cd": 60 * ms, "ae": 250 * ms, "be": 250 * ms, "de": 330 * ms} {
 		five.geography.roundTrips[pair] = d
 	}
 
 	transfers := distant("distant-transfers", "leaders move between nodes 400 ms apart", 3, far)
-	transfers.Script.Act, transfers.Limits.Gap = transferLeaders, 5*time.Second
+	transfers.Script.Act = transferLeaders
+	transfers.Limits.Gap = 5 * time.Second
 
 	validations := distant("distant-validations", "commits that read partitions 400 ms away need no locks there", 3, far)
-	validations.Load.Mix, validations.Load.Clients, validations.Load.Keys = []Share{{"consult", 1}}, 8, 500
-	validations.Duration, validations.Script.Act = 20*time.Second, expectValidations
+	validations.Load.Mix = []Share{{"consult", 1}}
+	validations.Load.Clients = 8
+	validations.Load.Keys = 500
+	validations.Duration = 20 * time.Second
+	validations.Script.Act = expectValidations
 
 	reshaping := distant("distant-splits", "partitions split and merge under transactions, among nodes 400 ms apart", 3, far)
-	reshaping.Load.Mix, reshaping.Load.Cross, reshaping.Load.Clients = []Share{{"transfer", 1}}, crossShare, 8
+	reshaping.Load.Mix = []Share{{"transfer", 1}}
+	reshaping.Load.Cross = crossShare
+	reshaping.Load.Clients = 8
 	reshaping.Process.Split = 6 * time.Second
 	reshaping = merged(reshaping.Name, reshaping.About, reshaping, 0)
 	reshaping.Duration = 40 * time.Second
 
 	mixed := general()
-	mixed.Name, mixed.About = "distant", "the scenario general, among nodes 400 ms apart"
-	mixed.geography, mixed.Routes, mixed.Limits.Heal = three.geography, true, 30*time.Second
-	mixed.Load.copyTimeoutMin, mixed.Load.CopyTimeout, mixed.Load.TimeoutMax = s, 3*s, 12*s
-	mixed.Links.Cut, mixed.Process.Crash, mixed.Process.Pause = 8*time.Second, 12*time.Second, 10*time.Second
+	mixed.Name = "distant"
+	mixed.About = "the scenario general, among nodes 400 ms apart"
+	mixed.geography = three.geography
+	mixed.Routes = true
+	mixed.Limits.Heal = 30 * time.Second
+	mixed.Load.copyTimeoutMin = s
+	mixed.Load.CopyTimeout = 3 * s
+	mixed.Load.TimeoutMax = 12 * s
+	mixed.Links.Cut = 8 * time.Second
+	mixed.Process.Crash = 12 * time.Second
+	mixed.Process.Pause = 10 * time.Second
 	return []*Scenario{three, five, transfers, validations, reshaping, mixed}
 }
 

@@ -32,11 +32,15 @@ func comparisonScenarios() []*Scenario {
 	revised, doubled := revisedGeneral(), unordered()
 	revised.configure(func(n *node.Config) { n.RetainInterval = time.Second })
 	// Writes must occur between the two deliveries of a duplicated order.
-	doubled.Network.Double, doubled.Network.DelayMax = 0.3, 25*ms
-	doubled.Load.Clients, doubled.Load.Keys, doubled.Load.Mix = 24, 40, []Share{{"writer", 1}}
+	doubled.Network.Double = 0.3
+	doubled.Network.DelayMax = 25 * ms
+	doubled.Load.Clients = 24
+	doubled.Load.Keys = 40
+	doubled.Load.Mix = []Share{{"writer", 1}}
 	all := []*Scenario{revised, doubled, splitScenarios()[0], movingCore(), upgrading()}
 	for _, c := range all {
-		c.Name, c.About = "compared-"+c.Name, "the scenario "+c.Name+", while the replicas are compared all the time"
+		c.About = "the scenario " + c.Name + ", while the replicas are compared all the time"
+		c.Name = "compared-" + c.Name
 		c.Duration = 20 * time.Second
 		compared(c)
 	}
@@ -62,11 +66,20 @@ func compared(c *Scenario) {
 // snapshot spreads or heals a divergence, and its clients never read the injected keys.
 func tampered(name, about string, act func(*divergence)) *Scenario {
 	c := base(name, about)
-	c.Load.Clients, c.Load.Think, c.Load.Mix = 4, 60*ms, []Share{{"register", 2}, {"counter", 1}}
-	c.Process.Crash, c.Process.CrashAll, c.Process.Transfer, c.Process.Pause = 6*time.Second, 15*time.Second, 2*time.Second, 8*time.Second
-	c.Links.Cut, c.LoopsMax, c.Duration = 6*time.Second, 2, 40*time.Second
+	c.Load.Clients = 4
+	c.Load.Think = 60 * ms
+	c.Load.Mix = []Share{{"register", 2}, {"counter", 1}}
+	c.Process.Crash = 6 * time.Second
+	c.Process.CrashAll = 15 * time.Second
+	c.Process.Transfer = 2 * time.Second
+	c.Process.Pause = 8 * time.Second
+	c.Links.Cut = 6 * time.Second
+	c.LoopsMax = 2
+	c.Duration = 40 * time.Second
 	c.Node = func(n *node.Config) {
-		n.LogKeepBytes, n.Core.SuspectAfter, n.Core.OperatorPause = 2<<20, time.Second, time.Second
+		n.LogKeepBytes = 2 << 20
+		n.Core.SuspectAfter = time.Second
+		n.Core.OperatorPause = time.Second
 	}
 	c.Script.Act = func(w *World) { act(w.traps.divergence) }
 	compared(c)
@@ -90,8 +103,13 @@ func disputed() *Scenario {
 // again, so the final checks find a suspension that does not end.
 func disputedData() *Scenario {
 	c := stage("disputed-data", "all replicas of a partition differ, and must not serve until they agree", 0, nil)
-	c.Load.Mix, c.Load.Keys, c.Load.Anywhere = []Share{{"register", 2}, {"stale", 1}}, 4, 0.5
-	c.Load.TimeoutMin, c.Load.TimeoutMax, c.LoopsMax, c.Duration = 100*ms, 500*ms, 2, 18*time.Second
+	c.Load.Mix = []Share{{"register", 2}, {"stale", 1}}
+	c.Load.Keys = 4
+	c.Load.Anywhere = 0.5
+	c.Load.TimeoutMin = 100 * ms
+	c.Load.TimeoutMax = 500 * ms
+	c.LoopsMax = 2
+	c.Duration = 18 * time.Second
 	c.configure(func(n *node.Config) { n.Core.CompareEvery = 200 * time.Millisecond })
 	c.Script.Act = func(w *World) {
 		const alarmed, restart, agreed = 7 * s, 9 * s, 14 * s
@@ -199,7 +217,8 @@ func (d *divergence) divergeNext() {
 	r, ok := m.process.applier.engine.Replica(id)
 	learner := func(r kv.Replica) bool { return r.Role != kv.RoleVoter }
 	if ok && len(r.Descriptor.Replicas) == 3 && !slices.ContainsFunc(r.Descriptor.Replicas, learner) {
-		d.injected = append(d.injected, &strayReplica{ReplicaRef: core.ReplicaRef{Partition: id, Replica: r.Replica}, m: m})
+		d.injected = append(d.injected,
+			&strayReplica{ReplicaRef: core.ReplicaRef{Partition: id, Replica: r.Replica}, m: m})
 		w.inject(m.process, r.Descriptor, make([]byte, 32))
 	}
 }
@@ -251,7 +270,8 @@ func (d *divergence) explains(p *process, fault string) bool {
 		return false
 	}
 	for _, x := range d.injected {
-		if x.m == p.m && strings.HasPrefix(fault, fmt.Sprintf("partition %d:", x.Partition)) && strings.Contains(fault, fmt.Sprintf("replica %d is", x.Replica)) {
+		if x.m == p.m && strings.HasPrefix(fault, fmt.Sprintf("partition %d:", x.Partition)) &&
+			strings.Contains(fault, fmt.Sprintf("replica %d is", x.Replica)) {
 			if !x.stopped && !d.w.phase.calm && d.w.chance(0.5) {
 				d.w.after(us, func() { x.m.crash(10 * ms) })
 			}
@@ -269,7 +289,8 @@ func (d *divergence) watch() {
 	for _, x := range d.injected {
 		if p := x.m.alive(); p != nil && x.stopped && x.exists() {
 			if term, _, _ := p.lease(x.Partition); term != 0 {
-				w.violate("outvoted replicas stay stopped", "", "node %d runs replica %d of partition %d again", x.m.id, x.Replica, x.Partition)
+				w.violate("outvoted replicas stay stopped", "", "node %d runs replica %d of partition %d again",
+					x.m.id, x.Replica, x.Partition)
 			}
 		}
 	}
@@ -283,7 +304,8 @@ func (d *divergence) watch() {
 	switch stats := p.loops[0].node.ComparisonStats(); {
 	case stats == nil:
 	case !d.disputed && stats.Mismatches > uint64(len(d.injected)):
-		w.violate("no false alarms", "", "%d alarms after %d divergences: %+v", stats.Mismatches, len(d.injected), p.loops[0].node.CoreState(3).Events.Events)
+		w.violate("no false alarms", "", "%d alarms after %d divergences: %+v", stats.Mismatches,
+			len(d.injected), p.loops[0].node.CoreState(3).Events.Events)
 	case d.disputed && d.alarmed && stats.Alarms == 0:
 		w.violate("alarms stay", "", "node %d leads the core and has no alarm, although its replicas still differ", p.m.id)
 	default:

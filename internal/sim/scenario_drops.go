@@ -52,10 +52,16 @@ type crossWrite struct {
 func dropScenarios() []*Scenario {
 	scenario := func(name, about string, force float64) *Scenario {
 		c := base(name, about)
-		c.Load.Clients, c.Load.Mix, c.LoopsMax, c.Duration = 2, []Share{{"register", 1}}, 2, 12*time.Second
+		c.Load.Clients = 2
+		c.Load.Mix = []Share{{"register", 1}}
+		c.LoopsMax = 2
+		c.Duration = 12 * time.Second
 		c.Clients.Double = 0 // see splitting
-		c.Process.Crash, c.Process.Pause, c.Links.Cut = 5*time.Second, 8*time.Second, 6*time.Second
-		c.Node, c.Traps = inParallelNowAndThen, []Trap{{"late", 0}}
+		c.Process.Crash = 5 * time.Second
+		c.Process.Pause = 8 * time.Second
+		c.Links.Cut = 6 * time.Second
+		c.Node = inParallelNowAndThen
+		c.Traps = []Trap{{"late", 0}}
 		c.Script.Act = func(w *World) { w.startDropping(force) }
 		return c
 	}
@@ -88,7 +94,8 @@ func dropMutants() []MutantCase {
 func (w *World) startDropping(force float64) {
 	x := &dropping{w: w, force: force, slow: map[kv.TxID]ns{}, pending: 1}
 	w.spaces.dropping = x
-	w.create([]*kv.CreateKeyspace{{Name: "kept0", Scheme: kv.SchemeRange}, {Name: "kept1", Scheme: kv.SchemeRange}}, x.next)
+	w.create([]*kv.CreateKeyspace{{Name: "kept0", Scheme: kv.SchemeRange}, {Name: "kept1", Scheme: kv.SchemeRange}},
+		x.next)
 	w.every(15*time.Millisecond, w.phase.endOf, func() {
 		if len(x.doomed) > 0 {
 			x.write(x.recent())
@@ -122,8 +129,12 @@ func (x *dropping) next() {
 			}
 			first, _ := named("kept0")
 			second, _ := named("kept1")
-			d := &doomed{Keyspace: k, topology: t, slow: [2]float64{0.25 * float64(w.rng.IntN(2)), 0.25 * float64(w.rng.IntN(3)/2)}}
-			x.kept, x.doomed = []kv.Keyspace{first, second}, append(x.doomed, d)
+			d := &doomed{
+				Keyspace: k, topology: t,
+				slow: [2]float64{0.25 * float64(w.rng.IntN(2)), 0.25 * float64(w.rng.IntN(3)/2)},
+			}
+			x.kept = []kv.Keyspace{first, second}
+			x.doomed = append(x.doomed, d)
 			w.after(w.between(500*ms, 2*s), func() { x.drop(d) })
 		})
 	})
@@ -144,7 +155,9 @@ func (x *dropping) drop(d *doomed) {
 	w.after(w.upTo(wait), func() {
 		asked := w.now
 		if forced { // a second administrator does not wait for the seals
-			w.after(w.between(2*ms, 20*ms), func() { w.askCore(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: d.Name}}) })
+			w.after(w.between(2*ms, 20*ms), func() {
+				w.askCore(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: d.Name}})
+			})
 		}
 		w.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: d.Name}}, final, func(a answer) {
 			if a.err == nil && !d.undrained && w.now-asked < 2*s { // the core has not given up waiting
@@ -171,11 +184,12 @@ func (x *dropping) checkClosed(d *doomed) {
 		x.reads++
 		c := newClient(w, 1_000_000+x.reads, w.rng.Uint64())
 		c.s.Map.Learn("", d.topology)
-		c.do(routing.Op{Key: key, Here: w.anyMachine(false).id, Request: kv.Request{Read: q}}, &clientCall{done: func(a *kv.Response, err *kv.Error) {
-			if err == nil {
-				served(a.Timestamp)
-			}
-		}}, c.timeout(0))
+		c.do(routing.Op{Key: key, Here: w.anyMachine(false).id, Request: kv.Request{Read: q}},
+			&clientCall{done: func(a *kv.Response, err *kv.Error) {
+				if err == nil {
+					served(a.Timestamp)
+				}
+			}}, c.timeout(0))
 	}
 	wrong := func(at kv.Timestamp) {
 		w.violate("dropped is closed", "", "keyspace %s was read at %v, after its drop was acknowledged", d.Name, at)
@@ -218,7 +232,9 @@ func (x *dropping) write(in *doomed) {
 		share = t.in.slow[1]
 	}
 	call := &clientCall{done: func(_ *kv.Response, err *kv.Error) {
-		if t.err, x.pending = err, x.pending-1; late && err == nil {
+		t.err = err
+		x.pending = x.pending - 1
+		if late && err == nil {
 			w.violate("drained is final", "", "the transaction %s has committed in a partition of %s that had drained", t.value, in.Name)
 		}
 	}}
@@ -233,7 +249,8 @@ func (x *dropping) write(in *doomed) {
 	c.s.Map.Learn("", t.in.topology)
 	c.observe(core.heard())
 	q.Age = c.age()
-	x.writes, x.pending = append(x.writes, t), x.pending+1
+	x.writes = append(x.writes, t)
+	x.pending = x.pending + 1
 	c.do(routing.Op{Key: keys[0], Split: true, Request: kv.Request{Commit: q}}, call, c.timeout(0))
 }
 
@@ -354,7 +371,9 @@ func (x *dropping) left() string {
 
 // listLost collects the saved writes by key.
 func (x *dropping) listLost(after uint64, lost map[string]kv.LostWrite, then func()) {
-	x.w.admin(&kv.AdminRequest{Transactions: &kv.TransactionsQuery{Partition: kv.SystemPartition, Lost: true, LostAfter: after}}, final, func(a answer) {
+	x.w.admin(&kv.AdminRequest{
+		Transactions: &kv.TransactionsQuery{Partition: kv.SystemPartition, Lost: true, LostAfter: after},
+	}, final, func(a answer) {
 		page := a.admin.Transactions.Lost
 		if len(page) == 0 {
 			then()

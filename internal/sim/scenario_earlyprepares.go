@@ -48,12 +48,14 @@ func alone(req *kv.Request) *kv.Request {
 // is lost, the locks of its Prepares stay unclaimed.
 func aheadScenarios() []*Scenario {
 	apart := twoPhase("crossing")
-	apart.Name, apart.About = "ahead-crossing", "early Prepares that arrive before, after or without their commits"
+	apart.Name = "ahead-crossing"
+	apart.About = "early Prepares that arrive before, after or without their commits"
 	mixed := inParallel("ahead-parallel", "early Prepares, on nodes that pick a random commit mode at each start", twoPhase("crossing"), heldStages)
 	mixed.Node = inParallelNowAndThen
 	all := []*Scenario{apart, mixed}
 	for _, c := range all {
-		c.Load.Ahead, c.Clients.LoseRequest = true, max(c.Clients.LoseRequest, 0.03)
+		c.Load.Ahead = true
+		c.Clients.LoseRequest = max(c.Clients.LoseRequest, 0.03)
 		c.Traps = append(c.Traps, Trap{"ahead", 0})
 	}
 	return all

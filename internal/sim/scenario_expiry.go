@@ -8,20 +8,28 @@ import (
 
 func expiringScenarios() []*Scenario {
 	quorum := expiringAlone()
-	quorum.Name, quorum.About = "expiring-quorum", "the scenario expiring, with extreme clock drift"
+	quorum.Name = "expiring-quorum"
+	quorum.About = "the scenario expiring, with extreme clock drift"
 	quorum.ClockPPM = 300_000
 	// This scenario has few clients and no faults, because leftover entries and restarted sweepers
 	// would make a sweep start from an earlier position.
 	late := base("expiring-late", "entries of the expiry index that commit behind the position that the sweeper has reached")
-	late.Expiring, late.Revisioned, late.Load.Clients, late.Load.Mix = true, 1, 3, []Share{{"overdue", 1}}
+	late.Expiring = true
+	late.Revisioned = 1
+	late.Load.Clients = 3
+	late.Load.Mix = []Share{{"overdue", 1}}
 	return []*Scenario{expiringAlone(), quorum, late, locatingScenario()}
 }
 
 func expiringAlone() *Scenario {
 	c := base("expiring", "keys that expire after a time or with a lease, while leaders change and machines pause and crash")
-	c.Expiring, c.Revisioned = true, 1
-	c.Load.Clients, c.Load.Mix = 20, []Share{{"expiring", 1}}
-	c.Process.Transfer, c.Process.Pause, c.Process.Crash = 1500*time.Millisecond, 4*time.Second, 5*time.Second
+	c.Expiring = true
+	c.Revisioned = 1
+	c.Load.Clients = 20
+	c.Load.Mix = []Share{{"expiring", 1}}
+	c.Process.Transfer = 1500 * time.Millisecond
+	c.Process.Pause = 4 * time.Second
+	c.Process.Crash = 5 * time.Second
 	c.Clients.LoseRequest = 0.05
 	c.configure(skipTime)
 	c.Script.Act = func(w *World) {

@@ -14,16 +14,25 @@ func feedScenarios() []*Scenario {
 		return c
 	}
 	feeds := watched(twoPhase("crossing"))
-	feeds.Name, feeds.About = "feeds", "all transactional workloads, with change feeds"
+	feeds.Name = "feeds"
+	feeds.About = "all transactional workloads, with change feeds"
 	leased := watched(twoPhase("crossing"))
-	leased.Name, leased.About = "feeds-leases", "change feeds, with --read-mode=lease"
+	leased.Name = "feeds-leases"
+	leased.About = "change feeds, with --read-mode=lease"
 	leased.Leases = true
 	short := watched(collected())
-	short.Name, short.About = "feeds-collected", "change feeds, with versions that are garbage collected quickly"
+	short.Name = "feeds-collected"
+	short.About = "change feeds, with versions that are garbage collected quickly"
 	short.Duration = 30 * time.Second
 	moved := watched(moving())
-	moved.Name, moved.About = "feeds-moving", "change feeds, and replicas that move all the time, on disks that fail"
-	return []*Scenario{feeds, moved, inParallel("feeds-parallel", "change feeds, and transactions that commit in parallel", watched(twoPhase("crossing")), heldStages, killer), leased, short}
+	moved.Name = "feeds-moving"
+	moved.About = "change feeds, and replicas that move all the time, on disks that fail"
+	return []*Scenario{
+		feeds, moved,
+		inParallel("feeds-parallel", "change feeds, and transactions that commit in parallel",
+			watched(twoPhase("crossing")), heldStages, killer),
+		leased, short,
+	}
 }
 
 func feedMutants() []MutantCase {

@@ -19,14 +19,21 @@ const (
 // says that they may, and two fail just before the keyspace returns to three (rules Z5 and Z7).
 func fiveReplicas() *Scenario {
 	c := stage("five-replicas", "a keyspace goes to five replicas and back, and pairs of nodes fail", 5*time.Second, nil)
-	c.Nodes, c.Partitions, c.Expiring, c.Revisioned = 6, 3, true, 1
-	c.Load.Mix, c.Load.Think = []Share{{"counter", 3}, {"expiring", 1}}, 100*ms
+	c.Nodes = 6
+	c.Partitions = 3
+	c.Expiring = true
+	c.Revisioned = 1
+	c.Load.Mix = []Share{{"counter", 3}, {"expiring", 1}}
+	c.Load.Think = 100 * ms
 	c.Process.Split = 1000 * time.Hour // enables the final check that every partition has three replicas
 	c.Duration = 32 * time.Second
 	c.Script.Act = func(w *World) {
-		w.after(w.upTo(2*s), func() { w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: rangeName, Key: []byte("z")}}) })
+		w.after(w.upTo(2*s), func() {
+			w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: rangeName, Key: []byte("z")}})
+		})
 		w.after(w.phase.endOf-w.now-ms, func() {
-			for _, id := range w.traps.partitions[c.Partitions:] { // the expiry index anchors too few commits to judge its gaps
+			// The expiry index anchors too few commits to judge its gaps.
+			for _, id := range w.traps.partitions[c.Partitions:] {
 				delete(w.gaps.since, id)
 				delete(w.gaps.worst, id)
 			}
@@ -53,11 +60,16 @@ func setReplicas(w *World, n int, then func()) {
 func awaitTolerance(w *World, then func()) {
 	end := w.now + growthMax
 	reached := func(a answer) bool {
-		return a.err == nil && slices.Contains(a.admin.Status.Tolerances(), kv.Tolerance{Keyspace: rangeName, Replicas: 5, Failures: 2})
+		return a.err == nil &&
+			slices.Contains(a.admin.Status.Tolerances(), kv.Tolerance{Keyspace: rangeName, Replicas: 5, Failures: 2})
 	}
-	w.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}}, func(a answer) bool { return reached(a) || a.err == nil && w.now > end }, func(a answer) {
+	w.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}}, func(a answer) bool {
+		return reached(a) ||
+			a.err == nil && w.now > end
+	}, func(a answer) {
 		if !reached(a) {
-			w.violate("five replicas survive two failures", "", "after %d s, the status has %+v", growthMax/s, a.admin.Status.Tolerances())
+			w.violate("five replicas survive two failures", "", "after %d s, the status has %+v",
+				growthMax/s, a.admin.Status.Tolerances())
 		}
 		then()
 	})

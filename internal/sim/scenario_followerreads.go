@@ -10,7 +10,8 @@ import (
 // followers mixes follower reads with many kinds of transactions.
 func followers() *Scenario {
 	c := crossing("followers", "follower reads at past timestamps, with many kinds of transactions",
-		Share{"stale", 8}, Share{"append", 2}, Share{"transfer", 3}, Share{"twins", 2}, Share{"txn", 2}, Share{"bank", 2}, Share{"register", 2}, Share{"counter", 1})
+		Share{"stale", 8}, Share{"append", 2}, Share{"transfer", 3}, Share{"twins", 2}, Share{"txn", 2},
+		Share{"bank", 2}, Share{"register", 2}, Share{"counter", 1})
 	c.LoopsMax = 2
 	c.Load.Anywhere = 0
 	c.Links.Slow = 3 * time.Second
@@ -20,9 +21,12 @@ func followers() *Scenario {
 // closing reads keys at any replica, at the timestamp of a commit that has just written them.
 func closing() *Scenario {
 	c := base("closing", "follower reads at the timestamp of a write that has just committed")
-	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 6, 5*ms
+	c.Load.Clients = 24
+	c.Load.Keys = 6
+	c.Load.Think = 5 * ms
 	c.Load.Mix = []Share{{"follow", 3}, {"writer", 1}, {"stale", 2}}
-	c.Process.Transfer, c.Process.Crash = 4*time.Second, 8*time.Second
+	c.Process.Transfer = 4 * time.Second
+	c.Process.Crash = 8 * time.Second
 	c.Disk.ApplyMax = 10 * ms
 	c.Links.Slow = 2 * time.Second
 	return c
@@ -31,7 +35,9 @@ func closing() *Scenario {
 // deaf has stale leaders continue to close timestamps.
 func deaf() *Scenario {
 	c := trapped("deaf", "a leader that has been replaced without noticing continues to close timestamps for follower reads", Trap{"deaf", 4500 * time.Millisecond})
-	c.Load.Clients, c.Load.Keys, c.Load.Think = 16, 4, 4*ms
+	c.Load.Clients = 16
+	c.Load.Keys = 4
+	c.Load.Think = 4 * ms
 	c.Load.Mix = []Share{{"follow", 4}, {"stale", 1}, {"writer", 1}}
 	c.Params = func(p *replication.Params) { p.ElectionTicks = 50 } // stale leaders last longer
 	c.Duration = 40 * time.Second
@@ -53,7 +59,8 @@ func trapDeaf(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	}
 	const asleep = 250 * ms // time without writes, so that the group sleeps
 	w.traps.hold = w.now + asleep + 700*ms
-	w.traps.avoid, w.traps.avoidUntil = x, w.now+asleep+3*s
+	w.traps.avoid = x
+	w.traps.avoidUntil = w.now + asleep + 3*s
 	w.after(asleep, func() {
 		w.silence(id, x, 3*s) // only this group, because x must find the oracle
 		w.net.cutBoth(x, y, 3*s, false)
@@ -81,8 +88,11 @@ func (w *World) tellLate(id kv.PartitionID, y, z kv.NodeID, until ns) {
 
 // lastWords delivers a leader's last closed timestamp after its successor's first.
 func lastWords() *Scenario {
-	c := trapped("lastwords", "a former leader's closed timestamps arrive late", Trap{"lastwords", 2500 * time.Millisecond})
-	c.Load.Clients, c.Load.Keys, c.Load.Think = 16, 4, 4*ms
+	c := trapped("lastwords", "a former leader's closed timestamps arrive late",
+		Trap{"lastwords", 2500 * time.Millisecond})
+	c.Load.Clients = 16
+	c.Load.Keys = 4
+	c.Load.Think = 4 * ms
 	c.Load.Mix = []Share{{"follow", 4}, {"stale", 1}, {"writer", 1}}
 	c.Duration = 20 * time.Second
 	return c

@@ -42,7 +42,10 @@ func bootMutants() []MutantCase {
 		{Mutant: invariant.OwnAddressHidesJoin, Scenarios: []string{"boot-foreign"}, Seeds: 60},
 		// Only one seed in several hundred has the timing that these two need.
 		{Mutant: invariant.MuteRefuserBelieved, Scenarios: grown, Seeds: 3000, SkipSeeds: 9910000448},
-		{Mutant: invariant.FirstAddressUnknown, Scenarios: []string{"boot-foreign"}, Seeds: 1500, SkipSeeds: 9900000538},
+		{
+			Mutant: invariant.FirstAddressUnknown, Scenarios: []string{"boot-foreign"},
+			Seeds: 1500, SkipSeeds: 9900000538,
+		},
 		{Mutant: invariant.AnyPeerRecovered, Scenarios: recovered, Seeds: 40},
 		{Mutant: invariant.LostByPlanOnly, Scenarios: recovered, Seeds: 40},
 		{Mutant: invariant.LoneCopyUnrelated, Scenarios: recovered, Seeds: 40},
@@ -56,7 +59,8 @@ func operateFounding(x *site) {
 	founders := x.take(pick(x.World, 1, 2, 3, 3, 3, 4, 5))
 	all := slices.Concat(founders, x.take(x.rng.IntN(3)))
 	x.check = func() { x.checkOneCluster(func(*directory) bool { return true }) }
-	pick(x.World, foundByLists, foundByLists, foundByLists, foundByOneName, foundWithClone, foundWithWipe)(x, founders, all)
+	pick(x.World, foundByLists, foundByLists, foundByLists, foundByOneName,
+		foundWithClone, foundWithWipe)(x, founders, all)
 }
 
 // checkOneCluster checks that the selected directories are members of at most one cluster.
@@ -165,7 +169,8 @@ func foundWithClone(x *site, founders, all []*machine) {
 	x.startInTrouble(all, x.between(s, 5*s))
 	x.endTrouble()
 	x.stop(a, b)
-	a.service.dir.intact, b.service.dir = true, x.emptyDirectory()
+	a.service.dir.intact = true
+	b.service.dir = x.emptyDirectory()
 	x.startWithin(s, a, b)
 	x.awaitHealthy(all)
 	x.verify(all)
@@ -185,9 +190,11 @@ func foundWithWipe(x *site, founders, all []*machine) {
 	}
 	wiped := false
 	x.check = func() {
-		if !wiped && slices.ContainsFunc(x.directories, func(d *directory) bool { return d.store.Cluster != 0 }) && x.chance(0.5) {
+		if !wiped && slices.ContainsFunc(x.directories, func(d *directory) bool { return d.store.Cluster != 0 }) &&
+			x.chance(0.5) {
 			d := x.emptyDirectory()
-			wiped, d.intact = true, false
+			wiped = true
+			d.intact = false
 			pick(x.World, founders...).exchange(d, x.upTo(300*ms))
 		}
 		x.checkOneCluster(func(d *directory) bool {
@@ -228,8 +235,10 @@ func operateRestoring(x *site) {
 		raceMajorities(x, all)
 	} else {
 		x.beginTrouble()
-		x.trouble.lose[helloCall], x.trouble.late[helloCall] = 0, pick(x.World, 0, 0.01) // a majority must be heard for 5 s
-		x.trouble.lose[formCall], x.trouble.late[formCall] = pick(x.World, 0, 0.3, 0.6), pick(x.World, 0, 0.5)
+		x.trouble.lose[helloCall] = 0
+		x.trouble.late[helloCall] = pick(x.World, 0, 0.01) // a majority must be heard for 5 s
+		x.trouble.lose[formCall] = pick(x.World, 0, 0.3, 0.6)
+		x.trouble.late[formCall] = pick(x.World, 0, 0.5)
 		x.startWithin(pick(x.World, 300*ms, 4*s), all...)
 		x.partitionFor(x.between(10*s, 20*s), all)
 	}
@@ -308,7 +317,8 @@ func (x *site) restore(some, members []*machine) {
 	x.setJoin(some, addressesOf(members)...)
 	for _, m := range some {
 		m.service.dir = x.emptyDirectory()
-		m.service.dir.snapshot, m.service.etcdMember = "snapshot", true
+		m.service.dir.snapshot = "snapshot"
+		m.service.etcdMember = true
 	}
 }
 
@@ -318,7 +328,8 @@ func restoreBesideOldMembers(x *site) {
 	all := x.found(pick(x.World, 3, 5))
 	x.stop(all...)
 	for _, m := range all {
-		m.service.dir.intact, m.service.etcdMember = false, true
+		m.service.dir.intact = false
+		m.service.etcdMember = true
 	}
 	restored := all[:len(all)/2+1]
 	x.restore(restored, all)

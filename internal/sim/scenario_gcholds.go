@@ -79,14 +79,15 @@ func (x *snapshot) renew() {
 		return
 	}
 	x.asking = true
-	w.admin(&kv.AdminRequest{Hold: &kv.Hold{Timestamp: x.at}}, func(a answer) bool { return a.err == nil }, func(a answer) {
-		x.asking = false
-		x.renewed = x.held()
-		x.answered = w.now
-		if oldest := a.admin.Hold.Oldest; x.renewed && !x.closed && oldest > x.at {
-			w.violate("held snapshots", "", "a hold at %d was rejected: the oldest retained timestamp is %d", uint64(x.at), uint64(oldest))
-		}
-	})
+	w.admin(&kv.AdminRequest{Hold: &kv.Hold{Timestamp: x.at}},
+		func(a answer) bool { return a.err == nil }, func(a answer) {
+			x.asking = false
+			x.renewed = x.held()
+			x.answered = w.now
+			if oldest := a.admin.Hold.Oldest; x.renewed && !x.closed && oldest > x.at {
+				w.violate("held snapshots", "", "a hold at %d was rejected: the oldest retained timestamp is %d", uint64(x.at), uint64(oldest))
+			}
+		})
 }
 
 // held reports whether the cluster must retain the snapshot's versions.
@@ -117,14 +118,16 @@ func (x *snapshot) read(then func()) {
 		op := w.begin(x.c, check.Read)
 		op.Past = true
 		req := kv.Request{Read: &kv.Read{Keys: x.keys, Timestamp: x.at}}
-		x.c.do(routing.Op{Key: x.keys[0], Request: req}, &clientCall{node: x.c.somewhere(), done: func(r *kv.Response, err *kv.Error) {
-			if err == nil {
-				op.Timestamp, op.Reads = r.Timestamp, seen(x.keys, r)
-			}
-			w.end(op, err == nil, err)
-			x.judge(op, err)
-			x.read(then)
-		}}, x.c.timeout(0))
+		x.c.do(routing.Op{Key: x.keys[0], Request: req},
+			&clientCall{node: x.c.somewhere(), done: func(r *kv.Response, err *kv.Error) {
+				if err == nil {
+					op.Timestamp = r.Timestamp
+					op.Reads = seen(x.keys, r)
+				}
+				w.end(op, err == nil, err)
+				x.judge(op, err)
+				x.read(then)
+			}}, x.c.timeout(0))
 	})
 }
 
@@ -133,7 +136,8 @@ func (x *snapshot) judge(op *check.Op, err *kv.Error) {
 	w := x.c.w
 	switch {
 	case err == nil && !slices.Equal(op.Reads, x.seen):
-		w.violate("held snapshots", string(x.keys[0]), "the snapshot at %d was %s, and is %s %d s later", uint64(x.at), x.seen, op.Reads, (w.now-x.opened)/s)
+		w.violate("held snapshots", string(x.keys[0]), "the snapshot at %d was %s, and is %s %d s later",
+			uint64(x.at), x.seen, op.Reads, (w.now-x.opened)/s)
 	case err == nil && w.now-x.opened > 70*s:
 		w.hist.counts["snapshot read after the retention"]++
 	case err != nil && err.Kind == kv.TooOld && x.held():
@@ -149,19 +153,26 @@ func (x *snapshot) judge(op *check.Op, err *kv.Error) {
 // held tests GC holds while the leaders of the core and of the partitions change.
 func held() *Scenario {
 	c := base("held", "read snapshots that are open for longer than the retention, some with GC holds, while the core's leader changes")
-	c.Load.Clients, c.Load.Think = 10, 250*ms
+	c.Load.Clients = 10
+	c.Load.Think = 250 * ms
 	c.Load.Mix = []Share{{"hold", 2}, {"register", 8}}
 	c.Node = func(n *node.Config) {
-		n.Retention, n.RetainInterval, n.Core.HoldMax = kv.RetentionMin, 2*time.Second, holdMax
+		n.Retention = kv.RetentionMin
+		n.RetainInterval = 2 * time.Second
+		n.Core.HoldMax = holdMax
 	}
 	c.configure(skipTime)
-	c.Process.Crash, c.Process.DownMax = 25*time.Second, 6*time.Second
+	c.Process.Crash = 25 * time.Second
+	c.Process.DownMax = 6 * time.Second
 	c.Script.Act = func(w *World) {
 		w.hurry(1 << 60)
 		w.every(4*time.Second, w.phase.endOf, func() {
-			w.transfer(w.traps.partitions[w.rng.IntN(len(w.traps.partitions))], kv.NodeID(1+w.rng.IntN(len(w.machines))))
+			w.transfer(w.traps.partitions[w.rng.IntN(len(w.traps.partitions))],
+				kv.NodeID(1+w.rng.IntN(len(w.machines))))
 		})
-		w.every(70*time.Second, w.phase.endOf, func() { w.transfer(kv.SystemPartition, kv.NodeID(1+w.rng.IntN(len(w.machines)))) })
+		w.every(70*time.Second, w.phase.endOf, func() {
+			w.transfer(kv.SystemPartition, kv.NodeID(1+w.rng.IntN(len(w.machines))))
+		})
 	}
 	c.Duration = 300 * time.Second
 	return c

@@ -13,7 +13,8 @@ import (
 
 // slowSyncs delays every nth sync of the machine's log.
 func (m *machine) slowSyncs(n int, by ns) {
-	m.disk.slowEvery, m.disk.slowBy = n, by
+	m.disk.slowEvery = n
+	m.disk.slowBy = by
 	m.disk.syncs = m.w.rng.IntN(n)
 	m.w.trace.line("node %d: one sync in %d takes %dms more", m.id, n, by/ms)
 }
@@ -51,10 +52,16 @@ func (w *World) latencyBurst(longest ns) {
 // none of their requests may fail.
 func grayStage(name, about string, elections int, act func(w *World, leader *machine)) *Scenario {
 	c := grayLeader(name, about, elections, 0, act)
-	c.Partitions, c.Revisioned = 2, 1
+	c.Partitions = 2
+	c.Revisioned = 1
 	c.Load.Mix = []Share{{"counter", 3}, {"transfer", 2}, {"objects", 3}, {"register", 1}, {"lookups", 1}}
-	c.Load.Clients, c.Load.Keys, c.Load.Think, c.Load.Cross = 10, 16, 60*ms, crossShare
-	c.Load.CopyTimeout, c.Load.TimeoutMin, c.Load.TimeoutMax = 3*s, 30*s, 34*s
+	c.Load.Clients = 10
+	c.Load.Keys = 16
+	c.Load.Think = 60 * ms
+	c.Load.Cross = crossShare
+	c.Load.CopyTimeout = 3 * s
+	c.Load.TimeoutMin = 30 * s
+	c.Load.TimeoutMax = 34 * s
 	c.Duration = 45 * time.Second
 	return c
 }
@@ -67,14 +74,16 @@ func grayLeader(name, about string, elections int, gap time.Duration, act func(w
 		w.spent = spending{} // a new cluster moves leaders for balance
 		act(w, w.machine(x))
 	})
-	c.Load.TimeoutMin, c.Load.TimeoutMax = 10*s, 11*s
+	c.Load.TimeoutMin = 10 * s
+	c.Load.TimeoutMax = 11 * s
 	c.Limits.Budget = Budget{Judged: true, Elections: elections}
 	return c
 }
 
 func grayScenarios() []*Scenario {
 	return []*Scenario{
-		grayMixed(), grayDisks(), grayElection(), grayOneDisk(), grayFollows(), grayFreezes(), grayCrashes(), grayBacklog(), grayLaggards(),
+		grayMixed(), grayDisks(), grayElection(), grayOneDisk(), grayFollows(), grayFreezes(),
+		grayCrashes(), grayBacklog(), grayLaggards(),
 		grayStage("gray-stalls", "every tenth sync takes 0.4, 0.8 or 2 s, on all nodes", 2, func(w *World, _ *machine) {
 			by := []ns{400 * ms, 800 * ms, 2 * s}[w.rng.IntN(3)]
 			for _, m := range w.machines {
@@ -94,19 +103,23 @@ func grayScenarios() []*Scenario {
 		grayStage("gray-latency", "all messages between nodes are late in bursts, which grow to a second", 2, func(w *World, _ *machine) {
 			// The grace period is learned from delays that end no promise (L87).
 			began := w.now
-			w.regularly(1500*time.Millisecond, w.phase.endOf, func() { w.latencyBurst(min(300*ms+(w.now-began)/30, s)) })
+			w.regularly(1500*time.Millisecond, w.phase.endOf, func() {
+				w.latencyBurst(min(300*ms+(w.now-began)/30, s))
+			})
 		}),
-		grayLeader("gray-reset", "a proxy resets the connections of a healthy leader", 1, time.Second, func(w *World, m *machine) {
-			for _, o := range w.machines {
-				if o != m {
-					w.net.cutBoth(m.id, o.id, 400*ms, false)
-					w.net.breakStreams(m.id, o.id)
+		grayLeader("gray-reset", "a proxy resets the connections of a healthy leader",
+			1, time.Second, func(w *World, m *machine) {
+				for _, o := range w.machines {
+					if o != m {
+						w.net.cutBoth(m.id, o.id, 400*ms, false)
+						w.net.breakStreams(m.id, o.id)
+					}
 				}
-			}
-		}),
-		grayLeader("gray-hung", "the leader's disk hangs, and the other disks are healthy", 1, 600*time.Millisecond, func(w *World, m *machine) {
-			m.stall(w.phase.endOf - w.now)
-		}),
+			}),
+		grayLeader("gray-hung", "the leader's disk hangs, and the other disks are healthy",
+			1, 600*time.Millisecond, func(w *World, m *machine) {
+				m.stall(w.phase.endOf - w.now)
+			}),
 		grayLeader("gray-hung-deaf", "the leader's disk hangs, and its first attempt to transfer its leadership is lost", 1, 1500*time.Millisecond, func(w *World, m *machine) {
 			m.stall(w.phase.endOf - w.now)
 			for _, o := range w.machines {
@@ -119,7 +132,8 @@ func grayScenarios() []*Scenario {
 // grayMixed checks only correctness: health reports must never weaken a lease.
 func grayMixed() *Scenario {
 	c := revisedGeneral()
-	c.Name, c.About = "gray", "the scenario revised, with disks, CPUs and links that are slow for some seconds at a time"
+	c.Name = "gray"
+	c.About = "the scenario revised, with disks, CPUs and links that are slow for some seconds at a time"
 	c.Limits.Heal = 20 * time.Second // timeouts stay long for a while after the last delay
 	c.Script.Act = func(w *World) {
 		end := w.phase.endOf
@@ -143,7 +157,8 @@ func grayDisks() *Scenario {
 		}
 	})
 	c.Load.Mix = []Share{{"counter", 2}, {"objects", 1}}
-	c.Load.Clients, c.Limits.Gap = 24, 6*time.Second
+	c.Load.Clients = 24
+	c.Limits.Gap = 6 * time.Second
 	return c
 }
 
@@ -178,7 +193,8 @@ func grayOneDisk() *Scenario {
 			})
 		}
 	})
-	c.Partitions, c.Duration = 5, 20*time.Second
+	c.Partitions = 5
+	c.Duration = 20 * time.Second
 	return c
 }
 
@@ -188,7 +204,8 @@ func grayFollows() *Scenario {
 		w.regularly(200*time.Millisecond, w.phase.endOf, func() {
 			p, _ := w.leader(w.traps.partitions[0])
 			for _, m := range w.machines {
-				m.disk.slowEvery, m.disk.slowBy = 1, 0
+				m.disk.slowEvery = 1
+				m.disk.slowBy = 0
 				if p != nil && p.m == m {
 					m.disk.slowBy = 100 * ms
 				}
@@ -202,15 +219,16 @@ func grayFollows() *Scenario {
 // grayFreezes freezes one leader after another. The last failover must be as quick as the first (L87).
 func grayFreezes() *Scenario {
 	const freezes = 10
-	c := grayLeader("gray-freezes", "the leader's process pauses every few seconds", freezes, 1500*time.Millisecond, func(w *World, _ *machine) {
-		for i := range ns(freezes) {
-			w.after(i*3*s, func() {
-				if p, _ := w.leader(w.traps.partitions[0]); p != nil {
-					p.pause(2 * s)
-				}
-			})
-		}
-	})
+	c := grayLeader("gray-freezes", "the leader's process pauses every few seconds",
+		freezes, 1500*time.Millisecond, func(w *World, _ *machine) {
+			for i := range ns(freezes) {
+				w.after(i*3*s, func() {
+					if p, _ := w.leader(w.traps.partitions[0]); p != nil {
+						p.pause(2 * s)
+					}
+				})
+			}
+		})
 	c.Duration = 34 * time.Second
 	c.configure(func(n *node.Config) { n.Core.LeaderMovesMax = -1 }) // only failovers count
 	return c
@@ -234,7 +252,9 @@ func grayCrashes() *Scenario {
 			})
 		}
 	})
-	c.Duration, c.Load.Clients, c.Load.CopyTimeout = 34*time.Second, 2, 3*s
+	c.Duration = 34 * time.Second
+	c.Load.Clients = 2
+	c.Load.CopyTimeout = 3 * s
 	c.configure(func(n *node.Config) { n.Core.LeaderMovesMax = -1 }) // only failovers count
 	return c
 }
@@ -259,14 +279,19 @@ func grayLaggards() *Scenario {
 				continue
 			}
 			setDuty := func(d kv.Duty) {
-				w.admin(&kv.AdminRequest{SetDuty: &kv.SetDuty{Node: m.id, Duty: d}}, func(a answer) bool { return a.err == nil }, func(answer) {})
+				w.admin(&kv.AdminRequest{SetDuty: &kv.SetDuty{Node: m.id, Duty: d}},
+					func(a answer) bool { return a.err == nil }, func(answer) {})
 			}
 			setDuty(kv.DutyDrained)
-			w.after(3*s, func() { w.spent, m.disk.applies = spending{}, w.now+12*s })
+			w.after(3*s, func() {
+				w.spent = spending{}
+				m.disk.applies = w.now + 12*s
+			})
 			w.after(7*s, func() { setDuty(kv.DutyActive) })
 		}
 	})
-	c.Partitions, c.Duration = 4, 20*time.Second
+	c.Partitions = 4
+	c.Duration = 20 * time.Second
 	c.configure(func(n *node.Config) { n.Core.Spread = true })
 	return c
 }

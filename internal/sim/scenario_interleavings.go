@@ -13,27 +13,52 @@ import (
 // S18. Only test builds can run them.
 func interleavedScenarios() []*Scenario {
 	lists := interleaved("interleaved", "range reads with counts, during writes and compactions at the newest revision", revisedAlone("", ""))
-	lists.Load.Clients, lists.Load.Keys, lists.Load.Think, lists.Duration = 32, 12, 5*ms, 6*time.Second
-	lists.Load.Mix = []Share{{"listings", 6}, {"lookups", 3}, {"churn", 2}, {"revise", 1}, {"objects", 1}, {"watch", 1}, {"lessee", 1}, {"compact-newest", 1}}
-	lists.Process.Transfer, lists.Process.Crash = 2*time.Second, 5*time.Second
+	lists.Load.Clients = 32
+	lists.Load.Keys = 12
+	lists.Load.Think = 5 * ms
+	lists.Duration = 6 * time.Second
+	lists.Load.Mix = []Share{
+		{"listings", 6},
+		{"lookups", 3},
+		{"churn", 2},
+		{"revise", 1},
+		{"objects", 1},
+		{"watch", 1},
+		{"lessee", 1},
+		{"compact-newest", 1},
+	}
+	lists.Process.Transfer = 2 * time.Second
+	lists.Process.Crash = 5 * time.Second
 
 	copies := revisedAlone("", "")
-	copies.Load.Clients, copies.Load.Keys, copies.Load.ValueBytes = 10, 150, 3000
+	copies.Load.Clients = 10
+	copies.Load.Keys = 150
+	copies.Load.ValueBytes = 3000
 	copies.Load.Mix = []Share{{"churn", 5}, {"listings", 2}, {"lookups", 1}, {"watch", 1}, {"compact-newest", 1}}
-	copies.Process.Transfer, copies.Process.Engine.Check = 4*time.Second, 150*time.Millisecond
+	copies.Process.Transfer = 4 * time.Second
+	copies.Process.Engine.Check = 150 * time.Millisecond
 	copies.Script.Act = func(w *World) {
 		w.regularly(2*time.Second, w.phase.endOf, func() { isolate(w.anyMachine(false), w.between(s/2, 2*s)) })
 	}
 	copies.configure(smallLog)
 
 	moves := interleaved("interleaved-moving", "quorum reads on replicas that move away and back", revisedAlone("", ""))
-	moves.Nodes, moves.LoopsMax, moves.Process.Move, moves.Duration = 4, 2, 50*time.Millisecond, 10*time.Second
-	moves.Load.Mix = append([]Share{{"register", 6}, {"scan", 6}, {"stale", 1}, {"txn", 1}, {"listings", 6}}, revisedMix...)
-	moves.Load.Clients, moves.Load.Think, moves.Network.Spike = 76, 30*ms, 0
+	moves.Nodes = 4
+	moves.LoopsMax = 2
+	moves.Process.Move = 50 * time.Millisecond
+	moves.Duration = 10 * time.Second
+	moves.Load.Mix = append([]Share{{"register", 6}, {"scan", 6}, {"stale", 1}, {"txn", 1}, {"listings", 6}},
+		revisedMix...)
+	moves.Load.Clients = 76
+	moves.Load.Think = 30 * ms
+	moves.Network.Spike = 0
 	moves.Process.Transfer = 300 * time.Millisecond
 
 	old := interleaved("interleaved-collected", "old reads of ordinary keyspaces, beside garbage collection, moves and splits", splitting("", "", collected()))
-	old.Nodes, old.Process.Move, old.Process.Split, old.Duration = 4, time.Second, 10*time.Second, 90*time.Second
+	old.Nodes = 4
+	old.Process.Move = time.Second
+	old.Process.Split = 10 * time.Second
+	old.Duration = 90 * time.Second
 
 	return []*Scenario{
 		lists, moves, old,
@@ -45,15 +70,18 @@ func interleavedScenarios() []*Scenario {
 
 // interleaved adds interleavings and uneven garbage collection to a scenario.
 func interleaved(name, about string, c *Scenario) *Scenario {
-	c.Name, c.About = name, "interleavings in the engine: "+about
+	c.Name = name
+	c.About = "interleavings in the engine: " + about
 	c.Disk.interleaved = true
 	// Clients must still be waiting when a suspended read responds.
-	c.Load.CopyTimeout, c.Load.TimeoutMin = stallMax, stallMax
+	c.Load.CopyTimeout = stallMax
+	c.Load.TimeoutMin = stallMax
 	// Receipts hold the GC threshold back.
 	c.configure(func(n *node.Config) { n.ReceiptWindow = time.Millisecond })
 	act := c.Script.Act
 	c.Script.Act = func(w *World) {
-		if collectUnevenly(w); act != nil {
+		collectUnevenly(w)
+		if act != nil {
 			act(w)
 		}
 	}
@@ -107,7 +135,8 @@ func listings(c *client, then func()) {
 			return
 		}
 		next, rows := *r, o.Answer.Result.Rows
-		next.Key, next.Revision = rows[w.rng.IntN(len(rows))].Key.Next(), o.Answer.Revision
+		next.Key = rows[w.rng.IntN(len(rows))].Key.Next()
+		next.Revision = o.Answer.Revision
 		c.pages(x, &kv.Revised{Range: &next, Local: q.Local}, k, then)
 	})
 }

@@ -14,12 +14,17 @@ import (
 // CPU time. A few clients run the usual workloads.
 func large(name, about string, nodes int) *Scenario {
 	c := base(name, about)
-	c.Nodes, c.Founders, c.Partitions = nodes, 5, 2*nodes
+	c.Nodes = nodes
+	c.Founders = 5
+	c.Partitions = 2 * nodes
 	c.Zones = strings.Repeat("abc", nodes)
-	c.charged, c.joined = true, true
-	c.Network, c.Clients = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}, ClientFaults{}
+	c.charged = true
+	c.joined = true
+	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
+	c.Clients = ClientFaults{}
 	c.Process.Flush = 0
-	c.Load.Keys, c.Load.Cross = 2, crossShare
+	c.Load.Keys = 2
+	c.Load.Cross = crossShare
 	c.Load.Mix = []Share{{"register", 2}, {"counter", 1}, {"txn", 3}, {"bank", 1}, {"append", 4}, {"sideband", 1}}
 	return c
 }
@@ -28,8 +33,11 @@ func large(name, about string, nodes int) *Scenario {
 // transactions makes the oracle pace the nodes, and its node then crashes.
 func batched() *Scenario {
 	c := large("batched", "sixteen nodes batch their timestamp requests, and the busy oracle crashes", 16)
-	c.LoopsMax, c.Duration = 2, 4*time.Second
-	c.Links.Cut, c.Links.Slow, c.Process.Pause = time.Second, time.Second, 2*time.Second
+	c.LoopsMax = 2
+	c.Duration = 4 * time.Second
+	c.Links.Cut = time.Second
+	c.Links.Slow = time.Second
+	c.Process.Pause = 2 * time.Second
 	c.Script.Act = func(w *World) {
 		t := newTraffic(w)
 		t.offer(2500, 80*ms)
@@ -83,11 +91,12 @@ func newTraffic(w *World) *traffic {
 		t.clients = append(t.clients, c)
 		t.running++
 		q := c.s.Map.Ask("")
-		w.admin(&kv.AdminRequest{Topology: &q.TopologyQuery}, func(a answer) bool { return a.err == nil }, func(a answer) {
-			c.observe(a.heard)
-			c.s.LearnAnswer(q, a.admin.Topology)
-			t.running--
-		})
+		w.admin(&kv.AdminRequest{Topology: &q.TopologyQuery},
+			func(a answer) bool { return a.err == nil }, func(a answer) {
+				c.observe(a.heard)
+				c.s.LearnAnswer(q, a.admin.Topology)
+				t.running--
+			})
 	}
 	w.clients = append(w.clients, t.clients...)
 	t.await()
@@ -133,7 +142,10 @@ func (t *traffic) transact() {
 		}
 	}
 	t.running++
-	r := &newestRead{c: c, op: w.begin(c, check.Read), opts: readOpts{timeout: timeout}, keys: []kv.Key{key}, held: routing.Always, fixed: true}
+	r := &newestRead{
+		c: c, op: w.begin(c, check.Read), opts: readOpts{timeout: timeout},
+		keys: []kv.Key{key}, held: routing.Always, fixed: true,
+	}
 	r.then = func(o *check.Op) {
 		if o.Result != check.Done {
 			ended(kv.Errorf(kv.Unavailable, "the read failed"))
@@ -144,7 +156,8 @@ func (t *traffic) transact() {
 			return
 		}
 		put := []kv.Write{{Kind: kv.WritePut, Key: key, Value: w.value()}}
-		c.commit(change{writes: put, reads: o.Reads, start: o.Timestamp, timeout: timeout, heard: ended}, func(*check.Op) {})
+		c.commit(change{writes: put, reads: o.Reads, start: o.Timestamp, timeout: timeout, heard: ended},
+			func(*check.Op) {})
 	}
 	r.next()
 }

@@ -14,12 +14,14 @@ func lastingScenarios() []*Scenario {
 	five := lastingOn(5, "lasting-five", "the scenario lasting on five nodes, between which replicas move")
 	// Without internal keyspaces, the healthy set can be smaller, and partitions lose their majority.
 	bare := lastingOn(5, "lasting-bare", "the scenario lasting-five without internal keyspaces, so that the healthy set is smaller")
-	bare.Expiring, bare.Load.Mix = false, bare.Load.Mix[1:]
+	bare.Expiring = false
+	bare.Load.Mix = bare.Load.Mix[1:]
 	seven := lastingOn(7, "lasting-seven", "the scenario lasting on seven nodes, two of which are outside the core")
 	return []*Scenario{
 		lastingOn(3, "lasting", "faults of all kinds become permanent, and all work that has its majorities must progress"),
 		five, bare, seven, lastingStopped(), lastingFlapping(), lastingBrief(), lastingRefused(), lastingCrowded(),
-		lastingCutOff(), lastingCable(), lastingUnsteady(), lastingBystanders(), lastingSpares(), lastingMove(), lastingRelay(), liveHungLeader(), routedLeases(), routedUpgrade(),
+		lastingCutOff(), lastingCable(), lastingUnsteady(), lastingBystanders(), lastingSpares(), lastingMove(),
+		lastingRelay(), liveHungLeader(), routedLeases(), routedUpgrade(),
 	}
 }
 
@@ -27,20 +29,36 @@ func lastingScenarios() []*Scenario {
 // because a run is long.
 func lastingOn(nodes int, name, about string) *Scenario {
 	c := splitting(name, about, base("", ""))
-	c.Nodes, c.Partitions, c.Revisioned, c.Expiring, c.LoopsMax = nodes, 3, 1, true, 2
-	c.Routes, c.Lasting.Faults, c.Duration = true, nodes, 4*time.Second
+	c.Nodes = nodes
+	c.Partitions = 3
+	c.Revisioned = 1
+	c.Expiring = true
+	c.LoopsMax = 2
+	c.Routes = true
+	c.Lasting.Faults = nodes
+	c.Duration = 4 * time.Second
 	c.Load.Mix = []Share{{"expiring", 2}, {"transfer", 2}, {"register", 1}, {"objects", 1}, {"feed", 1}, {"follow", 1}}
-	c.Load.Clients, c.Load.Think, c.Load.Cross, c.Load.CopyTimeout = 8, 200*ms, 0.7, s
-	c.Process.Crash, c.Process.Pause, c.Process.Stall = 6*time.Second, 8*time.Second, 10*time.Second
-	c.Process.Transfer, c.Process.Split, c.Process.Flush = time.Second, 4*time.Second, 5*time.Second
-	c.Links.Cut, c.Links.Firewall = 3*time.Second, 6*time.Second
+	c.Load.Clients = 8
+	c.Load.Think = 200 * ms
+	c.Load.Cross = 0.7
+	c.Load.CopyTimeout = s
+	c.Process.Crash = 6 * time.Second
+	c.Process.Pause = 8 * time.Second
+	c.Process.Stall = 10 * time.Second
+	c.Process.Transfer = time.Second
+	c.Process.Split = 4 * time.Second
+	c.Process.Flush = 5 * time.Second
+	c.Links.Cut = 3 * time.Second
+	c.Links.Firewall = 6 * time.Second
 	if nodes > 3 {
 		c.Process.Move = 2 * time.Second
 	}
 	c.configure(func(n *node.Config) {
 		skipTime(n)
 		smallLog(n)
-		n.Core.DeadAfter, n.Retention, n.RetainInterval = 6*time.Second, kv.OutcomeHorizon, 2*time.Second
+		n.Core.DeadAfter = 6 * time.Second
+		n.Retention = kv.OutcomeHorizon
+		n.RetainInterval = 2 * time.Second
 	})
 	return c
 }
@@ -48,8 +66,13 @@ func lastingOn(nodes int, name, about string) *Scenario {
 // lastingScripted returns a scenario without random faults, whose caller chooses the permanent ones.
 func lastingScripted(nodes int, name, about string) *Scenario {
 	c := lastingOn(nodes, name, about)
-	c.Process, c.Links = ProcessFaults{Split: 1000 * time.Hour}, LinkFaults{} // a probe splits
-	c.Expiring, c.Load.Mix, c.Load.Clients, c.LoopsMax, c.Duration = false, c.Load.Mix[1:], 2, 1, time.Second
+	c.Process = ProcessFaults{Split: 1000 * time.Hour}
+	c.Links = LinkFaults{} // a probe splits
+	c.Expiring = false
+	c.Load.Mix = c.Load.Mix[1:]
+	c.Load.Clients = 2
+	c.LoopsMax = 1
+	c.Duration = time.Second
 	return c
 }
 
@@ -58,7 +81,8 @@ func lastingStopped() *Scenario {
 	c := lastingScripted(14, "lasting-stopped", "one of fourteen nodes dies and another freezes, which must cause no tunnels and few queries")
 	c.Lasting.script = func(d *damage) {
 		a, b := d.w.pair()
-		d.nodes[a], d.nodes[b] = nodeDead, nodeFrozen
+		d.nodes[a] = nodeDead
+		d.nodes[b] = nodeFrozen
 	}
 	return c
 }
@@ -67,21 +91,34 @@ func lastingStopped() *Scenario {
 // then often take different routes, of which one is slow.
 func routedLeases() *Scenario {
 	c := hot()
-	c.Name, c.About = "routed-leases", "lease reads of one key at random nodes, while short faults of links keep changing the routes"
+	c.Name = "routed-leases"
+	c.About = "lease reads of one key at random nodes, while short faults of links keep changing the routes"
 	c.Leases = true
-	c.Routes, c.Nodes, c.Load.Think, c.Duration = true, 4, 10*ms, 25*time.Second
+	c.Routes = true
+	c.Nodes = 4
+	c.Load.Think = 10 * ms
+	c.Duration = 25 * time.Second
 	// Other faults are rare, because only steady links become the legs of a route.
-	c.Network.Spike, c.Network.Break = 0.0002, 0.00005
-	c.Process.Crash, c.Process.Pause, c.Process.Stall = 0, 12*time.Second, 0
-	c.Links.Cut, c.Links.Firewall, c.Links.Slow = 3*time.Second, time.Second, 2*time.Second
+	c.Network.Spike = 0.0002
+	c.Network.Break = 0.00005
+	c.Process.Crash = 0
+	c.Process.Pause = 12 * time.Second
+	c.Process.Stall = 0
+	c.Links.Cut = 3 * time.Second
+	c.Links.Firewall = time.Second
+	c.Links.Slow = 2 * time.Second
 	return c
 }
 
 // routedUpgrade relays the links between nodes of two releases.
 func routedUpgrade() *Scenario {
 	c := upgrading()
-	c.Name, c.About = "routed-upgrade", "the scenario upgrading with routes around broken links"
-	c.Routes, c.Links.Firewall, c.Load.Clients, c.Duration = true, 3*time.Second, 4, 15*time.Second
+	c.Name = "routed-upgrade"
+	c.About = "the scenario upgrading with routes around broken links"
+	c.Routes = true
+	c.Links.Firewall = 3 * time.Second
+	c.Load.Clients = 4
+	c.Duration = 15 * time.Second
 	return c
 }
 
@@ -90,7 +127,8 @@ func lastingFlapping() *Scenario {
 	c := lastingScripted(3, "lasting-flapping", "a link keeps failing for a second, and its route must settle on a relay")
 	c.Lasting.script = func(d *damage) {
 		a, b := d.w.pair()
-		d.links[a][b], d.rhythm = linkFlaps, flapping{down: s, up: d.w.between(6*s, 9*s)}
+		d.links[a][b] = linkFlaps
+		d.rhythm = flapping{down: s, up: d.w.between(6*s, 9*s)}
 		d.healthy = []kv.NodeID{1, 2, 3}
 	}
 	return c
@@ -136,7 +174,8 @@ func lastingCrowded() *Scenario {
 		a, b := w.pair()
 		dead := pick(w, without(without(all, a), b)...)
 		d.healthy = without(all, dead)
-		d.nodes[dead], d.links[a][b] = nodeDead, linkCut
+		d.nodes[dead] = nodeDead
+		d.links[a][b] = linkCut
 		w.after(3*s, func() {
 			if via := w.machine(a).alive().links.table.Via(b); via != route.Direct {
 				w.machine(via).noTunnels = true
@@ -154,7 +193,8 @@ func lastingRelay() *Scenario {
 	c.Lasting.script = func(d *damage) {
 		w := d.w
 		a, b := w.pair()
-		d.links[a][b], d.healthy = pick(w, linkCut, linkWalled), []kv.NodeID{1, 2, 3}
+		d.links[a][b] = pick(w, linkCut, linkWalled)
+		d.healthy = []kv.NodeID{1, 2, 3}
 		w.after(recoveryMax/2, func() {
 			end := w.now + recoveryMax
 			w.regularly(2*time.Second, end, func() { w.transfer(kv.SystemPartition, pick(w, d.healthy...)) })
@@ -171,10 +211,13 @@ func lastingCutOff() *Scenario {
 	c.Lasting.script = func(d *damage) {
 		a, b := d.w.pair()
 		hub := 1 + 2 + 3 - a - b
-		d.links[a][b], d.noTunnels[hub] = linkCut, true
+		d.links[a][b] = linkCut
+		d.noTunnels[hub] = true
 		d.healthy = without([]kv.NodeID{1, 2, 3}, b)
 		if d.w.rng.IntN(2) == 0 {
-			d.w.after(recoveryMax, func() { d.w.askCore(&kv.AdminRequest{SetDuty: &kv.SetDuty{Node: hub, Duty: kv.DutyDrained}}) })
+			d.w.after(recoveryMax, func() {
+				d.w.askCore(&kv.AdminRequest{SetDuty: &kv.SetDuty{Node: hub, Duty: kv.DutyDrained}})
+			})
 		}
 	}
 	return c
@@ -185,7 +228,8 @@ func lastingUnsteady() *Scenario {
 	c := lastingScripted(3, "lasting-unsteady", "a link without a relay keeps failing for seconds, and leaders must stay away from it")
 	c.Lasting.script = func(d *damage) {
 		a, b := d.w.pair()
-		d.links[a][b], d.rhythm = linkFlaps, flapping{down: 2500 * ms, up: 2 * s}
+		d.links[a][b] = linkFlaps
+		d.rhythm = flapping{down: 2500 * ms, up: 2 * s}
 		d.noTunnels[1+2+3-a-b] = true
 		d.healthy = without([]kv.NodeID{1, 2, 3}, b)
 	}
@@ -197,7 +241,8 @@ func lastingCable() *Scenario {
 	c := lastingScripted(3, "lasting-cable", "all links of a node keep failing for a second, and it must not attract leaders")
 	c.Lasting.script = func(d *damage) {
 		a, _ := d.w.pair()
-		d.healthy, d.rhythm = without([]kv.NodeID{1, 2, 3}, a), flapping{down: s, up: 3 * s}
+		d.healthy = without([]kv.NodeID{1, 2, 3}, a)
+		d.rhythm = flapping{down: s, up: 3 * s}
 		for _, b := range d.healthy {
 			d.links[a][b] = linkFlaps
 		}
@@ -234,7 +279,8 @@ func lastingSpares() *Scenario {
 	c := lastingScripted(5, "lasting-spares", "a node dies or its disk hangs, and the disk of a spare node is full")
 	c.Lasting.script = func(d *damage) {
 		a, b := d.w.pair()
-		d.nodes[a], d.nodes[b] = pick(d.w, nodeDead, diskHung), pick(d.w, engineRoom, disksFull)
+		d.nodes[a] = pick(d.w, nodeDead, diskHung)
+		d.nodes[b] = pick(d.w, engineRoom, disksFull)
 	}
 	return c
 }
@@ -257,7 +303,8 @@ func lastingMove() *Scenario {
 			}
 		}
 		p.admin(&kv.AdminRequest{ChangeReplicas: move}, ignoreAnswer)
-		d.nodes[move.Add], d.nodes[move.Remove] = nodeDead, nodeDead
+		d.nodes[move.Add] = nodeDead
+		d.nodes[move.Remove] = nodeDead
 	}
 	return c
 }
@@ -273,7 +320,9 @@ func liveHungLeader() *Scenario {
 }
 
 func lastingMutants() []MutantCase {
-	three, flapping, stopped, refused := []string{"lasting"}, []string{"lasting-flapping"}, []string{"lasting-stopped"}, []string{"lasting-refused"}
+	three, flapping, stopped, refused := []string{"lasting"}, []string{
+		"lasting-flapping",
+	}, []string{"lasting-stopped"}, []string{"lasting-refused"}
 	return []MutantCase{
 		{Mutant: invariant.NoRerouting, Scenarios: three, Seeds: 10},
 		{Mutant: invariant.NoReturnToDirect, Scenarios: three, Seeds: 10},

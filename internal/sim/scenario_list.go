@@ -10,17 +10,23 @@ import (
 // scenarios returns new instances of all scenarios.
 func scenarios() []*Scenario {
 	all := []*Scenario{
-		general(), loops(), moving(), movingCore(), unordered(), hot(), quorum(), leases(), storage(), rolling(), transactions(),
+		general(), loops(), moving(), movingCore(), unordered(), hot(), quorum(),
+		leases(), storage(), rolling(), transactions(),
 		trapped("iso", "the lease depends on one follower, which crashes and restarts immediately", Trap{"iso", 2 * time.Second}),
 		xfer(), drifty(), paused(), slowapply(), slowread(), joint(), spiky(),
 		trapped("marky", "a new leader's Raft messages never reach one follower, whose node still supports it", Trap{"mark", 2500 * time.Millisecond}),
 		trapped("slowacks", "delayed promises of support reach a leader whose own messages are dropped", Trap{"slowacks", 3 * time.Second}),
 		trapped("epochy", "a node's support for a leader expires and resumes while its replica receives no Raft messages", Trap{"epoch", 3 * time.Second}),
-		looptraps(), sticky(), regain(), horizon(), collected(), held(), window(), bitrot(), rollback(), rejoin(), lastWrite(), goesBack(), shortened(), older(), forgetful(), ancient(), aheadOfTime(), staleGrants(), overload(), carried(),
-		engineFull(), engineFault(), engineRot(), engineSectors(), followers(), closing(), deaf(), lastWords(), arriving(), upgrading(),
-		unreadable(), oneLost(), copying(), returning(), gathering(), shedding(), shrinking(), zones(), members(), pair(), fiveReplicas(),
+		looptraps(), sticky(), regain(), horizon(), collected(), held(), window(), bitrot(), rollback(), rejoin(),
+		lastWrite(), goesBack(), shortened(), older(), forgetful(), ancient(),
+		aheadOfTime(), staleGrants(), overload(), carried(),
+		engineFull(), engineFault(), engineRot(), engineSectors(), followers(), closing(),
+		deaf(), lastWords(), arriving(), upgrading(),
+		unreadable(), oneLost(), copying(), returning(), gathering(), shedding(),
+		shrinking(), zones(), members(), pair(), fiveReplicas(),
 		witnessed(), unsuspected(), unmounted(), batched(), throttled(),
-		liveUnheard(), liveBack(), liveDeaf(), liveSilent(), liveRestarted(), liveStopping(), liveIdle(), liveLoop(), liveCore(), liveOutside(), liveRemoved(), liveStranger(), liveDemoted(), liveLarge(), liveBehind(),
+		liveUnheard(), liveBack(), liveDeaf(), liveSilent(), liveRestarted(), liveStopping(), liveIdle(), liveLoop(),
+		liveCore(), liveOutside(), liveRemoved(), liveStranger(), liveDemoted(), liveLarge(), liveBehind(),
 		{Name: "frame", About: "a follower's response from an old term is sent after its node has given a new promise of support", Script: Script{Play: playFrame}},
 		{Name: "jointunion", About: "a joint configuration in which only one set of voters supports the leader", Script: Script{Play: playJointUnion}},
 	}
@@ -43,7 +49,9 @@ func scenarios() []*Scenario {
 	all = append(all, lastingScenarios()...)
 	all = append(all, bootScenarios()...)
 	all = append(all, regionScenarios()...)
-	return append(append(append(all, crossings()...), callScenarios()...), append(append(parallelScenarios(), aheadScenarios()...), append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)
+	return append(append(append(all, crossings()...), callScenarios()...),
+		append(append(parallelScenarios(), aheadScenarios()...),
+			append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)
 }
 
 // Find returns the scenario with the given name, or nil.

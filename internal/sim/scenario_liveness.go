@@ -20,7 +20,10 @@ func stage(name, about string, gap time.Duration, act func(w *World, id kv.Parti
 	c.Partitions = 1
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
 	c.Clients = ClientFaults{}
-	c.Load.Mix, c.Load.Clients, c.Load.Keys, c.Load.Think = []Share{{"counter", 1}}, 8, 64, 15*ms
+	c.Load.Mix = []Share{{"counter", 1}}
+	c.Load.Clients = 8
+	c.Load.Keys = 64
+	c.Load.Think = 15 * ms
 	c.Load.CopyTimeout = 150 * ms
 	c.Process.Flush = 0
 	c.Duration = 12 * time.Second
@@ -38,19 +41,21 @@ func stage(name, about string, gap time.Duration, act func(w *World, id kv.Parti
 
 // liveUnheard drops all messages to the leader, but none from it. CheckQuorum must depose it.
 func liveUnheard() *Scenario {
-	return stage("live-unheard", "a leader that can send messages but receives none", 4*time.Second, func(w *World, _ kv.PartitionID, x kv.NodeID) {
-		for _, m := range w.machines {
-			w.net.cut(m.id, x, 3600*s, false)
-		}
-	})
+	return stage("live-unheard", "a leader that can send messages but receives none",
+		4*time.Second, func(w *World, _ kv.PartitionID, x kv.NodeID) {
+			for _, m := range w.machines {
+				w.net.cut(m.id, x, 3600*s, false)
+			}
+		})
 }
 
 // liveBack crashes the leader and restarts it immediately, which must release its followers from
 // their promises.
 func liveBack() *Scenario {
-	return stage("live-back", "a leader that restarts at once", 400*time.Millisecond, func(w *World, _ kv.PartitionID, x kv.NodeID) {
-		w.machine(x).crash(100 * ms)
-	})
+	return stage("live-back", "a leader that restarts at once", 400*time.Millisecond,
+		func(w *World, _ kv.PartitionID, x kv.NodeID) {
+			w.machine(x).crash(100 * ms)
+		})
 }
 
 // liveDeaf transfers the leadership to a node that never receives the request. The leader gives up
@@ -82,18 +87,21 @@ func liveSilent() *Scenario {
 // transfer to that follower must stay in place, and a leader that shuts down must choose the other
 // follower.
 func liveRestarted() *Scenario {
-	return stage("live-restarted", "a leadership transfer to a node that has just restarted", 400*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
-		core, _ := w.leader(kv.SystemPartition)
-		i := slices.IndexFunc(w.machines, func(m *machine) bool { return m.id != x && (core == nil || m.id != core.m.id) })
-		w.machines[i].crash(10 * ms)
-		w.after(250*ms+w.upTo(200*ms), func() {
-			if w.chance(0.5) {
-				w.transfer(id, w.machines[i].id)
-			} else if p := w.machine(x).alive(); p != nil {
-				p.every(fromAnywhere, func(n *node.Node, now kv.Instant) { n.Drain(now) })
-			}
+	return stage("live-restarted", "a leadership transfer to a node that has just restarted",
+		400*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+			core, _ := w.leader(kv.SystemPartition)
+			i := slices.IndexFunc(w.machines, func(m *machine) bool {
+				return m.id != x && (core == nil || m.id != core.m.id)
+			})
+			w.machines[i].crash(10 * ms)
+			w.after(250*ms+w.upTo(200*ms), func() {
+				if w.chance(0.5) {
+					w.transfer(id, w.machines[i].id)
+				} else if p := w.machine(x).alive(); p != nil {
+					p.every(fromAnywhere, func(n *node.Node, now kv.Instant) { n.Drain(now) })
+				}
+			})
 		})
-	})
 }
 
 // liveStopping shuts down a leader whose first transfer is lost. Once the node reports that nothing
@@ -126,12 +134,13 @@ func liveStopping() *Scenario {
 // liveIdle restarts a follower of an idle group. It must catch up without any new writes.
 func liveIdle() *Scenario {
 	var away kv.NodeID
-	c := stage("live-idle", "a follower that returns to an idle partition", 0, func(w *World, id kv.PartitionID, x kv.NodeID) {
-		away = x%kv.NodeID(len(w.machines)) + 1
-		w.machine(away).crash(4 * s)
-		w.after(2*s, func() { w.phase.stopped = true })
-		w.after(9*s, func() { w.caughtUp(id, away) })
-	})
+	c := stage("live-idle", "a follower that returns to an idle partition", 0,
+		func(w *World, id kv.PartitionID, x kv.NodeID) {
+			away = x%kv.NodeID(len(w.machines)) + 1
+			w.machine(away).crash(4 * s)
+			w.after(2*s, func() { w.phase.stopped = true })
+			w.after(9*s, func() { w.caughtUp(id, away) })
+		})
 	c.configure(func(n *node.Config) { n.Core.LeaderMovesMax = -1 }) // a move of the leader would wake the group
 	return c
 }
@@ -157,7 +166,8 @@ func liveOutside() *Scenario {
 		w.transfer(kv.SystemPartition, lastVoter)
 		w.after(2*s+w.upTo(s), func() { w.machine(lastVoter).crash(3600 * s) })
 	})
-	c.Nodes, c.Partitions = lastVoter+2, lastVoter+2
+	c.Nodes = lastVoter + 2
+	c.Partitions = lastVoter + 2
 	return c
 }
 
@@ -166,22 +176,26 @@ func liveOutside() *Scenario {
 // (L79).
 func liveRemoved() *Scenario {
 	const outside = 4 // of four nodes, three are in the core
-	c := stage("live-removed", "a replica of the core that does not know of its removal", 3*time.Second, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
-		p, _ := w.leader(kv.SystemPartition)
-		if p == nil {
-			return
-		}
-		removed := p.m.id%3 + 1
-		w.net.cut(p.m.id, removed, s, true)
-		p.admin(&kv.AdminRequest{ChangeReplicas: &kv.ChangeReplicas{Partition: kv.SystemPartition, Add: outside, Remove: removed}}, func(answer) {
-			if w.chance(0.5) {
-				w.transfer(kv.SystemPartition, outside)
-			} else {
-				w.after(0, func() { p.m.crash(3600 * s) })
+	c := stage("live-removed", "a replica of the core that does not know of its removal",
+		3*time.Second, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
+			p, _ := w.leader(kv.SystemPartition)
+			if p == nil {
+				return
 			}
+			removed := p.m.id%3 + 1
+			w.net.cut(p.m.id, removed, s, true)
+			p.admin(&kv.AdminRequest{
+				ChangeReplicas: &kv.ChangeReplicas{Partition: kv.SystemPartition, Add: outside, Remove: removed},
+			}, func(answer) {
+				if w.chance(0.5) {
+					w.transfer(kv.SystemPartition, outside)
+				} else {
+					w.after(0, func() { p.m.crash(3600 * s) })
+				}
+			})
 		})
-	})
-	c.Nodes, c.Partitions = outside, outside
+	c.Nodes = outside
+	c.Partitions = outside
 	return c
 }
 
@@ -189,14 +203,16 @@ func liveRemoved() *Scenario {
 // leader must contact the node (L80).
 func liveStranger() *Scenario {
 	const outside = 4 // of four nodes, three are in the core
-	c := stage("live-stranger", "a node that has no address of the core's leader", 3*time.Second, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
-		if p, _ := w.leader(kv.SystemPartition); p != nil {
-			w.machine(outside).crash(w.upTo(2 * s))
-			w.machine(outside).stranger = p.m.id
-			w.keepsLeader(kv.SystemPartition, w.phase.endOf-ms) // a transfer under L118 would hide the fault
-		}
-	})
-	c.Nodes, c.Partitions = outside, outside
+	c := stage("live-stranger", "a node that has no address of the core's leader",
+		3*time.Second, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
+			if p, _ := w.leader(kv.SystemPartition); p != nil {
+				w.machine(outside).crash(w.upTo(2 * s))
+				w.machine(outside).stranger = p.m.id
+				w.keepsLeader(kv.SystemPartition, w.phase.endOf-ms) // a transfer under L118 would hide the fault
+			}
+		})
+	c.Nodes = outside
+	c.Partitions = outside
 	return c
 }
 
@@ -214,7 +230,8 @@ func liveDemoted() *Scenario {
 			if by != p || of != id {
 				return
 			}
-			if changes++; changes == 2 { // the first change adds the learner
+			changes++
+			if changes == 2 { // the first change adds the learner
 				w.after(0, func() { p.m.crash(3600 * s) })
 			}
 		}
@@ -237,12 +254,14 @@ func liveDemoted() *Scenario {
 // liveCore stalls an event loop other than loop 0 on the core's leader. Loop 0 must transfer the
 // core's leadership, because it cannot allocate timestamps without support (L9).
 func liveCore() *Scenario {
-	c := stage("live-core", "an event loop stalls on the node that leads the core", 1800*time.Millisecond, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
-		if p, _ := w.leader(kv.SystemPartition); p != nil {
-			p.loops[1].stall(6 * s)
-		}
-	})
-	c.LoopsMin, c.Leases = 3, true
+	c := stage("live-core", "an event loop stalls on the node that leads the core",
+		1800*time.Millisecond, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
+			if p, _ := w.leader(kv.SystemPartition); p != nil {
+				p.loops[1].stall(6 * s)
+			}
+		})
+	c.LoopsMin = 3
+	c.Leases = true
 	return c
 }
 
@@ -272,7 +291,8 @@ func liveBehind() *Scenario {
 			w.after(at, func() { w.transfer(id, away) })
 		}
 	})
-	c.Node, c.Load.ValueBytes = smallLog, 800
+	c.Node = smallLog
+	c.Load.ValueBytes = 800
 	c.Network.Chunk = 100 * ms
 	return c
 }
@@ -309,5 +329,7 @@ func (p *process) status(id kv.PartitionID, then func(kv.ReplicaStatus)) {
 		}
 		then(kv.ReplicaStatus{})
 	}})
-	l.post(fromAnywhere, func(now kv.Instant) { l.node.Admin(now, request, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}}) })
+	l.post(fromAnywhere, func(now kv.Instant) {
+		l.node.Admin(now, request, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
+	})
 }

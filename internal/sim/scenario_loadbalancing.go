@@ -11,9 +11,15 @@ import (
 func shedding() *Scenario {
 	const large, end = 6, 50 * s
 	c := base("shedding", "overloaded nodes move leaders and replicas to a much larger node, where they stay")
-	c.Nodes, c.Partitions, c.Capacity, c.largeNode = 6, 6, 1, large
-	c.Load.Clients, c.Load.Think, c.Load.Anywhere = 8, 80*ms, 0.5
-	c.Network.Spike, c.Clients = 0, ClientFaults{}
+	c.Nodes = 6
+	c.Partitions = 6
+	c.Capacity = 1
+	c.largeNode = large
+	c.Load.Clients = 8
+	c.Load.Think = 80 * ms
+	c.Load.Anywhere = 0.5
+	c.Network.Spike = 0
+	c.Clients = ClientFaults{}
 	c.configure(func(n *node.Config) { n.Core.PartitionBytes = -1 })
 	c.Duration = time.Duration(end + s)
 	c.Script.Act = func(w *World) {
@@ -23,7 +29,8 @@ func shedding() *Scenario {
 		}
 		w.after(end, func() {
 			if len(held) < c.Partitions-1 {
-				w.violate("placement follows load", "", "the large node holds only %d of %d busy partitions", len(held), c.Partitions)
+				w.violate("placement follows load", "", "the large node holds only %d of %d busy partitions",
+					len(held), c.Partitions)
 			}
 		})
 	}

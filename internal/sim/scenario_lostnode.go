@@ -17,7 +17,8 @@ import (
 func oneLost() *Scenario {
 	c := base("onelost", "a follower and then the leader become unreachable during membership changes")
 	c.Nodes = 4
-	c.Load.Think, c.Load.CopyTimeout = 4*ms, 300*ms
+	c.Load.Think = 4 * ms
+	c.Load.CopyTimeout = 300 * ms
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
 	c.Load.Mix = []Share{{"counter", 2}, {"register", 2}}
 	c.Clients = ClientFaults{}
@@ -77,9 +78,13 @@ func (w *World) loseOne() {
 		}
 		k := w.rng.IntN(2)
 		l := &w.traps.loss
-		*l = loss{node: followers[k], partition: id, leader: p.m.id, add: free[0], drop: followers[1-k], at: moment(w.rng.IntN(int(moments)))}
+		*l = loss{
+			node: followers[k], partition: id, leader: p.m.id, add: free[0],
+			drop: followers[1-k], at: moment(w.rng.IntN(int(moments))),
+		}
 		w.trace.line("node %d is lost; p%d, led by %d, gets a replica on %d instead of %d", l.node, id, l.leader, l.add, l.drop)
-		p.admin(&kv.AdminRequest{ChangeReplicas: &kv.ChangeReplicas{Partition: id, Add: l.add, Remove: l.drop}}, ignoreAnswer)
+		p.admin(&kv.AdminRequest{ChangeReplicas: &kv.ChangeReplicas{Partition: id, Add: l.add, Remove: l.drop}},
+			ignoreAnswer)
 		if l.at == anytime {
 			w.after(w.upTo(400*ms), w.loseLeader)
 			return

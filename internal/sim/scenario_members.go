@@ -20,10 +20,14 @@ const memberScriptMax = 65 * time.Second
 // fails at the first instant at which the member API has promised that it may (rules O1 to O8).
 func members() *Scenario {
 	c := stage("members", "etcd members are added, promoted and removed, and nodes fail right after each change", 4*time.Second, nil)
-	c.Nodes, c.Founders, c.Partitions, c.Revisioned = 4, 1, 2, 1
+	c.Nodes = 4
+	c.Founders = 1
+	c.Partitions = 2
+	c.Revisioned = 1
 	c.Network.Chunk = 30 * ms                            // keeps a new replica empty for long enough to be read
 	c.configure(func(n *node.Config) { n.Replicas = 5 }) // as under kvd etcd
-	c.Load.Think, c.Duration = 200*ms, memberScriptMax
+	c.Load.Think = 200 * ms
+	c.Duration = memberScriptMax
 	c.Script.Act = func(w *World) {
 		x := &memberScript{w: w}
 		x.steps = []func(){
@@ -50,7 +54,8 @@ type memberScript struct {
 }
 
 func (x *memberScript) next() {
-	if x.finished = len(x.steps) == 0; !x.finished && !x.w.phase.calm {
+	x.finished = len(x.steps) == 0
+	if !x.finished && !x.w.phase.calm {
 		step := x.steps[0]
 		x.steps = x.steps[1:]
 		step()
@@ -61,7 +66,9 @@ func (x *memberScript) next() {
 func (x *memberScript) change(c kv.MemberChange, then func(kv.MemberOutcome), outcomes ...kv.MemberOutcome) {
 	x.w.trace.line("member change %+v", c)
 	ends := func(a answer) bool { return a.err == nil && slices.Contains(outcomes, a.admin.Members.Outcome) }
-	x.w.admin(&kv.AdminRequest{SetDuty: &kv.SetDuty{Member: &c}}, ends, func(a answer) { then(a.admin.Members.Outcome) })
+	x.w.admin(&kv.AdminRequest{SetDuty: &kv.SetDuty{Member: &c}}, ends, func(a answer) {
+		then(a.admin.Members.Outcome)
+	})
 }
 
 // anyMember returns a random node that is running.
@@ -73,7 +80,9 @@ func (x *memberScript) anyMember() kv.NodeID {
 // add adds a member, starts its node, and waits until the member is healthy.
 func (x *memberScript) add(id kv.NodeID, role kv.Role) func() {
 	w, m := x.w, x.w.machine(id)
-	join := &kv.AdminRequest{Join: &kv.JoinCluster{Address: m.info().Address, Locality: m.info().Locality, Nonce: m.info().Nonce}}
+	join := &kv.AdminRequest{
+		Join: &kv.JoinCluster{Address: m.info().Address, Locality: m.info().Locality, Nonce: m.info().Nonce},
+	}
 	start := func(a answer) {
 		if got := a.admin.Join.Node; got != id {
 			w.violate("added members keep their IDs", "", "member %d joined as node %d", id, got)
@@ -99,7 +108,10 @@ func (x *memberScript) add(id kv.NodeID, role kv.Role) func() {
 func (x *memberScript) awaitHealthy(id kv.NodeID, role kv.Role) {
 	w := x.w
 	healthy := func(a answer) bool {
-		return a.err == nil && slices.ContainsFunc(a.admin.Members.Members, func(m kv.Member) bool { return m.ID == id && m.Joined && m.Awaited == 0 })
+		return a.err == nil &&
+			slices.ContainsFunc(a.admin.Members.Members, func(m kv.Member) bool {
+				return m.ID == id && m.Joined && m.Awaited == 0
+			})
 	}
 	check := func(a answer) {
 		for _, p := range a.admin.Topology.Partitions {
@@ -122,7 +134,9 @@ func (x *memberScript) awaitHealthy(id kv.NodeID, role kv.Role) {
 // served by an empty replica (rule O8).
 func (x *memberScript) readUntilCopied(id kv.NodeID) {
 	w := x.w
-	read := &kv.Request{Partition: w.spaces.revised[0].partition, Revised: &kv.Revised{State: &kv.StateQuery{}, Local: true}}
+	read := &kv.Request{
+		Partition: w.spaces.revised[0].partition, Revised: &kv.Revised{State: &kv.StateQuery{}, Local: true},
+	}
 	w.send(id, read, nil, func(a answer) {
 		switch {
 		case a.err != nil && !w.phase.calm:
@@ -135,7 +149,8 @@ func (x *memberScript) readUntilCopied(id kv.NodeID) {
 
 func (x *memberScript) promote(id kv.NodeID) func() {
 	return func() {
-		x.change(kv.MemberChange{Action: kv.MemberPromote, Node: id}, func(kv.MemberOutcome) { x.next() }, kv.MemberDone, kv.MemberNotLearner)
+		x.change(kv.MemberChange{Action: kv.MemberPromote, Node: id}, func(kv.MemberOutcome) { x.next() },
+			kv.MemberDone, kv.MemberNotLearner)
 	}
 }
 

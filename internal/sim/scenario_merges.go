@@ -16,7 +16,8 @@ func mergeScenarios() []*Scenario {
 		return splits[slices.IndexFunc(splits, func(c *Scenario) bool { return c.Name == name })]
 	}
 	idle := merged("merge-idle", "automatic merges of partitions that were split for their size", like("split-sizes"), 0)
-	idle.Process.Split, idle.Duration = time.Hour, 24*time.Second
+	idle.Process.Split = time.Hour
+	idle.Duration = 24 * time.Second
 	idle.configure(func(n *node.Config) { n.Core.MergeAfter = time.Second })
 	follow := idle.Script.Act
 	idle.Script.Act = func(w *World) {
@@ -27,7 +28,8 @@ func mergeScenarios() []*Scenario {
 		})
 	}
 	old := merged("merge-collected", "merges of partitions with different GC thresholds", collected(), 0)
-	old.Process.Split, old.Duration = 2*time.Second, 70*time.Second
+	old.Process.Split = 2 * time.Second
+	old.Duration = 70 * time.Second
 	aimed := merged("merge-traps", "crashes, cut links and new leaders at each step of a merge", base("", ""), 0.6)
 	aimed.Load.Mix = []Share{{"register", 4}, {"counter", 2}, {"txn", 2}, {"follow", 3}, {"stale", 2}, {"outcome", 1}}
 	return append(mergeScripts(),
@@ -57,19 +59,30 @@ type merging struct {
 }
 
 func followMerges(w *World, aim float64) *merging {
-	w.spaces.merging = &merging{w: w, aim: aim, first: w.traps.partitions[0], gone: map[kv.PartitionID]bool{}, seen: map[kv.PartitionID]bool{}, deaf: map[kv.NodeID]ns{}}
+	w.spaces.merging = &merging{
+		w: w, aim: aim, first: w.traps.partitions[0], gone: map[kv.PartitionID]bool{},
+		seen: map[kv.PartitionID]bool{}, deaf: map[kv.NodeID]ns{},
+	}
 	return w.spaces.merging
 }
 
 // merged adds splits and merges to a scenario.
 func merged(name, about string, c *Scenario, aim float64) *Scenario {
 	c = splitting(name, about, c)
-	c.LoopsMax, c.Partitions = max(c.LoopsMax, 3), max(c.Partitions, 4)
+	c.LoopsMax = max(c.LoopsMax, 3)
+	c.Partitions = max(c.Partitions, 4)
 	// A merge needs all replicas, and two partitions without a stalled transaction. At the usual rates of
 	// faults, few would commit.
-	c.Network.Drop, c.Network.Spike, c.Links.Slow, c.Links.Cut = c.Network.Drop/30, c.Network.Spike/30, 4*c.Links.Slow, 4*c.Links.Cut
+	c.Network.Drop = c.Network.Drop / 30
+	c.Network.Spike = c.Network.Spike / 30
+	c.Links.Slow = 4 * c.Links.Slow
+	c.Links.Cut = 4 * c.Links.Cut
 	f := &c.Process
-	f.Pause, f.LoopStall, f.Stall, f.Duty, f.Move = 4*f.Pause, 4*f.LoopStall, 4*f.Stall, 4*f.Duty, 2*f.Move
+	f.Pause = 4 * f.Pause
+	f.LoopStall = 4 * f.LoopStall
+	f.Stall = 4 * f.Stall
+	f.Duty = 4 * f.Duty
+	f.Move = 2 * f.Move
 	c.Duration = min(c.Duration, 15*time.Second)
 	act := c.Script.Act
 	c.Script.Act = func(w *World) {
@@ -113,7 +126,8 @@ func (x *merging) loses(to kv.NodeID, m *node.Message) bool {
 	}
 	w := x.w
 	if o := m.Order.Freeze; o != nil {
-		if x.last = w.now; !x.seen[o.Into] {
+		x.last = w.now
+		if !x.seen[o.Into] {
 			x.seen[o.Into] = true
 			w.hist.counts["merge begun"]++
 			x.strike(o.Partition)
@@ -123,9 +137,12 @@ func (x *merging) loses(to kv.NodeID, m *node.Message) bool {
 	if o == nil {
 		return false
 	}
-	if x.last = w.now; !x.gone[o.Lower] {
-		x.gone[o.Lower], x.gone[o.Upper] = true, true
-		w.traps.partitions = append(slices.DeleteFunc(w.traps.partitions, func(id kv.PartitionID) bool { return x.gone[id] }), o.Merged.Partition)
+	x.last = w.now
+	if !x.gone[o.Lower] {
+		x.gone[o.Lower] = true
+		x.gone[o.Upper] = true
+		w.traps.partitions = append(slices.DeleteFunc(w.traps.partitions,
+			func(id kv.PartitionID) bool { return x.gone[id] }), o.Merged.Partition)
 		w.hist.counts["merge"]++
 		w.trace.line("p%d and p%d merge into p%d", o.Lower, o.Upper, o.Merged.Partition)
 		x.strike(o.Upper)
@@ -152,7 +169,8 @@ func (x *merging) strike(id kv.PartitionID) {
 		x.deaf[leader.m.id] = w.now + w.upTo(7*s)
 	case 4: // the frozen partition keeps its majority, and changes its leader
 		until := w.now + w.upTo(7*s)
-		x.deaf[leader.m.id], x.deaf[other.id] = until, until
+		x.deaf[leader.m.id] = until
+		x.deaf[other.id] = until
 		w.after(10*soon, func() { w.transfer(id, other.id) })
 	default:
 		w.after(soon, func() { w.transfer(kv.SystemPartition, other.id) })
@@ -171,7 +189,8 @@ func (x *merging) settle() {
 	}
 	w.placed() // requests for merges wait for repairs
 	w.drained()
-	for end := w.now + repairMax + quiet; w.phase.broken == nil && w.now < max(x.last, w.phase.endOf)+quiet; w.run(w.now + s) {
+	for end := w.now + repairMax + quiet; w.phase.broken == nil &&
+		w.now < max(x.last, w.phase.endOf)+quiet; w.run(w.now + s) {
 		if w.now > end && w.lostMachine() {
 			return
 		} else if w.now > end {

@@ -36,13 +36,22 @@ type mergeScript struct {
 
 func scriptedMerge(name, about string, play func(*mergeScript)) *Scenario {
 	c := base(name, about)
-	c.Partitions, c.Duration, c.Process.Split, c.Process.Flush = 4, 10*time.Second, 1000*time.Hour, 0
-	c.Network, c.Clients = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}, ClientFaults{}
-	c.Load.Clients, c.Load.Mix, c.Load.Think = 1, []Share{{"reader", 1}}, 500*ms
+	c.Partitions = 4
+	c.Duration = 10 * time.Second
+	c.Process.Split = 1000 * time.Hour
+	c.Process.Flush = 0
+	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
+	c.Clients = ClientFaults{}
+	c.Load.Clients = 1
+	c.Load.Mix = []Share{{"reader", 1}}
+	c.Load.Think = 500 * ms
 	c.configure(func(n *node.Config) { n.Core.LeaderMovesMax = -1 })
 	c.Script.Act = func(w *World) {
 		core, _ := w.leader(kv.SystemPartition)
-		x := &mergeScript{merging: followMerges(w, 0), old: newClient(w, 2000, w.rng.Uint64()), leader: core.m.id%3 + 1, other: (core.m.id+1)%3 + 1}
+		x := &mergeScript{
+			merging: followMerges(w, 0), old: newClient(w, 2000, w.rng.Uint64()),
+			leader: core.m.id%3 + 1, other: (core.m.id+1)%3 + 1,
+		}
 		for _, id := range w.traps.partitions {
 			w.transfer(id, x.leader)
 		}
@@ -110,7 +119,8 @@ func (x *mergeScript) stayBehind() {
 	for _, m := range w.machines {
 		x.deaf[m.id] = w.now + s
 	}
-	x.deaf[x.leader], x.deaf[x.other] = w.phase.endOf, w.phase.endOf
+	x.deaf[x.leader] = w.phase.endOf
+	x.deaf[x.other] = w.phase.endOf
 	x.merge()
 	w.after(500*ms, func() { w.transfer(x.first+3, x.other) })
 	w.after(3*s, func() {
@@ -118,7 +128,8 @@ func (x *mergeScript) stayBehind() {
 			x.require(o.Result == check.Done, "the write")
 			x.old.ask(x.other, key, s, ignoreOp)
 			w.after(1500*ms, func() { // even an idle leader has closed the timestamp by now
-				x.old.readAll([]kv.Key{key}, readOpts{at: o.Timestamp, past: true, node: x.leader, stale: kv.Stale{Follower: true}}, ignoreOp)
+				x.old.readAll([]kv.Key{key},
+					readOpts{at: o.Timestamp, past: true, node: x.leader, stale: kv.Stale{Follower: true}}, ignoreOp)
 			})
 		}, 3)
 	})
@@ -136,7 +147,9 @@ func (x *mergeScript) collect() {
 			x.require(r.GC > first.Timestamp, "the garbage collection")
 			x.merge()
 		})
-		w.after(25*s, func() { x.old.read([]kv.Key{w.key(3, "reg", 0)}, readOpts{at: first.Timestamp, past: true}, ignoreOp) })
+		w.after(25*s, func() {
+			x.old.read([]kv.Key{w.key(3, "reg", 0)}, readOpts{at: first.Timestamp, past: true}, ignoreOp)
+		})
 	}, 3)
 }
 

@@ -34,7 +34,8 @@ func mountForeign(x *site, ours, theirs []*machine) {
 	m, owner, others := ours[0], theirs[0], ours[1:]
 	own, foreign := m.service.dir, owner.service.dir
 	x.stop(m, owner)
-	m.service.dir, foreign.intact = foreign, false
+	m.service.dir = foreign
+	foreign.intact = false
 	switch x.rng.IntN(3) {
 	case 0:
 		x.startWithin(0, m)
@@ -52,7 +53,8 @@ func mountForeign(x *site, ours, theirs []*machine) {
 		x.await("wrong directories are refused", foreign.name+" to exit", func() bool { return foreign.exit != nil })
 	}
 	x.stop(m)
-	m.service.dir, foreign.intact = own, true
+	m.service.dir = own
+	foreign.intact = true
 	x.startWithin(s, m, owner)
 	x.awaitHealthy(ours)
 }
@@ -72,7 +74,8 @@ func joinWithData(x *site, ours, theirs []*machine) {
 	x.startWithin(0, m)
 	x.awaitRefusal(x.now, m)
 	x.stop(m)
-	m.service.join, m.service.dir.intact = nil, true
+	m.service.join = nil
+	m.service.dir.intact = true
 	x.startWithin(0, m)
 }
 
@@ -104,7 +107,8 @@ func loseAllVolumes(x *site, ours, _ []*machine) {
 	var own []*directory
 	for _, m := range ours {
 		own = append(own, m.service.dir)
-		m.service.clusterID, m.service.dir = m.service.dir.store.Cluster, x.emptyDirectory()
+		m.service.clusterID = m.service.dir.store.Cluster
+		m.service.dir = x.emptyDirectory()
 	}
 	x.startInTrouble(ours, x.between(s, 4*s))
 	x.endTrouble()

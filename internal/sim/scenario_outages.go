@@ -30,7 +30,10 @@ func (w *World) putLongLived(n int, ttl ns, then func(longLived)) {
 	entry, encoded := (&kv.Expiry{Due: 1, ID: c.s.NewID(), TTL: time.Duration(ttl), Key: key}).Encode()
 	var put func()
 	put = func() {
-		writes := []kv.Write{{Kind: kv.WritePut, Key: key, Value: value}, {Kind: kv.WritePut, Key: index.FullKey(entry), Value: encoded}}
+		writes := []kv.Write{
+			{Kind: kv.WritePut, Key: key, Value: value},
+			{Kind: kv.WritePut, Key: index.FullKey(entry), Value: encoded},
+		}
 		c.commit(change{writes: writes, timeout: opTimeoutMax}, func(o *check.Op) {
 			if o.Result != check.Done {
 				w.after(100*ms, put)
@@ -59,7 +62,8 @@ func (k longLived) want(result, when string) {
 			got := keyFailing
 			switch {
 			case o.Result != check.Done:
-				if failures++; failures < 3 {
+				failures++
+				if failures < 3 {
 					read()
 					return
 				}
@@ -69,7 +73,8 @@ func (k longLived) want(result, when string) {
 				got = keyAbsent
 			}
 			if got != result {
-				w.violate("outages count, and wrong clocks do not", string(k.key), "%s, %q is %s instead of %s", when, k.key, got, result)
+				w.violate("outages count, and wrong clocks do not", string(k.key),
+					"%s, %q is %s instead of %s", when, k.key, got, result)
 			}
 		})
 	}
@@ -85,12 +90,14 @@ func (w *World) dropLongLived() {
 			return
 		}
 		for _, r := range o.Scanned[0].Rows {
-			if e, err := kv.DecodeExpiry(index.UserKey(kv.Key(r.Key)), []byte(r.Value), r.Version); err == nil && ns(e.TTL) >= hour {
-				c.commit(change{writes: []kv.Write{{Kind: kv.WriteDelete, Key: kv.Key(r.Key)}}, timeout: opTimeoutMax}, func(o *check.Op) {
-					if o.Result != check.Done {
-						w.dropLongLived()
-					}
-				})
+			if e, err := kv.DecodeExpiry(index.UserKey(kv.Key(r.Key)), []byte(r.Value), r.Version); err == nil &&
+				ns(e.TTL) >= hour {
+				c.commit(change{writes: []kv.Write{{Kind: kv.WriteDelete, Key: kv.Key(r.Key)}}, timeout: opTimeoutMax},
+					func(o *check.Op) {
+						if o.Result != check.Done {
+							w.dropLongLived()
+						}
+					})
 			}
 		}
 	})
@@ -191,7 +198,8 @@ func timeWeek() *Scenario {
 			w.wantVerified()
 		})
 	})
-	c.Load.Clients, c.Load.Think = 2, s
+	c.Load.Clients = 2
+	c.Load.Think = s
 	return c
 }
 

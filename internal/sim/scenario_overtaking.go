@@ -17,7 +17,10 @@ import (
 // (rules S15 and S16), while partitions split and move and nodes crash.
 func overtaking() *Scenario {
 	c := splitting("overtaking", "large log writes and applies that those of other partitions overtake, with splits, moves and crashes", storage())
-	c.Nodes, c.LoopsMax, c.Partitions, c.Process.Move = 4, 2, 3, 1500*time.Millisecond
+	c.Nodes = 4
+	c.LoopsMax = 2
+	c.Partitions = 3
+	c.Process.Move = 1500 * time.Millisecond
 	c.Disk.LargeEvery = 7
 	return c
 }
@@ -38,11 +41,14 @@ func (l *lane[T]) next(p *process, queue *[]T, start func(T), wake func()) (batc
 	if l.large != nil {
 		return l.large, true
 	}
-	if batch, *queue = *queue, nil; l.line.Classify == nil {
+	batch = *queue
+	*queue = nil
+	if l.line.Classify == nil {
 		return batch, false
 	}
 	idle := len(l.due) == 0 && l.line.Busy() // all work before the large item is done
-	batch, l.due = append(l.due, l.line.Admit(batch)...), nil
+	batch = append(l.due, l.line.Admit(batch)...)
+	l.due = nil
 	if !idle && len(batch) > 0 {
 		return batch, false
 	}
@@ -53,7 +59,10 @@ func (l *lane[T]) next(p *process, queue *[]T, start func(T), wake func()) (batc
 	return batch, false
 }
 
-func (l *lane[T]) finish() { l.large, l.due = nil, l.line.Finish() }
+func (l *lane[T]) finish() {
+	l.due = l.line.Finish()
+	l.large = nil
+}
 
 // treatAsLarge classifies a fraction of about 1/every of the log appends and applies as large,
 // based on their index and size.

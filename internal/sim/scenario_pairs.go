@@ -15,9 +15,13 @@ const pairScriptMax = 50 * time.Second
 // longer than the limit on write gaps (rules Z21 and Z22).
 func pair() *Scenario {
 	c := stage("pair", "a cluster grows from one node to three, and each new node fails while it catches up", 4*time.Second, nil)
-	c.Nodes, c.Founders, c.Partitions, c.Revisioned = 3, 1, 6, 1
+	c.Nodes = 3
+	c.Founders = 1
+	c.Partitions = 6
+	c.Revisioned = 1
 	c.Network.Chunk = 30 * ms
-	c.Load.Think, c.Duration = 200*ms, pairScriptMax
+	c.Load.Think = 200 * ms
+	c.Duration = pairScriptMax
 	c.Script.Act = func(w *World) {
 		finished := false
 		growTo(w, 2, func() {
@@ -38,7 +42,9 @@ func pair() *Scenario {
 // growTo starts node id, crashes it before it has all replicas, and waits for a healthy cluster.
 func growTo(w *World, id kv.NodeID, then func()) {
 	m := w.machine(id)
-	join := &kv.AdminRequest{Join: &kv.JoinCluster{Address: m.info().Address, Locality: m.info().Locality, Nonce: m.info().Nonce}}
+	join := &kv.AdminRequest{
+		Join: &kv.JoinCluster{Address: m.info().Address, Locality: m.info().Locality, Nonce: m.info().Nonce},
+	}
 	w.admin(join, func(a answer) bool { return a.err == nil }, func(answer) {
 		m.dead = false
 		m.start()
@@ -82,17 +88,19 @@ func progressOf(w *World, m *machine) (lacks, votes bool) {
 func awaitCopies(w *World, nodes int, then func()) {
 	healthy := func(a answer) bool { return a.err == nil && len(a.admin.Status.Unhealthy) == 0 }
 	w.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}}, healthy, func(answer) {
-		w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{}}, func(a answer) bool { return a.err == nil }, func(a answer) {
-			for _, p := range a.admin.Topology.Partitions {
-				d := p.Descriptor
-				if len(d.Replicas) != nodes || slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return r.Role != kv.RoleVoter }) {
-					w.violate("every node has a copy", "", "%d nodes are healthy, but partition %d has the replicas %v", nodes, d.Partition, d.Replicas)
+		w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{}},
+			func(a answer) bool { return a.err == nil }, func(a answer) {
+				for _, p := range a.admin.Topology.Partitions {
+					d := p.Descriptor
+					if len(d.Replicas) != nodes ||
+						slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return r.Role != kv.RoleVoter }) {
+						w.violate("every node has a copy", "", "%d nodes are healthy, but partition %d has the replicas %v", nodes, d.Partition, d.Replicas)
+					}
 				}
-			}
-			if !w.phase.calm {
-				then()
-			}
-		})
+				if !w.phase.calm {
+					then()
+				}
+			})
 	})
 }
 

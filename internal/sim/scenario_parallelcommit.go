@@ -14,7 +14,8 @@ import (
 
 // inParallel makes a scenario's nodes commit in parallel.
 func inParallel(name, about string, c *Scenario, traps ...Trap) *Scenario {
-	c.Name, c.About = name, about
+	c.Name = name
+	c.About = about
 	configure := c.Node
 	c.Node = func(n *node.Config) {
 		if configure != nil {
@@ -51,31 +52,45 @@ type rounds struct {
 }
 
 func parallelScenarios() []*Scenario {
-	mixed := inParallel("parallel-mixed", "nodes that pick a random commit mode at each start", twoPhase("crossing"), heldStages)
+	mixed := inParallel("parallel-mixed", "nodes that pick a random commit mode at each start",
+		twoPhase("crossing"), heldStages)
 	mixed.Node = inParallelNowAndThen
 
 	auto := inParallel("parallel-auto", "leaders are colocated and separated during commits, so both commit modes occur", twoPhase("crossing"), heldStages, killer, gathers)
-	auto.Node, auto.Process.Transfer = nil, 700*time.Millisecond
+	auto.Node = nil
+	auto.Process.Transfer = 700 * time.Millisecond
 
 	outcomes := inParallel("parallel-outcomes", "parallel commits with lost responses, late Stage requests and crashing coordinators", twoPhase("outcomes"), heldStages, killer)
 
-	followed := inParallel("parallel-followers", "follower reads, with late Stage requests", twoPhase("followers"), heldStages)
+	followed := inParallel("parallel-followers", "follower reads, with late Stage requests",
+		twoPhase("followers"), heldStages)
 
 	scanned := inParallel("parallel-scans", "follower scans among the locks of many earlier and later commits", twoPhase("followers"), heldStages)
 	scanned.Load.Mix = []Share{{"rescan", 3}, {"transfer", 1}}
-	scanned.Load.Clients, scanned.Load.Keys, scanned.Load.Cross = 40, 40, 1
-	scanned.Process, scanned.Links, scanned.Duration = ProcessFaults{}, LinkFaults{}, 8*time.Second
+	scanned.Load.Clients = 40
+	scanned.Load.Keys = 40
+	scanned.Load.Cross = 1
+	scanned.Process = ProcessFaults{}
+	scanned.Links = LinkFaults{}
+	scanned.Duration = 8 * time.Second
 
 	ghost := inParallel("parallel-ghost", "coordinators of parallel commits that have lost their leadership, but keep counting acknowledgments", twoPhase("ghost"))
 	ghost.Load.Mix = []Share{{"twins", 1}, {"handover", 1}}
-	ghost.Traps, ghost.Duration = []Trap{promises}, 60*time.Second
+	ghost.Traps = []Trap{promises}
+	ghost.Duration = 60 * time.Second
 
 	other := inParallel("parallel-terms", "Stage requests that arrive in a later term, after a duplicate Prepare", twoPhase("outcomes"), terms)
-	other.Load.Mix, other.Load.Cross, other.Load.Keys = []Share{{"twins", 1}, {"handover", 1}}, 0.9, 1
-	other.Process.Crash, other.Process.CrashAll, other.Process.Pause, other.Links = 0, 0, 0, LinkFaults{}
+	other.Load.Mix = []Share{{"twins", 1}, {"handover", 1}}
+	other.Load.Cross = 0.9
+	other.Load.Keys = 1
+	other.Process.Crash = 0
+	other.Process.CrashAll = 0
+	other.Process.Pause = 0
+	other.Links = LinkFaults{}
 
 	return []*Scenario{
-		inParallel("parallel-crossing", "all transactional workloads, with parallel commit", twoPhase("crossing"), heldStages, killer),
+		inParallel("parallel-crossing", "all transactional workloads, with parallel commit",
+			twoPhase("crossing"), heldStages, killer),
 		inParallel("parallel-lists", "transactions that read and append to lists, with parallel commit", twoPhase("lists")),
 		inParallel("parallel-transfers", "bank transfers and snapshot reads of all accounts, with parallel commit", twoPhase("transfers"), heldStages),
 		inParallel("parallel-skews", "transactions that provoke write skew, with parallel commit", twoPhase("skews"), killer),

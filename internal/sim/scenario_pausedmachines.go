@@ -11,17 +11,26 @@ import (
 // a machine cannot notice the pause, so its leases seem to hold (rule L19).
 func pausedMachineScenarios() []*Scenario {
 	leader := paused()
-	leader.Name, leader.About = "suspended", "a leader's machine pauses together with its clocks, and clients read there afterwards"
-	leader.Leases, leader.StoppingClocks, leader.Traps[0].Name = false, true, "suspend"
+	leader.Name = "suspended"
+	leader.About = "a leader's machine pauses together with its clocks, and clients read there afterwards"
+	leader.Leases = false
+	leader.StoppingClocks = true
+	leader.Traps[0].Name = "suspend"
 
 	oracle := base("suspended-oracle", "the oracle's machine pauses together with its clocks, during transactions and snapshots")
-	oracle.StoppingClocks, oracle.Traps = true, []Trap{{"suspend-oracle", 2500 * time.Millisecond}}
-	oracle.Load.Clients, oracle.Load.Think, oracle.Load.Keys, oracle.Load.Anywhere = 100, 150*ms, 12, 0.5
+	oracle.StoppingClocks = true
+	oracle.Traps = []Trap{{"suspend-oracle", 2500 * time.Millisecond}}
+	oracle.Load.Clients = 100
+	oracle.Load.Think = 150 * ms
+	oracle.Load.Keys = 12
+	oracle.Load.Anywhere = 0.5
 	oracle.Load.Mix = append(oracle.Load.Mix, Share{"stale", 2})
 
 	mixed := general()
-	mixed.Name, mixed.About = "suspended-general", "the scenario general, in which clocks stand still during every pause"
-	mixed.StoppingClocks, mixed.Duration = true, 30*time.Second
+	mixed.Name = "suspended-general"
+	mixed.About = "the scenario general, in which clocks stand still during every pause"
+	mixed.StoppingClocks = true
+	mixed.Duration = 30 * time.Second
 	mixed.Load.Mix = append(mixed.Load.Mix, Share{"stale", 2})
 
 	three := suspendedCore("suspended-core",
@@ -30,11 +39,15 @@ func pausedMachineScenarios() []*Scenario {
 
 	five := suspendedCore("suspended-pair",
 		"the leader of a core of five and one follower pause together with their clocks")
-	five.Nodes, five.Traps = 5, []Trap{{"suspend-pair", 5 * time.Second}}
+	five.Nodes = 5
+	five.Traps = []Trap{{"suspend-pair", 5 * time.Second}}
 
 	locks := confirmScenario("suspended-locks",
 		"a participant's leader pauses together with its clocks, until the outcomes of its locks have expired")
-	locks.StoppingClocks, locks.Partitions, locks.Load.Keys, locks.Duration = true, 2, 300, 71*time.Second
+	locks.StoppingClocks = true
+	locks.Partitions = 2
+	locks.Load.Keys = 300
+	locks.Duration = 71 * time.Second
 	locks.Script.Act = func(w *World) { w.after(s, w.suspendParticipant) }
 	return []*Scenario{leader, oracle, mixed, three, five, locks}
 }
@@ -43,7 +56,9 @@ func pausedMachineScenarios() []*Scenario {
 // keeps changing.
 func suspendedCore(name, about string) *Scenario {
 	c := base(name, about)
-	c.StoppingClocks, c.Load.Clients, c.Duration = true, 2, 18*time.Second
+	c.StoppingClocks = true
+	c.Load.Clients = 2
+	c.Duration = 18 * time.Second
 	c.Script.Act = func(w *World) {
 		timestamps, policies := &highWater{w: w, what: "timestamp"}, &highWater{w: w, what: "policy"}
 		askPolicy := func(to kv.NodeID, q *kv.PolicyRequest) {

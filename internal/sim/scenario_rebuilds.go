@@ -12,12 +12,18 @@ import (
 // seeds, the leader also changes during the transfer.
 func copying() *Scenario {
 	c := base("copying", "a replica is rebuilt while logs are truncated and leaders change")
-	c.Nodes, c.Partitions, c.Duration = 4, 1, 24*time.Second
+	c.Nodes = 4
+	c.Partitions = 1
+	c.Duration = 24 * time.Second
 	c.Node = func(n *node.Config) {
 		smallLog(n)
-		n.Core.SuspectAfter, n.Core.DeadAfter = 500*time.Millisecond, time.Second
+		n.Core.SuspectAfter = 500 * time.Millisecond
+		n.Core.DeadAfter = time.Second
 	}
-	c.Load.Mix, c.Load.Keys, c.Load.Clients, c.Load.Think = []Share{{"register", 1}, {"txn", 1}}, 40, 4, 30*ms
+	c.Load.Mix = []Share{{"register", 1}, {"txn", 1}}
+	c.Load.Keys = 40
+	c.Load.Clients = 4
+	c.Load.Think = 30 * ms
 	c.Load.ValueBytes = 800
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us, Chunk: 30 * ms}
 	c.Clients = ClientFaults{}
@@ -30,9 +36,12 @@ func copying() *Scenario {
 // few writes that it must catch up without a snapshot.
 func returning() *Scenario {
 	c := base("returning", "all machines restart, and the first to stop is the last to return")
-	c.Partitions, c.Duration = 1, 14*time.Second
+	c.Partitions = 1
+	c.Duration = 14 * time.Second
 	c.Node = func(n *node.Config) { n.LogKeepBytes = 1 << 10 } // truncate the log every second
-	c.Load.Mix, c.Load.Clients, c.Load.Think = []Share{{"register", 1}, {"counter", 1}}, 3, 100*ms
+	c.Load.Mix = []Share{{"register", 1}, {"counter", 1}}
+	c.Load.Clients = 3
+	c.Load.Think = 100 * ms
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
 	c.Clients = ClientFaults{}
 	c.Limits.Copies = noCopies

@@ -17,21 +17,31 @@ import (
 func refusing(name, about string) *Scenario {
 	c := adding(name, about)
 	c.Load.Mix = []Share{{"derive", 8}, {"stock", 1}, {"restock", 2}}
-	c.Load.Clients, c.Load.Keys = 10, 3
+	c.Load.Clients = 10
+	c.Load.Keys = 3
 	return c
 }
 
 func refusalScenarios() []*Scenario {
 	faulty := refusing("refusals", "conditions, bounds and overflows beside outdated reads, with crashes and cut links")
-	faulty.LoopsMax, faulty.Duration = 2, 5*time.Second
-	faulty.Process.Crash, faulty.Process.Pause, faulty.Links.Cut = 3*time.Second, 6*time.Second, 6*time.Second
+	faulty.LoopsMax = 2
+	faulty.Duration = 5 * time.Second
+	faulty.Process.Crash = 3 * time.Second
+	faulty.Process.Pause = 6 * time.Second
+	faulty.Links.Cut = 6 * time.Second
 
 	late := refusing("refusals-late", "failed conditions with reordered messages, and with early and duplicate Prepares")
-	late.Traps, late.Load.Ahead = []Trap{{"late", 0}}, true
-	late.Network.Reorder, late.Network.Double, late.Network.Spike = true, 0.03, 0.05
+	late.Traps = []Trap{{"late", 0}}
+	late.Load.Ahead = true
+	late.Network.Reorder = true
+	late.Network.Double = 0.03
+	late.Network.Spike = 0.05
 
 	local := refusing("refusals-local", "failed conditions in one partition, on versions that are not applied yet")
-	local.Load.Cross, local.Load.Keys, local.Load.Think, local.Partitions = 0, 4, 2*ms, 1
+	local.Load.Cross = 0
+	local.Load.Keys = 4
+	local.Load.Think = 2 * ms
+	local.Partitions = 1
 
 	return []*Scenario{
 		faulty, late, local,

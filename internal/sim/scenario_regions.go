@@ -13,7 +13,8 @@ import (
 // regionScenarios returns the scenarios that check where leaders are in a cluster across regions.
 func regionScenarios() []*Scenario {
 	return []*Scenario{
-		regionsNear(), regionsFive(), regionsPreferred(), regionsClients(), regionsKept(), regionsStopping(), lastingRegions(),
+		regionsNear(), regionsFive(), regionsPreferred(), regionsClients(),
+		regionsKept(), regionsStopping(), lastingRegions(),
 		regionsFailing("regions-failing", "the preferred region keeps failing", "region=a"),
 		regionsFailing("regions-flapping", "a region that is near a majority keeps failing, and none is preferred", ""),
 	}
@@ -24,7 +25,11 @@ const regionalAttempt = 500 * ms
 
 // unequalRegions returns three regions, of which a and b are neighbors.
 func unequalRegions(regions string) geography {
-	return geography{regions: regions, roundTrips: map[string]ns{"ab": 20 * ms, "ac": 110 * ms, "bc": 100 * ms}, jitter: 0.2, clients: 'a'}
+	return geography{
+		regions:    regions,
+		roundTrips: map[string]ns{"ab": 20 * ms, "ac": 110 * ms, "bc": 100 * ms},
+		jitter:     0.2, clients: 'a',
+	}
 }
 
 // regional returns a scenario with a light load, in which only the script causes faults. Each seed
@@ -32,11 +37,19 @@ func unequalRegions(regions string) geography {
 func regional(name, about, regions string, duration ns, script func(*regionWatch)) *Scenario {
 	const measured = 15 * s
 	c := base(name, about)
-	c.Nodes, c.geography, c.Routes, c.LoopsMax = len(regions), unequalRegions(regions), true, 2
-	c.Revisioned, c.Capacity, c.Duration = 1, 100_000, time.Duration(measured+duration+s)
+	c.Nodes = len(regions)
+	c.geography = unequalRegions(regions)
+	c.Routes = true
+	c.LoopsMax = 2
+	c.Revisioned = 1
+	c.Capacity = 100_000
+	c.Duration = time.Duration(measured + duration + s)
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us, Spike: 0.002, SpikeMax: 60 * ms}
-	c.Clients, c.Process.Flush = ClientFaults{}, 20*time.Second
-	c.Load.Clients, c.Load.Think, c.Load.Mix = 1, s, []Share{{"transfer", 1}, {"register", 1}}
+	c.Clients = ClientFaults{}
+	c.Process.Flush = 20 * time.Second
+	c.Load.Clients = 1
+	c.Load.Think = s
+	c.Load.Mix = []Share{{"transfer", 1}, {"register", 1}}
 	c.Load.copyTimeoutMin = regionalAttempt
 	c.Script.Act = func(w *World) {
 		g := &w.cfg.geography
@@ -88,7 +101,8 @@ func (x *regionWatch) fail(r region, d ns) {
 func (x *regionWatch) moveLeader(id kv.PartitionID, to kv.NodeID, keep bool) {
 	p, _ := x.w.leader(id)
 	if p != nil {
-		x.w.send(p.m.id, nil, &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: id, To: to, Keep: keep}}, func(answer) {})
+		x.w.send(p.m.id, nil, &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: id, To: to, Keep: keep}},
+			func(answer) {})
 	}
 	if p == nil || p.m.id != to {
 		x.after(s, func() { x.moveLeader(id, to, keep) })
@@ -124,7 +138,8 @@ func regionsNear() *Scenario {
 				x.checkSettles("a", localWork)
 			})
 		})
-	c.geography.unnamed, c.Partitions = true, 2
+	c.geography.unnamed = true
+	c.Partitions = 2
 	c.HashPartitions = 6 // these are idle, so their leaders are placed by count
 	return c
 }
@@ -156,7 +171,8 @@ func regionsPreferred() *Scenario {
 				x.after(outage, func() { x.checkSettles("c", x.trips(2, 'b', 'c')) })
 			})
 		})
-	c.geography.clients, c.Partitions = 'c', 4
+	c.geography.clients = 'c'
+	c.Partitions = 4
 	c.configure(func(n *node.Config) { n.Core.PreferLeaders = "region=c" })
 	return c
 }
@@ -185,7 +201,8 @@ func regionsFailing(name, about, prefer string) *Scenario {
 			for _, e := range ofCore {
 				since = e.at
 				if e.node == 1 || len(ofCore) > 2 {
-					w.violate("leaders move rarely", "", "the core has had %d new leaders, of which one was node %d", len(ofCore), e.node)
+					w.violate("leaders move rarely", "", "the core has had %d new leaders, of which one was node %d",
+						len(ofCore), e.node)
 				}
 			}
 			x.checkMoves(since, returnsMax, func(r region) bool { return r == 'a' })
@@ -202,7 +219,9 @@ func regionsClients() *Scenario {
 		placedMax+stayFor, func(x *regionWatch) {
 			w := x.w
 			x.startTimer("a get", 40*ms, func(c *client, done func(bool)) {
-				c.read([]kv.Key{w.key(0, "pin", 1)}, readOpts{timeout: requestMax}, func(o *check.Op) { done(o.Result == check.Done) })
+				c.read([]kv.Key{w.key(0, "pin", 1)}, readOpts{timeout: requestMax}, func(o *check.Op) {
+					done(o.Result == check.Done)
+				})
 			})
 			x.after(placedMax, func() {
 				since := w.now
@@ -213,7 +232,9 @@ func regionsClients() *Scenario {
 				})
 			})
 		})
-	c.geography.clients, c.geography.declared, c.Partitions = 'c', true, 1
+	c.geography.clients = 'c'
+	c.geography.declared = true
+	c.Partitions = 1
 	c.Leases = true // otherwise its reads would wait for the other region anyway
 	return c
 }
@@ -236,37 +257,42 @@ func regionsKept() *Scenario {
 				w.hist.counts["placements checked"]++
 				for _, k := range w.spaces.revised {
 					if p, _ := w.leader(k.partition); p == nil || p.m.id != 1 {
-						w.violate("leaders are well placed", "", "the leader of the keyspace %s has left node 1", k.Name)
+						w.violate("leaders are well placed", "",
+							"the leader of the keyspace %s has left node 1", k.Name)
 					}
 				}
 			})
 		})
-	c.Revisioned, c.Partitions = 4, 1
+	c.Revisioned = 4
+	c.Partitions = 1
 	return c
 }
 
 // regionsStopping shuts down a near node that leads everything.
 func regionsStopping() *Scenario {
-	return regional("regions-stopping", "a node that shuts down hands its leaders to its neighbor", "caa", 15*s, func(x *regionWatch) {
-		for _, id := range x.partitions() {
-			x.moveLeader(id, 2, false)
-		}
-		x.after(10*s, func() {
-			p := x.w.machine(2).alive()
-			p.every(fromAnywhere, func(n *node.Node, now kv.Instant) { n.Drain(now) })
-			x.after(2*s, func() {
-				x.checkPlaced("a")
-				p.m.crash(s)
+	return regional("regions-stopping", "a node that shuts down hands its leaders to its neighbor",
+		"caa", 15*s, func(x *regionWatch) {
+			for _, id := range x.partitions() {
+				x.moveLeader(id, 2, false)
+			}
+			x.after(10*s, func() {
+				p := x.w.machine(2).alive()
+				p.every(fromAnywhere, func(n *node.Node, now kv.Instant) { n.Drain(now) })
+				x.after(2*s, func() {
+					x.checkPlaced("a")
+					p.m.crash(s)
+				})
 			})
 		})
-	})
 }
 
 // lastingRegions makes faults permanent in three regions. Relays then change the distances.
 func lastingRegions() *Scenario {
 	c := lastingOn(5, "lasting-regions", "the scenario lasting-five in three regions at unequal distances")
-	c.geography, c.Capacity = unequalRegions("aabbc"), 100_000
-	c.Lasting.settling, c.Load.copyTimeoutMin = placedMax, regionalAttempt
+	c.geography = unequalRegions("aabbc")
+	c.Capacity = 100_000
+	c.Lasting.settling = placedMax
+	c.Load.copyTimeoutMin = regionalAttempt
 	return c
 }
 

@@ -59,7 +59,8 @@ func (w *World) jumpAll() {
 // silence drops a group's Raft messages to and from one node for d, or all of them if at is 0.
 func (w *World) silence(id kv.PartitionID, at kv.NodeID, d ns) {
 	f := &w.traps.calls.forgetting
-	f.silent, f.silentAt = map[kv.PartitionID]ns{id: w.now + d}, at
+	f.silent = map[kv.PartitionID]ns{id: w.now + d}
+	f.silentAt = at
 	w.trace.line("p%d is silent for %dms, at node %d", id, d/ms, at)
 }
 
@@ -83,7 +84,8 @@ func (t *traps) loses(w *World, to kv.NodeID, q *kv.Request) bool {
 // (rule H7).
 func trapConfirm(w *World, id kv.PartitionID, from, x kv.NodeID) {
 	p := w.machine(x).alive()
-	if w.traps.calls.forgetting.sprung || from == x || p == nil || w.rng.IntN(20) > 0 || w.now > w.phase.endOf-confirmTime-readsOnly-s {
+	if w.traps.calls.forgetting.sprung || from == x || p == nil || w.rng.IntN(20) > 0 ||
+		w.now > w.phase.endOf-confirmTime-readsOnly-s {
 		return
 	}
 	if _, _, leads := p.lease(id); !leads {
@@ -193,28 +195,41 @@ func (c *client) again(f *forgetting, then func(*check.Op)) {
 // confirmScenario returns the common base of the scenarios in this file.
 func confirmScenario(name, about string) *Scenario {
 	c := horizon()
-	c.Name, c.About = name, about
-	c.Script.Act, c.Process = nil, ProcessFaults{Flush: c.Process.Flush}
+	c.Name = name
+	c.About = about
+	c.Script.Act = nil
+	c.Process = ProcessFaults{Flush: c.Process.Flush}
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
-	c.Load.Mix, c.Load.Cross, c.Load.Keys, c.Load.Clients = []Share{{"oneway", 1}}, 0.5, 8, 16
+	c.Load.Mix = []Share{{"oneway", 1}}
+	c.Load.Cross = 0.5
+	c.Load.Keys = 8
+	c.Load.Clients = 16
 	// Without cancellation, requests that wait for the silent partition would keep their locks in
 	// the other partition.
 	c.Clients.Cancel = 1
-	c.Load.TimeoutMin, c.Load.TimeoutMax, c.Load.CopyTimeout = 200*ms, 800*ms, 300*ms
+	c.Load.TimeoutMin = 200 * ms
+	c.Load.TimeoutMax = 800 * ms
+	c.Load.CopyTimeout = 300 * ms
 	return c
 }
 
 func confirms() []*Scenario {
 	confirm := confirmScenario("confirm", "a participant fails during a Resolve, and returns after the outcome has expired")
-	confirm.Partitions, confirm.Traps, confirm.Duration = 2, []Trap{{"confirm", 0}}, 73*time.Second
+	confirm.Partitions = 2
+	confirm.Traps = []Trap{{"confirm", 0}}
+	confirm.Duration = 73 * time.Second
 
 	deposed := confirmScenario("unproved", "a stale leader receives a Resolve for its successor's lock, and the outcome then expires")
-	deposed.Nodes, deposed.Partitions, deposed.Duration = 5, 4, 75*time.Second
+	deposed.Nodes = 5
+	deposed.Partitions = 4
+	deposed.Duration = 75 * time.Second
 	deposed.Params = func(p *replication.Params) { p.ElectionTicks = 100 } // stale leaders last longer
 	deposed.Script.Act = func(w *World) { w.after(s, w.pickUnproved) }
 
 	lagging := confirmScenario("lagging", "reads at a follower that still holds locks of transactions whose outcomes have expired")
-	lagging.Partitions, lagging.Load.Keys, lagging.Duration = 2, 300, 71*time.Second
+	lagging.Partitions = 2
+	lagging.Load.Keys = 300
+	lagging.Duration = 71 * time.Second
 	lagging.Script.Act = func(w *World) { w.after(s, w.lag) }
 	return []*Scenario{confirm, deposed, lagging}
 }

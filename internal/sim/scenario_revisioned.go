@@ -14,17 +14,23 @@ var revisedMix = []Share{{"objects", 4}, {"revise", 4}, {"lookups", 3}, {"watch"
 
 func revisedScenarios() []*Scenario {
 	return []*Scenario{
-		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
-		revisedCut(), revisedImport(), revisedOnce(), revisedLate(), revisedForgetful(), revisedDeposed(), revisedHasty(),
-		revisedRestore(), revisedJump(), revisedRecreated(), revisedRevoked(), revisedLarge(), revisedAuto(), revisedLagging(), revisedTailed(),
+		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(),
+		revisedLed(), revisedLessees(), revisedStill(),
+		revisedCut(), revisedImport(), revisedOnce(), revisedLate(), revisedForgetful(),
+		revisedDeposed(), revisedHasty(),
+		revisedRestore(), revisedJump(), revisedRecreated(), revisedRevoked(), revisedLarge(),
+		revisedAuto(), revisedLagging(), revisedTailed(),
 	}
 }
 
 // revisedGeneral adds revisioned keyspaces to the general scenario.
 func revisedGeneral() *Scenario {
 	c := general()
-	c.Name, c.About = "revised", "the scenario general, with two revisioned keyspaces: transactions, old revisions, watchers, leases, compactions"
-	c.Partitions, c.HashPartitions, c.Revisioned = 1, 0, 2
+	c.Name = "revised"
+	c.About = "the scenario general, with two revisioned keyspaces: transactions, old revisions, watchers, leases, compactions"
+	c.Partitions = 1
+	c.HashPartitions = 0
+	c.Revisioned = 2
 	c.Load.Clients = 48
 	c.Load.Mix = append([]Share{{"register", 2}, {"counter", 1}, {"bank", 1}}, revisedMix...)
 	c.Node = forgetsSoon
@@ -35,7 +41,8 @@ func revisedGeneral() *Scenario {
 // revisedQuorum is like revisedGeneral, but its clocks are unfit for leases.
 func revisedQuorum() *Scenario {
 	c := revisedGeneral()
-	c.Name, c.About = "revised-quorum", "the scenario revised, with extreme clock drift"
+	c.Name = "revised-quorum"
+	c.About = "the scenario revised, with extreme clock drift"
 	c.ClockPPM = 300_000
 	return c
 }
@@ -43,8 +50,11 @@ func revisedQuorum() *Scenario {
 // revisedMoving has more nodes than replicas, and replicas that move all the time.
 func revisedMoving() *Scenario {
 	c := revisedGeneral()
-	c.Name, c.About = "revised-moving", "the scenario revised on five nodes, between which replicas move all the time"
-	c.Nodes, c.Process.Move, c.Process.CrashAll = 5, 900*time.Millisecond, 0
+	c.Name = "revised-moving"
+	c.About = "the scenario revised on five nodes, between which replicas move all the time"
+	c.Nodes = 5
+	c.Process.Move = 900 * time.Millisecond
+	c.Process.CrashAll = 0
 	return c
 }
 
@@ -52,8 +62,11 @@ func revisedMoving() *Scenario {
 func revisedStorage() *Scenario {
 	c := revisedGeneral()
 	s := storage()
-	c.Name, c.About = "revised-storage", "the scenario revised, with frequent crashes of one or all nodes, slow disks and small logs"
-	c.Process, c.Disk, c.Links = s.Process, s.Disk, s.Links
+	c.Name = "revised-storage"
+	c.About = "the scenario revised, with frequent crashes of one or all nodes, slow disks and small logs"
+	c.Process = s.Process
+	c.Disk = s.Disk
+	c.Links = s.Links
 	c.Process.Engine = EngineFaults{Full: 5 * time.Second, FullMax: 1500 * time.Millisecond, Fail: 10 * time.Second}
 	c.Node = func(n *node.Config) {
 		smallLog(n)
@@ -65,8 +78,11 @@ func revisedStorage() *Scenario {
 // revisedAlone returns a scenario with one revisioned keyspace and only the faults of base.
 func revisedAlone(name, about string) *Scenario {
 	c := base(name, about)
-	c.Partitions, c.Revisioned = 1, 1
-	c.Load.Clients, c.Load.Think, c.Load.Mix = 40, 10*ms, revisedMix
+	c.Partitions = 1
+	c.Revisioned = 1
+	c.Load.Clients = 40
+	c.Load.Think = 10 * ms
+	c.Load.Mix = revisedMix
 	c.Node = forgetsSoon
 	c.Duration = 15 * time.Second
 	return c
@@ -75,15 +91,20 @@ func revisedAlone(name, about string) *Scenario {
 // forgetsSoon collects old versions as early as possible. It also keeps so few changes in memory
 // that watchers alternate between memory and the engine.
 func forgetsSoon(n *node.Config) {
-	n.RetainInterval, n.RecentBytesMax, n.ReceiptWindow = time.Second, 1<<10, 3*time.Second
+	n.RetainInterval = time.Second
+	n.RecentBytesMax = 1 << 10
+	n.ReceiptWindow = 3 * time.Second
 }
 
 // revisedQuick has clients write back to back while the engines lag behind the log.
 func revisedQuick() *Scenario {
 	c := revisedAlone("revised-quick", "a revisioned keyspace whose clients write without a pause, while applying and reading take long")
-	c.Load.Keys, c.Load.Think = 3, ms
-	c.Disk.ApplyMax, c.Disk.ReadMax = 15*ms, 15*ms
-	c.Process.Transfer, c.Process.Crash = 3*time.Second, 5*time.Second
+	c.Load.Keys = 3
+	c.Load.Think = ms
+	c.Disk.ApplyMax = 15 * ms
+	c.Disk.ReadMax = 15 * ms
+	c.Process.Transfer = 3 * time.Second
+	c.Process.Crash = 5 * time.Second
 	c.Duration = 8 * time.Second
 	return c
 }
@@ -92,11 +113,14 @@ func revisedQuick() *Scenario {
 // the leader does (R8).
 func revisedLagging() *Scenario {
 	c := revisedAlone("revised-lagging", "revisioned reads at any replica and at the leader, whose disk is always the slowest")
-	c.Load.Clients, c.Load.Mix, c.Duration = 12, []Share{{"objects", 1}, {"lookups", 4}}, 5*time.Second
+	c.Load.Clients = 12
+	c.Load.Mix = []Share{{"objects", 1}, {"lookups", 4}}
+	c.Duration = 5 * time.Second
 	c.Script.Act = func(w *World) {
 		w.regularly(200*time.Millisecond, w.phase.endOf, func() {
 			for _, m := range w.machines {
-				m.disk.slowEvery, m.disk.slowBy = 1, 0
+				m.disk.slowEvery = 1
+				m.disk.slowBy = 0
 			}
 			for _, d := range w.spaces.revised {
 				if p, _ := w.leader(d.partition); p != nil {
@@ -112,7 +136,8 @@ func revisedLagging() *Scenario {
 // their first request for changes.
 func revisedLed() *Scenario {
 	c := revisedAlone("revised-led", "frequent leader changes in a revisioned keyspace, with many writers and one watcher")
-	c.Load.Mix, c.Load.Think = []Share{{"revise", 2}, {"objects", 1}}, ms
+	c.Load.Mix = []Share{{"revise", 2}, {"objects", 1}}
+	c.Load.Think = ms
 	c.Process.Transfer = 250 * time.Millisecond
 	c.Node = nil
 	c.Duration = 8 * time.Second
@@ -122,9 +147,12 @@ func revisedLed() *Scenario {
 // revisedTailed has many watchers at followers (rule R39).
 func revisedTailed() *Scenario {
 	c := revisedLed()
-	c.Name, c.About = "revised-tailed", "watchers that read at followers, whose engines lag, while the leader keeps changing"
-	c.Load.Mix, c.Load.Clients = []Share{{"revise", 1}, {"objects", 1}, {"watch", 4}}, 24
-	c.Disk.ApplyMax, c.Duration = 30*ms, 5*time.Second
+	c.Name = "revised-tailed"
+	c.About = "watchers that read at followers, whose engines lag, while the leader keeps changing"
+	c.Load.Mix = []Share{{"revise", 1}, {"objects", 1}, {"watch", 4}}
+	c.Load.Clients = 24
+	c.Disk.ApplyMax = 30 * ms
+	c.Duration = 5 * time.Second
 	return c
 }
 
@@ -140,8 +168,11 @@ func revisedLessees() *Scenario {
 // writers.
 func revisedRevoked() *Scenario {
 	c := revisedQuick()
-	c.Name, c.About = "revised-revoked", "etcd leases with several keys end all the time, while applying and reading take long"
-	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 12, 10*ms
+	c.Name = "revised-revoked"
+	c.About = "etcd leases with several keys end all the time, while applying and reading take long"
+	c.Load.Clients = 24
+	c.Load.Keys = 12
+	c.Load.Think = 10 * ms
 	c.Load.Mix = []Share{{"revoker", 2}, {"lookups", 4}, {"revise", 2}, {"lessee", 1}, {"watch", 1}}
 	return c
 }
@@ -149,8 +180,11 @@ func revisedRevoked() *Scenario {
 // revisedLarge makes many transactions large writes (rule R5a), beside ordinary ones and leases.
 func revisedLarge() *Scenario {
 	c := revisedRevoked()
-	c.Name, c.About = "revised-large", "transactions over more than two keys are evaluated off the event loop, while applying and reading take long"
-	c.Load.Mix = []Share{{"revise", 5}, {"lookups", 3}, {"objects", 1}, {"revoker", 1}, {"lessee", 2}, {"watch", 1}, {"compact", 1}}
+	c.Name = "revised-large"
+	c.About = "transactions over more than two keys are evaluated off the event loop, while applying and reading take long"
+	c.Load.Mix = []Share{
+		{"revise", 5}, {"lookups", 3}, {"objects", 1}, {"revoker", 1}, {"lessee", 2}, {"watch", 1}, {"compact", 1},
+	}
 	c.Node = func(n *node.Config) {
 		forgetsSoon(n)
 		n.RangeKeysMax = 2
@@ -187,7 +221,8 @@ func (w *World) standStill() {
 // expire.
 func revisedCut() *Scenario {
 	c := revisedAlone("revised-cut", "stale leaders that are isolated for longer than the TTL of an etcd lease")
-	c.Load.Mix, c.Load.Anywhere = []Share{{"lessee", 5}, {"objects", 1}}, 0.5
+	c.Load.Mix = []Share{{"lessee", 5}, {"objects", 1}}
+	c.Load.Anywhere = 0.5
 	c.Params = func(p *replication.Params) { p.ElectionTicks = 60 }
 	c.Script.Act = func(w *World) {
 		w.regularly(8*time.Second, w.phase.endOf, func() {

@@ -31,7 +31,8 @@ func (w *World) importHistory(jump kv.Revision) {
 	m := &importer{c: newClient(w, 2100, w.rng.Uint64()), to: to, newest: from.hist.End, jump: jump}
 	holders := map[string]kv.LeaseID{}
 	for _, x := range from.hist.Log {
-		x.Key, x.Previous = to.FullKey(from.UserKey(x.Key)), nil
+		x.Key = to.FullKey(from.UserKey(x.Key))
+		x.Previous = nil
 		m.log = append(m.log, x)
 		holders[string(x.Key)] = x.Lease
 	}
@@ -74,7 +75,8 @@ func (m *importer) cut() {
 	next()
 	page.Leases = m.leases
 	next()
-	page.Newest, page.Compacted = m.newest+m.jump, m.newest/2
+	page.Newest = m.newest + m.jump
+	page.Compacted = m.newest / 2
 	if m.jump != 0 {
 		page.Gaps = kv.RevisionGaps{{After: m.newest, To: page.Newest}}
 	}
@@ -139,8 +141,11 @@ func (m *importer) move() {
 	w := m.c.w
 	m.to.unborn = false
 	w.every(100*time.Millisecond, w.phase.endOf, func() {
-		ghost := kv.KeyValue{Key: m.to.FullKey([]byte("ghost")), CreateRevision: m.newest, ModRevision: m.newest, Version: 1}
-		m.ask(&kv.Import{ID: rivalID, First: w.rng.IntN(2) == 0, Changes: []kv.Change{{KeyValue: ghost}}}, func(*revised.Op) {})
+		ghost := kv.KeyValue{
+			Key: m.to.FullKey([]byte("ghost")), CreateRevision: m.newest, ModRevision: m.newest, Version: 1,
+		}
+		m.ask(&kv.Import{ID: rivalID, First: w.rng.IntN(2) == 0, Changes: []kv.Change{{KeyValue: ghost}}},
+			func(*revised.Op) {})
 	})
 }
 
@@ -148,8 +153,11 @@ func (m *importer) move() {
 // compaction and the lease grants.
 func (m *importer) finish(call ns) {
 	w, h := m.c.w, &m.to.hist
-	h.Log, h.End, h.Imported = m.log, m.newest+m.jump, m.newest
-	m.to.heard, m.to.compacted = max(m.to.heard, h.End), m.newest/2
+	h.Log = m.log
+	h.End = m.newest + m.jump
+	h.Imported = m.newest
+	m.to.heard = max(m.to.heard, h.End)
+	m.to.compacted = m.newest / 2
 	said := func(q *kv.Revised, a *kv.RevisedAnswer) {
 		a.Revision = h.End
 		h.Ops = append(h.Ops, &revised.Op{Client: m.c.id, Call: check.Time(call), Return: w.now, Asked: q, Answer: a})
@@ -159,7 +167,8 @@ func (m *importer) finish(call ns) {
 		said(&kv.Revised{Jump: &kv.Jump{To: h.End}}, &kv.RevisedAnswer{})
 	}
 	for _, l := range m.leases {
-		said(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: l.ID, TTL: l.TTL}}}, &kv.RevisedAnswer{Leases: []kv.LeaseState{{ID: l.ID, TTL: l.TTL}}})
+		said(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: l.ID, TTL: l.TTL}}},
+			&kv.RevisedAnswer{Leases: []kv.LeaseState{{ID: l.ID, TTL: l.TTL}}})
 		m.to.leases = append(m.to.leases, l.ID)
 	}
 	w.hist.counts["changes imported"] += len(m.log)
@@ -169,8 +178,10 @@ func (m *importer) finish(call ns) {
 // revisedImport imports a keyspace's history while leaders change and machines crash.
 func revisedImport() *Scenario {
 	c := revisedAlone("revised-import", "an import into a revisioned keyspace, with lost leaders, late duplicate pages and a competing import")
-	c.Revisioned, c.Imports = 2, true
-	c.Process.Transfer, c.Process.Crash = 700*time.Millisecond, time.Second
+	c.Revisioned = 2
+	c.Imports = true
+	c.Process.Transfer = 700 * time.Millisecond
+	c.Process.Crash = time.Second
 	c.Script.Act = func(w *World) { w.after(1500*ms, func() { w.importHistory(0) }) }
 	c.Duration = 6 * time.Second
 	return c

@@ -15,7 +15,8 @@ const jumpMax = 400
 // revisedRestore ends an import with a jump, as a restore does.
 func revisedRestore() *Scenario {
 	c := revisedImport()
-	c.Name, c.About = "revised-restore", "the scenario revised-import, with a last page that skips revisions"
+	c.Name = "revised-restore"
+	c.About = "the scenario revised-import, with a last page that skips revisions"
 	c.Script.Act = func(w *World) { w.after(1500*ms, func() { w.importHistory(jumpMax) }) }
 	return c
 }
@@ -24,7 +25,8 @@ func revisedRestore() *Scenario {
 // jumps interact with receipts, pins, compactions and waiting watchers.
 func revisedJump() *Scenario {
 	c := revisedOnce()
-	c.Name, c.About = "revised-jump", "the scenario revised-once, with watchers, in a keyspace whose revision jumps while it is in use"
+	c.Name = "revised-jump"
+	c.About = "the scenario revised-once, with watchers, in a keyspace whose revision jumps while it is in use"
 	c.Load.Mix = []Share{{"objects", 2}, {"revise", 5}, {"lessee", 2}, {"lookups", 4}, {"watch", 4}, {"compact", 1}}
 	restartGateways := c.Script.Act
 	c.Script.Act = func(w *World) {
@@ -32,7 +34,8 @@ func revisedJump() *Scenario {
 		x, jumper := w.spaces.revised[0], newClient(w, 2200, w.rng.Uint64())
 		w.every(300*time.Millisecond, w.phase.endOf, func() {
 			to := x.heard + kv.Revision(w.rng.IntN(jumpMax))
-			jumper.revise(x, &kv.Revised{Jump: &kv.Jump{To: to}}, asking{node: jumper.somewhere()}, func(*revised.Op) {})
+			jumper.revise(x, &kv.Revised{Jump: &kv.Jump{To: to}},
+				asking{node: jumper.somewhere()}, func(*revised.Op) {})
 		})
 	}
 	c.Duration = 6 * time.Second
@@ -42,8 +45,13 @@ func revisedJump() *Scenario {
 // revisedRecreated keeps creating, writing and dropping a keyspace of one name (rule R40).
 func revisedRecreated() *Scenario {
 	c := base("revised-recreated", "a revisioned keyspace is dropped and created again, and must not reuse any revision")
-	c.Nodes, c.Load.Clients, c.LoopsMax, c.Duration = 4, 2, 2, 15*time.Second
-	c.Process.Crash, c.Process.Pause, c.Links.Cut = 3*time.Second, 5*time.Second, 3*time.Second
+	c.Nodes = 4
+	c.Load.Clients = 2
+	c.LoopsMax = 2
+	c.Duration = 15 * time.Second
+	c.Process.Crash = 3 * time.Second
+	c.Process.Pause = 5 * time.Second
+	c.Links.Cut = 3 * time.Second
 	c.Script.Act = func(w *World) {
 		x := &recreations{w: w}
 		w.every(20*time.Millisecond, w.phase.endOf, x.step)

@@ -78,11 +78,16 @@ const outcomeMax = 60 * s
 // and gateways are lost.
 func revisedOnce() *Scenario {
 	c := revisedAlone("revised-once", "revisioned writes that must execute once, while leaders change, connections break and requests arrive late")
-	c.Load.Keys, c.Load.Mix = 4, []Share{{"objects", 3}, {"revise", 5}, {"lessee", 3}, {"lookups", 1}, {"compact", 2}}
-	c.Load.TimeoutMin, c.Load.TimeoutMax = outcomeMax, outcomeMax
+	c.Load.Keys = 4
+	c.Load.Mix = []Share{{"objects", 3}, {"revise", 5}, {"lessee", 3}, {"lookups", 1}, {"compact", 2}}
+	c.Load.TimeoutMin = outcomeMax
+	c.Load.TimeoutMax = outcomeMax
 	c.Clients = ClientFaults{LoseRequest: 0.01, LoseAnswer: 0.05, Double: 0.05, DoubleLate: 400 * ms, Cancel: 0.5}
-	c.Disk.ApplyMax, c.Disk.ReadMax = 10*ms, 10*ms
-	c.Process.Transfer, c.Process.Crash, c.Process.Pause = 500*time.Millisecond, 3*time.Second, 4*time.Second
+	c.Disk.ApplyMax = 10 * ms
+	c.Disk.ReadMax = 10 * ms
+	c.Process.Transfer = 500 * time.Millisecond
+	c.Process.Crash = 3 * time.Second
+	c.Process.Pause = 4 * time.Second
 	c.Links.Cut = 3 * time.Second
 	c.Script.Act = func(w *World) { w.regularly(2*time.Second, w.phase.endOf, w.restartGateway) }
 	c.Duration = 10 * time.Second
@@ -92,11 +97,13 @@ func revisedOnce() *Scenario {
 // revisedForgetful discards receipts so quickly that clients' queries arrive too late.
 func revisedForgetful() *Scenario {
 	c := revisedOnce()
-	c.Name, c.About = "revised-forgetful", "the scenario revised-once, with receipts and old versions that are deleted after 20 ms"
+	c.Name = "revised-forgetful"
+	c.About = "the scenario revised-once, with receipts and old versions that are deleted after 20 ms"
 	c.Load.Clients = 14
 	c.Node = func(n *node.Config) {
 		forgetsSoon(n)
-		n.RetainInterval, n.ReceiptWindow = 50*time.Millisecond, 20*time.Millisecond
+		n.RetainInterval = 50 * time.Millisecond
+		n.ReceiptWindow = 20 * time.Millisecond
 	}
 	return c
 }
@@ -104,13 +111,19 @@ func revisedForgetful() *Scenario {
 // revisedLate has writes and queries arrive several terms after they were sent.
 func revisedLate() *Scenario {
 	c := revisedAlone("revised-late", "revisioned writes that arrive late, while leaders change ten times a second and history is compacted")
-	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 4, 30*ms
+	c.Load.Clients = 24
+	c.Load.Keys = 4
+	c.Load.Think = 30 * ms
 	c.Load.Mix = []Share{{"objects", 1}, {"revise", 4}, {"compact", 3}}
-	c.Load.TimeoutMin, c.Load.TimeoutMax = outcomeMax, outcomeMax
+	c.Load.TimeoutMin = outcomeMax
+	c.Load.TimeoutMax = outcomeMax
 	c.Network.Spike = 0
 	c.Clients = ClientFaults{LoseAnswer: 0.3, Double: 0.5, DoubleLate: 500 * ms}
 	c.Process.Transfer = 20 * time.Millisecond
-	c.Node = func(n *node.Config) { n.RetainInterval, n.ReceiptWindow = 50*time.Millisecond, 20*time.Second }
+	c.Node = func(n *node.Config) {
+		n.RetainInterval = 50 * time.Millisecond
+		n.ReceiptWindow = 20 * time.Second
+	}
 	c.Duration = 8 * time.Second
 	return c
 }
@@ -118,8 +131,10 @@ func revisedLate() *Scenario {
 // revisedDeposed has queries reach leaders that do not know of the term which the write names.
 func revisedDeposed() *Scenario {
 	c := revisedCut()
-	c.Name, c.About = "revised-deposed", "the scenario revised-cut, with many writes whose responses are lost"
-	c.Load.Mix, c.Load.Think = []Share{{"objects", 1}, {"revise", 1}}, 40*ms
+	c.Name = "revised-deposed"
+	c.About = "the scenario revised-cut, with many writes whose responses are lost"
+	c.Load.Mix = []Share{{"objects", 1}, {"revise", 1}}
+	c.Load.Think = 40 * ms
 	c.Clients.LoseAnswer = 0.1
 	c.Duration = 15 * time.Second
 	return c
@@ -128,7 +143,9 @@ func revisedDeposed() *Scenario {
 // revisedHasty has writes arrive after their clients gave up and their slots were used again.
 func revisedHasty() *Scenario {
 	c := revisedAlone("revised-hasty", "clients of a revisioned keyspace whose deadlines pass before their writes arrive")
-	c.Load.Mix, c.Load.TimeoutMin, c.Load.TimeoutMax = []Share{{"objects", 1}, {"revise", 1}}, 2*ms, 20*ms
+	c.Load.Mix = []Share{{"objects", 1}, {"revise", 1}}
+	c.Load.TimeoutMin = 2 * ms
+	c.Load.TimeoutMax = 20 * ms
 	c.Clients = ClientFaults{LoseAnswer: 0.2, Double: 0.3, DoubleLate: 30 * ms}
 	c.Duration = 3 * time.Second
 	return c

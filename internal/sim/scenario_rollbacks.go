@@ -34,17 +34,22 @@ type rollout struct {
 func rollbackScenarios() []*Scenario {
 	held := rollingOut("version-held", "all nodes run a new release with --cluster-version-max, and return to the previous one")
 	held.installs = []install{previousRelease, withHold, withHold, withHold}
-	held.Nodes, held.Process.Crash, held.Process.DownMax = 5, 1200*time.Millisecond, 5*time.Second
+	held.Nodes = 5
+	held.Process.Crash = 1200 * time.Millisecond
+	held.Process.DownMax = 5 * time.Second
 
 	late := rollingOut("late-rollbacks", "nodes crash, roll back or get the hold just as the first store is marked")
 	late.installs = append(slices.Repeat([]install{withoutHold}, 12), previousRelease, withHold)
-	late.Process.Crash, late.Process.DownMax = 4*time.Second, 3*time.Second
+	late.Process.Crash = 4 * time.Second
+	late.Process.DownMax = 3 * time.Second
 	return []*Scenario{held, late}
 }
 
 func rollingOut(name, about string) *Scenario {
 	c := upgrading()
-	c.Name, c.About, c.Duration = name, about, 20*time.Second
+	c.Name = name
+	c.About = about
+	c.Duration = 20 * time.Second
 	c.Load.Clients = 6
 	c.Script.Act = func(w *World) {
 		w.traps.rollout = rollout{next: map[kv.NodeID]install{}, held: !slices.Contains(w.cfg.installs, withoutHold)}
@@ -70,7 +75,8 @@ func (r *rollout) choose(m *machine) {
 	default:
 		how = pick(m.w, m.w.cfg.installs...)
 	}
-	p.speaks, p.limit = kv.VersionNewest, 0
+	p.speaks = kv.VersionNewest
+	p.limit = 0
 	if how == withHold {
 		p.limit = versionPrevious
 	} else if how == previousRelease && p.store.Oldest() <= versionPrevious {
@@ -95,7 +101,8 @@ func (r *rollout) ambush(p *process, v node.Versions) bool {
 	case v.Marked <= versionPrevious || r.sprung || w.phase.calm:
 		return false
 	}
-	r.sprung, r.writer = true, p
+	r.sprung = true
+	r.writer = p
 	w.hist.counts["first marks"]++
 	others := slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m == p.m })
 	r.restart(pick(w, others...), pick(w, previousRelease, withHold), w.upTo(200*ms))

@@ -35,17 +35,21 @@ func (h *manualReplica) Send(_ kv.NodeID, f replication.Frame)                  
 func (h *manualReplica) SendHeartbeat(kv.NodeID, replication.Heartbeat)                 {}
 func (h *manualReplica) SendHeartbeatAck(kv.NodeID, replication.HeartbeatAck)           {}
 func (h *manualReplica) SendSnapshot(*replication.Group, kv.ReplicaID, *raftpb.Message) {}
-func (h *manualReplica) Append(a *replication.Append)                                   { h.writes = append(h.writes, a) }
-func (h *manualReplica) Install(*replication.Group, *raftpb.Snapshot)                   {}
-func (h *manualReplica) Discard(*replication.Group)                                     {}
-func (h *manualReplica) Changed(*replication.Group)                                     {}
-func (h *manualReplica) SendInquiry(kv.NodeID, replication.Inquiry)                     {}
-func (h *manualReplica) SendHealth(kv.NodeID, replication.Health)                       {}
-func (h *manualReplica) SendInquiryResponse(kv.NodeID, replication.Inquiry)             {}
-func (h *manualReplica) Confirmed(*replication.Group, uint64)                           {}
-func (h *manualReplica) ReadEntry(wal.Position, *wal.Entry) error                       { return wal.ErrUnavailable }
-func (h *manualReplica) Faulty(*replication.Group, error)                               {}
-func (h *manualReplica) Apply(_ *replication.Group, es []*raftpb.Entry, _ []*raftpb.ConfState, d replication.Responses) {
+func (h *manualReplica) Append(a *replication.Append) {
+	h.writes = append(h.writes, a)
+}
+func (h *manualReplica) Install(*replication.Group, *raftpb.Snapshot)       {}
+func (h *manualReplica) Discard(*replication.Group)                         {}
+func (h *manualReplica) Changed(*replication.Group)                         {}
+func (h *manualReplica) SendInquiry(kv.NodeID, replication.Inquiry)         {}
+func (h *manualReplica) SendHealth(kv.NodeID, replication.Health)           {}
+func (h *manualReplica) SendInquiryResponse(kv.NodeID, replication.Inquiry) {}
+func (h *manualReplica) Confirmed(*replication.Group, uint64)               {}
+func (h *manualReplica) ReadEntry(wal.Position, *wal.Entry) error           { return wal.ErrUnavailable }
+func (h *manualReplica) Faulty(*replication.Group, error)                   {}
+func (h *manualReplica) Apply(
+	_ *replication.Group, es []*raftpb.Entry, _ []*raftpb.ConfState, d replication.Responses,
+) {
 	h.applies = append(h.applies, manualApply{es, d})
 }
 
@@ -63,7 +67,9 @@ func newManualReplica(self kv.NodeID, conf *raftpb.ConfState, nodes int) (*manua
 		h.set.Connect(id)
 	}
 	view := wal.NewView(3, h.set.Cache())
-	created := wal.Append{Group: 3, Mark: wal.Mark{Kind: wal.MarkCreate, Replica: kv.ReplicaID(self), Index: 1, Term: 1}}
+	created := wal.Append{
+		Group: 3, Mark: wal.Mark{Kind: wal.MarkCreate, Replica: kv.ReplicaID(self), Index: 1, Term: 1},
+	}
 	view.Stored(&created, []wal.Position{{Segment: 1}})
 	var err error
 	h.group, err = h.set.Open(replication.OpenGroup{
@@ -105,13 +111,16 @@ func (h *manualReplica) disk() {
 }
 
 func (h *manualReplica) receive(from kv.NodeID, tag uint64, m *raftpb.Message) {
-	m.From, m.To = new(uint64(from)), new(uint64(h.group.Replica()))
+	m.From = new(uint64(from))
+	m.To = new(uint64(h.group.Replica()))
 	h.set.Receive(from, replication.Frame{Partition: 3, Message: m, Tag: tag})
 	h.set.Drain()
 }
 
 func raftMessage(t raftpb.MessageType, term, index, logTerm uint64) *raftpb.Message {
-	return &raftpb.Message{Type: t.Enum(), Term: new(term), Index: new(index), LogTerm: new(logTerm), Commit: new(uint64(1))}
+	return &raftpb.Message{
+		Type: t.Enum(), Term: new(term), Index: new(index), LogTerm: new(logTerm), Commit: new(uint64(1)),
+	}
 }
 
 // playFrame checks rule L13. An append of term 5 is stepped under one promise and waits for the
@@ -161,7 +170,8 @@ func playJointUnion() *Violation {
 	}
 	promise := func(sent ns, nodes ...kv.NodeID) {
 		for _, n := range nodes {
-			h.set.HeartbeatAck(n, replication.HeartbeatAck{Incarnation: 1, Epoch: 1<<32 | 1, Sent: kv.Instant(sent), Loops: 1})
+			h.set.HeartbeatAck(n,
+				replication.HeartbeatAck{Incarnation: 1, Epoch: 1<<32 | 1, Sent: kv.Instant(sent), Loops: 1})
 		}
 	}
 	h.at(1 * ms)

@@ -9,7 +9,9 @@ import (
 // carried compares replicas while one of them skips the checksum command by receiving a snapshot.
 func carried() *Scenario {
 	c := base("carried", "replicas are compared while one of them receives a snapshot instead of the checksum command")
-	c.Load.ValueBytes, c.Load.Clients, c.Load.Think = 600, 16, 8*ms
+	c.Load.ValueBytes = 600
+	c.Load.Clients = 16
+	c.Load.Think = 8 * ms
 	c.Node = smallLog
 	c.Process.Flush = 200 * time.Millisecond
 	c.Traps = []Trap{{"carry", 16 * time.Second}}

@@ -10,11 +10,18 @@ import (
 // locks.
 func arriving() *Scenario {
 	c := base("arriving", "replicas apply old Prepares while they receive a snapshot without those locks")
-	c.Partitions, c.Node, c.Duration = 3, smallLog, 11*time.Second
-	c.Load.Mix, c.Load.Cross, c.Load.Keys, c.Load.Clients, c.Load.Think = []Share{{"oneway", 1}}, 0.8, 10, 12, 15*ms
+	c.Partitions = 3
+	c.Node = smallLog
+	c.Duration = 11 * time.Second
+	c.Load.Mix = []Share{{"oneway", 1}}
+	c.Load.Cross = 0.8
+	c.Load.Keys = 10
+	c.Load.Clients = 12
+	c.Load.Think = 15 * ms
 	c.Load.ValueBytes = 600
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
-	c.Clients.Cancel, c.Process.Flush = 1, 0
+	c.Clients.Cancel = 1
+	c.Process.Flush = 0
 	c.Script.Act = func(w *World) {
 		for _, at := range []ns{s / 2, 6 * s} {
 			w.after(at, w.arrive)
@@ -42,7 +49,8 @@ func (w *World) arrive() {
 		w.transfer(p, x.m.id) // a partition led by y would stall with it
 	}
 	w.after(rest, func() {
-		f.deaf, y.disk.applies = id, w.now+open+away+slow
+		f.deaf = id
+		y.disk.applies = w.now + open + away + slow
 		f.idle = [2]ns{w.now + busy, w.now + away + s}
 	})
 	w.after(rest+open, func() {

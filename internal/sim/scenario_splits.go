@@ -13,22 +13,38 @@ import (
 // splitScenarios returns variants of other scenarios with frequent splits.
 func splitScenarios() []*Scenario {
 	all := splitting("splitting", "splits, moves, drains and repairs all the time, under all other faults and workloads", moving())
-	all.HashPartitions, all.Revisioned, all.Load.Cross, all.Load.Ahead, all.Load.Clients = 2, 1, 0.7, true, 28
-	all.Load.Mix = append(all.Load.Mix, Share{"append", 2}, Share{"transfer", 2}, Share{"feed", 2}, Share{"follow", 1}, Share{"stale", 1}, Share{"objects", 1}, Share{"watch", 1})
-	all.Process.Duty, all.Process.CrashAll, all.Process.DownMax, all.Duration = 6*time.Second, 25*time.Second, 6*time.Second, 30*time.Second
+	all.HashPartitions = 2
+	all.Revisioned = 1
+	all.Load.Cross = 0.7
+	all.Load.Ahead = true
+	all.Load.Clients = 28
+	all.Load.Mix = append(all.Load.Mix, Share{"append", 2}, Share{"transfer", 2}, Share{"feed", 2},
+		Share{"follow", 1}, Share{"stale", 1}, Share{"objects", 1}, Share{"watch", 1})
+	all.Process.Duty = 6 * time.Second
+	all.Process.CrashAll = 25 * time.Second
+	all.Process.DownMax = 6 * time.Second
+	all.Duration = 30 * time.Second
 	all.configure(func(n *node.Config) { n.Core.DeadAfter = 4 * time.Second })
 
 	crashes := splitting("split-crashes", "splits between crashes, with logs so short that replicas miss them", storage())
-	crashes.LoopsMax, crashes.Process.Flush, crashes.Process.DownMax = 3, 2*time.Second, 3*time.Second
+	crashes.LoopsMax = 3
+	crashes.Process.Flush = 2 * time.Second
+	crashes.Process.DownMax = 3 * time.Second
 
 	sizes := splitting("split-sizes", "partitions that split because they grow, while nodes crash and restart", moving())
-	sizes.Process.Split, sizes.Process.Move, sizes.Duration = time.Hour, 0, 30*time.Second
-	sizes.Load.Keys, sizes.Load.ValueBytes = 40, 1000
+	sizes.Process.Split = time.Hour
+	sizes.Process.Move = 0
+	sizes.Duration = 30 * time.Second
+	sizes.Load.Keys = 40
+	sizes.Load.ValueBytes = 1000
 	sizes.configure(func(n *node.Config) { n.Core.PartitionBytes = 8 << 10 })
 
 	estimates := splitting("split-estimates", "partitions that split on estimates of their sizes, while nodes crash and restart", moving())
-	estimates.Process.Split, estimates.Duration, estimates.LoopsMax = 5*time.Second, 30*time.Second, 3
-	estimates.Load.Keys, estimates.Load.ValueBytes = 2000, 100
+	estimates.Process.Split = 5 * time.Second
+	estimates.Duration = 30 * time.Second
+	estimates.LoopsMax = 3
+	estimates.Load.Keys = 2000
+	estimates.Load.ValueBytes = 100
 	estimates.configure(func(n *node.Config) {
 		n.Core.PartitionBytes = 8 << 10
 		n.Core.PartitionBytesEverywhere = 16 << 10
@@ -36,11 +52,19 @@ func splitScenarios() []*Scenario {
 	})
 
 	births := splitting("split-births", "crashes during splits, while the new replica exists in the engine but not yet in the log", storage())
-	births.Disk.SyncTime, births.Process.Flush, births.Process.Split = 30*ms, 20*time.Millisecond, 300*time.Millisecond
-	births.Process.LogDiskFaults, births.Process.CrashAll, births.Process.DownMax, births.Links.Cut = LogDiskFaults{}, 0, 60*time.Millisecond, 0
+	births.Disk.SyncTime = 30 * ms
+	births.Process.Flush = 20 * time.Millisecond
+	births.Process.Split = 300 * time.Millisecond
+	births.Process.LogDiskFaults = LogDiskFaults{}
+	births.Process.CrashAll = 0
+	births.Process.DownMax = 60 * time.Millisecond
+	births.Links.Cut = 0
 
 	missed := splitting("split-missed", "nodes that miss splits during an outage, and receive snapshots", base("", ""))
-	missed.Load.ValueBytes, missed.Load.Mix, missed.Process.Split, missed.Duration = 2500, []Share{{"register", 1}, {"txn", 1}}, 300*time.Millisecond, 15*time.Second
+	missed.Load.ValueBytes = 2500
+	missed.Load.Mix = []Share{{"register", 1}, {"txn", 1}}
+	missed.Process.Split = 300 * time.Millisecond
+	missed.Duration = 15 * time.Second
 	missed.configure(smallLog)
 	missed.Script.Act = func(w *World) {
 		for at := ns(0); at < 12*s; at += 6 * s {
@@ -49,7 +73,9 @@ func splitScenarios() []*Scenario {
 	}
 
 	lost := splitting("split-lost", "splits between a commit and the query for its outcome", twoPhase("crossing"))
-	lost.Clients.LoseAnswer, lost.Network.Drop, lost.Process.Split = 0.3, 0.03, 300*time.Millisecond
+	lost.Clients.LoseAnswer = 0.3
+	lost.Network.Drop = 0.03
+	lost.Process.Split = 300 * time.Millisecond
 
 	return []*Scenario{
 		all, crashes, births, missed, lost, sizes, estimates, splitBehind(), splitGap(), overtaking(),
@@ -62,7 +88,8 @@ func splitScenarios() []*Scenario {
 
 // splitting adds splits to a scenario.
 func splitting(name, about string, c *Scenario) *Scenario {
-	c.Name, c.About = name, about
+	c.Name = name
+	c.About = about
 	c.Process.Split = 700 * time.Millisecond
 	// A commit that a split has rejected is retried under a new ID, so the network must not
 	// duplicate the original request.

@@ -11,10 +11,15 @@ import (
 // lease.
 func splitBehind() *Scenario {
 	c := splitting("split-behind", "the new partition accepts writes before the old leader has applied the split entry", trapped("", "", Trap{}))
-	c.Process.Split, c.Duration = time.Hour, 24*time.Second
-	c.Load.Clients, c.Load.Mix, c.Load.Think = 1, []Share{{"reader", 1}}, 200*ms
+	c.Process.Split = time.Hour
+	c.Duration = 24 * time.Second
+	c.Load.Clients = 1
+	c.Load.Mix = []Share{{"reader", 1}}
+	c.Load.Think = 200 * ms
 	c.Load.CopyTimeout = 30 * s
-	c.Network.Spike, c.Network.Break, c.Network.Drop = 0, 0, 0
+	c.Network.Spike = 0
+	c.Network.Break = 0
+	c.Network.Drop = 0
 	c.Script.Act = func(w *World) {
 		for at := 6 * s; at < ns(c.Duration)-3*s; at += 5 * s {
 			w.after(at, func() {
@@ -51,8 +56,9 @@ func (c *client) splitBehind(key kv.Key) {
 			writer.s.Map.LearnDescriptor(&all[i].Descriptor) // earlier than a real client could
 		}
 		writer.s.Observe(oracle.heard())
-		writer.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: key, Value: w.value()}}, timeout: 4 * s}, func(*check.Op) {
-			c.ask(x.m.id, key, 4*s, func(*check.Op) {})
-		})
+		writer.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: key, Value: w.value()}}, timeout: 4 * s},
+			func(*check.Op) {
+				c.ask(x.m.id, key, 4*s, func(*check.Op) {})
+			})
 	})
 }

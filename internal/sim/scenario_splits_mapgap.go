@@ -11,7 +11,8 @@ import (
 // (rule X10).
 func splitGap() *Scenario {
 	c := splitting("split-gap", "reverse scans during a split, while the client's map lacks the last partition of the keyspace", trapped("", "", Trap{}))
-	c.Process.Split, c.Duration = time.Hour, 6*time.Second
+	c.Process.Split = time.Hour
+	c.Duration = 6 * time.Second
 	c.Script.Act = func(w *World) {
 		for at := s; at < ns(c.Duration); at += s {
 			w.after(at, func() {

@@ -22,9 +22,13 @@ func stalenessMutants() []MutantCase {
 // staleRegions treats each node as a region with its own readers, and isolates one at a time.
 func staleRegions() *Scenario {
 	c := base("stale-regions", "clients with wrong clocks read with bounded staleness in regions that are cut off")
-	c.Load.Clients, c.Load.Think, c.Load.Mix = 4, 100*ms, []Share{{"register", 1}}
-	c.Process.Crash, c.Links.Slow = 15*time.Second, 5*time.Second
-	c.LoopsMax, c.Duration = 2, 30*time.Second
+	c.Load.Clients = 4
+	c.Load.Think = 100 * ms
+	c.Load.Mix = []Share{{"register", 1}}
+	c.Process.Crash = 15 * time.Second
+	c.Links.Slow = 5 * time.Second
+	c.LoopsMax = 2
+	c.Duration = 30 * time.Second
 	c.Script.Act = func(w *World) {
 		for i := range 2 * len(w.machines) {
 			r := &regionalReader{w: w, id: 4000 + i, home: w.machines[i/2].id}
@@ -65,13 +69,15 @@ type regionalReader struct {
 // restart replaces the reader's process by one that knows nothing.
 func (r *regionalReader) restart() {
 	w := r.w
-	r.c, r.dating = newClient(w, r.id, w.rng.Uint64()), routing.Dating{}
+	r.c = newClient(w, r.id, w.rng.Uint64())
+	r.dating = routing.Dating{}
 	for _, m := range w.machines {
 		if m.id != r.home {
 			r.c.cutFrom = append(r.c.cutFrom, m.id)
 		}
 	}
-	r.clock, r.undated = newClock(w.scheduler, w.cfg.ClockPPM), w.chance(0.25)
+	r.clock = newClock(w.scheduler, w.cfg.ClockPPM)
+	r.undated = w.chance(0.25)
 	if !r.undated { // only a known age makes up for a wrong wall clock
 		r.clock.wall = w.between(-3600*s, 3600*s)
 	}

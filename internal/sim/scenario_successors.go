@@ -10,7 +10,8 @@ func successorsScenario() *Scenario {
 	c := general()
 	c.Name = "successors"
 	c.About = "an internal keyspace and one with etcd users are dropped and created again, under all faults"
-	c.Revisioned, c.Load.Clients = 1, 2 // so the cluster version rises
+	c.Revisioned = 1
+	c.Load.Clients = 2 // so the cluster version rises
 	c.Script.Act = func(w *World) {
 		(&successors{w: w, owners: map[kv.EtcdTokenKey]kv.KeyspaceID{}, liftAt: (w.now + w.phase.endOf) / 2}).step()
 	}
@@ -52,7 +53,9 @@ func (x *successors) request() *kv.AdminRequest {
 	case n <= 1:
 		return &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: kv.KeyspaceRequests}}
 	case n == 2:
-		return &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: kv.KeyspaceRequests, Scheme: kv.SchemeHash, Partitions: 1}}
+		return &kv.AdminRequest{
+			CreateKeyspace: &kv.CreateKeyspace{Name: kv.KeyspaceRequests, Scheme: kv.SchemeHash, Partitions: 1},
+		}
 	case n <= 5:
 		return &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: successorName, Scheme: kv.SchemeRevisioned}}
 	case x.closed != 0:

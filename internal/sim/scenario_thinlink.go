@@ -47,9 +47,17 @@ func thinLink() *Scenario {
 			}
 		})
 	})
-	c.Load.Mix, c.Load.Clients, c.Load.Think, c.Load.ValueBytes = []Share{{"register", 1}}, 4, 100*ms, 2000
-	c.Load.CopyTimeout, c.Load.TimeoutMin, c.Load.TimeoutMax = 3*s, 30*s, 34*s
-	c.Node = func(n *node.Config) { n.LogKeepBytes, n.Flow.MessageBytesMax = 2<<20, 256<<10 }
+	c.Load.Mix = []Share{{"register", 1}}
+	c.Load.Clients = 4
+	c.Load.Think = 100 * ms
+	c.Load.ValueBytes = 2000
+	c.Load.CopyTimeout = 3 * s
+	c.Load.TimeoutMin = 30 * s
+	c.Load.TimeoutMax = 34 * s
+	c.Node = func(n *node.Config) {
+		n.LogKeepBytes = 2 << 20
+		n.Flow.MessageBytesMax = 256 << 10
+	}
 	c.Duration = 32 * time.Second
 	return c
 }

@@ -27,8 +27,10 @@ func ahead(c *client, then func()) {
 func aheadOfTime() *Scenario {
 	c := base("ahead", "reads at timestamps that are not allocated yet, with concurrent writes")
 	c.Load.Mix = []Share{{"ahead", 3}, {"sideband", 2}, {"txn", 1}}
-	c.Load.Clients, c.Load.Think = 24, 5*ms
-	c.Process.Transfer, c.Process.Crash = 3*time.Second, 6*time.Second
+	c.Load.Clients = 24
+	c.Load.Think = 5 * ms
+	c.Process.Transfer = 3 * time.Second
+	c.Process.Crash = 6 * time.Second
 	return c
 }
 
@@ -36,11 +38,16 @@ func aheadOfTime() *Scenario {
 // Support is short, so that both incarnations can become leaders.
 func staleGrants() *Scenario {
 	c := trapped("stalegrants", "timestamps that a node requested before a restart reach its next incarnation", Trap{"grants", 2500 * time.Millisecond})
-	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 3, 3*ms
+	c.Load.Clients = 24
+	c.Load.Keys = 3
+	c.Load.Think = 3 * ms
 	c.Load.Mix = []Share{{"register", 3}, {"txn", 2}, {"counter", 2}}
 	c.Params = func(p *replication.Params) {
-		p.HeartbeatInterval, p.SupportDuration = 30*time.Millisecond, 150*time.Millisecond
-		p.RaftTick, p.ElectionTicks, p.HeartbeatTicks = 20*time.Millisecond, 8, 2
+		p.HeartbeatInterval = 30 * time.Millisecond
+		p.SupportDuration = 150 * time.Millisecond
+		p.RaftTick = 20 * time.Millisecond
+		p.ElectionTicks = 8
+		p.HeartbeatTicks = 2
 	}
 	c.Duration = 30 * time.Second
 	return c

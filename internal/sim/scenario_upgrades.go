@@ -34,10 +34,15 @@ const (
 func upgrading() *Scenario {
 	c := base("upgrading", "nodes are upgraded and downgraded, and some restart late")
 	c.Upgrade = true
-	c.Process.Crash, c.Process.DownMax, c.Process.Pause, c.Process.Transfer = 1800*time.Millisecond, 6*time.Second, 6*time.Second, 4*time.Second
+	c.Process.Crash = 1800 * time.Millisecond
+	c.Process.DownMax = 6 * time.Second
+	c.Process.Pause = 6 * time.Second
+	c.Process.Transfer = 4 * time.Second
 	c.Links.Cut = 5 * time.Second
 	c.Node = func(n *node.Config) {
-		n.Core.SuspectAfter, n.Core.DeadAfter, n.Core.PlanEvery = 700*time.Millisecond, 2500*time.Millisecond, 200*time.Millisecond
+		n.Core.SuspectAfter = 700 * time.Millisecond
+		n.Core.DeadAfter = 2500 * time.Millisecond
+		n.Core.PlanEvery = 200 * time.Millisecond
 	}
 	c.Duration = 30 * time.Second
 	return c
@@ -151,7 +156,8 @@ func (w *World) upgraded() {
 	}
 	behind := func() int {
 		for i, m := range w.machines {
-			if p := m.alive(); p == nil || len(p.loops) == 0 || p.loops[0].node.Version() < kv.VersionNewest || m.program.store.Oldest() < kv.VersionNewest {
+			if p := m.alive(); p == nil || len(p.loops) == 0 || p.loops[0].node.Version() < kv.VersionNewest ||
+				m.program.store.Oldest() < kv.VersionNewest {
 				return i + 1
 			}
 		}
@@ -161,6 +167,7 @@ func (w *World) upgraded() {
 	for w.phase.broken == nil && behind() != 0 && w.step(end) {
 	}
 	if b := behind(); b != 0 {
-		w.violate("the cluster goes to its next version", "", "node %d is behind %d s after all run the new program", b, upgradeMax/s)
+		w.violate("the cluster goes to its next version", "",
+			"node %d is behind %d s after all run the new program", b, upgradeMax/s)
 	}
 }

@@ -10,8 +10,10 @@ import (
 // usersScenario changes users all the time, under the faults of the general scenario.
 func usersScenario() *Scenario {
 	c := general()
-	c.Name, c.About = "users", "users' permissions are granted and revoked while nodes fetch them, under all faults"
-	c.Revisioned, c.Load.Clients = 1, 2 // so the cluster rises to a version with users
+	c.Name = "users"
+	c.About = "users' permissions are granted and revoked while nodes fetch them, under all faults"
+	c.Revisioned = 1
+	c.Load.Clients = 2 // so the cluster rises to a version with users
 	c.Script.Act = func(w *World) { (&userChanges{w: w, etcd: newEtcdUserChanges(w)}).step() }
 	return c
 }
@@ -67,7 +69,8 @@ func (u *userChanges) change(g *grantLife, action kv.UserAction) {
 		case kv.UserAdd:
 			u.change(g, kv.UserGrant)
 		case kv.UserGrant:
-			if g.granted = serial; !g.stays {
+			g.granted = serial
+			if !g.stays {
 				u.w.after(u.w.upTo(s), func() { u.change(g, kv.UserRevoke) })
 			}
 		default:

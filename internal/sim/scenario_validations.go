@@ -23,25 +23,37 @@ func validating(name, about string) *Scenario {
 
 func validationScenarios() []*Scenario {
 	faulty := validating("validations", "commits that only read other partitions, among add locks, crashes and lost requests")
-	faulty.LoopsMax, faulty.Duration, faulty.Traps = 2, 6*time.Second, []Trap{{lostValidations, 0}}
-	faulty.Process.Crash, faulty.Process.Pause, faulty.Links.Cut = 3*time.Second, 6*time.Second, 6*time.Second
+	faulty.LoopsMax = 2
+	faulty.Duration = 6 * time.Second
+	faulty.Traps = []Trap{{lostValidations, 0}}
+	faulty.Process.Crash = 3 * time.Second
+	faulty.Process.Pause = 6 * time.Second
+	faulty.Links.Cut = 6 * time.Second
 
 	slow := validating("validations-slow", "slow validations of a commit's reads, which closed timestamps and later writers must not overtake")
-	slow.Network.Reorder, slow.Network.Spike, slow.Network.SpikeMax = true, 0.1, 60*ms
-	slow.Load.Mix, slow.Load.Keys = []Share{{"consult", 8}, {"stock", 1}, {"stale", 2}}, 12
+	slow.Network.Reorder = true
+	slow.Network.Spike = 0.1
+	slow.Network.SpikeMax = 60 * ms
+	slow.Load.Mix = []Share{{"consult", 8}, {"stock", 1}, {"stale", 2}}
+	slow.Load.Keys = 12
 
 	leased := validating("validations-leases", "commits that only read other partitions, with --read-mode=lease")
 	leased.Leases = true
 
 	old := collected()
-	old.Name, old.About = "validations-collected", "commits that only read other partitions, while the GC threshold jumps forward"
-	old.Load.Mix, old.Load.Think, old.Partitions, old.Duration = []Share{{"consult", 1}}, 500*ms, 3, 80*time.Second
+	old.Name = "validations-collected"
+	old.About = "commits that only read other partitions, while the GC threshold jumps forward"
+	old.Load.Mix = []Share{{"consult", 1}}
+	old.Load.Think = 500 * ms
+	old.Partitions = 3
+	old.Duration = 80 * time.Second
 
 	crossed := contended("live-validations", "commits that each read what another writes, and must not wait for each other", 150*time.Millisecond, Share{"consult", 8})
 	crossed.Load.Keys = 2
 
 	lost := contended("live-unvalidated", "commits whose requests to validate their reads are lost, and which must soon take locks instead", 700*time.Millisecond, Share{"consult", 8})
-	lost.Traps, lost.Duration = []Trap{{lostValidations, 0}}, 2*time.Second
+	lost.Traps = []Trap{{lostValidations, 0}}
+	lost.Duration = 2 * time.Second
 
 	merges := validating("", "")
 	merges.Duration = 8 * time.Second
@@ -88,13 +100,16 @@ func consult(c *client, then func()) {
 	c.transact(p, func(a *attempt) {
 		o := a.commit
 		if o != nil && limit != 0 && w.now-o.Call > limit {
-			w.violate("transactions progress", "", "a commit that only read other partitions took %d ms", (w.now-o.Call)/ms)
+			w.violate("transactions progress", "", "a commit that only read other partitions took %d ms",
+				(w.now-o.Call)/ms)
 		}
 		if o == nil || o.Result != check.Done {
 			then()
 			return
 		}
-		c.readAll([]kv.Key{written}, readOpts{at: o.Timestamp, past: true, node: c.anyNode(), stale: kv.Stale{Follower: true}}, func(*check.Op) { then() })
+		c.readAll([]kv.Key{written},
+			readOpts{at: o.Timestamp, past: true, node: c.anyNode(), stale: kv.Stale{Follower: true}},
+			func(*check.Op) { then() })
 	})
 }
 

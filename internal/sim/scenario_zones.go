@@ -7,8 +7,10 @@ import "time"
 func zones() *Scenario {
 	const settled, outage = 25 * s, 8 * s
 	c := stage("zones", "the largest of three zones fails", 4*time.Second, nil)
-	c.Nodes, c.Zones = 5, "aaabc"
-	c.Partitions, c.Load.Think = 4, 100*ms
+	c.Nodes = 5
+	c.Zones = "aaabc"
+	c.Partitions = 4
+	c.Load.Think = 100 * ms
 	c.Duration = time.Duration(settled + outage + 2*s)
 	c.Script.Act = func(w *World) {
 		w.after(settled, func() {

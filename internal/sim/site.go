@@ -28,10 +28,16 @@ const siteMachines = 9
 // siteScenario returns a scenario that a script operates.
 func siteScenario(name, about string, operate func(*site)) *Scenario {
 	c := base(name, about)
-	c.Nodes, c.LoopsMax, c.boots, c.Script.operate = siteMachines, 2, true, operate
-	c.Clients, c.Process.Flush = ClientFaults{}, 3*time.Second
+	c.Nodes = siteMachines
+	c.LoopsMax = 2
+	c.boots = true
+	c.Script.operate = operate
+	c.Clients = ClientFaults{}
+	c.Process.Flush = 3 * time.Second
 	c.Node = func(n *node.Config) {
-		n.Core.SuspectAfter, n.Core.OperatorPause, n.Core.PlanEvery = time.Second, time.Second, 250*time.Millisecond
+		n.Core.SuspectAfter = time.Second
+		n.Core.OperatorPause = time.Second
+		n.Core.PlanEvery = 250 * time.Millisecond
 	}
 	return c
 }
@@ -137,7 +143,8 @@ func (x *site) setJoin(machines []*machine, addresses ...string) {
 // startWithin starts the servers of some machines, each at a random moment within d. It does not wait.
 func (x *site) startWithin(d ns, machines ...*machine) {
 	for _, m := range machines {
-		m.dead, m.down = false, x.now+x.upTo(d)
+		m.dead = false
+		m.down = x.now + x.upTo(d)
 		m.restartLater(m.down - x.now)
 	}
 }
@@ -172,9 +179,11 @@ func (x *site) add(cluster []*machine) []*machine {
 	x.setJoin(added, cluster[0].info().Address)
 	if first := cluster[0].service; first.dir.apart {
 		d := added[0].service.dir
-		d.apart, d.intact = true, false
+		d.apart = true
+		d.intact = false
 		// Without nonces, a copy can take an intact node for the one that has joined it.
-		d.stale, d.copied = first.earlierLinks, first.earlierLinks
+		d.stale = first.earlierLinks
+		d.copied = first.earlierLinks
 	}
 	x.startWithin(100*ms, added...)
 	x.await("nodes join", "a new node to join", func() bool { return added[0].alive() != nil })

@@ -57,7 +57,8 @@ func (t *trace) writeTo(w io.Writer) {
 
 // remember adds a topic to the story.
 func (t *trace) remember(p topic) {
-	t.topics, t.lines = append(t.topics, p), true
+	t.topics = append(t.topics, p)
+	t.lines = true
 }
 
 // note mixes the current time and the numbers that describe an event into the digest.

@@ -22,7 +22,8 @@ func describe(m *node.Message) string {
 		return fmt.Sprintf("support inc %d epoch %x sent %d", m.Ack.Incarnation, m.Ack.Epoch, m.Ack.Sent)
 	case m.Raft != nil:
 		x := m.Raft.Message
-		l := fmt.Sprintf("p%d %s %d>%d term %d index %d logterm %d commit %d", m.Raft.Partition, x.GetType(), x.GetFrom(), x.GetTo(), x.GetTerm(), x.GetIndex(), x.GetLogTerm(), x.GetCommit())
+		l := fmt.Sprintf("p%d %s %d>%d term %d index %d logterm %d commit %d", m.Raft.Partition, x.GetType(),
+			x.GetFrom(), x.GetTo(), x.GetTerm(), x.GetIndex(), x.GetLogTerm(), x.GetCommit())
 		if x.GetReject() {
 			l += " reject"
 		}
@@ -30,8 +31,10 @@ func describe(m *node.Message) string {
 			l += fmt.Sprintf(" entries %d..%d", x.GetEntries()[0].GetIndex(), x.GetEntries()[n-1].GetIndex())
 		}
 		for _, e := range x.GetEntries() {
-			if cc := (&raftpb.ConfChangeV2{}); e.GetType() == raftpb.EntryConfChangeV2 && proto.Unmarshal(e.GetData(), cc) == nil {
-				l += fmt.Sprintf(" %d changes the configuration: %q", e.GetIndex(), raftpb.ConfChangesToString(cc.GetChanges()))
+			if cc := (&raftpb.ConfChangeV2{}); e.GetType() == raftpb.EntryConfChangeV2 &&
+				proto.Unmarshal(e.GetData(), cc) == nil {
+				l += fmt.Sprintf(" %d changes the configuration: %q", e.GetIndex(),
+					raftpb.ConfChangesToString(cc.GetChanges()))
 			}
 		}
 		if m.Raft.Tag != 0 {
@@ -74,7 +77,8 @@ func describe(m *node.Message) string {
 	case m.RemoteRequest != nil:
 		return fmt.Sprintf("call %x %s", m.RemoteRequest.Number, describeRequest(m.RemoteRequest.Request, nil))
 	case m.RemoteResponse != nil:
-		return fmt.Sprintf("call %x done %s", m.RemoteResponse.Number, describeAnswer(answer{response: m.RemoteResponse.Response, err: m.RemoteResponse.Err}))
+		return fmt.Sprintf("call %x done %s", m.RemoteResponse.Number,
+			describeAnswer(answer{response: m.RemoteResponse.Response, err: m.RemoteResponse.Err}))
 	case m.Checksum != nil:
 		return fmt.Sprintf("checksum %+v", *m.Checksum)
 	case m.Transactions != nil:
@@ -105,9 +109,11 @@ func describeRequest(r *kv.Request, a *kv.AdminRequest) string {
 	case a != nil:
 		return "admin"
 	case r.Read != nil:
-		return fmt.Sprintf("p%d read %q at %d%s", r.Partition, r.Read.Keys, uint64(r.Read.Timestamp), describeStale(r.Read.Stale))
+		return fmt.Sprintf("p%d read %q at %d%s", r.Partition, r.Read.Keys,
+			uint64(r.Read.Timestamp), describeStale(r.Read.Stale))
 	case r.Scan != nil:
-		return fmt.Sprintf("p%d scan %q-%q at %d%s", r.Partition, r.Scan.Span.Start, r.Scan.Span.End, uint64(r.Scan.Timestamp), describeStale(r.Scan.Stale))
+		return fmt.Sprintf("p%d scan %q-%q at %d%s", r.Partition, r.Scan.Span.Start, r.Scan.Span.End,
+			uint64(r.Scan.Timestamp), describeStale(r.Scan.Stale))
 	case r.Commit != nil:
 		c := r.Commit
 		l := fmt.Sprintf("p%d commit %.8s term %d asof %d start %d reads %d spans %d", r.Partition, c.ID, c.Term, uint64(c.AsOf), uint64(c.Start), len(c.Reads), len(c.Spans))
@@ -122,11 +128,14 @@ func describeRequest(r *kv.Request, a *kv.AdminRequest) string {
 		}
 		return l
 	case r.Outcome != nil:
-		return fmt.Sprintf("p%d outcome %.8s term %d ask %d at %d", r.Partition, r.Outcome.ID, r.Outcome.Term, r.Outcome.Ask, uint64(r.Outcome.At))
+		return fmt.Sprintf("p%d outcome %.8s term %d ask %d at %d", r.Partition, r.Outcome.ID,
+			r.Outcome.Term, r.Outcome.Ask, uint64(r.Outcome.At))
 	case r.Prepare != nil:
-		return fmt.Sprintf("p%d prepare %.8s term %d of p%d, %d writes", r.Partition, r.Prepare.ID, r.Prepare.Term, r.Prepare.Partition, len(r.Prepare.Writes))
+		return fmt.Sprintf("p%d prepare %.8s term %d of p%d, %d writes", r.Partition, r.Prepare.ID,
+			r.Prepare.Term, r.Prepare.Partition, len(r.Prepare.Writes))
 	case r.Stage != nil:
-		return fmt.Sprintf("p%d stage %.8s at %d in term %d, recover %t", r.Partition, r.Stage.ID, uint64(r.Stage.Commit), r.Stage.Term, r.Stage.Recover)
+		return fmt.Sprintf("p%d stage %.8s at %d in term %d, recover %t", r.Partition, r.Stage.ID,
+			uint64(r.Stage.Commit), r.Stage.Term, r.Stage.Recover)
 	case r.Revised != nil:
 		return fmt.Sprintf("p%d %s", r.Partition, revised.Asked(r.Revised))
 	case r.Resolve != nil:
@@ -137,8 +146,10 @@ func describeRequest(r *kv.Request, a *kv.AdminRequest) string {
 
 // commandNames names the log commands that belong to a transaction.
 var commandNames = map[command.Kind]string{
-	command.KindWrite: "write", command.KindPrepare: "prepare", command.KindRecord: "record", command.KindStage: "stage",
-	command.KindResolve: "resolve", command.KindForget: "forget", command.KindDecide: "decide", command.KindFold: "fold",
+	command.KindWrite: "write", command.KindPrepare: "prepare",
+	command.KindRecord: "record", command.KindStage: "stage",
+	command.KindResolve: "resolve", command.KindForget: "forget",
+	command.KindDecide: "decide", command.KindFold: "fold",
 }
 
 // describeCommand formats a transaction's log command as one line. It returns "" for other commands.

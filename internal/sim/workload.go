@@ -150,7 +150,9 @@ func register(c *client, then func()) {
 				then()
 				return
 			}
-			c.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value(), Expect: expectation(c, o.Reads[0])}}}, next)
+			c.commit(change{
+				writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value(), Expect: expectation(c, o.Reads[0])}},
+			}, next)
 		})
 	}
 }
@@ -198,7 +200,10 @@ func hotWriter(c *client, then func()) {
 	if w.now < w.traps.avoidUntil && to == w.traps.avoid {
 		to = to%kv.NodeID(len(w.machines)) + 1
 	}
-	c.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value()}}, node: to, timeout: 150 * ms, once: 140 * ms, forget: true}, func(*check.Op) { then() })
+	c.commit(change{
+		writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value()}}, node: to,
+		timeout: 150 * ms, once: 140 * ms, forget: true,
+	}, func(*check.Op) { then() })
 }
 
 // counter adds to counters and reads them.
@@ -209,7 +214,8 @@ func counter(c *client, then func()) {
 		c.read([]kv.Key{k}, readOpts{}, func(*check.Op) { then() })
 		return
 	}
-	c.commit(change{writes: []kv.Write{{Kind: kv.WriteAdd, Key: k, Delta: 1 + w.rng.Int64N(3)}}, node: c.somewhere()}, func(*check.Op) { then() })
+	c.commit(change{writes: []kv.Write{{Kind: kv.WriteAdd, Key: k, Delta: 1 + w.rng.Int64N(3)}}, node: c.somewhere()},
+		func(*check.Op) { then() })
 }
 
 // transaction reads several keys of a partition at one timestamp, and writes some of them if none
@@ -237,7 +243,8 @@ func transaction(c *client, then func()) {
 			return
 		}
 		w.after(w.upTo(w.cfg.Load.Think), func() {
-			c.commit(change{writes: w.puts(keys[w.rng.IntN(len(keys)):]), reads: o.Reads, start: o.Timestamp}, func(*check.Op) { then() })
+			c.commit(change{writes: w.puts(keys[w.rng.IntN(len(keys)):]), reads: o.Reads, start: o.Timestamp},
+				func(*check.Op) { then() })
 		})
 	})
 }
@@ -266,7 +273,11 @@ func bank(c *client, then func()) {
 		x := change{start: o.Timestamp}
 		if len(rows) == 0 { // create all accounts at once, if the span is still empty
 			for i := range bankTotal / bankOpening {
-				x.writes = append(x.writes, kv.Write{Kind: kv.WritePut, Key: append(slices.Clone(span.Start), []byte(fmt.Sprintf("%03d", i))...), Value: []byte(strconv.Itoa(bankOpening))})
+				x.writes = append(x.writes, kv.Write{
+					Kind:  kv.WritePut,
+					Key:   append(slices.Clone(span.Start), []byte(fmt.Sprintf("%03d", i))...),
+					Value: []byte(strconv.Itoa(bankOpening)),
+				})
 			}
 			x.spans = o.Scanned
 		} else {
@@ -317,7 +328,10 @@ func set(c *client, then func()) {
 	}
 	w.hist.values++
 	k := w.key(p, "set", int(w.hist.values))
-	c.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value(), Expect: kv.Expect{Kind: kv.ExpectAbsent}}}}, func(*check.Op) { then() })
+	c.commit(
+		change{
+			writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value(), Expect: kv.Expect{Kind: kv.ExpectAbsent}}},
+		}, func(*check.Op) { then() })
 }
 
 // outcomeAsker times out quickly on a commit and immediately queries its outcome, while the commit
@@ -326,7 +340,9 @@ func outcomeAsker(c *client, then func()) {
 	w := c.w
 	k := w.key(c.somePartition(), "out", c.someKey())
 	d := w.between(w.cfg.Network.DelayMin, 20*ms)
-	x := change{writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value()}}, node: c.somewhere(), timeout: d, once: d}
+	x := change{
+		writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value()}}, node: c.somewhere(), timeout: d, once: d,
+	}
 	if w.rng.IntN(3) == 0 {
 		x.writes[0] = kv.Write{Kind: kv.WriteAdd, Key: w.key(0, "oad", c.someKey()), Delta: 1}
 	}
@@ -338,7 +354,10 @@ func late(c *client, then func()) {
 	w := c.w
 	k := w.key(c.somePartition(), "late", c.someKey())
 	d := w.between(w.cfg.Network.DelayMin, 3*ms)
-	x := change{writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value()}}, timeout: d, once: d, delay: min(w.upTo(70*s), max(0, w.phase.endOf+s-w.now)), resend: w.rng.IntN(2) == 0}
+	x := change{
+		writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value()}}, timeout: d, once: d,
+		delay: min(w.upTo(70*s), max(0, w.phase.endOf+s-w.now)), resend: w.rng.IntN(2) == 0,
+	}
 	c.commit(x, func(*check.Op) { then() })
 }
 
@@ -386,9 +405,11 @@ func sideband(c *client, then func()) {
 		other := w.clients[w.rng.IntN(len(w.clients))]
 		other.s.Observe(o.Timestamp)
 		if w.rng.IntN(2) == 0 {
-			other.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: w.key(c.somePartition(), "sid", c.someKey()), Value: w.value()}}}, func(*check.Op) { then() })
+			other.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: w.key(c.somePartition(), "sid",
+				c.someKey()), Value: w.value()}}}, func(*check.Op) { then() })
 			return
 		}
-		other.read([]kv.Key{k, w.key(p, "sid", c.someKey())}, readOpts{at: o.Timestamp, past: true}, func(*check.Op) { then() })
+		other.read([]kv.Key{k, w.key(p, "sid", c.someKey())}, readOpts{at: o.Timestamp, past: true},
+			func(*check.Op) { then() })
 	})
 }

@@ -25,11 +25,18 @@ func (u *etcdUserChanges) step() {
 	if p == nil || len(u.w.spaces.revised) == 0 {
 		return
 	}
-	c := &kv.EtcdAuthChange{Keyspace: u.w.spaces.revised[0].ID, TokenKey: kv.EtcdTokenKey{1}, Actor: kv.EtcdRoot, User: kv.EtcdRoot, Role: kv.EtcdRoot}
-	actions := []kv.EtcdAuthAction{kv.EtcdUserAdd, kv.EtcdUserGrantRole, kv.EtcdAuthEnable, kv.EtcdAuthDisable, kv.EtcdRoleAdd, kv.EtcdRoleAdd}
-	if c.Action = actions[u.w.rng.IntN(len(actions))]; c.Action == kv.EtcdRoleAdd {
+	c := &kv.EtcdAuthChange{
+		Keyspace: u.w.spaces.revised[0].ID, TokenKey: kv.EtcdTokenKey{1},
+		Actor: kv.EtcdRoot, User: kv.EtcdRoot, Role: kv.EtcdRoot,
+	}
+	actions := []kv.EtcdAuthAction{
+		kv.EtcdUserAdd, kv.EtcdUserGrantRole, kv.EtcdAuthEnable, kv.EtcdAuthDisable, kv.EtcdRoleAdd, kv.EtcdRoleAdd,
+	}
+	c.Action = actions[u.w.rng.IntN(len(actions))]
+	if c.Action == kv.EtcdRoleAdd {
 		u.tried++
-		c.Actor, c.Role = "", fmt.Sprint("role", u.tried)
+		c.Actor = ""
+		c.Role = fmt.Sprint("role", u.tried)
 	}
 	p.admin(&kv.AdminRequest{Policy: &kv.PolicyRequest{EtcdAuth: c}}, func(a answer) {
 		if a.err != nil {
@@ -37,7 +44,8 @@ func (u *etcdUserChanges) step() {
 		}
 		policy := a.admin.Policy.Policy // the state right after the change
 		if c.Action == kv.EtcdRoleAdd {
-			if u.added[c.Role] = policy.Serial; policy.EtcdAuth(c.Keyspace).Auth.Enabled {
+			u.added[c.Role] = policy.Serial
+			if policy.EtcdAuth(c.Keyspace).Auth.Enabled {
 				u.w.violate("policy", c.Role, "a caller without a user added an etcd role in policy %d, where authentication is enabled", policy.Serial)
 			}
 			u.w.hist.counts["etcd role added"]++

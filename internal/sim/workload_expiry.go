@@ -65,16 +65,17 @@ func (w *World) lateness() ns {
 // timestamp that the client observed before the request.
 func (c *client) keepLease(then func()) {
 	lease, heard := c.lease, c.s.Observed()
-	c.revise(c.space(), &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{lease}}}, asking{node: c.somewhere()}, func(o *revised.Op) {
-		switch {
-		case o.Answer == nil:
-		case o.Answer.Leases[0].TTL == 0:
-			c.lease = 0
-		default:
-			c.w.hist.alive[lease] = max(c.w.hist.alive[lease], heard)
-		}
-		then()
-	})
+	c.revise(c.space(), &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{lease}}},
+		asking{node: c.somewhere()}, func(o *revised.Op) {
+			switch {
+			case o.Answer == nil:
+			case o.Answer.Leases[0].TTL == 0:
+				c.lease = 0
+			default:
+				c.w.hist.alive[lease] = max(c.w.hist.alive[lease], heard)
+			}
+			then()
+		})
 }
 
 func (c *client) expiringKey() kv.Key {
@@ -127,7 +128,8 @@ func (c *client) putExpiring(late ns, then func()) {
 		life := c.lifetime()
 		value := w.value()
 		writes = append(writes, kv.Write{Kind: kv.WritePut, Key: k, Value: value})
-		w.hist.lives[string(value)], lives = life, append(lives, life)
+		w.hist.lives[string(value)] = life
+		lives = append(lives, life)
 		x.Add(k, life.Lease, life.TTL)
 	}
 	for i := range x.Entries {
@@ -248,8 +250,10 @@ func (w *World) awaitGone(within ns, keys kv.Span, must func(check.Seen) bool) {
 			if o.Result == check.Done {
 				rows := o.Scanned[0].Rows
 				i := slices.IndexFunc(rows, must)
-				if done = i < 0; !done {
-					left = fmt.Sprintf("%q=%q of %d, %+v", rows[i].Key, rows[i].Value, uint64(rows[i].Version), w.hist.lives[rows[i].Value])
+				done = i < 0
+				if !done {
+					left = fmt.Sprintf("%q=%q of %d, %+v", rows[i].Key, rows[i].Value,
+						uint64(rows[i].Version), w.hist.lives[rows[i].Value])
 				}
 			}
 			if !done {
@@ -273,7 +277,9 @@ func (w *World) dropLitter() {
 	c := newClient(w, 1003, w.rng.Uint64())
 	for _, shard := range []uint8{0, kv.ExpiryShards / 2} {
 		for _, k := range [][]byte{kv.ExpiryDue(shard, 1), kv.ExpiryLease(shard, 1), kv.ExpiryLease(shard, -1)} {
-			c.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: w.spaces.expiry.FullKey(k), Value: []byte(litter)}}}, func(*check.Op) {})
+			c.commit(change{
+				writes: []kv.Write{{Kind: kv.WritePut, Key: w.spaces.expiry.FullKey(k), Value: []byte(litter)}},
+			}, func(*check.Op) {})
 		}
 	}
 }
@@ -283,7 +289,10 @@ func (w *World) judgeExpiring(l *check.Ledger) []check.Finding {
 	if w.spaces.expiry.ID == 0 {
 		return nil
 	}
-	x := &check.Expiring{Keyspace: w.spaces.ranges.ID, Lives: w.hist.lives, Alive: w.hist.alive, Removals: map[kv.TxID]bool{}, Shifts: w.hist.shifts}
+	x := &check.Expiring{
+		Keyspace: w.spaces.ranges.ID, Lives: w.hist.lives, Alive: w.hist.alive,
+		Removals: map[kv.TxID]bool{}, Shifts: w.hist.shifts,
+	}
 	for _, o := range w.hist.ops.Ops {
 		if o.Client > firstSweeper && o.Kind == check.Commit {
 			x.Removals[o.ID] = true

@@ -15,7 +15,8 @@ const pastMax = 700 * ms
 // them.
 var staleKinds = map[string][]string{
 	"register": {"reg"}, "counter": {"sum"}, "txn": {"txn"}, "writer": {"hot"}, "set": {"set"}, "stock": {"stk"},
-	"transfer": {"bal"}, "twins": {"twa", "twb", "twc", "twd"}, "handover": {"hoa", "hob"}, "cycle": {"rin", "rio"}, "append": {"lst"},
+	"transfer": {"bal"}, "twins": {"twa", "twb", "twc", "twd"}, "handover": {"hoa", "hob"},
+	"cycle": {"rin", "rio"}, "append": {"lst"},
 }
 
 // anyNode picks a random node.
@@ -45,7 +46,8 @@ func (c *client) ago() kv.Timestamp {
 func (c *client) staleOpts() readOpts {
 	o := readOpts{past: true, node: c.anyNode()}
 	if c.w.rng.IntN(2) == 0 {
-		o.at, o.stale.Follower = c.ago(), true
+		o.at = c.ago()
+		o.stale.Follower = true
 	} else {
 		o.stale.NotBefore = c.ago()
 	}
@@ -107,7 +109,9 @@ func follow(c *client, then func()) {
 			then()
 			return
 		}
-		c.readAll([]kv.Key{k}, readOpts{at: o.Timestamp, past: true, node: c.anyNode(), stale: kv.Stale{Follower: true}}, func(*check.Op) { then() })
+		c.readAll([]kv.Key{k},
+			readOpts{at: o.Timestamp, past: true, node: c.anyNode(), stale: kv.Stale{Follower: true}},
+			func(*check.Op) { then() })
 	})
 }
 
@@ -117,15 +121,18 @@ func (w *World) followed(o readOpts, r *kv.Response) {
 		w.hist.counts["read of a follower"]++
 	}
 	if r.Timestamp < o.stale.NotBefore {
-		w.violate("not before", "", "a read with the staleness bound %d was served at %d", uint64(o.stale.NotBefore), uint64(r.Timestamp))
+		w.violate("not before", "", "a read with the staleness bound %d was served at %d",
+			uint64(o.stale.NotBefore), uint64(r.Timestamp))
 	}
 }
 
 // next returns the options for the remaining requests of a read, once its timestamp is known.
 func (o readOpts) next(c *client, at kv.Timestamp) readOpts {
-	o.at, o.node = at, 0
+	o.at = at
+	o.node = 0
 	if o.stale != (kv.Stale{}) {
-		o.node, o.stale = c.anyNode(), kv.Stale{Follower: true}
+		o.node = c.anyNode()
+		o.stale = kv.Stale{Follower: true}
 	}
 	return o
 }

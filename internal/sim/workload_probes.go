@@ -86,7 +86,8 @@ func (x *lasting) startProbe(tasks []task, once bool) {
 	w := x.w
 	p := &probe{x: x, c: newClient(w, firstProbe+len(x.probes), w.rng.Uint64()), tasks: tasks, once: once, since: w.now}
 	x.damage.cutClient(p.c)
-	x.probes, w.clients = append(x.probes, p), append(w.clients, p.c)
+	x.probes = append(x.probes, p)
+	w.clients = append(w.clients, p.c)
 	p.next()
 }
 
@@ -96,7 +97,8 @@ func (p *probe) task() *task { return &p.tasks[p.done%len(p.tasks)] }
 
 func (p *probe) next() {
 	w := p.x.w
-	if p.c.busy = !p.finished() && !p.x.damage.over; !p.c.busy {
+	p.c.busy = !p.finished() && !p.x.damage.over
+	if !p.c.busy {
 		return
 	}
 	p.task().try(p.c, func(ok bool) {
@@ -128,13 +130,14 @@ func (p *probe) judge() bool {
 
 // put writes a new value, and passes on the commit if it has succeeded. Otherwise it fails the attempt.
 func (c *client) put(k kv.Key, done func(bool), then func(*check.Op)) {
-	c.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: c.w.value()}}, timeout: requestMax}, func(o *check.Op) {
-		if o.Result != check.Done {
-			done(false)
-			return
-		}
-		then(o)
-	})
+	c.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: c.w.value()}}, timeout: requestMax},
+		func(o *check.Op) {
+			if o.Result != check.Done {
+				done(false)
+				return
+			}
+			then(o)
+		})
 }
 
 func (x *lasting) named(what string, k kv.Key) string {
@@ -199,14 +202,18 @@ func (x *lasting) poll(within ns, look func(done func(bool)), done func(bool)) {
 // expiryTask writes a key with a short TTL, and waits until it is gone.
 func (x *lasting) expiryTask(k kv.Key) task {
 	w, index := x.w, x.w.spaces.expiry
-	return task{name: x.named("the expiry", k), within: expiryMax, needs: []kv.Span{index.Span()}, try: func(c *client, done func(bool)) {
+	return task{name: x.named("the expiry", k), within: expiryMax, needs: []kv.Span{index.Span()}, try: func(
+		c *client, done func(bool),
+	) {
 		c.put(k, done, func(*check.Op) { // the client learns the present time
 			e := &routing.Expiring{ID: c.s.NewID(), AsOf: c.present(1), Shard: uint8(w.rng.IntN(kv.ExpiryShards))}
 			life, value := &check.Lifetime{TTL: time.Duration(ttlShort)}, w.value()
 			w.hist.lives[string(value)] = life
 			e.Add(k, 0, life.TTL)
 			key, entry := e.Entries[0].Encode()
-			writes := []kv.Write{{Kind: kv.WritePut, Key: k, Value: value}, {Kind: kv.WritePut, Key: index.FullKey(key), Value: entry}}
+			writes := []kv.Write{
+				{Kind: kv.WritePut, Key: k, Value: value}, {Kind: kv.WritePut, Key: index.FullKey(key), Value: entry},
+			}
 			c.commit(change{writes: writes, timeout: requestMax}, func(o *check.Op) {
 				c.refile(e, o, []*check.Lifetime{life}, func() {
 					if o.Result != check.Done || life.Lost {
@@ -214,7 +221,10 @@ func (x *lasting) expiryTask(k kv.Key) task {
 						return
 					}
 					x.poll(expiryMax, func(gone func(bool)) {
-						c.read([]kv.Key{k}, readOpts{}, func(o *check.Op) { gone(o.Result == check.Done && !o.Reads[0].Found) })
+						c.read([]kv.Key{k}, readOpts{}, func(o *check.Op) {
+							gone(o.Result == check.Done &&
+								!o.Reads[0].Found)
+						})
 					}, done)
 				})
 			})
@@ -225,7 +235,10 @@ func (x *lasting) expiryTask(k kv.Key) task {
 // splitTask splits a partition at a key.
 func (x *lasting) splitTask(k kv.Key) task {
 	w := x.w
-	return task{name: x.named("a split at the key", k), within: splitMax, needs: []kv.Span{x.partitionOf(k).Span}, try: func(_ *client, done func(bool)) {
+	return task{name: x.named("a split at the key",
+		k), within: splitMax, needs: []kv.Span{x.partitionOf(k).Span}, try: func(
+		_ *client, done func(bool),
+	) {
 		w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: rangeName, Key: w.spaces.ranges.UserKey(k)}})
 		x.poll(2*s, func(split func(bool)) { split(slices.Equal(x.partitionOf(k).Span.Start, k)) }, done)
 	}}
@@ -242,7 +255,8 @@ func (x *lasting) collectionTask(k kv.Key) task {
 		}
 		x.poll(collectionMax/3, func(gone func(bool)) { gone(!x.isStored(k, old)) }, done)
 	}
-	return task{name: x.named("the garbage collection", k), within: collectionMax, needs: []kv.Span{x.partitionOf(k).Span}, try: func(c *client, done func(bool)) {
+	return task{name: x.named("the garbage collection",
+		k), within: collectionMax, needs: []kv.Span{x.partitionOf(k).Span}, try: func(c *client, done func(bool)) {
 		if old != 0 {
 			await(done)
 			return
@@ -284,13 +298,16 @@ func (c *client) reviseThen(k *revisedSpace, q *kv.Revised, done func(bool), the
 }
 
 func putOf(k kv.Key, value []byte, lease kv.LeaseID) *kv.Revised {
-	return &kv.Revised{Transaction: &kv.Transaction{Then: one(kv.Operation{Put: &kv.RevisionPut{Key: k, Value: value, Lease: lease}})}}
+	return &kv.Revised{
+		Transaction: &kv.Transaction{Then: one(kv.Operation{Put: &kv.RevisionPut{Key: k, Value: value, Lease: lease}})},
+	}
 }
 
 // watchTask writes a key of a revisioned keyspace, and fetches that change.
 func (x *lasting) watchTask(k *revisedSpace) task {
 	keys := kv.Keys{Key: k.FullKey([]byte("watched"))}
-	return task{name: "a put and a watch in the keyspace " + k.Name, within: requestMax, try: func(c *client, done func(bool)) {
+	return task{name: "a put and a watch in the keyspace " +
+		k.Name, within: requestMax, try: func(c *client, done func(bool)) {
 		c.reviseThen(k, putOf(keys.Key, x.w.value(), 0), done, func(a *kv.RevisedAnswer) {
 			q := &kv.Changes{Keys: keys, After: a.Revision - 1, Wait: time.Second}
 			c.reviseThen(k, &kv.Revised{Changes: q}, done, func(a *kv.RevisedAnswer) { done(len(a.Changes) > 0) })
@@ -301,20 +318,24 @@ func (x *lasting) watchTask(k *revisedSpace) task {
 // leaseTask attaches a key to a new lease, renews that once, and waits until the key has expired.
 func (x *lasting) leaseTask(k *revisedSpace) task {
 	keys := kv.Keys{Key: k.FullKey([]byte("leased"))}
-	return task{name: "the renewal and expiry of a lease in the keyspace " + k.Name, within: expiryMax, try: func(c *client, done func(bool)) {
-		c.reviseThen(k, &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: time.Duration(leaseMin)}}}, done, func(a *kv.RevisedAnswer) {
-			id := a.Leases[0].ID
-			c.reviseThen(k, putOf(keys.Key, x.w.value(), id), done, func(*kv.RevisedAnswer) {
-				c.reviseThen(k, &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{id}}}, done, func(a *kv.RevisedAnswer) {
-					if a.Leases[0].TTL == 0 {
-						done(false)
-						return
-					}
-					x.poll(expiryMax, func(gone func(bool)) {
-						c.reviseThen(k, &kv.Revised{Range: &kv.Range{Keys: keys}}, gone, func(a *kv.RevisedAnswer) { gone(len(a.Result.Rows) == 0) })
-					}, done)
+	return task{name: "the renewal and expiry of a lease in the keyspace " +
+		k.Name, within: expiryMax, try: func(c *client, done func(bool)) {
+		c.reviseThen(k, &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: time.Duration(leaseMin)}}},
+			done, func(a *kv.RevisedAnswer) {
+				id := a.Leases[0].ID
+				c.reviseThen(k, putOf(keys.Key, x.w.value(), id), done, func(*kv.RevisedAnswer) {
+					c.reviseThen(k, &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{id}}},
+						done, func(a *kv.RevisedAnswer) {
+							if a.Leases[0].TTL == 0 {
+								done(false)
+								return
+							}
+							x.poll(expiryMax, func(gone func(bool)) {
+								c.reviseThen(k, &kv.Revised{Range: &kv.Range{Keys: keys}}, gone,
+									func(a *kv.RevisedAnswer) { gone(len(a.Result.Rows) == 0) })
+							}, done)
+						})
 				})
 			})
-		})
 	}}
 }

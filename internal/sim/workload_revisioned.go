@@ -88,13 +88,16 @@ func (m *maker) transaction(depth int) *kv.Transaction {
 	for range m.c.w.rng.IntN(3) {
 		t.Compares = append(t.Compares, m.compare())
 	}
-	t.Then, t.Else = m.operations(depth), m.operations(depth)
+	t.Then = m.operations(depth)
+	t.Else = m.operations(depth)
 	return t
 }
 
 func (m *maker) compare() kv.Compare {
 	rng := m.c.w.rng
-	x := kv.Compare{Keys: m.c.someKeys(m.x), Target: kv.CompareTarget(rng.IntN(5)), Result: kv.CompareResult(rng.IntN(4))}
+	x := kv.Compare{
+		Keys: m.c.someKeys(m.x), Target: kv.CompareTarget(rng.IntN(5)), Result: kv.CompareResult(rng.IntN(4)),
+	}
 	switch x.Target {
 	case kv.CompareVersion:
 		x.Number = rng.Int64N(4)
@@ -161,7 +164,8 @@ func (m *maker) put(k kv.Key) *kv.RevisionPut {
 	case 0:
 		p.KeepLease = true
 	case 1:
-		p.KeepValue, p.Value = true, nil
+		p.KeepValue = true
+		p.Value = nil
 	case 2, 3, 4:
 		p.Lease = m.x.someLease(m.c)
 	}
@@ -187,7 +191,10 @@ func lookups(c *client, then func()) {
 		c.revise(x, &kv.Revised{State: &kv.StateQuery{}}, k, next)
 		return
 	}
-	r := &kv.Range{Keys: c.someKeys(x), KeysOnly: w.rng.IntN(5) == 0, CountOnly: w.rng.IntN(8) == 0, Uncounted: w.rng.IntN(4) == 0}
+	r := &kv.Range{
+		Keys: c.someKeys(x), KeysOnly: w.rng.IntN(5) == 0,
+		CountOnly: w.rng.IntN(8) == 0, Uncounted: w.rng.IntN(4) == 0,
+	}
 	if w.rng.IntN(2) == 0 {
 		r.Limit = 1 + w.rng.Int64N(3)
 	}
@@ -196,11 +203,13 @@ func lookups(c *client, then func()) {
 	}
 	switch w.rng.IntN(4) {
 	case 0:
-		r.Sort, r.Descending = kv.SortTarget(w.rng.IntN(5)), w.rng.IntN(2) == 0
+		r.Sort = kv.SortTarget(w.rng.IntN(5))
+		r.Descending = w.rng.IntN(2) == 0
 	case 1:
 		r.Bytes = 1 + w.rng.IntN(100)
 	case 2:
-		r.ModMin, r.ModMax = c.someRevision(x), c.someRevision(x)
+		r.ModMin = c.someRevision(x)
+		r.ModMax = c.someRevision(x)
 		r.CreateMax = c.someRevision(x)
 	}
 	q.Range = r

@@ -41,7 +41,8 @@ func lessee(c *client, then func()) {
 	case 1:
 		w.after(w.upTo(2*leaseMax), then)
 	case 2:
-		c.revise(x, &kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: x.someLease(c), Keys: true}}}, asking{}, next)
+		c.revise(x, &kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: x.someLease(c), Keys: true}}},
+			asking{}, next)
 	case 3:
 		c.revise(x, &kv.Revised{Lease: &kv.LeaseRequest{List: true}}, asking{}, next)
 	case 4, 5, 6, 7:
@@ -62,7 +63,8 @@ func revoker(c *client, then func()) {
 	id, first, puts := c.lease, c.someKey(), &kv.Transaction{}
 	c.lease = 0
 	for i := range 3 {
-		puts.Then = append(puts.Then, kv.Operation{Put: &kv.RevisionPut{Key: x.name(first + i), Value: w.value(), Lease: id}})
+		puts.Then = append(puts.Then,
+			kv.Operation{Put: &kv.RevisionPut{Key: x.name(first + i), Value: w.value(), Lease: id}})
 	}
 	c.revise(x, &kv.Revised{Transaction: puts}, asking{}, func(*revised.Op) {
 		if w.rng.IntN(8) == 0 {

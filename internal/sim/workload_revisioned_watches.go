@@ -34,13 +34,19 @@ func watch(c *client, then func()) {
 		return
 	}
 	wait := w.upTo(s)
-	q := &kv.Changes{Keys: c.watches.keys, After: c.watches.after, Previous: w.rng.IntN(2) == 0, Wait: time.Duration(wait)}
+	q := &kv.Changes{
+		Keys: c.watches.keys, After: c.watches.after, Previous: w.rng.IntN(2) == 0, Wait: time.Duration(wait),
+	}
 	if w.rng.IntN(4) == 0 {
 		q.Bytes = 1 + w.rng.IntN(200)
 	}
 	q.Bounded = w.rng.IntN(2) == 0
 	if rest := c.watches.piece; rest != nil {
-		q.Keys, q.Piece, q.Bounded, q.Wait, wait = *rest, true, false, 0, 0
+		q.Keys = *rest
+		q.Piece = true
+		q.Bounded = false
+		q.Wait = 0
+		wait = 0
 	}
 	if q.Bounded || q.Piece { // room for one to three changes, give or take their previous values
 		q.Bytes = (1+w.rng.IntN(3))*(kv.ChangeOverheadBytes+15) + w.rng.IntN(30)
@@ -64,13 +70,15 @@ func watch(c *client, then func()) {
 func (x *watcher) advance(w *World, q *kv.Changes, a *kv.RevisedAnswer) {
 	switch {
 	case a.Omitted != nil:
-		x.after, x.piece = a.Revision-1, &kv.Keys{Key: a.Omitted.Start, End: a.Omitted.End}
+		x.after = a.Revision - 1
+		x.piece = &kv.Keys{Key: a.Omitted.Start, End: a.Omitted.End}
 		w.hist.counts["revisions omitted"]++
 	case a.Result.Resume != nil:
 		x.piece = &kv.Keys{Key: a.Result.Resume, End: q.End}
 		w.hist.counts["revisions cut into pieces"]++
 	case !q.Piece || a.Revision > q.After:
-		x.after, x.piece = a.Revision, nil
+		x.after = a.Revision
+		x.piece = nil
 	}
 }
 

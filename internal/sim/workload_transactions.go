@@ -116,7 +116,8 @@ func skew(c *client, then func()) {
 		if len(list(a.seen(keys[0]))) >= listMax && string(keys[0]) == string(w.turn("ske", p, i)) {
 			w.giveUp("ske", p, i)
 		}
-		if q := sites[len(sites)-1]; len(list(a.seen(keys[1]))) >= listMax && string(keys[1]) == string(w.turn("skf", q, i)) {
+		if q := sites[len(sites)-1]; len(list(a.seen(keys[1]))) >= listMax &&
+			string(keys[1]) == string(w.turn("skf", q, i)) {
 			w.giveUp("skf", q, i)
 		}
 		one := w.rng.IntN(2)
@@ -162,7 +163,8 @@ func predicate(c *client, then func()) {
 	q := sites[len(sites)-1]
 	name := fmt.Sprintf("pre%d/%d", sites[0], q)
 	n := w.hist.turns[fmt.Sprintf("%s/%d", name, i)]*w.cfg.Load.Keys + i
-	first, second := w.span(sites[0], fmt.Sprintf("pra%02d%05d/", q, n)), w.span(q, fmt.Sprintf("prb%02d%05d/", sites[0], n))
+	first, second := w.span(sites[0],
+		fmt.Sprintf("pra%02d%05d/", q, n)), w.span(q, fmt.Sprintf("prb%02d%05d/", sites[0], n))
 	c.transact(plan{spans: []kv.Span{first, second}, decide: func(a *attempt) {
 		if len(a.spans[0].Rows)+len(a.spans[1].Rows) > 0 {
 			if n == w.hist.turns[fmt.Sprintf("%s/%d", name, i)]*w.cfg.Load.Keys+i {
@@ -320,7 +322,9 @@ func handover(c *client, then func()) {
 		}
 		var told []check.Seen
 		for _, wr := range writes {
-			told = append(told, check.Seen{Key: string(wr.Key), Value: string(wr.Value), Version: o.Timestamp, Found: true})
+			told = append(told, check.Seen{
+				Key: string(wr.Key), Value: string(wr.Value), Version: o.Timestamp, Found: true,
+			})
 		}
 		w.clients[w.rng.IntN(len(w.clients))].takeOver(keys, told, then)
 	})
@@ -382,7 +386,8 @@ func twins(c *client, then func()) {
 		{Kind: kv.WriteAdd, Key: keys[0], Delta: n}, {Kind: kv.WriteAdd, Key: keys[1], Delta: n},
 	}}
 	if w.rng.IntN(2) == 0 {
-		x.timeout, x.once = d, d
+		x.timeout = d
+		x.once = d
 	}
 	if n == 3 {
 		// Add a bound that only some values meet, on the anchor or on the participant.
@@ -398,7 +403,9 @@ func (w *World) judgeTransactions() []check.Finding {
 	w.hist.counts["list transactions"] = len(w.hist.lists)
 	findings = append(findings, check.Bank(h, w.accounts(), int64(bankOpening*w.cfg.Load.Keys))...)
 	// These checks make a pass for each partition, and only concern reads of several keys.
-	several := &check.History{Ops: slices.DeleteFunc(slices.Clone(h.Ops), func(o *check.Op) bool { return len(o.Reads) < 2 })}
+	several := &check.History{
+		Ops: slices.DeleteFunc(slices.Clone(h.Ops), func(o *check.Op) bool { return len(o.Reads) < 2 }),
+	}
 	for _, r := range w.rings() {
 		findings = append(findings, check.Ring(several, r)...)
 	}

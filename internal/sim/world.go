@@ -224,7 +224,8 @@ const (
 // run executes events until the time end or the first violation.
 func (w *World) run(end ns) {
 	for w.phase.broken == nil && w.step(end) {
-		if w.ran%(1<<20) == 0 && w.ran > (stormEvents+stormRate*uint64(w.now/s))*uint64(1+w.cfg.Nodes*w.cfg.Nodes/stormPairs) {
+		if w.ran%(1<<20) == 0 &&
+			w.ran > (stormEvents+stormRate*uint64(w.now/s))*uint64(1+w.cfg.Nodes*w.cfg.Nodes/stormPairs) {
 			w.violate("no storms", "", "%d events in %v: the nodes appear to be in an endless message loop", w.ran, time.Duration(w.now))
 		}
 	}

@@ -12,11 +12,11 @@ import (
 	"unicode/utf8"
 )
 
-// styled returns the product code of the packages in styledTrees.
+// styled returns the product code.
 func styled(t *testing.T) []source {
 	t.Helper()
 	return slices.DeleteFunc(sources(t), func(s source) bool {
-		return s.test || !within(s.pkg, styledTrees...)
+		return s.test || within(s.pkg, "test")
 	})
 }
 
@@ -81,6 +81,9 @@ func setsSeveralFields(a *ast.AssignStmt) bool {
 // TestLineWidths exempts the lines of long messages, which stay whole so that a search finds them.
 func TestLineWidths(t *testing.T) {
 	for _, s := range styled(t) {
+		if strings.HasPrefix(s.path, "internal/invariant/mutant") {
+			continue // a table with one row for each planted bug
+		}
 		exempt := map[int]bool{}
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			if l, ok := n.(*ast.BasicLit); ok && len(l.Value) >= messageBytesMin {

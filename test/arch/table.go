@@ -40,13 +40,6 @@ const (
 	functionLinesMax = 80
 )
 
-// styledTrees lists the directories whose product code style_test.go checks. It may only grow.
-var styledTrees = []string{
-	"client", "mvcc", "partition", "replication", "txn", "internal/child", "internal/core", "internal/etcd/api",
-	"internal/host", "internal/logging", "internal/node", "internal/revision", "internal/router", "internal/transport/mux",
-	"internal/wal",
-}
-
 const (
 	columnsMax      = 120 // a tab counts as four
 	messageBytesMin = 60  // a literal of this length may make its line wider

@@ -52,7 +52,10 @@ var aliases = map[string]string{
 
 // Common returns the names of the most common encodings. Named accepts many more.
 func Common() []string {
-	return []string{"utf-8", "utf-16le", "utf-16be", "latin-1", "windows-1250", "windows-1251", "windows-1252", "cp850", "macintosh", "shift_jis", "gbk", "big5", "euc-kr"}
+	return []string{
+		"utf-8", "utf-16le", "utf-16be", "latin-1", "windows-1250", "windows-1251", "windows-1252",
+		"cp850", "macintosh", "shift_jis", "gbk", "big5", "euc-kr",
+	}
 }
 
 // Named returns the encoding with the given IANA or HTML name. An empty name selects UTF-8.
@@ -74,7 +77,8 @@ func Named(given string) (Encoding, error) {
 		table, err = htmlindex.Get(name)
 	}
 	if err != nil {
-		return Encoding{}, kv.Errorf(kv.Invalid, "unknown encoding %q: common encodings are %s", given, strings.Join(Common(), " "))
+		return Encoding{}, kv.Errorf(kv.Invalid, "unknown encoding %q: common encodings are %s",
+			given, strings.Join(Common(), " "))
 	}
 	return Encoding{name: name, table: table}, nil
 }

@@ -42,7 +42,8 @@ func (c *checker) pass(text []byte) {
 	for _, b := range text {
 		switch {
 		case b == '\r', b == '\n' && !c.afterCR:
-			c.lines, c.offset = c.lines+1, 0
+			c.lines = c.lines + 1
+			c.offset = 0
 		case b != '\n':
 			c.offset++
 		}

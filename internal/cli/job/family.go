@@ -25,7 +25,8 @@ func family(isRoot func(process) bool) (pids []int) {
 	var add func(pid int)
 	add = func(pid int) {
 		if !seen[pid] {
-			seen[pid], pids = true, append(pids, pid)
+			seen[pid] = true
+			pids = append(pids, pid)
 			for _, child := range children[pid] {
 				add(child)
 			}

@@ -152,7 +152,8 @@ func (c *caller) supervise() error {
 		case s := <-c.Signals:
 			c.forward(s.(syscall.Signal))
 		case <-endNow:
-			endNow, c.result.Ended = nil, true
+			endNow = nil
+			c.result.Ended = true
 			c.send(end, 0)
 		case m, open := <-messages:
 			switch {

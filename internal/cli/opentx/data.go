@@ -55,7 +55,8 @@ func (d *View) room() error {
 		return err
 	}
 	if n := len(d.session.steps); n >= StepsMax {
-		return kv.LimitError("the number of commands in one transaction", StepsMax, int64(n)+1, "commit, and begin another transaction")
+		return kv.LimitError("the number of commands in one transaction", StepsMax,
+			int64(n)+1, "commit, and begin another transaction")
 	}
 	return nil
 }
@@ -86,7 +87,9 @@ func (d *View) Get(ctx context.Context, key []byte, b query.Bound) (client.Pair,
 	}
 	p, err := d.reader().Get(ctx, key)
 	if first, bad := shownValue(p, err); bad == nil {
-		d.note(step{name: "get " + literal.Format(key), first: first, run: func(ctx context.Context, tx *client.Tx) (shown, error) {
+		d.note(step{name: "get " + literal.Format(key), first: first, run: func(
+			ctx context.Context, tx *client.Tx,
+		) (shown, error) {
 			return shownValue(tx.Get(ctx, key))
 		}})
 	}
@@ -111,7 +114,10 @@ func (d *View) Scan(ctx context.Context, r query.Range) iter.Seq2[client.Pair, e
 				r.Limit = seen.count
 			}
 			if whole || seen.count > 0 {
-				d.note(step{name: name("scan", r), first: seen.shown(), run: func(ctx context.Context, tx *client.Tx) (shown, error) { return scanAgain(ctx, tx, r) }})
+				d.note(step{
+					name: name("scan", r), first: seen.shown(),
+					run: func(ctx context.Context, tx *client.Tx) (shown, error) { return scanAgain(ctx, tx, r) },
+				})
 			}
 		}()
 		for p, err := range r.Scan(ctx, d.reader()) {
@@ -154,13 +160,17 @@ func (d *View) Count(ctx context.Context, r query.Range) (int64, error) {
 	if err := d.readable(r.Bound); err != nil {
 		return 0, err
 	}
-	r.KeysOnly, r.Limit, r.Reverse = true, 0, false
+	r.KeysOnly = true
+	r.Limit = 0
+	r.Reverse = false
 	if from, ok := d.peeker(r.Bound); ok {
 		return count(ctx, from, r)
 	}
 	n, err := count(ctx, d.reader(), r)
 	if err == nil {
-		d.note(step{name: name("count", r), first: shownCount(n), run: func(ctx context.Context, tx *client.Tx) (shown, error) {
+		d.note(step{name: name("count", r), first: shownCount(n), run: func(
+			ctx context.Context, tx *client.Tx,
+		) (shown, error) {
 			n, err := count(ctx, tx, r)
 			return shownCount(n), err
 		}})

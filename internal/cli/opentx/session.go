@@ -156,7 +156,8 @@ func (s *Session) Retry(ctx context.Context, touch func()) (steps int, err error
 	if err != nil {
 		return 0, err
 	}
-	s.tx, s.failed = next, true
+	s.tx = next
+	s.failed = true
 	for i := range s.steps {
 		if err = s.steps[i].again(ctx, next); err != nil {
 			_ = next.Rollback(ctx) // no writes were sent, so a failure is harmless

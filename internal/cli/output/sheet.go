@@ -31,7 +31,8 @@ func (l *List) sheetRow(r Record) error {
 		}
 		name, _ := f.plain()
 		var how string
-		if cells[i], how = sheet.Escape(name, string(data)); how != "" {
+		cells[i], how = sheet.Escape(name, string(data))
+		if how != "" {
 			escaped = append(escaped, how)
 		}
 	}

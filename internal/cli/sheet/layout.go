@@ -176,9 +176,11 @@ func (o Options) columns(l *layout, first row) (err error) {
 	case max(first.width, l.key+1, l.value+1) > 2:
 		return refuse(first.line, "there are %d columns (%s): select two by name or number with --key-column and --value-column, or store all with --key-column and --whole-row", first.width, first)
 	case l.key == 1 || l.value == 0:
-		l.key, l.value = 1, 0
+		l.key = 1
+		l.value = 0
 	default:
-		l.key, l.value = 0, 1
+		l.key = 0
+		l.value = 1
 	}
 	l.width = max(l.width, l.key+1, l.value+1)
 	return nil

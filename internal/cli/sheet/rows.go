@@ -61,7 +61,8 @@ func refuse(line int, format string, args ...any) error {
 
 // next reads a row. It returns io.EOF at the end of the input.
 func (r *rowReader) next() (row, error) {
-	r.began, r.bytes = r.lines+1, 0
+	r.began = r.lines + 1
+	r.bytes = 0
 	x := row{line: r.began}
 	if _, err := r.in.Peek(1); err != nil {
 		return x, err
@@ -83,8 +84,10 @@ func (r *rowReader) next() (row, error) {
 		if filled, more, err = r.readCell(quoted); err != nil {
 			return x, err
 		}
-		if x.cells = append(x.cells, string(r.cell)); filled {
-			x.filled, x.width = x.filled+1, len(x.cells)
+		x.cells = append(x.cells, string(r.cell))
+		if filled {
+			x.filled = x.filled + 1
+			x.width = len(x.cells)
 		}
 	}
 	return x, nil
@@ -170,7 +173,8 @@ func (r *rowReader) endLine(b byte) bool {
 }
 
 func (r *rowReader) readByte() (byte, error) {
-	if r.bytes++; r.bytes > RowBytesMax {
+	r.bytes++
+	if r.bytes > RowBytesMax {
 		return 0, refuse(r.began, "the row is longer than %d bytes: check for an unclosed quote", RowBytesMax)
 	}
 	return r.in.ReadByte()

@@ -29,10 +29,13 @@ type head struct {
 // sample parses the head with the given separator. It treats a following space as part of the
 // separator if every unquoted cell in the second column begins with a space.
 func (h head) sample(separator byte, q Quoting) sample {
-	plain, spaced := h.read(dialect{separator: separator, quoting: q}), h.read(dialect{separator: separator, spaced: true, quoting: q})
+	plain, spaced := h.read(dialect{separator: separator, quoting: q}), h.read(dialect{
+		separator: separator, spaced: true, quoting: q,
+	})
 	found := false
 	for _, r := range plain.rows {
-		if r.width < 2 || r.quoted || r.cells[1] == "" || !slices.ContainsFunc(spaced.rows, func(s row) bool { return s.line == r.line }) {
+		if r.width < 2 || r.quoted || r.cells[1] == "" ||
+			!slices.ContainsFunc(spaced.rows, func(s row) bool { return s.line == r.line }) {
 			continue
 		}
 		if !strings.HasPrefix(r.cells[1], " ") {
@@ -74,7 +77,8 @@ func (h head) read(d dialect) sample {
 func cutOff(x row, inQuotes bool) row {
 	if inQuotes {
 		x.cells = append(x.cells, "...")
-		x.filled, x.width = x.filled+1, len(x.cells)
+		x.filled = x.filled + 1
+		x.width = len(x.cells)
 	}
 	return x
 }
@@ -97,7 +101,8 @@ func (s sample) split() (n int) {
 // even reports whether all rows of the table have the same number of cells, and more than one.
 func (s sample) even() bool {
 	table := s.rows[s.first():]
-	return s.err == nil && s.split() > 0 && !slices.ContainsFunc(table, func(r row) bool { return len(r.cells) != len(table[0].cells) })
+	return s.err == nil && s.split() > 0 &&
+		!slices.ContainsFunc(table, func(r row) bool { return len(r.cells) != len(table[0].cells) })
 }
 
 // headings lists words that are more likely to be column names than data.
@@ -111,7 +116,8 @@ func (s sample) looksLikeHeader() bool {
 		return false
 	}
 	for i, cell := range first.cells {
-		numbers := len(others) > 1 && !slices.ContainsFunc(others, func(r row) bool { return i >= len(r.cells) || !isNumber(r.cells[i]) })
+		numbers := len(others) > 1 &&
+			!slices.ContainsFunc(others, func(r row) bool { return i >= len(r.cells) || !isNumber(r.cells[i]) })
 		if slices.Contains(headings, columnName(cell)) || numbers && cell != "" {
 			return true
 		}

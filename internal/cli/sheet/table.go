@@ -30,7 +30,8 @@ func Open(in *bufio.Reader, o Options) (*Table, error) {
 	t := &Table{rows: rowReader{in: in}}
 	first, _ := in.Peek(len(`"sep=;"`) + 1) // the next read repeats any error
 	if m := separatorLine.FindSubmatch(first); m != nil {
-		if o.SkipLines = max(o.SkipLines, 1); o.Separator == 0 {
+		o.SkipLines = max(o.SkipLines, 1)
+		if o.Separator == 0 {
 			o.Separator = m[1][0]
 		}
 	}
@@ -44,7 +45,8 @@ func Open(in *bufio.Reader, o Options) (*Table, error) {
 	if t.layout, err = o.find(head{text: text, lines: t.rows.lines, whole: err == io.EOF}); err != nil {
 		return nil, err
 	}
-	if t.rows.dialect = t.dialect; t.spaced {
+	t.rows.dialect = t.dialect
+	if t.spaced {
 		t.notes = append(t.notes, "a space follows each separator: it is not treated as part of the cells")
 	}
 	return t, nil
@@ -58,7 +60,8 @@ func (t *Table) Columns() []string { return t.header.cells }
 
 // Next reads the next non-empty row. It returns io.EOF at the end of the input.
 func (t *Table) Next() (p Pair, err error) {
-	for t.row = (row{}); t.row.filled == 0 || t.row.line <= t.header.line; {
+	t.row = (row{})
+	for t.row.filled == 0 || t.row.line <= t.header.line {
 		if t.row, err = t.rows.next(); err != nil {
 			return p, err
 		}
@@ -75,7 +78,9 @@ func (t *Table) Next() (p Pair, err error) {
 		return p, refuse(r.line, "the row (%s) has no column %d: pad a short row with %q, quote a cell that has a line break, or skip a title with --skip-lines",
 			r, max(t.key, t.value)+1, t.separator)
 	}
-	p.Header = slices.EqualFunc(r.cells, t.header.cells, func(a, b string) bool { return strings.TrimPrefix(a, "\ufeff") == b })
+	p.Header = slices.EqualFunc(r.cells, t.header.cells, func(a, b string) bool {
+		return strings.TrimPrefix(a, "\ufeff") == b
+	})
 	if p.Key, err = t.data(t.key); err == nil && t.wholeRow {
 		p.Value, err = t.rowAsJSON()
 	} else if err == nil {

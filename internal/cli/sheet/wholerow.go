@@ -17,7 +17,8 @@ func (l *layout) selectWholeRow(first row) error {
 		return refuse(first.line, "no column is named key (%s): select the column of the keys with --key-column", first)
 	}
 	l.width = max(l.width, l.key+1)
-	l.wholeRow, l.value = true, l.width-1
+	l.wholeRow = true
+	l.value = l.width - 1
 	if l.header.line == 0 {
 		return nil
 	}

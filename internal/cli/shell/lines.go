@@ -21,7 +21,8 @@ func (r *lineReader) next() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		r.rest, r.withLF = strings.TrimRight(string(text), "\r\n"), text[len(text)-1] == '\n'
+		r.rest = strings.TrimRight(string(text), "\r\n")
+		r.withLF = text[len(text)-1] == '\n'
 	}
 	end := r.lineEnd()
 	line := r.rest[:end]

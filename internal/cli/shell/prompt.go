@@ -72,7 +72,9 @@ func isInvalidTarget(word string) bool {
 // line runs one line. The only error that it returns is ErrExit.
 func (p *Prompt) line(ctx context.Context, line string) error {
 	words, err := literal.SplitTyped(line)
-	if len(words) > 0 && !strings.HasPrefix(line, " ") && !strings.Contains(line, "--token") && !slices.ContainsFunc(strings.Fields(line), isInvalidTarget) { // keep tokens out of the history file
+	// Keep tokens out of the history file.
+	if len(words) > 0 && !strings.HasPrefix(line, " ") && !strings.Contains(line, "--token") &&
+		!slices.ContainsFunc(strings.Fields(line), isInvalidTarget) {
 		p.Terminal.Remember(line)
 	}
 	if err != nil {
@@ -136,7 +138,9 @@ func requoteAll(words []literal.Word) []string {
 // candidates with the preceding words and the typed part of the word. It returns the line before
 // the word, the completions, and the line after the cursor. A single completion is followed by a
 // space. Candidates that would remove typed text are omitted.
-func Complete(line string, pos int, candidates func(words []string, partial string) []string) (head string, list []string, tail string) {
+func Complete(
+	line string, pos int, candidates func(words []string, partial string) []string,
+) (head string, list []string, tail string) {
 	runes := []rune(line)
 	pos = max(0, min(pos, len(runes)))
 	before, tail := string(runes[:pos]), string(runes[pos:])
@@ -165,7 +169,8 @@ func continuing(candidates []string, partial string) (list []string) {
 		flag = partial[:strings.IndexByte(partial, '=')+1]
 	}
 	for _, c := range candidates {
-		if c = flag + c; strings.HasPrefix(c, partial) || strings.HasPrefix(c, `"`+partial) {
+		c = flag + c
+		if strings.HasPrefix(c, partial) || strings.HasPrefix(c, `"`+partial) {
 			list = append(list, c)
 		}
 	}

@@ -76,7 +76,8 @@ func hasSingleQuotes(line string) bool {
 		return false
 	}
 	words, err := literal.SplitTyped(line)
-	return err == nil && slices.ContainsFunc(words, func(w literal.Word) bool { return literal.Requote(w.Text) != w.Text })
+	return err == nil &&
+		slices.ContainsFunc(words, func(w literal.Word) bool { return literal.Requote(w.Text) != w.Text })
 }
 
 // interrupted returns the error of an interrupted script. An error with an unknown write outcome
@@ -99,7 +100,8 @@ func (s *Script) line(ctx context.Context, line string) error {
 		return errSingleQuotes
 	}
 	err = s.Execute(ctx, texts(words))
-	if kv.KindOf(err) == kv.Invalid && slices.ContainsFunc(words, func(w literal.Word) bool { return w.Text[0] == '\'' }) {
+	if kv.KindOf(err) == kv.Invalid &&
+		slices.ContainsFunc(words, func(w literal.Word) bool { return w.Text[0] == '\'' }) {
 		return kv.Errorf(kv.Invalid, "%s; use double quotes to quote in a script", kv.AsError(err).Message)
 	}
 	return err

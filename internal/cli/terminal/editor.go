@@ -48,13 +48,16 @@ type editor struct {
 
 // Open takes over the terminal until Close. It saves the history in historyPath, unless that is
 // empty.
-func Open(historyPath string, complete func(line string, pos int) (head string, list []string, tail string)) (_ *Editor, err error) {
+func Open(
+	historyPath string, complete func(line string, pos int) (head string, list []string, tail string),
+) (_ *Editor, err error) {
 	e := &Editor{&editor{history: history(historyPath), complete: complete}}
 	if e.keyboard, err = newKeyboard(os.Stdin); err != nil {
 		return nil, err
 	}
 	restoreMode, err := changeMode(func(m *unix.Termios) {
-		e.original, e.echoes = *m, m.Lflag&unix.ECHO != 0
+		e.original = *m
+		e.echoes = m.Lflag&unix.ECHO != 0
 		unbuffered(m)
 	})
 	if err != nil {
@@ -62,7 +65,8 @@ func Open(historyPath string, complete func(line string, pos int) (head string, 
 		return nil, err
 	}
 	e.recent, _ = e.history.load() // treat an unreadable history as empty
-	if e.restore = restoreMode; liner.TerminalSupported() {
+	e.restore = restoreMode
+	if liner.TerminalSupported() {
 		restoreWidth := assumeWidth()
 		e.startLiner()
 		fmt.Print(markPastes)
@@ -81,7 +85,8 @@ func (e *Editor) startLiner() {
 	}
 	stdin := os.Stdin
 	os.Stdin = e.keyboard.typed // liner reads only os.Stdin, and sets modes by descriptor number
-	e.state, e.width = liner.NewLiner(), columns()
+	e.state = liner.NewLiner()
+	e.width = columns()
 	os.Stdin = stdin
 	e.state.SetCtrlCAborts(true)
 	e.state.SetBeep(false) // keyNothing would ring
@@ -99,7 +104,8 @@ func (e *Editor) ReadLine(prompt string) (line string, err error) {
 	e.ended = ""
 	if n := len(e.waiting); n > 0 {
 		fmt.Fprintf(os.Stderr, "(pasted, %d left: Enter runs this line, Ctrl-C discards all)\n", n)
-		offered, e.waiting = toSymbols(e.waiting[0]), e.waiting[1:]
+		offered = toSymbols(e.waiting[0])
+		e.waiting = e.waiting[1:]
 	}
 	if line, err = e.edit(prompt, offered); err != nil {
 		e.waiting = nil
@@ -141,7 +147,8 @@ func (e *Editor) readEdited(prompt, offered string) (line string, err error) {
 		defer func() { failure = recover() }()
 		line, err = e.state.PromptWithSuggestion(prompt, offered, -1)
 	})
-	if e.width = columns(); failure == nil {
+	e.width = columns()
+	if failure == nil {
 		return line, err
 	}
 	fmt.Fprintf(os.Stderr, "\nthe line editor failed, and the line was discarded (%v); if this was a search, use the up arrow instead\n", failure)
@@ -188,7 +195,8 @@ func (e *Editor) insertion(head, paste string) string {
 		paste = "\n" + paste
 	}
 	first, rest := splitPaste(fromSymbols(head), paste)
-	if e.waiting = append(e.waiting, rest...); first != paste && first != strings.TrimLeft(paste, "\r\n") {
+	e.waiting = append(e.waiting, rest...)
+	if first != paste && first != strings.TrimLeft(paste, "\r\n") {
 		e.ended = head + toSymbols(first)
 	}
 	return toSymbols(first)
@@ -211,7 +219,8 @@ func (e *Editor) Suspend() (resume func()) {
 
 // Remember adds a line to the editor's history and to the history file.
 func (e *Editor) Remember(line string) {
-	if line = toSymbols(line); e.state != nil {
+	line = toSymbols(line)
+	if e.state != nil {
 		e.state.AppendHistory(line)
 		e.recent = append(e.recent[max(0, len(e.recent)-liner.HistoryLimit):], line)
 	}

@@ -62,7 +62,8 @@ func (k *keyboard) pass() {
 			return
 		}
 		ended := false
-		for strokes = strokes[:0]; !ended && len(k.decoder.keys) > 0; {
+		strokes = strokes[:0]
+		for !ended && len(k.decoder.keys) > 0 {
 			next, _ := k.next() // a key is ready
 			if next.paste != "" {
 				k.mu.Lock()
@@ -101,7 +102,8 @@ func (k *keyboard) next() (next key, _ error) {
 			return next, err
 		}
 	}
-	next, k.decoder.keys = k.decoder.keys[0], k.decoder.keys[1:]
+	next = k.decoder.keys[0]
+	k.decoder.keys = k.decoder.keys[1:]
 	return next, nil
 }
 
@@ -110,7 +112,8 @@ func (k *keyboard) takePaste() (text string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(k.pastes) > 0 {
-		text, k.pastes = k.pastes[0], k.pastes[1:]
+		text = k.pastes[0]
+		k.pastes = k.pastes[1:]
 	}
 	return text
 }

@@ -43,11 +43,13 @@ func (d *decoder) take(in []byte) {
 		if d.paused && b != '[' && b != 'O' { // it was the Escape key
 			d.held = nil
 		}
-		d.paused, d.held = false, append(d.held, b)
+		d.paused = false
+		d.held = append(d.held, b)
 		for len(d.held) > 0 && d.decode() {
 		}
 	}
-	if d.paused = !d.pasting && string(d.held) == escape; d.paused {
+	d.paused = !d.pasting && string(d.held) == escape
+	if d.paused {
 		d.keys = append(d.keys, key{stroke: keyNothing})
 	}
 }
@@ -62,13 +64,17 @@ func (d *decoder) decode() bool {
 		if !ended {
 			return false
 		}
-		k, n, d.pasting = pastedKey(string(text), d.pasted), len(d.held), false
+		k = pastedKey(string(text), d.pasted)
+		n = len(d.held)
+		d.pasting = false
 	case b == escape[0]:
-		if n = sequenceLength(d.held); n == 0 {
+		n = sequenceLength(d.held)
+		if n == 0 {
 			return false
 		}
 		sequence := string(d.held[:n])
-		k.stroke, d.pasting = strokeOf(sequence[1:]), strings.HasSuffix(sequence, pasteBegins)
+		k.stroke = strokeOf(sequence[1:])
+		d.pasting = strings.HasSuffix(sequence, pasteBegins)
 	case b < utf8.RuneSelf:
 		k.stroke = string(rune(b))
 	case !utf8.FullRune(d.held):
@@ -77,8 +83,10 @@ func (d *decoder) decode() bool {
 		_, n = utf8.DecodeRune(d.held)
 		k.stroke = toSymbols(string(d.held[:n]))
 	}
-	if d.held = d.held[n:]; k != (key{}) {
-		d.keys, d.pasted = append(d.keys, k), k.paste != ""
+	d.held = d.held[n:]
+	if k != (key{}) {
+		d.keys = append(d.keys, k)
+		d.pasted = k.paste != ""
 	}
 	return true
 }

@@ -12,13 +12,17 @@ func changeMode(change func(*unix.Termios)) (restore func() error, err error) {
 	}
 	mode := *before
 	change(&mode)
-	return func() error { return unix.IoctlSetTermios(unix.Stdin, setTermios, before) }, unix.IoctlSetTermios(unix.Stdin, setTermios, &mode)
+	return func() error {
+		return unix.IoctlSetTermios(unix.Stdin, setTermios,
+			before)
+	}, unix.IoctlSetTermios(unix.Stdin, setTermios, &mode)
 }
 
 // unbuffered turns off the kernel's line editing, which silently truncates long lines.
 func unbuffered(m *unix.Termios) {
 	m.Lflag &^= unix.ICANON | unix.IEXTEN
-	m.Cc[unix.VMIN], m.Cc[unix.VTIME] = 1, 0
+	m.Cc[unix.VMIN] = 1
+	m.Cc[unix.VTIME] = 0
 }
 
 // columns returns the width of the terminal, or 0 if it is unknown.

@@ -57,7 +57,9 @@ func (b *batcher) extend(p kv.PartitionID, j job) (complete []job) {
 		x = &openBatch{}
 		b.open[p] = x
 	}
-	if x.jobs, x.bytes = append(x.jobs, j), x.bytes+j.held; len(x.jobs) < batchItems && x.bytes < batchBytes {
+	x.jobs = append(x.jobs, j)
+	x.bytes = x.bytes + j.held
+	if len(x.jobs) < batchItems && x.bytes < batchBytes {
 		return nil
 	}
 	delete(b.open, p)

@@ -91,7 +91,8 @@ func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, 
 		if err != nil {
 			return Item{}, errors.New("a cell is not in kvcli's word notation (plain, quoted or 0x hex): omit --cells words")
 		}
-	case o.Cells == "" && slices.Equal(t.Columns(), []string{"key", "value", "version"}) && (isEncoded(p.Key) || isEncoded(p.Value)):
+	case o.Cells == "" && slices.Equal(t.Columns(), []string{"key", "value", "version"}) &&
+		(isEncoded(p.Key) || isEncoded(p.Value)):
 		return Item{}, errors.New("this looks like the output of scan -o csv, in which quotes and 0x are not part of the data: pass --cells words if it is, or --cells text if not")
 	}
 	var expires time.Time

@@ -71,7 +71,8 @@ func (f fields) isNumber(name string) bool {
 // isConsulEntry reports whether f is from a response of Consul's HTTP API, whose fields differ from those
 // of its export.
 func (f fields) isConsulEntry() bool {
-	return f["Key"] != nil && f["Value"] != nil && f.isNumber("CreateIndex") && f.isNumber("ModifyIndex") && f.isNumber("Flags")
+	return f["Key"] != nil && f["Value"] != nil && f.isNumber("CreateIndex") &&
+		f.isNumber("ModifyIndex") && f.isNumber("Flags")
 }
 
 // dialect detects an object's dialect from the fields that Consul and etcd always write.
@@ -137,7 +138,9 @@ func (o JSONOptions) newDecoder(prefix []byte) *decoder {
 	if o.Dialect == DialectPlain { // the user has asked for the values as they are
 		o.Ignored.Fields = append([]string{base64Field, "flags"}, o.Ignored.Fields...)
 	}
-	return &decoder{JSONOptions: o, prefix: prefix, chosen: o.Dialect, noted: map[string]bool{}, roles: map[string]role{}}
+	return &decoder{
+		JSONOptions: o, prefix: prefix, chosen: o.Dialect, noted: map[string]bool{}, roles: map[string]role{},
+	}
 }
 
 // heldMax is the number of etcd keys without a value after which the input is assumed to come from
@@ -237,7 +240,8 @@ func (d *decoder) choose(f fields) error {
 
 // decoded returns the key and the value of an object from etcd or Consul.
 func (f fields) decoded(dialect string) (key, value []byte, err error) {
-	switch value, err = f.base64("value"); {
+	value, err = f.base64("value")
+	switch {
 	case err != nil:
 	case f["key"] == nil:
 		err = errors.New(`"key" is missing`)
@@ -284,6 +288,7 @@ func (d *decoder) encodedItems(f fields) ([]Item, error) {
 }
 
 func (d *decoder) release() (items []Item) {
-	items, d.held = d.held, nil
+	items = d.held
+	d.held = nil
 	return items
 }

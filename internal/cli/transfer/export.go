@@ -43,10 +43,16 @@ func exportRecord(p Lasting) output.Record {
 	if !p.Expires.IsZero() {
 		expires = p.Expires.Format(time.RFC3339Nano)
 	}
-	return output.Record{{Name: "key", Value: output.Bytes(p.Key)}, {Name: "value", Value: output.Bytes(p.Value)}, {Name: expiresField, Value: expires}}
+	return output.Record{
+		{Name: "key", Value: output.Bytes(p.Key)},
+		{Name: "value", Value: output.Bytes(p.Value)},
+		{Name: expiresField, Value: expires},
+	}
 }
 
-func exportList(list *output.List, pairs iter.Seq2[Lasting, error], record func(Lasting) output.Record) (Summary, error) {
+func exportList(
+	list *output.List, pairs iter.Seq2[Lasting, error], record func(Lasting) output.Record,
+) (Summary, error) {
 	s, err := export(pairs, func(p Lasting) error { return list.Row(record(p)) })
 	if closeErr := list.Close(); err == nil {
 		err = closeErr

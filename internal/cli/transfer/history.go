@@ -54,7 +54,8 @@ func ImportHistory(ctx context.Context, s Historian, h *History, o Options) (Sum
 
 func (r *runner) importHistory(ctx context.Context, s Historian, h *History) error {
 	id := rand.Uint64()
-	if err := importer.Send(h.file, h.Leases, id, func(p *kv.Import, bytes int) error { return r.send(ctx, s, p, bytes) }); err != nil {
+	if err := importer.Send(h.file, h.Leases, id,
+		func(p *kv.Import, bytes int) error { return r.send(ctx, s, p, bytes) }); err != nil {
 		return err
 	}
 	last := &kv.Import{ID: id, Newest: h.Newest, Compacted: h.file.Compacted}

@@ -18,7 +18,8 @@ func Import(ctx context.Context, w Writer, items iter.Seq2[Item, error], o Optio
 	x := &importRun{runner: newRunner(o), to: w, written: newRepeats(repeatsTrackedMax)}
 	h := handler{one: x.writeOne}
 	if x.options.Workers > 1 {
-		x.size, h.partition = newCommitSize(x.options.OpTimeout), w.Partitioner(ctx)
+		x.size = newCommitSize(x.options.OpTimeout)
+		h.partition = w.Partitioner(ctx)
 		h.batch = x.writeBatch
 	}
 	sum, err := x.run(ctx, items, h)
@@ -86,7 +87,8 @@ func (x *importRun) writeBatch(ctx context.Context, batch []job) (done int, _ er
 func (x *importRun) count(jobs ...job) {
 	var bytes int64
 	for i := range jobs {
-		if bytes += int64(len(jobs[i].value)); x.options.Repeats {
+		bytes += int64(len(jobs[i].value))
+		if x.options.Repeats {
 			x.written.add(jobs[i].item.Key, jobs[i].value)
 		}
 		if x.options.Written != nil {

@@ -51,7 +51,8 @@ func Export(ctx context.Context, db *client.Client, r query.Range, o ExportOptio
 		for p, err := range s.Scan(ctx, r.Keys()) {
 			x := Lasting{Pair: p}
 			if e, ok := ends[string(p.Key)]; ok && e.version == p.Version { // otherwise the key has been overwritten
-				if x.Leased = e.leased; e.at != 0 {
+				x.Leased = e.leased
+				if e.at != 0 {
 					x.Expires = time.UnixMilli(e.at.UnixMillis()).UTC()
 				}
 			}
@@ -64,7 +65,9 @@ func Export(ctx context.Context, db *client.Client, r query.Range, o ExportOptio
 
 // expiryEntries returns the entries of the expiry index. For an authenticated user, a node returns only
 // the entries that the user may read.
-func expiryEntries(ctx context.Context, db *client.Client, s *client.Snapshot, alive func()) iter.Seq2[client.Pair, error] {
+func expiryEntries(
+	ctx context.Context, db *client.Client, s *client.Snapshot, alive func(),
+) iter.Seq2[client.Pair, error] {
 	if !db.Admin().Router().IsUser() {
 		return s.In(kv.KeyspaceExpiry).Scan(ctx, client.All())
 	}
@@ -76,7 +79,8 @@ func expiryEntries(ctx context.Context, db *client.Client, s *client.Snapshot, a
 			}
 			alive()
 			for _, p := range page {
-				if !yield(client.Pair{Key: p.GetKey(), Value: p.GetValue(), Version: kv.Timestamp(p.GetVersion())}, nil) {
+				if !yield(client.Pair{Key: p.GetKey(), Value: p.GetValue(), Version: kv.Timestamp(p.GetVersion())},
+					nil) {
 					return
 				}
 			}
@@ -85,7 +89,9 @@ func expiryEntries(ctx context.Context, db *client.Client, s *client.Snapshot, a
 }
 
 // readEnds returns the expiry times of the keys in a range, taken from each key's newest index entry.
-func readEnds(ctx context.Context, db *client.Client, s *client.Snapshot, r query.Range, alive func()) (map[string]end, error) {
+func readEnds(
+	ctx context.Context, db *client.Client, s *client.Snapshot, r query.Range, alive func(),
+) (map[string]end, error) {
 	ends := map[string]end{}
 	var ks *kv.Keyspace
 	var clock *kv.ClusterTime
@@ -94,7 +100,8 @@ func readEnds(ctx context.Context, db *client.Client, s *client.Snapshot, r quer
 		switch kv.KindOf(err) {
 		case 0:
 		case kv.NotFound:
-			if index, _ := db.Admin().Router().Keyspace(ctx, kv.KeyspaceExpiry); index.CheckReadAt(s.Timestamp()) == nil {
+			if index, _ := db.Admin().Router().Keyspace(ctx,
+				kv.KeyspaceExpiry); index.CheckReadAt(s.Timestamp()) == nil {
 				return nil, nil // no key has ever had an expiry
 			}
 			fallthrough
@@ -110,12 +117,14 @@ func readEnds(ctx context.Context, db *client.Client, s *client.Snapshot, r quer
 			}
 			ks = &t.Keyspaces[0]
 			var failed *kv.Error
-			if clock, failed = db.Admin().Router().ClusterTime(ctx, ks.Name); failed != nil {
+			clock, failed = db.Admin().Router().ClusterTime(ctx, ks.Name)
+			if failed != nil {
 				return nil, failed
 			}
 		}
 		alive()
-		if rows++; rows == retryAt && !clock.Provisional(s.Timestamp()) {
+		rows++
+		if rows == retryAt && !clock.Provisional(s.Timestamp()) {
 			if found, ok := lookUpEnds(ctx, db, s, ks, r, rows/rowsPerLookup, alive); ok {
 				return found, nil
 			}
@@ -156,7 +165,10 @@ const rowsPerLookup = 256
 
 // lookUpEnds is like readEnds, but asks for each key, so that a small export does not pay for the TTLs of other
 // keyspaces. It returns false if the range has more than keysMax keys, or the cluster cannot answer.
-func lookUpEnds(ctx context.Context, db *client.Client, s *client.Snapshot, ks *kv.Keyspace, r query.Range, keysMax int, alive func()) (map[string]end, bool) {
+func lookUpEnds(
+	ctx context.Context, db *client.Client, s *client.Snapshot, ks *kv.Keyspace,
+	r query.Range, keysMax int, alive func(),
+) (map[string]end, bool) {
 	ends := map[string]end{}
 	for p, err := range s.Scan(ctx, r.Keys(), client.KeysOnly(), client.Limit(keysMax+1)) {
 		if err != nil || len(ends) == keysMax {
@@ -167,7 +179,8 @@ func lookUpEnds(ctx context.Context, db *client.Client, s *client.Snapshot, ks *
 	for key, e := range ends {
 		q := &kv.LifetimeQuery{Key: ks.FullKey([]byte(key)), Version: e.version, At: s.Timestamp()}
 		a, err := db.Admin().Router().Admin(ctx, "", &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: q}})
-		if alive(); err != nil || a.Lifetime == nil {
+		alive()
+		if err != nil || a.Lifetime == nil {
 			return nil, false
 		}
 		ends[key] = end{e.version, a.Lifetime.End, a.Lifetime.Lease != 0}

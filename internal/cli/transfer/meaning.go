@@ -76,7 +76,8 @@ func (i Ignored) check(name string, r role, value string) error {
 	case r == roleLifetime && !i.Expiry:
 		return fmt.Errorf("%.40q is %.40s, but the key would never expire: give its end in %s, as a time such as 2030-01-31T12:00:00Z, "+
 			"or pass --without-expiry to make the keys permanent", name, value, expiresField)
-	case r == roleMeaning && !slices.Contains(textValues, plain), r == roleDescriptor && tellingValues.MatchString(plain):
+	case r == roleMeaning && !slices.Contains(textValues, plain),
+		r == roleDescriptor && tellingValues.MatchString(plain):
 		return fmt.Errorf("%.40[1]q is %.40[2]s, which may change the meaning of the value, but would not be stored: "+
 			"convert the file, or pass --ignore-field %.40[1]q to store the values as they are", name, value)
 	}
@@ -102,7 +103,8 @@ func (d *decoder) checkBelow(f fields, prefix string, depth int, used []string) 
 			continue
 		}
 		isObject := bytes.HasPrefix(text, []byte("{"))
-		enclosesUsed := isObject && slices.ContainsFunc(used, func(u string) bool { return strings.HasPrefix(u, path+".") })
+		enclosesUsed := isObject &&
+			slices.ContainsFunc(used, func(u string) bool { return strings.HasPrefix(u, path+".") })
 		if r := d.roleOf(name); r != roleNone && !enclosesUsed {
 			if err := d.Ignored.check(name, r, string(text)); err != nil {
 				return err
@@ -155,7 +157,8 @@ func tagOf(element json.RawMessage) fields {
 func (d *decoder) roleOf(name string) role {
 	r, known := d.roles[name]
 	if !known {
-		if r = roleOf(name); len(d.roles) < rolesMax {
+		r = roleOf(name)
+		if len(d.roles) < rolesMax {
 			d.roles[name] = r
 		}
 	}

@@ -114,7 +114,8 @@ func (m *meter) retry() {
 
 func (m *meter) skip(expired bool) {
 	m.mu.Lock()
-	if m.summary.Skipped++; expired {
+	m.summary.Skipped++
+	if expired {
 		m.summary.Expired++
 	}
 	m.mu.Unlock()

@@ -91,8 +91,10 @@ func (d *decoder) recordItem(f fields, text []byte) (Item, error) {
 	if err != nil {
 		return Item{}, err
 	}
-	if text = bytes.TrimSpace(text); d.ValueField != "" {
-		if text = f.at(d.ValueField); text == nil {
+	text = bytes.TrimSpace(text)
+	if d.ValueField != "" {
+		text = f.at(d.ValueField)
+		if text == nil {
 			return Item{}, fmt.Errorf("the value field %q is missing or null; the record has the fields %v", d.ValueField, f)
 		}
 		// A whole record keeps its other fields, but a single field loses them.

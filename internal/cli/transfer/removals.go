@@ -46,7 +46,8 @@ func (r *Removals) Wrote(key []byte, expires bool) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.permanent[string(key)] = true; expires {
+	r.permanent[string(key)] = true
+	if expires {
 		delete(r.permanent, string(key))
 	}
 }

@@ -39,8 +39,10 @@ func (r *repeats) add(key, value []byte) {
 		if r.found.Rows == 0 || r.found.Lost == 0 && before != content {
 			r.found.Example = string(key)
 		}
-		if r.found.Rows++; before != content {
-			r.found.Lost, r.seen[hash] = r.found.Lost+1, content
+		r.found.Rows++
+		if before != content {
+			r.found.Lost = r.found.Lost + 1
+			r.seen[hash] = content
 		}
 	case len(r.seen) < r.max:
 		r.seen[hash] = content

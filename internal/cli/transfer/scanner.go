@@ -185,7 +185,9 @@ func (s *scanner) members(visit visitor) error {
 // envelope reads the next object, of which some arrays may be too large for memory. It calls consume
 // at the value of each member, with the text that precedes the member. consume may read the value and
 // return a substitute, or return nil to keep it. The result has each member on its original line.
-func (s *scanner) envelope(consume func(name string, head []byte) ([]byte, error)) (object []byte, line int, err error) {
+func (s *scanner) envelope(
+	consume func(name string, head []byte) ([]byte, error),
+) (object []byte, line int, err error) {
 	if err := expectObject(s.tokens); err != nil {
 		return nil, 0, err
 	}

@@ -93,7 +93,8 @@ func readFile(path string) ([]byte, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, kv.ValueBytesMax+1))
 	if err == nil && len(b) > kv.ValueBytesMax {
-		err = kv.LimitError("the length of "+path, kv.ValueBytesMax, int64(len(b)), "store it in parts under several keys")
+		err = kv.LimitError("the length of "+path, kv.ValueBytesMax, int64(len(b)),
+			"store it in parts under several keys")
 	}
 	return b, err
 }
@@ -163,7 +164,9 @@ func Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 func (o JSONOptions) Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		const etcdStart = `{"header":{`
-		if first, _ := in.Peek(len(etcdStart)); bytes.HasPrefix(first, []byte("[")) || string(first) == etcdStart || o.Dialect == DialectMap || o.Records != "" { // the next read repeats any error
+		// The next read repeats any error.
+		if first, _ := in.Peek(len(etcdStart)); bytes.HasPrefix(first, []byte("[")) ||
+			string(first) == etcdStart || o.Dialect == DialectMap || o.Records != "" {
 			o.Objects(in, prefix)(yield)
 			return
 		}
@@ -224,7 +227,8 @@ func pairItem(prefix, key, value []byte, expires time.Time) Item {
 	it.Read = func() ([]byte, error) { return value, nil }
 	switch {
 	case !expires.IsZero() && !time.Now().Before(expires):
-		it.Skip, it.Expired = "the key has expired", true
+		it.Skip = "the key has expired"
+		it.Expired = true
 	case len(it.Key) == 0:
 		it.Skip = "the key is empty"
 	case len(it.Key) > kv.KeyBytesMax:

@@ -91,7 +91,8 @@ func (r *runner) work(ctx context.Context, batch []job, h handler) {
 	}
 	if len(batch) > 1 {
 		done, err := h.batch(ctx, batch)
-		if batch = batch[done:]; err != nil && err != errDivide {
+		batch = batch[done:]
+		if err != nil && err != errDivide {
 			r.fail(batch[0].index, err)
 			return
 		}
@@ -154,7 +155,8 @@ func (r *runner) fail(index int, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.firstErr == nil || index < r.firstAt {
-		r.firstAt, r.firstErr = index, err
+		r.firstAt = index
+		r.firstErr = err
 	}
 }
 

@@ -71,7 +71,8 @@ func (d *Difference) Error() string {
 		if !d.GotEnd.IsZero() {
 			stored = "at " + d.GotEnd.UTC().Format(time.RFC3339)
 		}
-		return fmt.Sprintf("%s expires at %s in the source, but %s in the store", literal.Format(d.Key), d.WantEnd.UTC().Format(time.RFC3339), stored)
+		return fmt.Sprintf("%s expires at %s in the source, but %s in the store",
+			literal.Format(d.Key), d.WantEnd.UTC().Format(time.RFC3339), stored)
 	}
 	return fmt.Sprintf("%s differs from byte %d on (%d bytes in the source, %d in the store)", literal.Format(d.Key), d.At, d.Want, d.Got)
 }

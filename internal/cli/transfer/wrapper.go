@@ -46,7 +46,8 @@ func candidateOf(path string, array []byte) candidate {
 			c.holds = holdsRows
 		case '{':
 			_ = json.Unmarshal(text, &c.first) // the text is a valid object
-			if c.holds = holdsObjects; !c.first.isMap() {
+			c.holds = holdsObjects
+			if !c.first.isMap() {
 				c.holds = holdsPairs
 			}
 		}

@@ -37,7 +37,8 @@ func (x *item) record(v version, allChanges bool) {
 		x.oldUntil = v.at - 1
 	}
 	if allChanges {
-		x.last, x.overwritten = version{at: v.at, exists: v.exists}, v.exists
+		x.last = version{at: v.at, exists: v.exists}
+		x.overwritten = v.exists
 		return
 	}
 	switch {
@@ -46,11 +47,13 @@ func (x *item) record(v version, allChanges bool) {
 	case first:
 		x.firstDeletes = true
 	case x.last.exists:
-		x.old, x.oldUntil = x.last, v.at-1
+		x.old = x.last
+		x.oldUntil = v.at - 1
 		x.deletions++
 		x.rewrites = 0
 	}
-	v.key, v.value = x.key, bytes.Clone(v.value)
+	v.key = x.key
+	v.value = bytes.Clone(v.value)
 	x.last = v
 }
 

@@ -61,7 +61,8 @@ func (o *ordinary) findLifetimes(ctx context.Context, items []*item) *kv.Error {
 		case !o.table.covers(x), !ok && o.table.partial, e.lease != 0 && e.start != 0:
 			unknown = append(unknown, x)
 		case e.lease != 0 && witnesses[e.lease] == nil:
-			unknown, witnesses[e.lease] = append(unknown, x), x
+			unknown = append(unknown, x)
+			witnesses[e.lease] = x
 		case ok:
 			known = append(known, x)
 		}
@@ -75,7 +76,8 @@ func (o *ordinary) findLifetimes(ctx context.Context, items []*item) *kv.Error {
 	}
 	for _, x := range unknown { // the lookups may have taken long
 		if x.life.End != 0 && x.life.End <= clock.Now {
-			x.life.Over, x.life.Left = true, 0
+			x.life.Over = true
+			x.life.Left = 0
 		}
 	}
 	for _, x := range known {
@@ -118,7 +120,10 @@ func (o *ordinary) checkNeverDropped(ctx context.Context) *kv.Error {
 		return nil
 	case err != nil:
 		return err
-	case slices.ContainsFunc(a.Policy.Policy.Keyspaces, func(k kv.Keyspace) bool { return k.Name == kv.KeyspaceExpiry && k.Own() }):
+	case slices.ContainsFunc(a.Policy.Policy.Keyspaces, func(k kv.Keyspace) bool {
+		return k.Name == kv.KeyspaceExpiry &&
+			k.Own()
+	}):
 		return kv.Errorf(kv.NotFound, "keyspace %s was dropped, so an undo could revive expired keys: restore a backup; "+
 			"later intervals can be undone once a write with a TTL has created that keyspace again", kv.KeyspaceExpiry)
 	}
@@ -127,7 +132,8 @@ func (o *ordinary) checkNeverDropped(ctx context.Context) *kv.Error {
 
 func (o *ordinary) clock(ctx context.Context) (clock *kv.ClusterTime, err *kv.Error) {
 	err = o.retry(ctx, func(ctx context.Context) (err *kv.Error) {
-		switch clock, err = o.router.ClusterTime(ctx, o.Keyspace.Name); {
+		clock, err = o.router.ClusterTime(ctx, o.Keyspace.Name)
+		switch {
 		case err != nil:
 			return err
 		case clock == nil || clock.Now == 0:
@@ -178,13 +184,15 @@ func (o *ordinary) refreshTable(ctx context.Context, items []*item) {
 			points = append(points, x.oldUntil)
 		}
 	}
-	if o.lookups += len(points); len(points) == 0 || o.lookups < o.scanAfter {
+	o.lookups += len(points)
+	if len(points) == 0 || o.lookups < o.scanAfter {
 		return
 	}
 	// Most keys of a mass deletion existed just before any one of them was deleted.
 	slices.Sort(points)
 	if rows, ok := o.loadTable(ctx, points[len(points)/2], o.lookups*rowsPerLookup); ok {
-		o.lookups, o.scanAfter = 0, max(lookupsBeforeScan, rows/rowsPerLookup)
+		o.lookups = 0
+		o.scanAfter = max(lookupsBeforeScan, rows/rowsPerLookup)
 	} else {
 		o.scanAfter = 2 * o.lookups
 	}
@@ -256,7 +264,8 @@ func (t *lifetimeTable) add(e *kv.Expiry, versionsMax int) {
 	case e.Lease != 0:
 		entry.lease = e.Lease
 	default:
-		entry.start, entry.ttl = e.Start(), e.TTL
+		entry.start = e.Start()
+		entry.ttl = e.TTL
 	}
 	t.entries[id] = entry
 }

@@ -48,7 +48,8 @@ func (o *ordinary) page(ctx context.Context, q kv.Scan) (rows []kv.Row, end kv.K
 		if err != nil {
 			return err
 		}
-		if rows, end = a.Rows, a.Resume; end == nil {
+		rows, end = a.Rows, a.Resume
+		if end == nil {
 			end = call.Sent().Scan.Span.End
 		}
 		return nil
@@ -57,7 +58,9 @@ func (o *ordinary) page(ctx context.Context, q kv.Scan) (rows []kv.Row, end kv.K
 }
 
 func (o *ordinary) narrow(ctx context.Context, s kv.Span, n int) (kv.Key, *kv.Error) {
-	_, end, err := o.page(ctx, kv.Scan{Span: s, After: kv.Timestamp(o.After), Timestamp: kv.Timestamp(o.Until), KeysOnly: true, Keys: n})
+	_, end, err := o.page(ctx, kv.Scan{
+		Span: s, After: kv.Timestamp(o.After), Timestamp: kv.Timestamp(o.Until), KeysOnly: true, Keys: n,
+	})
 	return end, err
 }
 
@@ -75,7 +78,8 @@ func (o *ordinary) changes(ctx context.Context, s *kv.Span, after, upTo Point, v
 		var page []kv.Changed
 		var complete kv.Timestamp
 		err := o.read(ctx, func(ctx context.Context) (err *kv.Error) {
-			page, complete, err = o.router.Changes(ctx, []kv.Span{*s}, kv.Feed{After: kv.Timestamp(after)}, kv.Timestamp(upTo))
+			page, complete, err = o.router.Changes(ctx, []kv.Span{*s},
+				kv.Feed{After: kv.Timestamp(after)}, kv.Timestamp(upTo))
 			return err
 		})
 		if err != nil {
@@ -97,10 +101,12 @@ func (o *ordinary) write(ctx context.Context, items []*item, checked Point) *kv.
 	for _, x := range items {
 		w := kv.Write{Kind: kv.WriteDelete, Key: x.key}
 		if x.restores() {
-			w.Kind, w.Value = kv.WritePut, x.old.value
+			w.Kind = kv.WritePut
+			w.Value = x.old.value
 			expiring.Keep(x.key, x.life)
 		}
-		q.Reads, q.Writes = append(q.Reads, kv.ReadMark{Key: x.key}), append(q.Writes, w)
+		q.Reads = append(q.Reads, kv.ReadMark{Key: x.key})
+		q.Writes = append(q.Writes, w)
 	}
 	for i := range expiring.Entries {
 		key, value := expiring.Entries[i].Encode()

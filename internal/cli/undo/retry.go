@@ -20,7 +20,8 @@ type cluster struct {
 // transient reports whether a step can succeed when it is repeated.
 func transient(err *kv.Error) bool {
 	switch err.Kind {
-	case kv.Unavailable, kv.Timeout, kv.Ambiguous, kv.Expired, kv.NotLeader, kv.WrongPartition, kv.StaleTerm, kv.Conflict, kv.Aborted:
+	case kv.Unavailable, kv.Timeout, kv.Ambiguous, kv.Expired, kv.NotLeader,
+		kv.WrongPartition, kv.StaleTerm, kv.Conflict, kv.Aborted:
 		return true
 	}
 	return false

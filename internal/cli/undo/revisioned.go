@@ -60,7 +60,10 @@ func versionOf(row *kv.KeyValue, exists bool) version {
 }
 
 func (r *revisioned) before(ctx context.Context, s kv.Span, n int) (found []version, end kv.Key, _ *kv.Error) {
-	q := &kv.Range{Keys: kv.Keys{Key: s.Start, End: s.End}, Revision: kv.Revision(r.After), Limit: int64(n), Bytes: pageBytes, Uncounted: true}
+	q := &kv.Range{
+		Keys: kv.Keys{Key: s.Start, End: s.End}, Revision: kv.Revision(r.After),
+		Limit: int64(n), Bytes: pageBytes, Uncounted: true,
+	}
 	a, err := r.send(ctx, &kv.Revised{Range: q})
 	if err != nil {
 		return nil, nil, err
@@ -79,7 +82,10 @@ func (r *revisioned) before(ctx context.Context, s kv.Span, n int) (found []vers
 
 func (r *revisioned) changes(ctx context.Context, s *kv.Span, after, upTo Point, visit func(version)) *kv.Error {
 	read := func(start kv.Key, piece bool) (*kv.RevisedAnswer, *kv.Error) {
-		q := &kv.Changes{Keys: kv.Keys{Key: start, End: s.End}, After: kv.Revision(after), Bytes: pageBytes, Bounded: !piece, Piece: piece}
+		q := &kv.Changes{
+			Keys: kv.Keys{Key: start, End: s.End}, After: kv.Revision(after),
+			Bytes: pageBytes, Bounded: !piece, Piece: piece,
+		}
 		a, err := r.send(ctx, &kv.Revised{Changes: q})
 		for i := 0; err == nil && i < len(a.Changes) && Point(a.Changes[i].ModRevision) <= upTo; i++ {
 			visit(versionOf(&a.Changes[i].KeyValue, !a.Changes[i].Deleted))
@@ -125,7 +131,9 @@ func (r *revisioned) unswept(context.Context) (map[string]bool, *kv.Error) { ret
 
 // modifiedAt returns the condition that a key was last written at a revision, or is absent for 0.
 func modifiedAt(key kv.Key, at Point) kv.Compare {
-	return kv.Compare{Keys: kv.Keys{Key: key}, Target: kv.CompareModRevision, Result: kv.CompareEqual, Number: int64(at)}
+	return kv.Compare{
+		Keys: kv.Keys{Key: key}, Target: kv.CompareModRevision, Result: kv.CompareEqual, Number: int64(at),
+	}
 }
 
 func deletion(key kv.Key) kv.Operation {
@@ -142,7 +150,8 @@ func (r *revisioned) write(ctx context.Context, items []*item, checked Point) *k
 		if x.restores() {
 			op = kv.Operation{Put: &kv.RevisionPut{Key: x.key, Value: x.old.value, Lease: x.old.lease}}
 		}
-		t.Compares, t.Then = append(t.Compares, guard), append(t.Then, op)
+		t.Compares = append(t.Compares, guard)
+		t.Then = append(t.Then, op)
 	}
 	ctx = context.WithoutCancel(ctx) // an interrupt must not separate the transaction from retract
 	attempt, cancel := context.WithTimeout(ctx, r.Timeout)
@@ -166,7 +175,9 @@ func (r *revisioned) retract(ctx context.Context, items []*item, checked, writte
 	t := &kv.Transaction{}
 	for _, x := range items {
 		if x.later > 0 {
-			one := &kv.Transaction{Compares: []kv.Compare{modifiedAt(x.key, written)}, Then: []kv.Operation{deletion(x.key)}}
+			one := &kv.Transaction{
+				Compares: []kv.Compare{modifiedAt(x.key, written)}, Then: []kv.Operation{deletion(x.key)},
+			}
 			t.Then = append(t.Then, kv.Operation{Transaction: one})
 		}
 	}

@@ -52,7 +52,9 @@ func (o *ordinary) endedLeases(ctx context.Context) (map[string]bool, *kv.Error)
 		for _, e := range entries {
 			replaced := o.AllChanges && Point(e.Version) > o.After // the undo does not want this value back
 			if e.Lease != 0 && !alive[e.Lease] && !replaced {
-				items = append(items, &item{key: bytes.Clone(e.Key), old: version{at: Point(e.Version)}, oldUntil: o.Until})
+				items = append(items, &item{
+					key: bytes.Clone(e.Key), old: version{at: Point(e.Version)}, oldUntil: o.Until,
+				})
 			}
 		}
 		if err := inParallel(ctx, items, o.lookUpIfCurrent); err != nil {

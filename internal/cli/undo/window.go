@@ -25,7 +25,8 @@ func spanOf(items []*item) kv.Span {
 
 // find returns the item for a key among sorted items, or nil.
 func find(items []*item, key kv.Key) *item {
-	if i, ok := slices.BinarySearchFunc(items, key, func(x *item, k kv.Key) int { return bytes.Compare(x.key, k) }); ok {
+	if i, ok := slices.BinarySearchFunc(items, key,
+		func(x *item, k kv.Key) int { return bytes.Compare(x.key, k) }); ok {
 		return items[i]
 	}
 	return nil

@@ -35,7 +35,12 @@ func Collected(h *History, complete kv.Timestamp) []Finding {
 				continue
 			}
 			if w := ops[n-1]; r.Found || !deletes(w, r.Key) {
-				findings = append(findings, Finding{Check: "reads below G", Key: r.Key, Text: fmt.Sprintf("it read %s at %d, although a newer version was committed", r, uint64(o.Timestamp)), Ops: []*Op{o, w}})
+				findings = append(findings, Finding{
+					Check: "reads below G", Key: r.Key,
+					Text: fmt.Sprintf("it read %s at %d, although a newer version was committed",
+						r, uint64(o.Timestamp)),
+					Ops: []*Op{o, w},
+				})
 			}
 		}
 		if len(findings) >= findingsMax {

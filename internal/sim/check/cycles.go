@@ -64,7 +64,9 @@ func (g *dependencies) classify(more relation, classes int, suffix string) (wors
 }
 
 // search reports a shortest cycle of a class in a component. It returns false if there is none.
-func (g *dependencies) search(s *search, class int, nodes []int32, set relation, in []int32, component int32, name string) bool {
+func (g *dependencies) search(
+	s *search, class int, nodes []int32, set relation, in []int32, component int32, name string,
+) bool {
 	var c []dependency
 	if class == single {
 		s.enter(set&^readWrite, in, component)

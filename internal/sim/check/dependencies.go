@@ -81,7 +81,8 @@ func (g *dependencies) versions(key int32) *end {
 	l, o := g.l, &g.l.orders[key]
 	n := len(o.appends)
 	e := &end{previous: make([]int32, n+1), next: make([]int32, n+1)}
-	e.previous[0], e.next[n] = -1, -1
+	e.previous[0] = -1
+	e.next[n] = -1
 	committed := func(i int) bool { w := l.appends[o.appends[i]].tx; return w >= 0 && l.committed[w] }
 	for i := range n {
 		e.previous[i+1] = e.previous[i]
@@ -97,7 +98,9 @@ func (g *dependencies) versions(key int32) *end {
 	}
 	for i := range n {
 		if j := e.next[i+1]; committed(i) && j >= 0 {
-			g.add(dependency{l.appends[o.appends[i]].tx, l.appends[o.appends[j]].tx, writeWrite, key, o.elements[i], o.elements[j]})
+			g.add(dependency{
+				l.appends[o.appends[i]].tx, l.appends[o.appends[j]].tx, writeWrite, key, o.elements[i], o.elements[j],
+			})
 		}
 	}
 	g.unseen(key, e)
@@ -119,7 +122,8 @@ func (g *dependencies) unseen(key int32, e *end) {
 		if last >= 0 {
 			g.add(dependency{l.appends[o.appends[last]].tx, w, writeWrite, key, o.elements[last], element})
 		}
-		e.up, e.down = append(e.up, g.waypoint(l.txs[w].Call)), append(e.down, g.waypoint(l.txs[w].Call))
+		e.up = append(e.up, g.waypoint(l.txs[w].Call))
+		e.down = append(e.down, g.waypoint(l.txs[w].Call))
 		g.add(dependency{e.up[i], w, onward, key, 0, element})
 		g.add(dependency{e.down[i], w, onward, key, 0, element})
 		if i > 0 {
@@ -260,14 +264,17 @@ func (g *dependencies) why(d dependency) string {
 	from, to := l.name(d.from), l.name(d.to)
 	switch d.relation {
 	case writeWrite:
-		return fmt.Sprintf("ww %s < %s: in %s, %s appended %d before %s appended %d", from, to, key, from, d.before, to, d.after)
+		return fmt.Sprintf("ww %s < %s: in %s, %s appended %d before %s appended %d",
+			from, to, key, from, d.before, to, d.after)
 	case writeRead:
 		return fmt.Sprintf("wr %s < %s: in %s, %s appended %d, which %s read", from, to, key, from, d.before, to)
 	case readWrite:
 		if d.before == 0 {
-			return fmt.Sprintf("rw %s < %s: %s read %s as empty, to which %s appended %d", from, to, from, key, to, d.after)
+			return fmt.Sprintf("rw %s < %s: %s read %s as empty, to which %s appended %d",
+				from, to, from, key, to, d.after)
 		}
 		return fmt.Sprintf("rw %s < %s: %s read %s up to %d, after which %s appended %d", from, to, from, key, d.before, to, d.after)
 	}
-	return fmt.Sprintf("rt %s < %s: %s ended at %s, before %s began at %s", from, to, from, clock(l.txs[d.from].Return), to, clock(l.txs[d.to].Call))
+	return fmt.Sprintf("rt %s < %s: %s ended at %s, before %s began at %s", from, to, from,
+		clock(l.txs[d.from].Return), to, clock(l.txs[d.to].Call))
 }

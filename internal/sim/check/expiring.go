@@ -21,7 +21,8 @@ func (f *Lifetime) Ends() bool { return f != nil && (f.TTL != 0 || f.Lease != 0)
 // Over reports whether a value with the timestamp written may have expired by now. The function
 // ended returns the timestamp after which a lease may have ended.
 func (f *Lifetime) Over(written, now kv.Timestamp, ended func(kv.LeaseID) kv.Timestamp) bool {
-	return f.TTL != 0 && written+kv.MakeTimestamp(f.TTL.Milliseconds(), 0) <= now || f.Lease != 0 && ended(f.Lease) < now
+	return f.TTL != 0 && written+kv.MakeTimestamp(f.TTL.Milliseconds(), 0) <= now ||
+		f.Lease != 0 && ended(f.Lease) < now
 }
 
 // Expiring is the input for the checks of key expiry.
@@ -54,7 +55,8 @@ func Expired(x *Expiring, l *Ledger) []Finding {
 			if !before.Deleted && !life.Over(before.At, v.At, func(id kv.LeaseID) kv.Timestamp { return x.Alive[id] }) {
 				findings = append(findings, Finding{Check: "nothing expires early", Key: key, Text: fmt.Sprintf(
 					"%s=%q was written at %d to live for %v (lease %d, which lived after %d), and removed at %d",
-					printable(key), before.Value, uint64(before.At), life.TTL, life.Lease, uint64(x.Alive[life.Lease]), uint64(v.At))})
+					printable(key), before.Value, uint64(before.At), life.TTL, life.Lease,
+					uint64(x.Alive[life.Lease]), uint64(v.At))})
 			}
 			if len(findings) >= findingsMax {
 				return findings

@@ -34,13 +34,19 @@ func Feeds(feeds []*Feed, l *Ledger) []Finding {
 				if n < len(want) {
 					due = describe(want[n])
 				}
-				findings = append(findings, Finding{Check: "feeds", Key: string(told[0].Key), Text: fmt.Sprintf("%s was told %s, where it should be %s", f, describe(told), due)})
+				findings = append(findings, Finding{
+					Check: "feeds", Key: string(told[0].Key),
+					Text: fmt.Sprintf("%s was told %s, where it should be %s", f, describe(told), due),
+				})
 				break
 			}
 		}
 		if told := f.Told[i:]; len(findings) == 0 && len(told) < len(want) {
 			missing := want[len(told)]
-			findings = append(findings, Finding{Check: "feeds", Key: string(missing[0].Key), Text: fmt.Sprintf("%s was not told %s", f, describe(missing))})
+			findings = append(findings, Finding{
+				Check: "feeds", Key: string(missing[0].Key),
+				Text: fmt.Sprintf("%s was not told %s", f, describe(missing)),
+			})
 		}
 		if len(findings) >= findingsMax {
 			break

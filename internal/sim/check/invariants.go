@@ -82,7 +82,9 @@ func Twins(h *History, twins [][2]string) []Finding {
 	for _, pair := range twins {
 		for o, all := range whole(h, pair[:]) {
 			if all[0].Value != all[1].Value && len(findings) < findingsMax {
-				findings = append(findings, Finding{Check: "twins", Key: pair[0], Text: fmt.Sprintf("%s and %s differ", all[0], all[1]), Ops: ops(o)})
+				findings = append(findings, Finding{
+					Check: "twins", Key: pair[0], Text: fmt.Sprintf("%s and %s differ", all[0], all[1]), Ops: ops(o),
+				})
 			}
 		}
 	}
@@ -126,7 +128,10 @@ func Predicates(h *History) []Finding {
 		for _, s := range o.Scanned {
 			fmt.Fprintf(&spans, "%q-%q ", s.Span.Start, s.Span.End)
 			empty = empty && len(s.Rows) == 0
-			into = into || slices.ContainsFunc(o.Change.Writes, func(w kv.Write) bool { return w.Kind == kv.WritePut && s.Span.Contains(w.Key) })
+			into = into ||
+				slices.ContainsFunc(o.Change.Writes, func(w kv.Write) bool {
+					return w.Kind == kv.WritePut && s.Span.Contains(w.Key)
+				})
 		}
 		if !empty || !into {
 			continue
@@ -174,7 +179,8 @@ func (o *Op) missed(told Seen) string {
 		return fmt.Sprintf("it read at %d, and its client had been told of %s before", uint64(o.Timestamp), told)
 	}
 	for _, r := range o.Reads {
-		if r.Key == told.Key && (!r.Found || r.Version < told.Version || r.Version == told.Version && r.Value != told.Value) {
+		if r.Key == told.Key &&
+			(!r.Found || r.Version < told.Version || r.Version == told.Version && r.Value != told.Value) {
 			return fmt.Sprintf("it read %s, and its client had been told of %s before", r, told)
 		}
 	}

@@ -129,7 +129,8 @@ func after(w kv.Write, before Version) (value string, deleted bool, ok bool) {
 // FailsOn reports whether the change has an expectation that a row does not meet.
 func (c *Change) FailsOn(row Seen) bool {
 	return slices.ContainsFunc(c.Writes, func(w kv.Write) bool {
-		return string(w.Key) == row.Key && !holds(w.Expect, Version{At: row.Version, Value: row.Value, Deleted: !row.Found})
+		return string(w.Key) == row.Key &&
+			!holds(w.Expect, Version{At: row.Version, Value: row.Value, Deleted: !row.Found})
 	})
 }
 

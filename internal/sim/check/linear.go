@@ -39,7 +39,8 @@ func Linear(h *History) (findings []Finding, skipped int) {
 			}
 			ops = append(ops, porcupine.Operation{ClientId: a.Client, Input: a, Call: a.Call, Return: a.Return})
 		}
-		if unknown > UnknownPerKeyMax || len(ops) > AccessesPerKeyMax || len(ops) > RepeatedPerKeyMax && repeated(all) || slices.ContainsFunc(all, subtracts) {
+		if unknown > UnknownPerKeyMax || len(ops) > AccessesPerKeyMax ||
+			len(ops) > RepeatedPerKeyMax && repeated(all) || slices.ContainsFunc(all, subtracts) {
 			skipped++
 			continue
 		}
@@ -64,7 +65,8 @@ func repeated(all []Access) bool {
 	puts, again, before := 0, 0, map[string]bool{}
 	for _, a := range all {
 		if a.Write != nil && a.Write.Kind == kv.WritePut {
-			if puts++; before[string(a.Write.Value)] {
+			puts++
+			if before[string(a.Write.Value)] {
 				again++
 			}
 			before[string(a.Write.Value)] = true

@@ -109,7 +109,10 @@ type order struct {
 }
 
 func newLists(txs []*Transaction) *lists {
-	l := &lists{txs: txs, committed: make([]bool, len(txs)), first: make([]int32, len(txs)), numbers: map[appended]int32{}, counts: map[string]int{}}
+	l := &lists{
+		txs: txs, committed: make([]bool, len(txs)), first: make([]int32, len(txs)),
+		numbers: map[appended]int32{}, counts: map[string]int{},
+	}
 	names := map[string]int32{}
 	for i, t := range txs {
 		l.first[i] = int32(len(l.keyOf))
@@ -147,7 +150,8 @@ func (l *lists) introduce(tx int32, i int, m Micro) {
 
 // found records a finding with the transactions involved.
 func (l *lists) found(check, key, text string, txs ...int32) {
-	if l.counts[check]++; l.counts[check] > findingsMax {
+	l.counts[check]++
+	if l.counts[check] > findingsMax {
 		return
 	}
 	var b strings.Builder
@@ -170,7 +174,8 @@ func (l *lists) name(tx int32) string {
 // String formats a transaction as one line.
 func (t *Transaction) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s [%s..%s] %s:", t.Name, clock(t.Call), clock(t.Return), [...]string{"unknown", "committed", "aborted"}[t.Result])
+	fmt.Fprintf(&b, "%s [%s..%s] %s:", t.Name, clock(t.Call), clock(t.Return),
+		[...]string{"unknown", "committed", "aborted"}[t.Result])
 	for i, m := range t.Micros {
 		if i > 0 {
 			b.WriteByte(',')

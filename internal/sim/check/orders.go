@@ -60,7 +60,9 @@ func (l *lists) read(tx, key int32, m Micro, seen func(int32)) bool {
 		for i, a := range tail {
 			l.appends[a].at = int32(fork + i)
 		}
-		o.elements, o.appends, o.reader = m.Read, append(o.appends, tail...), tx
+		o.elements = m.Read
+		o.appends = append(o.appends, tail...)
+		o.reader = tx
 	}
 	return true
 }
@@ -74,13 +76,15 @@ func (l *lists) number(tx, key int32, m Micro, from int) (tail []int32, ok bool)
 		at := appended{key, e}
 		n, known := l.numbers[at]
 		if !known {
-			l.found(garbageRead, m.Key, fmt.Sprintf("%s read %d in %s, which no transaction appended", l.name(tx), e, printable(m.Key)), tx)
+			l.found(garbageRead, m.Key,
+				fmt.Sprintf("%s read %d in %s, which no transaction appended", l.name(tx), e, printable(m.Key)), tx)
 			n = int32(len(l.appends))
 			l.numbers[at] = n
 			l.appends = append(l.appends, origin{tx: -1, at: -1, final: true})
 		}
 		if p := l.appends[n]; p.at >= 0 && int(p.at) < from || slices.Contains(m.Read[from:from+i], e) {
-			l.found(duplicateElement, m.Key, fmt.Sprintf("%s read %d in %s twice: %s", l.name(tx), e, printable(m.Key), shortened(m.Read)), tx, l.appends[n].tx)
+			l.found(duplicateElement, m.Key, fmt.Sprintf("%s read %d in %s twice: %s", l.name(tx),
+				e, printable(m.Key), shortened(m.Read)), tx, l.appends[n].tx)
 			return tail, false
 		}
 		if w := l.appends[n].tx; w >= 0 && l.txs[w].Result == Refused {
@@ -108,7 +112,8 @@ func (l *lists) within(tx int32) {
 		}
 		if !right {
 			l.bad[int(l.first[tx])+i] = true
-			l.found(internal, m.Key, fmt.Sprintf("%s read %s as %s, which must end in its own %s", t.Name, printable(m.Key), shortened(m.Read), shortened(whole)), tx)
+			l.found(internal, m.Key, fmt.Sprintf("%s read %s as %s, which must end in its own %s", t.Name,
+				printable(m.Key), shortened(m.Read), shortened(whole)), tx)
 			continue
 		}
 		if before == nil && len(m.Read) > len(own) && !l.bad[int(l.first[tx])+i] {
@@ -125,7 +130,8 @@ func (l *lists) found1b(tx int32, m Micro, newest int32) {
 	case p.tx == tx:
 		l.found(internal, m.Key, fmt.Sprintf("%s read its own later append to %s", l.name(tx), printable(m.Key)), tx)
 	case p.tx >= 0 && !p.final:
-		l.found(intermediateRead, m.Key, fmt.Sprintf("%s read %s as %s, an intermediate state of %s", l.name(tx), printable(m.Key), shortened(m.Read), l.name(p.tx)), p.tx, tx)
+		l.found(intermediateRead, m.Key, fmt.Sprintf("%s read %s as %s, an intermediate state of %s",
+			l.name(tx), printable(m.Key), shortened(m.Read), l.name(p.tx)), p.tx, tx)
 	}
 }
 

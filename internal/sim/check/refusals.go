@@ -64,8 +64,9 @@ func (s *serial) refusal(o *Op, first, last kv.Timestamp) {
 			return kind == 0 || !failureorder.Of(other, &kv.Error{Kind: kind}).Precedes(failureorder.Of(w, err))
 		}
 		if !slices.ContainsFunc(s.l.states(string(other.Key), first, last), yields) {
-			s.found("failures have a precedence", key, fmt.Sprintf("it failed on key %s, although key %s takes precedence",
-				printable(key), printable(string(other.Key))), o)
+			s.found("failures have a precedence", key,
+				fmt.Sprintf("it failed on key %s, although key %s takes precedence",
+					printable(key), printable(string(other.Key))), o)
 		}
 	}
 }

@@ -52,7 +52,8 @@ func accesses(o *Op, base Access) func(yield func(string, Access) bool) {
 			a := base
 			a.Saw = &o.Reads[i]
 			if w, sum := o.writeOf(o.Reads[i].Key); w != nil {
-				a.Write, a.Sum = w, sum
+				a.Write = w
+				a.Sum = sum
 			}
 			if !yield(o.Reads[i].Key, a) {
 				return

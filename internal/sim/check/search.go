@@ -14,7 +14,10 @@ const stepsMax = 20_000_000
 // relations in set. If in is not nil, it only subdivides those components. It uses an iterative
 // form of Tarjan's algorithm (1972).
 func (g *dependencies) components(set relation, in []int32) [][]int32 {
-	t := &tarjan{g: g, set: set | onward, in: in, index: make([]int32, len(g.time)), low: make([]int32, len(g.time)), open: make([]bool, len(g.time))}
+	t := &tarjan{
+		g: g, set: set | onward, in: in, index: make([]int32, len(g.time)),
+		low: make([]int32, len(g.time)), open: make([]bool, len(g.time)),
+	}
 	for n := range g.time {
 		if t.index[n] == 0 && (in == nil || in[n] >= 0) {
 			t.walk(int32(n))
@@ -41,7 +44,9 @@ type walkStep struct{ node, next int32 }
 
 func (t *tarjan) enter(n int32) walkStep {
 	t.visited++
-	t.index[n], t.low[n], t.open[n] = t.visited, t.visited, true
+	t.index[n] = t.visited
+	t.low[n] = t.visited
+	t.open[n] = true
 	t.stack = append(t.stack, n)
 	return walkStep{n, t.g.start[n]}
 }
@@ -116,7 +121,8 @@ func (s *search) topological(nodes []int32) []int32 {
 			if !s.allows(d) {
 				continue
 			}
-			if s.waits[d.to]--; s.waits[d.to] == 0 {
+			s.waits[d.to]--
+			if s.waits[d.to] == 0 {
 				heap.Push(free, d.to)
 			}
 		}
@@ -161,12 +167,18 @@ type search struct {
 
 func newSearch(g *dependencies) *search {
 	n := len(g.time)
-	return &search{g: g, visited: make([]int32, n), distance: make([]int32, n), came: make([]int32, n), at: make([]int32, n), waits: make([]int32, n)}
+	return &search{
+		g: g, visited: make([]int32, n), distance: make([]int32, n), came: make([]int32, n),
+		at: make([]int32, n), waits: make([]int32, n),
+	}
 }
 
 // enter switches the search to another component.
 func (s *search) enter(set relation, in []int32, component int32) {
-	s.set, s.in, s.component, s.steps = set|onward, in, component, 0
+	s.set = set | onward
+	s.in = in
+	s.component = component
+	s.steps = 0
 }
 
 func (s *search) allows(d dependency) bool {
@@ -204,7 +216,9 @@ func (s *search) shortestSingle(nodes []int32) []dependency {
 			}
 		}
 	}
-	slices.SortStableFunc(back, func(a, b dependency) int { return cmp.Compare(at[a.from]-at[a.to], at[b.from]-at[b.to]) })
+	slices.SortStableFunc(back, func(a, b dependency) int {
+		return cmp.Compare(at[a.from]-at[a.to], at[b.from]-at[b.to])
+	})
 	reached := make([]uint64, len(sorted))
 	var best []dependency
 	length := int32(1 << 30)
@@ -256,7 +270,9 @@ func (s *search) path(from, to, most int32) ([]dependency, int32) {
 	s.round++
 	queue := [2][]int32{{from}, nil} // nodes at the current and the next distance
 	s.came[to] = -1
-	s.visited[from], s.distance[from], s.came[from] = s.round, 0, -1
+	s.visited[from] = s.round
+	s.distance[from] = 0
+	s.came[from] = -1
 	for at := int32(0); at <= most && len(queue[0]) > 0; at++ {
 		for len(queue[0]) > 0 {
 			n := queue[0][len(queue[0])-1]
@@ -281,7 +297,9 @@ func (s *search) path(from, to, most int32) ([]dependency, int32) {
 				if !back && s.visited[d.to] == s.round && s.distance[d.to] <= at+cost {
 					continue
 				}
-				s.visited[d.to], s.distance[d.to], s.came[d.to] = s.round, at+cost, i
+				s.visited[d.to] = s.round
+				s.distance[d.to] = at + cost
+				s.came[d.to] = i
 				queue[cost] = append(queue[cost], d.to)
 			}
 		}

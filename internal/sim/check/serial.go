@@ -59,16 +59,20 @@ func (s *serial) ledger() {
 			}
 			o := s.byID[v.ID]
 			if o == nil {
-				s.found("no ghosts", k, fmt.Sprintf("key %s has a version at %d of the unknown id %s", printable(k), uint64(v.At), v.ID))
+				s.found("no ghosts", k,
+					fmt.Sprintf("key %s has a version at %d of the unknown id %s", printable(k), uint64(v.At), v.ID))
 				continue
 			}
 			if c, ok := s.placed[v.ID]; ok && c != v.At {
-				s.found("exactly once", k, fmt.Sprintf("id %s was applied at %d and again at %d", v.ID, uint64(c), uint64(v.At)), o)
+				s.found("exactly once", k,
+					fmt.Sprintf("id %s was applied at %d and again at %d", v.ID, uint64(c), uint64(v.At)), o)
 			}
 			if other, ok := at[v.At]; ok && other != v.ID {
-				s.found("timestamps unique", k, fmt.Sprintf("two commits have the timestamp %d", uint64(v.At)), o, s.byID[other])
+				s.found("timestamps unique", k, fmt.Sprintf("two commits have the timestamp %d", uint64(v.At)),
+					o, s.byID[other])
 			}
-			s.placed[v.ID], at[v.At] = v.At, v.ID
+			s.placed[v.ID] = v.At
+			at[v.At] = v.ID
 		}
 	}
 }
@@ -81,7 +85,8 @@ func (s *serial) commit(o *Op) {
 		s.found("refused is final", "", fmt.Sprintf("the client was told that %s had failed, and it was applied at %d", o.ID, uint64(c)), o)
 		return
 	case o.Result == Done && len(o.Change.Writes) > 0 && !applied && o.Timestamp > s.l.Complete:
-		s.found("acknowledged writes survive", string(o.Change.Writes[0].Key), fmt.Sprintf("no version of the acknowledged commit %s is left", o.ID), o)
+		s.found("acknowledged writes survive", string(o.Change.Writes[0].Key),
+			fmt.Sprintf("no version of the acknowledged commit %s is left", o.ID), o)
 		return
 	case o.Result == Done && applied && c != o.Timestamp:
 		s.found("told is applied", "", fmt.Sprintf("the client received timestamp %d, but the commit was applied at %d", uint64(o.Timestamp), uint64(c)), o)
@@ -103,7 +108,8 @@ func (s *serial) commit(o *Op) {
 			break // the response to an outcome query has no sums
 		}
 		if v, _ := s.l.at(string(w.Key), c); fmt.Sprint(sums[0]) != v.Value {
-			s.found("sums", string(w.Key), fmt.Sprintf("the client was told the sum %d, the version at %d is %s", sums[0], uint64(c), v.Value), o)
+			s.found("sums", string(w.Key),
+				fmt.Sprintf("the client was told the sum %d, the version at %d is %s", sums[0], uint64(c), v.Value), o)
 		}
 		sums = sums[1:]
 	}
@@ -113,13 +119,15 @@ func (s *serial) commit(o *Op) {
 func (s *serial) validated(o *Op, c kv.Timestamp) {
 	for _, r := range o.Reads {
 		if v := s.l.before(r.Key, c); !v.Deleted != r.Found || r.Found && v.At != r.Version {
-			s.found("reads validated", r.Key, fmt.Sprintf("it read %s, but below %d the newest version is %s", r, uint64(c), shown(r.Key, v)), o, s.byID[v.ID])
+			s.found("reads validated", r.Key, fmt.Sprintf("it read %s, but below %d the newest version is %s",
+				r, uint64(c), shown(r.Key, v)), o, s.byID[v.ID])
 		}
 	}
 	for _, sc := range o.Scanned {
 		rows := s.l.rows(s.sorted, sc.Span, c-1)
 		if !slices.Equal(rows, sc.Rows) {
-			s.found("spans validated", string(sc.Span.Start), fmt.Sprintf("it scanned %v, but below %d there are %v", sc.Rows, uint64(c), rows), o)
+			s.found("spans validated", string(sc.Span.Start),
+				fmt.Sprintf("it scanned %v, but below %d there are %v", sc.Rows, uint64(c), rows), o)
 		}
 	}
 }
@@ -133,10 +141,12 @@ func (s *serial) write(o *Op, w kv.Write, c kv.Timestamp) {
 	}
 	before := s.l.before(k, c)
 	if !holds(w.Expect, before) {
-		s.found("expectations hold", k, fmt.Sprintf("the expectation on key %s is not met by %s", printable(k), shown(k, before)), o, s.byID[before.ID])
+		s.found("expectations hold", k, fmt.Sprintf("the expectation on key %s is not met by %s",
+			printable(k), shown(k, before)), o, s.byID[before.ID])
 	}
 	if want, deleted, ok := after(w, before); !ok || deleted != v.Deleted || want != v.Value {
-		s.found("writes replay", k, fmt.Sprintf("key %s is %s, the write makes it %q", printable(k), shown(k, v), want), o, s.byID[before.ID])
+		s.found("writes replay", k, fmt.Sprintf("key %s is %s, the write makes it %q", printable(k), shown(k, v), want),
+			o, s.byID[before.ID])
 	}
 }
 
@@ -150,13 +160,16 @@ func (s *serial) read(o *Op) {
 		return
 	}
 	for _, r := range o.Reads {
-		if v, _ := s.l.at(r.Key, o.Timestamp); !v.Deleted != r.Found || r.Found && (v.At != r.Version || v.Value != r.Value) {
-			s.found("snapshot reads", r.Key, fmt.Sprintf("it read %s, at %d the version is %s", r, uint64(o.Timestamp), shown(r.Key, v)), o, s.byID[v.ID])
+		if v, _ := s.l.at(r.Key, o.Timestamp); !v.Deleted != r.Found ||
+			r.Found && (v.At != r.Version || v.Value != r.Value) {
+			s.found("snapshot reads", r.Key, fmt.Sprintf("it read %s, at %d the version is %s",
+				r, uint64(o.Timestamp), shown(r.Key, v)), o, s.byID[v.ID])
 		}
 	}
 	for _, sc := range o.Scanned {
 		if rows := s.l.rows(s.sorted, sc.Span, o.Timestamp); !slices.Equal(rows, sc.Rows) {
-			s.found("snapshot scans", string(sc.Span.Start), fmt.Sprintf("it scanned %v, at %d there are %v", sc.Rows, uint64(o.Timestamp), rows), o)
+			s.found("snapshot scans", string(sc.Span.Start),
+				fmt.Sprintf("it scanned %v, at %d there are %v", sc.Rows, uint64(o.Timestamp), rows), o)
 		}
 	}
 }

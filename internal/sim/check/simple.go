@@ -35,7 +35,11 @@ func counter(key string, all []Access) *Finding {
 			continue
 		}
 		if o := told[*a.Sum]; o != nil {
-			return &Finding{Check: "counters", Key: key, Text: fmt.Sprintf("two adds to %s were told the sum %d", printable(key), *a.Sum), Ops: ops(o, a.Op)}
+			return &Finding{
+				Check: "counters", Key: key,
+				Text: fmt.Sprintf("two adds to %s were told the sum %d", printable(key), *a.Sum),
+				Ops:  ops(o, a.Op),
+			}
 		}
 		told[*a.Sum] = a.Op
 	}
@@ -46,7 +50,11 @@ func counter(key string, all []Access) *Finding {
 			continue
 		}
 		if least, most := adds.surely(a.Call), adds.possibly(a.Return); v < least || v > most {
-			return &Finding{Check: "counters", Key: key, Text: fmt.Sprintf("counter %s is %d, it must be between %d and %d", printable(key), v, least, most), Ops: ops(a.Op)}
+			return &Finding{
+				Check: "counters", Key: key,
+				Text: fmt.Sprintf("counter %s is %d, it must be between %d and %d", printable(key), v, least, most),
+				Ops:  ops(a.Op),
+			}
 		}
 	}
 	return nil
@@ -119,13 +127,18 @@ func Sets(h *History) []Finding {
 			for _, r := range sc.Rows {
 				has[r.Key] = true
 			}
-			for i, _ := slices.BinarySearch(sorted, string(sc.Span.Start)); i < len(sorted) && sc.Span.Contains(kv.Key(sorted[i])); i++ {
+			for i, _ := slices.BinarySearch(sorted, string(sc.Span.Start)); i < len(sorted) &&
+				sc.Span.Contains(kv.Key(sorted[i])); i++ {
 				k := sorted[i]
 				in := inserts[k]
 				lost := !has[k] && in.Result == Done && in.Return < o.Call
 				early := has[k] && in.Call > o.Return
 				if (lost || early) && len(findings) < findingsMax {
-					findings = append(findings, Finding{Check: "sets", Key: k, Text: fmt.Sprintf("scan has key %s: %v", printable(k), has[k]), Ops: ops(in, o)})
+					findings = append(findings, Finding{
+						Check: "sets", Key: k,
+						Text: fmt.Sprintf("scan has key %s: %v", printable(k), has[k]),
+						Ops:  ops(in, o),
+					})
 				}
 			}
 		}
@@ -179,7 +192,10 @@ func Totals(h *History, spans []kv.Span, total int64) []Finding {
 				sum += n
 			}
 			if sum != total && len(findings) < findingsMax {
-				findings = append(findings, Finding{Check: "totals", Key: string(sc.Span.Start), Text: fmt.Sprintf("the accounts hold %d, not %d", sum, total), Ops: ops(o)})
+				findings = append(findings, Finding{
+					Check: "totals", Key: string(sc.Span.Start),
+					Text: fmt.Sprintf("the accounts hold %d, not %d", sum, total), Ops: ops(o),
+				})
 			}
 		}
 	}

@@ -55,8 +55,14 @@ func Punctual(h *History, x *TrueTime) []Finding {
 		if off.Abs() <= x.Tolerance {
 			continue
 		}
-		if x.Told == nil || x.Told.Verifies(kv.MakeTimestamp(min(at, nearest), 0), kv.MakeTimestamp(max(at, nearest), 0)) {
-			return []Finding{{Check: "timestamps are the time of day", Text: fmt.Sprintf("the timestamp of %s is off by %v", o, off)}}
+		if x.Told == nil ||
+			x.Told.Verifies(kv.MakeTimestamp(min(at, nearest), 0), kv.MakeTimestamp(max(at, nearest), 0)) {
+			return []Finding{
+				{
+					Check: "timestamps are the time of day",
+					Text:  fmt.Sprintf("the timestamp of %s is off by %v", o, off),
+				},
+			}
 		}
 	}
 	return nil
@@ -75,7 +81,8 @@ func LivedOut(h *History, x *Expiring, l *Ledger) []Finding {
 		for i := 1; i < len(versions); i++ {
 			v, before := versions[i], versions[i-1]
 			life, put, removal := x.Lives[before.Value], commits[before.ID], commits[v.ID]
-			if !x.Removals[v.ID] || before.Deleted || life == nil || life.Lease != 0 || put == nil || removal.Result != Done {
+			if !x.Removals[v.ID] || before.Deleted || life == nil || life.Lease != 0 ||
+				put == nil || removal.Result != Done {
 				continue
 			}
 			lived := time.Duration(removal.Return - put.Call)
@@ -86,7 +93,8 @@ func LivedOut(h *History, x *Expiring, l *Ledger) []Finding {
 			}
 			if lived < life.TTL {
 				return []Finding{{Check: "nothing expires early in true time", Key: key, Text: fmt.Sprintf(
-					"%s=%q was written to live for %v, and removed after %v", printable(key), before.Value, life.TTL, lived)}}
+					"%s=%q was written to live for %v, and removed after %v", printable(key),
+					before.Value, life.TTL, lived)}}
 			}
 		}
 	}

@@ -55,7 +55,10 @@ func zonesOf(all []Access) (zones []*zone, ok bool) {
 		return z
 	}
 	absent := get("") // the initial state
-	absent.written, absent.first, absent.last, absent.called = true, math.MinInt64, math.MinInt64, math.MinInt64
+	absent.written = true
+	absent.first = math.MinInt64
+	absent.last = math.MinInt64
+	absent.called = math.MinInt64
 	for _, a := range all {
 		if a.Write != nil {
 			if a.Write.Kind != kv.WritePut || len(a.Write.Value) == 0 {
@@ -65,7 +68,8 @@ func zonesOf(all []Access) (zones []*zone, ok bool) {
 			if z.written {
 				return nil, false
 			}
-			z.written, z.called = true, a.Call
+			z.written = true
+			z.called = a.Call
 			z.take(a)
 		}
 		if a.Saw != nil && !a.Unknown {
@@ -83,10 +87,12 @@ func zonesOf(all []Access) (zones []*zone, ok bool) {
 
 func (z *zone) take(a Access) {
 	if a.Return < z.first {
-		z.first, z.firstOp = a.Return, a.Op
+		z.first = a.Return
+		z.firstOp = a.Op
 	}
 	if a.Call > z.last {
-		z.last, z.lastOp = a.Call, a.Op
+		z.last = a.Call
+		z.lastOp = a.Op
 	}
 }
 
@@ -96,9 +102,17 @@ func judge(key string, zones []*zone) *Finding {
 	for _, z := range zones {
 		switch {
 		case !z.written:
-			return &Finding{Check: "registers", Key: key, Text: fmt.Sprintf("%q was read from key %s and never written", z.value, printable(key)), Ops: ops(z.firstOp)}
+			return &Finding{
+				Check: "registers", Key: key,
+				Text: fmt.Sprintf("%q was read from key %s and never written", z.value, printable(key)),
+				Ops:  ops(z.firstOp),
+			}
 		case z.reads > 0 && z.first < z.called:
-			return &Finding{Check: "registers", Key: key, Text: fmt.Sprintf("%q was read from key %s before it was written", z.value, printable(key)), Ops: ops(z.firstOp, z.lastOp)}
+			return &Finding{
+				Check: "registers", Key: key,
+				Text: fmt.Sprintf("%q was read from key %s before it was written", z.value, printable(key)),
+				Ops:  ops(z.firstOp, z.lastOp),
+			}
 		case z.reads == 0 && z.first == Never:
 			// The write has an unknown outcome and was never read.
 		case z.first < z.last:
@@ -115,14 +129,22 @@ func judge(key string, zones []*zone) *Finding {
 	})
 	for i := 1; i < len(forward); i++ {
 		if a, b := forward[i-1], forward[i]; b.first < a.last {
-			return &Finding{Check: "registers", Key: key, Text: fmt.Sprintf("key %s held %q both before and after %q", printable(key), a.value, b.value), Ops: ops(a.firstOp, b.firstOp, a.lastOp, b.lastOp)}
+			return &Finding{
+				Check: "registers", Key: key,
+				Text: fmt.Sprintf("key %s held %q both before and after %q", printable(key), a.value, b.value),
+				Ops:  ops(a.firstOp, b.firstOp, a.lastOp, b.lastOp),
+			}
 		}
 	}
 	for _, b := range backward {
 		i := sort.Search(len(forward), func(i int) bool { return forward[i].first >= b.last }) - 1
 		if i >= 0 && b.first < forward[i].last {
 			f := forward[i]
-			return &Finding{Check: "registers", Key: key, Text: fmt.Sprintf("%q was in key %s only while it held %q", b.value, printable(key), f.value), Ops: ops(f.firstOp, b.firstOp, f.lastOp)}
+			return &Finding{
+				Check: "registers", Key: key,
+				Text: fmt.Sprintf("%q was in key %s only while it held %q", b.value, printable(key), f.value),
+				Ops:  ops(f.firstOp, b.firstOp, f.lastOp),
+			}
 		}
 	}
 	return nil

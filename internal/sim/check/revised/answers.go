@@ -70,7 +70,8 @@ func (j *judge) changes(o *Op) {
 			if len(got) > 0 {
 				text = change(&got[0])
 			}
-			j.found("watchers see everything", fmt.Sprintf("the next change is %s, but the watcher received %s", change(&c), text), o)
+			j.found("watchers see everything",
+				fmt.Sprintf("the next change is %s, but the watcher received %s", change(&c), text), o)
 			return
 		}
 		if x := j.previous(o, &got[0]); x != "" {
@@ -80,7 +81,8 @@ func (j *judge) changes(o *Op) {
 		got = got[1:]
 	}
 	if len(got) > 0 {
-		j.found("watchers see everything", fmt.Sprintf("it got %s as well, up to revision %d", changed(got), o.Answer.Revision), o)
+		j.found("watchers see everything",
+			fmt.Sprintf("it got %s as well, up to revision %d", changed(got), o.Answer.Revision), o)
 	}
 }
 
@@ -109,7 +111,8 @@ func (j *judge) expectedChanges(q *kv.Changes, a *kv.RevisedAnswer) (want []kv.C
 func oversized(q *kv.Changes, a *kv.RevisedAnswer) string {
 	size := 0
 	for _, c := range a.Changes {
-		if size += kv.ChangeOverheadBytes + len(c.Key) + len(c.Value); c.Previous != nil {
+		size += kv.ChangeOverheadBytes + len(c.Key) + len(c.Value)
+		if c.Previous != nil {
 			size += len(c.Previous.Value)
 		}
 	}
@@ -159,7 +162,8 @@ func (j *judge) refusal(o *Op) {
 // during returns the range of revisions that may have been current during an operation.
 func (j *judge) during(o *Op) (least, most kv.Revision) {
 	least = before(j.known, o.Call)
-	for most = least; most < j.m.newest; most++ {
+	most = least
+	for ; most < j.m.newest; most++ {
 		if w := j.writers[most+1]; w != nil && w.Call > o.Return {
 			break
 		}

@@ -64,7 +64,9 @@ func rangeDiffers(q *kv.Range, all []kv.KeyValue, got *kv.Result) string {
 			return fmt.Sprintf("a count-only request returned %s", shown(got.Rows))
 		}
 		return ""
-	case got.Resume != nil && (len(got.Rows) == 0 || len(got.Rows) >= found || bytes.Compare(got.Resume, want[len(got.Rows)-1].Key) <= 0 || bytes.Compare(got.Resume, want[len(got.Rows)].Key) > 0):
+	case got.Resume != nil &&
+		(len(got.Rows) == 0 || len(got.Rows) >= found || bytes.Compare(got.Resume, want[len(got.Rows)-1].Key) <= 0 ||
+			bytes.Compare(got.Resume, want[len(got.Rows)].Key) > 0):
 		return fmt.Sprintf("its page of %s ends before %q, of %s", shown(got.Rows), got.Resume, shown(want[:found]))
 	case got.Resume != nil:
 		found = len(got.Rows)

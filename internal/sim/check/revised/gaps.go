@@ -26,7 +26,8 @@ func (j *judge) jump(to kv.Revision) {
 		j.m.apply(nil)
 		j.at = append(j.at, j.at[len(j.at)-1])
 		if o := j.claims[j.m.newest]; o != nil {
-			j.found("acknowledged writes survive", fmt.Sprintf("revision %d was skipped by the jump to %d", j.m.newest, to), o)
+			j.found("acknowledged writes survive",
+				fmt.Sprintf("revision %d was skipped by the jump to %d", j.m.newest, to), o)
 		}
 	}
 }
@@ -55,7 +56,8 @@ func (j *judge) judgeGaps() {
 		}
 		for _, r := range shown {
 			if j.skipped(r) {
-				j.found("gaps are refused", fmt.Sprintf("it was answered for revision %d, which a jump has skipped", r), o)
+				j.found("gaps are refused", fmt.Sprintf("it was answered for revision %d, which a jump has skipped", r),
+					o)
 			}
 		}
 	}

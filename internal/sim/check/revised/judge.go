@@ -30,8 +30,9 @@ type judge struct {
 
 func newJudge(h *History) *judge {
 	return &judge{
-		h: h, m: newModel(), claims: map[kv.Revision]*Op{}, writers: map[kv.Revision]*Op{}, suspects: map[kv.Revision][]*Op{},
-		leases: map[kv.LeaseID]*lease{}, digests: map[[2]kv.Revision]*Op{},
+		h: h, m: newModel(), claims: map[kv.Revision]*Op{}, writers: map[kv.Revision]*Op{},
+		suspects: map[kv.Revision][]*Op{},
+		leases:   map[kv.LeaseID]*lease{}, digests: map[[2]kv.Revision]*Op{},
 	}
 }
 
@@ -67,7 +68,8 @@ func (j *judge) found(check, text string, ops ...*Op) {
 }
 
 func (o *Op) wrote() bool {
-	return o.Answer != nil && o.Asked.Transaction != nil && wrote(o.Asked.Transaction, o.Answer.Succeeded, o.Answer.Results)
+	return o.Answer != nil && o.Asked.Transaction != nil &&
+		wrote(o.Asked.Transaction, o.Answer.Succeeded, o.Answer.Results)
 }
 
 // unknown reports whether the operation is a transaction with an unknown outcome.
@@ -83,7 +85,8 @@ func (j *judge) claim() {
 		if other := j.claims[r]; other != nil {
 			j.found("revisions are unique", fmt.Sprintf("two transactions were told that they had written revision %d", r), other, o)
 		}
-		j.claims[r], j.writers[r] = o, o
+		j.claims[r] = o
+		j.writers[r] = o
 	}
 }
 
@@ -109,7 +112,8 @@ func (j *judge) hear() {
 		}
 	}
 	for r := newest; r > 0; r-- {
-		j.known[r-1], j.shown[r-1] = min(j.known[r-1], j.known[r]), min(j.shown[r-1], j.shown[r])
+		j.known[r-1] = min(j.known[r-1], j.known[r])
+		j.shown[r-1] = min(j.shown[r-1], j.shown[r])
 	}
 }
 
@@ -125,7 +129,8 @@ func (j *judge) replay() {
 		j.jump(log[i].ModRevision - 1)
 		r := j.m.newest + 1
 		if log[i].ModRevision != r {
-			j.found("revisions are dense", fmt.Sprintf("after revision %d comes %d", r-1, log[i].ModRevision), j.claims[r])
+			j.found("revisions are dense", fmt.Sprintf("after revision %d comes %d", r-1, log[i].ModRevision),
+				j.claims[r])
 			return
 		}
 		if r > j.h.Imported {
@@ -138,7 +143,8 @@ func (j *judge) replay() {
 	j.jump(j.h.End)
 	for r := j.m.newest + 1; int(r) < len(j.known); r++ {
 		if o := j.claims[r]; o != nil && len(j.findings) == 0 {
-			j.found("acknowledged writes survive", fmt.Sprintf("revision %d is gone, the newest one is %d", r, j.m.newest), o)
+			j.found("acknowledged writes survive",
+				fmt.Sprintf("revision %d is gone, the newest one is %d", r, j.m.newest), o)
 		}
 	}
 	if len(j.findings) == 0 && j.h.End != j.m.newest {
@@ -158,7 +164,8 @@ func (j *judge) revision(r kv.Revision, changes []kv.Change) {
 	case d.refused != 0:
 		j.found("transactions replay", fmt.Sprintf("at revision %d it had to be refused: %s", r-1, d.refused), o)
 	case !slices.EqualFunc(d.changes, changes, sameChange):
-		j.found("transactions replay", fmt.Sprintf("revision %d has changed %s, the transaction changes %s", r, changed(changes), changed(d.changes)), o)
+		j.found("transactions replay", fmt.Sprintf("revision %d has changed %s, the transaction changes %s",
+			r, changed(changes), changed(d.changes)), o)
 	default:
 		if x := done.differs(o.Answer.Succeeded, o.Answer.Results); x != "" {
 			j.found("transactions replay", fmt.Sprintf("on revision %d: %s", r-1, x), o)
@@ -194,11 +201,13 @@ func (j *judge) explain(r kv.Revision, changes []kv.Change) {
 	case whole:
 		j.lease(id).ended = r
 	case refused != nil:
-		j.found("refused is final", fmt.Sprintf("the transaction was rejected, but wrote revision %d: %s", r, changed(changes)), refused)
+		j.found("refused is final",
+			fmt.Sprintf("the transaction was rejected, but wrote revision %d: %s", r, changed(changes)), refused)
 	case repeated != nil:
 		j.found("writes happen once", fmt.Sprintf("it has also made revision %d: %s", r, changed(changes)), repeated)
 	case id != 0:
-		j.found("leases end at once", fmt.Sprintf("revision %d has deleted %s, of lease %d, which had %q", r, changed(changes), id, j.m.attached(id, r-1)))
+		j.found("leases end at once", fmt.Sprintf("revision %d has deleted %s, of lease %d, which had %q",
+			r, changed(changes), id, j.m.attached(id, r-1)))
 	default:
 		j.found("no ghosts", fmt.Sprintf("no request explains revision %d: %s", r, changed(changes)))
 	}
@@ -210,7 +219,8 @@ func (j *judge) repeated(r kv.Revision, changes []kv.Change) *Op {
 		if o.Asked.Transaction == nil || o.Answer == nil || o.Call > j.known[r] {
 			continue
 		}
-		if _, d := j.m.do(o.Asked.Transaction, r-1); d.refused == 0 && slices.EqualFunc(d.changes, changes, sameChange) {
+		if _, d := j.m.do(o.Asked.Transaction, r-1); d.refused == 0 &&
+			slices.EqualFunc(d.changes, changes, sameChange) {
 			return o
 		}
 	}

@@ -61,8 +61,10 @@ func (j *judge) granted(o *Op, s *kv.LeaseState) {
 	if s.TTL < o.Asked.Lease.Grant.TTL {
 		j.found("leases live as long as promised", fmt.Sprintf("lease %d was granted for %v", s.ID, s.TTL), o)
 	}
-	l.granted, l.ttl = o, s.TTL
-	l.lives, l.renewed = append(l.lives, o), append(l.renewed, o)
+	l.granted = o
+	l.ttl = s.TTL
+	l.lives = append(l.lives, o)
+	l.renewed = append(l.renewed, o)
 }
 
 // said records the state of each lease that a lease request has observed.
@@ -75,7 +77,8 @@ func (j *judge) said(o *Op, q *kv.LeaseRequest) {
 		}
 		if o.Answer != nil {
 			if left := j.m.attached(q.Revoke, o.Answer.Revision); len(left) > 0 {
-				j.found("leases end at once", fmt.Sprintf("lease %d was revoked, and still has %q at revision %d", q.Revoke, left, o.Answer.Revision), o)
+				j.found("leases end at once", fmt.Sprintf("lease %d was revoked, and still has %q at revision %d",
+					q.Revoke, left, o.Answer.Revision), o)
 			}
 		}
 		return
@@ -171,14 +174,19 @@ func (j *judge) lifetime(id kv.LeaseID, l *lease) {
 		gone = min(gone, j.known[l.ended])
 	}
 	if i := slices.IndexFunc(l.lives, func(o *Op) bool { return o.Call > gone }); i >= 0 {
-		j.found("dead leases stay dead", fmt.Sprintf("lease %d was gone %s, at revision %d", id, clock(gone), l.ended), l.dead, l.lives[i])
+		j.found("dead leases stay dead", fmt.Sprintf("lease %d was gone %s, at revision %d", id, clock(gone), l.ended),
+			l.dead, l.lives[i])
 	}
 	if l.revoked < gone {
 		return
 	}
 	least := check.Time(float64(l.ttl) * (1 - j.h.Drift))
-	if i := slices.IndexFunc(l.renewed, func(o *Op) bool { return o.Call <= gone && gone-j.h.still(o.Call, gone) < o.Call+least }); i >= 0 {
-		j.found("leases live as long as promised", fmt.Sprintf("lease %d of %v was gone %s, at revision %d", id, l.ttl, clock(gone), l.ended), l.renewed[i], l.dead)
+	if i := slices.IndexFunc(l.renewed, func(o *Op) bool {
+		return o.Call <= gone &&
+			gone-j.h.still(o.Call, gone) < o.Call+least
+	}); i >= 0 {
+		j.found("leases live as long as promised", fmt.Sprintf("lease %d of %v was gone %s, at revision %d",
+			id, l.ttl, clock(gone), l.ended), l.renewed[i], l.dead)
 	}
 }
 

@@ -39,7 +39,8 @@ func (m *model) get(key string, at kv.Revision) (kv.KeyValue, bool) {
 func (m *model) rows(k kv.Keys, at kv.Revision) []kv.KeyValue {
 	span := k.Span()
 	var rows []kv.KeyValue
-	for i := sort.SearchStrings(m.sorted, string(span.Start)); i < len(m.sorted) && span.Contains(kv.Key(m.sorted[i])); i++ {
+	for i := sort.SearchStrings(m.sorted, string(span.Start)); i < len(m.sorted) &&
+		span.Contains(kv.Key(m.sorted[i])); i++ {
 		if row, ok := m.get(m.sorted[i], at); ok {
 			rows = append(rows, row)
 		}

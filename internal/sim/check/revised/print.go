@@ -83,7 +83,9 @@ func askedRange(q *kv.Range) string {
 func askedTransaction(t *kv.Transaction) string {
 	l := "transaction"
 	for _, c := range t.Compares {
-		l += fmt.Sprintf(" if %s of %s %s %d%q", [...]string{"version", "creation", "revision", "value", "lease"}[c.Target], keys(c.Keys), [...]string{"=", ">", "<", "!="}[c.Result], c.Number, c.Value)
+		l += fmt.Sprintf(" if %s of %s %s %d%q",
+			[...]string{"version", "creation", "revision", "value", "lease"}[c.Target], keys(c.Keys),
+			[...]string{"=", ">", "<", "!="}[c.Result], c.Number, c.Value)
 	}
 	l += " then" + askedOperations(t.Then)
 	if len(t.Else) > 0 {

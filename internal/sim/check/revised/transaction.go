@@ -67,7 +67,10 @@ func (d *draft) step(op *kv.Operation) step {
 	case op.Delete != nil:
 		s.found = d.rows(op.Delete.Keys)
 		for i := range s.found {
-			d.change(kv.Change{KeyValue: kv.KeyValue{Key: s.found[i].Key, ModRevision: d.base + 1}, Deleted: true, Previous: &s.found[i]})
+			d.change(kv.Change{
+				KeyValue: kv.KeyValue{Key: s.found[i].Key, ModRevision: d.base + 1},
+				Deleted:  true, Previous: &s.found[i],
+			})
 		}
 	case op.Transaction != nil:
 		s.inner = d.run(op.Transaction)
@@ -76,7 +79,9 @@ func (d *draft) step(op *kv.Operation) step {
 }
 
 func (d *draft) put(p *kv.RevisionPut, found []kv.KeyValue) {
-	row := kv.KeyValue{Key: p.Key, Value: p.Value, Lease: p.Lease, CreateRevision: d.base + 1, ModRevision: d.base + 1, Version: 1}
+	row := kv.KeyValue{
+		Key: p.Key, Value: p.Value, Lease: p.Lease, CreateRevision: d.base + 1, ModRevision: d.base + 1, Version: 1,
+	}
 	if len(found) == 0 {
 		if p.KeepValue || p.KeepLease {
 			d.refuse(kv.NotFound)
@@ -85,7 +90,8 @@ func (d *draft) put(p *kv.RevisionPut, found []kv.KeyValue) {
 		return
 	}
 	was := &found[0]
-	row.CreateRevision, row.Version = was.CreateRevision, was.Version+1
+	row.CreateRevision = was.CreateRevision
+	row.Version = was.Version + 1
 	if p.KeepValue {
 		row.Value = was.Value
 	}
@@ -110,7 +116,9 @@ func (d *draft) refuse(why kv.Kind) { d.refused = cmp.Or(d.refused, why) }
 func (d *draft) rows(k kv.Keys) []kv.KeyValue {
 	rows := d.m.rows(k, d.base)
 	for _, c := range d.changes {
-		i, there := slices.BinarySearchFunc(rows, c.Key, func(r kv.KeyValue, k kv.Key) int { return bytes.Compare(r.Key, k) })
+		i, there := slices.BinarySearchFunc(rows, c.Key, func(r kv.KeyValue, k kv.Key) int {
+			return bytes.Compare(r.Key, k)
+		})
 		switch {
 		case !k.Span().Contains(c.Key):
 		case c.Deleted && there:
@@ -166,7 +174,8 @@ func wrote(t *kv.Transaction, succeeded bool, results []kv.Result) bool {
 		switch op := ops[i]; {
 		case op.Put != nil, op.Delete != nil && r.Count > 0:
 			return true
-		case op.Transaction != nil && r.Transaction != nil && wrote(op.Transaction, r.Transaction.Succeeded, r.Transaction.Results):
+		case op.Transaction != nil && r.Transaction != nil &&
+			wrote(op.Transaction, r.Transaction.Succeeded, r.Transaction.Results):
 			return true
 		}
 	}
