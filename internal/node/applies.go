@@ -115,7 +115,11 @@ func (s *applies) committed(
 		summary: applied{Counters: r.applied.Counters},
 	}
 	r.applying.add(a, 1)
+	// The leader may call release while it is told of the commits below. This Apply is not among
+	// the deferred ones yet, so release cannot submit it, and sets awaited instead.
 	r.applying.awaited = false
+	// The last condition is for a new leader. It serves nothing until it has applied the entries of
+	// its predecessors (A6), so deferring them would prolong the failover.
 	waits := confs != nil || r.resident != nil || r.applying.bytes > s.deferredBytesMax() ||
 		g.Leads() && !r.leading
 	for i, e := range entries {
@@ -150,6 +154,8 @@ func (s *applies) applyResident(a *Apply, i int) {
 	a.writes[i] = writes
 }
 
+// applied handles a completed Apply of entries. The replica may have been stopped, removed or
+// replaced while the applier ran, so it is compared with the loop's current one.
 func (s *applies) applied(a *Apply) {
 	r := a.rep
 	// Announce new replicas even if the parent replica has been stopped or removed.
@@ -185,6 +191,7 @@ func (s *applies) applied(a *Apply) {
 	if r.leading && r.server != nil {
 		r.server.Applied(a.reached.index, a.summary.gc, a.summary.horizon)
 	}
+	// This must follow announce, which takes the upper half's portion from the undivided account.
 	s.splits.applied(r, a.fromSplit)
 	s.merges.freezeApplied(r, was.mergingInto)
 	if r.removed {

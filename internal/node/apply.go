@@ -93,7 +93,7 @@ func (a *Apply) Bytes() (n int64) {
 	return n
 }
 
-// Order tells an fairqueue.Line, the queue in which small work may pass large work, how to order the
+// Order tells a fairqueue.Line, the queue in which small work may pass large work, how to order the
 // apply (rule S16). Entries concern only their own partition. All other kinds depend on the spans
 // of other replicas, so they keep their order.
 func (a *Apply) Order(largeBytes int64) (fairqueue.Kind, kv.PartitionID) {
@@ -142,6 +142,10 @@ func RunApplies(e *mvcc.Engine, applies []*Apply, wait func(error) bool, pause f
 	}
 }
 
+// runner is the state of one call to RunApplies. The applies of several replicas share a batch, so
+// a failed entry leaves its partial writes among those of healthy replicas. The runner then
+// discards the whole batch, and repeats the work since the last commit, without the replica if that
+// is damaged.
 type runner struct {
 	engine  *mvcc.Engine
 	applies []*Apply
@@ -326,6 +330,8 @@ func (r *runner) entries(a *Apply) error {
 				return err
 			}
 		}
+		// A batch ends only between entries, and includes the applied index. The engine therefore
+		// never holds a part of an entry, or data that its index does not cover.
 		if r.batch != nil && r.batch.Len() > applyBatchBytesMax {
 			if err := r.commitProgress(m); err != nil {
 				return err

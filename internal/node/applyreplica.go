@@ -89,6 +89,9 @@ func (r *runner) applySplit(a *Apply, i int, upper *kv.Descriptor) error {
 	}
 	a.summary.Counters = halved(a.summary.Counters)
 	m.SetCounters(a.summary.Counters)
+	// The upper half starts as a copy of the parent's state, so it has the same members, GC
+	// threshold and outcome horizon. It keeps the split entry's term, by which justSplitOff
+	// recognizes it.
 	fromSplit := *m.State()
 	fromSplit.Descriptor = *upper
 	fromSplit.Applied = firstIndex
@@ -125,6 +128,7 @@ func (r *runner) destroy(a *Apply) error {
 		return err
 	}
 	kept, ok := r.engine.Replica(p)
+	// A replica with a higher ID is a successor on this node, and the data is now its own.
 	if !ok || kept.Replica > a.state.Replica {
 		return nil
 	}

@@ -80,6 +80,8 @@ func (x *creations) boot(b Boot) error {
 			x.applies.add(&Apply{kind: applyDestroy, state: stubState(g.Group, x.tombstones.of(g.Group))})
 		case g.View.ReplicaID() <= b.Outdated[g.Group]:
 			x.damage.add(stubState(g.Group, g.View.ReplicaID()), errOutdated())
+		// Only the log has this replica. It may have voted if it is past the first term, or if its
+		// records are damaged. Creating it anew could then let it vote twice in one term (rule X6).
 		case g.View.HardState().Term > firstTerm || g.Fault != nil:
 			x.logOnly.groups[g.Group] = g
 		default:
@@ -106,6 +108,9 @@ func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birt
 	case s.Replica <= x.damage.outdated[p]:
 		x.damage.add(s, errOutdated())
 		return nil
+	// A replica that a split or a merge has written, and that has no log record, has never voted,
+	// so its log can start now (rule X5). That does not follow if it may have run before the
+	// restart and the log has lost records, because those may have been its own.
 	case g == nil && justSplitOff(s) && !(b.Again && x.logOnly.recordsLost):
 		x.initLog(s, b)
 		return nil
@@ -167,6 +172,8 @@ func reconcile(g *wal.GroupState, s *mvcc.ReplicaState) (h wal.HardState, reset 
 	if g.Fault != nil {
 		return h, false, g.Fault
 	}
+	// The engine has applied only committed entries, so it may correct a hard state that lags
+	// behind it. Raft refuses to start with an applied index above the commit index.
 	h.Commit = max(h.Commit, s.Applied)
 	h.Term = max(h.Term, s.AppliedTerm)
 	if at, _, ok := v.Install(); ok && at == s.Applied {

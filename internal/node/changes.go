@@ -152,6 +152,7 @@ func (m *replicaChanges) tick(r *replica) {
 		c.addLearner(d)
 	case c.add != 0 && added.Role == kv.RoleLearner && !c.learner:
 		m.promote(c, d, added, removed, still)
+	// The old voter is demoted first, and removed in the next case.
 	case still && removed.Role == kv.RoleVoter:
 		c.swap(d, 0, removed)
 	case still:
@@ -224,6 +225,8 @@ func (c *replicaChange) swap(d *kv.Descriptor, promote kv.ReplicaID, removed kv.
 				return
 			}
 		}
+		// No transfer has begun. With other voters, the next tick tries again. A sole voter has
+		// nobody to transfer to, so it promotes the learner and stays a voter for now.
 		if promote == 0 || len(c.rep.group.Conf().Voters) > 1 {
 			return
 		}
@@ -244,6 +247,8 @@ func (m *replicaChanges) extendDeadline(c *replicaChange) {
 		// well, and other changes are waiting, so stop counting snapshots as progress.
 		c.outdated = true
 	}
+	// until minus changeTimeout is the time of the last extension, so the deadline moves, and the
+	// core is told, at most once per step.
 	if m.loop.now < c.until-changeTimeout+step || !m.progresses(c) {
 		return
 	}

@@ -148,6 +148,7 @@ func (s *checks) begin(r *replica, id RequestID) {
 // reapply the commands of earlier leaders and send those checksums to the current leader.
 func (s *checks) proposeDigest(c *check) {
 	s.next++
+	// Each loop counts on its own, so the loop's index keeps the IDs of one node apart.
 	seq := s.next*kv.LoopsMax + uint64(s.loop.id.Loop)
 	c.index = 0
 	c.checksums = nil
@@ -221,6 +222,8 @@ func (s *checks) receive(from kv.NodeID, d *Digest) {
 	c.checksums = append(c.checksums, d.Sum)
 	c.index = d.Index
 	if !c.wasOverdue {
+		// retryAt minus pause is when this attempt began, so the others get four times as long as
+		// this checksum took.
 		c.overdue = s.loop.now + checkSilenceMin + 4*(s.loop.now-(c.retryAt-c.pause))
 	}
 	if len(c.checksums) == len(c.desc.Replicas) {
@@ -279,6 +282,8 @@ func (s *checks) tick() {
 			s.admin.reply(c.request, nil, notLeader(c.rep.group))
 		case s.loop.now > c.until, s.loop.now > c.begun+checkDownTimeout && here == 0:
 			s.finish(i)
+		// An attempt reads all data on every replica, and cannot complete while one of them is
+		// gone.
 		case c.incomplete && gone == 0 && s.loop.now >= c.retryAt:
 			s.proposeDigest(c)
 			i++

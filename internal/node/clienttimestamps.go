@@ -44,6 +44,9 @@ func (c *clientTimestamps) due() uint64 {
 // respond responds with ts to the clients that had arrived when the timestamp with this token was
 // requested.
 func (c *clientTimestamps) respond(token uint64, ts kv.Timestamp) {
+	// The token is the value that arrived had at the time of the request. Later clients are at the
+	// end of the list, where canceled ones keep their places. They must wait for the next
+	// timestamp: a commit with a higher one than ts may have been acknowledged before they arrived.
 	later := int(c.arrived - token)
 	for _, w := range c.waiting.take(max(len(c.waiting.list)-later, 0)) {
 		c.requests.reply(w.id, &kv.Response{Timestamp: ts}, nil)

@@ -8,9 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// This file handles the messages with which nodes compare their wall clocks (rule T1). Like health
-// reports, they are not gated on the cluster version: they store nothing on disk, and a peer link
-// drops them if the peer does not know them.
+// This file handles the messages with which nodes compare their wall clocks (rule T1).
 
 // QueryClock sends a request for another node's wall clock, stamped with this node's incarnation.
 func (s coreSink) QueryClock(to kv.NodeID, q core.ClockQuery) {

@@ -75,6 +75,10 @@ func (x *closedPartition) updateReached(r *replica) {
 
 // change prepares for an update of x.newest. It saves the current closed timestamp and its index in
 // x.older, if that is unset and the replica has not applied the index yet.
+//
+// Under steady writes, every round publishes a higher index. A follower that always lags by more
+// than a round would never reach the newest one, and so could serve nothing new. older gives it a
+// target that stands still until it is reached.
 func (x *closedPartition) change(r *replica) {
 	x.updateReached(r)
 	if now := x.current(); x.older.t == 0 && now.t > x.reached {
@@ -108,6 +112,9 @@ func (h *closedReceiver) receive(from kv.NodeID, m *Closed) {
 		h.endSource(s)
 		*s = closedSource{epoch: m.Epoch}
 	}
+	// The missed message may have raised a partition's index or withdrawn the partition. Pairing a
+	// later timestamp with the old index would let a follower serve a read without some of its
+	// commits. The timestamps that were received before the gap remain valid.
 	if s.lost || m.Seq != s.seq+1 {
 		h.endSource(s)
 		s.lost = true
@@ -115,6 +122,8 @@ func (h *closedReceiver) receive(from kv.NodeID, m *Closed) {
 		return
 	}
 	s.seq = m.Seq
+	// The timestamp advances last. Until then, endPartition and change see the old one, which is
+	// the one that belongs to the old indexes.
 	for _, p := range m.Removed {
 		if x := h.partitions[p]; x != nil && x.source == s {
 			h.endPartition(p, x)

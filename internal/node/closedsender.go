@@ -217,6 +217,7 @@ func (c *closedSender) refresh(e *ledPartition) bool {
 		c.withdraw(e)
 		return true
 	}
+	// A successor may be committing at or below the round's timestamp.
 	if !c.confirmed(e) {
 		c.withdraw(e)
 		return true
@@ -333,6 +334,7 @@ func (c *closedSender) send(p *closedPeer, t kv.Timestamp) {
 		if len(p.removed) == 0 {
 			m.Changed, p.changed = firstOf(p.changed)
 		}
+		// The timestamp applies to the peer's whole table, so only the last message may carry it.
 		if len(p.changed)+len(p.removed) == 0 {
 			m.Timestamp = t
 		}

@@ -22,7 +22,7 @@ type Identity struct {
 	Cluster     uint64
 	Node        kv.NodeID
 	Incarnation uint64 // incremented and synced at every start, before New
-	Fresh       bool   // the store is new, so no earlier run promised support to a leader (L6)
+	Fresh       bool   // the store is new or the node has no port, so it may vote at once (L6)
 	Info        kv.NodeInfo
 	Founders    []kv.NodeInfo // the cluster's founding nodes; stored permanently, on founders only
 	Peers       []kv.NodeInfo // nodes known at the last shutdown; superseded by the registry

@@ -118,6 +118,8 @@ func (c *coreReplica) handleTimestampRequest(from kv.NodeID, d *core.Draw) {
 		}
 		c.locator.redirect(from)
 	default:
+		// The proof covers only this request, and only a response that Draw sends at once. If the
+		// oracle queues the request, its response takes the usual confirmation in sendTimestamps.
 		if d.Epoch != 0 && r.group.ConfirmedBy(from, d.Epoch) {
 			c.confirmed = confirmedRequest{from, d.Loop, d.Seq}
 		}
@@ -140,6 +142,7 @@ func (c *coreReplica) sendTimestamps(to kv.NodeID, g core.Grant) {
 	switch {
 	case leased:
 		s.Guard = &guard
+	// The lease has lapsed. The response is dropped, and the node asks again after its timeout.
 	case c.loop.cfg.Leases:
 		return
 	case c.confirmed != confirmedRequest{to, g.Loop, g.Seq}:

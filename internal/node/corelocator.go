@@ -197,6 +197,11 @@ func (o *coreLocator) announceElection() {
 	}
 }
 
+// hint handles a node's statement about the core's leader. If the leader that the local replica
+// knows names another one or none, the replica may have been removed without its knowledge, and is
+// no longer trusted (L79). Without a trusted replica, only the node that is being tried and a new
+// leader that announces itself are heeded, so that a late response from an earlier step cannot
+// divert the search.
 func (o *coreLocator) hint(from kv.NodeID, h *CoreHint) {
 	announced := h.Leader == from && kv.IsLargeCluster(o.nodes)
 	if l, trusted := o.byReplica(); trusted && l == from && h.Leader != from {

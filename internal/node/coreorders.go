@@ -89,6 +89,10 @@ func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.Replica
 		}
 		return // the replica exists, or an older one must be dropped first
 	}
+	// Orders are repeated and may be late. A replica that was destroyed, or that only the log has,
+	// may have voted, and must not return empty under its ID (L39, X6). In the other cases a
+	// replica of the partition is still being created, replaced or destroyed, and a later order
+	// will succeed.
 	if rep.ID <= k.tombstones.of(p) || k.damage.awaited(p) ||
 		k.tombstones.isDestroying(p) || k.creations.logOnly.of(p) != 0 {
 		return
@@ -115,6 +119,8 @@ func (k *coreOrders) drop(from kv.NodeID, o *core.DropOrder) {
 		k.tombstones.begin(stubState(o.Partition, o.Replica), false)
 		return
 	}
+	// Nothing is left to drop. That must not be confirmed while a creation may still produce the
+	// replica.
 	if !k.creations.isCreating(o.Partition) {
 		k.loop.send(from, Message{OrderDone: &core.OrderDone{
 			Partition: o.Partition,

@@ -169,6 +169,8 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 		History:   r.sizing.found.OldBytes,
 		Kept:      r.keptTerm == g.Term(),
 	}
+	// A sole voter tells the core whether all its learners have caught up. Their progress causes no
+	// report by itself, so copying keeps the partition in every report until they have.
 	if c := g.Conf(); p.loop.id.Version() >= kv.VersionSafeDefaults && len(c.Voters) == 1 && len(c.Learners) > 0 {
 		l.Copied = true
 		g.FollowerLogs(func(f replication.FollowerLog) { l.Copied = l.Copied && (!f.Learner || caughtUp(g, f)) })

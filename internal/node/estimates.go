@@ -97,6 +97,8 @@ func (m *sizes) sampled(r *replica, samples []mvcc.Sample) {
 // nothing depends on one. Garbage must be counted before its retention ends, because only counted
 // garbage raises the GC threshold.
 func (m *sizes) postponed(r *replica) bool {
+	// Samples can stand in for a count, but they neither delete garbage nor measure the expiry
+	// index for quotas.
 	if !m.estimates(r) || r.garbage.threshold > r.garbage.done || m.retention.charges(r) {
 		return false
 	}
@@ -156,6 +158,8 @@ func (m *sizes) probed(r *replica, t *CollectTask) {
 			c.Garbage += s.Versions
 		}
 	}
+	// The live samples and the counters are two estimates of the same size. A sample stands for a
+	// whole stride, so two strides are tolerated however small the replica is.
 	drift := total(live).Bytes - c.Bytes
 	if max(drift, -drift) > c.Bytes/driftShare+2*m.sampler(r).Stride {
 		e.giveUp()
@@ -163,6 +167,7 @@ func (m *sizes) probed(r *replica, t *CollectTask) {
 	}
 	e.probe = nil
 	e.probed = live
+	// The samples that were taken while the probe ran stay pending.
 	e.pending = slices.Clone(e.pending[len(p.samples)-p.probed:])
 	r.applied.Counters = c
 	r.sizing.known = false // one small write may stand for a whole stride, and would cause no pass
@@ -220,6 +225,7 @@ func middleOf(live []mvcc.Sample) kv.Key {
 	all, before := total(live).Bytes, int64(0)
 	for _, s := range live {
 		if 2*before+s.Bytes >= all {
+			// One heavy sample may span the middle. Neither half may get less than a quarter.
 			if 4*before < all || 4*before > 3*all {
 				return nil
 			}

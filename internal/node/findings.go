@@ -86,7 +86,7 @@ func (f *findings) notice(now kv.Instant, kind, text string) {
 	f.changed = true
 }
 
-// send sends the node's problems and notices after a report to the core. It repeats them with every
+// send sends the node's problems and notices ahead of a report to the core. It repeats them with every
 // complete report, to make up for lost messages and to inform a new leader.
 func (f *findings) send(l *loop, to kv.NodeID, complete bool) {
 	if l.id.Loop != 0 || !complete && !f.changed {

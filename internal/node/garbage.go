@@ -46,6 +46,8 @@ func (h *horizonWait) refresh(l *loop) {
 	if l.observed == h.observed {
 		return
 	}
+	// gained is how many milliseconds more cluster time has advanced than this node's monotonic
+	// clock.
 	gained := l.observed.UnixMillis() - h.observed.UnixMillis() - time.Duration(l.now-h.at).Milliseconds()
 	if h.observed != 0 && gained > max(stepMin, l.cfg.Core.ClockJumpMax).Milliseconds() {
 		h.until = l.now.Add(kv.OutcomeHorizon)
@@ -148,6 +150,9 @@ func (k *garbageCollection) advance(r *replica, since, until kv.Timestamp) (rais
 	keep := k.retention.of(r.group.Descriptor().Keyspace, k.loop.cfg.Retention)
 	stride := kv.MakeTimestamp(max(keep/strides, time.Second).Milliseconds(), 0)
 	g := min(k.ago(keep), k.retention.ceiling)
+	// Each raise is a log entry that wakes the partition, so it must be worth one: the threshold
+	// gains more than a stride, the oldest garbage has outlived the retention, and the newest is
+	// not below the threshold already.
 	raise = g > r.applied.gc+stride && since <= g && until > r.applied.gc
 	if h := k.ago(kv.OutcomeHorizon); h > r.applied.horizon+stride && (raise || r.applied.horizon < r.wrote) {
 		r.timestamped.ProposeHorizon(h)

@@ -31,8 +31,7 @@ func (h *health) fault(p kv.PartitionID, err error) {
 const reportedDelayMax = time.Hour
 
 // appendHealth encodes a health report: one byte of flags, four latencies in microseconds, the free
-// space if it is known, and from version 12 the node's reach. The pressure is in the top three
-// flags, which releases before 0.5.0 ignore.
+// space if it is known, and the node's reach if it is set. The pressure is in the top three flags.
 func appendHealth(b []byte, h *replication.Health) []byte {
 	flags := flag(h.Blocked) | flag(h.Resting)<<1 | flag(h.RoomKnown)<<2 | flag(h.Stopping)<<3 | flag(h.Lagging)<<4
 	b = append(b, flags|byte(h.Pressure)<<5)

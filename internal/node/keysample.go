@@ -68,6 +68,7 @@ func (s *keySample) splitKey() (kv.Key, kv.Skew) {
 	// and sort high.
 	ascending := 0
 	for i, k := range s.keys {
+		// The keys are sorted, so two equal ones this far apart make up over a third of the sample.
 		if last := i + n/3; last < n && bytes.Equal(k.key, s.keys[last].key) {
 			return k.key, kv.SkewHotKey
 		}
@@ -75,6 +76,8 @@ func (s *keySample) splitKey() (kv.Key, kv.Skew) {
 			ascending++
 		}
 	}
+	// Random access gives about half. If nine tenths ascend, or nine tenths descend, the load is
+	// moving through the keys, and would all be in one half after a split.
 	if 10*max(ascending, n-ascending) >= 9*n {
 		return s.keys[n/2].key, kv.SkewSequential
 	}

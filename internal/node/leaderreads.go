@@ -97,6 +97,9 @@ func (s *leaderReads) timeConfirmation(x unconfirmed) {
 }
 
 // leadershipConfirmed releases the work that arrived before the given round began.
+//
+// An earlier round proves nothing about a read. A successor may have been elected, and may have
+// acknowledged a write, between the responses to that round and the read's arrival.
 func (s *leaderReads) leadershipConfirmed(r *replica, round uint64) {
 	n := 0
 	for ; n < len(r.unconfirmed) && r.unconfirmed[n].round <= round; n++ {

@@ -71,6 +71,7 @@ func (l *leaderships) begin(r *replica) {
 	r.term = r.group.Term()
 	l.reports.changed(r)
 	r.leader.Lead(r.term, r.group.Descriptor(), r.applied.gc, r.applied.horizon)
+	// A freeze is replicated state, and binds the leaders of later terms too (rule X13).
 	if r.applied.mergingInto != 0 {
 		r.timestamped.Freeze()
 	}

@@ -87,6 +87,9 @@ func (m *merges) report() {
 		return f.rep.applied.mergingInto != f.into || l.replicas[f.rep.group.Partition()] != f.rep
 	})
 	for _, f := range m.frozen {
+		// The core commits the merge once every replica has reported a term, and both groups end
+		// then. A replica that lost its unflushed entries in a crash would have no leader to catch
+		// up from.
 		durable := f.rep.applied.flushed >= f.index
 		if durable == f.durable && l.now < f.reportAt {
 			continue
@@ -114,6 +117,7 @@ func (m *merges) convert(o core.ConvertOrder) {
 	case !member || m.creations.isStarting(p):
 	case p != o.Merged.Partition:
 		m.retire(o)
+	// The order is a repetition: this node has, or has had, its replica of the merged partition.
 	case m.creations.has(p):
 	case o.Damaged:
 		m.damage.add(stubState(p, own.ID), kv.Errorf(kv.Corruption,
@@ -175,6 +179,8 @@ func (r *runner) merge(a *Apply) error {
 		}
 	}
 	s, b := a.state, r.open()
+	// With the lower values, a version that one half has collected would read as absent, and an
+	// outcome that it has forgotten as aborted.
 	s.GC = max(old[0].GC, old[1].GC)
 	s.Horizon = max(old[0].Horizon, old[1].Horizon)
 	for i := range old {
@@ -217,6 +223,7 @@ func (c *outboundRequests) followMerge(x *outboundRequest, e *kv.Error) bool {
 		return false
 	}
 	switch q := x.req; {
+	// The lookup by ID has found nothing, so ask the same node who owns a key of the transaction.
 	case x.moved == nil && len(e.Descriptors) == 0:
 		if q.Outcome != nil {
 			x.moved = q.Outcome.Anchor
@@ -228,8 +235,10 @@ func (c *outboundRequests) followMerge(x *outboundRequest, e *kv.Error) bool {
 		}
 		c.remove(x)
 		c.dispatch(x, x.node, true)
+	// The partition exists, or an outcome query has found its key's owner. next follows both.
 	case x.moved == nil || q.Outcome != nil && len(e.Descriptors) > 0:
 		return false
+	// The lookup by key does not prove a merge, so the partition gets the error as it is.
 	case e.What != partitionMerged:
 		c.end(x, nil, e)
 	case q.Resolve != nil:

@@ -45,6 +45,8 @@ func (d *damage) lookForMissing(f *replication.Frame) {
 	}
 	x.last = d.loop.now
 	d.missing[p] = x
+	// A log-only replica gets the full time as well. It may have acknowledged entries, but it
+	// resumes when its parent reapplies the split (rule X6).
 	if (f.Message.GetCommit() == 0 || d.creations.logOnly.of(p) == id) && d.loop.now-x.since < missingAfter {
 		return
 	}

@@ -190,6 +190,12 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 
 // Flush ends an event-loop iteration. It proposes the queued commands, processes Raft's output, and
 // returns all effects of the iteration.
+//
+// The order of the steps matters. Splits go first, because they may propose an entry or unblock
+// writers. Closed timestamps follow the proposals, because the published index must cover every
+// command that has a lower timestamp (G1). The timestamp requests are sent after that, so that one
+// batch has those of all earlier steps. Deferred messages come after all others, with which they
+// travel.
 func (n *Node) Flush(now kv.Instant) *Effects {
 	n.at(now)
 	n.leading.splits.advance()
@@ -213,6 +219,7 @@ func (n *Node) Flush(now kv.Instant) *Effects {
 // Recycle returns processed effects to the node, which reuses their slices.
 func (n *Node) Recycle(e *Effects) {
 	out := n.loop.out
+	// Events since the last Flush have already added effects, which the old slices would replace.
 	if len(out.Sends)+len(out.Appends)+len(out.Applies)+len(out.Reads)+len(out.Replies) > 0 {
 		return
 	}

@@ -333,6 +333,8 @@ func (c *outboundRequests) tick() {
 	if len(large) > 0 {
 		c.list = append(large, c.list...)
 	}
+	// One slow request at the front keeps all finished ones behind it in the list. Removing them
+	// only once they are the majority costs a constant per request.
 	if len(c.list) > 2*len(c.byNumber) {
 		c.removeEnded()
 	}
@@ -397,6 +399,8 @@ func (c *outboundRequests) next(x *outboundRequest, e *kv.Error) (node kv.NodeID
 	c.forgetLeader(p, x.node)
 	for _, d := range e.Descriptors {
 		if d != nil && d.Partition == p {
+			// A node that has just denied having the replica is not asked again. After a lookup,
+			// the node has only supplied the descriptor, and may well be one of the voters.
 			except := x.node
 			if x.find {
 				except = 0

@@ -69,6 +69,8 @@ func (p *pass) step(e *mvcc.Engine) (err error) {
 		return err
 	}
 	p.freed = 0
+	// Collection goes on only once the census has caught up with it. The census in turn stops where
+	// collection will resume, so it never counts garbage that this pass is about to delete.
 	if p.collecting && p.counted {
 		res, err := e.CollectGarbage(p.gc)
 		if err != nil {

@@ -26,6 +26,8 @@ func (s *Stopped) Recover(plan *recovery.Plan, now kv.Timestamp) error {
 	for i := range plan.Partitions {
 		x.parts[plan.Partitions[i].Descriptor.Partition] = &plan.Partitions[i]
 	}
+	// The engine's part must not run twice, because it removes the replicas that it reads from. Its
+	// batch therefore includes the plan's ID. The log's part skips the records that exist already.
 	id := binary.BigEndian.AppendUint64(nil, plan.Core.Cluster)
 	taken, _, err := s.Engine.SystemGet(recoveredKey)
 	if err == nil && !bytes.Equal(taken, id) {
@@ -197,6 +199,8 @@ func (x *rewrite) endOrphans(span kv.Span) error {
 		switch {
 		case len(r.Participants) == before:
 			return nil
+		// A record without participants has nobody left to inform. A staging record is decided by
+		// its participants, and one of them is lost, so deleting it aborts the transaction.
 		case len(r.Participants) == 0 || r.State == mvcc.RecordStaging:
 			return x.batch.DeleteRecord(r.Anchor, r.ID)
 		}

@@ -25,7 +25,7 @@ type Stopped struct {
 	Groups *wal.Recovered
 	Engine *mvcc.Engine
 
-	outdatedReplicas *map[kv.PartitionID]kv.ReplicaID // a pointer keeps the released struct comparable
+	outdatedReplicas *map[kv.PartitionID]kv.ReplicaID // nil until SetOutdated
 }
 
 // replay applies the log of one replica offline, without a Raft group.
@@ -40,6 +40,10 @@ type replay struct {
 
 // replayAll applies the complete logs of all replicas, including the replicas that splits create
 // along the way. For a replica for which stays returns true, it applies only committed entries.
+//
+// A replica that stays returns to its Raft group, whose next leader may overwrite its uncommitted
+// entries. In any other replica, such an entry may be the last copy of a write that the lost
+// majority has acknowledged.
 func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, error) {
 	states, err := s.Engine.Replicas()
 	if err != nil {

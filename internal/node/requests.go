@@ -40,6 +40,7 @@ func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Pr
 		q.clients.admit(id, req, q.locator.leader())
 	case r == nil || r.server == nil:
 		q.reply(id, nil, q.wrongPartition(req.Partition))
+	// A suspension may concern only this replica, so another leader may be able to serve.
 	case q.damage.suspended.refuses(r, req) && q.ledElsewhere(r.group):
 		q.reply(id, nil, notLeader(r.group))
 	case q.damage.suspended.refuses(r, req):
@@ -77,6 +78,7 @@ func (q *requests) serve(r *replica, id RequestID, req *kv.Request, prepared *re
 		x.sample.add(req, q.loop.rng)
 	}
 	if req.IsCommitStep() {
+		// 0 would mean that there was no write, and the loop may not have observed a timestamp yet.
 		r.wrote = max(r.wrote, q.loop.observed, 1)
 	}
 	if r.revisioned != nil {

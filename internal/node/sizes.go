@@ -25,8 +25,8 @@ const (
 	// so it has this longer time. One write among a million similar versions waits for most of a
 	// day.
 	maybeChangedFor = kv.Instant(time.Minute)
-	// A pass for a share of 1/neededShare or more costs a constant per write, and is never
-	// postponed.
+	// A pass for a share of 1/neededShare or more costs a constant per write, and so is exempt from
+	// the allowances below.
 	neededShare = 5
 	// The other passes of a loop examine this many versions per second, which is under 10% of a
 	// CPU. Small and large replicas each have this allowance, so that the former never wait for the
@@ -103,6 +103,8 @@ func (m *sizes) hurry(r *replica) {
 // reset starts the account of a replica from its stored counters, and abandons a running pass.
 func (m *sizes) reset(r *replica) {
 	c := r.applied.Counters
+	// The counters have only the number of old versions, so each is taken to be as large as the
+	// average live one.
 	r.sizing = sizing{stored: c.Bytes + c.Garbage*(c.Bytes/max(c.Keys, 1)), stale: r.sizing.stale}
 	r.garbage = gcState{threshold: r.applied.gc}
 	m.changed(r)
@@ -117,6 +119,8 @@ func (m *sizes) grew(r *replica, a *Apply) {
 	s.written = s.written.Plus(a.written)
 	s.logged += a.Bytes()
 	m.sampled(r, a.samples)
+	// The writes must exceed the room below the limit. The eighths keep a replica that has almost
+	// no room left from being counted again after every few overwrites.
 	mayExceed := limit > 0 && s.written.Bytes > max(limit/8, r.applied.Bytes/8, limit-r.applied.Bytes)
 	if mayExceed && r.leading && r.timestamped != nil && !m.estimates(r) {
 		s.urgent = true
@@ -163,22 +167,34 @@ func (m *sizes) tick() {
 	})
 }
 
-// admit reports whether a pass should start now. It charges one that could wait to its allowance.
+// admit reports whether a replica's pass should start now (rule S19). It charges a pass that could
+// wait to its allowance.
+//
+// A pass reads the whole replica however little has changed. Passes at a fixed interval would
+// therefore either keep a CPU busy with replicas that are nearly idle, or leave the sizes and the
+// garbage of busy ones behind. So each replica waits in inverse proportion to its changes.
 func (m *sizes) admit(r *replica) bool {
 	s, age := &r.sizing, m.loop.now-r.sizing.passed
 	if !s.urgent && m.postponed(r) {
 		return false
 	}
+	// changed is the share of the replica that was written or has become collectable since the last
+	// pass. A half is due after 10 s, and a hundredth after 500 s. The bytes come from the log, so
+	// that leases and locks, which are not versions, count too.
 	changed := max(r.share(mvcc.Tally{Versions: s.written.Versions, Bytes: s.logged}), r.share(r.dueGarbage()))
 	due := changed*float64(age) >= float64(changedFor)
 	if s.urgent || due && changed*neededShare >= 1 {
 		return true
 	}
+	// All other passes read much more than has changed, and must fit into an allowance. A small
+	// replica is cheap to count, so any change makes it due within measureIntervalMax.
 	used := &m.large
 	if r.versions() <= m.estimateAbove() {
 		used = &m.small
 		due = due || age >= min(measureInterval+kv.Instant(s.found.Examined)*measurePerVersion, measureIntervalMax)
 	}
+	// changed misses a small write over a large value: one deletion can turn most of a replica's
+	// bytes into garbage. most bounds that effect, by assuming that the largest versions were hit.
 	most := mvcc.Tally{Bytes: s.found.LargestBytes(s.written.Versions + r.dueGarbage().Versions)}
 	if r.garbage.threshold > r.garbage.done { // it may stay within a burst of garbage that dueGarbage omits
 		most = most.Plus(s.found.MostDueAt(r.garbage.threshold))
@@ -188,6 +204,9 @@ func (m *sizes) admit(r *replica) bool {
 	if !due || *used >= measureVersionsMax {
 		return false
 	}
+	// The pass is charged in full and may overdraw the allowance, or a replica larger than that
+	// could never start. tick repays the debt: after a pass over a million versions, the next one
+	// in this class waits for about five seconds.
 	*used += 1 + max(r.versions(), int64(s.found.Examined))
 	return true
 }
@@ -216,6 +235,7 @@ func (m *sizes) step(t *CollectTask) {
 // stepped handles a completed step of a pass, and starts the next one.
 func (m *sizes) stepped(r *replica, t *CollectTask) {
 	s, p := &r.sizing, t.pass
+	// reset has abandoned the pass if a split or a snapshot has changed the replica meanwhile.
 	if s.pass != p {
 		return
 	}
@@ -242,8 +262,10 @@ func (m *sizes) stepped(r *replica, t *CollectTask) {
 // state.
 func (m *sizes) counted(r *replica, p *pass) {
 	s, c, was := &r.sizing, p.census, r.applied.Counters
-	// The pass has seen an unknown part of the versions that were written while it ran, and of
-	// those whose applies are not reported yet.
+	// A pass is not a snapshot, so its result only bounds the running account. It may have missed
+	// the versions that were written while it ran, which gives the upper bound. It may also have
+	// seen applies that are not reported yet, and that grew will still add, which gives the lower
+	// one.
 	seen := c.Bytes + c.OldBytes
 	s.stored = min(max(s.stored, seen-r.applying.bytes), seen+s.written.Bytes)
 	if was != c.Counters || s.leaseBytes != p.leaseBytes || p.charged {

@@ -125,6 +125,10 @@ func (s *snapshots) tick() {
 	}
 }
 
+// receive offers a snapshot to Raft, or discards it. The replica may have changed during the
+// transfer, so everything is checked again: it must still be the addressee, have no other snapshot
+// pending, and fit the snapshot's keys. Raft sees only the message and the engine only the state,
+// so both must have the same index.
 func (s *snapshots) receive(from kv.NodeID, in *Snapshot) {
 	r := s.loop.replicas[in.Partition]
 	st := in.Sink.State()
@@ -137,6 +141,7 @@ func (s *snapshots) receive(from kv.NodeID, in *Snapshot) {
 	from = r.group.Readdress(from, in.Message)
 	s.loop.groups.Receive(from, replication.Frame{Partition: in.Partition, Message: in.Message})
 	s.loop.groups.Drain()
+	// Raft has not accepted the snapshot, for example because the replica already has its entries.
 	if !r.group.Installing() && r.inbound == in {
 		r.inbound = nil
 		s.loop.out.Discards = append(s.loop.out.Discards, in)
@@ -159,6 +164,7 @@ func (s *snapshots) install(g *replication.Group, _ *raftpb.Snapshot) {
 	in := r.inbound
 	r.inbound = nil
 	st := in.Sink.State()
+	// The state was read on the sender, and has the ID of the sender's replica.
 	st.Replica = g.Replica()
 	s.applies.add(&Apply{kind: applyInstall, rep: r, state: &st, snapshot: in})
 }
@@ -183,6 +189,8 @@ func (s *snapshots) installed(a *Apply) {
 	s.sizes.hurry(r)
 	s.loop.groups.Installed(r.group, conf, a.state.Descriptor.Clone())
 	s.merges.freezeApplied(r, 0)
+	// The snapshot may have skipped the entry of a consistency check. A Digest without a check ID
+	// tells the leader not to wait for that checksum.
 	if to := r.group.LeaderNode(); to != 0 {
 		s.loop.send(to, Message{Digest: &Digest{
 			Partition: r.group.Partition(),

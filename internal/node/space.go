@@ -14,8 +14,8 @@ import (
 // quorum with full disks could not even commit a deletion to free space.
 //
 // Every node includes its room in its health report. Room is the number of free bytes beyond the
-// reserved headroom. A node that omits the figure, because it runs an older release or has no
-// headroom configured, counts as having unlimited room.
+// reserved headroom. A node that omits the figure, as it does without a configured headroom, counts
+// as having unlimited room.
 type space struct {
 	loop      *loop
 	retention *retention
@@ -113,6 +113,7 @@ func (s *space) ofQuorum(voters []kv.NodeID) int64 {
 		rooms = append(rooms, s.of(n))
 	}
 	slices.Sort(rooms)
+	// The voters from this index on are the smallest majority with the most room.
 	if len(rooms) == 0 || rooms[(len(rooms)-1)/2] < 0 {
 		return unlimitedRoom
 	}
@@ -126,6 +127,8 @@ func (s *space) roomFor(g *replication.Group) int64 {
 	for _, id := range g.Conf().Voters {
 		n := g.NodeOf(kv.ReplicaID(id))
 		voters = append(voters, n)
+		// A voter of the core limits the partition only if both it and the core's majority are
+		// short.
 		if own := s.of(n); own >= 0 && slices.Contains(s.retention.coreVoters, n) {
 			bytes = min(bytes, max(own, s.ofQuorum(s.retention.coreVoters)))
 		}
@@ -158,6 +161,8 @@ func (s *space) admit(g *replication.Group, req *kv.Request) *kv.Error {
 		}
 		s.windowEnd = now.Add(roomWindow)
 	}
+	// No partition has less room than the fullest node. The usual write fits even there, which
+	// saves computing the room of its own partition.
 	if room := s.least; !s.fits(bytes, room) || s.spent(room) {
 		room = s.roomFor(g)
 		switch {
@@ -184,10 +189,13 @@ func (s *space) admit(g *replication.Group, req *kv.Request) *kv.Error {
 	return nil
 }
 
+// fits allows a write half of the room, because it is stored in both the log and the engine.
 func (*space) fits(bytes, room int64) bool { return room > 0 && bytes-roomOverdraft <= room/2 }
 
 // spent reports whether this loop has used up its share of the available disk space since that was
 // measured.
+//
+// The loops of a node do not see each other's writes, so each assumes that all admit as much.
 func (s *space) spent(room int64) bool {
 	return (s.admitted+s.before)*int64(s.loop.id.Loops) > max(room/roomShare, roomOverdraft)
 }

@@ -53,6 +53,9 @@ func (u *logOnly) refs() (refs []core.ReplicaRef) {
 
 // justSplitOff reports whether s is the state that a split or a merge wrote for a new replica, with
 // no entries applied since.
+//
+// A replica that the core has ordered starts at the same index, but in firstTerm. A split or a
+// merge takes its term from an elected leader, whose term is always higher.
 func justSplitOff(s *mvcc.ReplicaState) bool {
 	return s.Applied == firstIndex && s.AppliedTerm > firstTerm
 }

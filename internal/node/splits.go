@@ -242,6 +242,8 @@ func (s *splits) end(x *split, upper *kv.Descriptor) {
 	x.rep.timestamped.Reopen(upper)
 }
 
+// giveUp abandons a split and tells the core why. The reason is cut to the length that
+// decodeOrderDone accepts.
 func (s *splits) giveUp(x *split, why string) {
 	s.end(x, nil)
 	s.loop.send(x.core, Message{OrderDone: &core.OrderDone{

@@ -92,6 +92,7 @@ func (t *throttle) pressure(r *replica) int {
 	}
 	level := max(r.rebuilding.pressure, t.engines[t.loop.id.Node])
 	slices.Sort(levels)
+	// A commit needs only a majority, so take the highest level in the least burdened one.
 	if len(levels) > len(voters)/2 {
 		level = max(level, levels[len(voters)/2])
 	}
@@ -164,6 +165,9 @@ func (t *throttle) charge(r *replica, req *kv.Request) time.Duration {
 		}
 	})
 	now, cost := t.loop.now, time.Duration(bytes)*time.Second/(throttleBytes>>pressure)
+	// spent is a virtual clock, which each write advances by the time that it takes at the rate.
+	// Writes wait only while it is more than a burst ahead of the real one. It is capped, so that a
+	// peak of writes leaves no debt that would delay writers long afterwards.
 	ahead := t.spent > now.Add(throttleBurst)
 	t.spent = min(max(t.spent, now).Add(cost), now.Add(writeDelayMax))
 	if !ahead || bytes == 0 {
@@ -232,9 +236,11 @@ func (was rebuilding) next(f replication.FollowerLog, commit kv.LogIndex, kept f
 	now := rebuilding{match: f.Match, lag: commit - min(commit, f.Match), pressure: was.pressure}
 	switch {
 	case f.Copying: // the snapshot is wasted if the log is given up before it arrives
+		// The pressure is 0 up to half of the limit, and reaches its maximum just before the limit.
 		now.pressure = int((2*kept - 1) * (mvcc.PressureMax + 1))
 	case now.match == was.match || now.lag <= learnerLagMax: // slower writers would not help
 		now.pressure--
+	// The learner advances, but has made up less than a 32nd of its lag since the last review.
 	case was.match != 0 && now.lag > was.lag-was.lag/32:
 		now.pressure++
 	}

@@ -97,6 +97,7 @@ func (t *logTruncation) unflushed() int64 {
 	if since == 0 {
 		since = min(t.oldest(), t.newest)
 	}
+	// Only the segments strictly between the two are known to have been filled since then.
 	return max(t.appended, (int64(t.newest-since)-1)*t.segmentBytes())
 }
 
@@ -186,9 +187,13 @@ func (t *logTruncation) truncate(r *replica) {
 		return
 	}
 	to := min(r.applied.flushed, t.lastOldIndex(g.View()))
+	// behind cannot name a follower whose position is unknown, so keep everything while that is
+	// cheap.
 	if to >= g.View().FirstIndex() && t.lagUnknown(g) && t.cheaperThanCopy(r) {
 		return
 	}
+	// Discard what the slowest follower has, and stop there if the rest is affordable. Otherwise
+	// give that follower up, which then needs a snapshot, and try the next one.
 	for _, f := range t.behind(r, to) {
 		g.Compact(f.Has)
 		if t.cheaperThanCopy(r) || !t.keptTooLong(r, f.Copying || f.Streaming) {
@@ -221,6 +226,8 @@ type logWait struct {
 // cheaperThanCopy reports whether a partition's log should be kept however much the others write.
 func (t *logTruncation) cheaperThanCopy(r *replica) bool {
 	v := r.group.View()
+	// The first index advances whenever the slowest follower does. One that stands still for as
+	// long as the core takes to declare a node dead is not worth waiting for.
 	if r.logWait.first != v.FirstIndex() {
 		r.logWait = logWait{v.FirstIndex(), t.loop.now}
 	}
@@ -267,6 +274,9 @@ func (t *logTruncation) kept(r *replica, catchesUp bool) float64 {
 }
 
 // pinned returns how many bytes of the shared log a group's entries keep from being released.
+//
+// That can far exceed the size of the entries. Segments are released oldest first, so one old entry
+// keeps everything that all partitions have written since.
 func (t *logTruncation) pinned(v *wal.View) int64 {
 	segment := v.FirstSegment()
 	// A group's few live records get rewritten at the end of the log, so they pin no segment.

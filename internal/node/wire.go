@@ -34,23 +34,23 @@ const (
 	wireClosed         byte = 14
 	wireClosedGap      byte = 15
 	wireRetain         byte = 16
-	wireAbility        byte = 17 // this and the following kinds: since version 8
+	wireAbility        byte = 17
 	wireAdvance        byte = 18
 	wireLoadReport     byte = 19
 	wireLeaderMoved    byte = 20
 	wireSplitDeclined  byte = 21
 	wireBirth          byte = 22
-	wireHealth         byte = 23 // this and the following kinds: since version 9
+	wireHealth         byte = 23
 	wireFindings       byte = 24
 	wireClockQuery     byte = 25
 	wireClockReply     byte = 26
 	wireTransactions   byte = 27
 	wireUpkeep         byte = 28 // a Retain with additional fields
-	wireChecksum       byte = 29 // this and the following kinds: since version 10
+	wireChecksum       byte = 29
 	wireProgress       byte = 30
 	wireFrozen         byte = 35
 	wirePacedGrant     byte = 36 // a Grant with a pause
-	wireFullAbility    byte = 40 // an Ability with its flags; since version 12
+	wireFullAbility    byte = 40 // an Ability with its flags
 
 	wireInquiry         byte = 50 // this and the following kinds: since version 13
 	wireInquiryResponse byte = 51

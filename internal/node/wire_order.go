@@ -13,10 +13,10 @@ const (
 	orderDrop    byte = 3
 	orderChange  byte = 4
 	orderMove    byte = 5
-	orderSplit   byte = 6 // since version 8
-	orderSeal    byte = 7 // since version 9
+	orderSplit   byte = 6
+	orderSeal    byte = 7
 	orderSettle  byte = 8
-	orderCompare byte = 9 // since version 10
+	orderCompare byte = 9
 	orderStop    byte = 10
 	orderLearner byte = 11 // an orderChange with Learner set
 	orderFreeze  byte = 12
