@@ -36,6 +36,7 @@ func (p *Process) accept(t Task, req *peerpb.FormRequest) error {
 			refused = kv.Errorf(kv.Denied, "the node at %s belongs to cluster %s or is founding it; start all nodes with the same --join and empty data directories", p.Address, kv.DescribeCluster(s.Cluster))
 		case wanted != 0 && wanted != req.GetClusterId():
 			refused = kv.Errorf(kv.Denied, "the node at %s has --cluster-id %d, so it founds no cluster; give all nodes the same --cluster-id", p.Address, wanted)
+		// The list counts on a store that this node no longer has.
 		case !hasNonce(founders, s.Nonce):
 			refused = kv.Errorf(kv.Denied, "the data directory of the node at %s was wiped after the cluster began to form; wipe the data directories of all nodes", p.Address)
 		case req.GetVersion() > kv.VersionNewest:
@@ -83,6 +84,7 @@ func (p *Process) checkFounders(founders []kv.NodeInfo) error {
 		}
 		answered := len(c.found) > 0
 		i := slices.IndexFunc(founders, func(n kv.NodeInfo) bool { return c.has(n.Nonce) || n.Address == address })
+		// A restored majority may found the cluster without the node at this address.
 		if i < 0 && restored && len(founders) > len(p.Join)/2 {
 			continue
 		}
@@ -95,6 +97,7 @@ func (p *Process) checkFounders(founders []kv.NodeInfo) error {
 		}
 		matched[founders[i].Nonce] = true
 	}
+	// The loop has checked that the list covers --join. It must not have any other node either.
 	if len(matched) != len(founders) {
 		return kv.Errorf(kv.Denied, "the node at %s lists %d nodes in --join, but there are %d founders; start all nodes with the same --join", p.Address, len(matched), len(founders))
 	}

@@ -55,6 +55,9 @@ func (p *Process) beginRun(
 	p.continuity.startedWith = *p.Machine.Store()
 	alone := servesAlone(p.Machine.Store()) && !p.isRolledBack()
 	p.Machine.Witness(func(s *witness.State) {
+		// The replicas are given up in the same save that starts the new branch. Peers accept any
+		// branch that they do not know, so a crash must not leave it with replicas that can still
+		// vote.
 		if s.RolledBack {
 			s.GiveUp(p.Machine.RandomID(), held)
 		}
@@ -170,6 +173,8 @@ func (p *Process) advance(peer kv.NodeID, m *node.Progress) {
 // returns the message for all linked peers, or nil. Once serves is true, only a write changes the
 // progress, so an idle node may call it less often.
 func (p *Process) Progress(end uint64) (m *node.Progress, serves bool) {
+	// A run counts as served once it can vote while the core works. If it later turns out to be an
+	// old copy, that decides between rebuilding its replicas and keeping them as a fork (rule L97).
 	serves = p.coreHasResponded() && p.Node.Votes() && !p.continuity.halted
 	began := false
 	p.Machine.Witness(func(s *witness.State) {

@@ -78,7 +78,7 @@ func (p *Process) CheckWitness(t Task, peer kv.NodeID, address string) error {
 	if kv.NodeID(in.GetNodeId()) != peer || withheld && !isForeign(p.Machine.Store(), in) {
 		return kv.Errorf(kv.Unavailable, "node %d has refused this node, but has not stated its own history yet", peer)
 	}
-	state, err := witness.Decode(in.GetHistory()) // releases before 0.4.0 state none
+	state, err := witness.Decode(in.GetHistory()) // a foreign node may state none
 	forked := err == nil && p.judge(peer, state.Own) == witness.Forked
 	if forked || p.continuity.opposes(peer) || isForeign(p.Machine.Store(), in) {
 		p.doubt(address)
@@ -107,6 +107,7 @@ func servedCopy(id kv.NodeID) string {
 // recordSides notes which peers may have links, and for which an alarm is due.
 func (p *Process) recordSides(s *survey) {
 	c := &p.continuity
+	// A caller's address stays in the surveys until one has asked it and has reached a decision.
 	c.callers = slices.DeleteFunc(c.callers, func(address string) bool {
 		_, asked := s.answers[address]
 		return asked && s.ruling.Outcome != witness.Wait
@@ -150,6 +151,8 @@ func (p *Process) raiseAlarmsForCopies(t Task) {
 // checkLog applies rule L95 to the recovered log, which ends at the given record, before the node can
 // serve or vote. As in a handshake, a witness that knows a later start refuses the node as a duplicate.
 func (p *Process) checkLog(t Task, s *survey, end uint64) error {
+	// Judge accepts any run that the witness has seen, whatever its end. So present the history
+	// that the next handshake would: a new run at the real end of the log.
 	own := s.self.State.Clone()
 	own.Begin(1, end) // no record depends on this run, so any unused ID will do
 	var by kv.NodeID

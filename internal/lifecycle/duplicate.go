@@ -61,6 +61,8 @@ func (p *Process) checkTwins(t Task, s *survey) (waits string, err error) {
 	}
 	own := s.self.State.Own
 	for _, twin := range s.twins {
+		// This directory has served records that the twin lacks, so this node must not exit merely
+		// because it has started later (rule L100).
 		if twin.statement != nil && own.ServedBeyond(twin.statement.State.Own) {
 			// If both have served, only witnesses can decide, and only within a branch.
 			if theirs := twin.statement.State.Own; !theirs.ServedBeyond(own) ||

@@ -63,6 +63,11 @@ type encounter struct {
 	expected  bool // the other cluster has a member at this node's address
 }
 
+// yields is the table of rule L101. It must stop a node with the wrong directory, without letting
+// one stray node stop a healthy cluster. So the more signs there are that this node's own cluster
+// is alive, the more evidence it takes. A lone node that is starting interrupts no service, and
+// gives way most easily. A node with peers, and with a working core or a running majority, gives
+// way only when it starts at a new address that belongs to a member of the other cluster.
 func (e encounter) yields() bool {
 	outnumbered := 2*e.theirs > e.listed
 	switch {
@@ -75,6 +80,9 @@ func (e encounter) yields() bool {
 	case e.serving || 2*e.running > e.members:
 		return false
 	}
+	// This node's cluster does not work, but its peers may only be down. It gives way if a recovery
+	// has superseded the cluster. Being outnumbered suffices only if the node has moved, or if the
+	// other cluster has so many of the members' addresses that those left are no majority.
 	return e.recovered || outnumbered && (e.moved || 2*e.taken >= e.members)
 }
 
@@ -104,6 +112,7 @@ func (p *Process) encounter(t Task, s *survey, f respondent) encounter {
 			e.taken++
 		}
 	}
+	// Count by advertised address, so that a node with several names in --join counts once.
 	seen := map[string]bool{p.Address: true}
 	for _, address := range join {
 		in := s.answers[address]

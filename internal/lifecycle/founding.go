@@ -73,6 +73,8 @@ func (p *Process) step(t Task) error {
 	if err := checkCompatible(s, answers); err != nil {
 		return err
 	}
+	// Giving up the list makes the store empty again, so that a later step can join the other
+	// cluster.
 	if s.Forming() && p.overtaken(s, distinct(all)) {
 		return updateUnlessMember(t, func(s *Store) {
 			s.Cluster = 0
@@ -133,6 +135,10 @@ func (p *Process) overtaken(s *Store, answers []*introduction) bool {
 			taken++
 		}
 	}
+	// A restored cluster needs only a majority of --join, so it is lost once the founders that are
+	// not taken are too few. Any other needs all founders. Its list may be dropped only if every
+	// one of them has responded and none has accepted it, because such a founder is a member for
+	// good.
 	if p.restored(answers) > 0 {
 		return taken > 0 && len(s.Founders)-taken <= len(p.Join)/2
 	}
@@ -288,6 +294,8 @@ func (p *Process) notifyFounders(t Task, s *Store, byMajority bool) error {
 			return nil
 		}
 	}
+	// The majority is one of --join, not of the list. Each node accepts only one list, so two lists
+	// cannot both reach it (rule O11).
 	if accepted < len(s.Founders) && accepted <= len(p.Join)/2 {
 		return nil
 	}

@@ -52,6 +52,7 @@ func (p *Process) loneAddresses() []string {
 		peers = p.registry
 	}
 	votes := slices.ContainsFunc(peers, func(n kv.NodeInfo) bool { return n.ID == s.Node && n.Core })
+	// A core that was founded with several voters did not begin with a node that was alone.
 	if !votes || coreVoters(len(s.Founders)) > 1 {
 		return nil
 	}

@@ -57,6 +57,9 @@ func (p *Process) contact(t Task, address string, timeout time.Duration) contact
 			in, err := p.hello(t, Call{Address: address, IP: ip, Timeout: timeout})
 			pending--
 			c.add(in, err)
+			// A response starts the deadline for the other IP addresses. This node's own response
+			// at a name that may be shared does not: it comes at once, and says nothing of how long
+			// a peer takes.
 			if pending > 0 && in != nil && (!p.isSelf(in) || address == p.Address) {
 				t.Sleep(otherIPsWait + 2*(p.Machine.Now()-begun))
 				return true

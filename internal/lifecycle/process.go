@@ -93,6 +93,11 @@ func (p *Process) startNode(t Task) error {
 
 // recoverNode follows the order of rule 52: open the log, open the engine, persist the new
 // incarnation, create the node, and only then open the links.
+//
+// The log is compared with the peers' memories first, so that an old copy is found before it can
+// vote. The incarnation and the run are durable before a link shows them to a peer. After a crash,
+// the node would otherwise present the same incarnation again, or lack a run that its peers
+// remember, and be taken for a copy.
 func (p *Process) recoverNode(t Task, found *survey) error {
 	end, err := p.Node.OpenLog(t)
 	if err != nil {

@@ -39,7 +39,7 @@ type survey struct {
 type respondent struct {
 	*introduction
 	at        string             // the address that was queried
-	statement *witness.Statement // nil if it gave none, like the releases before 0.4.0
+	statement *witness.Statement // nil if it gave none, like a contradicted node or another cluster's
 }
 
 func (r respondent) id() kv.NodeID { return kv.NodeID(r.GetNodeId()) }
@@ -64,6 +64,8 @@ func (p *Process) consultPeers(t Task) (*survey, error) {
 			return nil, err
 		}
 		p.obey(s)
+		// obey has recorded the contradiction, for which the next iteration raises the alarm and
+		// fails.
 		if s.ruling.Outcome == witness.Stop {
 			continue
 		}
@@ -99,6 +101,8 @@ func (p *Process) watchPeers(t Task) {
 			p.raiseAlarmsForCopies(t)
 			s := p.survey(t, p.unlinkedAddresses(), callTimeout, true)
 			p.foreigners.update(s, p.Machine.Now())
+			// This survey omits the linked peers, which are the ones on this node's side. It can
+			// show that there is something to decide, but only the full survey below may decide it.
 			if len(s.twins)+len(s.foreign)+len(s.ruling.Subjects) == 0 && (!s.self.Alone || len(s.peers) == 0) {
 				continue // the handshakes of the missing links check everything else
 			}
@@ -108,6 +112,7 @@ func (p *Process) watchPeers(t Task) {
 			return
 		}
 		p.obey(s)
+		// obey has halted the node. Supervise stops it, and then exits or consults the peers again.
 		if s.ruling.Outcome != witness.Proceed {
 			return
 		}
@@ -148,6 +153,8 @@ func (p *Process) survey(t Task, addresses []string, timeout time.Duration, runn
 	store := p.Machine.Store()
 	s := &survey{store: store, answers: map[string]*introduction{}}
 	s.self = &witness.Statement{Node: store.Node, Running: running, Alone: servesAlone(store)}
+	// Copy this node's state before the calls, as Weigh requires. Other tasks run meanwhile, and
+	// may record progress of a peer that is newer than the peer's own response.
 	p.Machine.Witness(func(w *witness.State) { s.self.State = w.Clone() })
 	seen := []*introduction{p.introduce(nil)} // a process may have several addresses
 	var statements []*witness.Statement

@@ -177,7 +177,7 @@ type Config struct {
 // Peer is what a link's handshake says about its sender.
 type Peer struct {
 	Node    kv.NodeID
-	Nonce   uint64 // 0 before protocol 12
+	Nonce   uint64 // of the sender's store; tells apart two stores with one node ID (rule L99)
 	Address string
 	History witness.History
 }

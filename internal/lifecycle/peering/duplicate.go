@@ -27,7 +27,7 @@ import (
 // Instance identifies one process of a node, as reported in its handshake.
 type Instance struct {
 	Incarnation uint64
-	ID          uint64 // random per process; 0 in protocol 7, where Address is used instead
+	ID          uint64 // random per process; 0 if unknown, and Address is then used instead
 	Address     string
 }
 
