@@ -80,13 +80,16 @@ func Make(stores []*Description, clockMargin time.Duration) (*Plan, error) {
 	for _, r := range p.replicas {
 		p.byPartition[r.Descriptor.Partition] = append(p.byPartition[r.Descriptor.Partition], r)
 	}
+	// Each step uses the results of the earlier ones. The counters start from the core's records,
+	// new partitions take their IDs from the counters, and the registry marks the node that has got
+	// the core's replica.
 	p.chooseCore()
 	p.adoptKeyspaces()
 	p.advanceCounters()
 	p.partitions()
 	p.nodes()
 	// Derive the new cluster ID from the plan, so that stores that applied different plans cannot
-	// communicate.
+	// communicate. The lowest bit is set because 0 stands for no cluster.
 	p.plan.Core.Cluster = hash(p.plan.Encode()) | 1
 	if err := p.plan.validate(); err != nil {
 		return nil, kv.Errorf(kv.Corruption, "these descriptions do not yield a valid plan: %s: describe the stores again", kv.AsError(err).Message)
@@ -181,6 +184,7 @@ func (p *planner) advanceCounters() {
 			c.NextPartition = max(c.NextPartition, id+1)
 		}
 		p.plan.Term = max(p.plan.Term, r.Term)
+		// In a revisioned keyspace, Newest is a revision and says nothing about time.
 		if !r.Descriptor.Keyspace.Revisioned() {
 			c.Bound = max(c.Bound, r.Newest)
 		}

@@ -11,6 +11,9 @@ import (
 // bestFirst orders replicas so that, among those that contain a key, the first has the most recent
 // history of that key. A key only moves to a partition with a higher ID, and its history moves with
 // it. Replicas of one partition are ordered as in a Raft election.
+//
+// A forked copy comes last whatever its position, because its terms and indexes cannot be compared
+// with those of the others. Among equal logs, an undamaged replica comes first.
 func bestFirst(a, b storedReplica) int {
 	switch {
 	case a.forked && !b.forked:
@@ -61,11 +64,14 @@ func (p *planner) partitions() {
 		switch {
 		case x.source.Replica == nil:
 			action = Empty
+		// If the core has recorded a newer descriptor than the best survivor has, the group has
+		// gone on without the survivors, and their majority is one of an outdated configuration.
 		case !p.hasMajority(x) || recorded[x.id] > x.source.Descriptor.Generation:
 			action = Salvage
 		}
 		p.plan.Partitions = append(p.plan.Partitions, p.partition(x, action))
 	}
+	// Keep is decided last, because hasOrphans needs the complete list of partitions.
 	for i, x := range pieces {
 		// The system partition is always rebuilt, because its state is rewritten.
 		if part := &p.plan.Partitions[i]; part.Action == Regroup && x.id != kv.SystemPartition &&
@@ -105,6 +111,8 @@ func (p *planner) pieces() (pieces []piece) {
 		return i
 	}
 	best := make([]storedReplica, len(bounds)) // best[i] covers bounds[i] up to bounds[i+1]
+	// Go from the worst replica to the best, so that each overwrites the worse ones on its span. A
+	// replica that still waits for its first snapshot (index 0) has no data to offer.
 	for _, r := range slices.Backward(p.replicas) {
 		// An intact majority has every commit, and a damaged replica may have diverged from it.
 		if r.Damage != "" && p.hasMajority(piece{id: r.Descriptor.Partition, span: r.Descriptor.Span, source: r}) {
@@ -160,9 +168,13 @@ func (p *planner) bounds() (bounds []string) {
 // hasMajority reports whether every commit must have involved an undamaged survivor. If so, the
 // best replica has all committed entries.
 func (p *planner) hasMajority(x piece) bool {
+	// If the piece is not exactly the source's partition, another group may have served some of its
+	// keys, and the source's voters prove nothing about that group's commits.
 	if d := &x.source.Descriptor; d.Partition != x.id || !sameSpan(d.Span, x.span) || len(x.source.Voters) == 0 {
 		return false
 	}
+	// Any two majorities of one set of voters overlap. It is not known which of the sets was in
+	// effect, so the survivors must be a majority of each.
 	for _, voters := range x.source.Voters {
 		intact := 0
 		for _, r := range p.byPartition[x.id] {

@@ -48,6 +48,8 @@ func Weigh(self *Statement, others []*Statement, members []kv.NodeID) Ruling {
 	if len(r.Opponents) == 0 {
 		return r
 	}
+	// A responder that is no opponent is not thereby on this node's side: it may know neither
+	// history. It counts only if its own memory contradicts an opponent's.
 	with, against := map[kv.NodeID]bool{self.Node: true}, map[kv.NodeID]bool{}
 	for _, o := range others {
 		if slices.Contains(r.Opponents, o) {
@@ -57,6 +59,9 @@ func Weigh(self *Statement, others []*Statement, members []kv.NodeID) Ruling {
 		}
 	}
 	if slices.Contains(r.Subjects, self.Node) {
+		// This node's own directory is disputed, so it needs a majority to run. Once half of the
+		// nodes contradict it, it can never get one. An old copy has an old registry, so the size
+		// includes the nodes that have joined since.
 		switch size := clusterSize(members, others); {
 		case 2*len(with) > size:
 		case 2*len(against) >= size, self.Alone && len(with) == 1:

@@ -31,7 +31,7 @@ type Run struct {
 }
 
 // History describes the log of one data directory. Its slice is replaced, never modified in place.
-// The zero value stands for a node of a release without histories.
+// The zero value stands for a directory that has recorded no run yet.
 type History struct {
 	// Branch changes when the directory gives up all its replicas. It then shares none with other
 	// copies of the directory, so each branch is verified on its own (rule L96).
@@ -63,6 +63,10 @@ func (h History) writer(record uint64) uint64 {
 }
 
 // lacks reports whether h is proven to lack the last record of an earlier history (rule L95).
+//
+// The ends alone do not tell. Suppose that a witness remembers record 99 of run A, and that a copy
+// taken at record 80 starts run B and writes up to record 120. It then has a record 99, but B wrote
+// it. A record that precedes all retained runs has no known writer, and proves nothing.
 func (h History) lacks(earlier History) bool {
 	if h.End < earlier.End {
 		return true
@@ -87,6 +91,9 @@ func (h History) servedSince(earlier History) bool {
 }
 
 // servedApart reports whether a served run of h wrote a record that another run wrote in o.
+//
+// For each run, newest first, it compares the last of the run's records that both logs have. The
+// earlier ones need no comparison, because two logs that agree on a record agree on all before it.
 func (h History) servedApart(o History) bool {
 	end := min(h.End, o.End)
 	for _, r := range slices.Backward(h.Runs) {
@@ -107,6 +114,9 @@ func (h History) diverges(o History) bool {
 
 // ServedBeyond reports whether a served run of h wrote a record that another copy of the directory
 // lacks.
+//
+// The loop cuts off the later runs that have not served or have written nothing. No acknowledged
+// write depends on them, so a copy gains nothing by merely having been started.
 func (h History) ServedBeyond(o History) bool {
 	for _, r := range slices.Backward(h.Runs) {
 		if r.Served && r.First < h.End {

@@ -117,6 +117,7 @@ func (s *State) remembered(peer kv.NodeID, branch uint64) (History, bool) {
 
 // Remember stores a history that Judge has accepted.
 func (s *State) Remember(peer kv.NodeID, h History) {
+	// A late handshake must not lower the remembered end, or a rollback to that point would pass.
 	if known, _ := s.remembered(peer, h.Branch); len(h.Runs) == 0 || h.End < known.End {
 		return
 	}
