@@ -38,6 +38,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 }
 
 // saveRegistry publishes a new node registry and persists it in the background for the next start.
+// An event loop calls it, and must not wait for the sync.
 func (h *Host) saveRegistry(self kv.NodeInfo, nodes []kv.NodeInfo) {
 	h.addresses.registry.Store(&nodes)
 	h.decide(func(p *lifecycle.Process) { p.NoteRegistry(self, nodes) })

@@ -97,6 +97,8 @@ func (l *applyLane) runLocked(work []*node.Apply, pause func()) error {
 	default:
 		spans.RLock()
 		defer spans.RUnlock()
+		// The work that runs during a pause takes the lock itself, and may need it exclusively. The
+		// lane would wait for its own read lock if it kept that.
 		if locked := pause; locked != nil {
 			pause = func() {
 				spans.RUnlock()

@@ -59,7 +59,9 @@ func (s *sleepClock) now() kv.Instant {
 			break
 		}
 		after := int64(time.Since(s.start))
-		// A change below the tolerance is measurement noise; no suspension is that short.
+		// Subtracting the later reading can only underestimate the time suspended, so a descheduled
+		// goroutine never moves the clock forward. A change below the tolerance is measurement
+		// noise; no suspension is that short.
 		if d := boot - s.bootStart - after; d > s.asleep+tolerance {
 			s.asleep = d
 		}

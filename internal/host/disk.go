@@ -167,11 +167,14 @@ func (d *disk) do(work []diskWork) bool {
 		}
 	}
 	if release != 0 {
+		// This follows the write, whose appends may move a partition's state out of the segments
+		// that are released.
 		ok := d.release(release)
 		if !ok {
 			return false
 		}
 	}
+	// A synced write has just measured the disk, and replaces the probe.
 	if probe && !sync {
 		return d.probe()
 	}

@@ -22,11 +22,11 @@
 //
 // The rest of the package:
 //   - host.go and running.go start and stop the node.
-//   - internal/datadir locks the data directory and stores the node's identity.
+//   - Package datadir locks the data directory and stores the node's identity.
 //   - lifecycle.go, task.go, nodeparts.go and gate.go run package lifecycle, which founds or joins a
 //     cluster, and stops a node whose directory is a copy or belongs to another cluster.
 //   - names.go stores the results of name lookups for the next start.
-//   - internal/link carries messages between nodes, and snapshots.go transfers replica snapshots.
+//   - Package link carries messages between nodes, and snapshots.go transfers replica snapshots.
 //   - tunnels.go relays that traffic around broken links, and relay.go relays clients.
 //   - mux serves several protocols on one port; conns.go and refusals.go limit its connections.
 //   - tls.go reloads certificates, and http.go serves the admin port.

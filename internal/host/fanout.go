@@ -125,6 +125,9 @@ func (g *gathering) giveUp() {
 	}
 }
 
+// respond combines the portions. A portion that failed or is still in flight never fails the whole
+// request. For a scan it counts as not empty, and for a read it makes the whole response empty.
+// Either way, the client then asks the partitions itself. g.mu must be held.
 func (g *gathering) respond() {
 	a := &kv.Response{}
 	for i := range g.portions {

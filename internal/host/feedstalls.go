@@ -100,6 +100,8 @@ func (f *feedStalls) stalled(now kv.Instant) (found []kv.Problem) {
 	for _, p := range slices.Sorted(maps.Keys(longest)) {
 		x := longest[p]
 		remedy := "check that the partition has a leader, and run kvcli locks to find a transaction that blocks the watch"
+		// A search well after the stall began shows that requests still get past the leader and the
+		// locks.
 		if at, ok := f.searched[p]; ok && at > x.first+(x.last-x.first)/4 {
 			remedy = "the search for its backlog takes too long; check this node's disk, CPUs and memory"
 		}

@@ -50,6 +50,7 @@ type diskUse struct {
 // measureRoom measures the space for new data on the disks of the log and the engine, which may
 // differ, and returns the smaller result. It returns nil if the space is unknown.
 func (h *Host) measureRoom(r *running) (least *diskUse) {
+	// Bytes that wait for the log count twice, because they are written to the engine too.
 	pending := r.engine.UnflushedBytes() + r.applier.load() + 2*r.disk.load()
 	for _, dir := range [...]string{datadir.LogDirName, datadir.StateDirName} {
 		free, total, known := datadir.DiskSpace(h.dir.File(dir))

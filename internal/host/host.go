@@ -335,6 +335,8 @@ func (h *Host) FinishCalls(ctx context.Context) {
 // disk. It may be called whether or not Start succeeded.
 func (h *Host) Close() error {
 	h.draining.Store(true)
+	// The supervisor ends first. Otherwise it could restart the node after the swap below, and
+	// nothing would stop that one.
 	h.stop()
 	var err error
 	r := h.running.Swap(nil)

@@ -120,7 +120,8 @@ func (b *inbox) take(empty *inputs, ended []endedRequest) (closed bool) {
 }
 
 // trySleep marks the loop as asleep, or returns false if there is work. The loop calls it before it
-// blocks.
+// blocks. The check and the mark share one lock, so no wake-up is lost: a producer either adds its
+// input before the check, or finds the loop asleep.
 func (b *inbox) trySleep() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -131,7 +132,9 @@ func (b *inbox) trySleep() bool {
 	return true
 }
 
-// wokenByTimer marks the loop as awake after its ticker, rather than the inbox, woke it.
+// wokenByTimer marks the loop as awake after its ticker, rather than the inbox, woke it. If a
+// producer was waking it at the same moment, it consumes that wake-up, which would otherwise end
+// the next sleep for nothing.
 func (b *inbox) wokenByTimer() {
 	b.mu.Lock()
 	owed := b.awake // a producer has sent or is about to send a wake-up
@@ -178,6 +181,9 @@ func (b *inbox) submit(batch []*kv.Submission) {
 			id, ok = b.ids.take(s.bytes)
 		}
 		if !ok {
+			// The refused requests gather at the front of batch. They get their errors only after
+			// b.mu is released, because a caller's Answer may take locks that are held while it
+			// cancels requests (gathering.giveUp).
 			batch[refused], batch[i] = batch[i], batch[refused]
 			refused++
 			continue
@@ -244,6 +250,8 @@ func (b *inbox) cancel(id uint64) {
 // backpressure to the sender. It returns false if the node is stopping.
 func (b *inbox) receive(from kv.NodeID, messages []node.Message, bytes int) bool {
 	b.mu.Lock()
+	// The new messages do not count here, so a message that is larger than the loop's share still
+	// gets in.
 	for b.in.messageBytes > inboxMessageBytesMax/max(b.ids.budget.loops, 1) && !b.closed {
 		b.waiting++
 		b.room.Wait()

@@ -236,6 +236,7 @@ func (l *loop) admit(now kv.Instant) {
 		r := &l.in.requests[i]
 		l.requests.add(r.Handle, r.Submission, nil, r.bytes)
 		if r.prepared != nil {
+			// The rows were read before the request was queued, and may be outdated (rule R1a).
 			r.prepared.Refresh(l.inbox.engine.Newest())
 		}
 		l.node.RequestPrepared(now, node.RequestID(r.Handle), r.Request, r.prepared)
@@ -245,6 +246,8 @@ func (l *loop) admit(now kv.Instant) {
 		l.requests.add(a.id, nil, a.answer, 0)
 		l.node.Admin(now, node.RequestID(a.id), a.req)
 	}
+	// Cancellations come last, because a request and its cancellation may arrive in the same
+	// iteration.
 	for _, id := range l.in.cancels {
 		c := l.requests.get(id)
 		if c == nil || c.answered.Load() {
@@ -431,7 +434,8 @@ func (l *loop) startReads(e *node.Effects) {
 }
 
 // finishReads responds to the reads that ran in the loop. It checks the lease against a clock
-// reading taken after the reads (L17).
+// reading taken after the reads (L17). With the reading from the start of the iteration, a process
+// that was paused since then could return old data after another node has become the leader.
 func (l *loop) finishReads(here []readWork) {
 	if len(here) == 0 {
 		return

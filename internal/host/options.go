@@ -89,8 +89,8 @@ type Options struct {
 	// return to an earlier release (rule V8). Every node needs it. 0 lets the version advance.
 	ClusterVersionMax kv.Version
 	// Embedded is set if the node shares its process with an application. The node then never runs the
-	// garbage collector, and outlasts a failure (see halt). If Listen is empty, it has no port and no
-	// peers (see inProcess).
+	// garbage collector, and outlasts a failure (see Host.Halt). If Listen is empty, it has no port
+	// and no peers (see Host.InProcess).
 	Embedded bool
 }
 

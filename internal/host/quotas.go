@@ -56,6 +56,8 @@ func (q *quotas) next(all []kv.Quota, p *kv.Policy, now time.Time) *quotas {
 		}
 		k.Quota = figure
 		if now.Sub(k.markedAt) >= countedAfter {
+			// Only bytes that were admitted at least countedAfter ago are taken to be in the core's
+			// figure, so counted trails by one mark. Newer bytes may count twice until then.
 			k.counted = k.mark
 			k.mark = k.admitted.Load()
 			k.markedAt = now
@@ -112,9 +114,14 @@ func (q *quotas) add(all []growth, keyspace kv.KeyspaceID, bytes int, put bool) 
 	return all
 }
 
+// check returns the error for a write that does not fit. The core's figure decides whether the
+// keyspace is full. This node's own count may overlap with that figure, so a write that only the
+// count rules out gets an error that clients retry.
 func (g growth) check() *kv.Error {
 	k := g.quota
 	switch {
+	// Deletions are how a full keyspace gets space again, so they may exceed the quota. The excess
+	// is bounded, because they add versions too.
 	case !g.puts && k.Bytes-k.BytesMax < max(k.BytesMax, deletionBytesMin):
 		return nil
 	case k.Full() || g.bytes > k.BytesMax:

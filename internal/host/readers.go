@@ -116,7 +116,8 @@ func startReaders(r *readers) {
 // Now returns the time by which leases are checked. It implements node.Read.Clock.
 func (r *readers) Now() kv.Instant { return r.now() }
 
-// urgency implements pace.Pacer.Urgency for a read that entered a lane at the given time.
+// urgency implements pace.Pacer.Urgency for a read that entered a lane at the given time. The
+// result is a share of one CPU, so 1 lifts the throttling.
 func (r *readers) urgency(l lane, asked kv.Instant) float64 {
 	age := time.Duration(r.now() - asked)
 	if l == laneScan && age < unpacedFor || l != laneLarge && age > overdueAfter {
@@ -141,6 +142,7 @@ func (r *readers) put(work []readWork) {
 		r.queues[l] = append(r.queues[l], w)
 		added[l]++
 	}
+	// One worker is enough. If it leaves reads in the queue, dequeue wakes the next.
 	if added[laneShort] > 0 {
 		r.filled[laneShort].Signal()
 	}
@@ -190,6 +192,7 @@ func (r *readers) take(chunk []readWork, w *worker) []readWork {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if w.lane == laneShort && w.readTime > 0 {
+		// The cap keeps the average within readChunkTime, so that dequeue takes at least one read.
 		r.readTime += (min(w.readTime, readChunkTime) - r.readTime) / 8
 	}
 	for {

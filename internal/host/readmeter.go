@@ -120,6 +120,8 @@ func (m *readMeter) cover(total int64) *kv.Error {
 	}
 	to := min(max(total-m.credit.Bytes, m.held+meterStep), m.budget.Max())
 	if err := m.charge.Grow(to - m.held); err != nil {
+		// If the caller has reserved memory for this read, the read must not wait for more (rule
+		// M4). Leaving m.want at 0 makes it fail, and the call starts again (rule M3).
 		if m.credit.Call != nil {
 			return m.credit.Call.Lacks(total)
 		}
@@ -156,6 +158,7 @@ func (m *readMeter) end() bool {
 	if x.read.Result.Err != nil { // Executed is skipped if the engine cannot be read
 		x.charge.Release()
 	}
+	// An urgent read never waits, because its event loop needs the result or the error.
 	return m.want == 0 && !m.outgrown || m.urgent
 }
 

@@ -187,6 +187,8 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	if err != nil {
 		return fmt.Sprintf("waiting for the cluster's core to report this node's replicas: %v", err)
 	}
+	// Another node took this address while this one was down, and may have received its replicas.
+	// The node therefore counts as new again (rule O7).
 	if c.settled && c.starting && slices.ContainsFunc(a.Topology.Nodes, func(n kv.NodeInfo) bool {
 		return n.ID != h.Info().ID && n.Address == h.address && !n.Replaced && n.Nonce != 0
 	}) {
@@ -224,7 +226,10 @@ func (c *readinessCheck) run(ctx context.Context) string {
 		return "waiting for the cluster's registry"
 	case c.running.clock.Now() < c.running.votesFrom: // a stopping node could not transfer leadership here yet
 		return "waiting until this node may vote again after its restart"
+	// Only a new node awaits further replicas, and not if it has one of every partition.
 	case c.settled || !others:
+	// The core may not have noticed yet that these nodes are silent, so askRoster has not counted
+	// their replicas as missing.
 	case early && len(c.running.peers.Missing()) > 0:
 		return fmt.Sprintf("waiting for nodes %v: this node is new and may have to take over their replicas",
 			c.running.peers.Missing())
@@ -293,6 +298,8 @@ func (c *readinessCheck) askLeaders(
 	if err != nil {
 		return nil, nil, err
 	}
+	// A live leader that this node cannot reach keeps it unready. The partitions of any other
+	// silent leader count as leaderless, for which replicaShortfall waits only a limited time.
 	for _, n := range a.Status.Nodes {
 		if n.Liveness != kv.NodeLive {
 			delete(silent, n.Info.ID)

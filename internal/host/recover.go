@@ -214,6 +214,7 @@ func (s *Survivor) Check(plan *recovery.Plan, restarted bool) error {
 		return err
 	case begun != nil && begun.Core.Cluster != plan.Core.Cluster:
 		return refuseRecovering(s.dir)
+	// This plan has begun to change the store, which need no longer match its description.
 	case begun != nil || s.Has(plan):
 		return nil
 	case st.Cluster != plan.Cluster:
@@ -262,7 +263,8 @@ func (s *Survivor) markOldCopy(plan *recovery.Plan) error {
 	return s.dir.Witness.Save()
 }
 
-// Apply executes the remaining steps of the plan that Begin recorded.
+// Apply executes the remaining steps of the plan that Begin recorded. The plan is renamed last, so
+// after a crash at any earlier step the node still refuses to start, and Apply can be repeated.
 func (s *Survivor) Apply() error {
 	plan, err := s.Begun()
 	if plan == nil {

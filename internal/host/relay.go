@@ -57,8 +57,10 @@ func (h *Host) serveRelay(c net.Conn) (refusal *kv.Error) {
 	switch {
 	case q.Target == h.address:
 		return h.acceptTunnel(c, q.Plain)
+	// A tunnel is extended only once, so wrong addresses cannot send it in a circle.
 	case q.Forwarded:
 		return noTarget("the address leads to the node that advertises %s: correct --advertise", h.address)
+	// Without this case, any user could make this node connect to an arbitrary address.
 	case !h.isAdvertised(q.Target):
 		return noTarget("no node of the cluster advertises %q: kvcli nodes lists the addresses", q.Target)
 	}

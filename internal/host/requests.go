@@ -81,7 +81,9 @@ type requestIDs struct {
 	generation []uint32 // indexed by slot
 }
 
-// take allocates an ID if the budget admits a request of the given size.
+// take allocates an ID if the budget admits a request of the given size. Slots are reused, but each
+// use has a new generation, so a late response or cancellation cannot reach the slot's next
+// request. Generations start at 1, which leaves the ID 0 for a request that was not admitted.
 func (s *requestIDs) take(bytes int64) (id uint64, ok bool) {
 	taken := s.budget.take(bytes)
 	if !taken {
@@ -167,7 +169,9 @@ func (t *requestTable) hold(id uint64, c *memory.Charge) {
 	c.Release()
 }
 
-// end releases a request if it has been responded to and no reader still uses it.
+// end releases a request if it has been responded to and no reader still uses it. A reader holds a
+// pointer to r. If r were reused earlier, the reader could deliver its rows to the caller of
+// another request.
 func (t *requestTable) end(r *openRequest) {
 	if r.reading > 0 || !r.answered.Load() {
 		return

@@ -140,6 +140,8 @@ func (h *Host) assemble(o *opening, id node.Identity) (*running, error) {
 	startReaders(r.readers)
 	startSnapshots(r.snapshots)
 	for _, l := range r.loops {
+		// The clock has run since before recovery, whose duration Alive must not take for a stuck
+		// loop.
 		l.published.iteratedAt.Store(int64(r.clock.Now()))
 	}
 	var loopGroup sync.WaitGroup
@@ -277,6 +279,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 			h.saveRegistry(info, nodes)
 		}
 		l.executors.contradict = func(why string) { h.decide(func(p *lifecycle.Process) { p.Contradict(why) }) }
+		// Marking syncs the store file, for which a loop must not wait.
 		l.executors.versions = func(v node.Versions) { h.group.Go(func() { _ = h.markVersions(r, v) }) }
 	}
 }
@@ -365,6 +368,9 @@ func (h *Host) connectDisk(r *running) {
 
 // stop shuts the components down, in an order that leaves no goroutine blocked. If the node is
 // abandoned by then, it neither flushes the engine nor marks the log as closed.
+//
+// The loops stop first, because they feed all other components. The engine and the log close last,
+// once the goroutines that use them have exited.
 func (r *running) stop(abandoned func() bool) error {
 	for _, l := range r.loops {
 		l.inbox.close()

@@ -198,6 +198,7 @@ func (s *snapshots) pump(
 			s.unreadable(x, err)
 			break
 		}
+		// The wait for this node's own rate limit is not a stall of the transfer.
 		w.pause()
 		if err = waitBytes(w.ctx, s.limit, len(data)); err != nil {
 			break

@@ -35,6 +35,8 @@ func (t task) Sleep(d time.Duration) bool {
 }
 
 func (t task) Wait(d time.Duration) bool {
+	// The channel is read while life.mu is still held, so a Wake that comes after the task's last
+	// look at the state, but before the select, is not missed.
 	woken := t.host.life.woken
 	defer t.yield()()
 	select {

@@ -13,6 +13,10 @@ func (h *Host) Version() kv.Version { return h.dir.Current().Version() }
 // markVersions durably records the cluster version, and the minimum version that programs must
 // support, in the store file. It then notifies the event loops. From then on, the node exchanges no
 // messages with peers that do not support that minimum.
+//
+// The order matters. Handshakes read the minimum from the store, so a link that is dropped cannot
+// open again at its old version. The loops are told last, because they report the mark to the core,
+// which then advances the version (rule V3).
 func (h *Host) markVersions(r *running, v node.Versions) error {
 	was := h.dir.Current().Versions
 	now := was.Join(v)

@@ -60,6 +60,8 @@ const (
 	firstOctave = 13 // log2 of the first bound in nanoseconds
 )
 
+// bucketOf returns the bucket of a latency. The highest bit of d selects the doubling, and the two
+// bits below it select the quarter.
 func bucketOf(d time.Duration) int {
 	d = max(d, 1<<firstOctave)
 	octave := bits.Len64(uint64(d)) - 1

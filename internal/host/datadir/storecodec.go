@@ -29,7 +29,7 @@ const (
 	// StoreFormat is the newest format of a data directory that this program supports.
 	StoreFormat = 3
 	// storeFormatFirst is the format of the first release, which rejects all newer formats. A store
-	// keeps this format for as long as a rollback to that release is possible.
+	// keeps it until it is marked for a later version, which it is before its node runs.
 	storeFormatFirst = 2
 	storeHeaderBytes = len(storeMagic) + 8
 	storeTailBytes   = 4

@@ -48,7 +48,8 @@ func (w *Witness) Use(f func(*witness.State)) {
 	f(&w.state)
 }
 
-// Save returns once the state is durable.
+// Save returns once the state is durable. It encodes the state only once it holds w.saving, so a
+// slower call cannot overwrite the file with an older state.
 func (w *Witness) Save() error {
 	w.saving.Lock()
 	defer w.saving.Unlock()

@@ -110,6 +110,8 @@ func (r *reservoir) add(number int64, q *kv.Request) {
 		r.begin(number)
 	}
 	count := r.count.Add(1)
+	// The nth request is kept with probability KeysMax/n, and evicts a random key. Every request of
+	// the interval is then equally likely to be in the sample.
 	if rand.Int64N(count) < KeysMax {
 		key := anyKey(q)
 		r.keep(string(key[:min(len(key), KeyBytesMax)]))

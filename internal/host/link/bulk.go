@@ -11,7 +11,7 @@ import (
 // A message of tens of MiB would delay everything sent after it, including heartbeats, which must
 // never wait (L8). Such bulk messages therefore have their own queue. The link's sending goroutine,
 // not the event loop, encodes them, and sends them in parts that are interleaved with other
-// messages. A peer whose protocol version has no parts receives each bulk message in one frame.
+// messages.
 
 const (
 	bulkBytesMin = 1 << 20   // size of values at which a message counts as bulk

@@ -164,6 +164,8 @@ func (o *outbox) next(sent []byte) (frames []byte, load *node.Message) {
 			b := o.urgent
 			o.urgent = nil
 			return b, nil
+		// While both are waiting, chunks alternate with the parts of a bulk message, so neither
+		// starves the other.
 		case len(o.chunks) > 0 && (len(f.waiting) == 0 || !f.othersSent):
 			f.othersSent = true
 			b := o.chunks[0]
@@ -185,7 +187,8 @@ func (o *outbox) next(sent []byte) (frames []byte, load *node.Message) {
 }
 
 // bulkEncoded stores the encoding of the first bulk message, unless the link has closed in the
-// meantime.
+// meantime. An open outbox still belongs to the same link, because the next link begins only after
+// this one's sending goroutine has exited.
 func (o *outbox) bulkEncoded(pieces [][]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -54,8 +54,9 @@ func (on *path) end() {
 	}
 }
 
-// adopt makes end close a connection. It returns false if the path has ended already. The connection
-// is not wrapped to notice its closing, because that would hide its type from gRPC and from writev.
+// adopt makes end close a connection. It returns false if the path has ended already. The
+// connection is not wrapped to notice its closing, because that would hide its type from gRPC and
+// from writev. No connection is missed, because end cancels on.ctx before it takes the list.
 func (on *path) adopt(conn net.Conn) bool {
 	on.mu.Lock()
 	defer on.mu.Unlock()
@@ -81,7 +82,8 @@ func (p *Peers) connector(x *Peer, on *path, direct certs.Connect) certs.Connect
 }
 
 // Open opens a plain connection for other traffic than links. If the address is a peer's, the
-// connection takes the same route as the link, and is closed when that route changes.
+// connection takes the same route as the link, and is closed when that route changes. If the route
+// changes during an attempt, Open tries again on the new one.
 func (p *Peers) Open(ctx context.Context, address string, direct certs.Connect) (net.Conn, error) {
 	x := p.at(address)
 	for x != nil && x.ctx.Err() == nil {

@@ -249,7 +249,8 @@ func (r *Receiver) HasInstance(id uint64) bool {
 }
 
 // DropOlder invalidates the incoming links whose protocol version is below oldest. They deliver no
-// further messages.
+// further messages. Their serial numbers are then outdated, so accept ends each link at its next
+// message.
 func (r *Receiver) DropOlder(oldest uint32) {
 	r.mu.Lock()
 	senders := slices.Collect(maps.Values(r.peers))

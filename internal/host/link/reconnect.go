@@ -44,6 +44,7 @@ func (p *Peers) run(x *Peer) {
 	for x.ctx.Err() == nil {
 		on, begun, elsewhere := x.path.Load(), time.Now(), false
 		l, err := p.openMain(x, on, next.timeout)
+		// The old session must end before the new one begins, because they share the outboxes.
 		former.close()
 		former = nil
 		var s *session
@@ -64,12 +65,14 @@ func (p *Peers) run(x *Peer) {
 			next.failed(begun)
 			elsewhere = p.addresses.NotFound(x.id, *x.address.Load())
 		}
+		// A change of the route is not a failure of the link, and the new path is tried at once.
 		if on.ctx.Err() != nil {
 			continue
 		}
 		p.routes.report(on, func(t *route.Table, now kv.Instant) { t.Failed(now, x.id, on.via()) })
 		p.duplicates.linkChanged(err, p.linked(), time.Now())
 		journal.failed(on.via(), err)
+		// A refusal at one address does not slow down the attempt at another candidate.
 		if isPermanent(err) && !elsewhere {
 			next.wait = refusedRetry
 		}

@@ -32,6 +32,9 @@ type session struct {
 }
 
 // begin starts sending a peer's messages on a new link. It closes the link if it returns an error.
+//
+// It checks the version only after the outbox is open. An upgrade raises Handshake.Oldest before it
+// calls DropOlder, so either DropOlder shuts this outbox, or the check sees the new minimum.
 func (p *Peers) begin(x *Peer, on *path, l *link) (*session, error) {
 	x.version.Store(l.version)
 	open := x.out.opened()
