@@ -93,6 +93,7 @@ func (svc *adminService) Hold(ctx context.Context, m *kvpb.HoldRequest) (*kvpb.H
 		Timestamp: kv.Timestamp(m.GetTimestamp()), Holder: m.GetHolder(),
 		Sequence: m.GetSequence(), Late: m.GetLate(), Owner: m.GetOwner(),
 	}
+	// Only a node that forwards the call may name the owner. Any other caller is the owner.
 	if rights := svc.server.guard.CallerOf(ctx).Rights(); !rights.Node() || !wire.WasPassedOn(ctx) {
 		h.Owner = svc.server.meter.CallerOf(ctx, rights).String()
 	}

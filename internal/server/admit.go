@@ -75,6 +75,8 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 	if q.Prepare != nil && rights.Request(q, 0) == nil && !locksEarly(rights, q.Prepare) {
 		return p, kv.Errorf(kv.Unavailable, "the Prepare was declined, because its reads are locked only at the coordinator's request; the commit proceeds without it")
 	}
+	// An admin's request is still checked if it has a write ID, which only nodes may send (rule
+	// R21).
 	if !rights.Locked() && (rights.Node() || rights.All() && !q.UsesWriteID()) {
 		return p, nil
 	}

@@ -105,6 +105,10 @@ type pipeTransport struct{ *wire.Pipe }
 func (p pipeTransport) Recv(m meter) ([]byte, error) { return p.Pipe.Recv(memory.LongBodyBytes, m) }
 
 // charge charges the memory budget for a request whose body has n bytes.
+//
+// It never waits, because that would hold up the other frames of the stream. A long poll takes
+// standing memory, so that watchers cannot use up the floor of small requests. A stream that holds
+// more than its share of that floor is charged to the page class instead (rule M5).
 func (s *stream) charge(o *streamRequest, n int) *kv.Error {
 	b, c := s.server.port.Budget, &o.charges
 	cost := memory.BodyCopies * int64(n)

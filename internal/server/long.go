@@ -86,6 +86,7 @@ func (s *stream) sendPart(buf []byte) (_ []byte, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// r is still the first reply, because only the sending goroutine changes the list.
 	s.inFlight.long = slices.Delete(s.inFlight.long, 0, 1)
 	if canceled || r.body.Left() == 0 {
 		s.inFlight.active--

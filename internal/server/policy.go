@@ -69,6 +69,8 @@ func (f *policyFollower) fetch(ctx context.Context, s *Server) error {
 	if err != nil {
 		return err
 	}
+	// The policy takes effect before its serial is published, so a node that confirms a change
+	// already enforces it.
 	s.backend.Enforce(a.Policy)
 	if p := a.Policy.Policy; p != nil {
 		f.mu.Lock()

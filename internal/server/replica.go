@@ -23,6 +23,8 @@ func (s *Server) ReadReplica(ctx context.Context, p kv.PartitionID, q *kv.Revise
 
 // submit passes one read to the backend and waits for its reply.
 func (s *Server) submit(ctx context.Context, q *kv.Request) (*kv.Response, *kv.Error) {
+	// The backend responds even to a canceled request. The buffer keeps it from blocking once this
+	// function has returned.
 	done := make(replyChannel, 1)
 	call := memory.CallOf(ctx)
 	submission := &kv.Submission{Request: q, Caller: call.Credit(done)}

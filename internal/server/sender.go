@@ -101,6 +101,8 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 		err = s.sendBatch(buf)
 	}
 	s.mu.Lock()
+	// Replies count against the limits and the budget until they have been sent (rule M3), so a
+	// client that does not read cannot make the node collect responses without bound.
 	s.inFlight.active -= sent
 	s.inFlight.reserved -= reserved
 	s.mu.Unlock()
@@ -133,7 +135,9 @@ func (s *stream) sendBatch(frames []byte) error {
 }
 
 // expire fails requests that are past their deadline, pending reads whose grant was revoked, and
-// long polls during a drain. It also cancels them in the backend.
+// long polls during a drain. It also cancels them in the backend. It leaves a write whose grant was
+// revoked alone, because the write may still commit, and a denial would claim that it had no
+// effect.
 func (s *stream) expire(now time.Time, rights *access.Rights) {
 	over := map[*streamRequest]*kv.Error{}
 	s.mu.Lock()

@@ -68,6 +68,10 @@ type stream struct {
 }
 
 // inFlight holds a stream's in-flight requests and replies. It is guarded by stream.mu.
+//
+// A request that is canceled or has expired leaves waiting at once, but counts in active and
+// reserved until the backend has responded. A client therefore cannot exceed the limits by
+// canceling its requests.
 type inFlight struct {
 	waiting  map[uint64]*streamRequest // requests whose reply the client is waiting for
 	ready    []reply
@@ -243,6 +247,7 @@ func (s *stream) handleFrame(f wire.Frame) {
 			s.receiver.in = append(s.receiver.in, &o.Submission)
 		}
 	case wire.FrameCancel:
+		// The settings of a stream travel as cancel frames too (proto/FORMAT.md).
 		if l := f.Locality(); l != "" {
 			s.receiver.locality = l
 			return
@@ -334,6 +339,7 @@ func (s *stream) admit(o *streamRequest, n int, bad *kv.Error) *kv.Error {
 		bad = kv.Errorf(kv.Invalid, "request ID %d is already in use by an in-flight request", o.id)
 	case s.inFlight.active >= OpsInFlightMax:
 		bad = kv.Errorf(kv.Unavailable, "this stream already has %d requests in flight: wait for some of them to finish", OpsInFlightMax)
+	// An idle stream is exempt, because a request above the limit could otherwise never run.
 	case s.inFlight.reserved+o.reserved > InFlightBytesMax && s.inFlight.active > 0:
 		bad = kv.Errorf(kv.Unavailable, "the in-flight requests and responses of this stream exceed %d bytes: wait for some of them to finish", InFlightBytesMax)
 	default:
@@ -382,7 +388,8 @@ func (o *streamRequest) groupComplete() bool {
 }
 
 // Answer queues the backend's reply for the sending goroutine, or discards it if the client no
-// longer waits for it. It implements kv.Caller.
+// longer waits for it. It implements kv.Caller. It compares the request itself and not just its ID,
+// which the client may have reused after a cancellation.
 func (o *streamRequest) Answer(a *kv.Response, err *kv.Error) {
 	s := o.stream
 	o.client.Done(o.keyspace, o.Request, a, err)

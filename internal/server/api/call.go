@@ -153,6 +153,8 @@ func (s *Service) runLasting(ctx context.Context, c *call, handler func(context.
 	if err := l.fixed.Grow(lastingBytes); err != nil {
 		return err
 	}
+	// Deferred calls run in reverse order: the call is canceled, which ends the goroutine that
+	// watches its grants, and its memory is released once that has exited.
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	ctx, l.cancel = context.WithCancelCause(ctx)

@@ -24,9 +24,9 @@ import (
 // commit timestamp. The value is a hash of the request. An empty record instead seals the key: no
 // write with it has committed, and none can.
 //
-// The header Idempotency-Key is specified as a quoted string, so k and "k" are one key. Nodes of
-// protocol 9 keep a separate record for each spelling. A quoted key therefore writes both records,
-// and every lookup reads both.
+// The header Idempotency-Key is specified as a quoted string, so k and "k" are one key. Each
+// spelling has a record of its own, as in release 0.6.0, whose nodes share the records during an
+// upgrade. A quoted key writes both records, and every lookup reads both.
 
 const (
 	idempotencyKeyBytesMax = 256
@@ -91,6 +91,8 @@ func (s *Service) recordOf(ctx context.Context, idempotencyKey string) (context.
 		client: s.client.In(ks.Name), user: callOf(ctx).caller.Rights().User(),
 		spellings: []string{strconv.Quote(bare), bare},
 	}
+	// A quoted key writes both records, and a bare one only its own. Any two writes with the same
+	// key thus compete for the bare record.
 	r.written = r.spellings[slices.Index(r.spellings, idempotencyKey):]
 	return context.WithValue(ctx, recordKey{},
 		[]kv.Key{ks.FullKey(r.key(r.spellings[0])), ks.FullKey(r.key(bare))}), r, nil
@@ -131,7 +133,9 @@ func (r record) find(ctx context.Context) (_ client.Pair, sealed []string, _ err
 	return client.Pair{}, sealed, err
 }
 
-// settle is like find, but seals the key if no write was applied.
+// settle is like find, but seals the key if no write was applied. A write that is still in flight
+// creates the record only if it is absent, as the seal does. At most one of them succeeds, so the
+// result is final.
 func (r record) settle(ctx context.Context) (client.Pair, error) {
 	p, sealed, err := r.find(ctx)
 	for _, spelling := range r.written {
@@ -182,6 +186,7 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 		return at, nil
 	case errors.Is(failure, client.ErrAmbiguous):
 		return 0, kv.AsError(failure) // without the token, whose anchor may be the record
+	// No seal is needed: the caller may repeat the request, or no duplicate of it can commit.
 	case !isFinal(failure) || awaitsOperator(failure) || t.neverSucceeds(failure):
 		return t.refuse(ctx, failure)
 	}
@@ -193,6 +198,7 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 		return 0, err
 	case len(p.Value) > 0:
 		return t.replay(r, p)
+	// The condition that failed is that of the record itself, so the key was already sealed.
 	case kv.KindOf(failure) == kv.Expectation &&
 		slices.ContainsFunc(r.written, func(s string) bool { return bytes.Equal(kv.AsError(failure).Key, r.key(s)) }):
 		return 0, kv.Errorf(kv.Aborted, "an earlier request with this idempotency key was not applied, and that is final: use a new key")
@@ -200,8 +206,9 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 	return 0, failure
 }
 
-// hash identifies the request, with one spelling of its key. It omits the fields that nodes of
-// protocol 9 lack, so that a request can be repeated at either kind of node.
+// hash identifies the request, with one spelling of its key. It must equal the hash that release
+// 0.6.0 computes, so that a request can be repeated at a node of either release. It therefore
+// covers only the fields that are copied here.
 func (t *transaction) hash(spelling string) ([]byte, error) {
 	m := t.request
 	same := &apipb.CommitRequest{

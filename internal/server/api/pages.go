@@ -43,6 +43,7 @@ type page struct {
 // openPage validates a request and returns where its page starts.
 func (s *Service) openPage(ctx context.Context, m paged, reverse bool) (p page, err error) {
 	p = page{position: position{at: m.GetAt()}, limit: int(min(cmp.Or(m.GetLimit(), pageItemsDefault), pageItemsMax))}
+	// The extra item shows whether another page follows.
 	p.options = []client.ScanOption{client.Limit(p.limit + 1)}
 	if m.GetKeysOnly() {
 		p.options = append(p.options, client.KeysOnly())
@@ -236,6 +237,7 @@ func (h handlers) History(ctx context.Context, m *apipb.HistoryRequest) (*apipb.
 		return nil, err
 	}
 	if p.more {
+		// Versions come newest first, so the next page reads just below the last one.
 		a.NextPageToken = position{p.keyspace, a.Versions[len(a.Versions)-1].Version - 1, m.Key, p.listing}.token()
 	}
 	return a, nil

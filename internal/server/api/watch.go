@@ -79,6 +79,7 @@ func (h handlers) watch(ctx context.Context, m *apipb.WatchRequest, r client.Ran
 		options = append(options, client.WithPrev())
 	}
 	for e, err := range h.in(m.GetKeyspace()).Watch(ctx, r, options...) {
+		// The keyspace may have been created again since the first check (see checkID).
 		if err == nil && !w.started {
 			err = h.checkID(ctx, m)
 		}

@@ -73,6 +73,8 @@ func (h handlers) add(ctx context.Context, m *apipb.AddRequest, want *apipb.Expe
 		return nil, err
 	}
 	a := &apipb.AddResponse{Timestamp: done.Timestamp}
+	// A commit returns no sum. Reading it at the commit's timestamp gives a repeated request the
+	// same sum, whatever was added since.
 	p, err := c.Get(ctx, m.Key, client.WithBound(boundAt(done.Timestamp)))
 	if errors.Is(err, client.ErrNotFound) { // the key's time was up, so keep_ttl deleted it
 		p, err = c.Get(ctx, m.Key, client.WithBound(boundAt(done.Timestamp-1)))

@@ -253,6 +253,7 @@ func (x *exchange) bindConditions(m proto.Message) error {
 	default:
 		return invalid("If-Match and If-None-Match apply only to PUT and DELETE of one key: use expect in a commit")
 	}
+	// Several conditions join into a text that is neither * nor a version, and are refused.
 	tag := strings.Join(append(slices.Clone(match), noneMatch...), ",")
 	version, err := versionOf(tag)
 	switch {
