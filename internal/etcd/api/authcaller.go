@@ -119,6 +119,7 @@ func tokenOf(header metadata.MD, anonymous bool) (token string, ofCluster bool) 
 // verifyToken starts the call's session. A token's expiry is checked only here, so that an open
 // stream outlives its token.
 func (c *userCall) verifyToken() {
+	// A refused token is verified again, because the policy may have arrived since.
 	if c.token == "" || c.session != nil && c.session.refusal == nil {
 		return
 	}
@@ -128,6 +129,10 @@ func (c *userCall) verifyToken() {
 }
 
 // Rights returns the caller's current rights.
+//
+// Unless the call is open, the cluster's users come first. etcd's users then apply only to a caller
+// with a verified certificate, which either sends an etcd token or is none of the cluster's users.
+// A token takes precedence over the name in the certificate.
 func (c *userCall) Rights() *access.Rights {
 	var own *access.Rights
 	if !c.open {

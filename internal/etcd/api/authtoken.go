@@ -84,6 +84,10 @@ func (x *signedTokens) verify(t *access.EtcdTable, token string, now time.Time) 
 }
 
 // use reports whether a token is still valid, and if so extends its lifetime on this node.
+//
+// The two maps forget unused tokens without a sweep. Rotations are at least one TTL apart, and a
+// use survives the first of them, so it is remembered for as long as it extends the token. Once a
+// map is full, the uses of further tokens are not recorded in it.
 func (x *signedTokens) use(token signature, expiry int64, now time.Time) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()

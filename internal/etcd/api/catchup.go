@@ -107,6 +107,8 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 	switch {
 	case err != nil:
 		return err
+	// The next revision is larger than a page (rule R35). Reading it occupies the stream's only
+	// fetcher, so the other watchers go first.
 	case a.Omitted != nil && w.yielded < yieldsMax && s.othersBehind():
 		w.yielded++
 	case a.Omitted != nil:
@@ -119,6 +121,8 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 		err = s.catchUpInPieces(w, c)
 	default:
 		if refused := c.cover(sizeOfEvents(events)); refused != nil {
+			// Waiting while it holds the claim could deadlock (rule M4). The watcher drops the
+			// events, and its next turn waits for their whole size.
 			w.needs = sizeOfEvents(events)
 			break
 		}
@@ -224,6 +228,8 @@ func (s *watchStream) sendFragments(w *watcher, c *claim, events []*event, rest 
 	for rest != nil {
 		piece, next, err := s.readPiece(w, *rest)
 		rest = next
+		// The events of each piece are held back until the next nonempty one is read, because only
+		// then is it known that they are not the last.
 		if err == nil && len(piece) > 0 { // the last fragment must not be empty
 			s.sendFetched(w, inOrder(events), revision, true)
 			events, err = piece, c.cover(sizeOfEvents(piece))

@@ -65,6 +65,8 @@ func (c *changes) addOne(op *pb.RequestOp) {
 	}
 }
 
+// addTxn is add for a nested transaction. Its branches are not compared with each other, because
+// only one of them runs, but the keys of both can conflict with the enclosing branch.
 func (c *changes) addTxn(r *pb.TxnRequest) bool {
 	var other changes
 	distinct := c.add(r.Success)

@@ -201,6 +201,7 @@ func (n *notice) byRevisions(bytesMax int) (out []*notice) {
 			out = append(out, &part)
 			first = start
 			size = 0
+			// The revision that did not fit begins the next message, and is counted again.
 			i = start - 1
 		}
 	}

@@ -87,7 +87,9 @@ func (c *gatewayCall) admit(ctx context.Context) (context.Context, error) {
 	return ctx, err
 }
 
-// outcome returns the gRPC status of a call whose handler returned err.
+// outcome returns the gRPC status of a call whose handler returned err. If the call was canceled
+// with a status, such as that of a refusal or an invalid body, the status replaces err, which would
+// only report the cancellation.
 func (c *gatewayCall) outcome(err error) error {
 	if cause := context.Cause(c.ctx); err == nil && cause == nil {
 		return nil

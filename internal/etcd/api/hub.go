@@ -197,7 +197,8 @@ func (h *hub) fail(err *kv.Error) {
 }
 
 // wanted reports whether polling should continue. If not, it resets the hub, so that the next
-// stream starts polling again.
+// stream starts polling again. The decision and the reset share one lock, so a stream that opens
+// now either keeps this goroutine polling or starts the next.
 func (h *hub) wanted() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -231,6 +232,10 @@ func (h *hub) begin(ctx context.Context) *kv.Error {
 }
 
 // follow polls once for the changes after h.dispatched, and dispatches them.
+//
+// It reads h.dispatched without the lock, because only the polling goroutine writes it. Previous
+// values are fetched only while some watcher wants them, and the first such watcher interrupts a
+// poll that lacks them.
 func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 	all := kv.Keys{Key: h.server.space.full(nil), End: h.server.space.end}
 	q := kv.Changes{Keys: all, After: h.dispatched, Wait: pollWait, Bounded: true}
@@ -288,7 +293,8 @@ func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 var errSkipped = kv.Errorf(kv.TooOld, "the keyspace has skipped revisions")
 
 // skips reports whether any revision is missing from a, which holds the changes of all keys after
-// the given revision.
+// the given revision. Every revision has at least one change (rule R2), so only a jump leaves one
+// out.
 func skips(after kv.Revision, a *kv.RevisedAnswer) bool {
 	for i := range a.Changes {
 		r := a.Changes[i].ModRevision
@@ -324,6 +330,8 @@ func (h *hub) dispatch(events []*event, previous bool) {
 				continue
 			}
 			delivered := false
+			// A watcher that wants previous values may have arrived after the poll began without
+			// them. It falls behind, and reads these events itself.
 			if w.stream != nil && (previous || !w.previous) {
 				delivered = w.stream.deliver(w, chosen, h.dispatched)
 			}

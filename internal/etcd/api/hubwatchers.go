@@ -20,6 +20,8 @@ func (h *hub) admit(ctx context.Context, w *watcher) bool {
 			}
 			w.next = w.start
 			if w.start == 0 {
+				// h.dispatched would be too early. The hub may trail a write that this node has
+				// already acknowledged, and the watch would then report that write.
 				w.next = h.now() + 1
 			}
 			if w.previous {
@@ -81,12 +83,17 @@ func (h *hub) isReady() bool {
 // next events, whose memory c has reserved, and the revision up to which they are complete. A
 // watcher that has caught up becomes live, and any other is queued for the fetcher again. ok is
 // false if the next events must be read from the store.
+//
+// The read of h.recent and the return to the index share one lock, so no dispatch falls between
+// them, and the watcher neither misses an event nor gets one twice.
 func (h *hub) catchUp(w *watcher, c *claim) (events []*event, upTo kv.Revision, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if w.gone {
 		return nil, h.dispatched, true
 	}
+	// The buffer may still hold compacted revisions. Only the store rejects a watcher that asks for
+	// those.
 	if !h.isReady() || uint64(w.next) < h.server.newest.compacted.Load() {
 		return nil, 0, false
 	}

@@ -151,6 +151,7 @@ func (s *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse,
 	if err := checkPut(r); err != nil {
 		return nil, err
 	}
+	// Only a put that may be near the limit pays for computing its exact size.
 	if bytesMax := s.server.options.RequestBytesMax; len(r.Key)+len(r.Value) > bytesMax/2 {
 		if err := checkSize(r, bytesMax); err != nil {
 			return nil, err

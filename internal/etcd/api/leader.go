@@ -108,6 +108,8 @@ func (a *alarm) arm() {
 	}
 }
 
+// reset disarms the alarm. If it has fired, its context stays canceled for the calls that hold it,
+// and later calls get a new one.
 func (a *alarm) reset() {
 	if a.timer != nil {
 		stopped := a.timer.Stop()

@@ -148,6 +148,7 @@ func (c *memberCall) poll(ctx context.Context, q *kv.MemberChange) (outcome kv.M
 			begun = true
 		case !transient(err):
 			return outcome, begun, err
+		// After the other transient errors, the change may have been applied.
 		case err.Kind != kv.NotLeader && err.Kind != kv.Unavailable:
 			begun = true
 			if q.Action == kv.MemberAdd { // a second attempt could not report the ID
@@ -198,6 +199,8 @@ func (s *clusterService) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) 
 	}
 	o := &s.server.options
 	if all, joined, live := c.voters(0); o.StrictReconfig && all > 1 {
+		// This is the quorum with the new member, which the present ones must reach without it. A
+		// single member is exempt, because it could otherwise never get a second.
 		switch quorum := (all+1)/2 + 1; {
 		case joined < quorum && !r.IsLearner:
 			return nil, rpctypes.ErrGRPCMemberNotEnoughStarted

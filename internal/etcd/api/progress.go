@@ -13,6 +13,10 @@ func (h *hub) requestProgress(s *watchStream) {
 
 // sendProgress queues the progress notification that a stream has requested, if it is due. The
 // caller must hold h.mu.
+//
+// The notification tells the client that every watcher of the stream has all its events up to that
+// revision, and the client resumes from there after a reconnect. It must therefore wait while any
+// watcher is behind, whose missing events would otherwise be lost.
 func (h *hub) sendProgress(s *watchStream) {
 	want, ok := h.progressWanted[s]
 	switch {

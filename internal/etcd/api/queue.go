@@ -99,6 +99,8 @@ func (q queue) await(ctx context.Context, p *queueEntry) error {
 	}
 	err := q.awaitTurn(ctx, p)
 	if err != nil {
+		// The key must go even if the call was canceled or its user has lost access. It would
+		// otherwise hold the lock for nobody until its lease ends.
 		cleanup, release := until(asNode(context.WithoutCancel(ctx)), q.server.leader.lost.signal())
 		defer release()
 		const timeout = 5 * time.Second
@@ -109,6 +111,9 @@ func (q queue) await(ctx context.Context, p *queueEntry) error {
 	return err
 }
 
+// awaitTurn returns once no older key is left. Each waiter watches only the key just before its
+// own, so a release wakes one call. It then looks again, because that key may have belonged to a
+// waiter that gave up, while an older one still holds the lock.
 func (q queue) awaitTurn(ctx context.Context, p *queueEntry) error {
 	for {
 		a, before, err := q.one(ctx, &kv.Range{

@@ -91,6 +91,8 @@ func (r *recent) read(w *watcher, dispatched kv.Revision, bytesMax int) (events 
 		}
 		switch {
 		case e.omitted != nil && e.omitted.Overlaps(span):
+			// The watcher advances up to the omitted revision. Once that is its next one, it must
+			// read from the store.
 			return events, e.revision - 1, e.revision > w.next
 		case e.omitted == nil && span.Contains(e.key) && w.wants(e):
 			bytesMax -= e.size()

@@ -133,6 +133,8 @@ func (x snapshotSource) fill(ctx context.Context, file *snapshot.Writer, history
 			return err
 		}
 	}
+	// The changes include revision from, whose rows base leaves out. Without a compaction they
+	// start at 2, the revision of the first write.
 	if err := x.changes(ctx, file, max(from, 2)-1, upTo); err != nil {
 		return err
 	}

@@ -206,6 +206,8 @@ func (n *node) without(k kv.Keys) *node {
 	return n.updateLast()
 }
 
+// each calls f for the ranges that contain key. It skips a subtree whose ranges all end at or
+// before key, and everything to the right of a range that starts after key.
 func (n *node) each(key kv.Key, f func(*group)) {
 	if n == nil || bytes.Compare(n.last, key) <= 0 {
 		return

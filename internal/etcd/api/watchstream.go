@@ -177,6 +177,7 @@ func (s *watchStream) deliver(w *watcher, events []*event, at kv.Revision) bool 
 	size := n.queuedBytes()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// A queue without events takes a notice of any size.
 	if s.bytes > 0 && s.bytes+size > s.server.hub.queueBytesMax {
 		return false
 	}
@@ -218,6 +219,10 @@ func (s *watchStream) rewindIfBlocked() {
 
 // rewindAll discards all queued events, and makes their watchers fall behind at the first discarded
 // revision. The caller must hold the hub's mu and s.mu.
+//
+// A watcher's first notice in the queue removes it from the index, and sets its position. Its later
+// notices, and those of a watcher that is already behind, can only lower the position. Periodic
+// progress notifications are dropped, because they may cover discarded events.
 func (s *watchStream) rewindAll() {
 	h := s.server.hub
 	var kept []*notice
