@@ -92,7 +92,7 @@ func (c *join) apply(s *state) result {
 }
 
 // register adds a new node to the registry. The previous node at the same address, if any, is
-// displaced. Earlier cluster versions replace it at once.
+// displaced. An entry from before sinceDisplacements replaces it at once instead (see replay.go).
 func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 	if s.nodes.Len() >= NodesMax {
 		return result{err: kv.LimitError("the number of nodes ever registered", NodesMax, int64(s.nodes.Len())+1,
@@ -341,6 +341,8 @@ func (c *putDescriptor) apply(s *state) result {
 		return result{err: err}
 	}
 	s.putPartition(d)
+	// checkSpan has established that the partition has split. One command writes both halves, so
+	// the partition map never has a gap (rule X1).
 	if !sameSpan(old, d) {
 		upper := s.putUpperHalf(old, d.Span.End)
 		s.inheritAlarm(d.Partition, upper)

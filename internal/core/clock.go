@@ -101,6 +101,9 @@ func (m *Machine) keepTime() {
 	if c.cluster.term == 0 && !m.establish(walls, voters) {
 		return
 	}
+	// The inherited bound can be far ahead, for example if the wall clocks were set back during an
+	// outage. Timestamps cannot return below it, so cluster time moves up to it, and correct then
+	// treats the wall clocks as a backward jump (rule T5).
 	if last := o.last.UnixMillis(); !o.running && last > m.clusterMillis()+boundLeadMax {
 		m.setClusterMillis(last - windowUsualMax) // no later than the previous leader's clock was
 		c.cluster.trust = min(c.cluster.trust, timeUnverified)
@@ -155,6 +158,8 @@ func (m *Machine) guess(walls []int64) int64 {
 			at = wall
 		}
 	}
+	// A timestamp that this process has received, advanced by the monotonic clock, does not depend
+	// on any wall clock. It prevails over a wall clock that is far ahead of it.
 	if granted := millis(c.now) + c.granted; c.hasGranted && at > granted+boundLeadMax {
 		return granted
 	}
@@ -168,6 +173,8 @@ func (m *Machine) correct(walls []int64, voters int) {
 	elapsed := millis(c.now) - millis(k.updatedAt)
 	k.term = m.lead.env.term
 	k.updatedAt = c.now
+	// elapsed is about a tick while one leader keeps the time. After an election it includes the
+	// time without a leader, in which nothing corrected the drift of the monotonic clock.
 	now, tolerance := m.clusterMillis(), driftMax+elapsed/monotonicError
 	at, agreed := majorityTime(walls, voters)
 	ahead := at - now
@@ -187,6 +194,8 @@ func (m *Machine) correct(walls []int64, voters int) {
 	case k.trust == timeGuessed && !m.doubts(at, now): // a guess follows the majority without waiting
 		k.jumpAt = c.now.Add(-jumpWait)
 	case k.jump == 0 || abs(ahead-k.jump) > tolerance+elapsed/slowdown:
+		// This is a new jump, so the wait starts over. A backward correction itself changes the
+		// difference by elapsed/slowdown, and must not be mistaken for one.
 		k.jumpAt = c.now
 	}
 	if !m.guessing() || ahead < 0 { // a guess lasts until its step is applied
@@ -198,6 +207,8 @@ func (m *Machine) correct(walls []int64, voters int) {
 	case ahead > 0:
 		m.stepForward(ahead)
 	default:
+		// Updates can be a few ms apart, and elapsed/slowdown would then round to 0 each time.
+		// Dividing the two instants instead carries the remainder over to the next update.
 		k.offset -= min(millis(c.now)/slowdown-(millis(c.now)-elapsed)/slowdown, -ahead)
 	}
 }

@@ -29,6 +29,11 @@ func (r *timeRecord) addDoubt(bound kv.Timestamp, lag time.Duration) {
 // endDoubts records a step of cluster time that makes up for the outages in doubt. The TTLs from before
 // them are not extended. Each later one is extended by the lag of the run that wrote it, which cannot have
 // exceeded the present lag. That is step, unless a new run has just begun with newLag.
+//
+// A TTL is extended by the sum of the steps after its key's version, so negative steps can exempt
+// the older keys. Suppose that one outage of an hour was recorded at the bound B. The list gets -1h
+// at B and +1h at the present bound. For a key from before B they cancel out, so the outage counts
+// toward its TTL. A key that was written during the doubt sees only the +1h.
 func (r *timeRecord) endDoubts(bound kv.Timestamp, step, newLag time.Duration) {
 	if newLag == 0 {
 		r.doubts[len(r.doubts)-1].By = step
@@ -80,6 +85,8 @@ func (m *Machine) doubts(at, known int64) bool {
 		return false
 	}
 	own, _ := m.wallOf(m.opts.Self)
+	// A time service vouches only for this node's clock, so it ends the doubt only if that clock
+	// shows the claimed time.
 	return abs(own-at) > driftMax || m.opts.ClockSynchronized == nil || !m.opts.ClockSynchronized()
 }
 
@@ -87,6 +94,8 @@ func (m *Machine) doubts(at, known int64) bool {
 // is in doubt. It does so too if an earlier doubt is unresolved, because only a step resolves that.
 func (m *Machine) resumeInDoubt() {
 	r, at := &m.state.time, m.clusterMillis()
+	// The bound ran ahead of cluster time. Resuming at the bound itself would count that lead as
+	// elapsed time, and end TTLs early.
 	known := m.state.bound.UnixMillis() - windowUsualMax
 	if m.state.bound == 0 || at <= known || !r.inDoubt() && !m.doubts(at, known) {
 		return

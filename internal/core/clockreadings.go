@@ -203,7 +203,9 @@ func (m *Machine) ClockReply(now kv.Instant, from kv.NodeID, r ClockReply) {
 	old, known := c.peers[from]
 	c.peers[from] = reading{measured(min(max(r.Wall, 1), wallMax), sent, now, old.offset, known), now}
 
-	// Keep the newest copy of cluster time from the newest leader (rule T3).
+	// Keep the newest copy of cluster time from the newest leader (rule T3). The age counts back
+	// from when the query was sent, which errs toward older. A copy that two nodes pass back and
+	// forth therefore never looks newer than it is.
 	k, updatedAt := &c.cluster, sent.Add(-r.Age)
 	leads := m.lead != nil && k.term == m.lead.env.term
 	if r.Term != 0 && !leads && (r.Term > k.term || r.Term == k.term && updatedAt > k.updatedAt) {

@@ -47,6 +47,7 @@ func (r *timeRecord) addStep(s kv.TimeStep) {
 
 // mergeSteps keeps the number of steps within its limit.
 func (r *timeRecord) mergeSteps(version kv.Version, now kv.Timestamp) {
+	// Replicas may still run release 0.6.0, and must all merge the same steps.
 	for version < kv.VersionSafeDefaults && len(r.steps) > timeRecordsMax {
 		r.mergeStep(0)
 	}
@@ -201,10 +202,13 @@ func (c *recordTime) apply(s *state) result {
 	case step != 0:
 		r.addStep(kv.TimeStep{Bound: s.bound, By: step})
 	case lag == 0:
+		// The leader is no longer guessing, and has needed no step, so any doubt has ended.
 		r.doubts = nil
 	}
 	r.mergeSteps(s.version, s.bound)
 	if step != 0 && s.version >= kv.VersionSafeDefaults {
+		// A TTL that is kept during a later doubt must start after this step and before that doubt
+		// (rule T15). The gap keeps the two from being recorded at the same bound.
 		s.putBound(s.bound + kv.MakeTimestamp(kv.DoubtGap.Milliseconds(), 0))
 	}
 	if lag != 0 {
@@ -274,6 +278,8 @@ func (m *Machine) recordTrust() {
 		// unverified period starts at their earlier time.
 		from = addDuration(from, duration(c.cluster.jump))
 	}
+	// Only one command is in flight at a time. The start of the period is noted first, because the
+	// period may already have ended when the next command can be proposed.
 	if !verified && open == nil && k.unverifiedSince == 0 {
 		k.unverifiedSince = max(min(from, o.last), 1)
 	}
@@ -285,10 +291,13 @@ func (m *Machine) recordTrust() {
 	case !r.exists && !k.founder: // an upgraded cluster has no record of its earlier time
 		p.From = 1
 	case !verified && (open == nil || from < open.From):
+		// A period begins, or turns out to have begun earlier.
 		p.From = max(from, 1)
 	case verified && open != nil:
+		// The open period has ended. It gets its end below.
 		p.From = open.From
 	case k.unverifiedSince != 0:
+		// A period was noted while a command was in flight, and is not in the record yet.
 		p.From = k.unverifiedSince
 	case r.exists && r.inDoubt() == m.guessing():
 		return
@@ -298,6 +307,7 @@ func (m *Machine) recordTrust() {
 		k.unverifiedSince = 0
 	}
 	if verified && p.From != 0 {
+		// Granted timestamps can be ahead of the clock, and the period must include them.
 		p.To = max(o.now(), o.last) + 1
 	}
 	m.proposeTime(recordTime{Unverified: p, Lag: m.lag()})

@@ -63,6 +63,8 @@ func (cl *closings) poll(c closing) (over bool) {
 func (dr *drops) close(k keyspaceRecord) bool {
 	open := dr.state.idsOf(k.Keyspace)
 	if !k.Sealing {
+		// A keyspace that has drained was sealed before. One that skipped the sealing, or whose
+		// drop was forced, may serve until its replicas are deleted.
 		return slices.Contains(dr.state.drops.drained, k.ID) || !slices.ContainsFunc(open, dr.hasLiveReplica)
 	}
 	x := dr.sealingOf(k.ID)

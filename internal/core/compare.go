@@ -140,6 +140,8 @@ func (cs *comparisons) tick() {
 		if ok && cs.busy(d) {
 			continue
 		}
+		// Remove entry i by shifting the entries before it. That moves at most compareLookahead of
+		// them however long the queue is, and the busy partitions keep their turn.
 		copy(cs.queue[1:], cs.queue[:i])
 		cs.queue = cs.queue[1:]
 		if ok && cs.due(d) {
@@ -185,6 +187,8 @@ func (cs *comparisons) scan() {
 		}
 		return true
 	})
+	// The queue is only rotated, not sorted: it continues in the order of IDs from the partition
+	// that has waited longest.
 	cs.queue = slices.Concat(never, cs.queue[oldest:], cs.queue[:oldest])
 }
 
@@ -230,6 +234,7 @@ func (cs *comparisons) due(d *kv.Descriptor) bool {
 		_, compared := cs.state.compared.agreedAt[p]
 		return compared || alarmed || cs.suspected[p] || !cs.growing(&ps.split)
 	case last.generation != d.Generation || !slices.Equal(last.expected, cs.reachable(d)):
+		// Other replicas would take part now, so the last result says little about the next.
 		wait = cs.delay()
 	case last.timeouts > 0:
 		wait = min(wait, cs.delay()<<min(last.timeouts-1, 8))
@@ -260,6 +265,8 @@ func (cs *comparisons) busy(d *kv.Descriptor) bool {
 
 func (cs *comparisons) start(d *kv.Descriptor) {
 	cs.started++
+	// The counter starts over with each leader. The term keeps a late checksum for an earlier
+	// leader's comparison from matching this one.
 	id := comparisonBits | uint64(cs.env.term)<<24 | cs.started&(1<<24-1)
 	cs.running = append(cs.running, &comparison{
 		id:          id,

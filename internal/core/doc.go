@@ -51,8 +51,10 @@
 //   - Node, keyspace and partition IDs are never reused.
 //   - The core targets 1, 3 or 5 voters, and grows when enough nodes are steadily live (grow.go).
 //     It shrinks from 5 to 3 only when nodes are decommissioned (duty.go), or when five voters do
-//     not fit the failure domains. The target for data partitions never decreases. Only
-//     etcd's member API sets targets of 2, or lowers targets below 3 (roster_state.go).
+//     not fit the failure domains. An outage never lowers the target for data partitions.
+//   - A keyspace with five replicas raises the targets of the core and the internal keyspaces too
+//     (replicas.go). A cluster of two nodes has targets of 2 (pair.go). Only etcd's member API
+//     lowers a stored target below 3 (roster_state.go).
 //   - A registry entry is deleted only if its node was replaced or removed (forget.go).
 //   - After every command, the partition records of a keyspace cover it without gaps or overlaps.
 //   - A partition has a record or a reserved ID from before its first replica is created until its

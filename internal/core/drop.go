@@ -24,6 +24,10 @@ func (s *state) dropped(d *kv.Descriptor) bool {
 }
 
 // gone reports whether a keyspace once existed and its replicas are deleted or being deleted.
+//
+// A keyspace that is still sealing is not gone, because its partitions still answer for their
+// transactions (rule Q5). A revisioned keyspace has an ID above s.ids.Keyspace, so it stops
+// counting as gone when its record is deleted. No transaction can wait for such a keyspace.
 func (s *state) gone(id kv.KeyspaceID) bool {
 	k, ok := s.keyspace(id)
 	return k.Phase == phaseDropping || !ok && id != 0 && id < s.ids.Keyspace
@@ -232,6 +236,8 @@ func (dr *drops) sendSeals() {
 		}
 		x := dr.sealing[id]
 		for len(x.unsent) > 0 && dr.orders.sendLeft > 0 {
+			// The record exists, because the partitions of a sealing keyspace neither merge nor are
+			// deleted.
 			p, _ := dr.state.partition(x.unsent[0])
 			x.unsent = x.unsent[1:]
 			if leader := dr.partitions.peek(p.Partition).leader; leader != 0 {

@@ -56,6 +56,9 @@ func (c *setDuty) apply(s *state) result {
 		}
 		return result{}
 	case c.Duty == kv.DutyRemoved:
+		// checkDuty has made this check already, but two removals that are safe one at a time may
+		// both have been proposed. Damage is ignored here, because only the leader knows of it, and
+		// all replicas must reach the same result.
 		if err := s.checkRemovable(n.ID, func(kv.PartitionID) []kv.ReplicaID { return nil }); err != nil {
 			return result{err: err}
 		}
@@ -112,6 +115,9 @@ func (s *state) removeNode(n kv.NodeInfo) {
 
 // checkRemovable returns an error if removing node n would permanently leave a partition without a
 // quorum.
+//
+// A voter that is merely down still counts, because it can return. One that is replaced, displaced
+// or damaged does not.
 func (s *state) checkRemovable(n kv.NodeID, damaged func(kv.PartitionID) []kv.ReplicaID) (err *kv.Error) {
 	s.partitions.Ascend(func(d *kv.Descriptor) bool {
 		if r, _ := d.ReplicaOn(n); r.Role != kv.RoleVoter || s.phase(d) == phaseDropping {

@@ -46,6 +46,8 @@ func (c *changeEtcdAuth) apply(s *state) result {
 	next.Auth.Users = slices.Clone(old.Auth.Users)
 	next.Auth.Roles = slices.Clone(old.Auth.Roles)
 	err := c.edit(&next)
+	// Every effective edit raises the revision or enables authentication. The exception is the
+	// first replacement, which can install users at the initial revision.
 	unchanged := next.Auth.Revision == old.Auth.Revision && next.Auth.Enabled == old.Auth.Enabled
 	if err != nil || unchanged && c.Action != kv.EtcdReplace {
 		return result{err: err}

@@ -56,6 +56,8 @@ func (s *state) rememberKeyspace(k kv.Keyspace) {
 			f.users = append(f.users, kv.User{Name: name, Grants: grants})
 		}
 	}
+	// The new record always stays. The others are counted from the newest, so those beyond a limit
+	// are the oldest.
 	next, kept, size := uint64(1), 1, len(f.encode())
 	for _, seq := range slices.Backward(sortedKeys(s.former)) {
 		old := s.former[seq]
@@ -142,6 +144,10 @@ func (c *recreateKeyspace) apply(s *state) result { return c.create(s, c.At) }
 
 // stampIfReused adds a timestamp to the creation of a keyspace whose name may have been used
 // before.
+//
+// Reads below that timestamp are rejected. They would otherwise find the keyspace empty at a time
+// when its predecessor had keys (rule Q9). Once the list of former keyspaces is full, a name
+// without a record may have been forgotten, so it gets a timestamp too.
 func (ar *adminRequests) stampIfReused(c *createKeyspace) (command, *kv.Error) {
 	_, reused := ar.state.formerNamed(c.Name)
 	// kvd creates its own keyspaces at their first use, and readers rely on their empty past.

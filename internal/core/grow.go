@@ -96,6 +96,8 @@ func (nt *nodeTable) coreTooLarge() bool {
 	nodes := slices.DeleteFunc(nt.state.registeredNodes(), func(n placement.Node) bool {
 		return n.Leaving || !present(n.Node)
 	})
+	// The present size must be unsafe even if the suspected nodes are counted as usable, so that a
+	// short outage does not shrink the core.
 	return len(nodes) >= has && nt.safeCoreVoters(present) < has && nt.safeCoreVoters(live) == coreVotersKept
 }
 

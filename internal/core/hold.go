@@ -99,6 +99,9 @@ func addDuration(t kv.Timestamp, d time.Duration) kv.Timestamp {
 	return kv.MakeTimestamp(max(t.UnixMillis()+d.Milliseconds(), 0), 0)
 }
 
+// add stores a hold without a holder. It first removes the holds on the same or a higher timestamp,
+// because the new one protects at least as much for at least as long. The list therefore ascends in
+// both expiry and timestamp, and its first entry is the lowest hold.
 func (h *holds) add(from, at kv.Timestamp, owner string) {
 	n := len(h.open)
 	if n > 0 && h.open[n-1].from == from && h.open[n-1].at <= at {
@@ -155,6 +158,8 @@ func (h *holds) advanceCeiling() kv.Timestamp {
 		at = h.ceiling
 	}
 	if at != 0 {
+		// The ceiling stops at the lowest hold. If that is older than HoldMax, the ceiling passes
+		// it, but only up to that age, because the same hold may also stand for younger snapshots.
 		c = min(c, max(at, h.ago(h.env.opts.HoldMax, at)))
 	}
 	h.ceiling = max(h.ceiling, c)
@@ -186,6 +191,7 @@ func (h *holds) record(r *kv.Hold, refused bool) {
 	x, known := h.named[r.Holder]
 	switch {
 	case known && r.Sequence < x.sequence:
+		// A later request of this holder has overtaken this one.
 	case known || r.Holder != 0 && len(h.named) < holdersMax:
 		x.from = from
 		x.sequence = r.Sequence

@@ -18,7 +18,7 @@ type LoadReport struct {
 	Draw       time.Duration // best-case latency of a timestamp request; 0 if unknown
 	Disk       kv.DiskSpace
 	Partitions []PartitionLoad
-	Capacity   int // thousandths of a CPU that the node may use; 0 before cluster version 10
+	Capacity   int // thousandths of a CPU that the node may use; 0 if unknown
 }
 
 // PartitionLoad describes the recent load on a partition's leader. Rates are per second.

@@ -93,8 +93,7 @@ func (c *dismissLost) apply(s *state) result {
 }
 
 // dismissLost proposes to delete saved writes. It rejects a sequence number that was never
-// assigned, because a retry of that request could delete writes that no administrator has seen. The
-// check also keeps the command out of clusters at earlier versions.
+// assigned, because a retry of that request could delete writes that no administrator has seen.
 func (ar *adminRequests) dismissLost(id RequestID, through uint64) {
 	if through > ar.state.drops.lastLost {
 		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound,

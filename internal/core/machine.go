@@ -72,6 +72,8 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 	if c, ok := p.command.(*forgetNode); ok && changed {
 		delete(m.lead.nodes.byID, c.Node)
 	}
+	// The rest applies only to this leader's own commands. Proposal numbers start over with each
+	// leadership, and the oracle may use only a bound from its own term.
 	if term != m.lead.env.term {
 		return
 	}

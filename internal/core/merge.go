@@ -132,6 +132,8 @@ func (mg *merges) finish(id kv.PartitionID) {
 	switch {
 	case mg.of(id) != nil:
 	case mg.state.merges[id].term == 0:
+		// The confirmations of the freeze were lost with that leader. An abort is always safe,
+		// because no node converts its replicas before the merge is committed (rule X15).
 		mg.awaitThaw(mg.state.merges[id].lower)
 		mg.awaitThaw(mg.state.merges[id].upper)
 		mg.env.propose(&decideMerge{Merged: id})
@@ -281,6 +283,8 @@ func (mg *merges) orderFailed(done OrderDone) {
 	}
 }
 
+// abort proposes to abort a merge that is freezing. Before that phase no partition is frozen for
+// it. After it a decision has been proposed already, and only the first one counts.
 func (mg *merges) abort(x *merge, why string) {
 	if x.phase == mergeFreezing {
 		x.phase = mergeDeciding
@@ -309,6 +313,7 @@ func (mg *merges) commandApplied(c command, res result) {
 }
 
 func (mg *merges) reserved(x *merge) {
+	// This runs directly after reserveMerge is applied, so the last allocated ID is the merge's.
 	x.id = mg.state.ids.Partition - 1
 	x.phase = mergeFreezing
 	x.frozenAt = mg.env.now

@@ -57,6 +57,7 @@ func (mg *merges) plan() {
 		lower = d
 		left--
 		if left == 0 || len(mg.running) >= mergesMax {
+			// The next round starts with d, so that it also examines d and its upper neighbor.
 			mg.cursor = d.Span.Start
 		}
 		return mg.cursor == nil
@@ -77,6 +78,7 @@ func (mg *merges) idle(d, neighbor *kv.Descriptor, t voterTargets) bool {
 	// Copies burden an overloaded node, and use up the moves that would relieve it (rule Z12).
 	overloaded := func(r kv.Replica) bool { return mg.nodes.node(r.Node).overload.active }
 	paced := len(mg.running) > 0 && slices.ContainsFunc(d.Replicas, overloaded)
+	// Neither an overload nor a pin prevents a merge for which no replica has to move.
 	stays := (paced || mg.env.now < ps.pinnedUntil) && len(onlyIn(d, neighbor)) > 0
 	return !stays && mg.ready(d, t) && mg.unhealthy(d) == "" && mg.slowDisks(d) == 0
 }

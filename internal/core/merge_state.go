@@ -170,6 +170,8 @@ func (c *decideMerge) apply(s *state) result {
 		return result{}
 	}
 	lower, upper := s.byID[r.lower], s.byID[r.upper]
+	// A drop, an alarm or an administrator's split at this boundary may have been applied since the
+	// reservation. Each of them turns the commit into an abort.
 	if c.Term == 0 || !s.mergeable(lower, upper) || !c.Requested && !s.automatic[r.upper] {
 		deleteRecord(s, s.merges, prefixMerge, c.Merged)
 		return result{}
@@ -177,6 +179,9 @@ func (c *decideMerge) apply(s *state) result {
 	if s.automatic[r.lower] {
 		s.putAutomatic(c.Merged)
 	}
+	// A merge may delete the keyspace's lowest partition ID, so the first one saves it. Commit
+	// tokens can still name merged partitions, and that ID tells those from the partitions of a
+	// dropped keyspace of the same name.
 	if k, _ := s.keyspace(lower.Keyspace); k.FirstPartition == 0 {
 		k.FirstPartition = slices.Min(s.idsOf(k.Keyspace))
 		s.putKeyspace(k)

@@ -219,7 +219,6 @@ type SplitDeclined struct {
 //   - For ChangeReplicas and MoveLeader, Replica is 0, and the message means that a long snapshot
 //     transfer is still making progress. The core detects their success from reports.
 //   - For Seal, Replica is 0 and Dropped is set, and the message means that the seal is committed.
-//     Older releases take it for a report of progress, which is harmless.
 type OrderDone struct {
 	Partition kv.PartitionID
 	Replica   kv.ReplicaID

@@ -82,6 +82,8 @@ func (nt *nodeTable) liveness(n kv.NodeID) kv.Liveness {
 	case silent >= nt.env.opts.SuspectAfter && nt.state.roster[n].stage == stageRemoving:
 		return kv.NodeDead
 	case nt.state.displaced[n] && (silent >= nt.env.opts.SuspectAfter || !nt.node(n).fullyReported()):
+		// A new leader starts every node's timeout afresh. A displaced node must not look live for
+		// that reason alone, because settleDisplacements would take it for one that has returned.
 		return kv.NodeDead
 	case silent >= nt.env.opts.SuspectAfter:
 		return kv.NodeSuspected

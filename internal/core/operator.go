@@ -151,6 +151,8 @@ func (ops *operators) drive(o *operator) {
 		ops.end(o, nil)
 		return
 	}
+	// A new generation is progress, such as an added learner. The partition's leader ignores orders
+	// for the old one, so the order is sent again at once.
 	if d.Generation != o.generation {
 		o.generation = d.Generation
 		o.progressAt = ops.env.now
@@ -164,6 +166,7 @@ func (ops *operators) drive(o *operator) {
 	case ops.env.now-o.progressAt >= ops.timeout(o):
 		ops.fail(o, "timed out without progress")
 	case o.moveTo != 0 && o.sent.to == ps.leader && o.sent.term < ps.term:
+		// The node that got the order leads again in a later term, so the transfer has failed.
 		// Do not retry, because each attempt blocks writes for an election timeout.
 		ops.fail(o, fmt.Sprintf("node %d did not take over leadership", o.moveTo))
 	case o.add != 0 && ops.nodes.liveness(o.add) == kv.NodeDead:

@@ -100,6 +100,8 @@ func (o *oracle) extension() (kv.Timestamp, bool) {
 	case !o.running:
 		return 0, false
 	case o.proposed < o.last+reserve:
+		// This also covers a new leader, which can grant nothing until a bound of its own is
+		// applied.
 		bound = max(bound, o.last+2*reserve)
 	case bound < addDuration(o.proposed, extendEvery*time.Millisecond):
 		return 0, false
@@ -125,6 +127,8 @@ func (o *oracle) extended(bound kv.Timestamp) {
 	// over, and the next leader would have to wait longer for the clock to catch up.
 	const seconds, times = 20, 2
 	latency := o.latencies.Longest(o.clockAt, seconds, times).Milliseconds()
+	// The cap keeps the whole window below boundLeadMax. Beyond that, the next leader would set
+	// cluster time forward to the bound.
 	o.widening = min(max(latency-latencyTolerated, 0), boundLeadMax-2*windowMin)
 }
 
@@ -186,6 +190,8 @@ func (m *Machine) boundApplied() {
 // therefore serves all requests that preceded it, however long it took to commit.
 func (m *Machine) grantWaiting() {
 	o := m.lead.oracle
+	// The wait ends when the inherited bound is only the usual window ahead. An election therefore
+	// adds a delay only if the previous leader had widened its window (rule T8).
 	o.waitsForClock = o.waitsForClock && o.lead() > windowMin+clockAgeMax
 	for len(o.waiting) > 0 {
 		w := o.waiting[0]

@@ -70,6 +70,9 @@ func (ord *orders) sync(d *kv.Descriptor) {
 }
 
 // same reports whether two orders ask the same node for the same action.
+//
+// Descriptors are compared by pointer. A stored descriptor is never modified, so a change gives a
+// new pointer, and a new order replaces the one with the old descriptor.
 func (o *order) same(p *order) bool {
 	sameDrop := (o.order.Drop == nil) == (p.order.Drop == nil)
 	sameJoin := (o.order.Join == nil) == (p.order.Join == nil)
@@ -119,6 +122,9 @@ func (ord *orders) send() {
 }
 
 // sendFrom sends the due orders at the head of a queue.
+//
+// Every order returns to ord.sent with the same delay. That keeps the queue sorted without a heap,
+// and the loop stops when it reaches an order that it has just sent.
 func (ord *orders) sendFrom(queue *[]*order) {
 	for len(*queue) > 0 && (*queue)[0].due <= ord.env.now && ord.sendLeft > 0 {
 		o := (*queue)[0]
@@ -240,6 +246,8 @@ func (ord *orders) outstanding(k keyspaceRecord) bool {
 			return false
 		}
 		left = slices.ContainsFunc(ps.orders, func(o *order) bool {
+			// A creation also waits for dead nodes, because keyspaceReady ends the orders for the
+			// initial replicas. It completes when such a node returns or its replica is replaced.
 			return k.Phase == phaseCreating || ord.nodes.liveness(o.to) != kv.NodeDead
 		})
 		return !left

@@ -83,6 +83,7 @@ func (t *PlanTask) holdNewcomer(v *placement.View) {
 	v.Nodes = slices.Clone(v.Nodes)
 	v.Nodes[i].Draining = true // so that no other replica moves there
 	for i := range v.Partitions {
+		// With its real target of two, the planner would want to give the newcomer a vote.
 		v.Partitions[i].Want = 1
 	}
 }

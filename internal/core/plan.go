@@ -324,6 +324,10 @@ func (pl *plans) changedNodes(t *PlanTask) map[kv.NodeID]bool {
 }
 
 // unchanged reports whether a partition and its nodes are still as the plan saw them.
+//
+// The planner ran while the event loop went on, so any of its inputs may be out of date. A skipped
+// step costs only one round, because the next plan starts from the current state. Comparing the
+// descriptors by pointer suffices, because a stored one is never modified.
 func (pl *plans) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID]bool) bool {
 	d, ok := pl.state.partition(p)
 	if !ok || pl.state.phase(d) == phaseDropping {

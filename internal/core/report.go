@@ -66,6 +66,8 @@ func (rp *reports) handleLeaders(from kv.NodeID, ns *nodeState, r *Report) {
 	if !r.Complete {
 		return
 	}
+	// A partition that a complete report omits has lost its leader. The report is complete only for
+	// its own event loop, so it says nothing about the partitions of the node's other loops.
 	for _, p := range sortedKeys(ns.leads) {
 		if _, still := named[p]; !still && r.covers(p) {
 			rp.nodes.setLeader(p, rp.partitions.edit(p), 0)
@@ -119,6 +121,7 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 // operator ordered. That means that an administrator sent the request directly to the partition's
 // leader. The backoff keeps the planner from immediately removing the new learner as surplus.
 func (rp *reports) detectManualMove(ps *partitionState, old, d *kv.Descriptor) {
+	// Replicas are sorted by ID, so a new one is the last, and its ID is at least old.NextReplica.
 	r := d.Replicas[len(d.Replicas)-1]
 	ordered := ps.operator != nil && ps.operator.add == r.Node
 	if r.ID < old.NextReplica || ordered || ps.pendingDescriptor.generation > old.Generation {
@@ -178,6 +181,8 @@ func (rp *reports) classifyReplica(from kv.NodeID, h ReplicaRef) replicaKind {
 	d, ok := rp.state.partition(h.Partition)
 	switch {
 	case rp.state.cluster == nil || h.Partition >= rp.state.ids.Partition || rp.state.splits.reserved[h.Partition]:
+		// In particular, the upper half of a split exists on its nodes before it has a record.
+		// Dropping it would lose its keys (rule X1).
 		return replicaUnknown
 	case !ok && rp.state.awaitsConversion(rp.partitions, h.Partition, from):
 		return replicaUnknown
@@ -197,6 +202,9 @@ func (rp *reports) classifyReplica(from kv.NodeID, h ReplicaRef) replicaKind {
 
 // confirmDrops marks the replicas of dropped keyspaces as deleted if a complete report does not
 // list them.
+//
+// A delayed order may still create such a replica afterwards. That is harmless: once the keyspace's
+// records are deleted, the replica is reported as an orphan and dropped.
 func (rp *reports) confirmDrops(from kv.NodeID, r *Report) {
 	held := map[ReplicaRef]struct{}{}
 	rp.state.keyspaces.Ascend(func(k keyspaceRecord) bool {

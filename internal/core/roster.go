@@ -173,6 +173,9 @@ func (ro *roster) replicated() bool {
 				possible--
 			}
 		}
+		// The voters of memberVoters are always required. The further copies of rule O4 are
+		// required only as far as there are members to hold them, or a dead one would block the
+		// promotion.
 		missing := max(least, min(copies, possible))
 		if d.Partition != kv.SystemPartition {
 			missing = min(missing, data)

@@ -6,6 +6,10 @@ import (
 )
 
 // countAwaited sets kv.Member.Awaited, in one pass over the partitions (rule O7).
+//
+// A learner that gets all partitions awaits those of which it has no replica. A voting member
+// awaits every partition that can grow now, whichever node the planner will choose, and every other
+// partition with a vacancy in which it has no vote yet.
 func (ro *roster) countAwaited(all []kv.Member) {
 	c := ro.census()
 	var partitions, growing, vacant int

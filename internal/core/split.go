@@ -206,6 +206,7 @@ func (sp *splits) prepare(o *operator, d *kv.Descriptor) bool {
 	case o.split.slotUntil != 0:
 		return true
 	case o.planned && sp.active() > sp.state.partitions.Len()/partitionsPerSplit:
+		// Waiting for a slot does not count toward splitTimeout.
 		o.progressAt = now
 	default:
 		o.split.slotUntil = now + splitSlotDuration
@@ -289,6 +290,11 @@ func (sp *splits) keepEarly(from kv.NodeID, r LeaderReport) {
 }
 
 // measured stores a reported size, unless the size appears to predate the last split.
+//
+// After a split, each half is estimated at half the old size. A report of exactly the old size, or
+// of none, most likely comes from a leader that has not measured its half yet. Accepting the old
+// size would split the partition again at once. After sizeSettleTime every report counts, because
+// one half may really have all the bytes.
 func (ps *partitionState) measured(s size, now kv.Instant) {
 	h := &ps.split
 	if h.bytesBefore == 0 || now >= h.lastSplitAt+sizeSettleTime || s.bytes != 0 && s.bytes != h.bytesBefore {

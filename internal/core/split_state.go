@@ -61,8 +61,8 @@ func (c *reserveSplit) apply(s *state) result {
 }
 
 // established reports whether the creation of a keyspace is far enough along for its partitions to
-// split. Before version 9, all initial replicas had to exist, so one node that was down at creation
-// time prevented every split.
+// split. It does not wait for all initial replicas, because one node that is down would prevent
+// every split. Only the entries from before sinceEarlySplits require them (see replay.go).
 func (k keyspaceRecord) established(v kv.Version) bool {
 	return k.Phase == phaseReady || k.Phase == phaseCreating && v >= sinceEarlySplits
 }

@@ -204,6 +204,8 @@ func (s *state) putKeyspace(k keyspaceRecord) {
 	if !k.dropped() {
 		s.names[k.Name] = k.ID
 	} else if s.names[k.Name] == k.ID {
+		// The record of a dropped keyspace is written again when its sealing ends. By then its name
+		// may belong to a successor, whose entry must stay.
 		delete(s.names, k.Name)
 	}
 	s.put(keyspaceKey(k.ID), appendKeyspaceRecord(nil, k))

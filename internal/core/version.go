@@ -113,6 +113,10 @@ func (vs *versions) setAbility(from kv.NodeID, a Ability) {
 
 // countReport counts a node's reports since its last Ability, and clears an Ability that has
 // expired.
+//
+// A release that supports nothing newer than the cluster sends no Ability, so only its absence
+// reveals a rollback. Only the reports of loop 0 count, so that the wait does not depend on the
+// number of event loops.
 func (vs *versions) countReport(ns *nodeState, loop int) {
 	if loop != 0 {
 		return
