@@ -23,6 +23,10 @@ func (r *Rights) Recheck(p Permit) *kv.Error {
 
 // Review returns the result of a request as the caller is allowed to see it. r must have been
 // fetched after the result was produced. The arguments are not modified.
+//
+// If the caller has lost its rights in the meantime, a read is simply denied. A write may have been
+// executed, so a denial would wrongly say that it was not. It is acknowledged if that reveals no
+// data, and is otherwise reported as ambiguous.
 func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
 	if r.all && (r.locks == nil || r.Recheck(p) == nil) {
 		return a, err
@@ -32,7 +36,7 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 	case refusal == nil:
 	case !q.Writes():
 		return nil, refusal
-		// Only a commit acknowledgment without data may still be returned.
+	// Only a commit acknowledgment without data may still be returned.
 	case q.Commit == nil || err != nil || len(a.Sums) > 0:
 		return nil, Unsure(refusal)
 	}
@@ -60,6 +64,7 @@ func Unsure(refusal *kv.Error) *kv.Error {
 func (r *Rights) reviewError(q *kv.Request, err *kv.Error) *kv.Error {
 	switch x := q.Revised; {
 	case err.Kind == kv.Conflict:
+		// The error names the other transaction, whose ID would let the caller abort it.
 		shown := *err
 		shown.ID = kv.TxID{}
 		return &shown

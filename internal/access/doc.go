@@ -21,7 +21,7 @@
 //   - A user never learns the ID of another user's transaction. With the ID, it could abort that
 //     transaction or replace its entries in the expiry index.
 //   - Authorizing an ordinary read or write does not allocate. Keys are not examined at all for
-//     nodes, admins and unencrypted connections.
+//     nodes, admins and unencrypted connections, unless a keyspace is locked for them.
 //
 // The package does not handle connections and does not store users.
 package access

@@ -22,6 +22,8 @@ func (r *Rights) inExpiryIndex(k kv.Key) bool {
 
 // entry authorizes a write to the expiry index.
 func (r *Rights) entry(w *kv.Write) *kv.Error {
+	// A condition would reveal whether an entry exists, or its value. A deletion has no value that
+	// names a key to check, so knowing the entry's random key is what authorizes it.
 	if w.Expect.Kind == kv.ExpectNothing && len(w.Key) == entryKeyBytes && !reserved(w.Key) {
 		if w.Kind == kv.WriteDelete && r.writer {
 			return nil

@@ -31,6 +31,8 @@ func (r *Rights) owns(l kv.LeaseID) bool { return !r.etcd && l&leaseTagMask == r
 // called before Request. It chooses the ID of a new lease, so that the ID identifies the owner. If
 // the leader has to check the keys of a lease, it adds the caller's kv.LeaseScope.
 func (r *Rights) NameLease(q *kv.Revised, id kv.KeyspaceID) {
+	// Request leaves the check of other users' leases to the leader if there is a scope. One that
+	// the caller has sent could claim any keys as writable, so it is discarded.
 	q.Scope = nil
 	switch l := q.Lease; {
 	case r.etcd:

@@ -21,7 +21,7 @@ func (r *Rights) revised(q *kv.Revised, id kv.KeyspaceID) *kv.Error {
 		return r.checkAnyGrant(kv.VerbRead, id) // even a transaction without keys needs some grant
 	case q.Lease != nil:
 		return r.leaseRequest(q.Lease, id)
-		// Any client may compact the leases keyspace: none needs its old revisions.
+	// Any client may compact the leases keyspace: none needs its old revisions.
 	case q.Compact != nil && r.sharesLeases(id):
 		return nil
 	case q.Compact != nil:

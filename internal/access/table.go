@@ -144,6 +144,7 @@ func merge(list []kv.Span) (all spans) {
 		switch last := len(all) - 1; {
 		case s.IsEmpty(), last >= 0 && all[last].ContainsSpan(s):
 		case last >= 0 && bytes.Compare(all[last].End, s.Start) >= 0:
+			// The last span has an end here, because an unbounded one contains all later spans.
 			all[last].End = s.End
 		default:
 			all = append(all, s)
@@ -155,6 +156,8 @@ func merge(list []kv.Span) (all spans) {
 func (all spans) whole() bool { return len(all) == 1 && len(all[0].Start)+len(all[0].End) == 0 }
 
 // nearest returns the only span that can contain k. The list must not be empty.
+//
+// That is the last span that starts at or before k, or else the first one.
 func (all spans) nearest(k kv.Key) *kv.Span {
 	return &all[sort.Search(len(all)-1, func(i int) bool { return bytes.Compare(all[i+1].Start, k) > 0 })]
 }

@@ -97,6 +97,9 @@ func (c Caller) unverifiedRights() *Rights {
 		}
 	}
 	r := c.fixed.locked(t, k)
+	// A password check that could not run is tried again at the next call, so its result is not
+	// cached. errNoLink is set afterwards and may be cached, because outsider is checked before the
+	// cache, and becomes false when the link exists.
 	if k.doubt == nil {
 		l.rights = r
 	}

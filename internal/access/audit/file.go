@@ -89,6 +89,7 @@ func (f *file) takeOver() (unclean bool, _ error) {
 	if !bytes.HasPrefix([]byte(lineStart), head) && (head[0] != 0 || !bytes.Contains(tail, []byte(lineStart))) {
 		return false, fmt.Errorf("%s has other contents", f.path)
 	}
+	// Move the end back to just after the last newline.
 	end -= int64(len(tail) - 1 - bytes.LastIndexByte(tail, '\n'))
 	if end < size {
 		return true, f.handle.Truncate(end)

@@ -78,7 +78,8 @@ func copyAccess(to *os.File, model fs.FileInfo) error {
 	mode := model.Mode().Perm()
 	got, want := info.Sys().(*syscall.Stat_t), model.Sys().(*syscall.Stat_t)
 	if got.Gid != want.Gid {
-		// Another group must not inherit rights that only this one has.
+		// Another group must not inherit rights that only this one has. A failure is harmless if
+		// the mode grants the group nothing beyond what it grants to everybody.
 		if err := to.Chown(-1, int(want.Gid)); err != nil && mode>>3&^mode&0o7 != 0 {
 			return err
 		}

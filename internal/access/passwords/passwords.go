@@ -78,6 +78,10 @@ func (p *Checker) InTurn(ctx context.Context, work func()) *kv.Error {
 	if !ok {
 		return ErrBusy
 	}
+	// A call passes the queues of its connection, its address and the process, and keeps each place
+	// until it is done. A connection thus has one call in the queue of its address, and an address
+	// has at most p.slots in that of the process. However many calls one client sends, only that
+	// many are ahead of another client's.
 	for _, g := range queues {
 		select {
 		case g.inside <- struct{}{}:

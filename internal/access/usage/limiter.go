@@ -29,6 +29,10 @@ type bucket struct {
 }
 
 // charge adds to the debt, but not beyond most.
+//
+// The debt starts at most burst in the past, which limits the credit of an idle client. The cap
+// never lowers a debt that already exceeds most, so a charge with a small cap, as for the events of
+// a watch, cannot forgive an earlier one.
 func (b *bucket) charge(n int64, now, most time.Duration) {
 	if b.perSecond > 0 {
 		seconds := min(float64(n)/float64(b.perSecond), (burst + debtMax).Seconds())
@@ -61,6 +65,9 @@ func (l *limiter) delays() bool { return l != nil && l.limits.Requests+l.limits.
 
 // reserve charges both limiters for a request, and returns how long it must wait. If either refuses it,
 // neither is charged.
+//
+// A request waits only for the debt before it, and its own cost delays the later ones. A request
+// that is larger than the limit per second can therefore still pass.
 func reserve(user, port *limiter, requests, bytes int64, now time.Duration) (wait time.Duration, _ *kv.Error) {
 	both := [...]*limiter{user, port} // the order of their locks
 	for _, l := range both {
