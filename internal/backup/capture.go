@@ -62,11 +62,13 @@ func (c *capture) read(ctx context.Context, before *segment, force bool) error {
 		switch {
 		case k.History == nil:
 			c.Newest = max(c.Newest, k.ID)
+			// Keyspace IDs only grow, so one number tells which keyspaces are new to the log.
 			tasks = append(tasks, c.rangeTasks(k, k.ID > before.Newest)...)
 		case state.State.Importing:
 			listed.Skipped = append(listed.Skipped, k.Name)
 			continue
 		case state.Revision < before.Revisions[k.ID]:
+			// Revisions never go back within one history.
 			return errOtherHistory(before.To)
 		default:
 			c.Revisions[k.ID] = state.Revision
@@ -78,6 +80,7 @@ func (c *capture) read(ctx context.Context, before *segment, force bool) error {
 			listed.Keyspaces = append(listed.Keyspaces, k)
 		}
 	}
+	// The end of an import adds a keyspace to the log without changing the policy's serial.
 	sameKeys := maps.EqualFunc(c.Revisions, before.Revisions, func(_, _ kv.Revision) bool { return true })
 	if force || !sameKeys || c.Serial != before.Serial {
 		if err := c.add(ctx, (&note{Catalog: &listed}).records(c.after+1)...); err != nil {
@@ -149,6 +152,11 @@ func (c *capture) readExisting(ctx context.Context, k *keyspace, span kv.Span) e
 }
 
 // readChanges reads every version in a span from after to the end of the interval.
+//
+// A response can end early in both dimensions: at the end of a partition, and at a timestamp before
+// To. The loop continues in time within the first partition, and the recursion takes the keys after
+// it, from the timestamp that they had reached. Each key's versions thus stay in time order, even
+// if a partition splits between two pages.
 func (c *capture) readChanges(ctx context.Context, k *keyspace, span kv.Span, after kv.Timestamp) error {
 	for at := after; at < c.To && !span.IsEmpty(); {
 		a, err := c.page(ctx, kv.Scan{
@@ -214,6 +222,8 @@ func (c *capture) readRevisions(ctx context.Context, k *keyspace, reached kv.Rev
 	for at, step := c.after, kv.Timestamp(sliceSpan); at < c.To && l.reached < l.state.Revision; {
 		end, before := min(at+step, c.To), l.reached
 		if step > sliceSpan {
+			// A grown slice is only probed. Filing revisions under its start would date them too
+			// early, so any revision, or an error, returns to slices of the normal size.
 			span := l.keyspace.Span()
 			a, err := c.changes(ctx, l.keyspace,
 				kv.Changes{Keys: kv.Keys{Key: span.Start, End: span.End}, After: before, Before: end, Bytes: 1})

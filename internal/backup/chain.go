@@ -191,6 +191,7 @@ func (r *run) stackOf(ctx context.Context, k *keyspace, backups *[]*manifest, ba
 	for i := 0; ; i++ {
 		m := (*backups)[i]
 		here := m.find(k.ID)
+		// The last condition ends the loop if the bases of damaged manifests form a cycle.
 		if here == nil || here.Scheme != k.Scheme || len(here.Files) == 0 ||
 			slices.ContainsFunc(s, func(l layer) bool { return l.backup.ID == m.ID }) {
 			return nil, damaged(m.dir.Path(manifestName), "lacks keyspace %q", k.Name)

@@ -17,6 +17,11 @@ const lateMax = recopySpan + sliceSpan
 
 // cutoff returns the highest revision that a restore takes from the slice of the current segment
 // that begins at start.
+//
+// It takes the whole slice if the user has selected no point, or if the slice must precede the
+// point: because the next segment ends by then, or because even lateMax after start is early
+// enough. Otherwise only the segment's Settled revisions are certain, and only if the segment
+// itself ends by the point.
 func (p *replay) cutoff(id kv.KeyspaceID, start kv.Timestamp) kv.Revision {
 	if p.latest || p.followed || start+lateMax <= p.at {
 		return math.MaxInt64

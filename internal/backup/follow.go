@@ -78,6 +78,7 @@ func Follow(ctx context.Context, r *router.Router, dest string, s Schedule, o Op
 	if f.dest, err = f.open(dest); err != nil {
 		return err
 	}
+	// The sessions must outlive ctx, because they store the last writes for which finish waits.
 	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	var background sync.WaitGroup
 	background.Go(func() { f.signal(running) })
@@ -185,6 +186,9 @@ func (f *follower) covers(ctx context.Context, at kv.Timestamp) (bool, error) {
 }
 
 // recover handles the error that ended a session, and returns it if it is permanent.
+//
+// A refusal of the credentials is permanent at once if this process has neither written nor watched
+// the log, because both times are then zero. Otherwise it is retried for RetryFor.
 func (f *follower) recover(ctx context.Context, x *tail, err error) error {
 	kind, text := kv.KindOf(err), kv.AsError(err).Message
 	switch {

@@ -51,6 +51,7 @@ func (c cluster) leaseTTLs(ctx context.Context, k kv.Keyspace) (map[kv.LeaseID]t
 // that it still needs.
 func (t *taker) copyHistory(ctx context.Context, x *task) error {
 	h, k := x.History, x.definition()
+	// Another attempt can help only if the compaction has moved since the last one.
 	for tried := kv.RevisionBelowAll; ; tried = h.Compacted {
 		a, err := t.state(ctx, k)
 		if err != nil {
@@ -130,6 +131,8 @@ func (c cluster) readHistory(ctx context.Context, q historyQuery, take func(*rec
 		if err := c.readCompacted(ctx, q, all, each); err != nil {
 			return 0, err
 		}
+		// readCompacted has left out the changes of the compaction revision itself, so they are
+		// read here with the later ones. Revision 1 is the empty keyspace, and has no changes.
 		q.after = max(q.compacted, 2) - 1
 	}
 	for q.after < q.upTo {

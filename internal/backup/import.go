@@ -93,6 +93,8 @@ func (m *importer) add(ctx context.Context, x *record) error {
 	m.page.Changes = append(m.page.Changes, kv.Change{KeyValue: x.KeyValue, Deleted: x.deleted})
 	m.keys++
 	m.bytes += x.size()
+	// Changes without a lease are sorted too once any had one, because they may detach a key from
+	// its lease. A history without leases needs no sorter.
 	if x.Lease == 0 && m.leased == nil {
 		return nil
 	} else if m.leased == nil {
@@ -179,6 +181,9 @@ func (s stack) digest(ctx context.Context, compacted kv.Revision) (uint64, error
 		if compacted == s[0].History.Compacted || x.ModRevision > compacted {
 			return d.add(x)
 		}
+		// The digest is a sum, so a record that the compaction removes can be subtracted again.
+		// Each key keeps only its last change up to the compaction, and a deletion stays only if it
+		// is in that very revision.
 		d.sum -= shares[string(x.Key)]
 		delete(shares, string(x.Key))
 		if x.deleted && x.ModRevision < compacted {

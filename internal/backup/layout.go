@@ -144,6 +144,8 @@ func (c *logChain) listLog(ctx context.Context) error {
 				c.spare = append(c.spare, logObject{e, n[0], n[0]})
 			}
 		}
+		// Among objects that begin with the same segment, the longest comes first. A pack therefore
+		// precedes the objects that it replaces, and those become spare (rule N2).
 		slices.SortFunc(all, func(a, b logObject) int {
 			return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(b.last, a.last))
 		})

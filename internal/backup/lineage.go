@@ -96,6 +96,8 @@ func (c cluster) checkWitnesses(ctx context.Context, end *segment, keyspaces []*
 		}
 		switch found, err := c.has(ctx, k.definition(), w); {
 		case found || kv.KindOf(err) == kv.TooOld || kv.KindOf(err) == kv.NotFound:
+			// A witness that was collected, compacted or dropped is no evidence of a rollback. One
+			// that the cluster has not reached yet (kv.Future) is.
 			return nil
 		case err != nil && kv.KindOf(err) != kv.Future:
 			return err

@@ -49,6 +49,7 @@ func (r *restorer) load(ctx context.Context, p piece) (err error) {
 		err = r.compare(ctx, p, func(absent []record) error {
 			err := r.write(ctx, p.ID, absent)
 			if err == nil {
+				// Everything up to this key has been compared or written, so a retry starts here.
 				p.span.Start = absent[len(absent)-1].Key
 				try = 0
 			}
@@ -61,6 +62,8 @@ func (r *restorer) load(ctx context.Context, p piece) (err error) {
 	return p.differs(stripKeyspace(kv.AsError(err).Key), "keeps appearing and disappearing")
 }
 
+// write commits records together with their expiry entries. Each key must be absent, so a commit
+// that is sent twice fails the second time, and no other client's write is overwritten.
 func (r *restorer) write(ctx context.Context, to kv.KeyspaceID, records []record) error {
 	entries, err := r.entries(to, records)
 	if err != nil {

@@ -17,8 +17,8 @@ const (
 	indexBytesPerLookup = 16 << 10
 	// lookupsMax bounds the one file that holds the entries, and the lookups to a few seconds.
 	lookupsMax = 1024
-	// probeTimeout limits a trial lookup. That fails in a cluster that is too old, or that does not retain
-	// the index so far back. It is slow if the node must scan the index, as it does before it has locators.
+	// probeTimeout limits a trial lookup. That fails if the cluster does not retain the index so
+	// far back. It is slow if the node must scan the index, as it does before it has locators.
 	probeTimeout = time.Second
 )
 

@@ -244,6 +244,10 @@ const timestampTries = 5
 
 // chooseTimestamp allocates the backup's timestamp. It briefly pauses the revisioned keyspaces, and
 // returns the revision at that timestamp of each keyspace that did not change.
+//
+// Revisions have no timestamps. But if a keyspace is at the same revision before and after the
+// allocation, it was at that revision when the timestamp was allocated. The pause only makes that
+// likely, so the result is right even if a pause fails or ends early.
 func (t *taker) chooseTimestamp(
 	ctx context.Context,
 ) (now kv.Timestamp, exact map[kv.KeyspaceID]kv.Revision, err error) {

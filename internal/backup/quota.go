@@ -30,6 +30,9 @@ func (r *restorer) eachKept(ctx context.Context, s stack, compacted kv.Revision,
 	if compacted == s[0].History.Compacted {
 		return s.eachChange(ctx, each)
 	}
+	// The result has the form of a saved history: first the keys that existed at the compaction and
+	// were last changed before it, then all changes from the compaction revision on. The records
+	// are in the order of revisions, so finding the last change of each key takes a sort.
 	newest := r.newSorter(r.scratchKeys, takeNewer)
 	if err := s.eachChange(ctx, func(x *record) error {
 		if x.ModRevision > compacted {
@@ -64,6 +67,7 @@ func (r *restorer) suspendQuotas(ctx context.Context) (suspended bool, _ error) 
 			continue
 		}
 		r.notef("suspending the quota of keyspace %q during the restore: if it then refuses writes, compact it or raise its quota", t.Name)
+		// The journal comes first, so that a restore that is killed cannot lose the quota.
 		if err := r.store(ctx, fmt.Sprint(quotaPrefix, uint32(t.ID)), fmt.Sprint(quota)); err != nil {
 			return false, err
 		}

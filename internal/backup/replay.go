@@ -25,6 +25,8 @@ func (r *opener) openLog(ctx context.Context, dest blob.Dir, chains []*logChain,
 			r.notef("skipping %s: it has no complete full backup, or no log after it", c.dir)
 		}
 		for _, anchor := range anchors {
+			// This fixes the point even if the user has selected none. Damage in the newest chain
+			// then fails the restore, instead of silently restoring the end of an older chain.
 			at = until
 			r.reset()
 			p := &replay{
@@ -206,6 +208,8 @@ func (p *replay) readLog(ctx context.Context) error {
 			} else if last != nil && !s.follows(last) {
 				return damaged(s.path, "does not continue %s: one of them belongs to another chain", last.path)
 			}
+			// Each segment is applied one step late, because the end of the next one decides which
+			// of its revisions precede the point (see cutoff).
 			if last != nil {
 				if err := p.apply(ctx, last, s.To <= p.at); err != nil {
 					return err
@@ -253,6 +257,8 @@ func (p *replay) addRecord(ctx context.Context, x *record) error {
 	case !p.selected[id]:
 		return nil
 	case !id.Revisioned() && (l.saved == nil || x.written > p.full.Timestamp):
+		// The log is read from before the full backup's timestamp, so its first changes are already
+		// in that backup. The next case skips those by their revisions.
 		p.Summary.Keys++
 		return p.changes.add(ctx, *x)
 	case id.Revisioned() && (l.saved == nil || x.ModRevision > l.saved.History.Revision) &&

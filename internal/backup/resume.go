@@ -69,6 +69,8 @@ func (c cluster) interruptedAt(ctx context.Context, command string) (kv.Timestam
 		}
 		text, same := strings.CutPrefix(j.command, command)
 		delete(j.states, 0)
+		// If all the keyspaces that the earlier run had claimed were dropped, nothing is left to
+		// resume, and the command selects a new point.
 		abandoned := len(j.states) > 0 &&
 			!slices.ContainsFunc(topology.Keyspaces, func(k kv.Keyspace) bool { return j.states[k.ID] != "" })
 		if at, err := strconv.ParseUint(text, 10, 64); same && !abandoned && err == nil {

@@ -112,6 +112,9 @@ func (r *restorer) planTarget(t *target, former rights) error {
 	}
 	t.rights.quota = cmp.Or(current.quota, r.journal.quotas[t.ID], t.rights.quota)
 	switch {
+	// The etcd users come from the backup only if the user asks for that, or if this cluster cannot
+	// have revoked them. What the cluster knows is newer, so it prevails otherwise (rule N9). The
+	// last case refuses, because restoring no users would leave the data open to everybody.
 	case r.Users != UsersKept && !saved.Etcd.Empty():
 		t.rights.etcd = saved.Etcd
 	case !current.etcd.Empty(): // the keyspace keeps its own

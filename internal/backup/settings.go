@@ -135,8 +135,7 @@ func Forget(ctx context.Context, r *router.Router, dest string, o Options) error
 }
 
 // restoreCompaction applies the backup's automatic compaction setting to a keyspace that has none.
-// If the cluster rejects it, for example because it is too old, the restore continues with a
-// warning.
+// The setting holds no data, so a failure only causes a warning (rule N13).
 func (r *restorer) restoreCompaction(ctx context.Context, t *target) error {
 	h := t.from.top().History
 	if h == nil || h.Keep.Off() {

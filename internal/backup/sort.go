@@ -70,6 +70,9 @@ func (s *sorter) add(ctx context.Context, x record) error {
 		return nil
 	}
 	err := s.spill(ctx, s.drain(), 0)
+	// Merge like the carry of a counter: sortFanIn runs of one level become one run of the next.
+	// Levels never rise along s.runs, so comparing the two ends suffices. Only adjacent runs merge,
+	// which keeps the records of a key in the order in which they were added.
 	for n := len(s.runs); err == nil && n >= sortFanIn &&
 		s.runs[n-sortFanIn].level == s.runs[n-1].level; n = len(s.runs) {
 		level := s.runs[n-1].level + 1

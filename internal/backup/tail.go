@@ -76,6 +76,9 @@ func (x *tail) attach(ctx context.Context) error {
 	}
 	x.chain = chainAt(x.dest, 1)
 	x.last = &segment{Cluster: topology.ClusterID, Last: -1, Recipients: x.keys.fingerprint}
+	// The newest chain with anything readable identifies the cluster and its history. The log
+	// continues only in the newest chain, and only if its last object is intact. Otherwise a new
+	// chain begins, unless the cluster or the keys are refused below.
 	for i, c := range slices.Backward(chains) {
 		newest := i == len(chains)-1
 		tip, err := c.tip(ctx)
@@ -139,6 +142,8 @@ func (x *tail) checkHistory(ctx context.Context, tip *segment, topology *kv.Topo
 }
 
 // protect keeps the changes that are not in the log from being garbage collected.
+//
+// The new hold is taken before the old one is released, so that there is no moment without one.
 func (x *tail) protect() {
 	before := x.hold
 	x.hold = x.router.ResumeHold(x.scanned)
@@ -166,6 +171,7 @@ func (x *tail) now(ctx context.Context) (now kv.Timestamp, err error) {
 	if err != nil {
 		return 0, err
 	}
+	// The outage may have begun just after the previous request, up to a tick before this one.
 	if waited := time.Since(x.asking) + x.tick; waited > outageMin {
 		x.outage = outage{cmp.Or(x.outage.from, kv.MakeTimestamp(now.UnixMillis()-waited.Milliseconds(), 0)), now}
 	}
@@ -182,6 +188,8 @@ func (c cluster) present(ctx context.Context) (kv.Timestamp, error) {
 	return c.newTimestampIn(ctx, topology.Keyspaces, topology.Heard)
 }
 
+// updateCatalog rebuilds the catalog if the policy has changed. The core sends only a policy with a
+// serial above Known, so passing one less than a serial requests that same policy again.
 func (x *tail) updateCatalog(ctx context.Context) error {
 	known := x.serial
 	if x.upkeep.wantsAnchor.Load() || time.Since(x.listed) >= upkeepTicks*x.tick {
@@ -236,6 +244,7 @@ func (x *tail) settled(ctx context.Context) map[kv.KeyspaceID]kv.Revision {
 // reports whether more changes may be waiting.
 func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 	anchor := x.upkeep.wantsAnchor.Load()
+	// The order matters: revisions that are read before the timestamp is allocated precede it.
 	settled := x.settled(ctx)
 	now, err := x.now(ctx)
 	if err != nil || now <= x.scanned {
@@ -252,6 +261,7 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 		s.To = now
 		x.scanned = now - 1
 	} else if s.To == now {
+		// A segment that is catching up gets none, because they may be later than its end.
 		s.Settled = settled
 	}
 	end, err := x.locate(ctx, s.To, x.last.moment())
@@ -278,6 +288,8 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 		s.Witnesses = x.last.Witnesses
 	}
 	quiet := c.out.file.Keys == 0
+	// An empty segment is due half a tick before quietTicks have passed, so that the jitter of the
+	// ticks does not postpone it by a whole one.
 	if !quiet || x.stopping.Load() || time.Since(x.written) >= (2*quietTicks-1)*x.tick/2 {
 		if err := x.append(ctx, s, c.out); err != nil {
 			return false, err

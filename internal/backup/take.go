@@ -302,6 +302,11 @@ func (t *taker) copyRange(ctx context.Context, x *task) error {
 }
 
 // skip returns the part of a task's span that follows its first n records.
+//
+// A scan at the backup's timestamp returns the same records in every run, so a count identifies the
+// position. Entries of the expiry index are read with their values, which decide whether the backup
+// has them. A file that is not the last is always followed by a record (see writer.add), so
+// reaching the end means that the cluster's data differs.
 func (t *taker) skip(ctx context.Context, x *task, n int64) (kv.Span, error) {
 	if n == 0 {
 		return x.span, nil

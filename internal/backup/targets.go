@@ -158,6 +158,8 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 func (r *restorer) obstacle(ctx context.Context, t *target) (string, error) {
 	switch k := t.from.top(); {
 	case t.ID == 0 || r.journal.states[t.ID] != "":
+		// A keyspace in the journal was empty when an earlier run claimed it. The journal has its
+		// ID, so the claim does not pass to another keyspace of the same name.
 		return "", nil
 	case t.Scheme != k.Scheme:
 		return fmt.Sprintf("has the scheme %s, not %s", t.Scheme, k.Scheme), nil

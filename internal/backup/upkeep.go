@@ -292,6 +292,7 @@ func (u *upkeep) prune(ctx context.Context, chains []*logChain, end kv.Timestamp
 		if !ok {
 			continue
 		}
+		// Older backups are about to be deleted, so first make sure that this one can replace them.
 		if len(c.begun) > 0 && c.begun[0] < f.segment || i > 0 {
 			if err := u.checkFull(ctx, c, f); kv.KindOf(err) == kv.Corruption || kv.KindOf(err) == kv.NotFound {
 				u.notef("warning: keeping the data before a full backup that cannot be used: %s", kv.AsError(err).Message)
@@ -330,6 +331,9 @@ func (u *upkeep) removeChain(ctx context.Context, c *logChain) error {
 }
 
 // removeBefore deletes the full backups and the log before a segment.
+//
+// The markers go first, so that an interrupted deletion leaves no backup that is marked as complete
+// but lacks files. The log is removed in order, on which tail.append relies.
 func (c *logChain) removeBefore(ctx context.Context, segment int64) error {
 	var names []string
 	for _, f := range c.fulls {

@@ -78,6 +78,8 @@ func (w *writer) flush() error {
 	return w.write(block)
 }
 
+// add appends a record. A full file is stored only when the next record arrives, because that
+// record's key is the file's end, and because only then is the file known not to be the last.
 func (w *writer) add(ctx context.Context, x *record) error {
 	if w.file.Keys > 0 && w.file.Raw+int64(len(w.block)) >= w.limit {
 		var end []byte

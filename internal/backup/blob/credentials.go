@@ -61,6 +61,8 @@ func (k *keychain) RetrieveWithCredContext(cc *credentials.CredContext) (credent
 	var unread *fs.PathError
 	switch throttled := retry.IsErrorThrottles(retry.DefaultThrottles).IsErrorThrottle(err).Bool(); {
 	case k.worked.Load(), ctx.Err() != nil, throttled, status == http.StatusTooManyRequests, status >= 500:
+		// These failures may pass, so they are retried. In particular, a role that has worked is
+		// never taken for absent, which would turn the requests anonymous.
 	case k.optional:
 		k.absent.Store(&why)
 		return anonymous, nil

@@ -82,6 +82,7 @@ func (b *bucket) write(ctx context.Context, name string, data []byte, replace bo
 	} else if !b.unconditional {
 		o.SetMatchETagExcept("*")
 	} else if found, err := b.exists(ctx, name); found || err != nil {
+		// Checking before the write is safe only because Claim has excluded other writers.
 		return cmp.Or(err, fs.ErrExist)
 	}
 	return b.put(ctx, name, data, o)
@@ -194,6 +195,8 @@ func (d *download) Read(b []byte) (n int, err error) {
 		if err != nil {
 			_ = d.Close()
 		}
+		// Bytes that arrived before a failure are returned first. The body is closed, so the next
+		// Read requests the rest.
 		if n > 0 || ended {
 			return nil
 		}

@@ -82,6 +82,8 @@ func (c *impatient) waits(err error) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// Write returns when the kernel has the bytes. On a slow link, the only sign of progress after
+	// that is the change of the kernel's queue.
 	if queued := sendQueue(c.Conn); queued != c.queued {
 		c.active = time.Now()
 		c.queued = queued
