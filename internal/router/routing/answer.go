@@ -93,6 +93,7 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 	case kv.NotFound:
 		return c.notFound(e)
 	case kv.Conflict, kv.Expectation, kv.TooOld:
+		// The error of a receipt query describes the query, and does not settle the write.
 		if !c.querying() {
 			return c.fail(e) // the commit's final outcome, even if an earlier response was lost
 		}
@@ -249,6 +250,7 @@ func (c *Retrier) expired(e *kv.Error) Action {
 	case c.s.observed == 0: // after a restart of all nodes, a partition can have a leader before the core
 		c.resetAttempt()
 		return c.backoff(kv.Errorf(kv.Unavailable, "the cluster has not issued a timestamp since it started"))
+	// A new attempt would get the same as-of timestamp, and so the same refusal.
 	case c.s.observed <= q.AsOf:
 		return c.end(e)
 	}
@@ -266,6 +268,8 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 		return c.misused("Ended")
 	}
 	c.forgetUnresponsiveLeader(why)
+	// The last refusal explains a timeout better than the deadline does. It is not used while a
+	// write is in flight, because it describes an earlier send, and this one may yet succeed.
 	if last := c.tries.last; last != nil && why.Kind == kv.Timeout && (c.readOnly() || !c.attempt.inFlight) {
 		switch last.Kind {
 		case kv.Unavailable, kv.NotLeader:

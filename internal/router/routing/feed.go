@@ -76,9 +76,13 @@ func (f *Feed) Op(p *FeedPlace, upTo kv.Timestamp) Op {
 // that were already received are ignored. The feed retains the response's slices.
 func (f *Feed) Answered(p *FeedPlace, sent *kv.Scan, a *kv.Response) {
 	i := slices.Index(f.places, p)
+	// A long poll and a query up to a timestamp can be in flight for the same span, and Join may
+	// have replaced the span. A late response must not move the mark back.
 	if i < 0 || !bytes.Equal(sent.Span.Start, p.Span.Start) || a.Timestamp <= p.mark {
 		return
 	}
+	// The request was clamped to one partition. The response says nothing about the remaining keys,
+	// so they become a span of their own at the old mark.
 	if rest := (kv.Span{Start: sent.Span.End, End: p.Span.End}); !bytes.Equal(sent.Span.End, p.Span.End) {
 		if len(p.changes) > 0 || len(rest.Start) == 0 || len(rest.End) != 0 && bytes.Compare(rest.Start, rest.End) > 0 {
 			return // the span was divided after this request was sent
@@ -138,6 +142,8 @@ func (f *Feed) Next() []kv.Changed {
 			at = p.changes[0].Version
 		}
 	}
+	// Above the lowest mark, some partition may still report an earlier transaction, or its share
+	// of this one.
 	if at == 0 || at > mark {
 		return nil
 	}

@@ -20,6 +20,10 @@ var Never = Held{Since: math.MaxUint64}
 // HeldBy returns the validity interval of a response to a read of the newest versions. observed is
 // the client's observed timestamp when it sent the request. The response reflects all commits up to
 // that timestamp, even if the node had not observed it.
+//
+// Since can exceed Until, because the read may see a version that is newer than any timestamp
+// observed at its arrival. One key is certainly valid at its own version. Several keys are not: if
+// the read sees a at 12, a write of b at 11 may have started too late for the read to wait for it.
 func HeldBy(a *kv.Response, observed kv.Timestamp) Held {
 	h := Held{Since: a.Since, Until: max(a.Timestamp, observed)}
 	switch {

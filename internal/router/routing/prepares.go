@@ -75,9 +75,9 @@ func (x Participant) Prepare(a Action) (Action, bool) {
 	}}, true
 }
 
-// SendAlone suspends early Prepares for the following commits. Nodes of the first release do not
-// understand them, and a node that runs with --commit parallel has to abort the transaction whose
-// keys they locked.
+// SendAlone suspends early Prepares for the following commits. It is called when a node has
+// rejected one as invalid, and after an abort: a node that runs with --commit parallel has to abort
+// the transaction whose keys they locked.
 func (s *Session) SendAlone() { s.alone = earlyPreparePause }
 
 func bytesOf(p *kv.Part) (n int) {

@@ -30,6 +30,8 @@ type Dating struct {
 // Learn records the response to a request that was sent at asked. Counting from then includes any
 // delay in the network.
 func (d *Dating) Learn(x kv.Drawn, asked, now Moment) {
+	// The younger timestamp wins, and not the later response. A node that is cut off from the
+	// oracle reports an old one, which would only widen the allowance for drift.
 	if x.Timestamp != 0 && (d.drawn.Timestamp == 0 || x.Age+now.since(asked) <= d.age(now)) {
 		d.drawn = x
 		d.asked = asked

@@ -104,6 +104,10 @@ type Retrier struct {
 }
 
 // commitAttempt is the state of the current attempt of a commit.
+//
+// maybeExecuted belongs to the ID, and not to one send. If the first send is lost and the second is
+// refused, the first may still commit. A refusal therefore clears the flag only if it proves that
+// the ID can never commit.
 type commitAttempt struct {
 	commit        *kv.Commit     // nil until an ID is assigned
 	anchor        kv.PartitionID // partition that the ID is tied to, or 0; also set for an Outcome
@@ -195,6 +199,9 @@ func (c *Retrier) route() Action {
 	if c.attempt.anchor > location.Descriptor.Partition {
 		return c.refreshOrBackoff(kv.Errorf(kv.Unavailable, "partition %d is not in the map yet", c.attempt.anchor))
 	}
+	// After a split, a commit keeps its ID and its parts if the Retrier chose the ID and a send may
+	// have been executed. A new ID could apply it twice, so commitFor turns the next send into a
+	// query of the outcome.
 	switch split := c.anchorWasSplit(location); {
 	case split && c.op.Named:
 		// Divide the keys among the partitions again, but keep the caller's ID. That is safe
@@ -298,6 +305,7 @@ func (c *Retrier) chooseNode(p *Location) (kv.NodeID, bool) {
 		}
 		found = true
 	}
+	// No other voter exists. If the node just tried is one, it gets the request again.
 	return c.node, found
 }
 

@@ -71,7 +71,7 @@ func (m *Map) LearnNotFound(q Question) bool {
 }
 
 // dropped reports whether the keyspace of key has been dropped. It is meaningful only after a
-// refresh.
+// refresh. A node's local view proves nothing, because it may predate the keyspace.
 func (m *Map) dropped(key kv.Key) bool { return !m.local && m.KeyspaceName(key) == "" }
 
 // learnKeyspaces applies the keyspaces listed in a response. Of two keyspaces with the same name,

@@ -110,6 +110,8 @@ func (c *Retrier) addressWrite(p *Location) {
 func (c *Retrier) idRefused(e *kv.Error) Action {
 	switch {
 	case e.Kind == kv.Aborted:
+		// The leader has closed the ID, so a delayed copy of the write can no longer be executed
+		// (rule R23). The next send is a new attempt with a new ID.
 		c.attempt.maybeExecuted = false
 		if w, closed := c.s.Writer, uint64(e.Got); closed > w.seq {
 			// An earlier process of this node used higher sequence numbers. The random gap skips
