@@ -88,6 +88,7 @@ func (s *search) readLocators(r Reader, shards []shard) (behind []kv.Span, err *
 	for _, x := range shards {
 		mark, _ := x.mark(0, 0)
 		ttl, _ := x.locator(&kv.Expiry{Key: s.Key, Version: s.Version})
+		// The address depends on whether there is a lease, but not on its ID.
 		lease, _ := x.locator(&kv.Expiry{Key: s.Key, Version: s.Version, Lease: 1})
 		keys = append(keys, mark, ttl, lease)
 	}
@@ -97,6 +98,8 @@ func (s *search) readLocators(r Reader, shards []shard) (behind []kv.Span, err *
 	}
 	for n, x := range shards {
 		row := func(i int) kv.Expiry { return x.own(keys[n*each+i], values[n*each+i]) }
+		// Row 0 is the mark. Until it reaches the version, a missing locator may just not have been
+		// written yet.
 		if row(0).Version < s.Version {
 			behind = append(behind, x.entries())
 			continue

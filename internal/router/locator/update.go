@@ -131,6 +131,11 @@ func (u *update) rebuild(mark kv.Key) *kv.Error {
 }
 
 // write commits writes in pages, and sets the mark to upTo with the last one.
+//
+// Every page also writes the mark's row, on the condition that it still has the value that this
+// update last saw. The first page of a concurrent update changes that value, so a slow update
+// cannot overwrite newer locators. If an update stops between pages, the mark has not moved, and
+// the next one repeats the same changes.
 func (u *update) write(writes []kv.Write, upTo kv.Timestamp) *kv.Error {
 	for more := true; more; {
 		n, next := min(len(writes), pageRows), u.upTo
