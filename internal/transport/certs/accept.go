@@ -61,6 +61,9 @@ func (a *Acceptor) Starting() (started func()) {
 }
 
 // awaitTurn delays a client's handshake as Starting describes.
+//
+// Each handshake moves a.turn forward by startingEvery. After a quiet period it counts as at most
+// startingBurst-1 steps in the past, so that only a burst of that size passes without a wait.
 func (a *Acceptor) awaitTurn(ended <-chan struct{}) {
 	a.mu.Lock()
 	starting, wait := a.starting, max(time.Until(a.turn), -(startingBurst-1)*startingEvery)
@@ -98,6 +101,7 @@ func (a *Acceptor) Accept(
 		) (*tls.Config, error) {
 			c.http1 = slices.Contains(hello.SupportedProtos, ProtocolHTTP1)
 			gate.slots = &a.clients
+			// Only the node's own port offers ProtocolKVD, so other ports never wait for a turn.
 			if slices.Contains(hello.SupportedProtos, NodeName) {
 				gate.slots = &a.nodes
 			} else if slices.Contains(protocols, ProtocolKVD) {

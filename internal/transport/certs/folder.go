@@ -158,6 +158,7 @@ func (f *Folder) read(old *identity) (_ *identity, err error) {
 	switch {
 	case old != nil && old.files == in:
 		return old, nil
+	// A directory without a certificate is valid for a client, which would silently lose its user.
 	case old != nil && old.files.cert != "" && in.cert == "":
 		return nil, kv.Errorf(kv.Invalid, "%s was removed: restore it", CertFile)
 	}
@@ -224,6 +225,8 @@ func (id *identity) checkNode(chain []*x509.Certificate) error {
 		if err != nil {
 			return kv.Errorf(kv.Invalid, "%s cannot verify %s for both server and client authentication (%v): create the files with kvd cert node", CAFile, CertFile, err)
 		}
+		// A path lasts until the first of its CAs expires, and the certificate is trusted as long
+		// as any path lasts. A certificate that is its own root has a path of length 1.
 		for _, path := range paths {
 			above := path[min(1, len(path)-1):]
 			first := slices.MinFunc(above, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })

@@ -184,6 +184,8 @@ func (a *Authority) issue(r Request, t *x509.Certificate, key crypto.Signer) (*x
 	if err := r.writeKey(KeyFile, key); err != nil {
 		return nil, err
 	}
+	// A running node may reload the directory between the two files. With the CAs written first, it
+	// finds the issuer of both the old and the new certificate.
 	if err := a.addTrust(r); err != nil {
 		return nil, err
 	}

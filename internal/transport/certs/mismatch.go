@@ -23,6 +23,9 @@ func (m *Mismatch) Error() string { return m.Message }
 func mismatch(format string, args ...any) error { return &Mismatch{fmt.Sprintf(format, args...)} }
 
 // speaksNoTLS reports whether the first response to a ClientHello was not TLS.
+//
+// crypto/tls sets Conn only if the very first record was not TLS. A damaged record later in a
+// handshake must not count, because it would allow a fallback to plaintext.
 func speaksNoTLS(err error) bool {
 	e, ok := errors.AsType[tls.RecordHeaderError](err)
 	return ok && e.Conn != nil

@@ -9,8 +9,8 @@ import (
 )
 
 // slots limits the number of handshakes that compute concurrently. Handshakes that have already
-// started have priority, followed by the newest ones. Clients time out after a second and retry, so
-// under overload a FIFO queue would serve only clients that have already given up.
+// started have priority, followed by the newest ones. Clients time out and retry, so under overload
+// a FIFO queue would serve only clients that have already given up.
 type slots struct {
 	mu             sync.Mutex
 	free           int
