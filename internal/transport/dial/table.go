@@ -64,6 +64,8 @@ func (t *table[T]) resolve(ctx context.Context, key string) ([]T, *lookup[T], er
 	l := e.pending
 	var overdue <-chan time.Time
 	if len(e.Values) > 0 {
+		// The previous lookup was slow, so this one probably is too. Waiting for it would delay
+		// every connection by lookupTimeout.
 		if e.last != nil && e.last.ended.Sub(e.last.began) > lookupTimeout {
 			return e.Values, l, nil
 		}
