@@ -146,6 +146,8 @@ func (v *verifier) GetRequestMetadata(ctx context.Context, uri ...string) (map[s
 func (v *verifier) verify(ctx context.Context, c *connection) error {
 	if c.cluster.Load() == 0 {
 		id, err := probe{on: c}.run(ctx, v.client, v.Token != nil)
+		// A denial and a missing service are passed on, because they tell the caller what is wrong.
+		// Any other error of the probe must not make the call's own outcome seem unknown.
 		if e := wire.FromStatus(err); e != nil && e.Kind != kv.Denied && status.Code(err) != codes.Unimplemented {
 			// The call itself was not sent.
 			return wire.Status(kv.Errorf(kv.Unavailable, "%s: %s", v.address, e.Message))
@@ -162,6 +164,9 @@ func (v *verifier) verify(ctx context.Context, c *connection) error {
 }
 
 // probe is a call that asks for the cluster ID.
+//
+// gRPC may reconnect before it sends the probe. The ID would then come from another connection than
+// the one that is being verified, so a probe with on set fails on any other.
 type probe struct {
 	on    *connection // nil for any
 	token bool
@@ -169,8 +174,9 @@ type probe struct {
 
 type probeKey struct{}
 
-// run returns the cluster ID. A current node refuses the call, and names its cluster (Admit). A node
-// before version 10 ignores the header and returns its map, for which it may demand the token.
+// run returns the cluster ID. A node of any supported release refuses the call, and names its
+// cluster (Admit). An older node may ignore the header and return its map, for which it may demand
+// the token.
 func (p probe) run(ctx context.Context, client *grpc.ClientConn, hasToken bool) (uint64, error) {
 	q := &kvpb.TopologyRequest{Local: true, Keyspace: "default"} // the map of all keyspaces can be large
 	for {

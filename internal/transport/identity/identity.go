@@ -74,6 +74,9 @@ const refusalPrefix = "this node belongs to cluster %d,"
 var ErrNoCluster = kv.Errorf(kv.Unavailable, "the node is starting or waiting for the rest of its cluster; try again")
 
 // Admit refuses a call unless all its values of Header name the cluster of the node.
+//
+// probeValue parses as 0, which is no cluster's ID. A probe is thus always refused, and the refusal
+// tells the caller the ID.
 func Admit(n Node, stated []string) *kv.Error {
 	for _, text := range stated {
 		switch id, err := Parse(text); {
