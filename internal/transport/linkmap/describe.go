@@ -41,6 +41,8 @@ func Describe(links []Link) (sentences []string) {
 	var groups []group
 	ends := map[group][]kv.NodeID{}
 	for _, l := range links {
+		// The end with more broken links is the hub, so that a node that is cut off from many
+		// others takes one sentence. A link that is broken both ways is counted once.
 		g, end := group{l.From, fromHub, l.Via}, l.To
 		if degree[l.To] > degree[l.From] {
 			g, end = group{l.To, toHub, l.Via}, l.From
