@@ -101,6 +101,8 @@ func (c *conn) reserveSlot(public bool) bool {
 	if reserved || c.protocol != Calls {
 		return reserved
 	}
+	// Nodes also call each other over gRPC, and only a call shows who has connected. A spare slot
+	// keeps the connection until then.
 	reserved = l.conns.setKind(c, Spare)
 	if reserved {
 		c.endAfter(callTimeout)
@@ -138,6 +140,8 @@ func Admit(from net.Addr, ofNode bool) bool {
 		}
 		return ok
 	}
+	// A node keeps its spare slot, so the client limit does not apply to it. An anonymous
+	// connection must change its kind in any case, or newer ones would evict it.
 	admitted := ofNode && !c.anonymous
 	if !admitted {
 		admitted = c.listener.conns.setKind(c, c.protocol)

@@ -95,6 +95,8 @@ func (t *connTable) setKind(c *conn, kind string) bool {
 	if t.shut || e == nil || t.count[kind] >= b.max+extra {
 		return false
 	}
+	// A connection that moves between two kinds of client already has a share of clientsMax, and
+	// must not be refused because of itself.
 	others := t.clients
 	if t.bounds[e.kind].clients {
 		others--

@@ -42,12 +42,15 @@ func (g *gate) read(b []byte) (int, error) {
 	if !c.provisional.Load() {
 		return c.Read(b)
 	}
+	// With a signal in g.idle, wait returns at once, and only resets the counts.
 	if len(g.idle) > 0 || g.requests > gateRequestsMax || g.bytes > gateBytesMax {
 		g.wait()
 		if c.ended.Load() {
 			return 0, net.ErrClosed // TLS may have buffered further requests
 		}
 	}
+	// A read never crosses the end of a header or a payload, so the limits are checked again before
+	// net/http sees the next frame.
 	if g.payload > 0 {
 		n, err := c.Read(b[:min(len(b), g.payload)])
 		g.payload -= n
