@@ -225,6 +225,8 @@ func (t *Table) Tick(now kv.Instant) []Query {
 	if len(relays) == 0 {
 		return nil
 	}
+	// The peers that were asked for least often come first, so that many dead nodes cannot keep a
+	// newly silent one out of the query.
 	slices.SortStableFunc(wanted, func(a, b *peer) int { return cmp.Compare(a.rounds, b.rounds) })
 	wanted = wanted[:min(len(wanted), TargetsMax)]
 	for _, p := range wanted {
@@ -304,6 +306,8 @@ func (t *Table) isSilent(now kv.Instant, p *peer) bool {
 	case p.via == Direct:
 		return false
 	}
+	// The relay is still a peer, because Remove ends the routes through it. If it is now relayed
+	// itself, it is no longer a leg.
 	relay := t.peer(p.via)
 	return now > relay.link.last.Add(t.timing.silent()) || relay.via != Direct
 }
