@@ -113,6 +113,8 @@ func (x *acrossSender) findEmpty(
 // readAcross reads many groups with one request per node, at the known timestamp. It returns the groups
 // that must still be read.
 func (m *multiRead) readAcross(ctx context.Context, groups [][]int) [][]int {
+	// Up to parallelMax groups take a single round anyway. The request below carries only a
+	// timestamp, so it cannot stand for a read with a claim, a staleness bound or Unchanged.
 	if len(groups) <= parallelMax || m.from.Known(m.at) != (From{At: m.at}) {
 		return groups
 	}
@@ -192,6 +194,9 @@ func (c *cursor) lookAhead() {
 }
 
 // skipEmpty advances the cursor past the partitions that are known to be empty.
+//
+// All pages are read at one timestamp, so a span that was found empty stays empty, even if its
+// partition has since split or moved.
 func (c *cursor) skipEmpty() {
 	a := &c.ahead
 	for len(a.spans) > 0 && !c.rest.IsEmpty() {

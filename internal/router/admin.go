@@ -175,6 +175,8 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	r.keepTokenKey(q)
+	// maybeDone is never cleared. Once a response is lost, the refusal of a later attempt does not
+	// show that the request had no effect.
 	maybeDone := false
 	next := address
 	var mismatched mismatches

@@ -61,8 +61,8 @@ type queuePosition struct {
 	batch  *batch
 	offset int       // offset of the frame in the batch
 	until  time.Time // the attempt counts as lost after this time
-	// partition is the partition whose leader must respond. It is 0 if any replica may respond, or
-	// if a lost attempt would not be retried.
+	// partition is the partition whose leader must respond. It is 0 if any replica may respond, and
+	// for a call without a retrier, such as a leader probe. Such attempts cause no probes.
 	partition kv.PartitionID
 }
 
@@ -190,6 +190,7 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 		case routing.Send:
 			a = c.send(ctx, a, observed)
 		case routing.Wait:
+			// Two nodes that each hold memory and retry for the other's could wait for each other.
 			if why := c.retrier.Last(); memory.Refused(why) && memory.CallOf(ctx).HoldsBulk() {
 				a = c.step(func(m *routing.Retrier) routing.Action { return m.Ended(why) })
 				continue
@@ -198,6 +199,7 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 				c.OnRetry(c.commitID(), c.retrier.Stats().Sends, c.retrier.Last(), a.Delay)
 			}
 			a = c.wait(ctx, a.Delay)
+			// Only the number of failures has asked for this refresh, so it is a precaution.
 			if a.Kind == routing.Refresh {
 				a = c.refresh(ctx, refreshKey{keyspace: a.Keyspace, precaution: true})
 			}
@@ -412,6 +414,8 @@ func (c *ClientCall) await(ctx context.Context, l *link) (delivery, bool) {
 	how := l.abandon(c)
 	switch how {
 	case answered:
+		// The result has won the race with the deadline. It must be received, or the next use of
+		// this pooled call would take it for its own.
 		return <-c.delivered, true
 	case withdrawn:
 		return delivery{how: refused}, false

@@ -44,6 +44,8 @@ func (r *Router) Changes(
 	if first != nil {
 		return nil, 0, first
 	}
+	// If one partition's page ends at timestamp 10, another's change at 12 must be left out. The
+	// first may also have one at 11, or the rest of the same transaction.
 	all = slices.DeleteFunc(all, func(c kv.Changed) bool { return c.Version > complete })
 	slices.SortStableFunc(all, func(a, b kv.Changed) int { return cmp.Compare(a.Version, b.Version) })
 	return all, complete, nil

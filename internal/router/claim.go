@@ -51,8 +51,8 @@ func (r *Router) ReadClaimed(
 
 // ReleaseClaims releases the claims that the transaction identified by age has on keys (see
 // ReadClaimed). A leader releases a claim when a commit with the same age arrives, so ReleaseClaims
-// sends a commit with an impossible condition for each key. Such a commit writes nothing, and nodes
-// of every release understand it. Errors are ignored, because claims also expire.
+// sends a commit with an impossible condition for each key. Such a commit writes nothing. Errors
+// are ignored, because claims also expire.
 func (r *Router) ReleaseClaims(ctx context.Context, keys []kv.Key, age kv.Age, meter *Meter) {
 	never := kv.Expect{Kind: kv.ExpectVersion, Version: math.MaxInt64}
 	calls := make([]*ClientCall, len(keys))
@@ -120,6 +120,9 @@ func (r *Router) Protect(
 
 // asOf reports whether the results, which were read at or after the timestamp at, are also valid at
 // that timestamp.
+//
+// A row whose version is not above at has been current since then. A missing key has no version to
+// tell when it was deleted, so it may still have existed at that timestamp.
 func (m *multiRead) asOf(at kv.Timestamp) bool {
 	return at == m.at || !slices.ContainsFunc(m.found, func(f Found) bool { return !f.Ok || f.Row.Version > at })
 }

@@ -33,6 +33,7 @@ func (l *link) retryIfRotated(d *delivery) *kv.Error {
 		bytes.Equal(l.presented, l.router.config.firstBatch()) {
 		return nil
 	}
+	// A denied request was not executed, so even a write may be sent again.
 	*d = delivery{how: refused, err: kv.Errorf(kv.Unavailable, "reconnecting to %s with a new token", l.address)}
 	return d.err
 }

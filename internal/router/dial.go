@@ -41,12 +41,16 @@ func connectTCP(ctx context.Context, address string) (net.Conn, error) {
 func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
 	defer l.refuseQueued()()
 	began := time.Now()
+	// The node is spared during the dial, so that a precautionary refresh adds no second handshake.
+	// If it was still spared before, then a dial has recently failed or been slow, or a stream has
+	// closed. It may be restarting, so one success does not end its rest.
 	troubled := l.spare.Swap(began.Add(handshakeTimeout).UnixNano()) > began.UnixNano()
 	l.presented = l.router.config.firstBatch()
 	s, err := l.openPipe(ctx)
 	if errors.Is(err, errGRPCOnly) {
 		s, err = l.openGRPC(ctx, cut)
 	}
+	// A handshake's duration shows how busy the node is, so it is spared for as long again.
 	rest := time.Since(began)
 	if e := kv.AsError(err); rejectsCredentials(err) || e != nil && e.What == identity.Mark {
 		rest = 0 // the next refresh must reach the node, because it reports the refusal to the caller
@@ -107,6 +111,9 @@ func (l *link) connectGRPC(ctx context.Context, address string) (net.Conn, error
 	rt := l.route
 	var rejected atomic.Bool
 	conn, err := reach(ctx, rt, func(ctx context.Context, connect certs.Connect, direct bool) (net.Conn, error) {
+		// The check costs a handshake. It is left out for a seed that has not led to a wrong node,
+		// while the link's stream is open, and if no seed could relay, since there is then no other
+		// path to choose.
 		if direct && (!rt.seed || rt.misdirected.Load()) && !l.open() && len(rt.relays()) > 0 {
 			g, err := rt.greet(ctx, connect, direct)
 			if err != nil {
@@ -190,6 +197,8 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 		_ = g.pipe.Send(identity.Question()) // if this fails, the read fails too, or finds the node's refusal
 		err = rt.verifyPipe(ctx, conn, replies, direct)
 	}
+	// If ctx has ended, the connection is being closed, even though the exchange may have
+	// succeeded.
 	kept := keep()
 	if !kept {
 		err = ctx.Err()
@@ -217,9 +226,10 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 	return g, nil
 }
 
-// verifyPipe checks the cluster and the node of a new pipe connection. replies says that the node will
-// reply to identity.Question. A node before version 10 names no cluster, and is asked on a second
-// connection. If the address has changed hands in between, the first connection has normally ended.
+// verifyPipe checks the cluster and the node of a new pipe connection. replies says that the node
+// will reply to identity.Question, as all supported releases do. Any other node names no cluster,
+// and is asked on a second connection. If the address has changed hands in between, the first
+// connection has normally ended.
 func (rt *route) verifyPipe(ctx context.Context, conn net.Conn, replies, direct bool) (err error) {
 	pin, cluster, node := &rt.router.pin, uint64(0), kv.NodeID(0)
 	if replies {

@@ -53,8 +53,8 @@ func PreferLocalMap(ctx context.Context) context.Context {
 	return context.WithValue(ctx, localMapKey{}, true)
 }
 
-// RecordedTime returns the state of cluster time from the nearest replica of the core, which needs no
-// leader. It returns nil if no node has it, as before release 0.6.0. The router also learns the map of the
+// RecordedTime returns the state of cluster time from the nearest replica of the core, which needs
+// no leader. It returns nil if no node responds with it. The router also learns the map of the
 // keyspace from that replica, so that a stale read need not ask the leader for it.
 func (r *Router) RecordedTime(ctx context.Context, keyspace string) *kv.ClusterTime {
 	if source := r.distances.source.Load(); source != nil {

@@ -26,6 +26,8 @@ type earlyPrepare struct {
 // must already have been submitted.
 func (c *ClientCall) sendEarlyPrepares(ctx context.Context, commit routing.Action) {
 	q := commit.Request.Commit
+	// While the link to the anchor is still connecting, the commit may never leave its queue. The
+	// Prepares would then take locks for a transaction that has no coordinator.
 	if q == nil || len(q.Parts) == 0 || c.started.attempt.link != nil && !c.started.attempt.link.open() {
 		return
 	}

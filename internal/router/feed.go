@@ -146,6 +146,7 @@ func (f *Feed) keep(at kv.Timestamp) {
 	if at.UnixMillis() < f.held.UnixMillis()+feedMarkEvery.Milliseconds() {
 		return
 	}
+	// The new hold is taken first, so that the unread changes are never without one.
 	before := f.hold
 	f.hold = f.router.Hold(at)
 	f.held = at
@@ -223,6 +224,9 @@ func (f *Feed) readPrevious(changes []kv.Changed) *kv.Error {
 		for i := 0; i < min(n, len(changes)) && changes[i].Version == at; i++ {
 			keys = append(keys, changes[i].Key)
 		}
+		// The keys were all written at one timestamp, so the state just below it has their previous
+		// values. Their sizes are unknown, so the number of keys starts at 1 and adapts. After
+		// Limit, found is empty, and the first half of the same keys is read next.
 		found, _, err := f.router.ReadMany(f.ctx, keys, From{At: at - 1}, nil)
 		if err != nil && (err.Kind != kv.Limit || len(keys) == 1) {
 			return err

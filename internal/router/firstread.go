@@ -66,6 +66,8 @@ func (r *Router) ReadFirst(
 	default:
 		r.oracle.failed(to, d, keys[0], err)
 	}
+	// Without a bound, the snapshot could later move past a commit that begins after this read. The
+	// rows are therefore discarded, and the empty interval makes the caller read again.
 	if err != nil {
 		return nil, routing.Never, 0, nil
 	}

@@ -179,6 +179,10 @@ func (x *openHolds) number(q *kv.Hold) {
 }
 
 // due reports whether a renewal should be sent now. x.mu must be held.
+//
+// A first hold, an older one and a release (at is 0) are sent at once. A hold that has only
+// advanced can wait for the next renewal, because the one at the core still covers it. The last
+// term brings that renewal forward if cluster time has run ahead of this process's clock.
 func (x *openHolds) due(at kv.Timestamp, now time.Time, observed kv.Timestamp) bool {
 	a := &x.asked
 	return !a.inFlight &&

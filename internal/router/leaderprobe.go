@@ -122,6 +122,8 @@ func (p *leaderProbe) queryLeader() {
 	}
 	d, term, node := location.Descriptor, location.Term, p.otherVoter(location.Descriptor)
 	r.mu.Unlock()
+	// The probe is an ordinary request that only a leader serves. A success thus shows that the
+	// node leads, and a follower's refusal names the leader. The data is ignored.
 	q := &kv.Request{
 		Partition:  p.partition,
 		Generation: d.Generation,

@@ -41,7 +41,7 @@ type link struct {
 	calls    atomic.Int32                   // gRPC calls in flight
 	tunneled atomic.Bool                    // the latest connection of conn is relayed
 	heard    atomic.Int64                   // time of the last received batch, in Unix nanoseconds
-	spare    atomic.Int64                   // end of the time in which spared is true, in Unix nanoseconds
+	spare    atomic.Int64                   // when the node's rest ends (see spared), in Unix nanoseconds
 	mismatch atomic.Pointer[certs.Mismatch] // TLS mismatch in the last handshake of conn
 }
 
@@ -103,6 +103,11 @@ func (t *roundTrip) answered(now time.Time) {
 }
 
 // queue holds the batches that wait for the sender.
+//
+// Request IDs rise in queue order, so sentUpTo divides the attempts in two. Those above it have
+// certainly not reached the node in full, and may be reported as not executed. Those at or below it
+// may have been executed. A batch counts as sent as soon as it is taken, because a write that fails
+// may still have delivered it. An upload counts only once its last byte has been read.
 type queue struct {
 	batches  []*batch // all but the last one are full
 	bytes    int      // total size of the batches
@@ -111,6 +116,10 @@ type queue struct {
 }
 
 // batch is an outgoing message that is being filled.
+//
+// The queue's sentUpTo becomes last when the batch is taken. Whoever adds a frame that is not a
+// request, such as a cancel or a heartbeat, must therefore set last to link.lastID. Otherwise
+// sentUpTo could move back, and a request in flight would count as unsent.
 type batch struct {
 	frames []byte
 	last   uint64  // highest request ID in the batch
@@ -257,6 +266,9 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 		b.frames = wire.AppendRequest(b.frames, c.at.id, c.end.at.Sub(now), q)
 	}
 	l.queue.bytes += c.at.batch.bytes() - c.at.offset
+	// An idle node owes no response, so its silence counts from this request. That does not hold
+	// after an abandoned one: callers with short deadlines would keep restarting the count, and a
+	// dead connection would never be closed.
 	if len(l.pending) == 0 && !l.watchdog.missing {
 		l.watchdog.received = now
 	}
@@ -293,6 +305,8 @@ func (l *link) drop(c *ClientCall) abandonment {
 		invariant.Check(l.pending[c.at.id] == c, "attempt %d at %s gets a second result", c.at.id, l.address)
 	}
 	delete(l.pending, c.at.id)
+	// An unsent frame becomes a cancel in place. Removing it would shift the offsets of the later
+	// attempts in its batch.
 	if c.at.id > l.queue.sentUpTo {
 		if b := c.at.batch; b.upload != nil {
 			b.upload.withdraw()
@@ -331,6 +345,8 @@ func (l *link) fail(why *kv.Error) {
 	pending := l.pending
 	l.pending = map[uint64]*ClientCall{}
 	sent := l.queue.sentUpTo
+	// The unsent frames are discarded, because their calls are told that they had no effect. The
+	// next stream must not send them.
 	l.queue = queue{sentUpTo: l.lastID}
 	l.mu.Unlock()
 	for id, c := range pending {
@@ -394,6 +410,8 @@ func (l *link) checkTimeouts() {
 	}
 	now := time.Now()
 	silent := now.Sub(l.watchdog.received)
+	// No limit is below SilenceMax, so a timer that fires late never closes the stream. The
+	// receiver has until the next check to catch up.
 	if now.Sub(l.watchdog.due) > checkEvery { // this process was stalled: replies may be waiting in the socket
 		silent = min(silent, SilenceMax)
 	}

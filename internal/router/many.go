@@ -99,6 +99,8 @@ func (m *multiRead) partitions(keys []int) [][]int {
 
 // round reads all groups. It returns the keys that must be regrouped because the map was outdated.
 func (m *multiRead) round(ctx context.Context, groups [][]int) (again []int, err *kv.Error) {
+	// All groups must use one timestamp, so they are read one at a time until a response supplies
+	// it. That is the first response, unless the map was outdated for its group.
 	for m.at == 0 && len(groups) > 0 {
 		wrong, err := m.read(ctx, groups[0], 0)
 		if err != nil {

@@ -114,6 +114,9 @@ func (s *Scan) Next() (kv.Row, bool, *kv.Error) {
 }
 
 // settle restores the heap order. It may wait for a page.
+//
+// Next leaves this step to its following call, because receiving a page recycles the buffer that
+// the row it returns may alias.
 func (s *Scan) settle() *kv.Error {
 	if !s.begun {
 		s.begun = true

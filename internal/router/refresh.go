@@ -136,6 +136,9 @@ func (rf *refresher) fetch(ctx context.Context, q *kv.TopologyQuery, key refresh
 
 // endsRound reports whether every node would return the same error to a topology query, so that
 // querying more nodes is pointless.
+//
+// NotFound counts only if the core was asked. A node's local view may lack a keyspace that others
+// already know.
 func endsRound(err *kv.Error, local bool) bool {
 	return err.Kind == kv.NotFound && !local || err.Kind == kv.Denied || err.Kind == kv.TooNew
 }

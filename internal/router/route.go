@@ -131,6 +131,7 @@ func (rt *route) relays() (seeds []string) {
 	for _, i := range rand.Perm(len(r.config.Seeds)) {
 		seed := r.config.Seeds[i]
 		switch _, responded := r.pin.members.Load(seed); {
+		// The unreachable address cannot relay to itself, unless another node responds there.
 		case seed == rt.address && !rt.misdirected.Load():
 		case responded && !r.routeTo(seed).relayed.Load():
 			seeds = slices.Insert(seeds, 0, seed)
@@ -158,6 +159,9 @@ func (r *Router) inOutage() (failing bool) {
 }
 
 // tunnelIsDue applies tunnelPauses, and starts no relaying during an outage.
+//
+// The pauses are for an address that should work, whose node is probably down. They do not apply
+// once the route is relayed or leads to a wrong node, because a tunnel is then the only way.
 func (rt *route) tunnelIsDue() bool {
 	if rt.relayed.Load() || rt.misdirected.Load() {
 		return true
@@ -206,6 +210,8 @@ func (rt *route) tunnel(ctx context.Context, address string) (net.Conn, error) {
 				return conn, err
 			}
 			rt.failure.Store(new(fmt.Errorf("%s cannot relay: %w", seed, err)))
+			// The target or the credentials are at fault, or the only seed cannot relay. Further
+			// attempts would cost handshakes and end in the same way.
 			if kv.AsError(err).What == relay.NoTarget || kv.KindOf(err) == kv.Denied ||
 				len(seeds) == 1 && errors.Is(err, relay.ErrUnsupported) {
 				giveUp()

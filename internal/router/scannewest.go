@@ -25,6 +25,8 @@ const newestRoundsMax = 4
 // while too.
 func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	q := &s.query
+	// The timestamp that such a scan ends up with is good only for the rows that it has read. Other
+	// keys may lack finished commits there (rule D12), so no other read may share it.
 	if !q.Alone || q.From != (From{}) || q.Limit == 0 || q.Limit > newestRowsMax || len(s.all) == 0 ||
 		len(s.all) > parallelMax {
 		return false, nil
@@ -92,6 +94,9 @@ func (s *Scan) newestPages(of []*cursor, held routing.Held) (_ routing.Held, err
 }
 
 // shortOfRows returns the cursors that would run out of rows before the scan reaches its limit.
+//
+// A cursor's unread rows all follow its last fetched one. If the cursors together have Limit rows
+// up to that one, the scan ends before it could need any of them.
 func (s *Scan) shortOfRows() (short []*cursor) {
 	for _, c := range s.all {
 		if !c.unread.IsEmpty() && (len(c.newest) == 0 || s.rowsUpTo(c.newest[len(c.newest)-1].Key) < s.query.Limit) {

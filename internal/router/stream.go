@@ -72,6 +72,8 @@ func (l *link) serve() {
 	l.work.Broadcast() // wake the sender
 	l.mu.Unlock()
 	heartbeat.Stop()
+	// The sender must stop before fail divides the attempts into lost and refused ones. Otherwise
+	// it could still send a request that is reported as not executed.
 	<-sender
 	if l.router.stop.Err() == nil {
 		l.router.log.Debug("a stream ended; retrying the requests that were in flight",
@@ -187,6 +189,8 @@ func (l *link) receive(stream stream) *kv.Error {
 			l.router.observe(b.Heard)
 		}
 		taken, bad = l.takePending(&b, taken[:0])
+		// takePending has removed these calls from l.pending, so nothing else will give them a
+		// result. They all get theirs, even if a later frame of the batch closes the stream.
 		for i := range taken {
 			t := &taken[i]
 			if t.part.Left > 0 {

@@ -19,6 +19,9 @@ type undated struct {
 }
 
 // Undated is an open snapshot that has no timestamp yet.
+//
+// The field before is 0, or the timestamp of the first commit of this client that both began after
+// the snapshot's first read and has succeeded. The snapshot must stay strictly below it.
 type Undated struct {
 	in     *undated
 	number uint64

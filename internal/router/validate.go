@@ -12,6 +12,8 @@ import (
 // validates its reads up to a timestamp that it allocates, so all reads were valid at the lowest of
 // those timestamps.
 func (r *Router) Validate(ctx context.Context, left kv.Commit) (*kv.Response, *kv.Error) {
+	// The partitions need no locks and no common timestamp. If one finds its keys unchanged from
+	// left.Start to 10, and the next finds its own unchanged to 12, all were unchanged at 10.
 	valid := &kv.Response{}
 	for len(left.Reads)+len(left.Spans) > 0 {
 		key := firstRead(&left)
