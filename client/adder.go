@@ -131,6 +131,8 @@ func (a *Adder) take(again []*adderCall, limit int) ([]*adderCall, *netAdditions
 	}
 	calls := slices.Clone(a.queue[:n])
 	a.queue = slices.Delete(a.queue, 0, n)
+	// This changes under the same lock as the queue, so Add either sees that run will take its
+	// call, or starts another goroutine.
 	a.running = n > 0
 	return calls, net
 }
@@ -150,6 +152,7 @@ func (a *Adder) commit(calls []*adderCall, net *netAdditions) (again []*adderCal
 	switch {
 	case err == nil:
 	case errors.As(err, &unknown):
+		// The commit may have been applied, so the calls must not simply run again.
 		if interrupted {
 			return a.settle(calls, done, unknown)
 		}
@@ -162,6 +165,7 @@ func (a *Adder) commit(calls []*adderCall, net *netAdditions) (again []*adderCal
 			}
 		}
 		return again
+	// The error is not ambiguous, so nothing was applied. take drops the calls that have ended.
 	case interrupted:
 		return calls
 	case errors.As(err, &failure) &&

@@ -80,13 +80,16 @@ func (x Addition) bounds() (lowest, highest int64) {
 
 // then returns the addition that has the effect of x followed by next, which has the same key. It
 // returns false if no value allows both, or if the sum of their deltas overflows.
+//
+// For example, "add -30 if at least 30" followed by "add -50 if at least 50" is "add -80 if at
+// least 80". A delta of math.MinInt64 is not combined, because the shift below negates it.
 func (x Addition) then(next Addition) (Addition, bool) {
 	if overflows(x.Delta, next.Delta) || x.Delta == math.MinInt64 {
 		return x, false
 	}
 	both := Addition{Key: x.Key, Delta: x.Delta + next.Delta}
 	if x.If.expect.Kind == kv.ExpectNothing && next.If.expect.Kind == kv.ExpectNothing {
-		return both, true // without bounds, the commit also works before cluster version 9
+		return both, true
 	}
 	lowest, highest := x.bounds()
 	// Shift the bounds of next back by x.Delta. One that leaves the integers excludes all of them or none.

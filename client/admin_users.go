@@ -150,6 +150,7 @@ func (a *Admin) SetQuota(ctx context.Context, keyspace string, bytesMax int64) e
 
 // Quotas returns the usage of the keyspaces that have a quota.
 func (a *Admin) Quotas(ctx context.Context) ([]kv.Quota, error) {
+	// Only the quotas are needed. The highest serial number makes the core omit the policy.
 	p, err := a.ask(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: math.MaxUint64}})
 	if err != nil {
 		return nil, err

@@ -100,6 +100,8 @@ func (v *view) takeClaimed() (keys []kv.Key, since, worked time.Duration) {
 func (a *attempt) commitClaims(plan *kv.Commit) time.Duration {
 	keys, _, worked := a.view.takeClaimed()
 	a.client.hot.forget(slices.DeleteFunc(keys, func(k kv.Key) bool { return writesKey(plan, k) }))
+	// A retry may read other keys than the attempt whose reads it has claimed, and its commit then
+	// misses some of the claims. Only if the sets are equal is no separate release needed.
 	if all := a.unreleased; all != nil {
 		p := protectionOf(plan)
 		p.For = all.For

@@ -109,6 +109,8 @@ func (c *Client) Close() error {
 func (c *Client) close() {
 	c.closed.Store(true)
 	c.closing.Do(func() {
+		// The releases need an open router. Closing the router then ends any renewal in flight,
+		// which the last step would otherwise have to wait for.
 		c.leases.end()
 		_ = c.router.Close() // never fails
 		c.leases.running.Wait()

@@ -66,6 +66,8 @@ func (l *Leadership) Context() context.Context { return l.ctx }
 // continues. Resign returns ErrLeaseLost if the leadership had already ended, unless this process had
 // resigned or left the group.
 func (l *Leadership) Resign(ctx context.Context) error {
+	// This process has ended the leadership itself, for example with Leave. Using up the Once keeps
+	// finish from reporting that as a loss.
 	if context.Cause(l.ctx) == context.Canceled {
 		l.waiter.finishing.Do(func() {})
 	}

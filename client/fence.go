@@ -63,6 +63,9 @@ func (t *Tx) Fence(ctx context.Context, key []byte, token uint64) error {
 	if token < newest {
 		return &FencedError{Key: append([]byte(nil), key...), Token: token, Newest: newest}
 	}
+	// An equal token needs no write: the fence is in the read set, so the commit conflicts if a
+	// later owner raises it. But if the transaction has written the key itself, that write must not
+	// replace the token.
 	if token > stored || written {
 		t.Put(key, strconv.AppendUint(nil, token, 10))
 	}

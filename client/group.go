@@ -137,6 +137,9 @@ func (m *Membership) Update(ctx context.Context, data []byte) error {
 // update sets the data of a member. The write is conditional on the revision that it replaces, so
 // that a delayed duplicate cannot undo a later update.
 func (g *Group) update(ctx context.Context, m Member, lease LeaseID, data []byte) *kv.Error {
+	// The first guess is that the key is unchanged since Join. A wrong guess returns the current
+	// revision. If that comes from an attempt whose response was lost, the same data is written
+	// once more, which is harmless.
 	for replaces := kv.Revision(m.Epoch); ; {
 		a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 			k := ks.FullKey([]byte(g.members() + url.PathEscape(m.Name)))

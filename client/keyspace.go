@@ -92,6 +92,8 @@ func (c *Client) follow(ctx context.Context, q *router.ScanQuery, err *kv.Error)
 func following[T any](ctx context.Context, c *Client, opts []ScanOption, all iter.Seq2[T, error]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		s := scanSettingsOf(opts)
+		// A bound, a position or an element that was already yielded belongs to the old keyspace.
+		// Starting over in its successor would then mix the two.
 		was, fresh := c.router.Keyspaces()[c.keyspace], s.bound == anyBound{} && len(s.after) == 0
 		for x, err := range all {
 			if fresh && c.recreated(ctx, was, kv.AsError(err)) {

@@ -62,6 +62,8 @@ func (s *shared) grant(ctx context.Context, ttl time.Duration) (*Lease, *kv.Erro
 	if ttl <= 0 {
 		return nil, kv.Errorf(kv.Invalid, "lease TTL must be positive, got %v", ttl)
 	}
+	// The lease is counted from before the request of the last attempt. The leader starts its own
+	// count later, so this process gives the lease up first, however long the response takes.
 	var sent time.Time
 	a, err := s.revise(ctx, leaseAttemptTimeout(ttl), func(kv.Keyspace) *kv.Revised {
 		sent = s.leases.now()

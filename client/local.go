@@ -76,6 +76,7 @@ type nodeAnswer struct {
 // core. The map with the lowest age is used.
 func (n *nodeAnswer) mapAge() time.Duration {
 	switch t := n.topology; {
+	// For a stale map, 0 means that the age is unknown, so any other map is preferred.
 	case t == nil || t.Stale && t.Age == 0:
 		return math.MaxInt64
 	case n.node != nil && !n.node.Info.Core:

@@ -62,6 +62,7 @@ func (t *lockWaiter) createFirst(ctx context.Context) *kv.Error {
 		k := ks.FullKey([]byte(t.key))
 		put := kv.Operation{Put: &kv.RevisionPut{Key: k, Lease: t.lease.id}}
 		q := ifCreatedAt(k, 0, []kv.Operation{put}, []kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}}}})
+		// Over a range, the comparison holds only if no key in it exists.
 		q.Transaction.Compares[0].Keys = withPrefix(ks, t.prefix)
 		return q
 	})
@@ -85,6 +86,10 @@ func lost(l *Lease) error {
 }
 
 // wait blocks until no older key is left in the queue.
+//
+// The deletion of the predecessor does not grant the lock: it may have been a waiter that gave up,
+// while the owner is further ahead. So the queue is read again each time. Watching from the
+// revision of that read misses no deletion in between.
 func (t *lockWaiter) wait(ctx context.Context) *kv.Error {
 	for {
 		space, a, err := t.predecessor(ctx)

@@ -27,12 +27,18 @@ func (l *losses) note(plan *kv.Commit, key kv.Key, worked time.Duration) {
 	l.worked = worked
 	l.key = slices.Clone(key)
 	l.reads = protectionOf(plan)
-	// A further loss may mean that the claims were too short.
+	// The claims must outlast the next attempt, so they get twice the time that this one took. A
+	// further loss may mean that they were too short, so from the fourth loss on they double each
+	// time, up to 16 times.
 	l.reads.For = min(max(2*worked, kv.ClaimTimeout)<<min(max(l.count-3, 0), 4), kv.ClaimTimeoutMax)
 }
 
 // next returns the keys that the next attempt can claim while it reads them. If that would not be
 // enough, it also returns what to claim instead, with requests of its own.
+//
+// From the second loss on, the keys are enough only if the attempt read nothing but a few keys that
+// it also wrote, and a claim of the default length covers its work. An attempt that read nothing
+// has nothing to claim.
 func (l *losses) next(h *hot, protection time.Duration) (keys []kv.Key, all *kv.Protection) {
 	p := l.reads
 	if len(p.Writes) <= claimKeysMax {
@@ -65,6 +71,8 @@ func protectionOf(plan *kv.Commit) (p kv.Protection) {
 			p.Reads = append(p.Reads, m)
 		}
 	}
+	// The search is quadratic, so a large commit skips it. Its written keys inside the spans are
+	// then claimed only as parts of those spans.
 	const comparisonsMax = 1 << 20
 	p.Spans = plan.Spans
 	if len(p.Spans)*len(plan.Writes) <= comparisonsMax {

@@ -64,6 +64,7 @@ func (v *view) mayReadNewest(keys []kv.Key, claim kv.Age) bool {
 	switch {
 	case v.at != 0 || !claim.IsZero() || len(v.overlap.keys)+len(keys) > newestKeysMax:
 		return false
+	// An attempt claims its hot or contested keys only at its first read, and a snapshot never.
 	case len(v.overlap.keys) > 0 || v.claims.age.IsZero():
 		return true
 	}
@@ -126,6 +127,9 @@ func (v *view) settle(ctx context.Context) (Timestamp, *kv.Error) {
 }
 
 // start returns the read timestamp against which a commit is validated, or 0 if nothing was read.
+//
+// A view without a timestamp needs none for its commit. All its reads were valid at the end of
+// their common interval, so a version above that end is one that the view has not seen.
 func (v *view) start() Timestamp {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -155,6 +155,8 @@ func outcomeFromError(err error) Outcome {
 	case !errors.As(err, &e): // the function's own error, so no commit was sent
 		return Aborted
 	}
+	// Any other kind means that nothing was written. If a send may have been executed, the retrier
+	// returns only errors that settle the outcome, or Ambiguous.
 	switch e.Kind {
 	case kv.Ambiguous, kv.Expired, kv.Internal, kv.Corruption:
 		return Unknown

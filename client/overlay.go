@@ -108,6 +108,8 @@ func (o *overlay) put(key, value []byte, kind kv.WriteKind, expect kv.Expect, li
 	if written {
 		expect = old.expect
 	}
+	// KeepTTL refers to the key as the transaction sees it: its earlier write, or no key at all in
+	// a deleted range. Only otherwise does the commit look up the stored lifetime.
 	switch {
 	case !life.keep:
 	case written:
@@ -136,6 +138,7 @@ func (o *overlay) add(key []byte, delta int64, expect kv.Expect) *kv.Error {
 		o.set(&buffered{key: key, kind: kv.WriteAdd, delta: delta, expect: expect})
 		return nil
 	}
+	// The transaction has put or deleted the key, so the sum does not depend on the stored value.
 	next := &buffered{key: key, kind: kv.WritePut}
 	var err *kv.Error
 	if written {

@@ -12,6 +12,9 @@ const cacheBytesMax = 16 << 20
 
 // readSet records the user keys and ranges that a transaction has read in one keyspace. The commit
 // succeeds only if none of them has changed.
+//
+// Exceeding the limit is not an error of the read. A transaction that writes nothing needs no
+// validation, so only plan fails for an incomplete set.
 type readSet struct {
 	keys   map[string]seen
 	bytes  int
@@ -62,6 +65,7 @@ func (r *readSet) noteSpan(s Range) {
 		return
 	}
 	r.spans = append(r.spans, s.clone())
+	// Merging sorts the whole list, so it waits until the list has doubled.
 	if len(r.spans) >= 2*r.merged+64 {
 		r.spans = mergeRanges(r.spans)
 		r.merged = len(r.spans)

@@ -91,6 +91,8 @@ func (s *leases) removeWaiter() {
 func (s *leases) releaseAsync(within time.Duration, f func(context.Context)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Closing the client interrupts the waiters, which must still remove their keys from the
+	// queues. Each holds a count of s.releasing, so end cannot have stopped waiting yet.
 	if s.closed && s.waiters == 0 {
 		return
 	}

@@ -157,14 +157,14 @@ func (s *shared) remove(ctx context.Context, key string, created kv.Revision) *k
 // whose revision has been compacted rereads the current state.
 const (
 	revisionsKept = 10_000
-	// compactEvery is the compaction interval in revisions. Only creating a key triggers a
-	// compaction, so the number is prime: whatever cycle of operations clients repeat, some
-	// multiple of it is the revision of a newly created key.
+	// compactEvery is the compaction interval in revisions. Only a put triggers a compaction, so
+	// the number is prime: whatever cycle of operations clients repeat, some multiple of it is the
+	// revision of a put.
 	compactEvery = 997
 )
 
-// compact periodically compacts the lease keyspace in the background. The client that creates a key
-// at a multiple of compactEvery does it on behalf of all clients.
+// compact periodically compacts the lease keyspace in the background. The client that puts a key at
+// a multiple of compactEvery does it on behalf of all clients.
 func (s *shared) compact(made kv.Revision) {
 	if made%compactEvery != 0 || made <= revisionsKept {
 		return

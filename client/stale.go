@@ -37,6 +37,7 @@ func (a *Admin) askCore(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespo
 	if end, ok := ctx.Deadline(); ok {
 		left = time.Until(end)
 	}
+	// The request ends before ctx does, which leaves time for the last survey below.
 	soon, cancel := context.WithTimeout(ctx, max(left/2, left-2*nodeQueryTimeout))
 	var found *outage
 	var checking sync.WaitGroup

@@ -23,6 +23,7 @@ func (t *lockWaiter) hold(held context.Context, lose func(cause error)) {
 			switch err := t.check(held); {
 			case held.Err() != nil:
 				return
+			// An outage says nothing about the key, and is left to the lease's own deadline.
 			case err == nil || err.Kind != kv.NoLease && err.Kind != kv.Denied:
 				permitted = time.Now()
 			case err.Kind == kv.NoLease:
@@ -42,6 +43,8 @@ func (t *lockWaiter) finish(ctx context.Context, stop func(cause error), release
 	defer cancel()
 	var unverified error
 	t.finishing.Do(func() {
+		// The local check must precede stop, which would make it fail. stop in turn precedes the
+		// release, so that the holder's context ends before another process can take over.
 		err := t.checkLocally()
 		stop(nil)
 		if err == nil {

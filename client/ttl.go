@@ -20,12 +20,12 @@ import (
 // A key whose time is up can be read until it is deleted. Add with both options counts such a key as
 // 0. With KeepTTL alone, a write deletes it.
 //
-// The write reads the key, so it needs read access and can conflict. It requires cluster version 9.
+// The write reads the key, so it needs read access and can conflict.
 func KeepTTL() WriteOption { return func(s *writeSettings) { s.life.keep = true } }
 
 // ExpiresAt returns the time at which a key expires, in cluster time, or false if it has no TTL. The
 // time can be in the past for a key that is about to be deleted. A lease does not count as a TTL.
-// ExpiresAt returns ErrNotFound if the key does not exist. It requires cluster version 9.
+// ExpiresAt returns ErrNotFound if the key does not exist.
 func (c *Client) ExpiresAt(ctx context.Context, key []byte) (_ time.Time, _ bool, failure error) {
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "expires_at", Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
@@ -47,7 +47,7 @@ func (c *Client) ExpiresAt(ctx context.Context, key []byte) (_ time.Time, _ bool
 
 // Renew makes a key expire ttl from now, whether or not it had a TTL. The key keeps its value and
 // its lease, but gets a new version, which watches report. Renew returns ErrNotFound if the key does
-// not exist or its time is up. It requires cluster version 9.
+// not exist or its time is up.
 func (c *Client) Renew(ctx context.Context, key []byte, ttl time.Duration) (_ Commit, failure error) {
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "renew", Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
@@ -97,6 +97,7 @@ func (t *Tx) addExpiring(ctx context.Context, key []byte, s writeSettings, delta
 		t.mu.Lock()
 		earlier, _ := t.space.writes.find(key)
 		t.mu.Unlock()
+		// The count continues, unless the key's time is up and this write starts a new lifetime.
 		found = !earlier.life.kept.Over || earlier.life.or(s.life).kept.Over
 	} else if s.life.keep {
 		before, err := t.view.lifetimeOf(ctx, t.space.name, key, p.Version)
@@ -126,6 +127,10 @@ func (t *Tx) addExpiring(ctx context.Context, key []byte, s writeSettings, delta
 }
 
 // after resolves KeepTTL, given the lifetime of the version that the write replaces.
+//
+// If that version's time is up, a TTL or a lease in l starts a new life. Without either, the result
+// stays Over, and keepLifetimes turns the write into a deletion. Otherwise the old end takes
+// precedence over the TTL in l, and a lease in l over the old one.
 func (l lifetime) after(before kv.Lifetime) lifetime {
 	l.keep = false
 	if before.Over && l != (lifetime{}) {

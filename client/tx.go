@@ -234,6 +234,7 @@ func (t *Tx) DeletePrefix(p []byte) { t.DeleteRange(Prefix(p)) }
 // writable reports whether the attempt is open. If a later attempt is open instead, it makes that one
 // fail, because it would commit without the write. a.mu must be held.
 func (a *attempt) writable() bool {
+	// An earlier attempt's mu is always locked before a later one's, so this cannot deadlock.
 	if next := a.run.latest.Load(); a.done && next != a {
 		next.mu.Lock()
 		defer next.mu.Unlock()

@@ -72,6 +72,8 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	case a.overtaken != nil:
 		return done, a.overtaken
 	}
+	// expand and expire both add reads and writes, so they precede plan. expand also precedes the
+	// test for an anchor, because a deleted range may yield the transaction's only writes.
 	if err := a.expand(ctx); err != nil {
 		return done, err
 	}

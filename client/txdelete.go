@@ -66,6 +66,8 @@ func (a *attempt) deleteIn(ctx context.Context, s *space, ranges []Range, limit 
 		if err != nil {
 			return n, err
 		}
+		// A key that another transaction inserts after the scan would survive the deletion. With
+		// the range in the read set, it causes a conflict instead.
 		s.reads.noteSpan(ranges[i])
 	}
 	return n, nil

@@ -171,6 +171,8 @@ func (r *run) try(
 	returned = true
 	tx.close()
 	done.ID = tx.id
+	// This precedes fn's own error, because fn may have ignored the failed read or reported it as
+	// something else.
 	if tx.overtaken != nil {
 		return done, tx.overtaken, tx.commitError(tx.overtaken)
 	}
@@ -185,6 +187,8 @@ func (r *run) try(
 		return done, nil, nil
 	}
 	err = tx.commitError(tx.explain(why))
+	// These kinds prove that the attempt did not commit. Ambiguous is never retried, because a
+	// second run of fn could apply its writes twice.
 	switch why.Kind {
 	case kv.Conflict, kv.Aborted, kv.TooOld:
 		return done, why, err

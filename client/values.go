@@ -106,8 +106,7 @@ func ValueIs(v []byte) Expect {
 }
 
 // Between expects that the key holds a decimal integer from lowest to highest, inclusive. A missing
-// key counts as 0. Like every condition, it refers to the value before the write. It requires cluster
-// version 9.
+// key counts as 0. Like every condition, it refers to the value before the write.
 func Between(lowest, highest int64) Expect {
 	return Expect{kv.Expect{Kind: kv.ExpectBetween, Min: lowest, Max: highest}}
 }

@@ -95,6 +95,8 @@ func (h *history) walk(ctx context.Context, v *view, key kv.Key) *kv.Error {
 			continue
 		case err != nil:
 			return err
+		// The page is full of the window's oldest changes, but the newest must be yielded first. It
+		// is discarded, and the window shrinks toward upTo.
 		case complete < upTo:
 			window, shrunk = max(min(window/4, upTo-complete), 1), true
 			continue

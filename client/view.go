@@ -122,6 +122,8 @@ func (v *view) keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Erro
 		return ks, nil
 	}
 	ks, ok = v.opened[name]
+	// The entry in v.opened is unchecked. resolve enforces the pin, and refuses a revisioned
+	// keyspace.
 	if !ok || name == v.pin.name || ks.Scheme == kv.SchemeRevisioned {
 		var err *kv.Error
 		if ks, err = v.pin.resolve(ctx, v.router, name); err != nil {
@@ -130,6 +132,7 @@ func (v *view) keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Erro
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	// A concurrent read may have resolved the name to another keyspace, across a drop.
 	if first, ok := v.spaces[name]; ok {
 		return first, nil
 	}
