@@ -3,6 +3,9 @@ package api
 import (
 	"testing"
 	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
 func TestAlarmLatch(t *testing.T) {
@@ -30,5 +33,16 @@ func TestAlarmLatch(t *testing.T) {
 		if got := l.listed(now, step.full, step.disarm); got != step.listed {
 			t.Errorf("%s: listed is %v", step.name, got)
 		}
+	}
+}
+
+func TestRejectedPutEndsADisarm(t *testing.T) {
+	s := New(Options{Keyspace: 9, Store: fullStore{}})
+	defer s.Close()
+	s.alarm.listed(time.Now(), true, true)
+	_, err := (&kvService{server: s}).Put(t.Context(), &pb.PutRequest{Key: []byte("a")})
+	wantError(t, "the put", err, rpctypes.ErrGRPCNoSpace)
+	if !s.alarm.listed(time.Now(), true, false) {
+		t.Error("the alarm is still disarmed")
 	}
 }

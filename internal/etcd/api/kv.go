@@ -124,16 +124,10 @@ func (s *kvService) write(ctx context.Context, o kv.Operation) (*kv.Response, *k
 func (s *kvService) change(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 	a, err := s.server.options.Store.Ask(ctx, q)
 	s.server.calls.countProposal(q, err)
-	switch {
-	case err == nil && a.Revised != nil:
-		s.server.newest.note(a)
-		return a, nil
-	case err == nil:
-		return nil, status(errIncompleteResponse)
-	case err.Kind == kv.NotFound && requiresKey(q.Transaction):
+	if err != nil && err.Kind == kv.NotFound && requiresKey(q.Transaction) {
 		return nil, rpctypes.ErrGRPCKeyNotFound
 	}
-	return nil, status(err)
+	return s.server.observeResponse(a, err)
 }
 
 // requiresKey reports whether a transaction has a put that fails if its key is missing. For any other
