@@ -40,12 +40,7 @@ func (r *replay) checkOutdated() error {
 
 // SetOutdated names the replicas that count as damaged, as Boot.Outdated does for a running node.
 func (s *Stopped) SetOutdated(replicas map[kv.PartitionID]kv.ReplicaID) {
-	s.outdatedReplicas = &replicas
+	s.outdatedReplicas = replicas
 }
 
-func (s *Stopped) outdated(p kv.PartitionID) kv.ReplicaID {
-	if s.outdatedReplicas == nil {
-		return 0
-	}
-	return (*s.outdatedReplicas)[p]
-}
+func (s *Stopped) outdated(p kv.PartitionID) kv.ReplicaID { return s.outdatedReplicas[p] }

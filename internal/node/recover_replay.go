@@ -25,7 +25,7 @@ type Stopped struct {
 	Groups *wal.Recovered
 	Engine *mvcc.Engine
 
-	outdatedReplicas *map[kv.PartitionID]kv.ReplicaID // nil until SetOutdated
+	outdatedReplicas map[kv.PartitionID]kv.ReplicaID // nil until SetOutdated
 }
 
 // replay applies the log of one replica offline, without a Raft group.
