@@ -242,10 +242,6 @@ func (s *Survivor) Begin(plan *recovery.Plan) error {
 	if s.Has(plan) {
 		return nil
 	}
-	// Apply runs old entries through this release's applier, which writes the formats of the floor (V11).
-	if err := s.dir.Update(func(st *Store) { st.Versions = st.Migrated() }); err != nil {
-		return s.incompleteError(err)
-	}
 	if err := s.markOldCopy(plan); err != nil {
 		return s.incompleteError(err)
 	}
@@ -269,6 +265,10 @@ func (s *Survivor) Apply() error {
 	plan, err := s.Begun()
 	if plan == nil {
 		return err
+	}
+	// rewrite runs old entries through this release's applier, which writes the formats of the floor (V11).
+	if err := s.dir.Update(func(st *Store) { st.Versions = st.Migrated() }); err != nil {
+		return s.incompleteError(err)
 	}
 	if err := s.rewrite(plan); err != nil {
 		return s.incompleteError(err)
