@@ -65,6 +65,10 @@ func (r *Router) expiryEntriesAt(
 	}
 	l.calls.Add(1)
 	defer l.calls.Add(-1)
+	connected := l.connect(ctx)
+	if !connected {
+		return l.whyNotConnected()
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	pages, err := kvpb.NewKVClient(l.conn).Scan(ctx, &kvpb.ScanRequest{

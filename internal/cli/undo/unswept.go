@@ -6,6 +6,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -14,7 +15,11 @@ import (
 // keys some time later, so the changes of the interval need not show them. Nothing records when a lease
 // ended, so the result includes the leases that ended after the interval.
 func (o *ordinary) unswept(ctx context.Context) (map[string]bool, *kv.Error) {
+	// The scan can take longer than the timeout that retry gives to one request.
 	ended, err := o.endedLeases(ctx)
+	for began, failures := time.Now(), 0; err != nil && o.backOff(ctx, err, began, failures); failures++ {
+		ended, err = o.endedLeases(ctx)
+	}
 	if err != nil && err.Kind == kv.TooOld { // if the values are gone too, that is the error to report
 		_, _, lacking := o.before(ctx, o.spans()[0], 1)
 		err = cmp.Or(lacking, err)
