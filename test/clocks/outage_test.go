@@ -2,6 +2,7 @@ package clocks
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -79,7 +80,13 @@ func TestClocksAheadAtStart(t *testing.T) {
 	for _, n := range c.Nodes {
 		setClock(t, n, 0)
 	}
-	c.WaitHealthy(t)
+	c.Eventually(t, "cluster time is verified", func() error {
+		s, err := c.Status(t)
+		if err == nil && !s.Healthy {
+			err = errors.New(strings.Join(s.Unhealthy, "; "))
+		}
+		return err
+	})
 	put(t, c, db, "k", "v")
 	c.MustCLI(t, "get", "month")
 
