@@ -19,6 +19,7 @@ import (
 // pipe, so it cannot finish before a fault. The value of a row is its number.
 type pipedImport struct {
 	pipe   io.WriteCloser
+	packed *gzip.Writer // writes to pipe
 	wait   func() error
 	output bytes.Buffer
 	random *rand.Rand
@@ -32,22 +33,23 @@ func startImport(t *testing.T, c *cluster.Cluster, flags ...string) *pipedImport
 	var err error
 	x.pipe, err = cmd.StdinPipe()
 	must(t, err)
+	x.packed = gzip.NewWriter(x.pipe)
 	must(t, cmd.Start())
 	return x
 }
 
-// send writes rows as one gzip member. A failed write means that the command has ended, which end
+// send writes compressed rows. A failed write means that the command has ended, which end
 // reports.
 func (x *pipedImport) send(rows int) {
-	z := gzip.NewWriter(x.pipe)
 	for range rows {
 		x.rows++
-		_, _ = fmt.Fprintf(z, `{"key":"%04d","value":"%d"}`+"\n", x.random.IntN(4000), x.rows)
+		_, _ = fmt.Fprintf(x.packed, `{"key":"%04d","value":"%d"}`+"\n", x.random.IntN(4000), x.rows)
 	}
-	_ = z.Close()
+	_ = x.packed.Flush()
 }
 
 func (x *pipedImport) end() error {
+	_ = x.packed.Close()
 	_ = x.pipe.Close()
 	return x.wait()
 }
