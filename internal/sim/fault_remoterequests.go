@@ -4,8 +4,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/internal/sim/check"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/partition"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/replication"
 )
@@ -152,6 +154,8 @@ func callScenarios() []*Scenario {
 	volatile.Network.SpikeMax = 150 * ms
 	volatile.Load.Keys = 3
 	volatile.Load.Clients = 24
+	// In the default mode, most of these transactions would validate their reads and take no shared locks.
+	volatile.configure(func(n *node.Config) { n.Partition.Commit = partition.TwoPhase })
 
 	ghost := crossing("ghost", "stale leaders, disconnected only from their own group, receive outcome queries", Share{"append", 3}, Share{"handover", 1}, Share{"twins", 1})
 	ghost.Nodes = 5
