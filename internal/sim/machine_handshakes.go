@@ -158,6 +158,12 @@ func (x *hostLinks) accept(from handshake, to kv.NodeID) (handshake, error) {
 	if err := h.life.Screen(from.Peer); err != nil {
 		return handshake{}, err
 	}
+	// What a namesake sends does harm only in a rare order of events, so the link itself is checked (L99).
+	for _, n := range h.store.Peers {
+		if n.ID == from.Node && n.Nonce != 0 && from.Nonce != 0 && n.Nonce != from.Nonce {
+			h.w.violate("namesakes are refused", "", "machine %d accepts a link from another node %d", h.m.id, n.ID)
+		}
+	}
 	if in := x.in[from.Node]; in != nil {
 		// The close of a link does not cross a cut, so its sender then counts as alive for a while.
 		open := in.verified && (!in.from.dead || h.w.net.blocks(leg{in.from.m.id, h.m.id}))
