@@ -5,6 +5,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/recovery/witness"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
 func TestWhoYieldsToAnotherCluster(t *testing.T) {
@@ -84,5 +85,41 @@ func TestRecoveredDirectoryOfForgottenNode(t *testing.T) {
 	s := &survey{store: store, self: &witness.Statement{Node: 2}, answers: map[string]*introduction{"a:1": f.introduction}}
 	if e := h.encounter(h, s, f); !h.hasReplaced(store, f) && e.yields() {
 		t.Errorf("an intact node gives way to a removed one: %+v", e)
+	}
+}
+
+// A directory is mounted on another machine right after the founding, before it has saved a registry.
+func TestMoveBeforeTheFirstRegistry(t *testing.T) { moveBeforeTheFirstRegistry(t) }
+
+func moveBeforeTheFirstRegistry(t testing.TB) {
+	store := &Store{}
+	store.Cluster, store.Node, store.Nonce = 7, 1, 101
+	store.Peers = []kv.NodeInfo{{ID: 1, Address: "a:1", Nonce: 101}}
+	f := respondent{introduction: &introduction{ClusterId: 9, NodeId: 2, Nonce: 202, Address: "y:1"}, at: "y:1"}
+	s := &survey{store: store, self: &witness.Statement{Node: 1}, answers: map[string]*introduction{"y:1": f.introduction}}
+	for address, yields := range map[string]bool{"a:1": false, "x:1": true} {
+		h := newVillage(t).start(nil, address, address, "y:1", "z:1")
+		if e := h.encounter(h, s, f); e.yields() != yields {
+			t.Errorf("at %s, yields is %v: %+v", address, !yields, e)
+		}
+	}
+}
+
+// exitingPeer is a task whose calls reach a node that withholds its history.
+type exitingPeer struct{ Task }
+
+func (exitingPeer) Hello(Call, *peerpb.HelloRequest) (*peerpb.HelloReply, error) {
+	return &peerpb.HelloReply{From: &introduction{ClusterId: 7, NodeId: 2, Nonce: 102, Address: "b:1"}}, nil
+}
+
+func TestRefusalOfAnExitingNode(t *testing.T) { refusalOfAnExitingNode(t) }
+
+func refusalOfAnExitingNode(t testing.TB) {
+	store := &Store{}
+	store.Cluster, store.Node, store.Nonce = 7, 1, 101
+	store.Peers = []kv.NodeInfo{{ID: 1, Address: "a:1", Nonce: 101}, {ID: 2, Address: "b:1", Nonce: 102}}
+	h := newVillage(t).start(store, "a:1")
+	if err := h.CheckWitness(exitingPeer{h}, 2, "b:1"); kv.KindOf(err) != kv.Unavailable {
+		t.Errorf("the check of a refuser without a history returns %v", err)
 	}
 }

@@ -18,7 +18,7 @@ import (
 // village is a network of processes whose calls complete at once, so that a test can order their steps.
 // The simulator tries the other orders.
 type village struct {
-	t     *testing.T
+	t     testing.TB
 	rng   *rand.Rand
 	now   time.Duration
 	nodes map[string]*villager // by address; those that run
@@ -28,7 +28,7 @@ type village struct {
 	joins int
 }
 
-func newVillage(t *testing.T) *village {
+func newVillage(t testing.TB) *village {
 	return &village{t: t, rng: rand.New(rand.NewPCG(1, 2)), nodes: map[string]*villager{}, names: map[string][]string{}, deaf: map[string]bool{}}
 }
 
@@ -57,7 +57,7 @@ func (v *village) start(s *Store, address string, join ...string) *villager {
 func (v *village) stop(n *villager) { delete(v.nodes, n.Address) }
 
 // steps runs rounds of all nodes until each belongs to a cluster, or the rounds are over.
-func steps(t *testing.T, nodes ...*villager) (all bool) {
+func steps(t testing.TB, nodes ...*villager) (all bool) {
 	t.Helper()
 	for range 8 {
 		all = true

@@ -40,12 +40,6 @@ func bootMutants() []MutantCase {
 		{Mutant: invariant.GrownCopyMute, Scenarios: grown, Seeds: 60},
 		{Mutant: invariant.NamesakesCount, Scenarios: grown, Seeds: 60},
 		{Mutant: invariant.OwnAddressHidesJoin, Scenarios: []string{"boot-foreign"}, Seeds: 60},
-		// Only one seed in several hundred has the timing that these two need.
-		{Mutant: invariant.MuteRefuserBelieved, Scenarios: grown, Seeds: 3000, SkipSeeds: 9910000448},
-		{
-			Mutant: invariant.FirstAddressUnknown, Scenarios: []string{"boot-foreign"},
-			Seeds: 1500, SkipSeeds: 9900000538,
-		},
 		{Mutant: invariant.AnyPeerRecovered, Scenarios: recovered, Seeds: 40},
 		{Mutant: invariant.LostByPlanOnly, Scenarios: recovered, Seeds: 40},
 		{Mutant: invariant.LoneCopyUnrelated, Scenarios: recovered, Seeds: 40},
