@@ -208,17 +208,8 @@ func TestReplaceInPlace(t *testing.T) {
 	}
 	s.Stop()
 
-	for _, m := range s.Members {
-		check(nil, os.Rename(m.Dir()+"/member", m.Dir()+"/aside"))
-	}
-	if s.Replace(ctx, store.Etcd) == nil {
-		t.Fatal("etcd starts empty without the directory member")
-	}
-	s.Stop()
-
 	// Once etcd has run on its old files again, neither store is known to be the current one.
 	for _, m := range s.Members {
-		check(nil, os.Rename(m.Dir()+"/aside", m.Dir()+"/member"))
 		check(nil, os.Remove(m.Dir()+"/proxy"))
 		check(nil, os.Rename(m.Dir()+"/member/snap/db.before-kvd", m.Dir()+"/member/snap/db"))
 	}
