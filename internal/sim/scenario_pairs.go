@@ -24,10 +24,14 @@ func pair() *Scenario {
 	c.Duration = pairScriptMax
 	c.Script.Act = func(w *World) {
 		finished := false
-		growTo(w, 2, func() {
-			growTo(w, 3, func() {
-				finished = true
-				w.machines[w.rng.IntN(3)].crash(memberOutage)
+		// Simulated founders begin at the floor, where a pair keeps one copy.
+		upgraded := func(a answer) bool { return a.err == nil && a.admin.Topology.Version >= kv.VersionSafeDefaults }
+		w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{}}, upgraded, func(answer) {
+			growTo(w, 2, func() {
+				growTo(w, 3, func() {
+					finished = true
+					w.machines[w.rng.IntN(3)].crash(memberOutage)
+				})
 			})
 		})
 		w.after(w.phase.endOf-w.now-ms, func() {

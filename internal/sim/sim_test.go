@@ -115,7 +115,7 @@ var smoke = []struct {
 	{"time-slow", []uint64{1}, 20 * time.Second, 0},
 	{"additions", []uint64{1}, 2 * time.Second, 0},
 	{"merge-traps", []uint64{1}, 8 * time.Second, 0},
-	{"merge-lost", []uint64{1}, 4 * time.Second, 0},
+	{"merge-lost", []uint64{2}, 4 * time.Second, 0},
 	{"lasting", []uint64{2}, 0, 0},
 	// A leader's disk hangs during a move (L82), and a sweep moves an entry behind its own progress.
 	{"lasting-five", []uint64{1799077802, 7200000038}, 0, 0},
