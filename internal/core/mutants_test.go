@@ -9,11 +9,12 @@ import (
 	"github.com/kvd-db/kvd/test/planted"
 )
 
-// TestTestsShowMutants covers a bug that the simulator finds only with a rare rhythm of faults, and
-// those that only the log of an earlier release shows.
+// TestTestsShowMutants covers a bug that the simulator finds only with a rare rhythm of faults, one that
+// the confirmation of admin requests hides, and those that only the log of an earlier release shows.
 func TestTestsShowMutants(t *testing.T) {
 	planted.Each(t, map[invariant.Mutant]func(testing.TB){
 		invariant.FlappingFilled: flappingNodeGetsNoReplicas,
+		invariant.PolicyGoesBack: policyNeverGoesBack,
 
 		invariant.OldVotersLowered:  oldEntriesKeepTheirEffect,
 		invariant.OldSplitEarly:     oldEntriesKeepTheirEffect,

@@ -141,3 +141,15 @@ func FuzzUserRecord(f *testing.F) {
 		}
 	})
 }
+
+// A node that knows a newer policy than the leader must not receive the leader's.
+func TestPolicyNeverGoesBack(t *testing.T) { policyNeverGoesBack(t) }
+
+func policyNeverGoesBack(t testing.TB) {
+	f := newest(t, 3, Options{})
+	f.must(f.changeUser(kv.UserChange{Action: kv.UserAdd, Name: "app"}))
+	newer := f.policy(0).Policy.Serial + 1000
+	if p := f.policy(newer).Policy; p != nil {
+		t.Errorf("a node with the serial %d receives the policy %d", newer, p.Serial)
+	}
+}

@@ -133,6 +133,6 @@ func gapMutants() []MutantCase {
 		{Mutant: invariant.GapWatched, Scenarios: jump, Seeds: 5},
 		{Mutant: invariant.RingAcrossGap, Scenarios: jump, Seeds: 5},
 		{Mutant: invariant.FloorUnsent, Scenarios: []string{"revised-recreated"}, Seeds: 3},
-		{Mutant: invariant.FloorAhead, Scenarios: []string{"revised-recreated"}, Seeds: 5},
+		{Mutant: invariant.FloorAhead, Scenarios: []string{"revised-recreated"}, Seeds: 50},
 	}
 }

@@ -118,7 +118,6 @@ func usersMutants() []MutantCase {
 	return []MutantCase{
 		{Mutant: invariant.RevokeVolatile, Scenarios: []string{"users"}, Seeds: 5},
 		{Mutant: invariant.PolicyStale, Scenarios: []string{"users"}, Seeds: 2},
-		{Mutant: invariant.PolicyGoesBack, Scenarios: []string{"users"}, Seeds: 20},
 		{Mutant: invariant.EtcdActorUnchecked, Scenarios: []string{"users"}, Seeds: 2},
 	}
 }
