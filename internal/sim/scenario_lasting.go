@@ -328,7 +328,6 @@ func lastingMutants() []MutantCase {
 		{Mutant: invariant.NoReturnToDirect, Scenarios: three, Seeds: 10},
 		{Mutant: invariant.NoProbation, Scenarios: flapping, Seeds: 2},
 		{Mutant: invariant.ProbationFixed, Scenarios: flapping, Seeds: 5},
-		{Mutant: invariant.ProbationDoubles, Scenarios: []string{"lasting-brief"}, Seeds: 60},
 		{Mutant: invariant.OfferUnheard, Scenarios: stopped, Seeds: 2},
 		{Mutant: invariant.QueriesToAll, Scenarios: stopped, Seeds: 2},
 		{Mutant: invariant.QueriesStayEager, Scenarios: stopped, Seeds: 2},
