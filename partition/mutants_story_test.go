@@ -22,6 +22,7 @@ import (
 var notInStories = map[invariant.Mutant]string{
 	"FollowerLocksCut": "it needs over a thousand locks; the tests of package view show it",
 	"LatePageShown":    "it is about revisioned keyspaces; the simulator shows it",
+	"LockedPastServed": "the node confirms the leadership; the simulator shows it",
 	"PCTimeout":        "it is right as well (P8), and no rule is off",
 	"QueueUnbounded":   "no rule of transactions is off; TestOverload shows it",
 	"RevisionApart":    "it is about revisioned keyspaces; the simulator shows it",

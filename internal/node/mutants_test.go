@@ -48,7 +48,7 @@ var shownByStories = map[invariant.Mutant]bool{invariant.EvalSurvives: true}
 func TestTestsShowMutants(t *testing.T) {
 	planted.Each(t, shownHere)
 	rules := source(t, "../../docs/design/transactions.md")
-	hunks, err := bugs.Hunks("node")
+	hunks, err := bugs.Hunks("internal/node")
 	if err != nil || len(hunks) == 0 {
 		t.Fatalf("%d planted bugs: %v", len(hunks), err)
 	}
