@@ -78,7 +78,7 @@ PROCESSES = /kvd/(test/|internal/daemon$$|internal/child$$|bench/lab$$)
 # These tests take seconds of CPU even under -short, where `make race` needs them.
 SLOW = ^Test(Metamorphic|DamageIsNeverSkipped|DamageBesideASnapshotIsNoLoss|NoPingPong|Scale|GrayFailures|RoundTrips|WorkloadsAreClean|PartitionsSplitMeanwhile|InterruptedAgainAndAgain|PartitionStandsAlone|KVDStandsWithoutEtcd)$$
 quick: ## run the short tests, which start no kvd processes
-	$(TEST) -p $$((2 * $(JOBS))) -short -skip '$(SLOW)' $$($(GO) list ./... | grep -vE '$(PROCESSES)') ./test/arch ./test/planted/bugs ./test/readme ./test/sametokens
+	$(TEST) -p $$((2 * $(JOBS))) -short -skip '$(SLOW)' $$($(GO) list ./... | grep -vE '$(PROCESSES)') ./test/arch ./test/planted/bugs ./test/readme
 
 check: lint api verify-generate ## check formatting, vet, staticcheck, API compatibility, generated code and cross-compilation
 	@$(MAKE) --no-print-directory cross PGO=off PLATFORMS="linux/arm64 darwin/arm64"
@@ -263,9 +263,6 @@ churn: ## add, remove and kill nodes of a loaded cluster for two minutes, in an 
 
 same: ## check that a refactoring leaves the simulator's digests unchanged in all scenarios; OLD=commit
 	$(GO) run ./test/same $(OLD)
-
-same-tokens: ## check that the Go files changed only in comments and formatting; OLD=commit
-	$(GO) run ./test/sametokens $(OLD)
 
 PLANTED = -overlay $(BIN)/_planted/overlay.json
 mutants: ## check that the tests or the simulator detect every planted bug in test/planted/bugs
