@@ -57,13 +57,13 @@ LONG          = ^Test($(LONG_TESTS))$$|^Test($(LONG_SUBTESTS))$$/^long$$
 LONG_PACKAGES = $$(grep -rlE --include='*_test.go' '^func Test($(LONG_TESTS)|$(LONG_SUBTESTS))\(' . | xargs -n 1 dirname | sort -u)
 # The packages that `make test` leaves to `make test-long` as a whole. The first mostly wait for faults and
 # timers, or build earlier releases. The others fill disks and memory, or move much data.
-WAITING = ./test/upgrade ./test/slow ./test/chaos ./test/health ./test/transactions ./test/engine ./test/conformance ./test/console ./test/secure ./test/oneport ./test/names ./test/embedding ./test/sharing ./test/backup ./test/clocks ./test/links ./test/distance
-HEAVY   = ./test/badinput ./test/elastic ./test/memory ./test/mistakes ./test/limits/run
+WAITING = ./test/compat/upgrade ./test/system/slowio ./test/checkers/chaos ./test/system/health ./test/system/transactions ./test/checkers/engine ./test/checkers/conformance ./test/system/console ./test/system/encryption ./test/system/forwarding ./test/system/dns ./test/system/embedding ./test/system/tenants ./test/system/backup ./test/system/clocks ./test/system/links ./test/system/regions
+HEAVY   = ./test/system/badinput ./test/system/elastic ./test/system/memory ./test/checkers/mistakes ./test/checkers/limits/run
 
 # The longest packages start first. Go's test cache is disabled, because it does not know that the tests on
 # real processes depend on the binaries.
 test: ## run the tests, including those on real processes, except the longest ones
-	$(TEST) -p $(JOBS) -count=1 -timeout 40m -skip '$(LONG)' ./test/cluster ./client/kvtest ./test/readme ./internal/sim $$($(GO) list ./... | grep -vxF "$$($(GO) list $(WAITING) $(HEAVY))")
+	$(TEST) -p $(JOBS) -count=1 -timeout 40m -skip '$(LONG)' ./test/harness/cluster ./client/kvtest ./test/repo/docs ./internal/sim $$($(GO) list ./... | grep -vxF "$$($(GO) list $(WAITING) $(HEAVY))")
 	$(GO) test -C client/kvotel -tags invariants -vet=off ./...
 	$(GO) test -C tools -vet=off ./...
 
@@ -78,7 +78,7 @@ PROCESSES = /kvd/(test/|internal/daemon$$|internal/child$$|bench/lab$$)
 # These tests take seconds of CPU even under -short, where `make race` needs them.
 SLOW = ^Test(Metamorphic|DamageIsNeverSkipped|DamageBesideASnapshotIsNoLoss|NoPingPong|Scale|GrayFailures|RoundTrips|WorkloadsAreClean|PartitionsSplitMeanwhile|InterruptedAgainAndAgain|PartitionStandsAlone|KVDStandsWithoutEtcd)$$
 quick: ## run the short tests, which start no kvd processes
-	$(TEST) -p $$((2 * $(JOBS))) -short -skip '$(SLOW)' $$($(GO) list ./... | grep -vE '$(PROCESSES)') ./test/arch ./test/planted/bugs ./test/readme
+	$(TEST) -p $$((2 * $(JOBS))) -short -skip '$(SLOW)' $$($(GO) list ./... | grep -vE '$(PROCESSES)') ./test/repo/arch ./test/checkers/planted/bugs ./test/repo/docs
 
 check: lint api verify-generate ## check formatting, vet, staticcheck, API compatibility, generated code and cross-compilation
 	@$(MAKE) --no-print-directory cross PGO=off PLATFORMS="linux/arm64 darwin/arm64"
@@ -125,12 +125,12 @@ dist: cross ## build a reproducible archive for each of PLATFORMS, and SHA256SUM
 
 test-packages: ## test the archives, the systemd unit, the Containerfile and the Kubernetes manifests; some tests need root on Linux
 	@$(MAKE) --no-print-directory cross PLATFORMS=$$($(GO) env GOOS)/$$($(GO) env GOARCH)
-	$(call lint-module,test/packages)
-	$(GO) test -C test/packages -count=1 -v -skip '^Test(Chart|Release|32Bit)' $(ARGS) ./...
+	$(call lint-module,test/repo/packages)
+	$(GO) test -C test/repo/packages -count=1 -v -skip '^Test(Chart|Release|32Bit)' $(ARGS) ./...
 
 test-32bit: ## run a 32-bit program as a client, and check that it cannot embed a node; needs Linux on amd64
 	@$(MAKE) --no-print-directory cross PLATFORMS=linux/amd64
-	$(GO) test -C test/packages -count=1 -v -run '^Test32Bit' $(ARGS)
+	$(GO) test -C test/repo/packages -count=1 -v -run '^Test32Bit' $(ARGS)
 
 chart-files: ## copy the alerts and the dashboard into the chart
 	cp docs/monitoring/alerts.yml docs/monitoring/dashboard.json packaging/helm/kvd
@@ -144,7 +144,7 @@ release: ## build the archives, image, chart and wheel of VERSION in dist/; the 
 
 # The programs of packaging/environment.yml. micromamba installs them if this directory is missing.
 PACKAGING ?= $(abspath $(BIN))/_packaging
-PACKAGING_TEST = PATH="$(PACKAGING)/bin:$$PATH" $(GO) test -C test/packages -count=1 -v -timeout 30m
+PACKAGING_TEST = PATH="$(PACKAGING)/bin:$$PATH" $(GO) test -C test/repo/packages -count=1 -v -timeout 30m
 $(PACKAGING):
 	micromamba create --yes --quiet --prefix "$@" --file packaging/environment.yml
 
@@ -157,30 +157,30 @@ test-helm: packaging-programs ## install, roll out and scale the chart under a r
 test-release: packaging-programs ## lint the workflows, build a release and use its files; needs buildah, and root on Linux
 	$(PACKAGING_TEST) -run '^TestRelease' $(ARGS)
 
-PYTHON_DRIVER = ../../test/conformance/testdata/driver.py
+PYTHON_DRIVER = ../../test/checkers/conformance/testdata/driver.py
 test-python: build ## lint and test the Python client, and run docs/build/languages.md and the released client's tests; needs the programs in clients/python/environment.yml
 	cd clients/python && ruff format --config pyproject.toml --check $(PYTHON_DRIVER) && ruff check --config pyproject.toml $(PYTHON_DRIVER) && mypy src $(PYTHON_DRIVER)
 	cd clients/python && ruff format --check . && ruff check . && mypy && KVD_TEST_BINARIES="$(abspath $(BIN))" python3 -m pytest -q $(ARGS)
-	KVD_TEST_BINARIES="$(abspath $(BIN))" test/upgrade/python.sh
+	KVD_TEST_BINARIES="$(abspath $(BIN))" test/compat/upgrade/python.sh
 
 test-proxies: build ## test the HTTP API and the Python client behind real proxies; needs nginx, haproxy, curl and pytest
 	cd clients/python && KVD_TEST_BINARIES="$(abspath $(BIN))" python3 -m pytest -q -m proxies $(ARGS)
 
-test-vm: | $(PACKAGING) ## run the systemd units, the image, the Compose file and the chart in an emulated Debian machine; test/vm/doc.go lists what to install; ARGS="-run VM/Docker" or "-run Kubernetes"
+test-vm: | $(PACKAGING) ## run the systemd units, the image, the Compose file and the chart in an emulated Debian machine; test/repo/vm/doc.go lists what to install; ARGS="-run VM/Docker" or "-run Kubernetes"
 	$(if $(KVD_TEST_BINARIES),,@$(MAKE) --no-print-directory cross PLATFORMS=linux/amd64)
-	PATH="$(PACKAGING)/bin:$$PATH" CGO_ENABLED=0 KVD_TEST_BINARIES="$(abspath $(or $(KVD_TEST_BINARIES),$(BIN)/linux-amd64))" $(TEST) -count=1 -timeout 3h -v ./test/vm -vm $(ARGS)
+	PATH="$(PACKAGING)/bin:$$PATH" CGO_ENABLED=0 KVD_TEST_BINARIES="$(abspath $(or $(KVD_TEST_BINARIES),$(BIN)/linux-amd64))" $(TEST) -count=1 -timeout 3h -v ./test/repo/vm -vm $(ARGS)
 
 # SeaweedFS's program: micromamba create -p DIR -c conda-forge seaweedfs, and then WEED=DIR/bin/weed.
 WEED ?= weed
 test-s3: ## test backups against SeaweedFS on loopback, with faults; needs its program WEED
-	KVD_TEST_WEED=$(WEED) $(TEST) -count=1 -parallel 4 -timeout 20m -run '^TestS3$$' ./test/backup $(ARGS)
+	KVD_TEST_WEED=$(WEED) $(TEST) -count=1 -parallel 4 -timeout 20m -run '^TestS3$$' ./test/system/backup $(ARGS)
 
 bench-backup: ## measure the data at risk, the cost of a continuous backup, and the speed and memory of a restore; needs WEED and 30 GB of disk
-	KVD_TEST_WEED=$(WEED) $(GO) test -run '^$$' -bench '^BenchmarkS3' -benchtime 1x -timeout 2h -v ./test/backup -megabytes 2000 -rounds $(ROUNDS)
+	KVD_TEST_WEED=$(WEED) $(GO) test -run '^$$' -bench '^BenchmarkS3' -benchtime 1x -timeout 2h -v ./test/system/backup -megabytes 2000 -rounds $(ROUNDS)
 
 # Each of these checkers runs with the production values first, and then with limits that its seeds shrink.
 # The second part is left out when a finding of the first is repeated.
-LIMITS = $(GO) run ./test/limits/run
+LIMITS = $(GO) run ./test/checkers/limits/run
 limits: ## run CHECKERS (sim, interleavings, conformance, soak-engine, mistakes; default all) with random internal limits for DURATION each; ARGS="-seed N" starts at a seed
 	$(LIMITS) -duration $(DURATION) $(ARGS) $(CHECKERS)
 
@@ -202,7 +202,7 @@ sim-scale: ## simulate 25, 100 and 250 nodes with CPU costs, from seed SEED, and
 	$(TEST) -count=1 -timeout 1h -v -run '^TestLarge(Load|Failures)$$' ./internal/sim -large $(SEED) $(ARGS)
 
 test-large: ## test timestamp requests on sixteen real nodes, under faults and with release 0.3.0
-	$(TEST) -count=1 -timeout 20m -v -run '^TestLargeCluster$$' ./test/transactions -large $(ARGS)
+	$(TEST) -count=1 -timeout 20m -v -run '^TestLargeCluster$$' ./test/system/transactions -large $(ARGS)
 
 interleavings: ## simulate SEEDS seeds, starting at SEED, of each scenario that runs other work in the middle of the engine's reads and commits
 	$(GO) build -tags invariants -o $(BIN)/kvd-invariants ./cmd/kvd
@@ -220,24 +220,24 @@ race-short: ## run the race detector on the host, the server and the Go client o
 
 FUZZTIME ?= 20s
 fuzz: ## run every fuzz function for FUZZTIME (default 20s); FUZZ=REGEXP selects some, and ARGS=-test.parallel=1 uses one CPU
-	GO='$(GO)' FUZZTIME='$(FUZZTIME)' test/fuzz.sh $(ARGS)
+	GO='$(GO)' FUZZTIME='$(FUZZTIME)' test/checkers/fuzz.sh $(ARGS)
 
 soak: ## run transactions, then single writes, on real processes under SIGKILL, SIGSTOP and network cuts for KVD_SOAK (default 10m)
-	KVD_SOAK=$${KVD_SOAK:-10m} $(GO) test -timeout 0 -count=1 -v -run '^TestSoak' ./test/chaos
+	KVD_SOAK=$${KVD_SOAK:-10m} $(GO) test -timeout 0 -count=1 -v -run '^TestSoak' ./test/checkers/chaos
 
 soak-engine: ## compare the responses of three real nodes with a model, under snapshots, compactions and garbage collection, on fresh seeds for KVD_SOAK (default 10m)
-	KVD_SOAK=$${KVD_SOAK:-10m} $(TEST) -timeout 0 -count=1 -v ./test/engine
+	KVD_SOAK=$${KVD_SOAK:-10m} $(TEST) -timeout 0 -count=1 -v ./test/checkers/engine
 	$(if $(KVD_SOAK_SEED)$(KVD_TEST_BINARIES),,$(LIMITS) -duration $${KVD_SOAK:-10m} soak-engine)
 
 conformance: ## compare all client interfaces with one model, on fresh seeds for DURATION; ARGS=-seed=N repeats a finding, ARGS=-one-port uses one forwarded port
-	$(TEST) -timeout 0 -count=1 -v -run '^TestConformance$$' ./test/conformance -duration $(DURATION) $(ARGS)
+	$(TEST) -timeout 0 -count=1 -v -run '^TestConformance$$' ./test/checkers/conformance -duration $(DURATION) $(ARGS)
 	$(if $(ARGS)$(KVD_TEST_BINARIES),,$(LIMITS) -duration $(DURATION) conformance)
 
 mistakes: ## make and undo operators' mistakes on real processes, on fresh seeds for DURATION; ARGS=-seed=N repeats a finding, ARGS=-jobs=N runs N seeds at once
-	$(TEST) -timeout 0 -count=1 -v -run '^TestMistakes$$' ./test/mistakes -duration $(DURATION) $(ARGS)
+	$(TEST) -timeout 0 -count=1 -v -run '^TestMistakes$$' ./test/checkers/mistakes -duration $(DURATION) $(ARGS)
 	$(if $(ARGS)$(KVD_TEST_BINARIES),,$(LIMITS) -duration $(DURATION) mistakes)
 
-ENDURANCE = -timeout 0 -count=1 -v ./test/endurance -run Endurance -picture "$(abspath $(BIN))/endurance.svg"
+ENDURANCE = -timeout 0 -count=1 -v ./test/checkers/endurance -run Endurance -picture "$(abspath $(BIN))/endurance.svg"
 endurance: ## check that nothing piles up in 30 shortened retention periods, and draw bin/endurance.svg; needs promtool
 	$(LIMITS) -bin $(BIN)/_limits -seeds 0 soak-engine
 	SHRUNK_LIMITS=/retention=30 KVD_TEST_BINARIES="$(abspath $(BIN))/_limits" $(TEST) -overlay $(BIN)/_limits/overlay/overlay.json $(ENDURANCE) -periods 30 $(ARGS)
@@ -250,28 +250,28 @@ endurance-hour: build ## run the load of endurance for an hour, on the productio
 	KVD_TEST_BINARIES="$(abspath $(BIN))" $(GO) test $(ENDURANCE) -periods 6 -keys 1000000 -rate 3000 $(ARGS)
 
 saturation: build ## write without limit for 15 minutes, and rebuild a node meanwhile; needs 30 GB of disk
-	KVD_TEST_BINARIES="$(abspath $(BIN))" $(GO) test -timeout 0 -count=1 -v ./test/endurance -run Saturation -saturate 15m -keys 1000000 $(ARGS)
+	KVD_TEST_BINARIES="$(abspath $(BIN))" $(GO) test -timeout 0 -count=1 -v ./test/checkers/endurance -run Saturation -saturate 15m -keys 1000000 $(ARGS)
 
 bench-queue: ## pass a queue through 200 partitions, and count those that are left once it is idle
-	$(GO) test -timeout 0 -run '^$$' -bench Queue -benchtime 1x -count $(ROUNDS) ./test/elastic
+	$(GO) test -timeout 0 -run '^$$' -bench Queue -benchtime 1x -count $(ROUNDS) ./test/system/elastic
 
 elastic: ## upgrade a loaded cluster, grow it to five nodes and 64 partitions, lose one node and decommission another; prints throughput and p99 per phase
-	KVD_ELASTIC=long $(GO) test -timeout 20m -count=1 -v -run '^TestLife$$' ./test/elastic
+	KVD_ELASTIC=long $(GO) test -timeout 20m -count=1 -v -run '^TestLife$$' ./test/system/elastic
 
 churn: ## add, remove and kill nodes of a loaded cluster for two minutes, in an order chosen by SEED, while the core's replicas move
-	KVD_CHURN=$(SEED) $(GO) test -timeout 20m -count=1 -v -run '^TestChurn$$' ./test/elastic
+	KVD_CHURN=$(SEED) $(GO) test -timeout 20m -count=1 -v -run '^TestChurn$$' ./test/system/elastic
 
 same: ## check that a refactoring leaves the simulator's digests unchanged in all scenarios; OLD=commit
-	$(GO) run ./test/same $(OLD)
+	$(GO) run ./test/checkers/same $(OLD)
 
 PLANTED = -overlay $(BIN)/_planted/overlay.json
-mutants: ## check that the tests or the simulator detect every planted bug in test/planted/bugs
-	$(GO) run ./test/planted/overlay $(BIN)/_planted
+mutants: ## check that the tests or the simulator detect every planted bug in test/checkers/planted/bugs
+	$(GO) run ./test/checkers/planted/overlay $(BIN)/_planted
 	$(GO) test $(PLANTED) -tags mutants -run Mutant ./internal/core ./partition ./partition/view ./replication ./txn ./internal/node ./mvcc ./internal/wal ./internal/recovery/witness ./internal/lifecycle ./internal/transport/route ./internal/expiry/sweep ./internal/host/link ./internal/etcd/api ./client/kvtest ./internal/router/routing ./internal/cli ./internal/backup
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/kvd-mutants ./cmd/kvd
 	names=$$($(BIN)/kvd-mutants sim mutants --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd-mutants sim mutants
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/_mutants/ ./cmd/kvd ./cmd/kvcli
-	KVD_TEST_BINARIES="$(abspath $(BIN))/_mutants" $(GO) test $(PLANTED) -tags mutants -count=1 -timeout 20m -run Mutant ./test/conformance ./test/upgrade
+	KVD_TEST_BINARIES="$(abspath $(BIN))/_mutants" $(GO) test $(PLANTED) -tags mutants -count=1 -timeout 20m -run Mutant ./test/checkers/conformance ./test/compat/upgrade
 	$(LIMITS) -bin $(BIN)/_limits-mutants -mutant FollowerLocksCut -scenario parallel-scans -seed 1 -seeds 100 sim
 
 bench: ## run the Go benchmarks of all packages
@@ -279,13 +279,13 @@ bench: ## run the Go benchmarks of all packages
 
 ROUNDS ?= 3
 bench-placement: ## measure how rebuilding, moving and splitting a 256 MiB partition affect 5,000 puts/s; ROUNDS rounds of a minute each
-	$(GO) test -run '^$$' -bench Placement -benchtime 1x -count $(ROUNDS) ./test/elastic
+	$(GO) test -run '^$$' -bench Placement -benchtime 1x -count $(ROUNDS) ./test/system/elastic
 
 bench-links: ## measure requests under broken links, and the gap after a leader is killed, against release 0.5.0; needs root on Linux, ip and nft; ARGS="-from 5s -until 15s"
-	$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 2h ./test/links -rounds $(ROUNDS) $(ARGS)
+	$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 2h ./test/system/links -rounds $(ROUNDS) $(ARGS)
 
 bench-regions: ## measure puts after restarts, the gap after the loss of a region, and requests from each region; needs Linux
-	cd test/distance && $(GO) test -run Measure -parallel 8 -timeout 30m -rounds $(ROUNDS)
+	cd test/system/regions && $(GO) test -run Measure -parallel 8 -timeout 30m -rounds $(ROUNDS)
 
 bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS=-bad-day, ARGS=-contention, ARGS="-orders -scale 0.05", ARGS="-baseline BINARY"
 	cd bench/etcd && $(GO) run ./compare -kvd ../../bin/kvd $(ARGS)
@@ -304,35 +304,35 @@ profile: ## renew the CPU profile for which kvd is compiled; do so before a rele
 # With KVD_TEST_STORE=etcd they run against real etcd.
 OUTSIDE = KVD_TEST_BINARIES="$(CURDIR)/$(BIN)"
 test-etcd: ## test etcd's client and etcdctl against three kvd nodes, in both read modes; ARGS=-short skips the slow tests
-	$(GO) test -C test/etcd -count=1 -timeout 20m $(ARGS) ./...
-	KVD_TEST_READ_MODE=lease $(GO) test -C test/etcd -count=1 -timeout 10m -short $(ARGS) .
+	$(GO) test -C test/compat/etcd -count=1 -timeout 20m $(ARGS) ./...
+	KVD_TEST_READ_MODE=lease $(GO) test -C test/compat/etcd -count=1 -timeout 10m -short $(ARGS) .
 
 test-alerts: ## provoke every shipped alert on real processes, including the slow cases; needs promtool, strace and root
 	promtool --version
-	$(TEST) -count=1 -timeout 20m $(ARGS) ./test/health -all-alerts
+	$(TEST) -count=1 -timeout 20m $(ARGS) ./test/system/health -all-alerts
 
 test-openbao: ## lint examples/openbao, and run OpenBao's storage tests on it while nodes are killed
 	$(call lint-module,examples/openbao)
 	$(GO) test -C examples/openbao -tags invariants -count=1 $(ARGS) ./...
 
 test-importers: ## build and run programs that import both kvd and etcd's client 3.5 or 3.6; needs a module proxy
-	$(GO) test -tags invariants -count=1 -timeout 20m ./test/importers -packages 'client/kvtest embedded'
+	$(GO) test -tags invariants -count=1 -timeout 20m ./test/compat/importers -packages 'client/kvtest embedded'
 
 test-bench: ## lint and test the benchmark in bench/etcd
 	$(call lint-module,bench/etcd)
 	$(GO) test -C bench/etcd -count=1 $(ARGS) ./...
 
 differential: ## compare kvd's responses with etcd's, for random requests from seed SEED
-	$(GO) test -C test/etcd -count=1 -timeout 20m ./differential -seed $(SEED)
+	$(GO) test -C test/compat/etcd -count=1 -timeout 20m ./differential -seed $(SEED)
 
-# The `etcd` that these tests start is kvd under that name. test/etcd/suite/exceptions.txt lists those that fail.
+# The `etcd` that these tests start is kvd under that name. test/compat/etcd/suite/exceptions.txt lists those that fail.
 SUITE = "$(CURDIR)/$(BIN)/_etcd/$(or $(KVD_TEST_STORE),kvd)"
 test-etcd-suite: ## run all of etcd's own tests/common against kvd; ARGS="-run TestKVPut/NoTLS", ARGS="-jobs 2"
-	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C test/etcd/suite -o $(SUITE)/etcd go.etcd.io/etcd/server/v3,$(GO) build -tags invariants -o $(SUITE)/etcd ./cmd/kvd)
-	$(GO) build -C test/etcd -o $(SUITE)/ go.etcd.io/etcd/etcdctl/v3
-	$(GO) test -C test/etcd/suite -tags e2e -vet=off -c -o $(SUITE)/common.test go.etcd.io/etcd/tests/v3/common
-	$(GO) test -C test/etcd/suite ./runner
-	cd test/etcd/suite && $(GO) run ./runner -bin $(SUITE) -fixtures "$$($(GO) list -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)/fixtures" $(ARGS)
+	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C test/compat/etcd/suite -o $(SUITE)/etcd go.etcd.io/etcd/server/v3,$(GO) build -tags invariants -o $(SUITE)/etcd ./cmd/kvd)
+	$(GO) build -C test/compat/etcd -o $(SUITE)/ go.etcd.io/etcd/etcdctl/v3
+	$(GO) test -C test/compat/etcd/suite -tags e2e -vet=off -c -o $(SUITE)/common.test go.etcd.io/etcd/tests/v3/common
+	$(GO) test -C test/compat/etcd/suite ./runner
+	cd test/compat/etcd/suite && $(GO) run ./runner -bin $(SUITE) -fixtures "$$($(GO) list -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)/fixtures" $(ARGS)
 
 DROPIN = "$(CURDIR)/$(BIN)/_etcd"
 $(BIN)/_etcd/3.4: # unpacked instead of installed, so that no service starts
@@ -340,33 +340,33 @@ $(BIN)/_etcd/3.4: # unpacked instead of installed, so that no service starts
 	cd $@.new && apt-get download 'etcd-server=3.4.*' 'etcd-client=3.4.*' && for p in *.deb; do dpkg -x $$p . || exit; done
 	mv $@.new $@
 
-test-dropin: $(BIN)/_etcd/3.4 ## run Patroni and other users of etcd against etcd, then against kvd; test/dropin/doc.go lists what to install
-	$(GO) build -C test/etcd/suite -o $(DROPIN)/etcd/etcd go.etcd.io/etcd/server/v3
+test-dropin: $(BIN)/_etcd/3.4 ## run Patroni and other users of etcd against etcd, then against kvd; test/compat/dropin/doc.go lists what to install
+	$(GO) build -C test/compat/etcd/suite -o $(DROPIN)/etcd/etcd go.etcd.io/etcd/server/v3
 	$(GO) build -tags invariants -o $(DROPIN)/kvd/etcd ./cmd/kvd
-	KVD_TEST_DROPIN=$(DROPIN) $(GO) test -tags invariants -count=1 -timeout 20m -v -skip Runbook $(ARGS) ./test/dropin
+	KVD_TEST_DROPIN=$(DROPIN) $(GO) test -tags invariants -count=1 -timeout 20m -v -skip Runbook $(ARGS) ./test/compat/dropin
 
 test-runbooks: ## follow etcd's runbooks on etcd and on kvd, and compare the outcomes; ARGS="-run RunbookPeerTLS"
-	$(GO) build -C test/etcd/suite -o $(DROPIN)/etcd/etcd go.etcd.io/etcd/server/v3
-	$(GO) build -C test/etcd -o $(DROPIN)/ go.etcd.io/etcd/etcdctl/v3
+	$(GO) build -C test/compat/etcd/suite -o $(DROPIN)/etcd/etcd go.etcd.io/etcd/server/v3
+	$(GO) build -C test/compat/etcd -o $(DROPIN)/ go.etcd.io/etcd/etcdctl/v3
 	$(GO) build -C bench/etcd -o $(DROPIN)/ go.etcd.io/etcd/etcdutl/v3
 	$(GO) build -tags invariants -o $(DROPIN)/kvd/etcd ./cmd/kvd
-	KVD_TEST_DROPIN=$(DROPIN) $(GO) test -tags invariants -count=1 -timeout 40m -v -run Runbook $(ARGS) ./test/dropin
+	KVD_TEST_DROPIN=$(DROPIN) $(GO) test -tags invariants -count=1 -timeout 40m -v -run Runbook $(ARGS) ./test/compat/dropin
 
 test-kubernetes: build ## run the tests of the Kubernetes storage layer against three kvd nodes; ARGS="-run TestWatch"
 	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C bench/etcd -o "$(CURDIR)/$(BIN)/" ./etcdnode)
-	$(GO) build -C test/etcd -o "$(CURDIR)/$(BIN)/" go.etcd.io/etcd/etcdctl/v3
-	$(OUTSIDE) $(GO) run -C test/kubernetes ./storagetests $(ARGS)
-	$(OUTSIDE) $(GO) test -C test/kubernetes -count=1 $(ARGS) ./controlplane
+	$(GO) build -C test/compat/etcd -o "$(CURDIR)/$(BIN)/" go.etcd.io/etcd/etcdctl/v3
+	$(OUTSIDE) $(GO) run -C test/compat/kubernetes ./storagetests $(ARGS)
+	$(OUTSIDE) $(GO) test -C test/compat/kubernetes -count=1 $(ARGS) ./controlplane
 
 control-plane: build ## store pods in three kvd nodes through the Kubernetes storage layer, and kill the leader under load; KUBE=DIR runs the real control plane in DIR instead
 ifdef KUBE
-	$(GO) build -C test/etcd/suite -o "$(CURDIR)/$(BIN)/_kube/etcd" go.etcd.io/etcd/server/v3
-	$(GO) build -C test/etcd -o "$(CURDIR)/$(BIN)/_kube/" go.etcd.io/etcd/etcdctl/v3
+	$(GO) build -C test/compat/etcd/suite -o "$(CURDIR)/$(BIN)/_kube/etcd" go.etcd.io/etcd/server/v3
+	$(GO) build -C test/compat/etcd -o "$(CURDIR)/$(BIN)/_kube/" go.etcd.io/etcd/etcdctl/v3
 	$(GO) build -C bench/etcd -o "$(CURDIR)/$(BIN)/_kube/" go.etcd.io/etcd/etcdutl/v3
-	$(GO) run -C test/kubernetes ./kubeplane -kube "$(abspath $(KUBE))" -etcd "$(CURDIR)/$(BIN)/_kube" -kvd "$(CURDIR)/$(BIN)"
+	$(GO) run -C test/compat/kubernetes ./kubeplane -kube "$(abspath $(KUBE))" -etcd "$(CURDIR)/$(BIN)/_kube" -kvd "$(CURDIR)/$(BIN)"
 else
 	@echo "building Kubernetes' storage layer: this takes a few minutes the first time"
-	@$(OUTSIDE) $(GO) run -C test/kubernetes ./controlplane
+	@$(OUTSIDE) $(GO) run -C test/compat/kubernetes ./controlplane
 endif
 
 # A failure does not stop the remaining targets. Each checker prints the seed that repeats a finding.

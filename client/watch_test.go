@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/test/watching"
+	"github.com/kvd-db/kvd/test/harness/watching"
 )
 
 // TestWatchThroughFaults: lost answers, refusals, elections and splits leave nothing out, and tell nothing twice.

@@ -19,7 +19,7 @@ import (
 	"github.com/kvd-db/kvd/internal/testkit/certstest"
 	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/test/cluster"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 var (

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/internal/invariant"
-	"github.com/kvd-db/kvd/test/planted"
+	"github.com/kvd-db/kvd/test/checkers/planted"
 )
 
 // shownHere are planted bugs of this package that need a view to be open while something is written, or come to no harm

@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/kvd-db/kvd/internal/invariant"
-	"github.com/kvd-db/kvd/test/planted/bugs"
+	"github.com/kvd-db/kvd/test/checkers/planted/bugs"
 )
 
 // notInStories lists the planted bugs of this package that no script can show, with the reason.

@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - name: Install the programs that test/dropin and the release run
+      - name: Install the programs that test/compat/dropin and the release run
         env:
           DEBIAN_FRONTEND: noninteractive
         run: |

@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/test/watching"
+	"github.com/kvd-db/kvd/test/harness/watching"
 )
 
 // TestWatch is told whole transactions over several partitions, in the order of their commits, while nodes fail and leaders move, and

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/kvd-db/kvd/test/cluster"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // runMain makes the test binary act as the example, which also starts itself as each broker.

@@ -13,7 +13,7 @@ import (
 	"github.com/kvd-db/kvd/client/kvtest"
 	"github.com/kvd-db/kvd/client/tuple"
 	"github.com/kvd-db/kvd/examples/queue"
-	"github.com/kvd-db/kvd/test/cluster"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 func TestQueueInItsOwnKeyspace(t *testing.T) {

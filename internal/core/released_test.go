@@ -17,7 +17,7 @@ import (
 // A replica that lags applies old entries with this release, after other replicas have applied them
 // with an earlier one. Each file in testdata/released therefore holds a log, and below each entry the
 // writes that a release made for it. The logs include commands that leaders propose only in races,
-// which the stores in test/upgrade cannot be relied on to contain.
+// which the stores in test/compat/upgrade cannot be relied on to contain.
 
 // releasedVersions holds the cluster version of each release, by its commit.
 var releasedVersions = map[string]kv.Version{"dce36af": 7, "0368116": 8, "608f577": 9, "b37721a": 10, "8b734c3": 11, "31db806": 12}

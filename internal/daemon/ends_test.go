@@ -18,7 +18,7 @@ import (
 	"github.com/kvd-db/kvd/internal/child"
 	"github.com/kvd-db/kvd/internal/logging"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/test/cluster"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // deafEars are standard errors that take nothing, or soon will not.

@@ -27,7 +27,7 @@ import (
 	"github.com/kvd-db/kvd/internal/testkit/testpki"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/test/cluster"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // namedEtcd prepares a run of the program under the name etcd, with a small store.

@@ -9,11 +9,11 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/internal/child"
-	"github.com/kvd-db/kvd/test/cluster"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // TestEtcdFindsANoticeInEveryDirectory checks a member that began empty, and whose directory "member"
-// is deleted at various times. Package test/etcd checks that etcd does not start on the notice.
+// is deleted at various times. Package test/compat/etcd checks that etcd does not start on the notice.
 func TestEtcdFindsANoticeInEveryDirectory(t *testing.T) {
 	members := newEtcdMembers(t, 1, "http")
 	m := members[0]

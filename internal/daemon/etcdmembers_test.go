@@ -17,7 +17,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/server"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/test/cluster"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // newGrowingCluster prepares members that join the first one, one at a time.

@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/internal/server"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/test/cluster"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // TestMemberOutlivesItsFlags moves one of two members to https, and then forces it to go on alone.

@@ -1,5 +1,5 @@
 // Package doclink extracts relative links and heading anchors from the repository's Markdown files.
-// The release archives use it to collect the documentation, and test/readme to find dead links.
+// The release archives use it to collect the documentation, and test/repo/docs to find dead links.
 //
 // It supports the Markdown that the repository uses: inline links, fenced code blocks and headings
 // that start with "#".

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestMkdirAll checks the directories. The syncs are checked with strace in test/commands.
+// TestMkdirAll checks the directories. The syncs are checked with strace in test/system/cli.
 func TestMkdirAll(t *testing.T) {
 	base := t.TempDir()
 	for range 2 {

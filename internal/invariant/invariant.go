@@ -3,7 +3,7 @@
 // panics with a description of the invariant.
 //
 // The package also defines the planted bugs, or mutants: deliberate defects that prove that the
-// tests detect a broken rule (test/planted/bugs). They can be enabled only with the build tag
+// tests detect a broken rule (test/checkers/planted/bugs). They can be enabled only with the build tag
 // "mutants".
 package invariant
 

@@ -254,7 +254,7 @@ const (
 )
 
 // FollowerLocksCut makes a follower's scan take the locks up to its limit for all locks (rule G5).
-// The simulator reaches that limit only if test/limits has shrunk it.
+// The simulator reaches that limit only if test/checkers/limits has shrunk it.
 const FollowerLocksCut Mutant = "FollowerLocksCut"
 
 // Mutants of commits that fail because of stored values (rules C8 to C10).

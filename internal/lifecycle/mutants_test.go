@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/internal/invariant"
-	"github.com/kvd-db/kvd/test/planted"
+	"github.com/kvd-db/kvd/test/checkers/planted"
 )
 
 // Only one simulated run in several hundred has the timing that these bugs need.

@@ -265,7 +265,7 @@ func TestViolationsMakeTheRunInvalid(t *testing.T) {
 // No workload reports errors or violations on a correct store.
 func TestWorkloadsAreClean(t *testing.T) {
 	for _, workload := range Workloads() {
-		if workload == workloadOrders { // it needs a cluster, so test/commands runs it
+		if workload == workloadOrders { // it needs a cluster, so test/system/cli runs it
 			continue
 		}
 		for _, rate := range []float64{0, 2000} {

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/internal/invariant"
-	"github.com/kvd-db/kvd/test/planted"
-	"github.com/kvd-db/kvd/test/planted/bugs"
+	"github.com/kvd-db/kvd/test/checkers/planted"
+	"github.com/kvd-db/kvd/test/checkers/planted/bugs"
 )
 
 // shownHere maps each planted bug of this package that breaks a transaction rule to the test that

@@ -81,7 +81,7 @@ func reaches(x situation) proof {
 func plantedAs(bug string) proof {
 	return func(t *testing.T, _ Config, _ *Result) {
 		if !planted(t)[bug] {
-			t.Errorf("test/planted/bugs has no bug %s", bug)
+			t.Errorf("test/checkers/planted/bugs has no bug %s", bug)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvd-db/kvd/test/planted/bugs"
+	"github.com/kvd-db/kvd/test/checkers/planted/bugs"
 )
 
 var (
@@ -88,8 +88,8 @@ func TestRulesHaveMutants(t *testing.T) {
 	for _, tests := range []string{
 		"../../mvcc/mutants_test.go", "../host/link/mutants_test.go", "../wal/mutant_test.go",
 		"../../replication/mutants_test.go", "../etcd/api/mutants_test.go", "../../client/kvtest/mutants_test.go", "../backup/mutants_test.go",
-		"../../test/conformance/mutants_test.go", "../node/mutants_test.go", "../router/routing/mutants_test.go",
-		"../../partition/view/mutants_test.go", "../recovery/witness/mutants_test.go", "../../test/endurance/mutants_test.go",
+		"../../test/checkers/conformance/mutants_test.go", "../node/mutants_test.go", "../router/routing/mutants_test.go",
+		"../../partition/view/mutants_test.go", "../recovery/witness/mutants_test.go", "../../test/checkers/endurance/mutants_test.go",
 		"../cli/mutants_test.go", "../expiry/sweep/mutants_test.go", "../core/mutants_test.go", "../lifecycle/mutants_test.go",
 		"../transport/route/mutants_test.go",
 	} {

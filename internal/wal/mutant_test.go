@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/internal/invariant"
-	"github.com/kvd-db/kvd/test/planted"
+	"github.com/kvd-db/kvd/test/checkers/planted"
 )
 
 // Each planted bug of the log must be found by the check named beside it.

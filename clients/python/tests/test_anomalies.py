@@ -1,4 +1,4 @@
-"""Plays the stories of test/anomalies, with a Python session in place of each kvcli."""
+"""Plays the stories of test/system/anomalies, with a Python session in place of each kvcli."""
 
 import re
 from collections.abc import Callable
@@ -9,7 +9,7 @@ from cluster import ROOT, Cluster
 
 import kvd
 
-STORIES = sorted((ROOT / "test/anomalies").glob("*.txt"))
+STORIES = sorted((ROOT / "test/system/anomalies").glob("*.txt"))
 assert len(STORIES) >= 5
 
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/internal/invariant"
-	"github.com/kvd-db/kvd/test/planted"
+	"github.com/kvd-db/kvd/test/checkers/planted"
 )
 
 // TestTestsShowMutants: the planted bugs of what only real nodes do fail the tests that show the rules.

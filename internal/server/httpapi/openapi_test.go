@@ -20,7 +20,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite proto/apipb/openapi.json and the errors in docs/build/api.md")
 
-// TestOpenAPIIsCurrent generates the OpenAPI file from the routes and api.proto. Package test/httpapi
+// TestOpenAPIIsCurrent generates the OpenAPI file from the routes and api.proto. Package test/system/httpapi
 // checks the file against a real node.
 func TestOpenAPIIsCurrent(t *testing.T) {
 	source, err := os.ReadFile("../../../proto/apipb/api.proto")

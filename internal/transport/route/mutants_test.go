@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/internal/invariant"
-	"github.com/kvd-db/kvd/test/planted"
+	"github.com/kvd-db/kvd/test/checkers/planted"
 )
 
 // TestTestsShowMutants covers a bug that the simulator finds only with a rare rhythm of faults.

@@ -1,3 +1,0 @@
-// Package sharing tests on real processes that an admin can find out who uses a cluster, limit them and
-// undo their deletions, through every API.
-package sharing

@@ -1,0 +1,221 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/child"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/harness/cluster"
+)
+
+const undoKeys = 200_000
+
+// shop is a keyspace of either kind, with the keys order/000000 and so on.
+type shop struct {
+	*client.Client
+	ks kv.Keyspace
+}
+
+func orderKey(i int) string { return fmt.Sprintf("order/%06d", i) }
+
+func (s shop) etcd() bool { return s.ks.Scheme == kv.SchemeRevisioned }
+
+func (s shop) orders() kv.Keys {
+	return kv.Keys{Key: s.ks.FullKey([]byte("order/")), End: s.ks.FullKey([]byte("order0"))}
+}
+
+func (s shop) transact(ctx context.Context, ops ...kv.Operation) (uint64, error) {
+	a, err := s.Admin().Router().Revised(ctx, s.ks, &kv.Revised{Transaction: &kv.Transaction{Then: ops}})
+	if err != nil {
+		return 0, err
+	}
+	return uint64(a.Revised.Revision), nil
+}
+
+// put sets n keys to their names with a suffix, and returns the commit's timestamp or revision.
+func (s shop) put(ctx context.Context, first, n int, suffix string, opts ...client.WriteOption) (uint64, error) {
+	if s.etcd() {
+		var ops []kv.Operation
+		for i := first; i < first+n; i++ {
+			ops = append(ops, kv.Operation{Put: &kv.RevisionPut{Key: s.ks.FullKey([]byte(orderKey(i))), Value: []byte(orderKey(i) + suffix)}})
+		}
+		return s.transact(ctx, ops...)
+	}
+	done, err := s.Update(ctx, func(_ context.Context, tx *client.Tx) error {
+		for i := first; i < first+n; i++ {
+			tx.Put([]byte(orderKey(i)), []byte(orderKey(i)+suffix), opts...)
+		}
+		return nil
+	})
+	return uint64(done.Timestamp), err
+}
+
+func (s shop) remove(ctx context.Context, i int) (err error) {
+	if key := []byte(orderKey(i)); s.etcd() {
+		_, err = s.transact(ctx, kv.Operation{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: s.ks.FullKey(key)}}})
+	} else {
+		_, err = s.Delete(ctx, key)
+	}
+	return err
+}
+
+func (s shop) read(t *testing.T) map[string]string {
+	all := map[string]string{}
+	if !s.etcd() {
+		for p, err := range s.Scan(t.Context(), client.All()) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			all[string(p.Key)] = string(p.Value)
+		}
+		return all
+	}
+	for keys := s.orders(); keys.Key != nil; {
+		a, err := s.Admin().Router().Revised(t.Context(), s.ks, &kv.Revised{Range: &kv.Range{Keys: keys, Uncounted: true}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range a.Revised.Result.Rows {
+			all[string(s.ks.UserKey(r.Key))] = string(r.Value)
+		}
+		keys.Key = a.Revised.Result.Resume
+	}
+	return all
+}
+
+// startWriters overwrites scattered keys, each once. While deleting is set, it also deletes some
+// afterwards. stop returns the acknowledged value of each key, which is empty after a deletion.
+func (s shop) startWriters(t *testing.T, deleting *atomic.Bool) (stop func() *sync.Map) {
+	var written sync.Map
+	var next atomic.Int64
+	var group sync.WaitGroup
+	for range 2 {
+		group.Go(func() {
+			for n := next.Add(1); n < undoKeys; n = next.Add(1) {
+				i, remove := int(n*7919%undoKeys), n%3 == 0 && deleting.Load()
+				for t.Context().Err() == nil {
+					value := orderKey(i) + " new"
+					_, err := s.put(t.Context(), i, 1, " new")
+					if err == nil && remove {
+						value, err = "", s.remove(t.Context(), i)
+					}
+					if time.Sleep(10 * time.Millisecond); err == nil {
+						written.Store(i, value)
+						break
+					}
+				}
+			}
+		})
+	}
+	stop = func() *sync.Map {
+		next.Store(undoKeys)
+		group.Wait()
+		return &written
+	}
+	t.Cleanup(func() { stop() })
+	return stop
+}
+
+// startUndo returns once kvcli has restored some more keys.
+func (s shop) startUndo(t *testing.T, c *cluster.Cluster, args []string) *exec.Cmd {
+	before := len(s.read(t))
+	cmd := exec.CommandContext(t.Context(), c.Binaries.KVCLI, append([]string{"--target", c.Target()}, args...)...)
+	cmd.Env, cmd.Stdout = cluster.Environment(), t.Output()
+	child.EndWithParent(cmd, syscall.SIGKILL)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() })
+	c.Eventually(t, "the undo restores keys", func() error {
+		if n := len(s.read(t)); n < before+undoKeys/20 {
+			return fmt.Errorf("there are %d keys", n)
+		}
+		return nil
+	})
+	return cmd
+}
+
+// TestUndoUnderFaults deletes 200,000 keys beside writers. It kills the first undo, and the
+// keyspace's leader during the second.
+func TestUndoUnderFaults(t *testing.T) {
+	t.Run("range", func(t *testing.T) { undoUnderFaults(t, client.ByRange([]byte(orderKey(undoKeys*3/4)))) })
+	t.Run("etcd", func(t *testing.T) { undoUnderFaults(t, client.Revisioned()) })
+}
+
+func undoUnderFaults(t *testing.T, scheme client.Scheme) {
+	c, ctx := cluster.Start(t, 3), t.Context()
+	must := func(at uint64, err error) uint64 {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return at
+	}
+	s := shop{Client: c.Client(t).In("shop")}
+	must(0, s.Admin().CreateKeyspace(ctx, "shop", scheme))
+	c.WaitHealthy(t)
+	topology, err := s.Admin().Topology(ctx, "shop")
+	must(0, err)
+	s.ks = topology.Keyspaces[0]
+	for i := 0; i < undoKeys; i += 5000 {
+		must(s.put(ctx, i, 5000, ""))
+	}
+	after := must(s.put(ctx, 0, 5000, "", client.WithTTL(time.Hour)))
+	var deleting atomic.Bool
+	stop := s.startWriters(t, &deleting)
+	if s.etcd() {
+		must(s.transact(ctx, kv.Operation{Delete: &kv.RevisionDelete{Keys: s.orders()}}))
+	} else {
+		must(s.put(ctx, undoKeys, 100, " expired", client.WithTTL(time.Millisecond)))
+		c.MustCLI(t, "--keyspace", "shop", "del", "--prefix", "order/")
+	}
+	until := must(s.put(ctx, undoKeys+100, 1, ""))
+	must(0, s.remove(ctx, undoKeys+100))
+	args := []string{"--keyspace", "shop", "undo", "order/", "--after", fmt.Sprint(after), "--until", fmt.Sprint(until), "--yes"}
+
+	// In an etcd keyspace, a deletion that races with a fault can be lost, as docs/operate/undo.md
+	// states.
+	deleting.Store(!s.etcd())
+	first := s.startUndo(t, c, args)
+	must(0, first.Process.Kill())
+	if _ = first.Wait(); first.ProcessState.Exited() {
+		t.Fatal("the undo ended before it was killed")
+	}
+	second := s.startUndo(t, c, args)
+	partitions, err := c.Partitions(t)
+	must(0, err)
+	leader := partitions[slices.IndexFunc(partitions, func(p cluster.Partition) bool { return p.Keyspace == "shop" })].Leader
+	c.Nodes[slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.ID == leader })].Kill(t)
+	t.Logf("%d keys exist after the leader was killed", len(s.read(t)))
+	if err := second.Wait(); second.ProcessState.ExitCode() != 4 {
+		t.Fatalf("the undo ended with %v, want the exit code for skipped keys", err)
+	}
+
+	written, got := stop(), s.read(t)
+	for i := range undoKeys {
+		if want, _ := written.LoadOrStore(i, orderKey(i)); got[orderKey(i)] != want {
+			t.Fatalf("%s is %q, want %q", orderKey(i), got[orderKey(i)], want)
+		}
+		delete(got, orderKey(i))
+	}
+	if len(got) > 0 {
+		t.Errorf("expired or deleted keys have returned: %v", got)
+	}
+	if !s.etcd() {
+		end, _, err := s.ExpiresAt(ctx, []byte(orderKey(0)))
+		if want := time.UnixMilli(kv.Timestamp(after).UnixMillis()).Add(time.Hour); err != nil || !end.Equal(want) {
+			t.Errorf("the first key expires at %v, want %v: %v", end, want, err)
+		}
+	}
+	c.Restart(t)
+	c.Check(t)
+}

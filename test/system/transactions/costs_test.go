@@ -1,0 +1,182 @@
+package transactions
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/harness/cluster"
+)
+
+var (
+	profiles = flag.String("profiles", "", "a directory in which the benchmarks store the nodes' CPU profiles")
+	costTurn = flag.Duration("turn", 2*time.Second, "the length of a benchmark's turn")
+)
+
+const (
+	costRounds     = 3
+	costWorkers    = 64
+	costKeys       = 10_000
+	costPartitions = 8
+)
+
+// costMetrics are the counters that BenchmarkCosts sums over the nodes, with their column titles.
+var costMetrics = [][2]string{
+	{"kvd_log_entries_total", "Log entries"},
+	{"kvd_peer_messages_total", "Peer messages"},
+	{"kvd_engine_writes_total", "Engine writes"},
+	{"go_memstats_mallocs_total", "Allocations"},
+}
+
+// BenchmarkCosts prints the table of docs/benchmarks.md that compares the work of three nodes for a
+// put, a put with a TTL, and a transfer between two partitions. The operations take turns.
+func BenchmarkCosts(b *testing.B) {
+	small := cluster.SmallFlags
+	cluster.SmallFlags = nil // measure the default settings
+	defer func() { cluster.SmallFlags = small }()
+	c := cluster.Start(b, 3, "--leaders", "spread")
+	db := c.Client(b).In("costs")
+	if err := db.Admin().CreateKeyspace(b.Context(), "costs", client.ByHash(costPartitions)); err != nil {
+		b.Fatal(err)
+	}
+	value := make([]byte, 100)
+	key := func() []byte { return strconv.AppendInt([]byte("key"), rand.Int64N(costKeys), 10) }
+	operations := []struct {
+		name string
+		do   func(context.Context) (client.Commit, error)
+	}{
+		{"Put", func(ctx context.Context) (client.Commit, error) { return db.Put(ctx, key(), value) }},
+		{"Put with a TTL", func(ctx context.Context) (client.Commit, error) {
+			return db.Put(ctx, key(), value, client.WithTTL(time.Hour))
+		}},
+		{"Transfer", func(ctx context.Context) (client.Commit, error) {
+			from, to := key(), key()
+			for kv.Bucket(from, costPartitions) == kv.Bucket(to, costPartitions) {
+				to = key()
+			}
+			return db.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+				_, err := tx.GetMany(ctx, from, to)
+				tx.Put(from, value)
+				tx.Put(to, value)
+				return err
+			})
+		}},
+	}
+	rounds := make([][]map[string]float64, len(operations))
+	for round := -1; round < costRounds; round++ { // the first round warms up
+		for i, op := range operations {
+			if cost := measureCost(b, c, fmt.Sprint(i, "_", round), op.do); round >= 0 {
+				rounds[i] = append(rounds[i], cost)
+			}
+		}
+	}
+	fmt.Print("| Operation | Per second | Against a put | Server CPU in puts |")
+	for _, m := range costMetrics {
+		fmt.Printf(" %s |", m[1])
+	}
+	fmt.Printf("\n|---%s|\n", strings.Repeat("|--:", 3+len(costMetrics)))
+	for i, op := range operations {
+		sorted := func(metric string, againstPut bool) (all []float64) {
+			for round, cost := range rounds[i] {
+				if all = append(all, cost[metric]); againstPut {
+					all[round] /= rounds[0][round][metric]
+				}
+			}
+			slices.Sort(all)
+			return all
+		}
+		fmt.Printf("| %s | %.0f |", op.name, sorted("rate", false)[costRounds/2])
+		for _, metric := range []string{"rate", "process_cpu_seconds_total"} {
+			r := sorted(metric, true)
+			fmt.Printf(" %.2f (%.2f–%.2f) |", r[costRounds/2], r[0], r[costRounds-1])
+		}
+		for _, m := range costMetrics {
+			fmt.Printf(" %.3g |", sorted(m[0], false)[costRounds/2])
+		}
+		fmt.Println()
+	}
+}
+
+// measureCost runs an operation for one turn, and takes CPU profiles if they are requested. It returns
+// the increase of each metric per operation, and the operations per second as "rate".
+func measureCost(b *testing.B, c *cluster.Cluster, name string, do func(context.Context) (client.Commit, error)) map[string]float64 {
+	before := sumMetrics(b, c)
+	var profilers, workers sync.WaitGroup
+	if *profiles != "" {
+		for _, n := range c.Nodes {
+			profilers.Go(func() { saveProfile(b, n, name) })
+		}
+	}
+	var done atomic.Int64
+	start := time.Now()
+	for range costWorkers {
+		workers.Go(func() {
+			for ; time.Since(start) < *costTurn; done.Add(1) {
+				if _, err := do(b.Context()); err != nil {
+					b.Error(err)
+					return
+				}
+			}
+		})
+	}
+	workers.Wait()
+	operations := float64(done.Load())
+	cost := map[string]float64{"rate": operations / time.Since(start).Seconds()}
+	time.Sleep(1200 * time.Millisecond) // the nodes write the locators of expiring keys once a second
+	profilers.Wait()
+	for metric, after := range sumMetrics(b, c) {
+		cost[metric] = (after - before[metric]) / operations
+	}
+	return cost
+}
+
+// saveProfile profiles a node's CPU for one turn.
+func saveProfile(b *testing.B, n *cluster.Node, name string) {
+	data := adminPage(b, n, fmt.Sprint("/debug/pprof/profile?seconds=", costTurn.Seconds()))
+	if err := os.WriteFile(filepath.Join(*profiles, fmt.Sprint(name, "_", n.ID, ".pprof")), data, 0o644); err != nil {
+		b.Error(err)
+	}
+}
+
+// sumMetrics sums each metric over all nodes and labels.
+func sumMetrics(b testing.TB, c *cluster.Cluster) map[string]float64 {
+	sums := map[string]float64{}
+	for _, n := range c.Nodes {
+		for line := range strings.Lines(string(adminPage(b, n, "/metrics"))) {
+			if fields := strings.Fields(line); len(fields) == 2 {
+				name, _, _ := strings.Cut(fields[0], "{")
+				v, _ := strconv.ParseFloat(fields[1], 64)
+				sums[name] += v
+			}
+		}
+	}
+	return sums
+}
+
+func adminPage(b testing.TB, n *cluster.Node, path string) []byte {
+	r, err := http.Get("http://" + n.Admin + path)
+	if err != nil {
+		b.Error(err)
+		return nil
+	}
+	defer r.Body.Close()
+	data, err := io.ReadAll(r.Body)
+	if err != nil || r.StatusCode != http.StatusOK {
+		b.Errorf("%s: %s, %v", path, r.Status, err)
+	}
+	return data
+}
