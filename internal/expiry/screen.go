@@ -43,6 +43,7 @@ func (s *Screen) Doubt() *sweep.Doubt {
 	if s.reviewed.Load() {
 		return s.doubt.Load()
 	}
+	// Until the first review, only the node's newest timestamp can rule out an outage.
 	if observed := s.observed(); observed == 0 {
 		age := int64(time.Since(s.started))
 		s.firstSeen.CompareAndSwap(0, age)
@@ -55,7 +56,8 @@ func (s *Screen) Doubt() *sweep.Doubt {
 	return sweep.Suspected(s.now())
 }
 
-// watchTime keeps the screen current until ctx is done.
+// watchTime keeps the screen current until ctx is done. It does not pause while the Doubt is
+// incomplete, because such a Doubt fails the reads of all old versions.
 func (s *Sweeper) watchTime(ctx context.Context) {
 	screen := s.options.Screen
 	for ctx.Err() == nil {
@@ -97,6 +99,8 @@ func (s *Sweeper) reviewTime(ctx context.Context, present kv.Timestamp) *kv.Erro
 		}
 	}
 	doubt, err = doubt.Review(c, index, clock)
+	// Review returns a usable Doubt even with an error. It is stored before the flag is set, so
+	// that Screen.Doubt never mistakes a missing result for the absence of doubt.
 	screen.doubt.Store(doubt)
 	screen.reviewed.Store(true)
 	return err

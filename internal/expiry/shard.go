@@ -59,6 +59,7 @@ func (x *shard) take() sweep.Ended {
 
 // sweep processes all entries that are due, and logs a failure.
 func (x *shard) sweep(ctx context.Context, c cluster, index kv.Keyspace) {
+	// A new leader's backlog counts from its first attempt, so it grows even if no sweep succeeds.
 	x.swept.CompareAndSwap(0, uint64(c.Times().Present))
 	err := x.Sweep(c, index, x.take())
 	if err == nil {

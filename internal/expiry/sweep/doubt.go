@@ -68,6 +68,7 @@ func (d *Doubt) Review(c Cluster, index kv.Keyspace, clock *kv.ClusterTime) (*Do
 		return d.linger(c, index, clock)
 	}
 	next := &Doubt{from: from, wall: max(clock.Wall(), clock.Now), index: index.ID}
+	// A new doubt takes effect without a list first. The next call loads it.
 	if d == nil || d.from != from || d.index != index.ID {
 		return next, nil
 	}
@@ -155,8 +156,9 @@ func (l *dueList) add(k dueKey) {
 // Complete reports whether d knows which keys are due.
 func (d *Doubt) Complete() bool { return d == nil || d.list != nil }
 
-// Screen returns the error that must replace the result of a request, or nil if the result may be sent.
-// Reads from before the outage are not affected.
+// Screen returns the error that must replace the result of a request, or nil if the result may be
+// sent. Reads from before the outage are not affected. A failed condition is screened too, because
+// its error carries the key's current row.
 func (d *Doubt) Screen(q *kv.Request, resp *kv.Response, err *kv.Error) *kv.Error {
 	due := false
 	switch {
@@ -184,6 +186,7 @@ func (d *Doubt) Admit(q *kv.Request, newest func(kv.Key) kv.Timestamp) *kv.Error
 		case w.Expect.Kind == kv.ExpectAbsent, w.Expect.Kind == kv.ExpectNothing && w.Kind != kv.WriteAdd:
 			return false
 		}
+		// The write will depend on a version that is not known yet, but is at least the newest.
 		return d.hasDue(w.Key, newest(w.Key), math.MaxUint64)
 	}
 	due := slices.ContainsFunc(q.Commit.Writes, usesDue)

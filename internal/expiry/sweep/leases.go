@@ -110,6 +110,8 @@ func (f *Follower) Follow(c Cluster) (ended Ended) {
 			return ended
 		}
 	}
+	// There is no position to follow from, so this read only obtains the current revision. Leases
+	// that ended before it are left to a check of all leases.
 	a, err := c.Revised(index, &kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: marks.Key}}})
 	if err != nil {
 		return ended
@@ -119,7 +121,8 @@ func (f *Follower) Follow(c Cluster) (ended Ended) {
 	return ended
 }
 
-// sweepLeases deletes the keys of leases that have ended.
+// sweepLeases deletes the keys of leases that have ended. It takes them out of the shard's set
+// first, so after an error it makes the next sweep check all leases.
 func (s *sweep) sweepLeases(whole bool) *kv.Error {
 	ended := s.due(s.cluster.Times().Clock)
 	if ended.all || whole {
@@ -135,7 +138,8 @@ func (s *sweep) sweepLeases(whole bool) *kv.Error {
 }
 
 // sweepAllLeases checks every lease that has entries in the shard, and deletes the keys of those
-// that have ended.
+// that have ended. The index orders these entries by lease and before all timed ones, so it reads
+// one entry of each lease and skips the rest.
 func (s *sweep) sweepAllLeases() (err *kv.Error) {
 	defer func() {
 		if err != nil {

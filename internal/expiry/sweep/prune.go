@@ -47,6 +47,8 @@ func (p *Pruner) Prune(c Cluster, index kv.Keyspace, no uint8, added int) *kv.Er
 		if p.Next == nil {
 			p.Next = kv.ExpiryLease(no, 0)
 		}
+		// A lap has two parts: the entries of leases, and the timed entries that are not nearly
+		// due. end is where the current part ends, and after is where the next starts, or nil.
 		end, after := kv.ExpiryDue(no, kv.ExpiryDueReserved), []byte(nil)
 		if slices.Compare(p.Next, timed) < 0 {
 			end, after = timed, kv.ExpiryDue(no, t.Present+kv.MakeTimestamp(pruneAhead.Milliseconds(), 0))

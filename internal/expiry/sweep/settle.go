@@ -24,7 +24,8 @@ const (
 )
 
 // settle deletes the expired keys among entries, and then deletes or moves their index entries. It
-// does not report failures to delete keys, which a later sweep retries.
+// does not report failures to delete keys, which a later sweep retries. The keys go first, so that
+// a crash in between leaves only void entries, and never a key without its entry.
 func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 	if len(entries) == 0 {
 		return nil
@@ -91,6 +92,8 @@ func (s *sweep) clock(entries []kv.Expiry) (*kv.ClusterTime, *kv.Error) {
 		clock.Now = subtract(clock.Now, clockMargin)
 		return clock, nil
 	}
+	// Present is only an estimate, so it cannot expire a key. A fresh timestamp is drawn only if
+	// the estimate suggests that it would expire more keys than the observed one.
 	if !slices.ContainsFunc(entries, func(e kv.Expiry) bool { return e.End() > t.Observed && e.End() <= t.Present }) {
 		return &kv.ClusterTime{Now: t.Observed}, nil
 	}
@@ -135,8 +138,9 @@ func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 	return done
 }
 
-// narrow returns smaller groups to retry after a commit has found a changed key, and the entries that are
-// void. If the versions cannot be read, the groups are the two halves.
+// narrow returns smaller groups to retry after a commit has found a changed key, and the entries
+// that are void. If the versions cannot be read, the groups are the two halves. Every result is
+// smaller than g, so the retries end.
 func (s *sweep) narrow(g group) (retry []group, void []kv.Expiry) {
 	valid, void, _ := compare(s.cluster, g.entries)
 	switch half := len(g.entries) / 2; {

@@ -36,7 +36,8 @@ type Shard struct {
 }
 
 // Sweep processes all entries that are due. ended holds the leases that have ended since the last
-// sweep.
+// sweep. The position advances only after the timed entries were scanned without an error, and
+// never past an entry that was left for later.
 func (x *Shard) Sweep(c Cluster, index kv.Keyspace, ended Ended) *kv.Error {
 	x.ended.Merge(ended)
 	t := c.Times()
