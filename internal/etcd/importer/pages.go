@@ -39,6 +39,8 @@ func Send(f *snapshot.File, leases []kv.LeaseState, id uint64, send func(p *kv.I
 		return err
 	}
 	for _, l := range leases {
+		// A lease with many keys is repeated with a part of them each time. One without keys is
+		// sent once.
 		for first := true; first || len(l.Keys) > 0; first = false {
 			n := min(len(l.Keys), pageKeys)
 			p.Leases = append(p.Leases, kv.LeaseState{ID: l.ID, TTL: l.TTL, Keys: l.Keys[:n]})
@@ -72,6 +74,7 @@ func (p *page) full(c *kv.Change) bool {
 	return (n >= pageKeys || p.bytes >= pageBytes) && p.Changes[n-1].ModRevision != c.ModRevision
 }
 
+// add copies c into the page, because File.Changes reuses its memory.
 func (p *page) add(c *kv.Change) {
 	own := *c
 	both := append(append(make([]byte, 0, len(c.Key)+len(c.Value)), c.Key...), c.Value...)

@@ -42,6 +42,7 @@ func Read(
 		h.Changes++
 		progress(len(c.Value))
 		refused.check(c)
+		// The changes come in revision order, so a key ends up with the lease of its last one.
 		if c.Lease != 0 {
 			leased[string(c.Key)] = c.Lease
 		} else if len(leased) > 0 {

@@ -142,6 +142,7 @@ func (l *List) take(members []kv.Member) {
 		return
 	}
 	l.setOthers(slices.Sorted(maps.Keys(others)))
+	// While this member's new URLs are pending, the list may still have the old ones.
 	if !l.record.Pending || slices.Equal(own, l.record.Own) {
 		l.record.Own = own
 		l.record.Pending = false

@@ -74,6 +74,8 @@ func (p *Port) requireAuth(ctx context.Context, n Node, keyspace kv.KeyspaceID, 
 	return nil
 }
 
+// enforcesAuth reports whether authentication is enabled according to the node's current policy or,
+// if it has none for the keyspace, to its replica of the core.
 func enforcesAuth(ctx context.Context, n Node, keyspace kv.KeyspaceID) bool {
 	stored := storedPolicy(ctx, n, keyspace)
 	if t := n.Host.Guard().Etcd(keyspace); t != nil {

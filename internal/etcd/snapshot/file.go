@@ -140,6 +140,8 @@ func (f *File) find() error {
 	return f.each(bucketMeta, f.noteCompaction)
 }
 
+// noteCompaction raises Compacted for an element of the bucket "meta". A compaction that was only
+// scheduled counts too, because it may already have deleted some history.
 func (f *File) noteCompaction(name, value []byte) error {
 	if n := string(name); n == metaScheduled || n == metaFinished {
 		at, ok := parseRevisionKey(value)

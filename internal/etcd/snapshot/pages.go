@@ -49,7 +49,9 @@ type pages struct {
 	from        []byte // if set, a walk skips the pages that have only lower keys
 }
 
-// open loads the newer valid one of the two meta pages.
+// open loads the newer valid one of the two meta pages. The second one starts at the page size,
+// which only a meta page records. All sizes are therefore tried, so that a damaged first page does
+// not hide the second.
 func (p *pages) open() *kv.Error {
 	for bytes := int64(pageBytesMin); bytes <= pageBytesMax; bytes *= 2 {
 		for _, at := range [...]int64{0, bytes} {
@@ -72,6 +74,8 @@ func (p *pages) open() *kv.Error {
 }
 
 // meta returns the contents of the meta page at offset at, or nil if there is no valid meta page.
+// The contents have the page size at byte 8, the root page at 16, the number of pages at 40, the
+// transaction's ID at 48, and a checksum at 56.
 func (p *pages) meta(at int64) []byte {
 	b := make([]byte, pageHeaderBytes+metaBytes)
 	if _, err := p.file.ReadAt(b, at); err != nil || order.Uint16(b[8:])&pageMeta == 0 {
@@ -214,6 +218,8 @@ func (w *walk) branch(id uint64, x page, depth int) (more bool, err error) {
 		if e == nil {
 			return false, w.pages.damaged(id, "an element is out of bounds")
 		}
+		// A branch element holds the offset and length of its subtree's first key, and the
+		// subtree's page. All keys of subtree i are below the first key of the next one.
 		if next := x.element(i + 1); w.pages.from != nil && i+1 < x.count() && next != nil {
 			if key, ok := x.slice(i+1, uint64(order.Uint32(next)), uint64(order.Uint32(next[4:]))); ok &&
 				bytes.Compare(key, w.pages.from) <= 0 {

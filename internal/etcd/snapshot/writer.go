@@ -158,6 +158,7 @@ func (w *Writer) writeBase() error {
 	return w.base.drain(func(revision uint64, value []byte) error { return w.put(kv.Revision(revision), false, value) })
 }
 
+// put appends a change, and gives it the next position in its revision.
 func (w *Writer) put(at kv.Revision, deleted bool, value []byte) error {
 	next := revisionKey{revision: at, deleted: deleted}
 	if at == w.last.revision {

@@ -18,7 +18,8 @@ const restoredTerm = 1
 // Offer implements host.Founding.
 func (m *Move) Offer() []byte { return m.offer }
 
-// Agree implements host.Founding.
+// Agree implements host.Founding. It accepts the founders if all have etcd's data and one database
+// has every acknowledged write, or if they are a majority that was restored from one snapshot.
 func (m *Move) Agree(encoded [][]byte, formed bool) error {
 	switch o := &m.options; {
 	case m.member == nil && formed: // a new store replaces the one that took part in the move
@@ -61,6 +62,7 @@ func choose(own offer, offers []offer) (offer, error) {
 	if ran := slices.IndexFunc(offers, func(o offer) bool { return o.Term > restoredTerm }); restored >= 0 && ran >= 0 {
 		return own, kv.Errorf(kv.Denied, "member %q was restored from a snapshot, but etcd has run on the data of member %q; restore the snapshot on every member, or start etcd again and replace the restored member", offers[restored].Name, offers[ran].Name)
 	}
+	// The lowest member ID breaks a tie, so the order of the offers does not matter.
 	newest := slices.MaxFunc(offers, func(a, b offer) int {
 		return cmp.Or(cmp.Compare(a.Applied, b.Applied), cmp.Compare(b.Member, a.Member))
 	})
@@ -69,6 +71,7 @@ func choose(own offer, offers []offer) (offer, error) {
 		present[i] = o.Member
 	}
 	slices.Sort(present)
+	// Any member may have acknowledged a write that no database has, so all must be present.
 	if !slices.Equal(present, slices.Sorted(slices.Values(newest.Members))) {
 		return newest, kv.Errorf(kv.Denied, "the etcd cluster has the members %x, but kvd was started for %x; %s", newest.Members, present, stopCleanly)
 	}

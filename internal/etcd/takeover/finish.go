@@ -95,7 +95,8 @@ type keyspace struct {
 	logged time.Time
 }
 
-// imported reports whether the last page of the import has been applied.
+// imported reports whether the last page of the import has been applied. A keyspace that was only
+// created is not importing either, but is still below revision (see revisionMin).
 func (k *keyspace) imported(ctx context.Context, revision kv.Revision) (_ bool, err *kv.Error) {
 	var a *kv.Response
 	if k.Keyspace, err = k.router.Keyspace(ctx, k.name); err == nil {

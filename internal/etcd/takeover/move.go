@@ -74,6 +74,8 @@ func Open(ctx context.Context, o Options, founded bool) (_ *Move, err error) {
 		m.decision.Done = true
 	}
 	m.offer = []byte(m.decision.Offer)
+	// Once the move is done, a database is either the imported one, which Retire has yet to
+	// replace, or one that lockAndCompare refuses.
 	if m.decision.Done && !o.hasDatabase() {
 		return m, nil
 	}

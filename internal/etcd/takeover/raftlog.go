@@ -79,6 +79,8 @@ func (l *raftLog) read(dir string, applied, snapshot uint64) error {
 			l.closed = false
 		} else if _, err := fmt.Sscanf(f.Name(), "%016x-%016x.wal", &sequence, &first); err == nil &&
 			strings.HasSuffix(f.Name(), ".wal") {
+			// first is the index of the segment's first entry. A segment that starts at or before
+			// the first needed entry makes all earlier segments unnecessary.
 			if first <= snapshot+1 {
 				applied = min(applied, snapshot)
 			}
@@ -140,6 +142,7 @@ func (l *raftLog) readSegment(r io.Reader, size int64) error {
 		}
 		record, data, ok := parse(buffer[:length])
 		kind, want := record[1], uint32(record[2])
+		// A record's checksum covers the data of all records up to it, across segments.
 		sum = crc32.Update(sum, castagnoli, data)
 		if kind == recordChecksum {
 			sum = want
@@ -166,7 +169,9 @@ func (l *raftLog) add(kind uint64, m message) bool {
 	return ok && kind >= recordMetadata && kind <= recordSnapshot
 }
 
-// addEntry takes note of an entry, which replaces all entries from its index on.
+// addEntry takes note of an entry, which replaces all entries from its index on. etcd never
+// truncates its log: when a new leader overwrites entries, it appends them again with the same
+// indexes.
 func (l *raftLog) addEntry(e entry) {
 	l.lastWrite = min(l.lastWrite, e.index-1)
 	if len(e.data) > 0 {
@@ -185,6 +190,7 @@ func (l *raftLog) addEntry(e entry) {
 		l.keptBytes = l.keptBytes + len(e.data)
 	}
 	if method := string(e.data.get(requestV2).data); method == "PUT" || method == "POST" {
+		// Clients' keys are below /1. etcd keeps its own records of members below /0.
 		path := e.data.get(3).data
 		l.v2Writes = l.v2Writes || bytes.HasPrefix(path, []byte("/1"))
 	}

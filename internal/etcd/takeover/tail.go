@@ -68,7 +68,10 @@ type keyState struct {
 }
 
 // reflected returns the highest committed index up to which no entry would change the database.
-// behind is set if a later committed entry certainly would.
+// behind is set if a later committed entry certainly would. Each entry is evaluated against the
+// database as it is now, which may already reflect later entries. The first pass therefore notes
+// which leases, alarms and changes of authentication follow, because they make the outcome of other
+// entries uncertain.
 func (t *tail) reflected(applied uint64, log *raftLog) (index uint64, behind bool) {
 	entries := slices.DeleteFunc(slices.Clone(log.entries), func(e entry) bool {
 		return e.index <= applied || e.index > log.commit
@@ -100,6 +103,7 @@ func (t *tail) reflected(applied uint64, log *raftLog) (index uint64, behind boo
 	return applied, false
 }
 
+// entry returns the effect of a log entry on the data that kvd imports.
 func (t *tail) entry(e entry) (x effect) {
 	if e.ofMembers && e.term > restoredTerm { // the first term only lists the founders
 		return unknown
@@ -113,6 +117,8 @@ func (t *tail) entry(e entry) (x effect) {
 	return x
 }
 
+// request returns the effect of one field of the request in the entry at index. A field that it
+// does not recognize counts as unknown, which keeps the applied index from advancing.
 func (t *tail) request(index uint64, f field) effect {
 	const ttlMax = 9_000_000_000 // seconds; etcd rejects a longer lease when it applies the request
 	switch first := f.data.get(1).number; {
@@ -150,6 +156,7 @@ func (t *tail) deleteRange(m message) effect {
 	return changedIf(len(t.find(m.get(1).data, m.get(2).data)) > 0)
 }
 
+// txn returns the effect of the branch that a transaction's comparisons select.
 func (t *tail) txn(m message, depth int) (x effect) {
 	const (
 		compare, success, failure       = 1, 2, 3
