@@ -215,7 +215,8 @@ func unknown(key, where string) error {
 	return kv.Errorf(kv.Invalid, "there is no setting %s, found in %s: kvd config print lists all settings", key, where)
 }
 
-// build converts the merged settings into a validated config.
+// build converts the merged settings into a validated config. The settings are applied in the order
+// of their table, not in that of the sources, so one may rely on an earlier one.
 func (l *layers) build() (*config, error) {
 	c := &config{memorySource: l.source[memoryLimit]}
 	for _, s := range settings {

@@ -13,6 +13,7 @@ import (
 // Only the files named etcd*.go in this package refer to etcd. They register their own settings and
 // commands, so that kvd builds without them, internal/etcd/port and internal/etcd/api.
 func init() {
+	// etcd-listen comes first, because the other settings change the listeners that it adds.
 	settings = append(settings,
 		list("etcd-listen", "HOST:PORT[=KEYSPACE]", "address on which to serve etcd's API, and the revisioned keyspace to serve there (\"etcd\" if omitted), which is created if it does not exist; may be repeated", addEtcdPort),
 		list("etcd-anonymous", "KEYSPACE", "admit etcd clients without a certificate to this keyspace, and apply etcd's users instead of kvd's: everybody has full access until etcdctl auth enable; may be repeated", admitAnonymous),
@@ -36,6 +37,7 @@ type etcdListener struct {
 	*port.Port // nil until listen has succeeded
 }
 
+// addEtcdPort applies one value of --etcd-listen. All addresses of a keyspace share one listener.
 func addEtcdPort(c *config, v string) error {
 	address, keyspace, named := strings.Cut(v, "=")
 	if !named {

@@ -65,7 +65,9 @@ func printEtcdVersion(w io.Writer) error {
 	return err
 }
 
-// startEtcd runs the node that takes the place of an etcd member.
+// startEtcd runs the node that takes the place of an etcd member. Each step overrides the addresses
+// of the one before: etcd's stored members replace the flags' initial cluster before the config is
+// built, and kvd's own member list then corrects the config.
 func startEtcd(e *flags.Config) error {
 	flagged := flags.Texts(e.Cluster.Advertise) // openMove may replace them
 	move, err := openMove(e)
@@ -109,6 +111,7 @@ func moveOptions(e *flags.Config) takeover.Options {
 func openMove(e *flags.Config) (*takeover.Move, error) {
 	o := moveOptions(e)
 	move, err := takeover.Open(context.Background(), o, host.InCluster(o.StoreDir))
+	// Discovery is refused only at a first start, because etcd ignores it afterwards too.
 	if move == nil && err == nil && !host.InCluster(o.StoreDir) {
 		return nil, e.Discovery
 	}

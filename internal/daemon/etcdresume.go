@@ -76,6 +76,7 @@ func resumeMember(c *config, e *flags.Config, flag []string, move *takeover.Move
 // followMembers makes the node save the list when it has started, and returns the function that
 // keeps the list current. The node also watches dialOnly, which may be nil and which no port uses.
 func followMembers(c *config, list *peers.List, dialOnly *certs.Folder) func([]kv.Member, bool) {
+	// log is set by prepare, which runs before any listener can report a member list.
 	var log hclog.Logger
 	var failing atomic.Bool
 	report := func(err error) { // not fatal, because a node with a full disk must still serve

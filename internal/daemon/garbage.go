@@ -40,6 +40,7 @@ func gcPercentWith(c *config, weight int64, h sizing.Heap) int {
 	if !c.growGarbage || h.Live == 0 {
 		return most
 	}
+	// The percentage is rounded up, so that it is not 0 as long as any garbage is allowed.
 	garbage := sizing.Garbage(weight, h, h.Live*int64(most)/100)
 	return int((100*garbage + h.Live - 1) / h.Live)
 }

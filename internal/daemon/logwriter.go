@@ -79,7 +79,9 @@ func (o *logWriter) deliver(b logqueue.Batch[[]byte]) {
 	}
 }
 
-// put writes one line, preceded by a report of any dropped lines.
+// put writes one line, preceded by a report of any dropped lines. If the report cannot be written,
+// the line is dropped too, so that a gap in the log is never unmarked. With nil, put writes only
+// the report.
 func (o *logWriter) put(text []byte) {
 	if o.missing > 0 && o.write(o.notice()) {
 		o.missing = 0

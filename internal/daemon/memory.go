@@ -61,6 +61,8 @@ func (l *layers) deriveSizes() {
 	l.deriveSizesOn(own.MachineMemory(), heapLimit)
 }
 
+// deriveSizesOn is deriveSizes for a given machine memory and GOMEMLIMIT, in bytes. A size that is
+// explicitly 0 is derived too.
 func (l *layers) deriveSizesOn(machine, heap int64) {
 	limit, err := units.ParseBytes(l.values[memoryLimit])
 	if err != nil {

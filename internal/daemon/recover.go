@@ -84,6 +84,8 @@ func (r *recoverCommand) withSurvivors(
 		}
 		var survivors []*host.Survivor
 		for i, dir := range r.data {
+			// A directory that is given twice would otherwise appear to be locked by another
+			// process.
 			for _, before := range r.data[:i] {
 				if sameFile(before, dir) {
 					return kv.Errorf(kv.Invalid, "%s is given twice: give each survivor once", dir)

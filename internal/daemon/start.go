@@ -160,6 +160,8 @@ type process struct {
 	asEtcd       bool
 }
 
+// run starts the node in the background, so that a signal, a failure or a removal can end a startup
+// that waits for its cluster. Once the node is ready, it continues with serve.
 func (p *process) run() error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -301,6 +303,8 @@ func (p *process) finishCalls() {
 	}
 }
 
+// close stops the listeners and the console before the node, because they call into it. A failure
+// of the host takes precedence over the error from closing it.
 func (p *process) close() error {
 	p.listeners.close()
 	p.console.Close()
