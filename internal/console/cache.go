@@ -13,7 +13,8 @@ type cache[T any] struct {
 }
 
 // get returns the cached value, first recomputing it with renew if it is older than fresh. The
-// caller must not modify the value.
+// caller must not modify the value. The lock is held during renew, so concurrent callers wait for
+// one result instead of querying the cluster again.
 func (c *cache[T]) get(fresh time.Duration, renew func(old T) T) T {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -105,6 +105,8 @@ type queue struct {
 	rows []kv.KeyValue
 }
 
+// queues reads the queues below prefix. All calls read at one revision, so that the groups agree
+// with their elections.
 func (x *coordinationReader) queues(ctx context.Context, prefix string) (all []queue, _ *kv.Error) {
 	start := x.keyspace.FullKey([]byte(prefix))
 	a, err := x.router.Revised(ctx, x.keyspace, &kv.Revised{Range: &kv.Range{

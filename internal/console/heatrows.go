@@ -82,6 +82,8 @@ func divideByPrefix(keys []sampledKey, n int) (rows [][]sampledKey) {
 	if len(keys) == 1 || n == 1 {
 		return [][]sampledKey{keys}
 	}
+	// The keys are sorted and distinct, so the first and the last determine the common prefix, and
+	// only the first can end there. There are at least two branches, which ends the recursion.
 	at := commonPrefix(keys[0].key, keys[len(keys)-1].key)
 	branches := runs(keys, func(a, b sampledKey) bool { return len(a.key) > at && a.key[at] == b.key[at] })
 	if len(branches) > n {

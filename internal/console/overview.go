@@ -47,6 +47,8 @@ type overview struct {
 	Hidden       string          `json:"hidden"`    // the reason why keys are hidden from this viewer, or ""
 }
 
+// snapshot returns the current snapshot. If no node provides a topology, it keeps the previous one
+// and adds to its age, unless that age was unknown.
 func (c *Console) snapshot() *snapshot {
 	return c.snapshots.get(snapshotFresh, func(old *snapshot) *snapshot {
 		s := c.survey()

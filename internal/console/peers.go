@@ -26,12 +26,14 @@ type peer struct {
 	idle *time.Timer
 }
 
+// conn returns a connection to address, which the caller must not close.
 func (p *peers) conn(address string) (*grpc.ClientConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return nil, kv.Errorf(kv.Unavailable, "this node is stopping")
 	}
+	// If the timer has already fired, drop is closing that connection, so a new one is needed.
 	if known := p.byAddress[address]; known != nil && known.idle.Stop() {
 		known.idle.Reset(peerIdleMax)
 		return known.conn, nil
@@ -47,6 +49,7 @@ func (p *peers) conn(address string) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
+// drop closes an idle connection. conn may already have been replaced in the map.
 func (p *peers) drop(address string, conn *grpc.ClientConn) {
 	_ = conn.Close() // fails only if already closed
 	p.mu.Lock()

@@ -87,6 +87,7 @@ func newSampleSet(r heat.Resolution, unixNanos int64, keys keyPrinter) *sampleSe
 // that node's clock.
 func (s *sampleSet) add(m *consolepb.SamplesResponse, askedUnixNanos int64) {
 	interval := s.resolution.Interval()
+	// The offset is rounded to whole intervals, so that the request's delay does not count as one.
 	ahead := int64(time.Duration(m.GetNowUnixNanos()-askedUnixNanos).Round(interval) / interval)
 	for _, sample := range m.GetSamples() {
 		column := sample.GetNumber() - ahead - s.newest + heat.Intervals - 1

@@ -165,7 +165,8 @@ func (c *Console) queryAdmin(ctx context.Context, n kv.NodeInfo, q *kv.AdminRequ
 }
 
 // queryCore returns the topology and the events, plus the status if the core's leader responded. It
-// returns nil if no node provides them.
+// returns nil if no node provides them. A slow leader is still awaited after the replicas were
+// queried, because only it has the status.
 func (c *Console) queryCore(ctx context.Context, known []kv.NodeInfo) *kv.AdminResponse {
 	fromLeader := make(chan *kv.AdminResponse, 1)
 	go func() { fromLeader <- c.queryLeader(ctx, known) }()
