@@ -92,7 +92,8 @@ type connection struct {
 }
 
 // open returns the client for the target and keyspace in g, reconnecting if the target or the
-// credentials changed.
+// credentials changed. It refuses such a change while a transaction is open, because that lives in
+// the old client.
 func (a *app) open(ctx context.Context, g *globals) (*client.Client, error) {
 	if g.target == "" {
 		return nil, usage("no cluster specified: pass --target HOST:PORT,... or set KVD_TARGET")
@@ -202,6 +203,8 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 		return usage("%s; usage: %s", e.Message, ran.UseLine())
 	case known && e.Kind == kv.Invalid && !c.started:
 		return usage("%s: %s; usage: %s", ran.Name(), e.Message, ran.UseLine())
+	// An unknown outcome must be reported as such even after Ctrl-C, because the write may have
+	// committed.
 	case ctx.Err() != nil && exitCode(err) != exitAmbiguous:
 		return kv.Errorf(kv.Canceled, "interrupted")
 	case c.globals.target != c.app.usualTarget && !errors.As(err, new(*targetError)):

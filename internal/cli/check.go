@@ -64,6 +64,8 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, admin cluste
 			}
 			seen[id] = true
 			a, err := compare(ctx, admin, id, wanted, touch)
+			// A partition may vanish only once. If the next topology still lists it and it is again
+			// not found, that is an error, so the loop ends.
 			if kv.KindOf(err) == kv.NotFound && !vanished[id] { // if it was merged, the next round lists its successor
 				vanished[id] = true
 				seen[id] = false
@@ -106,8 +108,8 @@ func compare(
 	return admin.Check(ctx, p)
 }
 
-// replicasWanted returns the expected number of replicas per partition of a keyspace, which is three
-// or five if the cluster has enough nodes.
+// replicasWanted returns the expected number of replicas per partition of a keyspace, which is
+// three or five if the cluster has enough nodes.
 func replicasWanted(t *kv.Topology, id kv.KeyspaceID) int {
 	replicas := kv.ReplicasDefault
 	if i := slices.IndexFunc(t.Keyspaces, func(k kv.Keyspace) bool { return k.ID == id }); i >= 0 {

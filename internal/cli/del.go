@@ -125,6 +125,8 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 	var first, last kv.Timestamp // of the acknowledged commits
 	defer func() { offerUndo(c, cmd, r.Start, first, last) }()
 	n := 0
+	// The scan reads one snapshot, so the deletions do not disturb it. In a transaction, a range
+	// that needs a second batch fails before any key is buffered.
 	for keys, err := range batches(d.Scan(ctx, r), c.app.session != nil && !flags.dryRun) {
 		touch()
 		if err == nil && !flags.dryRun {

@@ -142,6 +142,7 @@ func (w *dutyWait) poll(ctx context.Context, admin clusterAdmin) (progress, erro
 	switch {
 	case w.once:
 		return progress{done: true}, nil
+	// Duties are ordered from active to removed, so a lower one means that this one was undone.
 	case n.Duty < w.duty:
 		return progress{}, kv.Errorf(kv.Exists, "node %d is now %v: another client undid its drain or decommission; kvcli events shows when", id, n.Duty)
 	case len(n.Left) == 0 && (w.duty == kv.DutyDrained || n.Duty == kv.DutyRemoved):

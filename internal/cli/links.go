@@ -51,7 +51,9 @@ func surveyLinks(ctx context.Context, admin clusterAdmin, st *kv.Status) linkmap
 }
 
 // addBrokenLinks adds to a status the broken links that the core's leader does not know of, and
-// returns the nodes' reports. A stale status was built from such reports, and names its links already.
+// returns the nodes' reports. A stale status was built from such reports, and names its links
+// already. A link counts only if a second survey confirms it, unless there is no time left for
+// that.
 func addBrokenLinks(ctx context.Context, admin clusterAdmin, st *kv.Status) linkmap.Map {
 	if st.Stale {
 		return nil

@@ -133,7 +133,9 @@ func (a *app) runJob(j *job.Job) (job.Result, error) {
 	return j.Run()
 }
 
-// runHeld runs a job while a lock is held, and then releases the lock.
+// runHeld runs a job while a lock is held, and then releases the lock. The job's guard process
+// enforces the deadline, so the job ends before the lock can pass to another holder even if kvcli
+// is suspended.
 func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h held) error {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)

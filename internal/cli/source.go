@@ -169,6 +169,8 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 	s.ignored.Fields = c.texts(s.ignored.Fields)
 	s.objects.Ignored = s.ignored
 	s.table.Ignored = s.ignored
+	// A regular file is thus read up to three times: for its checksum, for its syntax, and for the
+	// transfer. The notes are enabled only for the last pass, so that each appears once.
 	err = precheck(in, func() error { return checkPacked(cmd.Context(), in) })
 	if err == nil {
 		err = precheck(in, func() error { return parseAll(cmd.Context(), s.read(unpacked(in), encoding, prefix)) })

@@ -146,6 +146,8 @@ func parseUndoBound(ctx context.Context, c *invocation, ks kv.Keyspace, word str
 	return undo.Point(at), err
 }
 
+// run prints the plan and, if yes is set, carries it out. Apply examines every key again, so its
+// result can differ from the plan if other clients write meanwhile.
 func (u *undoRun) run(ctx context.Context, yes bool) error {
 	labels := map[undo.Outcome]string{
 		undo.Restored: "restore", undo.Removed: "remove", undo.Expired: "expired", undo.Skipped: "skip",

@@ -123,6 +123,8 @@ func (c *invocation) watch(
 	if len(run) > 0 {
 		l = output.NewList(input, output.JSONLines)
 	}
+	// place is the newest resume token whose events were all printed or handled by the command, and
+	// told counts their transactions. Resuming there may repeat a transaction, but skips none.
 	place, told := "", 0
 	for e, failed := range events {
 		if failed != nil {

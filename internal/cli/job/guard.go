@@ -51,6 +51,8 @@ type guard struct {
 	sweep      time.Duration // pause between SIGKILLs; zero before the first
 }
 
+// run starts the program, and returns once the job is gone or may be left alone. A closed link
+// counts as the message leave, which ends the job unless the program has already exited.
 func (g *guard) run() {
 	signals := make(chan os.Signal, 8)
 	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
@@ -114,6 +116,8 @@ func (g *guard) start() (err error) {
 	return err
 }
 
+// handle carries out a message from the caller. Any kind that it does not name is a signal to
+// forward.
 func (g *guard) handle(m message) {
 	switch s := syscall.Signal(m.Value); {
 	case m.Kind == setKillAfter:
@@ -238,6 +242,8 @@ func (g *guard) signal(signals ...syscall.Signal) []int {
 	return pids
 }
 
+// members returns the job's processes: the guard's descendants and, unless it adopts orphans, the
+// processes that have its marker, with their descendants.
 func (g *guard) members() []int {
 	pids := family(func(p process) bool {
 		return p.parent == os.Getpid() || !g.adopts && hasMarker(p.pid, g.marker)

@@ -156,6 +156,8 @@ func (s *Session) Retry(ctx context.Context, touch func()) (steps int, err error
 	if err != nil {
 		return 0, err
 	}
+	// The session counts as failed until every step has been replayed, so that a partial replay
+	// cannot be committed.
 	s.tx = next
 	s.failed = true
 	for i := range s.steps {

@@ -36,6 +36,7 @@ func in(tx *client.Tx, keyspace string) *client.Tx {
 	return tx.In(keyspace)
 }
 
+// again replays the step in tx, and fails unless it has the result that the user saw.
 func (x *step) again(ctx context.Context, tx *client.Tx) error {
 	now, err := x.run(ctx, in(tx, x.keyspace))
 	change := ""
@@ -86,6 +87,8 @@ type rowsSum struct {
 	sum   [sha256.Size]byte
 }
 
+// add chains a row into the hash. The key's length keeps rows apart that differ only in where the
+// key ends.
 func (r *rowsSum) add(p client.Pair) {
 	r.count++
 	r.bytes.Reset()

@@ -66,6 +66,8 @@ func (b *batcher) extend(p kv.PartitionID, j job) (complete []job) {
 	return x.jobs
 }
 
+// flush sends the incomplete batches. It does so without the lock, because a send blocks while all
+// workers are busy. Batches may overtake each other, since no two hold the same key (see order).
 func (b *batcher) flush() {
 	b.mu.Lock()
 	open := b.open

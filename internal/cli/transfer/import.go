@@ -98,7 +98,9 @@ func (x *importRun) count(jobs ...job) {
 	x.meter.successes(int64(len(jobs)), bytes)
 }
 
-// write calls commit until it is known to have succeeded.
+// write calls commit until it is known to have succeeded. It repeats a commit only if the previous
+// one certainly had no effect. A blind repetition could overwrite what another client has written
+// in between.
 func (r *runner) write(ctx context.Context, w Writer, commit func(context.Context) error) error {
 	p := retries{until: time.Now().Add(r.options.RetryFor)}
 	for {

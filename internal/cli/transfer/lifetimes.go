@@ -124,6 +124,8 @@ func readEnds(
 		}
 		alive()
 		rows++
+		// The size of the index is unknown. At each doubling of the rows read, try lookups instead,
+		// if they would cost no more than the scan has so far.
 		if rows == retryAt && !clock.Provisional(s.Timestamp()) {
 			if found, ok := lookUpEnds(ctx, db, s, ks, r, rows/rowsPerLookup, alive); ok {
 				return found, nil
@@ -141,6 +143,8 @@ func readEnds(
 		if bytes.Compare(key, r.Start) < 0 || len(r.End) > 0 && bytes.Compare(key, r.End) >= 0 {
 			continue
 		}
+		// The index may still hold entries of replaced versions, and one version can have both a
+		// TTL and a lease.
 		known := ends[string(key)]
 		if e.Version > known.version {
 			known = end{version: e.Version}

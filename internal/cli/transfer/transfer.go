@@ -61,6 +61,8 @@ func (r *runner) run(ctx context.Context, items iter.Seq2[Item, error], h handle
 	for range r.options.Workers {
 		workers.Go(func() {
 			for batch := range batches {
+				// The jobs that waited for this batch's keys run here too. Sending them to the
+				// channel would deadlock once all workers did so.
 				for ; len(batch) > 0; batch = r.release(batch) {
 					r.work(ctx, batch, h)
 				}
@@ -151,6 +153,7 @@ func (r *runner) feed(ctx context.Context, items iter.Seq2[Item, error], dispatc
 	}
 }
 
+// fail records an error, and keeps the one whose item comes first in the source.
 func (r *runner) fail(index int, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

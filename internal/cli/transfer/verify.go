@@ -178,6 +178,7 @@ func compareLifetime(item *Item, life *kv.Lifetime) error {
 	if life.End != 0 {
 		d.GotEnd = time.UnixMilli(life.End.UnixMillis())
 	}
+	// If only one of the times is zero, their difference is far beyond the tolerance.
 	if d.Leased || d.GotEnd.Sub(d.WantEnd).Abs() > endErrorMax {
 		return d
 	}

@@ -59,7 +59,8 @@ func (p *pass) sift(ctx context.Context, items []*item, checked Point) ([]*item,
 	return p.finish(items, func(x *item) bool { return x.later > 0 || x.lapsed() }), max(now, checked), nil
 }
 
-// compareLifetimes clears the field reverted where the old value has returned with another TTL or lease.
+// compareLifetimes clears the field reverted where the old value has returned with another TTL or
+// lease. A later write of the same bytes would otherwise pass for the undo's own.
 func (p *pass) compareLifetimes(ctx context.Context, items []*item, now Point) *kv.Error {
 	var returned []*item
 	for _, x := range items {

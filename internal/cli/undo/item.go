@@ -57,7 +57,9 @@ func (x *item) record(v version, allChanges bool) {
 	x.last = v
 }
 
-// recordBefore adds the value that the key had before the interval.
+// recordBefore adds the value that the key had before the interval. It is called only if there was
+// one, which proves that a first deletion removed a value. A value that the interval deleted later
+// takes precedence as the state to return to.
 func (x *item) recordBefore(v version) {
 	if x.firstDeletes {
 		x.deletions++
@@ -86,6 +88,8 @@ func (x *item) unleased() bool {
 	return x.life.Over && !elapsed
 }
 
+// outcome returns the result for the key. A deletion that stays unreverted, because of an ended
+// lease or because the key was deleted several times, overrides any outcome that needs no check.
 func (x *item) outcome() Outcome {
 	o := x.outcomeOfOld()
 	switch {

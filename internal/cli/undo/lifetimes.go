@@ -49,6 +49,8 @@ type tableEntry struct {
 // index need not have its entries (rule T12).
 func (t *lifetimeTable) covers(x *item) bool { return x.old.at <= t.at && t.at <= x.oldUntil }
 
+// findLifetimes takes the lifetimes from the table where that is conclusive, and looks up the
+// others. A version that a complete table covers but does not list has no TTL and no lease.
 func (o *ordinary) findLifetimes(ctx context.Context, items []*item) *kv.Error {
 	if err := o.findIndex(ctx); err != nil || o.index.ID == 0 {
 		return err
@@ -144,6 +146,7 @@ func (o *ordinary) clock(ctx context.Context) (clock *kv.ClusterTime, err *kv.Er
 	return clock, err
 }
 
+// inParallel calls do for the items on a few goroutines, each of which stops at its first error.
 func inParallel(ctx context.Context, items []*item, do func(context.Context, *item) *kv.Error) *kv.Error {
 	errs := make([]*kv.Error, min(len(items), lookupsParallel))
 	var group sync.WaitGroup
@@ -194,6 +197,7 @@ func (o *ordinary) refreshTable(ctx context.Context, items []*item) {
 		o.lookups = 0
 		o.scanAfter = max(lookupsBeforeScan, rows/rowsPerLookup)
 	} else {
+		// Doubling keeps the cost of all failed scans proportional to that of the lookups.
 		o.scanAfter = 2 * o.lookups
 	}
 }
@@ -222,6 +226,7 @@ func (o *ordinary) loadTable(ctx context.Context, at Point, rowsMax int) (rows i
 func (o *ordinary) scanIndex(ctx context.Context, at Point, visit func([]kv.Expiry, int) *kv.Error) *kv.Error {
 	scanning, cancel := context.WithCancel(ctx)
 	defer cancel()
+	// The timeout applies to the wait for each page, and so is stopped while visit runs.
 	idle := time.AfterFunc(o.Timeout, cancel)
 	defer idle.Stop()
 	for page, err := range o.router.ExpiryEntries(scanning, kv.Timestamp(at)) {

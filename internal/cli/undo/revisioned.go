@@ -140,6 +140,8 @@ func deletion(key kv.Key) kv.Operation {
 	return kv.Operation{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: key}}}
 }
 
+// write reverts the items in one transaction, if each key is still as the interval left it. That
+// proves an existing key unchanged, but not an absent one, for which retract makes up.
 func (r *revisioned) write(ctx context.Context, items []*item, checked Point) *kv.Error {
 	t := &kv.Transaction{}
 	for _, x := range items {

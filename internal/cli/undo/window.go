@@ -83,6 +83,8 @@ func (w *window) add(v version) {
 }
 
 // nextBatch takes the items of one commit from the front of items, and completes their old states.
+// The batch ends where the page of old values does. It omits the keys that have neither a value to
+// restore nor one to remove, and so may be empty.
 func (u *Undo) nextBatch(ctx context.Context, items []*item) (batch, rest []*item, _ *kv.Error) {
 	n := 0
 	for size := 0; n < min(len(items), u.batchKeys) && size < pageBytes; n++ {
