@@ -61,6 +61,7 @@ func claimRecords(ctx context.Context, t Target, o Options, mix ycsb.Mix) error 
 	if mix.Order == ycsb.Ordered && s[ycsb.Insert]+s[ycsb.Scan] == 0 {
 		end = ycsb.AppendKey(nil, uint64(o.Keys), ycsb.Ordered)
 	}
+	// The first page fits even if all its values have the largest size.
 	for limit := claimPageBytes / kv.ValueBytesMax; ; {
 		var page []Record
 		err := retry(ctx, o, func(ctx context.Context) (err error) {

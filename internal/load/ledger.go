@@ -71,7 +71,8 @@ func newLedger(run uint64, writer uint32, begun *atomic.Uint64) *ledger {
 	}
 }
 
-// begin returns the stamp for the next write.
+// begin returns the stamp for the next write. The counter advances before the write is sent, so a
+// reader on another worker never finds a value above it.
 func (l *ledger) begin() Stamp {
 	return Stamp{Run: l.run, Writer: l.writer, Sequence: l.begun.Add(1)}
 }
@@ -125,7 +126,8 @@ func (in *inspector) value(key, value []byte) (Stamp, bool) {
 }
 
 // own checks that a worker reads its own writes. s is the stamp that it read, and before is the
-// result of ackedOf when the read began.
+// result of ackedOf when the read began. Only an older write of the same worker proves a stale
+// read, because the order of different workers' writes is unknown.
 func (in *inspector) own(l *ledger, key []byte, s Stamp, before uint64) {
 	if in.stale || before == 0 || s.Run != l.run || s.Writer != l.writer || s.Sequence >= before {
 		return

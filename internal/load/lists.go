@@ -168,6 +168,8 @@ func (x *interner) parse(number uint64, r Record) ([]check.Element, error) {
 	return x.intern(number, list), nil
 }
 
+// intern returns list, sharing memory with the longest known version if it is a prefix of that. A
+// list that diverges is returned as it is, so that the checker sees the divergence.
 func (x *interner) intern(number uint64, list []check.Element) []check.Element {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -292,6 +294,7 @@ func (j *listJob) update(ctx context.Context) (Attempts, error) {
 	var failed error // the function's error, which implies a rollback
 	attempt := 0
 	took, err := j.tx.Update(ctx, func(ctx context.Context, tx Tx) error {
+		// The function runs again only after the previous attempt was aborted.
 		if t != nil {
 			j.end(t, check.Refused)
 		}

@@ -35,7 +35,8 @@ type Options struct {
 	Orders     OrderOptions
 	Observe    Observe
 
-	// noWarmup records that WithDefaults has replaced a negative Warmup with 0.
+	// noWarmup records that WithDefaults has replaced a negative Warmup with 0. A second call would
+	// otherwise take that 0 for a request for the default.
 	noWarmup bool
 }
 

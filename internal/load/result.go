@@ -185,6 +185,8 @@ func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisec
 func (r *run) result() *Result {
 	t := mergeTallies(r.recorders())
 	o := r.options
+	// Operations that end after the window still count, so their time must count too. A backlog
+	// would otherwise raise the throughput.
 	elapsed := max(r.window.end.Sub(r.window.start), t.lastDone.Sub(r.window.start))
 	res := &Result{
 		Settings: Settings{

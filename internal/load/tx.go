@@ -164,6 +164,8 @@ func (j *txJob) choose() {
 	switch {
 	case len(j.byPartition) > 1 && j.rand.Float64() < x.Cross:
 		n := min(x.Keys, len(j.order))
+		// A partial Fisher-Yates shuffle picks n distinct partitions, over which the keys then go
+		// in turn.
 		for i := range n {
 			k := i + j.rand.IntN(len(j.order)-i)
 			j.order[i], j.order[k] = j.order[k], j.order[i]
@@ -197,7 +199,8 @@ func (j *txJob) draw() uint64 {
 	return j.rand.Uint64N(uint64(j.hot))
 }
 
-// add draws a record from list that has not been chosen yet, and appends it to j.records.
+// add draws a record from list that has not been chosen yet, and appends it to j.records. After a
+// collision it takes the next free record, and sort has checked that there is one.
 func (j *txJob) add(list []uint32) {
 	at := int(j.draw() % uint64(len(list)))
 	for {

@@ -69,6 +69,8 @@ func (a *audit) at(c condition, key ...int) *sides {
 	return s
 }
 
+// visit adds a row to the sides of every equation in which it takes part. A side that no row
+// contributes to stays 0, so a missing row shows as an inequality.
 func (a *audit) visit(r *Row) {
 	a.rows[r.Table]++
 	switch k, v := r.Key, r.Values; r.Table {
@@ -128,6 +130,7 @@ func (a *audit) visit(r *Row) {
 
 // problems returns the violations. It must be called once, after the last row.
 func (a *audit) problems() (all []string) {
+	// An order's lines may arrive before the order, which names their customer.
 	for o, amount := range a.billed {
 		a.at(balanceHistory, o[0], o[1], a.buyers[o]).right += amount
 		a.at(balanceTotal, o[0], o[1], a.buyers[o]).right += amount

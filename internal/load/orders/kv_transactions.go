@@ -98,6 +98,8 @@ func (in Input) payment(ctx context.Context, tx *client.Tx) (int, error) {
 	if err := read(ctx, tx, home, area, payer, funds); err != nil {
 		return 0, err
 	}
+	// These totals are added to without being read, so that the payments of one warehouse do not
+	// conflict over them.
 	tx.Add(warehouseYTD.row(w).key(), int64(in.Amount))
 	tx.Add(districtYTD.row(w, d).key(), int64(in.Amount))
 	v := funds.Values
