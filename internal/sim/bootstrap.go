@@ -139,6 +139,8 @@ func (w *World) admin(req *kv.AdminRequest, good func(answer) bool, then func(an
 			}
 		})
 	}
+	// A request may get no response at all, so a new chain of attempts starts periodically. over
+	// keeps all but the first accepted response from counting.
 	var again func()
 	again = func() {
 		if !over {

@@ -357,6 +357,8 @@ func (w *World) awaitLeaders() {
 				spans = append(spans, r.Descriptor.Span)
 			}
 		}
+		// A span that ends inside its keyspace with no successor shows a split whose upper half is
+		// not among the known partitions yet. The ledger would then lack its keys.
 		return !w.splits() || !slices.ContainsFunc(spans, func(s kv.Span) bool {
 			follows := func(next kv.Span) bool { return bytes.Equal(next.Start, s.End) }
 			return kv.Keyspace{ID: s.Start.Keyspace()}.Span().Contains(s.End) && !slices.ContainsFunc(spans, follows)

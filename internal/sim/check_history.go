@@ -137,6 +137,7 @@ func (w *World) outcomeTold(id kv.TxID, r *kv.Response, err *kv.Error) {
 	}
 }
 
+// final records a definite outcome of a commit, and checks that it equals any earlier one.
 func (w *World) final(id kv.TxID, f outcome) {
 	old, ok := w.hist.outcomes[id]
 	if !ok {

@@ -92,8 +92,9 @@ func (x *lasting) partitions() []*kv.Descriptor {
 	})
 }
 
-// hasMajority reports whether a set of nodes has a majority of a partition's voters, whatever becomes
-// of a membership change that is in progress.
+// hasMajority reports whether a set of nodes has a majority of a partition's voters, whatever
+// becomes of a membership change that is in progress. Learners outside the set count against it,
+// because they may become voters.
 func hasMajority(set []kv.NodeID, d *kv.Descriptor) bool {
 	voters, outside := 0, 0
 	for _, r := range d.Replicas {

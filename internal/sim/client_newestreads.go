@@ -130,6 +130,8 @@ func (c *client) drawFor(key kv.Key, then func(kv.Timestamp)) {
 // draw sends a timestamp request once, to a random node if to is 0. The result is 0 on failure.
 func (c *client) draw(to kv.NodeID, q *kv.Request, then func(kv.Timestamp)) {
 	w := c.w
+	// Every timestamp that any client has observed was allocated before this request, so the
+	// response must be above it.
 	var granted kv.Timestamp
 	for _, other := range w.clients {
 		granted = max(granted, other.s.Observed())

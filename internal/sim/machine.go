@@ -254,7 +254,8 @@ func (m *machine) powerLoss(p *process) {
 	p.abandon()
 }
 
-// torn runs do, and returns the file system as it was after the given number of changes.
+// torn runs do, and returns the file system as it was after the given number of changes. It returns
+// fs itself if do makes no more changes than that.
 func torn(fs *wal.MemFS, changes int, do func()) *wal.MemFS {
 	var clone *wal.MemFS
 	fs.OnOp = func(wal.Op) {

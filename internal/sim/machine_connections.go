@@ -163,11 +163,14 @@ func (c *connection) respond(deliver func()) {
 	c.transmit(&c.back, 0, d, deliver)
 }
 
+// transmit sends data that takes at least d, and returns the time at which it is due. Data never
+// overtakes earlier data of its lane.
 func (c *connection) transmit(x *stream, lane int, d ns, deliver func()) ns {
 	w := c.net.w
 	x.last[lane] = max(x.last[lane], w.now+d)
 	w.after(x.last[lane]-w.now, func() {
 		x.held = append(x.held, deliver)
+		// If other data is already held, a flush is scheduled, and will deliver this too.
 		if len(x.held) == 1 {
 			c.flush(x, 0)
 		}

@@ -177,6 +177,8 @@ func (x *turn) take(t *hostTask) {
 	x.taken = true
 }
 
+// pass hands the turn directly to the next waiter. It stays taken, so that a new arrival cannot
+// overtake the waiter before that resumes.
 func (x *turn) pass() {
 	if len(x.waiting) == 0 {
 		x.taken = false

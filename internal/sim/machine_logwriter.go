@@ -69,6 +69,8 @@ func (t *logThread) pump() {
 		return
 	}
 	t.begin()
+	// A release waits for the appends that were queued before it. Unless a large append is pending,
+	// those are all in this batch or already written.
 	if !t.large.line.Busy() {
 		t.freeing = max(t.freeing, t.freed)
 		t.freed = 0

@@ -141,6 +141,9 @@ func (n *network) local(id kv.NodeID, raw []byte) {
 	n.w.after(us, func() { p.receive(p.id, raw) })
 }
 
+// carry schedules the arrival of a message. Its fate is decided when it arrives, so a cut or a
+// broken stream also loses the messages in flight. It can reach only the process that was the
+// receiver when it was sent.
 func (n *network) carry(l *link, lane int, raw []byte, m *node.Message) {
 	d := n.delay() + n.distance(l.from, l.to)
 	if lane == 2 {

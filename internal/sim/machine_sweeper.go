@@ -72,6 +72,7 @@ func (x *sweeper) run(t *script) {
 		for _, s := range led {
 			if !s.busy {
 				s.busy = true
+				// The new script is started from the wait, so that it does not run inside this one.
 				if !t.wait(func(answered func()) {
 					x.p.run(func(t *script) { x.sweep(t, s) })
 					answered()

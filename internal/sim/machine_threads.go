@@ -82,7 +82,8 @@ func (t *threads) resume(x *thread) {
 	}
 }
 
-// suspend stops the current thread. It first passes the function that resumes it to arrange.
+// suspend stops the current thread. It first passes the function that resumes it to arrange. That
+// function has no effect if something else has resumed the thread first.
 func (t *threads) suspend(arrange func(resume func())) {
 	x := t.current
 	resumed := x.resumed

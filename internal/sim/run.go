@@ -96,8 +96,9 @@ func newWorld(cfg *Scenario, c Config) *World {
 }
 
 // live executes a whole run: it forms the cluster, injects faults under load, lets some of them
-// last if the scenario says so, ends the faults, and runs all checks. A panic in a node is reported as
-// a violation.
+// last if the scenario says so, ends the faults, and runs all checks. A panic in a node is reported
+// as a violation. The order of the checks matters: the cluster first heals and settles, so that its
+// replicas can be compared, and the history is then judged against their contents.
 func (w *World) live() {
 	defer func() {
 		if r := recover(); r != nil {

@@ -113,7 +113,8 @@ func (c *scheduler) upTo(d ns) ns {
 	return c.rng.Int64N(d)
 }
 
-// chance returns true with probability p.
+// chance returns true with probability p. It draws no number if p is 0, so a disabled fault does
+// not change the run of a seed.
 func (c *scheduler) chance(p float64) bool { return p > 0 && c.rng.Float64() < p }
 
 // every runs do at exponentially distributed intervals until end. A mean of 0 disables it.

@@ -108,7 +108,8 @@ func (l *Ledger) rows(sorted []string, s kv.Span, ts kv.Timestamp) []Seen {
 	return rows
 }
 
-// after returns the result of applying a write to a version.
+// after returns the result of applying a write to a version. ok is false if the write adds to a
+// value that is not an integer.
 func after(w kv.Write, before Version) (value string, deleted bool, ok bool) {
 	switch w.Kind {
 	case kv.WriteDelete:

@@ -26,6 +26,8 @@ func Refusals(h *History, l *Ledger) []Finding {
 		if o.Kind != Commit || o.Change.Failure == nil {
 			continue
 		}
+		// Real time places the failure after the commits that returned before its call, and before
+		// those that were called after its return.
 		first, last := o.Change.Start, kv.Timestamp(math.MaxInt64)
 		for _, other := range commits {
 			if other.Return < o.Call {
@@ -104,6 +106,7 @@ func failsWith(w *kv.Write, before Version) kv.Kind {
 		return 0
 	}
 	n, err := strconv.ParseInt(before.Value, 10, 64)
+	// The second condition detects an overflow in either direction.
 	if err != nil || (n+w.Delta < n) != (w.Delta < 0) {
 		return kv.Invalid
 	}

@@ -113,6 +113,7 @@ func (c cell) step(a Access) (next cell, ok bool) {
 		return c, true
 	}
 	before := Version{Value: c.value, Deleted: !c.found}
+	// This model has no versions, so it leaves expectations of a version to Serial.
 	if e := a.Write.Expect; e.Kind != kv.ExpectVersion && !holds(e, before) {
 		return c, a.Unknown
 	}

@@ -237,7 +237,8 @@ func (s *search) shortestSingle(nodes []int32) []dependency {
 }
 
 // reach returns a bit for each of up to 64 edges, which is set if the edge's source is reachable
-// from its target.
+// from its target. reached holds, by topological position, the bits of the edges whose targets
+// reach that node. One pass in that order propagates all bits at once. It is zero again on return.
 func (s *search) reach(batch []dependency, sorted []int32, reached []uint64) (hits uint64) {
 	at := s.at
 	low, high := int32(len(sorted)), int32(0)

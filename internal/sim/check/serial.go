@@ -214,6 +214,7 @@ func (s *serial) realTime() {
 			edges = append(edges, edge{o.Return, false, o})
 		}
 	}
+	// At equal times calls come first, so such operations count as concurrent.
 	slices.SortStableFunc(edges, func(a, b edge) int {
 		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(b2i(!a.call), b2i(!b.call)))
 	})
@@ -221,6 +222,7 @@ func (s *serial) realTime() {
 		p place
 		o *Op // the operation that set the bound
 	}
+	// floor is the highest place of the operations that have returned so far.
 	var floor bound
 	places := map[*Op]place{}
 	for _, e := range edges {

@@ -102,6 +102,7 @@ func newTally(all []Access) tally {
 	return t
 }
 
+// upTo returns the sum of the steps strictly before at.
 func upTo(s []step, at Time) int64 {
 	i, _ := slices.BinarySearchFunc(s, at, func(s step, at Time) int { return int(min(max(s.at-at, -1), 1)) })
 	if i == 0 {

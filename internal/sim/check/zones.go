@@ -136,6 +136,8 @@ func judge(key string, zones []*zone) *Finding {
 			}
 		}
 	}
+	// A backward zone runs from last to first. The forward zones are disjoint by now, so only the
+	// last one that starts before it can contain it.
 	for _, b := range backward {
 		i := sort.Search(len(forward), func(i int) bool { return forward[i].first >= b.last }) - 1
 		if i >= 0 && b.first < forward[i].last {
