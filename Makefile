@@ -63,7 +63,7 @@ HEAVY   = ./test/system/badinput ./test/system/elastic ./test/system/memory ./te
 # The longest packages start first. Go's test cache is disabled, because it does not know that the tests on
 # real processes depend on the binaries.
 test: ## run the tests, including those on real processes, except the longest ones
-	$(TEST) -p $(JOBS) -count=1 -timeout 40m -skip '$(LONG)' ./test/harness/cluster ./client/kvtest ./test/repo/docs ./internal/sim $$($(GO) list ./... | grep -vxF "$$($(GO) list $(WAITING) $(HEAVY))")
+	$(TEST) -p $(JOBS) -count=1 -timeout 40m -skip '$(LONG)' ./test/system/membership ./client/kvtest ./test/repo/docs ./internal/sim $$($(GO) list ./... | grep -vxF "$$($(GO) list $(WAITING) $(HEAVY))")
 	$(GO) test -C client/kvotel -tags invariants -vet=off ./...
 	$(GO) test -C tools -vet=off ./...
 

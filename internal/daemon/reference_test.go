@@ -73,7 +73,7 @@ var metricDeclaration = regexp.MustCompile(`"(kvd_\w+)",\s+(?:Help:\s+)?("(?:[^"
 
 // declaredMetrics returns the help text of each metric. It reads the source, because the metrics
 // that a node serves depend on its role, its history and its platform. TestMonitoring in
-// test/harness/cluster fails if nodes serve a metric that this misses.
+// test/system/health fails if nodes serve a metric that this misses.
 func declaredMetrics(t *testing.T) map[string]string {
 	t.Helper()
 	tree, help := os.DirFS(repository), map[string]string{}

@@ -107,6 +107,12 @@ func (c *Cluster) Eventually(t testing.TB, what string, f func() error) {
 	})
 }
 
+// Eventually is Cluster.Eventually for the node's cluster.
+func (n *Node) Eventually(t testing.TB, what string, f func() error) {
+	t.Helper()
+	n.cluster.Eventually(t, what, f)
+}
+
 // Status is the output of kvcli status.
 type Status struct {
 	ClusterID string `json:"cluster_id"`

@@ -76,6 +76,9 @@ func Start(t testing.TB, nodes int, flags ...string) *Cluster {
 // SetFlags replaces the flags that were passed to New, from each node's next start on.
 func (c *Cluster) SetFlags(flags ...string) { c.flags = slices.Concat(SmallFlags, flags) }
 
+// ClearFlags removes SmallFlags and the flags that were passed to New, from each node's next start on.
+func (c *Cluster) ClearFlags() { c.flags = nil }
+
 // Restart starts all nodes that are not running, and waits until they are ready.
 func (c *Cluster) Restart(t testing.TB) {
 	t.Helper()

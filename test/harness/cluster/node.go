@@ -86,6 +86,9 @@ func (n *Node) Launch(t testing.TB) {
 
 func (n *Node) adminAddress() string { return cmp.Or(n.adminListen, "127.0.0.1:0") }
 
+// SetAdmin fixes the address of the admin port, so that a test can reach it before the ready line.
+func (n *Node) SetAdmin(address string) { n.Admin, n.adminListen = address, address }
+
 // etcdCommand returns the arguments of kvd etcd, and the cluster's flags as variables. Each of those
 // flags must be followed by its value.
 func (n *Node) etcdCommand() (args, env []string) {

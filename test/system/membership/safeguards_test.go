@@ -1,4 +1,4 @@
-package cluster
+package membership
 
 import (
 	"fmt"
@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 const (
@@ -15,7 +17,7 @@ const (
 )
 
 // exitsDenied waits until a running node exits by itself.
-func exitsDenied(t *testing.T, n *Node, says string) {
+func exitsDenied(t *testing.T, n *cluster.Node, says string) {
 	t.Helper()
 	if code := n.Wait(t); code != 7 || !strings.Contains(n.LogTail(), says) {
 		t.Fatalf("expected code 7 and %q, got %d:\n%s", says, code, n.LogTail())
@@ -23,7 +25,7 @@ func exitsDenied(t *testing.T, n *Node, says string) {
 }
 
 // startWithoutPeers starts a node with only itself to join.
-func startWithoutPeers(t *testing.T, n *Node) {
+func startWithoutPeers(t *testing.T, n *cluster.Node) {
 	n.Flags = []string{"--join", n.Address}
 	n.Restart(t)
 	n.Flags = nil
@@ -31,8 +33,8 @@ func startWithoutPeers(t *testing.T, n *Node) {
 
 // grown returns a cluster that has grown from its first node, which is stopped. rollBack restores that
 // node's directory from the time when it was alone. The nodes run the given binary, if any.
-func grown(t *testing.T) (c *Cluster, rollBack func()) {
-	c = New(t, 3)
+func grown(t *testing.T) (c *cluster.Cluster, rollBack func()) {
+	c = cluster.New(t, 3)
 	first := c.Nodes[0]
 	startWithoutPeers(t, first)
 	eventuallyPrints(t, c, "", "put", "k", "old")
@@ -90,7 +92,7 @@ func TestCopyThatHasGrown(t *testing.T) {
 		t.Run(fmt.Sprint("by ", added), func(t *testing.T) {
 			t.Parallel()
 			c, rollBack := grown(t)
-			old, intact, other := c.Nodes[0], c.Nodes[1:], New(t, added)
+			old, intact, other := c.Nodes[0], c.Nodes[1:], cluster.New(t, added)
 			for _, n := range intact {
 				n.Stop(t)
 			}
@@ -106,7 +108,7 @@ func TestCopyThatHasGrown(t *testing.T) {
 				n.Stop(t)
 			}
 			old.Stop(t)
-			first := slices.IndexFunc(intact, func(n *Node) bool { return n.ID == other.Nodes[0].ID })
+			first := slices.IndexFunc(intact, func(n *cluster.Node) bool { return n.ID == other.Nodes[0].ID })
 			launchUntilUnlinked(t, intact[first])
 			startWithoutPeers(t, old)
 			eventuallyPrints(t, c, "a copy of this cluster", "--target", old.Address, "status")
@@ -122,11 +124,11 @@ func TestCopyThatHasGrown(t *testing.T) {
 }
 
 // launchUntilUnlinked starts a node that has no quorum, and waits until it has dialed its peers.
-func launchUntilUnlinked(t *testing.T, n *Node) {
+func launchUntilUnlinked(t *testing.T, n *cluster.Node) {
 	t.Helper()
 	logged := len(n.Log())
 	n.Launch(t)
-	n.cluster.Eventually(t, "the node runs", func() error {
+	n.Eventually(t, "the node runs", func() error {
 		if log := n.Log()[logged:]; !strings.Contains(log, "no link to node") {
 			return fmt.Errorf("it has logged %q", log)
 		}
@@ -165,7 +167,7 @@ func TestCopyFromWhenAlone(t *testing.T) {
 // TestCopyOnAnotherMachine boots an old copy of the first node at the third one's address.
 func TestCopyOnAnotherMachine(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
 	intact, other, dir := c.Nodes[0], c.Nodes[2], t.TempDir()
 	intact.Stop(t)
@@ -183,7 +185,7 @@ func TestCopyOnAnotherMachine(t *testing.T) {
 // TestForeignNode lets a node of another cluster take a member's address, and boot first.
 func TestForeignNode(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
 	c.MustCLI(t, "put", "k", "ours")
 	c.KillAll(t)
@@ -209,7 +211,7 @@ func TestForeignNode(t *testing.T) {
 // TestLostNodeBootsBeforeTheRecoveredOne also lets the whole lost majority boot first.
 func TestLostNodeBootsBeforeTheRecoveredOne(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
 	status, err := c.Status(t)
 	noError(t, err)
@@ -222,7 +224,7 @@ func TestLostNodeBootsBeforeTheRecoveredOne(t *testing.T) {
 	lost[0].Launch(t)
 	lost[1].Restart(t)
 	left.Restart(t)
-	for _, n := range []*Node{left, lost[0]} {
+	for _, n := range []*cluster.Node{left, lost[0]} {
 		eventuallyPrints(t, c, foreignMessage, "--target", n.Address, "status")
 	}
 	lost[1].Kill(t)
@@ -234,7 +236,7 @@ func TestLostNodeBootsBeforeTheRecoveredOne(t *testing.T) {
 // The nodes that joined after the recovery know its nonce, but must not take its cluster for the newer one.
 func TestCopyFromBeforeTheRecovery(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
 	status, err := c.Status(t)
 	noError(t, err)
@@ -248,7 +250,7 @@ func TestCopyFromBeforeTheRecovery(t *testing.T) {
 	c.Restart(t)
 	c.Eventually(t, "the repair", func() error {
 		all, err := c.Partitions(t)
-		if slices.ContainsFunc(all, func(p Partition) bool { return len(p.Replicas) < 3 }) {
+		if slices.ContainsFunc(all, func(p cluster.Partition) bool { return len(p.Replicas) < 3 }) {
 			return fmt.Errorf("the partitions are %v", all)
 		}
 		return err

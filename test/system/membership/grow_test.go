@@ -1,15 +1,17 @@
-package cluster
+package membership
 
 import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // TestFounderIsNotNeededForEver: one node founds a cluster, two more join. The core and the data grow
 // to three voters by themselves, and the death of the founder stops nothing.
 func TestFounderIsNotNeededForEver(t *testing.T) {
-	c := New(t, 3)
+	c := cluster.New(t, 3)
 	founder := c.Nodes[0]
 	founder.Flags = []string{"--join", founder.Address}
 	founder.Restart(t)
@@ -56,7 +58,7 @@ func TestFounderIsNotNeededForEver(t *testing.T) {
 // TestTwoNodesKeepTwoCopies recovers the second node's directory, after the founder's is lost.
 func TestTwoNodesKeepTwoCopies(t *testing.T) {
 	t.Parallel()
-	c := New(t, 2)
+	c := cluster.New(t, 2)
 	founder, added := c.Nodes[0], c.Nodes[1]
 	founder.Flags = []string{"--join", founder.Address}
 	founder.Restart(t)
@@ -81,7 +83,7 @@ func TestCoreMovesToAStranger(t *testing.T) {
 	for name, away := range map[string]int{"member": 2, "outside": 3} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := New(t, 5)
+			c := cluster.New(t, 5)
 			all, stranger := c.Nodes, c.Nodes[4]
 			defer func() { c.Nodes = all }() // to be ended
 			c.Nodes = all[:3]

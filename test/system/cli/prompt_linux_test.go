@@ -1,4 +1,4 @@
-package cluster
+package cli
 
 import (
 	"bytes"
@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // prompt is kvcli on a real terminal.
@@ -38,18 +40,18 @@ func openTerminal(t *testing.T) (master, slave *os.File) {
 	return os.NewFile(uintptr(fd), "terminal"), slave
 }
 
-func startPrompt(t *testing.T, c *Cluster, history string) *prompt {
+func startPrompt(t *testing.T, c *cluster.Cluster, history string) *prompt {
 	return startPromptOn(t, c, history, "xterm", 120)
 }
 
-func startPromptOn(t *testing.T, c *Cluster, history, term string, columns uint16) *prompt {
+func startPromptOn(t *testing.T, c *cluster.Cluster, history, term string, columns uint16) *prompt {
 	master, slave := openTerminal(t)
 	defer slave.Close()
 	if err := unix.IoctlSetWinsize(int(slave.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: columns}); err != nil {
 		t.Fatal(err)
 	}
 	p := &prompt{t: t, master: master, cmd: exec.CommandContext(t.Context(), c.Binaries.KVCLI, "--target", c.Target(), "-o", "raw")}
-	p.cmd.Env = append(Environment(), "TERM="+term, "KVCLI_HISTORY="+history)
+	p.cmd.Env = append(cluster.Environment(), "TERM="+term, "KVCLI_HISTORY="+history)
 	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = slave, slave, slave
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := p.cmd.Start(); err != nil {
@@ -64,7 +66,7 @@ func startPromptOn(t *testing.T, c *Cluster, history, term string, columns uint1
 func (p *prompt) press(keys string, shown ...string) {
 	p.t.Helper()
 	_, err := p.master.WriteString(keys)
-	err = errors.Join(err, p.master.SetReadDeadline(time.Now().Add(Patience)))
+	err = errors.Join(err, p.master.SetReadDeadline(time.Now().Add(cluster.Patience)))
 	for buffer := make([]byte, 4096); len(shown) > 0; {
 		if _, rest, ok := bytes.Cut(p.screen, []byte(shown[0])); ok {
 			p.screen, shown = rest, shown[1:]
@@ -81,7 +83,7 @@ func (p *prompt) press(keys string, shown ...string) {
 
 func TestPromptOnATerminal(t *testing.T) {
 	const done = "s)\r\nkvd> " // the time of a command, and the next prompt
-	c := Start(t, 1)
+	c := cluster.Start(t, 1)
 	c.WaitHealthy(t)
 	history := filepath.Join(t.TempDir(), "history")
 	first, second := startPrompt(t, c, history), startPrompt(t, c, history)
@@ -111,7 +113,7 @@ func TestPromptOnATerminal(t *testing.T) {
 
 func TestPromptStoresExactBytes(t *testing.T) {
 	const done = "s)\r\n"
-	c := Start(t, 1)
+	c := cluster.Start(t, 1)
 	c.WaitHealthy(t)
 	paste := func(text string) string { return "\x1b[200~" + text + "\x1b[201~" }
 	const odd = "a\tb\x03\x00\x7f\x1b[D\xff\u009b␉é \"\\"

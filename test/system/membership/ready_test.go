@@ -1,16 +1,18 @@
-package cluster
+package membership
 
 import (
 	"errors"
 	"testing"
+
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // TestReadyAgainWithoutADeadNode: a founder is gone for good, so that the core lacks a voter for ever. The others lose
 // the core for a while all the same, and are ready once they have it back.
 func TestReadyAgainWithoutADeadNode(t *testing.T) {
-	c := Start(t, 5)
+	c := cluster.Start(t, 5)
 	c.WaitHealthy(t)
-	ready := func(nodes []*Node, want bool) {
+	ready := func(nodes []*cluster.Node, want bool) {
 		t.Helper()
 		c.Eventually(t, "readiness", func() error {
 			var all error

@@ -1,4 +1,4 @@
-package cluster
+package membership
 
 import (
 	"errors"
@@ -8,10 +8,11 @@ import (
 	"testing"
 
 	witnesses "github.com/kvd-db/kvd/internal/recovery/witness"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // copyData copies the directory of a stopped node, and returns a function that restores the copy.
-func copyData(t *testing.T, n *Node) (restore func()) {
+func copyData(t *testing.T, n *cluster.Node) (restore func()) {
 	dir := t.TempDir()
 	noError(t, os.CopyFS(dir, os.DirFS(n.Data)))
 	return func() {
@@ -21,7 +22,7 @@ func copyData(t *testing.T, n *Node) (restore func()) {
 }
 
 // eventuallyPrints waits until a kvcli command succeeds or fails with the given text in its output.
-func eventuallyPrints(t *testing.T, c *Cluster, text string, args ...string) {
+func eventuallyPrints(t *testing.T, c *cluster.Cluster, text string, args ...string) {
 	t.Helper()
 	c.Eventually(t, fmt.Sprint(args), func() error {
 		if r := c.CLI(t, args...); !strings.Contains(r.Stdout, text) || text == "" && r.Code != 0 {
@@ -31,9 +32,9 @@ func eventuallyPrints(t *testing.T, c *Cluster, text string, args ...string) {
 	})
 }
 
-func eventuallyLogs(t *testing.T, n *Node, text string) {
+func eventuallyLogs(t *testing.T, n *cluster.Node, text string) {
 	t.Helper()
-	n.cluster.Eventually(t, text, func() error {
+	n.Eventually(t, text, func() error {
 		if !strings.Contains(n.Log(), text) {
 			return errors.New("not logged")
 		}
@@ -42,9 +43,9 @@ func eventuallyLogs(t *testing.T, n *Node, text string) {
 }
 
 // eventuallyServed waits until a node has recorded that its current run takes part in the cluster.
-func eventuallyServed(t *testing.T, n *Node) {
+func eventuallyServed(t *testing.T, n *cluster.Node) {
 	t.Helper()
-	n.cluster.Eventually(t, "the run has served", func() error {
+	n.Eventually(t, "the run has served", func() error {
 		b, _ := os.ReadFile(n.File("witness"))
 		if s, err := witnesses.Decode(b); !s.Own.Current().Served {
 			return fmt.Errorf("not yet (%v)", err)
@@ -55,7 +56,7 @@ func eventuallyServed(t *testing.T, n *Node) {
 
 // restartWitnessed restarts a node, and stops it again once its peers know that it has written more.
 // Its third run presents the records of its second one.
-func restartWitnessed(t *testing.T, c *Cluster, n *Node, value string) {
+func restartWitnessed(t *testing.T, c *cluster.Cluster, n *cluster.Node, value string) {
 	for range 2 {
 		n.Restart(t)
 		eventuallyPrints(t, c, "", "put", "k", value)
@@ -68,7 +69,7 @@ func restartWitnessed(t *testing.T, c *Cluster, n *Node, value string) {
 // cluster must work again with one intact directory put back.
 func TestRolledBackMajority(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
 	behind, others := c.Nodes[0], c.Nodes[1:]
 	var rollBack []func()
@@ -108,7 +109,7 @@ func TestRolledBackMajority(t *testing.T) {
 // The third node must raise the alarm, and its write must be recoverable.
 func TestForkedCluster(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
 	status, err := c.Status(t)
 	noError(t, err)
@@ -151,7 +152,7 @@ func TestForkedCluster(t *testing.T) {
 // witnessed. They are a majority by number, but the write that the lagging node has missed is lost.
 func TestRecoveryFindsOldCopy(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
 	status, err := c.Status(t)
 	noError(t, err)

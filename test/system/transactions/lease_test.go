@@ -1,4 +1,4 @@
-package cluster
+package transactions
 
 import (
 	"context"
@@ -7,17 +7,18 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // A lease too large for the leader to list its keys ends at one revision, also on a replica that
 // applies the puts and the revocation together after a restart.
 func TestLargeLeaseEndsAtOneRevision(t *testing.T) {
 	const keys, page, lease = 10_000, 1000, 7
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	c.MustCLI(t, "keyspace", "create", "events", "--scheme", "revisioned")
 	c.WaitHealthy(t)
 	c.Nodes[2].Kill(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*cluster.Patience)
 	defer cancel()
 	r := c.Client(t).Admin().Router()
 	ks, err := r.Keyspace(ctx, "events")

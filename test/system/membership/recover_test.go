@@ -1,4 +1,4 @@
-package cluster
+package membership
 
 import (
 	"context"
@@ -20,12 +20,13 @@ import (
 	"github.com/kvd-db/kvd/internal/host"
 	"github.com/kvd-db/kvd/internal/recovery"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // kvdRecover runs kvd recover, which must end with a code and say something.
-func kvdRecover(t *testing.T, c *Cluster, code int, says string, args ...string) string {
+func kvdRecover(t *testing.T, c *cluster.Cluster, code int, says string, args ...string) string {
 	t.Helper()
-	r := Run(t, nil, c.Binaries.KVD, append([]string{"recover"}, args...)...)
+	r := cluster.Run(t, nil, c.Binaries.KVD, append([]string{"recover"}, args...)...)
 	if r.Code != code || !strings.Contains(r.Stdout+r.Stderr, says) {
 		t.Fatalf("expected code %d and %q:\n%s", code, says, r)
 	}
@@ -70,7 +71,7 @@ func startPairLoad(t *testing.T, db *client.Client) *pairLoad {
 	return l
 }
 
-func (l *pairLoad) await(t *testing.T, c *Cluster, more int64) {
+func (l *pairLoad) await(t *testing.T, c *cluster.Cluster, more int64) {
 	want := l.count.Load() + more
 	c.Eventually(t, "commits", func() error {
 		if l.count.Load() < want {
@@ -82,7 +83,7 @@ func (l *pairLoad) await(t *testing.T, c *Cluster, more int64) {
 
 // verify reads everything, which no lock may prevent. It insists on the acknowledged keys that are due, and on later timestamps.
 func (l *pairLoad) verify(t *testing.T, db *client.Client, due func(string, client.Timestamp) bool) {
-	ctx, cancel := context.WithTimeout(t.Context(), Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), cluster.Patience)
 	defer cancel()
 	first, err := db.Put(ctx, []byte("afterwards"), nil)
 	noError(t, err)
@@ -121,20 +122,20 @@ func fileSums(t *testing.T, dir string) map[string][32]byte {
 	return sums
 }
 
-func refusedStart(t *testing.T, n *Node, says string) {
+func refusedStart(t *testing.T, n *cluster.Node, says string) {
 	t.Helper()
 	n.Launch(t)
 	exitsDenied(t, n, says)
 }
 
 // fencingToken takes a lock. Its token is a revision of a revisioned keyspace.
-func fencingToken(t *testing.T, c *Cluster) (token uint64) {
+func fencingToken(t *testing.T, c *cluster.Cluster) (token uint64) {
 	noError(t, second(fmt.Sscan(c.MustCLI(t, "lock", "l", "--", "sh", "-c", "echo $KVD_LOCK_TOKEN"), &token)))
 	return token
 }
 
 // heal starts new nodes in place of the lost ones.
-func heal(t *testing.T, c *Cluster, lost []*Node) {
+func heal(t *testing.T, c *cluster.Cluster, lost []*cluster.Node) {
 	for _, n := range lost {
 		n.Wipe(t)
 	}
@@ -147,7 +148,7 @@ func heal(t *testing.T, c *Cluster, lost []*Node) {
 // although it cannot know that its last entries are committed.
 func TestRecoverOneOfThree(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	left, lost := c.Nodes[2], c.Nodes[:2]
 	c.MustCLI(t, "keyspace", "create", "pairs", "--split-at", "h,p")
 	token := fencingToken(t, c)
@@ -205,7 +206,7 @@ func TestRecoverOneOfThree(t *testing.T) {
 // TestRecoverTwoOfFive takes the three steps, with partitions that have two replicas left, one, and none.
 func TestRecoverTwoOfFive(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 5)
+	c := cluster.Start(t, 5)
 	c.WaitHealthy(t)
 	c.MustCLI(t, "keyspace", "create", "pairs", "--split-at", "c,e,g,i,k,m,o,q,s,u,w")
 	before, err := c.Status(t)
@@ -231,7 +232,7 @@ func TestRecoverTwoOfFive(t *testing.T) {
 	t.Log(kvdRecover(t, c, 0, "only partly present", "plan", left[0].Data+".store", left[1].Data+".store", "--out", file))
 	kvdRecover(t, c, 2, "exists", "plan", left[0].Data+".store", "--out", file)
 	kvdRecover(t, c, 2, "is not a plan file", "apply", left[0].Data+".store", "--data", left[0].Data)
-	apply := func(n *Node, more ...string) []string {
+	apply := func(n *cluster.Node, more ...string) []string {
 		return append([]string{"apply", file, "--data", n.Data, "--confirm", before.ClusterID}, more...)
 	}
 	kvdRecover(t, c, 7, "counts as lost", apply(lost[0])...)
@@ -255,12 +256,12 @@ func TestRecoverTwoOfFive(t *testing.T) {
 }
 
 // loseOnePartition chooses the nodes of the last partition to be lost.
-func loseOnePartition(t *testing.T, c *Cluster) (left, lost []*Node) {
+func loseOnePartition(t *testing.T, c *cluster.Cluster) (left, lost []*cluster.Node) {
 	all, err := c.Partitions(t)
 	noError(t, err)
 	left = slices.Clone(c.Nodes)
 	for _, r := range all[len(all)-1].Replicas[:3] { // a fourth may be on its way
-		i := slices.IndexFunc(left, func(n *Node) bool { return n.ID == r.Node })
+		i := slices.IndexFunc(left, func(n *cluster.Node) bool { return n.ID == r.Node })
 		lost = append(lost, left[i])
 		left = slices.Delete(left, i, i+1)
 	}
@@ -268,7 +269,7 @@ func loseOnePartition(t *testing.T, c *Cluster) (left, lost []*Node) {
 }
 
 // beginPlan leaves a directory as a crash at the start of an apply does. Package node tests the later moments.
-func beginPlan(t *testing.T, file string, n *Node) *recovery.Plan {
+func beginPlan(t *testing.T, file string, n *cluster.Node) *recovery.Plan {
 	b, err := os.ReadFile(file)
 	noError(t, err)
 	plan, err := recovery.DecodePlan(b)
@@ -286,7 +287,7 @@ func beginPlan(t *testing.T, file string, n *Node) *recovery.Plan {
 }
 
 // runAlone starts a node without the others, until it has noted that it runs.
-func runAlone(t *testing.T, c *Cluster, n *Node) {
+func runAlone(t *testing.T, c *cluster.Cluster, n *cluster.Node) {
 	noError(t, os.Remove(n.File("probe")))
 	n.Launch(t)
 	c.Eventually(t, "a start", func() error { return second(os.Stat(n.File("probe"))) })
@@ -296,7 +297,7 @@ func runAlone(t *testing.T, c *Cluster, n *Node) {
 // TestRecoverWithoutCore: before version 13, only one of two founders has the core, and it is lost.
 func TestRecoverWithoutCore(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 2, "--cluster-version-max", "12")
+	c := cluster.Start(t, 2, "--cluster-version-max", "12")
 	c.WaitHealthy(t)
 	c.MustCLI(t, "keyspace", "create", "named", "--split-at", "b,c,d")
 	db := c.Client(t).In("named")
@@ -306,7 +307,7 @@ func TestRecoverWithoutCore(t *testing.T) {
 	before, err := c.Status(t)
 	noError(t, err)
 	c.KillAll(t)
-	left := c.Nodes[slices.IndexFunc(c.Nodes, func(n *Node) bool { return n.ID != before.CoreLeader })]
+	left := c.Nodes[slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.ID != before.CoreLeader })]
 	report := kvdRecover(t, c, 0, "No replica of the core is left", "--data", left.Data, "--confirm", before.ClusterID)
 	if !strings.Contains(report, "EVERYTHING") {
 		t.Errorf("no partition is called empty:\n%s", report)

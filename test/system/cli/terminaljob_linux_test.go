@@ -1,4 +1,4 @@
-package cluster
+package cli
 
 import (
 	"errors"
@@ -8,14 +8,16 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // startOnTerminal runs a program as the leader of a session with a terminal.
-func startOnTerminal(t *testing.T, c *Cluster, program string, args ...string) *prompt {
+func startOnTerminal(t *testing.T, c *cluster.Cluster, program string, args ...string) *prompt {
 	master, slave := openTerminal(t)
 	defer slave.Close()
 	p := &prompt{t: t, master: master, cmd: exec.CommandContext(t.Context(), program, args...)}
-	p.cmd.Env = append(Environment(), "TERM=dumb", "PS1=sh> ", "ENV=", "KVD_TARGET="+c.Target(), "kvcli="+c.Binaries.KVCLI)
+	p.cmd.Env = append(cluster.Environment(), "TERM=dumb", "PS1=sh> ", "ENV=", "KVD_TARGET="+c.Target(), "kvcli="+c.Binaries.KVCLI)
 	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = slave, slave, slave
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := p.cmd.Start(); err != nil {
@@ -29,7 +31,7 @@ func startOnTerminal(t *testing.T, c *Cluster, program string, args ...string) *
 func TestJobKeepsItsTerminal(t *testing.T) {
 	pidFile := filepath.Join(t.TempDir(), "pid")
 	answer := `echo $$ >` + pidFile + `; while read x; do echo "<$x>"; done`
-	c := Start(t, 1)
+	c := cluster.Start(t, 1)
 	p := startOnTerminal(t, c, "sh", "-i")
 	// The shell prompts once kvcli has stopped. Until the job has stopped too, its read can take a key.
 	suspend := func() {

@@ -1,4 +1,4 @@
-package cluster
+package health
 
 import (
 	"encoding/json"
@@ -13,10 +13,11 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // served is the text of /metrics of all nodes that run.
-func served(t *testing.T, c *Cluster) string {
+func served(t *testing.T, c *cluster.Cluster) string {
 	var all strings.Builder
 	for _, n := range c.Nodes {
 		if !n.Running() {
@@ -34,7 +35,7 @@ func served(t *testing.T, c *Cluster) string {
 }
 
 // awaitAbove0 waits until some node has counted something in a series.
-func awaitAbove0(t *testing.T, c *Cluster, series string, meanwhile func()) {
+func awaitAbove0(t *testing.T, c *cluster.Cluster, series string, meanwhile func()) {
 	t.Helper()
 	above := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(series) + ` [1-9]`)
 	c.Eventually(t, series, func() error {
@@ -46,7 +47,7 @@ func awaitAbove0(t *testing.T, c *Cluster, series string, meanwhile func()) {
 }
 
 func TestMonitoring(t *testing.T) {
-	c := StartSecure(t, 3, "--slow-request", "1ns", "--requests-max", "32")
+	c := cluster.StartSecure(t, 3, "--slow-request", "1ns", "--requests-max", "32")
 	c.WaitHealthy(t)
 	c.MustCLI(t, "keyspace", "create", "shop", "--split-at", "m")
 	c.MustCLI(t, "keyspace", "set", "shop", "--quota", "1GiB")

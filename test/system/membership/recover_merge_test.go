@@ -1,4 +1,4 @@
-package cluster
+package membership
 
 import (
 	"context"
@@ -14,19 +14,20 @@ import (
 	"github.com/kvd-db/kvd/internal/host"
 	"github.com/kvd-db/kvd/internal/recovery"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // TestRecoverFrozenHalves loses the majority while a merge waits for a paused replica, so nobody is
 // left to commit or abort it. The survivor has acknowledged every write that is checked.
 func TestRecoverFrozenHalves(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	c.MustCLI(t, "keyspace", "create", "pairs", "--split-at", "m")
 	db := c.Client(t).In("pairs")
 	load := startPairLoad(t, db)
 	load.await(t, c, 50)
 	load.stop()
-	var left *Node
+	var left *cluster.Node
 	var id string
 	c.Eventually(t, "a power cut during a merge", func() error {
 		c.Restart(t)
@@ -36,7 +37,7 @@ func TestRecoverFrozenHalves(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(c.Nodes, func(n *Node) bool { return n.ID == status.CoreLeader })
+		i := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.ID == status.CoreLeader })
 		left, id = c.Nodes[i], status.ClusterID
 		c.Nodes[(i+1)%3].Pause(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // the core aborts after three
@@ -55,7 +56,7 @@ func TestRecoverFrozenHalves(t *testing.T) {
 	startPairLoad(t, db).await(t, c, 50)
 }
 
-func describe(t *testing.T, n *Node) *recovery.Description {
+func describe(t *testing.T, n *cluster.Node) *recovery.Description {
 	s, err := host.OpenSurvivor(n.Data)
 	noError(t, err)
 	defer s.Close()
@@ -68,12 +69,12 @@ func describe(t *testing.T, n *Node) *recovery.Description {
 // The other survivor has add locks whose anchor is in the upper half of the merged partition.
 func TestRecoverAnchorFromBeforeAMerge(t *testing.T) {
 	t.Parallel()
-	c := Start(t, 4)
+	c := cluster.Start(t, 4)
 	c.WaitHealthy(t)
 	c.MustCLI(t, "keyspace", "create", "orders", "--split-at", "m")
 	status, err := c.Status(t)
 	noError(t, err)
-	i := slices.IndexFunc(c.Nodes, func(n *Node) bool { return n.ID == status.CoreLeader })
+	i := slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.ID == status.CoreLeader })
 	current, stale := c.Nodes[i], c.Nodes[(i+1)%4]
 	db := c.Client(t)
 	moveAway(t, c, db.In("orders"), "a", current)
@@ -121,7 +122,7 @@ func TestRecoverAnchorFromBeforeAMerge(t *testing.T) {
 	t.Log(kvdRecover(t, c, 0, "is recovered", "--data", current.Data, "--data", stale.Data, "--confirm", status.ClusterID))
 	stale.Launch(t)
 	current.Restart(t)
-	ctx, cancel = context.WithTimeout(t.Context(), Patience)
+	ctx, cancel = context.WithTimeout(t.Context(), cluster.Patience)
 	defer cancel()
 	db = c.Client(t)
 	noError(t, second(db.Count(ctx, client.All())))
@@ -131,7 +132,7 @@ func TestRecoverAnchorFromBeforeAMerge(t *testing.T) {
 }
 
 // moveAway puts the partition of a key on the other three of four nodes.
-func moveAway(t *testing.T, c *Cluster, db *client.Client, key string, from *Node) {
+func moveAway(t *testing.T, c *cluster.Cluster, db *client.Client, key string, from *cluster.Node) {
 	c.Eventually(t, "a move", func() error {
 		p, err := db.Admin().Locate(t.Context(), []byte(key))
 		if err != nil {

@@ -1,15 +1,17 @@
-package cluster
+package membership
 
 import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // awaitReason waits until a launched node's /readyz has a text. The node must have an admin address.
-func awaitReason(t *testing.T, n *Node, text string) {
+func awaitReason(t *testing.T, n *cluster.Node, text string) {
 	t.Helper()
-	n.cluster.Eventually(t, fmt.Sprintf("node %d says %q", n.Index, text), func() error {
+	n.Eventually(t, fmt.Sprintf("node %d says %q", n.Index, text), func() error {
 		if err := n.Serving(t.Context()); err == nil || !strings.Contains(err.Error(), text) {
 			return fmt.Errorf("it says %v", err)
 		}
@@ -19,8 +21,8 @@ func awaitReason(t *testing.T, n *Node, text string) {
 
 // The three nodes in --join lose their volumes, while two later nodes survive.
 func TestEmptyFoundersKeepToTheirCluster(t *testing.T) {
-	c := New(t, 5)
-	founders, admins := c.Nodes[:3], FreeAddresses(t, 3)
+	c := cluster.New(t, 5)
+	founders, admins := c.Nodes[:3], cluster.FreeAddresses(t, 3)
 	join := founders[0].Address + "," + founders[1].Address + "," + founders[2].Address
 	c.SetFlags("--join", join)
 	c.Restart(t)
@@ -33,7 +35,8 @@ func TestEmptyFoundersKeepToTheirCluster(t *testing.T) {
 	}
 	for i, n := range founders {
 		n.Data += "-empty"
-		n.Admin, n.adminListen, n.Flags = admins[i], admins[i], []string{"--cluster-id", before.ClusterID}
+		n.SetAdmin(admins[i])
+		n.Flags = []string{"--cluster-id", before.ClusterID}
 		n.Launch(t)
 	}
 	for i, n := range founders {

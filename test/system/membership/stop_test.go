@@ -1,14 +1,16 @@
-package cluster
+package membership
 
 import (
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // TestStopTogether stops all nodes at once. None of them can take over the others' leaderships, so
 // they must not wait for that until their drain timeout.
 func TestStopTogether(t *testing.T) {
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	c.MustCLI(t, "put", "k", "v")
 	for range 3 {
 		c.WaitHealthy(t)

@@ -1,17 +1,19 @@
-package cluster
+package membership
 
 import (
 	"os"
 	"testing"
+
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // TestLostNodeReturnsLater expects a lost node to exit, although the survivor does not state its cluster.
 func TestLostNodeReturnsLater(t *testing.T) {
 	t.Parallel()
-	for name, then := range map[string]func(*testing.T, *Cluster){
-		"without the plan": func(t *testing.T, c *Cluster) { noError(t, os.Remove(c.Nodes[0].File("recovered.plan"))) },
-		"after a second recovery": func(t *testing.T, c *Cluster) {
-			left, added := c.Nodes[0], New(t, 2)
+	for name, then := range map[string]func(*testing.T, *cluster.Cluster){
+		"without the plan": func(t *testing.T, c *cluster.Cluster) { noError(t, os.Remove(c.Nodes[0].File("recovered.plan"))) },
+		"after a second recovery": func(t *testing.T, c *cluster.Cluster) {
+			left, added := c.Nodes[0], cluster.New(t, 2)
 			left.Restart(t)
 			for _, n := range added.Nodes {
 				n.Flags = []string{"--join", left.Address}
@@ -27,7 +29,7 @@ func TestLostNodeReturnsLater(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := Start(t, 3)
+			c := cluster.Start(t, 3)
 			c.WaitHealthy(t)
 			status, err := c.Status(t)
 			noError(t, err)

@@ -1,4 +1,4 @@
-package cluster
+package transactions
 
 import (
 	"context"
@@ -10,14 +10,15 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // TestLargeTransactions: transactions near the limit commit beside a load of small ones, over one partition and over two. How
 // many leaderships change meanwhile is told and not judged: a machine may be too busy for any.
 func TestLargeTransactions(t *testing.T) {
 	const workers = 16
-	c := New(t, 3)
-	c.flags = nil // with those of production: SmallFlags would have each transaction fill the log
+	c := cluster.New(t, 3)
+	c.ClearFlags() // SmallFlags would have each transaction fill the log
 	c.Restart(t)
 	c.WaitHealthy(t)
 	c.MustCLI(t, "keyspace", "create", "pairs", "--split-at", "m")
@@ -31,7 +32,7 @@ func TestLargeTransactions(t *testing.T) {
 	for i := range workers {
 		load.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
-				patient, done := context.WithTimeout(ctx, Patience)
+				patient, done := context.WithTimeout(ctx, cluster.Patience)
 				_, err := open.Put(patient, fmt.Appendf(nil, "small%d/%d", i, n%1000), []byte("v"))
 				done()
 				if err != nil && ctx.Err() == nil {
@@ -45,7 +46,7 @@ func TestLargeTransactions(t *testing.T) {
 	random := rand.NewChaCha8([32]byte{1})
 	_, _ = random.Read(value) // it never fails
 	for _, keys := range []string{"abcdefg", "abcxyz", "abcdefg", "abcxyz"} {
-		patient, done := context.WithTimeout(t.Context(), Patience) // or the client's default holds
+		patient, done := context.WithTimeout(t.Context(), cluster.Patience) // or the client's default holds
 		_, err := open.In("pairs").Update(patient, func(_ context.Context, tx *client.Tx) error {
 			for _, k := range keys {
 				tx.Put([]byte(string(k)), value)

@@ -1,4 +1,4 @@
-package cluster
+package membership
 
 import (
 	"errors"
@@ -6,12 +6,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // three is a cluster that holds a value, and has ended.
-func three(t *testing.T) *Cluster {
+func three(t *testing.T) *cluster.Cluster {
 	t.Helper()
-	c := Start(t, 3)
+	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
 	c.MustCLI(t, "put", "before", "v")
 	for _, n := range c.Nodes {
@@ -24,7 +26,7 @@ func three(t *testing.T) *Cluster {
 }
 
 // move gives all nodes new addresses.
-func move(t *testing.T, c *Cluster, addresses []string) {
+func move(t *testing.T, c *cluster.Cluster, addresses []string) {
 	t.Helper()
 	for i, n := range c.Nodes {
 		n.Move(t, addresses[i])
@@ -32,7 +34,7 @@ func move(t *testing.T, c *Cluster, addresses []string) {
 }
 
 // settled wants the cluster whole, at its addresses, and each of its nodes known by the one it has.
-func settled(t *testing.T, c *Cluster) {
+func settled(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	c.Eventually(t, "all nodes ready", func() error {
 		var all error
@@ -61,7 +63,7 @@ func settled(t *testing.T, c *Cluster) {
 // TestAllAddressesNew: all nodes come back at addresses that none of them has heard of, and --join names them.
 func TestAllAddressesNew(t *testing.T) {
 	c := three(t)
-	move(t, c, FreeAddresses(t, 3))
+	move(t, c, cluster.FreeAddresses(t, 3))
 	c.Restart(t)
 	settled(t, c)
 }
@@ -79,7 +81,7 @@ func TestAddressesSwapped(t *testing.T) {
 // others. What it wrote down the first time must not keep it from registering.
 func TestOneAloneAtANewAddress(t *testing.T) {
 	c := three(t)
-	addresses := FreeAddresses(t, 3)
+	addresses := cluster.FreeAddresses(t, 3)
 	first := c.Nodes[1]
 	move(t, c, addresses)
 	first.Restart(t)
@@ -96,7 +98,7 @@ func TestOneAloneAtANewAddress(t *testing.T) {
 func TestOldJoinList(t *testing.T) {
 	c := three(t)
 	old := c.Target()
-	move(t, c, FreeAddresses(t, 3))
+	move(t, c, cluster.FreeAddresses(t, 3))
 	for _, n := range slices.Backward(c.Nodes) {
 		n.Flags = []string{"--join", old + "," + c.Nodes[2].Address}
 		n.Launch(t)
