@@ -50,35 +50,29 @@ CORES = $(shell getconf _NPROCESSORS_ONLN)
 TEST  = $(GO) test -tags invariants -vet=off
 # Many tests wait for timers or processes, so run more packages in parallel than there are CPUs.
 JOBS ?= $(shell expr 2 \* $(CORES))
-# The tests that `make test` leaves to `make test-long`. Their packages are found by name, so that none is left out.
-LONG_TESTS    = $(shell sed -n 's/^Test//p' test/long.txt | paste -sd '|' -)
-LONG_SUBTESTS = SeedsTwice|Scale|StartsLeakNothing
-LONG          = ^Test($(LONG_TESTS))$$|^Test($(LONG_SUBTESTS))$$/^long$$
-LONG_PACKAGES = $$(grep -rlE --include='*_test.go' '^func Test($(LONG_TESTS)|$(LONG_SUBTESTS))\(' . | xargs -n 1 dirname | sort -u)
-# The packages that `make test` leaves to `make test-long` as a whole. The first mostly wait for faults and
-# timers, or build earlier releases. The others fill disks and memory, or move much data.
-WAITING = ./test/compat/upgrade ./test/system/slowio ./test/checkers/chaos ./test/system/health ./test/system/transactions ./test/checkers/engine ./test/checkers/conformance ./test/system/console ./test/system/encryption ./test/system/forwarding ./test/system/dns ./test/system/embedding ./test/system/tenants ./test/system/backup ./test/system/clocks ./test/system/links ./test/system/regions
-HEAVY   = ./test/system/badinput ./test/system/elastic ./test/system/memory ./test/checkers/mistakes ./test/checkers/limits/run
+# Long tests and long packages mark themselves: see internal/testkit/testenv/long.go.
+SKIP_LONG = SKIP_LONG_TESTS=1
+SEARCH    = grep -r --include='*_test.go' --exclude-dir=bin --exclude-dir=.git
+packages-with = $(sort $(patsubst %/,%,$(dir $(shell $(SEARCH) -l '$(1)' .))))
+long-packages  = $(call packages-with,testenv\.LongPackage.)
+heavy-packages = $(call packages-with,testenv\.LongPackage.*// heavy)
+long-tests     = $$($(SEARCH) -h -B1 'testenv\.Long(t)' . | sed -n 's/^func \(Test[^(]*\).*/\1/p' | paste -sd '|' -)
 
 # The longest packages start first. Go's test cache is disabled, because it does not know that the tests on
 # real processes depend on the binaries.
-test: ## run the tests, including those on real processes, except the longest ones
-	$(TEST) -p $(JOBS) -count=1 -timeout 40m -skip '$(LONG)' ./test/system/membership ./client/kvtest ./test/repo/docs ./internal/sim $$($(GO) list ./... | grep -vxF "$$($(GO) list $(WAITING) $(HEAVY))")
+test: ## run the tests, including those on real processes, except the long ones
+	$(SKIP_LONG) $(TEST) -p $(JOBS) -count=1 -timeout 40m ./test/system/membership ./client/kvtest ./test/repo/docs ./internal/sim $$($(GO) list ./... | grep -vxF "$$($(GO) list $(long-packages))")
 	$(GO) test -C client/kvotel -tags invariants -vet=off ./...
 	$(GO) test -C tools -vet=off ./...
 
 test-long: ## run the remaining tests: upgrades, faults, slow and full disks, full memory, and long simulations
-	$(TEST) -p $(JOBS) -count=1 -timeout 30m $(WAITING)
-	$(TEST) -count=1 -timeout 20m $(HEAVY)
-	$(TEST) -count=1 -timeout 30m -run '$(LONG)' ./internal/sim $(LONG_PACKAGES)
+	$(TEST) -p $(JOBS) -count=1 -timeout 30m ./test/compat/upgrade ./test/system/slowio ./test/system/health ./test/system/transactions $(filter-out $(heavy-packages),$(long-packages))
+	$(TEST) -count=1 -timeout 20m $(heavy-packages)
+	$(TEST) -count=1 -timeout 30m -run "^($(long-tests))\$$" ./internal/sim $(call packages-with,testenv\.Long.t)
 	$(GO) test -vet=off -run InsideARangeDeletion ./mvcc
 
-# These packages start processes, or do nothing under -short.
-PROCESSES = /kvd/(test/|internal/daemon$$|internal/child$$|bench/lab$$)
-# These tests take seconds of CPU even under -short, where `make race` needs them.
-SLOW = ^Test(Metamorphic|DamageIsNeverSkipped|DamageBesideASnapshotIsNoLoss|NoPingPong|Scale|GrayFailures|RoundTrips|WorkloadsAreClean|PartitionsSplitMeanwhile|InterruptedAgainAndAgain|PartitionStandsAlone|KVDStandsWithoutEtcd)$$
-quick: ## run the short tests, which start no kvd processes
-	$(TEST) -p $$((2 * $(JOBS))) -short -skip '$(SLOW)' $$($(GO) list ./... | grep -vE '$(PROCESSES)') ./test/repo/arch ./test/checkers/planted/bugs ./test/repo/docs
+quick: ## run the short tests, without those on real clusters
+	$(SKIP_LONG) $(TEST) -p $$((2 * $(JOBS))) -short $$($(GO) list ./... | grep -v /kvd/test/) ./test/repo/arch ./test/repo/docs ./test/checkers/planted/bugs
 
 check: lint api verify-generate ## check formatting, vet, staticcheck, API compatibility, generated code and cross-compilation
 	@$(MAKE) --no-print-directory cross PGO=off PLATFORMS="linux/arm64 darwin/arm64"

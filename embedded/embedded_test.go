@@ -18,6 +18,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/testkit/certstest"
 	"github.com/kvd-db/kvd/internal/testkit/poll"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
@@ -122,6 +123,7 @@ func TestOrdinaryClient(t *testing.T) {
 }
 
 func TestGrowWithCertificatesAndRemove(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("waits for replicas to move")
 	}

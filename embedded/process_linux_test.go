@@ -20,6 +20,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/testkit/poll"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 )
 
 // descriptors returns the name behind each open descriptor of this process.
@@ -58,16 +59,16 @@ func TestNoPortAndNoGlobalSettings(t *testing.T) {
 	}
 }
 
-func TestStartsLeakNothing(t *testing.T) {
-	t.Run("short", func(t *testing.T) { checkLeaks(t, 5, t.TempDir()) })
+func TestStartsLeakNothing(t *testing.T) { checkLeaks(t, 5, t.TempDir()) }
+
+func TestManyStartsLeakNothing(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
-		return
+		t.Skip("it starts a hundred nodes")
 	}
-	t.Run("long", func(t *testing.T) {
-		checkLeaks(t, 100, t.TempDir())
-		targets, _ := members(t, "&admin_listen=127.0.0.1:0", t.TempDir(), t.TempDir(), t.TempDir())
-		checkLeaks(t, 3, targets...)
-	})
+	checkLeaks(t, 100, t.TempDir())
+	targets, _ := members(t, "&admin_listen=127.0.0.1:0", t.TempDir(), t.TempDir(), t.TempDir())
+	checkLeaks(t, 3, targets...)
 }
 
 func checkLeaks(t *testing.T, rounds int, targets ...string) {

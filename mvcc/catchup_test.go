@@ -7,13 +7,17 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // TestBacklogsChangeNoPage shows rule S20. Two feeds page through old and new views, while locks resolve
 // late and garbage is collected. Every page must equal that of a plain scan of the same view. Only below
 // the GC threshold, where feeds are rejected, may a backlog still have copies of deleted versions.
-func TestBacklogsChangeNoPage(t *testing.T) { backlogsChangeNoPage(t) }
+func TestBacklogsChangeNoPage(t *testing.T) {
+	testenv.Long(t)
+	backlogsChangeNoPage(t)
+}
 
 func backlogsChangeNoPage(t testing.TB) {
 	for seed := range uint64(6) {

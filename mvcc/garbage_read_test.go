@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -42,6 +43,7 @@ func readEffort(t *testing.T, e *Engine, rows int, at kv.Timestamp, reverse bool
 // TestReadsPassOverGarbage: what a row costs does not grow with the versions of its key. A tombstone costs the steps over it
 // and what it hides until it is collected, and so does a deleted key until it is flushed and compacted.
 func TestReadsPassOverGarbage(t *testing.T) {
+	testenv.Long(t)
 	const perRowMax, perGetMax = 40, seekSteps + 2
 	for _, l := range []litter{
 		{"1 version", 100, 1, 0},

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -116,6 +117,7 @@ func countEntries(t *testing.T, e *Engine, kind byte, valueBytes int) (n int) {
 
 // TestIndexes checks that the indexes change no result, and that they end with their versions.
 func TestIndexes(t *testing.T) {
+	testenv.Long(t)
 	const newest, threshold = 300, 150
 	for seed := range uint64(4) {
 		rng := rand.New(rand.NewPCG(seed, 12))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -110,6 +111,7 @@ func TestMeasureGivesWay(t *testing.T) {
 // TestMeasureIsExact counts a large span in many steps: with keys of very different sizes, with updates
 // that lie in upper levels, with deletions, and with a key that has more versions than one step.
 func TestMeasureIsExact(t *testing.T) {
+	testenv.Long(t)
 	e := openTest(t, Options{FS: NewMemFS(), BlobValueBytes: -1, tune: func(p *pebble.Options) {
 		for i := range p.TargetFileSizes {
 			p.TargetFileSizes[i] = 64 << 10

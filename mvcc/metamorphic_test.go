@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -40,6 +41,7 @@ var optionSets = []struct {
 }
 
 func TestMetamorphic(t *testing.T) {
+	testenv.Long(t)
 	seeds, steps := 3, 500
 	if testing.Short() {
 		seeds, steps = 1, 300

@@ -6,11 +6,13 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // TestDamageIsNeverSkipped: a scan over a table of many blocks of which one is damaged fails, or finds all that it should.
 func TestDamageIsNeverSkipped(t *testing.T) {
+	testenv.Long(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	mem := NewMemFS()
 	e := openTest(t, Options{FS: mem, Deterministic: true, BlockBytes: 512})
@@ -78,7 +80,10 @@ func TestDamageIsNeverSkipped(t *testing.T) {
 
 // TestDamageBesideASnapshotIsNoLoss: a copy is taken in over a table that holds other replicas' keys too, and is damaged. Either that is
 // refused, or the others keep what they have, as far as it can be read.
-func TestDamageBesideASnapshotIsNoLoss(t *testing.T) { damageBesideASnapshot(t) }
+func TestDamageBesideASnapshotIsNoLoss(t *testing.T) {
+	testenv.Long(t)
+	damageBesideASnapshot(t)
+}
 
 func damageBesideASnapshot(t testing.TB) {
 	from := openTest(t, Options{FS: NewMemFS(), Deterministic: true})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -194,21 +195,29 @@ var changes = []struct {
 	}},
 }
 
-// TestScale: 100 nodes become even with few moves, and stay so. The subtest "long", which `make test`
-// leaves to `make test-long`, has 100,000 partitions. To be quick, its limits are 32 times the core's
-// and it omits the minor changes. With KVD_SCALE set, neither is so.
+// TestScale: 100 nodes become even with few moves, and stay so.
 func TestScale(t *testing.T) {
-	t.Run("small", func(t *testing.T) { scale(t, 5000, 1) })
-	t.Run("long", func(t *testing.T) {
-		switch {
-		case os.Getenv("KVD_SCALE") != "":
-			scale(t, 100_000, 1)
-		case testing.Short():
-			t.Skip("it plans for 100,000 partitions")
-		default:
-			scale(t, 100_000, 32)
-		}
-	})
+	skipIfShort(t)
+	scale(t, 5000, 1)
+}
+
+// TestLargeScale has 100,000 partitions. To be quick, its limits are 32 times the core's and it omits
+// the minor changes. With KVD_SCALE set, neither is so.
+func TestLargeScale(t *testing.T) {
+	testenv.Long(t)
+	skipIfShort(t)
+	hurry := 32
+	if os.Getenv("KVD_SCALE") != "" {
+		hurry = 1
+	}
+	scale(t, 100_000, hurry)
+}
+
+func skipIfShort(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("it plans for seconds")
+	}
 }
 
 func scale(t *testing.T, partitions, hurry int) {
@@ -239,6 +248,7 @@ func scale(t *testing.T, partitions, hurry int) {
 
 // Sizes are estimates that change with each measurement. That moves next to nothing, and nothing for ever.
 func TestNoPingPong(t *testing.T) {
+	skipIfShort(t)
 	for seed := range 60 {
 		c := newCluster(t, 3+seed%4, 3, 4+3*seed)
 		c.add(1+seed%3, func(i int) int { return i % 5 })

@@ -10,6 +10,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
 	"github.com/kvd-db/kvd/internal/testkit/poll"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -24,6 +25,7 @@ func until(t *testing.T, what string, done func(ctx context.Context) bool) {
 // TestHeldSnapshot: what open snapshots and transactions read is kept, over changes of all leaders, until they
 // are closed. Older versions go.
 func TestHeldSnapshot(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("waits for the core's leaders")
 	}

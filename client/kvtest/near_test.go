@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 )
 
 // asked is which nodes reads went to, by their zones: "-" was added to those that did not answer.
@@ -43,6 +44,7 @@ func (a *asked) take() []string {
 // TestReadsGoAround: reads of the past go to the nearest replica that can serve. While that one lags, or cannot be
 // reached, another near one serves, and not the leader far away, which may be dead.
 func TestReadsGoAround(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("waits for links and leaders")
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/testkit/poll"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -149,6 +150,7 @@ func TestNothingIsOverwritten(t *testing.T) {
 }
 
 func TestInterruptedAgainAndAgain(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	w, to, dir := newWorld(t, 1), newWorld(t, 1), t.TempDir()
 	w.create("etcd", client.Revisioned())

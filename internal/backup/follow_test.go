@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/testkit/poll"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -104,7 +105,10 @@ func logObjects(dest string) []string {
 	return all
 }
 
-func TestEveryPointIsRestored(t *testing.T) { everyPointIsRestored(long(t)) }
+func TestEveryPointIsRestored(t *testing.T) {
+	testenv.Long(t)
+	everyPointIsRestored(long(t))
+}
 
 func everyPointIsRestored(t testing.TB) {
 	w, dest := newWorld(t, 1), t.TempDir()

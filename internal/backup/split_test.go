@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // Another client splits partitions between two pages, so the map of this one is always old.
 func TestPartitionsSplitMeanwhile(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	const keys = 300
 	w := newWorld(t, 3)

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 )
 
 // pairForms lists the ways to call a command, where sampleArguments is not enough. A pair of flags
@@ -183,6 +185,7 @@ func (w *pairWorld) isTrue(warning, line string, code int) bool {
 // TestPairsOfFlags runs every command with every pair of its flags, with names that exist and with
 // missing ones. None may panic, fail silently, or warn of something that did not happen.
 func TestPairsOfFlags(t *testing.T) {
+	testenv.Long(t)
 	w, all := newPairWorld(t), commandsOf(modeOnce)
 	existing := []string{"KEY", "a", "SPACE", "shop", "USER", "app", "NODE", "1"}
 	missing := []string{"KEY", "b", "SPACE", "gone", "USER", "nobody", "NODE", "7"}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/placement"
 )
@@ -171,6 +172,7 @@ func (c *mayhem) redundant() bool {
 // healthy voters, in different failure domains if possible. Nothing remains of dropped keyspaces,
 // and leaders are spread evenly.
 func TestClusterHeals(t *testing.T) {
+	testenv.Long(t)
 	seeds := 80
 	if testing.Short() {
 		seeds = 10

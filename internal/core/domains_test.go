@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -106,6 +107,7 @@ func randomLocalities(rng *rand.Rand, n int) (all []string) {
 // more failure domains, and on others only if they are fewer. With three replicas it depends on as
 // few as any placement could, and its status names exactly those.
 func TestAddingNodesNeverWeakensACluster(t *testing.T) {
+	testenv.Long(t)
 	for seed := range uint64(150) {
 		rng := rand.New(rand.NewPCG(seed, 62))
 		all, founders, replicas := randomLocalities(rng, 9), 3+rng.IntN(4), []int{3, 3, 5, 7}[rng.IntN(4)]

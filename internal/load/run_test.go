@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/load/ycsb"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -264,6 +265,7 @@ func TestViolationsMakeTheRunInvalid(t *testing.T) {
 
 // No workload reports errors or violations on a correct store.
 func TestWorkloadsAreClean(t *testing.T) {
+	testenv.Long(t)
 	for _, workload := range Workloads() {
 		if workload == workloadOrders { // it needs a cluster, so test/system/cli runs it
 			continue

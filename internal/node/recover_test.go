@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/internal/recovery"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/internal/wal"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -169,6 +170,7 @@ func (d *survivorDisk) content() string {
 }
 
 func TestRecoverStores(t *testing.T) {
+	testenv.Long(t)
 	a, b, x, y := putEntry('a'), putEntry('b'), putEntry('x'), putEntry('y')
 	grown := wholeKeyspace()
 	grown.Replicas, grown.NextReplica, grown.Generation = append(grown.Replicas, kv.Replica{ID: 4, Node: 4, Role: kv.RoleLearner}), 5, 2

@@ -6,11 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // TestEntriesHaveAnEnd: no decision is longer than what nodes take, whatever a short request comes to.
 func TestEntriesHaveAnEnd(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("it writes 48 MB of keys")
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -140,6 +141,7 @@ func TestFullLeaseTakesNoFurtherKey(t *testing.T) {
 
 // Listed deletions that exceed one entry take several revisions, and leave no key behind.
 func TestListedRevocationSpansEntries(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("writes more than a full log entry of keys")
 	}

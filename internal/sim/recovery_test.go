@@ -15,6 +15,7 @@ import (
 	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/internal/recovery"
 	"github.com/kvd-db/kvd/internal/sim/check"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/internal/wal"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -34,6 +35,7 @@ const (
 // TestRecovery copies the disks during splits, merges, moves, drops and commits, and recovers
 // clusters from some of the copies. Every key must then be readable and writable.
 func TestRecovery(t *testing.T) {
+	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("it simulates many clusters")
 	}

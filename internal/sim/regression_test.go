@@ -1,10 +1,11 @@
 package sim
 
 import (
-	"cmp"
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 )
 
 // regressions are runs that once found a bug. Any change to the protocol turns a seed into a
@@ -101,22 +102,14 @@ func disputes(t *testing.T, _ Config, r *Result) {
 	}
 }
 
-// TestRegressions has the runs of more than ten seconds in the subtest "long", which `make test`
-// leaves to `make test-long`.
 func TestRegressions(t *testing.T) {
+	testenv.Long(t)
 	skipIfShort(t)
-	for _, length := range []string{"brief", "long"} {
-		t.Run(length, func(t *testing.T) {
-			for _, x := range regressions {
-				c := Config{Seed: x.seed, Scenario: Find(x.scenario), Nodes: x.nodes, LoopsMax: x.loops, Duration: x.duration}
-				if long := cmp.Or(c.Duration, c.Scenario.Duration) > 10*time.Second; long != (length == "long") {
-					continue
-				}
-				t.Run(fmt.Sprint(x.scenario, "-", x.seed), func(t *testing.T) {
-					t.Log(x.about)
-					x.proof(t, c, mustPass(t, c))
-				})
-			}
+	for _, x := range regressions {
+		c := Config{Seed: x.seed, Scenario: Find(x.scenario), Nodes: x.nodes, LoopsMax: x.loops, Duration: x.duration}
+		t.Run(fmt.Sprint(x.scenario, "-", x.seed), func(t *testing.T) {
+			t.Log(x.about)
+			x.proof(t, c, mustPass(t, c))
 		})
 	}
 }

@@ -55,6 +55,7 @@ var counted = []request{
 // TestRoundTrips counts the round trips of each request and compares them with the table. With -v
 // it shows the messages of each.
 func TestRoundTrips(t *testing.T) {
+	skipIfShort(t)
 	table := readTable(t)
 	t.Run("default", func(t *testing.T) { countAll(t, 0, table) })
 	t.Run("two-phase", func(t *testing.T) { countAll(t, partition.TwoPhase, table) })

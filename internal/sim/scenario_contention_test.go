@@ -3,11 +3,14 @@ package sim
 import (
 	"testing"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 )
 
 // TestContention checks that the scenarios of add locks and of progress pass, and that they reach their
 // cases within a few seeds.
 func TestContention(t *testing.T) {
+	testenv.Long(t)
 	skipIfShort(t)
 	const seedsMax = 5
 	for _, x := range []struct {

@@ -2,11 +2,16 @@
 
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
+)
 
 // TestInterleavings runs one seed of each interleaved scenario, and checks that work was suspended
 // across changes of its replica, and that a seed repeats exactly.
 func TestInterleavings(t *testing.T) {
+	testenv.Long(t)
 	skipIfShort(t)
 	changed := 0
 	for i, scenario := range interleavedScenarios() {

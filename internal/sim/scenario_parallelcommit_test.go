@@ -1,9 +1,14 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
+)
 
 // TestParallelTrapsAreSprung checks that the parallel commit scenarios trigger their traps.
 func TestParallelTrapsAreSprung(t *testing.T) {
+	testenv.Long(t)
 	skipIfShort(t)
 	for name, trap := range map[string]string{
 		"parallel-outcomes": "stage held", "parallel-terms": "stage held", "parallel-auto": "stage held", "parallel-skews": "coordinator killed",

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/sim/check"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -146,23 +147,24 @@ var smoke = []struct {
 	{"revised-recreated", []uint64{1}, 6 * time.Second, 0},
 }
 
-// TestSeedsTwice checks that each seed passes, and that a second run is identical. Most seeds
-// are in the subtest "long", which `make test` leaves to `make test-long`.
+// briefEvery is the distance between the rows of smoke that even the short tests run.
+const briefEvery = 24
+
+// TestSeedsTwice checks that a sample of the seeds passes, and that a second run is identical.
 func TestSeedsTwice(t *testing.T) {
-	const briefEvery = 24
-	t.Run("brief", func(t *testing.T) {
-		for i := 0; i < len(smoke); i += briefEvery {
+	for i := 0; i < len(smoke); i += briefEvery {
+		runSmoke(t, i)
+	}
+}
+
+func TestRemainingSeedsTwice(t *testing.T) {
+	testenv.Long(t)
+	skipIfShort(t)
+	for i := range smoke {
+		if i%briefEvery != 0 {
 			runSmoke(t, i)
 		}
-	})
-	t.Run("long", func(t *testing.T) {
-		skipIfShort(t)
-		for i := range smoke {
-			if i%briefEvery != 0 {
-				runSmoke(t, i)
-			}
-		}
-	})
+	}
 }
 
 // runSmoke runs each seed of one row of smoke twice.
@@ -214,6 +216,7 @@ func mustPass(t *testing.T, c Config) *Result {
 }
 
 func TestScriptedScenarios(t *testing.T) {
+	testenv.Long(t)
 	skipIfShort(t)
 	for _, name := range []string{"frame", "jointunion", "live-unheard", "live-back", "live-deaf", "live-silent", "live-restarted", "live-stopping", "live-idle", "live-loop", "live-core", "live-outside", "live-removed", "live-stranger", "live-demoted", "live-large", "live-behind", "live-hung", "lasting-cutoff", "lasting-cable", "lasting-spares", "lasting-move", "members", "pair", "five-replicas", "merge-lagging", "merge-unflushed", "merge-behind", "merge-thresholds", "merge-awaited"} {
 		if v := mustRun(t, Config{Seed: 1, Scenario: Find(name)}).Violation; v != nil {
@@ -225,6 +228,7 @@ func TestScriptedScenarios(t *testing.T) {
 // TestGrayFailures checks that slow components cause no more failed requests and leader changes
 // than their budget allows.
 func TestGrayFailures(t *testing.T) {
+	testenv.Long(t)
 	for _, c := range grayScenarios() {
 		if !c.Limits.Budget.Judged {
 			continue
@@ -283,6 +287,7 @@ func TestWorkIsDone(t *testing.T) {
 // TestRevisedWorkIsDone is like TestWorkIsDone, for revisioned keyspaces. It sums several seeds,
 // because some events are rare.
 func TestRevisedWorkIsDone(t *testing.T) {
+	testenv.Long(t)
 	skipIfShort(t)
 	counts := map[string]int{}
 	for seed := range uint64(4) {
@@ -306,6 +311,7 @@ func TestRevisedWorkIsDone(t *testing.T) {
 
 // TestExpiringWorkIsDone is like TestWorkIsDone, for expiring keys.
 func TestExpiringWorkIsDone(t *testing.T) {
+	testenv.Long(t)
 	skipIfShort(t)
 	r := mustRun(t, Config{Seed: 1, Scenario: Find("expiring")})
 	if r.Violation != nil {

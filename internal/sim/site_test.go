@@ -1,6 +1,10 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
+)
 
 // bootCases lists what the seeds of each boot scenario must reach between them.
 var bootCases = map[string][]string{
@@ -28,6 +32,7 @@ func TestBootSeedsTwice(t *testing.T) {
 
 // TestBootCases runs seeds until each case has occurred. All of them must pass.
 func TestBootCases(t *testing.T) {
+	testenv.Long(t)
 	skipIfShort(t)
 	const seedsMax = 200
 	for _, c := range bootScenarios() {

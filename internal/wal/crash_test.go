@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 )
 
 // crashEverywhere runs a world and crashes a copy of it after each single change of the
@@ -100,6 +102,7 @@ func (w *world) survive(more bool) error {
 }
 
 func TestCrashAtEveryBoundary(t *testing.T) {
+	testenv.Long(t)
 	seeds := uint64(8)
 	if testing.Short() {
 		seeds = 3

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -133,6 +134,7 @@ func flipEverywhere(closed bool, stride int64) error {
 }
 
 func TestFlipEveryBit(t *testing.T) {
+	testenv.Long(t)
 	if err := flipEverywhere(true, 1); err != nil {
 		t.Fatal(err)
 	}

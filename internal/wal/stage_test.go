@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -46,6 +47,7 @@ func (w *world) maintainPrepared() error {
 
 // Staged appends survive a crash after any disk operation, also when writes fail.
 func TestCrashWhileStaging(t *testing.T) {
+	testenv.Long(t)
 	seeds := uint64(6)
 	if testing.Short() {
 		seeds = 2

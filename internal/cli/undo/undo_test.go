@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -142,6 +143,7 @@ func (k measured) write(ctx context.Context, items []*item, checked Point) *kv.E
 
 // TestLargeDeletion undoes one commit that exceeds a page, a batch and a window.
 func TestLargeDeletion(t *testing.T) {
+	testenv.Long(t)
 	eachScheme(t, func(w *world) {
 		small, large := numbered("p/small", windowKeysMax+1), numbered("p/large", 12)
 		w.put("v", small...)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/host"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -144,6 +145,7 @@ func TestLeasesCountAgainstTheQuota(t *testing.T) {
 }
 
 func TestKeyspaceCompactsItself(t *testing.T) {
+	testenv.Long(t)
 	const puts, kept = 20, 5
 	ctx := t.Context()
 	address, conn := startWithEtcdPort(t, nil)

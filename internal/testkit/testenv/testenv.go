@@ -1,5 +1,5 @@
-// Package testenv keeps a test's child processes from inheriting the ignored signals and the
-// environment variables with which the test was started.
+// Package testenv connects tests with the environment in which they were started. It keeps their child
+// processes from inheriting its ignored signals and its variables, and skips long tests on request.
 package testenv
 
 import (

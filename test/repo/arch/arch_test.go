@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 )
 
 const (
@@ -250,6 +252,7 @@ func TestDocs(t *testing.T) {
 // TestPartitionStandsAlone checks that the single-partition code compiles without the code for
 // distributed transactions.
 func TestPartitionStandsAlone(t *testing.T) {
+	testenv.Long(t)
 	files, err := filepath.Glob(root + "/partition/*.go")
 	if err != nil {
 		t.Fatal(err)
@@ -270,6 +273,7 @@ func TestPartitionStandsAlone(t *testing.T) {
 // TestKVDStandsWithoutEtcd checks that package daemon and its tests compile without internal/etcd/api,
 // internal/etcd/port and internal/daemon/etcd*.go, and that no command then depends on etcd's API.
 func TestKVDStandsWithoutEtcd(t *testing.T) {
+	testenv.Long(t)
 	const api = "go.etcd.io/etcd/api/"
 	gone := map[string]string{} // an empty replacement deletes a file
 	for _, pattern := range []string{"internal/etcd/api/*.go", "internal/etcd/port/*.go", "internal/daemon/etcd*.go"} {

@@ -14,6 +14,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
 	"github.com/kvd-db/kvd/client/tuple"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
@@ -52,6 +53,7 @@ func (s *session) runAll(text string) {
 
 // TestGuideCommands runs all guides on one cluster, as a reader would.
 func TestGuideCommands(t *testing.T) {
+	testenv.Long(t)
 	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
 	for _, name := range guides {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/child"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
@@ -77,6 +78,7 @@ func TestTransactionsPage(t *testing.T) {
 // TestTutorial runs the commands and the Go program of docs/tutorial.md, outside the repository and
 // without downloading modules.
 func TestTutorial(t *testing.T) {
+	testenv.Long(t)
 	text, s := page(t, "docs/tutorial.md")
 	s.env = append(s.env, "GOPROXY=off", "GOFLAGS="+buildFlags())
 	document := s.relocate(text)

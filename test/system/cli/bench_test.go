@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/internal/load/ycsb"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 func TestBenchLeavesOtherDataAlone(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c := cluster.Start(t, 1)
 	c.MustCLI(t, "keyspace", "create", "hashed", "--scheme", "hash", "--partitions", "3")

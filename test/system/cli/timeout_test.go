@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
@@ -12,6 +13,7 @@ import (
 // TestLongTimeout checks that the commands whose timeout restarts with their progress wait for longer than
 // the client's default. The default keyspace has no leader meanwhile.
 func TestLongTimeout(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)

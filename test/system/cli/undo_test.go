@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/child"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
@@ -147,6 +148,7 @@ func (s shop) startUndo(t *testing.T, c *cluster.Cluster, args []string) *exec.C
 // TestUndoUnderFaults deletes 200,000 keys beside writers. It kills the first undo, and the
 // keyspace's leader during the second.
 func TestUndoUnderFaults(t *testing.T) {
+	testenv.Long(t)
 	t.Run("range", func(t *testing.T) { undoUnderFaults(t, client.ByRange([]byte(orderKey(undoKeys*3/4)))) })
 	t.Run("etcd", func(t *testing.T) { undoUnderFaults(t, client.Revisioned()) })
 }

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/internal/testkit/testpki"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
@@ -27,7 +28,7 @@ import (
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "4") // the tests mostly wait; the command line may still override it
-	os.Exit(cluster.MainInOwnNetwork(m))
+	testenv.LongPackage(func() int { return cluster.MainInOwnNetwork(m) })
 }
 
 const (

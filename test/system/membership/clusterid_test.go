@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
@@ -21,6 +22,7 @@ func awaitReason(t *testing.T, n *cluster.Node, text string) {
 
 // The three nodes in --join lose their volumes, while two later nodes survive.
 func TestEmptyFoundersKeepToTheirCluster(t *testing.T) {
+	testenv.Long(t)
 	c := cluster.New(t, 5)
 	founders, admins := c.Nodes[:3], cluster.FreeAddresses(t, 3)
 	join := founders[0].Address + "," + founders[1].Address + "," + founders[2].Address

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // TestFounderIsNotNeededForEver: one node founds a cluster, two more join. The core and the data grow
 // to three voters by themselves, and the death of the founder stops nothing.
 func TestFounderIsNotNeededForEver(t *testing.T) {
+	testenv.Long(t)
 	c := cluster.New(t, 3)
 	founder := c.Nodes[0]
 	founder.Flags = []string{"--join", founder.Address}
@@ -80,6 +82,7 @@ func second[T any](_ T, err error) error { return err }
 // TestCoreMovesToAStranger: while a node is down another one joins, and comes to lead the core. The first one has never heard
 // of that address, and is reached all the same, whether it has a replica of the core or not (L80).
 func TestCoreMovesToAStranger(t *testing.T) {
+	testenv.Long(t)
 	for name, away := range map[string]int{"member": 2, "outside": 3} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
@@ -80,6 +81,7 @@ func TestAddressesSwapped(t *testing.T) {
 // TestOneAloneAtANewAddress: a node is started alone at a new address, where it can tell nobody, and again there with the
 // others. What it wrote down the first time must not keep it from registering.
 func TestOneAloneAtANewAddress(t *testing.T) {
+	testenv.Long(t)
 	c := three(t)
 	addresses := cluster.FreeAddresses(t, 3)
 	first := c.Nodes[1]

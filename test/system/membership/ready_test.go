@@ -4,12 +4,14 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // TestReadyAgainWithoutADeadNode: a founder is gone for good, so that the core lacks a voter for ever. The others lose
 // the core for a while all the same, and are ready once they have it back.
 func TestReadyAgainWithoutADeadNode(t *testing.T) {
+	testenv.Long(t)
 	c := cluster.Start(t, 5)
 	c.WaitHealthy(t)
 	ready := func(nodes []*cluster.Node, want bool) {

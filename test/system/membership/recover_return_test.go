@@ -4,11 +4,13 @@ import (
 	"os"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 // TestLostNodeReturnsLater expects a lost node to exit, although the survivor does not state its cluster.
 func TestLostNodeReturnsLater(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	for name, then := range map[string]func(*testing.T, *cluster.Cluster){
 		"without the plan": func(t *testing.T, c *cluster.Cluster) { noError(t, os.Remove(c.Nodes[0].File("recovered.plan"))) },

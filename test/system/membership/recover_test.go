@@ -19,6 +19,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/host"
 	"github.com/kvd-db/kvd/internal/recovery"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
@@ -205,6 +206,7 @@ func TestRecoverOneOfThree(t *testing.T) {
 
 // TestRecoverTwoOfFive takes the three steps, with partitions that have two replicas left, one, and none.
 func TestRecoverTwoOfFive(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c := cluster.Start(t, 5)
 	c.WaitHealthy(t)

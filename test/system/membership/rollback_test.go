@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	witnesses "github.com/kvd-db/kvd/internal/recovery/witness"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
@@ -68,6 +69,7 @@ func restartWitnessed(t *testing.T, c *cluster.Cluster, n *cluster.Node, value s
 // TestRolledBackMajority rolls back two of three nodes. They must give up their replicas, and the
 // cluster must work again with one intact directory put back.
 func TestRolledBackMajority(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
@@ -108,6 +110,7 @@ func TestRolledBackMajority(t *testing.T) {
 // TestForkedCluster lets an old copy form a majority with a node that has not witnessed its loss.
 // The third node must raise the alarm, and its write must be recoverable.
 func TestForkedCluster(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
@@ -151,6 +154,7 @@ func TestForkedCluster(t *testing.T) {
 // TestRecoveryFindsOldCopy recovers a lagging node together with an old copy whose rollback it has
 // witnessed. They are a majority by number, but the write that the lagging node has missed is lost.
 func TestRecoveryFindsOldCopy(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)

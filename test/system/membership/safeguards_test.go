@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
@@ -53,6 +54,7 @@ func grown(t *testing.T) (c *cluster.Cluster, rollBack func()) {
 // TestCopyThatServedAlone starts such a copy before and after the intact nodes. They must keep serving,
 // and the copy must keep its own write.
 func TestCopyThatServedAlone(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c, rollBack := grown(t)
 	old, intact := c.Nodes[0], c.Nodes[1:]
@@ -87,6 +89,7 @@ func TestCopyThatServedAlone(t *testing.T) {
 // TestCopyThatHasGrown lets the copy give the IDs of intact nodes to new ones. Each intact node meets
 // that cluster alone, and must neither exit nor give up its replicas.
 func TestCopyThatHasGrown(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	for _, added := range []int{1, 2} {
 		t.Run(fmt.Sprint("by ", added), func(t *testing.T) {
@@ -139,6 +142,7 @@ func launchUntilUnlinked(t *testing.T, n *cluster.Node) {
 // TestCopyFromWhenAlone covers a copy that has not run since. It must never serve its own data, even
 // after the cluster has removed its node.
 func TestCopyFromWhenAlone(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c, rollBack := grown(t)
 	old := c.Nodes[0]
@@ -210,6 +214,7 @@ func TestForeignNode(t *testing.T) {
 
 // TestLostNodeBootsBeforeTheRecoveredOne also lets the whole lost majority boot first.
 func TestLostNodeBootsBeforeTheRecoveredOne(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
@@ -235,6 +240,7 @@ func TestLostNodeBootsBeforeTheRecoveredOne(t *testing.T) {
 // TestCopyFromBeforeTheRecovery boots the survivor on the copy that the manual tells operators to make.
 // The nodes that joined after the recovery know its nonce, but must not take its cluster for the newer one.
 func TestCopyFromBeforeTheRecovery(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
 )
 
 var floodRate = flag.Int("flood", -1, "instead of running tests, offer this many puts a second to the arguments TARGET CERTS")
@@ -18,7 +19,7 @@ var floodRate = flag.Int("flood", -1, "instead of running tests, offer this many
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if *floodRate < 0 {
-		m.Run()
+		testenv.LongPackage(m.Run)
 		return
 	}
 	c, err := client.Open(context.Background(), flag.Arg(0), client.WithCerts(flag.Arg(1)))

@@ -1,0 +1,9 @@
+package regions
+
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/internal/testkit/testenv"
+)
+
+func TestMain(m *testing.M) { testenv.LongPackage(m.Run) }
