@@ -1,4 +1,4 @@
-# The programs that `make test-helm`, `make test-vm`, `make release` and `make test-release` need, besides buildah.
+# The programs that `make release` and the tests in test/repo/packages and test/repo/vm need, besides buildah.
 channels: [conda-forge, nodefaults]
 dependencies:
   - kubernetes-helm=4.2

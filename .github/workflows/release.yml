@@ -38,7 +38,7 @@ jobs:
           go-version: "1.26"
           check-latest: true
           cache: false
-      - run: make vulnerabilities
+      - run: tools/vulnerabilities.sh
       - uses: mamba-org/setup-micromamba@v2
         with:
           environment-file: packaging/environment.yml

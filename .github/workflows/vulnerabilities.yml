@@ -23,4 +23,4 @@ jobs:
         with:
           go-version: "1.26"
           check-latest: true
-      - run: make vulnerabilities
+      - run: tools/vulnerabilities.sh

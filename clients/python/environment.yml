@@ -1,4 +1,4 @@
-# The programs that `make test-python` needs, besides Go, git and curl. Python is the oldest version
+# The programs that test.sh needs, besides Go, git and curl. Python is the oldest version
 # that the client supports. The linters are pinned, because new versions add rules.
 channels: [conda-forge, nodefaults]
 dependencies:

@@ -33,7 +33,7 @@ const DeadAfterDefault = 5 * time.Minute
 const PartitionBytesDefault = 512 << 20
 
 // PartitionBytesEverywhereDefault is the default for Options.PartitionBytesEverywhere. A node with
-// partitions of this size is still replaced under full write load (make saturation).
+// partitions of this size is still replaced under full write load (TestSaturation).
 const PartitionBytesEverywhereDefault = 4 << 30
 
 // DefaultKeyspace is the name of the keyspace that is created with the cluster. It uses the range

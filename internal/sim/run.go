@@ -44,7 +44,7 @@ func Run(c Config) (*Result, error) {
 	}
 	cfg := *c.Scenario
 	if cfg.Disk.interleaved && !interleave.Enabled {
-		return nil, kv.Errorf(kv.Invalid, "scenario %q needs a build with the tag invariants: run `make interleavings`", cfg.Name)
+		return nil, kv.Errorf(kv.Invalid, "scenario %q needs a build with the tag invariants: run `test/checkers/interleavings.sh`", cfg.Name)
 	}
 	if c.Nodes != 0 {
 		cfg.Nodes = c.Nodes

@@ -14,7 +14,7 @@ var largeSeed = flag.Uint64("large", 0, "the first seed of the tests of large cl
 // runLarge runs a script on a large cluster, and then all checks. No transaction may fail.
 func runLarge(t *testing.T, c *Scenario, seed uint64, script func(*traffic)) {
 	if *largeSeed == 0 {
-		t.Skip("takes minutes: run `make sim-scale`")
+		t.Skip("takes minutes: pass -large SEED, as .ci/large does")
 	}
 	c.Script.Act = func(w *World) {
 		began := time.Now()

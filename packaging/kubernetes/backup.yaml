@@ -1,4 +1,4 @@
-# Generated from packaging/helm/kvd by make manifests.
+# Generated from packaging/helm/kvd by packaging/helm/manifests.sh.
 # The continuous backup. It needs the secret "kvd-backup": see docs/operate/packages.md.
 apiVersion: apps/v1
 kind: Deployment

@@ -1,4 +1,4 @@
-# Generated from packaging/helm/kvd by make manifests.
+# Generated from packaging/helm/kvd by packaging/helm/manifests.sh.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,4 +1,4 @@
-# Generated from packaging/helm/kvd by make manifests.
+# Generated from packaging/helm/kvd by packaging/helm/manifests.sh.
 # The StatefulSet's controller may not delete a ready pod while another is unready or stopping.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

@@ -1,4 +1,4 @@
-# Generated from packaging/helm/kvd by make manifests.
+# Generated from packaging/helm/kvd by packaging/helm/manifests.sh.
 # This headless service gives each pod the DNS name that nodes and clients connect to.
 apiVersion: v1
 kind: Service

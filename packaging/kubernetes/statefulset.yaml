@@ -1,4 +1,4 @@
-# Generated from packaging/helm/kvd by make manifests.
+# Generated from packaging/helm/kvd by packaging/helm/manifests.sh.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,4 +1,4 @@
-"""The client and the HTTP API behind nginx and HAProxy. `make test-proxies` runs these tests."""
+"""The client and the HTTP API behind nginx and HAProxy. test-proxies.sh runs these tests."""
 
 import contextlib
 import http.client

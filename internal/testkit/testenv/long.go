@@ -5,14 +5,15 @@ import (
 	"testing"
 )
 
-// skipLongVariable is set by `make test` and `make quick`. Its name does not start with KVD_, because
-// kvd refuses such a variable unless it is a setting.
+// skipLongVariable is set by `make test` and `make quick`. Its name does not start with KVD_,
+// because kvd refuses such a variable unless it is a setting.
 const skipLongVariable = "SKIP_LONG_TESTS"
 
-// Long marks a test that takes many seconds, which `make test` leaves to `make test-long`. It must be
-// the first statement of the test, because the Makefile finds the test's name in the line above.
+// Long marks a test that takes many seconds, which `make test` leaves to `make test-long`. It must
+// be the first statement of the test, because the Makefile finds the test's name in the line above.
 //
-// Long is independent of -short, so that the race detector still runs a long test in its short form.
+// Long is independent of -short, so that the race detector still runs a long test in its short
+// form.
 func Long(t *testing.T) {
 	t.Helper()
 	if os.Getenv(skipLongVariable) != "" {

@@ -1,5 +1,6 @@
-// Package testenv connects tests with the environment in which they were started. It keeps their child
-// processes from inheriting its ignored signals and its variables, and skips long tests on request.
+// Package testenv connects tests with the environment in which they were started. It keeps their
+// child processes from inheriting its ignored signals and its variables, and skips long tests on
+// request.
 package testenv
 
 import (

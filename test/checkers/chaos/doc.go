@@ -22,6 +22,6 @@
 //
 // This package keeps the records of expected values and chooses the faults. Package cluster manages
 // the processes and the network. TestSoak injects random faults for the duration in KVD_SOAK, which
-// is 30 seconds by default and 10 minutes in `make soak`. A failed run prints its seed, its faults
+// is 30 seconds by default; ../soak.sh runs it for longer. A failed run prints its seed, its faults
 // and the contradicting observations, and keeps the logs.
 package chaos

@@ -111,6 +111,6 @@ func (s *suite) missing() (all []string) {
 
 // report puts the finding before the program, because a CI log may show only the first lines.
 func (p *program) report(found *finding) string {
-	return fmt.Sprintf("FINDING in seed %d, as %s: %s\nafter the call\n%s\nTo repeat it: make conformance ARGS='-seed=%[1]d -one-port=%[6]t'\nThe program:\n%[5]s",
+	return fmt.Sprintf("FINDING in seed %d, as %s: %s\nafter the call\n%s\nTo repeat it: test/checkers/soak.sh conformance -seed=%[1]d -one-port=%[6]t\nThe program:\n%[5]s",
 		p.seed, userOf(p.seed), found.text, p.log[len(p.log)-1], strings.Join(p.log, "\n"), *onePort)
 }

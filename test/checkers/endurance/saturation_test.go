@@ -26,7 +26,7 @@ const (
 // largest partitions of rule X20.
 func TestSaturation(t *testing.T) {
 	if *saturate == 0 {
-		t.Skip("make saturation runs this test")
+		t.Skip("test/checkers/endurance/test.sh saturation runs this test")
 	}
 	r := start(t)
 	r.fill()

@@ -11,6 +11,6 @@
 //
 // A seed determines the nodes' settings, the faults and the requests, but not their timing, so a
 // finding may take several runs to recur. KVD_SOAK_SEED sets the first seed, and KVD_SOAK the
-// duration; see `make soak-engine`. Versions in the range keyspace become garbage only after ten
+// duration; see ../soak.sh. Versions in the range keyspace become garbage only after ten
 // minutes, which is the shortest retention unless test/checkers/limits shrinks it.
 package engine

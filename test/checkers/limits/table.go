@@ -5,7 +5,7 @@
 //	     └───────► Choose(seed) ──► the environment ──► chosen.Value, in every process of a run
 //
 // The product's source is not changed, so production builds keep their constants. The command in
-// test/checkers/limits/run builds the overlay and runs the checkers on it; see `make limits`.
+// test/checkers/limits/run builds the overlay and runs the checkers on it.
 package limits
 
 import (

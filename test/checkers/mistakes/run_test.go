@@ -117,7 +117,7 @@ func (r *run) conclude() {
 		found = append(found, fmt.Sprintf("FINDING in seed %d %s\n", r.seed, text))
 	}
 	if slices.Sort(found); len(found) > 0 {
-		r.t.Errorf("%sThe logs and directories are in %s\nTo repeat it: make mistakes ARGS='-seed=%d -rounds=%d'\n%s", strings.Join(found, ""), r.dir, r.seed, r.rounds, journal)
+		r.t.Errorf("%sThe logs and directories are in %s\nTo repeat it: test/checkers/soak.sh mistakes -seed=%d -rounds=%d\n%s", strings.Join(found, ""), r.dir, r.seed, r.rounds, journal)
 		return
 	}
 	if *firstSeed != 0 {

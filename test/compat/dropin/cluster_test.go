@@ -25,7 +25,7 @@ const programsVariable = "KVD_TEST_DROPIN"
 func onBoth(t *testing.T, test func(t *testing.T, program string)) {
 	dir := os.Getenv(programsVariable)
 	if dir == "" {
-		t.Skip("run make test-dropin")
+		t.Skip("run test/compat/dropin/test.sh")
 	}
 	for _, store := range []string{"etcd", "kvd"} {
 		if !t.Run(store, func(t *testing.T) { test(t, filepath.Join(dir, store, "etcd")) }) {

@@ -13,7 +13,7 @@ import (
 // programAt returns a program below the directory that programsVariable names.
 func programAt(t *testing.T, path string) string {
 	if os.Getenv(programsVariable) == "" {
-		t.Skip("run make test-dropin")
+		t.Skip("run test/compat/dropin/test.sh")
 	}
 	return filepath.Join(os.Getenv(programsVariable), path)
 }

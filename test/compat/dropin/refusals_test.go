@@ -11,7 +11,7 @@ import (
 // onKVD takes steps that kvd refuses, because they can lose writes. etcd does not check them.
 func onKVD(t *testing.T) *operator {
 	if os.Getenv(programsVariable) == "" {
-		t.Skip("run make test-runbooks")
+		t.Skip("run test/compat/dropin/runbooks.sh")
 	}
 	return &operator{t: t, program: tool("kvd/etcd"), aliases: map[string]string{}}
 }

@@ -26,7 +26,7 @@ func succeed(t *testing.T, err error) {
 // kvd also raises the version of gRPC, and protobuf names can collide at startup.
 func TestOlderEtcdClients(t *testing.T) {
 	if *packages == "" {
-		t.Skip("run make test-importers")
+		t.Skip("it downloads modules: pass -packages, as doc.go shows")
 	}
 	root, err := cluster.Root()
 	succeed(t, err)

@@ -1,8 +1,8 @@
 // Package kubernetes contains no code. Its subdirectories run the Kubernetes storage layer on kvd.
 //
-//	make test-kubernetes    the unmodified tests of k8s.io/apiserver/pkg/storage/etcd3, and the
-//	                        manual's steps for a resource in its own keyspace
-//	make control-plane      a program that acts like an API server while leaders are killed
+//	test.sh           the unmodified tests of k8s.io/apiserver/pkg/storage/etcd3, and the
+//	                  manual's steps for a resource in its own keyspace
+//	controlplane.sh   a program that acts like an API server while leaders are killed
 //
 // The Kubernetes tests start etcd through the etcd server's package embed. This module replaces
 // that package with etcdserver/embed, which provides a kvd keyspace instead, so the tests are

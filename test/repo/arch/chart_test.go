@@ -22,7 +22,7 @@ func TestChartStandsAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(got, want) {
-			t.Errorf("the chart's %s differs from the one in docs/monitoring: run make chart-files", name)
+			t.Errorf("the chart's %s differs from the one in docs/monitoring: run make generate", name)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestChartValues(t *testing.T) {
 		check(t, err)
 		for _, f := range files {
 			if read(t, dir, f.Name()) != read(t, manifestsDir, f.Name()) {
-				t.Errorf("%s differs from the chart: run make manifests", f.Name())
+				t.Errorf("%s differs from the chart: run packaging/helm/manifests.sh", f.Name())
 			}
 		}
 		output(t, p.command("kubectl apply -f testdata/definitions.yaml"))

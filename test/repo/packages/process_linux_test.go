@@ -22,7 +22,7 @@ func binary(t *testing.T, name string) string {
 	path, err := filepath.Abs(filepath.Join(repository, "bin", "linux-"+runtime.GOARCH, name))
 	check(t, err)
 	if _, err := exec.LookPath(path); err != nil {
-		t.Fatalf("%v: run make test-packages", err)
+		t.Fatalf("%v: run test/repo/packages/test.sh", err)
 	}
 	return path
 }

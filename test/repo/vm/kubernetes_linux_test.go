@@ -20,7 +20,7 @@ const (
 // client keeps writing while the pods change. Each step needs the steps before it.
 func TestKubernetes(t *testing.T) {
 	if !*enabled {
-		t.Skip("`make test-vm` runs this test")
+		t.Skip("`test/repo/vm/test.sh` runs this test")
 	}
 	p := startKubernetes(t)
 	p.run(t, documented(t, "kvd cert ca", "kvd cert node", "kvd cert client", "kubectl create namespace", "kubectl -n db create secret generic kvd-certs"))

@@ -11,7 +11,7 @@ var enabled = flag.Bool("vm", false, "run the tests in a virtual machine")
 
 func TestVM(t *testing.T) {
 	if !*enabled {
-		t.Skip("`make test-vm` runs this test")
+		t.Skip("`test/repo/vm/test.sh` runs this test")
 	}
 	g := newGuest(t)
 	t.Run("Systemd", g.testSystemd)

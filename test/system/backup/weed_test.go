@@ -37,7 +37,7 @@ type weed struct {
 // startWeed starts a server, and points the S3 settings of the test's environment at it alone.
 func startWeed(t testing.TB) *weed {
 	if weedProgram == "" {
-		t.Skip("it needs SeaweedFS: run make test-s3")
+		t.Skip("it needs SeaweedFS: set KVD_TEST_WEED to its program weed")
 	}
 	w := &weed{dir: t.TempDir()}
 	users := filepath.Join(w.dir, "users.json")

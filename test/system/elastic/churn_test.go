@@ -32,7 +32,7 @@ type churn struct {
 // transactions see nothing but retries. The simulator cannot show this: all its nodes are there from the beginning.
 func TestChurn(t *testing.T) {
 	if os.Getenv(seedVariable) == "" {
-		t.Skip("it takes minutes: make churn")
+		t.Skip("it takes minutes: set KVD_CHURN to a seed")
 	}
 	seed, err := strconv.ParseUint(os.Getenv(seedVariable), 10, 64)
 	if err != nil {

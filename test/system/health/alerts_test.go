@@ -30,7 +30,7 @@ func alertCase(t *testing.T) {
 
 func slowAlertCase(t *testing.T) {
 	if !*allAlerts {
-		t.Skip("make test-alerts runs this test")
+		t.Skip("it is slow: pass -all-alerts")
 	}
 	alertCase(t)
 }

@@ -8,5 +8,6 @@
 // At the end, every acknowledged put must be present, and the accounts must have their total. No
 // node may repeat a log message often during a fault.
 //
-// `make bench-links` measures the shares of requests that succeed, and the gaps in writes.
+// `test/system/bench.sh links` measures the shares of requests that succeed, and the gaps in
+// writes.
 package links

@@ -45,7 +45,7 @@ func (x *table) add(row string, cells ...string) {
 // measure runs f for each round, and then prints its table.
 func measure(t *testing.T, rounds int, header string, f func(t *testing.T, round int, out *table)) {
 	if rounds == 0 {
-		t.Skip("make bench-regions runs it")
+		t.Skip("test/system/bench.sh regions runs it")
 	}
 	out := &table{cells: map[string][]string{}}
 	for round := range rounds {

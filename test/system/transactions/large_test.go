@@ -30,7 +30,7 @@ type largeCluster struct {
 // and while the node that should serve its timestamp is faulty.
 func TestLargeCluster(t *testing.T) {
 	if !*large {
-		t.Skip("starts sixteen nodes: run `make test-large`")
+		t.Skip("starts sixteen nodes: pass -large, as .ci/large does")
 	}
 	old := cluster.Binaries{KVD: *released + "/kvd", KVCLI: *released + "/kvcli"}
 	if *released == "" {

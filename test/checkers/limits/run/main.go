@@ -1,5 +1,5 @@
 // Command run builds kvd with limits that a seed can shrink, and runs checkers on it. Run it from
-// the module's root, or through `make limits`:
+// the module's root:
 //
 //	go run ./test/checkers/limits/run -duration 15m sim conformance
 //	go run ./test/checkers/limits/run -seed 7 -reduce sim

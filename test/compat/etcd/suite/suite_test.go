@@ -1,7 +1,7 @@
 //go:build e2e
 
 // Package suite has no tests of its own. It imports the dependencies of the etcd tests that
-// `make test-etcd-suite` runs, so that they stay in go.mod.
+// test.sh runs, so that they stay in go.mod.
 package suite
 
 import (

@@ -1,5 +1,5 @@
 // Command kubeplane runs a real Kubernetes control plane on kvd, and performs the steps of
-// docs/etcd/kubernetes.md on it. `make control-plane KUBE=DIR` starts it.
+// docs/etcd/kubernetes.md on it. `KUBE=DIR ../controlplane.sh` starts it.
 //
 //	kubeadm ──► certificates and manifests of three hosts, each under a temporary root
 //	controller manager, scheduler ──► kube-apiserver ──► three members: kvd etcd, or etcd

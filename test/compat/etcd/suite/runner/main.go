@@ -1,5 +1,5 @@
 // Command runner runs the tests in etcd's package tests/common, and compares their results with the
-// list of exceptions. `make test-etcd-suite` builds the programs and starts it.
+// list of exceptions. ../test.sh builds the programs and starts it.
 //
 //	runner ─► common.test -test.run ^TestX$ ─► etcd (kvd under that name, or real etcd), etcdctl
 //
