@@ -11,11 +11,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/test/compat/etcd/store"
 )
 
@@ -183,11 +183,10 @@ func TestMoving(t *testing.T) {
 
 	kvcli("keyspace", "drop", "etcd", "--yes")
 	kvcli("import", "--etcd-snapshot", back, "--keyspace", "etcd")
-	for now := int64(0); now != newest; time.Sleep(20 * time.Millisecond) { // the node still has to find out
-		if a, err := k.Get(ctx, "k1"); err == nil {
-			now = a.Header.Revision
-		}
-	}
+	poll.Until(t, "the node serves the new keyspace", func() bool {
+		a, err := k.Get(ctx, "k1")
+		return err == nil && a.Header.Revision == newest
+	})
 	same(t, "kvd after another import", past(t, k, compacted, newest), want)
 
 	if err := old.Restore(t.Context(), back); err != nil {

@@ -3,6 +3,7 @@ package docs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
@@ -14,6 +15,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
 	"github.com/kvd-db/kvd/client/tuple"
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
@@ -102,18 +104,16 @@ func TestGuideCode(t *testing.T) {
 // awaitValue waits until a key has a value. The empty string stands for a missing key.
 func awaitValue(t *testing.T, c *client.Client, key, want string) {
 	t.Helper()
-	for end := time.Now().Add(cluster.Patience); ; time.Sleep(10 * time.Millisecond) {
+	poll.NoError(t, "the value of "+key, func() error {
 		p, err := c.Get(t.Context(), []byte(key))
 		if !errors.Is(err, client.ErrNotFound) {
 			must(t, err)
 		}
-		if string(p.Value) == want {
-			return
+		if string(p.Value) != want {
+			return fmt.Errorf("it is %q, want %q", p.Value, want)
 		}
-		if time.Now().After(end) {
-			t.Fatalf("%s is %q, want %q", key, p.Value, want)
-		}
-	}
+		return nil
+	})
 }
 
 func checkRename(t *testing.T, c *client.Client) {

@@ -74,7 +74,7 @@ func TestImportUnderFaults(t *testing.T) {
 		func() {
 			c.Network.Cut(responses...)
 			x.send(2000)
-			time.Sleep(3 * time.Second)
+			time.Sleep(3 * time.Second) // outlasts the import's timeout
 			c.Network.Heal(responses...)
 		},
 		func() { c.BusiestLeader(t).Kill(t); x.send(2000); c.Restart(t) },

@@ -126,7 +126,7 @@ func TestAlertForASlowWatcher(t *testing.T) {
 		_, err := db.Put(t.Context(), []byte("k"), value)
 		check(t, err)
 	}
-	time.Sleep(2 * time.Second)
+	time.Sleep(2 * time.Second) // the lag is the age of these writes
 	// The consumer pauses for longer than any request of a watch waits.
 	pause := func() *recording {
 		r := record(t, c, int(5*kv.FeedWaitMax/scrapeEvery))

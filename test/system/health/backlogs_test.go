@@ -20,7 +20,7 @@ func TestLagOfAnEtcdWatcher(t *testing.T) {
 		_, err := pb.NewKVClient(conns[0]).Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)})
 		check(t, err)
 	}
-	time.Sleep(4 * time.Second)
+	time.Sleep(4 * time.Second) // the lag is the age of these writes
 	awaitPage(t, c, "/metrics", `kvd_feed_lag_seconds 0\n`)
 	stream, err := pb.NewWatchClient(conns[0]).Watch(t.Context(), grpc.MaxCallRecvMsgSize(64<<20))
 	check(t, err)

@@ -106,7 +106,7 @@ func TestDivergedFollowerAndCoreAreRebuiltUnlessTurnedOff(t *testing.T) {
 	awaitHealthy(t, c)
 	for range 2 { // The first check would start a comparison.
 		awaitCLI(t, c, "check", fmt.Sprintf(`(?s)"partition":1,"index":\d+,"equal":false.*"partition":%s,"index":\d+,"equal":false`, p))
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // the period in which no comparison may start
 	}
 	awaitPage(t, c, "/metrics", `kvd_replica_mismatches 0`)
 

@@ -38,7 +38,7 @@ func (s caller) outlastWriter(key string, attempt func(token string, work func()
 			if !claimed { // the attempt loses even if the writer gets no CPU time
 				s.must("PUT", "hashed/keys/"+key, "")
 			}
-			time.Sleep(300 * time.Millisecond)
+			time.Sleep(300 * time.Millisecond) // slow work, which the writer overtakes
 		})
 		if token == committed {
 			s.Logf("attempt %d committed", n)

@@ -120,7 +120,7 @@ func TestHotKeys(t *testing.T) {
 		if err == nil {
 			_, err = tx.GetForUpdate(ctx, sold)
 		}
-		time.Sleep(200 * time.Millisecond)
+		time.Sleep(200 * time.Millisecond) // the transaction stays open, and is never ended
 		return err
 	})
 	repeat("audit", 1, func() error {

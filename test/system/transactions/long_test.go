@@ -45,7 +45,7 @@ func TestLongTransactionFinishes(t *testing.T) {
 	}
 	slow := func(ctx context.Context, tx *client.Tx) error {
 		_, err := tx.GetMany(ctx, a, z)
-		time.Sleep(3 * time.Second)
+		time.Sleep(3 * time.Second) // the length of the transaction under test
 		tx.Put(a, []byte("2"))
 		return err
 	}
@@ -137,7 +137,7 @@ func TestProtectionUnderFaults(t *testing.T) {
 			case 2:
 				fault.do(own)
 			}
-			time.Sleep(1200 * time.Millisecond)
+			time.Sleep(1200 * time.Millisecond) // each attempt is slow
 		})
 		if t.Logf("%s: %d attempts", fault.name, done.Stats.Attempts); (err != nil) != (fault.name == "a closed client") {
 			t.Errorf("%s: %v", fault.name, err)

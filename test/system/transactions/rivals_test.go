@@ -42,7 +42,7 @@ func TestIdleClientsYield(t *testing.T) {
 				t.Errorf("a rival failed: %v", err)
 			}
 		})
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // slow work, during which the rival arrives
 		tx.Put(key, []byte("slow"))
 		return err
 	}, client.WithProtection(client.ProtectionMax), client.WithMaxAttempts(attemptsMax))
@@ -78,7 +78,7 @@ func TestProtectedRivalsFinish(t *testing.T) {
 					}
 					n, _ := strconv.Atoi(string(pairs[0].Value))
 					tx.Put(key, fmt.Append(nil, n+1))
-					time.Sleep(600 * time.Millisecond)
+					time.Sleep(600 * time.Millisecond) // slow work, during which the other takes its first key
 				}
 				return nil
 			}, client.WithProtection(4*time.Second))
