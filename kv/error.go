@@ -97,6 +97,14 @@ type Error struct {
 	Kind    Kind
 	Message string // the cause, any limit involved, and the remedy
 
+	// Cause and Remedy are the parts of Message, so that no code has to parse it. Cause says what
+	// went wrong, and stays true if the request is repeated. Remedy says what became of this attempt
+	// and what to do next; advice that holds whatever the outcome may be part of Cause instead.
+	// Both are empty if the parts are unknown, as in an error from a node of release 0.6.0.
+	Cause, Remedy string
+	// Quoted lists the errors that Message quotes. It is not sent over the network.
+	Quoted []*Error
+
 	Key         Key           // Conflict, Expectation, WrongPartition: the affected key
 	Leader      NodeID        // NotLeader: the node to retry at; 0 if unknown
 	Partition   PartitionID   // the partition that returned the error; 0 if none
@@ -123,18 +131,14 @@ func (e *Error) Error() string {
 	return e.Kind.String() + ": " + e.Message
 }
 
-// Errorf returns an Error of kind k with a formatted message.
-func Errorf(k Kind, format string, args ...any) *Error {
-	return &Error{Kind: k, Message: fmt.Sprintf(format, args...)}
-}
-
 // LimitError returns an Error of kind Limit. Its message names the limit (what), the actual value,
 // the maximum and the remedy.
 func LimitError(what string, limit, got int64, remedy string) *Error {
-	return &Error{
-		Kind: Limit, What: what, LimitValue: limit, Got: got,
-		Message: fmt.Sprintf("%s is %d, the limit is %d: %s", what, got, limit, remedy),
-	}
+	e := Errorf(Limit, "%s is %d, the limit is %d", what, got, limit).WithRemedy(": %s", remedy)
+	e.What = what
+	e.LimitValue = limit
+	e.Got = got
+	return e
 }
 
 // UserError converts an error about a full key of the keyspace for display to users: it replaces
@@ -143,15 +147,15 @@ func (k Keyspace) UserError(e *Error) *Error {
 	if e == nil || e.Key.Keyspace() != k.ID || k.UserKey(e.Key) == nil {
 		return e
 	}
-	u := *e
-	u.Key = k.UserKey(e.Key)
-	u.Message = fmt.Sprintf("key %q: %s", []byte(u.Key), e.Message)
+	key := k.UserKey(e.Key)
+	u := e.WithMessage("key %q: %s", []byte(key), e.Quote())
+	u.Key = key
 	if a := e.Actual; a != nil {
 		row := *a
 		row.Key = k.UserKey(a.Key)
 		u.Actual = &row
 	}
-	return &u
+	return u
 }
 
 // KindOf returns the Kind of err. It returns Internal if err does not wrap an *Error, and 0 if err
@@ -177,5 +181,5 @@ func AsError(err error) *Error {
 	if errors.As(err, &e) {
 		return e
 	}
-	return &Error{Kind: Internal, Message: err.Error()}
+	return Errorf(Internal, "%s", err.Error())
 }

@@ -20,6 +20,7 @@ import (
 const (
 	detailValueBytesMax  = 1 << 10 // a longer value in Error.Actual is omitted
 	detailDescriptorsMax = 4
+	detailPartsBytesMax  = 1 << 10 // the cause and the remedy of a longer message are omitted
 )
 
 var codeOf = [kv.KindMax + 1]codes.Code{
@@ -68,6 +69,10 @@ func MessageStatus(m *kvpb.Error, more ...protoadapt.MessageV1) error {
 	if m.GetActual() != nil && len(m.Actual.Value) > detailValueBytesMax {
 		m.Actual.Value = nil
 	}
+	if len(m.Message) > detailPartsBytesMax {
+		m.Cause = ""
+		m.Remedy = ""
+	}
 	if len(m.Descriptors) > detailDescriptorsMax {
 		m.Descriptors = m.Descriptors[:detailDescriptorsMax]
 	}
@@ -98,7 +103,7 @@ func FromStatus(err error) *kv.Error {
 			return ErrorOf(m)
 		}
 	}
-	return &kv.Error{Kind: kindOf(s.Code()), Message: s.Message()}
+	return kv.Errorf(kindOf(s.Code()), "%s", s.Message())
 }
 
 // Answered reports whether the error of a gRPC call was returned by a node, rather than produced by
@@ -148,6 +153,7 @@ func ErrorMessage(e *kv.Error) *kvpb.Error {
 		Kind: uint32(e.Kind), Message: strings.ToValidUTF8(e.Message, "?"), Key: e.Key, Leader: uint64(e.Leader),
 		Partition: uint64(e.Partition), Term: uint64(e.Term), What: strings.ToValidUTF8(e.What, "?"),
 		LimitValue: e.LimitValue, Got: e.Got, Oldest: uint64(e.Oldest), Closed: uint64(e.Closed),
+		Cause: strings.ToValidUTF8(e.Cause, "?"), Remedy: strings.ToValidUTF8(e.Remedy, "?"),
 	}
 	for _, d := range e.Descriptors {
 		m.Descriptors = append(m.Descriptors, descriptorMessage(d))
@@ -170,7 +176,7 @@ func ErrorOf(m *kvpb.Error) *kv.Error {
 		Kind: kv.Kind(m.GetKind()), Message: m.GetMessage(), Key: m.GetKey(), Leader: kv.NodeID(m.GetLeader()),
 		Partition: kv.PartitionID(m.GetPartition()), Term: kv.Term(m.GetTerm()), What: m.GetWhat(),
 		LimitValue: m.GetLimitValue(), Got: m.GetGot(), Oldest: kv.Timestamp(m.GetOldest()),
-		Closed: kv.Timestamp(m.GetClosed()),
+		Closed: kv.Timestamp(m.GetClosed()), Cause: m.GetCause(), Remedy: m.GetRemedy(),
 	}
 	if k := m.GetKind(); k == 0 || k > uint32(kv.KindMax) {
 		e.Kind = kv.Internal

@@ -160,6 +160,7 @@ func randomError(rng *rand.Rand, k kv.Kind) *kv.Error {
 	e := &kv.Error{
 		Kind: k, Message: "message", Key: randomBytes(rng, 20), Leader: kv.NodeID(rng.Uint64()), Partition: 5, Term: kv.Term(rng.Uint64()),
 		What: "what", Oldest: 11, Closed: kv.Timestamp(rng.Uint64()), LimitValue: -1, Got: 1 << 50, Actual: &kv.Row{Key: []byte("k"), Value: []byte("v"), Version: 9},
+		Cause: "cause", Remedy: "remedy",
 	}
 	e.Descriptors = []*kv.Descriptor{{
 		Partition: 3, Keyspace: 4, Span: kv.Span{Start: kv.Key("a"), End: kv.Key("b")}, Generation: 6, NextReplica: 7,

@@ -271,7 +271,11 @@ func TestStatusIsShort(t *testing.T) {
 	for range 1000 {
 		e.Descriptors = append(e.Descriptors, e.Descriptors[0])
 	}
+	e = e.WithMessage("%s", strings.Repeat("x", detailPartsBytesMax)).WithRemedy("; try again")
 	got := FromStatus(Status(e))
+	if got.Message != e.Message || got.Cause != "" || got.Remedy != "" {
+		t.Errorf("a long message has the cause %q and the remedy %q", got.Cause, got.Remedy)
+	}
 	if got.Actual == nil || got.Actual.Value != nil || got.Actual.Version != 9 || len(got.Descriptors) != detailDescriptorsMax {
 		t.Errorf("%+v", got)
 	}

@@ -4556,7 +4556,11 @@ type Error struct {
 	RetryToken *string `protobuf:"bytes,8,opt,name=retry_token,json=retryToken,proto3,oneof" json:"retry_token,omitempty"`
 	// With retry_token: if true, the commit's reads are briefly protected from younger writers, so
 	// retry without a delay.
-	Claimed       *bool `protobuf:"varint,9,opt,name=claimed,proto3,oneof" json:"claimed,omitempty"`
+	Claimed *bool `protobuf:"varint,9,opt,name=claimed,proto3,oneof" json:"claimed,omitempty"`
+	// The part of the message that says what went wrong. Only this part holds for a write of which an
+	// earlier attempt may have been applied.
+	Cause         *string `protobuf:"bytes,10,opt,name=cause,proto3,oneof" json:"cause,omitempty"`
+	Remedy        *string `protobuf:"bytes,11,opt,name=remedy,proto3,oneof" json:"remedy,omitempty"` // the part that says what became of this attempt, and what to do
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4652,6 +4656,20 @@ func (x *Error) GetClaimed() bool {
 		return *x.Claimed
 	}
 	return false
+}
+
+func (x *Error) GetCause() string {
+	if x != nil && x.Cause != nil {
+		return *x.Cause
+	}
+	return ""
+}
+
+func (x *Error) GetRemedy() string {
+	if x != nil && x.Remedy != nil {
+		return *x.Remedy
+	}
+	return ""
 }
 
 var File_proto_apipb_api_proto protoreflect.FileDescriptor
@@ -5057,7 +5075,7 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\"\x18\n" +
 	"\x16CreateKeyspaceResponse\"8\n" +
 	"\rErrorResponse\x12'\n" +
-	"\x05error\x18\x01 \x01(\v2\x11.kvd.api.v1.ErrorR\x05error\"\xf3\x02\n" +
+	"\x05error\x18\x01 \x01(\v2\x11.kvd.api.v1.ErrorR\x05error\"\xc0\x03\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x15\n" +
@@ -5069,14 +5087,19 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"applied_at\x18\a \x01(\x04H\x03R\tappliedAt\x88\x01\x01\x12$\n" +
 	"\vretry_token\x18\b \x01(\tH\x04R\n" +
 	"retryToken\x88\x01\x01\x12\x1d\n" +
-	"\aclaimed\x18\t \x01(\bH\x05R\aclaimed\x88\x01\x01B\x06\n" +
+	"\aclaimed\x18\t \x01(\bH\x05R\aclaimed\x88\x01\x01\x12\x19\n" +
+	"\x05cause\x18\n" +
+	" \x01(\tH\x06R\x05cause\x88\x01\x01\x12\x1b\n" +
+	"\x06remedy\x18\v \x01(\tH\aR\x06remedy\x88\x01\x01B\x06\n" +
 	"\x04_keyB\t\n" +
 	"\a_oldestB\x0f\n" +
 	"\r_commit_tokenB\r\n" +
 	"\v_applied_atB\x0e\n" +
 	"\f_retry_tokenB\n" +
 	"\n" +
-	"\b_claimed2\xbb\a\n" +
+	"\b_claimedB\b\n" +
+	"\x06_causeB\t\n" +
+	"\a_remedy2\xbb\a\n" +
 	"\x04Keys\x126\n" +
 	"\x03Get\x12\x16.kvd.api.v1.GetRequest\x1a\x17.kvd.api.v1.GetResponse\x129\n" +
 	"\x04Read\x12\x17.kvd.api.v1.ReadRequest\x1a\x18.kvd.api.v1.ReadResponse\x129\n" +

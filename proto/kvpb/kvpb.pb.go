@@ -596,7 +596,13 @@ type Error struct {
 	// For ambiguous in kvd.api.v1, if the write had no idempotency key: the token for Keys.Outcome.
 	CommitToken string `protobuf:"bytes,17,opt,name=commit_token,json=commitToken,proto3" json:"commit_token,omitempty"`
 	// In kvd.api.v1, if a write with the request's idempotency key was applied: its commit timestamp.
-	AppliedAt     uint64 `protobuf:"varint,18,opt,name=applied_at,json=appliedAt,proto3" json:"applied_at,omitempty"`
+	AppliedAt uint64 `protobuf:"varint,18,opt,name=applied_at,json=appliedAt,proto3" json:"applied_at,omitempty"`
+	// The parts of the message. The cause says what went wrong; the remedy says what became of this
+	// attempt and what to do next. To report a request whose outcome is unknown, quote only the cause,
+	// or the kind if there is none. Both are absent before release 0.7.0, and in a gRPC status whose
+	// message is long.
+	Cause         string `protobuf:"bytes,19,opt,name=cause,proto3" json:"cause,omitempty"`
+	Remedy        string `protobuf:"bytes,20,opt,name=remedy,proto3" json:"remedy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -755,6 +761,20 @@ func (x *Error) GetAppliedAt() uint64 {
 		return x.AppliedAt
 	}
 	return 0
+}
+
+func (x *Error) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Error) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
 }
 
 // The copy of a partition on one node.
@@ -6634,7 +6654,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x1c\n" +
 	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x1f\n" +
 	"\vkeyspace_id\x18\x04 \x01(\rR\n" +
-	"keyspaceId\"\x80\x04\n" +
+	"keyspaceId\"\xae\x04\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x10\n" +
@@ -6657,7 +6677,9 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"named_kind\x18\x10 \x01(\x0e2\x11.kvd.v1.ErrorKindR\tnamedKind\x12!\n" +
 	"\fcommit_token\x18\x11 \x01(\tR\vcommitToken\x12\x1d\n" +
 	"\n" +
-	"applied_at\x18\x12 \x01(\x04R\tappliedAt\"A\n" +
+	"applied_at\x18\x12 \x01(\x04R\tappliedAt\x12\x14\n" +
+	"\x05cause\x18\x13 \x01(\tR\x05cause\x12\x16\n" +
+	"\x06remedy\x18\x14 \x01(\tR\x06remedy\"A\n" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12\x12\n" +

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 
 	"google.golang.org/grpc/status"
@@ -42,6 +41,8 @@ func (f *Failure) GRPCStatus() *status.Status {
 	m := proto.CloneOf(f.Detail)
 	if n := len(m.Message); n > statusTextMax { // a long key is at the start, and the cause at the end
 		m.Message = strings.ToValidUTF8(m.Message[:statusTextMax/2]+"..."+m.Message[n-statusTextMax/2:], "")
+		m.Cause = ""
+		m.Remedy = ""
 	}
 	if len(m.Key) > statusTextMax {
 		m.Key = nil
@@ -72,13 +73,11 @@ func Fail(err error) error {
 	switch {
 	case errors.As(err, &fenced):
 		e, named = kv.Error{Kind: kv.Expectation, Key: fenced.Key}, kvpb.ErrorKind_ERROR_KIND_FENCED
-		e.Message = fmt.Sprintf("token %d is outdated at fence %q, which has seen token %d: another owner has taken over", fenced.Token, fenced.Key, fenced.Newest)
+		e = *e.WithMessage("token %d is outdated at fence %q, which has seen token %d: another owner has taken over", fenced.Token, fenced.Key, fenced.Newest)
 	case errors.As(err, &ambiguous):
 		token = ambiguous.Token
 	case errors.Is(err, client.ErrNotFound):
-		e, named = kv.Error{
-			Kind: kv.NotFound, Message: "the key does not exist",
-		}, kvpb.ErrorKind_ERROR_KIND_KEY_NOT_FOUND
+		e, named = *kv.Errorf(kv.NotFound, "the key does not exist"), kvpb.ErrorKind_ERROR_KIND_KEY_NOT_FOUND
 	case err == context.Canceled:
 		e.Kind = kv.Canceled
 	case err == context.DeadlineExceeded:
@@ -87,7 +86,7 @@ func Fail(err error) error {
 	switch e.Kind {
 	// Routing is the node's concern, and TooNew means that the cluster has not been upgraded yet.
 	case kv.NotLeader, kv.WrongPartition, kv.StaleTerm, kv.Closed, kv.TooNew:
-		e = kv.Error{Kind: kv.Unavailable, Message: e.Message}
+		e = *kv.Errorf(kv.Unavailable, "%s", e.Quote())
 	case kv.Conflict, kv.Expectation:
 	default:
 		e.Key = nil // it may be a full key

@@ -108,6 +108,12 @@ func describe(err error) (*apipb.ErrorResponse, int) {
 		kind = kvpb.ErrorKind_ERROR_KIND_INTERNAL
 	}
 	e := &apipb.Error{Kind: kindName(kind), Message: d.Message}
+	if d.Cause != "" {
+		e.Cause = &d.Cause
+	}
+	if d.Remedy != "" {
+		e.Remedy = &d.Remedy
+	}
 	if len(d.Key) > 0 {
 		e.Key = d.Key
 	}
