@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/kvd-db/kvd/internal/transport/identity"
 	"github.com/kvd-db/kvd/kv"
@@ -105,11 +104,6 @@ func (e *ConflictError) Error() string {
 	return fmt.Sprintf("%s%s: %s", ErrConflict, at, e.Reason)
 }
 
-// reason returns the message of e without its key prefix.
-func reason(e *kv.Error) string {
-	return strings.TrimPrefix(e.Message, fmt.Sprintf("key %q: ", []byte(e.Key)))
-}
-
 // Is reports whether target is ErrConflict.
 func (e *ConflictError) Is(target error) bool { return target == ErrConflict }
 
@@ -204,7 +198,7 @@ func typed(e *kv.Error) error {
 	case kv.TooOld:
 		return &TooOldError{Oldest: e.Oldest, cause: e}
 	case kv.Conflict:
-		return &ConflictError{Key: e.Key, Reason: reason(e), cause: e}
+		return &ConflictError{Key: e.Key, Reason: e.Message, cause: e}
 	}
 	return &Error{cause: e}
 }

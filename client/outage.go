@@ -136,7 +136,7 @@ func (x *outage) err() error {
 	}
 	return &StaleError{
 		Age:   age,
-		cause: &kv.Error{Kind: kv.Unavailable, Late: true, Message: x.problem() + "; " + stale},
+		cause: (&kv.Error{Kind: kv.Unavailable, Late: true}).WithMessage("%s; %s", x.problem(), stale),
 	}
 }
 

@@ -48,7 +48,7 @@ func (t *lockWaiter) check(ctx context.Context) *kv.Error {
 func (t *lockWaiter) checkLocally() *kv.Error {
 	if t.held.Err() != nil { // released locally, or the lease may have expired
 		if cause, ok := errors.AsType[*kv.Error](context.Cause(t.held)); ok {
-			return kv.Errorf(kv.NoLease, "%q is no longer held: %s", t.key, cause.Message)
+			return kv.Errorf(kv.NoLease, "%q is no longer held: %s", t.key, cause.Quote())
 		}
 		return kv.Errorf(kv.NoLease, "%q is no longer held: acquire it again", t.key)
 	}
@@ -101,8 +101,8 @@ func (a *attempt) checkOwners(ctx context.Context) *kv.Error {
 	for _, t := range a.owners {
 		if err := t.check(ctx); err != nil {
 			if err.Kind == kv.Ambiguous { // not ambiguous for the caller, as the commit was not sent
-				return kv.Errorf(kv.Unavailable, "cannot verify that %q is still held, so nothing was committed: %s",
-					t.key, err.Message)
+				return kv.Errorf(kv.Unavailable, "cannot verify that %q is still held: %s", t.key, err.Quote()).
+					WithRemedy("; nothing was committed")
 			}
 			return err
 		}

@@ -72,7 +72,7 @@ func (t *userToken) load() *kv.Error {
 	}
 	token := strings.TrimSpace(string(text))
 	if err := wire.CheckToken(t.user, token); err != nil {
-		return kv.Errorf(kv.Invalid, "the token file cannot be used: %s", err.Message)
+		return kv.Errorf(kv.Invalid, "the token file cannot be used: %s", err.Quote())
 	}
 	t.token = token
 	return nil

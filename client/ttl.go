@@ -111,7 +111,8 @@ func (t *Tx) addExpiring(ctx context.Context, key []byte, s writeSettings, delta
 			// The leader would check the expired value.
 			if want.Min > 0 || want.Max < 0 {
 				unmet := kv.Errorf(kv.Expectation,
-					"key %q has expired and counts as 0, which is out of bounds; nothing was written", key)
+					"key %q has expired and counts as 0, which is out of bounds", key).
+					WithRemedy("; nothing was written")
 				unmet.Key = slices.Clone(key)
 				return 0, typed(unmet)
 			}

@@ -85,11 +85,9 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	if a.expiring.any {
 		if err := a.expire(ctx); err != nil {
 			if err.Kind == kv.Ambiguous { // not ambiguous for the caller, as the commit was not sent
-				err = &kv.Error{
-					Kind:    kv.Unavailable,
-					Late:    err.Late,
-					Message: "cannot prepare the expiry of the keys, so nothing was committed: " + err.Message,
-				}
+				err = (&kv.Error{Kind: kv.Unavailable, Late: err.Late}).
+					WithMessage("cannot prepare the expiry of the keys: %s", err.Quote()).
+					WithRemedy("; nothing was committed")
 			}
 			return done, err
 		}
@@ -262,6 +260,7 @@ func (a *attempt) commitError(err *kv.Error) error {
 		ref, _ := a.client.unsettled.find(a.id)
 		return &AmbiguousError{ID: a.id, Token: a.client.tokenOf(ref), Cause: err}
 	}
+	reason := err.Message // userError adds the key, which a ConflictError has apart
 	err = a.userError(err)
 	switch err.Kind {
 	case kv.Expectation:
@@ -274,7 +273,7 @@ func (a *attempt) commitError(err *kv.Error) error {
 	case kv.Conflict, kv.Aborted:
 		return &ConflictError{
 			Key:      slices.Clone(err.Key),
-			Reason:   reason(err) + a.run.advice(),
+			Reason:   reason + a.run.advice(),
 			Holder:   err.ID,
 			Attempts: a.number,
 			cause:    err,

@@ -204,9 +204,7 @@ func (a *attempt) explain(err *kv.Error) *kv.Error {
 	if a.previous == nil || err.Kind != kv.Timeout && !err.Late {
 		return err
 	}
-	e := *err
-	e.Message += "; the previous attempt of the transaction had failed with: " + a.previous.Error()
-	return &e
+	return err.WithMessage("%s; the previous attempt of the transaction had failed with: %v", err.Quote(), a.previous)
 }
 
 // keyspaceRecreated reports whether the attempt failed because a keyspace was dropped and created

@@ -236,9 +236,8 @@ func forWatch(err *kv.Error) *kv.Error {
 	if err.Kind != kv.TooOld {
 		return err
 	}
-	e := *err
-	e.Message = "the watch's position is too old, and the changes since then are no longer retained: discard its results, and start over with an initial scan"
-	return &e
+	return err.WithMessage("the watch's position is too old, and the changes since then are no longer retained").
+		WithRemedy(": discard its results, and start over with an initial scan")
 }
 
 // resumed returns the timestamp after which the options start the watch, or 0 to start now.

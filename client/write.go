@@ -166,7 +166,7 @@ func (c *Client) writeError(ks kv.Keyspace, key []byte, err *kv.Error, done Comm
 	case kv.Conflict:
 		return &ConflictError{
 			Key:      slices.Clone(key),
-			Reason:   reason(err),
+			Reason:   err.Message,
 			Holder:   err.ID,
 			Attempts: done.Stats.Attempts,
 			cause:    err,

@@ -31,8 +31,8 @@ func wrapError(what string, err error) error {
 		return kv.Errorf(kv.DiskFull, "%s: %v: free space on the disk of the data directory, or raise its quota",
 			what, err)
 	case resourceShortage(err):
-		return kv.Errorf(kv.Unavailable,
-			"%s: %v: raise the process's limits on open files (ulimit -n) and memory, then try again", what, err)
+		return kv.Errorf(kv.Unavailable, "%s: %v", what, err).
+			WithRemedy(": raise the process's limits on open files (ulimit -n) and memory, then try again")
 	case errors.Is(err, pebble.ErrClosed), errors.Is(err, os.ErrClosed):
 		return kv.Errorf(kv.Closed, "%s: the store is closed", what)
 	}

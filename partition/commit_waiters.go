@@ -86,7 +86,8 @@ func (c *commit) Expired(t *lead.Ticket) {
 		c.in.sink.Reply(t.ID, nil, c.in.ambiguous(c, "its log entry was not committed in time"))
 		return
 	}
-	err := kv.Errorf(kv.Aborted, "commit %v waited too long in partition %d; retry it with a new ID", c.req.ID, c.in.id)
+	err := kv.Errorf(kv.Aborted, "commit %v waited too long in partition %d", c.req.ID, c.in.id).
+		WithRemedy("; retry it with a new ID")
 	err.Partition = c.in.id
 	err = c.addTiming(err)
 	c.in.outcomes.respondAborted(t, err)

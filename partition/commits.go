@@ -396,8 +396,8 @@ func (cs *commits) wounded(c *commit, by kv.TxID) *kv.Error {
 		return cs.aborted(c.req.ID)
 	}
 	e := kv.Errorf(kv.Conflict,
-		"transaction %v was aborted because an older transaction is waiting for its locks; retry it with a new ID",
-		c.req.ID)
+		"transaction %v was aborted because an older transaction is waiting for its locks", c.req.ID).
+		WithRemedy("; retry it with a new ID")
 	e.Partition = cs.id
 	e.Key = c.coordination.anchor()
 	e.ID = by

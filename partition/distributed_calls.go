@@ -72,8 +72,9 @@ func (rr *remoteRequests) tick() {
 			q.Push(pendingCall{x.token, rr.sink.Now(), x.more - 1})
 		} else if waits {
 			delete(rr.byToken, x.token)
-			err := kv.Errorf(kv.Timeout, "a call from partition %d received no response within %v; try again",
-				rr.id, callTimeout)
+			err := kv.Errorf(kv.Timeout,
+				"a call from partition %d received no response within %v", rr.id, callTimeout).
+				WithRemedy("; try again")
 			c.caller.handleResponse(c.i, nil, err)
 		}
 	}

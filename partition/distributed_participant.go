@@ -397,8 +397,8 @@ func (p *prepared) Expired(t *lead.Ticket) {
 	p.leave(t)
 	p.in.sink.Reply(t.ID, nil, p.in.waitedTooLong())
 	if p.phase == preparing {
-		err := kv.Errorf(kv.Aborted, "transaction %v waited too long in partition %d; retry it with a new ID",
-			p.ID, p.in.id)
+		err := kv.Errorf(kv.Aborted, "transaction %v waited too long in partition %d", p.ID, p.in.id).
+			WithRemedy("; retry it with a new ID")
 		p.reject(err)
 	}
 }

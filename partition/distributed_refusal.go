@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/internal/failureorder"
@@ -190,15 +189,20 @@ func (k *recheck) commitError(from kv.PartitionID, err *kv.Error) *kv.Error {
 	switch {
 	case retryable(err):
 		e := kv.Errorf(kv.Unavailable,
-			"commit %v wrote nothing, and partition %d is unavailable to check its reads and conditions: %s",
-			k.attempt.ID, from, err.Message)
+			"partition %d is unavailable to check the reads and conditions of commit %v: %s",
+			from, k.attempt.ID, err.Quote()).WithRemedy("; the commit wrote nothing")
 		e.Partition = from
 		return e
 	case err.Kind == kv.WrongPartition && from == co.id:
 		return co.aborted(k.attempt.ID) // so that the ID is not sent to another partition
+	case err.Kind == kv.Conflict: // this message and the next name the round's ID, which no client knows
+		return err.WithMessage("commit %v conflicts with another transaction in partition %d", k.attempt.ID, from).
+			WithRemedy("; read again and commit with a new ID")
+	case err.Kind == kv.Aborted:
+		return err.WithMessage("commit %v was aborted in partition %d", k.attempt.ID, from).
+			WithRemedy("; retry it with a new ID")
 	}
 	e := *err
-	e.Message = strings.ReplaceAll(e.Message, k.id.String(), k.attempt.ID.String())
 	return &e
 }
 

@@ -51,8 +51,9 @@ func (pa *participant) dropUnclaimed() {
 
 func (pa *participant) unclaimedTooLong(id kv.TxID) *kv.Error {
 	e := kv.Errorf(kv.Unavailable,
-		"partition %d is discarding the Prepare that a client sent for transaction %v, because the coordinator's Prepare did not arrive within %v; try again",
-		pa.id, id, (unclaimedTimeout + pa.roundTrips(1)).Round(time.Millisecond))
+		"partition %d is discarding the Prepare that a client sent for transaction %v, because the coordinator's Prepare did not arrive within %v",
+		pa.id, id, (unclaimedTimeout + pa.roundTrips(1)).Round(time.Millisecond)).
+		WithRemedy("; try again")
 	e.Partition = pa.id
 	return e
 }

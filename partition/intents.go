@@ -236,7 +236,8 @@ func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 		return nil
 	}
 	if !meets(&w.Expect, v) {
-		e := limits.KeyError(kv.Expectation, w.Key, "the condition was not met, so nothing was written")
+		e := limits.KeyError(kv.Expectation, w.Key, "the condition was not met").
+			WithRemedy(", so nothing was written")
 		if v.Present() {
 			e.Actual = &kv.Row{Key: w.Key, Value: v.Value, Version: v.Timestamp}
 		}

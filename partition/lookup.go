@@ -70,15 +70,16 @@ func (o *outcomes) notFound(k *lookup, horizon kv.Timestamp) {
 	// Reporting an abort could make the client run a committed transaction again (rule I3).
 	case horizon != 0 && k.asOf <= horizon:
 		e := kv.Errorf(kv.Expired,
-			"commit %v dates from %v, but outcomes are kept only since %v; this attempt was not executed, and the outcome of earlier attempts is unknown",
-			k.id, k.asOf, horizon)
+			"commit %v dates from %v, but outcomes are kept only since %v", k.id, k.asOf, horizon).
+			WithRemedy("; this attempt was not executed, and the outcome of earlier attempts is unknown")
 		e.Partition = o.id
 		o.requests.Answer(&k.ticket, nil, e)
 	case k.commit == nil:
 		o.respondAborted(&k.ticket, nil)
 	case k.term != o.term:
-		e := kv.Errorf(kv.StaleTerm, "commit %v is for term %d, but partition %d is in term %d; retry it with a new ID",
-			k.id, k.term, o.id, o.term)
+		e := kv.Errorf(kv.StaleTerm,
+			"commit %v is for term %d, but partition %d is in term %d", k.id, k.term, o.id, o.term).
+			WithRemedy("; retry it with a new ID")
 		e.Partition = o.id
 		e.Term = o.term
 		o.requests.Answer(&k.ticket, nil, e)

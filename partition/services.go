@@ -77,21 +77,24 @@ func (s *services) releaseGuard(g *txn.Guard) {
 }
 
 func (s *services) overloaded(what string, limit int) *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: %s have reached the limit of %d; try again later",
-		s.id, what, limit)
+	e := kv.Errorf(kv.Unavailable,
+		"partition %d is overloaded: %s have reached the limit of %d", s.id, what, limit).
+		WithRemedy("; try again later")
 	e.Partition = s.id
 	return e
 }
 
 func (s *services) aborted(id kv.TxID) *kv.Error {
-	e := kv.Errorf(kv.Aborted, "commit %v was not executed and never will be; retry it with a new ID", id)
+	e := kv.Errorf(kv.Aborted, "commit %v was refused", id).
+		WithRemedy("; it was not executed and never will be; retry it with a new ID")
 	e.Partition = s.id
 	return e
 }
 
 func (s *services) waitedTooLong() *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "the request timed out after waiting %v in partition %d; try again later",
-		s.opts.WaitMax, s.id)
+	e := kv.Errorf(kv.Unavailable,
+		"the request timed out after waiting %v in partition %d", s.opts.WaitMax, s.id).
+		WithRemedy("; try again later")
 	e.Partition = s.id
 	return e
 }

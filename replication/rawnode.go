@@ -22,7 +22,8 @@ type rawNode struct {
 	raw   *raft.RawNode
 }
 
-var errStopped = kv.Errorf(kv.Unavailable, "the replica has stopped; retry on another replica")
+var errStopped = kv.Errorf(kv.Unavailable, "the replica has stopped").
+	WithRemedy("; retry on another replica")
 
 // open starts Raft. An inconsistency between the log and the configuration is reported as
 // corruption.

@@ -30,8 +30,8 @@ func (t *transfer) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	}
 	if t.restarted(to) {
 		return kv.Errorf(kv.Unavailable,
-			"node %d cannot lead partition %d yet because it has only just started; try again in a second",
-			node, g.id)
+			"node %d cannot lead partition %d yet because it has only just started", node, g.id).
+			WithRemedy("; try again in a second")
 	}
 	if g.healthOf(to).report.Stopping {
 		return kv.Errorf(kv.Unavailable,

@@ -62,9 +62,9 @@ func (g *Group) Transfer(to kv.ReplicaID) *kv.Error {
 	// Voters can lag for as long as the load lasts, so a drain must not wait for all of them.
 	if g.healthOf(to).report.Lagging && g.lead.transfer.promptSuccessor() != 0 {
 		return kv.Errorf(kv.Unavailable,
-			"node %d cannot lead partition %d yet because it is still applying earlier writes; "+
-				"try again later or choose another node",
-			g.nodeOf(to), g.id)
+			"node %d cannot lead partition %d yet because it is still applying earlier writes",
+			g.nodeOf(to), g.id).
+			WithRemedy("; try again later or choose another node")
 	}
 	g.lead.transfer.begin(to)
 	return nil

@@ -86,11 +86,9 @@ func (b backend) Submit(batch []*kv.Submission) {
 		if q := s.Request.Commit; q != nil {
 			failBefore := b.faults.next.CompareAndSwap(int32(BeforeCommitPoint), 0)
 			if failBefore {
-				s.Caller.Answer(nil, &kv.Error{
-					Kind:    kv.Conflict,
-					Key:     firstKey(q),
-					Message: "FailNextCommit: before the commit point",
-				})
+				conflict := kv.Errorf(kv.Conflict, "FailNextCommit: before the commit point")
+				conflict.Key = firstKey(q)
+				s.Caller.Answer(nil, conflict)
 				continue
 			}
 			failAfter := b.faults.next.CompareAndSwap(int32(AfterCommitPoint), 0)

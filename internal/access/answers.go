@@ -58,7 +58,7 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 // Unsure converts the denial of a write to an Ambiguous error, for a write that may have been
 // executed while it was still allowed.
 func Unsure(refusal *kv.Error) *kv.Error {
-	return kv.Errorf(kv.Ambiguous, "the write is now denied, but may or may not have been executed earlier: %s", refusal.Message)
+	return kv.Errorf(kv.Ambiguous, "the write is now denied, but may or may not have been executed earlier: %s", refusal.Quote())
 }
 
 func (r *Rights) reviewError(q *kv.Request, err *kv.Error) *kv.Error {
@@ -69,7 +69,8 @@ func (r *Rights) reviewError(q *kv.Request, err *kv.Error) *kv.Error {
 		shown.ID = kv.TxID{}
 		return &shown
 	case err.Kind == kv.Exists && x != nil && x.Lease != nil && x.Lease.Grant != nil && r.owns(x.Lease.Grant.ID):
-		return kv.Errorf(kv.Unavailable, "the randomly chosen lease ID is already in use: try again")
+		return kv.Errorf(kv.Unavailable, "the randomly chosen lease ID is already in use").
+			WithRemedy(": try again")
 	}
 	return err
 }

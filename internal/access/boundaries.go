@@ -91,7 +91,8 @@ func (r *Rights) Redirection(err *kv.Error) *kv.Error {
 	shown.Descriptors = slices.DeleteFunc(shown.Descriptors, func(d *kv.Descriptor) bool { return d == nil })
 	shown.Key = r.boundary(err.Key)
 	if !bytes.Equal(shown.Key, err.Key) { // it may be the partition's end
-		shown.Message = "the request extends beyond its partition; look up the partition again"
+		return shown.WithMessage("the request extends beyond its partition").
+			WithRemedy("; look up the partition again")
 	}
 	return &shown
 }

@@ -71,7 +71,8 @@ var (
 
 func etcdUnauthenticated(text string) *Rights {
 	return &Rights{
-		etcd: true, unknown: &kv.Error{Kind: kv.Denied, What: kv.EtcdAuthRule, Message: "etcdserver: " + text},
+		etcd:    true,
+		unknown: (&kv.Error{Kind: kv.Denied, What: kv.EtcdAuthRule}).WithMessage("etcdserver: %s", text),
 	}
 }
 

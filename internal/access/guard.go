@@ -79,7 +79,8 @@ var (
 	plainTokenRights = unauthenticated("", "tokens are not accepted over a plain connection, which is unencrypted: connect with TLS, and replace the token, because it may have been intercepted")
 	plainPeerRights  = unauthenticated("", "this node takes encrypted connections only: give --certs")
 	anonymousRights  = unauthenticated("", noCredentials+": pass --certs with a certificate, or --token")
-	noPolicyRights   = &Rights{unknown: kv.Errorf(kv.Unavailable, "this node has not loaded the users yet: try again")}
+	noPolicyRights   = &Rights{unknown: kv.Errorf(kv.Unavailable, "this node has not loaded the users yet").
+				WithRemedy(": try again")}
 )
 
 const noCredentials = "no client certificate or token was provided"
@@ -97,7 +98,7 @@ func (r *Rights) OverHTTP() *Rights {
 }
 
 func unauthenticated(name, why string) *Rights {
-	return &Rights{user: name, unknown: &kv.Error{Kind: kv.Denied, Message: why}}
+	return &Rights{user: name, unknown: kv.Errorf(kv.Denied, "%s", why)}
 }
 
 // Caller returns the identity of a peer. A token, if supplied, takes precedence over the

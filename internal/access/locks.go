@@ -25,7 +25,7 @@ func lockedError(keyspace string, tried bool) *kv.Error {
 	if tried {
 		why = "the given password is not that of its user root"
 	}
-	return &kv.Error{Kind: kv.Denied, What: what + ": " + why, Message: what + ": " + why}
+	return (&kv.Error{Kind: kv.Denied, What: what + ": " + why}).WithMessage("%s: %s", what, why)
 }
 
 // Locked reports whether a keyspace is, or may be, closed to a caller that has full access otherwise.

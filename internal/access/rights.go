@@ -200,9 +200,9 @@ func (r *Rights) refuse(action, why string) *kv.Error {
 	if r.unknown != nil {
 		why = r.unknown.Message
 		if r.unknown.Kind != kv.Denied || r.etcd {
-			return &kv.Error{Kind: r.unknown.Kind, What: r.unknown.What, Message: why}
+			return r.unknown.WithMessage("%s", r.unknown.Quote())
 		}
 	}
 	text := fmt.Sprintf("%s may not %s: %s", who, action, why)
-	return &kv.Error{Kind: kv.Denied, Message: text, What: text}
+	return (&kv.Error{Kind: kv.Denied, What: text}).WithMessage("%s", text)
 }

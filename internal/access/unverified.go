@@ -67,9 +67,11 @@ func (c Caller) claimsMembership() bool { return c.login != nil && c.login.proof
 // These errors pass with time, so the caller must not take them for a denial.
 var (
 	errNoLink = kv.Errorf(kv.Unavailable,
-		"this node has no link from the calling node yet, so it cannot confirm that node's membership: try again")
+		"this node has no link from the calling node yet, so it cannot confirm that node's membership").
+		WithRemedy(": try again")
 	errNoLocks = kv.Errorf(kv.Unavailable,
-		"this node has not learned from the core yet which keyspaces need etcd's password: try again")
+		"this node has not learned from the core yet which keyspaces need etcd's password").
+		WithRemedy(": try again")
 )
 
 // unverifiedRights returns the rights of a lockable caller. It may wait for a password check.

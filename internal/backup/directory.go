@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -65,7 +64,7 @@ func checkEmpty(ctx context.Context, dir blob.Dir, allowed *regexp.Regexp) error
 const hopeless = "a backup that cannot be completed"
 
 func errHopeless(format string, args ...any) error {
-	return &kv.Error{Kind: kv.Invalid, What: hopeless, Message: fmt.Sprintf(format, args...)}
+	return (&kv.Error{Kind: kv.Invalid, What: hopeless}).WithMessage(format, args...)
 }
 
 // isHopeless reports whether the cluster can no longer supply the rest of a backup. No error of the

@@ -101,7 +101,7 @@ func (r *opener) pathsIn(ctx context.Context, c *logChain, at kv.Timestamp) (_ k
 }
 
 func errNotCovered(at kv.Timestamp) error {
-	return &kv.Error{Kind: kv.NotFound, What: notCovered, Message: fmt.Sprintf("no backup covers %v", at)}
+	return (&kv.Error{Kind: kv.NotFound, What: notCovered}).WithMessage("no backup covers %v", at)
 }
 
 const notCovered = "a point that is not covered"

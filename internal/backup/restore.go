@@ -1,13 +1,13 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/kvd-db/kvd/internal/router"
-	"github.com/kvd-db/kvd/internal/verdict"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -72,8 +72,8 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 	if err := r.fillOverQuota(ctx, c); err != nil {
 		r.reinstateQuotas(ctx)
 		r.notef("the restore is not complete: run the same command to resume it; to abandon it, drop its keyspaces and %s", r.journal.Name)
-		if kv.KindOf(err) == kv.Unavailable { // Unavailable would imply that nothing was written
-			err = kv.Errorf(kv.Timeout, "%s", verdict.Remove(kv.AsError(err).Message))
+		if e := kv.AsError(err); e.Kind == kv.Unavailable { // Unavailable would imply that nothing was written
+			err = kv.Errorf(kv.Timeout, "%s", cmp.Or(e.Cause, e.Kind.String()))
 		}
 		return Summary{}, err
 	}

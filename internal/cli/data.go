@@ -15,7 +15,6 @@ import (
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/internal/literal"
-	verdicts "github.com/kvd-db/kvd/internal/verdict"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -296,7 +295,7 @@ The result is final: a transaction that is reported as aborted can never commit.
 func stillUnknown(err error) error {
 	switch kv.KindOf(err) {
 	case kv.Unavailable, kv.Timeout, kv.NotLeader, kv.WrongPartition:
-		return kv.Errorf(kv.Ambiguous, "the outcome cannot be determined now; try again when the cluster is healthy: %s", verdicts.Remove(kv.AsError(err).Message))
+		return kv.Errorf(kv.Ambiguous, "the outcome cannot be determined now; try again when the cluster is healthy: %s", kv.AsError(err).Quote())
 	}
 	return err
 }

@@ -74,7 +74,7 @@ func errorText(err error) string {
 	if text == "" {
 		text = e.Kind.String()
 	}
-	if key := userKey(e); key != nil && !strings.HasPrefix(text, literal.Format(key)+": ") {
+	if key := userKey(e); key != nil {
 		text = literal.Format(key) + ": " + text
 	}
 	if r := remedy(err, e); r != "" {
@@ -82,6 +82,7 @@ func errorText(err error) string {
 	}
 	var elsewhere *targetError
 	if errors.As(err, &elsewhere) {
+		// Nodes suggest commands too, and cannot know the target. This changes only what is printed.
 		text = advice.ReplaceAllStringFunc(text, func(command string) string {
 			return command + " --target " + forShell(elsewhere.target)
 		})

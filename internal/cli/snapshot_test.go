@@ -31,7 +31,7 @@ func TestImportEtcdSnapshot(t *testing.T) {
 		defer mu.Unlock()
 		sent++
 		if sent%2 == 1 {
-			return refuse(s, kv.Error{Kind: kv.Ambiguous, Message: "the response was lost"})
+			return refuse(s, *kv.Errorf(kv.Ambiguous, "the response was lost"))
 		}
 		pages = append(pages, *page)
 		return false

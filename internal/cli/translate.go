@@ -23,7 +23,7 @@ func (e *keyError) Unwrap() error { return e.cause }
 func withKey(key []byte, err error) error {
 	switch {
 	case errors.Is(err, client.ErrNotFound):
-		return &kv.Error{Kind: kv.NotFound, Message: "key not found", Key: key}
+		return (&kv.Error{Kind: kv.NotFound, Key: key}).WithMessage("key not found")
 	case errors.As(err, new(*client.AmbiguousError)):
 		return &keyError{key: key, cause: err}
 	}
@@ -60,11 +60,11 @@ func translate(err error) *kv.Error {
 	case e.Kind == kv.Expectation && errors.As(err, &expectation):
 		e.Key = expectation.Key
 		e.Actual = nil
-		e.Message = "the key is absent"
-		if expectation.Found {
-			e.Actual = &kv.Row{Key: e.Key, Value: expectation.Actual.Value, Version: expectation.Actual.Version}
-			e.Message = "the key is not as expected"
+		if !expectation.Found {
+			return e.WithMessage("the key is absent")
 		}
+		e.Actual = &kv.Row{Key: e.Key, Value: expectation.Actual.Value, Version: expectation.Actual.Version}
+		return e.WithMessage("the key is not as expected")
 	}
 	return &e
 }

@@ -107,9 +107,8 @@ func (c *invocation) eachTransaction(
 	if err := c.listed(l); err != nil || missing == nil {
 		return err
 	}
-	e := *kv.AsError(missing)
-	e.Message = fmt.Sprintf("%s did not respond: %s", plural(int64(unresponsive), "partition"), e.Message)
-	return &e
+	e := kv.AsError(missing)
+	return e.WithMessage("%s did not respond: %s", plural(int64(unresponsive), "partition"), e.Quote())
 }
 
 // reportTruncated prints to standard error how many transactions and locks a response omitted.

@@ -113,8 +113,8 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 
 func (ar *adminRequests) admit(id RequestID) *kv.Error {
 	if len(ar.waiting) >= AdminWaitingMax {
-		return kv.Errorf(kv.Unavailable, "the limit of %d pending admin requests is reached; try again",
-			AdminWaitingMax)
+		return kv.Errorf(kv.Unavailable, "the limit of %d pending admin requests is reached", AdminWaitingMax).
+			WithRemedy("; try again")
 	}
 	if ar.waiting[id] != nil {
 		return kv.Errorf(kv.Internal, "admin request %d is already pending", id)
@@ -157,7 +157,8 @@ func (ar *adminRequests) cancel(id RequestID) {
 		why = "it is committed, but not all of its partitions have stopped serving yet"
 	case w.number == 0 && w.keyspace != "" && w.leaders == nil:
 		ar.reply(w, nil, kv.Errorf(kv.Timeout,
-			"%s: the dropped keyspace of that name has not stopped serving yet; try again", w.label))
+			"%s: the dropped keyspace of that name has not stopped serving yet", w.label).
+			WithRemedy("; try again"))
 		return
 	case w.number == 0:
 		why = fmt.Sprintf("it is committed, but %d of its partitions have no leader yet", len(w.leaders))
@@ -325,7 +326,8 @@ func (ar *adminRequests) checkChange(r *kv.ChangeReplicas) *kv.Error {
 		return kv.Errorf(kv.Invalid, "specify a node to add, a node to remove, or both; they must be different nodes")
 	}
 	if op := ar.partitions.edit(r.Partition).operator; op != nil {
-		return kv.Errorf(kv.Unavailable, "partition %d is already being changed (%v); try again", r.Partition, op)
+		return kv.Errorf(kv.Unavailable, "partition %d is already being changed (%v)", r.Partition, op).
+			WithRemedy("; try again")
 	}
 	if r.Add != 0 && ar.nodes.liveness(r.Add) != kv.NodeLive {
 		return kv.Errorf(kv.Unavailable, "node %d cannot take a replica: it is not registered or not live", r.Add)

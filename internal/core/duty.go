@@ -253,8 +253,8 @@ func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	}
 	if ar.nodes.liveness(r.Node) == kv.NodeLive {
 		return kv.Errorf(kv.Unavailable,
-			"node %d is live and cannot be declared lost; decommission it while it is running, or stop it and try again after %v",
-			r.Node, ar.env.opts.SuspectAfter)
+			"node %d is live and cannot be declared lost", r.Node).
+			WithRemedy("; decommission it while it is running, or stop it and try again after %v", ar.env.opts.SuspectAfter)
 	}
 	damaged := func(p kv.PartitionID) []kv.ReplicaID { return ar.partitions.peek(p).damaged }
 	return ar.state.checkRemovable(r.Node, damaged)

@@ -23,7 +23,7 @@ func (c *changeEtcdAuth) decodeBody(d *kv.Decoder) { *c = changeEtcdAuth(d.EtcdA
 
 // etcdError returns an error with etcd's text, which its clients compare.
 func etcdError(kind kv.Kind, text string) *kv.Error {
-	return &kv.Error{Kind: kind, What: kv.EtcdAuthRule, Message: "etcdserver: " + text}
+	return (&kv.Error{Kind: kind, What: kv.EtcdAuthRule}).WithMessage("etcdserver: %s", text)
 }
 
 func invalidManagement() *kv.Error { return etcdError(kv.Invalid, "invalid auth management") }

@@ -47,8 +47,8 @@ func (c *createInheriting) decodeBody(d *kv.Decoder) {
 func (c *createInheriting) apply(s *state) result {
 	etcd := c.Etcd
 	if err := s.checkEtcdAuthTotal(&etcd); err != nil {
-		err.Message = fmt.Sprintf("keyspace %q must get the etcd users that it had when it was dropped, but %s",
-			c.Name, err.Message)
+		err = err.WithMessage("keyspace %q must get the etcd users that it had when it was dropped, but %s",
+			c.Name, err.Quote())
 		return result{err: err}
 	}
 	res := withReplicas(&recreateKeyspace{c.createKeyspace, c.At}, c.Replicas).apply(s)

@@ -162,7 +162,8 @@ func (ar *adminRequests) stampIfReused(c *createKeyspace) (command, *kv.Error) {
 	at, ok := ar.oracle.allocate(1, min(ar.oracle.now(), ar.oracle.limit-2))
 	if !ok || early {
 		return nil, kv.Errorf(kv.Unavailable,
-			"the core's leader cannot allocate a timestamp for keyspace %q yet; try again", c.Name)
+			"the core's leader cannot allocate a timestamp for keyspace %q yet", c.Name).
+			WithRemedy("; try again")
 	}
 	if !reused {
 		at = ar.forgottenBefore(at)

@@ -37,8 +37,8 @@ func (ar *adminRequests) join(id RequestID, r *kv.JoinCluster) {
 		return
 	case known.ID == 0 && occupant.ID != 0:
 		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Unavailable,
-			"node %d at address %s is live; if this is the same node with a new disk, try again in %v, otherwise use a different address",
-			occupant.ID, r.Address, ar.env.opts.SuspectAfter))
+			"node %d at address %s is live", occupant.ID, r.Address).
+			WithRemedy("; if this is the same node with a new disk, try again in %v, otherwise use a different address", ar.env.opts.SuspectAfter))
 		return
 	}
 	w := ar.await(&pendingRequest{id: id, label: "join of " + r.Address})

@@ -83,9 +83,9 @@ func (s *state) checkUnprotected(k keyspaceRecord) *kv.Error {
 	case r.Protected:
 		return kv.Errorf(kv.Invalid, "keyspace %q is protected from a drop; %s", k.Name, remedy)
 	case !chosen && s.protectedByDefault(k):
-		return &kv.Error{Kind: kv.Invalid, What: kv.InternalKeyspaceRule, Message: fmt.Sprintf(
-			"keyspace %q is internal to kvd and protected from a drop, because the other keyspaces depend on it; %s",
-			k.Name, remedy)}
+		return (&kv.Error{Kind: kv.Invalid, What: kv.InternalKeyspaceRule}).WithMessage(
+			"keyspace %q is internal to kvd and protected from a drop, because the other keyspaces depend on it",
+			k.Name).WithRemedy("; %s", remedy)
 	}
 	return nil
 }

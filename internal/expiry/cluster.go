@@ -93,7 +93,8 @@ func (c cluster) Versions(keys []kv.Key) (all []kv.Timestamp, first *kv.Error) {
 			case len(a.Rows) > 0 && a.Rows[0].Version != 0:
 				all = append(all, a.Rows[0].Version)
 			case len(a.Rows) > 0 || len(a.Resume) > 0:
-				first = kv.Errorf(kv.Unavailable, "a scan of one key was incomplete; try again")
+				first = kv.Errorf(kv.Unavailable, "a scan of one key was incomplete").
+					WithRemedy("; try again")
 			default:
 				all = append(all, 0)
 			}

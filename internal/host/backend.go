@@ -45,8 +45,9 @@ func (h *Host) notRunning() *kv.Error {
 	if h.draining.Load() {
 		return errStopping
 	}
-	return kv.Errorf(kv.Unavailable, "the node at %s is starting or waiting for the rest of its cluster; try again",
-		h.address)
+	return kv.Errorf(kv.Unavailable,
+		"the node at %s is starting or waiting for the rest of its cluster", h.address).
+		WithRemedy("; try again")
 }
 
 // Cancel reports that the caller no longer waits for a submission. The submission still receives

@@ -22,8 +22,9 @@ func (r *running) refuseWrite(q *kv.Request) *kv.Error {
 	if q.WriteBytes() == 0 {
 		return nil
 	}
-	return kv.Errorf(kv.Unavailable, "more than %d MiB are waiting to be written to this node's disk; try again later",
-		r.backlogBytesMax>>20)
+	return kv.Errorf(kv.Unavailable,
+		"more than %d MiB are waiting to be written to this node's disk", r.backlogBytesMax>>20).
+		WithRemedy("; try again later")
 }
 
 // receive passes messages from another node to the event loops. While the backlog is too large, it

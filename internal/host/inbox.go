@@ -218,8 +218,9 @@ func (b *inbox) prepare(dst []request, batch []*kv.Submission) []request {
 func (b *inbox) overloaded() *kv.Error {
 	x := b.ids.budget
 	return kv.Errorf(kv.Unavailable,
-		"this node is overloaded with %d requests and %d bytes of writes in flight, and the limits are %d (requests-max) and %d (request-bytes-max); try again later",
-		x.open.Load(), x.bytes.Load(), x.max, x.bytesMax)
+		"this node is overloaded with %d requests and %d bytes of writes in flight, and the limits are %d (requests-max) and %d (request-bytes-max)",
+		x.open.Load(), x.bytes.Load(), x.max, x.bytesMax).
+		WithRemedy("; try again later")
 }
 
 // admin queues an admin request and returns its ID.

@@ -13,7 +13,7 @@ import (
 func (h *Host) Indexes(ctx context.Context, p kv.PartitionID) (commit, applied kv.LogIndex, _ *kv.Error) {
 	r := h.running.Load()
 	if r == nil {
-		return 0, 0, kv.Errorf(kv.Unavailable, "the node is starting: try again")
+		return 0, 0, kv.Errorf(kv.Unavailable, "the node is starting").WithRemedy(": try again")
 	}
 	type indexes struct {
 		commit, applied kv.LogIndex

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -125,19 +124,19 @@ func (g growth) check() *kv.Error {
 	case !g.puts && k.Bytes-k.BytesMax < max(k.BytesMax, deletionBytesMin):
 		return nil
 	case k.Full() || g.bytes > k.BytesMax:
-		return &kv.Error{
+		e := &kv.Error{
 			Kind:       kv.DiskFull,
 			What:       kv.QuotaLimit,
 			LimitValue: k.BytesMax,
 			Got:        k.Bytes + g.bytes,
-			Message: fmt.Sprintf(
-				"keyspace %q would hold %d bytes including old versions, and its quota is %s; raise the quota (kvcli keyspace set --quota), or delete keys and wait until old versions are collected",
-				k.name, k.Bytes+g.bytes, kv.FormatBytes(k.BytesMax)),
 		}
+		return e.WithMessage("keyspace %q would hold %d bytes including old versions, and its quota is %s",
+			k.name, e.Got, kv.FormatBytes(k.BytesMax)).
+			WithRemedy("; raise the quota (kvcli keyspace set --quota), or delete keys and wait until old versions are collected")
 	case k.Bytes+k.admitted.Load()-k.counted >= k.BytesMax:
 		return kv.Errorf(kv.Unavailable,
-			"keyspace %q may have reached its quota of %s; try again in a second, when recent writes have been counted",
-			k.name, kv.FormatBytes(k.BytesMax))
+			"keyspace %q may have reached its quota of %s", k.name, kv.FormatBytes(k.BytesMax)).
+			WithRemedy("; try again in a second, when recent writes have been counted")
 	}
 	return nil
 }

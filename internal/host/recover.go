@@ -132,7 +132,7 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 	if err != nil {
 		return nil, kv.Errorf(kv.KindOf(err),
 			"cannot describe %s: %s; if it is damaged, recover without it or restore a backup",
-			s.dir.Path(), kv.AsError(err).Message)
+			s.dir.Path(), kv.AsError(err).Quote())
 	}
 	return d, nil
 }
@@ -196,7 +196,7 @@ func (s *Survivor) Begun() (*recovery.Plan, error) {
 	}
 	plan, err := recovery.DecodePlan(b)
 	if err != nil {
-		return nil, kv.Errorf(kv.KindOf(err), "the file %s %s", path, kv.AsError(err).Message)
+		return nil, kv.Errorf(kv.KindOf(err), "the file %s %s", path, kv.AsError(err).Quote())
 	}
 	return plan, nil
 }
@@ -307,7 +307,7 @@ func (s *Survivor) incompleteError(err error) error {
 	}
 	return kv.Errorf(kv.KindOf(err),
 		"the recovery of %s is not finished: %s; fix the cause and run the same command again",
-		s.dir.Path(), kv.AsError(err).Message)
+		s.dir.Path(), kv.AsError(err).Quote())
 }
 
 // CheckLost returns an error if a node that the plan counts as lost still responds at its address.

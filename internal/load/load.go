@@ -3,7 +3,6 @@ package load
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -119,9 +118,8 @@ func (l *loader) put(ctx context.Context, key, value []byte) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	e := *kv.AsError(err)
-	e.Message = fmt.Sprintf("loading %s failed: %s", key, e.Message)
-	return &e
+	e := kv.AsError(err)
+	return e.WithMessage("loading %s failed: %s", key, e.Quote())
 }
 
 // retry attempts an idempotent operation up to loadAttemptsMax times, until it succeeds or fails

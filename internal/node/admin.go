@@ -94,7 +94,8 @@ func (a *admin) withLeader(
 	switch {
 	case r == nil && a.creations.isCreating(p):
 		a.reply(id, nil, kv.Errorf(kv.Unavailable,
-			"this node is still creating its replica of partition %d; retry immediately", p))
+			"this node is still creating its replica of partition %d", p).
+			WithRemedy("; retry immediately"))
 	case r == nil && p == kv.SystemPartition:
 		e := kv.Errorf(kv.NotLeader, "this node holds no replica of the cluster's core; send the request to node %d",
 			a.locator.leader())
@@ -120,7 +121,8 @@ func (a *admin) withLeader(
 func (a *admin) clusterStatus(r *replica, id RequestID, req *kv.AdminRequest) {
 	if until := r.group.LeaseUntil(); until <= a.loop.now-kv.Instant(a.loop.groups.Farthest()) || until == 0 {
 		a.reply(id, nil, kv.Errorf(kv.Unavailable,
-			"the core's leader has lost contact with its majority, or is handing over; try again"))
+			"the core's leader has lost contact with its majority, or is handing over").
+			WithRemedy("; try again"))
 		return
 	}
 	a.askCore(r, id, req)
@@ -168,8 +170,8 @@ func (a *admin) transactions(r *replica, id RequestID, _ *kv.AdminRequest) {
 		// that a client that queries all partitions can continue.
 		a.reply(id, &kv.AdminResponse{Transactions: &kv.TransactionsAnswer{Partition: p, Node: a.loop.id.Node}}, nil)
 	case r.timestamped.Restoring():
-		a.reply(id, nil, kv.Errorf(kv.Unavailable,
-			"the leader of partition %d is still loading its locks; retry immediately", p))
+		a.reply(id, nil, kv.Errorf(kv.Unavailable, "the leader of partition %d is still loading its locks", p).
+			WithRemedy("; retry immediately"))
 	default:
 		list := &kv.TransactionsAnswer{Partition: p, Node: a.loop.id.Node}
 		list.Transactions, list.More = r.timestamped.Transactions(kv.TransactionsMax)

@@ -134,7 +134,8 @@ func (s *checks) missing(c *check) (here, gone int) {
 func (s *checks) begin(r *replica, id RequestID) {
 	if len(s.open) >= checksMax {
 		s.admin.reply(id, nil, kv.Errorf(kv.Unavailable,
-			"too many consistency checks in progress (limit %d); try again", checksMax))
+			"too many consistency checks in progress (limit %d)", checksMax).
+			WithRemedy("; try again"))
 		return
 	}
 	until := s.loop.now.Add(time.Duration(r.stored()/checkBytesPerSecond)*time.Second) + checkTimeout

@@ -24,7 +24,8 @@ func (c *clientTimestamps) admit(id RequestID, req *kv.Request, leader kv.NodeID
 		c.requests.reply(id, nil, e)
 	case c.waiting.len() >= waitingMax:
 		c.requests.reply(id, nil, kv.Errorf(kv.Unavailable,
-			"%d requests are already waiting for a timestamp; try again", waitingMax))
+			"%d requests are already waiting for a timestamp", waitingMax).
+			WithRemedy("; try again"))
 	default:
 		c.arrived++
 		c.waiting.add(waitingRequest{id: id, req: req, at: c.loop.now})
@@ -57,6 +58,7 @@ func (c *clientTimestamps) respond(token uint64, ts kv.Timestamp) {
 // clients have a fallback for reading.
 func (c *clientTimestamps) tick() {
 	for _, w := range c.waiting.takeOlderThan(c.loop.now - leaderWaitMax) {
-		c.requests.reply(w.id, nil, kv.Errorf(kv.Unavailable, "timed out waiting for the timestamp oracle; try again"))
+		c.requests.reply(w.id, nil, kv.Errorf(kv.Unavailable, "timed out waiting for the timestamp oracle").
+			WithRemedy("; try again"))
 	}
 }

@@ -203,7 +203,8 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 }
 
 // errLeaseExpired is the result of a read that was not executed. ReadDone starts that read again.
-var errLeaseExpired = kv.Errorf(kv.Unavailable, "the leader's lease expired while the read was queued; try again")
+var errLeaseExpired = kv.Errorf(kv.Unavailable, "the leader's lease expired while the read was queued").
+	WithRemedy("; try again")
 
 // Meter limits the memory that a read retains, including its result.
 type Meter interface {

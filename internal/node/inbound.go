@@ -45,8 +45,9 @@ func (b *inboundRequests) receive(from kv.NodeID, c *RemoteRequest) {
 			"request from node %d is not a prepare, stage, resolve, outcome or validation request", from))
 	case len(b.open) >= inboundMax:
 		b.respond(w, nil, kv.Errorf(kv.Unavailable,
-			"node %d has too many requests from other partitions in progress (limit %d); try again",
-			b.loop.id.Node, inboundMax))
+			"node %d has too many requests from other partitions in progress (limit %d)",
+			b.loop.id.Node, inboundMax).
+			WithRemedy("; try again"))
 	default:
 		b.next++
 		id := b.next | InboundRequest
@@ -101,8 +102,9 @@ func (b *inboundRequests) locate(p kv.PartitionID, key kv.Key) *kv.Error {
 			e.What = partitionMerged
 		}
 	case to == 0:
-		e = kv.Errorf(kv.Unavailable, "node %d knows neither partition %d nor the core's leader; try again",
-			b.loop.id.Node, p)
+		e = kv.Errorf(kv.Unavailable,
+			"node %d knows neither partition %d nor the core's leader", b.loop.id.Node, p).
+			WithRemedy("; try again")
 	case to != b.loop.id.Node:
 		e = kv.Errorf(kv.NotLeader,
 			"node %d does not know partition %d; send the request to node %d, which leads the core",

@@ -60,7 +60,8 @@ func (s *leaderReads) confirmLeadership(r *replica, x unconfirmed) {
 	x.since = s.loop.now
 	if s.unconfirmed >= unconfirmedMax {
 		s.refuse(x, kv.Errorf(kv.Unavailable,
-			"too many reads are waiting for leadership confirmation (limit %d); try again", unconfirmedMax))
+			"too many reads are waiting for leadership confirmation (limit %d)", unconfirmedMax).
+			WithRemedy("; try again"))
 		return
 	}
 	round, ok := r.group.Confirm()

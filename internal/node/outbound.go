@@ -124,7 +124,8 @@ func (c *outboundRequests) begin(x *outboundRequest) {
 func (c *outboundRequests) idle() bool { return len(c.list)+len(c.failed) == 0 }
 
 func outboundError(k kv.Kind, p kv.PartitionID, format string, args ...any) *kv.Error {
-	e := kv.Errorf(k, "request to partition %d failed: %s; try again", p, kv.Errorf(k, format, args...).Message)
+	e := kv.Errorf(k, "request to partition %d failed: %s", p, kv.Errorf(k, format, args...).Quote()).
+		WithRemedy("; try again")
 	e.Partition = p
 	return e
 }

@@ -49,9 +49,9 @@ func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Pr
 		q.reply(id, nil, notLeader(r.group))
 	case r.leading && q.health.full() && req.NeedsDiskSpace():
 		q.reply(id, nil, kv.Errorf(kv.DiskFull,
-			"the disk of %s on node %d, which leads partition %d, is full; nothing was written; "+
-				"free some space there",
-			q.loop.cfg.DataDir, q.loop.id.Node, req.Partition))
+			"the disk of %s on node %d, which leads partition %d, is full",
+			q.loop.cfg.DataDir, q.loop.id.Node, req.Partition).
+			WithRemedy("; nothing was written; free some space there"))
 	case r.leading:
 		q.serve(r, id, req, prepared)
 	case req.Revised != nil && req.Revised.Local:
@@ -147,9 +147,8 @@ func (q *requests) tick() {
 func leaderless(r *replica) *kv.Error {
 	p := r.group.Partition()
 	e := kv.Errorf(kv.Unavailable,
-		"partition %d has no leader: an election is in progress or most replicas are unreachable; "+
-			"the request had no effect; try again, or run kvcli status for details",
-		p)
+		"partition %d has no leader: an election is in progress or most replicas are unreachable", p).
+		WithRemedy("; the request had no effect; try again, or run kvcli status for details")
 	e.Partition = p
 	return e
 }
@@ -172,8 +171,8 @@ func (q *requests) refuse(w waitingRequest, err *kv.Error) {
 func notLeader(g *replication.Group) *kv.Error {
 	e := kv.Errorf(kv.NotLeader, "partition %d is led by node %d, not by this node", g.Partition(), g.LeaderNode())
 	if g.LeaderNode() == 0 {
-		e.Message = kv.Errorf(kv.NotLeader, "partition %d has no known leader at the moment; try again",
-			g.Partition()).Message
+		e = kv.Errorf(kv.NotLeader, "partition %d has no known leader at the moment", g.Partition()).
+			WithRemedy("; try again")
 	}
 	e.Leader = g.LeaderNode()
 	e.Term = g.Term()
@@ -192,8 +191,9 @@ func (q *requests) wrongPartition(p kv.PartitionID) *kv.Error {
 		return e
 	}
 	if q.damage.awaited(p) {
-		e := kv.Errorf(kv.Unavailable, "node %d is still creating its replica of partition %d; retry immediately",
-			q.loop.id.Node, p)
+		e := kv.Errorf(kv.Unavailable,
+			"node %d is still creating its replica of partition %d", q.loop.id.Node, p).
+			WithRemedy("; retry immediately")
 		e.Partition = p
 		return e
 	}

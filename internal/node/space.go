@@ -1,7 +1,6 @@
 package node
 
 import (
-	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -167,22 +166,19 @@ func (s *space) admit(g *replication.Group, req *kv.Request) *kv.Error {
 		room = s.roomFor(g)
 		switch {
 		case !s.fits(bytes, room):
-			return &kv.Error{
+			e := &kv.Error{
 				Kind:       kv.DiskFull,
 				What:       kv.SpaceLimit,
 				LimitValue: room,
 				Got:        2 * bytes,
 				Partition:  req.Partition,
-				Message: fmt.Sprintf("the disks of partition %d are too full for %d more bytes, "+
-					"and nothing was written: free some space on the nodes that kvcli status names, "+
-					"add nodes, drop a keyspace, or delete keys and wait until old versions are collected",
-					req.Partition, bytes),
 			}
+			return e.WithMessage("the disks of partition %d are too full for %d more bytes", req.Partition, bytes).
+				WithRemedy(", and nothing was written: free some space on the nodes that kvcli status names, " +
+					"add nodes, drop a keyspace, or delete keys and wait until old versions are collected")
 		case s.spent(room):
-			return kv.Errorf(kv.Unavailable,
-				"the disks of partition %d are nearly full; "+
-					"try again in a moment, after recent writes have been accounted for",
-				req.Partition)
+			return kv.Errorf(kv.Unavailable, "the disks of partition %d are nearly full", req.Partition).
+				WithRemedy("; try again in a moment, after recent writes have been accounted for")
 		}
 	}
 	s.admitted += bytes

@@ -65,8 +65,9 @@ func (s *suspensions) refuses(r *replica, req *kv.Request) bool {
 
 func errSuspended(p kv.PartitionID) *kv.Error {
 	e := kv.Errorf(kv.Unavailable,
-		"the replicas of partition %d differ, so it serves nothing until a majority or an administrator decides "+
-			"between them; the request had no effect; run kvcli status for details", p)
+		"the replicas of partition %d differ, so it serves nothing until a majority or an administrator decides between them",
+		p).
+		WithRemedy("; the request had no effect; run kvcli status for details")
 	e.Partition = p
 	return e
 }

@@ -168,15 +168,17 @@ func (l *leader) response(a *kv.RevisedAnswer) *kv.Response {
 }
 
 func (l *leader) overloaded(what string, limit int) *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: %s have reached the limit of %d; try again later",
-		l.partition.id, what, limit)
+	e := kv.Errorf(kv.Unavailable,
+		"partition %d is overloaded: %s have reached the limit of %d", l.partition.id, what, limit).
+		WithRemedy("; try again later")
 	e.Partition = l.partition.id
 	return e
 }
 
 func (l *leader) waitedTooLong() *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "the request reached the wait limit of %v in partition %d; try again later",
-		l.partition.opts.WaitMax, l.partition.id)
+	e := kv.Errorf(kv.Unavailable,
+		"the request reached the wait limit of %v in partition %d", l.partition.opts.WaitMax, l.partition.id).
+		WithRemedy("; try again later")
 	e.Partition = l.partition.id
 	return e
 }

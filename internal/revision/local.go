@@ -77,7 +77,8 @@ func (x *localLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 func checkImported(r *mvcc.Reader, k kv.KeyspaceID) error {
 	_, importing, err := r.Row(rowKey(k, rowImport))
 	if err == nil && importing {
-		return kv.Errorf(kv.Unavailable, "keyspace %d is being imported; try again after the import has finished", k)
+		return kv.Errorf(kv.Unavailable, "keyspace %d is being imported", k).
+			WithRemedy("; try again after the import has finished")
 	}
 	return err
 }

@@ -210,8 +210,8 @@ func (l *leader) otherTerm(id kv.WriteID) *kv.Error {
 }
 
 func notExecuted(id kv.WriteID) *kv.Error {
-	return kv.Errorf(kv.Aborted, "write %d of node %d was not executed and never will be: retry it with a new ID",
-		id.Seq, id.Node)
+	return kv.Errorf(kv.Aborted, "write %d of node %d was refused", id.Seq, id.Node).
+		WithRemedy("; it was not executed and never will be: retry it with a new ID")
 }
 
 func outcomeUnknown(why string) *kv.Error {

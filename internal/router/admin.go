@@ -10,7 +10,6 @@ import (
 
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/internal/transport/dial"
-	"github.com/kvd-db/kvd/internal/verdict"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -147,23 +146,16 @@ func (r *Router) Wait(ctx context.Context, d time.Duration) bool {
 // contextError returns the error for a call that was canceled or timed out. last is the most recent
 // error, if any.
 func (r *Router) contextError(ctx context.Context, last *kv.Error) *kv.Error {
+	late := kv.Error{Kind: kv.Unavailable, Late: true}
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		return kv.Errorf(kv.Canceled, "the context was canceled")
 	case ctx.Err() == nil:
 		return r.whyClosed()
 	case last != nil && last.Kind == kv.Timeout:
-		return &kv.Error{
-			Kind:    kv.Unavailable,
-			Late:    true,
-			Message: "no node could respond before the deadline: a majority of the nodes that hold the cluster's core are down, or are electing a leader",
-		}
+		return late.WithMessage("no node could respond before the deadline: a majority of the nodes that hold the cluster's core are down, or are electing a leader")
 	case last != nil:
-		return &kv.Error{
-			Kind:    kv.Unavailable,
-			Late:    true,
-			Message: "no response before the deadline; last error: " + last.Error(),
-		}
+		return late.WithMessage("no response before the deadline; last error: %v", last)
 	}
 	return kv.Errorf(kv.Timeout, "no response before the deadline")
 }
@@ -219,12 +211,13 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 				return &kv.AdminResponse{}, nil
 			}
 			if maybeDone && err.Kind == kv.Denied && changesCluster(q) {
-				return nil, unknownOutcome(ctx, "its response was lost, and a retry was denied: "+err.Message)
+				err = err.WithMessage("its response was lost, and a retry was denied: %s", err.Quote())
+				return nil, unknownOutcome(ctx, err)
 			}
 			return nil, err
 		}
 		if maybeDone && !q.Idempotent() {
-			return nil, unknownOutcome(ctx, err.Message)
+			return nil, unknownOutcome(ctx, err)
 		}
 		retry := ctx.Err() == nil
 		if retry {
@@ -232,26 +225,21 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 		}
 		if !retry {
 			if maybeDone && q.Split != nil {
-				return nil, &kv.Error{
-					Kind:    kv.Ambiguous,
-					Late:    ctx.Err() == context.DeadlineExceeded,
-					Message: "the split or merge has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request",
-				}
+				e := kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded}
+				return nil, e.WithMessage("the split or merge has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request")
 			}
 			err = r.contextError(ctx, mismatched.explain(err))
 			if maybeDone && err.Kind == kv.Unavailable && changesCluster(q) { // that kind promises no effect
-				return nil, unknownOutcome(ctx, err.Message)
+				return nil, unknownOutcome(ctx, err)
 			}
 			return nil, err
 		}
 	}
 }
 
-func unknownOutcome(ctx context.Context, why string) *kv.Error {
-	return &kv.Error{
-		Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded,
-		Message: "the request may or may not have been executed; check before retrying: " + verdict.Remove(why),
-	}
+func unknownOutcome(ctx context.Context, why *kv.Error) *kv.Error {
+	e := kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded}
+	return e.WithMessage("the request may or may not have been executed; check before retrying: %s", why.Quote())
 }
 
 // changesCluster reports whether the caller of an idempotent request needs to know that it may have

@@ -441,7 +441,7 @@ func (c *ClientCall) decode(ctx context.Context, d delivery, ok bool) (routing.A
 		if err = wire.DecodeResponse(d.body, &c.reply); err == nil {
 			return c.answered(&c.reply.Response), nil
 		}
-		err = kv.Errorf(kv.Internal, "the request was executed, but its response cannot be decoded: %s", err.Message)
+		err = kv.Errorf(kv.Internal, "the request was executed, but its response cannot be decoded: %s", err.Quote())
 	case errored:
 		err = wire.DecodeError(d.body)
 	case lost:

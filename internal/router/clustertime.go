@@ -64,5 +64,6 @@ func retryPresent(q *kv.Request, err *kv.Error) *kv.Error {
 	if !IsPresent(at) {
 		return err
 	}
-	return kv.Errorf(kv.Unavailable, "cluster time has not reached %v yet: try again", at)
+	return kv.Errorf(kv.Unavailable, "cluster time has not reached %v yet", at).
+		WithRemedy(": try again")
 }

@@ -331,7 +331,7 @@ const Drained = "drained"
 
 // closedByNode returns the error for a stream that the node closed with an error frame.
 func (l *link) closedByNode(said *kv.Error) *kv.Error {
-	why := kv.Errorf(kv.Unavailable, "%s closed the connection: %s", l.address, said.Message)
+	why := kv.Errorf(kv.Unavailable, "%s closed the connection: %s", l.address, said.Quote())
 	if said.What == Drained {
 		why.What = Drained
 	}

@@ -22,19 +22,16 @@ import (
 const mismatchMark = "tls"
 
 func mismatchError(message string) *kv.Error {
-	return &kv.Error{Kind: kv.Unavailable, What: mismatchMark, Message: message}
+	return (&kv.Error{Kind: kv.Unavailable, What: mismatchMark}).WithMessage("%s", message)
 }
 
 // etcdPortMark is the What field of the error for an address that serves etcd's API.
 const etcdPortMark = "etcd port"
 
 func etcdPortError(address string) *kv.Error {
-	return &kv.Error{
-		Kind: kv.Unavailable,
-		What: etcdPortMark,
-		Message: address + " is an etcd port: use etcdctl or an etcd client there, " +
-			"or connect to the address in the node's --listen, which is " + kv.AddressDefault + " by default",
-	}
+	return (&kv.Error{Kind: kv.Unavailable, What: etcdPortMark}).WithMessage("%s is an etcd port", address).
+		WithRemedy(": use etcdctl or an etcd client there, or connect to the address in the node's --listen, which is %s by default",
+			kv.AddressDefault)
 }
 
 // servesEtcd reports whether the address implements a harmless method of etcd's API. A denial
@@ -87,9 +84,7 @@ func (m *mismatches) explain(last *kv.Error) *kv.Error {
 	if earlier == nil || earlier.What == last.What {
 		return last
 	}
-	e := *last
-	e.Message += "; before that: " + earlier.Message
-	return &e
+	return last.WithMessage("%s; before that: %s", last.Quote(), earlier.Quote())
 }
 
 // final returns a permanent error if most nodes mismatched, or nil if the call should be retried.
@@ -98,7 +93,7 @@ func (m *mismatches) final() *kv.Error {
 		return nil
 	}
 	if m.last.What == etcdPortMark {
-		return kv.Errorf(kv.Invalid, "%s", m.last.Message)
+		return kv.Errorf(kv.Invalid, "%s", m.last.Quote())
 	}
-	return kv.Errorf(kv.Denied, "%s", m.last.Message)
+	return kv.Errorf(kv.Denied, "%s", m.last.Quote())
 }

@@ -22,7 +22,8 @@ func ReadPieces(
 			return err
 		}
 		if a.Revision != revision {
-			return kv.Errorf(kv.Unavailable, "the node that responded does not have revision %d yet; try again", revision)
+			return kv.Errorf(kv.Unavailable, "the node that responded does not have revision %d yet", revision).
+				WithRemedy("; try again")
 		}
 		for i := range a.Changes {
 			c := &a.Changes[i]

@@ -127,11 +127,11 @@ func (rf *refresher) fetch(ctx context.Context, q *kv.TopologyQuery, key refresh
 		}
 		if mismatched.foreign > 0 && mismatched.foreign == mismatched.asked && len(r.Nodes()) == 0 {
 			// The seeds or the stated ID are wrong.
-			return nil, kv.Errorf(kv.Invalid, "%s", mismatched.lastForeign.Message)
+			return nil, kv.Errorf(kv.Invalid, "%s", mismatched.lastForeign.Quote())
 		}
 		last = cmp.Or(mismatched.last, mismatched.lastForeign, err, last)
 	}
-	return nil, kv.Errorf(kv.Unavailable, "cannot get the partition map from any node: %s", last.Error())
+	return nil, kv.Errorf(kv.Unavailable, "cannot get the partition map from any node: %v", last)
 }
 
 // endsRound reports whether every node would return the same error to a topology query, so that

@@ -234,10 +234,8 @@ func (rt *route) explain(why *kv.Error) *kv.Error {
 	if failure == nil || rt.expected() && !rt.relayed.Load() {
 		return why
 	}
-	e := *why
-	e.Message += fmt.Sprintf(
-		"; this advertised address is unreachable, and %v; check that the node runs, and its --advertise", *failure)
-	return &e
+	return why.WithMessage("%s; this advertised address is unreachable, and %v", why.Quote(), *failure).
+		WithRemedy("; check that the node runs, and its --advertise")
 }
 
 // checkNode returns an error if the map has another address for the node that has responded at this

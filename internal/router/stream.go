@@ -122,6 +122,9 @@ func notConnected(address string, err error) *kv.Error {
 	if err == nil { // gRPC does not report the cause
 		return kv.Errorf(kv.Unavailable, "no connection to %s", address)
 	}
+	if errors.As(err, new(*kv.Error)) || wire.Answered(err) {
+		return kv.Errorf(kv.Unavailable, "no connection to %s: %v", address, wire.FromStatus(err))
+	}
 	return kv.Errorf(kv.Unavailable, "no connection to %s: %s", address, status.Convert(err).Message())
 }
 
@@ -216,7 +219,7 @@ func (l *link) receive(stream stream) *kv.Error {
 // undecodable returns the error that closes a stream after a malformed batch. Its kind is not
 // Invalid, which would tell the requests in flight that they had no effect.
 func (l *link) undecodable(bad *kv.Error) *kv.Error {
-	return kv.Errorf(kv.Unavailable, "%s sent a batch that cannot be decoded: %s", l.address, bad.Message)
+	return kv.Errorf(kv.Unavailable, "%s sent a batch that cannot be decoded: %s", l.address, bad.Quote())
 }
 
 // taken is a reply, or a part of one, together with the call that waits for it.

@@ -14,7 +14,6 @@ import (
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/transport/identity"
 	"github.com/kvd-db/kvd/internal/transport/mux"
-	"github.com/kvd-db/kvd/internal/verdict"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -91,7 +90,7 @@ func passedOnError(err error, node kv.NodeID) *kv.Error {
 		return kv.Errorf(kv.Unavailable, "node %d takes encrypted connections only, but the node that forwarded the request has no certificates: start it with --certs", node)
 	}
 	if e.Kind == kv.Unavailable && !wire.Answered(err) {
-		return kv.Errorf(kv.Ambiguous, "the request was forwarded to node %d, which did not respond: %s", node, verdict.Remove(e.Message))
+		return kv.Errorf(kv.Ambiguous, "the request was forwarded to node %d, which did not respond: %s", node, e.Quote())
 	}
 	return e
 }

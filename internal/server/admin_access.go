@@ -84,5 +84,5 @@ func (s *Server) admitJoin(ctx context.Context, q *kv.JoinCluster) *kv.Error {
 	}
 	const why = "etcd's authentication protects a keyspace of this cluster, so an unknown node cannot join: " +
 		"add it with etcdctl member add, or start it with --etcd-listen and root's password in --etcd-root-password-file"
-	return &kv.Error{Kind: kv.Denied, Message: why, What: why}
+	return (&kv.Error{Kind: kv.Denied, What: why}).WithMessage("%s", why)
 }

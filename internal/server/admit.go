@@ -83,7 +83,9 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 	if q.Revised != nil {
 		p.Revisioned = s.router.KeyspaceOf(q.Partition)
 		if p.Revisioned == 0 {
-			return p, kv.Errorf(kv.Unavailable, "this node does not know the keyspace of partition %d yet: try again", q.Partition)
+			return p, kv.Errorf(kv.Unavailable,
+				"this node does not know the keyspace of partition %d yet", q.Partition).
+				WithRemedy(": try again")
 		}
 		if rights.Undecided() && p.Revisioned == s.router.Keyspaces()[kv.KeyspaceLeases].ID {
 			return p, nil // it cannot be protected, so leases need not wait for the policy

@@ -12,9 +12,8 @@ import (
 // errDraining rejects a request without executing it, so that the client retries it at another
 // node. As the final error of a stream, it applies to all requests that the client sent before
 // receiving it and that got no reply.
-var errDraining = &kv.Error{
-	Kind: kv.Unavailable, What: router.Drained, Message: "the node is stopping: try another node",
-}
+var errDraining = (&kv.Error{Kind: kv.Unavailable, What: router.Drained}).
+	WithMessage("the node is stopping").WithRemedy(": try another node")
 
 // lingerMax is how long a drained pipe connection waits for the client to close it. Closing a
 // socket with unread data resets it, which discards replies that have not been transmitted yet.

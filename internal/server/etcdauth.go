@@ -15,7 +15,7 @@ func (svc *adminService) ChangeEtcdAuth(
 	d := kv.NewDecoder("the change to etcd users", m.GetChange())
 	c := d.EtcdAuthChange()
 	if err := d.Finish(); err != nil {
-		return nil, wire.Status(kv.Errorf(kv.Invalid, "%s", kv.AsError(err).Message))
+		return nil, wire.Status(kv.Errorf(kv.Invalid, "%s", kv.AsError(err).Quote()))
 	}
 	return svc.changePolicy(ctx, &kv.PolicyRequest{EtcdAuth: &c})
 }

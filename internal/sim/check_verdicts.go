@@ -12,7 +12,7 @@ func verdictMutants() []MutantCase {
 }
 
 // judgeVerdict checks that an error for an unknown outcome neither says that nothing happened nor
-// advises repeating the write. Its phrases are broader than those that the session removes.
+// advises repeating the write.
 func (w *World) judgeVerdict(c *client, err *kv.Error) {
 	if err == nil || err.Kind != kv.Ambiguous {
 		return

@@ -19,7 +19,9 @@ type Meter interface {
 	Received(step, length int, took time.Duration) bool
 }
 
-var errStalled = kv.Errorf(kv.Unavailable, "a large request is arriving too slowly while other requests wait for its memory: retry it")
+var errStalled = kv.Errorf(kv.Unavailable,
+	"a large request is arriving too slowly while other requests wait for its memory").
+	WithRemedy(": retry it")
 
 // frameHeadMax is the maximum length of a frame header: the length, type and ID.
 const frameHeadMax = lengthBytes + 1 + binary.MaxVarintLen64

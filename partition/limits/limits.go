@@ -323,7 +323,8 @@ func (l Limits) checkUnchanged(q *kv.Read) *kv.Error {
 
 func TooOld(p kv.PartitionID, ts, gc kv.Timestamp) *kv.Error {
 	e := kv.Errorf(kv.TooOld,
-		"timestamp %v is too old: partition %d retains versions only since %v; retry with a newer timestamp", ts, p, gc)
+		"timestamp %v is too old: partition %d retains versions only since %v", ts, p, gc).
+		WithRemedy("; retry with a newer timestamp")
 	e.Partition = p
 	e.Oldest = gc
 	return e
@@ -340,8 +341,8 @@ func KeyError(k kv.Kind, key kv.Key, format string, args ...any) *kv.Error {
 // Sealed returns the error for a request to a sealed partition. Its kind makes a client refresh its
 // partition map, and its key stops a coordinator from looking for the partition on other nodes.
 func Sealed(d *kv.Descriptor) *kv.Error {
-	e := kv.Errorf(kv.WrongPartition, "the keyspace of partition %d has been dropped; the request was not executed",
-		d.Partition)
+	e := kv.Errorf(kv.WrongPartition, "the keyspace of partition %d has been dropped", d.Partition).
+		WithRemedy("; the request was not executed")
 	e.Partition = d.Partition
 	e.Key = d.Span.Start
 	return e

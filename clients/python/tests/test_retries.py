@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kvd
+from kvd._errors import error_of
 from kvd._transport import Response
 
 
@@ -39,17 +40,22 @@ def test_slow_scan_commits_under_constant_writes(db: kvd.Client) -> None:
     assert sum(int(pair.value) for pair in db.snapshot(stored.version - 1).scan()) == found
 
 
-def test_unknown_outcome_claims_nothing(db: kvd.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("parts", "quoted"), [({"cause": "no leader"}, "no leader"), ({}, "unavailable")]
+)
+def test_unknown_outcome_claims_nothing(
+    db: kvd.Client, monkeypatch: pytest.MonkeyPatch, parts: dict[str, str], quoted: str
+) -> None:
     db.put("k", "0")
     lost = [kvd.AmbiguousError("the connection was closed")]
 
     def refuse(*_: object) -> Response:
-        refusal = 'key "a; try again" has no leader; the request had no effect; try again'
-        raise lost.pop() if lost else kvd.UnavailableError(refusal)
+        refusal = {"kind": "unavailable", "message": "no leader; the request had no effect"}
+        raise lost.pop() if lost else error_of(refusal | parts)
 
     with monkeypatch.context() as patch:
         patch.setattr(db._transport, "_attempt", refuse)
         patch.setattr(db._transport, "timeout", 1)
         with pytest.raises(kvd.AmbiguousError) as caught:
             db.add("k")
-    assert str(caught.value).endswith('key "a; try again" has no leader')
+    assert str(caught.value).endswith(f"is unknown: {quoted}")

@@ -28,7 +28,8 @@ const (
 )
 
 // ErrBusy is the error of a call that finds the queue full.
-var ErrBusy = kv.Errorf(kv.Unavailable, "too many password checks are waiting: try again")
+var ErrBusy = kv.Errorf(kv.Unavailable, "too many password checks are waiting").
+	WithRemedy(": try again")
 
 // Process is shared by all servers of the process, because they share its CPUs.
 var Process = newChecker(max(cgroup.Procs()/2, 1), WaitingMax)

@@ -306,15 +306,15 @@ func refusal(key []byte, p client.Pair, found bool, want kv.Expect) error {
 		want.Kind == kv.ExpectValue && found && bytes.Equal(p.Value, want.Value):
 		return nil
 	}
-	e := &kv.Error{Kind: kv.Expectation, Message: "the key is absent", Key: key}
+	e := &kv.Error{Kind: kv.Expectation, Key: key}
 	switch {
-	case found && p.Version == client.Buffered:
-		e.Message = "the key is not as expected after the transaction's own write to it"
-	case found:
-		e.Message = "the key is not as expected"
-		e.Actual = &kv.Row{Key: key, Value: slices.Clone(p.Value), Version: p.Version}
+	case !found:
+		return e.WithMessage("the key is absent")
+	case p.Version == client.Buffered:
+		return e.WithMessage("the key is not as expected after the transaction's own write to it")
 	}
-	return e
+	e.Actual = &kv.Row{Key: key, Value: slices.Clone(p.Value), Version: p.Version}
+	return e.WithMessage("the key is not as expected")
 }
 
 // peeker returns the reader for a read that must not conflict, or false for an ordinary read. Such

@@ -250,11 +250,10 @@ func prefixed(keys string, err error) error {
 	if !errors.As(err, &e) {
 		return fmt.Errorf("%s: %w", keys, err)
 	}
-	c := *e
-	c.Message = keys + ": " + e.Message
+	e = e.WithMessage("%s: %s", keys, e.Quote())
 	var ambiguous *client.AmbiguousError
 	if errors.As(err, &ambiguous) {
-		return &client.AmbiguousError{ID: ambiguous.ID, Cause: &c, Token: ambiguous.Token}
+		return &client.AmbiguousError{ID: ambiguous.ID, Cause: e, Token: ambiguous.Token}
 	}
-	return &c
+	return e
 }

@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/router"
-	"github.com/kvd-db/kvd/internal/verdict"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -157,7 +156,7 @@ func (u *Undo) Apply(ctx context.Context, report func([]byte, Outcome)) (Counts,
 	p := pass{Undo: u, report: report, writes: true}
 	err := p.run(ctx)
 	if err != nil && transient(err) { // these kinds would claim that nothing was written
-		err = kv.Errorf(kv.Ambiguous, "the undo is incomplete, so run it again: %s", verdict.Remove(err.Message))
+		err = kv.Errorf(kv.Ambiguous, "the undo is incomplete, so run it again: %s", err.Quote())
 	}
 	return p.counts, err
 }

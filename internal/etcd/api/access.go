@@ -97,7 +97,7 @@ func (c *userCall) checkMethod(r *access.Rights) *kv.Error {
 		return r.Admin(what)
 	}
 	text := fmt.Sprintf("etcd user %q may not act as an admin: %s affects other keyspaces; use kvcli", r.User(), what)
-	return &kv.Error{Kind: kv.Denied, Message: text, What: text}
+	return (&kv.Error{Kind: kv.Denied, What: text}).WithMessage("%s", text)
 }
 
 var errTooManyConnections = grpcstatus.Error(codes.Unavailable, "etcdserver: "+mux.TooMany)

@@ -56,9 +56,8 @@ func Open(path string) (*File, error) {
 	f, err := read(file)
 	if err != nil {
 		_ = file.Close() // the file was only read
-		e := *kv.AsError(err)
-		e.Message = path + ": " + e.Message
-		return nil, &e
+		e := kv.AsError(err)
+		return nil, e.WithMessage("%s: %s", path, e.Quote())
 	}
 	f.close = file.Close
 	return f, nil

@@ -39,7 +39,8 @@ func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifet
 	}
 	if err != nil && err.Kind == kv.NotFound {
 		_ = r.Refresh(ctx, "") // the caller retries, and finds out if this failed
-		err = kv.Errorf(kv.Unavailable, "an internal keyspace was dropped during the query: try again")
+		err = kv.Errorf(kv.Unavailable, "an internal keyspace was dropped during the query").
+			WithRemedy(": try again")
 	}
 	return &life, err
 }

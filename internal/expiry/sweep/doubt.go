@@ -201,8 +201,9 @@ func refusal(q *kv.Request, due bool) *kv.Error {
 	if !due {
 		return nil
 	}
-	e := kv.Errorf(kv.Unavailable, "a key may have expired: the wall clocks show a long outage, which is not confirmed yet; "+
-		"the request had no effect; try again, or run kvcli status for details")
+	e := kv.Errorf(kv.Unavailable,
+		"a key may have expired: the wall clocks show a long outage, which is not confirmed yet").
+		WithRemedy("; the request had no effect; try again, or run kvcli status for details")
 	e.Partition = q.Partition
 	return e
 }

@@ -95,7 +95,7 @@ func (v *Inventory) check(files int) error {
 			if err == nil && now.Size() >= before.Size() {
 				return kv.Errorf(kv.Denied,
 					"%s; if nothing touched it, the filesystem renumbers inodes, so move the directory to a local one",
-					kv.AsError(takenError(path)).Message)
+					kv.AsError(takenError(path)).Quote())
 			}
 			return takenError(path)
 		}

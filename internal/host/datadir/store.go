@@ -99,7 +99,7 @@ func (d *Dir) load(support time.Duration) error {
 	s, err := decodeStore(raw)
 	if err != nil {
 		e := kv.AsError(err)
-		return kv.Errorf(e.Kind, "the file %s %s", d.File(StoreName), e.Message)
+		return kv.Errorf(e.Kind, "the file %s %s", d.File(StoreName), e.Quote())
 	}
 	if s.Formatted {
 		if err := d.checkComplete(); err != nil {

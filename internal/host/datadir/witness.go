@@ -36,7 +36,7 @@ func (w *Witness) load() (err error) {
 	if w.state, err = witness.Decode(w.saved); err != nil {
 		return kv.Errorf(kv.Corruption,
 			"the file %s is damaged (%s); start this node with an empty directory, and it joins as a new node; if its data is needed for kvd recover, delete only that file, which records whether the directory may still vote",
-			w.path, kv.AsError(err).Message)
+			w.path, kv.AsError(err).Quote())
 	}
 	return nil
 }

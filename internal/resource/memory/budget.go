@@ -170,7 +170,8 @@ func (b *Budget) add(c *Charge, n int64) {
 // Exhausted returns the retryable error for an amount that does not fit in the budget now, but will
 // once other requests have finished.
 func Exhausted(bytes int64) *kv.Error {
-	err := kv.Errorf(kv.Unavailable, "this node's memory budget has no room for %d more bytes now: retry later, or raise --memory-limit", bytes)
+	err := kv.Errorf(kv.Unavailable, "this node's memory budget has no room for %d more bytes now", bytes).
+		WithRemedy(": retry later, or raise --memory-limit")
 	err.What = kv.MemoryLimit
 	return err
 }

@@ -1,7 +1,6 @@
 package routing
 
 import (
-	"github.com/kvd-db/kvd/internal/verdict"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -273,20 +272,14 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 	if last := c.tries.last; last != nil && why.Kind == kv.Timeout && (c.readOnly() || !c.attempt.inFlight) {
 		switch last.Kind {
 		case kv.Unavailable, kv.NotLeader:
-			why = &kv.Error{
-				Kind:      kv.Unavailable,
-				Late:      true,
-				Partition: last.Partition,
-				Message:   why.Message + "; last error: " + last.Message,
-			}
+			late := kv.Error{Kind: kv.Unavailable, Late: true, Partition: last.Partition}
+			why = late.WithMessage("%s; last error: %s", why.Quote(), last.Quote())
 		case kv.DiskFull:
 			full := *last
 			full.Late = true
 			why = &full
 		default:
-			late := *why
-			late.Message = why.Message + "; last error: " + last.Message
-			why = &late
+			why = why.WithMessage("%s; last error: %s", why.Quote(), last.Quote())
 		}
 	}
 	return c.end(why)
@@ -309,12 +302,10 @@ func (c *Retrier) end(e *kv.Error) Action {
 		return c.fail(e)
 	}
 	ambiguous := &kv.Error{Kind: kv.Ambiguous, Late: e.Late || e.Kind == kv.Timeout, Partition: c.req.Partition}
-	cause := verdict.Remove(e.Error()) // e describes only the last attempt
+	doubt := "the request may or may not have been executed; check before retrying"
 	if q := c.req.Commit; q != nil {
 		ambiguous.ID = q.ID
-		ambiguous.Message = "the commit may or may not have happened; last error: " + cause
-	} else {
-		ambiguous.Message = "the request may or may not have been executed; check before retrying: " + cause
+		doubt = "the commit may or may not have happened; last error"
 	}
-	return c.fail(ambiguous)
+	return c.fail(ambiguous.WithMessage("%s: %v", doubt, e))
 }

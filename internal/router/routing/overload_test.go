@@ -53,6 +53,21 @@ func TestTimeoutNamesTheErrorThatWasRetried(t *testing.T) {
 	}
 }
 
+func TestUnknownOutcomeQuotesOnlyTheCause(t *testing.T) {
+	refusal := kv.Errorf(kv.Internal, "the disk failed").WithRemedy("; the request had no effect; try again")
+	old := &kv.Error{Kind: refusal.Kind, Message: refusal.Message} // from a node of release 0.6.0
+	for last, quoted := range map[*kv.Error]string{refusal: "the disk failed", old: "internal"} {
+		var c routing.Retrier
+		s := revisedSession()
+		s.Writer = routing.NewWriter(4, 0, 1)
+		refuseFor(t, &c, sendRevised(t, &c, s, compaction, 0), time.Second, last)
+		err := c.Ended(kv.Errorf(kv.Timeout, "late")).Err
+		if err.Kind != kv.Ambiguous || !strings.HasSuffix(err.Message, "last error: "+quoted) || err.Remedy != "" {
+			t.Errorf("%v, with the remedy %q", err, err.Remedy)
+		}
+	}
+}
+
 // TestCommitWaitsForTheFirstTimestamp has a leader reject a commit that dates from 0, while no node
 // has a timestamp to offer.
 func TestCommitWaitsForTheFirstTimestamp(t *testing.T) {

@@ -211,10 +211,8 @@ func (c *Retrier) route() Action {
 		c.resetAttempt() // every send was rejected, so the ID was never executed
 	}
 	if !c.fits(location) {
-		return c.end(&kv.Error{
-			Kind: kv.WrongPartition, Descriptors: []*kv.Descriptor{location.Descriptor},
-			Message: "keys span several partitions; split the request",
-		})
+		e := kv.Error{Kind: kv.WrongPartition, Descriptors: []*kv.Descriptor{location.Descriptor}}
+		return c.end(e.WithMessage("keys span several partitions").WithRemedy("; split the request"))
 	}
 	node, ok := c.chooseNode(location)
 	if !ok {
@@ -230,7 +228,8 @@ func (c *Retrier) route() Action {
 	taken := c.takeSlot(location.Descriptor.Keyspace)
 	if !taken {
 		return c.backoff(kv.Errorf(kv.Unavailable,
-			"this node has %d writes to the keyspace in flight, which is the limit: try again", c.s.Writer.slots))
+			"this node has %d writes to the keyspace in flight, which is the limit", c.s.Writer.slots).
+			WithRemedy(": try again"))
 	}
 	c.node = node
 	c.addressTo(location)
@@ -260,7 +259,8 @@ func (c *Retrier) noPartition(key kv.Key) Action {
 	if c.state == stateRefreshing && c.s.Map.dropped(key) {
 		return c.end(kv.Errorf(kv.NotFound, "keyspace %d has been dropped", key.Keyspace()))
 	}
-	return c.refreshOrBackoff(&kv.Error{Kind: kv.Unavailable, Key: key, Message: "no known partition contains the key"})
+	e := kv.Error{Kind: kv.Unavailable, Key: key}
+	return c.refreshOrBackoff(e.WithMessage("no known partition contains the key"))
 }
 
 // refreshOrBackoff refreshes the map, or backs off if a refresh has just failed to help.

@@ -240,7 +240,8 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 	// A transaction that yields to an older one reports its anchor, which may be the record of its
 	// idempotency key or an entry of the expiry index.
 	if e := kv.AsError(err); e != nil && e.Kind == kv.Conflict && !t.covers(e.Key) {
-		err = kv.Errorf(kv.Conflict, "another transaction needed the same keys; nothing was written, try again")
+		err = kv.Errorf(kv.Conflict, "another transaction needed the same keys").
+			WithRemedy("; nothing was written, try again")
 	}
 	return done.Timestamp, err
 }
@@ -360,7 +361,8 @@ func (t *transaction) checkOwners(ctx context.Context, _ *client.Tx) error {
 			return err
 		}
 		if token != f.Token || f.Lease != nil && f.GetLease() != int64(lease) {
-			return kv.Errorf(kv.NoLease, "token %d no longer owns %q, so nothing was written: acquire it again", f.Token, name)
+			return kv.Errorf(kv.NoLease, "token %d no longer owns %q", f.Token, name).
+				WithRemedy(", so nothing was written: acquire it again")
 		}
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/kvd-db/kvd/client"
@@ -40,14 +39,13 @@ func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) erro
 
 // unmet returns the error for a condition that p does not meet.
 func unmet(p client.Pair) *kv.Error {
-	failed := &kv.Error{
-		Kind: kv.Expectation, Key: p.Key, Message: fmt.Sprintf("key %q does not exist; nothing was written", p.Key),
-	}
+	failed := kv.Errorf(kv.Expectation, "key %q does not exist", p.Key)
 	if p.Version != 0 {
+		failed = kv.Errorf(kv.Expectation, "key %q has version %d", p.Key, uint64(p.Version))
 		failed.Actual = &kv.Row{Key: p.Key, Value: p.Value, Version: p.Version}
-		failed.Message = fmt.Sprintf("key %q has version %d; nothing was written", p.Key, uint64(p.Version))
 	}
-	return failed
+	failed.Key = p.Key
+	return failed.WithRemedy("; nothing was written")
 }
 
 func holds(e *apipb.Expect, p client.Pair) bool {

@@ -111,7 +111,8 @@ func (s *Service) recordKeyspace(ctx context.Context) (kv.Keyspace, error) {
 		switch _, err := s.router.Admin(ctx, "", create); {
 		case err == nil || err.Kind == kv.Exists && s.router.Wait(ctx, s.router.Jitter(failures)):
 		case err.Kind == kv.Exists, err.Kind == kv.Ambiguous: // neither applies to the caller's write
-			return ks, kv.Errorf(kv.Unavailable, "keyspace %q is not ready yet: try again", kv.KeyspaceRequests)
+			return ks, kv.Errorf(kv.Unavailable, "keyspace %q is not ready yet", kv.KeyspaceRequests).
+				WithRemedy(": try again")
 		default:
 			return ks, err
 		}
@@ -201,7 +202,8 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 	// The condition that failed is that of the record itself, so the key was already sealed.
 	case kv.KindOf(failure) == kv.Expectation &&
 		slices.ContainsFunc(r.written, func(s string) bool { return bytes.Equal(kv.AsError(failure).Key, r.key(s)) }):
-		return 0, kv.Errorf(kv.Aborted, "an earlier request with this idempotency key was not applied, and that is final: use a new key")
+		return 0, kv.Errorf(kv.Aborted, "an earlier request with this idempotency key was refused").
+			WithRemedy("; it was not applied, and that is final: use a new key")
 	}
 	return 0, failure
 }

@@ -98,7 +98,9 @@ func (t *transaction) pinKeyspaces(ctx context.Context, tx *client.Tx) error {
 			return err
 		}
 		if uint32(ks.ID) != k.Id {
-			return kv.Errorf(kv.NotFound, "keyspace %q was dropped and created again after the transaction read it, so nothing was written: start a new transaction", ks.Name)
+			return kv.Errorf(kv.NotFound,
+				"keyspace %q was dropped and created again after the transaction read it", ks.Name).
+				WithRemedy(", so nothing was written: start a new transaction")
 		}
 	}
 	return nil

@@ -62,7 +62,7 @@ func (h handlers) watch(ctx context.Context, m *apipb.WatchRequest, r client.Ran
 	}
 	options := []client.WatchOption{
 		client.OnWait(func(why error) { // another node may reach the partition
-			w.lasting.cancel(kv.Errorf(kv.Unavailable, "a partition holds back the watch: resume it at another node (%s)", kv.AsError(why).Message))
+			w.lasting.cancel(kv.Errorf(kv.Unavailable, "a partition holds back the watch: resume it at another node (%s)", kv.AsError(why).Quote()))
 		}),
 	}
 	switch from := m.From.(type) {

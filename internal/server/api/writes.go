@@ -6,7 +6,6 @@ import (
 	"strconv"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/verdict"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
@@ -86,7 +85,7 @@ func (h handlers) add(ctx context.Context, m *apipb.AddRequest, want *apipb.Expe
 		a.Sum += stored
 	}
 	if err != nil { // any other kind would claim that nothing was written
-		err = kv.Errorf(kv.Ambiguous, "the addition was committed at %d, but its sum could not be read: %s", done.Timestamp, verdict.Remove(err.Error()))
+		err = kv.Errorf(kv.Ambiguous, "the addition was committed at %d, but its sum could not be read: %v", done.Timestamp, err)
 		return nil, appliedError{err, client.Timestamp(done.Timestamp)}
 	}
 	return a, nil

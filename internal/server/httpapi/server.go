@@ -211,7 +211,9 @@ func (s *Server) admit(ctx context.Context, r *http.Request) (status int, _ *kv.
 	return 0, client.Connect(conn.LocalAddr(), conn.RemoteAddr())
 }
 
-func denial(why string) *kv.Error { return &kv.Error{Kind: kv.Denied, Message: why, What: why} }
+func denial(why string) *kv.Error {
+	return (&kv.Error{Kind: kv.Denied, What: why}).WithMessage("%s", why)
+}
 
 // checkNotFromPage refuses a request that a browser sends for a web page. The node serves no pages,
 // so every page is foreign.

@@ -118,7 +118,7 @@ func (f *Folder) Reload() (changed bool, err error) {
 		return false, nil
 	}
 	f.lastError = e.Message
-	return false, kv.Errorf(e.Kind, "cannot use the certificates in %s: %s", f.dir, e.Message)
+	return false, kv.Errorf(e.Kind, "cannot use the certificates in %s: %s", f.dir, e.Quote())
 }
 
 // Expires returns the expiry times of a node's certificate and of the CA that issued it.

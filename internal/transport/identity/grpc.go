@@ -150,7 +150,7 @@ func (v *verifier) verify(ctx context.Context, c *connection) error {
 		// Any other error of the probe must not make the call's own outcome seem unknown.
 		if e := wire.FromStatus(err); e != nil && e.Kind != kv.Denied && status.Code(err) != codes.Unimplemented {
 			// The call itself was not sent.
-			return wire.Status(kv.Errorf(kv.Unavailable, "%s: %s", v.address, e.Message))
+			return wire.Status(kv.Errorf(kv.Unavailable, "%s: %s", v.address, e.Quote()))
 		} else if e != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ package identity
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -50,28 +51,30 @@ func Compare(address string, actual, expected uint64) *kv.Error {
 	if expected == 0 || actual == expected {
 		return nil
 	}
-	return &kv.Error{Kind: kv.Unavailable, What: Mark, Message: fmt.Sprintf(
-		"%s belongs to cluster %d"+mismatchText+"%d: check the address, the node's data directory, and that each node is "+
-			"reachable at the address that it advertises; a running client must be restarted to use another cluster",
-		address, actual, expected)}
+	return (&kv.Error{Kind: kv.Unavailable, What: Mark}).
+		WithMessage("%s belongs to cluster %d, not to cluster %d", address, actual, expected).
+		WithRemedy(": check the address, the node's data directory, and that each node is " +
+			"reachable at the address that it advertises; a running client must be restarted to use another cluster")
 }
 
-const mismatchText = ", not to cluster "
-
-// Mismatched reports whether a call has given up after an error of Compare. It searches the message,
-// because the last error of a call quotes the earlier ones.
+// Mismatched reports whether a call has given up after it found another cluster. The last error of a
+// call quotes the earlier ones.
 func Mismatched(e *kv.Error) bool {
-	return (e.Kind == kv.Unavailable || e.Kind == kv.Timeout) && strings.Contains(e.Message, mismatchText)
+	return (e.Kind == kv.Unavailable || e.Kind == kv.Timeout) && marked(e)
 }
+
+func marked(e *kv.Error) bool { return e.What == Mark || slices.ContainsFunc(e.Quoted, marked) }
 
 // probeValue is the value of Header with which a caller only asks for the ID.
 const probeValue = "?"
 
-// refusalPrefix starts the message of a refusal. Clients parse it, so it must not change.
+// refusalPrefix starts the message of a refusal. This message is a wire format (proto/FORMAT.md), and
+// must not change: release 0.6.0 sends and expects the ID nowhere else.
 const refusalPrefix = "this node belongs to cluster %d,"
 
 // ErrNoCluster is the response of a node that has no cluster ID yet.
-var ErrNoCluster = kv.Errorf(kv.Unavailable, "the node is starting or waiting for the rest of its cluster; try again")
+var ErrNoCluster = kv.Errorf(kv.Unavailable, "the node is starting or waiting for the rest of its cluster").
+	WithRemedy("; try again")
 
 // Admit refuses a call unless all its values of Header name the cluster of the node.
 //
@@ -85,11 +88,9 @@ func Admit(n Node, stated []string) *kv.Error {
 		case n.ClusterID() == 0:
 			return ErrNoCluster
 		case id != n.ClusterID():
-			return &kv.Error{
-				Kind: kv.Unavailable, What: Mark,
-				Message: fmt.Sprintf(refusalPrefix+" but the request is for cluster %s: check the address",
-					n.ClusterID(), text),
-			}
+			return (&kv.Error{Kind: kv.Unavailable, What: Mark}).
+				WithMessage(refusalPrefix+" but the request is for cluster %s", n.ClusterID(), text).
+				WithRemedy(": check the address")
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"testing"
 
@@ -24,13 +25,28 @@ func TestParse(t *testing.T) {
 	}
 }
 
+func TestMismatchedFollowsQuotes(t *testing.T) {
+	other := Compare("a:1", 7, 8)
+	inner := kv.Errorf(kv.Unavailable, "no map: %v", other)
+	if e := kv.Errorf(kv.Timeout, "late: %s", inner.Quote()); !Mismatched(e) {
+		t.Errorf("the mismatch is not found in %v", e)
+	}
+	if e := kv.Errorf(kv.Unavailable, "key %q", other.Message); Mismatched(e) {
+		t.Errorf("the text of a key counts as a mismatch: %v", e)
+	}
+}
+
+func framed(batch []byte) []byte {
+	return append(binary.BigEndian.AppendUint32(nil, uint32(len(batch))), batch...)
+}
+
 func FuzzIdentity(f *testing.F) {
-	f.Add(uint64(1<<64-1), append([]byte{0, 0, 0, byte(len(Greeting(node(7))))}, Greeting(node(7))...))
+	f.Add(uint64(1<<64-1), framed(Greeting(node(7))))
 	f.Add(uint64(7), []byte("0x7"))
 	f.Fuzz(func(t *testing.T, id uint64, input []byte) {
 		_, _, _ = ReadReply(bytes.NewReader(input))
 		b := Greeting(node(id))
-		if got, _, err := ReadReply(bytes.NewReader(append([]byte{0, 0, 0, byte(len(b))}, b...))); got != id || (err != nil) != (id == 0) {
+		if got, _, err := ReadReply(bytes.NewReader(framed(b))); got != id || (err != nil) != (id == 0) {
 			t.Errorf("the greeting of %d reads as %d, %v", id, got, err)
 		}
 		if got := OfRefusal(Admit(node(id), []string{probeValue})); got != id {

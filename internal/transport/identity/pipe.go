@@ -29,11 +29,11 @@ const nodeMark = "; node "
 
 // Reply returns the error with which a node names its cluster and itself.
 func Reply(n Member) *kv.Error {
-	e := *Admit(n, []string{probeValue})
-	if e.What == Mark {
-		e.Message += fmt.Sprintf("%s%d", nodeMark, n.Info().ID)
+	e := Admit(n, []string{probeValue})
+	if e.What != Mark {
+		return e
 	}
-	return &e
+	return e.WithMessage("%s%s%d", e.Quote(), nodeMark, n.Info().ID)
 }
 
 // Greeting returns a batch with the reply to Question.

@@ -29,7 +29,6 @@ var deterministic = []string{
 	"internal/fairqueue", "internal/invariant", "internal/invariant/interleave", "internal/lifecycle",
 	"internal/node", "internal/recovery", "internal/recovery/witness", "internal/resource/sizing",
 	"internal/revision", "internal/router/locator", "internal/router/routing", "internal/transport/route",
-	"internal/verdict",
 }
 
 // These size limits may only be lowered.

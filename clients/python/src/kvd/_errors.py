@@ -1,7 +1,5 @@
 """The exceptions that calls raise."""
 
-import re
-
 from ._types import Json
 
 
@@ -10,6 +8,7 @@ class KvdError(Exception):
 
     kind = "internal"
     """The stable name of the error in the HTTP API, such as "conflict" or "disk_full"."""
+    _cause = ""  # set in a node's errors; those of this package have no remedy to leave out
 
 
 class InvalidError(KvdError):
@@ -87,20 +86,9 @@ class AmbiguousError(KvdError):
     idempotency_key = ""
 
 
-# A quoted key, a claim of no effect, or advice to retry, as in Go's internal/verdict.
-_VERDICTS = re.compile(
-    r'(?P<key>"(?:[^"\\]|\\.)*")'
-    r"|(?:[;,:]? (?:so |and )?|^)"
-    r"(?:(?:the request|this attempt) (?:had no effect|was not executed)"
-    r"|nothing was (?:written|committed|changed))"
-    r"|(?P<verb> was not (?:executed and never will be|applied, and that is final))"
-    r"|[;,:] (?:and |then )?(?:try again|retry)\b[^;]*"
-)
-
-
-def without_verdict(error: Exception) -> str:
-    """Return the cause that an error names, without what holds only for the last attempt."""
-    return _VERDICTS.sub(lambda m: m["key"] or (" was refused" if m["verb"] else ""), str(error))
+def cause_of(error: KvdError) -> str:
+    """Return what went wrong, without the remedy, which holds only for the last attempt."""
+    return error._cause or str(error)
 
 
 _CLASSES = {cls.kind: cls for cls in KvdError.__subclasses__()} | {
@@ -117,6 +105,7 @@ def error_of(message: Json) -> KvdError:
     """Return the exception for the "error" field of a response."""
     error = _CLASSES.get(message["kind"], KvdError)(message["message"])
     error.kind = message["kind"]
+    error._cause = message.get("cause") or error.kind  # a node of release 0.6.0 sends no cause
     if isinstance(error, ConflictError):
         error.retry_token, error.claimed = message.get("retry_token"), message.get("claimed", False)
     return error

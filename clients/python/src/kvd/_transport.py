@@ -29,8 +29,8 @@ from ._errors import (
     InvalidError,
     KvdError,
     UnavailableError,
+    cause_of,
     error_of,
-    without_verdict,
 )
 from ._identity import majority
 from ._pool import Pool
@@ -51,6 +51,7 @@ _BYTES_PER_SECOND_MIN = 2 << 20  # a large request gets more time for each attem
 _PROGRAM = {"Sec-Kvd-Client": "python"}
 # A node returns these errors only after it has made sure that no attempt of the write can commit.
 _SEALED = {"aborted", "conflict", "expectation_failed", "fenced", "no_lease", "too_old"}
+# The start of this message is a wire format: release 0.6.0 sends the ID nowhere else.
 _OTHER_CLUSTER = re.compile(r"this node belongs to cluster (\d+),")
 
 
@@ -551,7 +552,7 @@ class Transport:
         error = connection.failure_of(response, content)
         if response.status >= 500 and isinstance(error, UnavailableError) and _proxied(response):
             # Another node may have applied it.
-            raise AmbiguousError(without_verdict(error)) from error
+            raise AmbiguousError(cause_of(error)) from error
         raise error
 
     def send(self, request: Request, *, timeout: float | None = None, wait: float = 0) -> Response:
@@ -606,7 +607,7 @@ class Transport:
                     pool.drop()
             self.runtime.sleep(failures.pause())
         if key and in_doubt and (blind or not self._refused(key, error, deadline)):
-            cause = without_verdict(error)
+            cause = cause_of(error)
             doubt = AmbiguousError(f"the outcome of write {key} is unknown: {cause}")
             doubt.idempotency_key = key
             raise doubt from error
