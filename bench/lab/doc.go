@@ -1,6 +1,6 @@
 // Package lab simulates several hosts on this machine, with links that can delay or drop packets or
 // be cut. Each host is a network namespace, and a separate hub process forwards packets between
-// them.
+// them. The benchmarks and the tests on real processes both get their hosts here.
 //
 //	 host 0            host 1            host 2
 //	server, client     server            server          any program, started or dialing via Host.Do

@@ -6,99 +6,101 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-const (
-	deviceName = "lab0"
-	mtu        = 9000 // as in many clouds
-	// queueMax is the length of a host's transmit queue. Packets are dropped if the hub falls further
-	// behind.
-	queueMax = 10_000
-)
+// threadNetwork is the network namespace of the calling thread.
+const threadNetwork = "/proc/thread-self/ns/net"
 
-// newHost creates a network namespace with a TUN device. The returned file carries the device's
-// packets.
-func newHost(address netip.Addr) (*Host, *os.File, error) {
-	type made struct {
-		namespace int
-		device    *os.File
-		err       error
-	}
-	done := make(chan made)
-	go func() {
-		runtime.LockOSThread() // never unlocked, so no other goroutine runs in the namespace
-		var m made
-		m.err = unix.Unshare(unix.CLONE_NEWNET)
-		if m.err != nil {
-			m.err = fmt.Errorf("making a network namespace: %w", m.err)
-		} else {
-			m.device, m.err = openDevice(address)
-		}
-		if m.err == nil {
-			m.namespace, m.err = ownNamespace()
-		}
-		done <- m
-	}()
-	m := <-done
-	if errors.Is(m.err, unix.EPERM) || errors.Is(m.err, unix.EACCES) ||
-		errors.Is(m.err, unix.ENOENT) || errors.Is(m.err, unix.ENODEV) {
-		m.err = fmt.Errorf("%w (%w)", ErrNotAllowed, m.err)
-	}
-	if m.err != nil {
-		if m.device != nil {
-			_ = m.device.Close()
-		}
-		return nil, nil, m.err
-	}
-	return &Host{address: address, namespace: m.namespace}, m.device, nil
+// Host is a network namespace. In a Lab, it has one address besides loopback.
+type Host struct {
+	address   netip.Addr
+	namespace *os.File
 }
 
-// openDevice creates a TUN device in the calling thread's namespace.
-func openDevice(address netip.Addr) (*os.File, error) {
-	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+// NewHost creates a host that is connected to no other. The caller must close it.
+func NewHost() (h *Host, err error) {
+	err = keepNamespace(func() (err error) {
+		if err = unix.Unshare(unix.CLONE_NEWNET); err != nil {
+			return err
+		}
+		if err = configure("lo", bringUp); err == nil {
+			h, err = localHost()
+		}
+		return err
+	})
 	if err != nil {
-		return nil, fmt.Errorf("opening /dev/net/tun: %w", err)
+		return nil, explain("creating a network namespace", err)
 	}
-	device := os.NewFile(uintptr(fd), deviceName)
-	if err := setUp(fd, address.As4()); err != nil {
-		_ = device.Close()
-		return nil, fmt.Errorf("setting up a network device: %w", err)
-	}
-	return device, nil
+	return h, nil
 }
 
-// setUp attaches the device to tun, assigns its address, and brings up both it and the loopback
-// device.
-func setUp(tun int, address [4]byte) error {
-	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+// localHost returns the host in which the calling thread runs.
+func localHost() (*Host, error) {
+	namespace, err := os.Open(threadNetwork)
+	return &Host{namespace: namespace}, err
+}
+
+// explain adds the failed step to err, and ErrNotAllowed if a privilege or a device is missing.
+func explain(step string, err error) error {
+	if errors.Is(err, os.ErrPermission) || errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ENODEV) {
+		return fmt.Errorf("%w (%s: %w)", ErrNotAllowed, step, err)
+	}
+	return fmt.Errorf("%s: %w", step, err)
+}
+
+// Close releases the host, which disappears once its last process exits.
+func (h *Host) Close() { _ = h.namespace.Close() }
+
+// Address returns the IP address at which other hosts reach h.
+func (h *Host) Address() string { return h.address.String() }
+
+// Do calls f on a thread in the host's namespace, so sockets that f creates and programs that it
+// starts belong to the host. f must not delegate that work to other goroutines.
+func (h *Host) Do(f func() error) error {
+	return keepNamespace(func() error {
+		if err := h.enterThread(); err != nil {
+			return fmt.Errorf("entering a host: %w", err)
+		}
+		return f()
+	})
+}
+
+func (h *Host) enterThread() error { return unix.Setns(int(h.namespace.Fd()), unix.CLONE_NEWNET) }
+
+// keepNamespace runs f on one thread, which then returns to its namespace. The thread must not exit
+// instead, because that would kill the processes that it has started with a parent-death signal.
+func keepNamespace(f func() error) (err error) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	home, err := localHost()
 	if err != nil {
 		return err
 	}
-	defer unix.Close(socket)
-	for _, step := range []struct {
-		fd      int
-		request uint
-		device  string
-		value   func(*unix.Ifreq)
-	}{
-		{tun, unix.TUNSETIFF, deviceName, func(r *unix.Ifreq) { r.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI) }},
-		{socket, unix.SIOCSIFMTU, deviceName, func(r *unix.Ifreq) { r.SetUint32(mtu) }},
-		{socket, unix.SIOCSIFTXQLEN, deviceName, func(r *unix.Ifreq) { r.SetUint32(queueMax) }},
-		{socket, unix.SIOCSIFADDR, deviceName, func(r *unix.Ifreq) { _ = r.SetInet4Addr(address[:]) }},
-		{socket, unix.SIOCSIFNETMASK, deviceName, func(r *unix.Ifreq) { _ = r.SetInet4Addr([]byte{255, 255, 255, 0}) }},
-		{socket, unix.SIOCSIFFLAGS, deviceName, func(r *unix.Ifreq) { r.SetUint16(unix.IFF_UP) }},
-		{socket, unix.SIOCSIFFLAGS, "lo", func(r *unix.Ifreq) { r.SetUint16(unix.IFF_UP) }},
-	} {
-		r, err := unix.NewIfreq(step.device)
-		if err != nil {
-			return err
+	defer home.Close()
+	if err := home.enterThread(); err != nil { // the root of a user namespace could leave, but not return
+		return err
+	}
+	defer func() {
+		if back := home.enterThread(); back != nil {
+			runtime.LockOSThread() // no other goroutine may run in the wrong namespace
+			err = errors.Join(err, fmt.Errorf("leaving a host: %w", back))
 		}
-		step.value(r)
-		if err := unix.IoctlIfreq(step.fd, step.request, r); err != nil {
-			return err
-		}
+	}()
+	return f()
+}
+
+// Enter permanently moves all threads of this program into the host. Open sockets stay in their
+// original namespace.
+func (h *Host) Enter() error {
+	_, _, err := syscall.AllThreadsSyscall(unix.SYS_SETNS, h.namespace.Fd(), unix.CLONE_NEWNET, 0)
+	switch {
+	case err == syscall.ENOTSUP:
+		return errors.New("a program with C code cannot enter a host of a lab: build it with CGO_ENABLED=0")
+	case err != 0:
+		return fmt.Errorf("entering host %s: %w", h.address, err)
 	}
 	return nil
 }

@@ -2,17 +2,13 @@ package lab
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net/netip"
 	"os"
 	"os/exec"
-	"runtime"
+	"sync"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // Lab is a set of simulated hosts and the hub that connects them.
@@ -23,19 +19,18 @@ type Lab struct {
 	answers io.Reader
 }
 
-// Host is a network namespace with one address.
-type Host struct {
-	address   netip.Addr
-	namespace int // file descriptor
-}
+// opening keeps two local labs from choosing the same subnet before either has its route.
+var opening sync.Mutex
 
-// Open creates a lab with the given number of hosts, whose links initially have no delay. The
-// program must have called Main. The caller must close the lab.
-func Open(hosts int) (*Lab, error) {
-	if hosts < 1 || hosts > HostsMax {
-		return nil, fmt.Errorf("a lab of %d hosts: there must be 1 to %d", hosts, HostsMax)
+// Open creates a lab whose links initially have no delay. The program must have called Main. The
+// caller must close the lab.
+func Open(o Options) (*Lab, error) {
+	if o.Hosts < 1 || o.Hosts > HostsMax {
+		return nil, fmt.Errorf("a lab of %d hosts: there must be 1 to %d", o.Hosts, HostsMax)
 	}
-	routes, err := os.ReadFile("/proc/net/route")
+	opening.Lock()
+	defer opening.Unlock()
+	routes, err := os.ReadFile("/proc/thread-self/net/route")
 	if err != nil {
 		return nil, err
 	}
@@ -44,20 +39,31 @@ func Open(hosts int) (*Lab, error) {
 		return nil, err
 	}
 	l := &Lab{}
-	var devices []*os.File
+	devices := make([]*os.File, o.Hosts)
 	defer func() {
 		for _, d := range devices {
 			_ = d.Close() // the hub has inherited a copy
 		}
 	}()
-	for i := range hosts {
-		h, device, err := newHost(addressOf(subnet, i))
+	for i := range o.Hosts {
+		create := NewHost
+		if o.Local && i == o.Hosts-1 {
+			create = localHost
+		}
+		h, err := create()
 		if err != nil {
 			l.Close()
 			return nil, err
 		}
 		l.hosts = append(l.hosts, h)
-		devices = append(devices, device)
+		h.address = addressOf(subnet, i)
+		if err := h.Do(func() (err error) {
+			devices[i], err = openDevice(h.address)
+			return err
+		}); err != nil {
+			l.Close()
+			return nil, explain("creating a TUN device", err)
+		}
 	}
 	if err := l.startHub(devices); err != nil {
 		l.Close()
@@ -119,49 +125,6 @@ func (l *Lab) Close() {
 		_ = l.hub.Wait()
 	}
 	for _, h := range l.hosts {
-		_ = unix.Close(h.namespace)
+		h.Close()
 	}
-}
-
-// Address returns the IP address at which other hosts reach h.
-func (h *Host) Address() string { return h.address.String() }
-
-// Do calls f on a thread in the host's namespace, so sockets that f creates and programs that it
-// starts belong to the host. f must not delegate that work to other goroutines.
-func (h *Host) Do(f func() error) error {
-	runtime.LockOSThread()
-	before, err := ownNamespace()
-	if err != nil {
-		runtime.UnlockOSThread()
-		return err
-	}
-	defer unix.Close(before)
-	if err := unix.Setns(h.namespace, unix.CLONE_NEWNET); err != nil {
-		runtime.UnlockOSThread()
-		return fmt.Errorf("entering host %s: %w", h.address, err)
-	}
-	err = f()
-	if back := unix.Setns(before, unix.CLONE_NEWNET); back != nil {
-		// The thread stays locked, so it is not reused.
-		return errors.Join(err, fmt.Errorf("leaving host %s: %w", h.address, back))
-	}
-	runtime.UnlockOSThread()
-	return err
-}
-
-// Enter permanently moves all threads of this program into the host. Open sockets stay in their
-// original namespace.
-func (h *Host) Enter() error {
-	_, _, err := syscall.AllThreadsSyscall(unix.SYS_SETNS, uintptr(h.namespace), unix.CLONE_NEWNET, 0)
-	switch {
-	case err == syscall.ENOTSUP:
-		return errors.New("a program with C code cannot enter a host of a lab: build it with CGO_ENABLED=0")
-	case err != 0:
-		return fmt.Errorf("entering host %s: %w", h.address, err)
-	}
-	return nil
-}
-
-func ownNamespace() (int, error) {
-	return unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 }

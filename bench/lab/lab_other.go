@@ -12,7 +12,7 @@ type Host struct{}
 func Main() {}
 
 // Open returns ErrNotAllowed, because labs require Linux.
-func Open(int) (*Lab, error) { return nil, ErrNotAllowed }
+func Open(Options) (*Lab, error) { return nil, ErrNotAllowed }
 
 // Hosts returns nil on this platform.
 func (l *Lab) Hosts() []*Host { return nil }
@@ -25,6 +25,12 @@ func (l *Lab) Set(int, int, Link) error { return ErrNotAllowed }
 
 // Close does nothing.
 func (l *Lab) Close() {}
+
+// NewHost returns ErrNotAllowed on this platform.
+func NewHost() (*Host, error) { return nil, ErrNotAllowed }
+
+// Close does nothing.
+func (h *Host) Close() {}
 
 // Address returns "" on this platform.
 func (h *Host) Address() string { return "" }

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 
 // guest enters a host and prints the number of its routes.
 func guest() {
-	l, err := Open(2)
+	l, err := Open(Options{Hosts: 2})
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -47,7 +47,7 @@ func guest() {
 
 func open(t *testing.T, hosts int) *Lab {
 	t.Helper()
-	l, err := Open(hosts)
+	l, err := Open(Options{Hosts: hosts})
 	if errors.Is(err, ErrNotAllowed) {
 		t.Skip(err)
 	}
@@ -137,7 +137,7 @@ func TestEnter(t *testing.T) {
 
 func TestOpenRefuses(t *testing.T) {
 	for _, n := range []int{0, HostsMax + 1} {
-		if _, err := Open(n); err == nil {
+		if _, err := Open(Options{Hosts: n}); err == nil {
 			t.Errorf("a lab of %d hosts", n)
 		}
 	}

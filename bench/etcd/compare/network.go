@@ -40,7 +40,7 @@ func newNetwork(servers int, delay time.Duration) (*network, error) {
 		return g, nil
 	}
 	var err error
-	if g.lab, err = lab.Open(g.servers() + 1); err != nil {
+	if g.lab, err = lab.Open(lab.Options{Hosts: g.servers() + 1}); err != nil {
 		return nil, err
 	}
 	if err = g.delayLinks(); err != nil {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/kvd-db/kvd/bench/lab"
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/testkit/certstest"
 )
@@ -35,8 +36,8 @@ type Cluster struct {
 	Entrance    string        // if set, the target of CLI, Session and Client
 	ClientHost  string        // IP address from which the test connects; empty unless the cluster is from NewOnHosts
 
-	flags  []string     // flags for all nodes
-	inside func(func()) // nil unless the nodes have their own network
+	flags []string  // flags for all nodes
+	host  *lab.Host // nil unless the nodes have their own network
 }
 
 // New prepares a cluster without starting anything. The flags come after SmallFlags.

@@ -8,7 +8,7 @@
 //	            │
 //	Cluster.CLI, Client              kvcli as a process, and the Go client
 //	Cluster.Network                  proxies between and in front of the nodes, which tests can cut
-//	NewOnHosts, Cluster.Filter       a network namespace for each node, whose kernel drops packets
+//	NewOnHosts, Cluster.Filter       a host of bench/lab for each node, whose kernel drops packets
 //	NewMembers, Member.Launch        etcd, or kvd under that name, with the same command line
 //
 // The package creates and cleans up processes, ports, proxies and directories. No process outlives

@@ -1,13 +1,14 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"strings"
-	"sync/atomic"
 	"testing"
+
+	"github.com/kvd-db/kvd/bench/lab"
 )
 
 // The ports of a node on a host of its own.
@@ -16,60 +17,60 @@ const (
 	hostAdminPort = "7412"
 )
 
-// hub is the network namespace of this process, if MainInOwnNetwork has created it.
-var hub *os.File
-
-// bridges counts the clusters on hosts. Each has its own bridge and subnet.
-var bridges atomic.Int32
-
-// NewOnHosts is like New, but gives each node a network namespace with an IP address and a firewall
-// of its own. A bridge connects the nodes with each other and with the test, whose packets are never
-// dropped. The package's TestMain must call MainInOwnNetwork. It needs root on Linux, ip and nft.
+// NewOnHosts is like New, but gives each node a host of a lab, with an IP address and a firewall of
+// its own. The test is on one more host, whose packets are never dropped. The package's TestMain must
+// call MainInOwnNetwork. It needs root on Linux, and nft.
 func NewOnHosts(t testing.TB, nodes int, flags ...string) *Cluster {
 	t.Helper()
 	skipIfShort(t)
-	if hub == nil {
-		t.Skip("network namespaces need root with CAP_SYS_ADMIN on Linux")
+	if !inOwnNetwork {
+		t.Skip(lab.ErrNotAllowed)
 	}
-	for _, program := range []string{"ip", "nft"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("%s is not on the PATH: install iproute2 and nftables", program)
-		}
+	if _, err := exec.LookPath("nft"); err != nil {
+		t.Skip("nft is not on the PATH: install nftables")
 	}
-	subnet := bridges.Add(1)
-	if subnet > 255 {
-		t.Fatal("this process has used all its subnets")
-	}
-	bridge := fmt.Sprint("bridge", subnet)
+	l, err := lab.Open(lab.Options{Hosts: nodes + 1, Local: true})
+	needHosts(t, err)
+	t.Cleanup(l.Close)
 	c := New(t, nodes, flags...)
-	c.ClientHost = fmt.Sprintf("10.0.%d.254", subnet)
-	// A fixed hardware address does not change when a port is added, which would outdate ARP entries.
-	configure(t, c.Inside, "ip", fmt.Sprintf("link add name %[1]s address 02:00:00:00:00:%02[2]x up type bridge\naddress add %[3]s/24 dev %[1]s", bridge, subnet, c.ClientHost))
+	c.ClientHost = l.Hosts()[nodes].Address()
 	for i, n := range c.Nodes {
-		n.inside = newNamespace(t)
-		n.Host = fmt.Sprintf("10.0.%d.%d", subnet, i+1)
+		n.host = l.Hosts()[i]
+		n.Host = n.host.Address()
 		n.Address = net.JoinHostPort(n.Host, hostPort)
 		n.listen = n.Address
 		n.adminListen = net.JoinHostPort(n.Host, hostAdminPort)
-		port := fmt.Sprintf("port%d-%d", subnet, i)
-		configure(t, n.inside, "ip", fmt.Sprintf("link add name eth0 type veth peer name %s netns /proc/self/fd/3\naddress add %s/24 dev eth0\nlink set eth0 up", port, n.Host))
-		configure(t, c.Inside, "ip", fmt.Sprintf("link set %s master %s up", port, bridge))
-		configure(t, n.inside, "nft", "add table ip faults\nadd chain ip faults input { type filter hook input priority 0; }")
+		n.firewall(t, "add table ip faults\nadd chain ip faults input { type filter hook input priority 0; }")
 	}
 	return c
 }
 
-// configure passes a script to ip or nft in a namespace. The program gets the hub as descriptor 3.
-func configure(t testing.TB, inside func(func()), program, script string) {
+// NewHost creates a host with only a loopback device, which lasts until the test ends.
+func NewHost(t testing.TB) *lab.Host {
 	t.Helper()
-	cmd := exec.Command(program, map[string]string{"ip": "-batch", "nft": "-f"}[program], "-")
-	cmd.Stdin = strings.NewReader(script + "\n")
-	cmd.ExtraFiles = []*os.File{hub}
-	var out []byte
-	var err error
-	inside(func() { out, err = cmd.CombinedOutput() })
-	if err != nil {
-		t.Fatalf("%s: %v\n%s\n%s", program, err, script, out)
+	h, err := lab.NewHost()
+	needHosts(t, err)
+	t.Cleanup(h.Close)
+	return h
+}
+
+// needHosts skips the test if err says that this machine allows no hosts, and fails it on any other
+// error.
+func needHosts(t testing.TB, err error) {
+	t.Helper()
+	if errors.Is(err, lab.ErrNotAllowed) {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// onHost runs f on a host, or in the test's own network if h is nil.
+func onHost(h *lab.Host, f func()) {
+	if h == nil {
+		f()
+	} else if err := h.Do(func() error { f(); return nil }); err != nil {
+		panic(err) // the caller may be any goroutine, and relies on the results of f
 	}
 }
 
@@ -115,8 +116,13 @@ func (c *Cluster) RemoveFilters(t testing.TB) {
 
 func (n *Node) firewall(t testing.TB, script string) {
 	t.Helper()
-	if n.inside == nil {
+	if n.host == nil {
 		t.Fatalf("node %d has no firewall of its own: create the cluster with NewOnHosts", n.Index)
 	}
-	configure(t, n.inside, "nft", script)
+	cmd := exec.Command("nft", "-f", "-")
+	cmd.Stdin = strings.NewReader(script + "\n")
+	cmd.Stderr = t.Output()
+	if err := n.host.Do(cmd.Run); err != nil {
+		t.Fatalf("nft: %v\n%s", err, script)
+	}
 }

@@ -12,22 +12,16 @@ import (
 // none of their addresses. Cluster.Entrance is forwarded to the first node. It needs root on Linux.
 func NewIsolated(t testing.TB, nodes int, flags ...string) *Cluster {
 	t.Helper()
-	inside := newNamespace(t)
+	host := NewHost(t)
 	c := New(t, nodes, flags...)
-	c.inside = inside
+	c.host = host
 	c.Entrance, _ = c.Forward(t, "127.0.0.1:0", c.Nodes[0])
 	return c
 }
 
 // Inside runs f in the nodes' network. That applies to the sockets and processes that f creates on the
 // calling goroutine.
-func (c *Cluster) Inside(f func()) {
-	if c.inside == nil {
-		f()
-	} else {
-		c.inside(f)
-	}
-}
+func (c *Cluster) Inside(f func()) { onHost(c.host, f) }
 
 // Forward listens on an address and passes its connections to the given nodes in turn, like a TCP load
 // balancer without health checks. It ends with the test, or when stop is called.

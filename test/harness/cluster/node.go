@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/bench/lab"
 	"github.com/kvd-db/kvd/internal/child"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -44,8 +45,8 @@ type Node struct {
 	process *process // the latest run
 	logPath string
 
-	adminListen string       // empty means a free port on loopback
-	inside      func(func()) // nil unless the node has its own host
+	adminListen string    // empty means a free port on loopback
+	host        *lab.Host // nil unless the node has its own host
 }
 
 // Launch starts the node's process without waiting for it to be ready.
@@ -68,11 +69,7 @@ func (n *Node) Launch(t testing.TB) {
 	}
 	var p *process
 	var err error
-	inside := n.inside
-	if inside == nil {
-		inside = n.cluster.Inside
-	}
-	inside(func() {
+	onHost(cmp.Or(n.host, n.cluster.host), func() {
 		p, err = launch(cmp.Or(n.KVD, n.cluster.Binaries.KVD), append(args, n.Flags...), append(env, n.Env...), n.logPath)
 	})
 	if err != nil {

@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"bytes"
 	"errors"
 	"flag"
 	"fmt"
@@ -25,8 +26,8 @@ var inside = flag.Bool("inside", false, "this process has its own namespaces; on
 // test thus has its own resolver, and its own results of earlier lookups.
 func isolate(t *testing.T) *testdns.Server {
 	if *inside {
-		private := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, "") // no mount may reach the machine
-		if err := errors.Join(private, cluster.RaiseLoopback()); err != nil {
+		// No mount may reach the machine.
+		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 			t.Fatal(err)
 		}
 		replaceFile(t, "/etc/resolv.conf", "nameserver 127.0.0.1\nsearch .\noptions timeout:12 attempts:1\n")
@@ -36,13 +37,14 @@ func isolate(t *testing.T) *testdns.Server {
 	t.Parallel()
 	cmd := exec.Command(os.Args[0], "-inside", "-test.v", "-test.timeout=10m", "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), cluster.BinariesVariable+"="+cluster.Build(t).Dir)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS}
 	child.EndWithParent(cmd, syscall.SIGKILL)
-	out, err := cmd.CombinedOutput()
-	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EACCES) {
-		t.Skip("namespaces need root with CAP_SYS_ADMIN")
+	var out bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &out
+	if err := cluster.NewHost(t).Do(cmd.Run); errors.Is(err, os.ErrPermission) {
+		t.Skip("a mount namespace needs root with CAP_SYS_ADMIN")
 	} else if err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("%v\n%s", err, &out)
 	}
 	return nil
 }

@@ -1,6 +1,6 @@
 // Package links breaks the links between real nodes for good, with the kernel dropping the packets.
 // Each node has a network namespace of its own, and the clients reach every node. The tests need root
-// on Linux, ip and nft, and are skipped otherwise.
+// on Linux and nft, and are skipped otherwise.
 //
 //	break a link ─► the status names it ─► every request succeeds at every node ─► repair ─► direct again
 //
