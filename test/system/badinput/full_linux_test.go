@@ -2,6 +2,7 @@ package badinput
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -99,12 +100,25 @@ func fullDisk(t *testing.T, engineMayFill bool, flags ...string) {
 		t.Fatalf("%d values of %d bytes went onto a disk of %d MiB", most, floodBytes, small)
 	}
 	t.Logf("after %d values: %v", taken, err)
+	// The client resends a refused write until its deadline, and rightly reports an unknown outcome if
+	// an attempt is in flight then. On a busy machine that is common, so try often and briefly.
+	const brief = 2 * time.Second
 	c.Eventually(t, "a refusal that names the disk", func() error {
-		return judge(c.CLI(t, "put", "k", "v"), exitError, n.Data, "full", "free some space")
+		return judge(c.CLI(t, "--timeout", brief.String(), "put", "k", "v"), exitError, n.Data, "full", "free some space")
 	})
-	if _, err := one.Put(t.Context(), []byte("k"), []byte("v")); kv.KindOf(err) != kv.DiskFull {
-		t.Errorf("a write to a full disk: %v", err)
-	}
+	c.Eventually(t, "a refusal of the kind DiskFull", func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), brief)
+		defer cancel()
+		_, err := one.Put(ctx, []byte("k"), []byte("v"))
+		switch kv.KindOf(err) {
+		case kv.DiskFull:
+			return nil
+		case kv.Ambiguous, kv.Timeout: // the node's answer did not arrive in time
+		default:
+			t.Fatalf("a write to a full disk: %v", err)
+		}
+		return err
+	})
 	if engineMayFill {
 		// A write is acknowledged once it is in the log. The engine may have had no space to apply the
 		// last few, and reads of those wait for space (docs/design/storage.md#limits).
