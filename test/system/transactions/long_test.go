@@ -160,19 +160,33 @@ func TestProtectionUnderFaults(t *testing.T) {
 	}
 }
 
+// TestRateLimiterSendsFewRequests checks that an addition finds its key's TTL in the first shard of
+// the expiry index, and does not ask them all.
 func TestRateLimiterSendsFewRequests(t *testing.T) {
+	const additions = 200
 	c := cluster.Start(t, 3, "--leaders", "spread")
 	db := c.Client(t)
-	c.Eventually(t, "an addition finds the TTL in the first shard", func() error { // once the leaders have settled
-		const additions = 200
-		before := sumMetrics(t, c)["kvd_requests_total"]
+	add := func() error {
+		_, _, err := db.Add(t.Context(), []byte("calls"), 1, client.KeepTTL(), client.WithTTL(time.Hour))
+		return err
+	}
+	requests := func() float64 { return sumMetrics(t, c)["kvd_requests_total"] }
+	c.Eventually(t, "the first addition creates the index", add)
+	c.WaitHealthy(t)
+	c.Eventually(t, "an addition takes few requests", func() error { // once the leaders have settled
+		before, began := requests(), time.Now()
 		for range additions {
-			if _, _, err := db.Add(t.Context(), []byte("calls"), 1, client.KeepTTL(), client.WithTTL(time.Hour)); err != nil {
+			if err := add(); err != nil {
 				return err
 			}
 		}
-		each := (sumMetrics(t, c)["kvd_requests_total"] - before) / additions
-		if t.Logf("%.1f requests, including those in the background", each); each < 2 || each > 12 {
+		// The sweepers send their requests by the clock, so a slow machine has more of them for each
+		// addition. An idle period of the same length shows how many to subtract.
+		took, after := time.Since(began), requests()
+		time.Sleep(took)
+		total, background := (after-before)/additions, (requests()-after)/additions
+		t.Logf("%.1f requests for each addition, %.1f of them in the background", total, background)
+		if each := total - background; each < 2 || each > 8 {
 			return fmt.Errorf("it took %.1f requests", each)
 		}
 		return nil
