@@ -20,6 +20,11 @@ import (
 
 const undoKeys = 200_000
 
+// undoPatience replaces the client's default timeout of 10 seconds. The deletion of all keys is
+// acknowledged before it is applied, and the next request waits for that (rule S23), which takes
+// longer on a busy machine.
+const undoPatience = 3 * cluster.Patience
+
 // shop is a keyspace of either kind, with the keys order/000000 and so on.
 type shop struct {
 	*client.Client
@@ -70,9 +75,11 @@ func (s shop) remove(ctx context.Context, i int) (err error) {
 }
 
 func (s shop) read(t *testing.T) map[string]string {
+	ctx, cancel := context.WithTimeout(t.Context(), undoPatience)
+	defer cancel()
 	all := map[string]string{}
 	if !s.etcd() {
-		for p, err := range s.Scan(t.Context(), client.All()) {
+		for p, err := range s.Scan(ctx, client.All()) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -81,7 +88,7 @@ func (s shop) read(t *testing.T) map[string]string {
 		return all
 	}
 	for keys := s.orders(); keys.Key != nil; {
-		a, err := s.Admin().Router().Revised(t.Context(), s.ks, &kv.Revised{Range: &kv.Range{Keys: keys, Uncounted: true}})
+		a, err := s.Admin().Router().Revised(ctx, s.ks, &kv.Revised{Range: &kv.Range{Keys: keys, Uncounted: true}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -91,6 +98,24 @@ func (s shop) read(t *testing.T) map[string]string {
 		keys.Key = a.Revised.Result.Resume
 	}
 	return all
+}
+
+// mustWrite returns the timestamp or revision of an idempotent write. It repeats a write whose outcome
+// is unknown, because the client cannot ask for that in an etcd keyspace once the leader has changed.
+func mustWrite(t *testing.T, write func(context.Context) (uint64, error)) uint64 {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), undoPatience)
+	defer cancel()
+	for {
+		at, err := write(ctx)
+		if err == nil {
+			return at
+		}
+		if kv.KindOf(err) != kv.Ambiguous || ctx.Err() != nil {
+			t.Fatal(err)
+		}
+		t.Logf("repeating a write: %v", err)
+	}
 }
 
 // startWriters overwrites scattered keys, each once. While deleting is set, it also deletes some
@@ -145,6 +170,24 @@ func (s shop) startUndo(t *testing.T, c *cluster.Cluster, args []string) *exec.C
 	return cmd
 }
 
+// leader returns the node that leads the keyspace's first partition, once there is one.
+func (s shop) leader(t *testing.T, c *cluster.Cluster) (leader *cluster.Node) {
+	c.Eventually(t, "the keyspace has a leader", func() error {
+		partitions, err := c.Partitions(t)
+		if err != nil {
+			return err
+		}
+		p := partitions[slices.IndexFunc(partitions, func(p cluster.Partition) bool { return p.Keyspace == s.ks.Name })]
+		for _, leader = range c.Nodes {
+			if leader.ID == p.Leader {
+				return nil
+			}
+		}
+		return fmt.Errorf("partition %d has none", p.ID)
+	})
+	return leader
+}
+
 // TestUndoUnderFaults deletes 200,000 keys beside writers. It kills the first undo, and the
 // keyspace's leader during the second.
 func TestUndoUnderFaults(t *testing.T) {
@@ -154,49 +197,54 @@ func TestUndoUnderFaults(t *testing.T) {
 }
 
 func undoUnderFaults(t *testing.T, scheme client.Scheme) {
-	c, ctx := cluster.Start(t, 3), t.Context()
-	must := func(at uint64, err error) uint64 {
+	c := cluster.Start(t, 3)
+	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
-		return at
 	}
 	s := shop{Client: c.Client(t).In("shop")}
-	must(0, s.Admin().CreateKeyspace(ctx, "shop", scheme))
+	put := func(first, n int, suffix string, opts ...client.WriteOption) uint64 {
+		t.Helper()
+		return mustWrite(t, func(ctx context.Context) (uint64, error) { return s.put(ctx, first, n, suffix, opts...) })
+	}
+	must(s.Admin().CreateKeyspace(t.Context(), "shop", scheme))
 	c.WaitHealthy(t)
-	topology, err := s.Admin().Topology(ctx, "shop")
-	must(0, err)
+	topology, err := s.Admin().Topology(t.Context(), "shop")
+	must(err)
 	s.ks = topology.Keyspaces[0]
 	for i := 0; i < undoKeys; i += 5000 {
-		must(s.put(ctx, i, 5000, ""))
+		put(i, 5000, "")
 	}
-	after := must(s.put(ctx, 0, 5000, "", client.WithTTL(time.Hour)))
+	after := put(0, 5000, "", client.WithTTL(time.Hour))
 	var deleting atomic.Bool
 	stop := s.startWriters(t, &deleting)
 	if s.etcd() {
-		must(s.transact(ctx, kv.Operation{Delete: &kv.RevisionDelete{Keys: s.orders()}}))
+		mustWrite(t, func(ctx context.Context) (uint64, error) {
+			return s.transact(ctx, kv.Operation{Delete: &kv.RevisionDelete{Keys: s.orders()}})
+		})
 	} else {
-		must(s.put(ctx, undoKeys, 100, " expired", client.WithTTL(time.Millisecond)))
-		c.MustCLI(t, "--keyspace", "shop", "del", "--prefix", "order/")
+		put(undoKeys, 100, " expired", client.WithTTL(time.Millisecond))
+		wait := c.StartCLI(t, "--keyspace", "shop", "--timeout", undoPatience.String(), "del", "--prefix", "order/")
+		if r := wait(); r.Code != 0 {
+			t.Fatal(r)
+		}
 	}
-	until := must(s.put(ctx, undoKeys+100, 1, ""))
-	must(0, s.remove(ctx, undoKeys+100))
+	until := put(undoKeys+100, 1, "")
+	mustWrite(t, func(ctx context.Context) (uint64, error) { return 0, s.remove(ctx, undoKeys+100) })
 	args := []string{"--keyspace", "shop", "undo", "order/", "--after", fmt.Sprint(after), "--until", fmt.Sprint(until), "--yes"}
 
 	// In an etcd keyspace, a deletion that races with a fault can be lost, as docs/operate/undo.md
 	// states.
 	deleting.Store(!s.etcd())
 	first := s.startUndo(t, c, args)
-	must(0, first.Process.Kill())
+	must(first.Process.Kill())
 	if _ = first.Wait(); first.ProcessState.Exited() {
 		t.Fatal("the undo ended before it was killed")
 	}
 	second := s.startUndo(t, c, args)
-	partitions, err := c.Partitions(t)
-	must(0, err)
-	leader := partitions[slices.IndexFunc(partitions, func(p cluster.Partition) bool { return p.Keyspace == "shop" })].Leader
-	c.Nodes[slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.ID == leader })].Kill(t)
+	s.leader(t, c).Kill(t)
 	t.Logf("%d keys exist after the leader was killed", len(s.read(t)))
 	if err := second.Wait(); second.ProcessState.ExitCode() != 4 {
 		t.Fatalf("the undo ended with %v, want the exit code for skipped keys", err)
@@ -213,7 +261,7 @@ func undoUnderFaults(t *testing.T, scheme client.Scheme) {
 		t.Errorf("expired or deleted keys have returned: %v", got)
 	}
 	if !s.etcd() {
-		end, _, err := s.ExpiresAt(ctx, []byte(orderKey(0)))
+		end, _, err := s.ExpiresAt(t.Context(), []byte(orderKey(0)))
 		if want := time.UnixMilli(kv.Timestamp(after).UnixMillis()).Add(time.Hour); err != nil || !end.Equal(want) {
 			t.Errorf("the first key expires at %v, want %v: %v", end, want, err)
 		}
