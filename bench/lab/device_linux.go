@@ -9,8 +9,8 @@ import (
 
 const (
 	mtu = 9000 // as in many clouds
-	// queueMax is the length of a host's transmit queue. Packets are dropped if the hub falls further
-	// behind.
+	// queueMax is the length of a host's transmit queue. Packets are dropped if the hub falls
+	// further behind.
 	queueMax = 10_000
 )
 

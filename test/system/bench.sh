@@ -3,7 +3,7 @@
 # to the test.
 #
 #   backup      the data at risk, and the costs of backup and restore; needs KVD_TEST_WEED and 30 GB of disk
-#   links       requests under broken links, against release 0.5.0; needs root on Linux, ip and nft
+#   links       requests under broken links, against release 0.5.0; needs root on Linux and nft
 #   placement   the effect of rebuilding, moving and splitting a 256 MiB partition on 5,000 puts/s
 #   queue       the partitions that remain after a queue has passed through 200 of them
 #   regions     puts after restarts, the loss of a region, and requests from each region; needs Linux
