@@ -28,7 +28,7 @@ func resumeMember(c *config, e *flags.Config, flag []string, move *takeover.Move
 	}
 	folder := cmp.Or(n.Certs, dialOnly)
 	if folder != nil {
-		n.PeerDialer = folder.MixedDialer(list.Security)
+		n.PeerDialer = folder.NodeDialer(list.Security)
 	}
 	if n.Certs != nil && list.ListensPlain() {
 		n.Insecure = true

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/child"
-	"github.com/kvd-db/kvd/internal/host"
+	"github.com/kvd-db/kvd/internal/host/datadir"
 	"github.com/kvd-db/kvd/internal/server"
 	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/internal/testkit/testenv"
@@ -301,7 +301,7 @@ func TestWrongCommandLines(t *testing.T) {
 func TestVersionAndConfigPrint(t *testing.T) {
 	code, stdout, _ := outcome(t, "version", "-o", "json")
 	var v versionInfo
-	if err := json.Unmarshal([]byte(stdout), &v); code != exitOK || err != nil || v.StorageFormat != host.StoreFormat || v.Protocol != host.PeerProtocol || v.Oldest != kv.VersionFloor || v.Go == "" {
+	if err := json.Unmarshal([]byte(stdout), &v); code != exitOK || err != nil || v.StorageFormat != datadir.StoreFormat || v.Protocol != kv.VersionNewest || v.Oldest != kv.VersionFloor || v.Go == "" {
 		t.Errorf("code %d, %q, %v", code, stdout, err)
 	}
 	code, stdout, _ = outcome(t, "version")

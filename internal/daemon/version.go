@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
-	"github.com/kvd-db/kvd/internal/host"
+	"github.com/kvd-db/kvd/internal/host/datadir"
 	"github.com/kvd-db/kvd/internal/release"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -34,7 +34,7 @@ func currentVersion() versionInfo {
 	return versionInfo{
 		Version: b.Version, Commit: cmp.Or(b.Commit, "unknown"), Go: runtime.Version(),
 		Platform:      runtime.GOOS + "/" + runtime.GOARCH,
-		StorageFormat: host.StoreFormat, Protocol: host.PeerProtocol, Oldest: kv.VersionFloor,
+		StorageFormat: datadir.StoreFormat, Protocol: kv.VersionNewest, Oldest: kv.VersionFloor,
 	}
 }
 

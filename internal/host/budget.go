@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kvd-db/kvd/internal/host/link"
 	"github.com/kvd-db/kvd/internal/resource/admission"
 	"github.com/kvd-db/kvd/internal/resource/memory"
 	"github.com/kvd-db/kvd/kv"
@@ -16,7 +17,7 @@ func (h *Host) Port() admission.Port {
 	return admission.Port{
 		Budget:       h.memory,
 		Pacing:       h.pacing,
-		MessageBytes: PeerMessageBytesMax,
+		MessageBytes: link.MessageBytesMax,
 		WindowBytes:  streamWindowBytes,
 	}
 }

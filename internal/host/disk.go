@@ -252,7 +252,7 @@ func (d *disk) becameFull(err error) {
 // release releases old segments. Their files are removed in the background, so that appends do not
 // wait for the filesystem to free them.
 func (d *disk) release(segment uint64) bool {
-	switch remove, err := d.log.RetireBefore(segment); {
+	switch remove, err := d.log.ReleaseBefore(segment); {
 	case err == nil:
 		d.group.Go(func() {
 			d.removing.Lock()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -43,7 +44,7 @@ func TestClonedNodeEnds(t *testing.T) {
 		}
 		h.life.process.Join = about.join
 		if !about.address {
-			if err := h.dir.Update(func(s *Store) { s.Address = "" }); err != nil {
+			if err := h.dir.Update(func(s *lifecycle.Store) { s.Address = "" }); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -134,7 +134,7 @@ type machine struct{ host *Host }
 func (machine) Now() time.Duration                 { return cadence.Elapsed() }
 func (machine) RandomID() uint64                   { return datadir.RandomID() }
 func (machine) Confirmed(address string) bool      { return dial.Current(address) }
-func (m machine) Store() *Store                    { return m.host.dir.Current() }
+func (m machine) Store() *lifecycle.Store          { return m.host.dir.Current() }
 func (m machine) Witness(use func(*witness.State)) { m.host.dir.Witness.Use(use) }
 
 // Fail follows the task's earlier messages, because the process exits at once.

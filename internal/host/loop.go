@@ -239,7 +239,7 @@ func (l *loop) admit(now kv.Instant) {
 			// The rows were read before the request was queued, and may be outdated (rule R1a).
 			r.prepared.Refresh(l.inbox.engine.Newest())
 		}
-		l.node.RequestPrepared(now, node.RequestID(r.Handle), r.Request, r.prepared)
+		l.node.Request(now, node.RequestID(r.Handle), r.Request, r.prepared)
 	}
 	for i := range l.in.admins {
 		a := &l.in.admins[i]

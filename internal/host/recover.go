@@ -86,7 +86,7 @@ func OpenSurvivor(path string) (*Survivor, error) {
 func (s *Survivor) Close() { s.dir.Close() }
 
 // Store returns the contents of the directory's store file.
-func (s *Survivor) Store() *Store { return s.dir.Current() }
+func (s *Survivor) Store() *lifecycle.Store { return s.dir.Current() }
 
 // Describe returns a description of the node's replicas without modifying the directory.
 func (s *Survivor) Describe() (*recovery.Description, error) {
@@ -267,7 +267,7 @@ func (s *Survivor) Apply() error {
 		return err
 	}
 	// rewrite runs old entries through this release's applier, which writes the formats of the floor (V11).
-	if err := s.dir.Update(func(st *Store) { st.Versions = st.Migrated() }); err != nil {
+	if err := s.dir.Update(func(st *lifecycle.Store) { st.Versions = st.Migrated() }); err != nil {
 		return s.incompleteError(err)
 	}
 	if err := s.rewrite(plan); err != nil {
@@ -275,7 +275,7 @@ func (s *Survivor) Apply() error {
 	}
 	// Clear Founders, because a founder without a replica of the core would recreate its initial
 	// replica.
-	err = s.dir.Update(func(st *Store) {
+	err = s.dir.Update(func(st *lifecycle.Store) {
 		st.Cluster = plan.Core.Cluster
 		st.Founders = nil
 		st.Peers = plan.Core.Nodes
@@ -292,7 +292,8 @@ func (s *Survivor) rewrite(plan *recovery.Plan) error {
 	if err != nil {
 		return err
 	}
-	if err = s.dir.Update(func(st *Store) { st.Incarnation++ }); err == nil { // required before the first log write
+	// A new incarnation is required before the first log write.
+	if err = s.dir.Update(func(st *lifecycle.Store) { st.Incarnation++ }); err == nil {
 		stopped.Engine, err = mvcc.Open(s.engineOptions())
 	}
 	if err == nil {

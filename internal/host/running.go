@@ -157,9 +157,9 @@ func (h *Host) assemble(o *opening, id node.Identity) (*running, error) {
 }
 
 // handshakeSource returns a function that builds this process's current handshake.
-func (h *Host) handshakeSource(s *Store) func() link.Handshake {
+func (h *Host) handshakeSource(s *lifecycle.Store) func() link.Handshake {
 	self := link.Handshake{
-		Protocol:    PeerProtocol,
+		Protocol:    link.Protocol,
 		Cluster:     s.Cluster,
 		Node:        s.Node,
 		Nonce:       s.Nonce,

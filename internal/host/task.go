@@ -65,7 +65,7 @@ func (t task) Parallel(tasks ...func(lifecycle.Task) bool) {
 	group.Wait()
 }
 
-func (t task) UpdateStore(change func(*Store)) error {
+func (t task) UpdateStore(change func(*lifecycle.Store)) error {
 	defer t.yield()()
 	return t.host.dir.Update(change)
 }

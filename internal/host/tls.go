@@ -29,7 +29,10 @@ func (n *Network) Dialer() *certs.Dialer {
 	if n.Certs == nil || n.PeerDialer != nil {
 		return n.PeerDialer
 	}
-	return n.Certs.NodeDialer(n.Insecure)
+	if n.Insecure {
+		return n.Certs.NodeDialer(func(string) certs.Security { return certs.TLSOrPlain })
+	}
+	return n.Certs.NodeDialer(nil)
 }
 
 // acceptsPlaintext reports whether connections without TLS are served.

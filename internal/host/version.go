@@ -3,6 +3,7 @@ package host
 import (
 	"fmt"
 
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -23,7 +24,7 @@ func (h *Host) markVersions(r *running, v node.Versions) error {
 	if now == was {
 		return nil
 	}
-	if err := h.dir.Update(func(s *Store) { s.Versions = s.Join(v) }); err != nil {
+	if err := h.dir.Update(func(s *lifecycle.Store) { s.Versions = s.Join(v) }); err != nil {
 		h.retryLog.Error("failed to mark the store for the next cluster version; will retry",
 			"version", v.Marked, "error", err)
 		return err

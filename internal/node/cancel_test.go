@@ -37,7 +37,7 @@ func (w *trio) put(i int, top *kv.Topology, part int) RequestID {
 	write := kv.Write{Kind: kv.WritePut, Key: kv.MakeHashKey(top.Keyspaces[0].ID, uint16(part), fmt.Append(nil, w.nextID)), Value: []byte("v")}
 	w.nodes[i].Request(w.now, w.nextID, &kv.Request{Partition: p, Commit: &kv.Commit{
 		ID: txid(uint64(w.nextID)), Term: w.nodes[i].loop.groups.Group(p).Term(), AsOf: w.nodes[i].Observed(), Writes: []kv.Write{write},
-	}})
+	}}, nil)
 	return w.nextID
 }
 

@@ -133,7 +133,7 @@ func TestRejectionsCarryTheClosedTimestamp(t *testing.T) {
 	f.want(f.get(f.other, kv.Read{Stale: kv.Stale{NotBefore: first}}), "one")
 	closed = f.nodes[f.other].closed.receiver.closedOn(f.nodes[f.other].loop.replicas[f.p])
 	f.nextID++
-	f.nodes[f.other].Request(f.now, f.nextID, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}, Timestamp: closed + 1, Stale: kv.Stale{Follower: true}}})
+	f.nodes[f.other].Request(f.now, f.nextID, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}, Timestamp: closed + 1, Stale: kv.Stale{Follower: true}}}, nil)
 	f.turn(f.other)
 	if r, ok := f.replies[f.nextID]; !ok || r.Err == nil || r.Err.Kind != kv.NotLeader || r.Err.Leader != 0 || r.Err.Closed != closed {
 		t.Errorf("without a leader the follower did not immediately return its closed timestamp: %+v", r.Err)
@@ -150,7 +150,7 @@ func TestElectedReplicaWaits(t *testing.T) {
 		if r := n.loop.replicas[f.p]; asked == 0 && r.group.Leads() && !r.leading {
 			f.nextID++
 			asked = f.nextID
-			n.Request(f.now, asked, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}, Timestamp: ts, Stale: kv.Stale{Follower: true}}})
+			n.Request(f.now, asked, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}, Timestamp: ts, Stale: kv.Stale{Follower: true}}}, nil)
 		}
 		return false
 	}

@@ -24,7 +24,7 @@ func (f *followed) countConfirmations(lose bool) *int {
 func (f *followed) atOnce(q kv.Read) (Reply, bool) {
 	f.nextID++
 	q.Keys = []kv.Key{f.key}
-	f.nodes[f.leader].Request(f.now, f.nextID, &kv.Request{Partition: f.p, Read: &q})
+	f.nodes[f.leader].Request(f.now, f.nextID, &kv.Request{Partition: f.p, Read: &q}, nil)
 	f.turn(f.leader)
 	r, ok := f.replies[f.nextID]
 	return r, ok
@@ -44,7 +44,7 @@ func TestReadsOfThePresentAreConfirmed(t *testing.T) {
 	inquiries, first := f.countConfirmations(false), f.nextID+1
 	for range 10 {
 		f.nextID++
-		f.nodes[f.leader].Request(f.now, f.nextID, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}}})
+		f.nodes[f.leader].Request(f.now, f.nextID, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}}}, nil)
 	}
 	f.turn(f.leader)
 	for id := first; id <= f.nextID; id++ {

@@ -63,7 +63,7 @@ func (w *loaded) write(keys []int, size int) {
 				n := w.nodes[p.Leader-1]
 				n.Request(w.now, w.nextID, &kv.Request{Partition: p.Descriptor.Partition, Commit: &kv.Commit{
 					ID: txid(uint64(w.nextID)), Term: p.Term, AsOf: n.Observed(), Writes: writes,
-				}})
+				}}, nil)
 				w.turn(int(p.Leader - 1))
 			}
 		}

@@ -14,7 +14,7 @@ import (
 // their effects.
 //
 //	Tick(now, wallMillis)              every 10 ms
-//	Request(now, id, *kv.Request)      a client request
+//	Request(now, id, req, prepared)    a client request
 //	Admin(now, id, *kv.AdminRequest)   an admin request
 //	Cancel(now, id, partition)         the caller no longer waits for request id
 //	Receive(now, from, Message)        a message from another node or from this one
@@ -50,13 +50,8 @@ import (
 // by AdminLoop, and a client request to the loop of its partition. PeerLost, DiskSlow, DiskFull and
 // Drain go to all loops.
 
-// Request handles a client request.
-func (n *Node) Request(now kv.Instant, id RequestID, req *kv.Request) {
-	n.RequestPrepared(now, id, req, nil)
-}
-
-// RequestPrepared is like Request, but also takes the result of revision.Prepare for req.
-func (n *Node) RequestPrepared(now kv.Instant, id RequestID, req *kv.Request, prepared *revision.Prepared) {
+// Request handles a client request. prepared is the result of revision.Prepare for req, or nil.
+func (n *Node) Request(now kv.Instant, id RequestID, req *kv.Request, prepared *revision.Prepared) {
 	n.at(now)
 	n.requests.route(id, req, prepared)
 }

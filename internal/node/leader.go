@@ -28,7 +28,6 @@ type leader interface {
 // server is a leader that serves client requests. The core is not a server.
 type server interface {
 	leader
-	Request(id RequestID, req *kv.Request)
 	Cancel(id RequestID)
 	ReadDone(t *view.Task, r *view.Result)
 	Tick()
@@ -44,6 +43,7 @@ type server interface {
 // partitions implement it; revisioned keyspaces do not.
 type timestamped interface {
 	server
+	Request(id RequestID, req *kv.Request)
 	// Drawn delivers a requested timestamp, and Answered delivers the response from another
 	// partition. The token identifies the request.
 	Drawn(token uint64, t kv.Timestamp)

@@ -45,7 +45,7 @@ func TestLogWaitsForAnAbsentFollower(t *testing.T) {
 	for i := range 100 {
 		w.nextID++
 		write := kv.Write{Kind: kv.WritePut, Key: kv.MakeHashKey(d.Keyspace, 0, fmt.Append(nil, i)), Value: make([]byte, 1000)}
-		n.Request(w.now, w.nextID, &kv.Request{Partition: d.Partition, Commit: &kv.Commit{ID: txid(uint64(w.nextID)), Term: term, AsOf: n.Observed(), Writes: []kv.Write{write}}})
+		n.Request(w.now, w.nextID, &kv.Request{Partition: d.Partition, Commit: &kv.Commit{ID: txid(uint64(w.nextID)), Term: term, AsOf: n.Observed(), Writes: []kv.Write{write}}}, nil)
 		w.without(away, 20*time.Millisecond)
 	}
 	w.flush(leader)
@@ -131,7 +131,7 @@ func quietPartitionKeepsItsLog(t *testing.T, newLeader bool) {
 	write := func(bytes int) {
 		w.nextID++
 		put := kv.Write{Kind: kv.WritePut, Key: kv.MakeHashKey(d.Keyspace, 0, fmt.Append(nil, bytes)), Value: make([]byte, bytes)}
-		n.Request(w.now, w.nextID, &kv.Request{Partition: d.Partition, Commit: &kv.Commit{ID: txid(uint64(w.nextID)), Term: term, AsOf: n.Observed(), Writes: []kv.Write{put}}})
+		n.Request(w.now, w.nextID, &kv.Request{Partition: d.Partition, Commit: &kv.Commit{ID: txid(uint64(w.nextID)), Term: term, AsOf: n.Observed(), Writes: []kv.Write{put}}}, nil)
 	}
 	fillLog := func(i int) {
 		w.nodes[i].LogGrew(w.now, w.nodes[i].maintenance.log.newest+100)

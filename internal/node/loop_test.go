@@ -209,7 +209,7 @@ func (w *trio) leads(p kv.PartitionID) (int, kv.Term) {
 func (w *trio) ask(i int, req *kv.Request) Reply {
 	w.nextID++
 	id := w.nextID
-	w.nodes[i].Request(w.now, id, req)
+	w.nodes[i].Request(w.now, id, req, nil)
 	w.turn(i)
 	for range 200 {
 		if r, ok := w.replies[id]; ok {
@@ -326,7 +326,7 @@ func BenchmarkPut(b *testing.B) {
 			key := kv.MakeHashKey(top.Keyspaces[0].ID, uint16(i), fmt.Appendf(nil, "key%08d", done%100000))
 			w.nodes[node].Request(w.now, w.nextID, &kv.Request{Partition: p, Commit: &kv.Commit{
 				ID: txid(uint64(w.nextID)), Term: term, AsOf: w.nodes[node].Observed(), Writes: []kv.Write{{Kind: kv.WritePut, Key: key, Value: value}},
-			}})
+			}}, nil)
 		}
 		for i := range w.nodes {
 			w.turn(i)

@@ -39,7 +39,7 @@ func batchedTimestampsAreFresh(t testing.TB) {
 	n := f.nodes[i]
 	f.lose = func(m *Message) bool { return m.Grant != nil }
 	ask := func(id RequestID) {
-		n.Request(f.now, id, kv.BatchedDrawRequest())
+		n.Request(f.now, id, kv.BatchedDrawRequest(), nil)
 		f.turn(i)
 	}
 	grant := func(ids ...RequestID) {
@@ -75,7 +75,7 @@ func TestBatchedTimestampsStayBounded(t *testing.T) {
 	f.lose = func(m *Message) bool { return m.Grant != nil }
 	before := n.timestamps.gauges()[0].Now
 	for id := range RequestID(50) {
-		n.Request(f.now, 100+id, kv.BatchedDrawRequest())
+		n.Request(f.now, 100+id, kv.BatchedDrawRequest(), nil)
 		f.turn(i)
 		n.timestamps.retry()
 		f.turn(i)

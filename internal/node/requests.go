@@ -82,10 +82,10 @@ func (q *requests) serve(r *replica, id RequestID, req *kv.Request, prepared *re
 		r.wrote = max(r.wrote, q.loop.observed, 1)
 	}
 	if r.revisioned != nil {
-		r.revisioned.RequestPrepared(id, req, prepared)
+		r.revisioned.Request(id, req, prepared)
 		return
 	}
-	r.server.Request(id, req)
+	r.timestamped.Request(id, req)
 }
 
 func (q *requests) reply(id RequestID, resp *kv.Response, err *kv.Error) {

@@ -16,7 +16,7 @@ func (f *followed) begin(key kv.Key, v string) RequestID {
 	n := f.nodes[f.leader]
 	n.Request(f.now, f.nextID, &kv.Request{Partition: f.p, Commit: &kv.Commit{
 		ID: txid(f.commits), Term: f.term, AsOf: n.Observed(), Writes: []kv.Write{f.write(key, v)},
-	}})
+	}}, nil)
 	return f.nextID
 }
 
@@ -153,7 +153,7 @@ func servesWhatEarlierLeadersCommitted(t testing.TB) {
 	}
 	f.nextID++
 	id := f.nextID
-	n.Request(f.now, id, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}}})
+	n.Request(f.now, id, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}}}, nil)
 	f.turn(f.other)
 	f.run(100 * time.Millisecond)
 	if _, leads := r.leader.(*partition.Partition).Leading(); leads {
@@ -359,7 +359,7 @@ func TestReadsAreCheckedAfterwards(t *testing.T) {
 	if !ok {
 		t.Fatal("no lease")
 	}
-	n.Request(f.now, 900, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}}})
+	n.Request(f.now, 900, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}}}, nil)
 	reads := n.Flush(f.now).Reads
 	if len(reads) != 1 || reads[0].Guard != guard {
 		t.Fatalf("%d reads under %+v, want one under %+v", len(reads), reads, guard)
@@ -389,7 +389,7 @@ func TestLongReadsAreCheckedFirst(t *testing.T) {
 	f.put("v")
 	n := f.nodes[f.leader]
 	for id, inTime := range map[RequestID]bool{900: true, 901: false} {
-		n.Request(f.now, id, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}}})
+		n.Request(f.now, id, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}}}, nil)
 		reads := n.Flush(f.now).Reads
 		x, began := reads[0], reads[0].Guard.Until
 		if inTime {

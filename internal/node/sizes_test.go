@@ -21,7 +21,7 @@ func (w *trio) commit(p kv.PartitionID, keyspace kv.KeyspaceID, n int, kind kv.W
 		}
 		w.nodes[node].Request(w.now, w.nextID, &kv.Request{Partition: p, Commit: &kv.Commit{
 			ID: txid(uint64(w.nextID)), Term: term, AsOf: w.nodes[node].Observed(), Writes: []kv.Write{write},
-		}})
+		}}, nil)
 	}
 	w.turn(node)
 	w.run(200 * time.Millisecond)

@@ -94,7 +94,7 @@ func bulkWritesWaitForTheApplier(t testing.TB) {
 			key := kv.MakeHashKey(w.space, 0, fmt.Appendf(nil, "%d/%04d", w.nextID, i))
 			c.Writes = append(c.Writes, kv.Write{Kind: kv.WriteDelete, Key: key, Expect: expect})
 		}
-		w.nodes[leader].Request(w.now, w.nextID, &kv.Request{Partition: w.parts[0], Commit: c})
+		w.nodes[leader].Request(w.now, w.nextID, &kv.Request{Partition: w.parts[0], Commit: c}, nil)
 		return w.nextID
 	}
 	check := func(what string, id RequestID, want bool) {

@@ -30,7 +30,7 @@ func TestTickEvery(t *testing.T) {
 	n := f.nodes[f.leader]
 	n.Request(f.now, 77, &kv.Request{Partition: f.p, Commit: &kv.Commit{
 		ID: txid(77), Term: f.term, AsOf: n.Observed(), Writes: []kv.Write{f.write(f.key, "v")},
-	}})
+	}}, nil)
 	n.Flush(f.now)
 	if every := n.TickEvery(); every != tickEvery {
 		t.Errorf("ticks every %s with a commit in flight, want %s", every, tickEvery)

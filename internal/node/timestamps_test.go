@@ -21,7 +21,7 @@ func TestFarOracle(t *testing.T) {
 	granted, timestamp := 0, n.Observed()+1000
 	n.Request(f.now, 77, &kv.Request{Partition: f.p, Commit: &kv.Commit{
 		ID: txid(77), Term: f.term, AsOf: n.Observed(), Writes: []kv.Write{f.write(f.key, "v")},
-	}})
+	}}, nil)
 	f.turn(f.leader)
 	for range 200 {
 		if _, done := f.replies[77]; done {
@@ -85,7 +85,7 @@ func clientTimestampsAreFresh(t testing.TB) {
 	leader := f.nodes[f.leader].core.locator.leader()
 	oracle := slices.IndexFunc(f.nodes[:], func(n *Node) bool { return n.loop.id.Node == leader })
 	n, other := f.nodes[oracle], (oracle+1)%len(f.nodes)
-	f.nodes[other].Request(f.now, 70, kv.DrawRequest())
+	f.nodes[other].Request(f.now, 70, kv.DrawRequest(), nil)
 	f.turn(other)
 	if r := f.replies[70]; r.Err == nil || r.Err.Kind != kv.NotLeader || r.Err.Leader != leader {
 		t.Errorf("another node responded %+v", r)
@@ -93,7 +93,7 @@ func clientTimestampsAreFresh(t testing.TB) {
 
 	f.lose = func(m *Message) bool { return m.Grant != nil }
 	for id := RequestID(71); id <= 73; id++ {
-		n.Request(f.now, id, kv.DrawRequest())
+		n.Request(f.now, id, kv.DrawRequest(), nil)
 		f.turn(oracle)
 	}
 	n.Cancel(f.now, 73, kv.SystemPartition)

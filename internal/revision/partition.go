@@ -95,11 +95,8 @@ func (p *Partition) Unlead(leader kv.NodeID, term kv.Term) {
 }
 
 // Request admits a request. The partition does not modify req, and the caller must not modify it
-// afterward.
-func (p *Partition) Request(id RequestID, req *kv.Request) { p.RequestPrepared(id, req, nil) }
-
-// RequestPrepared is like Request, but also takes the result of Prepare for req.
-func (p *Partition) RequestPrepared(id RequestID, req *kv.Request, prepared *Prepared) {
+// afterward. prepared is the result of Prepare for req, or nil.
+func (p *Partition) Request(id RequestID, req *kv.Request, prepared *Prepared) {
 	l := p.lead
 	switch {
 	case l == nil:

@@ -86,7 +86,7 @@ func (x *transaction) number(r kv.Revision) kv.TransactionResult {
 }
 
 // Refresh reads the rows again if the engine has changed, because the leader may have dropped the
-// applied changes from its history. The event loop must call it just before RequestPrepared.
+// applied changes from its history. The event loop must call it just before Request.
 func (p *Prepared) Refresh(current mvcc.Newest) {
 	if p.cached && p.view != current {
 		p.read(current)

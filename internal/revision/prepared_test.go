@@ -42,7 +42,7 @@ func TestPreparingChangesNoResult(t *testing.T) {
 				evaluated++
 			}
 		}
-		w.p.RequestPrepared(100, &kv.Request{Partition: testPartition, Revised: q}, p)
+		w.p.Request(100, &kv.Request{Partition: testPartition, Revised: q}, p)
 		w.settle()
 		return []any{w.answers[100].answer, w.answers[100].err, w.ok(changes)}
 	}

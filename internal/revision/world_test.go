@@ -193,7 +193,7 @@ func (w *world) step() {
 // ask admits a request.
 func (w *world) ask(q *kv.Revised) RequestID {
 	w.requests++
-	w.p.Request(w.requests, &kv.Request{Partition: testPartition, Revised: q})
+	w.p.Request(w.requests, &kv.Request{Partition: testPartition, Revised: q}, nil)
 	return w.requests
 }
 

@@ -215,7 +215,7 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 		if c.req != nil {
 			l.usage.requests++
 			w.hist.reached.request(l.node, c.req)
-			l.node.RequestPrepared(now, id, c.req, prepared)
+			l.node.Request(now, id, c.req, prepared)
 		} else {
 			l.node.Admin(now, id, c.admin)
 		}

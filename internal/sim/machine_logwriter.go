@@ -246,7 +246,11 @@ func (t *logThread) release(segment uint64) {
 }
 
 func (t *logThread) dropOld(segment uint64) {
-	if err := t.log.ReleaseBefore(segment); err != nil && kv.KindOf(err) != kv.DiskFull {
+	remove, err := t.log.ReleaseBefore(segment)
+	if err == nil {
+		err = remove()
+	}
+	if err != nil && kv.KindOf(err) != kv.DiskFull {
 		t.p.w.fatal(t.p, "releasing the log", err)
 	}
 }

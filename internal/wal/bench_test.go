@@ -55,7 +55,7 @@ func benchmarkWrite(b *testing.B, groups int, sync bool) {
 
 // benchmarkRelease recycles old segments, as a host does.
 func benchmarkRelease(b *testing.B, l *Log) {
-	if err := l.ReleaseBefore(l.Stats().Segment); err != nil {
+	if err := releaseAndRemove(l, l.Stats().Segment); err != nil {
 		b.Fatal(err)
 	}
 	if err := l.PrepareNext(); err != nil {

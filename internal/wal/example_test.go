@@ -92,7 +92,12 @@ func ExampleView_Checkpoint() {
 	}
 	write(*checkpoint)
 	oldest := min(views[1].OldestSegment(), views[2].OldestSegment())
-	fmt.Println("released before", oldest, "error", log.ReleaseBefore(oldest))
+	remove, err := log.ReleaseBefore(oldest)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	fmt.Println("released before", oldest, "error", remove())
 	fmt.Println("segments in use:", log.Stats().Segments)
 	// Output:
 	// group 1 needs segment 1 - group 2 needs segment 4

@@ -20,7 +20,7 @@ func TestSyncErrorIsFatal(t *testing.T) {
 	}
 	for _, err := range []error{
 		second(l.log.Write([]Append{entry(1, 2, 1, "again")}, true)), second(l.log.Write(nil, true)),
-		l.log.PrepareNext(), l.log.ReleaseBefore(1), l.log.Close(),
+		l.log.PrepareNext(), releaseAndRemove(l.log, 1), l.log.Close(),
 	} {
 		l.wantKind(err, kv.Internal, "after a failed sync")
 	}

@@ -57,9 +57,8 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// Log is a node's write-ahead log. Calls of Write, ReleaseBefore, RetireBefore and Close must be
-// serialized. Read, PrepareNext, Stats and the methods for the reserve file may run concurrently
-// with them.
+// Log is a node's write-ahead log. Calls of Write, ReleaseBefore and Close must be serialized.
+// Read, PrepareNext, Stats and the methods for the reserve file may run concurrently with them.
 type Log struct {
 	files  *segments
 	fault  fault
@@ -158,18 +157,11 @@ func (l *Log) PrepareNext() error {
 // The release is recorded durably before files are removed, so the next Open treats any other
 // missing segment as corruption. ReleaseBefore fails if a released segment holds a group's newest
 // state.
-func (l *Log) ReleaseBefore(segment uint64) error {
-	remove, err := l.RetireBefore(segment)
-	if err != nil {
-		return err
-	}
-	return remove()
-}
-
-// RetireBefore is like ReleaseBefore, but leaves the files to remove, because deleting a large file
-// can take as long as many syncs. remove may run concurrently with writes, but not with Close or
-// with another remove. If it never runs, the next Open removes the files.
-func (l *Log) RetireBefore(segment uint64) (remove func() error, err error) {
+//
+// The files are left to remove, because deleting a large file can take as long as many syncs.
+// remove may run concurrently with writes, but not with Close or with another remove. If it never
+// runs, the next Open removes the files.
+func (l *Log) ReleaseBefore(segment uint64) (remove func() error, err error) {
 	if err := l.raiseBase(segment); err != nil {
 		return nil, err
 	}

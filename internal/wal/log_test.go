@@ -230,7 +230,7 @@ func TestLimits(t *testing.T) {
 	l.wantKind(err, kv.Invalid, "no store id")
 	_, _, err = Create(Options{FS: l.fs, Dir: "/x", StoreID: 1, SegmentBytes: 5000})
 	l.wantKind(err, kv.Invalid, "an odd segment size")
-	l.wantKind(l.log.ReleaseBefore(2), kv.Invalid, "releasing the current segment")
+	l.wantKind(releaseAndRemove(l.log, 2), kv.Invalid, "releasing the current segment")
 }
 
 // release has a group need nothing up to an index, and lets go of all segments but the last.
@@ -242,7 +242,7 @@ func (l *testLog) release(g kv.PartitionID, to kv.LogIndex) {
 		l.Fatal(err)
 	}
 	l.write(true, *a)
-	if err := l.log.ReleaseBefore(l.log.Stats().Segment); err != nil {
+	if err := releaseAndRemove(l.log, l.log.Stats().Segment); err != nil {
 		l.Fatal(err)
 	}
 }
@@ -289,7 +289,7 @@ func TestRecycledSegments(t *testing.T) {
 		a := entry(1, i, 1, payload) // all frames have the same size: stale ones lie where new ones end
 		a.LowWater = i - 1
 		l.write(true, a)
-		if err := l.log.ReleaseBefore(l.views[1].OldestSegment()); err != nil {
+		if err := releaseAndRemove(l.log, l.views[1].OldestSegment()); err != nil {
 			t.Fatal(err)
 		}
 		if i%500 == 0 {
@@ -333,7 +333,7 @@ func TestCheckpointForward(t *testing.T) {
 	if oldest < 2 {
 		t.Fatalf("oldest segment %d after the checkpoints", oldest)
 	}
-	if err := l.log.ReleaseBefore(oldest); err != nil {
+	if err := releaseAndRemove(l.log, oldest); err != nil {
 		t.Fatal(err)
 	}
 	fill(201)
@@ -420,7 +420,7 @@ func TestConcurrentRead(t *testing.T) {
 		a.HardState = &HardState{Term: 1}
 		l.write(i%3 == 0, a)
 		if i%50 == 0 {
-			if err := l.log.ReleaseBefore(l.views[1].OldestSegment()); err != nil {
+			if err := releaseAndRemove(l.log, l.views[1].OldestSegment()); err != nil {
 				t.Error(err)
 			}
 		}

@@ -92,7 +92,7 @@ func TestLogOnOSFS(t *testing.T) {
 			a := entry(1, i, 1, strings.Repeat("x", 200))
 			a.LowWater = i - 1
 			l.write(i%3 == 0, a)
-			if err := l.log.ReleaseBefore(l.views[1].OldestSegment()); err != nil {
+			if err := releaseAndRemove(l.log, l.views[1].OldestSegment()); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -70,7 +70,7 @@ func TestLostInTheLastSegment(t *testing.T) {
 	l.reopen()
 	l.wantFaulty("after directories were written", 1, 3)
 	for range 2 {
-		if err := l.log.ReleaseBefore(3); err != nil {
+		if err := releaseAndRemove(l.log, 3); err != nil {
 			t.Fatal(err)
 		}
 		l.reopen()
@@ -216,7 +216,7 @@ func TestDamagedFirstDirectory(t *testing.T) {
 	l.roll(1, 1)
 	last := l.views[1].LastIndex()
 	l.write(true, Append{Group: 1, LowWater: last}, hs(2), hs(3), hs(1), entry(1, last+1, 1, "kept"))
-	if err := l.log.ReleaseBefore(2); err != nil {
+	if err := releaseAndRemove(l.log, 2); err != nil {
 		t.Fatal(err)
 	}
 	l.close()
@@ -284,11 +284,11 @@ func TestMissingFiles(t *testing.T) {
 		t.Fatal("groups out of nothing")
 	}
 	l = build()
-	l.wantKind(l.log.ReleaseBefore(2), kv.Invalid, "releasing the states of groups")
+	l.wantKind(releaseAndRemove(l.log, 2), kv.Invalid, "releasing the states of groups")
 	for g := range kv.PartitionID(3) {
 		l.write(true, Append{Group: g + 1, HardState: &HardState{Term: 1}})
 	}
-	if err := l.log.ReleaseBefore(2); err != nil {
+	if err := releaseAndRemove(l.log, 2); err != nil {
 		t.Fatal(err)
 	}
 	for n := range uint64(3) {
@@ -350,7 +350,7 @@ func TestReleasedTooEarly(t *testing.T) {
 	l.roll(1, 1)
 	last := l.views[1].LastIndex()
 	l.write(true, Append{Group: 1, HardState: &HardState{Term: 1}}, entry(1, last+1, 1, "one"))
-	if err := l.log.ReleaseBefore(2); err != nil {
+	if err := releaseAndRemove(l.log, 2); err != nil {
 		t.Fatal(err)
 	}
 	l.reopen()

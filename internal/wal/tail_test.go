@@ -21,7 +21,7 @@ func lastBatch(t *testing.T, recycled bool) (*testLog, frame) {
 		l.write(true, entry(2, i, 1, strings.Repeat("old", 100)))
 		hard := &HardState{Term: kv.Term(i)}
 		l.write(true, Append{Group: 1, HardState: hard}, Append{Group: 2, HardState: hard, LowWater: i})
-		if err := l.log.ReleaseBefore(l.log.Stats().Segment); err != nil {
+		if err := releaseAndRemove(l.log, l.log.Stats().Segment); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -346,7 +346,7 @@ func (w *world) releaseOld() error {
 		}
 	}
 	before := w.log.Stats().OldestSegment
-	if err := w.log.ReleaseBefore(base); err != nil {
+	if err := releaseAndRemove(w.log, base); err != nil {
 		return err
 	}
 	if base > before {
@@ -469,4 +469,13 @@ func (w *world) diffViews() string {
 		}
 	}
 	return ""
+}
+
+// releaseAndRemove releases the segments below segment, and removes their files.
+func releaseAndRemove(l *Log, segment uint64) error {
+	remove, err := l.ReleaseBefore(segment)
+	if err != nil {
+		return err
+	}
+	return remove()
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/etcd/flags"
 	"github.com/kvd-db/kvd/internal/host"
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/internal/server"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/transport/dial"
@@ -102,7 +103,7 @@ func (l *List) listensInstead(url, other string) (exact bool) {
 }
 
 // readStore returns the store in dir, or nil at a first start. host.Open reports any other error.
-func readStore(dir string) *host.Store {
+func readStore(dir string) *lifecycle.Store {
 	s, err := host.OpenSurvivor(dir)
 	if err != nil {
 		return nil
@@ -119,7 +120,7 @@ func (id clusterID) ClusterID() uint64 { return uint64(id) }
 
 // askMembers returns the current member list, which may have changed while this member was down. It
 // returns nil if the cluster has no leader.
-func (l *List) askMembers(o *host.Options, s *host.Store) []kv.Member {
+func (l *List) askMembers(o *host.Options, s *lifecycle.Store) []kv.Member {
 	const timeout = 2 * time.Second // covers an election, but a quorum may be waiting for this node
 	ctx, cancel := context.WithCancel(identity.Expect(context.Background(), clusterID(s.Cluster)))
 	defer cancel()

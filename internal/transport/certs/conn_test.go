@@ -93,8 +93,8 @@ func TestFallsBackOnlyWhereNoTLSIsSpoken(t *testing.T) {
 	ca, further := certstest.New(t), certstest.New(t)
 	folder := must(certs.OpenNode(with(ca.Node(), certs.ClientCAFile, read(further.Dir, certs.CAFile))))
 	plain := listen(t, func(c net.Conn) { fmt.Fprintln(c, "in the clear") })
-	wantAnswer(t, folder.NodeDialer(true), plain, "in the clear")
-	wantAnswer(t, folder.NodeDialer(false), plain, "does not use TLS")
+	wantAnswer(t, folder.NodeDialer(orPlain), plain, "in the clear")
+	wantAnswer(t, folder.NodeDialer(nil), plain, "does not use TLS")
 	wantAnswer(t, client(ca.Client("app")), plain, "does not use TLS")
 	expired := ca.Node()
 	must(ca.MakeNode(past(expired)))
@@ -103,7 +103,7 @@ func TestFallsBackOnlyWhereNoTLSIsSpoken(t *testing.T) {
 			_ = tls.Server(c, &tls.Config{Certificates: pairOf(dir)}).Handshake()
 			_ = c.Close()
 		})
-		wantAnswer(t, folder.NodeDialer(true), address, want)
+		wantAnswer(t, folder.NodeDialer(orPlain), address, want)
 	}
 }
 
@@ -142,7 +142,7 @@ func TestStalledHandshakesHoldUpNobody(t *testing.T) {
 		}
 	}
 	wantAnswer(t, client(ca.Client("app")), address, "app")
-	wantAnswer(t, folder.NodeDialer(false), address, certs.NodeName)
+	wantAnswer(t, folder.NodeDialer(nil), address, certs.NodeName)
 }
 
 type countedConn struct {
@@ -176,3 +176,5 @@ func TestBatchesTakeFewWrites(t *testing.T) {
 		}
 	}
 }
+
+func orPlain(string) certs.Security { return certs.TLSOrPlain }

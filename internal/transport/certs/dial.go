@@ -29,18 +29,10 @@ const (
 	PlainOnly
 )
 
-// NodeDialer returns a Dialer that presents the node's current certificate. If orPlain is set, the
-// Dialer falls back to a plain connection when the peer does not speak TLS. It never falls back
-// after a certificate was rejected.
-func (f *Folder) NodeDialer(orPlain bool) *Dialer {
-	if orPlain {
-		return f.MixedDialer(func(string) Security { return TLSOrPlain })
-	}
-	return f.MixedDialer(nil)
-}
-
-// MixedDialer is like NodeDialer, but calls security for each connection. Nil stands for TLSOnly.
-func (f *Folder) MixedDialer(security func(address string) Security) *Dialer {
+// NodeDialer returns a Dialer that presents the node's current certificate, and calls security for
+// each connection. Nil stands for TLSOnly. The Dialer never falls back to a plain connection after
+// a certificate was rejected.
+func (f *Folder) NodeDialer(security func(address string) Security) *Dialer {
 	return &Dialer{config: f.clientConfig, node: true, security: security}
 }
 

@@ -103,7 +103,7 @@ func TestFilesDecideWhoConnects(t *testing.T) {
 			d := certs.DialerOf(&tls.Config{InsecureSkipVerify: true})
 			if c.caller != nil {
 				c.dialing.CA, c.dialing.Cert, c.dialing.Key = ca.Cert, c.caller.Cert, c.caller.Key
-				d = openFiles(t, c.dialing).NodeDialer(false)
+				d = openFiles(t, c.dialing).NodeDialer(nil)
 			}
 			got, refusal := meet(t, openFiles(t, c.rules), d)
 			if got != c.want || !strings.Contains(refusal, c.refusal) {
@@ -142,7 +142,7 @@ func TestOwnRulesNeedTheNodeName(t *testing.T) {
 		t.Fatal(err)
 	}
 	user := ours.Client("alice")
-	d := openFiles(t, certs.Files{CA: filepath.Join(user, certs.CAFile), Cert: filepath.Join(user, certs.CertFile), Key: filepath.Join(user, certs.KeyFile)}).NodeDialer(false)
+	d := openFiles(t, certs.Files{CA: filepath.Join(user, certs.CAFile), Cert: filepath.Join(user, certs.CertFile), Key: filepath.Join(user, certs.KeyFile)}).NodeDialer(nil)
 	if peer, refusal := meet(t, node, d); peer != (certs.Peer{Encrypted: true, Name: "alice"}) {
 		t.Errorf("a user who dials as a node is %+v, %s", peer, refusal)
 	}
@@ -153,7 +153,7 @@ func TestFilesReload(t *testing.T) {
 	own, alice := ca.Issue("own", "127.0.0.1"), ca.Issue("alice")
 	crl := ca.Revoke(ca.Issue("other"))
 	server := openFiles(t, certs.Files{Cert: own.Cert, Key: own.Key, CA: ca.Cert, CRL: crl})
-	d := openFiles(t, certs.Files{Cert: alice.Cert, Key: alice.Key, CA: ca.Cert}).NodeDialer(false)
+	d := openFiles(t, certs.Files{Cert: alice.Cert, Key: alice.Key, CA: ca.Cert}).NodeDialer(nil)
 	if err := os.Rename(ca.Revoke(alice), crl); err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +185,7 @@ func TestSelfSigned(t *testing.T) {
 	if changed, err := folder.Reload(); changed || err != nil {
 		t.Errorf("the second start: changed is %v, %v", changed, err)
 	}
-	if peer, refusal := meet(t, folder, folder.NodeDialer(false)); !peer.Node {
+	if peer, refusal := meet(t, folder, folder.NodeDialer(nil)); !peer.Node {
 		t.Errorf("%+v, %s", peer, refusal)
 	}
 }

@@ -88,7 +88,7 @@ func TestTunnelSkipsTheSourceCheck(t *testing.T) {
 		"USER": {ConnsMax: 9, Clients: true, Serve: func(c net.Conn) { sendRefusal(c, "served") }},
 	}, Options{TLS: certs.NewAcceptor(folder)})
 	for preamble, want := range map[string]string{"OPEN": "served", "": ""} {
-		c, err := folder.NodeDialer(false).Dial(t.Context(), func(context.Context, string) (net.Conn, error) { return dial(preamble), nil }, l.Addr().String())
+		c, err := folder.NodeDialer(nil).Dial(t.Context(), func(context.Context, string) (net.Conn, error) { return dial(preamble), nil }, l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
