@@ -53,9 +53,8 @@ func (p *Process) Screen(peer Peer) error {
 // knowsNamesake reports whether this node knows another store by a peer's ID. A node that has just started
 // publishes an old registry until it has applied its log, so the registry from before the start counts too.
 func (p *Process) knowsNamesake(peer Peer) bool {
-	return peer.Nonce != 0 &&
-		(isNamesake(p.Machine.Store(), peer.Node, peer.Nonce) ||
-			isNamesake(&p.continuity.startedWith, peer.Node, peer.Nonce))
+	return isNamesake(p.Machine.Store(), peer.Node, peer.Nonce) ||
+		isNamesake(&p.continuity.startedWith, peer.Node, peer.Nonce)
 }
 
 // opposes reports whether a survey has found a peer on the other side of a fork.

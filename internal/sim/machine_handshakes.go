@@ -118,14 +118,7 @@ func (x *hostLinks) open(t *hostTask, l *hostLink) error {
 			if t.h.links == nil {
 				return handshake{}, kv.Errorf(kv.Unavailable, "the node is starting")
 			}
-			if h.m.service.earlierLinks || t.h.m.service.earlierLinks {
-				self.Nonce = 0
-			}
-			back, err := t.h.links.accept(self, l.node)
-			if self.Nonce == 0 {
-				back.Nonce = 0
-			}
-			return back, err
+			return t.h.links.accept(self, l.node)
 		})
 	if errors.Is(err, lifecycle.ErrRolledBack) || errors.As(err, new(*peering.Duplicate)) {
 		h.w.trace.line("machine %d reports: node %d refuses it: %.60s", h.m.id, l.node, err)
@@ -160,7 +153,7 @@ func (x *hostLinks) accept(from handshake, to kv.NodeID) (handshake, error) {
 	}
 	// What a namesake sends does harm only in a rare order of events, so the link itself is checked (L99).
 	for _, n := range h.store.Peers {
-		if n.ID == from.Node && n.Nonce != 0 && from.Nonce != 0 && n.Nonce != from.Nonce {
+		if n.ID == from.Node && n.Nonce != 0 && n.Nonce != from.Nonce {
 			h.w.violate("namesakes are refused", "", "machine %d accepts a link from another node %d", h.m.id, n.ID)
 		}
 	}

@@ -18,13 +18,12 @@ import (
 
 // service is the command line and the supervisor of a machine's server.
 type service struct {
-	dir          *directory
-	join         []string
-	clusterID    uint64
-	etcdMember   bool
-	earlierLinks bool // its handshakes carry no nonces, as before protocol 12
-	supervised   bool // the server starts again after it has exited
-	unplugged    bool // while no server runs, calls time out instead of being refused
+	dir        *directory
+	join       []string
+	clusterID  uint64
+	etcdMember bool
+	supervised bool // the server starts again after it has exited
+	unplugged  bool // while no server runs, calls time out instead of being refused
 }
 
 // host is one run of a server, and implements lifecycle.Machine. It has a process only while its node

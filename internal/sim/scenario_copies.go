@@ -226,7 +226,6 @@ func operateGrown(x *site) {
 	if x.chance(0.5) {
 		k.victim.service.join = nil
 	}
-	k.victim.service.earlierLinks = x.chance(0.5)
 	x.startWithin(0, k.victim)
 	grown := x.add(cluster[:1])
 	if x.chance(0.5) {

@@ -177,13 +177,10 @@ func (x *site) found(n int) []*machine {
 func (x *site) add(cluster []*machine) []*machine {
 	added := x.take(1)
 	x.setJoin(added, cluster[0].info().Address)
-	if first := cluster[0].service; first.dir.apart {
+	if cluster[0].service.dir.apart {
 		d := added[0].service.dir
 		d.apart = true
 		d.intact = false
-		// Without nonces, a copy can take an intact node for the one that has joined it.
-		d.stale = first.earlierLinks
-		d.copied = first.earlierLinks
 	}
 	x.startWithin(100*ms, added...)
 	x.await("nodes join", "a new node to join", func() bool { return added[0].alive() != nil })
