@@ -172,12 +172,10 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 	if err != nil {
 		return nil, err
 	}
-	g, socket, replies := &greeted{Conn: conn}, conn, true
+	g, socket := &greeted{Conn: conn}, conn
 	t, encrypted := conn.(*certs.Conn)
 	if encrypted {
-		protocol := t.ConnectionState().NegotiatedProtocol
-		replies = protocol == identity.Protocol
-		if !replies && protocol != certs.ProtocolKVD {
+		if t.ConnectionState().NegotiatedProtocol != identity.Protocol {
 			return g, nil
 		}
 		socket = t.Conn
@@ -190,12 +188,12 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 	switch {
 	case err != nil:
 	case encrypted:
-		err = rt.verifyPipe(ctx, conn, replies, direct)
+		err = rt.verifyPipe(conn, direct)
 	case rt.router.pin.id() == 0: // there is nothing to compare with
 		err = g.pipe.Await(handshakeTimeout)
 	default:
 		_ = g.pipe.Send(identity.Question()) // if this fails, the read fails too, or finds the node's refusal
-		err = rt.verifyPipe(ctx, conn, replies, direct)
+		err = rt.verifyPipe(conn, direct)
 	}
 	// If ctx has ended, the connection is being closed, even though the exchange may have
 	// succeeded.
@@ -207,9 +205,7 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 		_ = conn.Close()
 		return nil, err
 	}
-	if replies {
-		rt.noteExchange(time.Since(connected))
-	}
+	rt.noteExchange(time.Since(connected))
 	if direct {
 		rt.noteDirect()
 		g.roundTrip = kernelRTT(socket)
@@ -218,34 +214,18 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 	// node's first message. Each spans a round trip, but the first may include a DNS lookup, and the
 	// second a wait for the node's process.
 	if g.roundTrip == 0 {
-		g.roundTrip = connected.Sub(began)
-		if replies {
-			g.roundTrip = min(g.roundTrip, time.Since(connected))
-		}
+		g.roundTrip = min(connected.Sub(began), time.Since(connected))
 	}
 	return g, nil
 }
 
-// verifyPipe checks the cluster and the node of a new pipe connection. replies says that the node
-// will reply to identity.Question, as all supported releases do. Any other node names no cluster,
-// and is asked on a second connection. If the address has changed hands in between, the first
-// connection has normally ended.
-func (rt *route) verifyPipe(ctx context.Context, conn net.Conn, replies, direct bool) (err error) {
-	pin, cluster, node := &rt.router.pin, uint64(0), kv.NodeID(0)
-	if replies {
-		cluster, node, err = identity.ReadReply(conn)
-	}
-	if err == nil && cluster == 0 && pin.id() != 0 {
-		ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-		defer cancel()
-		if cluster, err = pin.dialer(rt.address, nil).Ask(ctx, rt.address); err != nil {
-			err = wire.FromStatus(err)
-		}
-	}
+// verifyPipe checks the cluster and the node of a new pipe connection.
+func (rt *route) verifyPipe(conn net.Conn, direct bool) error {
+	cluster, node, err := identity.ReadReply(conn)
 	if err != nil {
 		return err
 	}
-	bad := pin.verify(rt.address, cluster)
+	bad := rt.router.pin.verify(rt.address, cluster)
 	if bad == nil && direct { // the target of a tunnel has checked that it advertises the address
 		bad = rt.checkNode(node)
 	}

@@ -18,7 +18,6 @@ import (
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
-	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
 // Dialer creates gRPC clients that verify the cluster of each connection before its first call.
@@ -174,11 +173,11 @@ type probe struct {
 
 type probeKey struct{}
 
-// run returns the cluster ID. A node of any supported release refuses the call, and names its
-// cluster (Admit). An older node may ignore the header and return its map, for which it may demand
-// the token.
+// run returns the cluster ID. A node refuses the call, and names its cluster (Admit). A proxy may
+// demand the token first. A node that is too old for the header returns its map instead. Its ID is
+// accepted too, so that the caller's own call gets through, and is refused with the remedy.
 func (p probe) run(ctx context.Context, client *grpc.ClientConn, hasToken bool) (uint64, error) {
-	q := &kvpb.TopologyRequest{Local: true, Keyspace: "default"} // the map of all keyspaces can be large
+	q := &kvpb.TopologyRequest{Local: true}
 	for {
 		t, err := kvpb.NewAdminClient(client).Topology(context.WithValue(ctx, probeKey{}, p),
 			q, grpc.MaxCallRecvMsgSize(wire.MessageBytesMax))
@@ -190,18 +189,6 @@ func (p probe) run(ctx context.Context, client *grpc.ClientConn, hasToken bool) 
 			return 0, ErrNoCluster
 		case e.Kind == kv.Denied && hasToken && !p.token:
 			p.token = true
-		case e.Kind != kv.Denied && wire.Answered(err) && q.Keyspace != "":
-			// The keyspace may have been dropped. Or the node has no map, and must be free to forward the call.
-			q.Keyspace = ""
-			ctx = metadata.NewOutgoingContext(ctx, nil)
-		case e.Kind == kv.NotLeader:
-			// Before version 9, a node outside the core has no map, and so no address to forward to.
-			reply, _ := peerpb.NewPeerClient(client).Hello(context.WithValue(ctx, probeKey{}, p),
-				&peerpb.HelloRequest{})
-			if id := reply.GetFrom().GetClusterId(); id != 0 {
-				return id, nil
-			}
-			return 0, err
 		default:
 			return 0, err
 		}

@@ -41,8 +41,7 @@ func Greeting(n Member) []byte {
 	return wire.AppendError(wire.AppendHead(nil, 0), questionID, Reply(n))
 }
 
-// ReadReply reads the reply to Question, and returns the IDs of the cluster and the node. They are 0 if
-// the node is too old to understand the question.
+// ReadReply reads the reply to Question, and returns the IDs of the cluster and the node.
 func ReadReply(from io.Reader) (cluster uint64, node kv.NodeID, _ error) {
 	for {
 		batch, err := wire.ReadFirstBatch(from)
@@ -57,7 +56,7 @@ func ReadReply(from io.Reader) (cluster uint64, node kv.NodeID, _ error) {
 			continue // a heartbeat
 		}
 		e := wire.DecodeError(f.Body)
-		if id := OfRefusal(e); id != 0 || f.ID == questionID && e.Kind == kv.Invalid {
+		if id := OfRefusal(e); id != 0 {
 			_, number, _ := strings.Cut(e.Message, nodeMark)
 			_, _ = fmt.Sscan(number, &node)
 			return id, node, nil

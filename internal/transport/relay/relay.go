@@ -37,7 +37,7 @@ const Timeout = 20 * time.Second
 const NoTarget = "relay target"
 
 // ErrUnsupported means that a server has responded, but in another protocol.
-var ErrUnsupported = errors.New("it does not support relaying, which needs a release after 0.3.0 and no proxy that terminates TLS")
+var ErrUnsupported = errors.New("it does not support relaying, which needs a kvd node without a proxy that terminates TLS")
 
 // Request asks for a tunnel.
 type Request struct {
