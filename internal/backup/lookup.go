@@ -96,8 +96,6 @@ func (t *taker) lookUp(ctx context.Context, row *kv.Row, at kv.Timestamp) ([]rec
 	switch {
 	case err != nil:
 		return nil, err
-	case a.Lifetime == nil:
-		return nil, kv.Errorf(kv.TooNew, "a node cannot look up the expiry time of a key: upgrade all nodes, or specify a new directory")
 	case a.Lifetime.End == 0 && a.Lifetime.Lease == 0:
 		return nil, nil
 	}

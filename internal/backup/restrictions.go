@@ -43,7 +43,7 @@ func (r *restorer) restoreRestrictions(ctx context.Context, c *Chain) error {
 	for _, change := range changes {
 		switch _, err := r.askPolicy(ctx, kv.PolicyRequest{Restrict: &change}); kv.KindOf(err) {
 		case 0:
-		case kv.TooNew, kv.NotFound:
+		case kv.NotFound:
 			r.losef("could not restore the limits or the protection of %q: %s",
 				change.User+change.Keyspace, kv.AsError(err).Message)
 		default:

@@ -36,10 +36,10 @@ func autoCompactionField(keep kv.AutoCompaction) output.Field {
 }
 
 // autoCompactionsByKeyspace returns each keyspace's automatic compaction setting. It returns nil if
-// the user is not an admin or the cluster runs the first release.
+// the user is not an admin.
 func autoCompactionsByKeyspace(ctx context.Context, db *client.Client) (map[kv.KeyspaceID]kv.AutoCompaction, error) {
 	all, err := db.Admin().AutoCompactions(ctx)
-	if k := kv.KindOf(err); k == kv.Denied || k == kv.TooNew {
+	if kv.KindOf(err) == kv.Denied {
 		return nil, nil
 	}
 	byID := map[kv.KeyspaceID]kv.AutoCompaction{}

@@ -233,11 +233,10 @@ func quotaFields(q kv.Quota) output.Record {
 	return output.Record{{Name: "quota", Value: output.Size(q.BytesMax)}, {Name: "used", Value: output.Size(q.Bytes)}}
 }
 
-// quotasByKeyspace returns each keyspace's quota. It returns nil if the user is not an admin or the
-// cluster runs the first release.
+// quotasByKeyspace returns each keyspace's quota. It returns nil if the user is not an admin.
 func quotasByKeyspace(ctx context.Context, db *client.Client) (map[kv.KeyspaceID]kv.Quota, error) {
 	all, err := db.Admin().Quotas(ctx)
-	if k := kv.KindOf(err); k == kv.Denied || k == kv.TooNew {
+	if kv.KindOf(err) == kv.Denied {
 		return nil, nil
 	}
 	quotas := map[kv.KeyspaceID]kv.Quota{}

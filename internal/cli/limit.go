@@ -118,12 +118,12 @@ func limitFields(r kv.Restriction) output.Record {
 }
 
 // restrictionsOf returns the restrictions of users and of keyspaces. Both are empty if the user is not an
-// admin or the cluster runs an older release.
+// admin.
 func restrictionsOf(
 	ctx context.Context, db *client.Client,
 ) (users map[string]kv.Restriction, keyspaces map[kv.KeyspaceID]kv.Restriction, _ error) {
 	all, err := db.Admin().Restrictions(ctx)
-	if k := kv.KindOf(err); k == kv.Denied || k == kv.TooNew {
+	if kv.KindOf(err) == kv.Denied {
 		return nil, nil, nil
 	}
 	users, keyspaces = map[string]kv.Restriction{}, map[kv.KeyspaceID]kv.Restriction{}

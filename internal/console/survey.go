@@ -202,7 +202,7 @@ func (c *Console) queryLeader(ctx context.Context, known []kv.NodeInfo) *kv.Admi
 		return *a
 	})
 	a := &kv.AdminResponse{Status: answers[0].Status, Topology: answers[1].Topology, Events: answers[2].Events}
-	if a.Status == nil || a.Topology == nil { // events are optional, as the first release has none
+	if a.Status == nil || a.Topology == nil { // the page is useful without the events
 		return nil
 	}
 	return a

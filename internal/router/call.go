@@ -207,9 +207,8 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 			a = c.refresh(ctx, refreshKey{keyspace: a.Keyspace})
 		default:
 			c.Meter.add(c.retrier.Stats().Sends)
-			// Hide this commit from the open snapshots that have no timestamp yet. A commit with a
-			// caller-supplied ID is skipped, because it may have committed before this call.
-			if c.Op.Request.Commit != nil && !c.Op.Named && a.Response != nil {
+			// Hide this commit from the open snapshots that have no timestamp yet.
+			if c.Op.Request.Commit != nil && a.Response != nil {
 				c.router.undated.committed(a.Response.Timestamp, c.undated)
 			}
 			return c.chargeResponse(ctx, a)

@@ -118,7 +118,7 @@ func (o *ordinary) findIndex(ctx context.Context) *kv.Error {
 func (o *ordinary) checkNeverDropped(ctx context.Context) *kv.Error {
 	a, err := o.router.Admin(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Former: kv.KeyspaceExpiry}})
 	switch {
-	case err != nil && (err.Kind == kv.Denied || err.Kind == kv.TooNew):
+	case err != nil && err.Kind == kv.Denied:
 		return nil
 	case err != nil:
 		return err

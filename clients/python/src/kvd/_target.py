@@ -29,7 +29,7 @@ class Target:
 
 
 def target_of(target: str | Sequence[str]) -> Target:
-    """Like parse, but also accept a list, and IPv6 addresses without brackets, as 0.3.0 did."""
+    """Like parse, but also accept a list, and IPv6 addresses without brackets."""
     if isinstance(target, str) and target.startswith("kvd://"):
         return parse(target)
     addresses = target.split(",") if isinstance(target, str) else list(target)
