@@ -156,7 +156,7 @@ func (u *upkeep) certainTime(ctx context.Context, wall time.Time) (time.Time, *k
 		if err != nil {
 			return time.Time{}, err
 		}
-		if clock != nil && clock.Now != 0 {
+		if clock.Now != 0 {
 			return time.UnixMilli(min(clock.Now.UnixMillis(), wall.UnixMilli())), nil
 		}
 		if !r.Wait(ctx, r.Jitter(failures)) {

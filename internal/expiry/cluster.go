@@ -30,14 +30,7 @@ func (c cluster) Times() sweep.Times {
 	}
 }
 
-// Draw obtains a fresh timestamp from the oracle by reading key.
-func (c cluster) Draw(key kv.Key) (kv.Timestamp, *kv.Error) {
-	_, drawn, err := c.options.Router.ReadMany(c.ctx, []kv.Key{key}, router.From{}, nil)
-	return drawn, err
-}
-
-// ClusterTime queries the core's leader for cluster time. It returns nil if the leader runs an
-// older release.
+// ClusterTime queries the core's leader for cluster time.
 func (c cluster) ClusterTime() (*kv.ClusterTime, *kv.Error) {
 	return c.options.Router.ClusterTime(c.ctx, kv.KeyspaceExpiry)
 }

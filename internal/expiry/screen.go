@@ -88,7 +88,7 @@ func (s *Sweeper) reviewTime(ctx context.Context, present kv.Timestamp) *kv.Erro
 	if err != nil {
 		return err
 	}
-	if clock != nil && clock.Now == 0 {
+	if clock.Now == 0 {
 		return kv.Errorf(kv.Unavailable, "cluster time is not established yet")
 	}
 	var index kv.Keyspace

@@ -15,16 +15,16 @@ func (r *Router) ClusterTime(ctx context.Context, keyspace string) (*kv.ClusterT
 	if err != nil {
 		return nil, err
 	}
+	if a.Topology.Time == nil {
+		return nil, kv.Errorf(kv.Unavailable, "the core's leader has not reported cluster time: try again")
+	}
 	return a.Topology.Time, nil
 }
 
 // CheckTime returns an error unless t shows that the timestamps in a period were close to the wall
-// clocks. t may be nil.
+// clocks.
 func CheckTime(t *kv.ClusterTime, from, to kv.Timestamp) *kv.Error {
 	switch {
-	case t == nil:
-		return kv.Errorf(kv.Unavailable,
-			"the core's leader runs a release that does not verify cluster time: upgrade it, or read at a version")
 	case !t.Verified:
 		return kv.Errorf(kv.Unavailable,
 			"cluster time is not verified, because of wrong clocks, an upgrade or a recovery: see kvcli status, or read at a version")

@@ -91,7 +91,7 @@ func (x *sweeper) watchTime(t *script) {
 			p.doubt == nil && !sweep.Lags(heard, kv.MakeTimestamp(p.m.clock.wallMillis(), 0)) {
 			continue
 		}
-		if clock, err := c.ClusterTime(); err == nil && (clock == nil || clock.Now != 0) {
+		if clock, err := c.ClusterTime(); err == nil && clock.Now != 0 {
 			p.doubt, _ = p.doubt.Review(c, p.w.spaces.expiry, clock) // the next round tries again
 		}
 	}
@@ -158,12 +158,6 @@ type sweeps struct {
 func (x sweeps) Times() sweep.Times {
 	m := x.sweeper.p.m
 	return sweep.Times{Clock: m.clock.now(), Observed: x.c.s.Observed(), Present: x.c.present(m.clock.rate)}
-}
-
-// Draw implements sweep.Cluster.
-func (x sweeps) Draw(key kv.Key) (kv.Timestamp, *kv.Error) {
-	_, at, err := x.Get([]kv.Key{key}, 0)
-	return at, err
 }
 
 // ClusterTime implements sweep.Cluster.

@@ -138,7 +138,7 @@ func (o *ordinary) clock(ctx context.Context) (clock *kv.ClusterTime, err *kv.Er
 		switch {
 		case err != nil:
 			return err
-		case clock == nil || clock.Now == 0:
+		case clock.Now == 0:
 			return kv.Errorf(kv.Unavailable, "cluster time is not established yet, so expired keys cannot be recognized")
 		}
 		return nil

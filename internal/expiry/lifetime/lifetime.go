@@ -27,9 +27,7 @@ func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifet
 	life := kv.Lifetime{}
 	if err == nil && found.Timed != nil {
 		var clock *kv.ClusterTime
-		if clock, err = r.ClusterTime(ctx, kv.KeyspaceExpiry); err == nil && clock == nil {
-			err = kv.Errorf(kv.Internal, "the core's leader did not report the cluster time")
-		} else if err == nil {
+		if clock, err = r.ClusterTime(ctx, kv.KeyspaceExpiry); err == nil {
 			life = clock.Lifetime(found.Timed)
 		}
 	}

@@ -18,11 +18,8 @@ import (
 // quickly.
 type Cluster interface {
 	Times() Times
-	// ClusterTime queries the core's leader. It returns nil if the leader runs an older release, and
-	// expiration is then based only on the oracle's timestamps.
+	// ClusterTime queries the core's leader.
 	ClusterTime() (*kv.ClusterTime, *kv.Error)
-	// Draw obtains a fresh timestamp from the oracle by reading key.
-	Draw(key kv.Key) (kv.Timestamp, *kv.Error)
 	// Scan returns up to limit rows in the span.
 	Scan(keys kv.Span, limit int) ([]kv.Row, *kv.Error)
 	// Versions returns the current version of each key, which is 0 if the key is absent.

@@ -95,7 +95,7 @@ func (d *Doubt) Review(c Cluster, index kv.Keyspace, clock *kv.ClusterTime) (*Do
 // linger continues a doubt that has ended until the sweeps have caught up. Otherwise the keys that have
 // indeed expired would become readable again in the meantime.
 func (d *Doubt) linger(c Cluster, index kv.Keyspace, clock *kv.ClusterTime) (*Doubt, *kv.Error) {
-	if d == nil || clock == nil {
+	if d == nil {
 		return nil, nil
 	}
 	next := *d

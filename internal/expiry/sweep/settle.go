@@ -30,7 +30,7 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 	if len(entries) == 0 {
 		return nil
 	}
-	clock, err := s.clock(entries)
+	clock, err := s.clock()
 	if err != nil {
 		return err
 	}
@@ -79,26 +79,16 @@ func (s *sweep) drop(e *kv.Expiry) kv.Write {
 	return kv.Write{Kind: kv.WriteDelete, Key: s.index.FullKey(key)}
 }
 
-// clock returns the time against which expiration is checked. It prefers cluster time to
-// timestamps, because timestamps run ahead after a change of the core's leader and do not reveal
+// clock returns the time against which expiration is checked. It is cluster time and not a
+// timestamp, because timestamps run ahead after a change of the core's leader and do not reveal
 // steps of cluster time.
-func (s *sweep) clock(entries []kv.Expiry) (*kv.ClusterTime, *kv.Error) {
-	t := s.cluster.Times()
+func (s *sweep) clock() (*kv.ClusterTime, *kv.Error) {
 	clock, err := s.cluster.ClusterTime()
 	if err != nil {
 		return nil, err
 	}
-	if clock != nil {
-		clock.Now = subtract(clock.Now, clockMargin)
-		return clock, nil
-	}
-	// Present is only an estimate, so it cannot expire a key. A fresh timestamp is drawn only if
-	// the estimate suggests that it would expire more keys than the observed one.
-	if !slices.ContainsFunc(entries, func(e kv.Expiry) bool { return e.End() > t.Observed && e.End() <= t.Present }) {
-		return &kv.ClusterTime{Now: t.Observed}, nil
-	}
-	now, err := s.cluster.Draw(s.index.FullKey(kv.ExpiryDue(s.No, 0)))
-	return &kv.ClusterTime{Now: now}, err
+	clock.Now = subtract(clock.Now, clockMargin)
+	return clock, nil
 }
 
 // remove deletes each entry's key if it still has the entry's version, and returns the entries that

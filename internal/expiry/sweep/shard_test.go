@@ -17,7 +17,6 @@ type memory struct {
 }
 
 func (m *memory) Times() Times                          { return Times{Observed: m.now, Present: m.now} }
-func (m *memory) Draw(kv.Key) (kv.Timestamp, *kv.Error) { return m.now, nil }
 func (m *memory) Partition(kv.Key) kv.PartitionID       { return 7 }
 func (m *memory) Keyspaces() ([]kv.Keyspace, *kv.Error) { return nil, nil }
 func (m *memory) Leases() (kv.Keyspace, *kv.Error)      { return kv.Keyspace{ID: 3}, nil }
@@ -92,11 +91,6 @@ func TestEntriesForOnePlaceStopNobody(t *testing.T) {
 	}
 }
 
-// timed is a memory whose core reports cluster time.
-type timed struct{ *memory }
-
-func (m timed) ClusterTime() (*kv.ClusterTime, *kv.Error) { return &kv.ClusterTime{Now: m.now}, nil }
-
 // The margin for clocks applies to TTLs only. Timestamps can be ahead of cluster time, too.
 func TestKeysOfEndedLeaseAreRemovedHoweverNew(t *testing.T) {
 	index := kv.Keyspace{ID: 2, Scheme: kv.SchemeRange}
@@ -106,7 +100,7 @@ func TestKeysOfEndedLeaseAreRemovedHoweverNew(t *testing.T) {
 		key, value := e.Encode()
 		m.put(index.FullKey(key), value)
 		m.put(e.Key, nil)
-		if err := new(Shard).Sweep(timed{m}, index, Ended{}); err != nil || len(m.rows) != 0 {
+		if err := new(Shard).Sweep(m, index, Ended{}); err != nil || len(m.rows) != 0 {
 			t.Errorf("written at %d ms: %v, and %d rows are left", written, err, len(m.rows))
 		}
 	}
@@ -114,7 +108,7 @@ func TestKeysOfEndedLeaseAreRemovedHoweverNew(t *testing.T) {
 
 // ahead is a memory whose timestamps and estimate of the present are ahead of cluster time.
 type ahead struct {
-	timed
+	*memory
 	observed, present time.Duration
 }
 
@@ -144,7 +138,7 @@ func TestEntryWrittenBehindASweepIsFound(t *testing.T) { entryWrittenBehindASwee
 
 func entryWrittenBehindASweepIsFound(t testing.TB) {
 	index := kv.Keyspace{ID: 2, Scheme: kv.SchemeRange}
-	m := &ahead{timed: timed{&memory{now: kv.MakeTimestamp(10_000, 0)}}, present: 20 * time.Second}
+	m := &ahead{memory: &memory{now: kv.MakeTimestamp(10_000, 0)}, present: 20 * time.Second}
 	x := &Shard{}
 	sweepOnce(t, x, m, index)
 	m.write(index, kv.Expiry{Due: kv.MakeTimestamp(11_000, 0), TTL: time.Second})
@@ -159,7 +153,7 @@ func TestEntryMovedBehindASweepIsFound(t *testing.T) { entryMovedBehindASweepIsF
 
 func entryMovedBehindASweepIsFound(t testing.TB) {
 	index := kv.Keyspace{ID: 2, Scheme: kv.SchemeRange}
-	m := &ahead{timed{&memory{now: kv.MakeTimestamp(10_000, 0)}}, 20 * time.Second, 20 * time.Second}
+	m := &ahead{&memory{now: kv.MakeTimestamp(10_000, 0)}, 20 * time.Second, 20 * time.Second}
 	m.write(index, kv.Expiry{Due: kv.MakeTimestamp(1_000, 0), TTL: 12 * time.Second})
 	x := &Shard{}
 	sweepOnce(t, x, m, index)
@@ -173,7 +167,9 @@ func entryMovedBehindASweepIsFound(t testing.TB) {
 	}
 }
 
-func (m *memory) ClusterTime() (*kv.ClusterTime, *kv.Error) { return nil, nil }
+func (m *memory) ClusterTime() (*kv.ClusterTime, *kv.Error) {
+	return &kv.ClusterTime{Now: m.now}, nil
+}
 
 func (m *memory) Versions([]kv.Key) ([]kv.Timestamp, *kv.Error) {
 	return nil, kv.Errorf(kv.Unavailable, "the versions cannot be read")
