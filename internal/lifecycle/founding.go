@@ -155,6 +155,11 @@ func checkCompatible(s *Store, answers []*introduction) error {
 		if a.GetSpeaks() < kv.VersionFloor {
 			return BelowFloor("the node at " + a.GetAddress())
 		}
+		// A member of 0.6.0 offers the floor even while an older one keeps its cluster below it.
+		// Joining would register a node that cannot run there.
+		if a.GetClusterId() != 0 && a.GetProtocol() < kv.VersionFloor {
+			return BelowFloor("a node in the cluster of " + a.GetAddress())
+		}
 		if v := a.GetProtocol(); v > kv.VersionNewest {
 			return kv.Errorf(kv.Denied, "the node at %s belongs to a cluster at version %d, but this kvd supports versions %d to %d; run the same kvd version as that node", a.GetAddress(), v, kv.VersionFloor, kv.VersionNewest)
 		}

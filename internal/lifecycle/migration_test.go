@@ -18,6 +18,19 @@ func TestNoClusterIsFoundedWithAnOlderRelease(t *testing.T) {
 	}
 }
 
+func TestEmptyNodeDoesNotRegisterBelowTheFloor(t *testing.T) {
+	v := newVillage(t)
+	v.low = "b:1"
+	a, b := v.start(v.empty(), "a:1", "a:1", "b:1"), v.start(v.empty(), "b:1", "a:1", "b:1")
+	if !steps(t, a, b) {
+		t.Fatal("no cluster was founded with an empty node of 0.6.0")
+	}
+	c := v.start(v.empty(), "c:1", "b:1")
+	if err := c.step(c); !reflect.DeepEqual(err, BelowFloor("a node in the cluster of b:1")) || v.joins != 0 {
+		t.Errorf("got %v after %d registrations", err, v.joins)
+	}
+}
+
 func TestOldStoreIsMarkedOnlyIfNoOlderPeerRuns(t *testing.T) {
 	v := newVillage(t)
 	a, b := v.start(v.empty(), "a:1", "a:1", "b:1"), v.start(v.empty(), "b:1", "a:1", "b:1")

@@ -25,6 +25,7 @@ type village struct {
 	names map[string][]string  // the IP addresses of each name
 	deaf  map[string]bool      // addresses whose Form calls fail
 	older string               // the address of a node of a release that does not say which versions it speaks
+	low   string               // the address of a node of 0.6.0 whose store is marked below the floor
 	joins int
 }
 
@@ -136,6 +137,9 @@ func (n *villager) Hello(call Call, req *peerpb.HelloRequest) (*peerpb.HelloRepl
 	reply, err := to.ServeHello(to, req)
 	if to.Address == n.v.older {
 		reply.From.Speaks = 0
+	}
+	if to.Address == n.v.low {
+		reply.From.Protocol = kv.VersionFloor - 1
 	}
 	return reply, err
 }
