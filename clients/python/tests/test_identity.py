@@ -1,6 +1,8 @@
 """Addresses that lead to another cluster."""
 
 import json
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
@@ -57,6 +59,36 @@ def test_replaced_cluster(tmp_path: Path) -> None:
         own.wait_ready()
         db._transport.timeout = PATIENCE
         assert db.get("k") == b"old"
+
+
+@pytest.mark.parametrize("cluster_id", [None, 42])
+def test_old_node_gets_no_write(cluster_id: int | None) -> None:
+    received: set[tuple[str, str]] = set()
+
+    class OldNode(BaseHTTPRequestHandler):
+        """Responds as a node of 0.3.0 does to a route that it lacks."""
+
+        def respond(self) -> None:
+            received.add((self.command, self.path))
+            body = b'{"error":{"kind":"invalid","message":"no such route"}}\n'
+            self.send_response(404)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_GET = do_POST = do_PUT = respond  # noqa: N815
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), OldNode) as server:
+        serving = threading.Thread(target=server.serve_forever)
+        serving.start()
+        try:
+            db = kvd.Client(f"127.0.0.1:{server.server_port}", cluster_id=cluster_id)
+            with db, pytest.raises(kvd.KvdError, match="upgrade the nodes") as caught:
+                db.put("k", "v")
+        finally:
+            server.shutdown()
+            serving.join()
+    assert (caught.value.kind, received) == ("too_new", {("GET", "/v1/_cluster")})
 
 
 @pytest.mark.parametrize("bad", ["", 0, -1, 1 << 64, "prod", True])

@@ -2,10 +2,13 @@ package upgrade
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/host"
+	"github.com/kvd-db/kvd/internal/lifecycle"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
@@ -51,4 +54,42 @@ func TestClusterBelowTheFloor(t *testing.T) {
 		}
 		c.Check(t)
 	}
+}
+
+// TestRecoveryMarksOldStores checks that kvd recover closes a store to the releases before 0.6.0 when it
+// rewrites the store, and not when it only reports (rule V11). Two of three killed nodes count as lost.
+func TestRecoveryMarksOldStores(t *testing.T) {
+	t.Parallel()
+	for _, k := range killedClusters() {
+		t.Run(fmt.Sprint(k.name(), "-", k.at), func(t *testing.T) {
+			t.Parallel()
+			c := cluster.NewIsolated(t, 3) // the command probes the old ports of the lost nodes
+			must(t, unpack(k.path(".tar.gz"), c.Dir))
+			c.Inside(func() {
+				old := recoverStore(t, c, 2)
+				if old.Marked > k.at {
+					t.Fatalf("the report has marked the store for version %d", old.Marked)
+				}
+				recovered := recoverStore(t, c, 0, "--confirm", fmt.Sprint(old.Cluster))
+				if recovered.Marked != kv.VersionFloor || recovered.Cluster == old.Cluster {
+					t.Fatalf("the result is %v, with %+v", recovered, recovered.Versions)
+				}
+				c.Nodes[0].Restart(t)
+			})
+		})
+	}
+}
+
+// recoverStore runs kvd recover on the first node's directory, and returns its store afterward.
+func recoverStore(t *testing.T, c *cluster.Cluster, code int, flags ...string) *lifecycle.Store {
+	t.Helper()
+	data := c.Nodes[0].Data
+	args := append([]string{"recover", "--data", data}, flags...)
+	if r := cluster.Run(t, nil, c.Binaries.KVD, args...); r.Code != code {
+		t.Fatalf("want exit code %d:\n%s", code, r)
+	}
+	s, err := host.OpenSurvivor(data)
+	must(t, err)
+	defer s.Close()
+	return s.Store()
 }

@@ -349,7 +349,7 @@ class Transport:
         self._discover_at = 0.0 if discover else float("inf")
         self.dialer = Dialer(runtime, tls)
         self._pool = Pool(random.choice(seeds))
-        self._idle = self._pool.idle  # the tests of release 0.4.0 count these
+        self._idle = self._pool.idle  # the tests count these
         # Other calls can neither occupy these connections, nor move renewals to a frozen node.
         self._reserved = Pool(self.current)
         self._reservations: dict[object, Callable[[], None]] = {}
