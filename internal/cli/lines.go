@@ -24,6 +24,8 @@ type lineCompleter func(line string, pos int) (head string, list []string, tail 
 // editor is the line editor that the prompt reads from.
 type editor interface {
 	shell.Terminal
+	// Suspend leaves the terminal to a child process until resume is called.
+	Suspend() (resume func())
 	Close() error
 }
 

@@ -135,6 +135,8 @@ type fakeEditor struct {
 	complete lineCompleter
 }
 
+func (e *fakeEditor) Suspend() func() { return func() {} }
+
 func (e *fakeEditor) ReadLine(prompt string) (string, error) {
 	e.prompts = append(e.prompts, prompt)
 	if len(e.lines) == 0 {

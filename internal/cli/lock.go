@@ -127,8 +127,8 @@ func (c *invocation) newJob(path string, args []string, variable string) *job.Jo
 
 // runJob runs a job, to which the prompt leaves the terminal meanwhile.
 func (a *app) runJob(j *job.Job) (job.Result, error) {
-	if prompt, ok := a.line.(interface{ Suspend() func() }); ok {
-		defer prompt.Suspend()()
+	if a.line != nil {
+		defer a.line.Suspend()()
 	}
 	return j.Run()
 }
