@@ -1,6 +1,8 @@
 package lifecycle
 
 import (
+	"bytes"
+	"errors"
 	"testing"
 
 	"github.com/kvd-db/kvd/internal/recovery/witness"
@@ -121,5 +123,39 @@ func refusalOfAnExitingNode(t testing.TB) {
 	h := newVillage(t).start(store, "a:1")
 	if err := h.CheckWitness(exitingPeer{h}, 2, "b:1"); kv.KindOf(err) != kv.Unavailable {
 		t.Errorf("the check of a refuser without a history returns %v", err)
+	}
+}
+
+// startNamesakes starts an intact node 1, and a node that has the ID of its peer from a copy.
+func startNamesakes(t testing.TB) (intact, namesake *villager) {
+	v := newVillage(t)
+	start := func(self kv.NodeInfo, peers ...kv.NodeInfo) *villager {
+		store := &Store{}
+		store.Cluster, store.Node, store.Nonce, store.Peers = 7, self.ID, self.Nonce, append(peers, self)
+		n := v.start(store, self.Address)
+		n.witness.Begin(self.Nonce, 0)
+		return n
+	}
+	first := kv.NodeInfo{ID: 1, Address: "a:1", Nonce: 101}
+	return start(first, kv.NodeInfo{ID: 2, Address: "b:1", Nonce: 102}),
+		start(kv.NodeInfo{ID: 2, Address: "x:1", Nonce: 202}, first)
+}
+
+func TestRefusalOfANamesake(t *testing.T) { refusalOfANamesake(t) }
+
+func refusalOfANamesake(t testing.TB) {
+	intact, namesake := startNamesakes(t)
+	if err := intact.CheckWitness(intact, 2, namesake.Address); !errors.Is(err, errForked) {
+		t.Errorf("the check of a refuser with another nonce returns %v", err)
+	}
+}
+
+func TestNamesakeHearsTheHistory(t *testing.T) { namesakeHearsTheHistory(t) }
+
+func namesakeHearsTheHistory(t testing.TB) {
+	intact, namesake := startNamesakes(t)
+	in, err := namesake.hello(namesake, Call{Address: intact.Address})
+	if want := intact.witness.OwnTestimony(); err != nil || len(want) == 0 || !bytes.Equal(in.GetHistory(), want) {
+		t.Errorf("the history is %x (error: %v), want %x", in.GetHistory(), err, want)
 	}
 }

@@ -13,6 +13,8 @@ import (
 func TestTestsShowMutants(t *testing.T) {
 	planted.Each(t, map[invariant.Mutant]func(testing.TB){
 		invariant.MuteRefuserBelieved: refusalOfAnExitingNode,
+		invariant.RefuserBelieved:     refusalOfANamesake,
+		invariant.GrownCopyMute:       namesakeHearsTheHistory,
 		invariant.FirstAddressUnknown: moveBeforeTheFirstRegistry,
 	})
 }
