@@ -244,6 +244,11 @@ var wrongs = []wrong{
 		s.commit(nil, put("x", "1"), put("y", "1"))
 		s.l.keys["y"] = nil
 	}, []string{"all or nothing"}},
+	{"half a transaction whose result came from an outcome query", func(s *story) {
+		add := kv.Write{Kind: kv.WriteAdd, Key: kv.Key("x"), Delta: 1}
+		s.commit(nil, add, put("y", "1")).Change.Sums = nil
+		s.l.keys["y"] = nil
+	}, []string{"all or nothing"}},
 	{"two commits at one timestamp", func(s *story) {
 		s.commit(nil, put("x", "1"))
 		s.ts -= 2

@@ -105,7 +105,7 @@ func (s *serial) commit(o *Op) {
 			continue
 		}
 		if len(sums) == 0 {
-			break // the response to an outcome query has no sums
+			continue // the response to an outcome query has no sums
 		}
 		if v, _ := s.l.at(string(w.Key), c); fmt.Sprint(sums[0]) != v.Value {
 			s.found("sums", string(w.Key),
