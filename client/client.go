@@ -59,7 +59,7 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, typed(err)
 	}
-	config := router.Config{Seeds: t.seeds, Certs: dialer, Log: s.log, Locality: s.locality, FarFrom: s.farFrom}
+	config := router.Config{Seeds: t.seeds, Certs: dialer, Log: s.log, Locality: s.locality}
 	switch {
 	case s.cluster == nil:
 	case *s.cluster == 0:

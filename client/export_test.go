@@ -22,6 +22,3 @@ func CollectUntil(t *testing.T, done func() bool) {
 
 // SettledMax is how many outcomes a client remembers.
 const SettledMax = settledMax
-
-// Far has a client take every node for one that is far away.
-func Far(s *settings) { s.farFrom = 1 }

@@ -71,7 +71,7 @@ func TestFirstReadFixesTheState(t *testing.T) {
 		"healthy":                {func(*world) {}, 3},
 		"the core has moved":     {func(w *world) { w.core = 2 }, 3},
 		"the core has no leader": {func(w *world) { w.core = 0 }, 2},
-		"a refusal":              {func(w *world) { w.first = []kv.NodeID{1} }, 1},
+		"a refusal":              {func(w *world) { w.refusing = []kv.NodeID{1} }, 1},
 		"no answer": {func(w *world) {
 			w.fault = func(_ *node, q *kv.Request) fault {
 				if q.IsDraw() {

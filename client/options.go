@@ -22,7 +22,6 @@ type settings struct {
 	cluster  *uint64    // the expected cluster ID; optional
 	log      *slog.Logger
 	locality string
-	farFrom  time.Duration // overrides router.Config.FarFrom in tests
 	hooks    Hooks
 	lazy     bool // views choose their timestamps late (WithLazySnapshots)
 	node     *router.Embedded

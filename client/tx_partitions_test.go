@@ -67,48 +67,6 @@ func TestSeveralPartitions(t *testing.T) {
 	}
 }
 
-// TestPreparesGoAhead of a commit to those who lead its other partitions, if they are far away. Nodes that refuse them do no harm.
-func TestPreparesGoAhead(t *testing.T) {
-	w := newWorld(t, 3)
-	c := w.open(t, client.Far)
-	c = c.In(keyspaces(t, c)[1])
-	add := func(key string) {
-		update(t, c, func(_ context.Context, tx *client.Tx) error {
-			for _, k := range []string{"a1", "b1", "c1", "k1"} {
-				tx.Add([]byte(k), 1)
-			}
-			tx.Add([]byte(key), 1)
-			return nil
-		})
-	}
-	came := func() (n int) {
-		w.do(func() { n = len(w.prepares) })
-		return n
-	}
-	updates := 0
-	for ; came() == 0 && updates < 1000; updates++ { // the commit does not wait for them, and may overtake them
-		add("a2")
-	}
-	w.do(func() {
-		if len(w.prepares) == 0 {
-			t.Fatal("none came")
-		}
-		q := w.prepares[0]
-		if p := q.Prepare; !p.Ahead || p.InMemory || p.ID.IsZero() || len(p.Anchor) == 0 || p.Partition == q.Partition || len(p.Writes) == 0 {
-			t.Errorf("%+v", p)
-		}
-		for _, n := range w.nodes {
-			w.first = append(w.first, n.id)
-		}
-	})
-	for range 20 {
-		add("a3")
-	}
-	if a2, a3 := get(t, c, "a2"), get(t, c, "a3"); a2 != fmt.Sprint(updates) || a3 != "20" {
-		t.Errorf("%s of %d, and %s of 20", a2, updates, a3)
-	}
-}
-
 // TestOldMap: the keys have moved, at the anchor and elsewhere, since the client asked.
 func TestOldMap(t *testing.T) {
 	w, c := opened(t)

@@ -44,10 +44,8 @@ type world struct {
 	closed kv.Timestamp
 	// deaf nodes observe what they draw and nothing else.
 	deaf        bool
-	unversioned bool // maps lack the cluster version, as before release 0.6.0
-	// first nodes refuse early Prepares and timestamp requests.
-	first    []kv.NodeID
-	prepares []*kv.Request // that came from clients
+	unversioned bool        // maps lack the cluster version, as before release 0.6.0
+	refusing    []kv.NodeID // nodes that refuse timestamp requests
 	// newest counts the reads of newest versions that were answered.
 	newest int
 	// held are the timestamps that clients wanted to hold; older ones than oldest are not.
@@ -349,9 +347,6 @@ func (n *node) handle(q *kv.Request) (*kv.Response, *kv.Error, bool) {
 	w := n.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if q.Prepare != nil {
-		return n.prepare(q)
-	}
 	f := none
 	if w.fault != nil {
 		f = w.fault(n, q)
@@ -387,20 +382,11 @@ func (n *node) handle(q *kv.Request) (*kv.Response, *kv.Error, bool) {
 	return a, err, true
 }
 
-// prepare notes a copy of a Prepare that goes ahead of its commit, which locks nothing here.
-func (n *node) prepare(q *kv.Request) (*kv.Response, *kv.Error, bool) {
-	n.w.prepares = append(n.w.prepares, q)
-	if slices.Contains(n.w.first, n.id) {
-		return nil, kv.Errorf(kv.Invalid, "unknown part"), true
-	}
-	return &kv.Response{Heard: n.observed()}, nil, true
-}
-
 func (n *node) execute(q *kv.Request) (*kv.Response, *kv.Error) {
 	w := n.w
 	switch {
 	case !q.IsDraw():
-	case slices.Contains(w.first, n.id):
+	case slices.Contains(w.refusing, n.id):
 		return nil, kv.Errorf(kv.WrongPartition, "no replica")
 	case n.id != w.core && !q.IsBatchedDraw():
 		return nil, &kv.Error{Kind: kv.NotLeader, Leader: w.core}

@@ -47,13 +47,10 @@ type Prepare struct {
 	// InMemory marks the first round of a parallel commit (rule P1). The locks are then held only
 	// in the leader's memory, and Response.Term is the term in which they are held.
 	InMemory bool
-	// Ahead marks a duplicate that the client sends directly to a distant participant, in parallel
-	// with the Commit, to save time (rule H10). The client does not wait for its response.
-	Ahead  bool
-	Start  Timestamp // the timestamp of the reads; 0 if the whole transaction has none
-	Reads  []ReadMark
-	Spans  []Span
-	Writes []Write
+	Start    Timestamp // the timestamp of the reads; 0 if the whole transaction has none
+	Reads    []ReadMark
+	Spans    []Span
+	Writes   []Write
 }
 
 // Resolve notifies a participant of a transaction's outcome. It affects only that transaction's

@@ -105,7 +105,7 @@ func (p *prepared) floor() kv.Timestamp {
 		return mvcc.MaxTimestamp
 	case p.staged.at != 0:
 		return p.staged.at - 1
-	case p.phase == locking, p.unclaimed:
+	case p.phase == locking:
 		return mvcc.MaxTimestamp
 	}
 	return max(p.lowerBound.at, p.probe.undecided)

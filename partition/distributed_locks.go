@@ -134,9 +134,7 @@ func (pa *participant) queueResolution(p *prepared) {
 	}
 	pa.proposals.AddDeferred(r)
 	p.withdraw()
-	// An unclaimed lock that outlived this leader could still commit (rule H10), so its removal
-	// must precede the add locks that are admitted without regard to it.
-	if p.urgent() || p.unclaimed {
+	if p.urgent() {
 		pa.proposals.FlushDeferred()
 	}
 	if p.guard.Waiters() > 0 {
@@ -258,10 +256,9 @@ func queryKind(h *prepared, waiter *txn.Guard) kv.AskKind {
 }
 
 // queryAnchor sends an outcome query to the transaction's anchor, unless an equivalent one is in
-// flight. It skips locks that only the client has requested so far (unclaimed), because the anchor
-// may not have received the transaction yet and would abort it.
+// flight.
 func (pa *participant) queryAnchor(p *prepared, kind kv.AskKind) {
-	if p.unclaimed || p.phase != locked && p.phase != inMemory {
+	if p.phase != locked && p.phase != inMemory {
 		return
 	}
 	// A wound in flight also yields the outcome, so it covers a plain query. The reverse does not
@@ -329,11 +326,9 @@ func (p *prepared) retry(_ int) {
 // it.
 const lockQueryInterval = 5 * time.Second
 
-// tick drops client-requested locks whose coordinator's Prepare has not arrived in time. It also
-// queries the anchors of old locks, so that a failed coordinator cannot leave a lock behind (rule
-// H9).
+// tick queries the anchors of old locks, so that a failed coordinator cannot leave a lock behind
+// (rule H9).
 func (pa *participant) tick() {
-	pa.dropUnclaimed()
 	pa.folds.tick(pa.newestCommit)
 	old := pa.sink.Now().Add(-lockQueryInterval)
 	for p := pa.first; p != nil && p.arrivedAt <= old; p = p.next {

@@ -50,10 +50,6 @@ type prepared struct {
 	in        *participant
 	phase     preparedPhase
 	unapplied bool // whether the locks are queued or logged but not applied
-	// unclaimed is true if the client sent the Prepare and the coordinator's Prepare has not
-	// arrived in this term. No coordinator relies on the acknowledgment yet, so the leader may drop
-	// the locks (rule H10).
-	unclaimed bool
 	// arrivedAt is the time at which the Prepare arrived, or a new leader restored the locks.
 	arrivedAt kv.Instant
 	// oldest is the oldest timestamp that the transaction depends on, which the GC threshold must
@@ -102,13 +98,9 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		return
 	}
 	if p := pa.byID[q.ID]; p != nil {
-		// The client's Prepare arrived first, and its durable locks cannot be staged (rule H10).
+		// Locks that are in the log without a commit timestamp cannot be staged.
 		if q.InMemory && !p.staged.inMemory {
 			pa.sink.Reply(id, nil, pa.aborted(q.ID))
-			return
-		}
-		if p.unclaimed && !q.Ahead && !pa.claim(p) {
-			pa.sink.Reply(id, nil, pa.unclaimedTooLong(p.ID))
 			return
 		}
 		pa.prepareAgain(p, id)
@@ -130,7 +122,6 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		in:        pa,
 		Attempt:   q.Attempt,
 		arrivedAt: pa.sink.Now(),
-		unclaimed: q.Ahead,
 		staged:    staged{inMemory: q.InMemory},
 	}
 	p.anchorQuery.at = p.arrivedAt
@@ -147,11 +138,6 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 	if err := p.declare(pa.opts.EncodeAheadBytes); err != nil {
 		pa.sink.Reply(id, nil, err)
 		return
-	}
-	// Derive the age that the coordinator will derive in ageOf. All partitions must rank the
-	// transaction alike, or two transactions could each wait for the other without a wound.
-	if q.Ahead && q.Age.IsZero() {
-		p.Age = ageAt(q.AsOf, q.ID)
 	}
 	p.guard.Age = p.Age
 	p.guard.Attempt = &p.Attempt
@@ -373,14 +359,8 @@ func (p *prepared) locks() int {
 	return n
 }
 
-// Canceled drops only a Prepare that a client has sent and that is not proposed. One from a
-// coordinator keeps its place in the queues, so that a retry finds it again.
-func (p *prepared) Canceled(t *lead.Ticket) {
-	p.leave(t)
-	if p.unclaimed && p.phase == preparing && p.tickets == nil {
-		p.in.dropPrepare(p)
-	}
-}
+// Canceled leaves the Prepare in its queues, so that the coordinator's retry finds it again.
+func (p *prepared) Canceled(t *lead.Ticket) { p.leave(t) }
 
 func (p *prepared) leave(t *lead.Ticket) {
 	for _, list := range []**lead.Ticket{&p.tickets, &p.resolves} {

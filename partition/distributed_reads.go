@@ -63,11 +63,10 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 // noteLock adds a lock to the read's conflicts if the read may have to see its value. It skips the
 // locks of local coordinators, which the read has already waited for if necessary (rule D3). It
 // also skips locks that can only commit above the read's timestamp: those acknowledged after that
-// timestamp was allocated, those logged with a higher commit timestamp, and those that the
-// coordinator has not requested yet (unclaimed).
+// timestamp was allocated, and those logged with a higher commit timestamp.
 func noteLock(r *read, key kv.Key, g *txn.Guard) {
 	p, remote := g.Owner.(*intent).owner.(*prepared)
-	if !remote || p.unclaimed {
+	if !remote {
 		return
 	}
 	acknowledgedLater := r.at != txn.Strong && p.lowerBound.at >= r.at && !p.finalOutcome.known

@@ -148,7 +148,7 @@ func (pa *participant) settle(s *kv.Settlement) (unsaved view.LockValues) {
 		drained := slices.Contains(s.Drained, anchor)
 		switch {
 		case !drained && !slices.Contains(s.Undrained, anchor):
-		case p.unclaimed, p.phase != locked && p.phase != inMemory:
+		case p.phase != locked && p.phase != inMemory:
 		case p.staged.durable: // the anchor reported the commit to a read
 			pa.recordOutcome(p, finalOutcome{known: true, commit: p.staged.at})
 		case drained, p.phase == inMemory, p.unsaved() == nil:

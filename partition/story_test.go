@@ -45,8 +45,8 @@ import (
 //
 // Requests from other partitions:
 //
-//	prepare r=R id=I anchor=K [p=8 term=1 asof= start= age=] [ahead]
-//	                                  with lines as in commit; ahead makes it an early Prepare
+//	prepare r=R id=I anchor=K [p=8 term=1 asof= start= age=]
+//	                                  with lines as in commit
 //	lock r=R id=I anchor=K ...        like prepare, but locks in memory
 //	stage r=R id=I at=TS [term=1 asof=] [recover]
 //	resolve r=R id=I [at=TS]
@@ -170,7 +170,7 @@ func (s *story) run(d *datadriven.TestData) {
 		s.p.Request(s.request(d), &kv.Request{Scan: s.parseChanges(d)})
 	case "prepare", "lock":
 		c := s.parseCommit(d)
-		q := &kv.Prepare{InMemory: d.Cmd == "lock", Ahead: len(s.words(d)) > 0, Start: c.Start, Reads: c.Reads, Spans: c.Spans, Writes: c.Writes}
+		q := &kv.Prepare{InMemory: d.Cmd == "lock", Start: c.Start, Reads: c.Reads, Spans: c.Spans, Writes: c.Writes}
 		q.Attempt = kv.Attempt{ID: c.ID, Term: kv.Term(s.number(d, "term", 1)), AsOf: c.AsOf, Age: c.Age, Partition: kv.PartitionID(s.number(d, "p", 8))}
 		q.Anchor = kv.Key(s.argument(d, "anchor"))
 		s.p.Request(s.request(d), &kv.Request{Prepare: q})

@@ -26,11 +26,6 @@ func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 		return r.anchor(q.Outcome.Anchor)
 	case q.Revised != nil:
 		return r.revised(q.Revised, revisioned)
-	case q.Prepare != nil && q.Prepare.Ahead:
-		if err := r.anchor(q.Prepare.Anchor); err != nil {
-			return err
-		}
-		return r.part(kv.VerbRead, q.Prepare.Reads, q.Prepare.Spans, q.Prepare.Writes)
 	}
 	return r.refuse("act as a node", "only nodes may send this request")
 }

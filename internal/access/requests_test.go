@@ -43,7 +43,7 @@ var needs = map[string]kv.Verb{
 	".Across.Keys": kv.VerbRead, ".Across.Span": kv.VerbRead,
 	".Range.Keys": kv.VerbRead, ".Compares.Keys": kv.VerbRead, ".Changes.Keys": kv.VerbRead,
 	".Writes.Key": kv.VerbWrite, ".Anchor": kv.VerbWrite, ".Put.Key": kv.VerbWrite, ".Delete.Keys": kv.VerbWrite,
-	".Stage": noUser, ".Resolve": noUser, ".Import": noUser, ".Announce": noUser, ".Compact": noUser, ".Digest": noUser, ".Receipt": noUser, ".Jump": noUser,
+	".Prepare": noUser, ".Stage": noUser, ".Resolve": noUser, ".Import": noUser, ".Announce": noUser, ".Compact": noUser, ".Digest": noUser, ".Receipt": noUser, ".Jump": noUser,
 	".Value": noKey, ".Locality": noKey, ".Feed": noKey, ".Lease.Grant": noKey, ".Lease.Look": noKey, ".Scope": noKey,
 }
 
@@ -104,9 +104,6 @@ func (w *walker) try(v reflect.Value, path string, needed kv.Verb) {
 	}
 	r := rightsWith(writes(etcd, "w"), reads(etcd, "r"))
 	for user, has := range map[string]kv.Verb{"w": kv.VerbWrite, "r": kv.VerbRead, "x": 0} {
-		if p := w.request.Prepare; p != nil {
-			p.Ahead, p.Anchor = true, key(etcd, "w")
-		}
 		k := key(etcd, user)
 		if s := w.request.Scan; s != nil { // a scan across partitions also has a span of its own
 			s.Span = kv.Span{Start: key(etcd, "r"), End: key(etcd, "r").Next()}

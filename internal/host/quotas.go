@@ -92,9 +92,7 @@ func (q *quotas) admit(r *kv.Request) *kv.Error {
 		}
 	}
 	for _, g := range all {
-		if r.Prepare == nil { // a Prepare's bytes are already counted with its commit
-			g.quota.admitted.Add(g.bytes)
-		}
+		g.quota.admitted.Add(g.bytes)
 	}
 	return nil
 }

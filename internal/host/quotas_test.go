@@ -38,7 +38,6 @@ func TestQuotasCountWhatTheCoreHasNotHeardOf(t *testing.T) {
 	told(1200)
 	want("a put", commit(put...), kv.DiskFull)
 	want("a part", &kv.Request{Commit: &kv.Commit{Writes: free, Parts: []kv.Part{{Writes: put}}}}, kv.DiskFull)
-	want("a Prepare", &kv.Request{Prepare: &kv.Prepare{Writes: put}}, kv.DiskFull)
 	inner := &kv.Transaction{Else: []kv.Operation{{Put: &kv.RevisionPut{Key: key}}}}
 	want("a nested put", &kv.Request{Revised: &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Transaction: inner}}}}}, kv.DiskFull)
 	want("another keyspace", commit(free...), 0)

@@ -62,7 +62,6 @@ const (
 	HandOnLate         Mutant = "HandOnLate"     // the locks of a late duplicate are handed on as the newest versions (rule F8)
 	HandOnStaged       Mutant = "HandOnStaged"   // a parallel commit hands on its locks while it can still abort (rule F8)
 	BoundSkipped       Mutant = "BoundSkipped"   // the upper bound of a condition is not checked (rule C3)
-	AheadAcked         Mutant = "AheadAcked"     // a Prepare is acknowledged while its locks are being removed (rule H10)
 )
 
 // Mutants of parallel commit (rules P).

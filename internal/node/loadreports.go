@@ -87,13 +87,8 @@ type demand struct {
 }
 
 // request counts a request. Writes are also counted by locality, because a writing client gains the
-// most from a nearby leader: each of its writes waits for that leader. A Prepare that a client
-// sends early, directly to this partition, is not counted, because the coordinator sends the same
-// Prepare.
+// most from a nearby leader: each of its writes waits for that leader.
 func (d *demand) request(q *kv.Request) {
-	if q.Prepare != nil && q.Prepare.Ahead {
-		return
-	}
 	d.requests.count++
 	if q.Prepare != nil || q.Read.Validates() {
 		// The transaction's coordinator requests a timestamp and waits for this partition. Count

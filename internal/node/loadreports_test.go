@@ -102,9 +102,8 @@ func TestPartsAreCountedOnce(t *testing.T) {
 		asked    []*kv.Request
 		requests int64
 	}{
-		"prepared":                {[]*kv.Request{{Prepare: &kv.Prepare{}}, {Resolve: &kv.Resolve{}}}, 2},
-		"prepared by a copy, too": {[]*kv.Request{{Prepare: &kv.Prepare{Ahead: true}}, {Prepare: &kv.Prepare{}}, {Resolve: &kv.Resolve{}}}, 2},
-		"in parallel":             {[]*kv.Request{{Prepare: &kv.Prepare{InMemory: true}}, {Stage: &kv.Stage{}}}, 2},
+		"prepared":    {[]*kv.Request{{Prepare: &kv.Prepare{}}, {Resolve: &kv.Resolve{}}}, 2},
+		"in parallel": {[]*kv.Request{{Prepare: &kv.Prepare{InMemory: true}}, {Stage: &kv.Stage{}}}, 2},
 	} {
 		var d demand
 		for _, q := range x.asked {

@@ -56,10 +56,6 @@ func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Pr
 		q.serve(r, id, req, prepared)
 	case req.Revised != nil && req.Revised.Local:
 		q.followers.serveRevisioned(r, id, req)
-	case req.Prepare != nil && req.Prepare.Ahead:
-		// A Prepare that the client sent early, to save time, is useless if it has to wait for a
-		// leader.
-		q.reply(id, nil, notLeader(r.group))
 	case q.followers.tryServe(r, id, req):
 	default:
 		q.wait(r, waitingRequest{id: id, req: req})

@@ -31,7 +31,6 @@ type ClientCall struct {
 	delivered chan delivery // capacity 1: at most one attempt is in flight
 	end       end
 	started   started
-	ahead     earlyPrepares
 	undated   uint64        // count of snapshots ever registered in Router.undated at the start
 	pass      Pass          // of the attempt in flight, if the router has a gate
 	owner     string        // the client for which a node makes the call
@@ -152,9 +151,6 @@ func (c *ClientCall) Start(ctx context.Context) {
 	c.begin(ctx)
 	if a := c.started.action; a.Kind == routing.Send {
 		c.started.attempt, c.started.action = c.submit(ctx, a, c.started.observed)
-		if c.started.attempt.inFlight() {
-			c.sendEarlyPrepares(ctx, a)
-		}
 	}
 }
 
@@ -180,7 +176,6 @@ func (c *ClientCall) begin(ctx context.Context) {
 func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 	c.arm(ctx)
 	defer c.end.stopTimer()
-	defer c.endEarlyPrepares()
 	a, observed := c.started.action, c.started.observed
 	if c.started.attempt.inFlight() {
 		a = c.awaitAnswer(ctx, c.started.attempt)

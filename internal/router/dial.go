@@ -149,22 +149,19 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 			return nil, err
 		}
 	}
-	l.opened(g.roundTrip)
 	return g.pipe, g.SetDeadline(time.Time{})
 }
 
 // greeted is a connection on which the right node has responded, and no credentials have been sent.
 type greeted struct {
 	net.Conn
-	pipe      *wire.Pipe // nil if the endpoint supports only gRPC
-	roundTrip time.Duration
+	pipe *wire.Pipe // nil if the endpoint supports only gRPC
 }
 
 // greet opens a pipe connection and waits for the node's first message. A successful TCP connect is not
 // enough, because the kernel also accepts connections for a node that is suspended or has a full
 // listener queue.
 func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) (*greeted, error) {
-	began := time.Now()
 	dialing, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	conn, err := rt.router.config.Certs.Dial(dialing, connect, rt.address, identity.Protocol, certs.ProtocolKVD,
@@ -172,13 +169,10 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 	if err != nil {
 		return nil, err
 	}
-	g, socket := &greeted{Conn: conn}, conn
+	g := &greeted{Conn: conn}
 	t, encrypted := conn.(*certs.Conn)
-	if encrypted {
-		if t.ConnectionState().NegotiatedProtocol != identity.Protocol {
-			return g, nil
-		}
-		socket = t.Conn
+	if encrypted && t.ConnectionState().NegotiatedProtocol != identity.Protocol {
+		return g, nil
 	}
 	connected := time.Now()
 	keep := context.AfterFunc(ctx, func() { _ = conn.Close() })
@@ -208,13 +202,6 @@ func (rt *route) greet(ctx context.Context, connect certs.Connect, direct bool) 
 	rt.noteExchange(time.Since(connected))
 	if direct {
 		rt.noteDirect()
-		g.roundTrip = kernelRTT(socket)
-	}
-	// Without the kernel's measurement, use the shorter of the time to connect and the time until the
-	// node's first message. Each spans a round trip, but the first may include a DNS lookup, and the
-	// second a wait for the node's process.
-	if g.roundTrip == 0 {
-		g.roundTrip = min(connected.Sub(began), time.Since(connected))
 	}
 	return g, nil
 }

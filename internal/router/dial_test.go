@@ -55,7 +55,8 @@ func TestSlowNodeIsReached(t *testing.T) {
 		t.Errorf("the first request ended with %+v", d)
 	}
 	for end := time.Now().Add(time.Minute); !l.open(); time.Sleep(10 * time.Millisecond) {
-		if l.far(); time.Now().After(end) { // far makes it connect
+		submitRead(t, l) // makes the link connect
+		if time.Now().After(end) {
 			t.Fatal("the node is never reached")
 		}
 	}

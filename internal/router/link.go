@@ -24,16 +24,15 @@ type link struct {
 	kv      kvpb.KVClient
 	admin   kvpb.AdminClient
 
-	mu        sync.Mutex
-	work      sync.Cond // signaled when frames are queued or the link is closed
-	pending   map[uint64]*ClientCall
-	queue     queue
-	lastID    uint64
-	watchdog  watchdog
-	roundTrip roundTrip
-	probing   map[kv.PartitionID]bool // partitions with a leader probe in flight
-	ended     bool
-	retired   bool // another link has taken its place
+	mu       sync.Mutex
+	work     sync.Cond // signaled when frames are queued or the link is closed
+	pending  map[uint64]*ClientCall
+	queue    queue
+	lastID   uint64
+	watchdog watchdog
+	probing  map[kv.PartitionID]bool // partitions with a leader probe in flight
+	ended    bool
+	retired  bool // another link has taken its place
 
 	assembling map[uint64]*wire.Assembly // partly received responses; owned by run
 	presented  []byte                    // the credentials of the current stream; owned by run
@@ -45,61 +44,11 @@ type link struct {
 	mismatch atomic.Pointer[certs.Mismatch] // TLS mismatch in the last handshake of conn
 }
 
-// roundTrip tracks the minimum round-trip time to the node. It is sampled when a pipe connection
-// opens and on reads. Other requests would include unrelated waits, such as for a quorum.
-type roundTrip struct {
-	quickest time.Duration // 0 if not measured yet
-	began    time.Time     // start of a read that is the only request in flight, or zero
-}
-
-// farFrom is the round-trip time above which it pays to send extra messages to save round trips.
-// Round trips within one machine are shorter.
-const farFrom = 500 * time.Microsecond
-
-// far reports whether the round trip to the node is long. If the link has never been used, far
-// opens the stream so that a measurement is available soon.
-func (l *link) far() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.roundTrip.quickest == 0 && l.watchdog.cut == nil && !l.ended && len(l.queue.batches) == 0 {
-		l.queue.tail(0).last = l.lastID
-		l.work.Signal()
-	}
-	from := l.router.config.FarFrom
-	if from == 0 {
-		from = farFrom
-	}
-	return l.roundTrip.quickest >= from
-}
-
 // open reports whether a stream to the node is established.
 func (l *link) open() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.watchdog.cut != nil
-}
-
-// opened records the round-trip time measured while opening a pipe connection.
-func (l *link) opened(took time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.roundTrip = roundTrip{quickest: max(took, 1)}
-}
-
-// sent starts a round-trip measurement if the read is the only request in flight (alone), and
-// otherwise cancels the current one. answered completes it. The link's mu must be held for both.
-func (t *roundTrip) sent(now time.Time, alone bool) {
-	t.began = time.Time{}
-	if alone {
-		t.began = now
-	}
-}
-
-func (t *roundTrip) answered(now time.Time) {
-	if took := now.Sub(t.began); !t.began.IsZero() && (t.quickest == 0 || took < t.quickest) {
-		t.quickest = took
-	}
-	t.began = time.Time{}
 }
 
 // queue holds the batches that wait for the sender.
@@ -272,7 +221,6 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 	if len(l.pending) == 0 && !l.watchdog.missing {
 		l.watchdog.received = now
 	}
-	l.roundTrip.sent(now, q.Read != nil && len(l.pending) == 0)
 	l.pending[c.at.id] = c
 	if !l.watchdog.armed {
 		l.arm()

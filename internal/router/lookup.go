@@ -56,22 +56,6 @@ func (r *Router) descriptorOf(p kv.PartitionID) (d kv.Descriptor) {
 	return d
 }
 
-// KnowsAnchor reports whether the cached map agrees with a commit attempt: the attempt's partition
-// contains its anchor key, and that partition's known term is at least the attempt's. If not, it
-// starts a refresh without waiting for it.
-func (r *Router) KnowsAnchor(a *kv.Attempt) bool {
-	r.mu.Lock()
-	p, ok := r.session.Map.Find(a.Anchor, false)
-	if ok && p.Descriptor.Partition == a.Partition && p.Term >= a.Term {
-		r.mu.Unlock()
-		return true
-	}
-	keyspace := r.session.Map.KeyspaceName(a.Anchor)
-	r.mu.Unlock()
-	r.refresher.start(refreshKey{keyspace: keyspace})
-	return false
-}
-
 // Keyspaces returns the cached keyspaces by name. The result never changes, and must not be modified.
 func (r *Router) Keyspaces() map[string]kv.Keyspace {
 	r.mu.Lock()

@@ -14,7 +14,6 @@ func (l *link) takePart(c *ClientCall, f wire.Frame, now time.Time) (taken, *kv.
 	if bad != nil {
 		return taken{}, bad
 	}
-	l.roundTrip.answered(now)
 	if p.Last() {
 		delete(l.pending, f.ID)
 		return taken{call: c, id: f.ID, part: p}, nil

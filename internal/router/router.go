@@ -71,9 +71,6 @@ type Config struct {
 	Proof proof.Proof
 	// Locality is the location of this process, in the format that nodes use: "region=x,zone=y".
 	Locality string
-	// FarFrom is the round-trip time to a node above which the router sends extra messages to save
-	// round trips. The default is 500 µs.
-	FarFrom time.Duration
 	// OnRPC, if set, is called for every attempt of every request. It must not block.
 	OnRPC func(ctx context.Context, info RPC)
 	// Traced, if set, reports whether requests made with ctx should return a server-side timing

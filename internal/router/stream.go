@@ -264,7 +264,6 @@ func (l *link) takePending(b *wire.Batch, to []taken) ([]taken, *kv.Error) {
 			continue
 		}
 		delete(l.pending, f.ID)
-		l.roundTrip.answered(now)
 		how := responded
 		if f.Type != wire.FrameResponse {
 			how = errored

@@ -72,9 +72,6 @@ func (s *Server) callerOfBatch(e streamOrigin, batch []byte) (access.Caller, *kv
 // permit authorizes a request. The response must then be passed through Rights.Review.
 func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *kv.Error) {
 	p := access.Permit{Rights: rights, Request: q}
-	if q.Prepare != nil && rights.Request(q, 0) == nil && !locksEarly(rights, q.Prepare) {
-		return p, kv.Errorf(kv.Unavailable, "the Prepare was declined, because its reads are locked only at the coordinator's request; the commit proceeds without it")
-	}
 	// An admin's request is still checked if it has a write ID, which only nodes may send (rule
 	// R21).
 	if !rights.Locked() && (rights.Node() || rights.All() && !q.UsesWriteID()) {
@@ -92,27 +89,7 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 		}
 		rights.NameLease(q.Revised, p.Revisioned)
 	}
-	if err := s.guard.Refused(rights.Request(q, p.Revisioned)); err != nil {
-		return p, err
-	}
-	// A Prepare that a client sends directly is only an optimization (rule H10), so the commit
-	// proceeds if it is rejected. If it named a nonexistent anchor, the partition that decides the
-	// outcome, its locks could never be resolved.
-	if q.Prepare != nil && !rights.All() && !s.router.KnowsAnchor(&q.Prepare.Attempt) {
-		return p, kv.Errorf(kv.Unavailable, "the Prepare was rejected: this node cannot confirm that partition %d holds the anchor key (the first key written) and has reached term %d", q.Prepare.Partition, q.Prepare.Term)
-	}
-	return p, nil
-}
-
-// locksEarly reports whether a client's Prepare may lock its reads before the coordinator asks (rule H10).
-// No commit need follow, so it takes the same grants as a claim. A part that only reads keys may be validated
-// without locks, and nothing would then release them.
-func locksEarly(rights *access.Rights, q *kv.Prepare) bool {
-	if len(q.Reads) > 0 && len(q.Writes)+len(q.Spans) == 0 {
-		return false
-	}
-	claim := &kv.Read{Protect: &kv.Protection{Reads: q.Reads, Spans: q.Spans}}
-	return rights.Request(&kv.Request{Read: claim}, 0) == nil
+	return p, s.guard.Refused(rights.Request(q, p.Revisioned))
 }
 
 // permitted is an authorized call of KV.Scan.

@@ -199,18 +199,6 @@ func checkLimits(q *kv.Request) *kv.Error {
 		return checkKey(q.Outcome.Anchor)
 	case q.Revised != nil:
 		return checkRevised(q.Revised)
-	case q.Prepare != nil:
-		if q.Prepare.ID.IsZero() || q.Prepare.Partition == 0 {
-			return kv.Errorf(kv.Invalid, "a Prepare must specify its transaction ID and its anchor partition")
-		}
-		if err := checkKey(q.Prepare.Anchor); err != nil {
-			return err
-		}
-		t := totals{}
-		if err := t.add(q.Prepare.Reads, q.Prepare.Spans, q.Prepare.Writes); err != nil {
-			return err
-		}
-		return t.check()
 	}
 	return nil
 }

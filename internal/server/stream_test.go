@@ -256,9 +256,6 @@ func testStreamRefuses(t *testing.T, r *rig) {
 	parts := func(own []kv.Write, p kv.Part) *kv.Request {
 		return &kv.Request{Partition: 2, Commit: &kv.Commit{ID: id, Writes: own, Parts: []kv.Part{p}}}
 	}
-	ahead := func(of kv.Attempt, writes []kv.Write) *kv.Request {
-		return &kv.Request{Partition: 2, Prepare: &kv.Prepare{Ahead: true, Attempt: of, Writes: writes}}
-	}
 	revised := func(q kv.Revised) *kv.Request { return &kv.Request{Partition: 2, Revised: &q} }
 	all := func(operations ...kv.Operation) *kv.Request {
 		return revised(kv.Revised{Transaction: &kv.Transaction{Then: operations}})
@@ -281,12 +278,6 @@ func testStreamRefuses(t *testing.T, r *rig) {
 		{kv.Invalid, &kv.Request{Partition: 2, Outcome: &kv.OutcomeOf{ID: id}}},
 		{kv.Invalid, &kv.Request{Partition: 2, Outcome: &kv.OutcomeOf{ID: id, Anchor: key, Ask: kv.AskQuery}}},
 		{kv.Invalid, &kv.Request{Partition: 2, Prepare: &kv.Prepare{Writes: put(nil)}}},
-		{kv.Limit, ahead(kv.Attempt{ID: id, Partition: 3, Anchor: key}, put(big))},
-		{kv.Invalid, ahead(kv.Attempt{ID: id, Partition: 3, Anchor: key}, nil)},
-		{kv.Invalid, ahead(kv.Attempt{Partition: 3, Anchor: key}, put(nil))},
-		{kv.Invalid, ahead(kv.Attempt{ID: id, Anchor: key}, put(nil))},
-		{kv.Invalid, ahead(kv.Attempt{ID: id, Partition: 3}, put(nil))},
-		{kv.Limit, ahead(kv.Attempt{ID: id, Partition: 3, Anchor: make(kv.Key, kv.KeyBytesMax+10)}, put(nil))},
 		{kv.Invalid, &kv.Request{Partition: 2, Resolve: &kv.Resolve{ID: id}}},
 		{kv.Invalid, parts(nil, kv.Part{Partition: 3, Writes: put(nil)})},
 		{kv.Invalid, parts(put(nil), kv.Part{Writes: put(nil)})},

@@ -111,7 +111,6 @@ func (k *clientCall) send(a routing.Action, id uint64) {
 		to = k.node
 		k.node = 0
 	}
-	k.prepare(a)
 	k.copy = k.c.send(to, a.Request, nil, func(x answer) {
 		k.c.observe(x.heard)
 		switch {

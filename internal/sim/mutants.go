@@ -163,7 +163,6 @@ func twoPhaseMutants() []MutantCase {
 		{Mutant: invariant.GhostNoTerm, Scenarios: []string{"ghost"}, Seeds: 8},
 		{Mutant: invariant.ResolveBelowGC, Scenarios: []string{"below"}, Seeds: 20},
 		{Mutant: invariant.GCApplied, Scenarios: []string{"raised"}, Seeds: 6},
-		{Mutant: invariant.AheadAcked, Scenarios: []string{"ahead-crossing"}, Seeds: 30},
 	}
 }
 

@@ -36,8 +36,6 @@ func newQuiet(t *testing.T, commit partition.CommitMode) *quiet {
 			n.Core.LeaderMovesMax, n.Core.Spread = -1, true // only the test moves leaders
 			n.Partition.Commit = commit
 		}},
-		// With parallel commit, a real client stops sending early Prepares after its first commit.
-		Load:    Load{Ahead: commit != partition.Parallel},
 		Network: NetworkFaults{DelayMin: oneWay, DelayMax: oneWay},
 	}, Config{Seed: seed})
 	t.Cleanup(seedEntropy(seed))

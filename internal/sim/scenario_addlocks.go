@@ -70,11 +70,6 @@ func additionScenarios() []*Scenario {
 	queries.Network.Spike = 0.2
 	queries.Disk.SyncTime = 10 * ms
 
-	early := adding("additions-ahead", "add locks from early Prepares that arrive before, after or without their commits")
-	early.Load.Ahead = true
-	early.Clients.Double = 0.01
-	early.Network.Spike = 0.03
-
 	turns := twoPhase("outcomes")
 	turns.Name = "turns"
 	turns.About = "commits that queue at hot keys, while their leaders are colocated, separated and crashed"
@@ -83,7 +78,7 @@ func additionScenarios() []*Scenario {
 	turns.Traps = append(turns.Traps, heldStages, gathers)
 
 	return []*Scenario{
-		faulty, leaders, late, queries, early, turns,
+		faulty, leaders, late, queries, turns,
 		inParallel("additions-parallel", "add locks in parallel commits, with late Stage requests and duplicate Prepares", adding("", ""), heldStages, Trap{"late", 0}),
 		splitting("additions-splits", "splits between keys that have add locks", adding("", "")),
 	}
@@ -134,11 +129,10 @@ func addToStocks(c *client, then func()) {
 	if w.chance(0.4) { // only an anchor without contended additions commits in parallel
 		x.writes = append(w.puts([]kv.Key{w.key(c.somePartition(), "own", c.id)}), x.writes...)
 	}
-	// A wound without an age and an early timeout both end in "aborted", which suspends early Prepares.
-	if w.cfg.Load.Ahead || w.chance(0.8) {
+	if w.chance(0.8) {
 		x.age = c.age()
 	}
-	if !w.cfg.Load.Ahead && w.chance(0.1) {
+	if w.chance(0.1) {
 		x.timeout = w.between(ms, 30*ms)
 	}
 	c.commit(x, func(*check.Op) { then() })

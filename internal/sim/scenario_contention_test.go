@@ -21,7 +21,6 @@ func TestContention(t *testing.T) {
 		{"additions-leaders", 2 * time.Second, []string{"add locks", "records of one partition", "records without versions", "commit expectation failed", "protected reads"}},
 		{"additions-late", 2 * time.Second, []string{"folds of duplicates", "read of a follower", "transactions told by feeds"}},
 		{"additions-queries", time.Second, []string{"folds"}},
-		{"additions-ahead", 2 * time.Second, []string{"folds", "prepared by a client"}},
 		{"additions-parallel", 2 * time.Second, []string{"folds", "staged add locks"}},
 		{"additions-splits", 2 * time.Second, []string{"folds", "split"}},
 		{"live-additions", 0, []string{"folds"}},

@@ -49,9 +49,8 @@ func scenarios() []*Scenario {
 	all = append(all, lastingScenarios()...)
 	all = append(all, bootScenarios()...)
 	all = append(all, regionScenarios()...)
-	return append(append(append(all, crossings()...), callScenarios()...),
-		append(append(parallelScenarios(), aheadScenarios()...),
-			append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)
+	return slices.Concat(all, crossings(), callScenarios(), parallelScenarios(), revisedScenarios(),
+		feedScenarios(), expiringScenarios())
 }
 
 // Find returns the scenario with the given name, or nil.

@@ -130,10 +130,6 @@ func (t *traps) held(w *World, from, to kv.NodeID, raw []byte, q *kv.Request) bo
 	}
 	x := callCopy{from, to, w.machine(to).process, q.Partition, raw, w.now}
 	switch {
-	case q.Prepare != nil && t.byEvent["ahead"] && w.rng.IntN(10) == 0:
-		// Deliver it at about the time when the client's early Prepare expires.
-		w.after(w.between(480*ms, 700*ms), x.again)
-		return true
 	case q.Prepare != nil && q.Prepare.InMemory && (t.byEvent["stages"] || t.byEvent["terms"]):
 		t.keepLock(x, q.Prepare.ID)
 		return false

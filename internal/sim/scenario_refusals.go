@@ -30,9 +30,8 @@ func refusalScenarios() []*Scenario {
 	faulty.Process.Pause = 6 * time.Second
 	faulty.Links.Cut = 6 * time.Second
 
-	late := refusing("refusals-late", "failed conditions with reordered messages, and with early and duplicate Prepares")
+	late := refusing("refusals-late", "failed conditions with reordered messages, and with duplicate Prepares")
 	late.Traps = []Trap{{"late", 0}}
-	late.Load.Ahead = true
 	late.Network.Reorder = true
 	late.Network.Double = 0.03
 	late.Network.Spike = 0.05

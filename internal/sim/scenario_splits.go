@@ -16,7 +16,6 @@ func splitScenarios() []*Scenario {
 	all.HashPartitions = 2
 	all.Revisioned = 1
 	all.Load.Cross = 0.7
-	all.Load.Ahead = true
 	all.Load.Clients = 28
 	all.Load.Mix = append(all.Load.Mix, Share{"append", 2}, Share{"transfer", 2}, Share{"feed", 2},
 		Share{"follow", 1}, Share{"stale", 1}, Share{"objects", 1}, Share{"watch", 1})

@@ -349,7 +349,7 @@ func TestScenariosAreWhole(t *testing.T) {
 			}
 		}
 		for _, x := range c.Traps {
-			if aimedTraps[x.Name] == nil && diskTraps[x.Name] == nil && !slices.Contains([]string{"xfer", "joint", "ingestfull", "late", "confirm", "twice", "stages", "terms", "murders", "promises", "ahead", lostValidations}, x.Name) {
+			if aimedTraps[x.Name] == nil && diskTraps[x.Name] == nil && !slices.Contains([]string{"xfer", "joint", "ingestfull", "late", "confirm", "twice", "stages", "terms", "murders", "promises", lostValidations}, x.Name) {
 				t.Errorf("scenario %s: trap %q is not known", c.Name, x.Name)
 			}
 		}

@@ -25,7 +25,6 @@ type Load struct {
 	Anywhere    float64 // fraction of operations that try a random node first
 	ValueBytes  int     // values are padded to a random size up to this
 	Cross       float64 // fraction of transactions that span partitions
-	Ahead       bool    // clients send early Prepares with their commits
 
 	copyTimeoutMin ns // if set, the shortest timeout for one attempt
 }

@@ -23,12 +23,9 @@ const (
 const stageRecover = 1
 
 func appendPrepare(b []byte, q *kv.Prepare) []byte {
-	switch {
-	case q.Ahead:
-		b = append(b, partAhead)
-	case q.InMemory:
+	if q.InMemory {
 		b = append(b, partLock)
-	default:
+	} else {
 		b = append(b, partPrepare)
 	}
 	b = append(b, q.ID[:]...)
@@ -78,7 +75,7 @@ func decodeAsk(r *reader) *kv.OutcomeOf {
 }
 
 func decodePrepare(r *reader, part byte) *kv.Prepare {
-	q := &kv.Prepare{InMemory: part == partLock, Ahead: part == partAhead}
+	q := &kv.Prepare{InMemory: part == partLock}
 	q.ID = r.id()
 	q.Term = kv.Term(r.Uvarint())
 	q.AsOf = r.timestamp()

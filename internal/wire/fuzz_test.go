@@ -53,10 +53,7 @@ func FuzzBatch(f *testing.F) {
 		b = AppendResponse(b, 10, &kv.Response{Changes: list(rng, 3, func() kv.Changed { return randomChanged(rng) })})
 		b = AppendResponse(b, 1, &kv.Response{Rows: []kv.Row{{Key: kv.Key("k"), Value: []byte("v"), Version: 1}}, Found: []bool{true, false}, Sums: []int64{-1}, Timing: randomTiming(rng)})
 		f.Add(AppendError(AppendCancel(b, 7), 8, randomError(rng, kv.NotLeader)))
-		if q := randomCall(rng); q.Prepare != nil { // as a client sends it ahead of its commit
-			q.Prepare.Ahead, q.Prepare.InMemory = true, false
-			f.Add(AppendRequest(AppendLocality(AppendHead(nil, 42), "region=a, zone=b"), 1, time.Second, q))
-		}
+		f.Add(AppendRequest(AppendLocality(AppendHead(nil, 42), "region=a, zone=b"), 1, time.Second, randomRequest(rng)))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		batch, err := OpenBatch(b)

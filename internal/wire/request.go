@@ -25,12 +25,12 @@ const (
 	partLock        = 11 // a Prepare with InMemory
 	partStage       = 12
 	lastNodePart    = partStage
-	// The remaining part numbers are sent only by clients. The first release does not know them,
-	// and rejects the request.
-	partAhead          = 13 // a Prepare with Ahead
+	// Part number 13 is not to be reused: clients of release 0.6.0 send it as an optional request,
+	// and stop doing so when it is rejected as invalid. The remaining numbers are sent only by
+	// clients.
 	partRevised        = 14
 	partFeed           = 15 // a scan with a Feed
-	partAcross         = 16 // a list of kv.Portion, and then a read, scan or feed; unknown to release 0368116 too
+	partAcross         = 16 // a list of kv.Portion, and then a read, scan or feed
 	lastClientOnlyPart = partAcross
 
 	partTraced = 0x80 // added to any part number to request timing
@@ -285,7 +285,7 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	if part == partAcross && parts == lastSharedPart {
 		portions, part = decodePortions(r), r.Byte()
 	}
-	if part > parts && (parts != lastSharedPart || part < partAhead || part > lastClientOnlyPart) {
+	if part > parts && (parts != lastSharedPart || part < partRevised || part > lastClientOnlyPart) {
 		return invalid("unsupported request part (operation code) %d: expected 1 to %d", part, parts)
 	}
 	switch part {
@@ -335,7 +335,7 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 		op.Request.Outcome = decodeOutcome(r)
 	case partAsk:
 		op.Request.Outcome = decodeAsk(r)
-	case partPrepare, partLock, partAhead:
+	case partPrepare, partLock:
 		op.Request.Prepare = decodePrepare(r, part)
 	case partStage:
 		op.Request.Stage = decodeStage(r)

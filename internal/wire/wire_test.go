@@ -99,23 +99,12 @@ func TestCallsSurvive(t *testing.T) {
 	}
 }
 
-// TestPreparesOfClients: a client may send those ahead of a commit, and no others; nodes never do.
-func TestPreparesOfClients(t *testing.T) {
-	rng := rand.New(rand.NewPCG(7, 7))
-	for range 100 {
-		q := randomCall(rng)
-		if q.Prepare == nil {
-			continue
-		}
-		q.Prepare.Ahead, q.Prepare.InMemory = true, false
-		f := frames(t, AppendRequest(AppendHead(nil, 42), 1, time.Second, q))[0]
-		var op Op
-		if err := DecodeRequest(f.Body, &op); err != nil || !reflect.DeepEqual(&op.Request, q) {
-			t.Fatalf("%v\ngot  %+v\nwant %+v", err, &op.Request, q)
-		}
-		if got, err := DecodeCall(AppendCall(nil, q)); err == nil {
-			t.Fatalf("a node asked %+v", got)
-		}
+// TestPart13IsInvalid checks the error on which a client of release 0.6.0 stops sending its own
+// Prepares.
+func TestPart13IsInvalid(t *testing.T) {
+	const timeout, partition, generation, part = 1, 2, 1, 13
+	if err := DecodeRequest([]byte{timeout, partition, generation, part}, new(Op)); err == nil || err.Kind != kv.Invalid {
+		t.Errorf("got %v, want the kind invalid", err)
 	}
 }
 

@@ -130,7 +130,7 @@ func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
 func (l Limits) CheckPrepare(q *kv.Prepare) *kv.Error {
 	n := len(q.Reads) + len(q.Spans) + len(q.Writes)
 	switch {
-	case q.ID.IsZero() || q.Partition == 0 || q.Partition == l.Partition && (q.Ahead || q.InMemory) ||
+	case q.ID.IsZero() || q.Partition == 0 || q.Partition == l.Partition && q.InMemory ||
 		len(q.Anchor) == 0 || n == 0:
 		return kv.Errorf(kv.Invalid,
 			"the Prepare of transaction %v needs an ID, an anchor (the commit's first written key) in another partition and at least one key or span to lock",

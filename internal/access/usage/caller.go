@@ -141,8 +141,6 @@ func (c *Caller) Limited() bool {
 	return user.delays() || port.delays()
 }
 
-var errPrepareDeclined = kv.Errorf(kv.Unavailable, "the Prepare was declined, because a limit may delay its commit; the commit proceeds without it")
-
 // Reserve returns how long a request must wait before it is submitted. Done must follow, unless Reserve
 // refuses the request.
 func (c *Caller) Reserve(keyspace kv.KeyspaceID, q *kv.Request) (time.Duration, *kv.Error) {
@@ -152,9 +150,6 @@ func (c *Caller) Reserve(keyspace kv.KeyspaceID, q *kv.Request) (time.Duration, 
 	user, port := c.limiters(keyspace, q)
 	if !user.delays() && !port.delays() {
 		return 0, nil
-	}
-	if q.Prepare != nil {
-		return 0, errPrepareDeclined
 	}
 	now := c.meter.now()
 	wait, err := reserve(user, port, requestsOf(q), int64(q.WriteBytes()), now)

@@ -53,9 +53,9 @@ func puts(t *kv.Transaction) bool {
 }
 
 // requestsOf returns how many requests q counts as. A watch polls each partition even while nothing
-// changes, and an early Prepare is part of its commit.
+// changes.
 func requestsOf(q *kv.Request) int64 {
-	if q.IsWatch() || q.Prepare != nil {
+	if q.IsWatch() {
 		return 0
 	}
 	return 1

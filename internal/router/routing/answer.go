@@ -210,9 +210,6 @@ func (c *Retrier) idRejected(e *kv.Error) Action {
 		}
 		c.learnTerm(e)
 	}
-	if e.Kind == kv.Aborted && len(q.Parts) > 0 {
-		c.s.SendAlone() // the early Prepares may have caused the abort
-	}
 	if c.op.Named {
 		return c.fail(e)
 	}

@@ -21,7 +21,6 @@ type Session struct {
 	Map      Map
 	observed kv.Timestamp
 	rand     Rand
-	alone    int // commits still to be sent without early Prepares
 	// Nearest, if set, returns the nearest untried replica of p for a follower read that needs data
 	// up to bound. It returns 0 if the read should go to the leader. It must not retain tried.
 	Nearest func(p *Location, bound kv.Timestamp, tried []kv.NodeID) kv.NodeID
