@@ -162,5 +162,5 @@ func (c cluster) Removed(entries []kv.Expiry, now kv.Timestamp) { c.metrics.remo
 
 // Unreadable logs a warning about an index entry that cannot be decoded.
 func (c cluster) Unreadable(entry []byte, why *kv.Error) {
-	c.options.Log.Warn("cannot decode expiry index entry, possibly written by a newer kvd; its key will not expire", "entry", fmt.Sprintf("%x", entry), "why", why.Message, "error", why.Message)
+	c.options.Log.Warn("cannot decode expiry index entry, possibly written by a newer kvd; its key will not expire", "entry", fmt.Sprintf("%x", entry), "error", why.Message)
 }

@@ -99,7 +99,7 @@ func (x *shard) report(err *kv.Error) {
 		return
 	}
 	if x.lastErrorKind != err.Kind {
-		x.log.Warn("cannot delete expired keys; will retry", "why", err.Message, "error", err.Message)
+		x.log.Warn("cannot delete expired keys; will retry", "error", err.Message)
 	}
 	x.lastErrorKind = err.Kind
 }

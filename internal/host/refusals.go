@@ -81,7 +81,7 @@ func (p *ports) noteRefusal(port string, r mux.Report) {
 	if n > 0 {
 		why := strings.Map(printable, fmt.Sprintf("%.400s", r.Why)) // may quote an untrusted TLS hello or certificate
 		p.options.Log.Named("connections").Warn("connections refused", "port", port, "kind", kind, "reason", r.Reason,
-			"why", why, "from", fmt.Sprint(r.From), "refused", n, "error", why)
+			"from", fmt.Sprint(r.From), "refused", n, "error", why)
 	}
 }
 

@@ -77,7 +77,7 @@ func (c *certificates) reload(folder *certs.Folder, name string) {
 	log := c.log.Named("certs")
 	if changed, err := folder.Reload(); err != nil {
 		log.Error("failed to reload certificates; keeping the old ones",
-			"why", kv.AsError(err).Message, "error", kv.AsError(err).Message, "certificate", name)
+			"error", kv.AsError(err).Message, "certificate", name)
 	} else if changed {
 		own, _ := folder.Expires()
 		log.Info("loaded new certificates", "expires", own.Format(time.RFC3339), "certificate", name)

@@ -60,7 +60,7 @@ func (p *Process) warnOfMismatch(address string, err error) {
 		return
 	}
 	if p.founder.warned.due(p.Machine.Now()) {
-		p.RareLog.Warn("cannot query a node in --join", "address", address, "why", err.Error(), "error", err.Error())
+		p.RareLog.Warn("cannot query a node in --join", "address", address, "error", err.Error())
 	}
 }
 

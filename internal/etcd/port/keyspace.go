@@ -35,7 +35,7 @@ func (p *Port) findOrCreate(ctx context.Context, n Node, log hclog.Logger) (*kv.
 			continue
 		}
 		if failures%10 == 1 {
-			log.Warn("keyspace of the etcd port is unavailable; retrying", "why", err.Message, "error", err.Message)
+			log.Warn("keyspace of the etcd port is unavailable; retrying", "error", err.Message)
 		}
 		if !r.Wait(ctx, r.Jitter(failures)) {
 			return nil, err

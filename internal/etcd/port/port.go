@@ -331,7 +331,7 @@ func (p *Port) listenAgain(ctx context.Context, r *router.Router, log hclog.Logg
 			ports = append(ports, l)
 			continue
 		}
-		log.Warn("cannot reopen the etcd port; retrying", "why", err, "error", err)
+		log.Warn("cannot reopen the etcd port; retrying", "error", err)
 		failures++
 		if !r.Wait(ctx, r.Jitter(failures)) {
 			closeAll(ports)
