@@ -35,7 +35,7 @@ func TestTimestampRouting(t *testing.T) {
 				w.deaf = true
 				w.parts[len(w.parts)-2].leader = leader
 				w.fault = func(n *node, q *kv.Request) fault {
-					if !q.IsDraw() {
+					if !q.IsTimestampRequest() {
 						return none
 					}
 					asked = append(asked, n.id)

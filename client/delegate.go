@@ -173,7 +173,8 @@ func (d delegate) LookUpLease(ctx context.Context, id LeaseID) (LeaseInfo, error
 }
 
 func (d delegate) askLease(ctx context.Context, attempt time.Duration, q kv.LeaseRequest) (LeaseInfo, error) {
-	a, err := d.revise(ctx, attempt, func(kv.Keyspace) *kv.Revised { return &kv.Revised{Lease: &q} })
+	a, err := d.revise(ctx, attempt,
+		func(kv.Keyspace) *kv.RevisionedRequest { return &kv.RevisionedRequest{Lease: &q} })
 	switch {
 	case err != nil:
 		return LeaseInfo{}, typed(err)

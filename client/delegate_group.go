@@ -57,8 +57,8 @@ func (s *shared) row(ctx context.Context, key string) (kv.KeyValue, *kv.Error) {
 
 // oldest is like row, for the key that was created first among several.
 func (s *shared) oldest(ctx context.Context, keys func(kv.Keyspace) kv.Keys) (kv.KeyValue, *kv.Error) {
-	a, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
-		return &kv.Revised{Range: &kv.Range{
+	a, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
+		return &kv.RevisionedRequest{Range: &kv.Range{
 			Keys:      keys(ks),
 			Sort:      kv.SortCreateRevision,
 			Limit:     1,
@@ -178,7 +178,7 @@ func (d delegate) enqueue(ctx context.Context, c kv.Contender) (*lockWaiter, *kv
 // withdraw leaves the queue, but only while an older key is still in it. The contender may have
 // repeated its call at another node, and must not lose a lock that it was granted there.
 func (t *lockWaiter) withdraw(ctx context.Context, older *kv.KeyValue) (left bool, _ *kv.Error) {
-	a, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+	a, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 		k := ks.FullKey([]byte(t.key))
 		q := ifCreatedAt(k, t.created, []kv.Operation{{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: k}}}}, nil)
 		x := q.Transaction

@@ -74,7 +74,7 @@ func TestFirstReadFixesTheState(t *testing.T) {
 		"a refusal":              {func(w *world) { w.refusing = []kv.NodeID{1} }, 1},
 		"no answer": {func(w *world) {
 			w.fault = func(_ *node, q *kv.Request) fault {
-				if q.IsDraw() {
+				if q.IsTimestampRequest() {
 					return silent
 				}
 				return none
@@ -161,7 +161,7 @@ func TestBusyOracleIsNotAvoided(t *testing.T) {
 					w.delayDraw = func() { <-gaveUp }
 				}
 				w.fault = func(_ *node, q *kv.Request) fault {
-					if q.IsDraw() && draws.Add(1) == 1 {
+					if q.IsTimestampRequest() && draws.Add(1) == 1 {
 						return c.first
 					}
 					return none

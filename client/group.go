@@ -141,7 +141,7 @@ func (g *Group) update(ctx context.Context, m Member, lease LeaseID, data []byte
 	// revision. If that comes from an attempt whose response was lost, the same data is written
 	// once more, which is harmless.
 	for replaces := kv.Revision(m.Epoch); ; {
-		a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+		a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 			k := ks.FullKey([]byte(g.members() + url.PathEscape(m.Name)))
 			put := kv.Operation{Put: &kv.RevisionPut{Key: k, Value: data, Lease: lease}}
 			q := ifCreatedAt(k, replaces, []kv.Operation{put},
@@ -245,13 +245,13 @@ func (g *Group) read(ctx context.Context) (*groupState, *kv.Error) {
 	s := &groupState{prefix: g.members(), rows: map[string]Member{}}
 	var from kv.Key
 	for {
-		a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+		a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 			s.space = ks
 			q := &kv.Range{Keys: withPrefix(ks, s.prefix), Revision: s.revision, Uncounted: true}
 			if from != nil {
 				q.Key = from
 			}
-			return &kv.Revised{Range: q}
+			return &kv.RevisionedRequest{Range: q}
 		})
 		if err != nil {
 			return nil, err
@@ -282,12 +282,15 @@ func (s *shared) changes(
 	ctx context.Context, space kv.Keyspace, keys kv.Keys, after kv.Revision,
 ) (a *kv.RevisedAnswer, ok bool, err *kv.Error) {
 	same := true
-	a, err = s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+	a, err = s.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 		same = ks.ID == space.ID
 		if !same {
-			return &kv.Revised{State: &kv.StateQuery{}}
+			return &kv.RevisionedRequest{State: &kv.StateQuery{}}
 		}
-		return &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after, Wait: changesWait, Bytes: changesBytes}}
+		return &kv.RevisionedRequest{Changes: &kv.Changes{
+			Keys: keys, After: after, Wait: changesWait,
+			Bytes: changesBytes,
+		}}
 	})
 	if err != nil && err.Kind == kv.TooOld {
 		return nil, false, nil

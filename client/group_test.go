@@ -113,7 +113,7 @@ func TestWatchOutlivesCompaction(t *testing.T) {
 		if err := m.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		w.do(func() { p := w.partOf(kv.KeyspaceLeases, "").revised; p.compacted = p.revision })
+		w.do(func() { p := w.partOf(kv.KeyspaceLeases, "").revisioned; p.compacted = p.revision })
 	}
 }
 
@@ -130,9 +130,9 @@ func TestOldRevisionsGo(t *testing.T) {
 		w := newWorld(t, 1)
 		g := w.open(t).Group("g")
 		join(t, g, "a", "")
-		var p *revisedPart
+		var p *revisionedPart
 		w.do(func() {
-			p = w.partOf(kv.KeyspaceLeases, "").revised
+			p = w.partOf(kv.KeyspaceLeases, "").revisioned
 			p.revision, p.gaps = c.made-1, c.gaps
 		})
 		join(t, g, "b", "")
@@ -295,7 +295,7 @@ func TestCloseLeavesTheLine(t *testing.T) {
 	busy := true
 	w.do(func() {
 		w.fault = func(_ *node, q *kv.Request) fault {
-			if busy && q.Revised != nil && q.Revised.Lease != nil && q.Revised.Lease.Revoke != 0 {
+			if busy && q.Revisioned != nil && q.Revisioned.Lease != nil && q.Revisioned.Lease.Revoke != 0 {
 				busy = false
 				return unavailable
 			}
@@ -350,7 +350,7 @@ func TestCloseWhileInLine(t *testing.T) {
 			inLine, once := make(chan struct{}), sync.Once{}
 			w.do(func() {
 				w.fault = func(_ *node, q *kv.Request) fault {
-					if q.Revised != nil && q.Revised.Changes != nil {
+					if q.Revisioned != nil && q.Revisioned.Changes != nil {
 						once.Do(func() { close(inLine) })
 					}
 					return none

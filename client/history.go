@@ -12,7 +12,8 @@ import (
 // History returns the state of the client's keyspace, which must be revisioned. The State field
 // shows whether an import is in progress.
 func (a *Admin) History(ctx context.Context) (*kv.RevisedAnswer, error) {
-	answer, err := a.revised(ctx, func(kv.Keyspace) *kv.Revised { return &kv.Revised{State: &kv.StateQuery{}} })
+	answer, err := a.revisioned(ctx,
+		func(kv.Keyspace) *kv.RevisionedRequest { return &kv.RevisionedRequest{State: &kv.StateQuery{}} })
 	return answer, typed(err)
 }
 
@@ -24,7 +25,7 @@ func (a *Admin) ImportHistory(ctx context.Context, page *kv.Import) error {
 	if page == nil {
 		return typed(kv.Errorf(kv.Invalid, "ImportHistory was given no page"))
 	}
-	_, err := a.revised(ctx, func(ks kv.Keyspace) *kv.Revised {
+	_, err := a.revisioned(ctx, func(ks kv.Keyspace) *kv.RevisionedRequest {
 		own := *page
 		own.Changes = make([]kv.Change, len(page.Changes))
 		for i := range own.Changes {
@@ -39,14 +40,16 @@ func (a *Admin) ImportHistory(ctx context.Context, page *kv.Import) error {
 				own.Leases[i].Keys[j] = ks.FullKey(k)
 			}
 		}
-		return &kv.Revised{Import: &own}
+		return &kv.RevisionedRequest{Import: &own}
 	})
 	return typed(err)
 }
 
-// revised sends a request to the client's keyspace. After NotFound it retries once, because the
+// revisioned sends a request to the client's keyspace. After NotFound it retries once, because the
 // keyspace may have been dropped and recreated since it was cached.
-func (a *Admin) revised(ctx context.Context, question func(kv.Keyspace) *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
+func (a *Admin) revisioned(ctx context.Context,
+	question func(kv.Keyspace) *kv.RevisionedRequest,
+) (*kv.RevisedAnswer, *kv.Error) {
 	s := a.client.shared
 	for again := false; ; again = true {
 		ks, err := s.router.Keyspace(ctx, a.client.keyspace)

@@ -62,10 +62,13 @@ func (g *Group) readLeader(ctx context.Context) (s leaderState, err *kv.Error) {
 	if err := g.check(); err != nil {
 		return s, err
 	}
-	a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+	a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 		s.space = ks
 		s.keys = []kv.Keys{withPrefix(ks, g.elections())}
-		return &kv.Revised{Range: &kv.Range{Keys: s.keys[0], Sort: kv.SortCreateRevision, Limit: 1, Uncounted: true}}
+		return &kv.RevisionedRequest{Range: &kv.Range{
+			Keys: s.keys[0], Sort: kv.SortCreateRevision, Limit: 1,
+			Uncounted: true,
+		}}
 	})
 	if err != nil {
 		return s, err
@@ -76,9 +79,9 @@ func (g *Group) readLeader(ctx context.Context) (s leaderState, err *kv.Error) {
 	}
 	first := &a.Result.Rows[0]
 	s.leader = Member{Name: string(first.Value), Epoch: uint64(first.CreateRevision)}
-	a, err = g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+	a, err = g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 		s.keys = append(s.keys[:1], kv.Keys{Key: ks.FullKey([]byte(g.members() + url.PathEscape(s.leader.Name)))})
-		return &kv.Revised{Range: &kv.Range{Keys: s.keys[1], Revision: s.revision, Uncounted: true}}
+		return &kv.RevisionedRequest{Range: &kv.Range{Keys: s.keys[1], Revision: s.revision, Uncounted: true}}
 	})
 	switch {
 	case err != nil && (err.Kind == kv.TooOld || err.Kind == kv.Future): // compacted or recreated meanwhile

@@ -65,9 +65,9 @@ func (s *shared) grant(ctx context.Context, ttl time.Duration) (*Lease, *kv.Erro
 	// The lease is counted from before the request of the last attempt. The leader starts its own
 	// count later, so this process gives the lease up first, however long the response takes.
 	var sent time.Time
-	a, err := s.revise(ctx, leaseAttemptTimeout(ttl), func(kv.Keyspace) *kv.Revised {
+	a, err := s.revise(ctx, leaseAttemptTimeout(ttl), func(kv.Keyspace) *kv.RevisionedRequest {
 		sent = s.leases.now()
-		return &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: ttl}}}
+		return &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: ttl}}}
 	})
 	if err != nil {
 		return nil, err
@@ -125,9 +125,9 @@ func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (*Lease, error) {
 		}
 	}
 	var sent time.Time
-	a, err := c.revise(ctx, 0, func(kv.Keyspace) *kv.Revised {
+	a, err := c.revise(ctx, 0, func(kv.Keyspace) *kv.RevisionedRequest {
 		sent = c.leases.now()
-		return &kv.Revised{Lease: &kv.LeaseRequest{Renew: []LeaseID{id}}}
+		return &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: []LeaseID{id}}}
 	})
 	if err != nil {
 		return nil, typed(err)
@@ -175,8 +175,8 @@ func (l *Lease) Revoke(ctx context.Context) error {
 
 // revoke ends a lease. It succeeds if the lease has already ended.
 func (s *shared) revoke(ctx context.Context, id LeaseID) *kv.Error {
-	_, err := s.revise(ctx, 0, func(kv.Keyspace) *kv.Revised {
-		return &kv.Revised{Lease: &kv.LeaseRequest{Revoke: id}}
+	_, err := s.revise(ctx, 0, func(kv.Keyspace) *kv.RevisionedRequest {
+		return &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: id}}
 	})
 	if err != nil && err.Kind == kv.NoLease {
 		return nil
@@ -214,8 +214,8 @@ type LeaseInfo struct {
 func (c *Client) Leases(ctx context.Context) ([]LeaseInfo, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	a, err := c.revise(ctx, 0, func(kv.Keyspace) *kv.Revised {
-		return &kv.Revised{Lease: &kv.LeaseRequest{List: true}}
+	a, err := c.revise(ctx, 0, func(kv.Keyspace) *kv.RevisionedRequest {
+		return &kv.RevisionedRequest{Lease: &kv.LeaseRequest{List: true}}
 	})
 	if err != nil {
 		return nil, typed(err)

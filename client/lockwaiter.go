@@ -58,7 +58,7 @@ func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) 
 
 // createFirst creates the key only if the queue is empty. t.created stays 0 if it is not.
 func (t *lockWaiter) createFirst(ctx context.Context) *kv.Error {
-	a, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+	a, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 		k := ks.FullKey([]byte(t.key))
 		put := kv.Operation{Put: &kv.RevisionPut{Key: k, Lease: t.lease.id}}
 		q := ifCreatedAt(k, 0, []kv.Operation{put}, []kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}}}})
@@ -105,7 +105,7 @@ func (t *lockWaiter) wait(ctx context.Context) *kv.Error {
 // predecessor reads the next older key in the queue, if any, into the response's only result. It
 // fails if t's own key no longer exists.
 func (t *lockWaiter) predecessor(ctx context.Context) (space kv.Keyspace, a *kv.RevisedAnswer, err *kv.Error) {
-	a, err = t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+	a, err = t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 		space = ks
 		before := &kv.Range{
 			Keys:       withPrefix(ks, t.prefix),
@@ -157,9 +157,9 @@ func (t *lockWaiter) release() {
 
 // giveUp deletes the key. It is safe even if the key was never created, because its name is unique.
 func (t *lockWaiter) giveUp(ctx context.Context) *kv.Error {
-	_, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+	_, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 		gone := &kv.RevisionDelete{Keys: kv.Keys{Key: ks.FullKey([]byte(t.key))}}
-		return &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Delete: gone}}}}
+		return &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Delete: gone}}}}
 	})
 	return err
 }

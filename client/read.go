@@ -88,16 +88,16 @@ func (c *Client) from(ctx context.Context, b anyBound) (router.From, *kv.Error) 
 		return router.From{Stale: kv.Stale{NotBefore: m.notBefore}}, nil
 	default:
 		// If no observed timestamp is recent enough, the bound is 0, which makes a strong read.
-		t := c.router.PresentFor(ctx, m.stale, c.keyspace, c.draw).NotBefore(m.stale)
+		t := c.router.PresentFor(ctx, m.stale, c.keyspace, c.newTimestamp).NotBefore(m.stale)
 		return router.From{Stale: kv.Stale{NotBefore: t}}, nil
 	}
 }
 
-// draw obtains a new timestamp from the oracle.
-func (c *Client) draw(ctx context.Context) (Timestamp, *kv.Error) {
+// newTimestamp obtains a new timestamp from the oracle.
+func (c *Client) newTimestamp(ctx context.Context) (Timestamp, *kv.Error) {
 	v := newView(c, nil, 0)
 	defer v.close()
-	err := v.draw(ctx, c.keyspace)
+	err := v.fixTimestamp(ctx, c.keyspace)
 	return v.timestamp(), err
 }
 
@@ -114,9 +114,9 @@ func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Erro
 	case b.stale < 0:
 		return 0, kv.Errorf(kv.Invalid, "StaleBy must not be negative, got %v", b.stale)
 	}
-	t, ok := c.router.PresentFor(ctx, b.stale, c.keyspace, c.draw).Exactly(b.stale)
+	t, ok := c.router.PresentFor(ctx, b.stale, c.keyspace, c.newTimestamp).Exactly(b.stale)
 	if !ok {
-		p, err := c.router.DrawPresent(ctx, c.draw)
+		p, err := c.router.FreshPresent(ctx, c.newTimestamp)
 		if err != nil {
 			return 0, err
 		}

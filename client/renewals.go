@@ -294,7 +294,7 @@ func (s *shared) renew(r renewal) *kv.Error {
 		return err
 	}
 	sent := s.leases.now()
-	a, err := s.reviseOnce(ctx, 0, ks, &kv.Revised{Lease: &kv.LeaseRequest{Renew: r.ids}})
+	a, err := s.reviseOnce(ctx, 0, ks, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: r.ids}})
 	if err != nil {
 		if err.Kind == kv.NotFound { // the keyspace was dropped
 			_ = s.router.Refresh(ctx, kv.KeyspaceLeases) // on failure, the next attempt refreshes again

@@ -56,8 +56,8 @@ func (c *counter) Submit(batch []*kv.Submission) {
 			continue
 		}
 		a := &kv.RevisedAnswer{}
-		ids := s.Request.Revised.Lease.Renew
-		if g := s.Request.Revised.Lease.Grant; g != nil {
+		ids := s.Request.Revisioned.Lease.Renew
+		if g := s.Request.Revisioned.Lease.Grant; g != nil {
 			c.last++
 			ids = []kv.LeaseID{c.last}
 		} else {
@@ -70,7 +70,7 @@ func (c *counter) Submit(batch []*kv.Submission) {
 			}
 			a.Leases = append(a.Leases, state)
 		}
-		time.AfterFunc(c.slow, func() { s.Caller.Answer(&kv.Response{Revised: a}, nil) })
+		time.AfterFunc(c.slow, func() { s.Caller.Answer(&kv.Response{Revisioned: a}, nil) })
 	}
 }
 

@@ -52,7 +52,7 @@ func (s *shared) createLeaseKeyspace(ctx context.Context) *kv.Error {
 // question builds the request for each attempt, and the request must be safe to execute twice.
 // attempt is the timeout per attempt, or 0 for the default.
 func (s *shared) revise(
-	ctx context.Context, attempt time.Duration, question func(kv.Keyspace) *kv.Revised,
+	ctx context.Context, attempt time.Duration, question func(kv.Keyspace) *kv.RevisionedRequest,
 ) (*kv.RevisedAnswer, *kv.Error) {
 	for failures := 0; ; failures++ {
 		ks, err := s.leaseKeyspace(ctx)
@@ -80,21 +80,21 @@ func (s *shared) revise(
 }
 
 func (s *shared) reviseOnce(
-	ctx context.Context, attempt time.Duration, ks kv.Keyspace, q *kv.Revised,
+	ctx context.Context, attempt time.Duration, ks kv.Keyspace, q *kv.RevisionedRequest,
 ) (*kv.RevisedAnswer, *kv.Error) {
 	if attempt > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, attempt+leaseRoundTrips*s.router.Distance())
 		defer cancel()
 	}
-	a, err := s.router.Revised(ctx, ks, q)
+	a, err := s.router.Revisioned(ctx, ks, q)
 	if err != nil {
 		return nil, err
 	}
-	if a.Revised == nil {
+	if a.Revisioned == nil {
 		return nil, kv.Errorf(kv.Internal, "the response from a revisioned keyspace has no revision")
 	}
-	return a.Revised, nil
+	return a.Revisioned, nil
 }
 
 // withDeadline applies the default request timeout to a context that has no deadline.
@@ -107,14 +107,14 @@ func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // ifCreatedAt returns a transaction that runs then if key has the given create revision (0 means
 // that it is absent), and otherwise if not.
-func ifCreatedAt(key kv.Key, created kv.Revision, then, otherwise []kv.Operation) *kv.Revised {
+func ifCreatedAt(key kv.Key, created kv.Revision, then, otherwise []kv.Operation) *kv.RevisionedRequest {
 	is := kv.Compare{
 		Keys:   kv.Keys{Key: key},
 		Target: kv.CompareCreateRevision,
 		Result: kv.CompareEqual,
 		Number: int64(created),
 	}
-	return &kv.Revised{Transaction: &kv.Transaction{Compares: []kv.Compare{is}, Then: then, Else: otherwise}}
+	return &kv.RevisionedRequest{Transaction: &kv.Transaction{Compares: []kv.Compare{is}, Then: then, Else: otherwise}}
 }
 
 // create creates a key bound to a lease if it is absent, and returns its create revision. An
@@ -123,7 +123,7 @@ func ifCreatedAt(key kv.Key, created kv.Revision, then, otherwise []kv.Operation
 func (s *shared) create(
 	ctx context.Context, key string, value []byte, lease LeaseID,
 ) (created kv.Revision, found *kv.KeyValue, err *kv.Error) {
-	a, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+	a, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 		k := ks.FullKey([]byte(key))
 		return ifCreatedAt(k, 0, []kv.Operation{{Put: &kv.RevisionPut{Key: k, Value: value, Lease: lease}}},
 			[]kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}}}})
@@ -146,7 +146,7 @@ func (s *shared) create(
 
 // remove deletes a key if it still has the given create revision.
 func (s *shared) remove(ctx context.Context, key string, created kv.Revision) *kv.Error {
-	_, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+	_, err := s.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 		k := ks.FullKey([]byte(key))
 		return ifCreatedAt(k, created, []kv.Operation{{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: k}}}}, nil)
 	})
@@ -176,13 +176,13 @@ func (s *shared) compact(made kv.Revision) {
 		if err != nil {
 			return // errors are ignored; the next compaction catches up
 		}
-		a, err := s.reviseOnce(ctx, 0, ks, &kv.Revised{State: &kv.StateQuery{Gaps: true}})
+		a, err := s.reviseOnce(ctx, 0, ks, &kv.RevisionedRequest{State: &kv.StateQuery{Gaps: true}})
 		if err != nil || a.State == nil {
 			return
 		}
 		// Count back in actual changes, ignoring the revision numbers that a restore skipped.
 		if oldest := a.State.Gaps.Back(made, revisionsKept); oldest > a.Compacted {
-			_, _ = s.reviseOnce(ctx, 0, ks, &kv.Revised{Compact: &kv.Compact{Revision: oldest}})
+			_, _ = s.reviseOnce(ctx, 0, ks, &kv.RevisionedRequest{Compact: &kv.Compact{Revision: oldest}})
 		}
 	})
 }

@@ -82,7 +82,7 @@ func (c *Client) Snapshot(ctx context.Context, opts ...SnapshotOption) (*Snapsho
 	// Bind the keyspace even if the timestamp is given, in which case the first read reports a failure.
 	ks, err := s.view.releaseOnGC().keyspace(ctx, c.keyspace)
 	if err == nil || s.view.stale {
-		err = s.view.draw(ctx, c.keyspace)
+		err = s.view.fixTimestamp(ctx, c.keyspace)
 	}
 	if err != nil {
 		s.end()
@@ -145,7 +145,7 @@ func (s *Snapshot) Timestamp() Timestamp {
 		return s.view.start()
 	}
 	if s.view.timestamp() == 0 {
-		_ = s.view.draw(s.drawIn, s.keyspace) // on failure, the timestamp stays 0
+		_ = s.view.fixTimestamp(s.drawIn, s.keyspace) // on failure, the timestamp stays 0
 	}
 	return s.view.timestamp()
 }

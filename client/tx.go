@@ -136,7 +136,7 @@ func (t *Tx) Timestamp(ctx context.Context) (_ Timestamp, failure error) {
 	if done {
 		return 0, ErrTxDone
 	}
-	if err := t.view.draw(ctx, t.space.name); err != nil {
+	if err := t.view.fixTimestamp(ctx, t.space.name); err != nil {
 		return 0, t.failed(err)
 	}
 	return t.view.timestamp(), nil

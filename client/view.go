@@ -329,8 +329,8 @@ func (r *rows) close() {
 	}
 }
 
-// draw determines the view's timestamp without reading user data.
-func (v *view) draw(ctx context.Context, keyspace string) *kv.Error {
+// fixTimestamp determines the view's timestamp without reading user data.
+func (v *view) fixTimestamp(ctx context.Context, keyspace string) *kv.Error {
 	if v.timestamp() != 0 {
 		return nil
 	}
@@ -341,7 +341,7 @@ func (v *view) draw(ctx context.Context, keyspace string) *kv.Error {
 	return v.read(ctx, func(at Timestamp) (Timestamp, *kv.Error) {
 		at = v.claim(ctx, at, nil) // a transaction can claim only before it has a timestamp
 		if at == 0 && v.router.IsUser() {
-			return v.router.Draw(ctx, ks, v.meter)
+			return v.router.NewTimestamp(ctx, ks, v.meter)
 		}
 		if at == 0 {
 			_, at, err = v.getOne(ctx, ks.FullKey([]byte{0}), router.From{})

@@ -222,7 +222,7 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 			return forWatch(err)
 		}
 		if changes == nil {
-			more = w.resolved(f.Mark())
+			more = w.resolved(f.Resolved())
 		} else {
 			more = w.transaction(changes)
 		}

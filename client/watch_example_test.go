@@ -26,7 +26,7 @@ func ExampleClient_Watch() {
 	put("config/size", "7")
 	put("config/color", "blue")
 
-	var place client.ResumeToken // store it in a file, or in the same transaction as the results
+	var token client.ResumeToken // store it in a file, or in the same transaction as the results
 	for e, err := range c.Watch(ctx, client.Prefix([]byte("config/")), client.FromTimestamp(before.Timestamp), client.WithPrev()) {
 		if err != nil {
 			log.Fatal(err)
@@ -36,7 +36,7 @@ func ExampleClient_Watch() {
 		}
 		fmt.Printf("%v %s = %s\n", e.Kind, e.Pair.Key, e.Pair.Value)
 		if e.Resume != nil { // the transaction is complete
-			place = e.Resume
+			token = e.Resume
 		}
 		if e.Prev != nil {
 			fmt.Printf("it was %s\n", e.Prev.Value)
@@ -44,7 +44,7 @@ func ExampleClient_Watch() {
 		}
 	}
 	put("config/size", "8")
-	for e := range c.Watch(ctx, client.Prefix([]byte("config/")), client.ResumeFrom(place)) {
+	for e := range c.Watch(ctx, client.Prefix([]byte("config/")), client.ResumeFrom(token)) {
 		if e.Kind == client.Put {
 			fmt.Printf("%s = %s\n", e.Pair.Key, e.Pair.Value)
 			break

@@ -75,7 +75,7 @@ type part struct {
 	seen   map[kv.TxID]*result // in this term
 	done   map[kv.TxID]*result // for ever
 
-	revised *revisedPart // of a revisioned keyspace; else nil
+	revisioned *revisionedPart // of a revisioned keyspace; else nil
 }
 
 // result is the outcome of one id; nil response = aborted.
@@ -241,7 +241,7 @@ func (w *world) create(q *kv.CreateKeyspace) *kv.Error {
 	for i := range at[1:] {
 		p := w.addPart(k.ID, kv.Span{Start: at[i], End: at[i+1]})
 		if k.Scheme == kv.SchemeRevisioned {
-			p.revised = newRevisedPart()
+			p.revisioned = newRevisionedPart()
 		}
 	}
 	return nil
@@ -323,7 +323,7 @@ func (n *node) Submit(batch []*kv.Submission) {
 	var delay func()
 	n.w.do(func() { delay = n.w.delayDraw })
 	for _, s := range batch {
-		if s.Request.IsDraw() && delay != nil {
+		if s.Request.IsTimestampRequest() && delay != nil {
 			go func() {
 				delay()
 				a, err, _ := n.handle(s.Request)
@@ -334,8 +334,8 @@ func (n *node) Submit(batch []*kv.Submission) {
 		a, err, answer := n.handle(s.Request)
 		switch {
 		case !answer:
-		case a != nil && a.Revised == nil && s.Request.Revised != nil: // changes, for which it waits
-			n.w.do(func() { go n.waits(s, n.w.part(s.Request.Partition).revised) })
+		case a != nil && a.Revisioned == nil && s.Request.Revisioned != nil: // changes, for which it waits
+			n.w.do(func() { go n.waits(s, n.w.part(s.Request.Partition).revisioned) })
 		default:
 			s.Caller.Answer(a, err)
 		}
@@ -366,7 +366,7 @@ func (n *node) handle(q *kv.Request) (*kv.Response, *kv.Error, bool) {
 		n.heard = w.oracle
 	}
 	if a != nil {
-		a.Heard = n.observed()
+		a.Observed = n.observed()
 		a.Timing = timingOf(q)
 	}
 	if err != nil {
@@ -385,10 +385,10 @@ func (n *node) handle(q *kv.Request) (*kv.Response, *kv.Error, bool) {
 func (n *node) execute(q *kv.Request) (*kv.Response, *kv.Error) {
 	w := n.w
 	switch {
-	case !q.IsDraw():
+	case !q.IsTimestampRequest():
 	case slices.Contains(w.refusing, n.id):
 		return nil, kv.Errorf(kv.WrongPartition, "no replica")
-	case n.id != w.core && !q.IsBatchedDraw():
+	case n.id != w.core && !q.IsBatchedTimestampRequest():
 		return nil, &kv.Error{Kind: kv.NotLeader, Leader: w.core}
 	default:
 		return &kv.Response{Timestamp: w.draw()}, nil
@@ -400,15 +400,15 @@ func (n *node) execute(q *kv.Request) (*kv.Response, *kv.Error) {
 	if p.leader != n.id && !w.covered(q) {
 		return nil, &kv.Error{Kind: kv.NotLeader, Leader: p.leader, Term: p.term, Partition: p.d.Partition, Closed: w.closed}
 	}
-	if q.Revised != nil {
-		if q.Revised.Changes != nil {
+	if q.Revisioned != nil {
+		if q.Revisioned.Changes != nil {
 			return &kv.Response{}, nil
 		}
-		a, err := p.revised.answer(w, q.Revised)
+		a, err := p.revisioned.answer(w, q.Revisioned)
 		if err != nil {
 			return nil, err
 		}
-		return &kv.Response{Revised: a}, nil
+		return &kv.Response{Revisioned: a}, nil
 	}
 	if !p.holds(q) {
 		return nil, &kv.Error{Kind: kv.WrongPartition, Descriptors: w.descriptorsAround(p)}

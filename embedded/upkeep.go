@@ -112,14 +112,14 @@ func (u *upkeep) catchUp(ctx context.Context) (err error) {
 func (u *upkeep) endLeases(ctx context.Context, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, expireMax)
 	defer cancel()
-	r, found := u.node.Server.Router(), &kv.Response{Revised: &kv.RevisedAnswer{}}
+	r, found := u.node.Server.Router(), &kv.Response{Revisioned: &kv.RevisedAnswer{}}
 	keyspace, err := r.Keyspace(ctx, kv.KeyspaceLeases)
 	if err == nil {
-		found, err = r.Revised(ctx, keyspace, &kv.Revised{Lease: &kv.LeaseRequest{List: true}})
+		found, err = r.Revisioned(ctx, keyspace, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{List: true}})
 	} else if err.Kind == kv.NotFound {
 		err = nil
 	}
-	if err == nil && len(found.Revised.Leases) > 0 {
+	if err == nil && len(found.Revisioned.Leases) > 0 {
 		now, err = u.certainTime(ctx, now)
 	}
 	if err != nil {
@@ -129,7 +129,7 @@ func (u *upkeep) endLeases(ctx context.Context, now time.Time) error {
 	u.Cluster = u.node.Host.ClusterID()
 	u.Incarnation = u.node.Host.Incarnation()
 	u.Leases = map[kv.LeaseID]time.Time{}
-	for _, l := range found.Revised.Leases {
+	for _, l := range found.Revisioned.Leases {
 		end, known := was.Leases[l.ID]
 		switch {
 		// A run in between may have had a port.
@@ -141,7 +141,7 @@ func (u *upkeep) endLeases(ctx context.Context, now time.Time) error {
 		u.Leases[l.ID] = end
 		if !end.IsZero() && now.After(end) {
 			// If this fails, the next run tries again.
-			_, _ = r.Revised(ctx, keyspace, &kv.Revised{Lease: &kv.LeaseRequest{Revoke: l.ID}})
+			_, _ = r.Revisioned(ctx, keyspace, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: l.ID}})
 		}
 	}
 	return nil

@@ -14,7 +14,7 @@ const (
 	SchemeRange Scheme = 1 // key ranges; the initial boundaries are chosen at creation
 	SchemeHash  Scheme = 2 // a fixed number of partitions, selected by a hash of the user key
 	// SchemeRevisioned is a single partition whose changes are numbered consecutively, as in etcd.
-	// See Revised.
+	// See RevisionedRequest.
 	SchemeRevisioned Scheme = 3
 )
 

@@ -11,7 +11,7 @@ const leaseBytes = 32
 // for writes that remain allowed when space has run out. A lease grant has a nil key. Deletes in a
 // revisioned keyspace are omitted, because they write only for keys that exist.
 func (r *Request) EachWrite(fn func(key Key, bytes int, grows bool)) {
-	switch q := r.Revised; {
+	switch q := r.Revisioned; {
 	case r.Commit != nil:
 		eachWrite(r.Commit.Writes, fn)
 		for i := range r.Commit.Parts {

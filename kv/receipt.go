@@ -17,7 +17,7 @@ type WriteID struct {
 // longer known.
 type ReceiptQuery struct {
 	ID    WriteID
-	Write *Revised // the write as it was sent, without its ID; used to rebuild the response
+	Write *RevisionedRequest // the write as it was sent, without its ID; used to rebuild the response
 }
 
 // ReceiptWindow is the minimum time for which the outcome of a write stays available. It allows for
@@ -25,7 +25,9 @@ type ReceiptQuery struct {
 const ReceiptWindow = 90 * time.Second
 
 // TakesID reports whether the request is a write that can carry a WriteID.
-func (q *Revised) TakesID() bool { return q.Writes() && q.Import == nil && q.Jump == nil && !q.Local }
+func (q *RevisionedRequest) TakesID() bool {
+	return q.Writes() && q.Import == nil && q.Jump == nil && !q.Local
+}
 
 // UsesID reports whether the request carries a WriteID or queries the receipt of one.
-func (q *Revised) UsesID() bool { return q.ID != WriteID{} || q.Receipt != nil }
+func (q *RevisionedRequest) UsesID() bool { return q.ID != WriteID{} || q.Receipt != nil }

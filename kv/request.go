@@ -10,11 +10,11 @@ type Request struct {
 	Trace      bool       // requests Response.Timing
 	Locality   string     // the client's locality, taken from its connection; not encoded
 
-	Read    *Read
-	Scan    *Scan
-	Commit  *Commit
-	Outcome *OutcomeOf
-	Revised *Revised // the only operation that a revisioned keyspace accepts
+	Read       *Read
+	Scan       *Scan
+	Commit     *Commit
+	Outcome    *OutcomeOf
+	Revisioned *RevisionedRequest // the only operation that a revisioned keyspace accepts
 
 	// These operations are sent between partition leaders during a cross-partition commit. Clients
 	// send none of them, except for a Prepare with Ahead set.
@@ -231,13 +231,13 @@ type Response struct {
 	Timestamp Timestamp
 	// Since is set for a Read or Scan with Newest. The response is the state at every timestamp
 	// from Since to Timestamp. That interval can be empty.
-	Since   Timestamp
-	Sums    []int64   // Commit without Parts: the result of each WriteAdd, in order
-	Outcome Outcome   // Outcome: can be OutcomeUnknown for AskQuery and AskRead
-	Term    Term      // the responding leader's term, for use in the next Commit
-	Heard   Timestamp // the newest timestamp that the responding node has observed
-	Timing  *Timing   // nil unless Request.Trace; must not be modified
-	Changes []Changed // Scan with Feed: in timestamp order, complete up to Timestamp
-	// Revised is the response to Request.Revised.
-	Revised *RevisedAnswer
+	Since    Timestamp
+	Sums     []int64   // Commit without Parts: the result of each WriteAdd, in order
+	Outcome  Outcome   // Outcome: can be OutcomeUnknown for AskQuery and AskRead
+	Term     Term      // the responding leader's term, for use in the next Commit
+	Observed Timestamp // the newest timestamp that the responding node has observed
+	Timing   *Timing   // nil unless Request.Trace; must not be modified
+	Changes  []Changed // Scan with Feed: in timestamp order, complete up to Timestamp
+	// Revisioned is the response to Request.Revisioned.
+	Revisioned *RevisedAnswer
 }

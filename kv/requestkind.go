@@ -15,15 +15,16 @@ const (
 	RequestScan
 	RequestCommit
 	RequestOutcome
-	RequestRevised
+	RequestRevisioned
 	RequestPrepare
 	RequestStage
 	RequestResolve
 )
 
+// requestKindNames appear in audit records, so "revised" keeps its older spelling.
 var requestKindNames = [...]string{
 	RequestNone: "none", RequestRead: "read", RequestScan: "scan", RequestCommit: "commit", RequestOutcome: "outcome",
-	RequestRevised: "revised", RequestPrepare: "prepare", RequestStage: "stage", RequestResolve: "resolve",
+	RequestRevisioned: "revised", RequestPrepare: "prepare", RequestStage: "stage", RequestResolve: "resolve",
 }
 
 // String returns the name of the kind in lower case, such as "commit".
@@ -45,8 +46,8 @@ func (q *Request) Kind() RequestKind {
 		return RequestCommit
 	case q.Outcome != nil:
 		return RequestOutcome
-	case q.Revised != nil:
-		return RequestRevised
+	case q.Revisioned != nil:
+		return RequestRevisioned
 	case q.Prepare != nil:
 		return RequestPrepare
 	case q.Stage != nil:
@@ -57,20 +58,21 @@ func (q *Request) Kind() RequestKind {
 	return RequestNone
 }
 
-// Writes reports whether q is a client's write: a Commit with at least one Write, or a Revised that
-// may change its keyspace. If the response to a write is lost, its outcome is ambiguous. Prepare,
-// Stage and Resolve are not writes in this sense, because they only carry out a Commit.
+// Writes reports whether q is a client's write: a Commit with at least one Write, or a
+// RevisionedRequest that may change its keyspace. If the response to a write is lost, its outcome
+// is ambiguous. Prepare, Stage and Resolve are not writes in this sense, because they only carry
+// out a Commit.
 func (q *Request) Writes() bool {
-	return q.Commit != nil && len(q.Commit.Writes) > 0 || q.Revised != nil && q.Revised.Writes()
+	return q.Commit != nil && len(q.Commit.Writes) > 0 || q.Revisioned != nil && q.Revisioned.Writes()
 }
 
-// WriteBytes returns the total size of the keys and values that a Commit or a Revised may write,
-// and 0 for all other kinds. A ReceiptQuery counts as the write that it carries. Some writes have
-// no keys, such as a Compact, so use Writes to find out whether a request writes.
+// WriteBytes returns the total size of the keys and values that a Commit or a RevisionedRequest may
+// write, and 0 for all other kinds. A ReceiptQuery counts as the write that it carries. Some writes
+// have no keys, such as a Compact, so use Writes to find out whether a request writes.
 func (q *Request) WriteBytes() int {
 	switch {
-	case q.Revised != nil:
-		return q.Revised.writeBytes()
+	case q.Revisioned != nil:
+		return q.Revisioned.writeBytes()
 	case q.Commit == nil:
 		return 0
 	}
@@ -88,7 +90,7 @@ func writesBytes(writes []Write) (n int) {
 	return n
 }
 
-func (q *Revised) writeBytes() (n int) {
+func (q *RevisionedRequest) writeBytes() (n int) {
 	if q.Receipt != nil && q.Receipt.Write != nil {
 		q = q.Receipt.Write
 	}
@@ -103,10 +105,11 @@ func (q *Revised) writeBytes() (n int) {
 	return n
 }
 
-// IsReadOnlyTransaction reports whether q is a Revised.Transaction with no put or delete in either
-// branch. Writes is true for it, as for every Transaction, but it is certain to change nothing.
+// IsReadOnlyTransaction reports whether q is a RevisionedRequest.Transaction with no put or delete
+// in either branch. Writes is true for it, as for every Transaction, but it is certain to change
+// nothing.
 func (q *Request) IsReadOnlyTransaction() bool {
-	return q.Revised != nil && q.Revised.Transaction != nil && q.Revised.Transaction.WriteBytes() == 0
+	return q.Revisioned != nil && q.Revisioned.Transaction != nil && q.Revisioned.Transaction.WriteBytes() == 0
 }
 
 // NeedsDiskSpace reports whether a leader whose disk is full must refuse q. Stage and Resolve are
@@ -131,25 +134,25 @@ func (q *Request) AllowedBetweenPartitions() bool {
 func (q *Read) Validates() bool { return q != nil && q.Unchanged != 0 && !q.Claim.IsZero() }
 
 // IsWatch reports whether q reads changes rather than a state: a Scan with a Feed, or
-// Revised.Changes.
+// RevisionedRequest.Changes.
 func (q *Request) IsWatch() bool {
-	return q.Scan != nil && q.Scan.Feed != nil || q.Revised != nil && q.Revised.Changes != nil
+	return q.Scan != nil && q.Scan.Feed != nil || q.Revisioned != nil && q.Revisioned.Changes != nil
 }
 
 // IsLongPoll reports whether q is a watch that waits at the leader until there is a change.
 func (q *Request) IsLongPoll() bool {
 	return q.Scan != nil && q.Scan.Feed != nil && q.Scan.Feed.Wait > 0 ||
-		q.Revised != nil && q.Revised.Changes != nil && q.Revised.Changes.Wait > 0
+		q.Revisioned != nil && q.Revisioned.Changes != nil && q.Revisioned.Changes.Wait > 0
 }
 
 // UsesWriteID reports whether q carries a WriteID or queries the receipt of one.
-func (q *Request) UsesWriteID() bool { return q.Revised != nil && q.Revised.UsesID() }
+func (q *Request) UsesWriteID() bool { return q.Revisioned != nil && q.Revisioned.UsesID() }
 
 // FirstKey returns a key that identifies a client's request in diagnostics, or nil if there is
 // none: the first key of a read, the start of a range, the first write of a Commit or of a
 // Transaction's Then branch, or the anchor key of an OutcomeOf.
 func (q *Request) FirstKey() Key {
-	switch r := q.Revised; {
+	switch r := q.Revisioned; {
 	case q.Read != nil && len(q.Read.Keys) > 0:
 		return q.Read.Keys[0]
 	case q.Scan != nil:

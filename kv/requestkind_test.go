@@ -26,7 +26,8 @@ func TestEveryRequestHasKind(t *testing.T) {
 		}
 		var q Request
 		reflect.ValueOf(&q).Elem().FieldByIndex(f.Index).Set(reflect.New(f.Type.Elem()))
-		if got, want := q.Kind().String(), strings.ToLower(f.Name); got != want {
+		want := strings.Replace(strings.ToLower(f.Name), "revisioned", "revised", 1)
+		if got := q.Kind().String(); got != want {
 			t.Errorf("the kind of Request.%s is %q, want %q", f.Name, got, want)
 		}
 	}
@@ -71,7 +72,7 @@ func requestCases() map[string]requestCase {
 	put := &Transaction{Then: []Operation{{Put: &RevisionPut{Key: k, Value: v}}}}
 	nested := &Transaction{Else: []Operation{{Transaction: &Transaction{Then: []Operation{{Delete: &RevisionDelete{Keys: Keys{Key: k}}}}}}}}
 	get := &Range{Keys: Keys{Key: k}}
-	revised := func(r Revised) Request { return Request{Revised: &r} }
+	revisioned := func(r RevisionedRequest) Request { return Request{Revisioned: &r} }
 	return map[string]requestCase{
 		"empty":            {},
 		"read":             {Request{Read: &Read{Keys: []Key{k}}}, "", 0, "k"},
@@ -85,31 +86,31 @@ func requestCases() map[string]requestCase {
 		"prepare":          {Request{Prepare: &Prepare{Writes: writes}}, "space step between", 0, ""},
 		"stage":            {Request{Stage: &Stage{}}, "step between", 0, ""},
 		"resolve":          {Request{Resolve: &Resolve{}}, "step between", 0, ""},
-		"range":            {revised(Revised{Range: get}), "", 0, "k"},
-		"transaction":      {revised(Revised{Transaction: put}), "writes space", 6, "k"},
-		"nested delete":    {revised(Revised{Transaction: nested}), "writes space", 1, ""},
-		"only ranges":      {revised(Revised{Transaction: &Transaction{Then: []Operation{{Range: get}}}}), "writes read-only", 0, ""},
-		"write with an ID": {revised(Revised{Transaction: put, ID: WriteID{Seq: 1}}), "writes space id", 6, "k"},
-		"receipt":          {revised(Revised{Receipt: &ReceiptQuery{Write: &Revised{Transaction: put}}}), "id", 6, ""},
-		"compact":          {revised(Revised{Compact: &Compact{}}), "writes space", 0, ""},
-		"changes":          {revised(Revised{Changes: &Changes{}}), "watch", 0, ""},
-		"waiting changes":  {revised(Revised{Changes: &Changes{Wait: time.Second}}), "watch poll", 0, ""},
-		"grant":            {revised(Revised{Lease: &LeaseRequest{Grant: &LeaseGrant{}}}), "writes space", 0, ""},
-		"revoke":           {revised(Revised{Lease: &LeaseRequest{Revoke: 1}}), "writes space", 0, ""},
-		"renew":            {revised(Revised{Lease: &LeaseRequest{Renew: []LeaseID{1}}}), "", 0, ""},
-		"digest":           {revised(Revised{Digest: &RevisionDigest{}}), "", 0, ""},
-		"state":            {revised(Revised{State: &StateQuery{}}), "", 0, ""},
-		"import":           {revised(Revised{Import: &Import{Changes: []Change{{KeyValue: KeyValue{Key: k, Value: v}}}}}), "writes space", 6, ""},
-		"jump":             {revised(Revised{Jump: &Jump{}}), "writes space", 0, ""},
+		"range":            {revisioned(RevisionedRequest{Range: get}), "", 0, "k"},
+		"transaction":      {revisioned(RevisionedRequest{Transaction: put}), "writes space", 6, "k"},
+		"nested delete":    {revisioned(RevisionedRequest{Transaction: nested}), "writes space", 1, ""},
+		"only ranges":      {revisioned(RevisionedRequest{Transaction: &Transaction{Then: []Operation{{Range: get}}}}), "writes read-only", 0, ""},
+		"write with an ID": {revisioned(RevisionedRequest{Transaction: put, ID: WriteID{Seq: 1}}), "writes space id", 6, "k"},
+		"receipt":          {revisioned(RevisionedRequest{Receipt: &ReceiptQuery{Write: &RevisionedRequest{Transaction: put}}}), "id", 6, ""},
+		"compact":          {revisioned(RevisionedRequest{Compact: &Compact{}}), "writes space", 0, ""},
+		"changes":          {revisioned(RevisionedRequest{Changes: &Changes{}}), "watch", 0, ""},
+		"waiting changes":  {revisioned(RevisionedRequest{Changes: &Changes{Wait: time.Second}}), "watch poll", 0, ""},
+		"grant":            {revisioned(RevisionedRequest{Lease: &LeaseRequest{Grant: &LeaseGrant{}}}), "writes space", 0, ""},
+		"revoke":           {revisioned(RevisionedRequest{Lease: &LeaseRequest{Revoke: 1}}), "writes space", 0, ""},
+		"renew":            {revisioned(RevisionedRequest{Lease: &LeaseRequest{Renew: []LeaseID{1}}}), "", 0, ""},
+		"digest":           {revisioned(RevisionedRequest{Digest: &RevisionDigest{}}), "", 0, ""},
+		"state":            {revisioned(RevisionedRequest{State: &StateQuery{}}), "", 0, ""},
+		"import":           {revisioned(RevisionedRequest{Import: &Import{Changes: []Change{{KeyValue: KeyValue{Key: k, Value: v}}}}}), "writes space", 6, ""},
+		"jump":             {revisioned(RevisionedRequest{Jump: &Jump{}}), "writes space", 0, ""},
 	}
 }
 
 func TestEveryRequestDescribesItself(t *testing.T) {
 	var requests []*Request
-	var revised []*Revised
+	var revisioned []*RevisionedRequest
 	for name, c := range requestCases() {
 		q := &c.request
-		requests, revised = append(requests, q), append(revised, q.Revised)
+		requests, revisioned = append(requests, q), append(revisioned, q.Revisioned)
 		if got := traits(q); got != c.traits {
 			t.Errorf("%s: traits %q, want %q", name, got, c.traits)
 		}
@@ -121,7 +122,7 @@ func TestEveryRequestDescribesItself(t *testing.T) {
 		}
 	}
 	checkCoverage(t, requests)
-	checkCoverage(t, revised, "Scope")
+	checkCoverage(t, revisioned, "Scope")
 }
 
 type adminCase struct {

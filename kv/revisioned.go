@@ -17,9 +17,9 @@ const RevisionBelowAll = Revision(math.MaxUint64)
 // deleted when it expires or is revoked. 0 means no lease.
 type LeaseID int64
 
-// Revised is a request to a revisioned keyspace, which has one partition and numbers its changes
-// with revisions, as etcd does. Exactly one of the fields from Range to Jump is set.
-type Revised struct {
+// RevisionedRequest is a request to a revisioned keyspace, which has one partition and numbers its
+// changes with revisions, as etcd does. Exactly one of the fields from Range to Jump is set.
+type RevisionedRequest struct {
 	Range       *Range
 	Transaction *Transaction
 	Compact     *Compact
@@ -43,7 +43,7 @@ type Revised struct {
 
 // Writes reports whether the request may change the keyspace. It is true for every Transaction,
 // even one that only reads, and false for lease renewals.
-func (q *Revised) Writes() bool {
+func (q *RevisionedRequest) Writes() bool {
 	return q.Transaction != nil || q.Compact != nil || q.Import != nil || q.Jump != nil ||
 		q.Lease != nil && (q.Lease.Grant != nil || q.Lease.Revoke != 0)
 }
@@ -287,7 +287,8 @@ type Change struct {
 	Position int       // for Changes.Piece: the change's position within its transaction
 }
 
-// RevisedAnswer is the response to a Revised.
+// RevisedAnswer is the response to a RevisionedRequest. "Revised" means revisioned. The name stays
+// because client.Admin.History returns the type.
 type RevisedAnswer struct {
 	// Revision is the revision that was read or written. For Changes, it is the revision up to
 	// which the changes are complete.

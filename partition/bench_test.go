@@ -13,16 +13,16 @@ import (
 
 // benchSink records a partition's effects, and completes them only in turn.
 type benchSink struct {
-	last    *view.Task
-	p       *Partition
-	tokens  []uint64
-	spare   []uint64
-	heard   kv.Timestamp
-	replies int
-	reads   int
+	last     *view.Task
+	p        *Partition
+	tokens   []uint64
+	spare    []uint64
+	observed kv.Timestamp
+	replies  int
+	reads    int
 }
 
-func (s *benchSink) Draw(_ *Partition, token uint64) { s.tokens = append(s.tokens, token) }
+func (s *benchSink) RequestTimestamp(_ *Partition, token uint64) { s.tokens = append(s.tokens, token) }
 
 func (s *benchSink) Call(*Partition, uint64, kv.PartitionID, *kv.Request) {
 }
@@ -36,12 +36,12 @@ func (s *benchSink) Reply(_ RequestID, _ *kv.Response, err *kv.Error) { s.replie
 func (s *benchSink) Closed(*Partition, kv.Timestamp)                  {}
 func (s *benchSink) Propose(*Partition)                               {}
 func (s *benchSink) Leads(kv.PartitionID) bool                        { return false }
-func (s *benchSink) Hasten(*Partition)                                {}
+func (s *benchSink) ApplyNow(*Partition)                              {}
 func (s *benchSink) Now() kv.Instant                                  { return 0 }
-func (s *benchSink) Heard() kv.Timestamp                              { return s.heard }
+func (s *benchSink) Observed() kv.Timestamp                           { return s.observed }
 
 func benchPartition() *benchSink {
-	s := &benchSink{heard: kv.MakeTimestamp(1<<40, 0)}
+	s := &benchSink{observed: kv.MakeTimestamp(1<<40, 0)}
 	s.p = New(testPartition, Options{}, s)
 	s.p.Lead(2, &kv.Descriptor{Partition: testPartition, Span: kv.Span{Start: kv.Key("a"), End: kv.Key("z")}}, 0, 0)
 	s.p.ReadDone(s.last, &view.Result{Restored: &view.Restored{}}) // completes the new leader's scan for locks
@@ -54,8 +54,8 @@ func (s *benchSink) turn(index kv.LogIndex) {
 	asked := s.tokens
 	s.tokens = s.spare[:0] // timestamps requested from now on arrive in the next iteration
 	for _, token := range asked {
-		s.heard++
-		s.p.Drawn(token, s.heard)
+		s.observed++
+		s.p.DeliverTimestamp(token, s.observed)
 	}
 	s.spare = asked
 	for s.p.TakeProposal(1<<20) != nil {
@@ -81,7 +81,7 @@ func BenchmarkPut(b *testing.B) {
 						k = 0
 					}
 					writes[i] = kv.Write{Kind: kv.WritePut, Key: fmt.Appendf(nil, "key%016d", k), Value: value}
-					commits[i] = kv.Commit{Term: 2, AsOf: s.heard - 1, Writes: writes[i : i+1]}
+					commits[i] = kv.Commit{Term: 2, AsOf: s.observed - 1, Writes: writes[i : i+1]}
 					binary.BigEndian.PutUint64(commits[i].ID[:], uint64(i)*0x9E3779B97F4A7C15)
 					commits[i].ID[15] = 1
 					reqs[i].Commit = &commits[i]
@@ -119,14 +119,14 @@ func BenchmarkStrongRead(b *testing.B) {
 // a timestamp, which must also check the GC threshold.
 func BenchmarkExecute(b *testing.B) {
 	w := newWorld(b, Options{})
-	w.heard = 5
+	w.observed = 5
 	w.lead(2)
 	for i := range 1000 {
 		q := &kv.Commit{ID: kv.TxID{1, byte(i >> 8), byte(i)}, Term: 2, AsOf: 1, Writes: []kv.Write{{Kind: kv.WritePut, Key: fmt.Appendf(nil, "key%d", i), Value: make([]byte, 100)}}}
 		w.p.Request(RequestID(i), &kv.Request{Commit: q})
 	}
 	w.quiesce()
-	for _, at := range []kv.Timestamp{txn.Strong, w.heard} {
+	for _, at := range []kv.Timestamp{txn.Strong, w.observed} {
 		b.Run("at="+stamp(at), func(b *testing.B) {
 			task := &view.Task{Partition: testPartition, Read: &kv.Read{Keys: []kv.Key{kv.Key("key500")}}, At: at}
 			b.ReportAllocs()

@@ -19,7 +19,7 @@ func TestAtHand(t *testing.T) {
 	w.execute(&view.Task{Partition: testPartition, At: txn.Strong, Read: &kv.Read{Keys: []kv.Key{kv.Key("k")}}})
 	at := func(task view.Task) (*view.Result, bool) {
 		task.Partition, task.At = testPartition, txn.Strong
-		return task.ExecuteAtHand(w.engine.Newest())
+		return task.ExecuteCached(w.engine.Newest())
 	}
 	k, absent := kv.Key("k"), kv.Key("other")
 	if res, ok := at(view.Task{Read: &kv.Read{Keys: []kv.Key{k}}}); !ok || len(res.Response.Rows) != 1 || string(res.Response.Rows[0].Value) != "v" {
@@ -36,7 +36,7 @@ func TestAtHand(t *testing.T) {
 	if _, ok := at(view.Task{Evaluation: &view.Evaluation{Keys: marks}, Timer: &view.Timer{Unasked: true}}); !ok {
 		t.Error("an evaluation that is timed but not traced was not served from the cache")
 	}
-	many := make([]kv.Key, view.AtHandKeysMax+1)
+	many := make([]kv.Key, view.CachedKeysMax+1)
 	for i := range many {
 		many[i] = k
 	}

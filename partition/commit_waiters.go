@@ -6,7 +6,7 @@ import (
 )
 
 func (cs *commits) respondToOutcomeWaiters(c *commit) {
-	for t := c.outcomeWaiters; t != nil; t = t.Copy {
+	for t := c.outcomeWaiters; t != nil; t = t.Duplicate {
 		cs.outcomes.respondCommitted(t, c.timestamp, nil)
 	}
 	c.outcomeWaiters = nil
@@ -24,26 +24,26 @@ func (cs *commits) respondToAll(c *commit) {
 	if c.timer != nil && !c.timer.Unasked {
 		c.results = new(res)
 	}
-	for t := c.tickets; t != nil; t = t.Copy {
+	for t := c.tickets; t != nil; t = t.Duplicate {
 		cs.outcomes.respondCommitted(t, c.timestamp, &res)
 	}
 	c.tickets = nil
 }
 
-// await makes request id wait for the outcome of a running commit. If more than Options.CopiesMax
-// requests wait, the oldest fails as ambiguous.
+// await makes request id wait for the outcome of a running commit. If more than
+// Options.DuplicatesMax requests wait, the oldest fails as ambiguous.
 func (cs *commits) await(c *commit, t *lead.Ticket, id RequestID) {
 	cs.requests.Add(t, id, c)
 	copies := 1
 	end := &c.tickets
 	for *end != nil {
-		end = &(*end).Copy
+		end = &(*end).Duplicate
 		copies++
 	}
 	*end = t
-	if copies > cs.opts.CopiesMax {
+	if copies > cs.opts.DuplicatesMax {
 		oldest := c.tickets
-		c.tickets = oldest.Copy
+		c.tickets = oldest.Duplicate
 		cs.requests.Answer(oldest, nil, cs.ambiguous(c, "too many retries of it are waiting"))
 	}
 }
@@ -58,9 +58,9 @@ func (cs *commits) ambiguous(c *commit, why string) *kv.Error {
 // leave removes a ticket from the commit's wait lists.
 func (c *commit) leave(t *lead.Ticket) {
 	for _, list := range []**lead.Ticket{&c.tickets, &c.outcomeWaiters} {
-		for p := list; *p != nil; p = &(*p).Copy {
+		for p := list; *p != nil; p = &(*p).Duplicate {
 			if *p == t {
-				*p = t.Copy
+				*p = t.Duplicate
 				return
 			}
 		}

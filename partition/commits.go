@@ -75,7 +75,7 @@ func (cs *commits) ageOf(q *kv.Commit) kv.Age {
 	case len(q.Parts) > 0:
 		return ageAt(q.AsOf, q.ID)
 	}
-	return ageAt(cs.sink.Heard()+1, kv.TxID{})
+	return ageAt(cs.sink.Observed()+1, kv.TxID{})
 }
 
 func ageAt(t kv.Timestamp, id kv.TxID) (age kv.Age) {
@@ -142,7 +142,7 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 		cs.sink.Reply(id, nil, cs.overloaded("bytes of unapplied commits", cs.opts.CommitBytesMax))
 		return
 	}
-	if cs.seen.Full(cs.sink.Heard()) {
+	if cs.seen.Full(cs.sink.Observed()) {
 		cs.sink.Reply(id, nil, cs.overloaded("recent transaction IDs", cs.opts.SeenIDsMax))
 		return
 	}
@@ -204,7 +204,7 @@ func (c *commit) rejectOnValue(f *failure) {
 		return
 	}
 	err := c.addTiming(f.err)
-	for t := c.in.markAborted(c); t != nil; t = t.Copy {
+	for t := c.in.markAborted(c); t != nil; t = t.Duplicate {
 		if t.Outcome {
 			c.in.outcomes.respondAborted(t, err)
 		} else {
@@ -233,7 +233,7 @@ func (c *commit) awaited(waiter *intent) {
 	if waiter.guard.OlderThan(&c.guard) && c.phase == phasePreparing {
 		c.in.abort(c, c.in.wounded(c, waiter.owner.transaction()))
 	} else if c.phase >= phaseQueued {
-		c.coordination.handOn()
+		c.coordination.releaseEarly()
 	}
 }
 
@@ -258,7 +258,7 @@ func (cs *commits) running(c *commit) bool {
 // requestTimestamp requests the commit timestamp. The commit must hold all its latches and have
 // validated its reads (rule B2). From now on, reads wait for the commit (rule B3).
 func (cs *commits) requestTimestamp(c *commit) {
-	cs.table.Asked(&c.guard)
+	cs.table.NoteTimestampRequest(&c.guard)
 	c.phase = phaseAwaitingTimestamp
 	c.timer.Begin(cs.sink.Now())
 	c.token = cs.timestamps.request(c)
@@ -282,7 +282,7 @@ func (cs *commits) propose(c *commit, ts kv.Timestamp) {
 			ts, c.evaluation.newest)
 	}
 	c.timestamp = ts
-	c.timer.End(cs.sink.Now(), view.Drawing)
+	c.timer.End(cs.sink.Now(), view.AwaitingTimestamp)
 	if len(c.req.Writes) == 0 && c.coordination == nil {
 		cs.validated(c)
 		return
@@ -317,7 +317,7 @@ func (c *commit) Taken() { c.phase = phaseProposed }
 // request is waiting for its writes or locks.
 func (c *commit) Committed() bool {
 	c.phase = phaseCommitted
-	c.timer.End(c.in.sink.Now(), view.Agreeing)
+	c.timer.End(c.in.sink.Now(), view.AwaitingConsensus)
 	if !c.awaitsSums() {
 		c.in.respondToAll(c)
 	}
@@ -346,10 +346,10 @@ func (c *commit) Applied() {
 // latches, and only then responds to the waiting requests (rule C3).
 func (cs *commits) abort(c *commit, err *kv.Error) {
 	err = c.addTiming(err)
-	for t := cs.markAborted(c); t != nil; t = t.Copy {
+	for t := cs.markAborted(c); t != nil; t = t.Duplicate {
 		cs.outcomes.respondAborted(t, err)
 	}
-	for t := c.outcomeWaiters; t != nil; t = t.Copy {
+	for t := c.outcomeWaiters; t != nil; t = t.Duplicate {
 		cs.outcomes.respondAborted(t, err)
 	}
 	c.outcomeWaiters = nil

@@ -128,8 +128,8 @@ func (ds *distributed) blocks(id kv.TxID) bool {
 	if !running || c.coordination == nil {
 		return false
 	}
-	// A two-phase commit hands its locks on once its record is queued. A parallel commit can still
-	// abort then, and keeps them until all its parts are durable (rule F8).
+	// A two-phase commit releases its locks early, once its record is queued. A parallel commit can
+	// still abort then, and keeps them until all its parts are durable (rule F8).
 	return c.phase < phaseQueued || distributedOf(c).staging != nil && c.phase < phaseCommitted
 }
 

@@ -23,7 +23,7 @@ func (b *barrierEntry) Taken() {}
 func (b *barrierEntry) Committed() bool { return true }
 
 func (b *barrierEntry) Applied() {
-	for t := b.tickets; t != nil; t = t.Copy {
+	for t := b.tickets; t != nil; t = t.Duplicate {
 		switch {
 		case !b.in.requests.Has(t): // the request has already timed out
 		case b.err != nil:

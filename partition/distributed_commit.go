@@ -68,18 +68,18 @@ func (o *distributedCommit) ready() { o.in.lockOwnPart(o.c) }
 
 func (o *distributedCommit) timestampReceived() bool {
 	if o.staging == nil {
-		o.handOn() // the waiters resume only after the caller has queued the record
+		o.releaseEarly() // the waiters resume only after the caller has queued the record
 		return false
 	}
 	o.in.stageAll(o.c)
 	return true
 }
 
-// handOn lets the waiting writers pass the locks of a proposed commit (rule F8). A parallel commit
-// can still abort until all its parts are durable, and keeps its locks until then.
-func (o *distributedCommit) handOn() {
+// releaseEarly lets the waiting writers pass the locks of a proposed commit (rule F8). A parallel
+// commit can still abort until all its parts are durable, and keeps its locks until then.
+func (o *distributedCommit) releaseEarly() {
 	if o.c.guard.Waiters() > 0 && (o.staging == nil || o.c.phase == phaseCommitted) {
-		o.in.table.HandOn(&o.c.guard)
+		o.in.table.ReleaseEarly(&o.c.guard)
 	}
 }
 

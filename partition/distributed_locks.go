@@ -74,9 +74,9 @@ func (pa *participant) admitResolve(id RequestID, q *kv.Resolve) {
 	default:
 		if p.phase == folding && p.resolves != nil { // the retries for thousands of stalled folds would pile up
 			pa.requests.Answer(p.resolves, nil, pa.overloaded("Resolves of one transaction", 1))
-			p.resolves = p.resolves.Copy
+			p.resolves = p.resolves.Duplicate
 		}
-		t := &lead.Ticket{Copy: p.resolves}
+		t := &lead.Ticket{Duplicate: p.resolves}
 		p.resolves = t
 		pa.requests.Add(t, id, p)
 		pa.recordOutcome(p, finalOutcome{known: true, commit: q.Commit})
@@ -138,7 +138,7 @@ func (pa *participant) queueResolution(p *prepared) {
 		pa.proposals.FlushDeferred()
 	}
 	if p.guard.Waiters() > 0 {
-		p.handOn()
+		p.releaseEarly()
 	}
 	if committed && p.localCommit != nil {
 		p.respondWithSums()
@@ -155,15 +155,15 @@ func (p *prepared) neverResolved() bool {
 	return p.lowerBound.proven && p.finalOutcome.commit > p.lowerBound.at
 }
 
-// handOnBytesMax is the size of a part's writes up to which its values stay in memory while it is
-// locked. The next writer of a key may need them before they are applied.
-const handOnBytesMax = 4 << 10
+// earlyReleaseBytesMax is the size of a part's writes up to which its values stay in memory while
+// it is locked. The next writer of a key may need them before they are applied.
+const earlyReleaseBytesMax = 4 << 10
 
-// handOn lets the waiting writers pass the locks, whose resolution must be queued ahead of all
-// later commands (rule F8). It returns false if the writers must wait until the resolution is
+// releaseEarly lets the waiting writers pass the locks, whose resolution must be queued ahead of
+// all later commands (rule F8). It returns false if the writers must wait until the resolution is
 // applied: the part has add locks, its values are only in the engine, or it may be a late duplicate
 // below newer versions.
-func (p *prepared) handOn() bool {
+func (p *prepared) releaseEarly() bool {
 	if len(p.additions) > 0 {
 		return false
 	}
@@ -171,7 +171,7 @@ func (p *prepared) handOn() bool {
 	if c != 0 && !(p.filled && p.neverResolved()) {
 		return false
 	}
-	p.in.table.HandOnResolved(&p.guard, c)
+	p.in.table.ReleaseResolvedEarly(&p.guard, c)
 	return true
 }
 
@@ -215,7 +215,7 @@ func (r *resolution) Taken() {}
 func (r *resolution) Committed() bool {
 	p := r.p
 	p.phase = unlocking
-	for t := p.resolves; t != nil; t = t.Copy {
+	for t := p.resolves; t != nil; t = t.Duplicate {
 		r.p.in.requests.Answer(t, r.p.in.acknowledgement(), nil)
 	}
 	p.resolves = nil
@@ -239,10 +239,10 @@ func (p *prepared) awaited(waiter *intent) {
 		p.in.folds.expedite(p.finalOutcome.commit)
 	case resolving:
 		p.in.proposals.FlushDeferred()
-		p.handOn()
+		p.releaseEarly()
 	case unlocking:
-		if !p.handOn() {
-			p.in.sink.Hasten(p.in.partition)
+		if !p.releaseEarly() {
+			p.in.sink.ApplyNow(p.in.partition)
 		}
 	}
 	p.in.queryAnchor(p, queryKind(p, &waiter.guard))

@@ -62,7 +62,7 @@ func (e *stageEntry) Taken() { e.c.phase = max(e.c.phase, phaseProposed) }
 func (e *stageEntry) Committed() bool {
 	distributedOf(e.c).staging.own = true
 	if e.c.phase < phaseCommitted { // otherwise the timing was already reported
-		e.c.timer.End(distributedOf(e.c).in.sink.Now(), view.Agreeing)
+		e.c.timer.End(distributedOf(e.c).in.sink.Now(), view.AwaitingConsensus)
 	}
 	distributedOf(e.c).in.commitIfAllStaged(e.c)
 	// Waiting requests need only the later commit or abort decision, so this entry need not be
@@ -127,7 +127,7 @@ func (co *coordinator) commitIfAllStaged(c *commit) {
 		participants: distributedOf(c).participants,
 		guard:        &c.guard,
 	})
-	distributedOf(c).handOn()
+	distributedOf(c).releaseEarly()
 }
 
 // notifyCommitted responds "committed" to the waiting outcome queries for which the filter returns
@@ -136,10 +136,10 @@ func (co *coordinator) notifyCommitted(c *commit, which func(*lead.Ticket) bool)
 	for p := &c.outcomeWaiters; *p != nil; {
 		t := *p
 		if !which(t) {
-			p = &t.Copy
+			p = &t.Duplicate
 			continue
 		}
-		*p = t.Copy
+		*p = t.Duplicate
 		co.outcomes.respondCommitted(t, c.timestamp, nil)
 	}
 }
@@ -198,7 +198,7 @@ func (co *coordinator) withdraw(c *commit, err *kv.Error) {
 	co.table.Withdraw(&c.guard)
 	co.commits.end(c)
 	for _, list := range []**lead.Ticket{&c.tickets, &c.outcomeWaiters} {
-		for t := *list; t != nil; t = t.Copy {
+		for t := *list; t != nil; t = t.Duplicate {
 			co.outcomes.respondAborted(t, err)
 		}
 		*list = nil
@@ -221,7 +221,7 @@ func (co *coordinator) outcomeOfStaging(t *lead.Ticket, q *kv.OutcomeOf, c *comm
 	default:
 		t.Reads = reads
 		co.requests.Add(t, t.ID, c)
-		t.Copy = c.outcomeWaiters
+		t.Duplicate = c.outcomeWaiters
 		c.outcomeWaiters = t
 	}
 }

@@ -167,20 +167,20 @@ func (pa *participant) prepareAgain(p *prepared, id RequestID) {
 		return
 	}
 	copies := 1
-	for t := p.tickets; t != nil; t = t.Copy {
+	for t := p.tickets; t != nil; t = t.Duplicate {
 		copies++
 	}
-	if oldest := p.tickets; oldest != nil && copies > pa.opts.CopiesMax {
-		p.tickets = oldest.Copy
+	if oldest := p.tickets; oldest != nil && copies > pa.opts.DuplicatesMax {
+		p.tickets = oldest.Duplicate
 		pa.requests.Answer(oldest, nil, pa.waitedTooLong())
 	}
-	t := &lead.Ticket{Copy: p.tickets}
+	t := &lead.Ticket{Duplicate: p.tickets}
 	p.tickets = t
 	pa.requests.Add(t, id, p)
 }
 
 func (pa *participant) acknowledgement() *kv.Response {
-	return &kv.Response{Term: pa.term, Heard: pa.sink.Heard()}
+	return &kv.Response{Term: pa.term, Observed: pa.sink.Observed()}
 }
 
 func (p *prepared) acknowledgement() *kv.Response {
@@ -210,7 +210,7 @@ func (p *prepared) ready() {
 	if p.localCommit != nil {
 		p.localCommit.results.sums = p.sums()
 	}
-	if p.declared.bytes <= handOnBytesMax {
+	if p.declared.bytes <= earlyReleaseBytesMax {
 		p.fillLatches()
 	}
 	if p.staged.inMemory {
@@ -224,7 +224,7 @@ func (p *prepared) ready() {
 }
 
 func (pa *participant) acknowledge(p *prepared) {
-	for t := p.tickets; t != nil; t = t.Copy {
+	for t := p.tickets; t != nil; t = t.Duplicate {
 		pa.requests.Answer(t, p.acknowledgement(), nil)
 	}
 	p.tickets = nil
@@ -232,7 +232,7 @@ func (pa *participant) acknowledge(p *prepared) {
 
 func (p *prepared) reject(err *kv.Error) {
 	p.addTiming(err)
-	for t := p.in.dropPrepare(p); t != nil; t = t.Copy {
+	for t := p.in.dropPrepare(p); t != nil; t = t.Duplicate {
 		p.in.requests.Answer(t, nil, err)
 	}
 }
@@ -271,7 +271,7 @@ func (p *prepared) Committed() bool {
 		p.in.table.Lock(&p.guard)
 	}
 	p.phase = locked
-	p.timer.End(p.in.sink.Now(), view.Agreeing)
+	p.timer.End(p.in.sink.Now(), view.AwaitingConsensus)
 	p.in.acknowledge(p)
 	if p.finalOutcome.known {
 		p.in.resolve(p)
@@ -304,7 +304,7 @@ func (p *prepared) resumeReaders() {
 
 // newestKnown returns the newest timestamp that the node has observed or that this leader has
 // learned from a transaction's outcome.
-func (pa *participant) newestKnown() kv.Timestamp { return max(pa.sink.Heard(), pa.newestCommit) }
+func (pa *participant) newestKnown() kv.Timestamp { return max(pa.sink.Observed(), pa.newestCommit) }
 
 func (p *prepared) headerBytes() (bytes int, locks bool) {
 	return headBytes + command.RecordHeaderLen(&p.Attempt, nil), true
@@ -364,9 +364,9 @@ func (p *prepared) Canceled(t *lead.Ticket) { p.leave(t) }
 
 func (p *prepared) leave(t *lead.Ticket) {
 	for _, list := range []**lead.Ticket{&p.tickets, &p.resolves} {
-		for x := list; *x != nil; x = &(*x).Copy {
+		for x := list; *x != nil; x = &(*x).Duplicate {
 			if *x == t {
-				*x = t.Copy
+				*x = t.Duplicate
 				return
 			}
 		}

@@ -184,7 +184,7 @@ func (lr *lockedReads) awaitLocks(r *read) {
 	var unfolded *prepared // usually the last to be folded; the read then checks again
 	for _, k := range conflictsOf(r).locks {
 		if k.p.phase == unlocking { // reads are cheaper once the lock is removed
-			lr.sink.Hasten(lr.partition)
+			lr.sink.ApplyNow(lr.partition)
 		}
 		if k.adds {
 			if c := k.seen(r); c > newest && k.p.phase != resolved {
@@ -204,7 +204,7 @@ func (lr *lockedReads) awaitLocks(r *read) {
 		lr.proposals.FlushDeferred()
 	}
 	if conflictsOf(r).left > 0 {
-		lr.sink.Hasten(lr.partition)
+		lr.sink.ApplyNow(lr.partition)
 	}
 }
 

@@ -16,7 +16,7 @@ func TestReadsLeaveLocksThatAreNotApplied(t *testing.T) {
 	}})
 	w.takeAll()
 	w.commit()
-	w.p.Request(2, &kv.Request{Resolve: &kv.Resolve{ID: testID(1), Commit: w.heard + 1}})
+	w.p.Request(2, &kv.Request{Resolve: &kv.Resolve{ID: testID(1), Commit: w.observed + 1}})
 	for id := RequestID(3); id <= 4; id++ {
 		w.p.Request(id, &kv.Request{Read: &kv.Read{Keys: []kv.Key{kv.Key("k")}}})
 	}

@@ -93,7 +93,7 @@ func (r *recovery) decided(committed bool) {
 		(&resolution{p: p}).Applied()
 	}
 	err := r.in.aborted(r.attempt.ID)
-	for t := r.tickets; t != nil; t = t.Copy {
+	for t := r.tickets; t != nil; t = t.Duplicate {
 		if committed {
 			r.in.outcomes.respondCommitted(t, r.timestamp, nil)
 		} else {
@@ -130,15 +130,15 @@ func (r *recovery) outcome(id RequestID, q *kv.OutcomeOf) {
 
 // join makes a request wait until the recovery has committed or aborted the transaction.
 func (r *recovery) join(t *lead.Ticket) {
-	t.Copy = r.tickets
+	t.Duplicate = r.tickets
 	r.tickets = t
 	r.in.requests.Add(t, t.ID, r)
 }
 
 func (r *recovery) Canceled(t *lead.Ticket) {
-	for p := &r.tickets; *p != nil; p = &(*p).Copy {
+	for p := &r.tickets; *p != nil; p = &(*p).Duplicate {
 		if *p == t {
-			*p = t.Copy
+			*p = t.Duplicate
 			return
 		}
 	}

@@ -74,7 +74,7 @@ func (co *coordinator) refuse(c *commit, f *failure, local bool) {
 		failure: f,
 		local:   local,
 	}
-	for t := co.commits.markAborted(c); t != nil; t = t.Copy {
+	for t := co.commits.markAborted(c); t != nil; t = t.Duplicate {
 		if t.Outcome {
 			co.outcomes.respondAborted(t, nil)
 			continue

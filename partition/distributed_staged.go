@@ -95,7 +95,7 @@ func (pa *participant) stage(p *prepared, id RequestID, c kv.Timestamp) {
 }
 
 func (pa *participant) awaitStaged(p *prepared, id RequestID) {
-	t := &lead.Ticket{Copy: p.tickets}
+	t := &lead.Ticket{Duplicate: p.tickets}
 	p.tickets = t
 	pa.requests.Add(t, id, p)
 }
@@ -106,7 +106,7 @@ func (pa *participant) awaitStaged(p *prepared, id RequestID) {
 func (pa *participant) rejectStage(id RequestID, q *kv.Stage, p *prepared) {
 	// A Stage for an earlier term needs no mark, because admitStage rejects it for its term alone.
 	if q.Term == pa.term {
-		if pa.seen.Full(pa.sink.Heard()) {
+		if pa.seen.Full(pa.sink.Observed()) {
 			pa.sink.Reply(id, nil, pa.overloaded("recent transaction IDs", pa.opts.SeenIDsMax))
 			return
 		}

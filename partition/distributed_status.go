@@ -146,7 +146,7 @@ func (p *prepared) status() kv.TransactionStatus {
 	if p.phase >= locked || p.lowerBound.at != 0 {
 		since = p.in.observedSince(p.lowerBound.at)
 	} else {
-		for t := p.tickets; t != nil; t = t.Copy { // the last ticket is the oldest
+		for t := p.tickets; t != nil; t = t.Duplicate { // the last ticket is the oldest
 			since = time.Duration(p.in.sink.Now() - t.Arrived)
 		}
 	}

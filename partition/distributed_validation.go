@@ -107,7 +107,7 @@ func (v *validation) propose() {
 	// The command is queued by now, so a closed timestamp at or above c covers it, and the entries
 	// of the writers that pass the locks follow it in the log (rules K5, K6).
 	v.in.timestamps.release(v.c.timestamp)
-	v.handOn()
+	v.releaseEarly()
 }
 
 // startOver gives up the timestamp and the locks. The locks cannot be kept, because older writers
@@ -119,7 +119,7 @@ func (v *validation) startOver() {
 	c.timestamp = 0
 	c.encoded = nil
 	c.filled = false
-	for t := c.outcomeWaiters; t != nil; t = t.Copy {
+	for t := c.outcomeWaiters; t != nil; t = t.Duplicate {
 		co.outcomes.respondUndecided(t)
 	}
 	c.outcomeWaiters = nil

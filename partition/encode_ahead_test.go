@@ -16,7 +16,7 @@ func TestEncodedAheadIsTheSame(t *testing.T) {
 		several := put(1, "k", "1")
 		several.Writes = append(several.Writes, kv.Write{Kind: kv.WriteDelete, Key: kv.Key("l")}, kv.Write{Kind: kv.WriteAdd, Key: kv.Key("m"), Delta: 7})
 		locks := &kv.Prepare{
-			Attempt: kv.Attempt{ID: kv.TxID{15: 2}, Term: 1, Partition: 8, Anchor: kv.Key("z")}, Start: w.heard,
+			Attempt: kv.Attempt{ID: kv.TxID{15: 2}, Term: 1, Partition: 8, Anchor: kv.Key("z")}, Start: w.observed,
 			Reads: []kv.ReadMark{{Key: kv.Key("n")}}, Writes: []kv.Write{{Kind: kv.WritePut, Key: kv.Key("o"), Value: make([]byte, 300)}},
 		}
 		for _, q := range []*kv.Request{{Commit: several}, {Prepare: locks}} {

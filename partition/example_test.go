@@ -12,18 +12,19 @@ import (
 
 // node is the minimal environment of a Partition.
 type node struct {
-	heard  kv.Timestamp
-	p      *partition.Partition
-	engine *mvcc.Engine
+	observed kv.Timestamp
+	p        *partition.Partition
+	engine   *mvcc.Engine
 }
 
-func (n *node) Draw(_ *partition.Partition, token uint64) { fmt.Println("draw", token) }
-func (n *node) Hasten(*partition.Partition)               { fmt.Println("what is committed is to be applied now") }
+func (n *node) RequestTimestamp(_ *partition.Partition, token uint64) { fmt.Println("draw", token) }
+func (n *node) ApplyNow(*partition.Partition)                         { fmt.Println("what is committed is to be applied now") }
+
 func (n *node) Propose(*partition.Partition)              { fmt.Println("commands are queued") }
 func (n *node) Closed(*partition.Partition, kv.Timestamp) {}
 func (n *node) Now() kv.Instant                           { return 0 }
 func (n *node) Farthest() time.Duration                   { return 0 }
-func (n *node) Heard() kv.Timestamp                       { return n.heard }
+func (n *node) Observed() kv.Timestamp                    { return n.observed }
 
 func (n *node) Call(*partition.Partition, uint64, kv.PartitionID, *kv.Request) {}
 
@@ -57,7 +58,7 @@ func ExamplePartition() {
 		panic(err)
 	}
 	defer engine.Close()
-	n := &node{heard: 100, engine: engine}
+	n := &node{observed: 100, engine: engine}
 	p := partition.New(7, partition.Options{}, n)
 	n.p = p
 	p.Lead(3, &kv.Descriptor{Partition: 7, Span: kv.Span{Start: kv.Key("a"), End: kv.Key("z")}}, 0, 0)
@@ -66,7 +67,7 @@ func ExamplePartition() {
 		ID: kv.TxID{1}, Term: 3, AsOf: 100,
 		Writes: []kv.Write{{Kind: kv.WritePut, Key: kv.Key("k"), Value: []byte("v")}},
 	}})
-	p.Drawn(0, 101)
+	p.DeliverTimestamp(0, 101)
 	data := p.TakeProposal(1 << 20)
 	fmt.Println("an entry of", len(data), "bytes")
 	p.Committed(3, 12)

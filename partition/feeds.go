@@ -67,7 +67,7 @@ func (fs *feeds) timestampReceived(t kv.Timestamp) { fs.recent.from(t) }
 func (fs *feeds) read(id RequestID, req *kv.Request) {
 	q := req.Scan
 	r := &read{in: fs.reads, at: q.Timestamp, task: view.Task{Scan: q, Timer: fs.newTimer(req.Trace)}}
-	if observed := fs.sink.Heard(); r.at == 0 && observed > q.Feed.After {
+	if observed := fs.sink.Observed(); r.at == 0 && observed > q.Feed.After {
 		r.at = observed
 	}
 	if r.at == 0 {
@@ -87,7 +87,7 @@ func (fs *feeds) complete(t *view.Task) {
 	}
 	t.Recent = fs.recent.in(t.Scan.Span, f.After, t.At)
 	if len(t.Recent.Writes)+len(t.Candidates) == 0 {
-		t.Known = &view.Result{Response: &kv.Response{Timestamp: t.Recent.Complete, Term: t.Term, Heard: t.Heard}}
+		t.Known = &view.Result{Response: &kv.Response{Timestamp: t.Recent.Complete, Term: t.Term, Observed: t.Observed}}
 	}
 }
 
@@ -144,7 +144,7 @@ func (fs *feeds) tick() {
 		fs.tracking = false
 		fs.recent = recentWrites{}
 	}
-	if old := fs.sink.Heard().UnixMillis() - feedRetention.Milliseconds(); old > 0 {
+	if old := fs.sink.Observed().UnixMillis() - feedRetention.Milliseconds(); old > 0 {
 		fs.recent.forget(kv.MakeTimestamp(old, 0))
 	}
 }

@@ -31,7 +31,7 @@ func (s *story) follow(d *datadriven.TestData) {
 			}
 		}
 		at, applied := s.stampArg(d, "at", 0), s.number(d, "applied", int(s.machine.State().Applied))
-		s.follower.task = view.FollowerTask(s.request(d), q, at, s.heard, kv.ReplicaID(s.number(d, "replica", 1)), kv.LogIndex(applied))
+		s.follower.task = view.FollowerTask(s.request(d), q, at, s.observed, kv.ReplicaID(s.number(d, "replica", 1)), kv.LogIndex(applied))
 		s.followOn()
 	case "anchor":
 		resp, err := s.parseAnswer(d, d.CmdArgs[1])
@@ -103,7 +103,7 @@ func TestFollowLocksMax(t *testing.T) {
 	}
 	read := func(q *kv.Request) (*view.Task, *view.Result) {
 		q.Partition = testPartition
-		task := view.FollowerTask(1, q, 100, w.heard, 1, w.machine.State().Applied)
+		task := view.FollowerTask(1, q, 100, w.observed, 1, w.machine.State().Applied)
 		return task, w.execute(task)
 	}
 	scan := &kv.Request{Scan: &kv.Scan{Span: w.desc.Span}}

@@ -51,7 +51,7 @@ func (in *intents) granted(x *intent) {
 // Otherwise the intent has released its latches, normally to wait (rules C2, F1, F7, F9).
 func (in *intents) passes(x *intent) bool {
 	for {
-		g := in.table.Elder(&x.guard)
+		g := in.table.OlderWaiter(&x.guard)
 		if g == nil {
 			g = in.table.Blocker(&x.guard)
 		}

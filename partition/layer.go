@@ -55,8 +55,8 @@ type coordination interface {
 	// timestampReceived is called when the commit receives its timestamp. It reports whether it has
 	// proposed the commit itself.
 	timestampReceived() (handled bool)
-	// handOn is called when a writer waits for the locks of the proposed commit.
-	handOn()
+	// releaseEarly is called when a writer waits for the locks of the proposed commit.
+	releaseEarly()
 	// committed is called when the entry is committed. It reports whether a request is waiting for
 	// the entry to be applied.
 	committed() (waits bool)

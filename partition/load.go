@@ -12,10 +12,10 @@ func (p *Partition) Load() Load {
 		return Load{}
 	}
 	return Load{
-		Requests:    l.requests.Len(),
-		CommitBytes: l.admittedBytes,
-		SeenIDs:     l.seen.Len(),
-		Draws:       l.timestamps.queue.Len(),
+		Requests:          l.requests.Len(),
+		CommitBytes:       l.admittedBytes,
+		SeenIDs:           l.seen.Len(),
+		TimestampRequests: l.timestamps.queue.Len(),
 	}
 }
 

@@ -28,7 +28,7 @@ func (p *Partition) ProposeHorizon(h kv.Timestamp) bool {
 	if l == nil || h <= l.retained.horizonProposed {
 		return false
 	}
-	if h.UnixMillis()+kv.OutcomeHorizon.Milliseconds() > p.sink.Heard().UnixMillis() {
+	if h.UnixMillis()+kv.OutcomeHorizon.Milliseconds() > p.sink.Observed().UnixMillis() {
 		return false
 	}
 	l.retained.horizonProposed = h

@@ -36,9 +36,9 @@ type Options struct {
 	// EncodeAheadBytes is the size from which a commit's writes are encoded by a reader goroutine
 	// instead of the event loop.
 	EncodeAheadBytes int
-	// CopiesMax limits the number of duplicates of one commit that wait for the same response.
+	// DuplicatesMax limits the number of duplicates of one commit that wait for the same response.
 	// Beyond it, the oldest fails as ambiguous and its sender must query the outcome.
-	CopiesMax int
+	DuplicatesMax int
 	// SeenIDsMax limits the number of transaction IDs kept for duplicate detection. Beyond it, IDs
 	// are kept for less than SeenWindow (rule I6).
 	SeenIDsMax int
@@ -65,7 +65,7 @@ const (
 	RequestsMaxDefault      = 50_000
 	CommitBytesMaxDefault   = 256 << 20
 	EncodeAheadBytesDefault = 1 << 20
-	CopiesMaxDefault        = 8
+	DuplicatesMaxDefault    = 8
 	SeenIDsMaxDefault       = 1_000_000
 	PreparedMaxDefault      = 50_000
 	SeenWindowDefault       = 10 * time.Second
@@ -77,7 +77,7 @@ func (o *Options) setDefaults() {
 	setDefault(&o.RequestsMax, RequestsMaxDefault)
 	setDefault(&o.CommitBytesMax, CommitBytesMaxDefault)
 	setDefault(&o.EncodeAheadBytes, EncodeAheadBytesDefault)
-	setDefault(&o.CopiesMax, CopiesMaxDefault)
+	setDefault(&o.DuplicatesMax, DuplicatesMaxDefault)
 	setDefault(&o.SeenIDsMax, SeenIDsMaxDefault)
 	setDefault(&o.PreparedMax, PreparedMaxDefault)
 	setDefault(&o.SeenWindow, SeenWindowDefault)

@@ -38,7 +38,7 @@ func (o *outcomes) admit(id RequestID, q *kv.OutcomeOf) {
 		o.respondAborted(t, nil)
 	default:
 		// Full may evict IDs and advance the window, so it must run before the window is checked.
-		full := o.seen.Full(o.sink.Heard())
+		full := o.seen.Full(o.sink.Observed())
 		if o.beforeWindow(q.AsOf) {
 			o.lookUpOutcome(id, q)
 			return
@@ -78,7 +78,7 @@ func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) 
 	// it may already be allocated and lower, so the query must wait (rules E3, E4).
 	case c.phase >= phaseQueued, c.phase >= phaseAwaitingTimestamp && nonAborting:
 		o.requests.Add(t, t.ID, c)
-		t.Copy = c.outcomeWaiters
+		t.Duplicate = c.outcomeWaiters
 		c.outcomeWaiters = t
 	case nonAborting:
 		o.respondUndecided(t)
@@ -126,7 +126,7 @@ func (o *outcomes) respondToDuplicate(id RequestID, q *kv.Commit, e txn.Entry) {
 // respondCommitted responds to a ticket that the transaction committed at ts. The ticket need not
 // have been added to the pending requests.
 func (o *outcomes) respondCommitted(t *lead.Ticket, ts kv.Timestamp, res *results) {
-	resp := &kv.Response{Timestamp: ts, Term: o.term, Heard: max(o.sink.Heard(), ts)}
+	resp := &kv.Response{Timestamp: ts, Term: o.term, Observed: max(o.sink.Observed(), ts)}
 	if t.Outcome {
 		resp.Outcome = kv.OutcomeCommitted
 		o.requests.Answer(t, resp, nil)
@@ -154,7 +154,7 @@ func (o *outcomes) respondCommitted(t *lead.Ticket, ts kv.Timestamp, res *result
 // receives err as the reason.
 func (o *outcomes) respondAborted(t *lead.Ticket, err *kv.Error) {
 	if t.Outcome {
-		o.requests.Answer(t, &kv.Response{Outcome: kv.OutcomeAborted, Term: o.term, Heard: o.sink.Heard()}, nil)
+		o.requests.Answer(t, &kv.Response{Outcome: kv.OutcomeAborted, Term: o.term, Observed: o.sink.Observed()}, nil)
 		return
 	}
 	o.requests.Answer(t, nil, err)
@@ -163,5 +163,5 @@ func (o *outcomes) respondAborted(t *lead.Ticket, err *kv.Error) {
 // respondUndecided responds that the transaction is undecided, and can only commit above the
 // timestamp of the querying read.
 func (o *outcomes) respondUndecided(t *lead.Ticket) {
-	o.requests.Answer(t, &kv.Response{Outcome: kv.OutcomeUnknown, Term: o.term, Heard: o.sink.Heard()}, nil)
+	o.requests.Answer(t, &kv.Response{Outcome: kv.OutcomeUnknown, Term: o.term, Observed: o.sink.Observed()}, nil)
 }

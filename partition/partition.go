@@ -61,10 +61,10 @@ func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, gc, horizon kv.Times
 	s.distributed.restore()
 }
 
-// Unlead discards all volatile state (rule A5) and fails the waiting requests: with Ambiguous if a
-// commit was already proposed, and with NotLeader otherwise. leader and term are the node's best
-// knowledge of the new leader.
-func (p *Partition) Unlead(leader kv.NodeID, term kv.Term) {
+// EndLeadership discards all volatile state (rule A5) and fails the waiting requests: with
+// Ambiguous if a commit was already proposed, and with NotLeader otherwise. leader and term are the
+// node's best knowledge of the new leader.
+func (p *Partition) EndLeadership(leader kv.NodeID, term kv.Term) {
 	l := p.lead
 	if l == nil {
 		return
@@ -103,8 +103,8 @@ func (p *Partition) Cancel(id RequestID) {
 	}
 }
 
-// Drawn delivers the timestamp that was requested with Sink.Draw.
-func (p *Partition) Drawn(token uint64, ts kv.Timestamp) {
+// DeliverTimestamp delivers the timestamp that was requested with Sink.RequestTimestamp.
+func (p *Partition) DeliverTimestamp(token uint64, ts kv.Timestamp) {
 	l := p.lead
 	if l == nil {
 		return
@@ -151,7 +151,7 @@ func (p *Partition) TakeProposal(maxBytes int) []byte {
 // Committed notifies the partition that the oldest proposed entry was committed at index. The
 // entry's commits receive their responses now, which is safe because reads wait until it is applied
 // (rule C6). Committed reports whether the entry should be applied immediately. If not, the node
-// may defer the apply until Sink.Hasten is called.
+// may defer the apply until Sink.ApplyNow is called.
 func (p *Partition) Committed(term kv.Term, index kv.LogIndex) (waits bool) {
 	l := p.lead
 	if l == nil || term != l.term {
@@ -193,7 +193,7 @@ func (p *Partition) Tick() {
 	if l == nil {
 		return
 	}
-	if w := p.sink.Heard().UnixMillis() - p.opts.SeenWindow.Milliseconds(); w > 0 {
+	if w := p.sink.Observed().UnixMillis() - p.opts.SeenWindow.Milliseconds(); w > 0 {
 		l.seen.Slide(kv.MakeTimestamp(w, 0))
 	}
 	l.requests.Expire(p.sink.Now().Add(-p.opts.WaitMax))

@@ -34,7 +34,7 @@ func put(id int, k, v string) *kv.Commit {
 
 func ledWorld(t *testing.T, opts Options) *world {
 	w := newWorld(t, opts)
-	w.heard = 5
+	w.observed = 5
 	w.lead(2)
 	return w
 }
@@ -143,9 +143,9 @@ func TestSeenSetIsBounded(t *testing.T) {
 	if _, err := w.ask(&kv.Request{Commit: put(11, "l", "v")}); err == nil || err.Kind != kv.Unavailable {
 		t.Fatalf("with a full seen set, the commit returned %v", err)
 	}
-	w.heard = kv.MakeTimestamp(5000, 0)
+	w.observed = kv.MakeTimestamp(5000, 0)
 	late := put(11, "l", "v")
-	late.AsOf = w.heard
+	late.AsOf = w.observed
 	if _, err := w.ask(&kv.Request{Commit: late}); err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestAnswersNameTermAndHeard(t *testing.T) {
 		{Outcome: &kv.OutcomeOf{ID: testID(2), Term: 2, AsOf: 1, Anchor: kv.Key("k")}},
 	} {
 		resp, err := w.ask(req)
-		if err != nil || resp.Term != 2 || resp.Heard < resp.Timestamp || resp.Heard == 0 {
+		if err != nil || resp.Term != 2 || resp.Observed < resp.Timestamp || resp.Observed == 0 {
 			t.Errorf("got %+v, %v; want a response with the term and the observed timestamp", resp, err)
 		}
 	}
@@ -201,11 +201,11 @@ func TestNotLeading(t *testing.T) {
 	}
 	// None of these calls may have an effect.
 	w.p.Cancel(1)
-	w.p.Drawn(0, 1)
+	w.p.DeliverTimestamp(0, 1)
 	w.p.Tick()
 	w.p.Committed(1, 1)
 	w.p.Applied(1, 0, 0)
-	w.p.Unlead(0, 0)
+	w.p.EndLeadership(0, 0)
 	w.p.ReadDone(&view.Task{}, &view.Result{})
 	if n, b := w.p.Inflight(); n+b+w.p.Waiting() != 0 || w.p.TakeProposal(1) != nil || w.p.ID() != testPartition {
 		t.Fatal("a partition that is not the leader has work in flight, or a wrong ID")

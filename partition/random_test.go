@@ -63,7 +63,7 @@ func newWalk(t testing.TB, e *mvcc.Engine, seed uint64) *walk {
 		ahead = 1
 	}
 	w.world = newWorldOn(t, e, w.span, Options{SeenWindow: time.Second, EncodeAheadBytes: ahead})
-	w.heard, w.old = w.oracle, w.oracle
+	w.observed, w.old = w.oracle, w.oracle
 	w.onReply = w.replied
 	w.lead(2)
 	return w
@@ -77,7 +77,7 @@ func (w *walk) key() kv.Key { return w.keys[w.rng.IntN(len(w.keys))] }
 
 func (w *walk) newCommit() *kv.Commit {
 	w.ids++
-	q := &kv.Commit{ID: kv.TxID{0: 1, 14: byte(w.ids >> 8), 15: byte(w.ids)}, Term: w.term, AsOf: w.heard}
+	q := &kv.Commit{ID: kv.TxID{0: 1, 14: byte(w.ids >> 8), 15: byte(w.ids)}, Term: w.term, AsOf: w.observed}
 	if w.chance(8) {
 		q.AsOf = w.old
 	}
@@ -89,7 +89,7 @@ func (w *walk) newCommit() *kv.Commit {
 		q.Writes = append(q.Writes, w.newWrite(w.keys[(first+i)%len(w.keys)]))
 	}
 	if w.chance(4) {
-		q.Start = w.heard
+		q.Start = w.observed
 		if w.chance(3) {
 			q.Start = w.old
 		}
@@ -303,7 +303,7 @@ func (w *walk) rare() {
 			w.sendOutcome(w.byID[w.sent[w.rng.IntN(len(w.sent))].ID])
 		}
 	case 7:
-		w.old = w.heard
+		w.old = w.observed
 	case 8:
 		if leads {
 			w.p.Tick()
@@ -318,9 +318,9 @@ func (w *walk) rare() {
 func (w *walk) retain() {
 	if w.chance(2) {
 		w.oracle += kv.Timestamp(kv.OutcomeHorizon.Milliseconds()-1000) << kv.TimestampCounterBits
-		w.heard = w.draw()
+		w.observed = w.draw()
 	}
-	if h := w.heard.UnixMillis() - kv.OutcomeHorizon.Milliseconds(); h > 0 {
+	if h := w.observed.UnixMillis() - kv.OutcomeHorizon.Milliseconds(); h > 0 {
 		w.p.ProposeHorizon(kv.MakeTimestamp(h, 0))
 		w.p.ProposeGC(kv.MakeTimestamp(h-int64(w.rng.IntN(1000)), 0))
 	}

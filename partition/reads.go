@@ -94,7 +94,7 @@ func (rs *reads) readUnchanged(r *read, id RequestID, before kv.Timestamp) {
 // receive a timestamp above the one observed now (rule D11).
 func (rs *reads) readNewest(r *read, id RequestID) {
 	r.at = txn.Strong
-	r.task.Until = rs.sink.Heard()
+	r.task.Until = rs.sink.Observed()
 	rs.await(r, id)
 }
 
@@ -119,7 +119,7 @@ func (rs *reads) admitScan(id RequestID, req *kv.Request) {
 // unobserved reports whether ts is above every timestamp that this node has observed, so that the
 // oracle may not have allocated it yet (rule D1).
 func (rs *reads) unobserved(ts kv.Timestamp) bool {
-	return ts > rs.sink.Heard()
+	return ts > rs.sink.Observed()
 }
 
 // requestTimestamp requests a timestamp from the oracle for a read. A read of several keys needs
@@ -137,7 +137,7 @@ func (rs *reads) requestTimestamp(r *read, id RequestID) {
 // writes before the timestamp is known (rule D1).
 func (r *read) timestampReceived(ts kv.Timestamp) {
 	r.awaitingTimestamp = false
-	r.task.Timer.End(r.in.sink.Now(), view.Drawing)
+	r.task.Timer.End(r.in.sink.Now(), view.AwaitingTimestamp)
 	if requested := max(r.at, r.notBefore); requested >= ts {
 		r.in.requests.Answer(&r.ticket, nil, r.addTiming(r.in.futureTimestamp(requested)))
 		return
@@ -158,7 +158,7 @@ func (rs *reads) await(r *read, id RequestID) {
 	}
 	// The read may be waiting for a committed write whose apply was deferred. Writes that commit
 	// later detect the read through Guard.Awaited.
-	rs.sink.Hasten(rs.partition)
+	rs.sink.ApplyNow(rs.partition)
 	if r.ticket.Work == nil {
 		rs.requests.Add(&r.ticket, id, r)
 	}
@@ -183,7 +183,7 @@ func (rs *reads) fillTask(r *read, id RequestID) {
 	t.Term = rs.term
 	t.Serve = true
 	t.At = r.at
-	t.Heard = rs.sink.Heard()
+	t.Observed = rs.sink.Observed()
 	if t.Scan != nil && t.Scan.Feed != nil {
 		rs.feeds.complete(t)
 	}

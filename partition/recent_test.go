@@ -63,15 +63,15 @@ func TestRecentWrites(t *testing.T) {
 // Shows W2.
 func TestRecentWritesGoWithTime(t *testing.T) {
 	w := ledWorld(t, Options{})
-	begin := w.heard
+	begin := w.observed
 	for i := range 200 {
 		w.now += kv.Instant(time.Second)
-		w.heard += kv.MakeTimestamp(1000, 0)
+		w.observed += kv.MakeTimestamp(1000, 0)
 		c := put(i+1, fmt.Sprint("k", i), "v")
-		c.AsOf = w.heard
+		c.AsOf = w.observed
 		for _, q := range []*kv.Request{
 			{Commit: c},
-			{Scan: &kv.Scan{Span: kv.Span{Start: kv.Key("a"), End: kv.Key("z")}, Feed: &kv.Feed{After: w.heard - 1}}},
+			{Scan: &kv.Scan{Span: kv.Span{Start: kv.Key("a"), End: kv.Key("z")}, Feed: &kv.Feed{After: w.observed - 1}}},
 		} {
 			if _, err := w.ask(q); err != nil {
 				t.Fatal(err)

@@ -27,7 +27,7 @@ func TestFailedRestorationIsRepeated(t *testing.T) {
 	w := ledWorld(t, Options{})
 	w.ask(preparePut(1, "k", "v"))
 	w.depose(0)
-	w.slowly, w.heard = true, 20
+	w.slowly, w.observed = true, 20
 	w.lead(3)
 	w.flush()
 	w.finish(w.takeRead(0), view.Failed(kv.Errorf(kv.Unavailable, "the read failed")))

@@ -116,5 +116,5 @@ func (s *services) newTimer(wanted bool) *view.Timer {
 
 // observedSince returns the time between t and the newest timestamp that this node has observed.
 func (s *services) observedSince(t kv.Timestamp) time.Duration {
-	return time.Duration(s.sink.Heard().UnixMillis()-t.UnixMillis()) * time.Millisecond
+	return time.Duration(s.sink.Observed().UnixMillis()-t.UnixMillis()) * time.Millisecond
 }

@@ -14,13 +14,13 @@ type RequestID = lead.RequestID
 // Sink receives a partition's effects and is implemented by the node. Its methods must not call
 // back into the partition.
 type Sink interface {
-	// Draw requests one timestamp from the oracle. The node delivers it later by calling
-	// Drawn(token, ts). Requests made in the same event-loop iteration receive ascending timestamps
-	// and are delivered in request order. A request is never served by an oracle call that is
-	// already in flight (rule B1).
-	Draw(p *Partition, token uint64)
+	// RequestTimestamp requests one timestamp from the oracle. The node delivers it later by
+	// calling DeliverTimestamp(token, ts). Requests made in the same event-loop iteration receive
+	// ascending timestamps and are delivered in request order. A request is never served by an
+	// oracle call that is already in flight (rule B1).
+	RequestTimestamp(p *Partition, token uint64)
 	// Read executes a task. It either runs t.Execute outside the event loop, on an engine snapshot
-	// taken now or later, or runs t.ExecuteAtHand in the loop when the iteration's effects are
+	// taken now or later, or runs t.ExecuteCached in the loop when the iteration's effects are
 	// dispatched. If t.Serve is set, the node sends the response itself, provided that the lease
 	// still holds afterwards or leadership was confirmed beforehand (rule D5). Otherwise the node
 	// passes the result to ReadDone.
@@ -41,13 +41,13 @@ type Sink interface {
 	// Propose signals that commands are queued. At the end of the event-loop iteration, the node
 	// calls TakeProposal until it returns nil.
 	Propose(p *Partition)
-	// Hasten asks the node to apply committed entries immediately, because a request now waits for
-	// an entry that Committed allowed it to defer.
-	Hasten(p *Partition)
+	// ApplyNow asks the node to apply committed entries immediately, because a request now waits
+	// for an entry that Committed allowed it to defer.
+	ApplyNow(p *Partition)
 	// Now returns the time of the current event.
 	Now() kv.Instant
-	// Heard returns the newest timestamp that this node has observed.
-	Heard() kv.Timestamp
+	// Observed returns the newest timestamp that this node has observed.
+	Observed() kv.Timestamp
 	// Farthest returns the time to add to a timeout for each round trip to another node.
 	Farthest() time.Duration
 }

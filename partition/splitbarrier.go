@@ -50,7 +50,7 @@ func (p *Partition) Shut() (left string) {
 	left = l.describeInFlight(l.barrier.keys)
 	if left != "" {
 		l.proposals.FlushDeferred()
-		l.sink.Hasten(p)
+		l.sink.ApplyNow(p)
 		return left
 	}
 	l.barrier.phase = barrierShut

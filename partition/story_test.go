@@ -110,12 +110,12 @@ func TestStories(t *testing.T) {
 }
 
 func newStory(t testing.TB, path string) *story {
-	opts := Options{WaitersPerKeyMax: 4, CopiesMax: 2, RequestsMax: 20}
+	opts := Options{WaitersPerKeyMax: 4, DuplicatesMax: 2, RequestsMax: 20}
 	if strings.HasPrefix(filepath.Base(path), "parallel") {
 		opts.Commit = Parallel
 	}
 	s := &story{world: newWorld(t, opts)}
-	s.heard = 5
+	s.observed = 5
 	s.validating = strings.HasPrefix(filepath.Base(path), "unlocked")
 	return s
 }
@@ -147,7 +147,7 @@ func (s *story) run(d *datadriven.TestData) {
 	case "depose":
 		s.depose(s.number(d, "survive", 0))
 	case "heard":
-		s.heard = s.stamp(d.CmdArgs[0].Key)
+		s.observed = s.stamp(d.CmdArgs[0].Key)
 	case "farthest":
 		s.farthest = time.Duration(s.atoi(d.CmdArgs[0].Key)) * time.Second
 	case "commit":

@@ -29,7 +29,7 @@ func (w *world) answers() map[RequestID]*kv.Response {
 // answerDraw completes the oldest timestamp request at the given time.
 func (w *world) answerDraw(at kv.Instant) {
 	w.now = at
-	w.drawn(w.draws[0], w.heard+1)
+	w.drawn(w.draws[0], w.observed+1)
 }
 
 // agree commits all queued commands at one time, and applies them at another.
@@ -227,7 +227,7 @@ func TestTimingInParallel(t *testing.T) {
 	w.now = 2 * ms
 	w.readOne(millis(1))
 	w.now = 12 * ms
-	stage := &kv.Stage{ID: q.ID, AsOf: 1, Commit: w.heard + 1, Term: 2}
+	stage := &kv.Stage{ID: q.ID, AsOf: 1, Commit: w.observed + 1, Term: 2}
 	w.p.Request(2, &kv.Request{Stage: stage})
 	w.agree(20*ms, 25*ms)
 	w.p.Request(3, &kv.Request{Stage: stage})
@@ -354,13 +354,13 @@ func TestTimingOfRefusedReads(t *testing.T) {
 		return &kv.Read{Keys: []kv.Key{kv.Key(key)}, Timestamp: at}
 	}
 	w.p.Request(2, &kv.Request{Read: read("k", 0), Trace: true}) // waits for the write
-	future := w.heard + 1000
+	future := w.observed + 1000
 	w.p.Request(3, &kv.Request{Read: read("l", future), Trace: true})
 	w.p.Request(4, &kv.Request{Scan: &kv.Scan{Span: w.desc.Span}, Trace: true})
 	w.p.Request(5, &kv.Request{Read: read("l", future)})
 	w.now = 12 * ms
-	w.drawn(w.draws[1], w.heard+1)
-	w.drawn(w.draws[2], w.heard+1)
+	w.drawn(w.draws[1], w.observed+1)
+	w.drawn(w.draws[2], w.observed+1)
 	w.now = 2000 * ms
 	w.p.Tick()
 	for id, want := range map[RequestID]kv.Spent{2: {LockWait: millis(1998)}, 3: {Draw: millis(10)}, 4: {Draw: millis(1998)}} {
@@ -374,7 +374,7 @@ func TestTimingOfRefusedReads(t *testing.T) {
 	w.p.Request(7, &kv.Request{Commit: put(7, "k", "v")})
 	w.p.Request(6, &kv.Request{Read: read("k", 0), Trace: true})
 	w.now = 2003 * ms
-	w.p.Unlead(3, 3)
+	w.p.EndLeadership(3, 3)
 	if e := refusals[6]; e == nil || e.Kind != kv.NotLeader || e.Timing == nil || e.Timing.LockWait != millis(3) {
 		t.Errorf("when the leadership ends: %+v", e)
 	}

@@ -35,8 +35,8 @@ type timestampRequest struct {
 func (s *timestamps) request(w timestampWaiter) uint64 {
 	token := s.partition.tokens
 	s.partition.tokens++
-	s.queue.Push(timestampRequest{w, s.partition.sink.Heard()})
-	s.partition.sink.Draw(s.partition, token)
+	s.queue.Push(timestampRequest{w, s.partition.sink.Observed()})
+	s.partition.sink.RequestTimestamp(s.partition, token)
 	return token
 }
 

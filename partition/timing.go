@@ -31,7 +31,7 @@ func (c *commit) addTiming(err *kv.Error) *kv.Error {
 	}
 	switch {
 	case c.phase == phaseAwaitingTimestamp:
-		t.End(c.in.sink.Now(), view.Drawing)
+		t.End(c.in.sink.Now(), view.AwaitingTimestamp)
 	case c.task == nil && (c.coordination == nil || !c.coordination.waits()):
 		t.End(c.in.sink.Now(), view.Waiting)
 	}
@@ -44,7 +44,7 @@ func (c *commit) addTiming(err *kv.Error) *kv.Error {
 func (r *read) addTiming(err *kv.Error) *kv.Error {
 	s := view.Waiting
 	if r.awaitingTimestamp {
-		s = view.Drawing
+		s = view.AwaitingTimestamp
 	}
 	r.task.Timer.End(r.in.sink.Now(), s)
 	err.Timing = r.task.Timer.Timing()

@@ -25,7 +25,7 @@ type world struct {
 	desc    *kv.Descriptor
 
 	now      kv.Instant
-	heard    kv.Timestamp
+	observed kv.Timestamp
 	farthest time.Duration
 	trace    []string
 
@@ -112,7 +112,7 @@ func (w *world) flush() string {
 
 // ---- Sink
 
-func (w *world) Draw(_ *Partition, token uint64) {
+func (w *world) RequestTimestamp(_ *Partition, token uint64) {
 	w.draws = append(w.draws, token)
 	w.say("draw #%d", token)
 }
@@ -144,10 +144,10 @@ func (w *world) Leads(p kv.PartitionID) bool { return slices.Contains(w.ledHere,
 
 func (w *world) Farthest() time.Duration { return w.farthest }
 
-func (w *world) Propose(*Partition)  { w.say("propose") }
-func (w *world) Hasten(*Partition)   { w.say("hasten") }
-func (w *world) Now() kv.Instant     { return w.now }
-func (w *world) Heard() kv.Timestamp { return w.heard }
+func (w *world) Propose(*Partition)     { w.say("propose") }
+func (w *world) ApplyNow(*Partition)    { w.say("hasten") }
+func (w *world) Now() kv.Instant        { return w.now }
+func (w *world) Observed() kv.Timestamp { return w.observed }
 
 // ---- events
 
@@ -165,7 +165,7 @@ func (w *world) lead(term kv.Term) {
 
 // depose ends the term; the first survive entries in flight are committed nevertheless.
 func (w *world) depose(survive int) {
-	w.p.Unlead(2, w.term+1)
+	w.p.EndLeadership(2, w.term+1)
 	for _, data := range w.inflight[:survive] {
 		w.log = append(w.log, logEntry{w.term, data})
 	}
@@ -173,14 +173,14 @@ func (w *world) depose(survive int) {
 }
 
 func (w *world) drawn(token uint64, ts kv.Timestamp) {
-	w.heard = max(w.heard, ts)
+	w.observed = max(w.observed, ts)
 	for i, x := range w.draws {
 		if x == token {
 			w.draws = append(w.draws[:i:i], w.draws[i+1:]...)
 			break
 		}
 	}
-	w.p.Drawn(token, ts)
+	w.p.DeliverTimestamp(token, ts)
 }
 
 func (w *world) take(maxBytes int) []byte {
@@ -239,7 +239,7 @@ func (w *world) execute(t *view.Task) *view.Result {
 	r, err := w.engine.NewReader()
 	w.must(err)
 	defer r.Close()
-	here, ok := t.ExecuteAtHand(w.engine.Newest())
+	here, ok := t.ExecuteCached(w.engine.Newest())
 	res := t.Execute(r)
 	if ok && !reflect.DeepEqual(here, res) {
 		w.t.Errorf("the version cache returned %+v, but the engine %+v", here, res)
@@ -271,7 +271,7 @@ func (w *world) quiesce() {
 	for {
 		switch {
 		case len(w.draws) > 0:
-			w.drawn(w.draws[0], w.heard+1)
+			w.drawn(w.draws[0], w.observed+1)
 		case len(w.reads) > 0:
 			t := w.takeRead(0)
 			w.finish(t, w.execute(t))

@@ -12,23 +12,23 @@ import (
 // NodeLoad is the load that a node reports. The zero value means that the load is unknown; no
 // leaders move to or from such a node for load reasons.
 type NodeLoad struct {
-	Draw       time.Duration // round trip to the oracle; near zero on the oracle's node, 0 if unknown
-	CPU        int           // utilization, in thousandths of the node's available CPUs
-	Coming     int           // estimated part of the CPU field due to leaders that just moved here
-	Overloaded bool          // utilization has been too high for a while, so leaders move away
-	Lasting    bool          // the overload has lasted long enough to justify moving replicas
-	Strained   bool          // the node was overloaded in the last few minutes
-	Capacity   int           // thousandths of a CPU that the node can use; 0 if unknown
+	OracleLatency time.Duration // round trip to the oracle; near zero on the oracle's node, 0 if unknown
+	CPU           int           // utilization, in thousandths of the node's available CPUs
+	Coming        int           // estimated part of the CPU field due to leaders that just moved here
+	Overloaded    bool          // utilization has been too high for a while, so leaders move away
+	Lasting       bool          // the overload has lasted long enough to justify moving replicas
+	Strained      bool          // the node was overloaded in the last few minutes
+	Capacity      int           // thousandths of a CPU that the node can use; 0 if unknown
 }
 
 // PartitionLoad is the load on a partition's leader.
 type PartitionLoad struct {
-	Requests, Draws int  // client requests and timestamp requests per second
-	Drew            bool // the leader requested timestamps in the last few minutes
-	Frequent        bool // it requested many timestamps per second in the last few minutes
-	Rising          bool // it does so now, but not yet for long enough to be Frequent
-	Rests           bool // the leader moved recently and must stay where it is
-	Writers         []WriteShare
+	Requests, TimestampRequests int  // client requests and timestamp requests per second
+	Drew                        bool // the leader requested timestamps in the last few minutes
+	Frequent                    bool // it requested many timestamps per second in the last few minutes
+	Rising                      bool // it does so now, but not yet for long enough to be Frequent
+	Rests                       bool // the leader moved recently and must stay where it is
+	Writers                     []WriteShare
 	// ReplicaWork is the estimated work of each replica, and LeaderWork is the additional work of the
 	// leader. Their unit is arbitrary, but the same for all partitions.
 	LeaderWork, ReplicaWork int64
@@ -41,13 +41,13 @@ type WriteShare struct {
 }
 
 const (
-	// drawGain is the minimum reduction in timestamp latency that justifies a leader move. A round
-	// trip between two zones takes at least this long, and one within a zone takes less.
-	drawGain = 300 * time.Microsecond
-	// drawFar is the timestamp latency above which a node is considered to be in a different region
-	// from the oracle. Leaders move toward the oracle only within its region. Otherwise a client
-	// near the leader would pay the cross-region round trip instead.
-	drawFar = 5 * time.Millisecond
+	// oracleLatencyGain is the minimum reduction in timestamp latency that justifies a leader move.
+	// A round trip between two zones takes at least this long, and one within a zone takes less.
+	oracleLatencyGain = 300 * time.Microsecond
+	// oracleLatencyFar is the timestamp latency above which a node is considered to be in a
+	// different region from the oracle. Leaders move toward the oracle only within its region.
+	// Otherwise a client near the leader would pay the cross-region round trip instead.
+	oracleLatencyFar = 5 * time.Millisecond
 	// roundTripGainMin is the number of cross-region round trips per request that a move must save,
 	// in thousandths. It keeps a leader in place when two regions write about equally.
 	roundTripGainMin = 250
@@ -72,12 +72,12 @@ const (
 func (p *planner) gather() {
 	var drawing []*partition
 	for _, part := range p.parts {
-		if part.Load.Draws > 0 && p.movable(part) {
+		if part.Load.TimestampRequests > 0 && p.movable(part) {
 			drawing = append(drawing, part)
 		}
 	}
 	slices.SortFunc(drawing, func(a, b *partition) int {
-		return cmp.Or(cmp.Compare(b.Load.Draws, a.Load.Draws), cmp.Compare(a.id, b.id))
+		return cmp.Or(cmp.Compare(b.Load.TimestampRequests, a.Load.TimestampRequests), cmp.Compare(a.id, b.id))
 	})
 	for _, part := range drawing {
 		if p.used.loadMoves >= p.view.LoadMovesMax {
@@ -89,8 +89,8 @@ func (p *planner) gather() {
 			to = p.closestToOracle(part, from)
 			if to != nil {
 				why = fmt.Sprintf("it requests %d timestamps per second, which take %v on node %d and %v on node %d",
-					part.Load.Draws, from.Load.Draw.Round(10*time.Microsecond), from.Node,
-					to.Load.Draw.Round(10*time.Microsecond), to.Node)
+					part.Load.TimestampRequests, from.Load.OracleLatency.Round(10*time.Microsecond), from.Node,
+					to.Load.OracleLatency.Round(10*time.Microsecond), to.Node)
 			}
 		}
 		if to != nil && p.acceptsMoreWork(to, part) {
@@ -115,8 +115,9 @@ func (p *planner) relieve() {
 			}
 		}
 		slices.SortStableFunc(leads, func(a, b *partition) int {
-			// This compares Requests/(Draws+1), multiplied out to stay in integers.
-			return cmp.Compare(b.Load.Requests*(a.Load.Draws+1), a.Load.Requests*(b.Load.Draws+1))
+			// This compares Requests/(TimestampRequests+1), multiplied out to stay in integers.
+			return cmp.Compare(b.Load.Requests*(a.Load.TimestampRequests+1),
+				a.Load.Requests*(b.Load.TimestampRequests+1))
 		})
 		for _, part := range leads {
 			if from.Load.CPU < cpuFull || p.used.loadMoves >= p.view.LoadMovesMax {
@@ -128,7 +129,7 @@ func (p *planner) relieve() {
 			}, func(a, b *Node) int {
 				if p.hasSpareCPU(a, part) && p.hasSpareCPU(b, part) &&
 					from.closerToOracle(a) != from.closerToOracle(b) {
-					return cmp.Compare(a.Load.Draw, b.Load.Draw)
+					return cmp.Compare(a.Load.OracleLatency, b.Load.OracleLatency)
 				}
 				return cmp.Compare(a.Load.CPU, b.Load.CPU)
 			})
@@ -147,7 +148,7 @@ func (p *planner) closestToOracle(part *partition, from *Node) *Node {
 		return p.hasSpareCPU(n, part) && p.attracts(part, n, from) &&
 			p.mayGather(n, from)
 	}, func(a, b *Node) int {
-		return cmp.Compare(a.Load.Draw, b.Load.Draw)
+		return cmp.Compare(a.Load.OracleLatency, b.Load.OracleLatency)
 	})
 }
 
@@ -161,7 +162,8 @@ func (p *planner) nearWriters(part *partition, from *Node) *Node {
 	}
 	to := p.best(part, func(n *Node) bool { return p.hasSpareCPU(n, part) }, func(a, b *Node) int {
 		return cmp.Or(cmp.Compare(p.roundTrips(part, writers, a), p.roundTrips(part, writers, b)),
-			cmp.Compare(sharedWith(writers, b), sharedWith(writers, a)), cmp.Compare(a.Load.Draw, b.Load.Draw))
+			cmp.Compare(sharedWith(writers, b), sharedWith(writers, a)), cmp.Compare(a.Load.OracleLatency,
+				b.Load.OracleLatency))
 	})
 	if to == nil ||
 		p.roundTrips(part, writers, from)-p.roundTrips(part, writers, to) <= roundTripGainMin*part.Load.Requests {
@@ -189,7 +191,7 @@ func (p *planner) place(locality string) *place {
 	most := 0
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		if c := sharedTiers(x.tiers, tiers(n.Candidate)); n.Load.Draw != 0 && c > most {
+		if c := sharedTiers(x.tiers, tiers(n.Candidate)); n.Load.OracleLatency != 0 && c > most {
 			x.nearest = n
 			most = c
 		}
@@ -252,7 +254,7 @@ func (p *planner) roundTrips(part *partition, writers []writer, leader *Node) in
 	if leader.farFromOracle() || read > 0 {
 		write++
 	}
-	requests, draws := part.Load.Requests, min(part.Load.Draws, part.Load.Requests)
+	requests, draws := part.Load.Requests, min(part.Load.TimestampRequests, part.Load.Requests)
 	if requests == 0 {
 		requests, draws = 2, 1 // for an idle partition, assume one read and one write
 	}
@@ -283,18 +285,18 @@ func (n *Node) sameRegion(o *Node) bool {
 }
 
 // farFromOracle reports whether a node is in a different region from the oracle.
-func (n *Node) farFromOracle() bool { return n.Load.Draw > drawFar }
+func (n *Node) farFromOracle() bool { return n.Load.OracleLatency > oracleLatencyFar }
 
 // movable reports whether a partition's leader may be moved for load reasons.
 func (p *planner) movable(part *partition) bool {
-	return !part.system() && !part.touched && !part.Load.Rests && part.leader.Load.Draw != 0
+	return !part.system() && !part.touched && !part.Load.Rests && part.leader.Load.OracleLatency != 0
 }
 
 // best returns the node that sorts first by compare, among the voters that satisfy wanted and may
 // take over the partition's leadership. It returns nil if there is none.
 func (p *planner) best(part *partition, wanted func(*Node) bool, compare func(a, b *Node) int) (best *Node) {
 	for _, n := range part.voters {
-		if !part.mayLead(n) || n.Load.Draw == 0 || !wanted(n) {
+		if !part.mayLead(n) || n.Load.OracleLatency == 0 || !wanted(n) {
 			continue
 		}
 		if best == nil || cmp.Or(compare(n, best), cmp.Compare(n.Node, best.Node)) < 0 {
@@ -306,19 +308,22 @@ func (p *planner) best(part *partition, wanted func(*Node) bool, compare func(a,
 
 // closerToOracle reports whether n's timestamp latency is lower than the other node's by enough to
 // justify a move.
-func (n *Node) closerToOracle(than *Node) bool { return n.Load.Draw+drawGain <= than.Load.Draw }
+func (n *Node) closerToOracle(than *Node) bool {
+	return n.Load.OracleLatency+oracleLatencyGain <= than.Load.OracleLatency
+}
 
 // attracts reports whether the partition's writes are enough faster on n than on the other node to
 // justify a move. Frequent writes gain from the oracle's own node even on a fast network: they need no
 // messages for their timestamps, share log writes with the other leaders there, and commit across
 // those partitions in one round of consensus.
 func (p *planner) attracts(part *partition, n, than *Node) bool {
-	return n.closerToOracle(than) || part.Load.Frequent && n == p.oracle && n.Load.Draw < than.Load.Draw
+	return n.closerToOracle(than) ||
+		part.Load.Frequent && n == p.oracle && n.Load.OracleLatency < than.Load.OracleLatency
 }
 
 // gathersAt reports whether a node attracts leaders because of its low timestamp latency.
 func (p *planner) gathersAt(n *Node) bool {
-	return n.Load.Draw != 0 && slices.ContainsFunc(p.nodes, func(o Node) bool { return n.closerToOracle(&o) })
+	return n.Load.OracleLatency != 0 && slices.ContainsFunc(p.nodes, func(o Node) bool { return n.closerToOracle(&o) })
 }
 
 // hasSpareCPU reports whether a node has enough spare CPU to lead a partition.

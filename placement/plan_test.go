@@ -178,7 +178,7 @@ func parseNode(t *testing.T, f []string) Node {
 		case "cpu":
 			n.Load.CPU = int(number(t, value))
 		case "draw":
-			n.Load.Draw = duration(t, value)
+			n.Load.OracleLatency = duration(t, value)
 		case "lasting":
 			n.Load.Lasting = true
 		case "capacity":
@@ -214,7 +214,7 @@ func parsePartition(t *testing.T, f []string) Partition {
 		case "requests":
 			p.Load.Requests = int(number(t, value))
 		case "draws":
-			p.Load.Draws = int(number(t, value))
+			p.Load.TimestampRequests = int(number(t, value))
 		case "writers":
 			for w := range strings.SplitSeq(value, ";") {
 				w, share, found := strings.Cut(w, ":")

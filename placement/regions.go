@@ -53,7 +53,8 @@ func (p *planner) suits(part *partition, n *Node) bool {
 	case n.SteadyFor < part.HoldDown && n.apart(from):
 		return false
 	}
-	measured := part.Load.Draws > 0 // otherwise the share of writes is a guess, which may only keep a leader
+	// otherwise the share of writes is a guess, which may only keep a leader
+	measured := part.Load.TimestampRequests > 0
 	return !slices.ContainsFunc(part.voters, func(o *Node) bool {
 		return part.isNearer(o, n) && (!measured || !p.waitsLess(part, n, o, clientGain))
 	})

@@ -52,7 +52,8 @@ func (p *planner) burdened(excess int64) (all []*Node) {
 // canRelieve reports whether n is in the region of from, and is not measurably busier. Localities
 // take precedence over timestamp latencies, because overload makes a node appear far from the oracle.
 func (n *Node) canRelieve(from *Node) bool {
-	near := n.Locality == from.Locality || n.place[0] == from.place[0] || n.Load.Draw != 0 && n.sameRegion(from)
+	near := n.Locality == from.Locality || n.place[0] == from.place[0] ||
+		n.Load.OracleLatency != 0 && n.sameRegion(from)
 	return near && !n.Resting && min(n.Load.CPU, 1000) <= from.Load.CPU+cpuNoise
 }
 

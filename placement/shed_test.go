@@ -69,7 +69,7 @@ func (c *loaded) report() {
 	top := slices.Max(levels)
 	for i := range c.Nodes {
 		id, l := c.Nodes[i].Node, &c.Nodes[i].Load
-		l.Draw, l.CPU = 100*time.Microsecond, c.rng.IntN(50)
+		l.OracleLatency, l.CPU = 100*time.Microsecond, c.rng.IntN(50)
 		if levels[i] > 0 {
 			l.CPU += int(950 * math.Pow(levels[i]/top, c.batching))
 		}
@@ -196,7 +196,7 @@ func TestHugePartitionSplitsForOverloadedVoters(t *testing.T) {
 	c.Count()
 	c.PartitionBytes, c.SplitsMax = 1<<30, 8
 	for i := range c.Nodes {
-		c.Nodes[i].Load = NodeLoad{Draw: 100 * time.Microsecond, CPU: 1000, Capacity: 1000, Overloaded: true, Lasting: true, Strained: true}
+		c.Nodes[i].Load = NodeLoad{OracleLatency: 100 * time.Microsecond, CPU: 1000, Capacity: 1000, Overloaded: true, Lasting: true, Strained: true}
 	}
 	c.Partitions[0].Split.ByLoad = true
 	for follower, splits := range map[int64]bool{40: true, 500: false} {
@@ -277,12 +277,12 @@ func TestLeadersGatherOnlyAsAWhole(t *testing.T) {
 		c := newCluster(t, x.nodes, 3, 18)
 		c.Gather, c.LoadMovesMax = true, 4
 		for i := range c.Nodes {
-			c.Nodes[i].Load = NodeLoad{Draw: 100 * time.Microsecond, CPU: x.cpu, Capacity: 1000, Strained: x.strained}
+			c.Nodes[i].Load = NodeLoad{OracleLatency: 100 * time.Microsecond, CPU: x.cpu, Capacity: 1000, Strained: x.strained}
 		}
 		c.Partitions[0].Descriptor.Partition = kv.SystemPartition
-		c.Nodes[c.Partitions[0].Leader-1].Load.Draw = time.Microsecond
+		c.Nodes[c.Partitions[0].Leader-1].Load.OracleLatency = time.Microsecond
 		for i := 1; i < len(c.Partitions); i++ {
-			c.Partitions[i].Load = PartitionLoad{Requests: 200, Draws: 200, Drew: true, Frequent: true, LeaderWork: 1000, ReplicaWork: 100}
+			c.Partitions[i].Load = PartitionLoad{Requests: 200, TimestampRequests: 200, Drew: true, Frequent: true, LeaderWork: 1000, ReplicaWork: 100}
 		}
 		if plan := stepsFor(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Cause == ForLoad }) != x.gathers {
 			t.Errorf("%s: the plan is %v", name, plan)

@@ -52,7 +52,7 @@ func (p *planner) wait(part *partition, writers []writer, leader, oracle *Node) 
 		}
 		travel += trip.Seconds() * float64(w.share) / 1000
 	}
-	requests, writes := part.Load.Requests, max(1, min(part.Load.Draws, part.Load.Requests))
+	requests, writes := part.Load.Requests, max(1, min(part.Load.TimestampRequests, part.Load.Requests))
 	if requests == 0 {
 		requests = 4 // assume mostly reads, so that a pause does not take the leader from its clients
 	}

@@ -351,10 +351,10 @@ const (
 	eagerRetry     = 5 * time.Millisecond // shorter than a tick, so it retries on every tick
 )
 
-// Born plans the first election of a partition created by a split. The replica on the node of the
-// parent partition's leader passes first=true and campaigns immediately. The other replicas wait
-// longer than usual.
-func (g *Group) Born(first bool) {
+// PlanFirstElection plans the first election of a partition created by a split. The replica on the
+// node of the parent partition's leader passes first=true and campaigns immediately. The other
+// replicas wait longer than usual.
+func (g *Group) PlanFirstElection(first bool) {
 	switch {
 	case g.elect.at == 0:
 	case first:

@@ -15,9 +15,9 @@ type FollowerLog struct {
 	Match   kv.LogIndex // highest index known to be replicated to the follower
 	// Has is the index up to which the follower has the log, or will have it after installing the
 	// pending snapshot.
-	Has       kv.LogIndex
-	Copying   bool // a snapshot is requested or in flight (Raft's StateSnapshot)
-	Streaming bool // the follower is accepting appends (Raft's StateReplicate)
+	Has             kv.LogIndex
+	SnapshotPending bool // a snapshot is requested or in flight (Raft's StateSnapshot)
+	Streaming       bool // the follower is accepting appends (Raft's StateReplicate)
 }
 
 // FollowerLogs calls fn for every other replica of the group. It is meaningful only on the leader.
@@ -27,12 +27,12 @@ func (g *Group) FollowerLogs(fn func(FollowerLog)) {
 			return
 		}
 		f := FollowerLog{
-			Replica:   kv.ReplicaID(id),
-			Learner:   t == raft.ProgressTypeLearner,
-			Match:     kv.LogIndex(pr.Match),
-			Has:       kv.LogIndex(pr.Next - 1),
-			Copying:   pr.State == tracker.StateSnapshot,
-			Streaming: pr.State == tracker.StateReplicate,
+			Replica:         kv.ReplicaID(id),
+			Learner:         t == raft.ProgressTypeLearner,
+			Match:           kv.LogIndex(pr.Match),
+			Has:             kv.LogIndex(pr.Next - 1),
+			SnapshotPending: pr.State == tracker.StateSnapshot,
+			Streaming:       pr.State == tracker.StateReplicate,
 		}
 		// Next includes in-flight appends, which may be lost.
 		if f.Streaming {
@@ -52,9 +52,9 @@ func (g *Group) settled() kv.LogIndex {
 	return index
 }
 
-// Copying reports whether this leader has a snapshot pending for the given replica.
-func (g *Group) Copying(to kv.ReplicaID) (copying bool) {
-	g.FollowerLogs(func(f FollowerLog) { copying = copying || f.Replica == to && f.Copying })
+// SnapshotPending reports whether this leader has a snapshot pending for the given replica.
+func (g *Group) SnapshotPending(to kv.ReplicaID) (copying bool) {
+	g.FollowerLogs(func(f FollowerLog) { copying = copying || f.Replica == to && f.SnapshotPending })
 	return copying
 }
 
@@ -62,7 +62,7 @@ func (g *Group) Copying(to kv.ReplicaID) (copying bool) {
 // the given replica.
 func (g *Group) SnapshotOutdated(to kv.ReplicaID) (outrun bool) {
 	first := g.log.view.FirstIndex()
-	g.FollowerLogs(func(f FollowerLog) { outrun = outrun || f.Replica == to && f.Copying && f.Has+1 < first })
+	g.FollowerLogs(func(f FollowerLog) { outrun = outrun || f.Replica == to && f.SnapshotPending && f.Has+1 < first })
 	return outrun
 }
 

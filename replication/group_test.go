@@ -172,7 +172,7 @@ func TestTransferRejectsALaggingSuccessor(t *testing.T) {
 	w.isolate(behind, false)
 	w.nodes[(old.id+1)%3].paused = true
 	w.run(300 * time.Millisecond)
-	g.HandOver()
+	g.TransferOrStepDown()
 	if !g.HandsOver() {
 		t.Error("a leader that must not lead on keeps its leadership")
 	}

@@ -9,10 +9,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Cut returns the split entry that divides a partition into lower and upper. The entry is a
+// SplitEntry returns the split entry that divides a partition into lower and upper. The entry is a
 // configuration change that changes no member. Raft allows only one pending configuration change,
 // so splits and membership changes are mutually exclusive.
-func Cut(lower, upper *kv.Descriptor) *raftpb.ConfChangeV2 {
+func SplitEntry(lower, upper *kv.Descriptor) *raftpb.ConfChangeV2 {
 	cc := change(lower, raftpb.ConfChangeTransitionAuto, single(raftpb.ConfChangeUpdateNode, lower.Replicas[0].ID))
 	cc.Context = kv.AppendDescriptor(cc.Context, upper)
 	return cc
@@ -77,9 +77,9 @@ func (g *Group) splitCommitted(index kv.LogIndex) {
 	g.lead.appends.sendDeferred()
 }
 
-// LastCut returns the index of the latest split entry committed since the replica was opened, or 0
-// if there is none.
-func (g *Group) LastCut() kv.LogIndex { return g.lastSplit }
+// LastSplitIndex returns the index of the latest split entry committed since the replica was
+// opened, or 0 if there is none.
+func (g *Group) LastSplitIndex() kv.LogIndex { return g.lastSplit }
 
 // Replaying reports whether the replica is still applying entries that were known to be committed
 // when it was opened.

@@ -35,7 +35,7 @@ func (s *Set) prepareStop(g *Group) bool {
 	// A successor that has just restarted would ignore the transfer (L6), so keep serving until a
 	// later call.
 	if !g.lead.transfer.restarted(best) {
-		g.HandOver()
+		g.TransferOrStepDown()
 	}
 	return false
 }

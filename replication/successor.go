@@ -60,7 +60,7 @@ func (t *transfer) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	v := g.log.view
 	lacks := v.BytesAfter(f.Match)
 	switch {
-	case f.Copying || f.Match+1 < v.FirstIndex():
+	case f.SnapshotPending || f.Match+1 < v.FirstIndex():
 		return kv.Errorf(kv.Unavailable,
 			"node %d cannot lead partition %d yet because it needs a replica snapshot first; %s",
 			node, g.id, remedy)

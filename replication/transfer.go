@@ -37,12 +37,12 @@ func (t *transfer) yield(why string) {
 	}
 	g.set.health.rest(g.set.env.Now())
 	t.why = why
-	g.HandOver()
+	g.TransferOrStepDown()
 }
 
-// HandOver transfers leadership to the best available voter, however far behind its log is, or
-// steps down if there is none. It is meant for a leader that must stop leading.
-func (g *Group) HandOver() {
+// TransferOrStepDown transfers leadership to the best available voter, however far behind its log
+// is, or steps down if there is none. It is meant for a leader that must stop leading.
+func (g *Group) TransferOrStepDown() {
 	if len(g.conf.Voters) == 1 && !g.joint() {
 		// A sole voter has no successor and cannot step down, so it must keep its lease.
 		return

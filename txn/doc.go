@@ -15,10 +15,10 @@
 //	  ┌───────────────┬──────────┴───────┬─────────────────┬────────────────┐
 //	uses one      writes one,        writes several    additions        claim
 //	partition     reads others       partitions
-//	Asked;        Lock; Propose      Lock until the    Lock together    Lock until its
+//	Request c;    Lock; Propose      Lock until the    Lock together    Lock until its
 //	Propose at c  at c; the others   outcome;          with other       commit, an older
-//	  │           validate without   HandOn at c       additions;       request or a timeout,
-//	  │           locks: Await at c      │             folded in the    which its client may
+//	  │           validate without   ReleaseEarly      additions;       request or a timeout,
+//	  │           locks: Await at c      │ at c        folded in the    which its client may
 //	  └───────────────┼──────────────────┘             order of c       extend
 //	      pending version, on which the next writer builds, until Applied
 //
@@ -48,10 +48,10 @@
 // a prepared transaction are also stored on disk, while those of a coordinator's local part exist
 // only in memory. The table treats both alike; the caller tells them apart by Guard.Owner.
 //
-// Latches are granted regardless of locks. After a grant, the caller checks Elder and Blocker, and
-// calls Wait if either finds a conflict. Likewise, an Await ignores keys that are only locked,
-// because another partition decides the outcome of those writes. The caller finds such locks with
-// LockOn and LocksIn and queries their anchor partitions (rule D8).
+// Latches are granted regardless of locks. After a grant, the caller checks OlderWaiter and
+// Blocker, and calls Wait if either finds a conflict. Likewise, an Await ignores keys that are only
+// locked, because another partition decides the outcome of those writes. The caller finds such
+// locks with LockOn and LocksIn and queries their anchor partitions (rule D8).
 //
 // Invariants:
 //   - A guard either holds all its latches or waits. It waits only for guards that were queued

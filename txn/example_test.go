@@ -19,10 +19,10 @@ func ExampleTable() {
 	first, second := write("first"), write("second")
 	fmt.Println(t.NextGranted().Owner, t.NextGranted())
 
-	t.Asked(first)
+	t.NoteTimestampRequest(first)
 	t.Propose(first, 10)
 	fmt.Println(t.NextGranted().Owner)
-	t.Asked(second)
+	t.NoteTimestampRequest(second)
 
 	read := &txn.Await{Owner: "read", At: txn.Strong}
 	fmt.Println("nothing to await:", t.AwaitKeys(read, []kv.Key{kv.Key("k")}))
@@ -59,7 +59,7 @@ func ExampleTable_Lock() {
 	fmt.Println(put.Held(), "nothing to await:", t.AwaitKeys(&txn.Await{Owner: "early", At: txn.Strong}, []kv.Key{k}))
 
 	if others.Answered(0) {
-		t.Asked(transfer)
+		t.NoteTimestampRequest(transfer)
 	}
 	late := &txn.Await{Owner: "late", At: txn.Strong}
 	fmt.Println("nothing to await:", t.AwaitKeys(late, []kv.Key{k}))

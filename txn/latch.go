@@ -17,7 +17,7 @@ const (
 	Blind Mode = 3
 	// Add is the mode for additions that commute (rule F10). It is compatible with other Add
 	// latches. A guard with such a latch must become a lock, and must neither be proposed nor
-	// handed on.
+	// released early.
 	Add Mode = 4
 )
 
@@ -149,7 +149,7 @@ func (k *keyState) undecided() *Latch {
 }
 
 // pendingAt returns the newest pending version that a read at r must wait for, or nil. It skips the
-// versions from HandOnResolved, which reads treat as locks.
+// versions from ReleaseResolvedEarly, which reads treat as locks.
 func (k *keyState) pendingAt(r kv.Timestamp) *Latch {
 	l := k.pending.tail
 	for l != nil && (l.Write.Timestamp > r || l.guard.locks != nil && l.guard.locks.resolved) {
@@ -202,6 +202,6 @@ func (g *Guard) Held() bool {
 // Applied.
 func (g *Guard) Locked() bool { return g.locks != nil }
 
-// Asked reports whether the guard has requested its commit timestamp and is not proposed yet. It
-// may hold either latches or locks.
-func (g *Guard) Asked() bool { return g.state == awaitingTimestamp }
+// TimestampRequested reports whether the guard has requested its commit timestamp and is not
+// proposed yet. It may hold either latches or locks.
+func (g *Guard) TimestampRequested() bool { return g.state == awaitingTimestamp }

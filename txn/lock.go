@@ -10,9 +10,9 @@ import (
 // locks is the additional state of a guard whose latches have been converted into locks.
 type locks struct {
 	order uint64 // Table.sequence when the locks were taken
-	// handedOn is true once the locks no longer block writers. resolved is true if HandOnResolved
-	// has also made them pending versions.
-	handedOn, resolved bool
+	// releasedEarly is true once the locks no longer block writers. resolved is true if
+	// ReleaseResolvedEarly has also made them pending versions.
+	releasedEarly, resolved bool
 }
 
 // lessLocked orders span locks by start key. Several guards can lock spans with the same start, and
@@ -134,8 +134,8 @@ func (t *Table) Withdraw(g *Guard) {
 
 // endLocks removes the locks of an idle guard from the table and queues its waiters again.
 func (t *Table) endLocks(g *Guard) {
-	if g.locks.handedOn {
-		t.endHandedOn(g)
+	if g.locks.releasedEarly {
+		t.endEarlyRelease(g)
 	} else {
 		t.dropLocks(g)
 	}
@@ -180,8 +180,8 @@ func (t *Table) LockOn(key kv.Key) *Guard {
 }
 
 // LocksIn calls f for each exclusive or Add lock in a span, in key order, until f returns false. A
-// key may have several exclusive ones, if the earlier ones were handed on and are not applied yet.
-// f must not modify the table.
+// key may have several exclusive ones, if the earlier ones were released early and are not applied
+// yet. f must not modify the table.
 func (t *Table) LocksIn(s kv.Span, f func(key kv.Key, g *Guard) bool) {
 	if t.locks == 0 {
 		return

@@ -145,7 +145,7 @@ func TestRestoredLocks(t *testing.T) {
 	a, b := guard("a", key(Exclusive, "b"), key(Exclusive, "d"), key(Shared, "e")), guard("b", key(Exclusive, "c"), key(Shared, "e"))
 	tb.Restore(a)
 	tb.Restore(b)
-	if !a.Locked() || a.Held() || a.Asked() || tb.LockOn(kv.Key("d")) != a || tb.LockOn(kv.Key("e")) != nil || tb.LockOn(kv.Key("x")) != nil {
+	if !a.Locked() || a.Held() || a.TimestampRequested() || tb.LockOn(kv.Key("d")) != a || tb.LockOn(kv.Key("e")) != nil || tb.LockOn(kv.Key("x")) != nil {
 		t.Fatal("the locks differ from the restored ones")
 	}
 	in := func(s kv.Span, most int) (got string) {
@@ -188,14 +188,14 @@ func TestReadsAtLocks(t *testing.T) {
 	old, h := guard("old", key(Blind, "k")), guard("h", key(Exclusive, "k"), key(Shared, "s"))
 	acquire(t, tb, old)
 	wantGranted(t, tb, "old")
-	tb.Asked(old)
+	tb.NoteTimestampRequest(old)
 	tb.Propose(old, 10)
 	lock(t, tb, h) // above a pending version
 	if !tb.AwaitKeys(&Await{At: 9}, keys) {
 		t.Fatal("a read at 9 awaits a write at 10, or one that is only locked")
 	}
-	tb.Asked(h)
-	if !h.Asked() || h.Held() {
+	tb.NoteTimestampRequest(h)
+	if !h.TimestampRequested() || h.Held() {
 		t.Fatal("a guard that requested its timestamp under locks reports the wrong state")
 	}
 	if !tb.AwaitKeys(&Await{At: Strong}, []kv.Key{kv.Key("s")}) {
@@ -232,10 +232,10 @@ func TestReadOfALockThatIsGivenUp(t *testing.T) {
 	old, h := guard("old", key(Blind, "k")), guard("h", key(Exclusive, "k"))
 	acquire(t, tb, old)
 	wantGranted(t, tb, "old")
-	tb.Asked(old)
+	tb.NoteTimestampRequest(old)
 	tb.Propose(old, 10)
 	lock(t, tb, h)
-	tb.Asked(h)
+	tb.NoteTimestampRequest(h)
 	for _, a := range []*Await{{Owner: "r9", At: 9}, {Owner: "strong", At: Strong}} {
 		if tb.AwaitKeys(a, []kv.Key{kv.Key("k")}) {
 			t.Fatalf("%v does not wait for a write that has requested its timestamp", a.Owner)
@@ -253,14 +253,14 @@ func TestWithdrawnLock(t *testing.T) {
 	old, h, later := guard("old", key(Blind, "k")), guard("h", key(Exclusive, "k"), key(Shared, "s")), guard("later", key(Blind, "m"))
 	acquire(t, tb, old)
 	wantGranted(t, tb, "old")
-	tb.Asked(old)
+	tb.NoteTimestampRequest(old)
 	tb.Propose(old, 10)
 	lock(t, tb, h)
-	tb.Asked(h)
+	tb.NoteTimestampRequest(h)
 	tb.Propose(h, 20)
 	acquire(t, tb, later)
 	wantGranted(t, tb, "later")
-	tb.Asked(later)
+	tb.NoteTimestampRequest(later)
 	tb.Propose(later, 21)
 	both := &Await{Owner: "both", At: 30}
 	if tb.AwaitKeys(both, []kv.Key{kv.Key("k"), kv.Key("m")}) {
@@ -296,7 +296,7 @@ func TestLockChecks(t *testing.T) {
 		})
 	}
 	broken("a lock on what is locked", func(tb *Table, _, g *Guard) { tb.Lock(g) })
-	broken("a draw past a lock", func(tb *Table, _, g *Guard) { tb.Asked(g) })
+	broken("a draw past a lock", func(tb *Table, _, g *Guard) { tb.NoteTimestampRequest(g) })
 	broken("a lock without latches", func(tb *Table, _, _ *Guard) { tb.Lock(guard("x", key(Exclusive, "x"))) })
 	broken("a restore of what is declared", func(tb *Table, _, g *Guard) { tb.Restore(g) })
 	broken("a restored lock on what is locked", func(tb *Table, _, _ *Guard) { tb.Restore(guard("x", key(Shared, "k"))) })
@@ -315,7 +315,7 @@ func TestLockChecks(t *testing.T) {
 		tb.Wait(g, h)
 	})
 	broken("an unlock of what is proposed", func(tb *Table, h, _ *Guard) {
-		tb.Asked(h)
+		tb.NoteTimestampRequest(h)
 		tb.Propose(h, 10)
 		tb.Unlock(h)
 	})

@@ -19,10 +19,10 @@ func TestMutantStrongNoAwaitCoord(t *testing.T) {
 	old, h := guard("old", key(Blind, "k")), guard("h", key(Exclusive, "k"))
 	acquire(t, tb, old)
 	wantGranted(t, tb, "old")
-	tb.Asked(old)
+	tb.NoteTimestampRequest(old)
 	tb.Propose(old, 10)
 	lock(t, tb, h)
-	tb.Asked(h)
+	tb.NoteTimestampRequest(h)
 	strong := func(name string) {
 		a := &Await{Owner: name, At: Strong}
 		if tb.AwaitKeys(a, keys) {

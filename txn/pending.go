@@ -5,9 +5,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Asked records that the guard is about to request its commit timestamp. From now on, reads wait
-// for its writes (rules B3, D3). For guards that share a key, Asked must be called in grant order.
-func (t *Table) Asked(g *Guard) {
+// NoteTimestampRequest records that the guard is about to request its commit timestamp. From now
+// on, reads wait for its writes (rules B3, D3). For guards that share a key, NoteTimestampRequest
+// must be called in grant order.
+func (t *Table) NoteTimestampRequest(g *Guard) {
 	invariant.Check(g.state == held || g.state == locked,
 		"a guard must hold all its latches or locks before it requests a timestamp (rule B2)")
 	g.state = awaitingTimestamp
@@ -35,7 +36,7 @@ func (t *Table) Asked(g *Guard) {
 // Propose records that the guard's writes were queued for the log at timestamp c. They become
 // pending versions and no longer block other writers (rule C5b). Read latches are released, because
 // the next writer will receive a timestamp above c. Locks are kept until the guard is applied or
-// hands them on (rules H5, F8).
+// releases them early (rules H5, F8).
 func (t *Table) Propose(g *Guard, c kv.Timestamp) {
 	invariant.Check(g.state == awaitingTimestamp,
 		"a guard must request its timestamp under latches or locks before it is proposed (rule B2)")

@@ -29,10 +29,10 @@ func (r *reservations) olderThan(g *Guard) int {
 	return i
 }
 
-// elder returns the younger of e and the youngest guard that is older than l's and conflicts with
-// l. Blind latches do not wait for each other, because they could then no longer be granted
+// olderWaiter returns the younger of e and the youngest guard that is older than l's and conflicts
+// with l. Blind latches do not wait for each other, because they could then no longer be granted
 // together.
-func (r *reservations) elder(l *Latch, e *Guard) *Guard {
+func (r *reservations) olderWaiter(l *Latch, e *Guard) *Guard {
 	// If all reservations have l's own mode, none conflicts. The count saves a walk over the whole
 	// list for each waiter of a hot key.
 	if l.Mode != Exclusive && int(r.modes[l.Mode]) == len(r.latches) {
@@ -49,22 +49,22 @@ func (r *reservations) elder(l *Latch, e *Guard) *Guard {
 	return e
 }
 
-// Elder returns a waiting guard that is older than the granted guard g and conflicts with it, or
-// nil. Of several it returns the youngest, so that the waiters of a key form a chain, and a release
-// wakes only its head.
-func (t *Table) Elder(g *Guard) (e *Guard) {
+// OlderWaiter returns a waiting guard that is older than the granted guard g and conflicts with it,
+// or nil. Of several it returns the youngest, so that the waiters of a key form a chain, and a
+// release wakes only its head.
+func (t *Table) OlderWaiter(g *Guard) (e *Guard) {
 	if t.reserving == 0 {
 		return nil
 	}
 	for i := range g.Latches {
 		l := &g.Latches[i]
-		e = t.reservedSpans.elder(l, e)
+		e = t.reservedSpans.olderWaiter(l, e)
 		if !l.Wide {
-			e = l.position.key.reserved.elder(l, e)
+			e = l.position.key.reserved.olderWaiter(l, e)
 			continue
 		}
 		t.eachKey(l.Span, func(k *keyState) bool {
-			e = k.reserved.elder(l, e)
+			e = k.reserved.olderWaiter(l, e)
 			return true
 		})
 	}

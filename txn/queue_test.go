@@ -64,7 +64,7 @@ func TestGuardsWaitExactlyForLocksAndElders(t *testing.T) {
 				all = slices.Delete(all, i, i+1)
 			}
 			for g := table.NextGranted(); g != nil; g = table.NextGranted() {
-				if o := table.Elder(g); o != nil {
+				if o := table.OlderWaiter(g); o != nil {
 					table.Wait(g, o)
 				} else if o := table.Blocker(g); o != nil {
 					table.Wait(g, o)

@@ -63,7 +63,7 @@ func (n *naive) granted(x *item) {
 	case b != nil:
 		n.wait(x, b)
 	case x.guard.hasBlind() || n.rng.IntN(2) == 0:
-		n.table.Asked(x.guard)
+		n.table.NoteTimestampRequest(x.guard)
 		x.state = awaitingTimestamp
 	case n.rng.IntN(2) == 0:
 		n.lock(x)
@@ -118,7 +118,7 @@ func (n *naive) goOn(x *item) bool {
 		x.state = idle
 		n.unlocked(x)
 	case x.state == locked:
-		n.table.Asked(x.guard)
+		n.table.NoteTimestampRequest(x.guard)
 		x.state = awaitingTimestamp
 	default:
 		n.propose(x)

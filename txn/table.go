@@ -21,12 +21,12 @@ const keyStatesKeptMax = 1024
 type Table struct {
 	waitersMax int // limit on held and waiting latches per key
 
-	keys        *btree.BTreeG[*keyState]
-	spans       *btree.BTreeG[*Latch] // held and waiting span latches, by start key
-	lockedSpans *btree.BTreeG[*Latch] // span locks, by start key
-	probe       keyState              // reusable search key
-	free        []*keyState
-	handedOn    []*Guard // guards whose locks were handed on, until their release is applied
+	keys          *btree.BTreeG[*keyState]
+	spans         *btree.BTreeG[*Latch] // held and waiting span latches, by start key
+	lockedSpans   *btree.BTreeG[*Latch] // span locks, by start key
+	probe         keyState              // reusable search key
+	free          []*keyState
+	releasedEarly []*Guard // guards whose locks were released early, until their release is applied
 
 	reservedSpans  reservations
 	reserving      int    // number of guards that have reservations

@@ -95,11 +95,11 @@ func TestBlindWritersOfOneStep(t *testing.T) {
 	b1, b2, b3, e, b4 := guard("b1", key(Blind, "k")), guard("b2", key(Blind, "k")), guard("b3", key(Blind, "k")), guard("e", key(Exclusive, "k")), guard("b4", key(Blind, "k"))
 	acquire(t, tb, b1, b2, b3, e, b4)
 	wantGranted(t, tb, "b1") // b2 arrived in a later iteration than b1's timestamp request
-	tb.Asked(b1)
+	tb.NoteTimestampRequest(b1)
 	tb.Propose(b1, 10)
 	wantGranted(t, tb, "b2", "b3")
-	tb.Asked(b2)
-	tb.Asked(b3)
+	tb.NoteTimestampRequest(b2)
+	tb.NoteTimestampRequest(b3)
 	tb.Propose(b2, 11)
 	wantGranted(t, tb)
 	tb.Propose(b3, 12)
@@ -127,7 +127,7 @@ func TestSpans(t *testing.T) {
 	x := guard("x", span(Exclusive, "", "b"))
 	acquire(t, tb, w, s, in, out, s2, x)
 	wantGranted(t, tb, "w", "out")
-	tb.Asked(w)
+	tb.NoteTimestampRequest(w)
 	tb.Propose(w, 5)
 	wantGranted(t, tb, "s") // s2 waits for in and out, x for s
 	if k := tb.NewerIn(kv.Span{Start: kv.Key("a"), End: kv.Key("z")}, 4); string(k) != "m" {
@@ -180,11 +180,11 @@ func TestAwaits(t *testing.T) {
 	if !tb.AwaitKeys(&Await{At: Strong}, keys) {
 		t.Fatal("a read waits for a latch whose guard has not requested a timestamp")
 	}
-	tb.Asked(old)
+	tb.NoteTimestampRequest(old)
 	tb.Propose(old, 10)
 	wantGranted(t, tb, "b1", "b2")
-	tb.Asked(b1)
-	tb.Asked(b2)
+	tb.NoteTimestampRequest(b1)
+	tb.NoteTimestampRequest(b2)
 	acquire(t, tb, late)
 	reads := map[string]*Await{"strong": {At: Strong}, "r9": {At: 9}, "r10": {At: 10}, "r20": {At: 20}, "gone": {At: 20}}
 	for _, name := range []string{"strong", "r9", "r10", "r20", "gone"} {
@@ -204,7 +204,7 @@ func TestAwaits(t *testing.T) {
 	}
 	tb.Forget(reads["gone"])
 	wantGranted(t, tb, "late")
-	tb.Asked(late)
+	tb.NoteTimestampRequest(late)
 	tb.Propose(late, 17) // requested its timestamp after the reads arrived, so none waits for it
 	tb.Applied(old)
 	wantReady(t, tb, "r10")
@@ -221,8 +221,8 @@ func TestAwaitOfAWriteThatIsGivenUp(t *testing.T) {
 	acquire(t, tb, first, b1, b2)
 	tb.Drop(first)
 	wantGranted(t, tb, "b1", "b2")
-	tb.Asked(b1)
-	tb.Asked(b2)
+	tb.NoteTimestampRequest(b1)
+	tb.NoteTimestampRequest(b2)
 	a := &Await{Owner: "read", At: Strong}
 	tb.AwaitSpan(a, kv.Span{Start: kv.Key("a")})
 	tb.Drop(b2) // the read still has to wait for b1
@@ -244,24 +244,24 @@ func TestChecks(t *testing.T) {
 			tb := NewTable(10)
 			a, b := guard("a", key(Blind, "k")), guard("b", key(Blind, "k"))
 			acquire(t, tb, a)
-			tb.Asked(a)
+			tb.NoteTimestampRequest(a)
 			acquire(t, tb, b)
 			f(tb, a, b)
 		})
 	}
 	broken("a version not above the one before", func(tb *Table, a, b *Guard) {
 		tb.Propose(a, 10)
-		tb.Asked(b)
+		tb.NoteTimestampRequest(b)
 		tb.Propose(b, 10)
 	})
-	broken("draw without latches", func(tb *Table, _, b *Guard) { tb.Asked(b) })
+	broken("draw without latches", func(tb *Table, _, b *Guard) { tb.NoteTimestampRequest(b) })
 	broken("drop of a proposed guard", func(tb *Table, a, _ *Guard) {
 		tb.Propose(a, 10)
 		tb.Drop(a)
 	})
 	broken("applied out of order", func(tb *Table, a, b *Guard) {
 		tb.Propose(a, 10)
-		tb.Asked(b)
+		tb.NoteTimestampRequest(b)
 		tb.Propose(b, 11)
 		tb.Applied(b)
 	})
@@ -287,7 +287,7 @@ func BenchmarkBlindPut(b *testing.B) {
 				g.Latches[0] = Latch{Span: kv.Span{Start: k}, Mode: Blind}
 				tb.Acquire(g)
 				tb.NextGranted()
-				tb.Asked(g)
+				tb.NoteTimestampRequest(g)
 				ts++
 				tb.Propose(g, ts)
 				tb.Applied(g)

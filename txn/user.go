@@ -28,8 +28,8 @@ func (t *Table) User(s kv.Span) (user *Guard) {
 		}
 		return look(k.lock) && look(k.queue.head) && look(k.pending.head)
 	}
-	if i := slices.IndexFunc(t.handedOn, func(g *Guard) bool { return g.touches(s) }); i >= 0 {
-		return t.handedOn[i]
+	if i := slices.IndexFunc(t.releasedEarly, func(g *Guard) bool { return g.touches(s) }); i >= 0 {
+		return t.releasedEarly[i]
 	}
 	t.eachKey(s, lookAtKey)
 	for _, l := range t.reservedSpans.latches {

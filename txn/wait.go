@@ -87,8 +87,8 @@ func (k *keyState) blocker(l *Latch, b *Guard) *Guard {
 }
 
 // Wait releases the latches of the granted guard g, and parks it behind a guard that Blocker or
-// Elder has returned. A parked guard delays only younger ones (rules C2, F7). NextGranted returns g
-// again once it has reacquired its latches, and Drop cancels the wait.
+// OlderWaiter has returned. A parked guard delays only younger ones (rules C2, F7). NextGranted
+// returns g again once it has reacquired its latches, and Drop cancels the wait.
 func (t *Table) Wait(g, holder *Guard) {
 	invariant.Check(g.state == held, "Wait requires a guard that holds its latches")
 	invariant.Check(holder.locks != nil || holder.reserves, "Wait requires a holder that has locks or reservations")

@@ -45,12 +45,12 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 		return nil, r.reviewError(q, err)
 	case len(a.Changes) > 0:
 		return withoutIDs(a), nil
-	case a.Revised != nil && r.etcd:
+	case a.Revisioned != nil && r.etcd:
 		if refusal := r.reviewSharedLeases(a, p.Revisioned); refusal != nil {
 			return nil, refusal
 		}
-	case a.Revised != nil && len(a.Revised.Leases) > 0 && !r.mayWhole(kv.VerbRead, p.Revisioned):
-		return r.ownLeases(a, q.Revised != nil && q.Revised.Scope != nil), nil
+	case a.Revisioned != nil && len(a.Revisioned.Leases) > 0 && !r.mayWhole(kv.VerbRead, p.Revisioned):
+		return r.ownLeases(a, q.Revisioned != nil && q.Revisioned.Scope != nil), nil
 	}
 	return a, nil
 }
@@ -62,7 +62,7 @@ func Unsure(refusal *kv.Error) *kv.Error {
 }
 
 func (r *Rights) reviewError(q *kv.Request, err *kv.Error) *kv.Error {
-	switch x := q.Revised; {
+	switch x := q.Revisioned; {
 	case err.Kind == kv.Conflict:
 		// The error names the other transaction, whose ID would let the caller abort it.
 		shown := *err
@@ -88,13 +88,13 @@ func withoutIDs(a *kv.Response) *kv.Response {
 // read. It also removes other users' leases, unless checked says that the leader has authorized
 // them.
 func (r *Rights) ownLeases(a *kv.Response, checked bool) *kv.Response {
-	shown, revised := *a, *a.Revised
-	shown.Revised = &revised
-	revised.Leases = nil
-	for _, l := range a.Revised.Leases {
+	shown, revisioned := *a, *a.Revisioned
+	shown.Revisioned = &revisioned
+	revisioned.Leases = nil
+	for _, l := range a.Revisioned.Leases {
 		if checked || r.owns(l.ID) {
 			l.Keys = slices.DeleteFunc(slices.Clone(l.Keys), func(k kv.Key) bool { return !r.mayKey(kv.VerbRead, k) })
-			revised.Leases = append(revised.Leases, l)
+			revisioned.Leases = append(revisioned.Leases, l)
 		}
 	}
 	return &shown

@@ -127,7 +127,7 @@ func etcdSpan(p kv.EtcdPermission) kv.Span {
 
 // shareLeases is NameLease for an etcd user. etcd's leases have no owner, so every use of a lease
 // depends on its keys, which only the leader knows.
-func (r *Rights) shareLeases(q *kv.Revised, id kv.KeyspaceID) {
+func (r *Rights) shareLeases(q *kv.RevisionedRequest, id kv.KeyspaceID) {
 	v := kv.VerbWrite
 	switch l := q.Lease; {
 	case l != nil && l.List:
@@ -143,7 +143,7 @@ func (r *Rights) shareLeases(q *kv.Revised, id kv.KeyspaceID) {
 
 // reviewSharedLeases returns an error if a response lists a key that an etcd user may not read.
 func (r *Rights) reviewSharedLeases(a *kv.Response, id kv.KeyspaceID) *kv.Error {
-	for _, l := range a.Revised.Leases {
+	for _, l := range a.Revisioned.Leases {
 		if slices.ContainsFunc(l.Keys, func(k kv.Key) bool { return !r.mayKey(kv.VerbRead, k) }) {
 			return r.refuseIn(id, kv.VerbRead, "the keys of lease "+kv.DescribeLease(l.ID),
 				"permissions must cover all of them")

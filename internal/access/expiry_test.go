@@ -57,12 +57,12 @@ func TestEntriesOfIndex(t *testing.T) {
 
 func putUnder(k kv.Key, value string, l kv.LeaseID) *kv.Request {
 	put := &kv.RevisionPut{Key: k, Value: []byte(value), Lease: l}
-	return &kv.Request{Revised: &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: put}}}}}
+	return &kv.Request{Revisioned: &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: put}}}}}
 }
 
 func TestLeasesHaveOwners(t *testing.T) {
 	r := rightsWith(writes(etcd, "a"))
-	grant := &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{}}}
+	grant := &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{}}}
 	r.NameLease(grant, etcd.ID)
 	own, other := grant.Lease.Grant.ID, leaseTag("eve")|7
 	for l, want := range map[kv.LeaseID]kv.Kind{own: allowed, other: kv.Denied} {
@@ -80,8 +80,8 @@ func TestLeasesHaveOwners(t *testing.T) {
 		expect(t, "a mark with a value", r.Request(putUnder(mark, "v", l), leases.ID), kv.Denied)
 	}
 	list := &kv.RevisedAnswer{Leases: []kv.LeaseState{{ID: other}, {ID: own, Keys: []kv.Key{key(etcd, "x"), key(etcd, "a")}}}}
-	a, _ := r.Review(Permit{r, &kv.Request{}, etcd.ID}, &kv.Response{Revised: list}, nil)
-	if got := a.Revised.Leases; len(got) != 1 || len(got[0].Keys) != 1 || !bytes.Equal(got[0].Keys[0], key(etcd, "a")) {
+	a, _ := r.Review(Permit{r, &kv.Request{}, etcd.ID}, &kv.Response{Revisioned: list}, nil)
+	if got := a.Revisioned.Leases; len(got) != 1 || len(got[0].Keys) != 1 || !bytes.Equal(got[0].Keys[0], key(etcd, "a")) {
 		t.Errorf("a list shows %v", got)
 	}
 }

@@ -30,7 +30,7 @@ func (r *Rights) owns(l kv.LeaseID) bool { return !r.etcd && l&leaseTagMask == r
 // NameLease prepares a request from a caller that may not write the whole keyspace, and must be
 // called before Request. It chooses the ID of a new lease, so that the ID identifies the owner. If
 // the leader has to check the keys of a lease, it adds the caller's kv.LeaseScope.
-func (r *Rights) NameLease(q *kv.Revised, id kv.KeyspaceID) {
+func (r *Rights) NameLease(q *kv.RevisionedRequest, id kv.KeyspaceID) {
 	// Request leaves the check of other users' leases to the leader if there is a scope. One that
 	// the caller has sent could claim any keys as writable, so it is discarded.
 	q.Scope = nil

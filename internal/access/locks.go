@@ -68,12 +68,13 @@ func (r *Rights) unlockedNamed(name string) *kv.Error {
 // unlockedRequest is Request for a caller with locks. Only revisioned keyspaces can be protected, and
 // their partitions serve no other requests.
 func (r *Rights) unlockedRequest(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
-	if r.locks.all && q.Revised != nil {
+	if r.locks.all && q.Revisioned != nil {
 		return errNoLocks
 	}
 	key := q.FirstKey()
-	if q.Revised != nil && q.Revised.Changes != nil { // it may have begun to wait before any keyspace was protected
-		key = q.Revised.Changes.Keys.Key
+	if q.Revisioned != nil && q.Revisioned.Changes != nil {
+		// it may have begun to wait before any keyspace was protected
+		key = q.Revisioned.Changes.Keys.Key
 	}
 	return cmp.Or(r.unlocked(revisioned), r.unlocked(key.Keyspace()))
 }

@@ -38,7 +38,7 @@ func kindOfRefusal(err *kv.Error) kv.Kind {
 }
 
 func TestWhoOpensAProtectedKeyspace(t *testing.T) {
-	policy, listLeases := protectedPolicy(t, "secret"), &kv.Request{Revised: &kv.Revised{Lease: &kv.LeaseRequest{List: true}}}
+	policy, listLeases := protectedPolicy(t, "secret"), &kv.Request{Revisioned: &kv.RevisionedRequest{Lease: &kv.LeaseRequest{List: true}}}
 	for name, x := range map[string]struct {
 		peer    certs.Peer
 		proof   proof.Proof
@@ -83,7 +83,7 @@ func TestWaitingReadEndsWithThePassword(t *testing.T) {
 	g.Cluster = clusterAt(kv.VersionSafeDefaults)
 	g.SetPolicy(&kv.Policy{})
 	c := g.Caller(certs.Peer{}, "", "").Proving(t.Context(), proof.Proof{Passwords: []string{"old"}})
-	p := Permit{Rights: c.Rights(), Request: &kv.Request{Revised: &kv.Revised{Changes: &kv.Changes{Keys: kv.Keys{Key: kv.MakeKey(2, []byte("k"))}}}}}
+	p := Permit{Rights: c.Rights(), Request: &kv.Request{Revisioned: &kv.RevisionedRequest{Changes: &kv.Changes{Keys: kv.Keys{Key: kv.MakeKey(2, []byte("k"))}}}}}
 	for _, x := range []struct {
 		password string
 		want     kv.Kind

@@ -7,7 +7,8 @@ import (
 )
 
 // Request authorizes access to everything that q refers to. revisioned is the keyspace of the
-// request's partition. It is needed only for kv.Revised requests, some of which contain no key.
+// request's partition. It is needed only for kv.RevisionedRequest requests, some of which contain
+// no key.
 func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 	switch {
 	case q.UsesWriteID() && !r.node:
@@ -24,8 +25,8 @@ func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 		return r.commit(q.Commit)
 	case q.Outcome != nil:
 		return r.anchor(q.Outcome.Anchor)
-	case q.Revised != nil:
-		return r.revised(q.Revised, revisioned)
+	case q.Revisioned != nil:
+		return r.revisioned(q.Revisioned, revisioned)
 	}
 	return r.refuse("act as a node", "only nodes may send this request")
 }

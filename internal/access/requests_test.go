@@ -142,23 +142,23 @@ func TestEveryPartOfCommitIsChecked(t *testing.T) {
 func TestReadersHoldUpNobody(t *testing.T) {
 	r := rightsWith(reads(shop, ""), reads(etcd, ""))
 	expect(t, "a claim", r.Request(&kv.Request{Read: &kv.Read{Keys: []kv.Key{key(shop, "k")}, Claim: kv.Age{1}}}, 0), kv.Denied)
-	expect(t, "a pause", r.revised(&kv.Revised{State: &kv.StateQuery{Pause: true}}, etcd.ID), kv.Denied)
-	expect(t, "the gaps", r.revised(&kv.Revised{State: &kv.StateQuery{Gaps: true}}, etcd.ID), allowed)
-	expect(t, "a jump", r.revised(&kv.Revised{Jump: &kv.Jump{To: 100}}, etcd.ID), kv.Denied)
-	expect(t, "a compaction", r.revised(&kv.Revised{Compact: &kv.Compact{}}, etcd.ID), kv.Denied)
-	expect(t, "own keys at another partition", r.revised(&kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: key(etcd, "k")}}}, leases.ID), kv.Denied)
+	expect(t, "a pause", r.revisioned(&kv.RevisionedRequest{State: &kv.StateQuery{Pause: true}}, etcd.ID), kv.Denied)
+	expect(t, "the gaps", r.revisioned(&kv.RevisionedRequest{State: &kv.StateQuery{Gaps: true}}, etcd.ID), allowed)
+	expect(t, "a jump", r.revisioned(&kv.RevisionedRequest{Jump: &kv.Jump{To: 100}}, etcd.ID), kv.Denied)
+	expect(t, "a compaction", r.revisioned(&kv.RevisionedRequest{Compact: &kv.Compact{}}, etcd.ID), kv.Denied)
+	expect(t, "own keys at another partition", r.revisioned(&kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: key(etcd, "k")}}}, leases.ID), kv.Denied)
 }
 
 // TestOnlyNodesUseWriteIDs: anybody else could overwrite a receipt, or read another caller's response.
 func TestOnlyNodesUseWriteIDs(t *testing.T) {
 	id := kv.WriteID{Node: 1, Seq: 1, Term: 1}
 	put := &kv.Transaction{Then: []kv.Operation{{Put: &kv.RevisionPut{Key: key(etcd, "k")}}}}
-	for name, q := range map[string]*kv.Revised{
+	for name, q := range map[string]*kv.RevisionedRequest{
 		"a write with an ID": {ID: id, Transaction: put},
-		"a query":            {Receipt: &kv.ReceiptQuery{ID: id, Write: &kv.Revised{Transaction: put}}},
+		"a query":            {Receipt: &kv.ReceiptQuery{ID: id, Write: &kv.RevisionedRequest{Transaction: put}}},
 	} {
-		expect(t, name+" of a user", rightsWith(writes(etcd, "")).Request(&kv.Request{Revised: q}, etcd.ID), kv.Denied)
-		expect(t, name+" of an admin", adminRights.Request(&kv.Request{Revised: q}, etcd.ID), kv.Denied)
-		expect(t, name+" of a node", nodeRights.Request(&kv.Request{Revised: q}, etcd.ID), allowed)
+		expect(t, name+" of a user", rightsWith(writes(etcd, "")).Request(&kv.Request{Revisioned: q}, etcd.ID), kv.Denied)
+		expect(t, name+" of an admin", adminRights.Request(&kv.Request{Revisioned: q}, etcd.ID), kv.Denied)
+		expect(t, name+" of a node", nodeRights.Request(&kv.Request{Revisioned: q}, etcd.ID), allowed)
 	}
 }

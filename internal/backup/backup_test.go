@@ -157,7 +157,7 @@ func TestInterruptedAgainAndAgain(t *testing.T) {
 	w.create("gone", client.ByRange())
 	k := w.keyspace("etcd")
 	for range 2 {
-		w.revised(k, revisedPut(k, "a", strings.Repeat("v", pageBytes), 0))
+		w.revisioned(k, revisionedPut(k, "a", strings.Repeat("v", pageBytes), 0))
 	}
 	w.fill("default", 250, strings.Repeat("v", pageBytes/50))
 	want, history := w.content("default"), w.state("etcd", 0)
@@ -171,7 +171,7 @@ func TestInterruptedAgainAndAgain(t *testing.T) {
 	kept, _ := os.Stat(files[0])
 	must(t, os.Truncate(files[2], 1000))
 	w.fill("default", 300, "later")
-	w.revised(k, kv.Revised{Compact: &kv.Compact{Revision: w.revised(k, revisedPut(k, "a", "later", 0)).Revision}})
+	w.revisioned(k, kv.RevisionedRequest{Compact: &kv.Compact{Revision: w.revisioned(k, revisionedPut(k, "a", "later", 0)).Revision}})
 	must(t, w.Admin().DropKeyspace(w.ctx, "gone"))
 	resumed := at(1, func() { refused(t, w.try(dir, What{}, small), kv.Exists, "another backup") })
 	refused(t, w.try(dir, What{}, resumed), kv.Limit, `lacks the keyspaces ["gone"]`, "can be restored")
@@ -261,30 +261,30 @@ func TestRevisionsAreKept(t *testing.T) {
 				t.Fatalf("%s at %d: %s, want %s", as, r, got, want)
 			}
 		}
-		if a := w.revised(w.keyspace(as), kv.Revised{State: &kv.StateQuery{}}); a.Revision != newest {
+		if a := w.revisioned(w.keyspace(as), kv.RevisionedRequest{State: &kv.StateQuery{}}); a.Revision != newest {
 			t.Fatalf("%s is at revision %d, want %d", as, a.Revision, newest)
 		}
 		return dir
 	}
 	empty := restored(What{}, "empty", 1, 1)
-	w.revised(k, kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: -7, TTL: time.Hour}}})
-	w.revised(k, revisedPut(k, "a", "1", 0))
-	w.revised(k, revisedPut(k, "b", "1", 0))
-	w.revised(k, revisedPut(k, "b", "2", -7))
-	w.revised(k, kv.Revised{Compact: &kv.Compact{Revision: 3}})
+	w.revisioned(k, kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: -7, TTL: time.Hour}}})
+	w.revisioned(k, revisionedPut(k, "a", "1", 0))
+	w.revisioned(k, revisionedPut(k, "b", "1", 0))
+	w.revisioned(k, revisionedPut(k, "b", "2", -7))
+	w.revisioned(k, kv.RevisionedRequest{Compact: &kv.Compact{Revision: 3}})
 	dir := restored(What{Since: empty}, "compacted", 3, 4)
 	then := w.pass()
-	w.revised(k, kv.Revised{Lease: &kv.LeaseRequest{Revoke: -7}})
+	w.revisioned(k, kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: -7}})
 	restored(What{Since: dir}, "increment", 3, 5)
 	restored(What{At: then}, "past", 3, 4)
 	for _, as := range []string{"compacted", "past"} {
-		w.revised(w.keyspace(as), kv.Revised{Lease: &kv.LeaseRequest{Revoke: -7}})
+		w.revisioned(w.keyspace(as), kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: -7}})
 		if got := w.state(as, 0); got != w.state("etcd", 0) {
 			t.Errorf("%s after the end of the lease: %s", as, got)
 		}
 	}
 	refused(t, w.restore(dir, "etcd", "", small), kv.Exists, "not empty")
-	w.revised(k, kv.Revised{Compact: &kv.Compact{Revision: 5}})
+	w.revisioned(k, kv.RevisionedRequest{Compact: &kv.Compact{Revision: 5}})
 	refused(t, w.try(t.TempDir(), What{At: then, Keyspace: "etcd"}, small), kv.TooOld, "compacted")
 	restored(What{Since: dir}, "just-in-time", 5, 5)
 }
@@ -297,12 +297,12 @@ func TestRevisionsBelongToTheMoment(t *testing.T) {
 	k := w.keyspace("etcd")
 	w.put("default", "n", "1")
 	steps := w.repeat(1, func() error {
-		put := revisedPut(k, "n", "", 0)
-		a, bad := w.Admin().Router().Revised(w.ctx, k, &put)
+		put := revisionedPut(k, "n", "", 0)
+		a, bad := w.Admin().Router().Revisioned(w.ctx, k, &put)
 		if bad != nil {
 			return bad
 		}
-		_, err := w.Put(w.ctx, []byte("n"), fmt.Append(nil, a.Revised.Revision))
+		_, err := w.Put(w.ctx, []byte("n"), fmt.Append(nil, a.Revisioned.Revision))
 		return err
 	})
 	exact := 0

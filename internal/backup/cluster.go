@@ -82,17 +82,18 @@ func (c cluster) ensure(ctx context.Context, q *kv.CreateKeyspace) (kv.Keyspace,
 	return named(t, q.Name), nil
 }
 
-func (c cluster) revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, error) {
-	a, err := retry(ctx, c, func(ctx context.Context) (*kv.Response, *kv.Error) { return c.router.Revised(ctx, k, q) })
+func (c cluster) revisioned(ctx context.Context, k kv.Keyspace, q *kv.RevisionedRequest) (*kv.RevisedAnswer, error) {
+	a, err := retry(ctx, c,
+		func(ctx context.Context) (*kv.Response, *kv.Error) { return c.router.Revisioned(ctx, k, q) })
 	if err != nil {
 		return nil, err
 	}
-	return a.Revised, nil
+	return a.Revisioned, nil
 }
 
 // state returns the state of a revisioned keyspace, including its revision gaps.
 func (c cluster) state(ctx context.Context, k kv.Keyspace) (*kv.RevisedAnswer, error) {
-	return c.revised(ctx, k, &kv.Revised{State: &kv.StateQuery{Gaps: true}})
+	return c.revisioned(ctx, k, &kv.RevisionedRequest{State: &kv.StateQuery{Gaps: true}})
 }
 
 func (c cluster) commit(ctx context.Context, writes []kv.Write) error {

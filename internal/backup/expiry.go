@@ -114,7 +114,8 @@ func (r *restorer) dropExpired(ctx context.Context, records []record) ([]record,
 	for i := range records {
 		x := &records[i]
 		if _, known := alive[x.Lease]; !known && r.leases.ID != 0 {
-			a, err := r.revised(ctx, r.leases, &kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: x.Lease}}})
+			a, err := r.revisioned(ctx, r.leases,
+				&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: x.Lease}}})
 			if err != nil {
 				return nil, err
 			}

@@ -259,7 +259,8 @@ func (f *follower) signal(ctx context.Context) {
 			if stalled := time.Since(p.when) / f.tick; stalled >= reportTicks && stalled < holdTicks &&
 				k.History != nil && !k.History.Keep.Off() {
 				within, cancel := context.WithTimeout(ctx, kv.CompactionHold/5)
-				_, _ = f.router.Revised(within, k.definition(), &kv.Revised{State: &kv.StateQuery{Hold: true}})
+				_, _ = f.router.Revisioned(within, k.definition(),
+					&kv.RevisionedRequest{State: &kv.StateQuery{Hold: true}})
 				cancel()
 			}
 		}

@@ -194,13 +194,13 @@ func revisionsKeepTheirTime(t testing.TB) {
 	exact.Revisions = RevisionsExact
 	w.create("etcd", client.Revisioned())
 	k := w.keyspace("etcd")
-	w.revised(k, revisedPut(k, "a", "0", 0))
+	w.revisioned(k, revisionedPut(k, "a", "0", 0))
 	x := w.attach(dest, small)
 	x.full()
-	w.revised(k, kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 7, TTL: 5 * time.Hour}}})
+	w.revisioned(k, kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 7, TTL: 5 * time.Hour}}})
 	points := map[kv.Timestamp]kv.Revision{}
 	for i := range 3 {
-		revision := w.revised(k, revisedPut(k, fmt.Sprint(i), "v", 7)).Revision
+		revision := w.revisioned(k, revisionedPut(k, fmt.Sprint(i), "v", 7)).Revision
 		points[w.pass()] = revision
 	}
 	x = w.attach(dest, small)
@@ -212,7 +212,7 @@ func revisionsKeepTheirTime(t testing.TB) {
 		if got, want := w.state(as, 0), w.state("etcd", revision); got != want {
 			t.Fatalf("%s, want %s", got, want)
 		}
-		if l := w.revised(w.keyspace(as), kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: 7}}}).Leases[0]; l.TTL != 5*time.Hour {
+		if l := w.revisioned(w.keyspace(as), kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: 7}}}).Leases[0]; l.TTL != 5*time.Hour {
 			t.Fatalf("the lease is %+v", l)
 		}
 	}
@@ -220,9 +220,9 @@ func revisionsKeepTheirTime(t testing.TB) {
 	// The log also has the keyspaces that were imported meanwhile, with their gaps and compactions.
 	must(t, w.restore(dest, "etcd", "jumped", small))
 	jumped := w.keyspace("jumped")
-	w.revised(jumped, kv.Revised{Compact: &kv.Compact{Revision: 3}})
+	w.revisioned(jumped, kv.RevisionedRequest{Compact: &kv.Compact{Revision: 3}})
 	x.step()
-	newest := w.revised(jumped, revisedPut(jumped, "after", "v", 0)).Revision
+	newest := w.revisioned(jumped, revisionedPut(jumped, "after", "v", 0)).Revision
 	x.step()
 	must(t, w.restore(dest, "jumped", "again", exact))
 	a, err := x.state(w.ctx, w.keyspace("again"))

@@ -15,7 +15,7 @@ import (
 // planHistory returns the plan for a revisioned keyspace, or nil if the keyspace must be skipped.
 // exact is its revision at the backup's timestamp, or 0 if that is unknown.
 func (t *taker) planHistory(ctx context.Context, k kv.Keyspace, exact kv.Revision) (*history, error) {
-	a, err := t.revised(ctx, k, &kv.Revised{State: &kv.StateQuery{}})
+	a, err := t.revisioned(ctx, k, &kv.RevisionedRequest{State: &kv.StateQuery{}})
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func (t *taker) planHistory(ctx context.Context, k kv.Keyspace, exact kv.Revisio
 }
 
 func (c cluster) leaseTTLs(ctx context.Context, k kv.Keyspace) (map[kv.LeaseID]time.Duration, error) {
-	a, err := c.revised(ctx, k, &kv.Revised{Lease: &kv.LeaseRequest{List: true}})
+	a, err := c.revisioned(ctx, k, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{List: true}})
 	if err != nil {
 		return nil, err
 	}
@@ -159,8 +159,11 @@ func (c cluster) readHistory(ctx context.Context, q historyQuery, take func(*rec
 // before it.
 func (c cluster) readCompacted(ctx context.Context, q historyQuery, keys kv.Keys, each func(record) error) error {
 	for q.compacted > 1 && keys.Key != nil {
-		a, err := c.revised(ctx, q.keyspace,
-			&kv.Revised{Range: &kv.Range{Keys: keys, Revision: q.compacted, Uncounted: true, Bytes: pageBytes}})
+		a, err := c.revisioned(ctx, q.keyspace,
+			&kv.RevisionedRequest{Range: &kv.Range{
+				Keys: keys, Revision: q.compacted, Uncounted: true,
+				Bytes: pageBytes,
+			}})
 		if err != nil {
 			return err
 		}

@@ -19,14 +19,14 @@ const endedLeaseTTL = time.Minute
 // historyState reports whether a revisioned keyspace is being imported and, if not, whether it has
 // any history or leases.
 func (r *restorer) historyState(ctx context.Context, t *target) (importing, used bool, err error) {
-	a, err := r.revised(ctx, t.Keyspace, &kv.Revised{State: &kv.StateQuery{}})
+	a, err := r.revisioned(ctx, t.Keyspace, &kv.RevisionedRequest{State: &kv.StateQuery{}})
 	if err != nil || a.State.Importing {
 		return err == nil, false, err
 	}
 	if a.Revision > 1 || a.Compacted != 0 {
 		return false, true, nil
 	}
-	a, err = r.revised(ctx, t.Keyspace, &kv.Revised{Lease: &kv.LeaseRequest{List: true}})
+	a, err = r.revisioned(ctx, t.Keyspace, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{List: true}})
 	return false, err == nil && len(a.Leases) > 0, err
 }
 
@@ -136,7 +136,7 @@ func (m *importer) sendLeases(ctx context.Context) error {
 
 func (m *importer) send(ctx context.Context) error {
 	page := m.page
-	if _, err := m.revised(ctx, m.to.Keyspace, &kv.Revised{Import: &page}); err != nil {
+	if _, err := m.revisioned(ctx, m.to.Keyspace, &kv.RevisionedRequest{Import: &page}); err != nil {
 		return err
 	}
 	m.advance(m.keys, m.bytes)

@@ -147,18 +147,18 @@ func (r *restorer) advanceTokens(ctx context.Context, m *manifest) error {
 	if err != nil {
 		return err
 	}
-	jump := &kv.Revised{Jump: &kv.Jump{To: to}}
-	if _, err = r.revised(ctx, leases, jump); kv.KindOf(err) != kv.Limit {
+	jump := &kv.RevisionedRequest{Jump: &kv.Jump{To: to}}
+	if _, err = r.revisioned(ctx, leases, jump); kv.KindOf(err) != kv.Limit {
 		return err
 	}
 	// The lease keyspace has too many ranges of skipped revisions to add another, so compact it.
 	// Its history is not needed, because clients that cannot resume reread the current state.
 	a, err := r.state(ctx, leases)
 	if err == nil {
-		_, err = r.revised(ctx, leases, &kv.Revised{Compact: &kv.Compact{Revision: a.Revision}})
+		_, err = r.revisioned(ctx, leases, &kv.RevisionedRequest{Compact: &kv.Compact{Revision: a.Revision}})
 	}
 	if err == nil || kv.KindOf(err) == kv.TooOld {
-		_, err = r.revised(ctx, leases, jump)
+		_, err = r.revisioned(ctx, leases, jump)
 	}
 	return err
 }

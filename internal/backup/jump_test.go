@@ -14,18 +14,18 @@ import (
 func (w *world) revise(name, key, value string) kv.Revision {
 	w.t.Helper()
 	k := w.keyspace(name)
-	return w.revised(k, revisedPut(k, key, value, 0)).Revision
+	return w.revisioned(k, revisionedPut(k, key, value, 0)).Revision
 }
 
 func (w *world) gaps(name string) kv.RevisionGaps {
 	w.t.Helper()
-	return w.revised(w.keyspace(name), kv.Revised{State: &kv.StateQuery{Gaps: true}}).State.Gaps
+	return w.revisioned(w.keyspace(name), kv.RevisionedRequest{State: &kv.StateQuery{Gaps: true}}).State.Gaps
 }
 
 func (w *world) readable(name string, at kv.Revision) bool {
 	w.t.Helper()
 	k := w.keyspace(name)
-	_, err := w.Admin().Router().Revised(w.ctx, k, &kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: k.FullKey([]byte("a"))}, Revision: at}})
+	_, err := w.Admin().Router().Revisioned(w.ctx, k, &kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: k.FullKey([]byte("a"))}, Revision: at}})
 	if err != nil && err.Kind != kv.TooOld {
 		w.t.Fatal(err)
 	}
@@ -73,12 +73,12 @@ func TestChoicesOfRevisions(t *testing.T) {
 	k := w.keyspace("etcd")
 	w.revise("etcd", "a", "1")
 	w.revise("etcd", "gone", "1")
-	w.revised(k, kv.Revised{Jump: &kv.Jump{To: 100}})
+	w.revisioned(k, kv.RevisionedRequest{Jump: &kv.Jump{To: 100}})
 	w.revise("etcd", "a", "2")
 	base, _ := w.take(What{})
-	w.revised(k, kv.Revised{Compact: &kv.Compact{Revision: 101}}) // so only the base has the first gap
-	w.revised(k, kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: k.FullKey([]byte("gone"))}}}}}})
-	w.revised(k, kv.Revised{Jump: &kv.Jump{To: 200}})
+	w.revisioned(k, kv.RevisionedRequest{Compact: &kv.Compact{Revision: 101}}) // so only the base has the first gap
+	w.revisioned(k, kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: k.FullKey([]byte("gone"))}}}}}})
+	w.revisioned(k, kv.RevisionedRequest{Jump: &kv.Jump{To: 200}})
 	dir, _ := w.take(What{Since: base})
 
 	for _, mode := range []Revisions{RevisionsJump, RevisionsExact, RevisionsCompact} {
@@ -96,7 +96,7 @@ func TestChoicesOfRevisions(t *testing.T) {
 	}
 
 	const ahead = 1 << 60
-	w.revised(k, kv.Revised{Jump: &kv.Jump{To: ahead}})
+	w.revisioned(k, kv.RevisionedRequest{Jump: &kv.Jump{To: ahead}})
 	dir, _ = w.take(What{})
 	var notes []string
 	must(t, w.restore(dir, "etcd", "ahead", Options{Note: func(s string) { notes = append(notes, s) }}))
@@ -160,7 +160,7 @@ func TestTokensGrowAfterManyRestores(t *testing.T) {
 	dir, _ := w.take(What{Keyspace: "default"})
 	leases := w.keyspace(kv.KeyspaceLeases)
 	for i := range kv.Revision(kv.RevisionGapsMax) {
-		w.revised(leases, kv.Revised{Jump: &kv.Jump{To: 10 * (i + 1)}})
+		w.revisioned(leases, kv.RevisionedRequest{Jump: &kv.Jump{To: 10 * (i + 1)}})
 	}
 	must(t, w.restore(dir, "default", "copy", small))
 	if token := w.fenced("copy"); token < 1e15 {

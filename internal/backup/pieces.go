@@ -12,7 +12,7 @@ import (
 // (rule R35), which could also exceed the node's memory budget.
 func (c cluster) changes(ctx context.Context, k kv.Keyspace, q kv.Changes) (*kv.RevisedAnswer, error) {
 	q.Bounded = true
-	return c.revised(ctx, k, &kv.Revised{Changes: &q})
+	return c.revisioned(ctx, k, &kv.RevisionedRequest{Changes: &q})
 }
 
 // readOmitted passes the changes of an omitted revision to each, in the order of their transaction.
@@ -26,7 +26,9 @@ func (c cluster) readOmitted(
 	}
 	ranked := c.newSorter(keys, takeNewer)
 	defer ranked.discard()
-	ask := func(q *kv.Changes) (*kv.RevisedAnswer, error) { return c.revised(ctx, k, &kv.Revised{Changes: q}) }
+	ask := func(q *kv.Changes) (*kv.RevisedAnswer, error) {
+		return c.revisioned(ctx, k, &kv.RevisionedRequest{Changes: q})
+	}
 	err = router.ReadPieces(omitted, ask, func(rank uint64, change *kv.Change) error {
 		x := record{KeyValue: change.KeyValue, deleted: change.Deleted}
 		x.Key = append(binary.BigEndian.AppendUint64(nil, rank), x.Key...)

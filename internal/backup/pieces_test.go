@@ -13,7 +13,7 @@ import (
 func (w *world) order(name string) (all []string) {
 	k := w.keyspace(name)
 	for after := kv.Revision(1); ; {
-		a := w.revised(k, kv.Revised{Changes: &kv.Changes{Keys: kv.Keys{Key: k.Span().Start, End: k.Span().End}, After: after}})
+		a := w.revisioned(k, kv.RevisionedRequest{Changes: &kv.Changes{Keys: kv.Keys{Key: k.Span().Start, End: k.Span().End}, After: after}})
 		if a.Revision == after {
 			return all
 		}
@@ -31,7 +31,7 @@ func TestLargeRevisionsKeepTheirOrder(t *testing.T) {
 	w.create("etcd", client.Revisioned())
 	k := w.keyspace("etcd")
 	write := func(prefix string) {
-		w.revised(k, revisedPut(k, prefix+"5x", "deleted", 0))
+		w.revisioned(k, revisionedPut(k, prefix+"5x", "deleted", 0))
 		var tx kv.Transaction
 		for i := range 6 {
 			put := &kv.RevisionPut{Key: k.FullKey(fmt.Append(nil, prefix, 9-i)), Value: make([]byte, 1<<20-i)}
@@ -39,7 +39,7 @@ func TestLargeRevisionsKeepTheirOrder(t *testing.T) {
 		}
 		gone := &kv.RevisionDelete{Keys: kv.Keys{Key: k.FullKey([]byte(prefix + "5x"))}}
 		tx.Then = slices.Insert(tx.Then, 1, kv.Operation{Delete: gone})
-		w.revised(k, kv.Revised{Transaction: &tx})
+		w.revisioned(k, kv.RevisionedRequest{Transaction: &tx})
 	}
 	write("a")
 	public, private := withKey(t)

@@ -277,10 +277,11 @@ func (c cluster) revisions(ctx context.Context, all []kv.Keyspace, q kv.StateQue
 	defer cancel()
 	found := map[kv.KeyspaceID]kv.Revision{}
 	_ = parallel(ctx, len(all), all, func(ctx context.Context, k kv.Keyspace) error {
-		if a, err := c.router.Revised(ctx, k, &kv.Revised{State: &q}); err == nil && !a.Revised.State.Importing {
+		if a, err := c.router.Revisioned(ctx, k, &kv.RevisionedRequest{State: &q}); err == nil &&
+			!a.Revisioned.State.Importing {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			found[k.ID] = a.Revised.Revision
+			found[k.ID] = a.Revisioned.Revision
 		}
 		return nil
 	})

@@ -36,7 +36,7 @@ func lostWitnessStopsTheFollower(t testing.TB) {
 	x := w.attach(dest, small)
 	x.full()
 	version := w.put("hashed", "a", "")
-	w.revised(etcd, revisedPut(etcd, strings.Repeat("k", kv.KeyBytesMax), "", 0))
+	w.revisioned(etcd, revisionedPut(etcd, strings.Repeat("k", kv.KeyBytesMax), "", 0))
 	w.put("default", strings.Repeat("k", kv.KeyBytesMax), "")
 	x.step()
 	x.step()
@@ -165,19 +165,19 @@ func restoreFitsTheQuota(t testing.TB) {
 		_, err := x.askPolicy(w.ctx, kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: name, BytesMax: bytes}})
 		must(t, err)
 	}
-	w.revised(k, revisedPut(k, "old", "v", 0))
-	w.revised(k, kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 7, TTL: time.Hour}}})
-	w.revised(k, revisedPut(k, "deleted", "v", 7))
+	w.revisioned(k, revisionedPut(k, "old", "v", 0))
+	w.revisioned(k, kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 7, TTL: time.Hour}}})
+	w.revisioned(k, revisionedPut(k, "deleted", "v", 7))
 	x.full()
-	w.revised(k, kv.Revised{Lease: &kv.LeaseRequest{Revoke: 7}})
+	w.revisioned(k, kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: 7}})
 	var compacted kv.Revision
 	for range 30 {
-		compacted = w.revised(k, revisedPut(k, "hot", strings.Repeat("v", 10<<10), 0)).Revision
+		compacted = w.revisioned(k, revisionedPut(k, "hot", strings.Repeat("v", 10<<10), 0)).Revision
 	}
 	x.step()
 	base, _ := w.take(What{})
-	w.revised(k, kv.Revised{Compact: &kv.Compact{Revision: compacted}})
-	w.revised(k, revisedPut(k, "new", "v", 0))
+	w.revisioned(k, kv.RevisionedRequest{Compact: &kv.Compact{Revision: compacted}})
+	w.revisioned(k, revisionedPut(k, "new", "v", 0))
 	for _, quota := range []int64{100 << 10, 1 << 10} { // the keyspace itself exceeds the second
 		limit("etcd", quota)
 		x.step()

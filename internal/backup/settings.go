@@ -101,7 +101,8 @@ func (m *manifest) setSettings(a *kv.PolicyAnswer) {
 }
 
 func (c cluster) holdCompaction(ctx context.Context, k kv.Keyspace) (release func()) {
-	return router.HoldCompaction(ctx, func(ctx context.Context, q *kv.Revised) { _, _ = c.router.Revised(ctx, k, q) })
+	return router.HoldCompaction(ctx,
+		func(ctx context.Context, q *kv.RevisionedRequest) { _, _ = c.router.Revisioned(ctx, k, q) })
 }
 
 // report tells the cluster the newest restorable point. A failure does not affect the backup, and

@@ -164,25 +164,25 @@ func (w *world) keyspace(name string) kv.Keyspace {
 	return named(t, name)
 }
 
-func (w *world) revised(k kv.Keyspace, q kv.Revised) *kv.RevisedAnswer {
+func (w *world) revisioned(k kv.Keyspace, q kv.RevisionedRequest) *kv.RevisedAnswer {
 	w.t.Helper()
-	a, err := w.Admin().Router().Revised(w.ctx, k, &q)
+	a, err := w.Admin().Router().Revisioned(w.ctx, k, &q)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return a.Revised
+	return a.Revisioned
 }
 
-func revisedPut(k kv.Keyspace, key, value string, lease kv.LeaseID) kv.Revised {
+func revisionedPut(k kv.Keyspace, key, value string, lease kv.LeaseID) kv.RevisionedRequest {
 	put := &kv.RevisionPut{Key: k.FullKey([]byte(key)), Value: []byte(value), Lease: lease}
-	return kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: put}}}}
+	return kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: put}}}}
 }
 
 // state is all keys of a revisioned keyspace at a revision, as text.
 func (w *world) state(name string, at kv.Revision) (text string) {
 	w.t.Helper()
 	k := w.keyspace(name)
-	for _, x := range w.revised(k, kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: k.Span().Start, End: k.Span().End}, Revision: at}}).Result.Rows {
+	for _, x := range w.revisioned(k, kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: k.Span().Start, End: k.Span().End}, Revision: at}}).Result.Rows {
 		text += fmt.Sprintf("%s=%.10s@%d,%d,%d,%d ", stripKeyspace(x.Key), x.Value, x.CreateRevision, x.ModRevision, x.Version, x.Lease)
 	}
 	return text

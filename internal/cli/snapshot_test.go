@@ -121,8 +121,8 @@ func TestImportEtcdSnapshotProtectsKeysFirst(t *testing.T) {
 
 // importedPage returns the page that a request imports, or nil.
 func importedPage(s *kv.Submission) *kv.Import {
-	if s.Request.Revised == nil {
+	if s.Request.Revisioned == nil {
 		return nil
 	}
-	return s.Request.Revised.Import
+	return s.Request.Revisioned.Import
 }

@@ -56,15 +56,15 @@ func (h *history) ok(err error) {
 
 func (h *history) etcd() bool { return h.ks.Scheme == kv.SchemeRevisioned }
 
-func (h *history) revised(q kv.Revised) *kv.RevisedAnswer {
-	a, err := h.client.Admin().Router().Revised(h.Context(), h.ks, &q)
+func (h *history) revisioned(q kv.RevisionedRequest) *kv.RevisedAnswer {
+	a, err := h.client.Admin().Router().Revisioned(h.Context(), h.ks, &q)
 	h.ok(err)
-	return a.Revised
+	return a.Revisioned
 }
 
 func (h *history) grant() kv.LeaseID {
 	if h.etcd() {
-		return h.revised(kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: time.Hour}}}).Leases[0].ID
+		return h.revisioned(kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: time.Hour}}}).Leases[0].ID
 	}
 	l, err := h.client.GrantLease(h.Context(), time.Hour)
 	h.ok(err)
@@ -111,7 +111,7 @@ func (h *history) newest(key string) keyChange {
 func (h *history) put(key string, s keyState, ttl time.Duration) {
 	if h.etcd() {
 		op := kv.Operation{Put: &kv.RevisionPut{Key: h.ks.FullKey([]byte(key)), Value: []byte(s.value), Lease: s.lease}}
-		a := h.revised(kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{op}}})
+		a := h.revisioned(kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{op}}})
 		h.record(key, keyChange{keyState: s, at: uint64(a.Revision)})
 		return
 	}
@@ -149,7 +149,7 @@ func (h *history) delete(a, b string) {
 		for _, key := range keys {
 			t.Then = append(t.Then, kv.Operation{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: h.ks.FullKey([]byte(key))}}})
 		}
-		at := uint64(h.revised(kv.Revised{Transaction: t}).Revision)
+		at := uint64(h.revisioned(kv.RevisionedRequest{Transaction: t}).Revision)
 		for _, key := range keys {
 			if h.newest(key).value != "" {
 				h.record(key, keyChange{at: at})
@@ -172,7 +172,7 @@ func (h *history) revoke() {
 		h.ok(h.leases[h.ending].Revoke(h.Context()))
 		return
 	}
-	at := uint64(h.revised(kv.Revised{Lease: &kv.LeaseRequest{Revoke: h.ending}}).Revision)
+	at := uint64(h.revisioned(kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: h.ending}}).Revision)
 	for _, key := range slices.Sorted(maps.Keys(h.changes)) {
 		if h.newest(key).lease == h.ending {
 			h.record(key, keyChange{at: at})
@@ -217,7 +217,7 @@ func (h *history) stored() map[string]keyState {
 	all := map[string]keyState{}
 	if h.etcd() {
 		start := h.ks.FullKey([]byte(h.prefix))
-		for _, r := range h.revised(kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: start, End: kv.PrefixEnd(start)}}}).Result.Rows {
+		for _, r := range h.revisioned(kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: start, End: kv.PrefixEnd(start)}}}).Result.Rows {
 			all[string(h.ks.UserKey(r.Key))] = keyState{value: string(r.Value), lease: r.Lease}
 		}
 		return all

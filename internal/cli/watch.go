@@ -123,18 +123,18 @@ func (c *invocation) watch(
 	if len(run) > 0 {
 		l = output.NewList(input, output.JSONLines)
 	}
-	// place is the newest resume token whose events were all printed or handled by the command, and
+	// token is the newest resume token whose events were all printed or handled by the command, and
 	// told counts their transactions. Resuming there may repeat a transaction, but skips none.
-	place, told := "", 0
+	token, told := "", 0
 	for e, failed := range events {
 		if failed != nil {
 			err = failed
 			break
 		}
-		if e.Kind == client.Resolved && place == "" {
+		if e.Kind == client.Resolved && token == "" {
 			fmt.Fprintf(c.app.err, "watching from %s\n", e.Resume)
 		}
-		if e.Kind != client.Resolved || w.resolved && place != "" {
+		if e.Kind != client.Resolved || w.resolved && token != "" {
 			if err = l.Row(watchRecord(&e, w.prev)); err != nil {
 				return err
 			}
@@ -148,7 +148,7 @@ func (c *invocation) watch(
 		if err != nil {
 			break
 		}
-		place = string(e.Resume)
+		token = string(e.Resume)
 		if e.Kind != client.Resolved {
 			told++
 		}
@@ -158,8 +158,8 @@ func (c *invocation) watch(
 	}
 	if kv.KindOf(err) == kv.TooOld {
 		err = errors.Join(err, errWatchLost)
-	} else if place != "" {
-		fmt.Fprintf(c.app.err, "resume with --from %s\n", place)
+	} else if token != "" {
+		fmt.Fprintf(c.app.err, "resume with --from %s\n", token)
 	}
 	if closed := c.listed(l); err == nil {
 		err = closed

@@ -176,7 +176,7 @@ type revisionedKeyspace struct {
 
 // reviser is the part of a router that reads a revisioned keyspace.
 type reviser interface {
-	Revised(context.Context, kv.Keyspace, *kv.Revised) (*kv.Response, *kv.Error)
+	Revisioned(context.Context, kv.Keyspace, *kv.RevisionedRequest) (*kv.Response, *kv.Error)
 }
 
 // first returns the first row that q selects, or nil. A page that meets very many deleted keys ends
@@ -185,14 +185,14 @@ func (k revisionedKeyspace) first(ctx context.Context, q kv.Range) (*kv.KeyValue
 	q.Limit = 1
 	q.Uncounted = true
 	for len(q.Key) > 0 {
-		a, err := k.router.Revised(ctx, k.keyspace, &kv.Revised{Range: new(q)})
+		a, err := k.router.Revisioned(ctx, k.keyspace, &kv.RevisionedRequest{Range: new(q)})
 		if err != nil {
 			return nil, err
 		}
-		if rows := a.Revised.Result.Rows; len(rows) > 0 {
+		if rows := a.Revisioned.Result.Rows; len(rows) > 0 {
 			return &rows[0], nil
 		}
-		q.Key = a.Revised.Result.Resume
+		q.Key = a.Revisioned.Result.Resume
 	}
 	return nil, nil
 }

@@ -79,8 +79,8 @@ func TestHistoryPages(t *testing.T) {
 // pagesByStart answers each range with the page for its first user key.
 type pagesByStart map[string]kv.Result
 
-func (p pagesByStart) Revised(_ context.Context, k kv.Keyspace, q *kv.Revised) (*kv.Response, *kv.Error) {
-	return &kv.Response{Revised: &kv.RevisedAnswer{Result: p[string(k.UserKey(q.Range.Key))]}}, nil
+func (p pagesByStart) Revisioned(_ context.Context, k kv.Keyspace, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
+	return &kv.Response{Revisioned: &kv.RevisedAnswer{Result: p[string(k.UserKey(q.Range.Key))]}}, nil
 }
 
 func TestListingContinuesAfterEmptyPages(t *testing.T) {

@@ -91,9 +91,9 @@ func (x *coordinationReader) read(ctx context.Context) (err *kv.Error) {
 	}
 	x.addLocks(queues[0])
 	x.addGroups(queues[1], queues[2])
-	a, err := x.router.Revised(ctx, x.keyspace, &kv.Revised{Lease: &kv.LeaseRequest{List: true}})
+	a, err := x.router.Revisioned(ctx, x.keyspace, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{List: true}})
 	if err == nil {
-		x.addLeases(a.Revised.Leases)
+		x.addLeases(a.Revisioned.Leases)
 	}
 	return err
 }
@@ -109,7 +109,7 @@ type queue struct {
 // with their elections.
 func (x *coordinationReader) queues(ctx context.Context, prefix string) (all []queue, _ *kv.Error) {
 	start := x.keyspace.FullKey([]byte(prefix))
-	a, err := x.router.Revised(ctx, x.keyspace, &kv.Revised{Range: &kv.Range{
+	a, err := x.router.Revisioned(ctx, x.keyspace, &kv.RevisionedRequest{Range: &kv.Range{
 		Keys: kv.Keys{Key: start, End: kv.PrefixEnd(start)}, Revision: x.revision,
 		Limit: coordinationKeysMax, Bytes: coordinationBytesMax,
 		KeysOnly: prefix != "elections/", Uncounted: true, // the value of a candidate is its name
@@ -117,8 +117,8 @@ func (x *coordinationReader) queues(ctx context.Context, prefix string) (all []q
 	if err != nil {
 		return nil, err
 	}
-	x.revision = cmp.Or(x.revision, a.Revised.Revision)
-	result := &a.Revised.Result
+	x.revision = cmp.Or(x.revision, a.Revisioned.Revision)
+	result := &a.Revisioned.Result
 	last := ""
 	for _, row := range result.Rows {
 		name, rest, _ := strings.Cut(string(row.Key[len(start):]), "/")

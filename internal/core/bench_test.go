@@ -17,7 +17,7 @@ type nobody struct{ command []byte }
 
 func (n *nobody) Propose(cmd []byte)                            { n.command = cmd }
 func (n *nobody) Order(kv.NodeID, Order)                        {}
-func (n *nobody) Grant(kv.NodeID, Grant)                        {}
+func (n *nobody) Grant(kv.NodeID, TimestampGrant)               {}
 func (n *nobody) Retain(kv.NodeID, Retain)                      {}
 func (n *nobody) Advance(kv.NodeID, Advance)                    {}
 func (n *nobody) QueryClock(kv.NodeID, ClockQuery)              {}
@@ -100,7 +100,7 @@ func newLargeCluster(b *testing.B, nodes int) *largeCluster {
 		}
 		r, l := &c.reports[d.Replicas[0].Node-1], &c.loads[d.Replicas[0].Node-1]
 		r.Complete, r.Leaders = true, append(r.Leaders, LeaderReport{Partition: d.Partition, Term: 2, Descriptor: d, Bytes: 300 << 20})
-		l.Partitions = append(l.Partitions, PartitionLoad{Partition: d.Partition, Requests: 10, Draws: 5})
+		l.Partitions = append(l.Partitions, PartitionLoad{Partition: d.Partition, Requests: 10, TimestampRequests: 5})
 		return true
 	})
 	c.m.Lead(1)
@@ -175,7 +175,7 @@ func BenchmarkScale(b *testing.B) {
 		runtime.ReadMemStats(&after)
 		b.Logf("%d nodes: %d MB of memory", nodes, (after.HeapAlloc-before.HeapAlloc)/1e6)
 		run("lead", func() {
-			c.m.Unlead()
+			c.m.EndLeadership()
 			c.m.Lead(2)
 		})
 		c.m = nil

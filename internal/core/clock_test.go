@@ -108,7 +108,7 @@ func (w *clockWorld) run(d time.Duration) {
 func (w *clockWorld) want(ahead time.Duration, verified bool, report string) kv.Timestamp {
 	w.t.Helper()
 	w.grants = nil
-	w.m.Draw(0, 1, Draw{Count: 1})
+	w.m.AllocateTimestamps(0, 1, TimestampRequest{Count: 1})
 	if len(w.grants) != 1 {
 		w.t.Fatalf("%d grants for a draw", len(w.grants))
 	}

@@ -116,7 +116,7 @@ func TestShortRunsMakeProgress(t *testing.T) {
 	first := w.wantDoubt(-week - lost)
 	w.restart(time.Hour)
 	w.m.opts.NoEarlierClients = true
-	w.m.Draw(0, 1, Draw{Count: 1})
+	w.m.AllocateTimestamps(0, 1, TimestampRequest{Count: 1})
 	w.grants = nil
 	w.run(time.Second)
 	told := w.m.clusterTime()
@@ -172,7 +172,7 @@ func TestWrongClocksAtSeveralStarts(t *testing.T) {
 
 func (w *clockWorld) draw() kv.Timestamp {
 	w.grants = nil
-	w.m.Draw(0, 1, Draw{Count: 1})
+	w.m.AllocateTimestamps(0, 1, TimestampRequest{Count: 1})
 	return w.grants[0].First
 }
 

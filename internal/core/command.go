@@ -15,34 +15,34 @@ const entryFormat = 1
 type kind byte
 
 const (
-	kindInitCluster    kind = 1
-	kindJoin           kind = 2
-	kindCreateKeyspace kind = 3
-	kindDropKeyspace   kind = 4
-	kindKeyspaceReady  kind = 5
-	kindForgetKeyspace kind = 6
-	kindPutDescriptor  kind = 7
-	kindExtendBound    kind = 8
-	kindReserveSplit   kind = 9 // since version 8
-	kindForgetNode     kind = 10
-	kindSetVoters      kind = 11
-	kindSetKeyspace    kind = 12
-	kindRaiseVersion   kind = 13 // this and the following kinds: since version 8
-	kindPartitionBorn  kind = 14
-	kindAddEvents      kind = 15
-	kindSetDuty        kind = 16
-	kindRetireNode     kind = 17
-	kindChangeUser     kind = 18
-	kindSetQuota       kind = 19
-	kindRecordTime     kind = 20 // since version 9
-	kindSealKeyspace   kind = 21
-	kindEndSealing     kind = 22
-	kindSaveLost       kind = 23
-	kindDismissLost    kind = 24
-	kindSetCompaction  kind = 25
-	kindRecordBackup   kind = 26
-	kindChangeEtcdAuth kind = 27
-	kindChangeMember   kind = 28
+	kindInitCluster     kind = 1
+	kindJoin            kind = 2
+	kindCreateKeyspace  kind = 3
+	kindDropKeyspace    kind = 4
+	kindKeyspaceReady   kind = 5
+	kindForgetKeyspace  kind = 6
+	kindPutDescriptor   kind = 7
+	kindExtendBound     kind = 8
+	kindReserveSplit    kind = 9 // since version 8
+	kindForgetNode      kind = 10
+	kindSetVoters       kind = 11
+	kindSetKeyspace     kind = 12
+	kindRaiseVersion    kind = 13 // this and the following kinds: since version 8
+	kindReplicasCreated kind = 14
+	kindAddEvents       kind = 15
+	kindSetDuty         kind = 16
+	kindRetireNode      kind = 17
+	kindChangeUser      kind = 18
+	kindSetQuota        kind = 19
+	kindRecordTime      kind = 20 // since version 9
+	kindSealKeyspace    kind = 21
+	kindEndSealing      kind = 22
+	kindSaveLost        kind = 23
+	kindDismissLost     kind = 24
+	kindSetCompaction   kind = 25
+	kindRecordBackup    kind = 26
+	kindChangeEtcdAuth  kind = 27
+	kindChangeMember    kind = 28
 
 	kindRecordComparison    kind = 29 // since version 10
 	kindMarkComparison      kind = 30
@@ -147,8 +147,8 @@ func newCommand(k kind) command {
 		return &raiseVersion{}
 	case kindReserveSplit:
 		return &reserveSplit{}
-	case kindPartitionBorn:
-		return &partitionBorn{}
+	case kindReplicasCreated:
+		return &replicasCreated{}
 	case kindAddEvents:
 		return &addEvents{}
 	case kindSetDuty:

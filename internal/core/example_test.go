@@ -13,13 +13,13 @@ type lonely struct {
 	said  []string
 }
 
-func (l *lonely) Propose(cmd []byte)                  { l.queue = append(l.queue, cmd) }
-func (*lonely) Order(kv.NodeID, core.Order)           {}
-func (l *lonely) Grant(_ kv.NodeID, _ core.Grant)     { l.said = append(l.said, "granted") }
-func (l *lonely) Retain(kv.NodeID, core.Retain)       {}
-func (l *lonely) Advance(kv.NodeID, core.Advance)     {}
-func (*lonely) QueryClock(kv.NodeID, core.ClockQuery) {}
-func (*lonely) ReplyClock(kv.NodeID, core.ClockReply) {}
+func (l *lonely) Propose(cmd []byte)                       { l.queue = append(l.queue, cmd) }
+func (*lonely) Order(kv.NodeID, core.Order)                {}
+func (l *lonely) Grant(_ kv.NodeID, _ core.TimestampGrant) { l.said = append(l.said, "granted") }
+func (l *lonely) Retain(kv.NodeID, core.Retain)            {}
+func (l *lonely) Advance(kv.NodeID, core.Advance)          {}
+func (*lonely) QueryClock(kv.NodeID, core.ClockQuery)      {}
+func (*lonely) ReplyClock(kv.NodeID, core.ClockReply)      {}
 
 func (l *lonely) Reply(_ core.RequestID, r *kv.AdminResponse, err *kv.Error) {
 	if err != nil {
@@ -50,7 +50,7 @@ func Example() {
 		fmt.Println(err)
 	}
 	commit()
-	m.Draw(0, 1, core.Draw{Seq: 1, Count: 10}) // waits for the oracle's first bound
+	m.AllocateTimestamps(0, 1, core.TimestampRequest{Seq: 1, Count: 10}) // waits for the oracle's first bound
 	m.Tick(1, 1_700_000_000_000)
 	commit()
 	m.Admin(1, &kv.AdminRequest{Join: &kv.JoinCluster{Address: "localhost:7002", Nonce: 22}})

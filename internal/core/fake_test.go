@@ -121,7 +121,7 @@ func (f *fakeCluster) Order(to kv.NodeID, o Order) {
 	f.orders = append(f.orders, fakeOrder{to, o})
 }
 
-func (f *fakeCluster) Grant(to kv.NodeID, g Grant) {
+func (f *fakeCluster) Grant(to kv.NodeID, g TimestampGrant) {
 	f.say("grant to %d: seq=%d first=%d+%d count=%d", to, g.Seq, g.First.UnixMillis()-1_700_000_000_000, g.First.Counter(), g.Count)
 }
 
@@ -189,7 +189,7 @@ func loaded(t testing.TB, opts Options, sink Sink, keys map[string]string) *Mach
 
 // elect makes the machine lead a new term. Uncommitted proposals are lost.
 func (f *fakeCluster) elect() {
-	f.m.Unlead()
+	f.m.EndLeadership()
 	f.queue, f.orders = nil, nil
 	f.term++
 	f.m.Lead(f.term)

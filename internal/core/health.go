@@ -6,8 +6,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Findings holds the results of a node's own health checks. Each message replaces the previous one.
-type Findings struct {
+// ProblemReport holds the results of a node's own health checks. Each message replaces the previous
+// one.
+type ProblemReport struct {
 	Problems []kv.Problem // ongoing problems
 	Notices  []Notice     // events of the last few minutes
 	// Detours lists the node's links that are relayed or down, from kv.VersionSafeDefaults on.
@@ -24,41 +25,42 @@ const (
 	NoticeFrozen    = "node-frozen"
 )
 
-// Size limits of a Findings message.
+// Size limits of a ProblemReport message.
 const (
-	FindingsMax         = 16 // applies to problems and to notices separately
-	FindingKindBytesMax = eventKindBytesMax
-	FindingTextBytesMax = eventTextBytesMax
+	ProblemsMax         = 16 // applies to problems and to notices separately
+	ProblemKindBytesMax = eventKindBytesMax
+	ProblemTextBytesMax = eventTextBytesMax
 )
 
-// Findings stores a node's problems for the cluster status, and records its new notices as events.
-func (m *Machine) Findings(from kv.NodeID, f *Findings) {
+// ReportProblems stores a node's problems for the cluster status, and records its new notices as
+// events.
+func (m *Machine) ReportProblems(from kv.NodeID, f *ProblemReport) {
 	if m.lead != nil {
-		m.lead.nodes.setFindings(from, f)
+		m.lead.nodes.setProblemReport(from, f)
 	}
 }
 
-func (nt *nodeTable) setFindings(from kv.NodeID, f *Findings) {
+func (nt *nodeTable) setProblemReport(from kv.NodeID, f *ProblemReport) {
 	if _, ok := nt.state.node(from); !ok {
 		return
 	}
 	ns := nt.node(from)
 	for _, n := range f.Notices {
 		logged := func(e kv.Event) bool { return e.Node == from && e.Text == n.Text }
-		if !slices.Contains(ns.findings.Notices, n) && !slices.ContainsFunc(nt.state.events, logged) {
+		if !slices.Contains(ns.problemReport.Notices, n) && !slices.ContainsFunc(nt.state.events, logged) {
 			nt.events.add(kv.Event{Kind: n.Kind, Node: from, Text: n.Text})
 		}
 	}
-	ns.findings = *f
+	ns.problemReport = *f
 }
 
-// findingsStatus adds the problems that a node has reported. It skips nodes that are not live,
+// problemStatus adds the problems that a node has reported. It skips nodes that are not live,
 // because their findings are out of date.
-func (nt *nodeTable) findingsStatus(n kv.NodeInfo, problems *problemList) {
+func (nt *nodeTable) problemStatus(n kv.NodeInfo, problems *problemList) {
 	if nt.liveness(n.ID) != kv.NodeLive {
 		return
 	}
-	for _, p := range nt.node(n.ID).findings.Problems {
+	for _, p := range nt.node(n.ID).problemReport.Problems {
 		problems.addf(p.Sort, "node %d at %s: %s", n.ID, n.Address, p.Text)
 	}
 }

@@ -19,12 +19,12 @@ func (f *fakeCluster) problems(sort string) int {
 // A notice becomes one event, although the node repeats it, and although a leader loses it.
 func TestNoticesAreLoggedOnce(t *testing.T) {
 	f := newest(t, 3, Options{})
-	findings := &Findings{Notices: []Notice{{NoticeRestarted, "node 2 has restarted"}}}
-	f.m.Findings(2, findings)
+	findings := &ProblemReport{Notices: []Notice{{NoticeRestarted, "node 2 has restarted"}}}
+	f.m.ReportProblems(2, findings)
 	for range 2 {
 		f.elect()
-		f.m.Findings(2, findings)
-		f.m.Findings(2, findings)
+		f.m.ReportProblems(2, findings)
+		f.m.ReportProblems(2, findings)
 		f.run(time.Second)
 	}
 	if got := f.eventsOf("node-"); got != NoticeRestarted {
@@ -34,7 +34,7 @@ func TestNoticesAreLoggedOnce(t *testing.T) {
 
 func TestProblemsOfASilentNodeAreDropped(t *testing.T) {
 	f := newest(t, 3, Options{})
-	f.m.Findings(2, &Findings{Problems: []kv.Problem{{Sort: kv.ProblemFeeds, Text: "stalled"}}})
+	f.m.ReportProblems(2, &ProblemReport{Problems: []kv.Problem{{Sort: kv.ProblemFeeds, Text: "stalled"}}})
 	live := f.problems(kv.ProblemFeeds)
 	f.nodes[2].alive = false
 	f.run(5 * time.Second)

@@ -151,7 +151,7 @@ func TestHoldsOfADeposedLeader(t *testing.T) {
 	if n := len(h.m.lead.holds.waiting); n > AdminWaitingMax {
 		t.Errorf("%d requests that nobody waits for are kept", n)
 	}
-	h.m.Unlead()
+	h.m.EndLeadership()
 }
 
 // ask sends one hold request, and returns the oldest timestamp that can be held.

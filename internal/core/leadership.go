@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// leadership holds the volatile state of the core's leader, from Lead to Unlead. Each part owns its
-// state and has a named field for every other part that it uses.
+// leadership holds the volatile state of the core's leader, from Lead to EndLeadership. Each part
+// owns its state and has a named field for every other part that it uses.
 type leadership struct {
 	env    leaderEnv
 	oracle *oracle

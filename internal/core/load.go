@@ -14,21 +14,21 @@ type LoadReport struct {
 	Loop int
 	// CPU is the utilization in thousandths. It is the higher of two values: the node's use of its
 	// available CPUs, and the loop's use of one CPU.
-	CPU        int
-	Draw       time.Duration // best-case latency of a timestamp request; 0 if unknown
-	Disk       kv.DiskSpace
-	Partitions []PartitionLoad
-	Capacity   int // thousandths of a CPU that the node may use; 0 if unknown
+	CPU           int
+	OracleLatency time.Duration // best-case latency of a timestamp request; 0 if unknown
+	Disk          kv.DiskSpace
+	Partitions    []PartitionLoad
+	Capacity      int // thousandths of a CPU that the node may use; 0 if unknown
 }
 
 // PartitionLoad describes the recent load on a partition's leader. Rates are per second.
 type PartitionLoad struct {
-	Partition kv.PartitionID
-	Requests  int
-	Written   int64 // bytes written per second
-	Draws     int   // timestamp requests, plus transactions coordinated elsewhere
-	Stored    int64 // total bytes of all versions, as in the less frequent LeaderReport
-	Writers   []placement.WriteShare
+	Partition         kv.PartitionID
+	Requests          int
+	Written           int64 // bytes written per second
+	TimestampRequests int   // timestamp requests, plus transactions coordinated elsewhere
+	Stored            int64 // total bytes of all versions, as in the less frequent LeaderReport
+	Writers           []placement.WriteShare
 }
 
 // LeaderMoved notifies the core that an administrator has moved a partition's leader.
@@ -149,15 +149,15 @@ func (nt *nodeTable) loadReport(from kv.NodeID, r *LoadReport) {
 		p := &nt.partitions.edit(x.Partition).place
 		p.demand = demand{
 			requests:          x.Requests,
-			timestampRequests: x.Draws,
+			timestampRequests: x.TimestampRequests,
 			written:           x.Written,
 			until:             nt.env.now + demandTTL,
 		}
-		if x.Draws > 0 {
+		if x.TimestampRequests > 0 {
 			p.recordTimestampRequest(max(nt.env.now, 1))
 			p.writers = x.Writers
 		}
-		p.frequent.record(nt.env.now, x.Draws)
+		p.frequent.record(nt.env.now, x.TimestampRequests)
 		p.work.record(nt.env.now, from, x)
 	}
 }
@@ -224,8 +224,8 @@ func (ns *nodeState) load() (l placement.NodeLoad) {
 		x := &ns.loops[i].load
 		l.CPU = max(l.CPU, x.CPU)
 		l.Capacity = max(l.Capacity, min(x.Capacity, loopCapacity*len(ns.loops)))
-		if x.Draw != 0 && (l.Draw == 0 || x.Draw < l.Draw) {
-			l.Draw = x.Draw
+		if x.OracleLatency != 0 && (l.OracleLatency == 0 || x.OracleLatency < l.OracleLatency) {
+			l.OracleLatency = x.OracleLatency
 		}
 	}
 	l.Overloaded = ns.overload.active
@@ -295,7 +295,7 @@ func (p *leaderPlacement) load(now kv.Instant) placement.PartitionLoad {
 	load.LeaderWork = work.leader
 	load.ReplicaWork = work.replica
 	if p.requestsTimestamps(now) {
-		load.Draws = p.currentDemand(now).timestampRequests
+		load.TimestampRequests = p.currentDemand(now).timestampRequests
 	}
 	load.Drew = p.lastTimestampAt != 0 && now-p.lastTimestampAt < recentTimestampWindow
 	if load.Drew {

@@ -91,10 +91,10 @@ func (b *busyCluster) live(d time.Duration) {
 
 func (b *busyCluster) reportLoads() {
 	for _, n := range slices.Sorted(maps.Keys(b.nodes)) {
-		r := &LoadReport{CPU: b.cpu(n), Draw: b.draw[n]}
+		r := &LoadReport{CPU: b.cpu(n), OracleLatency: b.draw[n]}
 		for _, id := range slices.Sorted(maps.Keys(b.parts)) {
 			if b.parts[id].leader == n && b.requests[id] > 0 {
-				r.Partitions = append(r.Partitions, PartitionLoad{Partition: id, Requests: b.requests[id], Draws: b.draws[id], Writers: b.writers()})
+				r.Partitions = append(r.Partitions, PartitionLoad{Partition: id, Requests: b.requests[id], TimestampRequests: b.draws[id], Writers: b.writers()})
 			}
 		}
 		b.m.LoadReport(n, r)

@@ -102,9 +102,9 @@ func (m *Machine) Lead(term kv.Term) {
 	m.startLeadership()
 }
 
-// Unlead ends a leadership. It fails all pending admin requests as Ambiguous, and discards the
-// volatile state.
-func (m *Machine) Unlead() {
+// EndLeadership ends a leadership. It fails all pending admin requests as Ambiguous, and discards
+// the volatile state.
+func (m *Machine) EndLeadership() {
 	if m.lead == nil {
 		return
 	}
@@ -117,7 +117,7 @@ func (m *Machine) Unlead() {
 	}
 }
 
-// Leads reports whether the machine is between Lead and Unlead.
+// Leads reports whether the machine is between Lead and EndLeadership.
 func (m *Machine) Leads() bool { return m.lead != nil }
 
 // Tick advances time. It should be called about every 50 ms, whether or not the machine is the

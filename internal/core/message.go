@@ -17,9 +17,9 @@ type Sink interface {
 	Propose(cmd []byte)
 	// Order sends an order to a node. The message may be lost.
 	Order(to kv.NodeID, o Order)
-	// Grant responds to a Draw. The node must send it only if the leader's lease is still valid
-	// according to a clock reading taken after this call.
-	Grant(to kv.NodeID, g Grant)
+	// Grant responds to a TimestampRequest. The node must send it only if the leader's lease is
+	// still valid according to a clock reading taken after this call.
+	Grant(to kv.NodeID, g TimestampGrant)
 	// Retain tells a node how far it may collect garbage. The message may be lost, delayed or
 	// duplicated.
 	Retain(to kv.NodeID, r Retain)
@@ -32,8 +32,9 @@ type Sink interface {
 	Reply(id RequestID, resp *kv.AdminResponse, err *kv.Error)
 }
 
-// Draw is a request to the oracle for Count timestamps, from 1 to DrawCountMax.
-type Draw struct {
+// TimestampRequest is a request to the oracle for Count timestamps, from 1 to
+// TimestampsPerGrantMax.
+type TimestampRequest struct {
 	Seq   uint64 // sequence number chosen by the requesting event loop
 	Count uint32
 	Loop  int // requesting event loop, echoed in the Grant
@@ -41,9 +42,10 @@ type Draw struct {
 	Epoch uint64
 }
 
-// Grant is the response to the Draw with the same Seq. It allocates the consecutive timestamps from
-// First to First+Count-1. Count is less than requested only if the request exceeded DrawCountMax.
-type Grant struct {
+// TimestampGrant is the response to the TimestampRequest with the same Seq. It allocates the
+// consecutive timestamps from First to First+Count-1. Count is less than requested only if the
+// request exceeded TimestampsPerGrantMax.
+type TimestampGrant struct {
 	Seq   uint64
 	First kv.Timestamp
 	Count uint32

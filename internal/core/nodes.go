@@ -28,10 +28,10 @@ type nodeState struct {
 	leads map[kv.PartitionID]struct{}
 	loops []loopState // one per event loop of the node; never empty
 
-	overload overload
-	presence presence
-	logged   kv.Liveness // liveness last recorded in the event log; 0 means live
-	findings Findings
+	overload      overload
+	presence      presence
+	logged        kv.Liveness // liveness last recorded in the event log; 0 means live
+	problemReport ProblemReport
 
 	roundTrips  roundTrips
 	tripSummary kv.NodeRoundTrips // without Core

@@ -107,7 +107,7 @@ func (ns *nodeState) disk() kv.DiskSpace { return ns.loops[0].load.Disk }
 // to its reserved headroom, so that replicas move off the node.
 func (ns *nodeState) usableDisk() kv.DiskSpace {
 	d := ns.disk()
-	if slices.ContainsFunc(ns.findings.Problems, func(p kv.Problem) bool { return p.Sort == kv.ProblemSpace }) {
+	if slices.ContainsFunc(ns.problemReport.Problems, func(p kv.Problem) bool { return p.Sort == kv.ProblemSpace }) {
 		d.Free = 0
 	}
 	return d

@@ -10,17 +10,17 @@ import (
 // Limits of the core. A request that exceeds one fails with kind Limit, or with Unavailable if the
 // condition is temporary.
 const (
-	NodesMax          = 4096    // registry entries, including replaced nodes
-	KeyspacesMax      = 4096    // including keyspaces that are being dropped
-	PartitionsMax     = 100_000 // in the whole cluster
-	SplitAtBytesMax   = 1 << 20 // total size of the split keys of one CreateKeyspace
-	CoreVotersMax     = 5
-	AdminWaitingMax   = 1024    // pending admin requests
-	DrawsWaitingMax   = 4096    // timestamp requests waiting for the oracle's bound to be raised
-	DrawCountMax      = 1 << 18 // timestamps in one grant
-	CommandBytesMax   = 16 << 20
-	ordersPerTickMax  = 512 // about 10,000 per second at a tick of 50 ms
-	unhealthyNamesMax = 20  // messages per problem category in a Status
+	NodesMax              = 4096    // registry entries, including replaced nodes
+	KeyspacesMax          = 4096    // including keyspaces that are being dropped
+	PartitionsMax         = 100_000 // in the whole cluster
+	SplitAtBytesMax       = 1 << 20 // total size of the split keys of one CreateKeyspace
+	CoreVotersMax         = 5
+	AdminWaitingMax       = 1024    // pending admin requests
+	TimestampWaitersMax   = 4096    // timestamp requests waiting for the oracle's bound to be raised
+	TimestampsPerGrantMax = 1 << 18 // timestamps in one grant
+	CommandBytesMax       = 16 << 20
+	ordersPerTickMax      = 512 // about 10,000 per second at a tick of 50 ms
+	unhealthyNamesMax     = 20  // messages per problem category in a Status
 )
 
 // HoldMaxDefault is the default for Options.HoldMax.

@@ -41,7 +41,7 @@ type oracle struct {
 
 type waitingRequest struct {
 	from    kv.NodeID
-	request Draw
+	request TimestampRequest
 	floor   kv.Timestamp // cluster time when the request arrived
 }
 
@@ -95,7 +95,7 @@ func (o *oracle) extension() (kv.Timestamp, bool) {
 	bound := kv.MakeTimestamp(o.clock+windowMin+o.widening, 0)
 	// reserve is the number of unused timestamps to keep below the bound. While timestamps are
 	// ahead of the clock, only their counter advances, so a few ms hold millions of them.
-	const reserve = 4 * DrawCountMax
+	const reserve = 4 * TimestampsPerGrantMax
 	switch {
 	case !o.running:
 		return 0, false
@@ -146,19 +146,19 @@ func (o *oracle) allocate(count uint32, floor kv.Timestamp) (first kv.Timestamp,
 
 // queue holds a request until the bound is extended. If the queue is full, it drops the oldest
 // request, whose node has retried or given up by then.
-func (o *oracle) queue(from kv.NodeID, d Draw) {
-	if len(o.waiting) >= DrawsWaitingMax {
+func (o *oracle) queue(from kv.NodeID, d TimestampRequest) {
+	if len(o.waiting) >= TimestampWaitersMax {
 		o.waiting = o.waiting[1:]
 	}
 	o.waiting = append(o.waiting, waitingRequest{from, d, o.now()})
 }
 
-// Draw handles a timestamp request. The Grant is sent immediately, or once the bound has been
-// extended. A machine that is not the leader ignores the request.
+// AllocateTimestamps handles a timestamp request. The Grant is sent immediately, or once the bound
+// has been extended. A machine that is not the leader ignores the request.
 //
 // now is the time of the monotonic clock. After a process pause, a request can arrive before the next
 // tick, and it must not get a timestamp from before the pause.
-func (m *Machine) Draw(now kv.Instant, from kv.NodeID, d Draw) {
+func (m *Machine) AllocateTimestamps(now kv.Instant, from kv.NodeID, d TimestampRequest) {
 	if m.lead != nil && now > m.clock.now.Add(clockAgeMax*time.Millisecond) {
 		m.clock.now = now
 		m.keepTime()
@@ -166,11 +166,11 @@ func (m *Machine) Draw(now kv.Instant, from kv.NodeID, d Draw) {
 	if m.lead == nil || d.Count == 0 {
 		return
 	}
-	d.Count = min(d.Count, DrawCountMax)
+	d.Count = min(d.Count, TimestampsPerGrantMax)
 	o := m.lead.oracle
 	if len(o.waiting) == 0 {
 		if first, ok := o.allocate(d.Count, o.now()); ok {
-			m.sink.Grant(from, Grant{Seq: d.Seq, First: first, Count: d.Count, Loop: d.Loop})
+			m.sink.Grant(from, TimestampGrant{Seq: d.Seq, First: first, Count: d.Count, Loop: d.Loop})
 			return
 		}
 	}
@@ -200,7 +200,8 @@ func (m *Machine) grantWaiting() {
 			break
 		}
 		o.waiting = o.waiting[1:]
-		m.sink.Grant(w.from, Grant{Seq: w.request.Seq, First: first, Count: w.request.Count, Loop: w.request.Loop})
+		m.sink.Grant(w.from,
+			TimestampGrant{Seq: w.request.Seq, First: first, Count: w.request.Count, Loop: w.request.Loop})
 	}
 	if bound, ok := o.extension(); ok {
 		m.proposeBound(bound)

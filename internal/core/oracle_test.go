@@ -11,13 +11,13 @@ import (
 
 // oracleSink records grants and keeps proposals.
 type oracleSink struct {
-	grants []Grant
+	grants []TimestampGrant
 	queue  [][]byte
 }
 
 func (s *oracleSink) Propose(cmd []byte)                            { s.queue = append(s.queue, cmd) }
 func (s *oracleSink) Order(kv.NodeID, Order)                        {}
-func (s *oracleSink) Grant(_ kv.NodeID, g Grant)                    { s.grants = append(s.grants, g) }
+func (s *oracleSink) Grant(_ kv.NodeID, g TimestampGrant)           { s.grants = append(s.grants, g) }
 func (s *oracleSink) Retain(kv.NodeID, Retain)                      {}
 func (s *oracleSink) Advance(kv.NodeID, Advance)                    {}
 func (s *oracleSink) QueryClock(kv.NodeID, ClockQuery)              {}
@@ -97,7 +97,7 @@ func (w *oracleWorld) event() {
 		if w.rng.IntN(10) == 0 {
 			count = 1 << 20 // more than one grant can hold
 		}
-		m.Draw(0, kv.NodeID(1+w.rng.IntN(3)), Draw{Seq: w.granted, Count: count})
+		m.AllocateTimestamps(0, kv.NodeID(1+w.rng.IntN(3)), TimestampRequest{Seq: w.granted, Count: count})
 	}
 	w.check(s)
 }
@@ -124,7 +124,7 @@ func (w *oracleWorld) catchUp(i int) {
 
 // elect makes another machine the leader, after it has applied the whole log.
 func (w *oracleWorld) elect() {
-	w.machines[w.leader].Unlead()
+	w.machines[w.leader].EndLeadership()
 	w.sinks[w.leader].take()
 	w.leader = w.rng.IntN(3)
 	w.catchUp(w.leader)
@@ -137,7 +137,7 @@ func (w *oracleWorld) check(s *oracleSink) {
 		if g.First <= w.highest {
 			w.t.Fatalf("granted %v after %v", g.First, w.highest)
 		}
-		if g.Count == 0 || g.Count > DrawCountMax {
+		if g.Count == 0 || g.Count > TimestampsPerGrantMax {
 			w.t.Fatalf("a grant of %d timestamps", g.Count)
 		}
 		w.highest = g.First + kv.Timestamp(g.Count) - 1
@@ -154,8 +154,8 @@ func TestDrawsWaitingMax(t *testing.T) {
 	s := &oracleSink{}
 	m := New(Options{ownClockOnly: true}, s)
 	m.Lead(1)
-	for i := range DrawsWaitingMax + 10 {
-		m.Draw(0, 1, Draw{Seq: uint64(i), Count: 1})
+	for i := range TimestampWaitersMax + 10 {
+		m.AllocateTimestamps(0, 1, TimestampRequest{Seq: uint64(i), Count: 1})
 	}
 	if err := m.InitCluster(1, founders(1), 1, kv.VersionFloor); err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func TestDrawsWaitingMax(t *testing.T) {
 		}
 		m.Tick(kv.Instant(i+1), 1_700_000_000_000)
 	}
-	if len(s.grants) != DrawsWaitingMax || s.grants[0].Seq != 10 {
+	if len(s.grants) != TimestampWaitersMax || s.grants[0].Seq != 10 {
 		t.Fatalf("%d grants, the first for %d", len(s.grants), s.grants[0].Seq)
 	}
 	for i, g := range s.grants[1:] {
@@ -206,7 +206,7 @@ func BenchmarkDraw(b *testing.B) {
 			m.Tick(kv.Instant(i), wall)
 			commit()
 		}
-		m.Draw(0, kv.NodeID(1+i%3), Draw{Seq: uint64(i), Count: 100})
+		m.AllocateTimestamps(0, kv.NodeID(1+i%3), TimestampRequest{Seq: uint64(i), Count: 100})
 	}
 	if s.grants != i {
 		b.Fatalf("%d of %d draws were granted", s.grants, i)
@@ -218,4 +218,4 @@ type countSink struct {
 	grants int
 }
 
-func (s *countSink) Grant(kv.NodeID, Grant) { s.grants++ }
+func (s *countSink) Grant(kv.NodeID, TimestampGrant) { s.grants++ }

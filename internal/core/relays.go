@@ -13,7 +13,7 @@ func (s *survey) addRelays(problems *problemList) (spare int) {
 	spare = NodesMax
 	var sole []kv.NodeID
 	for _, from := range s.all {
-		for _, l := range s.nodes.node(from.Node).findings.Detours {
+		for _, l := range s.nodes.node(from.Node).problemReport.Detours {
 			if l.Via == 0 || !s.live(from.Node) || !s.live(l.Node) {
 				continue
 			}
@@ -34,7 +34,7 @@ func (s *survey) addRelays(problems *problemList) (spare int) {
 // relaysOf returns the relay of a link, and the other live nodes that could take its place.
 func (s *survey) relaysOf(from kv.NodeID, l kv.PeerStatus) []kv.NodeID {
 	direct := func(from, to kv.NodeID) bool {
-		detours := s.nodes.node(from).findings.Detours
+		detours := s.nodes.node(from).problemReport.Detours
 		return !slices.ContainsFunc(detours, func(x kv.PeerStatus) bool { return x.Node == to })
 	}
 	relays := []kv.NodeID{l.Via}

@@ -22,10 +22,10 @@ func TestOnlyRelayIsNeeded(t *testing.T) {
 		}
 		f.wantTolerance(DefaultKeyspace, 3, failures, limitedBy)
 	}
-	f.m.Findings(1, &Findings{Detours: []kv.PeerStatus{{Node: 2, Reached: true, Via: 3}}})
+	f.m.ReportProblems(1, &ProblemReport{Detours: []kv.PeerStatus{{Node: 2, Reached: true, Via: 3}}})
 	want("", 1, "") // node 4 could relay too
-	f.m.Findings(4, &Findings{Detours: []kv.PeerStatus{{Node: 2}}})
+	f.m.ReportProblems(4, &ProblemReport{Detours: []kv.PeerStatus{{Node: 2}}})
 	want("node 3, zone=c", 0, "relays")
-	f.m.Findings(1, &Findings{})
+	f.m.ReportProblems(1, &ProblemReport{})
 	want("", 1, "")
 }

@@ -306,13 +306,13 @@ func (ps *partitionState) measured(s size, now kv.Instant) {
 	}
 }
 
-// finish proposes partitionBorn for each new partition whose initial replicas all exist, and
+// finish proposes replicasCreated for each new partition whose initial replicas all exist, and
 // discards obsolete early reports.
 func (sp *splits) finish() {
 	for _, p := range sortedKeys(sp.state.splits.newborn) {
 		first := func(o *order) bool { return o.replica < sp.state.splits.newborn[p] }
 		if !slices.ContainsFunc(sp.partitions.peek(p).orders, first) {
-			sp.env.propose(&partitionBorn{Partition: p})
+			sp.env.propose(&replicasCreated{Partition: p})
 		}
 	}
 	for _, p := range sortedKeys(sp.early) {

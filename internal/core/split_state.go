@@ -12,7 +12,7 @@ import (
 //     the split is abandoned.
 //   - putDescriptor shortens the span of P, writes the record of R, and removes the reservation. R
 //     is now marked as newborn.
-//   - partitionBorn clears that mark once each initial replica of R has been reported or removed.
+//   - replicasCreated clears that mark once each initial replica of R has been reported or removed.
 
 // splitRecords is the applied state of the splits in progress.
 type splitRecords struct {
@@ -130,19 +130,21 @@ func (s *state) deleteNewborn(p kv.PartitionID) {
 	}
 }
 
-// partitionBorn records that each initial replica of a partition created by a split either exists
+// replicasCreated records that each initial replica of a partition created by a split either exists
 // or has been removed.
-type partitionBorn struct{ Partition kv.PartitionID }
+type replicasCreated struct{ Partition kv.PartitionID }
 
-func (*partitionBorn) kind() kind { return kindPartitionBorn }
+func (*replicasCreated) kind() kind { return kindReplicasCreated }
 
-func (c *partitionBorn) appendBody(b []byte) []byte {
+func (c *replicasCreated) appendBody(b []byte) []byte {
 	return binary.AppendUvarint(b, uint64(c.Partition))
 }
 
-func (c *partitionBorn) decodeBody(d *kv.Decoder) { c.Partition = kv.PartitionID(d.Uvarint(maxUint64)) }
+func (c *replicasCreated) decodeBody(d *kv.Decoder) {
+	c.Partition = kv.PartitionID(d.Uvarint(maxUint64))
+}
 
-func (c *partitionBorn) apply(s *state) result {
+func (c *replicasCreated) apply(s *state) result {
 	s.deleteNewborn(c.Partition)
 	return result{touched: []kv.PartitionID{c.Partition}}
 }

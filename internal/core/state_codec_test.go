@@ -26,7 +26,7 @@ func sampleCommands() []command {
 		&putDescriptor{Descriptor: SystemDescriptor(founders(3))},
 		&extendBound{Bound: kv.MakeTimestamp(1_700_000_000_000, 0)},
 		&forgetNode{Node: 300}, &setVoters{Voters: 5}, &setKeyspace{Keyspace: 300, Retention: 10 * time.Minute},
-		&reserveSplit{Partition: 2}, &partitionBorn{Partition: 300}, &addEvents{Events: []kv.Event{{At: 5, Kind: "k", Partition: 2, Node: 3, Text: "why"}}},
+		&reserveSplit{Partition: 2}, &replicasCreated{Partition: 300}, &addEvents{Events: []kv.Event{{At: 5, Kind: "k", Partition: 2, Node: 3, Text: "why"}}},
 		&setDuty{Node: 3, Duty: kv.DutyLeaving}, &retireNode{Node: 3}, &setQuota{Keyspace: 1, BytesMax: 1 << 30},
 		&changeUser{Action: kv.UserGrant, Name: "app", Grant: kv.Grant{Verb: kv.VerbWrite, Keyspace: 1, Prefix: []byte("p")}},
 		&recordTime{Step: 60_000, Unverified: kv.TimeRange{From: 5, To: 300}},

@@ -77,7 +77,7 @@ func randomCommand(rng *rand.Rand, s *state) command {
 			return &putDescriptor{Descriptor: lower}
 		}
 	case 14:
-		return &partitionBorn{Partition: partition}
+		return &replicasCreated{Partition: partition}
 	case 15:
 		return &addEvents{Events: []kv.Event{{At: 5, Kind: "split", Partition: partition, Text: "why"}}}
 	case 0:

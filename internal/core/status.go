@@ -95,7 +95,7 @@ func (m *Machine) status() *kv.Status {
 	m.state.alarmStatus(problems)
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		m.lead.nodes.nodeStatus(s, n, problems)
-		m.lead.nodes.findingsStatus(n, problems)
+		m.lead.nodes.problemStatus(n, problems)
 		return true
 	})
 	survey, sizes := m.survey(), map[kv.KeyspaceID]size{}

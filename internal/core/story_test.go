@@ -74,7 +74,7 @@ func (s *story) do(t *testing.T, d *datadriven.TestData) string {
 		r, _ := f.parts[p].desc.ReplicaOn(n)
 		f.nodes[n].damaged[ReplicaRef{p, r.ID}] = true
 	case "draw":
-		f.m.Draw(0, kv.NodeID(intArg(t, d, "from", 1)), Draw{Seq: uint64(intArg(t, d, "seq", 0)), Count: uint32(intArg(t, d, "count", 1))})
+		f.m.AllocateTimestamps(0, kv.NodeID(intArg(t, d, "from", 1)), TimestampRequest{Seq: uint64(intArg(t, d, "seq", 0)), Count: uint32(intArg(t, d, "count", 1))})
 	case "cancel":
 		f.m.Cancel(RequestID(intArg(t, d, "id", 0)))
 	case "keys":

@@ -18,17 +18,17 @@ import (
 // unknown format in a log or an engine, because it cannot open a marked store. The upgrade does not
 // wait for dead nodes; if one returns with an older release, the other nodes reject it.
 
-// Ability describes the versions that a node supports. The node sends it while its release supports a
-// newer version than the cluster's.
-type Ability struct {
-	Speaks kv.Version // newest version to which the node agrees
-	Marked kv.Version // version that a release must support to open the node's store
-	// Held is set if the operator has limited Speaks (V8). Marking is set while the node writes the
-	// first mark of an upgrade.
+// VersionReport describes the versions that a node supports. The node sends it while its release
+// supports a newer version than the cluster's.
+type VersionReport struct {
+	Supported kv.Version // newest version to which the node agrees
+	Marked    kv.Version // version that a release must support to open the node's store
+	// Held is set if the operator has limited Supported (V8). Marking is set while the node writes
+	// the first mark of an upgrade.
 	Held, Marking bool
 }
 
-// Advance tells a node the progress of a cluster version upgrade, in response to its Ability.
+// Advance tells a node the progress of a cluster version upgrade, in response to its VersionReport.
 type Advance struct {
 	Mark    kv.Version // minimum version for the node to record in its store; 0 if none yet
 	Reached kv.Version // current cluster version
@@ -77,11 +77,11 @@ type versions struct {
 // nodeVersions is what the leader has learned about a node's release and store. The zero value means
 // that the node has said nothing to this leader.
 type nodeVersions struct {
-	ability        Ability    // the latest one; zero if the node has stopped sending any
-	abilityAt      kv.Instant // on leaderEnv.listened
-	reportsWithout int        // reports since the last Ability
-	marked         kv.Version // highest mark that the node has reported
-	known          bool       // the node has sent an Ability, or runs a release that has none to send
+	report         VersionReport // the latest one; zero if the node has stopped sending any
+	reportAt       kv.Instant    // on leaderEnv.listened
+	reportsWithout int           // reports since the last VersionReport
+	marked         kv.Version    // highest mark that the node has reported
+	known          bool          // the node has sent a VersionReport, or runs a release that has none to send
 }
 
 // nextVersion describes the upgrade in progress.
@@ -90,41 +90,42 @@ type nextVersion struct {
 	markAt kv.Instant // when nodes may record the target version; on leaderEnv.listened
 }
 
-// abilityReports is the number of reports without an Ability after which the leader concludes that
-// a node has rolled back to an older release.
-const abilityReports = 4
+// missedVersionReportsMax is the number of reports without a VersionReport after which the leader
+// concludes that a node has rolled back to an older release.
+const missedVersionReportsMax = 4
 
-// Ability records the versions that a node supports, and responds with the progress of the upgrade.
-func (m *Machine) Ability(from kv.NodeID, a Ability) {
+// ReportVersions records the versions that a node supports, and responds with the progress of the
+// upgrade.
+func (m *Machine) ReportVersions(from kv.NodeID, a VersionReport) {
 	if m.lead != nil {
-		m.lead.versions.setAbility(from, a)
+		m.lead.versions.setVersionReport(from, a)
 	}
 }
 
-func (vs *versions) setAbility(from kv.NodeID, a Ability) {
+func (vs *versions) setVersionReport(from kv.NodeID, a VersionReport) {
 	if n, ok := vs.state.node(from); !ok || n.Replaced {
 		return
 	}
 	v := &vs.nodes.node(from).versions
-	*v = nodeVersions{ability: a, abilityAt: vs.env.listened, marked: max(v.marked, a.Marked), known: true}
+	*v = nodeVersions{report: a, reportAt: vs.env.listened, marked: max(v.marked, a.Marked), known: true}
 	vs.founding = vs.founding && !a.Held
 	vs.env.sink.Advance(from, Advance{Mark: vs.orderMark(from), Reached: vs.state.version})
 }
 
-// countReport counts a node's reports since its last Ability, and clears an Ability that has
-// expired.
+// countReport counts a node's reports since its last VersionReport, and clears a VersionReport that
+// has expired.
 //
-// A release that supports nothing newer than the cluster sends no Ability, so only its absence
-// reveals a rollback. Only the reports of loop 0 count, so that the wait does not depend on the
-// number of event loops.
+// A release that supports nothing newer than the cluster sends no VersionReport, so only its
+// absence reveals a rollback. Only the reports of loop 0 count, so that the wait does not depend on
+// the number of event loops.
 func (vs *versions) countReport(ns *nodeState, loop int) {
 	if loop != 0 {
 		return
 	}
 	v := &ns.versions
 	v.reportsWithout++
-	if v.reportsWithout > abilityReports {
-		v.ability = Ability{}
+	if v.reportsWithout > missedVersionReportsMax {
+		v.report = VersionReport{}
 		v.known = true
 		vs.founding = false
 	}
@@ -162,7 +163,7 @@ func (vs *versions) allConfirm() bool {
 	vs.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		v, liveness := &vs.nodes.node(n.ID).versions, vs.nodes.liveness(n.ID)
 		all = liveness == kv.NodeDead ||
-			liveness == kv.NodeLive && v.ability.Speaks >= vs.next.to && v.abilityAt >= vs.next.markAt
+			liveness == kv.NodeLive && v.report.Supported >= vs.next.to && v.reportAt >= vs.next.markAt
 		return all
 	})
 	return all
@@ -183,7 +184,7 @@ func (vs *versions) maybeRaise() {
 		return
 	}
 	now := vs.state.version
-	supported, marked := vs.abilities()
+	supported, marked := vs.commonVersions()
 	switch {
 	case now < kv.VersionFloor:
 		vs.raiseToFloor() // the first proposal may have been dropped
@@ -199,21 +200,21 @@ func (vs *versions) maybeRaise() {
 	}
 }
 
-// abilities returns the highest version that all nodes support, and the highest version for which
-// all have marked their stores. Dead nodes are ignored. A suspected node blocks the upgrade, because
-// it may come back with a different release.
-func (vs *versions) abilities() (supported, marked kv.Version) {
+// commonVersions returns the highest version that all nodes support, and the highest version for
+// which all have marked their stores. Dead nodes are ignored. A suspected node blocks the upgrade,
+// because it may come back with a different release.
+func (vs *versions) commonVersions() (supported, marked kv.Version) {
 	now := vs.state.version
 	supported, marked = kv.VersionNewest, kv.VersionNewest
 	vs.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		a := Ability{}
+		a := VersionReport{}
 		switch vs.nodes.liveness(n.ID) {
 		case kv.NodeDead:
 			return true
 		case kv.NodeLive:
-			a = vs.nodes.node(n.ID).versions.ability
+			a = vs.nodes.node(n.ID).versions.report
 		}
-		supported, marked = min(supported, max(a.Speaks, now)), min(marked, max(a.Marked, now))
+		supported, marked = min(supported, max(a.Supported, now)), min(marked, max(a.Marked, now))
 		return true
 	})
 	return supported, marked

@@ -41,7 +41,7 @@ func (vs *versions) survey() *upgradeSurvey {
 	vs.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if !n.Replaced {
 			v := &vs.nodes.node(n.ID).versions
-			u.addRelease(n.ID, v.ability, vs.nodes.liveness(n.ID))
+			u.addRelease(n.ID, v.report, vs.nodes.liveness(n.ID))
 			u.addStore(n.ID, v, n.ID == vs.env.opts.Self && vs.begun > u.version)
 		}
 		return true
@@ -49,16 +49,16 @@ func (vs *versions) survey() *upgradeSurvey {
 	return u
 }
 
-func (u *upgradeSurvey) addRelease(n kv.NodeID, a Ability, liveness kv.Liveness) {
+func (u *upgradeSurvey) addRelease(n kv.NodeID, a VersionReport, liveness kv.Liveness) {
 	switch {
 	case liveness == kv.NodeDead:
 		return
-	case liveness == kv.NodeLive && a.Speaks >= kv.VersionNewest:
+	case liveness == kv.NodeLive && a.Supported >= kv.VersionNewest:
 		u.ready = append(u.ready, n)
 		return
 	case a.Held:
 		u.held = append(u.held, n)
-		u.heldAt = min(u.heldAt, a.Speaks)
+		u.heldAt = min(u.heldAt, a.Supported)
 	default:
 		u.behind = append(u.behind, n)
 	}
@@ -69,7 +69,7 @@ func (u *upgradeSurvey) addStore(n kv.NodeID, v *nodeVersions, ordered bool) {
 	switch {
 	case v.marked > u.version:
 		u.marked = append(u.marked, n)
-	case v.ability.Marking || ordered:
+	case v.report.Marking || ordered:
 		u.marking = append(u.marking, n)
 	case !v.known:
 		u.unknown = append(u.unknown, n)

@@ -23,9 +23,9 @@ func (u *upgrading) says(want kv.Rollback, texts ...string) {
 	}
 }
 
-func (u *upgrading) install(speaks kv.Version, nodes ...kv.NodeID) {
+func (u *upgrading) install(supported kv.Version, nodes ...kv.NodeID) {
 	for _, n := range nodes {
-		u.programs[n], u.held[n] = speaks, speaks < kv.VersionNewest
+		u.programs[n], u.held[n] = supported, supported < kv.VersionNewest
 	}
 }
 
@@ -89,6 +89,6 @@ func TestNewLeaderPromisesNothingForSilentNodes(t *testing.T) {
 	u.says(kv.RollbackPossible)
 	u.m.lead.nodes.node(3).versions = nodeVersions{} // as on a new leader
 	u.says(kv.RollbackUnknown, "or are removed: 3")
-	u.m.Ability(3, Ability{Speaks: kv.VersionNewest, Marked: kv.VersionNewest})
+	u.m.ReportVersions(3, VersionReport{Supported: kv.VersionNewest, Marked: kv.VersionNewest})
 	u.says(kv.RollbackImpossible, "have marked their stores: 3", "without --cluster-version-max on these nodes: 1 2")
 }

@@ -27,16 +27,16 @@ func newUpgrading(t *testing.T) *upgrading {
 	return u
 }
 
-// live advances time. After each report, a node sends its Ability if it supports a newer version
-// than the cluster's.
+// live advances time. After each report, a node sends its VersionReport if it supports a newer
+// version than the cluster's.
 func (u *upgrading) live(d time.Duration) {
 	for end := u.now.Add(d); u.now < end; {
 		u.run(500 * time.Millisecond)
-		for n, speaks := range u.programs {
-			if !u.nodes[n].alive || speaks <= u.m.Version() && !u.held[n] {
+		for n, supported := range u.programs {
+			if !u.nodes[n].alive || supported <= u.m.Version() && !u.held[n] {
 				continue
 			}
-			u.m.Ability(n, Ability{Speaks: speaks, Marked: u.marked[n], Held: u.held[n]})
+			u.m.ReportVersions(n, VersionReport{Supported: supported, Marked: u.marked[n], Held: u.held[n]})
 			if mark := u.advanced[n].Mark; u.markable && mark != 0 {
 				u.marked[n] = mark
 			}

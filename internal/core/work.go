@@ -45,7 +45,8 @@ func (w *averageWork) record(now kv.Instant, from kv.NodeID, x PartitionLoad) {
 	}
 	written := min(x.Written, writtenMax)
 	w.leader += (requestWork*int64(x.Requests) - w.leader) / workSmoothing
-	w.replica += (writeWork*min(int64(x.Draws), written/writeBytesMin) + written - w.replica) / workSmoothing
+	writes := min(int64(x.TimestampRequests), written/writeBytesMin)
+	w.replica += (writeWork*writes + written - w.replica) / workSmoothing
 }
 
 // current returns zero once the reports have stopped, because they omit idle partitions.

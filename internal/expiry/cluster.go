@@ -142,10 +142,10 @@ func (c cluster) Leases() (kv.Keyspace, *kv.Error) {
 	return c.options.Router.Keyspace(c.ctx, kv.KeyspaceLeases)
 }
 
-// Revised sends a request to the leases keyspace, and refreshes the router's map if that keyspace
-// is not found.
-func (c cluster) Revised(leases kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
-	a, err := c.options.Router.Revised(c.ctx, leases, q)
+// Revisioned sends a request to the leases keyspace, and refreshes the router's map if that
+// keyspace is not found.
+func (c cluster) Revisioned(leases kv.Keyspace, q *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error) {
+	a, err := c.options.Router.Revisioned(c.ctx, leases, q)
 	if err != nil {
 		// The keyspace was dropped and may have been recreated.
 		if err.Kind == kv.NotFound {
@@ -154,7 +154,7 @@ func (c cluster) Revised(leases kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, 
 		c.options.Router.ReportRetry("finding leases that have ended", err)
 		return nil, err
 	}
-	return a.Revised, nil
+	return a.Revisioned, nil
 }
 
 // Removed records the deletion of expired keys in the metrics.

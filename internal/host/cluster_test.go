@@ -207,7 +207,7 @@ func (c *cluster) put(p kv.PartitionID, key kv.Key, value string) {
 		if err != nil {
 			return nil, err
 		}
-		return submit(h, put(p, key, value, r.Term, r.Heard))
+		return submit(h, put(p, key, value, r.Term, r.Observed))
 	})
 }
 
@@ -405,7 +405,7 @@ func lostMajorityIsToldAndNothingHangs(t *testing.T, c *cluster) {
 	c.stop((leader + 1) % 3)
 	c.stop((leader + 2) % 3)
 	w := make(waiter, 1)
-	s := &kv.Submission{Request: put(p, k, "v", read.Term, read.Heard), Caller: w}
+	s := &kv.Submission{Request: put(p, k, "v", read.Term, read.Observed), Caller: w}
 	c.hosts[leader].Submit([]*kv.Submission{s})
 	select {
 	case a := <-w:

@@ -54,7 +54,7 @@ func (f *feedLags) served(q *kv.Request, a *kv.Response, clock func() kv.Instant
 		if a.Timestamp == q.Scan.Timestamp || len(a.Changes) == 0 { // the feed may need no further page
 			lasts = feedLagLasts
 		}
-		f.reached(feedPosition{q.Partition, uint64(a.Timestamp)}, lagBetween(a.Timestamp, a.Heard), lasts, clock)
+		f.reached(feedPosition{q.Partition, uint64(a.Timestamp)}, lagBetween(a.Timestamp, a.Observed), lasts, clock)
 	}
 }
 

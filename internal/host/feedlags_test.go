@@ -14,7 +14,7 @@ func TestLagLastsUntilTheNextPage(t *testing.T) {
 	second := func(n int64) kv.Timestamp { return kv.MakeTimestamp(1000*n, 0) }
 	serve := func(after, upTo, reached int64) {
 		q := &kv.Request{Partition: 2, Scan: &kv.Scan{Timestamp: second(upTo), Feed: &kv.Feed{After: second(after)}}}
-		f.served(q, &kv.Response{Timestamp: second(reached), Heard: second(1000), Changes: make([]kv.Changed, 1)}, clock)
+		f.served(q, &kv.Response{Timestamp: second(reached), Observed: second(1000), Changes: make([]kv.Changed, 1)}, clock)
 	}
 	expect := func(after time.Duration, seconds int) {
 		t.Helper()

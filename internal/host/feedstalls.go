@@ -43,7 +43,7 @@ func feedOf(q *kv.Request) (_ feedPosition, wait time.Duration) {
 	if q.Scan != nil && q.Scan.Feed != nil {
 		return feedPosition{q.Partition, uint64(q.Scan.Feed.After)}, q.Scan.Feed.Wait
 	}
-	return feedPosition{q.Partition, uint64(q.Revised.Changes.After)}, q.Revised.Changes.Wait
+	return feedPosition{q.Partition, uint64(q.Revisioned.Changes.After)}, q.Revisioned.Changes.Wait
 }
 
 // answered records the outcome of a watch request. Only errors that clients retry count as

@@ -207,7 +207,7 @@ func (b *inbox) submit(batch []*kv.Submission) {
 func (b *inbox) prepare(dst []request, batch []*kv.Submission) []request {
 	for _, s := range batch {
 		r := request{Submission: s, bytes: int64(s.Request.WriteBytes())}
-		if q := s.Request.Revised; q != nil && b.engine != nil {
+		if q := s.Request.Revisioned; q != nil && b.engine != nil {
 			r.prepared = revision.Prepare(q, b.engine.Newest())
 		}
 		dst = append(dst, r)

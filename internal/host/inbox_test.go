@@ -213,12 +213,12 @@ func TestCallIsAnsweredOnceByWhoeverIsFirst(t *testing.T) {
 // TestStopLeavesWritesAmbiguous: a write of a revisioned keyspace has no id, and is sent again if it is refused.
 func TestStopLeavesWritesAmbiguous(t *testing.T) {
 	for want, requests := range map[kv.Kind][]*kv.Request{
-		kv.Unavailable: {get(1, kv.Key("k")), {Revised: &kv.Revised{Range: &kv.Range{}}}},
+		kv.Unavailable: {get(1, kv.Key("k")), {Revisioned: &kv.RevisionedRequest{Range: &kv.Range{}}}},
 		kv.Ambiguous: {
 			{Commit: &kv.Commit{Writes: []kv.Write{{Key: kv.Key("k")}}}},
-			{Revised: &kv.Revised{Transaction: &kv.Transaction{}}},
-			{Revised: &kv.Revised{Compact: &kv.Compact{}}},
-			{Revised: &kv.Revised{Lease: &kv.LeaseRequest{Revoke: 1}}},
+			{Revisioned: &kv.RevisionedRequest{Transaction: &kv.Transaction{}}},
+			{Revisioned: &kv.RevisionedRequest{Compact: &kv.Compact{}}},
+			{Revisioned: &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: 1}}},
 		},
 	} {
 		for i, q := range requests {
@@ -234,7 +234,7 @@ func TestStopLeavesWritesAmbiguous(t *testing.T) {
 
 func TestInboxCountsRevisionedWrites(t *testing.T) {
 	inner := &kv.Transaction{Else: []kv.Operation{{Put: &kv.RevisionPut{Key: kv.Key("k"), Value: make([]byte, 600)}}}}
-	q := &kv.Request{Revised: &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Transaction: inner}}}}}
+	q := &kv.Request{Revisioned: &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Transaction: inner}}}}}
 	var a countingCaller
 	if newTestInbox(10, 1000).submit(asks(2, &a, q)); a.answers.Load() != 1 {
 		t.Errorf("%d of two writes of 600 bytes were refused, with room for 1000", a.answers.Load())

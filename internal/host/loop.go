@@ -404,7 +404,7 @@ func (l *loop) startReads(e *node.Effects) {
 				continue // the request has ended
 			}
 		}
-		done := r.RunAtHand(view)
+		done := r.RunCached(view)
 		if done {
 			here = append(here, w)
 			continue

@@ -80,7 +80,7 @@ func BenchmarkLoopCosts(b *testing.B) {
 	batches := func(peers kv.NodeID) loopWork {
 		return repeat(func() {
 			for i := range peers {
-				ls.receive((top.CoreLeader+i)%5+1, []node.Message{{Draw: &core.Draw{Count: 1}}}, 0)
+				ls.receive((top.CoreLeader+i)%5+1, []node.Message{{TimestampRequest: &core.TimestampRequest{Count: 1}}}, 0)
 			}
 		})
 	}
@@ -97,7 +97,7 @@ func BenchmarkLoopCosts(b *testing.B) {
 		})
 		return repeat(func() {
 			for range n {
-				oracle.Submit([]*kv.Submission{{Request: kv.DrawRequest(), Caller: answers}})
+				oracle.Submit([]*kv.Submission{{Request: kv.TimestampRequest(), Caller: answers}})
 			}
 		})
 	}
@@ -129,7 +129,7 @@ func transactionWork(b *testing.B, c *cluster, ks kv.Keyspace, p kv.PartitionID)
 				key := ks.FullKey(fmt.Append(nil, worker, i))
 				r, err := submit(leader, get(p, key))
 				if err == nil {
-					_, err = submit(leader, put(p, key, "value", r.Term, r.Heard))
+					_, err = submit(leader, put(p, key, "value", r.Term, r.Observed))
 				}
 				if err != nil {
 					b.Error(err)

@@ -39,7 +39,7 @@ func TestQuotasCountWhatTheCoreHasNotHeardOf(t *testing.T) {
 	want("a put", commit(put...), kv.DiskFull)
 	want("a part", &kv.Request{Commit: &kv.Commit{Writes: free, Parts: []kv.Part{{Writes: put}}}}, kv.DiskFull)
 	inner := &kv.Transaction{Else: []kv.Operation{{Put: &kv.RevisionPut{Key: key}}}}
-	want("a nested put", &kv.Request{Revised: &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Transaction: inner}}}}}, kv.DiskFull)
+	want("a nested put", &kv.Request{Revisioned: &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Transaction: inner}}}}}, kv.DiskFull)
 	want("another keyspace", commit(free...), 0)
 	want("a deletion", commit(kv.Write{Kind: kv.WriteDelete, Key: key}), 0)
 	told(2 << 30)

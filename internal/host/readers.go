@@ -302,7 +302,7 @@ func (w *worker) run(r *readers) {
 			}
 		}
 		if result := x.read.Result; result != nil && result.Reached != 0 {
-			r.reached(feedPosition{x.read.Task.Partition, uint64(result.Response.Revised.Revision)}, result.Reached)
+			r.reached(feedPosition{x.read.Task.Partition, uint64(result.Response.Revisioned.Revision)}, result.Reached)
 		}
 		d := readDone{read: x.read, request: x.request, charge: x.charge, back: true}
 		if x.request != nil {

@@ -33,7 +33,7 @@ func TestReadersCloseEndsRests(t *testing.T) {
 	var work []readWork
 	for range 3 {
 		q := &kv.Request{Partition: 7, Scan: &kv.Scan{Span: kv.Span{Start: kv.Key("a"), End: kv.Key("z")}}}
-		work = append(work, readWork{read: &node.Read{Task: view.FollowerTask(1, q, 3, 5, 1, 1), Bare: true}})
+		work = append(work, readWork{read: &node.Read{Task: view.FollowerTask(1, q, 3, 5, 1, 1), Leaseless: true}})
 	}
 	if l := work[0].lane(); l != laneScan {
 		t.Fatalf("a scan without a limit is in lane %d", l)
@@ -41,7 +41,7 @@ func TestReadersCloseEndsRests(t *testing.T) {
 	gone := &openRequest{}
 	gone.answered.Store(true)
 	q := &kv.Request{Partition: 7, Scan: &kv.Scan{Span: kv.Span{Start: kv.Key("a"), End: kv.Key("z")}}}
-	unread := &node.Read{Task: view.FollowerTask(1, q, 3, 5, 1, 1), Bare: true}
+	unread := &node.Read{Task: view.FollowerTask(1, q, 3, 5, 1, 1), Leaseless: true}
 	r.put(append(work, readWork{read: unread, request: gone}))
 	closed := make(chan struct{})
 	go func() {

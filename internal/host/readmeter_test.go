@@ -20,7 +20,7 @@ type rowsLook struct {
 
 func (*rowsLook) Length() view.Length { return view.Short }
 
-func (*rowsLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+func (*rowsLook) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
 func (x *rowsLook) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
 	x.runs++

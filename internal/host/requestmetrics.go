@@ -40,10 +40,10 @@ var requestKindNames = [kindWatch]string{
 }
 
 func kindOf(q *kv.Request) requestKind {
-	switch r := q.Revised; {
+	switch r := q.Revisioned; {
 	case q.Read != nil:
 		return kindGet
-	case q.IsDraw():
+	case q.IsTimestampRequest():
 	case q.IsWatch():
 		return kindWatch
 	case q.Scan != nil:

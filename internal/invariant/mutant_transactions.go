@@ -57,10 +57,10 @@ const (
 	FirstUnproven      Mutant = "FirstUnproven"  // resolving locks skips the check for existing versions without proof (rule F3)
 	StageOver          Mutant = "StageOver"      // a late duplicate of a resolved transaction is staged (rule P2)
 	LockUnapplied      Mutant = "LockUnapplied"  // a read does not wait for a lock that it must see to be applied (docs/adr/0025)
-	HandOnUnqueued     Mutant = "HandOnUnqueued" // locks are handed on while their resolution is still deferred (rule F8)
-	HandOnUnread       Mutant = "HandOnUnread"   // reads overlook the locks that were handed on (rule F8)
-	HandOnLate         Mutant = "HandOnLate"     // the locks of a late duplicate are handed on as the newest versions (rule F8)
-	HandOnStaged       Mutant = "HandOnStaged"   // a parallel commit hands on its locks while it can still abort (rule F8)
+	HandOnUnqueued     Mutant = "HandOnUnqueued" // locks are released early while their resolution is still deferred (rule F8)
+	HandOnUnread       Mutant = "HandOnUnread"   // reads overlook the locks that were released early (rule F8)
+	HandOnLate         Mutant = "HandOnLate"     // the locks of a late duplicate are released early as the newest versions (rule F8)
+	HandOnStaged       Mutant = "HandOnStaged"   // a parallel commit releases its locks while it can still abort (rule F8)
 	BoundSkipped       Mutant = "BoundSkipped"   // the upper bound of a condition is not checked (rule C3)
 )
 
@@ -289,7 +289,7 @@ const (
 	ValidationIgnoresLocks Mutant = "ValidationIgnoresLocks" // a validation ignores the locks of committed transactions
 	ValidationNoLease      Mutant = "ValidationNoLease"      // a leader confirms reads without its lease
 	ValidationAwaitsLater  Mutant = "ValidationAwaitsLater"  // a validation also waits for writes above its timestamp
-	HandOnValidating       Mutant = "HandOnValidating"       // a commit hands on its locks before it is validated
+	HandOnValidating       Mutant = "HandOnValidating"       // a commit releases its locks before it is validated
 	ClosedWhileValidating  Mutant = "ClosedWhileValidating"  // the closed timestamp passes a commit that is validating
 	ValidationUnbounded    Mutant = "ValidationUnbounded"    // a commit waits for a validation as long as for any call
 )

@@ -56,7 +56,7 @@ type Apply struct {
 	state      *mvcc.ReplicaState // initial state, for applyClaim, applyCreate and applyInstall
 	creation   *creation          // for applyClaim
 	holder     kv.PartitionID     // result of applyClaim: a partition that has some of the keys, or 0
-	newReplica *Birth             // for applyAdopt
+	newReplica *NewReplica        // for applyAdopt
 	snapshot   *Snapshot          // for applyInstall
 	keys       systemKeys         // result of applyInstall: the keys of the system partition
 	suspended  []core.ReplicaRef  // for applySuspend

@@ -95,14 +95,14 @@ func TestDamageToOneReplicaStopsNoOther(t *testing.T) {
 func TestRevisionsAreRolledBack(t *testing.T) {
 	const id kv.KeyspaceID = 9
 	e := openEngine(t, &mvcc.Faults{})
-	revised := replicaWith(t, e, kv.Descriptor{Partition: 1, Keyspace: id, Span: kv.Keyspace{ID: id}.Span()})
+	revisioned := replicaWith(t, e, kv.Descriptor{Partition: 1, Keyspace: id, Span: kv.Keyspace{ID: id}.Span()})
 	revise := func(r kv.Revision) string {
 		c := command.AppendRevise(nil, r, 0, []command.Version{{Key: kv.MakeKey(id, []byte("k")), Value: []byte{byte(r)}}}, nil)
 		return string(command.AppendBytes([]byte{command.Format}, c))
 	}
 	for _, applies := range [][]*Apply{
-		{entriesOf(revised, 1, revise(2)), entriesOf(revised, 2, revise(3), revise(4)), entriesOf(replicaIn(t, e, 2), 1, "\x01\x05\x01")},
-		{entriesOf(revised, 4, revise(5))},
+		{entriesOf(revisioned, 1, revise(2)), entriesOf(revisioned, 2, revise(3), revise(4)), entriesOf(replicaIn(t, e, 2), 1, "\x01\x05\x01")},
+		{entriesOf(revisioned, 4, revise(5))},
 	} {
 		if err := RunApplies(e, applies, nil, nil); err != nil || applies[0].damage != nil {
 			t.Fatalf("the applies failed: error %v, damage %v", err, applies[0].damage)

@@ -118,7 +118,7 @@ func (n *Node) assembleCore() {
 		locator:   &n.core.locator,
 		health:    &n.health,
 		load:      &n.core.load,
-		findings:  &n.core.findings,
+		problems:  &n.core.problems,
 	}
 	n.core.load = loadReports{loop: &n.loop, locator: &n.core.locator, timestamps: &n.timestamps}
 	n.core.orders = coreOrders{

@@ -58,7 +58,7 @@ func (x *creations) boot(b Boot) error {
 			continue
 		}
 		known[s.Descriptor.Partition] = true
-		if err := x.bootReplica(b.Log.Find(s.Descriptor.Partition), s, &Birth{Again: true}); err != nil {
+		if err := x.bootReplica(b.Log.Find(s.Descriptor.Partition), s, &NewReplica{Again: true}); err != nil {
 			return err
 		}
 	}
@@ -93,7 +93,7 @@ func (x *creations) boot(b Boot) error {
 
 // bootReplica starts a replica that exists in the engine. g is the replica's state in the log, or
 // nil if the log has none.
-func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birth) error {
+func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *NewReplica) error {
 	p := s.Descriptor.Partition
 	if g != nil && g.View.Tombstone() != 0 {
 		x.tombstones.add(p, g.View.Tombstone())

@@ -269,5 +269,5 @@ func (m *replicaChanges) progresses(c *replicaChange) bool {
 			c.lastIndex = f.Has
 		}
 	})
-	return c.lastIndex > had || !c.outdated && g.Copying(to.ID) && !m.snapshots.retryDelayed(g, to.ID)
+	return c.lastIndex > had || !c.outdated && g.SnapshotPending(to.ID) && !m.snapshots.retryDelayed(g, to.ID)
 }

@@ -16,7 +16,7 @@ type clientTimestamps struct {
 // the client would otherwise keep paying for a second round trip.
 func (c *clientTimestamps) admit(id RequestID, req *kv.Request, leader kv.NodeID) {
 	switch {
-	case leader != c.loop.id.Node && !req.IsBatchedDraw():
+	case leader != c.loop.id.Node && !req.IsBatchedTimestampRequest():
 		e := kv.Errorf(kv.NotLeader, "this node does not lead the cluster's core; request the timestamp from node %d",
 			leader)
 		e.Leader = leader

@@ -26,7 +26,7 @@ type Identity struct {
 	Info        kv.NodeInfo
 	Founders    []kv.NodeInfo // the cluster's founding nodes; stored permanently, on founders only
 	Peers       []kv.NodeInfo // nodes known at the last shutdown; superseded by the registry
-	Speaks      kv.Version    // newest version that this binary supports; 0 means kv.VersionNewest
+	Supported   kv.Version    // newest version that this binary supports; 0 means kv.VersionNewest
 	VersionMax  kv.Version    // version at which the operator holds the cluster (V8); 0 if none
 	Versions
 }

@@ -48,7 +48,7 @@ type earlyReport struct {
 
 type earlyRequest struct {
 	from    kv.NodeID
-	request *core.Draw
+	request *core.TimestampRequest
 }
 
 func (c *coreReplica) Lead(term kv.Term, _ *kv.Descriptor, _, _ kv.Timestamp) {
@@ -68,9 +68,9 @@ func (c *coreReplica) Lead(term kv.Term, _ *kv.Descriptor, _, _ kv.Timestamp) {
 	c.earlyReports = nil
 }
 
-func (c *coreReplica) Unlead(kv.NodeID, kv.Term) {
+func (c *coreReplica) EndLeadership(kv.NodeID, kv.Term) {
 	c.commands = nil
-	c.machine.Unlead()
+	c.machine.EndLeadership()
 }
 
 func (c *coreReplica) TakeProposal(int) []byte {
@@ -109,34 +109,35 @@ func (c *coreReplica) form() {
 }
 
 // handleTimestampRequest handles a timestamp request sent to this node as the oracle.
-func (c *coreReplica) handleTimestampRequest(from kv.NodeID, d *core.Draw) {
+func (c *coreReplica) handleTimestampRequest(from kv.NodeID, d *core.TimestampRequest) {
 	r := c.loop.replicas[kv.SystemPartition]
 	switch {
 	case r == nil || !r.leading:
-		if r != nil && r.group.Leads() && len(c.earlyRequests) < core.DrawsWaitingMax {
+		if r != nil && r.group.Leads() && len(c.earlyRequests) < core.TimestampWaitersMax {
 			c.earlyRequests = append(c.earlyRequests, earlyRequest{from, d})
 		}
 		c.locator.redirect(from)
 	default:
-		// The proof covers only this request, and only a response that Draw sends at once. If the
-		// oracle queues the request, its response takes the usual confirmation in sendTimestamps.
+		// The proof covers only this request, and only a response that the oracle sends at once. If
+		// the oracle queues the request, its response takes the usual confirmation in
+		// sendTimestamps.
 		if d.Epoch != 0 && r.group.ConfirmedBy(from, d.Epoch) {
 			c.confirmed = confirmedRequest{from, d.Loop, d.Seq}
 		}
-		c.machine.Draw(c.loop.now, from, *d)
+		c.machine.AllocateTimestamps(c.loop.now, from, *d)
 		c.confirmed = confirmedRequest{}
 	}
 }
 
 // sendTimestamps sends the oracle's response once this node is known to have led the core after the
 // request was sent. Under a lease, the host drops the message if the lease has expired by then.
-func (c *coreReplica) sendTimestamps(to kv.NodeID, g core.Grant) {
+func (c *coreReplica) sendTimestamps(to kv.NodeID, g core.TimestampGrant) {
 	// These timestamps are used up even if the message is dropped.
 	c.loop.observe(g.First + kv.Timestamp(g.Count) - 1)
 	if to != c.loop.id.Node && kv.IsLargeCluster(c.locator.nodes) {
 		g.Pause = c.pacer.next(c.loop.now)
 	}
-	s := Send{To: to, Message: Message{Grant: &g}}
+	s := Send{To: to, Message: Message{TimestampGrant: &g}}
 	r := c.loop.replicas[kv.SystemPartition]
 	guard, leased := r.group.Guard()
 	switch {
@@ -148,7 +149,7 @@ func (c *coreReplica) sendTimestamps(to kv.NodeID, g core.Grant) {
 	case c.confirmed != confirmedRequest{to, g.Loop, g.Seq}:
 		c.reads.confirmLeadership(r, unconfirmed{then: func(err *kv.Error) {
 			if err == nil { // otherwise the node asks again
-				c.loop.send(to, Message{Grant: &g})
+				c.loop.send(to, Message{TimestampGrant: &g})
 			}
 		}})
 		return
@@ -233,12 +234,12 @@ func (c *coreReplica) reported(from kv.NodeID, rep *core.Report) {
 	c.sendRegistry(from, rep)
 }
 
-func (c *coreReplica) handleFindings(from kv.NodeID, f *core.Findings) {
+func (c *coreReplica) handleProblemReport(from kv.NodeID, f *core.ProblemReport) {
 	if r := c.loop.replicas[kv.SystemPartition]; r == nil || !r.leading {
-		c.holdIfElected(func() { c.machine.Findings(from, f) })
+		c.holdIfElected(func() { c.machine.ReportProblems(from, f) })
 		return
 	}
-	c.machine.Findings(from, f)
+	c.machine.ReportProblems(from, f)
 }
 
 // holdIfElected calls deliver when this replica starts to serve, if it has already won its election.
@@ -293,7 +294,7 @@ func (c *coreReplica) self() kv.NodeInfo {
 func (c *coreReplica) gauges() []Gauge {
 	admins, timestamps := c.machine.Waiting()
 	return []Gauge{
-		{"timestamp requests waiting at the oracle", int64(timestamps), core.DrawsWaitingMax, 0},
+		{"timestamp requests waiting at the oracle", int64(timestamps), core.TimestampWaitersMax, 0},
 		{"admin requests of the core", int64(admins), core.AdminWaitingMax, 0},
 	}
 }

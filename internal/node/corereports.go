@@ -27,7 +27,7 @@ type coreReports struct {
 	locator    *coreLocator
 	health     *health
 	load       *loadReports
-	findings   *findings
+	problems   *problemReporter
 	to         kv.NodeID // recipient of the last complete report
 	term       kv.Term   // the core's term at that time, if known
 	at         kv.Instant
@@ -54,7 +54,7 @@ func (p *coreReports) changed(r *replica) {
 // periodically and whenever the core has a new leader, and an incremental report soon after a
 // change.
 func (p *coreReports) tick() {
-	p.findings.tick(p.loop)
+	p.problems.tick(p.loop)
 	to := p.locator.leader()
 	if to == 0 || p.loop.now < p.at+reportSoonest {
 		return
@@ -130,12 +130,13 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 	p.unreported = nil
 	p.addRoundTrips(rep)
 	p.at = p.loop.now
-	// The findings go first, because a new leader trusts its status once it has all complete reports.
-	p.findings.send(p.loop, to, complete)
+	// The problems go first, because a new leader trusts its status once it has all complete
+	// reports.
+	p.problems.send(p.loop, to, complete)
 	p.loop.send(to, Message{Report: rep})
 	p.load.send(to)
 	p.reportUnresolved(to)
-	p.loop.sendAbility(to)
+	p.loop.sendVersionReport(to)
 }
 
 // addRoundTrips adds the node's round trips to every complete report. Other reports carry them only

@@ -47,16 +47,16 @@ type creations struct {
 // in the log, and then it is written durably to the engine. Only then is the replica opened and
 // the core's order acknowledged.
 type creation struct {
-	desc      *kv.Descriptor
-	replica   kv.ReplicaID
-	learner   bool        // the replica starts empty and waits for a snapshot
-	floor     kv.Revision // see core.Order.Floor
-	from      kv.NodeID
-	record    *replication.Append
-	view      *wal.View          // set once the log has recorded the replica's creation
-	claiming  bool               // waiting for its key span to be reserved
-	fromSplit *mvcc.ReplicaState // set if a split has already written the state to the engine
-	birth     *Birth             // set with fromSplit
+	desc       *kv.Descriptor
+	replica    kv.ReplicaID
+	learner    bool        // the replica starts empty and waits for a snapshot
+	floor      kv.Revision // see core.Order.Floor
+	from       kv.NodeID
+	record     *replication.Append
+	view       *wal.View          // set once the log has recorded the replica's creation
+	claiming   bool               // waiting for its key span to be reserved
+	fromSplit  *mvcc.ReplicaState // set if a split has already written the state to the engine
+	newReplica *NewReplica        // set with fromSplit
 }
 
 // formCore creates this founding node's replica of the system partition.
@@ -95,7 +95,7 @@ func (x *creations) claimed(a *Apply) {
 	delete(x.creating, p)
 	x.damage.notMissing(p) // the replica waits to be created, so do not report it as lost
 	if holder == p {
-		x.startNewReplica(&Birth{Partition: p})
+		x.startNewReplica(&NewReplica{Partition: p})
 		return
 	}
 	x.loop.send(c.from, Message{OrderDone: &core.OrderDone{
@@ -180,13 +180,13 @@ func (x *creations) created(s *mvcc.ReplicaState) {
 	}
 	x.loop.replicas[p].applied.flushed = s.Applied
 	if c.fromSplit != nil {
-		x.loop.replicas[p].group.Born(c.birth.First)
+		x.loop.replicas[p].group.PlanFirstElection(c.newReplica.First)
 	}
 	if c.from != 0 {
 		x.loop.send(c.from, Message{OrderDone: &core.OrderDone{Partition: p, Replica: c.replica}})
 	}
-	if c.fromSplit != nil && c.birth.portion != nil {
-		x.sizes.inherit(x.loop.replicas[p], c.birth.portion)
+	if c.fromSplit != nil && c.newReplica.portion != nil {
+		x.sizes.inherit(x.loop.replicas[p], c.newReplica.portion)
 	} else {
 		x.sizes.hurry(x.loop.replicas[p])
 	}

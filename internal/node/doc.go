@@ -44,7 +44,7 @@
 //	│                  pacing.go           paces the batches sent to the oracle │
 //	│ core.locator     corelocator.go      finds the core's leader              │
 //	│ core.reports     corereports.go      reports replicas to the core         │
-//	│ core.findings    findings.go         reports problems to the core         │
+//	│ core.problems    problems.go         reports problems to the core         │
 //	│ core.load        loadreports.go      reports load to the core             │
 //	│                  writers.go          tracks the localities of writers     │
 //	│ core.orders      coreorders.go       executes the core's orders           │

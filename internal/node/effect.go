@@ -26,7 +26,7 @@ type Effects struct {
 	// Applies must be run against the engine in this order with RunApplies, and then passed to
 	// Applied in the same order.
 	Applies []*Apply
-	// Reads may run in any order: in the event loop if RunAtHand succeeds, and otherwise outside it
+	// Reads may run in any order: in the event loop if RunCached succeeds, and otherwise outside it
 	// with Run. The host then sends the reply if Finish returns one, and otherwise passes the read
 	// to ReadDone.
 	Reads []*Read
@@ -123,10 +123,10 @@ type Snapshot struct {
 // Read is a read from the engine. It runs in the event loop if all of its data is cached in memory,
 // and otherwise in the reader pool.
 type Read struct {
-	Task   *view.Task
-	Guard  replication.Guard // the lease under which the result may be returned
-	Result *view.Result
-	Bare   bool // no lease check is needed: a majority confirmed the leader, or it is a follower read
+	Task      *view.Task
+	Guard     replication.Guard // the lease under which the result may be returned
+	Result    *view.Result
+	Leaseless bool // no lease check is needed: a majority confirmed the leader, or it is a follower read
 	// Meter limits the memory that the read retains; nil means no limit. The host sets it.
 	Meter Meter
 	// Clock, if set, makes RunReads check the lease between opening the engine snapshot and reading
@@ -135,17 +135,17 @@ type Read struct {
 	Clock interface{ Now() kv.Instant }
 
 	leased  bool         // the lease has held after the snapshot was opened
-	replica kv.ReplicaID // the replica that admitted a Bare read; 0 means any
+	replica kv.ReplicaID // the replica that admitted a Leaseless read; 0 means any
 }
 
-// bareRead returns a read that needs no lease, and that only this replica may serve.
-func (r *replica) bareRead(t *view.Task) *Read {
-	return &Read{Task: t, Bare: true, replica: r.group.Replica()}
+// leaselessRead returns a read that needs no lease, and that only this replica may serve.
+func (r *replica) leaselessRead(t *view.Task) *Read {
+	return &Read{Task: t, Leaseless: true, replica: r.group.Replica()}
 }
 
 // execute runs the task on a view. While the read waited, its replica may have been removed and
 // another one created, which is empty until it receives a snapshot (rule S17). The results of reads
-// that are not Bare are discarded in that case, because their lease and their term have ended.
+// that are not Leaseless are discarded in that case, because their lease and their term have ended.
 func (x *Read) execute(r *mvcc.Reader) *view.Result {
 	if x.replica != 0 {
 		if kept, _ := r.Replica(x.Task.Partition); kept.Replica != x.replica {
@@ -181,7 +181,7 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 	defer r.Close()
 	r.SetYield(yield)
 	for _, x := range reads {
-		if x.Clock != nil && x.Task.Serve && !x.Bare {
+		if x.Clock != nil && x.Task.Serve && !x.Leaseless {
 			x.leased = x.Guard.Holds(x.Clock.Now())
 			if !x.leased {
 				x.Result = view.Failed(errLeaseExpired)
@@ -214,15 +214,15 @@ type Meter interface {
 	Executed()
 }
 
-// RunAtHand tries to execute the read from in-memory data only, so it may be called in the event
+// RunCached tries to execute the read from in-memory data only, so it may be called in the event
 // loop. If it returns false, the caller must call Run.
-func (x *Read) RunAtHand(n mvcc.Newest) (ok bool) {
-	x.Result, ok = x.Task.ExecuteAtHand(n)
+func (x *Read) RunCached(n mvcc.Newest) (ok bool) {
+	x.Result, ok = x.Task.ExecuteCached(n)
 	return ok
 }
 
 // Finish returns the reply to a read that serves a client directly. fresh is this node's clock,
-// read after Run or RunAtHand. If Finish returns false, the host must pass the read to ReadDone
+// read after Run or RunCached. If Finish returns false, the host must pass the read to ReadDone
 // instead.
 func (x *Read) Finish(fresh kv.Instant) (Reply, bool) {
 	if x.Task.Request&InboundRequest != 0 { // the node responds to other partitions
@@ -232,7 +232,7 @@ func (x *Read) Finish(fresh kv.Instant) (Reply, bool) {
 }
 
 func (x *Read) finish(fresh kv.Instant) (Reply, bool) {
-	if !x.Task.Serve || !x.Bare && !x.leased && !x.Guard.Holds(fresh) {
+	if !x.Task.Serve || !x.Leaseless && !x.leased && !x.Guard.Holds(fresh) {
 		return Reply{}, false
 	}
 	if x.Task.Unanswered(x.Result) {

@@ -23,7 +23,7 @@ func TestReadsAreMeasured(t *testing.T) {
 	}
 	read := func(traced bool) *Read {
 		q := &kv.Request{Partition: 7, Read: &kv.Read{Keys: []kv.Key{kv.Key("k")}}, Trace: traced}
-		return &Read{Task: view.FollowerTask(1, q, 3, 5, 1, 1), Bare: true}
+		return &Read{Task: view.FollowerTask(1, q, 3, 5, 1, 1), Leaseless: true}
 	}
 	reads := []*Read{read(false), read(true), read(false)}
 	RunReads(e, reads, clock, nil)

@@ -77,10 +77,10 @@ type partitionSink struct{ n *Node }
 
 func (s partitionSink) Farthest() time.Duration { return s.n.loop.groups.Farthest() }
 
-func (s partitionSink) Now() kv.Instant     { return s.n.loop.now }
-func (s partitionSink) Heard() kv.Timestamp { return s.n.loop.observed }
+func (s partitionSink) Now() kv.Instant        { return s.n.loop.now }
+func (s partitionSink) Observed() kv.Timestamp { return s.n.loop.observed }
 
-func (s partitionSink) Draw(p *partition.Partition, token uint64) {
+func (s partitionSink) RequestTimestamp(p *partition.Partition, token uint64) {
 	s.n.timestamps.add(s.n.loop.replicas[p.ID()], token)
 }
 
@@ -100,8 +100,8 @@ func (s partitionSink) Closed(p *partition.Partition, _ kv.Timestamp) {
 	s.n.closed.sender.closedBy(s.n.loop.replicas[p.ID()])
 }
 
-func (s partitionSink) Propose(p *partition.Partition) { s.propose(p.ID()) }
-func (s partitionSink) Hasten(p *partition.Partition)  { s.hasten(p.ID()) }
+func (s partitionSink) Propose(p *partition.Partition)  { s.propose(p.ID()) }
+func (s partitionSink) ApplyNow(p *partition.Partition) { s.applyNow(p.ID()) }
 
 func (s partitionSink) propose(p kv.PartitionID) {
 	if r := s.n.loop.replicas[p]; r != nil {
@@ -110,7 +110,7 @@ func (s partitionSink) propose(p kv.PartitionID) {
 	}
 }
 
-func (s partitionSink) hasten(p kv.PartitionID) {
+func (s partitionSink) applyNow(p kv.PartitionID) {
 	if r := s.n.loop.replicas[p]; r != nil {
 		s.n.applies.release(r)
 	}
@@ -119,10 +119,10 @@ func (s partitionSink) hasten(p kv.PartitionID) {
 // revisionSink carries out the side effects of the leaders of revisioned keyspaces.
 type revisionSink struct{ partitionSink }
 
-func (s revisionSink) Propose(p *revision.Partition) { s.propose(p.ID()) }
-func (s revisionSink) Hasten(p *revision.Partition)  { s.hasten(p.ID()) }
-func (s revisionSink) Heard() kv.Timestamp           { return s.n.loop.estimatedNow() }
-func (s revisionSink) Rand() uint64                  { return s.n.loop.rng.Uint64() }
+func (s revisionSink) Propose(p *revision.Partition)  { s.propose(p.ID()) }
+func (s revisionSink) ApplyNow(p *revision.Partition) { s.applyNow(p.ID()) }
+func (s revisionSink) Observed() kv.Timestamp         { return s.n.loop.estimatedNow() }
+func (s revisionSink) Rand() uint64                   { return s.n.loop.rng.Uint64() }
 
 func (s revisionSink) FollowersAhead(p *revision.Partition) bool {
 	return s.n.loop.groups.FollowersAhead(p.ID())
@@ -145,7 +145,7 @@ func (s coreSink) Retain(to kv.NodeID, r core.Retain) {
 
 func (s coreSink) Advance(to kv.NodeID, a core.Advance) { s.n.loop.send(to, Message{Advance: &a}) }
 
-func (s coreSink) Grant(to kv.NodeID, g core.Grant) { s.n.core.replica.sendTimestamps(to, g) }
+func (s coreSink) Grant(to kv.NodeID, g core.TimestampGrant) { s.n.core.replica.sendTimestamps(to, g) }
 
 func (s coreSink) Reply(id core.RequestID, resp *kv.AdminResponse, err *kv.Error) {
 	s.n.admin.reply(RequestID(id), resp, err)

@@ -97,10 +97,10 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.core.replica.machine.ClockQuery(n.loop.now, from, *m.ClockQuery)
 	case m.ClockReply != nil:
 		n.core.replica.clockReplied(from, m.ClockReply)
-	case m.Draw != nil:
-		n.core.replica.handleTimestampRequest(from, m.Draw)
-	case m.Grant != nil:
-		n.timestamps.receive(from, m.Grant)
+	case m.TimestampRequest != nil:
+		n.core.replica.handleTimestampRequest(from, m.TimestampRequest)
+	case m.TimestampGrant != nil:
+		n.timestamps.receive(from, m.TimestampGrant)
 	case m.Report != nil:
 		n.core.replica.reported(from, m.Report)
 	case m.Order != nil:
@@ -125,8 +125,8 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.retention.update(m.Retain)
 		n.lifecycle.damage.suspend(m.Retain)
 		n.core.reports.responded(from)
-	case m.Ability != nil:
-		n.core.replica.machine.Ability(from, *m.Ability)
+	case m.VersionReport != nil:
+		n.core.replica.machine.ReportVersions(from, *m.VersionReport)
 	case m.Advance != nil:
 		n.advanceVersion(from, *m.Advance)
 	case m.LoadReport != nil:
@@ -134,8 +134,8 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 	case m.Checksum != nil:
 		n.core.replica.machine.Checksum(from, m.Checksum)
 		n.maintenance.checks.receiveChecksum(from, m.Checksum)
-	case m.Findings != nil:
-		n.core.replica.handleFindings(from, m.Findings)
+	case m.ProblemReport != nil:
+		n.core.replica.handleProblemReport(from, m.ProblemReport)
 	case m.Transactions != nil:
 		n.core.replica.machine.TransactionReport(from, m.Transactions)
 	case m.LeaderMoved != nil:
@@ -144,8 +144,8 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.core.replica.machine.SplitDeclined(from, *m.SplitDeclined)
 	case m.Frozen != nil:
 		n.core.replica.machine.Frozen(from, *m.Frozen)
-	case m.Birth != nil && from == n.loop.id.Node:
-		n.lifecycle.creations.startNewReplica(m.Birth)
+	case m.NewReplica != nil && from == n.loop.id.Node:
+		n.lifecycle.creations.startNewReplica(m.NewReplica)
 	}
 }
 

@@ -89,7 +89,7 @@ func (s *followerReads) serveRevisioned(r *replica, id RequestID, req *kv.Reques
 		s.requests.reply(id, nil, notLeader(r.group))
 		return
 	}
-	t, err := revision.FromReplica(req.Revised, r.group.Descriptor())
+	t, err := revision.FromReplica(req.Revisioned, r.group.Descriptor())
 	if err != nil {
 		s.requests.reply(id, nil, err)
 		return
@@ -112,7 +112,7 @@ func (s *followerReads) notClosed(r *replica) *kv.Error {
 // read submits a follower read. It needs no proof of leadership, because data at a closed
 // timestamp cannot change.
 func (s *followerReads) read(r *replica, t *view.Task) {
-	s.loop.out.Reads = append(s.loop.out.Reads, r.bareRead(t))
+	s.loop.out.Reads = append(s.loop.out.Reads, r.leaselessRead(t))
 }
 
 // queryAnchors continues a read that found locks by asking their anchor partitions for the

@@ -17,8 +17,8 @@ type leader interface {
 	// Lead starts a leadership term. It is called once everything that earlier leaders committed is
 	// applied (A6).
 	Lead(term kv.Term, d *kv.Descriptor, gc, horizon kv.Timestamp)
-	// Unlead ends the term and discards its volatile state (A5).
-	Unlead(leader kv.NodeID, term kv.Term)
+	// EndLeadership ends the term and discards its volatile state (A5).
+	EndLeadership(leader kv.NodeID, term kv.Term)
 	// TakeProposal returns the data of the next entry to propose, or nil if nothing is queued.
 	TakeProposal(maxBytes int) []byte
 	// Waiting returns the amount of work in progress. The replica is ticked while it is not 0.
@@ -44,9 +44,9 @@ type server interface {
 type timestamped interface {
 	server
 	Request(id RequestID, req *kv.Request)
-	// Drawn delivers a requested timestamp, and Answered delivers the response from another
-	// partition. The token identifies the request.
-	Drawn(token uint64, t kv.Timestamp)
+	// DeliverTimestamp delivers a requested timestamp, and Answered delivers the response from
+	// another partition. The token identifies the request.
+	DeliverTimestamp(token uint64, t kv.Timestamp)
 	Answered(token uint64, resp *kv.Response, err *kv.Error)
 	// Close closes timestamp t: no further commit gets a timestamp at or below it (G1).
 	Close(t kv.Timestamp) bool

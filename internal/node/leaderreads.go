@@ -46,7 +46,7 @@ func (s *leaderReads) read(t *view.Task) {
 		return
 	}
 	if t.Past != 0 && t.Past <= r.group.Confirmed().Observed { // a successor writes only above it (L124)
-		s.loop.out.Reads = append(s.loop.out.Reads, r.bareRead(t))
+		s.loop.out.Reads = append(s.loop.out.Reads, r.leaselessRead(t))
 		return
 	}
 	s.confirmLeadership(r, unconfirmed{task: t})
@@ -110,7 +110,7 @@ func (s *leaderReads) leadershipConfirmed(r *replica, round uint64) {
 			continue
 		}
 		s.timeConfirmation(x)
-		s.loop.out.Reads = append(s.loop.out.Reads, r.bareRead(x.task))
+		s.loop.out.Reads = append(s.loop.out.Reads, r.leaselessRead(x.task))
 	}
 	r.unconfirmed = slices.Delete(r.unconfirmed, 0, n)
 	s.unconfirmed -= n

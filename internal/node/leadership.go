@@ -106,7 +106,7 @@ func (l *leaderships) end(r *replica) {
 		l.outbound.forget(r)
 		l.closedSender.closedBy(r)
 	}
-	r.leader.Unlead(r.group.LeaderNode(), r.group.Term())
+	r.leader.EndLeadership(r.group.LeaderNode(), r.group.Term())
 }
 
 // retire fails all pending work of a replica and closes it. If last is not nil, it is called just

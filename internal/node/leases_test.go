@@ -24,11 +24,11 @@ func TestLeasesExpireWithoutRequests(t *testing.T) {
 	ask := func(q *kv.LeaseRequest) []kv.LeaseState {
 		t.Helper()
 		i, _ := w.leads(p)
-		r := w.ask(i, &kv.Request{Partition: p, Revised: &kv.Revised{Lease: q}})
+		r := w.ask(i, &kv.Request{Partition: p, Revisioned: &kv.RevisionedRequest{Lease: q}})
 		if r.Err != nil {
 			t.Fatal(r.Err)
 		}
-		return r.Response.Revised.Leases
+		return r.Response.Revisioned.Leases
 	}
 	ask(&kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 5, TTL: 20 * time.Second}})
 	leader, _ := w.leads(p)

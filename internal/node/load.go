@@ -102,7 +102,7 @@ func (l *loop) partitionGauges() []Gauge {
 			g[0].most(int64(load.Requests))
 			g[1].most(int64(load.CommitBytes))
 			g[2].most(int64(load.SeenIDs))
-			g[3].most(int64(load.Draws))
+			g[3].most(int64(load.TimestampRequests))
 		}
 	}
 	return g

@@ -53,11 +53,11 @@ func (x *loadReports) send(to kv.NodeID) {
 	x.at = x.loop.now
 	// Report a rise in load immediately, so that no leader is moved to a node that is already busy.
 	rep := &core.LoadReport{
-		Loop:     x.loop.id.Loop,
-		CPU:      max(x.latest, x.usual),
-		Draw:     x.timestamps.distance(),
-		Disk:     x.disk,
-		Capacity: x.cpus,
+		Loop:          x.loop.id.Loop,
+		CPU:           max(x.latest, x.usual),
+		OracleLatency: x.timestamps.distance(),
+		Disk:          x.disk,
+		Capacity:      x.cpus,
 	}
 	for _, r := range x.loop.active {
 		if !r.leading {
@@ -66,12 +66,12 @@ func (x *loadReports) send(to kv.NodeID) {
 		r.demand.measure(span)
 		if requests, timestamps := r.demand.requests.perSecond(), r.demand.timestamps.perSecond(); requests > 0 {
 			rep.Partitions = append(rep.Partitions, core.PartitionLoad{
-				Partition: r.group.Partition(),
-				Requests:  requests,
-				Written:   int64(r.demand.bytes.perSecond()),
-				Draws:     timestamps,
-				Writers:   r.demand.writers.shares(r.demand.writes),
-				Stored:    r.stored(),
+				Partition:         r.group.Partition(),
+				Requests:          requests,
+				Written:           int64(r.demand.bytes.perSecond()),
+				TimestampRequests: timestamps,
+				Writers:           r.demand.writers.shares(r.demand.writes),
+				Stored:            r.stored(),
 			})
 		}
 	}
@@ -127,10 +127,10 @@ func (r *rate) measure(span kv.Instant) {
 func (r *rate) perSecond() int { return int(r.milli / 1000) }
 
 func appendLoadReport(b []byte, r *core.LoadReport) []byte {
-	b = words(b, uint64(r.Loop), uint64(r.CPU), uint64(r.Draw))
+	b = words(b, uint64(r.Loop), uint64(r.CPU), uint64(r.OracleLatency))
 	b = words(b, uint64(r.Disk.Free), uint64(r.Disk.Total), uint64(len(r.Partitions)))
 	for _, x := range r.Partitions {
-		b = words(b, uint64(x.Partition), uint64(x.Requests), uint64(x.Written), uint64(x.Draws))
+		b = words(b, uint64(x.Partition), uint64(x.Requests), uint64(x.Written), uint64(x.TimestampRequests))
 		b = words(b, uint64(x.Stored), uint64(len(x.Writers)))
 		for _, w := range x.Writers {
 			b = words(kv.AppendString(b, w.Locality), uint64(w.Share))
@@ -146,17 +146,17 @@ func appendLoadReport(b []byte, r *core.LoadReport) []byte {
 func decodeLoadReport(d *kv.Decoder) *core.LoadReport {
 	const most, mostBytes = 1 << 30, 1<<63 - 1
 	r := &core.LoadReport{
-		Loop: loopNumber(d),
-		CPU:  int(d.Uvarint(most)),
-		Draw: time.Duration(d.Uvarint(uint64(time.Hour))),
+		Loop:          loopNumber(d),
+		CPU:           int(d.Uvarint(most)),
+		OracleLatency: time.Duration(d.Uvarint(uint64(time.Hour))),
 	}
 	r.Disk = kv.DiskSpace{Free: int64(d.Uvarint(mostBytes)), Total: int64(d.Uvarint(mostBytes))}
 	for range d.Count(reportEntriesMax, 5) {
 		x := core.PartitionLoad{
-			Partition: kv.PartitionID(word(d)),
-			Requests:  int(d.Uvarint(most)),
-			Written:   int64(d.Uvarint(mostBytes)),
-			Draws:     int(d.Uvarint(most)),
+			Partition:         kv.PartitionID(word(d)),
+			Requests:          int(d.Uvarint(most)),
+			Written:           int64(d.Uvarint(mostBytes)),
+			TimestampRequests: int(d.Uvarint(most)),
 		}
 		x.Stored = int64(d.Uvarint(mostBytes))
 		for range d.Count(writersMax, 2) {

@@ -35,10 +35,10 @@ func TestLoadReports(t *testing.T) {
 		f.run(10 * time.Millisecond)
 	}
 	r := *newest
-	if r == nil || r.CPU != 300 || r.Draw == 0 || len(r.Partitions) != 1 {
+	if r == nil || r.CPU != 300 || r.OracleLatency == 0 || len(r.Partitions) != 1 {
 		t.Fatalf("the load of 3 s is reported as %+v", r)
 	}
-	if x := r.Partitions[0]; x.Partition != f.p || x.Requests < 20 || x.Requests > 100 || x.Draws != x.Requests {
+	if x := r.Partitions[0]; x.Partition != f.p || x.Requests < 20 || x.Requests > 100 || x.TimestampRequests != x.Requests {
 		t.Errorf("a put in at least 10 ms is reported as %+v", x)
 	}
 	f.run(15 * time.Second)

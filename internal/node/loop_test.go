@@ -37,7 +37,7 @@ type mail struct {
 	from, to int
 	m        []byte
 	guard    *replication.Guard
-	birth    *Birth // stays within its node, where no message is encoded
+	birth    *NewReplica // stays within its node, where no message is encoded
 }
 
 func newTrio(t testing.TB) *trio { return newTrioWith(t, func(*Config) {}) }
@@ -78,7 +78,7 @@ func (w *trio) turn(i int) {
 	for {
 		e := n.Flush(w.now)
 		for _, s := range e.Sends {
-			w.mail = append(w.mail, mail{i, int(s.To) - 1, AppendMessage(nil, &s.Message), s.Guard, s.Message.Birth})
+			w.mail = append(w.mail, mail{i, int(s.To) - 1, AppendMessage(nil, &s.Message), s.Guard, s.Message.NewReplica})
 		}
 		for _, r := range e.Replies {
 			w.replies[r.ID] = r
@@ -173,7 +173,7 @@ func (w *trio) deliver() bool {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		msg.Birth = m.birth
+		msg.NewReplica = m.birth
 		if w.lose != nil && w.lose(&msg) {
 			continue
 		}

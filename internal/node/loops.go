@@ -23,16 +23,16 @@ func (m *Message) Loop(loops int) int {
 		return m.Raft.Partition.Loop(loops)
 	case m.Heartbeat != nil, m.Ack != nil, m.Health != nil:
 		return EveryLoop
-	case m.Grant != nil && m.Grant.Loop < loops:
-		return m.Grant.Loop
+	case m.TimestampGrant != nil && m.TimestampGrant.Loop < loops:
+		return m.TimestampGrant.Loop
 	case m.Inquiry != nil && m.Inquiry.Supporter < loops:
 		return m.Inquiry.Supporter
 	case m.InquiryResponse != nil && m.InquiryResponse.Requester < loops:
 		return m.InquiryResponse.Requester
 	case m.Order != nil:
 		return m.Order.Partition().Loop(loops)
-	case m.Birth != nil:
-		return m.Birth.Partition.Loop(loops)
+	case m.NewReplica != nil:
+		return m.NewReplica.Partition.Loop(loops)
 	case m.Digest != nil:
 		return m.Digest.Partition.Loop(loops)
 	case m.RemoteRequest != nil && m.RemoteRequest.Request != nil:

@@ -38,8 +38,8 @@ func TestLoopsOfMessagesAndRequests(t *testing.T) {
 		EveryLoop: {{Heartbeat: &replication.Heartbeat{}}, {Ack: &replication.HeartbeatAck{Loop: 2, Loops: 3}}},
 		0: {
 			{Raft: &replication.Frame{Partition: 1}},
-			{Draw: &core.Draw{Loop: 2}},
-			{Grant: &core.Grant{Loop: 9}},
+			{TimestampRequest: &core.TimestampRequest{Loop: 2}},
+			{TimestampGrant: &core.TimestampGrant{Loop: 9}},
 			{Report: &core.Report{Loop: 2, Loops: 3}},
 			{OrderDone: &core.OrderDone{Partition: 6}},
 			{CoreHint: &CoreHint{}},
@@ -48,7 +48,7 @@ func TestLoopsOfMessagesAndRequests(t *testing.T) {
 			{Registry: &Registry{}},
 			{Order: &core.Order{MoveLeader: &core.LeaderMove{Partition: 4}}},
 		},
-		1: {{Grant: &core.Grant{Loop: 1}}, {RemoteResponse: &RemoteResponse{Loop: 1}}, {Order: &core.Order{Create: &kv.Descriptor{Partition: 2}}}, {Order: &core.Order{Drop: &core.DropOrder{Partition: 5}}}},
+		1: {{TimestampGrant: &core.TimestampGrant{Loop: 1}}, {RemoteResponse: &RemoteResponse{Loop: 1}}, {Order: &core.Order{Create: &kv.Descriptor{Partition: 2}}}, {Order: &core.Order{Drop: &core.DropOrder{Partition: 5}}}},
 		2: {
 			{Raft: &replication.Frame{Partition: 3}},
 			{Digest: &Digest{Partition: 6}},

@@ -156,7 +156,7 @@ func (m *merges) retired(o core.ConvertOrder) {
 
 // converted starts the merged replica, and releases the logs of its predecessors.
 func (m *merges) converted(a *Apply) {
-	m.creations.startNewReplica(&Birth{Partition: a.Partition(), First: a.convert.First})
+	m.creations.startNewReplica(&NewReplica{Partition: a.Partition(), First: a.convert.First})
 	for _, old := range a.merged {
 		m.loop.send(m.loop.id.Node, Message{Order: &core.Order{Drop: &old}})
 	}

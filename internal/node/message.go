@@ -17,34 +17,34 @@ type Message struct {
 	// Observed accompanies Raft messages. It is the newest timestamp that the sender has observed.
 	// The oracle is known to have allocated it, so a node that is asked to read at that timestamp
 	// need not verify it with a timestamp request of its own (rule D1).
-	Observed       kv.Timestamp
-	Draw           *core.Draw
-	Grant          *core.Grant
-	Report         *core.Report
-	Order          *core.Order
-	OrderDone      *core.OrderDone
-	Digest         *Digest
-	CoreHint       *CoreHint
-	Registry       *Registry
-	RemoteRequest  *RemoteRequest
-	RemoteResponse *RemoteResponse
-	Closed         *Closed
-	ClosedGap      *ClosedGap
-	Retain         *core.Retain
-	Ability        *core.Ability
-	Advance        *core.Advance
-	LoadReport     *core.LoadReport
-	LeaderMoved    *core.LeaderMoved
-	SplitDeclined  *core.SplitDeclined
-	Birth          *Birth
-	Frozen         *core.FreezeReport
-	Health         *replication.Health
-	Findings       *core.Findings
-	ClockQuery     *core.ClockQuery
-	ClockReply     *core.ClockReply
-	Transactions   *core.TransactionReport
-	Checksum       *core.Checksum
-	Progress       *Progress
+	Observed         kv.Timestamp
+	TimestampRequest *core.TimestampRequest
+	TimestampGrant   *core.TimestampGrant
+	Report           *core.Report
+	Order            *core.Order
+	OrderDone        *core.OrderDone
+	Digest           *Digest
+	CoreHint         *CoreHint
+	Registry         *Registry
+	RemoteRequest    *RemoteRequest
+	RemoteResponse   *RemoteResponse
+	Closed           *Closed
+	ClosedGap        *ClosedGap
+	Retain           *core.Retain
+	VersionReport    *core.VersionReport
+	Advance          *core.Advance
+	LoadReport       *core.LoadReport
+	LeaderMoved      *core.LeaderMoved
+	SplitDeclined    *core.SplitDeclined
+	NewReplica       *NewReplica
+	Frozen           *core.FreezeReport
+	Health           *replication.Health
+	ProblemReport    *core.ProblemReport
+	ClockQuery       *core.ClockQuery
+	ClockReply       *core.ClockReply
+	Transactions     *core.TransactionReport
+	Checksum         *core.Checksum
+	Progress         *Progress
 
 	Inquiry, InquiryResponse *replication.Inquiry
 }
@@ -52,10 +52,10 @@ type Message struct {
 // Since returns the protocol version that introduced the message, or the floor. The message is not
 // sent to peers with an older version.
 func (m *Message) Since() kv.Version {
-	if m.Inquiry != nil || m.InquiryResponse != nil || m.Draw != nil && m.Draw.Epoch != 0 {
+	if m.Inquiry != nil || m.InquiryResponse != nil || m.TimestampRequest != nil && m.TimestampRequest.Epoch != 0 {
 		return kv.VersionSafeDefaults
 	}
-	if m.Findings != nil && len(m.Findings.Detours) > 0 || m.Retain != nil && len(m.Retain.Suspended) > 0 ||
+	if m.ProblemReport != nil && len(m.ProblemReport.Detours) > 0 || m.Retain != nil && len(m.Retain.Suspended) > 0 ||
 		m.Order != nil && m.Order.Floor != 0 {
 		return kv.VersionSafeDefaults
 	}

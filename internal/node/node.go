@@ -40,7 +40,7 @@ type coreLink struct {
 	reports  coreReports
 	load     loadReports
 	orders   coreOrders
-	findings findings
+	problems problemReporter
 }
 
 // maintenance groups the periodic background work on replicas.
@@ -96,8 +96,8 @@ func New(now kv.Instant, cfg Config, id Identity, boot Boot) (*Node, error) {
 	n := &Node{loop: loop{now: now, id: id, cfg: cfg, replicas: map[kv.PartitionID]*replica{}, out: &Effects{}}}
 	n.assemble()
 	n.loop.id.Loops = max(id.Loops, 1)
-	if id.Speaks == 0 {
-		n.loop.id.Speaks = kv.VersionNewest
+	if id.Supported == 0 {
+		n.loop.id.Supported = kv.VersionNewest
 	}
 	n.loop.rng = rand.New(rand.NewPCG(cfg.Seed, uint64(id.Loop)<<56|id.Incarnation<<16|uint64(id.Node)))
 	// An oracle response to a request from before the restart must match no new request (B1).

@@ -37,9 +37,9 @@ func batchedTimestampsAreFresh(t testing.TB) {
 	oracle := f.nodes[0].core.locator.leader()
 	i := int(oracle) % len(f.nodes) // the next node
 	n := f.nodes[i]
-	f.lose = func(m *Message) bool { return m.Grant != nil }
+	f.lose = func(m *Message) bool { return m.TimestampGrant != nil }
 	ask := func(id RequestID) {
-		n.Request(f.now, id, kv.BatchedDrawRequest(), nil)
+		n.Request(f.now, id, kv.BatchedTimestampRequest(), nil)
 		f.turn(i)
 	}
 	grant := func(ids ...RequestID) {
@@ -47,7 +47,7 @@ func batchedTimestampsAreFresh(t testing.TB) {
 			t.Fatalf("%d batches are in flight for the requests %v, want 1", len(n.timestamps.batches), ids)
 		}
 		ts := n.Observed() + 1000
-		n.timestamps.receive(oracle, &core.Grant{Seq: n.timestamps.batches[0].seq, First: ts, Count: 10, Pause: oraclePauseMax})
+		n.timestamps.receive(oracle, &core.TimestampGrant{Seq: n.timestamps.batches[0].seq, First: ts, Count: 10, Pause: oraclePauseMax})
 		f.turn(i)
 		for _, id := range ids {
 			if r := f.replies[id]; r.Response == nil || r.Response.Timestamp < ts || r.Response.Timestamp >= ts+10 {
@@ -72,10 +72,10 @@ func TestBatchedTimestampsStayBounded(t *testing.T) {
 	f := newFollowed(t)
 	i := int(f.nodes[0].core.locator.leader()) % len(f.nodes)
 	n := f.nodes[i]
-	f.lose = func(m *Message) bool { return m.Grant != nil }
+	f.lose = func(m *Message) bool { return m.TimestampGrant != nil }
 	before := n.timestamps.gauges()[0].Now
 	for id := range RequestID(50) {
-		n.Request(f.now, 100+id, kv.BatchedDrawRequest(), nil)
+		n.Request(f.now, 100+id, kv.BatchedTimestampRequest(), nil)
 		f.turn(i)
 		n.timestamps.retry()
 		f.turn(i)

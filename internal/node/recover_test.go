@@ -175,7 +175,7 @@ func TestRecoverStores(t *testing.T) {
 	grown := wholeKeyspace()
 	grown.Replicas, grown.NextReplica, grown.Generation = append(grown.Replicas, kv.Replica{ID: 4, Node: 4, Role: kv.RoleLearner}), 5, 2
 	add, swap, leave := changeEntry(replication.AddLearner(4, grown)), changeEntry(replication.Swap(4, 1, grown)), changeEntry(&raftpb.ConfChangeV2{})
-	cut := changeEntry(replication.Cut(wholeKeyspace().Split(userKey('m'), 3)))
+	cut := changeEntry(replication.SplitEntry(wholeKeyspace().Split(userKey('m'), 3)))
 	freeze := changeEntry(replication.Freeze(wholeKeyspace(), 9))
 	seal := commandEntry(&command.Command{Kind: command.KindSeal})
 	type logs = [][]wal.Append // by node

@@ -138,7 +138,7 @@ func TestOutboundReachesTheLeader(t *testing.T) {
 		a.last++
 		a.node.remote.outbound.send(a.node.loop.replicas[a.from], a.last, to, q)
 		a.run(50 * time.Millisecond)
-		if x := a.only(a.last); x.err != nil || x.resp.Outcome != kv.OutcomeAborted || x.resp.Heard == 0 {
+		if x := a.only(a.last); x.err != nil || x.resp.Outcome != kv.OutcomeAborted || x.resp.Observed == 0 {
 			t.Errorf("led by node %d: %+v, %v", i+1, x.resp, x.err)
 		}
 		if q.Partition != 0 {

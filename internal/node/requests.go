@@ -36,7 +36,7 @@ func (q *requests) route(id RequestID, req *kv.Request, prepared *revision.Prepa
 func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Prepared) {
 	r := q.loop.replicas[req.Partition]
 	switch {
-	case req.IsDraw():
+	case req.IsTimestampRequest():
 		q.clients.admit(id, req, q.locator.leader())
 	case r == nil || r.server == nil:
 		q.reply(id, nil, q.wrongPartition(req.Partition))
@@ -54,7 +54,7 @@ func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Pr
 			WithRemedy("; nothing was written; free some space there"))
 	case r.leading:
 		q.serve(r, id, req, prepared)
-	case req.Revised != nil && req.Revised.Local:
+	case req.Revisioned != nil && req.Revisioned.Local:
 		q.followers.serveRevisioned(r, id, req)
 	case q.followers.tryServe(r, id, req):
 	default:
@@ -86,7 +86,7 @@ func (q *requests) serve(r *replica, id RequestID, req *kv.Request, prepared *re
 
 func (q *requests) reply(id RequestID, resp *kv.Response, err *kv.Error) {
 	if resp != nil {
-		resp.Heard = q.loop.observed
+		resp.Observed = q.loop.observed
 	}
 	if id&InboundRequest != 0 {
 		q.inbound.reply(id, resp, err)

@@ -31,7 +31,7 @@ func (f *followed) grantAll() (first, last kv.Timestamp) {
 	first = n.Observed() + 1000
 	last = first - 1
 	for _, a := range append([]timestampBatch(nil), n.timestamps.batches...) {
-		g := &core.Grant{Seq: a.seq, First: last + 1, Count: uint32(len(a.requests)) + 1000}
+		g := &core.TimestampGrant{Seq: a.seq, First: last + 1, Count: uint32(len(a.requests)) + 1000}
 		last += kv.Timestamp(g.Count)
 		n.timestamps.receive(n.core.locator.leader(), g)
 	}
@@ -54,7 +54,7 @@ func (f *followed) committed(id RequestID) kv.Timestamp {
 	return r.Response.Timestamp
 }
 
-func noGrants(m *Message) bool { return m.Grant != nil }
+func noGrants(m *Message) bool { return m.TimestampGrant != nil }
 
 // TestTimestampsComeFromALaterBatch checks that a timestamp request is not served from a batch that
 // was already in flight, even if that batch has timestamps to spare.
@@ -118,7 +118,7 @@ func timestampsOfAnEarlierIncarnation(t testing.TB) {
 	f.turn(f.leader)
 	under := len(n.timestamps.batches)
 	for seq := range uint64(10_000) {
-		n.timestamps.receive(n.core.locator.leader(), &core.Grant{Seq: seq, First: earlier + 1, Count: 100})
+		n.timestamps.receive(n.core.locator.leader(), &core.TimestampGrant{Seq: seq, First: earlier + 1, Count: 100})
 	}
 	if c := f.committed(id); c != 0 || len(n.timestamps.batches) != under {
 		t.Errorf("a commit got timestamp %d from a response to an earlier incarnation; %d of %d requests are left", c, len(n.timestamps.batches), under)

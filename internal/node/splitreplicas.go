@@ -15,9 +15,9 @@ import (
 // flush in between. After a crash, it may therefore exist in only one of the two
 // (docs/design/splits.md, X5 and X6).
 
-// Birth is the message that a node sends to itself after applying a split entry, to start the new
-// replica. A message is needed because the new partition may belong to another event loop.
-type Birth struct {
+// NewReplica is the message that a node sends to itself after applying a split entry, to start the
+// new replica. A message is needed because the new partition may belong to another event loop.
+type NewReplica struct {
 	Partition kv.PartitionID
 	First     bool // this node led the parent partition, so its new replica campaigns first
 	Again     bool // the split entry may also have been applied before a restart
@@ -66,7 +66,7 @@ func stubState(p kv.PartitionID, id kv.ReplicaID) *mvcc.ReplicaState {
 }
 
 // startNewReplica asks the applier to read the state that a split wrote for the new replica.
-func (x *creations) startNewReplica(b *Birth) {
+func (x *creations) startNewReplica(b *NewReplica) {
 	x.applies.add(&Apply{kind: applyAdopt, state: stubState(b.Partition, 0), newReplica: b})
 }
 
@@ -95,10 +95,10 @@ func (x *creations) adopted(a *Apply) {
 // initLog starts the log of a replica created by a split. Its terms continue from the term of the
 // split entry, so no commit from before the split can carry the term of one of its leaders (rule
 // X8).
-func (x *creations) initLog(s *mvcc.ReplicaState, b *Birth) {
+func (x *creations) initLog(s *mvcc.ReplicaState, b *NewReplica) {
 	p := s.Descriptor.Partition
 	m := wal.Mark{Kind: wal.MarkCreate, Replica: s.Replica, Index: s.Applied, Term: s.AppliedTerm}
-	c := &creation{desc: &s.Descriptor, replica: s.Replica, fromSplit: s, birth: b}
+	c := &creation{desc: &s.Descriptor, replica: s.Replica, fromSplit: s, newReplica: b}
 	c.record = replication.MarkAppend(p, m, &wal.HardState{Term: s.AppliedTerm, Commit: s.Applied})
 	x.creating[p] = c
 	x.loop.out.Appends = append(x.loop.out.Appends, c.record)

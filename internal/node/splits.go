@@ -210,14 +210,14 @@ func (x *split) entry() *raftpb.ConfChangeV2 {
 	if x.freezes {
 		return replication.Freeze(d, x.New)
 	}
-	return replication.Cut(d.Split(x.At, x.New))
+	return replication.SplitEntry(d.Split(x.At, x.New))
 }
 
-// announce sends a Birth message for each replica that r's splits have created, so that the owning
-// loop opens it.
+// announce sends a NewReplica message for each replica that r's splits have created, so that the
+// owning loop opens it.
 func (s *splits) announce(r *replica, fromSplit []*kv.Descriptor) {
 	for _, d := range fromSplit {
-		s.loop.send(s.loop.id.Node, Message{Birth: &Birth{
+		s.loop.send(s.loop.id.Node, Message{NewReplica: &NewReplica{
 			Partition: d.Partition,
 			First:     r.group.Leads(),
 			Again:     r.group.Replaying(),

@@ -31,7 +31,7 @@ func (d *damage) suspend(m *core.Retain) {
 	s.replicas = m.Suspended
 	for _, x := range s.replicas {
 		if r := d.running(x.Partition, x.Replica); r != nil && r.leading {
-			r.group.HandOver() // the replicas of the majority can serve
+			r.group.TransferOrStepDown() // the replicas of the majority can serve
 		}
 	}
 }

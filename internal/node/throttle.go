@@ -223,7 +223,7 @@ func (t *throttle) reviewRebuild(r *replica) {
 	r.group.FollowerLogs(func(f replication.FollowerLog) {
 		switch n := r.group.NodeOf(f.Replica); {
 		case !f.Learner || n != r.change.add || t.space.of(n) <= 0:
-		case f.Copying && (t.snapshots.retryDelayed(r.group, f.Replica) || t.log.cheaperThanCopy(r)):
+		case f.SnapshotPending && (t.snapshots.retryDelayed(r.group, f.Replica) || t.log.cheaperThanCopy(r)):
 			// Slower writers would not help.
 		default:
 			r.rebuilding = was.next(f, r.group.Commit(), t.log.kept(r, true))
@@ -235,7 +235,7 @@ func (t *throttle) reviewRebuild(r *replica) {
 func (was rebuilding) next(f replication.FollowerLog, commit kv.LogIndex, kept float64) rebuilding {
 	now := rebuilding{match: f.Match, lag: commit - min(commit, f.Match), pressure: was.pressure}
 	switch {
-	case f.Copying: // the snapshot is wasted if the log is given up before it arrives
+	case f.SnapshotPending: // the snapshot is wasted if the log is given up before it arrives
 		// The pressure is 0 up to half of the limit, and reaches its maximum just before the limit.
 		now.pressure = int((2*kept - 1) * (mvcc.PressureMax + 1))
 	case now.match == was.match || now.lag <= learnerLagMax: // slower writers would not help

@@ -45,7 +45,7 @@ func TestThrottleKeepsItsRate(t *testing.T) {
 			t.Errorf("%+v: the writers get %.2f of the rate", c, share)
 		}
 		for _, lease := range []*kv.LeaseRequest{{Renew: []kv.LeaseID{1}}, {Grant: &kv.LeaseGrant{}}} {
-			if x.delay(r, 2, &kv.Request{Revised: &kv.Revised{Lease: lease}}) {
+			if x.delay(r, 2, &kv.Request{Revisioned: &kv.RevisionedRequest{Lease: lease}}) {
 				t.Errorf("%+v is delayed", lease)
 			}
 		}
@@ -56,7 +56,7 @@ func TestThrottleKeepsItsRate(t *testing.T) {
 func TestRebuildOutrunsTheWriters(t *testing.T) {
 	var x rebuilding
 	for kept, want := range map[float64]int{0.4: 0, 0.75: 4, 1: mvcc.PressureMax} {
-		if got := x.next(replication.FollowerLog{Copying: true}, 100, kept).pressure; got != want {
+		if got := x.next(replication.FollowerLog{SnapshotPending: true}, 100, kept).pressure; got != want {
 			t.Errorf("with %v of the log's limit in use, the pressure is %d, want %d", kept, got, want)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // timestampRequests batches this loop's timestamp requests to the oracle. A batch is sent as a
-// core.Draw, and the oracle responds with a core.Grant.
+// core.TimestampRequest, and the oracle responds with a core.TimestampGrant.
 //
 // Invariants: a request is served only from a batch that was sent after the request was added (B1).
 // Requests are served in the order in which they were added, so a partition's commands get
@@ -46,7 +46,7 @@ type timestampBatch struct {
 	seq      uint64
 	at       kv.Instant
 	requests []timestampRequest
-	response *core.Grant // the oracle's response, held until all older batches have theirs
+	response *core.TimestampGrant // the oracle's response, held until all older batches have theirs
 }
 
 const (
@@ -135,7 +135,10 @@ func (t *timestampRequests) send() {
 		t.sentAt = t.loop.now
 		t.batches = append(t.batches, timestampBatch{seq: t.seq, at: t.loop.now, requests: batch})
 		count := uint32(len(batch))
-		t.loop.send(to, Message{Draw: &core.Draw{Seq: t.seq, Count: count, Loop: t.loop.id.Loop, Epoch: t.epoch(to)}})
+		t.loop.send(to, Message{TimestampRequest: &core.TimestampRequest{
+			Seq: t.seq, Count: count, Loop: t.loop.id.Loop,
+			Epoch: t.epoch(to),
+		}})
 	}
 }
 
@@ -150,7 +153,7 @@ func (t *timestampRequests) epoch(oracle kv.NodeID) uint64 {
 
 // receive handles a response from the oracle and distributes timestamps in the order of the
 // batches.
-func (t *timestampRequests) receive(from kv.NodeID, resp *core.Grant) {
+func (t *timestampRequests) receive(from kv.NodeID, resp *core.TimestampGrant) {
 	t.locator.contacted(from)
 	if resp.Loop != t.loop.id.Loop {
 		return // meant for a loop that this node ran before it restarted with fewer
@@ -183,7 +186,7 @@ func (t *timestampRequests) distribute(b timestampBatch) {
 	t.loop.observe(ts + kv.Timestamp(b.response.Count) - 1)
 	for _, w := range b.requests {
 		if w.rep != nil && w.rep.leading && w.rep.term == w.term {
-			w.rep.timestamped.Drawn(w.token, ts)
+			w.rep.timestamped.DeliverTimestamp(w.token, ts)
 		}
 		if w.clients != 0 {
 			t.clients.respond(w.clients, ts)

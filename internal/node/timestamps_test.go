@@ -13,7 +13,7 @@ import (
 // would keep abandoning the batches in flight, and never get a timestamp.
 func TestFarOracle(t *testing.T) {
 	f := newFollowed(t)
-	f.lose = func(m *Message) bool { return m.Grant != nil }
+	f.lose = func(m *Message) bool { return m.TimestampGrant != nil }
 	n := f.nodes[f.leader]
 	oracle := n.core.locator.leader()
 	asked := map[uint64]kv.Instant{}
@@ -35,7 +35,7 @@ func TestFarOracle(t *testing.T) {
 		f.run(10 * time.Millisecond)
 		for seq, at := range asked {
 			if f.now-at == away {
-				n.timestamps.receive(oracle, &core.Grant{Seq: seq, First: timestamp, Count: 1 << 10})
+				n.timestamps.receive(oracle, &core.TimestampGrant{Seq: seq, First: timestamp, Count: 1 << 10})
 				timestamp += 1 << 10
 				granted++
 				f.turn(f.leader)
@@ -65,7 +65,7 @@ func TestOracleRetryTimeout(t *testing.T) {
 	}
 	d.batches = []timestampBatch{{seq: 1 << 40, at: n.loop.now, requests: []timestampRequest{{}}}}
 	n.loop.now += kv.Instant(200 * time.Millisecond)
-	d.receive(n.core.locator.leader(), &core.Grant{Seq: 1 << 40, First: n.Observed() + 1, Count: 1})
+	d.receive(n.core.locator.leader(), &core.TimestampGrant{Seq: 1 << 40, First: n.Observed() + 1, Count: 1})
 	if n.Answered() == 0 {
 		t.Error("the oracle has responded, and the node does not say so")
 	}
@@ -85,15 +85,15 @@ func clientTimestampsAreFresh(t testing.TB) {
 	leader := f.nodes[f.leader].core.locator.leader()
 	oracle := slices.IndexFunc(f.nodes[:], func(n *Node) bool { return n.loop.id.Node == leader })
 	n, other := f.nodes[oracle], (oracle+1)%len(f.nodes)
-	f.nodes[other].Request(f.now, 70, kv.DrawRequest(), nil)
+	f.nodes[other].Request(f.now, 70, kv.TimestampRequest(), nil)
 	f.turn(other)
 	if r := f.replies[70]; r.Err == nil || r.Err.Kind != kv.NotLeader || r.Err.Leader != leader {
 		t.Errorf("another node responded %+v", r)
 	}
 
-	f.lose = func(m *Message) bool { return m.Grant != nil }
+	f.lose = func(m *Message) bool { return m.TimestampGrant != nil }
 	for id := RequestID(71); id <= 73; id++ {
-		n.Request(f.now, id, kv.DrawRequest(), nil)
+		n.Request(f.now, id, kv.TimestampRequest(), nil)
 		f.turn(oracle)
 	}
 	n.Cancel(f.now, 73, kv.SystemPartition)
@@ -101,7 +101,7 @@ func clientTimestampsAreFresh(t testing.TB) {
 		t.Fatalf("a request got a response without a response from the oracle: %+v", r)
 	}
 	ts := n.Observed() + 1
-	n.timestamps.receive(leader, &core.Grant{Seq: n.timestamps.batches[0].seq, First: ts, Count: 1})
+	n.timestamps.receive(leader, &core.TimestampGrant{Seq: n.timestamps.batches[0].seq, First: ts, Count: 1})
 	f.turn(oracle)
 	if r := f.replies[71]; r.Response == nil || r.Response.Timestamp != ts {
 		t.Errorf("the first request got %+v, want %v", r, ts)
@@ -127,7 +127,7 @@ func TestEarlyTimestampRequestsAreLimited(t *testing.T) {
 	const firstSeq = 1 << 40 // above those of the nodes' own requests
 	sent, granted := false, 0
 	w.lose = func(m *Message) bool {
-		if m.Grant != nil && m.Grant.Seq >= firstSeq {
+		if m.TimestampGrant != nil && m.TimestampGrant.Seq >= firstSeq {
 			granted++
 			return true
 		}
@@ -135,15 +135,15 @@ func TestEarlyTimestampRequestsAreLimited(t *testing.T) {
 			if r := n.loop.replicas[kv.SystemPartition]; !sent && i != old && r.group.Leads() && !r.leading {
 				sent = true
 				follower := kv.NodeID(3 - old - i + 1)
-				for seq := range uint64(core.DrawsWaitingMax + 10) {
-					n.Receive(w.now, follower, Message{Draw: &core.Draw{Seq: firstSeq + seq, Count: 1}})
+				for seq := range uint64(core.TimestampWaitersMax + 10) {
+					n.Receive(w.now, follower, Message{TimestampRequest: &core.TimestampRequest{Seq: firstSeq + seq, Count: 1}})
 				}
 			}
 		}
 		return false
 	}
 	w.without(old, 3*time.Second)
-	if granted != core.DrawsWaitingMax {
-		t.Errorf("%d early requests were served, want %d", granted, core.DrawsWaitingMax)
+	if granted != core.TimestampWaitersMax {
+		t.Errorf("%d early requests were served, want %d", granted, core.TimestampWaitersMax)
 	}
 }

@@ -37,7 +37,7 @@ func (t *tombstones) destroy(r *replica) {
 	g := r.group
 	t.leaderships.retire(r, nil)
 	t.creations.keepLog(g.Partition(), g.View())
-	t.begin(stubState(g.Partition(), g.Replica()), g.LastCut() > r.applied.flushed)
+	t.begin(stubState(g.Partition(), g.Replica()), g.LastSplitIndex() > r.applied.flushed)
 }
 
 // begin destroys a replica that is not running. Set flush if the replica may have applied a split

@@ -196,10 +196,10 @@ func (t *logTruncation) truncate(r *replica) {
 	// give that follower up, which then needs a snapshot, and try the next one.
 	for _, f := range t.behind(r, to) {
 		g.Compact(f.Has)
-		if t.cheaperThanCopy(r) || !t.keptTooLong(r, f.Copying || f.Streaming) {
+		if t.cheaperThanCopy(r) || !t.keptTooLong(r, f.SnapshotPending || f.Streaming) {
 			return
 		}
-		if f.Copying && f.Replica != 0 {
+		if f.SnapshotPending && f.Replica != 0 {
 			t.loop.out.Warnings = append(t.loop.out.Warnings, t.outdatedWarning(r, f.Replica))
 		}
 	}
@@ -213,7 +213,7 @@ func (t *logTruncation) lagUnknown(g *replication.Group) (unknown bool) {
 	if !g.Leads() {
 		return slices.ContainsFunc(g.Descriptor().Replicas, func(x kv.Replica) bool { return t.space.of(x.Node) < 0 })
 	}
-	g.FollowerLogs(func(f replication.FollowerLog) { unknown = unknown || f.Match == 0 && !f.Copying })
+	g.FollowerLogs(func(f replication.FollowerLog) { unknown = unknown || f.Match == 0 && !f.SnapshotPending })
 	return unknown
 }
 
@@ -245,7 +245,7 @@ func (t *logTruncation) cheaperThanCopy(r *replica) bool {
 func (t *logTruncation) behind(r *replica, to kv.LogIndex) (all []replication.FollowerLog) {
 	g, first := r.group, r.group.View().FirstIndex()
 	if len(g.Conf().Learners) > 0 {
-		all = append(all, replication.FollowerLog{Has: first - 1, Copying: true})
+		all = append(all, replication.FollowerLog{Has: first - 1, SnapshotPending: true})
 	}
 	if !g.Leads() {
 		return all

@@ -30,46 +30,46 @@ func (v Versions) Join(w Versions) Versions {
 }
 
 // Migrated returns v with the mark that must be durable before this release writes to the store (V11).
-// Reached stays as it is. After a rollback, release 0.6.0 would otherwise send no Ability, and a core
-// below the floor would never rise.
+// Reached stays as it is. After a rollback, release 0.6.0 would otherwise send no VersionReport,
+// and a core below the floor would never rise.
 func (v Versions) Migrated() Versions { return v.Join(Versions{Marked: kv.VersionFloor}) }
 
 // Offered returns the newest version to which a node with this store agrees, if its binary supports
 // speaks and the operator holds the cluster at limit, which is 0 without a hold. A mark cannot be
 // undone, so it outranks the hold (V8).
-func (v Versions) Offered(speaks, limit kv.Version) kv.Version {
+func (v Versions) Offered(supported, limit kv.Version) kv.Version {
 	if limit == 0 {
-		return speaks
+		return supported
 	}
-	return min(speaks, max(limit, v.Oldest()))
+	return min(supported, max(limit, v.Oldest()))
 }
 
 // offered returns the newest version to which this node agrees.
-func (id *Identity) offered() kv.Version { return id.Offered(id.Speaks, id.VersionMax) }
+func (id *Identity) offered() kv.Version { return id.Offered(id.Supported, id.VersionMax) }
 
 // Version returns the cluster version as known to this node.
 func (n *Node) Version() kv.Version {
 	return max(n.core.replica.machine.Version(), n.loop.id.Version())
 }
 
-// sendAbility tells the core's leader, after each report, if this node's release supports a newer
-// version than the cluster uses.
-func (l *loop) sendAbility(to kv.NodeID) {
+// sendVersionReport tells the core's leader, after each report, if this node's release supports a
+// newer version than the cluster uses.
+func (l *loop) sendVersionReport(to kv.NodeID) {
 	id := &l.id
-	if id.Loop != 0 || id.Speaks <= id.Version() {
+	if id.Loop != 0 || id.Supported <= id.Version() {
 		return
 	}
-	a := core.Ability{Speaks: id.offered(), Marked: id.Marked, Marking: l.firstMark > id.Marked}
-	a.Held = a.Speaks < id.Speaks
+	a := core.VersionReport{Supported: id.offered(), Marked: id.Marked, Marking: l.firstMark > id.Marked}
+	a.Held = a.Supported < id.Supported
 	if a.Marking {
 		l.recordVersions(Versions{Marked: l.firstMark}) // the write may have failed
 	}
-	l.send(to, Message{Ability: &a})
+	l.send(to, Message{VersionReport: &a})
 }
 
-// advanceVersion handles the response of the core's leader to an Ability. The first mark of an upgrade
-// comes from this node itself, and no other leader may hear that the store is unmarked once it has been
-// accepted (V9).
+// advanceVersion handles the response of the core's leader to a VersionReport. The first mark of an
+// upgrade comes from this node itself, and no other leader may hear that the store is unmarked once
+// it has been accepted (V9).
 func (n *Node) advanceVersion(from kv.NodeID, a core.Advance) {
 	l := &n.loop
 	mark := min(a.Mark, l.id.offered())
@@ -90,18 +90,18 @@ func (l *loop) recordVersions(v Versions) {
 	}
 }
 
-func hasFlags(a *core.Ability) bool { return a.Held || a.Marking }
+func hasFlags(a *core.VersionReport) bool { return a.Held || a.Marking }
 
-func appendAbility(b []byte, a *core.Ability) []byte {
+func appendVersionReport(b []byte, a *core.VersionReport) []byte {
 	if !hasFlags(a) {
-		return words(append(b, wireAbility), uint64(a.Speaks), uint64(a.Marked))
+		return words(append(b, wireVersionReport), uint64(a.Supported), uint64(a.Marked))
 	}
-	return words(append(b, wireFullAbility), uint64(a.Speaks), uint64(a.Marked),
+	return words(append(b, wireFullVersionReport), uint64(a.Supported), uint64(a.Marked),
 		uint64(flag(a.Held)|flag(a.Marking)<<1))
 }
 
-func decodeFullAbility(d *kv.Decoder) *core.Ability {
-	a := &core.Ability{Speaks: version(d), Marked: version(d)}
+func decodeFullVersionReport(d *kv.Decoder) *core.VersionReport {
+	a := &core.VersionReport{Supported: version(d), Marked: version(d)}
 	flags := d.Uvarint(3)
 	a.Held = flags&1 != 0
 	a.Marking = flags&2 != 0

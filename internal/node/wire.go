@@ -18,45 +18,45 @@ import (
 // These constants are the first byte of an encoded Message. They are part of the wire protocol and
 // must not change.
 const (
-	wireHeartbeat      byte = 1
-	wireAck            byte = 2
-	wireRaft           byte = 3
-	wireDraw           byte = 4
-	wireGrant          byte = 5
-	wireReport         byte = 6
-	wireOrder          byte = 7
-	wireOrderDone      byte = 8
-	wireDigest         byte = 9
-	wireCoreHint       byte = 10
-	wireRegistry       byte = 11
-	wireRemoteRequest  byte = 12
-	wireRemoteResponse byte = 13
-	wireClosed         byte = 14
-	wireClosedGap      byte = 15
-	wireRetain         byte = 16
-	wireAbility        byte = 17
-	wireAdvance        byte = 18
-	wireLoadReport     byte = 19
-	wireLeaderMoved    byte = 20
-	wireSplitDeclined  byte = 21
-	wireBirth          byte = 22
-	wireHealth         byte = 23
-	wireFindings       byte = 24
-	wireClockQuery     byte = 25
-	wireClockReply     byte = 26
-	wireTransactions   byte = 27
-	wireUpkeep         byte = 28 // a Retain with additional fields
-	wireChecksum       byte = 29
-	wireProgress       byte = 30
-	wireFrozen         byte = 35
-	wirePacedGrant     byte = 36 // a Grant with a pause
-	wireFullAbility    byte = 40 // an Ability with its flags
+	wireHeartbeat           byte = 1
+	wireAck                 byte = 2
+	wireRaft                byte = 3
+	wireTimestampRequest    byte = 4
+	wireTimestampGrant      byte = 5
+	wireReport              byte = 6
+	wireOrder               byte = 7
+	wireOrderDone           byte = 8
+	wireDigest              byte = 9
+	wireCoreHint            byte = 10
+	wireRegistry            byte = 11
+	wireRemoteRequest       byte = 12
+	wireRemoteResponse      byte = 13
+	wireClosed              byte = 14
+	wireClosedGap           byte = 15
+	wireRetain              byte = 16
+	wireVersionReport       byte = 17
+	wireAdvance             byte = 18
+	wireLoadReport          byte = 19
+	wireLeaderMoved         byte = 20
+	wireSplitDeclined       byte = 21
+	wireNewReplica          byte = 22
+	wireHealth              byte = 23
+	wireProblemReport       byte = 24
+	wireClockQuery          byte = 25
+	wireClockReply          byte = 26
+	wireTransactions        byte = 27
+	wireUpkeep              byte = 28 // a Retain with additional fields
+	wireChecksum            byte = 29
+	wireProgress            byte = 30
+	wireFrozen              byte = 35
+	wirePacedTimestampGrant byte = 36 // a TimestampGrant with a pause
+	wireFullVersionReport   byte = 40 // a VersionReport with its flags
 
-	wireInquiry         byte = 50 // this and the following kinds: since version 13
-	wireInquiryResponse byte = 51
-	wireBoundDraw       byte = 52 // a Draw with an epoch
-	wireDetours         byte = 60 // Findings with Detours
-	wireSuspended       byte = 61 // a wireUpkeep with Suspended
+	wireInquiry               byte = 50 // this and the following kinds: since version 13
+	wireInquiryResponse       byte = 51
+	wireBoundTimestampRequest byte = 52 // a TimestampRequest with an epoch
+	wireDetours               byte = 60 // ProblemReport with Detours
+	wireSuspended             byte = 61 // a wireUpkeep with Suspended
 )
 
 const (
@@ -76,14 +76,14 @@ func AppendMessage(b []byte, m *Message) []byte {
 	case m.Ack != nil:
 		a := m.Ack
 		return words(append(b, wireAck), a.Incarnation, a.Epoch, uint64(a.Sent), uint64(a.Loop), uint64(a.Loops))
-	case m.Draw != nil:
-		return appendDraw(b, m.Draw)
+	case m.TimestampRequest != nil:
+		return appendTimestampRequest(b, m.TimestampRequest)
 	case m.Inquiry != nil:
 		return appendInquiry(append(b, wireInquiry), m.Inquiry)
 	case m.InquiryResponse != nil:
 		return appendInquiry(append(b, wireInquiryResponse), m.InquiryResponse)
-	case m.Grant != nil:
-		return appendGrant(b, m.Grant)
+	case m.TimestampGrant != nil:
+		return appendTimestampGrant(b, m.TimestampGrant)
 	case m.Report != nil:
 		return appendReport(append(b, wireReport), m.Report)
 	case m.Order != nil:
@@ -112,21 +112,22 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return words(append(b, wireClosedGap), uint64(m.ClosedGap.Loop), m.ClosedGap.Epoch)
 	case m.Retain != nil:
 		return appendRetainMessage(b, m.Retain)
-	case m.Ability != nil:
-		return appendAbility(b, m.Ability)
+	case m.VersionReport != nil:
+		return appendVersionReport(b, m.VersionReport)
 	case m.Advance != nil:
 		return words(append(b, wireAdvance), uint64(m.Advance.Mark), uint64(m.Advance.Reached))
 	case m.LoadReport != nil:
 		return appendLoadReport(append(b, wireLoadReport), m.LoadReport)
-	case m.Findings != nil:
-		return appendFindingsMessage(b, m.Findings)
+	case m.ProblemReport != nil:
+		return appendProblemReportMessage(b, m.ProblemReport)
 	case m.LeaderMoved != nil:
 		return words(append(b, wireLeaderMoved), uint64(m.LeaderMoved.Partition))
 	case m.SplitDeclined != nil:
 		d := m.SplitDeclined
 		return kv.AppendBytes(words(append(b, wireSplitDeclined), uint64(d.Partition), uint64(d.Skew)), d.Key)
-	case m.Birth != nil:
-		return append(words(append(b, wireBirth), uint64(m.Birth.Partition)), flag(m.Birth.First), flag(m.Birth.Again))
+	case m.NewReplica != nil:
+		return append(words(append(b, wireNewReplica), uint64(m.NewReplica.Partition)), flag(m.NewReplica.First),
+			flag(m.NewReplica.Again))
 	case m.Frozen != nil:
 		return words(append(b, wireFrozen), uint64(m.Frozen.Partition), uint64(m.Frozen.Into), uint64(m.Frozen.Term))
 	case m.Transactions != nil:
@@ -204,10 +205,10 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.Inquiry = decodeInquiry(d)
 	case wireInquiryResponse:
 		m.InquiryResponse = decodeInquiry(d)
-	case wireDraw, wireBoundDraw:
-		m.Draw = decodeDraw(d, kind)
-	case wireGrant, wirePacedGrant:
-		m.Grant = decodeGrant(d, kind)
+	case wireTimestampRequest, wireBoundTimestampRequest:
+		m.TimestampRequest = decodeTimestampRequest(d, kind)
+	case wireTimestampGrant, wirePacedTimestampGrant:
+		m.TimestampGrant = decodeTimestampGrant(d, kind)
 	case wireReport:
 		m.Report = decodeReport(d)
 	case wireOrder:
@@ -226,24 +227,24 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.ClosedGap = &ClosedGap{Loop: loopNumber(d), Epoch: word(d)}
 	case wireRetain, wireUpkeep, wireSuspended:
 		m.Retain = decodeRetainMessage(d, kind)
-	case wireAbility:
-		m.Ability = &core.Ability{Speaks: version(d), Marked: version(d)}
-	case wireFullAbility:
-		m.Ability = decodeFullAbility(d)
+	case wireVersionReport:
+		m.VersionReport = &core.VersionReport{Supported: version(d), Marked: version(d)}
+	case wireFullVersionReport:
+		m.VersionReport = decodeFullVersionReport(d)
 	case wireAdvance:
 		m.Advance = &core.Advance{Mark: version(d), Reached: version(d)}
 	case wireLoadReport:
 		m.LoadReport = decodeLoadReport(d)
 	case wireDetours:
-		m.Findings = decodeDetours(d, decodeFindings(d))
-	case wireFindings:
-		m.Findings = decodeFindings(d)
+		m.ProblemReport = decodeDetours(d, decodeProblemReport(d))
+	case wireProblemReport:
+		m.ProblemReport = decodeProblemReport(d)
 	case wireLeaderMoved:
 		m.LeaderMoved = &core.LeaderMoved{Partition: kv.PartitionID(word(d))}
 	case wireSplitDeclined:
 		m.SplitDeclined = decodeSplitDeclined(d)
-	case wireBirth:
-		m.Birth = &Birth{Partition: kv.PartitionID(word(d)), First: decodeFlag(d), Again: decodeFlag(d)}
+	case wireNewReplica:
+		m.NewReplica = &NewReplica{Partition: kv.PartitionID(word(d)), First: decodeFlag(d), Again: decodeFlag(d)}
 	case wireFrozen:
 		m.Frozen = decodeFreezeReport(d)
 	case wireTransactions:
@@ -408,7 +409,7 @@ func decodeRemoteResponse(b []byte) (Message, error) {
 		return Message{}, kv.Errorf(kv.Corruption, "cannot decode remote response: %v", bad)
 	}
 	if d.Response != nil {
-		d.Response.Heard = d.Observed
+		d.Response.Observed = d.Observed
 	}
 	return Message{RemoteResponse: d}, nil
 }

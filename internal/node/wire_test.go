@@ -26,12 +26,12 @@ func samples() []Message {
 		{Heartbeat: &replication.Heartbeat{Incarnation: 3, Sent: 1 << 50}},
 		{Ack: &replication.HeartbeatAck{Incarnation: 3, Epoch: 3<<32 | 1, Sent: 77, Loop: 2, Loops: 3}},
 		{Raft: &replication.Frame{Partition: 7, Tag: 9, Commit: 10, Message: app}, Observed: 11},
-		{Draw: &core.Draw{Seq: 1, Count: 64, Loop: 63}},
-		{Draw: &core.Draw{Seq: 1, Count: 64, Epoch: 3<<32 | 1}},
+		{TimestampRequest: &core.TimestampRequest{Seq: 1, Count: 64, Loop: 63}},
+		{TimestampRequest: &core.TimestampRequest{Seq: 1, Count: 64, Epoch: 3<<32 | 1}},
 		{Inquiry: &replication.Inquiry{Incarnation: 3, Round: replication.Round{Seq: 9, Observed: 1 << 60}, Requester: 2, Supporter: 63}},
 		{InquiryResponse: &replication.Inquiry{Incarnation: 3, Round: replication.Round{Seq: 9}, Requester: 63, Epoch: 3<<32 | 1}},
-		{Grant: &core.Grant{Seq: 1, First: 1 << 60, Count: 64, Pause: oraclePauseMax}},
-		{Grant: &core.Grant{Seq: 1, First: 1 << 60, Count: 64, Loop: 63}},
+		{TimestampGrant: &core.TimestampGrant{Seq: 1, First: 1 << 60, Count: 64, Pause: oraclePauseMax}},
+		{TimestampGrant: &core.TimestampGrant{Seq: 1, First: 1 << 60, Count: 64, Loop: 63}},
 		{Report: &core.Report{
 			Loop: 1, Loops: 2, Complete: true, Draining: true, DiskFull: true, Bytes: 5, Replicas: 1, Held: []core.ReplicaRef{{Partition: 7, Replica: 1}}, Damaged: []core.ReplicaRef{{Partition: 8, Replica: 2}},
 			Leaders: []core.LeaderReport{{Partition: 7, Term: 5, Descriptor: d, Applied: 10, Keys: 2, Bytes: 3, Garbage: 4}, {Partition: 9, Term: 1}},
@@ -54,7 +54,7 @@ func samples() []Message {
 		}}}},
 		{RemoteRequest: &RemoteRequest{Number: 3<<32 | 3, Request: &kv.Request{Partition: 7, Resolve: &kv.Resolve{ID: kv.TxID{1}, Commit: 1 << 60}}}},
 		{RemoteRequest: &RemoteRequest{Number: 3<<32 | 4, Request: &kv.Request{Partition: 7, Outcome: &kv.OutcomeOf{ID: kv.TxID{1}, Term: 5, Anchor: kv.Key("a"), Ask: kv.AskRead, At: 9}}}},
-		{RemoteResponse: &RemoteResponse{Number: 3<<32 | 1, Loop: 63, Observed: 1 << 60, Response: &kv.Response{Outcome: kv.OutcomeCommitted, Timestamp: 1 << 59, Term: 5, Sums: []int64{-1}, Heard: 1 << 60}}},
+		{RemoteResponse: &RemoteResponse{Number: 3<<32 | 1, Loop: 63, Observed: 1 << 60, Response: &kv.Response{Outcome: kv.OutcomeCommitted, Timestamp: 1 << 59, Term: 5, Sums: []int64{-1}, Observed: 1 << 60}}},
 		{RemoteResponse: &RemoteResponse{Number: 3<<32 | 2, Observed: 1 << 60, Err: &kv.Error{Kind: kv.WrongPartition, Message: "not here", Partition: 7, Descriptors: []*kv.Descriptor{d}}}},
 		{RemoteResponse: &RemoteResponse{Number: 3<<32 | 3, Err: &kv.Error{Kind: kv.Conflict, Message: "overtaken", Key: kv.Key("r"), ID: kv.TxID{1}}}},
 		{Closed: &Closed{Loop: 1, Loops: 2, Epoch: 3<<32 | 1, Seq: 4, Timestamp: 1 << 60, Changed: []ClosedPartition{{7, 5, 10}, {9, 1, 1 << 40}}, Removed: []kv.PartitionID{8}}},
@@ -66,19 +66,19 @@ func samples() []Message {
 		{Report: &core.Report{Loops: 1, Complete: true, Unfinished: []core.ReplicaRef{{Partition: 300, Replica: 2}}}},
 		{Report: &core.Report{Loops: 1, RoundTrips: []kv.RoundTrip{{Node: 2}, {Node: 7, Time: 150 * time.Millisecond}, {Node: 9, Time: kv.RoundTripMax}}}},
 		{Retain: &core.Retain{CoreVoters: []kv.NodeID{1}, Suspended: []core.ReplicaRef{{Partition: 2}, {Partition: 3, Replica: 4}}}},
-		{Findings: &core.Findings{Detours: []kv.PeerStatus{{Node: 2}, {Node: 3, Reached: true, Via: 4}}}},
+		{ProblemReport: &core.ProblemReport{Detours: []kv.PeerStatus{{Node: 2}, {Node: 3, Reached: true, Via: 4}}}},
 		{Report: &core.Report{Loops: 1, Leaders: []core.LeaderReport{{Partition: 7, Term: 2, Copied: true}}}},
 		{Health: &replication.Health{Room: 1 << 40, RoomKnown: true}},
 		{Digest: &Digest{Partition: 7, Check: 1, Index: 10, Replica: 1, Sum: kv.ReplicaDigest{Hash: 1 << 63, Keys: 2, Versions: 3}}},
-		{Findings: &core.Findings{Problems: []kv.Problem{{Sort: kv.ProblemFeeds, Text: "a"}}, Notices: []core.Notice{{Kind: core.NoticeFrozen, Text: "b"}}}},
-		{Ability: &core.Ability{Speaks: 11, Marked: 11, Held: true}},
-		{Ability: &core.Ability{Speaks: 12, Marked: 11, Marking: true}},
+		{ProblemReport: &core.ProblemReport{Problems: []kv.Problem{{Sort: kv.ProblemFeeds, Text: "a"}}, Notices: []core.Notice{{Kind: core.NoticeFrozen, Text: "b"}}}},
+		{VersionReport: &core.VersionReport{Supported: 11, Marked: 11, Held: true}},
+		{VersionReport: &core.VersionReport{Supported: 12, Marked: 11, Marking: true}},
 		{Progress: &Progress{Run: 1 << 63, End: 2, Served: true}},
 		{Checksum: &core.Checksum{Partition: 2, ID: 1 << 63, Replica: 3, Index: 4, Generation: 5, Pending: true, Hash: 6}},
 		{Order: &core.Order{Compare: &core.CompareOrder{Partition: 2, ID: 1 << 63}}},
 		{Order: &core.Order{Stop: &core.ReplicaRef{Partition: 2, Replica: 3}}},
 		{Report: &core.Report{Loops: 1, Leaders: []core.LeaderReport{{Partition: 7, Stored: 9, History: 1 << 40}}}},
-		{LoadReport: &core.LoadReport{Loop: 63, CPU: 1000, Draw: time.Millisecond, Partitions: []core.PartitionLoad{{Partition: 7, Requests: 9, Draws: 8, Writers: []placement.WriteShare{{Locality: "region=a", Share: 510}, {Locality: "region=b", Share: 490}}}, {Partition: 1 << 40, Requests: 1}}}},
+		{LoadReport: &core.LoadReport{Loop: 63, CPU: 1000, OracleLatency: time.Millisecond, Partitions: []core.PartitionLoad{{Partition: 7, Requests: 9, TimestampRequests: 8, Writers: []placement.WriteShare{{Locality: "region=a", Share: 510}, {Locality: "region=b", Share: 490}}}, {Partition: 1 << 40, Requests: 1}}}},
 		{Report: &core.Report{Loops: 1, Leaders: []core.LeaderReport{{Partition: 7, Term: 2, Kept: true}}}},
 		{LeaderMoved: &core.LeaderMoved{Partition: 7}},
 		{Order: &core.Order{Split: &core.SplitOrder{Partition: 7, Generation: 3, New: 9, At: kv.Key("m"), ByLoad: true}}},
@@ -86,7 +86,7 @@ func samples() []Message {
 		{Frozen: &core.FreezeReport{Partition: 7, Into: 9, Term: 4}},
 		{Order: &core.Order{Freeze: &core.FreezeOrder{Partition: 7, Generation: 3, Into: 9, Thaw: true}}},
 		{Order: &core.Order{Convert: &core.ConvertOrder{Partition: 8, Lower: 7, Upper: 8, Merged: wholeKeyspace(), Term: 4, First: true, Damaged: true}}},
-		{Birth: &Birth{Partition: 9, First: true}},
+		{NewReplica: &NewReplica{Partition: 9, First: true}},
 		{ClockQuery: &core.ClockQuery{Incarnation: 3, Sent: -5}},
 		{ClockReply: &core.ClockReply{Query: core.ClockQuery{Incarnation: 3, Sent: 5}, Wall: 1 << 40, Term: 2, Age: time.Second, Steady: 1 << 39, Trust: 1, Jump: -7, JumpAge: time.Minute}},
 		{Health: &replication.Health{Disk: delay.Times{Median: time.Millisecond, Pending: time.Second, Recent: 2 * time.Second, Worst: time.Minute}, Resting: true}},
@@ -136,22 +136,22 @@ func TestWireRefusesLocalMessages(t *testing.T) {
 // remote requests.
 func TestWireRefuses(t *testing.T) {
 	for what, m := range map[string]Message{
-		"an ack of loop 3 of 3":    {Ack: &replication.HeartbeatAck{Loop: 3, Loops: 3}},
-		"an ack of no loop":        {Ack: &replication.HeartbeatAck{}},
-		"a report of loop 1 of 1":  {Report: &core.Report{Loop: 1, Loops: 1}},
-		"a pause of an hour":       {Grant: &core.Grant{Pause: time.Hour}},
-		"a Draw of loop 64":        {Draw: &core.Draw{Loop: 64}},
-		"an ack of 65 loops":       {Ack: &replication.HeartbeatAck{Loops: 65}},
-		"a request of loop 64":     {RemoteRequest: &RemoteRequest{Loop: 64, Find: 7}},
-		"a response of loop 64":    {RemoteResponse: &RemoteResponse{Loop: 64, Err: &kv.Error{Kind: kv.Timeout}}},
-		"a table of loop 2 of 2":   {Closed: &Closed{Loop: 2, Loops: 2}},
-		"a table of 8193 changes":  {Closed: &Closed{Loops: 1, Changed: make([]ClosedPartition, closedChangesMax+1)}},
-		"a gap of loop 64":         {ClosedGap: &ClosedGap{Loop: 64}},
-		"a Retain to loop 64":      {Retain: &core.Retain{Loop: 64}},
-		"the load of loop 64":      {LoadReport: &core.LoadReport{Loop: 64}},
-		"a load beyond counting":   {LoadReport: &core.LoadReport{Partitions: []core.PartitionLoad{{Partition: 7, Requests: 1 << 40}}}},
-		"a request for nothing":    {RemoteRequest: &RemoteRequest{}},
-		"a request without a part": {RemoteRequest: &RemoteRequest{Request: &kv.Request{Partition: 7}}},
+		"an ack of loop 3 of 3":          {Ack: &replication.HeartbeatAck{Loop: 3, Loops: 3}},
+		"an ack of no loop":              {Ack: &replication.HeartbeatAck{}},
+		"a report of loop 1 of 1":        {Report: &core.Report{Loop: 1, Loops: 1}},
+		"a pause of an hour":             {TimestampGrant: &core.TimestampGrant{Pause: time.Hour}},
+		"a timestamp request of loop 64": {TimestampRequest: &core.TimestampRequest{Loop: 64}},
+		"an ack of 65 loops":             {Ack: &replication.HeartbeatAck{Loops: 65}},
+		"a request of loop 64":           {RemoteRequest: &RemoteRequest{Loop: 64, Find: 7}},
+		"a response of loop 64":          {RemoteResponse: &RemoteResponse{Loop: 64, Err: &kv.Error{Kind: kv.Timeout}}},
+		"a table of loop 2 of 2":         {Closed: &Closed{Loop: 2, Loops: 2}},
+		"a table of 8193 changes":        {Closed: &Closed{Loops: 1, Changed: make([]ClosedPartition, closedChangesMax+1)}},
+		"a gap of loop 64":               {ClosedGap: &ClosedGap{Loop: 64}},
+		"a Retain to loop 64":            {Retain: &core.Retain{Loop: 64}},
+		"the load of loop 64":            {LoadReport: &core.LoadReport{Loop: 64}},
+		"a load beyond counting":         {LoadReport: &core.LoadReport{Partitions: []core.PartitionLoad{{Partition: 7, Requests: 1 << 40}}}},
+		"a request for nothing":          {RemoteRequest: &RemoteRequest{}},
+		"a request without a part":       {RemoteRequest: &RemoteRequest{Request: &kv.Request{Partition: 7}}},
 	} {
 		if _, err := DecodeMessage(AppendMessage(nil, &m)); kv.KindOf(err) != kv.Corruption {
 			t.Errorf("%s was accepted: %v", what, err)
@@ -222,9 +222,9 @@ func FuzzDecodeBulk(f *testing.F) {
 }
 
 func FuzzDecodeMessage(f *testing.F) {
-	f.Add([]byte{wireBirth, 9, 22, 0})              // a flag that is neither 0 nor 1
-	f.Add([]byte{wireHealth, 0xe8, 7, 61, 122, 28}) // the highest pressure
-	f.Add([]byte{wirePacedGrant, 52, 98, 46, 5, 0}) // no pause
+	f.Add([]byte{wireNewReplica, 9, 22, 0})                  // a flag that is neither 0 nor 1
+	f.Add([]byte{wireHealth, 0xe8, 7, 61, 122, 28})          // the highest pressure
+	f.Add([]byte{wirePacedTimestampGrant, 52, 98, 46, 5, 0}) // no pause
 	for _, m := range samples() {
 		f.Add(AppendMessage(nil, &m))
 	}

@@ -12,7 +12,7 @@ func TestAdmittedBytesAreGivenBackOnce(t *testing.T) {
 		w := newWorld(t, Options{})
 		absent := kv.Compare{Keys: one("a"), Target: kv.CompareVersion}
 		w.ask(then(put("a", "1")))
-		id := w.ask(&kv.Revised{Transaction: &kv.Transaction{Compares: []kv.Compare{absent}, Then: []kv.Operation{put("a", "2")}}})
+		id := w.ask(&kv.RevisionedRequest{Transaction: &kv.Transaction{Compares: []kv.Compare{absent}, Then: []kv.Operation{put("a", "2")}}})
 		for range steps {
 			w.step()
 		}

@@ -13,7 +13,7 @@ func TestOnlyTheBranchTakenIsRefused(t *testing.T) {
 	for _, v := range []string{"1", "2", "3"} {
 		w.ok(then(put("a", v)))
 	}
-	w.ok(&kv.Revised{Compact: &kv.Compact{Revision: 3}})
+	w.ok(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 3}})
 	holds := []kv.Compare{{Keys: one("absent"), Target: kv.CompareVersion}}
 	now := kv.Operation{Range: &kv.Range{Keys: one("a")}}
 	for at, want := range map[kv.Revision]kv.Kind{2: kv.TooOld, kv.RevisionBelowAll: kv.TooOld, 5: kv.Future} {
@@ -27,13 +27,13 @@ func TestOnlyTheBranchTakenIsRefused(t *testing.T) {
 				rest = append(rest, kv.Operation{Delete: &kv.RevisionDelete{Keys: one("absent")}})
 			}
 			for _, q := range []*kv.Transaction{{Compares: holds, Then: rest, Else: bad}, {Then: append(within(nil, bad), rest...)}} {
-				a := w.ok(&kv.Revised{Transaction: q})
+				a := w.ok(&kv.RevisionedRequest{Transaction: q})
 				if got := text(a.Results[len(a.Results)-len(rest)].Rows); a.Revision != 4 || got != "a=3@2/4#3 " {
 					t.Errorf("revision %d in the other branch, writes %t: %s at %d", at, writes, got, a.Revision)
 				}
 			}
 			for _, q := range []*kv.Transaction{{Compares: holds, Then: bad, Else: rest}, {Then: append(within(bad, nil), rest...)}} {
-				if _, err := w.do(&kv.Revised{Transaction: q}); kv.KindOf(asError(err)) != want {
+				if _, err := w.do(&kv.RevisionedRequest{Transaction: q}); kv.KindOf(asError(err)) != want {
 					t.Errorf("revision %d in the branch taken, writes %t: %v", at, writes, err)
 				}
 			}
@@ -47,14 +47,14 @@ func TestCompactionOvertakesReads(t *testing.T) {
 	w.ok(then(put("a", "1")))
 	ids := []RequestID{w.ask(then(kv.Operation{Range: &kv.Range{Keys: prefix("")}}))}
 	for _, k := range []kv.Keys{one("a"), prefix("")} {
-		ids = append(ids, w.ask(&kv.Revised{Range: &kv.Range{Keys: k}}))
+		ids = append(ids, w.ask(&kv.RevisionedRequest{Range: &kv.Range{Keys: k}}))
 	}
-	old := w.ask(&kv.Revised{Range: &kv.Range{Keys: prefix(""), Revision: 2}})
+	old := w.ask(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix(""), Revision: 2}})
 	late := w.reads
 	w.reads = nil
 	w.ok(then(put("a", "2")))
 	w.ok(then(put("a", "3")))
-	w.ok(&kv.Revised{Compact: &kv.Compact{Revision: 4}})
+	w.ok(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 4}})
 	w.reads = late
 	w.settle()
 	for i, id := range ids {

@@ -121,12 +121,12 @@ func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 			p.changes[i].Position = command.PositionOf(found[i].ID)
 		}
 	}
-	result := &view.Result{Response: &kv.Response{Term: t.Term, Revised: p.answer(x.compacted)}}
+	result := &view.Result{Response: &kv.Response{Term: t.Term, Revisioned: p.answer(x.compacted)}}
 	if x.q.Previous {
 		result = (&previousLook{q: x.q, page: p, compacted: x.compacted}).Execute(t, r)
 	}
 	// A request with Before reads a history for a backup, however old that is.
-	if len(found) > 0 && x.q.Before == 0 && result.Err == nil && result.Response.Revised.Revision < x.upTo {
+	if len(found) > 0 && x.q.Before == 0 && result.Err == nil && result.Response.Revisioned.Revision < x.upTo {
 		result.Reached = command.ObservedOf(found[len(found)-1].ID)
 	}
 	return result
@@ -170,8 +170,8 @@ func (x *changesLook) omitNext(r *mvcc.Reader, complete kv.Timestamp) (page, err
 	return page{upTo: kv.Revision(complete) + 1, omitted: &span}, nil
 }
 
-// ExecuteAtHand returns false, because the version cache holds no history.
-func (x *changesLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+// ExecuteCached returns false, because the version cache holds no history.
+func (x *changesLook) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
 func changeOf(c *mvcc.Changed) (kv.Change, error) {
 	if c.Tombstone {
@@ -228,7 +228,7 @@ func (x *previousLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 			p = omit(p.changes[:i])
 		}
 	}
-	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: p.answer(x.compacted)}}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revisioned: p.answer(x.compacted)}}
 }
 
 func readPrevious(r *mvcc.Reader, c *kv.Change, gc kv.Timestamp) error {
@@ -244,5 +244,5 @@ func readPrevious(r *mvcc.Reader, c *kv.Change, gc kv.Timestamp) error {
 	return err
 }
 
-// ExecuteAtHand returns false, because previous values are always read from the engine.
-func (x *previousLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+// ExecuteCached returns false, because previous values are always read from the engine.
+func (x *previousLook) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }

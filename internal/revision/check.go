@@ -8,7 +8,7 @@ import (
 // value too long for the engine. Such data must never reach the log, because every replica would
 // treat it as local corruption. Limits on whole requests are enforced by package server, including
 // for requests that originate on this node.
-func check(q *kv.Revised, keyspace kv.Span) *kv.Error {
+func check(q *kv.RevisionedRequest, keyspace kv.Span) *kv.Error {
 	switch {
 	case q.ID != kv.WriteID{} && (q.ID.Seq == 0 || !q.TakesID()):
 		return kv.Errorf(kv.Invalid, "only a write can have a write ID, and its sequence number must not be 0")

@@ -9,10 +9,10 @@ import (
 // TestNothingUnfitComesIntoTheLog: replicas take for damage what they cannot apply, so one request could end all of them.
 func TestNothingUnfitComesIntoTheLog(t *testing.T) {
 	long, foreign := key(string(make([]byte, kv.KeyBytesMax+100))), kv.MakeKey(testKeyspace+1, []byte("a"))
-	within := func(o kv.Operation) *kv.Revised {
+	within := func(o kv.Operation) *kv.RevisionedRequest {
 		return then(kv.Operation{Transaction: &kv.Transaction{Else: []kv.Operation{o}, Compares: []kv.Compare{{Keys: one("a"), Target: kv.CompareVersion, Number: 1}}}})
 	}
-	for name, q := range map[string]*kv.Revised{
+	for name, q := range map[string]*kv.RevisionedRequest{
 		"a long key":        then(kv.Operation{Put: &kv.RevisionPut{Key: long}}),
 		"a long key within": within(kv.Operation{Put: &kv.RevisionPut{Key: long}}),
 		"nothing, in the branch that is not taken": {Transaction: &kv.Transaction{Then: []kv.Operation{put("a", "")}, Else: []kv.Operation{{}}}},
@@ -40,7 +40,7 @@ func TestNothingUnfitComesIntoTheLog(t *testing.T) {
 	w := newWorld(t, Options{})
 	longest := key(string(make([]byte, kv.KeyBytesMax)))
 	w.ok(then(kv.Operation{Put: &kv.RevisionPut{Key: longest, Value: make([]byte, kv.ValueBytesMax)}}))
-	if rows := w.ok(&kv.Revised{Range: &kv.Range{Keys: prefix("")}}).Result.Rows; len(rows) != 1 {
+	if rows := w.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix("")}}).Result.Rows; len(rows) != 1 {
 		t.Errorf("%d rows with the longest key and value", len(rows))
 	}
 }

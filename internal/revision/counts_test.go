@@ -20,7 +20,7 @@ func TestRepeatedCountVisitsNoKeys(t *testing.T) {
 	want := func(n int64) {
 		t.Helper()
 		for _, q := range []kv.Range{{Keys: prefix("a/"), CountOnly: true}, {Keys: prefix("a/"), Limit: 1}} {
-			if got := w.ok(&kv.Revised{Range: &q}).Result.Count; got != n {
+			if got := w.ok(&kv.RevisionedRequest{Range: &q}).Result.Count; got != n {
 				t.Errorf("%+v counts %d keys, want %d", q, got, n)
 			}
 		}

@@ -5,7 +5,7 @@
 //
 // A request takes this path:
 //
-//	kv.Revised ─► Partition.Request
+//	kv.RevisionedRequest ─► Partition.Request
 //	                  │
 //	      ┌── writes ─┴─ reads ─► served from history, or from the engine once
 //	      │                       the requested revision is applied

@@ -113,7 +113,7 @@ func (e *entry) Committed() (waits bool) {
 func (e *entry) response() *kv.Response {
 	room := e.room.reply
 	r, p := &room.response, e.leader.partition
-	r.Revised = e.answer
+	r.Revisioned = e.answer
 	r.Term = e.leader.term
 	if p.opts.TimeAll {
 		r.Timing = &room.timing

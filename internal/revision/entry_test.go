@@ -18,7 +18,7 @@ func TestEntriesHaveAnEnd(t *testing.T) {
 	}
 	const keys, page = 6000, 500
 	w := newWorld(t, Options{})
-	w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 5, TTL: time.Hour}}})
+	w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 5, TTL: time.Hour}}})
 	long := strings.Repeat("k", kv.KeyBytesMax-10)
 	for i := 0; i < keys; i += page {
 		q := then()
@@ -32,13 +32,13 @@ func TestEntriesHaveAnEnd(t *testing.T) {
 		t.Errorf("a deletion that no node takes: %v", err)
 	}
 	before := len(w.log)
-	w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: 5}})
+	w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: 5}})
 	for _, data := range w.log[before:] {
 		if len(data) > entryBytesMax+1<<10 {
 			t.Errorf("an entry of %d bytes", len(data))
 		}
 	}
-	if n := w.ok(&kv.Revised{Range: &kv.Range{Keys: prefix(""), CountOnly: true}}).Result.Count; n != 0 {
+	if n := w.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix(""), CountOnly: true}}).Result.Count; n != 0 {
 		t.Errorf("%d keys are left after the end of their lease", n)
 	}
 }

@@ -26,7 +26,7 @@ func TestChangesGoOn(t *testing.T) {
 	w.ask(then(put("a", "1")))
 	w.ask(then(put("b", "1")))
 	w.commitAll()
-	id := w.ask(&kv.Revised{Changes: &kv.Changes{Keys: one("a"), After: 2}})
+	id := w.ask(&kv.RevisionedRequest{Changes: &kv.Changes{Keys: one("a"), After: 2}})
 	w.settle()
 	if a := w.answers[id].answer; a.Revision != 3 || len(a.Changes) > 0 {
 		t.Errorf("after revision 2 of 3 there are the changes %+v, complete up to %d", a.Changes, a.Revision)
@@ -38,7 +38,7 @@ func TestChangesGoOn(t *testing.T) {
 func TestPreviousIsWhatWasThere(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.ok(then(put("a", "1")))
-	changes := &kv.Revised{Changes: &kv.Changes{Keys: prefix(""), After: 2, Previous: true, Wait: time.Second}}
+	changes := &kv.RevisionedRequest{Changes: &kv.Changes{Keys: prefix(""), After: 2, Previous: true, Wait: time.Second}}
 	id := w.ask(changes)
 	w.ask(then(put("a", "2")))
 	w.ask(then(kv.Operation{Delete: &kv.RevisionDelete{Keys: prefix("")}}))
@@ -57,8 +57,8 @@ func TestPreviousIsWhatWasThere(t *testing.T) {
 // TestCompactionOvertakesNobody: who follows changes hears of those that were compacted before the next question came; who begins there does not.
 func TestCompactionOvertakesNobody(t *testing.T) {
 	w := newWorld(t, Options{})
-	follow := func(after kv.Revision) *kv.Revised {
-		return &kv.Revised{Changes: &kv.Changes{Keys: prefix(""), After: after, Wait: time.Second}}
+	follow := func(after kv.Revision) *kv.RevisionedRequest {
+		return &kv.RevisionedRequest{Changes: &kv.Changes{Keys: prefix(""), After: after, Wait: time.Second}}
 	}
 	id := w.ask(follow(1))
 	w.ok(then(put("a", "1")))
@@ -66,11 +66,11 @@ func TestCompactionOvertakesNobody(t *testing.T) {
 	for range 4 {
 		w.ok(then(put("a", "2")))
 	}
-	w.ok(&kv.Revised{Compact: &kv.Compact{Revision: 6}})
+	w.ok(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 6}})
 	if a, err := w.do(follow(seen)); err != nil || len(a.Changes) != 4 || a.Compacted != 6 {
 		t.Errorf("who has seen revision %d is told %+v, %v", seen, a, err)
 	}
-	if _, err := w.do(&kv.Revised{Changes: &kv.Changes{Keys: prefix(""), After: seen}}); err == nil || err.Kind != kv.TooOld {
+	if _, err := w.do(&kv.RevisionedRequest{Changes: &kv.Changes{Keys: prefix(""), After: seen}}); err == nil || err.Kind != kv.TooOld {
 		t.Errorf("who begins after revision %d: %v", seen, err)
 	}
 	if _, err := w.do(follow(0)); err == nil || err.Kind != kv.TooOld {
@@ -83,11 +83,11 @@ func TestPreviousOfLongValues(t *testing.T) {
 	w := newWorld(t, Options{})
 	long := strings.Repeat("long ", 2000)
 	w.ok(then(put("a", long)))
-	w.ok(&kv.Revised{Changes: &kv.Changes{Keys: prefix(""), After: 2}}) // from now on changes are kept in memory
+	w.ok(&kv.RevisionedRequest{Changes: &kv.Changes{Keys: prefix(""), After: 2}}) // from now on changes are kept in memory
 	w.ok(then(put("a", "short")))
 	w.ok(then(put("a", long+"2")))
 	for _, more := range []string{"", "after a question for what was there"} {
-		a := w.ok(&kv.Revised{Changes: &kv.Changes{Keys: prefix(""), After: 2, Previous: true}})
+		a := w.ok(&kv.RevisionedRequest{Changes: &kv.Changes{Keys: prefix(""), After: 2, Previous: true}})
 		if len(a.Changes) < 2 || a.Changes[0].Previous == nil || string(a.Changes[0].Previous.Value) != long || a.Changes[0].Previous.Version != 1 {
 			t.Errorf("%s before %+v there was %+v", more, a.Changes[0], a.Changes[0].Previous)
 		}
@@ -101,13 +101,13 @@ func TestCompactionIsToldOnceItIsCommitted(t *testing.T) {
 	for _, v := range []string{"1", "2", "3"} {
 		w.ok(then(put("a", v)))
 	}
-	reads := map[string]*kv.Revised{
+	reads := map[string]*kv.RevisionedRequest{
 		"a range":            {Range: &kv.Range{Keys: prefix(""), Revision: 2}},
 		"a transaction":      then(kv.Operation{Range: &kv.Range{Keys: prefix(""), Revision: 2}}),
 		"one that may write": then(kv.Operation{Range: &kv.Range{Keys: prefix(""), Revision: 2}}, kv.Operation{Delete: &kv.RevisionDelete{Keys: one("x")}}),
 		"changes":            {Changes: &kv.Changes{Keys: prefix(""), After: 1}},
 	}
-	compact := &kv.Revised{Compact: &kv.Compact{Revision: 4}}
+	compact := &kv.RevisionedRequest{Compact: &kv.Compact{Revision: 4}}
 	lost := w.ask(compact)
 	ids := map[string]RequestID{}
 	for name, q := range reads {

@@ -8,19 +8,19 @@ import (
 	"github.com/kvd-db/kvd/partition/machine"
 )
 
-func jumpTo(r kv.Revision) *kv.Revised { return &kv.Revised{Jump: &kv.Jump{To: r}} }
+func jumpTo(r kv.Revision) *kv.RevisionedRequest { return &kv.RevisionedRequest{Jump: &kv.Jump{To: r}} }
 
 func rangeAt(r kv.Revision) *kv.Range { return &kv.Range{Keys: one("a"), Revision: r} }
 
-func changesAfter(r kv.Revision, wait time.Duration) *kv.Revised {
-	return &kv.Revised{Changes: &kv.Changes{Keys: prefix(""), After: r, Wait: wait}}
+func changesAfter(r kv.Revision, wait time.Duration) *kv.RevisionedRequest {
+	return &kv.RevisionedRequest{Changes: &kv.Changes{Keys: prefix(""), After: r, Wait: wait}}
 }
 
 // checkGap expects a=2 at revision 3, a gap up to 100, and one change at 101.
-func checkGap(t *testing.T, ask func(*kv.Revised) (*kv.RevisedAnswer, *kv.Error)) {
+func checkGap(t *testing.T, ask func(*kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error)) {
 	t.Helper()
 	for r, inGap := range map[kv.Revision]bool{3: false, 4: true, 99: true, 100: false} {
-		for _, q := range []*kv.Revised{{Range: rangeAt(r)}, then(kv.Operation{Range: rangeAt(r)}), {Digest: &kv.RevisionDigest{Revision: r}}} {
+		for _, q := range []*kv.RevisionedRequest{{Range: rangeAt(r)}, then(kv.Operation{Range: rangeAt(r)}), {Digest: &kv.RevisionDigest{Revision: r}}} {
 			a, err := ask(q)
 			if inGap != (err != nil) || inGap && (err.Kind != kv.TooOld || err.Oldest != 100) {
 				t.Errorf("%+v at %d: %v", q, r, err)
@@ -35,10 +35,10 @@ func checkGap(t *testing.T, ask func(*kv.Revised) (*kv.RevisedAnswer, *kv.Error)
 			t.Errorf("changes after %d: %+v, %v", after, a, err)
 		}
 	}
-	if a, _ := ask(&kv.Revised{State: &kv.StateQuery{Gaps: true}}); len(a.State.Gaps) != 1 || a.State.Gaps[0] != (kv.RevisionGap{After: 3, To: 100}) {
+	if a, _ := ask(&kv.RevisionedRequest{State: &kv.StateQuery{Gaps: true}}); len(a.State.Gaps) != 1 || a.State.Gaps[0] != (kv.RevisionGap{After: 3, To: 100}) {
 		t.Errorf("the gaps are %v", a.State.Gaps)
 	}
-	if a, _ := ask(&kv.Revised{State: &kv.StateQuery{}}); a.State.Gaps != nil {
+	if a, _ := ask(&kv.RevisionedRequest{State: &kv.StateQuery{}}); a.State.Gaps != nil {
 		t.Error("a client that has not asked for the gaps, and may not know them, gets them")
 	}
 }
@@ -64,10 +64,10 @@ func TestGapIsRefusedEverywhere(t *testing.T) {
 	w.lead()
 	checkGap(t, w.do)
 
-	if a := w.ok(&kv.Revised{Compact: &kv.Compact{Revision: 50}}); a.Compacted != 100 {
+	if a := w.ok(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 50}}); a.Compacted != 100 {
 		t.Errorf("a compaction in the gap goes to %d", a.Compacted)
 	}
-	w.ok(&kv.Revised{Range: rangeAt(100)})
+	w.ok(&kv.RevisionedRequest{Range: rangeAt(100)})
 }
 
 // A client may wait at a revision that is still in the future when the jump skips it.
@@ -87,7 +87,7 @@ func TestJumpOvertakesWaitingClient(t *testing.T) {
 func TestLostJumpSkipsNothing(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.ask(jumpTo(100))
-	read := w.ask(&kv.Revised{Range: rangeAt(2)})
+	read := w.ask(&kv.RevisionedRequest{Range: rangeAt(2)})
 	w.read(0)
 	if err := w.answers[read].err; err == nil || err.Kind != kv.Future {
 		t.Errorf("a read in a gap that is not committed: %v", err)
@@ -108,12 +108,12 @@ func TestGapsAreBounded(t *testing.T) {
 	if _, err := w.do(jumpTo(to)); err == nil || err.Kind != kv.Limit {
 		t.Fatalf("one more gap: %v", err)
 	}
-	w.ok(&kv.Revised{Compact: &kv.Compact{Revision: to - 10}})
+	w.ok(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: to - 10}})
 	w.ok(jumpTo(to))
 
 	w = newWorld(t, Options{})
 	gap := kv.RevisionGaps{{After: 3, To: 100}}
-	for _, q := range []*kv.Revised{
+	for _, q := range []*kv.RevisionedRequest{
 		jumpTo(kv.RevisionBelowAll),
 		{Import: &kv.Import{First: true, Gaps: gap}},
 		{Import: &kv.Import{First: true, Gaps: gap, Newest: 99}},
@@ -128,18 +128,18 @@ func TestGapsAreBounded(t *testing.T) {
 func TestReceiptsSurviveJumps(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.ok(then(put("a", "1")))
-	write := func(slot uint16, value string) (*kv.Revised, *kv.Revised) {
+	write := func(slot uint16, value string) (*kv.RevisionedRequest, *kv.RevisionedRequest) {
 		o := put("a", value)
 		o.Put.Previous = true // so the response is rebuilt from the history
 		sent := then(o)
 		sent.ID = kv.WriteID{Node: 1, Slot: slot, Seq: 1, Term: w.term}
 		w.ok(sent)
-		return sent, &kv.Revised{Receipt: &kv.ReceiptQuery{ID: sent.ID, Write: then(o)}}
+		return sent, &kv.RevisionedRequest{Receipt: &kv.ReceiptQuery{ID: sent.ID, Write: then(o)}}
 	}
 	_, before := write(0, "2")
 	w.ok(jumpTo(100))
 	sent, after := write(1, "3")
-	w.ok(&kv.Revised{Compact: &kv.Compact{Revision: 101}})
+	w.ok(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 101}})
 	w.depose(0)
 	w.lead()
 	if a := w.ok(before); a.Revision != 3 || text(a.Results[0].Rows) != "a=1@2/2#1 " {

@@ -19,7 +19,7 @@ type imports struct {
 
 // validate returns an error if an import is in progress, unless q is a further page or a state
 // query.
-func (s *imports) validate(q *kv.Revised) *kv.Error {
+func (s *imports) validate(q *kv.RevisionedRequest) *kv.Error {
 	if !s.inProgress || q.Import != nil && !s.ends || q.State != nil {
 		return nil
 	}

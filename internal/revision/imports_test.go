@@ -11,36 +11,36 @@ import (
 // TestImport: a keyspace that has taken the history of another one in cannot be told from it.
 func TestImport(t *testing.T) {
 	from, to := newWorld(t, Options{}), newWorld(t, Options{})
-	from.ok(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 5, TTL: 3 * time.Second}}})
+	from.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 5, TTL: 3 * time.Second}}})
 	from.ok(then(put("a", "1"), put("b", "1")))
 	from.ok(then(put("a", "2"), kv.Operation{Put: &kv.RevisionPut{Key: key("l"), Lease: 5}}))
-	from.ok(&kv.Revised{Compact: &kv.Compact{Revision: 3}})
+	from.ok(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 3}})
 	from.ok(then(kv.Operation{Delete: &kv.RevisionDelete{Keys: one("b")}}, put("c", "1")))
 	from.ok(then(put("a", "3")))
 
-	rows := from.ok(&kv.Revised{Range: &kv.Range{Keys: prefix(""), Revision: 3}}).Result.Rows
+	rows := from.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix(""), Revision: 3}}).Result.Rows
 	first := &kv.Import{First: true}
 	for _, x := range rows {
 		if x.ModRevision < 3 {
 			first.Changes = append(first.Changes, kv.Change{KeyValue: x})
 		}
 	}
-	after := from.ok(&kv.Revised{Changes: &kv.Changes{Keys: prefix(""), After: 2}})
+	after := from.ok(&kv.RevisionedRequest{Changes: &kv.Changes{Keys: prefix(""), After: 2}})
 	last := &kv.Import{Changes: after.Changes, Newest: after.Revision, Compacted: 3}
-	last.Leases = from.ok(&kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: 5, Keys: true}}}).Leases
+	last.Leases = from.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: 5, Keys: true}}}).Leases
 
-	to.ok(&kv.Revised{Import: first})
+	to.ok(&kv.RevisionedRequest{Import: first})
 	if _, err := to.do(then(put("a", ""))); kv.KindOf(asError(err)) != kv.Unavailable {
 		t.Errorf("a write into a keyspace that is being imported: %v", err)
 	}
 	to.depose(0)
 	to.lead()
-	if s := to.ok(&kv.Revised{State: &kv.StateQuery{}}).State; !s.Importing {
+	if s := to.ok(&kv.RevisionedRequest{State: &kv.StateQuery{}}).State; !s.Importing {
 		t.Error("a new leader does not know that the keyspace is being imported")
 	}
-	to.ok(&kv.Revised{Import: last})
+	to.ok(&kv.RevisionedRequest{Import: last})
 
-	for _, q := range []*kv.Revised{
+	for _, q := range []*kv.RevisionedRequest{
 		{Range: &kv.Range{Keys: prefix("")}},
 		{Range: &kv.Range{Keys: prefix(""), Revision: 3}},
 		{Range: &kv.Range{Keys: prefix(""), Revision: 4}},
@@ -62,10 +62,10 @@ func TestImport(t *testing.T) {
 		}
 	}
 	to.pass(4 * time.Second)
-	if rows := to.ok(&kv.Revised{Range: &kv.Range{Keys: one("l")}}).Result.Rows; len(rows) != 0 {
+	if rows := to.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: one("l")}}).Result.Rows; len(rows) != 0 {
 		t.Errorf("a key with a lease that has ended: %s", text(rows))
 	}
-	if _, err := to.do(&kv.Revised{Import: first}); kv.KindOf(asError(err)) != kv.Exists {
+	if _, err := to.do(&kv.RevisionedRequest{Import: first}); kv.KindOf(asError(err)) != kv.Exists {
 		t.Errorf("an import into a keyspace that is in use: %v", err)
 	}
 }
@@ -73,9 +73,9 @@ func TestImport(t *testing.T) {
 // TestImportsMeetNothing: a history is applied at the first revision only, so nothing that came before an import may be decided during it, and
 // no page may follow the last one.
 func TestImportsMeetNothing(t *testing.T) {
-	page := func(newest kv.Revision) *kv.Revised {
+	page := func(newest kv.Revision) *kv.RevisionedRequest {
 		x := kv.KeyValue{Key: key("a"), Value: []byte("old"), CreateRevision: 2, ModRevision: 2, Version: 1}
-		return &kv.Revised{Import: &kv.Import{First: true, Changes: []kv.Change{{KeyValue: x}}, Newest: newest}}
+		return &kv.RevisionedRequest{Import: &kv.Import{First: true, Changes: []kv.Change{{KeyValue: x}}, Newest: newest}}
 	}
 	w := newWorld(t, Options{})
 	first := w.ask(then(put("b", "1"))) // the engine is asked
@@ -107,12 +107,12 @@ func TestImportsMeetNothing(t *testing.T) {
 
 // TestImportsDoNotMix: pages of two imports never come together, also if the leader changes, or the keyspace is made anew in the middle of one.
 func TestImportsDoNotMix(t *testing.T) {
-	page := func(id uint64, first bool, newest kv.Revision) *kv.Revised {
+	page := func(id uint64, first bool, newest kv.Revision) *kv.RevisionedRequest {
 		x := kv.KeyValue{Key: key("a"), Value: []byte{byte(id)}, CreateRevision: 2, ModRevision: 2, Version: 1}
-		return &kv.Revised{Import: &kv.Import{ID: id, First: first, Changes: []kv.Change{{KeyValue: x}}, Newest: newest}}
+		return &kv.RevisionedRequest{Import: &kv.Import{ID: id, First: first, Changes: []kv.Change{{KeyValue: x}}, Newest: newest}}
 	}
 	w := newWorld(t, Options{})
-	refused := func(q *kv.Revised) {
+	refused := func(q *kv.RevisionedRequest) {
 		t.Helper()
 		if _, err := w.do(q); kv.KindOf(asError(err)) != kv.Exists {
 			t.Errorf("%+v: %v", q.Import, err)
@@ -127,7 +127,7 @@ func TestImportsDoNotMix(t *testing.T) {
 	refused(page(1, true, 9))
 	w.ok(page(2, true, 0)) // once more
 	w.ok(page(2, false, 9))
-	if rows := w.ok(&kv.Revised{Range: &kv.Range{Keys: one("a")}}).Result.Rows; len(rows) != 1 || rows[0].Value[0] != 2 {
+	if rows := w.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: one("a")}}).Result.Rows; len(rows) != 1 || rows[0].Value[0] != 2 {
 		t.Errorf("%s", text(rows))
 	}
 }

@@ -54,8 +54,8 @@ const writtenSpansMax = 128
 // Length classifies the evaluation as long-running, with other requests waiting for it.
 func (w *largeWrite) Length() view.Length { return view.Long }
 
-// ExecuteAtHand returns false, because a large write never runs on the event loop.
-func (w *largeWrite) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+// ExecuteCached returns false, because a large write never runs on the event loop.
+func (w *largeWrite) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
 // Execute evaluates the transaction against the engine, and stores its result and encoded changes
 // in w.
@@ -118,7 +118,7 @@ func (w *largeWrite) hides(k kv.Keys) bool {
 
 // holdsBack reports whether a request must wait until the large write has finished, because the
 // request would consume a revision or list the keys of a lease. w may be nil.
-func (w *largeWrite) holdsBack(q *kv.Revised) bool {
+func (w *largeWrite) holdsBack(q *kv.RevisionedRequest) bool {
 	return w != nil && q.Lease != nil && (q.Lease.Revoke != 0 || q.Lease.Look != nil && q.Lease.Look.Keys)
 }
 
@@ -143,7 +143,7 @@ func (s *sequencer) advanceLarge() bool {
 	case w.of.state == forgotten:
 		s.large = nil
 	case w.phase == largeWaiting && h.applied < h.proposed:
-		l.partition.sink.Hasten(l.partition)
+		l.partition.sink.ApplyNow(l.partition)
 	case w.phase == largeWaiting:
 		w.phase = largeRunning
 		w.readable = s.readable()

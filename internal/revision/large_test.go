@@ -69,7 +69,7 @@ func TestLargeWritesEqualOrdinaryOnes(t *testing.T) {
 			large.settle()
 		}
 		f.check(t)
-		look := &kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: 1, Keys: true}}}
+		look := &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: 1, Keys: true}}}
 		for _, term := range []string{"the same", "the next"} {
 			if a, b := ordinary.ok(look).Leases[0].Keys, large.ok(look).Leases[0].Keys; !reflect.DeepEqual(a, b) {
 				t.Fatalf("seed %d: in %s term the lease has the keys %q, want %q", seed, term, b, a)
@@ -83,7 +83,9 @@ func TestLargeWritesEqualOrdinaryOnes(t *testing.T) {
 	}
 }
 
-func deleteAll() *kv.Revised { return then(kv.Operation{Delete: &kv.RevisionDelete{Keys: prefix("")}}) }
+func deleteAll() *kv.RevisionedRequest {
+	return then(kv.Operation{Delete: &kv.RevisionDelete{Keys: prefix("")}})
+}
 
 func TestBranchNotTakenIsNoLargeWrite(t *testing.T) {
 	w := newWorld(t, Options{RangeKeysMax: 2})
@@ -106,7 +108,7 @@ func TestCanceledLargeWriteHoldsNothingBack(t *testing.T) {
 		for range steps {
 			w.step()
 		}
-		behind := []RequestID{w.ask(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: 1}}), w.ask(then(put("k", "v")))}
+		behind := []RequestID{w.ask(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: 1}}), w.ask(then(put("k", "v")))}
 		w.p.Cancel(id)
 		w.pass(time.Second)
 		for _, id := range behind {
@@ -126,7 +128,7 @@ func TestCompactionOvertakesLargeWrite(t *testing.T) {
 	w.attach(0, 10)
 	id := w.ask(then(kv.Operation{Range: &kv.Range{Keys: prefix(""), Revision: 2}}, put("k", "v")))
 	w.read(0) // the gather; now the large write waits for a reader
-	w.ask(&kv.Revised{Compact: &kv.Compact{Revision: 3}})
+	w.ask(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 3}})
 	w.settle()
 	if r := w.answers[id]; kv.KindOf(errorOf(r)) != kv.TooOld || w.count() != 10 {
 		t.Errorf("%+v, and %d keys", r, w.count())

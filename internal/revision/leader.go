@@ -41,7 +41,7 @@ type loading struct {
 type parked struct {
 	leader  *leader
 	ticket  lead.Ticket
-	request *kv.Revised
+	request *kv.RevisionedRequest
 }
 
 // restore starts loading the term's initial state from the engine.
@@ -78,7 +78,7 @@ func (l *leader) read(r *view.Result) {
 }
 
 // park defers a request until unpark is called.
-func (l *leader) park(id RequestID, q *kv.Revised) {
+func (l *leader) park(id RequestID, q *kv.RevisionedRequest) {
 	w := &parked{leader: l, request: q}
 	l.requests.Add(&w.ticket, id, w)
 }
@@ -94,7 +94,7 @@ func (l *leader) unpark() {
 }
 
 // admit validates a request and dispatches it by type. prepared may be nil.
-func (l *leader) admit(id RequestID, q *kv.Revised, prepared *Prepared) {
+func (l *leader) admit(id RequestID, q *kv.RevisionedRequest, prepared *Prepared) {
 	var err *kv.Error
 	if prepared == nil || prepared.validIn != l.desc.Keyspace {
 		err = check(q, l.desc.Span)
@@ -164,7 +164,7 @@ func (l *leader) look(id RequestID, x view.Look) {
 }
 
 func (l *leader) response(a *kv.RevisedAnswer) *kv.Response {
-	return &kv.Response{Revised: a, Term: l.term}
+	return &kv.Response{Revisioned: a, Term: l.term}
 }
 
 func (l *leader) overloaded(what string, limit int) *kv.Error {

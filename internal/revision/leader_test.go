@@ -18,7 +18,7 @@ func (w *world) expectError(id RequestID, want kv.Kind) {
 
 func (w *world) expectRows(want string) {
 	w.t.Helper()
-	if got := text(w.ok(&kv.Revised{Range: &kv.Range{Keys: prefix("")}}).Result.Rows); got != want {
+	if got := text(w.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix("")}}).Result.Rows); got != want {
 		w.t.Errorf("the keyspace has %q, want %q", got, want)
 	}
 }
@@ -35,7 +35,7 @@ func TestExpiredRequests(t *testing.T) {
 	proposed := w.ask(then(put("a", "1")))
 	w.read(0)
 	grant := w.ask(grantOf(1, time.Hour))
-	read := w.ask(&kv.Revised{Range: &kv.Range{Keys: prefix(""), Revision: 2}})
+	read := w.ask(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix(""), Revision: 2}})
 	queued := w.ask(then(put("b", "1")))
 	w.stall()
 	w.settle()
@@ -51,7 +51,7 @@ func TestExpiredRequests(t *testing.T) {
 
 func TestEndedPollsGetNoChanges(t *testing.T) {
 	w := newWorld(t, Options{})
-	poll := &kv.Revised{Changes: &kv.Changes{Keys: prefix(""), After: 1, Wait: time.Second}}
+	poll := &kv.RevisionedRequest{Changes: &kv.Changes{Keys: prefix(""), After: 1, Wait: time.Second}}
 	canceled, expired := w.ask(poll), w.ask(poll)
 	w.p.Cancel(canceled)
 	w.stall()
@@ -97,7 +97,7 @@ func TestReadsOfARemovedReplicaFail(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.ok(then(put("a", "1")))
 	all := &kv.Range{Keys: prefix("")}
-	for _, q := range []*kv.Revised{
+	for _, q := range []*kv.RevisionedRequest{
 		{Range: all},
 		then(kv.Operation{Range: all}),
 		{Changes: &kv.Changes{Keys: all.Keys, After: 1}},
@@ -116,11 +116,11 @@ func TestCompactionOvertakesHistoryReads(t *testing.T) {
 	for _, v := range []string{"1", "2", "3"} {
 		w.ok(then(put("a", v)))
 	}
-	digest := w.ask(&kv.Revised{Digest: &kv.RevisionDigest{Revision: 2}})
-	changes := w.ask(&kv.Revised{Changes: &kv.Changes{Keys: prefix(""), After: 1}})
+	digest := w.ask(&kv.RevisionedRequest{Digest: &kv.RevisionDigest{Revision: 2}})
+	changes := w.ask(&kv.RevisionedRequest{Changes: &kv.Changes{Keys: prefix(""), After: 1}})
 	late := w.reads
 	w.reads = nil
-	w.ok(&kv.Revised{Compact: &kv.Compact{Revision: 4}})
+	w.ok(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 4}})
 	w.reads = late
 	w.settle()
 	w.expectError(digest, kv.TooOld)
@@ -131,10 +131,10 @@ func TestEndpointsOutliveTheLeader(t *testing.T) {
 	w := newWorld(t, Options{})
 	want := []kv.Endpoint{{Node: 1, URL: "first"}, {Node: 2, URL: "second"}}
 	for _, e := range []kv.Endpoint{{Node: 1, URL: "replaced"}, want[1], want[0]} {
-		w.ok(&kv.Revised{State: &kv.StateQuery{Announce: &e}})
+		w.ok(&kv.RevisionedRequest{State: &kv.StateQuery{Announce: &e}})
 	}
 	for range 2 {
-		if got := w.ok(&kv.Revised{State: &kv.StateQuery{}}).State.Endpoints; !slices.Equal(got, want) {
+		if got := w.ok(&kv.RevisionedRequest{State: &kv.StateQuery{}}).State.Endpoints; !slices.Equal(got, want) {
 			t.Errorf("term %d: got %v, want %v", w.term, got, want)
 		}
 		w.depose(0)

@@ -117,8 +117,8 @@ type leaseKeysLook struct {
 // Length makes the listing of a lease's keys a scan that yields to other reads.
 func (x *leaseKeysLook) Length() view.Length { return view.Scan }
 
-// ExecuteAtHand returns false, because a lease's keys are not in the version cache.
-func (x *leaseKeysLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) {
+// ExecuteCached returns false, because a lease's keys are not in the version cache.
+func (x *leaseKeysLook) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) {
 	return nil, false
 }
 
@@ -143,7 +143,7 @@ func (x *leaseKeysLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		return view.Failed(err)
 	}
 	a := &kv.RevisedAnswer{Revision: newest, Leases: []kv.LeaseState{state}}
-	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revisioned: a}}
 }
 
 func grantedTTL(q *kv.LeaseGrant) time.Duration { return min(max(q.TTL, leaseTTLMin), leaseTTLMax) }

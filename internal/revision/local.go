@@ -12,7 +12,7 @@ import (
 // Local returns a task that serves a range or digest request from a replica's applied state,
 // whether or not the replica is the leader. The caller must set the task's request ID and
 // partition.
-func Local(q *kv.Revised, d *kv.Descriptor) (*view.Task, *kv.Error) {
+func Local(q *kv.RevisionedRequest, d *kv.Descriptor) (*view.Task, *kv.Error) {
 	if q.Range == nil && q.Digest == nil {
 		return nil, kv.Errorf(kv.Invalid,
 			"only ranges and digests can be read from any replica; send this request to the leader")
@@ -26,7 +26,7 @@ func Local(q *kv.Revised, d *kv.Descriptor) (*view.Task, *kv.Error) {
 // localLook reads at the replica's newest applied revision, or at an older one that the request
 // names.
 type localLook struct {
-	q          *kv.Revised
+	q          *kv.RevisionedRequest
 	descriptor *kv.Descriptor
 }
 
@@ -38,8 +38,8 @@ func (x *localLook) Length() view.Length {
 	return view.Scan
 }
 
-// ExecuteAtHand returns false, because the applied revision must be read from the engine.
-func (x *localLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+// ExecuteCached returns false, because the applied revision must be read from the engine.
+func (x *localLook) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
 // Execute checks that the requested revision is readable, and then reads the range or computes the
 // digest.

@@ -25,14 +25,14 @@ type Sink interface {
 	// Propose notifies the node that commands are queued. At the end of the event-loop iteration,
 	// the node calls TakeProposal until it returns nil.
 	Propose(p *Partition)
-	// Hasten asks the node to apply the committed entries promptly, because a request waits for
+	// ApplyNow asks the node to apply the committed entries promptly, because a request waits for
 	// them.
-	Hasten(p *Partition)
+	ApplyNow(p *Partition)
 	// Now returns the time of the current event.
 	Now() kv.Instant
-	// Heard returns the newest timestamp that the node has observed, plus the time by which the
+	// Observed returns the newest timestamp that the node has observed, plus the time by which the
 	// next one is overdue. It returns 0 if the node has observed none.
-	Heard() kv.Timestamp
+	Observed() kv.Timestamp
 	// Rand returns a random number, from which a lease ID is derived.
 	Rand() uint64
 	// FollowersAhead reports whether followers have been told of commits that have not been reported
@@ -79,8 +79,9 @@ func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, _, _ kv.Timestamp) {
 	l.restore()
 }
 
-// Unlead ends the leadership. It discards the state of the term and fails all pending requests.
-func (p *Partition) Unlead(leader kv.NodeID, term kv.Term) {
+// EndLeadership ends the leadership. It discards the state of the term and fails all pending
+// requests.
+func (p *Partition) EndLeadership(leader kv.NodeID, term kv.Term) {
 	l := p.lead
 	if l == nil {
 		return
@@ -101,15 +102,15 @@ func (p *Partition) Request(id RequestID, req *kv.Request, prepared *Prepared) {
 	switch {
 	case l == nil:
 		p.sink.Reply(id, nil, p.notLeader(0, 0))
-	case req.Revised == nil:
+	case req.Revisioned == nil:
 		p.sink.Reply(id, nil, kv.Errorf(kv.Invalid,
 			"partition %d belongs to a revisioned keyspace; use etcd's API, or a keyspace with another scheme", p.id))
 	case l.requests.Len() >= p.opts.RequestsMax:
 		p.sink.Reply(id, nil, l.overloaded("requests in flight", p.opts.RequestsMax))
-	case l.restoring, l.sequencer.large.holdsBack(req.Revised):
-		l.park(id, req.Revised)
+	case l.restoring, l.sequencer.large.holdsBack(req.Revisioned):
+		l.park(id, req.Revisioned)
 	default:
-		l.admit(id, req.Revised, prepared)
+		l.admit(id, req.Revisioned, prepared)
 		l.run()
 	}
 }

@@ -13,7 +13,7 @@ func TestSemantics(t *testing.T) {
 	w := newWorld(t, Options{})
 	get := func(q kv.Range) string {
 		t.Helper()
-		return text(w.ok(&kv.Revised{Range: &q}).Result.Rows)
+		return text(w.ok(&kv.RevisionedRequest{Range: &q}).Result.Rows)
 	}
 	want := func(got, want string) {
 		t.Helper()
@@ -21,7 +21,7 @@ func TestSemantics(t *testing.T) {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
-	if a := w.ok(&kv.Revised{Range: &kv.Range{Keys: one("a")}}); a.Revision != 1 || len(a.Result.Rows) != 0 {
+	if a := w.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: one("a")}}); a.Revision != 1 || len(a.Result.Rows) != 0 {
 		t.Errorf("an empty keyspace: %+v", a)
 	}
 	if a := w.ok(then(put("a", "1"))); a.Revision != 2 {
@@ -37,7 +37,7 @@ func TestSemantics(t *testing.T) {
 	want(get(kv.Range{Keys: prefix(""), Descending: true, Limit: 2, KeysOnly: true}), "c=@3/3#1 b=@3/3#1")
 
 	guarded := func(rev int64, v string) *kv.RevisedAnswer {
-		return w.ok(&kv.Revised{Transaction: &kv.Transaction{
+		return w.ok(&kv.RevisionedRequest{Transaction: &kv.Transaction{
 			Compares: []kv.Compare{{Keys: one("a"), Target: kv.CompareModRevision, Number: rev}},
 			Then:     []kv.Operation{put("a", v)},
 			Else:     []kv.Operation{{Range: &kv.Range{Keys: one("a")}}},
@@ -58,17 +58,17 @@ func TestSemantics(t *testing.T) {
 	}
 	w.ok(then(put("b", "new")))
 	want(get(kv.Range{Keys: one("b")}), "b=new@7/7#1")
-	if _, err := w.do(&kv.Revised{Range: &kv.Range{Keys: one("a"), Revision: 8}}); kv.KindOf(err) != kv.Future {
+	if _, err := w.do(&kv.RevisionedRequest{Range: &kv.Range{Keys: one("a"), Revision: 8}}); kv.KindOf(err) != kv.Future {
 		t.Errorf("a future revision: %v", err)
 	}
 
-	w.ok(&kv.Revised{Compact: &kv.Compact{Revision: 6}})
-	if _, err := w.do(&kv.Revised{Range: &kv.Range{Keys: one("a"), Revision: 5}}); kv.KindOf(err) != kv.TooOld || err.Oldest != 6 {
+	w.ok(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 6}})
+	if _, err := w.do(&kv.RevisionedRequest{Range: &kv.Range{Keys: one("a"), Revision: 5}}); kv.KindOf(err) != kv.TooOld || err.Oldest != 6 {
 		t.Errorf("a compacted revision: %v", err)
 	}
 	want(get(kv.Range{Keys: prefix(""), Revision: 6}), "a=3@2/5#3 c=1@3/3#1")
 	for _, at := range []kv.Revision{6, 8} {
-		if _, err := w.do(&kv.Revised{Compact: &kv.Compact{Revision: at}}); err == nil {
+		if _, err := w.do(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: at}}); err == nil {
 			t.Errorf("a compaction to %d succeeded", at)
 		}
 	}
@@ -78,12 +78,14 @@ func TestSemantics(t *testing.T) {
 func TestLeases(t *testing.T) {
 	w := newWorld(t, Options{})
 	grant := func(id kv.LeaseID, ttl time.Duration) kv.LeaseState {
-		return w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: id, TTL: ttl}}}).Leases[0]
+		return w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: id, TTL: ttl}}}).Leases[0]
 	}
 	leased := func(k string, id kv.LeaseID) kv.Operation {
 		return kv.Operation{Put: &kv.RevisionPut{Key: key(k), Lease: id}}
 	}
-	all := func() string { return text(w.ok(&kv.Revised{Range: &kv.Range{Keys: prefix("")}}).Result.Rows) }
+	all := func() string {
+		return text(w.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix("")}}).Result.Rows)
+	}
 	if l := grant(5, time.Millisecond); l.TTL != leaseTTLMin {
 		t.Errorf("the least TTL: %+v", l)
 	}
@@ -97,7 +99,7 @@ func TestLeases(t *testing.T) {
 	}
 	for range 3 {
 		w.pass(1500 * time.Millisecond)
-		w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{5}}})
+		w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{5}}})
 	}
 	if got := all(); !strings.Contains(got, "b=") {
 		t.Fatalf("a lease that was renewed ended: %s", got)
@@ -117,12 +119,12 @@ func TestLeases(t *testing.T) {
 	if got := all(); got != "a=@2/3#2 c=@2/2#1 " {
 		t.Errorf("after the lease: %s", got)
 	}
-	w.ok(then(leased(strings.Repeat("k", kv.KeyBytesMax), w.ok(&kv.Revised{Lease: &kv.LeaseRequest{List: true}}).Leases[0].ID)))
-	list := w.ok(&kv.Revised{Lease: &kv.LeaseRequest{List: true}}).Leases
+	w.ok(then(leased(strings.Repeat("k", kv.KeyBytesMax), w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{List: true}}).Leases[0].ID)))
+	list := w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{List: true}}).Leases
 	if len(list) != 1 || list[0].TTL != 10*time.Second {
 		t.Errorf("leases left: %+v", list)
 	}
-	if l := w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{5}}}).Leases[0]; l.TTL != 0 {
+	if l := w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{5}}}).Leases[0]; l.TTL != 0 {
 		t.Errorf("a lease that has ended was renewed: %+v", l)
 	}
 }
@@ -131,9 +133,9 @@ func TestLeases(t *testing.T) {
 func TestLeasesLastFromTheirRenewal(t *testing.T) {
 	const ttl = 2 * time.Second
 	w := newWorld(t, Options{})
-	w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 7, TTL: ttl}}})
+	w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 7, TTL: ttl}}})
 	w.now = w.now.Add(90 * time.Millisecond)
-	w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{7}}})
+	w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{7}}})
 	w.pass(ttl - 100*time.Millisecond)
 	w.now = w.now.Add(50 * time.Millisecond)
 	w.p.Tick()
@@ -176,7 +178,7 @@ func TestDeposedWithAllKindsOfCommandsQueued(t *testing.T) {
 		t.Errorf("a write that never reached the log: %+v", r)
 	}
 	w.lead()
-	page := w.ask(&kv.Revised{Import: &kv.Import{First: true, Newest: 2}})
+	page := w.ask(&kv.RevisionedRequest{Import: &kv.Import{First: true, Newest: 2}})
 	w.depose(0)
 	if r, ok := w.answers[page]; !ok || r.err == nil {
 		t.Errorf("a page of an import that never reached the log: %+v", r)

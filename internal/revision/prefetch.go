@@ -272,10 +272,10 @@ func pages(r *mvcc.Reader, args mvcc.ScanArgs, fn func(kv.KeyValue) error) error
 	}
 }
 
-// ExecuteAtHand reads the rows from the version cache. It returns false if there is a range, too
+// ExecuteCached reads the rows from the version cache. It returns false if there is a range, too
 // many lookups or a cache miss.
-func (g *gather) ExecuteAtHand(_ *view.Task, n mvcc.Newest) (*view.Result, bool) {
-	if len(g.lookups) > view.AtHandKeysMax || g.Length() != view.Short {
+func (g *gather) ExecuteCached(_ *view.Task, n mvcc.Newest) (*view.Result, bool) {
+	if len(g.lookups) > view.CachedKeysMax || g.Length() != view.Short {
 		return nil, false
 	}
 	g.clearRows()

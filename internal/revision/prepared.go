@@ -25,7 +25,7 @@ const preparedLookupsMax = len(gather{}.small.lookups)
 
 // Prepare does the work on a request that needs none of the leader's state. It may run on any
 // goroutine. It returns nil unless the request is a small transaction that may write.
-func Prepare(q *kv.Revised, view mvcc.Newest) *Prepared {
+func Prepare(q *kv.RevisionedRequest, view mvcc.Newest) *Prepared {
 	t := q.Transaction
 	if t == nil || len(t.Compares)+countLookups(t.Then)+countLookups(t.Else) > preparedLookupsMax || !writes(t) {
 		return nil
@@ -42,7 +42,7 @@ func Prepare(q *kv.Revised, view mvcc.Newest) *Prepared {
 }
 
 func (p *Prepared) read(view mvcc.Newest) {
-	r, ok := p.gather.ExecuteAtHand(nil, view)
+	r, ok := p.gather.ExecuteCached(nil, view)
 	p.view = view
 	p.cached = ok && r.Err == nil // the usual read-ahead reports an error to the node
 	evaluated := false

@@ -14,7 +14,7 @@ func TestPreparingChangesNoResult(t *testing.T) {
 	guarded := then(put("k", "guarded"))
 	guarded.Transaction.Compares = []kv.Compare{{Keys: one("k"), Target: kv.CompareModRevision, Number: 2}}
 	guarded.Transaction.Else = []kv.Operation{{Range: &kv.Range{Keys: one("k")}}}
-	requests := []*kv.Revised{
+	requests := []*kv.RevisionedRequest{
 		guarded, then(put("k", "v")), then(put("new", "v")),
 		then(put("k", "v"), kv.Operation{Range: &kv.Range{Keys: one("k")}}),
 		then(kv.Operation{Put: &kv.RevisionPut{Key: key("k"), KeepValue: true, Previous: true}}),
@@ -28,8 +28,8 @@ func TestPreparingChangesNoResult(t *testing.T) {
 		"proposed": func(w *world) { w.ask(then(put("k", "other"))); w.read(0) },
 		"applied":  func(w *world) { w.ok(then(put("k", "other"))) },
 	}
-	changes, evaluated := &kv.Revised{Changes: &kv.Changes{Keys: prefix(""), After: 1, Previous: true}}, 0
-	run := func(q *kv.Revised, other func(*world), bytes int, prepare bool) []any {
+	changes, evaluated := &kv.RevisionedRequest{Changes: &kv.Changes{Keys: prefix(""), After: 1, Previous: true}}, 0
+	run := func(q *kv.RevisionedRequest, other func(*world), bytes int, prepare bool) []any {
 		w := newWorld(t, Options{})
 		w.ok(changes)
 		w.ok(then(put("k", strings.Repeat("v", bytes))))
@@ -42,7 +42,7 @@ func TestPreparingChangesNoResult(t *testing.T) {
 				evaluated++
 			}
 		}
-		w.p.Request(100, &kv.Request{Partition: testPartition, Revised: q}, p)
+		w.p.Request(100, &kv.Request{Partition: testPartition, Revisioned: q}, p)
 		w.settle()
 		return []any{w.answers[100].answer, w.answers[100].err, w.ok(changes)}
 	}

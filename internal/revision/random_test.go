@@ -60,8 +60,8 @@ func errorOf(r reply) error {
 }
 
 // randomTransaction is one over a few keys.
-func randomTransaction(rng *rand.Rand, depth int) *kv.Revised {
-	return &kv.Revised{Transaction: randomBody(rng, depth, randomKeys(rng))}
+func randomTransaction(rng *rand.Rand, depth int) *kv.RevisionedRequest {
+	return &kv.RevisionedRequest{Transaction: randomBody(rng, depth, randomKeys(rng))}
 }
 
 // randomKeys are in random order, so that none need be written twice.
@@ -136,7 +136,7 @@ func (f *follower) follow(wait bool) {
 		if wait {
 			q.Wait = 1
 		}
-		f.asked = f.w.ask(&kv.Revised{Changes: q})
+		f.asked = f.w.ask(&kv.RevisionedRequest{Changes: q})
 	}
 }
 
@@ -164,7 +164,7 @@ func (f *follower) check(t *testing.T) {
 			want = append(want, x)
 		}
 		slices.SortFunc(want, func(a, b kv.KeyValue) int { return slices.Compare(a.Key, b.Key) })
-		if got := f.w.ok(&kv.Revised{Range: &kv.Range{Keys: prefix(""), Revision: c.ModRevision}}).Result.Rows; text(got) != text(want) {
+		if got := f.w.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix(""), Revision: c.ModRevision}}).Result.Rows; text(got) != text(want) {
 			t.Fatalf("at revision %d: %s, by the changes %s", c.ModRevision, text(got), text(want))
 		}
 	}

@@ -57,14 +57,14 @@ func (x *rangeLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 
 func (x *rangeLook) answer(t *view.Task, result kv.Result) *view.Result {
 	return &view.Result{Response: &kv.Response{
-		Term:    t.Term,
-		Revised: &kv.RevisedAnswer{Revision: x.newest, Result: result},
+		Term:       t.Term,
+		Revisioned: &kv.RevisedAnswer{Revision: x.newest, Result: result},
 	}}
 }
 
-// ExecuteAtHand reads a single key from the version cache. It returns false for a range or on a
+// ExecuteCached reads a single key from the version cache. It returns false for a range or on a
 // cache miss.
-func (x *rangeLook) ExecuteAtHand(t *view.Task, n mvcc.Newest) (*view.Result, bool) {
+func (x *rangeLook) ExecuteCached(t *view.Task, n mvcc.Newest) (*view.Result, bool) {
 	if len(x.q.End) != 0 {
 		return nil, false
 	}

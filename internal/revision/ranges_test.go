@@ -18,7 +18,7 @@ func TestMoreIsToldWithoutCounting(t *testing.T) {
 	for _, uncounted := range []bool{false, true} {
 		for _, descending := range []bool{false, true} {
 			for limit := int64(1); limit <= 4; limit++ {
-				r := w.ok(&kv.Revised{Range: &kv.Range{Keys: prefix(""), Limit: limit, Uncounted: uncounted, Descending: descending}}).Result
+				r := w.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix(""), Limit: limit, Uncounted: uncounted, Descending: descending}}).Result
 				if r.More != (limit < 3) || int64(len(r.Rows)) != min(limit, 3) || r.Resume != nil {
 					t.Errorf("limit %d of 3 keys, uncounted %t, descending %t: %+v", limit, uncounted, descending, r)
 				}
@@ -33,7 +33,7 @@ func TestRequestsWaitForTheTerm(t *testing.T) {
 	w.depose(0)
 	w.term++
 	w.p.Lead(w.term, w.desc, 0, 0)
-	ids := []RequestID{w.ask(then(put("a", "1"))), w.ask(then(put("b", "1"))), w.ask(&kv.Revised{Range: &kv.Range{Keys: prefix("")}})}
+	ids := []RequestID{w.ask(then(put("a", "1"))), w.ask(then(put("b", "1"))), w.ask(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix("")}})}
 	w.settle()
 	for i, id := range ids {
 		if r, ok := w.answers[id]; !ok || r.err != nil || i < 2 && r.answer.Revision != kv.Revision(i+2) {
@@ -54,7 +54,7 @@ func TestDigestSurvivesCompaction(t *testing.T) {
 	for compacted := kv.Revision(2); compacted <= newest; compacted++ {
 		w.ok(compactTo(compacted))
 		for at := compacted; at <= newest; at++ {
-			q := &kv.Revised{Digest: &kv.RevisionDigest{Revision: at, Stable: true}}
+			q := &kv.RevisionedRequest{Digest: &kv.RevisionDigest{Revision: at, Stable: true}}
 			digest := w.ok(q).Digest
 			if a, err := w.fromReplica(q); err != nil || a.Digest != digest {
 				t.Fatalf("at revision %d the leader has %x, and the replica %v, %v", at, digest, a, err)
@@ -75,13 +75,13 @@ func TestDigestSaysWhatIsCompacted(t *testing.T) {
 	for _, v := range []string{"1", "2", "3", "4"} {
 		w.ok(then(put("a", v)))
 	}
-	digest := &kv.Revised{Digest: &kv.RevisionDigest{Revision: 5}}
+	digest := &kv.RevisionedRequest{Digest: &kv.RevisionDigest{Revision: 5}}
 	if a := w.ok(digest); a.Compacted != 0 {
 		t.Errorf("nothing is compacted, and the digest says %d", a.Compacted)
 	}
-	w.ok(&kv.Revised{Compact: &kv.Compact{Revision: 3}})
+	w.ok(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 3}})
 	before := w.ok(digest)
-	w.ask(&kv.Revised{Compact: &kv.Compact{Revision: 4}}) // not in the log yet
+	w.ask(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 4}}) // not in the log yet
 	id := w.ask(digest)
 	w.read(len(w.reads) - 1)
 	if a := w.answers[id].answer; a.Compacted != 3 || a.Digest != before.Digest {
@@ -101,8 +101,8 @@ func TestRevisionsOnTheirWayAreWaitedFor(t *testing.T) {
 	w.read(0)
 	w.take()
 	only := then(kv.Operation{Range: &kv.Range{Keys: one("a"), Revision: 3}})
-	ids := []RequestID{w.ask(&kv.Revised{Range: &kv.Range{Keys: one("a"), Revision: 3}}), w.ask(&kv.Revised{Range: &kv.Range{Keys: prefix(""), Revision: 3}}), w.ask(only)}
-	if _, err := w.do(&kv.Revised{Range: &kv.Range{Keys: one("a"), Revision: 4}}); kv.KindOf(err) != kv.Future {
+	ids := []RequestID{w.ask(&kv.RevisionedRequest{Range: &kv.Range{Keys: one("a"), Revision: 3}}), w.ask(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix(""), Revision: 3}}), w.ask(only)}
+	if _, err := w.do(&kv.RevisionedRequest{Range: &kv.Range{Keys: one("a"), Revision: 4}}); kv.KindOf(err) != kv.Future {
 		t.Errorf("a revision that nobody was given: %v", err)
 	}
 	w.settle()

@@ -122,7 +122,7 @@ func (s *reads) await(id RequestID, upTo kv.Revision, look view.Look) {
 	r := &read{in: s, upTo: upTo, look: look}
 	s.leader.requests.Add(&r.ticket, id, r)
 	s.waiting = append(s.waiting, r)
-	s.leader.partition.sink.Hasten(s.leader.partition)
+	s.leader.partition.sink.ApplyNow(s.leader.partition)
 }
 
 // run starts the waiting reads whose revision has been applied.
@@ -186,11 +186,11 @@ func (x *transactionLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		return view.Failed(err)
 	}
 	a := &kv.RevisedAnswer{Revision: at, Succeeded: done.Succeeded, Results: done.Results}
-	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revisioned: a}}
 }
 
-// ExecuteAtHand returns false, because read-only transactions always read the engine.
-func (x *transactionLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) {
+// ExecuteCached returns false, because read-only transactions always read the engine.
+func (x *transactionLook) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) {
 	return nil, false
 }
 
@@ -230,8 +230,8 @@ func (x *digestLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if gc != 0 {
 		a.Compacted = kv.Revision(gc) + 1
 	}
-	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revisioned: a}}
 }
 
-// ExecuteAtHand returns false, because a digest scans the engine.
-func (x *digestLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+// ExecuteCached returns false, because a digest scans the engine.
+func (x *digestLook) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }

@@ -65,8 +65,8 @@ func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		return view.Failed(outcomeUnknown("its response cannot be rebuilt (" + err.Message + ")"))
 	}
 	a := &kv.RevisedAnswer{Revision: x.revision, Succeeded: done.Succeeded, Results: done.Results}
-	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revisioned: a}}
 }
 
-// ExecuteAtHand returns false, because a rebuild needs old versions from the engine.
-func (x *rebuild) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+// ExecuteCached returns false, because a rebuild needs old versions from the engine.
+func (x *rebuild) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }

@@ -10,19 +10,19 @@ import (
 )
 
 // named gives a write an ID of node 5 for the present term.
-func (w *world) named(slot uint16, seq uint64, q *kv.Revised) *kv.Revised {
+func (w *world) named(slot uint16, seq uint64, q *kv.RevisionedRequest) *kv.RevisionedRequest {
 	x := *q
 	x.ID = kv.WriteID{Node: 5, Slot: slot, Seq: seq, Term: w.term}
 	return &x
 }
 
-func queryOf(q *kv.Revised) *kv.Revised {
+func queryOf(q *kv.RevisionedRequest) *kv.RevisionedRequest {
 	write := *q
 	write.ID = kv.WriteID{}
-	return &kv.Revised{Receipt: &kv.ReceiptQuery{ID: q.ID, Write: &write}}
+	return &kv.RevisionedRequest{Receipt: &kv.ReceiptQuery{ID: q.ID, Write: &write}}
 }
 
-func (w *world) refused(kind kv.Kind, q *kv.Revised) *kv.Error {
+func (w *world) refused(kind kv.Kind, q *kv.RevisionedRequest) *kv.Error {
 	w.t.Helper()
 	a, err := w.do(q)
 	if err == nil || err.Kind != kind {
@@ -36,7 +36,9 @@ func (w *world) newTerm() {
 	w.lead()
 }
 
-func compactTo(r kv.Revision) *kv.Revised { return &kv.Revised{Compact: &kv.Compact{Revision: r}} }
+func compactTo(r kv.Revision) *kv.RevisionedRequest {
+	return &kv.RevisionedRequest{Compact: &kv.Compact{Revision: r}}
+}
 
 func (w *world) receiptRows() (n int) {
 	r, err := w.engine.NewReader()
@@ -53,7 +55,7 @@ func TestResponsesAreRebuilt(t *testing.T) {
 	w := newWorld(t, Options{})
 	w.ok(then(put("a", "1"), put("b", "1")))
 	w.ok(then(put("a", "2")))
-	writes := []*kv.Revised{
+	writes := []*kv.RevisionedRequest{
 		{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: time.Second}}},
 		{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 9, TTL: time.Hour}}},
 		{Transaction: &kv.Transaction{
@@ -86,7 +88,7 @@ func TestResponsesAreRebuilt(t *testing.T) {
 }
 
 func TestQueryWaitsForTheLog(t *testing.T) {
-	for _, write := range []*kv.Revised{then(put("a", "1")), compactTo(1)} {
+	for _, write := range []*kv.RevisionedRequest{then(put("a", "1")), compactTo(1)} {
 		for survive, want := range []kv.Kind{kv.Aborted, 0} {
 			w := newWorld(t, Options{})
 			q := w.named(0, 1, write)
@@ -125,7 +127,7 @@ func TestNotExecutedIsFinal(t *testing.T) {
 	future := w.named(0, 3, then(put("a", "3")))
 	future.ID.Term++
 	w.refused(kv.StaleTerm, queryOf(future))
-	if a := w.ok(&kv.Revised{Range: &kv.Range{Keys: one("a")}}); a.Revision != firstRevision {
+	if a := w.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: one("a")}}); a.Revision != firstRevision {
 		t.Errorf("something was written: %s", text(a.Result.Rows))
 	}
 }
@@ -151,8 +153,8 @@ func TestGarbageCollectionLags(t *testing.T) {
 	w.ok(q)
 	w.newTerm()
 	w.ok(compactTo(w.ok(then(put("a", "2"))).Revision))
-	past := &kv.Revised{Range: &kv.Range{Keys: one("a"), Revision: 2}}
-	digest := w.ok(&kv.Revised{Digest: &kv.RevisionDigest{}})
+	past := &kv.RevisionedRequest{Range: &kv.Range{Keys: one("a"), Revision: 2}}
+	digest := w.ok(&kv.RevisionedRequest{Digest: &kv.RevisionDigest{}})
 	for range 3 {
 		w.pass(window * 3 / 10)
 		w.newTerm()
@@ -172,7 +174,7 @@ func TestGarbageCollectionLags(t *testing.T) {
 		t.Errorf("after the window the GC threshold is %d, and %d things wait", gc, w.p.Waiting())
 	}
 	w.refused(kv.Expired, queryOf(q))
-	if after := w.ok(&kv.Revised{Digest: &kv.RevisionDigest{}}); after.Digest != digest.Digest || after.Compacted != 3 || digest.Compacted != 3 {
+	if after := w.ok(&kv.RevisionedRequest{Digest: &kv.RevisionDigest{}}); after.Digest != digest.Digest || after.Compacted != 3 || digest.Compacted != 3 {
 		t.Errorf("the digest changed with the GC threshold: %+v, then %+v", digest, after)
 	}
 }
@@ -245,9 +247,9 @@ func TestReceiptsOfSilentNodesAreDeleted(t *testing.T) {
 
 func TestMalformedIDsAreRefused(t *testing.T) {
 	w := newWorld(t, Options{})
-	read := w.named(0, 1, &kv.Revised{Range: &kv.Range{Keys: one("a")}})
+	read := w.named(0, 1, &kv.RevisionedRequest{Range: &kv.Range{Keys: one("a")}})
 	foreign := w.named(0, 1, then(kv.Operation{Put: &kv.RevisionPut{Key: kv.MakeKey(3, []byte("a"))}}))
-	for _, q := range []*kv.Revised{
+	for _, q := range []*kv.RevisionedRequest{
 		read, queryOf(read), queryOf(foreign), w.named(1, 0, compactTo(1)), queryOf(compactTo(1)), {Receipt: &kv.ReceiptQuery{ID: read.ID}},
 	} {
 		w.refused(kv.Invalid, q)

@@ -12,7 +12,7 @@ import (
 // FromReplica is like Local, but also accepts the reads that a node needs while the keyspace has no
 // leader: read-only transactions, changes, the keyspace state and the list of leases. The response
 // reflects the replica's applied state and names no leader. A request for changes never waits.
-func FromReplica(q *kv.Revised, d *kv.Descriptor) (*view.Task, *kv.Error) {
+func FromReplica(q *kv.RevisionedRequest, d *kv.Descriptor) (*view.Task, *kv.Error) {
 	switch {
 	case q.Transaction != nil && q.Transaction.WriteBytes() == 0: // read-only, since every write has a key
 	case q.Changes != nil:
@@ -29,7 +29,7 @@ func FromReplica(q *kv.Revised, d *kv.Descriptor) (*view.Task, *kv.Error) {
 
 // replicaLook serves FromReplica at the newest revision of one engine snapshot.
 type replicaLook struct {
-	q        *kv.Revised
+	q        *kv.RevisionedRequest
 	keyspace kv.KeyspaceID
 }
 
@@ -44,8 +44,8 @@ func (x *replicaLook) Length() view.Length {
 	return view.Scan
 }
 
-// ExecuteAtHand returns false, because the applied revision must be read from the engine.
-func (x *replicaLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+// ExecuteCached returns false, because the applied revision must be read from the engine.
+func (x *replicaLook) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
 // Execute serves the transaction, state query, lease list or request for changes from one engine
 // snapshot.
@@ -88,7 +88,7 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if err != nil {
 		return view.Failed(err)
 	}
-	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revisioned: a}}
 }
 
 func (x *replicaLook) state(t *view.Task, r *mvcc.Reader, a *kv.RevisedAnswer, gaps kv.RevisionGaps) *view.Result {

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-func (w *world) fromReplica(q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
+func (w *world) fromReplica(q *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error) {
 	t, bad := FromReplica(q, w.desc)
 	if bad != nil {
 		return nil, bad
@@ -21,25 +21,25 @@ func (w *world) fromReplica(q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
 	if result.Err != nil {
 		return nil, result.Err
 	}
-	return result.Response.Revised, nil
+	return result.Response.Revisioned, nil
 }
 
 func TestReplicaAgreesWithLeader(t *testing.T) {
 	w := newWorld(t, Options{})
-	w.ok(&kv.Revised{State: &kv.StateQuery{Announce: &kv.Endpoint{Node: 2, URL: "http://two"}}})
-	w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 7, TTL: time.Minute}}})
+	w.ok(&kv.RevisionedRequest{State: &kv.StateQuery{Announce: &kv.Endpoint{Node: 2, URL: "http://two"}}})
+	w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: 7, TTL: time.Minute}}})
 	for _, v := range []string{"1", "2", "3", "4"} {
 		w.ok(then(put("a", v)))
 	}
-	w.ok(&kv.Revised{Compact: &kv.Compact{Revision: 3}})
+	w.ok(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: 3}})
 	w.settle()
-	read := func(at kv.Revision) *kv.Revised {
+	read := func(at kv.Revision) *kv.RevisionedRequest {
 		return then(kv.Operation{Range: &kv.Range{Keys: prefix(""), Revision: at}})
 	}
-	changes := func(after kv.Revision) *kv.Revised {
-		return &kv.Revised{Changes: &kv.Changes{Keys: prefix(""), After: after}}
+	changes := func(after kv.Revision) *kv.RevisionedRequest {
+		return &kv.RevisionedRequest{Changes: &kv.Changes{Keys: prefix(""), After: after}}
 	}
-	for name, q := range map[string]*kv.Revised{
+	for name, q := range map[string]*kv.RevisionedRequest{
 		"a read": read(0), "a read of the past": read(4), "a compacted read": read(2), "a future read": read(9),
 		"changes": changes(2), "no changes": changes(5), "future changes": changes(9), "compacted changes": changes(1),
 		"the leases": {Lease: &kv.LeaseRequest{List: true}}, "the state": {State: &kv.StateQuery{}},
@@ -62,7 +62,7 @@ func TestReplicaAgreesWithLeader(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", name, got, want)
 		}
 	}
-	for _, q := range []*kv.Revised{
+	for _, q := range []*kv.RevisionedRequest{
 		then(put("a", "")), {State: &kv.StateQuery{Pause: true}}, {Lease: &kv.LeaseRequest{Revoke: 7}}, {Compact: &kv.Compact{Revision: 4}},
 	} {
 		if _, err := w.fromReplica(q); err == nil || err.Kind != kv.Invalid {
@@ -73,10 +73,10 @@ func TestReplicaAgreesWithLeader(t *testing.T) {
 
 func TestReplicaServesNoPartOfAnImport(t *testing.T) {
 	w := newWorld(t, Options{})
-	w.ok(&kv.Revised{Import: &kv.Import{First: true}})
+	w.ok(&kv.RevisionedRequest{Import: &kv.Import{First: true}})
 	w.settle()
 	keys := &kv.Range{Keys: prefix("")}
-	for name, q := range map[string]*kv.Revised{"a range": {Range: keys}, "a digest": {Digest: &kv.RevisionDigest{}}, "a transaction": then(kv.Operation{Range: keys})} {
+	for name, q := range map[string]*kv.RevisionedRequest{"a range": {Range: keys}, "a digest": {Digest: &kv.RevisionDigest{}}, "a transaction": then(kv.Operation{Range: keys})} {
 		if a, err := w.fromReplica(q); err == nil || err.Kind != kv.Unavailable {
 			t.Errorf("%s: got %+v, %v", name, a, err)
 		}

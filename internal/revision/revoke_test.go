@@ -11,8 +11,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-func grantOf(id kv.LeaseID, ttl time.Duration) *kv.Revised {
-	return &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: id, TTL: ttl}}}
+func grantOf(id kv.LeaseID, ttl time.Duration) *kv.RevisionedRequest {
+	return &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: id, TTL: ttl}}}
 }
 
 // attach puts so many keys under a lease.
@@ -25,7 +25,7 @@ func (w *world) attach(id kv.LeaseID, keys int) {
 }
 
 func (w *world) count() int64 {
-	return w.ok(&kv.Revised{Range: &kv.Range{Keys: prefix(""), CountOnly: true}}).Result.Count
+	return w.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: prefix(""), CountOnly: true}}).Result.Count
 }
 
 // Whether the leader lists the keys or the replicas find them, and whatever is in flight meanwhile,
@@ -37,7 +37,7 @@ func TestUnlistedRevocationsEqualListedOnes(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		f := follower{w: found, previous: true}
 		asked := map[RequestID]RequestID{}
-		ask := func(q *kv.Revised) {
+		ask := func(q *kv.RevisionedRequest) {
 			asked[listed.ask(q)] = found.ask(q)
 			listed.settle()
 		}
@@ -47,7 +47,7 @@ func TestUnlistedRevocationsEqualListedOnes(t *testing.T) {
 				found.step()
 			}
 			if rng.IntN(2) == 0 {
-				ask(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: id}})
+				ask(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: id}})
 			}
 			ask(grantOf(id, time.Hour))
 			for range 3 {
@@ -84,7 +84,7 @@ func TestLargeLeaseEndsInOneSmallEntry(t *testing.T) {
 	w.attach(1, keys)
 	w.depose(0)
 	w.lead() // the next leader knows the size, too
-	a := w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: 1, Keys: true}}})
+	a := w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: 1, Keys: true}}})
 	if l := a.Leases[0]; l.TTL != leaseTTLMin || len(l.Keys) != keys || string(l.Keys[7]) != string(key("1/000007")) {
 		t.Errorf("a lease of %v with %d keys", l.TTL, len(l.Keys))
 	}
@@ -99,7 +99,7 @@ func TestOnlyItsOwnKeysWaitForUnlistedRevocation(t *testing.T) {
 	w := newWorld(t, Options{RecentBytesMax: 16})
 	w.ok(grantOf(1, time.Hour))
 	w.attach(1, 1)
-	w.ask(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: 1}})
+	w.ask(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: 1}})
 	other := w.ask(then(put("other", "1")))
 	w.read(0)
 	w.take()
@@ -107,7 +107,7 @@ func TestOnlyItsOwnKeysWaitForUnlistedRevocation(t *testing.T) {
 	if w.answers[other].answer == nil {
 		t.Error("a put of another key waits until the revocation is applied")
 	}
-	if rows := w.ok(&kv.Revised{Range: &kv.Range{Keys: one("1/000000")}}).Result.Rows; len(rows) != 0 {
+	if rows := w.ok(&kv.RevisionedRequest{Range: &kv.Range{Keys: one("1/000000")}}).Result.Rows; len(rows) != 0 {
 		t.Errorf("after the revocation was committed: %s", text(rows))
 	}
 }
@@ -158,7 +158,7 @@ func TestListedRevocationSpansEntries(t *testing.T) {
 	}
 	imported, _ := w.p.lead.leases.byID.Min()
 	imported.size += leaseBytesMax + entryBytesMax // only a lease from an import is this large, and is listed
-	if a := w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: 1}}); a.Revision != before+2 {
+	if a := w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: 1}}); a.Revision != before+2 {
 		t.Errorf("the revocation took %d revisions, want 2", a.Revision-before)
 	}
 	w.depose(0)
@@ -173,10 +173,10 @@ func TestRevocationOvertakesListingOfKeys(t *testing.T) {
 	w := newWorld(t, Options{RecentBytesMax: 800})
 	w.ok(grantOf(1, time.Hour))
 	w.attach(1, 10)
-	id := w.ask(&kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: 1, Keys: true}}})
+	id := w.ask(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: 1, Keys: true}}})
 	late := w.reads
 	w.reads = nil
-	w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: 1}})
+	w.ok(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: 1}})
 	w.reads = late
 	w.settle()
 	if got := w.answers[id].answer.Leases; !reflect.DeepEqual(got, []kv.LeaseState{{ID: 1}}) {

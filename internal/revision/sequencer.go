@@ -44,7 +44,7 @@ type transaction struct {
 	entry  entry
 }
 
-func (x *transaction) init(q *kv.Revised) {
+func (x *transaction) init(q *kv.RevisionedRequest) {
 	x.id = q.ID
 	x.scope = q.Scope
 	x.t = q.Transaction
@@ -72,7 +72,7 @@ type deferredReply struct {
 }
 
 // admit queues the transaction of q. prepared may be nil.
-func (s *sequencer) admit(id RequestID, q *kv.Revised, prepared *Prepared) {
+func (s *sequencer) admit(id RequestID, q *kv.RevisionedRequest, prepared *Prepared) {
 	l := s.leader
 	var x *transaction
 	switch {

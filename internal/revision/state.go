@@ -42,8 +42,8 @@ const firstRevision kv.Revision = 1
 // Length classifies the load as long-running, with other requests waiting for it.
 func (x *restore) Length() view.Length { return view.Long }
 
-// ExecuteAtHand returns false, because metadata rows are not in the version cache.
-func (x *restore) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+// ExecuteCached returns false, because metadata rows are not in the version cache.
+func (x *restore) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
 // Execute decodes all metadata rows of the keyspace, and returns a *restored in Result.Found.
 func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
@@ -160,8 +160,8 @@ type stateLook struct{ answer *kv.RevisedAnswer }
 // Length returns Short, because only the replica's state record is read.
 func (x *stateLook) Length() view.Length { return view.Short }
 
-// ExecuteAtHand returns false, because the counters are read from the engine.
-func (x *stateLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+// ExecuteCached returns false, because the counters are read from the engine.
+func (x *stateLook) ExecuteCached(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
 // Execute reads the replica's counters and returns the completed response.
 func (x *stateLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
@@ -175,5 +175,5 @@ func (x *stateLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	x.answer.State.Keys = s.Counters.Keys
 	x.answer.State.Live = s.Counters.Bytes
 	x.answer.State.Bytes = s.Counters.Bytes
-	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: x.answer}}
+	return &view.Result{Response: &kv.Response{Term: t.Term, Revisioned: x.answer}}
 }

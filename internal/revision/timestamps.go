@@ -45,7 +45,7 @@ const awaitTimeMax = 3 * time.Second
 // a restart of the cluster would count as made before the outage.
 func (s *sequencer) awaitsTime() bool {
 	p := s.leader.partition
-	if !p.opts.AwaitTime || p.sink.Heard() != 0 {
+	if !p.opts.AwaitTime || p.sink.Observed() != 0 {
 		return false
 	}
 	if s.awaitUntil == 0 {
@@ -57,7 +57,7 @@ func (s *sequencer) awaitsTime() bool {
 // noteObserved adds the node's observed timestamp to an entry, if it has advanced since it was last
 // logged.
 func (s *sequencer) noteObserved(e *entry) {
-	if t := s.leader.partition.sink.Heard(); t > s.observed {
+	if t := s.leader.partition.sink.Observed(); t > s.observed {
 		s.observed = t
 		e.rows = append(e.rows, command.Row{
 			Key:   command.ObservedRow(s.leader.desc.Keyspace),

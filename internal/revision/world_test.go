@@ -20,15 +20,15 @@ const (
 // world is one replica with everything around a Partition: an engine, a log that commits and applies when it is told to, reads that wait to
 // be answered.
 type world struct {
-	t       testing.TB
-	p       *Partition
-	engine  *mvcc.Engine
-	machine *machine.Machine
-	desc    *kv.Descriptor
-	now     kv.Instant
-	heard   kv.Timestamp
-	term    kv.Term
-	rng     *rand.Rand
+	t        testing.TB
+	p        *Partition
+	engine   *mvcc.Engine
+	machine  *machine.Machine
+	desc     *kv.Descriptor
+	now      kv.Instant
+	observed kv.Timestamp
+	term     kv.Term
+	rng      *rand.Rand
 
 	reads    []*view.Task
 	inflight [][]byte // entries proposed in this term
@@ -70,11 +70,11 @@ func (w *world) must(err error) {
 	}
 }
 
-func (w *world) Now() kv.Instant     { return w.now }
-func (w *world) Heard() kv.Timestamp { return w.heard }
-func (w *world) Rand() uint64        { return w.rng.Uint64() }
-func (w *world) Propose(*Partition)  {}
-func (w *world) Hasten(*Partition)   {}
+func (w *world) Now() kv.Instant        { return w.now }
+func (w *world) Observed() kv.Timestamp { return w.observed }
+func (w *world) Rand() uint64           { return w.rng.Uint64() }
+func (w *world) Propose(*Partition)     {}
+func (w *world) ApplyNow(*Partition)    {}
 
 func (w *world) Read(t *view.Task) { w.reads = append(w.reads, t) }
 
@@ -85,7 +85,7 @@ func (w *world) Reply(id RequestID, resp *kv.Response, err *kv.Error) {
 	}
 	r := reply{err: err}
 	if err == nil {
-		r.answer = resp.Revised
+		r.answer = resp.Revisioned
 	}
 	w.answers[id] = r
 }
@@ -101,7 +101,7 @@ func (w *world) lead() {
 
 // depose ends the term; the first survive entries in flight are committed nevertheless.
 func (w *world) depose(survive int) {
-	w.p.Unlead(2, w.term+1)
+	w.p.EndLeadership(2, w.term+1)
 	w.log = append(w.log, w.inflight[:survive]...)
 	w.inflight, w.reads = nil, nil
 }
@@ -110,7 +110,7 @@ func (w *world) depose(survive int) {
 func (w *world) read(i int) {
 	t := w.reads[i]
 	w.reads = append(w.reads[:i:i], w.reads[i+1:]...)
-	res, ok := t.ExecuteAtHand(w.engine.Newest())
+	res, ok := t.ExecuteCached(w.engine.Newest())
 	if !ok {
 		r, err := w.engine.NewReader()
 		w.must(err)
@@ -191,14 +191,14 @@ func (w *world) step() {
 }
 
 // ask admits a request.
-func (w *world) ask(q *kv.Revised) RequestID {
+func (w *world) ask(q *kv.RevisionedRequest) RequestID {
 	w.requests++
-	w.p.Request(w.requests, &kv.Request{Partition: testPartition, Revised: q}, nil)
+	w.p.Request(w.requests, &kv.Request{Partition: testPartition, Revisioned: q}, nil)
 	return w.requests
 }
 
 // do brings a request to its end.
-func (w *world) do(q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
+func (w *world) do(q *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error) {
 	w.t.Helper()
 	id := w.ask(q)
 	w.settle()
@@ -210,7 +210,7 @@ func (w *world) do(q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
 }
 
 // ok is do for a request that must succeed.
-func (w *world) ok(q *kv.Revised) *kv.RevisedAnswer {
+func (w *world) ok(q *kv.RevisionedRequest) *kv.RevisedAnswer {
 	w.t.Helper()
 	a, err := w.do(q)
 	if err != nil {
@@ -242,7 +242,9 @@ func put(k, v string) kv.Operation {
 	return kv.Operation{Put: &kv.RevisionPut{Key: key(k), Value: []byte(v)}}
 }
 
-func then(o ...kv.Operation) *kv.Revised { return &kv.Revised{Transaction: &kv.Transaction{Then: o}} }
+func then(o ...kv.Operation) *kv.RevisionedRequest {
+	return &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: o}}
+}
 
 // text says rows in a line.
 func text(rows []kv.KeyValue) (s string) {

@@ -230,14 +230,14 @@ func (s *Scan) withoutEmpty(of []*cursor) (others []*cursor) {
 
 // passQuiet advances the places that have no changes up to a timestamp, and returns the others. It
 // asks only about places that had none last time either.
-func (f *Feed) passQuiet(places []*routing.FeedPlace, upTo kv.Timestamp) (others []*routing.FeedPlace) {
-	var quiet []*routing.FeedPlace
+func (f *Feed) passQuiet(spans []*routing.FeedSpan, upTo kv.Timestamp) (others []*routing.FeedSpan) {
+	var quiet []*routing.FeedSpan
 	var all []kv.Portion
-	for _, p := range places {
+	for _, p := range spans {
 		if f.busy[p] {
 			others = append(others, p)
 		} else {
-			quiet, all = append(quiet, p), append(all, kv.Portion{Span: p.Span, After: p.Mark()})
+			quiet, all = append(quiet, p), append(all, kv.Portion{Span: p.Span, After: p.Resolved()})
 		}
 	}
 	for i, empty := range f.router.across.findEmpty(f.ctx, all, upTo, true, nil) {

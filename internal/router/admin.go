@@ -80,7 +80,7 @@ func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) 
 	defer cancel()
 	local := orAll && ctx.Value(localMapKey{}) != nil
 	if local {
-		defer r.allowDraw()
+		defer r.allowOracleWait()
 	}
 	var last *kv.Error
 	for failures := 0; ; failures++ {

@@ -77,7 +77,7 @@ const nearAttemptTimeout = time.Second
 // attemptTimeout returns the timeout of the current attempt.
 func (c *ClientCall) attemptTimeout() time.Duration {
 	wait := c.memoryWait()
-	switch q := c.Op.Request.Revised; {
+	switch q := c.Op.Request.Revisioned; {
 	case c.retrier.Brief():
 		return nearAttemptTimeout
 	case c.retrier.Once(): // there will be no retry

@@ -14,13 +14,13 @@ const compactionHoldEvery = kv.CompactionHold / 5
 // HoldCompaction suspends automatic compaction until ctx is done or release is called, by periodically
 // sending a request through ask. Failures are ignored, because the caller must cope with
 // compactions that clients request anyway.
-func HoldCompaction(ctx context.Context, ask func(context.Context, *kv.Revised)) (release func()) {
+func HoldCompaction(ctx context.Context, ask func(context.Context, *kv.RevisionedRequest)) (release func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	group.Go(func() {
 		for ctx.Err() == nil {
 			round, end := context.WithTimeout(ctx, compactionHoldEvery)
-			ask(round, &kv.Revised{State: &kv.StateQuery{Hold: true}})
+			ask(round, &kv.RevisionedRequest{State: &kv.StateQuery{Hold: true}})
 			<-round.Done()
 			end()
 		}

@@ -30,13 +30,13 @@ func momentOf(t time.Time) routing.Moment {
 	return routing.Moment{Monotonic: kv.Instant(t.Sub(monotonicOrigin)), WallMillis: t.UnixMilli()}
 }
 
-// DrawFunc obtains a new timestamp from the oracle.
-type DrawFunc func(context.Context) (kv.Timestamp, *kv.Error)
+// TimestampFunc obtains a new timestamp from the oracle.
+type TimestampFunc func(context.Context) (kv.Timestamp, *kv.Error)
 
 // PresentFor estimates cluster time for a read that may be stale by d (rule T13). If the estimate rests
 // on an old timestamp, it obtains another in the background, from draw or with the map of the keyspace.
 // It waits for that only if the estimate is too vague for d.
-func (r *Router) PresentFor(ctx context.Context, d time.Duration, keyspace string, draw DrawFunc) routing.Present {
+func (r *Router) PresentFor(ctx context.Context, d time.Duration, keyspace string, draw TimestampFunc) routing.Present {
 	r.mu.Lock()
 	p := r.dated()
 	idle := time.Since(r.dating.tried)
@@ -64,8 +64,8 @@ func (r *Router) PresentFor(ctx context.Context, d time.Duration, keyspace strin
 	return r.dated()
 }
 
-// DrawPresent is like PresentFor, but always obtains a new timestamp.
-func (r *Router) DrawPresent(ctx context.Context, draw DrawFunc) (routing.Present, *kv.Error) {
+// FreshPresent is like PresentFor, but always obtains a new timestamp.
+func (r *Router) FreshPresent(ctx context.Context, draw TimestampFunc) (routing.Present, *kv.Error) {
 	asked := time.Now()
 	t, err := draw(ctx)
 	if err != nil {
@@ -79,10 +79,10 @@ func (r *Router) DrawPresent(ctx context.Context, draw DrawFunc) (routing.Presen
 
 // redate obtains a timestamp of known age. If the oracle is out of reach, a node reports the age of its
 // last timestamp with the map. If that fails too, the previous timestamp stays in use.
-func (r *Router) redate(keyspace string, draw DrawFunc) {
+func (r *Router) redate(keyspace string, draw TimestampFunc) {
 	ctx, cancel := context.WithTimeout(r.stop, refreshTryMax+2*r.Distance())
 	defer cancel()
-	if _, err := r.DrawPresent(ctx, draw); err != nil {
+	if _, err := r.FreshPresent(ctx, draw); err != nil {
 		f, _ := r.refresher.start(refreshKey{keyspace: keyspace, precaution: true})
 		<-f.done
 	}
@@ -100,9 +100,9 @@ func (r *Router) noteDrawn(x kv.Drawn, asked time.Time) {
 	r.dating.Learn(x, momentOf(asked), momentOf(time.Now()))
 }
 
-// allowDraw lets the next stale read wait for the oracle, if the estimate is too vague for it. A map that
-// was requested from the nearest node does not show that the oracle is out of reach.
-func (r *Router) allowDraw() {
+// allowOracleWait lets the next stale read wait for the oracle, if the estimate is too vague for
+// it. A map that was requested from the nearest node does not show that the oracle is out of reach.
+func (r *Router) allowOracleWait() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.dating.tried = time.Time{}

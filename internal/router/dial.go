@@ -245,7 +245,7 @@ func (l *link) authenticate(conn net.Conn, p *wire.Pipe) error {
 	if ok {
 		return wire.DecodeError(f.Body)
 	}
-	l.router.observe(b.Heard)
+	l.router.observe(b.Observed)
 	return nil
 }
 

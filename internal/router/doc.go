@@ -35,7 +35,7 @@
 //   - A read that any replica may serve goes to the nearest replicas first (near.go). Replicas that
 //     lag or were recently unresponsive are skipped, except for an occasional probing read.
 //   - In a read of several partitions, the first request obtains the timestamp for all others, so
-//     their order matters (drawfirst.go). An outdated idea of the core's leader only costs extra
+//     their order matters (requestorder.go). An outdated idea of the core's leader only costs extra
 //     messages.
 //   - The first read of a snapshot returns only once it has an upper bound for the snapshot's
 //     timestamp, which it requests concurrently from the core's leader (firstread.go).

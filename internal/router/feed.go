@@ -34,8 +34,8 @@ type Feed struct {
 	merged *routing.Feed
 	ctx    context.Context
 	cancel context.CancelFunc
-	waits  map[*routing.FeedPlace]bool // spans with a long poll in flight
-	busy   map[*routing.FeedPlace]bool // spans that catchUp last found changed, or could not query
+	waits  map[*routing.FeedSpan]bool // spans with a long poll in flight
+	busy   map[*routing.FeedSpan]bool // spans that catchUp last found changed, or could not query
 	heard  chan feedAnswer
 	run    sync.WaitGroup
 	asked  time.Time    // when catchUp last queried the lagging partitions
@@ -46,7 +46,7 @@ type Feed struct {
 
 // feedAnswer is the response of one partition.
 type feedAnswer struct {
-	place  *routing.FeedPlace
+	span   *routing.FeedSpan
 	sent   *kv.Scan
 	answer kv.Response
 	err    *kv.Error
@@ -55,10 +55,10 @@ type feedAnswer struct {
 const (
 	// feedEvery is the base interval at which a busy feed polls all partitions. Changes in between
 	// are batched.
-	feedEvery     = 10 * time.Millisecond
-	feedEveryEach = 200 * time.Microsecond // added to feedEvery for each partition
-	feedMarkEvery = time.Second            // how far the resolved timestamp advances between reports
-	feedOld       = 2 * kv.FeedWaitMax     // a poll that starts longer ago than this returns at once
+	feedEvery         = 10 * time.Millisecond
+	feedEveryEach     = 200 * time.Microsecond // added to feedEvery for each partition
+	feedResolvedEvery = time.Second            // how far the resolved timestamp advances between reports
+	feedOld           = 2 * kv.FeedWaitMax     // a poll that starts longer ago than this returns at once
 )
 
 // Feed creates a feed. No request is sent before the first call of Next.
@@ -78,10 +78,10 @@ func (r *Router) Feed(ctx context.Context, q FeedQuery) *Feed {
 		query:  q,
 		told:   q.After,
 		merged: routing.NewFeed(spans, q.After, q.Previous),
-		waits:  map[*routing.FeedPlace]bool{},
+		waits:  map[*routing.FeedSpan]bool{},
 		heard:  make(chan feedAnswer),
 	}
-	f.busy = map[*routing.FeedPlace]bool{}
+	f.busy = map[*routing.FeedSpan]bool{}
 	f.ctx, f.cancel = context.WithCancel(ctx)
 	f.keep(q.After)
 	return f
@@ -95,9 +95,9 @@ func (f *Feed) Close() {
 }
 
 // Next returns the next transaction's writes within the feed's range. It returns nil if there is no
-// change but Mark has advanced by about a second.
+// change but Resolved has advanced by about a second.
 func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
-	if len(f.merged.Places()) == 0 {
+	if len(f.merged.Spans()) == 0 {
 		return nil, kv.Errorf(kv.Invalid, "cannot watch an empty range: the end must be after the start")
 	}
 	for {
@@ -106,17 +106,17 @@ func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
 			f.keep(all[0].Version)
 			return all, nil
 		}
-		mark := f.merged.Mark()
-		f.keep(mark)
-		places, upTo := f.merged.Behind()
-		places = slices.DeleteFunc(places, f.respondsSoon)
+		resolved := f.merged.Resolved()
+		f.keep(resolved)
+		spans, upTo := f.merged.Behind()
+		spans = slices.DeleteFunc(spans, f.respondsSoon)
 		switch {
-		case len(places) > 0:
-			if err := f.catchUp(places, upTo); err != nil {
+		case len(spans) > 0:
+			if err := f.catchUp(spans, upTo); err != nil {
 				return nil, err
 			}
-		case mark.UnixMillis() >= f.told.UnixMillis()+feedMarkEvery.Milliseconds():
-			f.told = mark
+		case resolved.UnixMillis() >= f.told.UnixMillis()+feedResolvedEvery.Milliseconds():
+			f.told = resolved
 			f.router.mu.Lock()
 			if f.merged.Join(&f.router.session.Map) {
 				clear(f.busy)
@@ -133,17 +133,17 @@ func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
 
 // respondsSoon reports whether the request in flight for p will return without waiting for a
 // change, because it starts far in the past.
-func (f *Feed) respondsSoon(p *routing.FeedPlace) bool {
+func (f *Feed) respondsSoon(p *routing.FeedSpan) bool {
 	observed, _ := f.router.Observed()
-	return f.waits[p] && observed.UnixMillis()-p.Mark().UnixMillis() > feedOld.Milliseconds()
+	return f.waits[p] && observed.UnixMillis()-p.Resolved().UnixMillis() > feedOld.Milliseconds()
 }
 
-// Mark returns the resolved timestamp, up to which all changes have been delivered.
-func (f *Feed) Mark() kv.Timestamp { return f.merged.Mark() }
+// Resolved returns the resolved timestamp, up to which all changes have been delivered.
+func (f *Feed) Resolved() kv.Timestamp { return f.merged.Resolved() }
 
 // keep advances the GC hold that protects the changes not yet read.
 func (f *Feed) keep(at kv.Timestamp) {
-	if at.UnixMillis() < f.held.UnixMillis()+feedMarkEvery.Milliseconds() {
+	if at.UnixMillis() < f.held.UnixMillis()+feedResolvedEvery.Milliseconds() {
 		return
 	}
 	// The new hold is taken first, so that the unread changes are never without one.
@@ -154,54 +154,54 @@ func (f *Feed) keep(at kv.Timestamp) {
 }
 
 // catchUp queries the partitions whose resolved timestamps hold back the feed.
-func (f *Feed) catchUp(places []*routing.FeedPlace, upTo kv.Timestamp) *kv.Error {
-	every := feedEvery + time.Duration(len(f.merged.Places()))*feedEveryEach
+func (f *Feed) catchUp(spans []*routing.FeedSpan, upTo kv.Timestamp) *kv.Error {
+	every := feedEvery + time.Duration(len(f.merged.Spans()))*feedEveryEach
 	if left := every - time.Since(f.asked); left > 0 {
 		t := time.NewTimer(left)
 		defer t.Stop()
 		return f.wait(t.C)
 	}
 	f.asked = time.Now()
-	places = f.passQuiet(places, upTo)
-	for len(places) > 0 {
-		n := min(len(places), parallelMax)
+	spans = f.passQuiet(spans, upTo)
+	for len(spans) > 0 {
+		n := min(len(spans), parallelMax)
 		calls := make([]*ClientCall, n)
-		for i, p := range places[:n] {
+		for i, p := range spans[:n] {
 			calls[i] = f.router.NewCall()
 			calls[i].Op = f.merged.Op(p, upTo)
 		}
 		f.router.startAll(f.ctx, calls)
 		var first *kv.Error
 		for i, c := range calls {
-			if err := f.take(f.finish(places[i], c)); err != nil && first == nil {
+			if err := f.take(f.finish(spans[i], c)); err != nil && first == nil {
 				first = err
 			}
 		}
 		if first != nil {
 			return first
 		}
-		places = places[n:]
+		spans = spans[n:]
 	}
 	return nil
 }
 
 // finish completes and releases a call.
-func (f *Feed) finish(p *routing.FeedPlace, c *ClientCall) feedAnswer {
+func (f *Feed) finish(p *routing.FeedSpan, c *ClientCall) feedAnswer {
 	defer c.Release()
 	asked := *c.Op.Request.Scan
 	a, err := c.Finish(f.ctx)
 	switch {
 	case err == nil:
-		return feedAnswer{place: p, sent: c.Sent().Scan, answer: *a}
+		return feedAnswer{span: p, sent: c.Sent().Scan, answer: *a}
 	case err.Kind == kv.Limit && asked.Feed.Previous:
 		return f.fetchPreviousSeparately(p, asked)
 	}
-	return feedAnswer{place: p, err: err}
+	return feedAnswer{span: p, err: err}
 }
 
 // fetchPreviousSeparately fetches a transaction whose previous values do not fit in one response.
 // It requests the changes alone, and then gets the previous values with ordinary reads.
-func (f *Feed) fetchPreviousSeparately(p *routing.FeedPlace, q kv.Scan) feedAnswer {
+func (f *Feed) fetchPreviousSeparately(p *routing.FeedSpan, q kv.Scan) feedAnswer {
 	// A limit of 1 byte makes the node return exactly one transaction.
 	q.Feed = &kv.Feed{After: q.Feed.After}
 	q.Bytes = 1
@@ -251,8 +251,8 @@ func (f *Feed) readPrevious(changes []kv.Changed) *kv.Error {
 func (f *Feed) take(a feedAnswer) *kv.Error {
 	if a.err == nil {
 		// One change often finds its partition through the long poll, and says nothing about the next.
-		f.busy[a.place] = len(a.answer.Changes) > 0 && a.sent.Feed.Wait == 0
-		f.merged.Answered(a.place, a.sent, &a.answer)
+		f.busy[a.span] = len(a.answer.Changes) > 0 && a.sent.Feed.Wait == 0
+		f.merged.Answered(a.span, a.sent, &a.answer)
 		return nil
 	}
 	switch {
@@ -265,7 +265,7 @@ func (f *Feed) take(a feedAnswer) *kv.Error {
 		return a.err
 	}
 	f.router.log.Debug("change feed is waiting for a partition",
-		"key", a.place.Span.Start, "err", a.err, "error", a.err)
+		"key", a.span.Span.Start, "err", a.err, "error", a.err)
 	if f.query.OnWait != nil {
 		f.query.OnWait(a.err)
 	}
@@ -308,7 +308,7 @@ func (f *Feed) wait(timer <-chan time.Time) *kv.Error {
 	}
 	select {
 	case a := <-f.heard:
-		delete(f.waits, a.place)
+		delete(f.waits, a.span)
 		return f.take(a)
 	case <-timer:
 		return nil

@@ -11,7 +11,7 @@ import (
 )
 
 // These timestamp requests are shared, and must not be modified.
-var drawRequest, batchedDrawRequest = kv.DrawRequest(), kv.BatchedDrawRequest()
+var oracleRequest, batchedOracleRequest = kv.TimestampRequest(), kv.BatchedTimestampRequest()
 
 // timestampCalls pools the calls for timestamp requests. It is separate from the pool Router.calls
 // because these calls never use their retriers.
@@ -91,13 +91,13 @@ func (o *oracleFinder) choose(key kv.Key) (kv.NodeID, *kv.Request) {
 	switch n, core := r.session.Map.TimestampNode(key), r.session.Map.CoreLeader(); {
 	case r.config.Local != nil:
 	case n != 0 && !o.avoids(n):
-		return n, batchedDrawRequest
+		return n, batchedOracleRequest
 	case o.avoids(core):
 	case n != 0:
 		// If the core has moved, a rejection would leave the read to the avoided node.
-		return core, batchedDrawRequest
+		return core, batchedOracleRequest
 	default:
-		return core, drawRequest
+		return core, oracleRequest
 	}
 	return 0, nil
 }
@@ -119,7 +119,7 @@ func (o *oracleFinder) bypass(
 		o.failed(core, first, key, errNoResponse)
 		return 0, errNoResponse
 	}
-	d := r.newTimestampRequest(core, batchedDrawRequest)
+	d := r.newTimestampRequest(core, batchedOracleRequest)
 	defer d.release()
 	d.submitAlone(ctx)
 	drawn, err := d.await(ctx, meter)
@@ -197,7 +197,9 @@ func (d *timestampRequest) abandon() {
 	}
 }
 
-func (d *timestampRequest) batched() bool { return d.call.started.action.Request == batchedDrawRequest }
+func (d *timestampRequest) batched() bool {
+	return d.call.started.action.Request == batchedOracleRequest
+}
 
 // release ends the request and recycles its call. A kept request is left to the link's watchdog.
 func (d *timestampRequest) release() {

@@ -55,11 +55,11 @@ func (l *link) probeLeaders() {
 		}
 		l.probing[p] = true
 		probe := &leaderProbe{
-			router:    l.router,
-			silent:    l.address,
-			partition: p,
-			key:       bytes.Clone(c.Op.Inside()),
-			revised:   c.Op.Request.Revised != nil,
+			router:     l.router,
+			silent:     l.address,
+			partition:  p,
+			key:        bytes.Clone(c.Op.Inside()),
+			revisioned: c.Op.Request.Revisioned != nil,
 		}
 		l.router.running.Go(func() {
 			moved := probe.moved()
@@ -85,11 +85,11 @@ func (l *link) failAttempts(p kv.PartitionID) {
 
 // leaderProbe finds out whether an unresponsive node still leads a partition.
 type leaderProbe struct {
-	router    *Router
-	silent    string // address of the unresponsive node
-	partition kv.PartitionID
-	key       kv.Key // a key in the partition's keyspace
-	revised   bool   // the partition belongs to a revisioned keyspace
+	router     *Router
+	silent     string // address of the unresponsive node
+	partition  kv.PartitionID
+	key        kv.Key // a key in the partition's keyspace
+	revisioned bool   // the partition belongs to a revisioned keyspace
 }
 
 // moved reports whether another node now leads the partition, or a merge has replaced it.
@@ -108,7 +108,7 @@ func (p *leaderProbe) merged() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, known := r.session.Map.Partition(p.partition)
-	return !known && !p.revised && r.session.Map.KeyspaceName(p.key) != ""
+	return !known && !p.revisioned && r.session.Map.KeyspaceName(p.key) != ""
 }
 
 // queryLeader queries another replica for the current leader and updates the map.
@@ -129,9 +129,9 @@ func (p *leaderProbe) queryLeader() {
 		Generation: d.Generation,
 		Read:       &kv.Read{Keys: []kv.Key{d.Span.Start.Next()}},
 	}
-	if p.revised {
+	if p.revisioned {
 		q.Read = nil
-		q.Revised = &kv.Revised{State: &kv.StateQuery{}}
+		q.Revisioned = &kv.RevisionedRequest{State: &kv.StateQuery{}}
 	} else if r.IsUser() {
 		q.Read = nil
 		q.Scan = emptyScan(d.Span.Start)
@@ -144,7 +144,7 @@ func (p *leaderProbe) queryLeader() {
 		p.learnLeader(q, node, max(a.Term, term))
 	case err.Kind == kv.NotLeader && err.Leader != 0:
 		p.learnLeader(q, err.Leader, err.Term)
-	case err.Kind == kv.WrongPartition && !p.revised: // the partition may have merged
+	case err.Kind == kv.WrongPartition && !p.revisioned: // the partition may have merged
 		r.mu.Lock()
 		keyspace := r.session.Map.KeyspaceName(d.Span.Start)
 		r.mu.Unlock()

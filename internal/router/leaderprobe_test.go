@@ -45,10 +45,10 @@ func standStill(r *Router, takes bool) {
 // TestLeaderStandsStill: while a node owes an answer and says nothing, another one is asked who leads. Once the partition is led elsewhere, a
 // read goes there, and a write that was sent ends at once: nobody knows what became of it, and it is not sent twice.
 func TestLeaderStandsStill(t *testing.T) {
-	read, write := &kv.Revised{Range: &kv.Range{}}, &kv.Revised{Transaction: &kv.Transaction{}}
+	read, write := &kv.RevisionedRequest{Range: &kv.Range{}}, &kv.RevisionedRequest{Transaction: &kv.Transaction{}}
 	for _, x := range []struct {
 		what   string
-		q      *kv.Revised
+		q      *kv.RevisionedRequest
 		takes  bool
 		copies int // that come to the new leader
 		ends   bool
@@ -67,14 +67,14 @@ func TestLeaderStandsStill(t *testing.T) {
 				if time.Now().Before(elected) {
 					return nil, &kv.Error{Kind: kv.NotLeader, Leader: 2, Term: 3}
 				}
-				if q.Revised.State == nil {
+				if q.Revisioned.State == nil {
 					copies++
 				}
-				return &kv.Response{Term: 4, Revised: &kv.RevisedAnswer{}}, nil
+				return &kv.Response{Term: 4, Revisioned: &kv.RevisedAnswer{}}, nil
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
-			_, err := r.Revised(ctx, revisioned, x.q)
+			_, err := r.Revisioned(ctx, revisioned, x.q)
 			if ended := err != nil && err.Kind == kv.Ambiguous; ended != x.ends || copies != x.copies {
 				t.Errorf("%s: %v, and %d copies came to the new leader; want %d", x.what, err, copies, x.copies)
 			}

@@ -68,7 +68,7 @@ func (m *multiRead) group(keys []int) [][]int {
 	groups := m.partitions(keys)
 	slices.SortStableFunc(groups, func(a, b []int) int { return len(b) - len(a) })
 	if m.at == 0 && m.from.Stale.NotBefore == 0 {
-		drawFirst(m.router, groups, func(g []int) kv.Key { return m.keys[g[0]] })
+		orderForTimestamp(m.router, groups, func(g []int) kv.Key { return m.keys[g[0]] })
 	}
 	return groups
 }

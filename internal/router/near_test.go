@@ -264,7 +264,7 @@ func TestSlowChangesGetMoreTime(t *testing.T) {
 	d.Span = kv.Span{Start: kv.Key("a"), End: kv.Key("z")}
 	r.session.Map.LearnDescriptor(d)
 	c := &ClientCall{router: r}
-	c.Op = routing.Op{Key: kv.Key("k"), Request: kv.Request{Revised: &kv.Revised{Changes: &kv.Changes{Wait: time.Second}}}}
+	c.Op = routing.Op{Key: kv.Key("k"), Request: kv.Request{Revisioned: &kv.RevisionedRequest{Changes: &kv.Changes{Wait: time.Second}}}}
 	for a, want := c.retrier.Begin(r.session, c.Op), attemptTimeoutMin; want <= 4*attemptTimeoutMin; {
 		switch a.Kind {
 		case routing.Send:

@@ -81,10 +81,10 @@ func partBytes(p *kv.Part) (n int) {
 
 func method(q *kv.Request) string {
 	switch {
-	case q.IsDraw():
+	case q.IsTimestampRequest():
 		return "draw"
-	case q.Revised != nil:
-		return revisedMethod(q.Revised)
+	case q.Revisioned != nil:
+		return revisionedMethod(q.Revisioned)
 	}
 	return q.Kind().String()
 }

@@ -188,8 +188,8 @@ func (l *link) receive(stream stream) *kv.Error {
 		if bad != nil {
 			return l.undecodable(bad)
 		}
-		if b.Heard != 0 {
-			l.router.observe(b.Heard)
+		if b.Observed != 0 {
+			l.router.observe(b.Observed)
 		}
 		taken, bad = l.takePending(&b, taken[:0])
 		// takePending has removed these calls from l.pending, so nothing else will give them a

@@ -25,8 +25,8 @@ func (r *Router) IsUser() bool {
 // which obtains a timestamp for it.
 func emptyScan(at kv.Key) *kv.Scan { return &kv.Scan{Span: kv.Span{Start: at, End: at}} }
 
-// Draw obtains a new timestamp through one of the keyspace's partition leaders.
-func (r *Router) Draw(ctx context.Context, k kv.Keyspace, m *Meter) (kv.Timestamp, *kv.Error) {
+// NewTimestamp obtains a new timestamp through one of the keyspace's partition leaders.
+func (r *Router) NewTimestamp(ctx context.Context, k kv.Keyspace, m *Meter) (kv.Timestamp, *kv.Error) {
 	c, at := r.NewCall(), k.FullKey([]byte{0})
 	defer c.Release()
 	c.Meter = m

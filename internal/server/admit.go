@@ -77,7 +77,7 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 	if !rights.Locked() && (rights.Node() || rights.All() && !q.UsesWriteID()) {
 		return p, nil
 	}
-	if q.Revised != nil {
+	if q.Revisioned != nil {
 		p.Revisioned = s.router.KeyspaceOf(q.Partition)
 		if p.Revisioned == 0 {
 			return p, kv.Errorf(kv.Unavailable,
@@ -87,7 +87,7 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 		if rights.Undecided() && p.Revisioned == s.router.Keyspaces()[kv.KeyspaceLeases].ID {
 			return p, nil // it cannot be protected, so leases need not wait for the policy
 		}
-		rights.NameLease(q.Revised, p.Revisioned)
+		rights.NameLease(q.Revisioned, p.Revisioned)
 	}
 	return p, s.guard.Refused(rights.Request(q, p.Revisioned))
 }

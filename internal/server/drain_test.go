@@ -16,7 +16,7 @@ func testStreamDrain(t *testing.T, r *rig) {
 	read := readOf("a")
 	r.ask(1, time.Minute, read)
 	inFlight := within(t, r.backend.taken)
-	r.ask(2, time.Minute, &kv.Request{Partition: 2, Revised: &kv.Revised{Changes: &kv.Changes{Keys: kv.Keys{Key: read.Read.Keys[0]}, Wait: time.Minute}}})
+	r.ask(2, time.Minute, &kv.Request{Partition: 2, Revisioned: &kv.RevisionedRequest{Changes: &kv.Changes{Keys: kv.Keys{Key: read.Read.Keys[0]}, Wait: time.Minute}}})
 	poll := within(t, r.backend.taken)
 	drained := make(chan struct{})
 	go func() {

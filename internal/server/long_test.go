@@ -94,7 +94,7 @@ func TestLongRepliesToClientsWithoutParts(t *testing.T) { overBoth(t, testLongRe
 func testLongRepliesWithoutParts(t *testing.T, r *rig) {
 	k := kv.MakeKey(1, []byte("k"))
 	transaction := func(o kv.Operation) *kv.Request {
-		return &kv.Request{Partition: 2, Revised: &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{o}}}}
+		return &kv.Request{Partition: 2, Revisioned: &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{o}}}}
 	}
 	for i, c := range []struct {
 		request *kv.Request

@@ -10,10 +10,10 @@ import (
 // ReadReplica serves a read from this node's replica of a revisioned keyspace. Unlike the router,
 // it needs no cluster map and never contacts another node, so it works without a majority. q must
 // not be modified afterward.
-func (s *Server) ReadReplica(ctx context.Context, p kv.PartitionID, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (s *Server) ReadReplica(ctx context.Context, p kv.PartitionID, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	read := *q
 	read.Local = true
-	request := &kv.Request{Partition: p, Revised: &read}
+	request := &kv.Request{Partition: p, Revisioned: &read}
 	a, err := s.submit(ctx, request)
 	if err != nil && err.Kind == kv.NotLeader { // the replica lost its leadership while the read waited
 		return s.submit(ctx, request)

@@ -130,7 +130,7 @@ func (s *stream) appendReply(b []byte, r *reply) (_ []byte, whole bool) {
 // sendBatch sends one batch. It reads the backend's observed timestamp only now, when all replies
 // in the batch are complete, so that the timestamp is at least as new as any of them.
 func (s *stream) sendBatch(frames []byte) error {
-	wire.SetHeard(frames, s.backend.Observed())
+	wire.SetObserved(frames, s.backend.Observed())
 	return s.transport.Send(frames)
 }
 

@@ -197,8 +197,8 @@ func checkLimits(q *kv.Request) *kv.Error {
 		return checkCommit(q.Commit)
 	case q.Outcome != nil:
 		return checkKey(q.Outcome.Anchor)
-	case q.Revised != nil:
-		return checkRevised(q.Revised)
+	case q.Revisioned != nil:
+		return checkRevisioned(q.Revisioned)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ import (
 type fake struct {
 	servertest.Unguarded
 	mu       sync.Mutex
-	heard    kv.Timestamp
+	observed kv.Timestamp
 	taken    chan *kv.Submission
 	canceled chan *kv.Submission
 }
@@ -44,7 +44,7 @@ func (f *fake) Info() kv.NodeInfo { return kv.NodeInfo{ID: 1, Address: "none"} }
 func (f *fake) Observed() kv.Timestamp {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.heard
+	return f.observed
 }
 
 // rig is one stream to a server over a fake backend.
@@ -125,7 +125,7 @@ func newRig(t *testing.T, open func(*testing.T, string) carrier) *rig {
 	}
 	r := &rig{
 		t: t, replies: make(chan wire.Frame, 2*OpsInFlightMax), beats: make(chan kv.Timestamp, 100), ended: make(chan error, 1),
-		backend: &fake{heard: 5, taken: make(chan *kv.Submission, 2*OpsInFlightMax), canceled: make(chan *kv.Submission, 2*OpsInFlightMax)},
+		backend: &fake{observed: 5, taken: make(chan *kv.Submission, 2*OpsInFlightMax), canceled: make(chan *kv.Submission, 2*OpsInFlightMax)},
 	}
 	g := grpc.NewServer(GRPCOptions()...)
 	r.server = Register(g, r.backend, Options{})
@@ -163,7 +163,7 @@ func (r *rig) receive() {
 			n++
 		}
 		if n == 0 {
-			r.beats <- b.Heard
+			r.beats <- b.Observed
 		}
 	}
 }
@@ -256,9 +256,9 @@ func testStreamRefuses(t *testing.T, r *rig) {
 	parts := func(own []kv.Write, p kv.Part) *kv.Request {
 		return &kv.Request{Partition: 2, Commit: &kv.Commit{ID: id, Writes: own, Parts: []kv.Part{p}}}
 	}
-	revised := func(q kv.Revised) *kv.Request { return &kv.Request{Partition: 2, Revised: &q} }
+	revisioned := func(q kv.RevisionedRequest) *kv.Request { return &kv.Request{Partition: 2, Revisioned: &q} }
 	all := func(operations ...kv.Operation) *kv.Request {
-		return revised(kv.Revised{Transaction: &kv.Transaction{Then: operations}})
+		return revisioned(kv.RevisionedRequest{Transaction: &kv.Transaction{Then: operations}})
 	}
 	for i, x := range []struct {
 		want kv.Kind
@@ -284,12 +284,12 @@ func testStreamRefuses(t *testing.T, r *rig) {
 		{kv.Invalid, parts(put(nil), kv.Part{Partition: 3})},
 		{kv.Limit, parts(put(nil), kv.Part{Partition: 3, Writes: put(big)})},
 		{kv.Limit, parts(put(nil), kv.Part{Partition: 3, Reads: make2(kv.ReadMark{Key: key}, kv.CommitKeysMax)})},
-		{kv.Invalid, revised(kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: kv.Key("abcd")}}})},
-		{kv.Invalid, revised(kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: key, End: kv.MakeKey(2, []byte("z"))}}})},
-		{kv.Limit, revised(kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: key, End: kv.MakeKey(1, big)}}})},
-		{kv.Invalid, revised(kv.Revised{Changes: &kv.Changes{Keys: kv.Keys{Key: key}, Wait: kv.ChangesWaitMax + 1}})},
-		{kv.Limit, revised(kv.Revised{Lease: &kv.LeaseRequest{Renew: make2(kv.LeaseID(7), kv.CommitKeysMax+1)}})},
-		{kv.Limit, revised(kv.Revised{State: &kv.StateQuery{Announce: &kv.Endpoint{URL: string(big[:kv.AddressBytesMax+1])}}})},
+		{kv.Invalid, revisioned(kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: kv.Key("abcd")}}})},
+		{kv.Invalid, revisioned(kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: key, End: kv.MakeKey(2, []byte("z"))}}})},
+		{kv.Limit, revisioned(kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: key, End: kv.MakeKey(1, big)}}})},
+		{kv.Invalid, revisioned(kv.RevisionedRequest{Changes: &kv.Changes{Keys: kv.Keys{Key: key}, Wait: kv.ChangesWaitMax + 1}})},
+		{kv.Limit, revisioned(kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: make2(kv.LeaseID(7), kv.CommitKeysMax+1)}})},
+		{kv.Limit, revisioned(kv.RevisionedRequest{State: &kv.StateQuery{Announce: &kv.Endpoint{URL: string(big[:kv.AddressBytesMax+1])}}})},
 		{kv.Limit, all(kv.Operation{Put: &kv.RevisionPut{Key: key, Value: big}})},
 		{kv.Invalid, all(kv.Operation{Put: &kv.RevisionPut{Key: key}}, kv.Operation{Put: &kv.RevisionPut{Key: kv.MakeKey(2, key)}})},
 		{kv.Limit, all(make2(kv.Operation{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: key}}}, kv.CommitKeysMax+1)...)},
@@ -305,7 +305,7 @@ func testStreamRefuses(t *testing.T, r *rig) {
 		if e := r.refused(id); e.Kind != x.want {
 			t.Errorf("%d: %v", i, e)
 		}
-		if x.q.Revised == nil {
+		if x.q.Revisioned == nil {
 			continue
 		}
 		var own refusal // this node's clients of etcd ask without the wire
@@ -459,7 +459,7 @@ func TestStreamHeartbeat(t *testing.T) {
 func testStreamHeartbeat(t *testing.T, r *rig) {
 	within(t, r.beats)
 	r.backend.mu.Lock()
-	r.backend.heard = 6
+	r.backend.observed = 6
 	r.backend.mu.Unlock()
 	if heard := within(t, r.beats); heard != 6 {
 		t.Errorf("heard %v", heard)

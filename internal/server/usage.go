@@ -37,7 +37,7 @@ func (s *stream) authorize(o *streamRequest) (err *kv.Error) {
 	o.client = s.receiver.client
 	o.Client = s.receiver.owner
 	o.keyspace = q.FirstKey().Keyspace()
-	if o.client != nil && o.keyspace == 0 && q.Revised != nil {
+	if o.client != nil && o.keyspace == 0 && q.Revisioned != nil {
 		o.keyspace = s.server.router.KeyspaceOf(q.Partition)
 	}
 	if !s.receiver.rights.All() {

@@ -97,7 +97,7 @@ func (w *World) learn(then func()) {
 				case kv.KeyspaceExpiry:
 					w.spaces.expiry = k
 				}
-				for _, x := range w.spaces.revised {
+				for _, x := range w.spaces.revisioned {
 					if x.Name == k.Name {
 						x.Keyspace = k
 					}
@@ -108,7 +108,7 @@ func (w *World) learn(then func()) {
 					(k == w.spaces.ranges.ID || k == w.spaces.hash.ID || k == w.spaces.expiry.ID) {
 					w.traps.partitions = append(w.traps.partitions, p.Descriptor.Partition)
 				}
-				if x := w.revisedOf(p.Descriptor.Keyspace); x != nil {
+				if x := w.revisionedOf(p.Descriptor.Keyspace); x != nil {
 					x.partition = p.Descriptor.Partition
 					w.traps.partitions = append(w.traps.partitions, x.partition)
 				}

@@ -38,7 +38,7 @@ func (r reached) countIf(x situation, happened bool) {
 }
 
 func (r reached) message(p *process, m *node.Message) {
-	if m.Grant != nil {
+	if m.TimestampGrant != nil {
 		_, has := p.applier.engine.Replica(kv.SystemPartition)
 		r.countIf(grantOutsideCore, !has)
 	}

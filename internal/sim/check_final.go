@@ -95,9 +95,9 @@ func (w *World) probes(end ns) *int {
 		}
 		try()
 	}
-	for _, x := range w.spaces.revised {
+	for _, x := range w.spaces.revisioned {
 		*left++
-		w.probeRevised(c, x, end, func() { *left-- })
+		w.probeRevisioned(c, x, end, func() { *left-- })
 	}
 	return left
 }
@@ -378,7 +378,7 @@ func (w *World) ledger() *check.Ledger {
 	l := check.NewLedger()
 	touched, _ := check.Accesses(&w.hist.ops)
 	for _, id := range w.traps.partitions {
-		if w.isRevised(id) {
+		if w.isRevisioned(id) {
 			continue // its versions are revisions, not timestamps
 		}
 		p, _ := w.leader(id)

@@ -54,7 +54,7 @@ func (x *regionWatch) after(d ns, do func()) {
 // partitions returns the core, and the partitions of the range and revisioned keyspaces.
 func (x *regionWatch) partitions() []kv.PartitionID {
 	all := append([]kv.PartitionID{kv.SystemPartition}, x.w.traps.partitions...)
-	for _, k := range x.w.spaces.revised {
+	for _, k := range x.w.spaces.revisioned {
 		all = append(all, k.partition)
 	}
 	slices.Sort(all)
@@ -168,7 +168,7 @@ func (x *regionWatch) startTimers(pause ns) {
 			c.put(w.key(i, "pin", 0), done, func(*check.Op) { done(true) })
 		})
 	}
-	for _, k := range w.spaces.revised {
+	for _, k := range w.spaces.revisioned {
 		x.startTimer("a revisioned put", pause, func(c *client, done func(bool)) {
 			c.reviseThen(k, putOf(k.FullKey([]byte("timed")), w.value(), 0), done, func(*kv.RevisedAnswer) {
 				done(true)

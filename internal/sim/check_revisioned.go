@@ -7,18 +7,18 @@ import (
 
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/internal/sim/check"
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// revisedName is the name prefix of the revisioned keyspaces, which are numbered.
-const revisedName = "simrevised"
+// revisionedName is the name prefix of the revisioned keyspaces, which are numbered.
+const revisionedName = "simrevised"
 
-// revisedSpace is a revisioned keyspace with its history.
-type revisedSpace struct {
+// revisionedSpace is a revisioned keyspace with its history.
+type revisionedSpace struct {
 	kv.Keyspace
 	partition kv.PartitionID
-	hist      revised.History
+	hist      revisioned.History
 	heard     kv.Revision  // the newest revision in any response
 	compacted kv.Revision  // the highest requested compaction
 	leases    []kv.LeaseID // the most recently granted leases
@@ -39,13 +39,13 @@ func (w *World) keyspacesToMake() []*kv.CreateKeyspace {
 		all = append(all, &kv.CreateKeyspace{Name: hashName, Scheme: kv.SchemeHash, Partitions: n})
 	}
 	for i := range w.cfg.Revisioned {
-		x := &revisedSpace{hist: revised.History{End: 1, Drift: float64(w.cfg.ClockPPM) / 1e6}, heard: 1}
-		x.Name = fmt.Sprintf("%s%d", revisedName, i)
+		x := &revisionedSpace{hist: revisioned.History{End: 1, Drift: float64(w.cfg.ClockPPM) / 1e6}, heard: 1}
+		x.Name = fmt.Sprintf("%s%d", revisionedName, i)
 		if w.cfg.Expiring {
 			x.Name = kv.KeyspaceLeases
 		}
 		x.unborn = w.cfg.Imports && i > 0
-		w.spaces.revised = append(w.spaces.revised, x)
+		w.spaces.revisioned = append(w.spaces.revisioned, x)
 		all = append(all, &kv.CreateKeyspace{Name: x.Name, Scheme: kv.SchemeRevisioned})
 	}
 	if w.cfg.Expiring { // two partitions, so that two nodes sweep
@@ -56,9 +56,9 @@ func (w *World) keyspacesToMake() []*kv.CreateKeyspace {
 	return all
 }
 
-// revisedOf returns the revisioned keyspace with the given ID, or nil.
-func (w *World) revisedOf(id kv.KeyspaceID) *revisedSpace {
-	for _, x := range w.spaces.revised {
+// revisionedOf returns the revisioned keyspace with the given ID, or nil.
+func (w *World) revisionedOf(id kv.KeyspaceID) *revisionedSpace {
+	for _, x := range w.spaces.revisioned {
 		if x.ID == id {
 			return x
 		}
@@ -66,9 +66,9 @@ func (w *World) revisedOf(id kv.KeyspaceID) *revisedSpace {
 	return nil
 }
 
-// isRevised reports whether a partition belongs to a revisioned keyspace.
-func (w *World) isRevised(id kv.PartitionID) bool {
-	return slices.ContainsFunc(w.spaces.revised, func(x *revisedSpace) bool { return x.partition == id })
+// isRevisioned reports whether a partition belongs to a revisioned keyspace.
+func (w *World) isRevisioned(id kv.PartitionID) bool {
+	return slices.ContainsFunc(w.spaces.revisioned, func(x *revisionedSpace) bool { return x.partition == id })
 }
 
 // asking holds the options of a request to a revisioned keyspace.
@@ -79,9 +79,9 @@ type asking struct {
 }
 
 // revise sends a request to a revisioned keyspace, and records the result in its history.
-func (c *client) revise(x *revisedSpace, q *kv.Revised, k asking, then func(*revised.Op)) {
+func (c *client) revise(x *revisionedSpace, q *kv.RevisionedRequest, k asking, then func(*revisioned.Op)) {
 	w := c.w
-	op := &revised.Op{Client: c.id, Call: w.now, Return: check.Never, Asked: q}
+	op := &revisioned.Op{Client: c.id, Call: w.now, Return: check.Never, Asked: q}
 	x.hist.Ops = append(x.hist.Ops, op)
 	call := &clientCall{node: k.node}
 	if k.wait > 0 {
@@ -97,7 +97,7 @@ func (c *client) revise(x *revisedSpace, q *kv.Revised, k asking, then func(*rev
 	call.done = func(r *kv.Response, err *kv.Error) {
 		switch {
 		case err == nil:
-			op.Answer = r.Revised
+			op.Answer = r.Revisioned
 			op.Return = w.now
 			x.heard = max(x.heard, op.Answer.Revision)
 		case err.Kind != kv.Ambiguous:
@@ -107,14 +107,14 @@ func (c *client) revise(x *revisedSpace, q *kv.Revised, k asking, then func(*rev
 		if writer != nil {
 			w.judgeOutcome(op, err, g.writer != writer)
 		}
-		w.endRevised(op, err)
+		w.endRevisioned(op, err)
 		then(op)
 	}
-	c.do(routing.Op{Key: x.FullKey(nil), Request: kv.Request{Revised: q}}, call, k.wait+c.timeout(k.timeout))
+	c.do(routing.Op{Key: x.FullKey(nil), Request: kv.Request{Revisioned: q}}, call, k.wait+c.timeout(k.timeout))
 }
 
-func (w *World) endRevised(op *revised.Op, err *kv.Error) {
-	kind, name := uint64(0), "revised "+revisedKind(op.Asked)
+func (w *World) endRevisioned(op *revisioned.Op, err *kv.Error) {
+	kind, name := uint64(0), "revised "+revisionedKind(op.Asked)
 	if err != nil {
 		kind = uint64(err.Kind)
 		name += " " + err.Kind.String()
@@ -126,7 +126,7 @@ func (w *World) endRevised(op *revised.Op, err *kv.Error) {
 	}
 }
 
-func revisedKind(q *kv.Revised) string {
+func revisionedKind(q *kv.RevisionedRequest) string {
 	switch {
 	case q.Range != nil:
 		return "range"
@@ -149,17 +149,17 @@ func revisedKind(q *kv.Revised) string {
 }
 
 // all returns the range that covers the whole keyspace.
-func (x *revisedSpace) all() kv.Keys {
+func (x *revisionedSpace) all() kv.Keys {
 	span := x.Span()
 	return kv.Keys{Key: span.Start, End: span.End}
 }
 
 // record watches all changes of a keyspace for the whole run. The other clients' responses are
 // checked against this log.
-func (w *World) record(x *revisedSpace, c *client) {
+func (w *World) record(x *revisionedSpace, c *client) {
 	const wait = 500 * ms
 	q := &kv.Changes{Keys: x.all(), After: x.hist.End, Previous: true, Wait: time.Duration(wait)}
-	c.revise(x, &kv.Revised{Changes: q}, asking{wait: wait}, func(o *revised.Op) {
+	c.revise(x, &kv.RevisionedRequest{Changes: q}, asking{wait: wait}, func(o *revisioned.Op) {
 		if o.Answer != nil {
 			x.hist.Log = append(x.hist.Log, o.Answer.Changes...)
 			x.hist.End = max(x.hist.End, o.Answer.Revision)
@@ -174,22 +174,22 @@ func (w *World) record(x *revisedSpace, c *client) {
 
 // recorders starts a recorder for each revisioned keyspace that is not waiting for an import.
 func (w *World) recorders() {
-	for i, x := range w.spaces.revised {
+	for i, x := range w.spaces.revisioned {
 		if !x.unborn {
 			w.record(x, newClient(w, 2000+i, w.rng.Uint64()))
 		}
 	}
 }
 
-// probeRevised retries a put until it is acknowledged.
-func (w *World) probeRevised(c *client, x *revisedSpace, end ns, then func()) {
+// probeRevisioned retries a put until it is acknowledged.
+func (w *World) probeRevisioned(c *client, x *revisionedSpace, end ns, then func()) {
 	put := kv.Operation{Put: &kv.RevisionPut{Key: x.FullKey([]byte("probe")), Value: w.value()}}
-	c.revise(x, &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{put}}},
-		asking{timeout: max(end-w.now, ms)}, func(o *revised.Op) {
+	c.revise(x, &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{put}}},
+		asking{timeout: max(end-w.now, ms)}, func(o *revisioned.Op) {
 			if o.Answer != nil {
 				then()
 			} else if w.now < end {
-				w.after(ms, func() { w.probeRevised(c, x, end, then) })
+				w.after(ms, func() { w.probeRevisioned(c, x, end, then) })
 			}
 		})
 }
@@ -197,18 +197,18 @@ func (w *World) probeRevised(c *client, x *revisedSpace, end ns, then func()) {
 // leasesEndMax is how long a lease may survive without renewal after the faults end.
 const leasesEndMax = 2*leaseMax + 5*s
 
-// settleRevised waits until all leases have expired and the recorders have caught up.
-func (w *World) settleRevised() {
-	if len(w.spaces.revised) == 0 || w.phase.broken != nil {
+// settleRevisioned waits until all leases have expired and the recorders have caught up.
+func (w *World) settleRevisioned() {
+	if len(w.spaces.revisioned) == 0 || w.phase.broken != nil {
 		return
 	}
 	end := w.now + leasesEndMax
 	c := newClient(w, 1001, w.rng.Uint64())
-	for _, x := range w.spaces.revised {
+	for _, x := range w.spaces.revisioned {
 		w.awaitLeases(c, x, end)
 	}
 	done := func() bool {
-		for _, x := range w.spaces.revised {
+		for _, x := range w.spaces.revisioned {
 			if !x.recorded {
 				return false
 			}
@@ -223,8 +223,8 @@ func (w *World) settleRevised() {
 }
 
 // awaitLeases polls until no lease is left, and then checks the keys.
-func (w *World) awaitLeases(c *client, x *revisedSpace, end ns) {
-	c.revise(x, &kv.Revised{Lease: &kv.LeaseRequest{List: true}}, asking{}, func(o *revised.Op) {
+func (w *World) awaitLeases(c *client, x *revisionedSpace, end ns) {
+	c.revise(x, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{List: true}}, asking{}, func(o *revisioned.Op) {
 		switch {
 		case o.Answer != nil && len(o.Answer.Leases) == 0:
 			w.noKeysOfLeases(c, x)
@@ -237,8 +237,8 @@ func (w *World) awaitLeases(c *client, x *revisedSpace, end ns) {
 }
 
 // noKeysOfLeases checks that no key is still attached to a lease.
-func (w *World) noKeysOfLeases(c *client, x *revisedSpace) {
-	c.revise(x, &kv.Revised{Range: &kv.Range{Keys: x.all()}}, asking{timeout: 5 * s}, func(o *revised.Op) {
+func (w *World) noKeysOfLeases(c *client, x *revisionedSpace) {
+	c.revise(x, &kv.RevisionedRequest{Range: &kv.Range{Keys: x.all()}}, asking{timeout: 5 * s}, func(o *revisioned.Op) {
 		if o.Answer == nil {
 			w.violate("healing", "", "keyspace %s cannot be read: %s", x.Name, o)
 			return
@@ -253,7 +253,7 @@ func (w *World) noKeysOfLeases(c *client, x *revisedSpace) {
 }
 
 // versions returns the number of versions that the keyspace's leader still stores.
-func (w *World) versions(x *revisedSpace) int {
+func (w *World) versions(x *revisionedSpace) int {
 	p, _ := w.leader(x.partition)
 	if p == nil {
 		return 0
@@ -265,15 +265,15 @@ func (w *World) versions(x *revisedSpace) int {
 	return int(m.Keys + m.Garbage)
 }
 
-// judgeRevised runs the checks over the histories of all revisioned keyspaces.
-func (w *World) judgeRevised() {
-	for _, x := range w.spaces.revised {
+// judgeRevisioned runs the checks over the histories of all revisioned keyspaces.
+func (w *World) judgeRevisioned() {
+	for _, x := range w.spaces.revisioned {
 		if w.phase.broken != nil {
 			return
 		}
 		w.hist.counts["revisions"] += int(x.hist.End)
 		w.hist.counts["changes collected"] += len(x.hist.Log) - w.versions(x)
-		if fs := revised.Judge(&x.hist); len(fs) > 0 {
+		if fs := revisioned.Judge(&x.hist); len(fs) > 0 {
 			w.violate(fs[0].Check, fs[0].Key, "%s: %s", x.Name, fs[0].Story())
 			for _, o := range fs[0].Ops {
 				if o != nil {

@@ -58,7 +58,7 @@ func (x *site) writeTo(p *process) {
 	}
 	x.hist.values++
 	key, dir := defaultKeyspace.FullKey(fmt.Appendf(nil, "w%06d", x.hist.values)), p.host.dir
-	commit := &kv.Commit{AsOf: p.heard(), Writes: []kv.Write{{Kind: kv.WritePut, Key: key}}}
+	commit := &kv.Commit{AsOf: p.observed(), Writes: []kv.Write{{Kind: kv.WritePut, Key: key}}}
 	commit.Term, _, _ = p.lease(d.Partition)
 	copy(commit.ID[:], key)
 	pending := write{key: string(key), sent: x.now, cluster: dir.store.Cluster, by: dir, apart: dir.apart}

@@ -16,10 +16,10 @@ type client struct {
 	load workload
 	busy bool
 
-	watches *watcher   // its watch on a revisioned keyspace
-	lease   kv.LeaseID // the lease that it renews
-	marked  kv.LeaseID // its newest lease that keys in other keyspaces may use
-	heardAt ns         // when it observed its newest timestamp
+	watches    *watcher   // its watch on a revisioned keyspace
+	lease      kv.LeaseID // the lease that it renews
+	marked     kv.LeaseID // its newest lease that keys in other keyspaces may use
+	observedAt ns         // when it observed its newest timestamp
 
 	region  region
 	inside  *process    // the process that runs it, or nil
@@ -46,7 +46,7 @@ type clientCall struct {
 	copy        *sentRequest
 	id          uint64 // increases with each step, to ignore stale callbacks
 	ended       bool
-	revised     bool // NotFound may refer to a key
+	revisioned  bool // NotFound may refer to a key
 	begun       func(*kv.Commit)
 	done        func(*kv.Response, *kv.Error)
 }
@@ -54,7 +54,7 @@ type clientCall struct {
 // do starts a call. The timeout covers all of its attempts.
 func (c *client) do(op routing.Op, k *clientCall, timeout ns) {
 	k.c = c
-	k.revised = op.Request.Revised != nil
+	k.revisioned = op.Request.Revisioned != nil
 	if k.copyTimeout == 0 {
 		k.copyTimeout = c.w.between(max(copyTimeoutMin, c.w.cfg.Load.copyTimeoutMin), c.w.cfg.Load.CopyTimeout)
 	}
@@ -92,7 +92,7 @@ func (k *clientCall) act(a routing.Action) {
 		})
 	case routing.Done:
 		k.ended = true
-		if a.Err != nil && a.Err.Kind == kv.NotFound && !k.revised && w.spaces.dropping == nil {
+		if a.Err != nil && a.Err.Kind == kv.NotFound && !k.revisioned && w.spaces.dropping == nil {
 			w.violate("keyspace", "", "client %d was told: %v", k.c.id, a.Err)
 		}
 		w.spendRequest(k.c, a.Err)
@@ -112,7 +112,7 @@ func (k *clientCall) send(a routing.Action, id uint64) {
 		k.node = 0
 	}
 	k.copy = k.c.send(to, a.Request, nil, func(x answer) {
-		k.c.observe(x.heard)
+		k.c.observe(x.observed)
 		switch {
 		case k.id != id:
 		case x.lost:
@@ -149,7 +149,7 @@ func (c *client) refresh(keyspace string, tried int, done func(*kv.Error)) {
 	q := c.s.Map.Ask(keyspace)
 	q.Local = tried%2 == 1
 	c.send(to, nil, &kv.AdminRequest{Topology: &q.TopologyQuery}, func(x answer) {
-		c.observe(x.heard)
+		c.observe(x.observed)
 		switch {
 		case over:
 		case x.err != nil && x.err.Kind == kv.NotFound:

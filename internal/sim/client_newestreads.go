@@ -113,13 +113,13 @@ func (r *newestRead) askFirst(keys []kv.Key, then func([]check.Seen, routing.Hel
 func (c *client) drawFor(key kv.Key, then func(kv.Timestamp)) {
 	to := c.s.Map.TimestampNode(key)
 	if to == 0 || c.w.cfg.direct {
-		c.draw(c.s.Map.CoreLeader(), kv.DrawRequest(), then)
+		c.draw(c.s.Map.CoreLeader(), kv.TimestampRequest(), then)
 		return
 	}
-	c.draw(to, kv.BatchedDrawRequest(), func(ts kv.Timestamp) {
+	c.draw(to, kv.BatchedTimestampRequest(), func(ts kv.Timestamp) {
 		if ts == 0 {
 			c.w.hist.counts["batched timestamp failed"]++
-			c.draw(c.s.Map.CoreLeader(), kv.BatchedDrawRequest(), then)
+			c.draw(c.s.Map.CoreLeader(), kv.BatchedTimestampRequest(), then)
 			return
 		}
 		c.w.hist.counts["batched timestamp"]++
@@ -149,9 +149,9 @@ func (c *client) draw(to kv.NodeID, q *kv.Request, then func(kv.Timestamp)) {
 		}
 	}
 	sent = c.send(to, q, nil, func(x answer) {
-		c.observe(x.heard)
+		c.observe(x.observed)
 		if x.err != nil {
-			if !q.IsBatchedDraw() {
+			if !q.IsBatchedTimestampRequest() {
 				c.s.Map.LearnCoreLeader(x.err.Leader)
 			}
 			end(0)

@@ -15,7 +15,7 @@ type answer struct {
 	response *kv.Response
 	admin    *kv.AdminResponse
 	err      *kv.Error
-	heard    kv.Timestamp // the node's observed timestamp, which the stream carries
+	observed kv.Timestamp // the node's observed timestamp, which the stream carries
 	lost     bool         // the connection broke; err is set, and no response will follow
 }
 
@@ -53,7 +53,7 @@ func (d *clientRequests) answer(id node.RequestID, a answer) {
 		return
 	}
 	delete(d.open, id)
-	a.heard = d.p.heard()
+	a.observed = d.p.observed()
 	kind := uint64(0)
 	if a.err != nil {
 		kind = uint64(a.err.Kind)
@@ -112,7 +112,7 @@ func (w *World) sendFrom(
 	switch {
 	case w.chance(f.LoseRequest):
 		w.after(c.delay(), func() { c.deliver(brokenConnection(to)) })
-	case req != nil && req.Revised != nil && req.Revised.UsesID() && w.chance(f.Double):
+	case req != nil && req.Revisioned != nil && req.Revisioned.UsesID() && w.chance(f.Double):
 		// Deliver the request once, but late.
 		if w.chance(0.5) {
 			w.after(c.delay(), func() { c.deliver(brokenConnection(to)) })
@@ -121,7 +121,7 @@ func (w *World) sendFrom(
 	default:
 		w.after(c.delay(), c.arrive)
 		// Revisioned keyspaces are excluded because they would execute the duplicate.
-		if req != nil && req.Revised == nil && w.chance(f.Double) {
+		if req != nil && req.Revisioned == nil && w.chance(f.Double) {
 			c.doubled = true
 			w.after(w.upTo(f.DoubleLate), c.arrive)
 		}
@@ -151,9 +151,9 @@ func (c *sentRequest) deliver(a answer) {
 // arrive handles the arrival of the request at the node.
 func (c *sentRequest) arrive() {
 	w, p := c.w, c.to.process
-	if p != nil && !p.dead && c.req != nil && c.req.Revised != nil && w.chance(0.7) {
+	if p != nil && !p.dead && c.req != nil && c.req.Revisioned != nil && w.chance(0.7) {
 		// The engine may change before the request reaches the event loop (rule R1a).
-		if prepared := revision.Prepare(c.req.Revised, p.applier.engine.Newest()); prepared != nil {
+		if prepared := revision.Prepare(c.req.Revisioned, p.applier.engine.Newest()); prepared != nil {
 			w.after(w.upTo(2*w.faults().Disk.ReadMax), func() { c.submit(p, prepared) })
 			return
 		}

@@ -15,7 +15,7 @@
 //
 //	Scenario (faults and traps) ──► World ──► history ──► internal/sim/check ──► Result
 //
-// Each revisioned keyspace has a separate history, which internal/sim/check/revised verifies.
+// Each revisioned keyspace has a separate history, which internal/sim/check/revisioned verifies.
 // docs/internals/testing.md follows a bug from its seed to its cause, and shows how to add a
 // scenario.
 //

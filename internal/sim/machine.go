@@ -96,7 +96,7 @@ func (m *machine) start() {
 	}
 	id := node.Identity{
 		Cluster: 1, Node: m.id, Incarnation: m.incarnation, Fresh: fresh, Info: m.info(), Loops: w.loops(),
-		Speaks: m.program.speaks, VersionMax: m.program.limit, Versions: m.program.store,
+		Supported: m.program.supported, VersionMax: m.program.limit, Versions: m.program.store,
 	}
 	for _, o := range w.machines {
 		if o.founder() || o.incarnation > 0 {

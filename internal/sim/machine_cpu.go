@@ -32,10 +32,10 @@ type cpu struct {
 // message accounts for a queued message.
 func (c *cpu) message(m *node.Message) {
 	switch {
-	case m.Draw != nil:
+	case m.TimestampRequest != nil:
 		c.timestampRequests++
 		c.extra += controlCost - inputCost
-	case m.Grant != nil, m.Urgent():
+	case m.TimestampGrant != nil, m.Urgent():
 		c.extra += controlCost - inputCost
 	}
 	c.extra += listCost(m)
@@ -43,7 +43,7 @@ func (c *cpu) message(m *node.Message) {
 
 // request accounts for a queued client request. q is nil for an admin call.
 func (c *cpu) request(q *kv.Request) {
-	if q != nil && q.IsDraw() {
+	if q != nil && q.IsTimestampRequest() {
 		c.timestampRequests++
 		c.extra += clientDrawCost - inputCost
 	}

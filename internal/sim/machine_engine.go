@@ -176,7 +176,7 @@ func (t readers) add(rs []*node.Read) {
 		cached := t.p.w.between(1, atHandIn) == 1
 		t.p.threads.run(r.Task.Partition, readThread, func() {
 			cached = cached &&
-				r.RunAtHand(t.p.applier.engine.Newest())
+				r.RunCached(t.p.applier.engine.Newest())
 		}, func() {
 			if cached {
 				t.finish(r)
@@ -189,8 +189,8 @@ func (t readers) add(rs []*node.Read) {
 
 func (t readers) run(r *node.Read) {
 	kind := readThread
-	if r.Bare {
-		kind = bareReadThread
+	if r.Leaseless {
+		kind = leaselessReadThread
 	}
 	t.p.threads.run(r.Task.Partition, kind, func() { r.Run(t.p.applier.engine) }, func() {
 		t.p.later(t.p.m.disk.readTime(), func() { t.finish(r) })

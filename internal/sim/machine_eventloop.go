@@ -36,8 +36,8 @@ func (p *process) every(from source, in func(n *node.Node, now kv.Instant)) {
 	}
 }
 
-// heard returns the newest timestamp that any loop has observed.
-func (p *process) heard() (t kv.Timestamp) {
+// observed returns the newest timestamp that any loop has observed.
+func (p *process) observed() (t kv.Timestamp) {
 	for _, l := range p.loops {
 		t = max(t, l.node.Observed())
 	}
@@ -225,7 +225,7 @@ func (l *eventLoop) tick() {
 
 func (l *eventLoop) tickNow(now kv.Instant) {
 	if len(l.p.loops) > 1 {
-		l.node.Observe(now, l.p.heard())
+		l.node.Observe(now, l.p.observed())
 	}
 	l.measure(now)
 	l.node.DiskTimes(now, l.p.log.meter.Times(now))
@@ -254,11 +254,12 @@ func (l *eventLoop) effects(fx *node.Effects) {
 	}
 	for i := range fx.Sends {
 		x := &fx.Sends[i]
-		if x.Guard != nil && !x.Guard.Holds(p.m.clock.now()) || x.Message.Draw != nil && p.w.now < p.pauses.drawsLost {
+		if x.Guard != nil && !x.Guard.Holds(p.m.clock.now()) ||
+			x.Message.TimestampRequest != nil && p.w.now < p.pauses.drawsLost {
 			continue
 		}
-		if x.Message.Grant != nil && p.w.cfg.direct {
-			x.Message.Grant.Pause = 0
+		if x.Message.TimestampGrant != nil && p.w.cfg.direct {
+			x.Message.TimestampGrant.Pause = 0
 		}
 		if p.host != nil {
 			p.host.links.send(x.To, &x.Message)

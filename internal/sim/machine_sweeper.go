@@ -5,7 +5,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/expiry/sweep"
 	"github.com/kvd-db/kvd/internal/sim/check"
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -87,7 +87,7 @@ func (x *sweeper) run(t *script) {
 // watchTime keeps the doubt of the process current.
 func (x *sweeper) watchTime(t *script) {
 	for p, c := x.p, (sweeps{x, t}); t.sleep(sweepEvery) && !p.w.phase.swept; {
-		if heard := p.heard(); heard == 0 ||
+		if heard := p.observed(); heard == 0 ||
 			p.doubt == nil && !sweep.Lags(heard, kv.MakeTimestamp(p.m.clock.wallMillis(), 0)) {
 			continue
 		}
@@ -259,14 +259,14 @@ func (x sweeps) Keyspaces() (all []kv.Keyspace, err *kv.Error) {
 
 // Leases implements sweep.Cluster.
 func (x sweeps) Leases() (kv.Keyspace, *kv.Error) {
-	return x.sweeper.p.w.spaces.revised[0].Keyspace, nil
+	return x.sweeper.p.w.spaces.revisioned[0].Keyspace, nil
 }
 
-// Revised implements sweep.Cluster.
-func (x sweeps) Revised(_ kv.Keyspace, q *kv.Revised) (a *kv.RevisedAnswer, err *kv.Error) {
+// Revisioned implements sweep.Cluster.
+func (x sweeps) Revisioned(_ kv.Keyspace, q *kv.RevisionedRequest) (a *kv.RevisedAnswer, err *kv.Error) {
 	err = errEnded()
 	x.wait(func(answered func()) {
-		x.c.revise(x.sweeper.p.w.spaces.revised[0], q, asking{}, func(o *revised.Op) {
+		x.c.revise(x.sweeper.p.w.spaces.revisioned[0], q, asking{}, func(o *revisioned.Op) {
 			a, err = o.Answer, nil
 			if a == nil {
 				err = kv.Errorf(o.Refused, "refused")

@@ -37,10 +37,10 @@ type thread struct {
 type threadKind uint8
 
 const (
-	applyThread    threadKind = iota
-	readThread                // writes may wait for it, and its result is discarded if the lease has ended
-	bareReadThread            // its result is sent however late it is
-	jobThread                 // rare, and no client waits for it
+	applyThread         threadKind = iota
+	readThread                     // writes may wait for it, and its result is discarded if the lease has ended
+	leaselessReadThread            // its result is sent however late it is
+	jobThread                      // rare, and no client waits for it
 )
 
 // stallMax is long enough for a replica to move away and back.
@@ -109,7 +109,7 @@ func (t *threads) at(point interleave.Point) {
 	case x.kind == applyThread && point < interleave.Writing: // the applier's views are mostly assertions
 	case x.kind == jobThread && point != interleave.Committing && w.chance(0.15):
 		t.stall(stallMax, 1, true)
-	case x.kind == bareReadThread && point == interleave.Opening && w.chance(0.01):
+	case x.kind == leaselessReadThread && point == interleave.Opening && w.chance(0.01):
 		t.stall(stallMax, 1+w.rng.IntN(4), true)
 	case x.kind != applyThread && w.chance(0.03):
 		t.stall(50*ms, 1+w.rng.IntN(8), false)

@@ -52,7 +52,7 @@ func Mutants() []MutantCase {
 	all = append(all, gapMutants()...)
 	all = append(all, lastingMutants()...)
 	all = append(all, regionMutants()...)
-	return append(append(all, revisedMutants()...), append(importMutants(), expiringMutants()...)...)
+	return append(append(all, revisionedMutants()...), append(importMutants(), expiringMutants()...)...)
 }
 
 func livenessMutants() []MutantCase {

@@ -103,7 +103,7 @@ func (q *quiet) call(ops ...routing.Op) []*kv.Response {
 // parallel.
 func (q *quiet) callAll(n int, part func(i int, at kv.Timestamp) routing.Op) kv.Timestamp {
 	q.t.Helper()
-	first := q.s.Map.DrawsFirst(n, func(i int) kv.Key { return part(i, 0).Key })
+	first := q.s.Map.TimestampSource(n, func(i int) kv.Key { return part(i, 0).Key })
 	at := q.call(part(first, 0))[0].Timestamp
 	var others []routing.Op
 	for i := range n {
@@ -155,7 +155,7 @@ func (q *quiet) getMany(keys []kv.Key) kv.Timestamp {
 // firstRead is like getMany, but also allocates the timestamp that fixes a snapshot.
 func (q *quiet) firstRead(keys []kv.Key) kv.Timestamp {
 	var drawn kv.Timestamp
-	q.draw(q.s.Map.CoreLeader(), kv.DrawRequest(), func(ts kv.Timestamp) {
+	q.draw(q.s.Map.CoreLeader(), kv.TimestampRequest(), func(ts kv.Timestamp) {
 		if drawn = ts; ts == 0 {
 			q.t.Fatal("the core's leader gave no timestamp")
 		}
@@ -233,14 +233,14 @@ func (q *quiet) consult(keys []kv.Key) {
 }
 
 // revise sends a request to the revisioned keyspace.
-func (q *quiet) revise(r *kv.Revised) *kv.RevisedAnswer {
-	return q.call(routing.Op{Key: q.w.spaces.revised[0].FullKey(nil), Request: kv.Request{Revised: r}})[0].Revised
+func (q *quiet) revise(r *kv.RevisionedRequest) *kv.RevisedAnswer {
+	return q.call(routing.Op{Key: q.w.spaces.revisioned[0].FullKey(nil), Request: kv.Request{Revisioned: r}})[0].Revisioned
 }
 
 // guarded performs a conditional write, as Kubernetes does.
 func (q *quiet) guarded(_ []kv.Key) {
-	k := kv.Keys{Key: q.w.spaces.revised[0].name(0)}
-	q.revise(&kv.Revised{Transaction: &kv.Transaction{
+	k := kv.Keys{Key: q.w.spaces.revisioned[0].name(0)}
+	q.revise(&kv.RevisionedRequest{Transaction: &kv.Transaction{
 		Compares: []kv.Compare{{Keys: k, Target: kv.CompareVersion, Result: kv.CompareGreater, Number: -1}},
 		Then:     one(kv.Operation{Put: &kv.RevisionPut{Key: k.Key, Value: q.w.value()}}),
 		Else:     one(kv.Operation{Range: &kv.Range{Keys: k}}),
@@ -251,7 +251,7 @@ func (q *quiet) guarded(_ []kv.Key) {
 const quietLease = 7
 
 func (q *quiet) renew(_ []kv.Key) {
-	if a := q.revise(&kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{quietLease}}}); a.Leases[0].TTL == 0 {
+	if a := q.revise(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{quietLease}}}); a.Leases[0].TTL == 0 {
 		q.t.Fatal("the lease has ended")
 	}
 }

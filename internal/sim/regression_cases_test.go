@@ -99,7 +99,7 @@ func unknownIDsFillTheWindow(t *testing.T, _ Config, _ *Result) {
 		id, client, rejected := w.traps.partitions[0], newClient(w, 999, 1), false
 		p, term := w.leader(id)
 		for range 2 * window {
-			q := &kv.OutcomeOf{ID: client.s.NewID(), Term: term, AsOf: p.heard(), Anchor: w.key(0, "reg", 1)}
+			q := &kv.OutcomeOf{ID: client.s.NewID(), Term: term, AsOf: p.observed(), Anchor: w.key(0, "reg", 1)}
 			w.send(p.m.id, &kv.Request{Partition: id, Outcome: q}, nil, func(a answer) {
 				rejected = rejected || a.err != nil && strings.Contains(a.err.Message, "recent transaction IDs")
 			})

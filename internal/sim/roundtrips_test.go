@@ -47,7 +47,9 @@ var counted = []request{
 	{"transaction over 2 partitions, `--commit two-phase`", partition.TwoPhase, 2, (*quiet).update},
 	{"transaction over 2 partitions, `--commit parallel`", partition.Parallel, 2, (*quiet).update},
 	{"transaction that reads 2 partitions and writes 1", 0, 2, (*quiet).consult},
-	{"range of a revisioned keyspace", 0, 1, func(q *quiet, _ []kv.Key) { q.revise(&kv.Revised{Range: &kv.Range{Keys: q.w.spaces.revised[0].all()}}) }},
+	{"range of a revisioned keyspace", 0, 1, func(q *quiet, _ []kv.Key) {
+		q.revise(&kv.RevisionedRequest{Range: &kv.Range{Keys: q.w.spaces.revisioned[0].all()}})
+	}},
 	{"transaction of a revisioned keyspace", 0, 1, (*quiet).guarded},
 	{"renewal of a lease", 0, 1, (*quiet).renew},
 }
@@ -74,7 +76,7 @@ func countAll(t *testing.T, commit partition.CommitMode, table map[string][]stri
 	for column, leaders := range [][]kv.NodeID{{there, there, there}, {there, a, b}, {a, b, a}} {
 		q.place(leaders)
 		if column == 0 {
-			q.revise(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: quietLease, TTL: time.Hour}}})
+			q.revise(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: quietLease, TTL: time.Hour}}})
 		}
 		for _, r := range counted {
 			if r.partitions == 1 && columns[column] == "one" || r.partitions > 1 && r.commit != commit {

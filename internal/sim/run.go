@@ -124,7 +124,7 @@ func (w *World) live() {
 	w.heal()
 	w.traps.divergence.converged()
 	w.settle()
-	w.settleRevised()
+	w.settleRevisioned()
 	w.settleExpiring()
 	w.settleDrops()
 	w.upgraded()
@@ -137,7 +137,7 @@ func (w *World) live() {
 	w.heard()
 	w.replicasEqual()
 	w.judge()
-	w.judgeRevised()
+	w.judgeRevisioned()
 	w.judgeTime()
 	w.idle()
 }

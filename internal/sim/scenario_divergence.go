@@ -29,15 +29,15 @@ func comparisonMutants() []MutantCase {
 }
 
 func comparisonScenarios() []*Scenario {
-	revised, doubled := revisedGeneral(), unordered()
-	revised.configure(func(n *node.Config) { n.RetainInterval = time.Second })
+	revisioned, doubled := revisionedGeneral(), unordered()
+	revisioned.configure(func(n *node.Config) { n.RetainInterval = time.Second })
 	// Writes must occur between the two deliveries of a duplicated order.
 	doubled.Network.Double = 0.3
 	doubled.Network.DelayMax = 25 * ms
 	doubled.Load.Clients = 24
 	doubled.Load.Keys = 40
 	doubled.Load.Mix = []Share{{"writer", 1}}
-	all := []*Scenario{revised, doubled, splitScenarios()[0], movingCore(), upgrading()}
+	all := []*Scenario{revisioned, doubled, splitScenarios()[0], movingCore(), upgrading()}
 	for _, c := range all {
 		c.About = "the scenario " + c.Name + ", while the replicas are compared all the time"
 		c.Name = "compared-" + c.Name

@@ -247,7 +247,7 @@ func (x *dropping) write(in *doomed) {
 	}
 	c := newClient(w, 3000+len(x.writes), w.rng.Uint64())
 	c.s.Map.Learn("", t.in.topology)
-	c.observe(core.heard())
+	c.observe(core.observed())
 	q.Age = c.age()
 	x.writes = append(x.writes, t)
 	x.pending = x.pending + 1

@@ -131,7 +131,7 @@ func grayScenarios() []*Scenario {
 
 // grayMixed checks only correctness: health reports must never weaken a lease.
 func grayMixed() *Scenario {
-	c := revisedGeneral()
+	c := revisionedGeneral()
 	c.Name = "gray"
 	c.About = "the scenario revised, with disks, CPUs and links that are slow for some seconds at a time"
 	c.Limits.Heal = 20 * time.Second // timeouts stay long for a while after the last delay

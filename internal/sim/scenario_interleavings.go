@@ -5,14 +5,14 @@ import (
 
 	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/internal/node"
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // interleavedScenarios suspend the engine's work in the middle (see threads), to check rules S17 and
 // S18. Only test builds can run them.
 func interleavedScenarios() []*Scenario {
-	lists := interleaved("interleaved", "range reads with counts, during writes and compactions at the newest revision", revisedAlone("", ""))
+	lists := interleaved("interleaved", "range reads with counts, during writes and compactions at the newest revision", revisionedAlone("", ""))
 	lists.Load.Clients = 32
 	lists.Load.Keys = 12
 	lists.Load.Think = 5 * ms
@@ -30,7 +30,7 @@ func interleavedScenarios() []*Scenario {
 	lists.Process.Transfer = 2 * time.Second
 	lists.Process.Crash = 5 * time.Second
 
-	copies := revisedAlone("", "")
+	copies := revisionedAlone("", "")
 	copies.Load.Clients = 10
 	copies.Load.Keys = 150
 	copies.Load.ValueBytes = 3000
@@ -42,13 +42,14 @@ func interleavedScenarios() []*Scenario {
 	}
 	copies.configure(smallLog)
 
-	moves := interleaved("interleaved-moving", "quorum reads on replicas that move away and back", revisedAlone("", ""))
+	moves := interleaved("interleaved-moving", "quorum reads on replicas that move away and back",
+		revisionedAlone("", ""))
 	moves.Nodes = 4
 	moves.LoopsMax = 2
 	moves.Process.Move = 50 * time.Millisecond
 	moves.Duration = 10 * time.Second
 	moves.Load.Mix = append([]Share{{"register", 6}, {"scan", 6}, {"stale", 1}, {"txn", 1}, {"listings", 6}},
-		revisedMix...)
+		revisionedMix...)
 	moves.Load.Clients = 76
 	moves.Load.Think = 30 * ms
 	moves.Network.Spike = 0
@@ -63,7 +64,7 @@ func interleavedScenarios() []*Scenario {
 	return []*Scenario{
 		lists, moves, old,
 		interleaved("interleaved-snapshots", "replicas that collect garbage unevenly, and fall behind until they need snapshots", copies),
-		interleaved("interleaved-large", "large writes and expiring leases", revisedLarge()),
+		interleaved("interleaved-large", "large writes and expiring leases", revisionedLarge()),
 		interleaved("interleaved-splitting", "splits, moves and all other faults and workloads", splitScenarios()[0]),
 	}
 }
@@ -116,7 +117,8 @@ func churn(c *client, then func()) {
 		}
 		ops = append(ops, op)
 	}
-	c.revise(x, &kv.Revised{Transaction: &kv.Transaction{Then: ops}}, asking{}, func(*revised.Op) { then() })
+	c.revise(x, &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: ops}}, asking{},
+		func(*revisioned.Op) { then() })
 }
 
 // listings reads limited pages with counts, from any key to the end, as Kubernetes does.
@@ -125,11 +127,11 @@ func listings(c *client, then func()) {
 	r := &kv.Range{Keys: x.all(), Limit: 1 + w.rng.Int64N(2), CountOnly: w.chance(0.2), KeysOnly: w.chance(0.2)}
 	// The suffix makes most ranges new to the leader, which tracks the counts of repeated ones.
 	r.Key = append(x.name(c.someKey()), byte(w.rng.IntN(256)))
-	q, k := &kv.Revised{Range: r, Local: w.chance(0.2)}, asking{}
+	q, k := &kv.RevisionedRequest{Range: r, Local: w.chance(0.2)}, asking{}
 	if q.Local {
 		k.node = c.anyNode()
 	}
-	c.revise(x, q, k, func(o *revised.Op) {
+	c.revise(x, q, k, func(o *revisioned.Op) {
 		if o.Answer == nil || !o.Answer.Result.More || w.chance(0.5) {
 			then()
 			return
@@ -137,7 +139,7 @@ func listings(c *client, then func()) {
 		next, rows := *r, o.Answer.Result.Rows
 		next.Key = rows[w.rng.IntN(len(rows))].Key.Next()
 		next.Revision = o.Answer.Revision
-		c.pages(x, &kv.Revised{Range: &next, Local: q.Local}, k, then)
+		c.pages(x, &kv.RevisionedRequest{Range: &next, Local: q.Local}, k, then)
 	})
 }
 
@@ -145,7 +147,8 @@ func listings(c *client, then func()) {
 func compactNewest(c *client, then func()) {
 	x := c.space()
 	x.compacted = max(x.compacted, x.hist.End)
-	c.revise(x, &kv.Revised{Compact: &kv.Compact{Revision: x.hist.End}}, asking{}, func(*revised.Op) { then() })
+	c.revise(x, &kv.RevisionedRequest{Compact: &kv.Compact{Revision: x.hist.End}}, asking{},
+		func(*revisioned.Op) { then() })
 }
 
 // interleavedMutants are the planted bugs that only interleavings reveal.

@@ -93,7 +93,7 @@ func newTraffic(w *World) *traffic {
 		q := c.s.Map.Ask("")
 		w.admin(&kv.AdminRequest{Topology: &q.TopologyQuery},
 			func(a answer) bool { return a.err == nil }, func(a answer) {
-				c.observe(a.heard)
+				c.observe(a.observed)
 				c.s.LearnAnswer(q, a.admin.Topology)
 				t.running--
 			})

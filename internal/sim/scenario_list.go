@@ -49,7 +49,7 @@ func scenarios() []*Scenario {
 	all = append(all, lastingScenarios()...)
 	all = append(all, bootScenarios()...)
 	all = append(all, regionScenarios()...)
-	return slices.Concat(all, crossings(), callScenarios(), parallelScenarios(), revisedScenarios(),
+	return slices.Concat(all, crossings(), callScenarios(), parallelScenarios(), revisionedScenarios(),
 		feedScenarios(), expiringScenarios())
 }
 

@@ -135,13 +135,14 @@ func (x *memberScript) awaitHealthy(id kv.NodeID, role kv.Role) {
 func (x *memberScript) readUntilCopied(id kv.NodeID) {
 	w := x.w
 	read := &kv.Request{
-		Partition: w.spaces.revised[0].partition, Revised: &kv.Revised{State: &kv.StateQuery{}, Local: true},
+		Partition:  w.spaces.revisioned[0].partition,
+		Revisioned: &kv.RevisionedRequest{State: &kv.StateQuery{}, Local: true},
 	}
 	w.send(id, read, nil, func(a answer) {
 		switch {
 		case a.err != nil && !w.phase.calm:
 			w.after(10*ms, func() { x.readUntilCopied(id) })
-		case a.err == nil && a.response.Revised.State.Index == 0:
+		case a.err == nil && a.response.Revisioned.State.Index == 0:
 			w.violate("empty replicas serve no reads", "", "member %d served a read before its first snapshot", id)
 		}
 	})

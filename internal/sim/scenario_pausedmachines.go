@@ -73,7 +73,7 @@ func suspendedCore(name, about string) *Scenario {
 			for _, m := range w.machines {
 				askPolicy(m.id, &kv.PolicyRequest{})
 				check := timestamps.expect(m.id)
-				w.send(m.id, kv.BatchedDrawRequest(), nil, func(a answer) {
+				w.send(m.id, kv.BatchedTimestampRequest(), nil, func(a answer) {
 					if a.err == nil {
 						check(uint64(a.response.Timestamp))
 					}

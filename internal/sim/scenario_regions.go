@@ -245,7 +245,7 @@ func regionsKept() *Scenario {
 	c := regional("regions-kept", "leaders stay where etcd's MoveLeader has put them, however uneven the counts are", "aac",
 		20*s+stayFor, func(x *regionWatch) {
 			w := x.w
-			for _, k := range w.spaces.revised {
+			for _, k := range w.spaces.revisioned {
 				x.moveLeader(k.partition, 1, true)
 			}
 			x.after(10*s, func() {
@@ -255,7 +255,7 @@ func regionsKept() *Scenario {
 			})
 			x.after(20*s+stayFor, func() {
 				w.hist.counts["placements checked"]++
-				for _, k := range w.spaces.revised {
+				for _, k := range w.spaces.revisioned {
 					if p, _ := w.leader(k.partition); p == nil || p.m.id != 1 {
 						w.violate("leaders are well placed", "",
 							"the leader of the keyspace %s has left node 1", k.Name)

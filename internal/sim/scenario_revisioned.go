@@ -5,26 +5,26 @@ import (
 
 	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/internal/node"
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/replication"
 )
 
-// revisedMix is the default workload mix for revisioned keyspaces.
-var revisedMix = []Share{{"objects", 4}, {"revise", 4}, {"lookups", 3}, {"watch", 4}, {"lessee", 4}, {"compact", 1}}
+// revisionedMix is the default workload mix for revisioned keyspaces.
+var revisionedMix = []Share{{"objects", 4}, {"revise", 4}, {"lookups", 3}, {"watch", 4}, {"lessee", 4}, {"compact", 1}}
 
-func revisedScenarios() []*Scenario {
+func revisionedScenarios() []*Scenario {
 	return []*Scenario{
-		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(),
-		revisedLed(), revisedLessees(), revisedStill(),
-		revisedCut(), revisedImport(), revisedOnce(), revisedLate(), revisedForgetful(),
-		revisedDeposed(), revisedHasty(),
-		revisedRestore(), revisedJump(), revisedRecreated(), revisedRevoked(), revisedLarge(),
-		revisedAuto(), revisedLagging(), revisedTailed(),
+		revisionedGeneral(), revisionedQuorum(), revisionedMoving(), revisionedStorage(), revisionedQuick(),
+		revisionedLed(), revisionedLessees(), revisionedStill(),
+		revisionedCut(), revisionedImport(), revisionedOnce(), revisionedLate(), revisionedForgetful(),
+		revisionedDeposed(), revisionedHasty(),
+		revisionedRestore(), revisionedJump(), revisionedRecreated(), revisionedRevoked(), revisionedLarge(),
+		revisionedAuto(), revisionedLagging(), revisionedTailed(),
 	}
 }
 
-// revisedGeneral adds revisioned keyspaces to the general scenario.
-func revisedGeneral() *Scenario {
+// revisionedGeneral adds revisioned keyspaces to the general scenario.
+func revisionedGeneral() *Scenario {
 	c := general()
 	c.Name = "revised"
 	c.About = "the scenario general, with two revisioned keyspaces: transactions, old revisions, watchers, leases, compactions"
@@ -32,24 +32,24 @@ func revisedGeneral() *Scenario {
 	c.HashPartitions = 0
 	c.Revisioned = 2
 	c.Load.Clients = 48
-	c.Load.Mix = append([]Share{{"register", 2}, {"counter", 1}, {"bank", 1}}, revisedMix...)
+	c.Load.Mix = append([]Share{{"register", 2}, {"counter", 1}, {"bank", 1}}, revisionedMix...)
 	c.Node = forgetsSoon
 	c.Duration = 40 * time.Second
 	return c
 }
 
-// revisedQuorum is like revisedGeneral, but its clocks are unfit for leases.
-func revisedQuorum() *Scenario {
-	c := revisedGeneral()
+// revisionedQuorum is like revisionedGeneral, but its clocks are unfit for leases.
+func revisionedQuorum() *Scenario {
+	c := revisionedGeneral()
 	c.Name = "revised-quorum"
 	c.About = "the scenario revised, with extreme clock drift"
 	c.ClockPPM = 300_000
 	return c
 }
 
-// revisedMoving has more nodes than replicas, and replicas that move all the time.
-func revisedMoving() *Scenario {
-	c := revisedGeneral()
+// revisionedMoving has more nodes than replicas, and replicas that move all the time.
+func revisionedMoving() *Scenario {
+	c := revisionedGeneral()
 	c.Name = "revised-moving"
 	c.About = "the scenario revised on five nodes, between which replicas move all the time"
 	c.Nodes = 5
@@ -58,9 +58,9 @@ func revisedMoving() *Scenario {
 	return c
 }
 
-// revisedStorage adds frequent crashes and slow, full or failing disks.
-func revisedStorage() *Scenario {
-	c := revisedGeneral()
+// revisionedStorage adds frequent crashes and slow, full or failing disks.
+func revisionedStorage() *Scenario {
+	c := revisionedGeneral()
 	s := storage()
 	c.Name = "revised-storage"
 	c.About = "the scenario revised, with frequent crashes of one or all nodes, slow disks and small logs"
@@ -75,14 +75,14 @@ func revisedStorage() *Scenario {
 	return c
 }
 
-// revisedAlone returns a scenario with one revisioned keyspace and only the faults of base.
-func revisedAlone(name, about string) *Scenario {
+// revisionedAlone returns a scenario with one revisioned keyspace and only the faults of base.
+func revisionedAlone(name, about string) *Scenario {
 	c := base(name, about)
 	c.Partitions = 1
 	c.Revisioned = 1
 	c.Load.Clients = 40
 	c.Load.Think = 10 * ms
-	c.Load.Mix = revisedMix
+	c.Load.Mix = revisionedMix
 	c.Node = forgetsSoon
 	c.Duration = 15 * time.Second
 	return c
@@ -96,9 +96,9 @@ func forgetsSoon(n *node.Config) {
 	n.ReceiptWindow = 3 * time.Second
 }
 
-// revisedQuick has clients write back to back while the engines lag behind the log.
-func revisedQuick() *Scenario {
-	c := revisedAlone("revised-quick", "a revisioned keyspace whose clients write without a pause, while applying and reading take long")
+// revisionedQuick has clients write back to back while the engines lag behind the log.
+func revisionedQuick() *Scenario {
+	c := revisionedAlone("revised-quick", "a revisioned keyspace whose clients write without a pause, while applying and reading take long")
 	c.Load.Keys = 3
 	c.Load.Think = ms
 	c.Disk.ApplyMax = 15 * ms
@@ -109,10 +109,10 @@ func revisedQuick() *Scenario {
 	return c
 }
 
-// revisedLagging slows the syncs of whichever node leads, so that followers apply entries before
+// revisionedLagging slows the syncs of whichever node leads, so that followers apply entries before
 // the leader does (R8).
-func revisedLagging() *Scenario {
-	c := revisedAlone("revised-lagging", "revisioned reads at any replica and at the leader, whose disk is always the slowest")
+func revisionedLagging() *Scenario {
+	c := revisionedAlone("revised-lagging", "revisioned reads at any replica and at the leader, whose disk is always the slowest")
 	c.Load.Clients = 12
 	c.Load.Mix = []Share{{"objects", 1}, {"lookups", 4}}
 	c.Duration = 5 * time.Second
@@ -122,7 +122,7 @@ func revisedLagging() *Scenario {
 				m.disk.slowEvery = 1
 				m.disk.slowBy = 0
 			}
-			for _, d := range w.spaces.revised {
+			for _, d := range w.spaces.revisioned {
 				if p, _ := w.leader(d.partition); p != nil {
 					p.m.disk.slowBy = 150 * ms
 				}
@@ -132,10 +132,10 @@ func revisedLagging() *Scenario {
 	return c
 }
 
-// revisedLed changes leaders constantly. It has only one watcher, so many leaders write before
+// revisionedLed changes leaders constantly. It has only one watcher, so many leaders write before
 // their first request for changes.
-func revisedLed() *Scenario {
-	c := revisedAlone("revised-led", "frequent leader changes in a revisioned keyspace, with many writers and one watcher")
+func revisionedLed() *Scenario {
+	c := revisionedAlone("revised-led", "frequent leader changes in a revisioned keyspace, with many writers and one watcher")
 	c.Load.Mix = []Share{{"revise", 2}, {"objects", 1}}
 	c.Load.Think = ms
 	c.Process.Transfer = 250 * time.Millisecond
@@ -144,9 +144,9 @@ func revisedLed() *Scenario {
 	return c
 }
 
-// revisedTailed has many watchers at followers (rule R39).
-func revisedTailed() *Scenario {
-	c := revisedLed()
+// revisionedTailed has many watchers at followers (rule R39).
+func revisionedTailed() *Scenario {
+	c := revisionedLed()
 	c.Name = "revised-tailed"
 	c.About = "watchers that read at followers, whose engines lag, while the leader keeps changing"
 	c.Load.Mix = []Share{{"revise", 1}, {"objects", 1}, {"watch", 4}}
@@ -156,18 +156,18 @@ func revisedTailed() *Scenario {
 	return c
 }
 
-// revisedLessees has many lease holders, and changes leaders about as often as leases expire.
-func revisedLessees() *Scenario {
-	c := revisedAlone("revised-lessees", "many etcd leases, and leaders that change about as often as those leases end")
+// revisionedLessees has many lease holders, and changes leaders about as often as leases expire.
+func revisionedLessees() *Scenario {
+	c := revisionedAlone("revised-lessees", "many etcd leases, and leaders that change about as often as those leases end")
 	c.Load.Mix = []Share{{"lessee", 1}}
 	c.Process.Transfer = 2500 * time.Millisecond
 	return c
 }
 
-// revisedRevoked ends leases whose keys the leader does not list (rule R14a), beside readers and
+// revisionedRevoked ends leases whose keys the leader does not list (rule R14a), beside readers and
 // writers.
-func revisedRevoked() *Scenario {
-	c := revisedQuick()
+func revisionedRevoked() *Scenario {
+	c := revisionedQuick()
 	c.Name = "revised-revoked"
 	c.About = "etcd leases with several keys end all the time, while applying and reading take long"
 	c.Load.Clients = 24
@@ -177,9 +177,9 @@ func revisedRevoked() *Scenario {
 	return c
 }
 
-// revisedLarge makes many transactions large writes (rule R5a), beside ordinary ones and leases.
-func revisedLarge() *Scenario {
-	c := revisedRevoked()
+// revisionedLarge makes many transactions large writes (rule R5a), beside ordinary ones and leases.
+func revisionedLarge() *Scenario {
+	c := revisionedRevoked()
 	c.Name = "revised-large"
 	c.About = "transactions over more than two keys are evaluated off the event loop, while applying and reading take long"
 	c.Load.Mix = []Share{
@@ -192,10 +192,10 @@ func revisedLarge() *Scenario {
 	return c
 }
 
-// revisedStill pauses the whole cluster for longer than a lease's TTL, during which no client can
-// renew its lease.
-func revisedStill() *Scenario {
-	c := revisedAlone("revised-still", "all machines pause at once, for longer than the TTL of an etcd lease")
+// revisionedStill pauses the whole cluster for longer than a lease's TTL, during which no client
+// can renew its lease.
+func revisionedStill() *Scenario {
+	c := revisionedAlone("revised-still", "all machines pause at once, for longer than the TTL of an etcd lease")
 	c.Load.Mix = []Share{{"lessee", 4}, {"revise", 1}}
 	c.Script.Act = func(w *World) { w.regularly(5*time.Second, w.phase.endOf, w.standStill) }
 	return c
@@ -212,21 +212,21 @@ func (w *World) standStill() {
 			p.pause(d)
 		}
 	}
-	for _, x := range w.spaces.revised {
-		x.hist.Still = append(x.hist.Still, revised.Pause{From: w.now, To: w.now + d})
+	for _, x := range w.spaces.revisioned {
+		x.hist.Still = append(x.hist.Still, revisioned.Pause{From: w.now, To: w.now + d})
 	}
 }
 
-// revisedCut isolates leaders. The stale leaders are asked to renew leases that their successors
+// revisionedCut isolates leaders. The stale leaders are asked to renew leases that their successors
 // expire.
-func revisedCut() *Scenario {
-	c := revisedAlone("revised-cut", "stale leaders that are isolated for longer than the TTL of an etcd lease")
+func revisionedCut() *Scenario {
+	c := revisionedAlone("revised-cut", "stale leaders that are isolated for longer than the TTL of an etcd lease")
 	c.Load.Mix = []Share{{"lessee", 5}, {"objects", 1}}
 	c.Load.Anywhere = 0.5
 	c.Params = func(p *replication.Params) { p.ElectionTicks = 60 }
 	c.Script.Act = func(w *World) {
 		w.regularly(8*time.Second, w.phase.endOf, func() {
-			if p, _ := w.leader(w.spaces.revised[0].partition); p != nil {
+			if p, _ := w.leader(w.spaces.revisioned[0].partition); p != nil {
 				for _, m := range w.machines {
 					w.net.cutBoth(p.m.id, m.id, 6*s, false)
 				}
@@ -237,7 +237,7 @@ func revisedCut() *Scenario {
 	return c
 }
 
-func revisedMutants() []MutantCase {
+func revisionedMutants() []MutantCase {
 	quick := []string{"revised-quick"}
 	once := []string{"revised-once"}
 	return []MutantCase{

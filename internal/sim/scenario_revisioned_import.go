@@ -5,7 +5,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/invariant"
 	"github.com/kvd-db/kvd/internal/sim/check"
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -14,7 +14,7 @@ import (
 // imported revision.
 type importer struct {
 	c      *client
-	to     *revisedSpace
+	to     *revisionedSpace
 	log    []kv.Change // the changes to import
 	newest kv.Revision
 	jump   kv.Revision // how far the last page goes beyond newest
@@ -27,7 +27,7 @@ const importID, rivalID = 1, 2
 
 // importHistory starts importing the current history of the first keyspace into the second.
 func (w *World) importHistory(jump kv.Revision) {
-	from, to := w.spaces.revised[0], w.spaces.revised[1]
+	from, to := w.spaces.revisioned[0], w.spaces.revisioned[1]
 	m := &importer{c: newClient(w, 2100, w.rng.Uint64()), to: to, newest: from.hist.End, jump: jump}
 	holders := map[string]kv.LeaseID{}
 	for _, x := range from.hist.Log {
@@ -89,7 +89,7 @@ func (m *importer) send(i int) {
 	w, page := m.c.w, m.pages[i]
 	last := i == len(m.pages)-1
 	call := w.now
-	m.ask(page, func(o *revised.Op) {
+	m.ask(page, func(o *revisioned.Op) {
 		switch {
 		case o.Answer != nil && last:
 			m.finish(call)
@@ -102,7 +102,7 @@ func (m *importer) send(i int) {
 				m.move()
 			}
 			if w.rng.IntN(2) == 0 {
-				w.after(w.upTo(500*ms), func() { m.ask(page, func(*revised.Op) {}) })
+				w.after(w.upTo(500*ms), func() { m.ask(page, func(*revisioned.Op) {}) })
 			}
 			next := i + 1
 			if w.rng.IntN(3*len(m.pages)) == 0 {
@@ -113,14 +113,14 @@ func (m *importer) send(i int) {
 	})
 }
 
-func (m *importer) ask(page *kv.Import, then func(*revised.Op)) {
-	m.c.revise(m.to, &kv.Revised{Import: page}, asking{node: m.c.somewhere()}, then)
+func (m *importer) ask(page *kv.Import, then func(*revisioned.Op)) {
+	m.c.revise(m.to, &kv.RevisionedRequest{Import: page}, asking{node: m.c.somewhere()}, then)
 }
 
 // look queries whether the last page was written, because that page must not be applied twice.
 func (m *importer) look(last int, call ns) {
 	w := m.c.w
-	m.c.revise(m.to, &kv.Revised{State: &kv.StateQuery{}}, asking{}, func(o *revised.Op) {
+	m.c.revise(m.to, &kv.RevisionedRequest{State: &kv.StateQuery{}}, asking{}, func(o *revisioned.Op) {
 		switch {
 		case o.Answer == nil:
 			w.after(w.upTo(20*ms), func() { m.look(last, call) })
@@ -145,7 +145,7 @@ func (m *importer) move() {
 			Key: m.to.FullKey([]byte("ghost")), CreateRevision: m.newest, ModRevision: m.newest, Version: 1,
 		}
 		m.ask(&kv.Import{ID: rivalID, First: w.rng.IntN(2) == 0, Changes: []kv.Change{{KeyValue: ghost}}},
-			func(*revised.Op) {})
+			func(*revisioned.Op) {})
 	})
 }
 
@@ -158,16 +158,18 @@ func (m *importer) finish(call ns) {
 	h.Imported = m.newest
 	m.to.heard = max(m.to.heard, h.End)
 	m.to.compacted = m.newest / 2
-	said := func(q *kv.Revised, a *kv.RevisedAnswer) {
+	said := func(q *kv.RevisionedRequest, a *kv.RevisedAnswer) {
 		a.Revision = h.End
-		h.Ops = append(h.Ops, &revised.Op{Client: m.c.id, Call: check.Time(call), Return: w.now, Asked: q, Answer: a})
+		h.Ops = append(h.Ops,
+			&revisioned.Op{Client: m.c.id, Call: check.Time(call), Return: w.now, Asked: q, Answer: a})
 	}
-	said(&kv.Revised{Compact: &kv.Compact{Revision: m.newest / 2}}, &kv.RevisedAnswer{Compacted: m.newest / 2})
+	said(&kv.RevisionedRequest{Compact: &kv.Compact{Revision: m.newest / 2}},
+		&kv.RevisedAnswer{Compacted: m.newest / 2})
 	if m.jump != 0 {
-		said(&kv.Revised{Jump: &kv.Jump{To: h.End}}, &kv.RevisedAnswer{})
+		said(&kv.RevisionedRequest{Jump: &kv.Jump{To: h.End}}, &kv.RevisedAnswer{})
 	}
 	for _, l := range m.leases {
-		said(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: l.ID, TTL: l.TTL}}},
+		said(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: l.ID, TTL: l.TTL}}},
 			&kv.RevisedAnswer{Leases: []kv.LeaseState{{ID: l.ID, TTL: l.TTL}}})
 		m.to.leases = append(m.to.leases, l.ID)
 	}
@@ -175,9 +177,9 @@ func (m *importer) finish(call ns) {
 	w.record(m.to, newClient(w, 2101, w.rng.Uint64()))
 }
 
-// revisedImport imports a keyspace's history while leaders change and machines crash.
-func revisedImport() *Scenario {
-	c := revisedAlone("revised-import", "an import into a revisioned keyspace, with lost leaders, late duplicate pages and a competing import")
+// revisionedImport imports a keyspace's history while leaders change and machines crash.
+func revisionedImport() *Scenario {
+	c := revisionedAlone("revised-import", "an import into a revisioned keyspace, with lost leaders, late duplicate pages and a competing import")
 	c.Revisioned = 2
 	c.Imports = true
 	c.Process.Transfer = 700 * time.Millisecond

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/invariant"
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -12,38 +12,38 @@ import (
 // gap, like the requests of clients that have seen a lost history.
 const jumpMax = 400
 
-// revisedRestore ends an import with a jump, as a restore does.
-func revisedRestore() *Scenario {
-	c := revisedImport()
+// revisionedRestore ends an import with a jump, as a restore does.
+func revisionedRestore() *Scenario {
+	c := revisionedImport()
 	c.Name = "revised-restore"
 	c.About = "the scenario revised-import, with a last page that skips revisions"
 	c.Script.Act = func(w *World) { w.after(1500*ms, func() { w.importHistory(jumpMax) }) }
 	return c
 }
 
-// revisedJump makes a keyspace jump repeatedly under the load and faults of revised-once, so that
-// jumps interact with receipts, pins, compactions and waiting watchers.
-func revisedJump() *Scenario {
-	c := revisedOnce()
+// revisionedJump makes a keyspace jump repeatedly under the load and faults of revised-once, so
+// that jumps interact with receipts, pins, compactions and waiting watchers.
+func revisionedJump() *Scenario {
+	c := revisionedOnce()
 	c.Name = "revised-jump"
 	c.About = "the scenario revised-once, with watchers, in a keyspace whose revision jumps while it is in use"
 	c.Load.Mix = []Share{{"objects", 2}, {"revise", 5}, {"lessee", 2}, {"lookups", 4}, {"watch", 4}, {"compact", 1}}
 	restartGateways := c.Script.Act
 	c.Script.Act = func(w *World) {
 		restartGateways(w)
-		x, jumper := w.spaces.revised[0], newClient(w, 2200, w.rng.Uint64())
+		x, jumper := w.spaces.revisioned[0], newClient(w, 2200, w.rng.Uint64())
 		w.every(300*time.Millisecond, w.phase.endOf, func() {
 			to := x.heard + kv.Revision(w.rng.IntN(jumpMax))
-			jumper.revise(x, &kv.Revised{Jump: &kv.Jump{To: to}},
-				asking{node: jumper.somewhere()}, func(*revised.Op) {})
+			jumper.revise(x, &kv.RevisionedRequest{Jump: &kv.Jump{To: to}},
+				asking{node: jumper.somewhere()}, func(*revisioned.Op) {})
 		})
 	}
 	c.Duration = 6 * time.Second
 	return c
 }
 
-// revisedRecreated keeps creating, writing and dropping a keyspace of one name (rule R40).
-func revisedRecreated() *Scenario {
+// revisionedRecreated keeps creating, writing and dropping a keyspace of one name (rule R40).
+func revisionedRecreated() *Scenario {
 	c := base("revised-recreated", "a revisioned keyspace is dropped and created again, and must not reuse any revision")
 	c.Nodes = 4
 	c.Load.Clients = 2
@@ -102,12 +102,15 @@ func (x *recreations) write(k kv.Keyspace, d *kv.Descriptor) {
 	}
 	put := kv.Operation{Put: &kv.RevisionPut{Key: k.FullKey([]byte("k")), Value: w.value()}}
 	t := &kv.Transaction{Then: one(put)}
-	q := &kv.Request{Partition: d.Partition, Generation: d.Generation, Revised: &kv.Revised{Transaction: t}}
+	q := &kv.Request{
+		Partition: d.Partition, Generation: d.Generation,
+		Revisioned: &kv.RevisionedRequest{Transaction: t},
+	}
 	w.send(p.m.id, q, nil, func(a answer) {
 		if a.err != nil {
 			return
 		}
-		revision := a.response.Revised.Revision
+		revision := a.response.Revisioned.Revision
 		for _, o := range x.writes {
 			if o.keyspace < k.ID && o.revision >= revision || o.keyspace > k.ID && o.revision <= revision {
 				w.violate("revisions are not reused", "",

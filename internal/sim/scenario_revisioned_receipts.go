@@ -5,7 +5,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/internal/router/routing"
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -23,7 +23,7 @@ const (
 
 // gatewayOf returns a client's gateway, or nil if its writes carry no ID.
 func (w *World) gatewayOf(c *client) *gateway {
-	i := c.id / len(w.spaces.revised) % (gateways + 1)
+	i := c.id / len(w.spaces.revisioned) % (gateways + 1)
 	if w.cfg.Limits.Budget.Judged { // only a write with an ID can be held to a budget of failures
 		i %= gateways
 	}
@@ -51,7 +51,7 @@ func (w *World) restartGateway() {
 
 // judgeOutcome counts the writes with an ID. Their outcome may stay unknown only if the deadline
 // passed, the gateway restarted, or the call took longer than receipts are kept.
-func (w *World) judgeOutcome(op *revised.Op, err *kv.Error, restarted bool) {
+func (w *World) judgeOutcome(op *revisioned.Op, err *kv.Error, restarted bool) {
 	w.hist.counts["writes with an ID"]++
 	if err == nil || err.Kind != kv.Ambiguous {
 		return
@@ -74,10 +74,10 @@ func (w *World) judgeOutcome(op *revised.Op, err *kv.Error, restarted bool) {
 // outcomeMax exceeds the time for which the faults of any scenario keep a keyspace unavailable.
 const outcomeMax = 60 * s
 
-// revisedOnce has clients that wait for every outcome, while leaders change and requests, responses
-// and gateways are lost.
-func revisedOnce() *Scenario {
-	c := revisedAlone("revised-once", "revisioned writes that must execute once, while leaders change, connections break and requests arrive late")
+// revisionedOnce has clients that wait for every outcome, while leaders change and requests,
+// responses and gateways are lost.
+func revisionedOnce() *Scenario {
+	c := revisionedAlone("revised-once", "revisioned writes that must execute once, while leaders change, connections break and requests arrive late")
 	c.Load.Keys = 4
 	c.Load.Mix = []Share{{"objects", 3}, {"revise", 5}, {"lessee", 3}, {"lookups", 1}, {"compact", 2}}
 	c.Load.TimeoutMin = outcomeMax
@@ -94,9 +94,9 @@ func revisedOnce() *Scenario {
 	return c
 }
 
-// revisedForgetful discards receipts so quickly that clients' queries arrive too late.
-func revisedForgetful() *Scenario {
-	c := revisedOnce()
+// revisionedForgetful discards receipts so quickly that clients' queries arrive too late.
+func revisionedForgetful() *Scenario {
+	c := revisionedOnce()
 	c.Name = "revised-forgetful"
 	c.About = "the scenario revised-once, with receipts and old versions that are deleted after 20 ms"
 	c.Load.Clients = 14
@@ -108,9 +108,9 @@ func revisedForgetful() *Scenario {
 	return c
 }
 
-// revisedLate has writes and queries arrive several terms after they were sent.
-func revisedLate() *Scenario {
-	c := revisedAlone("revised-late", "revisioned writes that arrive late, while leaders change ten times a second and history is compacted")
+// revisionedLate has writes and queries arrive several terms after they were sent.
+func revisionedLate() *Scenario {
+	c := revisionedAlone("revised-late", "revisioned writes that arrive late, while leaders change ten times a second and history is compacted")
 	c.Load.Clients = 24
 	c.Load.Keys = 4
 	c.Load.Think = 30 * ms
@@ -128,9 +128,9 @@ func revisedLate() *Scenario {
 	return c
 }
 
-// revisedDeposed has queries reach leaders that do not know of the term which the write names.
-func revisedDeposed() *Scenario {
-	c := revisedCut()
+// revisionedDeposed has queries reach leaders that do not know of the term which the write names.
+func revisionedDeposed() *Scenario {
+	c := revisionedCut()
 	c.Name = "revised-deposed"
 	c.About = "the scenario revised-cut, with many writes whose responses are lost"
 	c.Load.Mix = []Share{{"objects", 1}, {"revise", 1}}
@@ -140,9 +140,9 @@ func revisedDeposed() *Scenario {
 	return c
 }
 
-// revisedHasty has writes arrive after their clients gave up and their slots were used again.
-func revisedHasty() *Scenario {
-	c := revisedAlone("revised-hasty", "clients of a revisioned keyspace whose deadlines pass before their writes arrive")
+// revisionedHasty has writes arrive after their clients gave up and their slots were used again.
+func revisionedHasty() *Scenario {
+	c := revisionedAlone("revised-hasty", "clients of a revisioned keyspace whose deadlines pass before their writes arrive")
 	c.Load.Mix = []Share{{"objects", 1}, {"revise", 1}}
 	c.Load.TimeoutMin = 2 * ms
 	c.Load.TimeoutMax = 20 * ms

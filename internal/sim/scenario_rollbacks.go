@@ -75,14 +75,14 @@ func (r *rollout) choose(m *machine) {
 	default:
 		how = pick(m.w, m.w.cfg.installs...)
 	}
-	p.speaks = kv.VersionNewest
+	p.supported = kv.VersionNewest
 	p.limit = 0
 	if how == withHold {
 		p.limit = versionPrevious
 	} else if how == previousRelease && p.store.Oldest() <= versionPrevious {
-		p.speaks = versionPrevious
+		p.supported = versionPrevious
 	}
-	m.w.trace.line("node %d runs a program that speaks version %d, with the hold %d", m.id, p.speaks, p.limit)
+	m.w.trace.line("node %d runs a program that speaks version %d, with the hold %d", m.id, p.supported, p.limit)
 }
 
 func (r *rollout) restart(m *machine, how install, down ns) {

@@ -146,8 +146,9 @@ func (w *World) splitAt(k kv.Keyspace, key []byte) {
 	w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: k.Name, Key: key}})
 }
 
-// noteBorn makes a new partition a target for faults when it elects its first leader after a split.
-func (w *World) noteBorn(id kv.PartitionID) {
+// noteNewPartition makes a new partition a target for faults when it elects its first leader after
+// a split.
+func (w *World) noteNewPartition(id kv.PartitionID) {
 	if w.splits() && w.phase.endOf != 0 && ofWorkload(w, id) && !slices.Contains(w.traps.partitions, id) {
 		w.traps.partitions = append(w.traps.partitions, id)
 		w.hist.counts["split"]++

@@ -55,7 +55,7 @@ func (c *client) splitBehind(key kv.Key) {
 		for i := range all {
 			writer.s.Map.LearnDescriptor(&all[i].Descriptor) // earlier than a real client could
 		}
-		writer.s.Observe(oracle.heard())
+		writer.s.Observe(oracle.observed())
 		writer.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: key, Value: w.value()}}, timeout: 4 * s},
 			func(*check.Op) {
 				c.ask(x.m.id, key, 4*s, func(*check.Op) {})

@@ -113,7 +113,7 @@ func (r *regionalReader) fetchMap() {
 		if c != r.c || a.err != nil {
 			return
 		}
-		c.observe(a.heard)
+		c.observe(a.observed)
 		c.s.LearnAnswer(q, a.admin.Topology)
 		if !r.undated {
 			r.dating.Learn(a.admin.Topology.Drawn, asked, r.now())
@@ -126,7 +126,7 @@ func (r *regionalReader) fetchMap() {
 func (r *regionalReader) read() {
 	w, c := r.w, r.c
 	bound := time.Duration(w.between(100*ms, 8*s))
-	p := r.dating.Present(r.now(), c.s.Observed(), time.Duration(float64(w.now-c.heardAt)*r.clock.rate))
+	p := r.dating.Present(r.now(), c.s.Observed(), time.Duration(float64(w.now-c.observedAt)*r.clock.rate))
 	o, ok := readOpts{past: true, node: r.home, timeout: 500 * ms}, false
 	if w.chance(0.5) {
 		o.stale.NotBefore = p.NotBefore(bound)

@@ -15,10 +15,10 @@ import (
 // program holds the version that a machine's binary supports, and the versions recorded in its
 // store.
 type program struct {
-	speaks kv.Version
-	limit  kv.Version    // --cluster-version-max, or 0
-	store  node.Versions // durable
-	back   back
+	supported kv.Version
+	limit     kv.Version    // --cluster-version-max, or 0
+	store     node.Versions // durable
+	back      back
 }
 
 // back tracks the forced downgrade of a machine after the cluster version has risen.
@@ -52,12 +52,15 @@ func upgrading() *Scenario {
 func (w *World) firstProgram() program {
 	previous := node.Versions{Marked: versionPrevious, Reached: versionPrevious}
 	if w.cfg.Upgrade {
-		return program{speaks: versionPrevious, store: previous}
+		return program{supported: versionPrevious, store: previous}
 	}
 	if w.cfg.Revisioned > 0 { // the version rises during the run
-		return program{speaks: kv.VersionNewest, store: previous}
+		return program{supported: kv.VersionNewest, store: previous}
 	}
-	return program{speaks: kv.VersionNewest, store: node.Versions{Marked: kv.VersionNewest, Reached: kv.VersionNewest}}
+	return program{
+		supported: kv.VersionNewest,
+		store:     node.Versions{Marked: kv.VersionNewest, Reached: kv.VersionNewest},
+	}
 }
 
 // choose picks the program for the next start. A program cannot open a store that is marked for a
@@ -71,18 +74,18 @@ func (m *machine) choose() {
 		m.w.traps.rollout.choose(m)
 		return
 	}
-	p.speaks = kv.VersionNewest
+	p.supported = kv.VersionNewest
 	if oldest := p.store.Oldest(); !m.w.phase.calm && oldest < kv.VersionNewest {
 		if p.back == goes {
-			p.speaks = oldest
+			p.supported = oldest
 		} else if m.w.rng.IntN(3) == 0 {
-			p.speaks = oldest + kv.Version(m.w.rng.IntN(int(kv.VersionNewest-oldest)))
+			p.supported = oldest + kv.Version(m.w.rng.IntN(int(kv.VersionNewest-oldest)))
 		}
 	}
 	if p.back == goes {
 		p.back = went
 	}
-	m.w.trace.line("node %d runs a program that speaks version %d", m.id, p.speaks)
+	m.w.trace.line("node %d runs a program that speaks version %d", m.id, p.supported)
 }
 
 // markLater starts the write that records versions in the store.
@@ -111,21 +114,21 @@ func (m *machine) mark(v node.Versions) {
 // version.
 func (w *World) understood(from, to *machine, m *node.Message) bool {
 	a, b := &from.program, &to.program
-	if a.speaks < b.store.Oldest() || b.speaks < a.store.Oldest() {
+	if a.supported < b.store.Oldest() || b.supported < a.store.Oldest() {
 		return false
 	}
 	both := node.Versions{Marked: max(a.store.Marked, b.store.Marked)}
 	from.mark(both)
 	to.mark(both)
-	return m.Since() <= min(a.speaks, b.speaks)
+	return m.Since() <= min(a.supported, b.supported)
 }
 
 // compatible checks that the node supports its cluster's version. After the version has risen, it
 // downgrades every machine whose store still allows that.
 func (l *eventLoop) compatible() {
 	w, v := l.p.w, l.node.Version()
-	if speaks := l.p.m.program.speaks; v > speaks {
-		w.violate("programs know what they meet", "", "node %d speaks version %d and is in a cluster of version %d", l.p.m.id, speaks, v)
+	if supported := l.p.m.program.supported; v > supported {
+		w.violate("programs know what they meet", "", "node %d speaks version %d and is in a cluster of version %d", l.p.m.id, supported, v)
 	}
 	if !w.cfg.Upgrade || w.phase.calm {
 		return
@@ -150,7 +153,7 @@ func (w *World) upgraded() {
 	w.traps.rollout.finish(w)
 	for _, m := range w.machines {
 		// A hold may stay on a marked store, which outranks it.
-		if p := &m.program; p.speaks < kv.VersionNewest || p.limit != 0 && p.store.Oldest() < kv.VersionNewest {
+		if p := &m.program; p.supported < kv.VersionNewest || p.limit != 0 && p.store.Oldest() < kv.VersionNewest {
 			m.crash(w.upTo(50 * ms))
 		}
 	}

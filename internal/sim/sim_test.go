@@ -284,9 +284,9 @@ func TestWorkIsDone(t *testing.T) {
 	}
 }
 
-// TestRevisedWorkIsDone is like TestWorkIsDone, for revisioned keyspaces. It sums several seeds,
+// TestRevisionedWorkIsDone is like TestWorkIsDone, for revisioned keyspaces. It sums several seeds,
 // because some events are rare.
-func TestRevisedWorkIsDone(t *testing.T) {
+func TestRevisionedWorkIsDone(t *testing.T) {
 	testenv.Long(t)
 	skipIfShort(t)
 	counts := map[string]int{}

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/internal/node"
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/command"
 )
@@ -54,10 +54,10 @@ func describe(m *node.Message) string {
 		return fmt.Sprintf("inquiry %+v", *m.Inquiry)
 	case m.InquiryResponse != nil:
 		return fmt.Sprintf("inquiry response %+v", *m.InquiryResponse)
-	case m.Draw != nil:
-		return fmt.Sprintf("draw %+v", *m.Draw)
-	case m.Grant != nil:
-		return fmt.Sprintf("grant %+v", *m.Grant)
+	case m.TimestampRequest != nil:
+		return fmt.Sprintf("draw %+v", *m.TimestampRequest)
+	case m.TimestampGrant != nil:
+		return fmt.Sprintf("grant %+v", *m.TimestampGrant)
 	case m.Report != nil:
 		return "report"
 	case m.Order != nil && m.Order.ChangeReplicas != nil:
@@ -136,8 +136,8 @@ func describeRequest(r *kv.Request, a *kv.AdminRequest) string {
 	case r.Stage != nil:
 		return fmt.Sprintf("p%d stage %.8s at %d in term %d, recover %t", r.Partition, r.Stage.ID,
 			uint64(r.Stage.Commit), r.Stage.Term, r.Stage.Recover)
-	case r.Revised != nil:
-		return fmt.Sprintf("p%d %s", r.Partition, revised.Asked(r.Revised))
+	case r.Revisioned != nil:
+		return fmt.Sprintf("p%d %s", r.Partition, revisioned.Asked(r.Revisioned))
 	case r.Resolve != nil:
 		return fmt.Sprintf("p%d resolve %.8s at %d", r.Partition, r.Resolve.ID, uint64(r.Resolve.Commit))
 	}
@@ -185,8 +185,8 @@ func describeAnswer(a answer) string {
 		return a.err.Error()
 	case a.response == nil:
 		return "admin"
-	case a.response.Revised != nil:
-		return revised.Answered(a.response.Revised)
+	case a.response.Revisioned != nil:
+		return revisioned.Answered(a.response.Revisioned)
 	}
 	r := a.response
 	l := fmt.Sprintf("at %d in term %d", uint64(r.Timestamp), r.Term)

@@ -22,11 +22,11 @@ func newEtcdUserChanges(w *World) *etcdUserChanges {
 // step proposes one change.
 func (u *etcdUserChanges) step() {
 	p, _ := u.w.leader(kv.SystemPartition)
-	if p == nil || len(u.w.spaces.revised) == 0 {
+	if p == nil || len(u.w.spaces.revisioned) == 0 {
 		return
 	}
 	c := &kv.EtcdAuthChange{
-		Keyspace: u.w.spaces.revised[0].ID, TokenKey: kv.EtcdTokenKey{1},
+		Keyspace: u.w.spaces.revisioned[0].ID, TokenKey: kv.EtcdTokenKey{1},
 		Actor: kv.EtcdRoot, User: kv.EtcdRoot, Role: kv.EtcdRoot,
 	}
 	actions := []kv.EtcdAuthAction{
@@ -57,10 +57,10 @@ func (u *etcdUserChanges) step() {
 // check verifies that all leaders agree on the etcd users of a policy, and that it has the roles
 // that were acknowledged up to its serial.
 func (u *etcdUserChanges) check(p *kv.Policy) {
-	if len(u.w.spaces.revised) == 0 {
+	if len(u.w.spaces.revisioned) == 0 {
 		return
 	}
-	k := p.EtcdAuth(u.w.spaces.revised[0].ID)
+	k := p.EtcdAuth(u.w.spaces.revisioned[0].ID)
 	state := string(kv.AppendKeyspaceEtcdAuth(nil, k))
 	if before, seen := u.states[p.Serial]; seen && before != state {
 		u.w.violate("policy", "", "two policies with the serial %d have different etcd users", p.Serial)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/internal/sim/check"
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -65,8 +65,8 @@ func (w *World) lateness() ns {
 // timestamp that the client observed before the request.
 func (c *client) keepLease(then func()) {
 	lease, heard := c.lease, c.s.Observed()
-	c.revise(c.space(), &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{lease}}},
-		asking{node: c.somewhere()}, func(o *revised.Op) {
+	c.revise(c.space(), &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{lease}}},
+		asking{node: c.somewhere()}, func(o *revisioned.Op) {
 			switch {
 			case o.Answer == nil:
 			case o.Answer.Leases[0].TTL == 0:
@@ -90,7 +90,7 @@ func (c *client) expiringKey() kv.Key {
 func (c *client) mark(then func()) {
 	x, lease := c.space(), c.lease
 	put := kv.Operation{Put: &kv.RevisionPut{Key: x.FullKey(kv.ExpiryMark(lease)), Lease: lease}}
-	c.revise(x, &kv.Revised{Transaction: &kv.Transaction{Then: one(put)}}, asking{}, func(o *revised.Op) {
+	c.revise(x, &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: one(put)}}, asking{}, func(o *revisioned.Op) {
 		if o.Answer != nil {
 			c.marked = lease
 		} else if o.Refused == kv.NoLease {
@@ -196,13 +196,13 @@ func (c *client) present(rate float64) kv.Timestamp {
 	if t == 0 {
 		return 0
 	}
-	return kv.MakeTimestamp(t.UnixMillis()+int64(float64(c.w.now-c.heardAt)*rate)/int64(ms), t.Counter())
+	return kv.MakeTimestamp(t.UnixMillis()+int64(float64(c.w.now-c.observedAt)*rate)/int64(ms), t.Counter())
 }
 
 // observe records a timestamp that arrived with a response.
 func (c *client) observe(t kv.Timestamp) {
 	if t > c.s.Observed() {
-		c.heardAt = c.w.now
+		c.observedAt = c.w.now
 	}
 	c.s.Observe(t)
 }

@@ -12,7 +12,7 @@ type feeder struct {
 	c      *client
 	merged *routing.Feed
 	seen   *check.Feed
-	waits  map[*routing.FeedPlace]bool
+	waits  map[*routing.FeedSpan]bool
 	asked  int // requests in flight to lagging partitions
 	until  ns
 	then   func()
@@ -42,7 +42,7 @@ func feed(c *client, then func()) {
 	}
 	seen.Spans = []kv.Span{whole}
 	seen.Upto = seen.After
-	f := &feeder{c: c, seen: seen, waits: map[*routing.FeedPlace]bool{}, until: w.now + w.upTo(5*s), then: then}
+	f := &feeder{c: c, seen: seen, waits: map[*routing.FeedSpan]bool{}, until: w.now + w.upTo(5*s), then: then}
 	f.merged = routing.NewFeed(c.s.Map.Cut(whole), seen.After, seen.Previous)
 	w.hist.feeds = append(w.hist.feeds, seen)
 	w.after(f.until-w.now, f.goOn)
@@ -59,7 +59,7 @@ func (f *feeder) goOn() {
 		f.seen.Told = append(f.seen.Told, all)
 		w.hist.counts["transactions told by feeds"]++
 	}
-	f.seen.Upto = f.merged.Mark()
+	f.seen.Upto = f.merged.Resolved()
 	if w.now >= f.until {
 		then := f.then
 		f.then = nil
@@ -89,7 +89,7 @@ func (f *feeder) goOn() {
 }
 
 // ask requests changes from one partition, sometimes with a small page size.
-func (f *feeder) ask(p *routing.FeedPlace, upTo kv.Timestamp, over func()) {
+func (f *feeder) ask(p *routing.FeedSpan, upTo kv.Timestamp, over func()) {
 	w := f.c.w
 	op := f.merged.Op(p, upTo)
 	if w.rng.IntN(3) == 0 {

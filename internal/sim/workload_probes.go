@@ -7,7 +7,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/internal/sim/check"
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 )
@@ -68,7 +68,7 @@ func (x *lasting) startProbes() {
 		i := pick(w, sites...)
 		upkeep = []task{x.splitTask(w.key(i, "pin", 2)), x.collectionTask(w.key(i, "pin", 4))}
 	}
-	for _, k := range w.spaces.revised {
+	for _, k := range w.spaces.revisioned {
 		if x.isCovered(k.partition) {
 			revisions, leases = append(revisions, x.watchTask(k)), append(leases, x.leaseTask(k))
 		}
@@ -171,7 +171,7 @@ func (x *lasting) feedTask(k kv.Key) task {
 	return task{name: x.named("a watch", k), within: requestMax, achieved: told, try: func(c *client, done func(bool)) {
 		c.put(k, done, func(o *check.Op) {
 			seen := &check.Feed{Client: c.id, After: o.Timestamp - 1, Upto: o.Timestamp - 1, Spans: []kv.Span{span}}
-			f := &feeder{c: c, seen: seen, waits: map[*routing.FeedPlace]bool{}, until: w.now + s}
+			f := &feeder{c: c, seen: seen, waits: map[*routing.FeedSpan]bool{}, until: w.now + s}
 			f.merged = routing.NewFeed(c.s.Map.Cut(span), seen.After, false)
 			f.then = func() {
 				delete(following, c)
@@ -287,8 +287,10 @@ func (x *lasting) isStored(k kv.Key, at kv.Timestamp) bool {
 }
 
 // reviseThen passes on the response to a request if it has succeeded. Otherwise it fails the attempt.
-func (c *client) reviseThen(k *revisedSpace, q *kv.Revised, done func(bool), then func(*kv.RevisedAnswer)) {
-	c.revise(k, q, asking{timeout: requestMax}, func(o *revised.Op) {
+func (c *client) reviseThen(k *revisionedSpace, q *kv.RevisionedRequest, done func(bool),
+	then func(*kv.RevisedAnswer),
+) {
+	c.revise(k, q, asking{timeout: requestMax}, func(o *revisioned.Op) {
 		if o.Answer == nil {
 			done(false)
 			return
@@ -297,41 +299,43 @@ func (c *client) reviseThen(k *revisedSpace, q *kv.Revised, done func(bool), the
 	})
 }
 
-func putOf(k kv.Key, value []byte, lease kv.LeaseID) *kv.Revised {
-	return &kv.Revised{
+func putOf(k kv.Key, value []byte, lease kv.LeaseID) *kv.RevisionedRequest {
+	return &kv.RevisionedRequest{
 		Transaction: &kv.Transaction{Then: one(kv.Operation{Put: &kv.RevisionPut{Key: k, Value: value, Lease: lease}})},
 	}
 }
 
 // watchTask writes a key of a revisioned keyspace, and fetches that change.
-func (x *lasting) watchTask(k *revisedSpace) task {
+func (x *lasting) watchTask(k *revisionedSpace) task {
 	keys := kv.Keys{Key: k.FullKey([]byte("watched"))}
 	return task{name: "a put and a watch in the keyspace " +
 		k.Name, within: requestMax, try: func(c *client, done func(bool)) {
 		c.reviseThen(k, putOf(keys.Key, x.w.value(), 0), done, func(a *kv.RevisedAnswer) {
 			q := &kv.Changes{Keys: keys, After: a.Revision - 1, Wait: time.Second}
-			c.reviseThen(k, &kv.Revised{Changes: q}, done, func(a *kv.RevisedAnswer) { done(len(a.Changes) > 0) })
+			c.reviseThen(k, &kv.RevisionedRequest{Changes: q}, done,
+				func(a *kv.RevisedAnswer) { done(len(a.Changes) > 0) })
 		})
 	}}
 }
 
 // leaseTask attaches a key to a new lease, renews that once, and waits until the key has expired.
-func (x *lasting) leaseTask(k *revisedSpace) task {
+func (x *lasting) leaseTask(k *revisionedSpace) task {
 	keys := kv.Keys{Key: k.FullKey([]byte("leased"))}
 	return task{name: "the renewal and expiry of a lease in the keyspace " +
 		k.Name, within: expiryMax, try: func(c *client, done func(bool)) {
-		c.reviseThen(k, &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: time.Duration(leaseMin)}}},
+		c.reviseThen(k,
+			&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: time.Duration(leaseMin)}}},
 			done, func(a *kv.RevisedAnswer) {
 				id := a.Leases[0].ID
 				c.reviseThen(k, putOf(keys.Key, x.w.value(), id), done, func(*kv.RevisedAnswer) {
-					c.reviseThen(k, &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{id}}},
+					c.reviseThen(k, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{id}}},
 						done, func(a *kv.RevisedAnswer) {
 							if a.Leases[0].TTL == 0 {
 								done(false)
 								return
 							}
 							x.poll(expiryMax, func(gone func(bool)) {
-								c.reviseThen(k, &kv.Revised{Range: &kv.Range{Keys: keys}}, gone,
+								c.reviseThen(k, &kv.RevisionedRequest{Range: &kv.Range{Keys: keys}}, gone,
 									func(a *kv.RevisedAnswer) { gone(len(a.Result.Rows) == 0) })
 							}, done)
 						})

@@ -4,24 +4,24 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // space returns the revisioned keyspace that the client uses.
-func (c *client) space() *revisedSpace {
-	x := c.w.spaces.revised[c.id%len(c.w.spaces.revised)]
+func (c *client) space() *revisionedSpace {
+	x := c.w.spaces.revisioned[c.id%len(c.w.spaces.revisioned)]
 	if x.unborn {
-		return c.w.spaces.revised[0]
+		return c.w.spaces.revisioned[0]
 	}
 	return x
 }
 
 // name returns the ith key of the small set that all workloads share.
-func (x *revisedSpace) name(i int) kv.Key { return x.FullKey([]byte(fmt.Sprintf("k%03d", i))) }
+func (x *revisionedSpace) name(i int) kv.Key { return x.FullKey([]byte(fmt.Sprintf("k%03d", i))) }
 
 // someKeys picks a key or a range of keys.
-func (c *client) someKeys(x *revisedSpace) kv.Keys {
+func (c *client) someKeys(x *revisionedSpace) kv.Keys {
 	i := c.someKey()
 	switch c.w.rng.IntN(6) {
 	case 0:
@@ -33,7 +33,7 @@ func (c *client) someKeys(x *revisedSpace) kv.Keys {
 }
 
 // someRevision picks a revision that no client has asked to compact.
-func (c *client) someRevision(x *revisedSpace) kv.Revision {
+func (c *client) someRevision(x *revisionedSpace) kv.Revision {
 	oldest := max(x.compacted, 1)
 	if x.heard <= oldest {
 		return oldest
@@ -49,8 +49,8 @@ func objects(c *client, then func()) {
 	w, x := c.w, c.space()
 	k := x.name(c.someKey())
 	read := kv.Operation{Range: &kv.Range{Keys: kv.Keys{Key: k}}}
-	next := func(*revised.Op) { then() }
-	c.revise(x, &kv.Revised{Range: read.Range}, asking{node: c.somewhere()}, func(o *revised.Op) {
+	next := func(*revisioned.Op) { then() }
+	c.revise(x, &kv.RevisionedRequest{Range: read.Range}, asking{node: c.somewhere()}, func(o *revisioned.Op) {
 		if o.Answer == nil {
 			then()
 			return
@@ -64,7 +64,8 @@ func objects(c *client, then func()) {
 			write = kv.Operation{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: k}, Previous: w.rng.IntN(2) == 0}}
 		}
 		t := &kv.Transaction{Compares: []kv.Compare{unchanged}, Then: one(write), Else: one(read)}
-		w.after(w.upTo(2*ms), func() { c.revise(x, &kv.Revised{Transaction: t}, asking{node: c.somewhere()}, next) })
+		w.after(w.upTo(2*ms),
+			func() { c.revise(x, &kv.RevisionedRequest{Transaction: t}, asking{node: c.somewhere()}, next) })
 	})
 }
 
@@ -72,13 +73,14 @@ func objects(c *client, then func()) {
 func revise(c *client, then func()) {
 	x := c.space()
 	m := &maker{c: c, x: x, old: c.someRevision(x), free: c.w.rng.Perm(c.w.cfg.Load.Keys)}
-	c.revise(x, &kv.Revised{Transaction: m.transaction(0)}, asking{node: c.somewhere()}, func(*revised.Op) { then() })
+	c.revise(x, &kv.RevisionedRequest{Transaction: m.transaction(0)}, asking{node: c.somewhere()},
+		func(*revisioned.Op) { then() })
 }
 
 // maker generates a random transaction.
 type maker struct {
 	c    *client
-	x    *revisedSpace
+	x    *revisionedSpace
 	old  kv.Revision // the revision of all its historical reads
 	free []int       // keys not written yet; each may be written only once
 }
@@ -176,9 +178,9 @@ func (m *maker) put(k kv.Key) *kv.RevisionPut {
 // queries digests and the keyspace's state.
 func lookups(c *client, then func()) {
 	w, x := c.w, c.space()
-	next := func(*revised.Op) { then() }
+	next := func(*revisioned.Op) { then() }
 	k := asking{node: c.somewhere()}
-	q := &kv.Revised{Local: w.rng.IntN(3) == 0}
+	q := &kv.RevisionedRequest{Local: w.rng.IntN(3) == 0}
 	if q.Local {
 		k.node = c.anyNode()
 	}
@@ -188,7 +190,7 @@ func lookups(c *client, then func()) {
 		c.revise(x, q, k, next)
 		return
 	case 1:
-		c.revise(x, &kv.Revised{State: &kv.StateQuery{}}, k, next)
+		c.revise(x, &kv.RevisionedRequest{State: &kv.StateQuery{}}, k, next)
 		return
 	}
 	r := &kv.Range{
@@ -217,8 +219,8 @@ func lookups(c *client, then func()) {
 }
 
 // pages reads a range to its end, all pages at the revision of the first one.
-func (c *client) pages(x *revisedSpace, q *kv.Revised, k asking, then func()) {
-	c.revise(x, q, k, func(o *revised.Op) {
+func (c *client) pages(x *revisionedSpace, q *kv.RevisionedRequest, k asking, then func()) {
+	c.revise(x, q, k, func(o *revisioned.Op) {
 		if o.Answer == nil || o.Answer.Result.Resume == nil {
 			then()
 			return
@@ -231,7 +233,7 @@ func (c *client) pages(x *revisedSpace, q *kv.Revised, k asking, then func()) {
 		if len(r.End) == 0 {
 			r.End = q.Range.Key.Next()
 		}
-		c.pages(x, &kv.Revised{Range: &r, Local: q.Local}, asking{node: k.node}, then)
+		c.pages(x, &kv.RevisionedRequest{Range: &r, Local: q.Local}, asking{node: k.node}, then)
 	})
 }
 
@@ -248,6 +250,6 @@ func compact(c *client, then func()) {
 			}
 		}
 		x.compacted = max(x.compacted, r)
-		c.revise(x, &kv.Revised{Compact: &kv.Compact{Revision: r}}, asking{}, func(*revised.Op) { then() })
+		c.revise(x, &kv.RevisionedRequest{Compact: &kv.Compact{Revision: r}}, asking{}, func(*revisioned.Op) { then() })
 	})
 }

@@ -3,13 +3,13 @@ package sim
 import (
 	"time"
 
-	"github.com/kvd-db/kvd/internal/sim/check/revised"
+	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // watcher holds the key range and position of a client's watch.
 type watcher struct {
-	in    *revisedSpace
+	in    *revisionedSpace
 	keys  kv.Keys
 	after kv.Revision
 	piece *kv.Keys // the rest of revision after+1, which was omitted
@@ -55,7 +55,7 @@ func watch(c *client, then func()) {
 	if local {
 		k.node = c.watches.replica
 	}
-	c.revise(x, &kv.Revised{Changes: q, Local: local}, k, func(o *revised.Op) {
+	c.revise(x, &kv.RevisionedRequest{Changes: q, Local: local}, k, func(o *revisioned.Op) {
 		c.watches.declined = local && (o.Answer == nil || o.Answer.Revision == q.After)
 		if o.Answer != nil {
 			c.watches.advance(w, q, o.Answer)
@@ -84,7 +84,7 @@ func (x *watcher) advance(w *World, q *kv.Changes, a *kv.RevisedAnswer) {
 
 // beginning picks a watcher's start: the current revision, an earlier revision, or the oldest
 // uncompacted change.
-func (c *client) beginning(x *revisedSpace) kv.Revision {
+func (c *client) beginning(x *revisionedSpace) kv.Revision {
 	switch c.w.rng.IntN(3) {
 	case 0:
 		return x.heard

@@ -33,7 +33,7 @@ type World struct {
 type keyspaces struct {
 	ranges, hash kv.Keyspace
 	expiry       kv.Keyspace // the expiry index; its ID is 0 if the run has none
-	revised      []*revisedSpace
+	revisioned   []*revisionedSpace
 	gateways     [gateways]gateway
 	dropping     *dropping // nil unless the scenario drops keyspaces
 	merging      *merging
@@ -125,7 +125,7 @@ func (w *World) elected(l *eventLoop) {
 	p := l.p
 	for _, e := range l.node.Elections() {
 		w.hist.counts["election"]++
-		w.noteBorn(e.Partition)
+		w.noteNewPartition(e.Partition)
 		w.spendElection(e.Partition)
 		w.lasting.elected(e.Partition, p.m.id)
 		w.regions.elected(e.Partition, p.m.id)

@@ -58,16 +58,16 @@ func AppendHead(b []byte, heard kv.Timestamp) []byte {
 	return appendTimestamp(append(b, Version), heard)
 }
 
-// SetHeard overwrites the timestamp in the header of a batch.
-func SetHeard(batch []byte, heard kv.Timestamp) {
+// SetObserved overwrites the timestamp in the header of a batch.
+func SetObserved(batch []byte, heard kv.Timestamp) {
 	binary.BigEndian.PutUint64(batch[1:], uint64(heard))
 }
 
 // Batch iterates over the frames of a batch.
 type Batch struct {
-	Heard kv.Timestamp
-	rest  []byte
-	err   *kv.Error
+	Observed kv.Timestamp
+	rest     []byte
+	err      *kv.Error
 }
 
 // OpenBatch decodes the header of a batch.
@@ -80,7 +80,7 @@ func OpenBatch(b []byte) (Batch, *kv.Error) {
 	if r.Failed() {
 		return Batch{}, invalid("batch of %d bytes is shorter than its %d-byte header", len(b), HeadBytes)
 	}
-	return Batch{Heard: heard, rest: r.Rest()}, nil
+	return Batch{Observed: heard, rest: r.Rest()}, nil
 }
 
 // Next returns the next frame. It returns false at the end of the batch or at a malformed frame:

@@ -102,7 +102,7 @@ func DecodeCall(b []byte) (*kv.Request, *kv.Error) {
 }
 
 // AppendAnswer appends the reply to a call: err if it is not nil, and otherwise the response a. As
-// in all encodings of a response, Response.Heard is omitted.
+// in all encodings of a response, Response.Observed is omitted.
 func AppendAnswer(b []byte, a *kv.Response, err *kv.Error) []byte {
 	if err == nil {
 		return appendResponse(append(b, answerResponse), a, nil)

@@ -37,19 +37,19 @@ func roundTrip(t *testing.T, q *kv.Request) (*kv.Request, *kv.Error) {
 }
 
 func TestEveryRequestHasEncoding(t *testing.T) {
-	requests, revised := variants[kv.Request](), variants[kv.Revised]()
-	requests["Revised"].Revised = revised["Range"]
+	requests, revisioned := variants[kv.Request](), variants[kv.RevisionedRequest]()
+	requests["Revisioned"].Revisioned = revisioned["Range"]
 	for name, q := range requests {
 		if got, err := roundTrip(t, q); err != nil || !isSet(got, name) {
 			t.Errorf("Request.%s does not survive encoding: %+v, %v", name, got, err)
 		}
 	}
-	revised["Lease"].Lease.List = true
-	revised["Scope"].Transaction = &kv.Transaction{}
-	revised["Receipt"].Receipt = &kv.ReceiptQuery{ID: kv.WriteID{Node: 1, Seq: 1, Term: 1}, Write: revised["Transaction"]}
-	for name, q := range revised {
-		if got, err := roundTrip(t, &kv.Request{Revised: q}); err != nil || !isSet(got.Revised, name) {
-			t.Errorf("Revised.%s does not survive encoding: %+v, %v", name, got, err)
+	revisioned["Lease"].Lease.List = true
+	revisioned["Scope"].Transaction = &kv.Transaction{}
+	revisioned["Receipt"].Receipt = &kv.ReceiptQuery{ID: kv.WriteID{Node: 1, Seq: 1, Term: 1}, Write: revisioned["Transaction"]}
+	for name, q := range revisioned {
+		if got, err := roundTrip(t, &kv.Request{Revisioned: q}); err != nil || !isSet(got.Revisioned, name) {
+			t.Errorf("RevisionedRequest.%s does not survive encoding: %+v, %v", name, got, err)
 		}
 	}
 }

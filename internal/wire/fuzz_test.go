@@ -47,8 +47,8 @@ func FuzzBatch(f *testing.F) {
 		for i := range 3 {
 			b = AppendRequest(b, uint64(i), time.Second, randomRequest(rng))
 		}
-		b = AppendRequest(b, 9, time.Second, &kv.Request{Partition: 7, Revised: randomRevised(rng)})
-		b = AppendResponse(b, 9, &kv.Response{Revised: randomRevisedAnswer(rng)})
+		b = AppendRequest(b, 9, time.Second, &kv.Request{Partition: 7, Revisioned: randomRevisioned(rng)})
+		b = AppendResponse(b, 9, &kv.Response{Revisioned: randomRevisedAnswer(rng)})
 		b = AppendRequest(b, 10, time.Second, &kv.Request{Partition: 7, Scan: randomFeed(rng)})
 		b = AppendResponse(b, 10, &kv.Response{Changes: list(rng, 3, func() kv.Changed { return randomChanged(rng) })})
 		b = AppendResponse(b, 1, &kv.Response{Rows: []kv.Row{{Key: kv.Key("k"), Value: []byte("v"), Version: 1}}, Found: []bool{true, false}, Sums: []int64{-1}, Timing: randomTiming(rng)})
@@ -91,7 +91,7 @@ func fuzzFrame(t *testing.T, f Frame) {
 		}
 		again := frames(t, AppendResponse(AppendHead(nil, 42), f.ID, &first.Response))
 		if err := DecodeResponse(again[0].Body, &second); err != nil || len(first.Response.Rows) != len(second.Response.Rows) ||
-			!reflect.DeepEqual(first.Response.Revised, second.Response.Revised) {
+			!reflect.DeepEqual(first.Response.Revisioned, second.Response.Revisioned) {
 			t.Fatalf("%v: %+v became %+v", err, first.Response, second.Response)
 		}
 	case FramePart:

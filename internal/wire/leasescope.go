@@ -16,7 +16,7 @@ func appendLeaseScope(b []byte, s *kv.LeaseScope) []byte {
 }
 
 // decodeScoped reads a lease scope and the request that it restricts.
-func decodeScoped(r *reader, local bool) *kv.Revised {
+func decodeScoped(r *reader, local bool) *kv.RevisionedRequest {
 	flags := r.flags(1 | 2)
 	s := &kv.LeaseScope{Marks: flags&1 != 0, Shared: flags&2 != 0, Owner: r.lease()}
 	for n := r.count(); n > 0 && !r.Failed(); n-- {
@@ -24,11 +24,11 @@ func decodeScoped(r *reader, local bool) *kv.Revised {
 		s.Writable = append(s.Writable, kv.Span{Start: k.Key, End: k.End})
 	}
 	what := r.Byte()
-	if kind := what &^ revisedLocal; local || kind != revisedTransaction && kind != revisedLease {
+	if kind := what &^ revisionedLocal; local || kind != revisionedTransaction && kind != revisionedLease {
 		r.fail()
 		return nil
 	}
-	q := decodeRevisedPart(r, what)
+	q := decodeRevisionedPart(r, what)
 	q.Scope = s
 	return q
 }

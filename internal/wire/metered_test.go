@@ -40,7 +40,7 @@ func checkMetered(t *testing.T, batch []byte) {
 			}
 			want, _ := whole.Next()
 			skipped := len(f.Body) == 0 && len(want.Body) > long-frameHeadMax
-			if f.ID != want.ID || f.Type != want.Type || got.Heard != whole.Heard || !skipped && !bytes.Equal(f.Body, want.Body) {
+			if f.ID != want.ID || f.Type != want.Type || got.Observed != whole.Observed || !skipped && !bytes.Equal(f.Body, want.Body) {
 				t.Fatalf("got %v, want %v", f, want)
 			}
 		}

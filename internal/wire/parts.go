@@ -61,12 +61,12 @@ func (n *sizes) response(a *kv.Response) {
 			n.add(nil, c.Previous.Value)
 		}
 	}
-	if a.Revised != nil {
-		n.revised(a.Revised)
+	if a.Revisioned != nil {
+		n.revisioned(a.Revisioned)
 	}
 }
 
-func (n *sizes) revised(a *kv.RevisedAnswer) {
+func (n *sizes) revisioned(a *kv.RevisedAnswer) {
 	n.result(&a.Result)
 	for i := range a.Results {
 		n.result(&a.Results[i])

@@ -13,11 +13,11 @@ func TestPartsAddUpToTheResponse(t *testing.T) {
 	value := func() []byte { return randomBytes(rng, 3*aliasBytesMin) }
 	for range 300 {
 		a := &kv.Response{
-			Rows:    []kv.Row{{Value: value()}, {Value: value()}},
-			Changes: []kv.Changed{{Previous: &kv.Row{Value: value()}}},
-			Revised: randomRevisedAnswer(rng),
+			Rows:       []kv.Row{{Value: value()}, {Value: value()}},
+			Changes:    []kv.Changed{{Previous: &kv.Row{Value: value()}}},
+			Revisioned: randomRevisedAnswer(rng),
 		}
-		a.Revised.Result.Rows = append(a.Revised.Result.Rows, kv.KeyValue{Value: value()})
+		a.Revisioned.Result.Rows = append(a.Revisioned.Result.Rows, kv.KeyValue{Value: value()})
 		want := frames(t, AppendResponse(AppendHead(nil, 42), 1, a))[0].Body
 		if got := frames(t, NewLongResponse(a).AppendWhole(AppendHead(nil, 42), 1))[0].Body; !bytes.Equal(got, want) {
 			t.Fatalf("whole: %x, want %x", got, want)

@@ -28,7 +28,7 @@ const (
 	// Part number 13 is not to be reused: clients of release 0.6.0 send it as an optional request,
 	// and stop doing so when it is rejected as invalid. The remaining numbers are sent only by
 	// clients.
-	partRevised        = 14
+	partRevisioned     = 14
 	partFeed           = 15 // a scan with a Feed
 	partAcross         = 16 // a list of kv.Portion, and then a read, scan or feed
 	lastClientOnlyPart = partAcross
@@ -110,8 +110,8 @@ func appendPart(b []byte, q *kv.Request, omit *omitted) []byte {
 		return appendCommit(b, q.Commit, omit)
 	case q.Outcome != nil:
 		return appendOutcome(b, q.Outcome)
-	case q.Revised != nil:
-		return appendRevised(append(b, partRevised), q.Revised)
+	case q.Revisioned != nil:
+		return appendRevisioned(append(b, partRevisioned), q.Revisioned)
 	case q.Prepare != nil:
 		return appendPrepare(b, q.Prepare)
 	case q.Stage != nil:
@@ -285,7 +285,7 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	if part == partAcross && parts == lastSharedPart {
 		portions, part = decodePortions(r), r.Byte()
 	}
-	if part > parts && (parts != lastSharedPart || part < partRevised || part > lastClientOnlyPart) {
+	if part > parts && (parts != lastSharedPart || part < partRevisioned || part > lastClientOnlyPart) {
 		return invalid("unsupported request part (operation code) %d: expected 1 to %d", part, parts)
 	}
 	switch part {
@@ -339,8 +339,8 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 		op.Request.Prepare = decodePrepare(r, part)
 	case partStage:
 		op.Request.Stage = decodeStage(r)
-	case partRevised:
-		op.Request.Revised = decodeRevised(r)
+	case partRevisioned:
+		op.Request.Revisioned = decodeRevisioned(r)
 	case partResolve:
 		op.Request.Resolve = &kv.Resolve{ID: r.id(), Commit: r.timestamp()}
 	default:

@@ -25,12 +25,12 @@ const (
 // responses end before this byte. The fields are sent only to clients that request them, because
 // the first release does not know them.
 const (
-	moreRevised  = 1
-	moreChanges  = 2
-	moreFlagsAll = moreRevised | moreChanges
+	moreRevisioned = 1
+	moreChanges    = 2
+	moreFlagsAll   = moreRevisioned | moreChanges
 )
 
-// AppendResponse appends a response frame. Response.Heard is sent in the batch header instead.
+// AppendResponse appends a response frame. Response.Observed is sent in the batch header instead.
 func AppendResponse(b []byte, id uint64, a *kv.Response) []byte {
 	start := len(b)
 	return endFrame(appendResponse(beginFrame(b, FrameResponse, id), a, nil), start)
@@ -74,13 +74,13 @@ func appendResponse(b []byte, a *kv.Response, long *LongResponse) []byte {
 
 // appendMore appends the second flags byte and its fields, if the response has any.
 func appendMore(b []byte, a *kv.Response, long *LongResponse) []byte {
-	more := flag(a.Revised != nil, moreRevised) | flag(len(a.Changes) > 0, moreChanges)
+	more := flag(a.Revisioned != nil, moreRevisioned) | flag(len(a.Changes) > 0, moreChanges)
 	if more == 0 {
 		return b
 	}
 	b = append(b, more)
-	if a.Revised != nil {
-		b = appendRevisedAnswer(b, a.Revised, long)
+	if a.Revisioned != nil {
+		b = appendRevisedAnswer(b, a.Revisioned, long)
 	}
 	if len(a.Changes) > 0 {
 		b = appendFeedChanges(b, a.Changes, long)
@@ -93,8 +93,8 @@ func decodeMore(r *reader, a *kv.Response) {
 	if more == 0 {
 		r.fail() // the second flags byte must be omitted if it is zero
 	}
-	if more&moreRevised != 0 {
-		a.Revised = decodeRevisedAnswer(r)
+	if more&moreRevisioned != 0 {
+		a.Revisioned = decodeRevisedAnswer(r)
 	}
 	if more&moreChanges != 0 {
 		a.Changes = decodeFeedChanges(r)

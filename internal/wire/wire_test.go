@@ -23,8 +23,8 @@ func frames(t *testing.T, b []byte) []Frame {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if batch.Heard != 42 {
-		t.Fatalf("heard %v", batch.Heard)
+	if batch.Observed != 42 {
+		t.Fatalf("heard %v", batch.Observed)
 	}
 	var all []Frame
 	for {
@@ -187,7 +187,7 @@ func TestWithdraw(t *testing.T) {
 func TestResponsesSurvive(t *testing.T) {
 	rng := rand.New(rand.NewPCG(8, 8))
 	survives := func(a kv.Response) bool {
-		a.Heard = 0 // travels in the head
+		a.Observed = 0 // travels in the head
 		for _, empty := range []func(){
 			func() { a.Rows = clean(a.Rows) }, func() { a.Found = clean(a.Found) }, func() { a.Sums = clean(a.Sums) }, func() { a.Resume = clean(a.Resume) },
 		} {
@@ -196,8 +196,8 @@ func TestResponsesSurvive(t *testing.T) {
 		if a.Timing != nil {
 			a.Timing = randomTiming(rng)
 		}
-		if a.Revised != nil {
-			a.Revised = randomRevisedAnswer(rng)
+		if a.Revisioned != nil {
+			a.Revisioned = randomRevisedAnswer(rng)
 		}
 		a.Changes = list(rng, 3, func() kv.Changed { return randomChanged(rng) })
 		for i := range a.Rows {

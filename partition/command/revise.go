@@ -28,19 +28,19 @@ func RevisionRow(k kv.KeyspaceID) kv.Key { return kv.MakeKey(k, []byte{'r'}) }
 // the versions of the command that sets it and of all later commands.
 func ObservedRow(k kv.KeyspaceID) kv.Key { return kv.MakeKey(k, []byte{'o'}) }
 
-// RevisedID returns the value that a version in a revisioned keyspace stores instead of a
+// RevisionedID returns the value that a version in a revisioned keyspace stores instead of a
 // transaction ID. It combines the timestamp from ObservedRow with the version's position in its
 // revision, which preserves the order of the revision's changes.
-func RevisedID(observed kv.Timestamp, position int) (id kv.TxID) {
+func RevisionedID(observed kv.Timestamp, position int) (id kv.TxID) {
 	binary.BigEndian.PutUint64(id[:], uint64(observed))
 	binary.BigEndian.PutUint64(id[8:], uint64(position))
 	return id
 }
 
-// ObservedOf returns the leader's observed timestamp from an ID built by RevisedID.
+// ObservedOf returns the leader's observed timestamp from an ID built by RevisionedID.
 func ObservedOf(id kv.TxID) kv.Timestamp { return kv.Timestamp(binary.BigEndian.Uint64(id[:])) }
 
-// PositionOf returns a version's position within its revision, from an ID built by RevisedID.
+// PositionOf returns a version's position within its revision, from an ID built by RevisionedID.
 func PositionOf(id kv.TxID) int { return int(binary.BigEndian.Uint64(id[8:])) }
 
 func (v *Version) len() int {

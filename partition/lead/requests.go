@@ -26,31 +26,31 @@ type Work interface {
 // Ticket represents one request that awaits a response. Several tickets can wait for the same work,
 // such as the duplicates of a commit and the queries for its outcome.
 type Ticket struct {
-	ID      RequestID
-	Arrived kv.Instant
-	Work    Work
-	Outcome bool    // whether the request is an outcome query
-	Reads   bool    // whether the query comes from a read, which resolves no locks
-	Copy    *Ticket // next ticket that waits for the same work
+	ID        RequestID
+	Arrived   kv.Instant
+	Work      Work
+	Outcome   bool    // whether the request is an outcome query
+	Reads     bool    // whether the query comes from a read, which resolves no locks
+	Duplicate *Ticket // next ticket that waits for the same work
 
 	prev, next *Ticket // list of all tickets
 }
 
-// Answers sends responses and provides the current time.
-type Answers interface {
+// Responder sends responses and provides the current time.
+type Responder interface {
 	Now() kv.Instant
 	Reply(id RequestID, resp *kv.Response, err *kv.Error)
 }
 
 // Requests holds all tickets of a leader, indexed by ID and in arrival order.
 type Requests struct {
-	to             Answers
+	to             Responder
 	byID           map[RequestID]*Ticket // never iterated
 	oldest, newest *Ticket
 }
 
 // NewRequests returns an empty Requests that responds through to.
-func NewRequests(to Answers) Requests { return Requests{to: to, byID: make(map[RequestID]*Ticket)} }
+func NewRequests(to Responder) Requests { return Requests{to: to, byID: make(map[RequestID]*Ticket)} }
 
 // Len returns the number of waiting requests.
 func (s *Requests) Len() int { return len(s.byID) }

@@ -26,7 +26,7 @@ func (m *Machine) applyImport(c *command.Command, b *mvcc.Batch, res *Result) er
 		if i == 0 || v.Revision != c.Versions[i-1].Revision {
 			position = 0
 		}
-		if err := m.revisedVersion(v, kv.Timestamp(v.Revision), position, b); err != nil {
+		if err := m.revisionedVersion(v, kv.Timestamp(v.Revision), position, b); err != nil {
 			return err
 		}
 	}

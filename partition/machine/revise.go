@@ -85,7 +85,7 @@ func (m *Machine) revise(c *command.Command, b *mvcc.Batch, res *Result) error {
 		return err
 	}
 	if c.Revision != 0 {
-		if err := m.revisedVersions(c, b); err != nil {
+		if err := m.revisionedVersions(c, b); err != nil {
 			return err
 		}
 		res.Writes++
@@ -93,7 +93,7 @@ func (m *Machine) revise(c *command.Command, b *mvcc.Batch, res *Result) error {
 	return m.compact(c.Timestamp)
 }
 
-func (m *Machine) revisedVersions(c *command.Command, b *mvcc.Batch) error {
+func (m *Machine) revisionedVersions(c *command.Command, b *mvcc.Batch) error {
 	ts := kv.Timestamp(c.Revision)
 	// A revise command without versions may skip revision numbers (rule R31).
 	jumps := c.Kind == command.KindRevise && len(c.Versions) == 0 && c.Revision > m.revisions.newest
@@ -103,7 +103,7 @@ func (m *Machine) revisedVersions(c *command.Command, b *mvcc.Batch) error {
 			c.Revision, m.revisions.newest, m.state.GC)
 	}
 	for i := range c.Versions {
-		if err := m.revisedVersion(&c.Versions[i], ts, i, b); err != nil {
+		if err := m.revisionedVersion(&c.Versions[i], ts, i, b); err != nil {
 			return err
 		}
 	}
@@ -126,15 +126,15 @@ func (m *Machine) deleteAttached(prefix kv.Key, ts kv.Timestamp, b *mvcc.Batch) 
 	return b.TakeRows(kv.Span{Start: prefix, End: kv.PrefixEnd(prefix)}, func(row kv.Key) error {
 		v.Key = append(v.Key[:kv.KeyspacePrefixBytes], row[len(prefix):]...)
 		position++
-		return m.revisedVersion(&v, ts, position, b)
+		return m.revisionedVersion(&v, ts, position, b)
 	})
 }
 
-func (m *Machine) revisedVersion(v *command.Version, ts kv.Timestamp, position int, b *mvcc.Batch) error {
+func (m *Machine) revisionedVersion(v *command.Version, ts kv.Timestamp, position int, b *mvcc.Batch) error {
 	if err := m.checkKey(v.Key); err != nil {
 		return err
 	}
-	id := command.RevisedID(m.revisions.observed, position)
+	id := command.RevisionedID(m.revisions.observed, position)
 	if v.Tombstone {
 		return asCorruption(b.Delete(v.Key, ts, id))
 	}

@@ -7,10 +7,10 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-func revisedKey(k string) kv.Key { return kv.MakeKey(1, []byte(k)) }
+func revisionedKey(k string) kv.Key { return kv.MakeKey(1, []byte(k)) }
 
-// newRevisedWorld returns a replica of a revisioned keyspace.
-func newRevisedWorld(t testing.TB) *world {
+// newRevisionedWorld returns a replica of a revisioned keyspace.
+func newRevisionedWorld(t testing.TB) *world {
 	w := newWorld(t)
 	st := *w.machine.State()
 	st.Descriptor.Span = kv.Keyspace{ID: 1, Scheme: kv.SchemeRevisioned}.Span()
@@ -22,7 +22,7 @@ func newRevisedWorld(t testing.TB) *world {
 }
 
 func put(k, v string) command.Version {
-	return command.Version{Key: revisedKey(k), Value: []byte(v)}
+	return command.Version{Key: revisionedKey(k), Value: []byte(v)}
 }
 
 func revise(revision kv.Revision, vs ...command.Version) command.Command {
@@ -49,10 +49,10 @@ func (w *world) wantRevision(want string) {
 // TestRevisionsAreTimestamps checks that each change becomes a version at its revision, and keeps
 // its position within that revision.
 func TestRevisionsAreTimestamps(t *testing.T) {
-	w := newRevisedWorld(t)
+	w := newRevisionedWorld(t)
 	w.wantRevision("")
 	_, err := w.apply(
-		revise(2, put("b", "1"), put("a", "2"), command.Version{Key: revisedKey("c"), Tombstone: true}),
+		revise(2, put("b", "1"), put("a", "2"), command.Version{Key: revisionedKey("c"), Tombstone: true}),
 		revise(3, put("a", "3")),
 	)
 	w.must(err)
@@ -69,7 +69,7 @@ func TestRevisionsAreTimestamps(t *testing.T) {
 	}{
 		{"b", 3, "1", 2, kv.TxID{}}, {"a", 2, "2", 2, kv.TxID{15: 1}}, {"c", 3, "", 2, kv.TxID{15: 2}}, {"a", 3, "3", 3, kv.TxID{}},
 	} {
-		v, ok, err := r.Get(revisedKey(x.key), x.at)
+		v, ok, err := r.Get(revisionedKey(x.key), x.at)
 		if err != nil || !ok || string(v.Value) != x.value || v.Timestamp != x.want || v.ID != x.id {
 			t.Errorf("%s at %d is %+v, %v, %v", x.key, x.at, v, ok, err)
 		}
@@ -79,7 +79,7 @@ func TestRevisionsAreTimestamps(t *testing.T) {
 // TestRevisionsGoOn checks that a new Machine continues from the stored revision, as after a
 // restart or a discarded batch.
 func TestRevisionsGoOn(t *testing.T) {
-	w := newRevisedWorld(t)
+	w := newRevisionedWorld(t)
 	again := func() {
 		st := w.stored()
 		w.machine = New(&st)
@@ -103,8 +103,8 @@ func TestRevisionsGoOn(t *testing.T) {
 }
 
 func TestRows(t *testing.T) {
-	w := newRevisedWorld(t)
-	lease := revisedKey("l1")
+	w := newRevisionedWorld(t)
+	lease := revisionedKey("l1")
 	for i, x := range []struct {
 		rows []command.Row
 		want string
@@ -127,16 +127,16 @@ func TestRows(t *testing.T) {
 // TestLongestKey checks that replicas can apply the longest key that a leader accepts, even within
 // the longer key of a lease's row.
 func TestLongestKey(t *testing.T) {
-	w := newRevisedWorld(t)
+	w := newRevisionedWorld(t)
 	key, head := string(make([]byte, kv.KeyBytesMax)), make([]byte, 30)
-	c := revise(2, command.Version{Key: revisedKey(key), Head: head, Value: make([]byte, kv.ValueBytesMax)})
-	c.Rows = []command.Row{{Key: revisedKey("k12345678" + key), Value: []byte{}}}
+	c := revise(2, command.Version{Key: revisionedKey(key), Head: head, Value: make([]byte, kv.ValueBytesMax)})
+	c.Rows = []command.Row{{Key: revisionedKey("k12345678" + key), Value: []byte{}}}
 	_, err := w.apply(c)
 	w.must(err)
 }
 
 func TestCompaction(t *testing.T) {
-	w := newRevisedWorld(t)
+	w := newRevisionedWorld(t)
 	_, err := w.apply(revise(2, put("a", "1")), revise(3, put("a", "2")), revise(4, put("a", "3")))
 	w.must(err)
 	for _, x := range []struct{ gc, want kv.Timestamp }{{0, 0}, {2, 2}, {1, 2}, {4, 4}} {
@@ -156,19 +156,19 @@ func TestWhatDoesNotFitIsDamage(t *testing.T) {
 		"a revision comes again":     revise(2, put("a", "1")),
 		"the first revision is 2":    revise(1, put("a", "1")),
 		"a key of another partition": revise(3, command.Version{Key: kv.MakeKey(2, nil), Value: []byte("v")}),
-		"a key that is too long":     revise(3, command.Version{Key: revisedKey(string(make([]byte, kv.KeyBytesMax+100)))}),
+		"a key that is too long":     revise(3, command.Version{Key: revisionedKey(string(make([]byte, kv.KeyBytesMax+100)))}),
 		"a row of another partition": {Kind: command.KindRevise, Rows: []command.Row{{Key: kv.MakeKey(2, nil)}}},
 		"the row of the revision":    {Kind: command.KindRevise, Rows: []command.Row{{Key: command.RevisionRow(1)}}},
 		"a compaction of what comes": {Kind: command.KindRevise, Timestamp: 3},
 	} {
-		w := newRevisedWorld(t)
+		w := newRevisionedWorld(t)
 		_, err := w.apply(revise(2, put("a", "1")))
 		w.must(err)
 		if _, err := w.apply(c); kv.KindOf(err) != kv.Corruption {
 			t.Errorf("%s: got %v, want a Corruption error", name, err)
 		}
 	}
-	w := newRevisedWorld(t)
+	w := newRevisionedWorld(t)
 	b := w.engine.NewBatch()
 	w.must(b.PutRow(command.RevisionRow(1), []byte("odd")))
 	w.must(b.Commit())
@@ -179,11 +179,11 @@ func TestWhatDoesNotFitIsDamage(t *testing.T) {
 
 // BenchmarkRevise measures each replica's work for a put in a revisioned keyspace.
 func BenchmarkRevise(b *testing.B) {
-	w := newRevisedWorld(b)
+	w := newRevisionedWorld(b)
 	value := make([]byte, 100)
 	batch := w.engine.NewBatch()
 	for i := range b.N {
-		c := revise(kv.Revision(i+2), command.Version{Key: revisedKey(string([]byte{byte(i >> 16), byte(i >> 8), byte(i)})), Value: value})
+		c := revise(kv.Revision(i+2), command.Version{Key: revisionedKey(string([]byte{byte(i >> 16), byte(i >> 8), byte(i)})), Value: value})
 		data := command.AppendBytes([]byte{command.Format}, command.Append(nil, &c))
 		_, err := w.machine.Apply(w.machine.State().Applied+1, 2, data, batch)
 		w.must(err)

@@ -37,7 +37,10 @@ func (t *Task) executeFeed(r *mvcc.Reader) *Result {
 	if err != nil {
 		return Failed(err)
 	}
-	resp := &kv.Response{Timestamp: complete, Term: t.Term, Heard: t.Heard, Changes: make([]kv.Changed, len(changes))}
+	resp := &kv.Response{
+		Timestamp: complete, Term: t.Term, Observed: t.Observed,
+		Changes: make([]kv.Changed, len(changes)),
+	}
 	for i := range changes {
 		c := &changes[i]
 		resp.Changes[i] = kv.Changed{

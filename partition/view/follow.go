@@ -45,7 +45,7 @@ func FollowerTask(
 	id lead.RequestID, q *kv.Request, at, observed kv.Timestamp, replica kv.ReplicaID, applied kv.LogIndex,
 ) *Task {
 	t := &Task{
-		Request: id, Partition: q.Partition, Serve: true, Read: q.Read, Scan: q.Scan, At: at, Heard: observed,
+		Request: id, Partition: q.Partition, Serve: true, Read: q.Read, Scan: q.Scan, At: at, Observed: observed,
 		Follow: &Follow{replica: replica, applied: applied},
 	}
 	if q.Trace {

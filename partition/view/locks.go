@@ -92,8 +92,8 @@ func (t *Task) candidate(r *mvcc.Reader, key kv.Key, found mvcc.Version, ok bool
 	if first < 0 {
 		return nil, nil
 	}
-	// A key has several candidates if locks were handed on (rule F8). The engine has at most one of
-	// those locks.
+	// A key has several candidates if locks were released early (rule F8). The engine has at most
+	// one of those locks.
 	for _, c := range t.Candidates[first:] {
 		if !bytes.Equal(c.Key, key) {
 			break

@@ -16,8 +16,8 @@ type LockValues []kv.LostWrite
 // Length classifies the read of lock values as Long.
 func (LockValues) Length() Length { return Long }
 
-// ExecuteAtHand returns false, because locks are not in the version cache.
-func (LockValues) ExecuteAtHand(*Task, mvcc.Newest) (*Result, bool) { return nil, false }
+// ExecuteCached returns false, because locks are not in the version cache.
+func (LockValues) ExecuteCached(*Task, mvcc.Newest) (*Result, bool) { return nil, false }
 
 // Execute reads the values of one page of locks. It omits locks that have been resolved in the
 // meantime.

@@ -43,5 +43,5 @@ func (t *Task) executeUnchanged(r *mvcc.Reader) *Result {
 			until = min(until, c-1)
 		}
 	}
-	return &Result{Response: &kv.Response{Timestamp: until, Term: t.Term, Heard: t.Heard}}
+	return &Result{Response: &kv.Response{Timestamp: until, Term: t.Term, Observed: t.Observed}}
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // Task is one read of the applied state. It runs in the event loop if the version cache has all the
-// data (ExecuteAtHand), and on the reader pool otherwise (Execute). Exactly one of Read, Scan,
+// data (ExecuteCached), and on the reader pool otherwise (Execute). Exactly one of Read, Scan,
 // Evaluation, Lookup, Restore, Ahead, Known and Look is set.
 type Task struct {
 	Request   lead.RequestID
@@ -47,12 +47,12 @@ type Task struct {
 	// order.
 	Candidates []Candidate
 
-	Ahead  *Ahead // large writes to encode for the log; the task reads nothing
-	Heard  kv.Timestamp
-	Until  kv.Timestamp // for a Newest read: the node's observed timestamp when it arrived
-	Owner  any          // recipient of the result in ReadDone
-	Follow *Follow      // set for a follower read
-	Timer  *Timer       // nil unless the request is timed
+	Ahead    *Ahead // large writes to encode for the log; the task reads nothing
+	Observed kv.Timestamp
+	Until    kv.Timestamp // for a Newest read: the node's observed timestamp when it arrived
+	Owner    any          // recipient of the result in ReadDone
+	Follow   *Follow      // set for a follower read
+	Timer    *Timer       // nil unless the request is timed
 }
 
 // Evaluation requests the data that a commit needs from the applied state while it holds its
@@ -115,9 +115,9 @@ type Look interface {
 	Length() Length
 	// Execute performs the read outside the event loop. It must be a pure function of the reader.
 	Execute(t *Task, r *mvcc.Reader) *Result
-	// ExecuteAtHand is like Execute but uses only the version cache. It returns false on a cache
+	// ExecuteCached is like Execute but uses only the version cache. It returns false on a cache
 	// miss.
-	ExecuteAtHand(t *Task, n mvcc.Newest) (*Result, bool)
+	ExecuteCached(t *Task, n mvcc.Newest) (*Result, bool)
 }
 
 // Length classifies a task by its expected duration and priority.
@@ -178,15 +178,15 @@ func (t *Task) Execute(r *mvcc.Reader) *Result {
 // Failed returns the Result of a task that failed with err.
 func Failed(err error) *Result { return &Result{Err: kv.AsError(err)} }
 
-// AtHandKeysMax limits the number of keys that a task may look up in the event loop.
-const AtHandKeysMax = 32
+// CachedKeysMax limits the number of keys that a task may look up in the event loop.
+const CachedKeysMax = 32
 
-// ExecuteAtHand runs a task with few keys against the version cache, which is cheap enough for the
+// ExecuteCached runs a task with few keys against the version cache, which is cheap enough for the
 // event loop. It returns false if the task is unsuitable or misses the cache; the caller must then
 // use Execute.
-func (t *Task) ExecuteAtHand(n mvcc.Newest) (*Result, bool) {
+func (t *Task) ExecuteCached(n mvcc.Newest) (*Result, bool) {
 	if t.Look != nil {
-		return t.Look.ExecuteAtHand(t, n)
+		return t.Look.ExecuteCached(t, n)
 	}
 	v := &cachedVersions{Newest: n}
 	var res *Result
@@ -196,11 +196,11 @@ func (t *Task) ExecuteAtHand(n mvcc.Newest) (*Result, bool) {
 		return nil, false
 	case t.Known != nil:
 		return t.Known, true
-	case t.Read != nil && t.Read.Unchanged == 0 && len(t.Read.Keys) <= AtHandKeysMax:
+	case t.Read != nil && t.Read.Unchanged == 0 && len(t.Read.Keys) <= CachedKeysMax:
 		res = t.executeRead(v, nil)
-	case t.Read.Validates() && len(t.Read.Keys) <= AtHandKeysMax:
+	case t.Read.Validates() && len(t.Read.Keys) <= CachedKeysMax:
 		res = t.executeValidation(v)
-	case e != nil && len(e.Spans) == 0 && len(e.Keys)+len(e.Newest) <= AtHandKeysMax:
+	case e != nil && len(e.Spans) == 0 && len(e.Keys)+len(e.Newest) <= CachedKeysMax:
 		res = e.execute(v, nil)
 	default:
 		return nil, false
@@ -249,7 +249,7 @@ func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 	if err := t.checkRetained(view, t.At); err != nil {
 		return &Result{Err: err}
 	}
-	resp := &kv.Response{Timestamp: t.At, Found: make([]bool, len(t.Read.Keys)), Term: t.Term, Heard: t.Heard}
+	resp := &kv.Response{Timestamp: t.At, Found: make([]bool, len(t.Read.Keys)), Term: t.Term, Observed: t.Observed}
 	var newest kv.Timestamp // newest version encountered, including tombstones
 	kept := 0
 	for i, k := range t.Read.Keys {
@@ -308,7 +308,7 @@ func (t *Task) executeScan(r *mvcc.Reader) *Result {
 	if err := page.read(r, t); err != nil {
 		return Failed(err)
 	}
-	resp := &kv.Response{Rows: page.rows, Resume: page.resume, Timestamp: t.At, Term: t.Term, Heard: t.Heard}
+	resp := &kv.Response{Rows: page.rows, Resume: page.resume, Timestamp: t.At, Term: t.Term, Observed: t.Observed}
 	if s.CountOnly {
 		resp.Count = page.count
 	}

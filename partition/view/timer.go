@@ -19,9 +19,9 @@ type Timer struct {
 type stage uint8
 
 const (
-	Waiting  stage = iota // waiting for latches, locks or in-flight writes
-	Drawing               // waiting for a timestamp
-	Agreeing              // waiting for consensus
+	Waiting           stage = iota // waiting for latches, locks or in-flight writes
+	AwaitingTimestamp              // waiting for a timestamp
+	AwaitingConsensus              // waiting for consensus
 )
 
 func NewTimer(now kv.Instant, node kv.NodeID) *Timer {
@@ -45,9 +45,9 @@ func (t *Timer) End(now kv.Instant, s stage) {
 	switch s {
 	case Waiting:
 		t.Spent.LockWait += d
-	case Drawing:
+	case AwaitingTimestamp:
 		t.Spent.Draw += d
-	case Agreeing:
+	case AwaitingConsensus:
 		t.Spent.Consensus += d
 	}
 }

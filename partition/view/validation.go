@@ -26,7 +26,7 @@ func (t *Task) executeValidation(view versions) *Result {
 			return t.changed(k, v.ID)
 		}
 	}
-	return &Result{Response: &kv.Response{Timestamp: t.At, Term: t.Term, Heard: t.Heard}}
+	return &Result{Response: &kv.Response{Timestamp: t.At, Term: t.Term, Observed: t.Observed}}
 }
 
 func (t *Task) changed(key kv.Key, by kv.TxID) *Result {

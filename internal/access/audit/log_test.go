@@ -173,7 +173,7 @@ func TestRecords(t *testing.T) {
 	put := func(k string) []kv.Operation {
 		return []kv.Operation{{Put: &kv.RevisionPut{Key: key(1, k), Value: []byte("value")}}}
 	}
-	txn := kv.Request{Revised: &kv.Revised{Transaction: &kv.Transaction{Then: put("a"), Else: put("b")}}}
+	txn := kv.Request{Revisioned: &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: put("a"), Else: put("b")}}}
 	for _, c := range []struct {
 		q    kv.Request
 		a    *kv.Response
@@ -189,7 +189,7 @@ func TestRecords(t *testing.T) {
 			`"result":"ok","timestamp":"7","keys":[{"op":"put","keyspace":"shop","key":"\"é\""},{"op":"delete","keyspace":"shop","key_base64":"Cg=="},` +
 				`{"op":"put","keyspace":"_expiry"},{"op":"add","keyspace_id":3}]}`,
 		},
-		{txn, &kv.Response{Revised: &kv.RevisedAnswer{Revision: 9}}, nil, `"result":"ok","revision":9,"keys":[{"op":"put","keyspace":"shop","key":"b"}]}`},
+		{txn, &kv.Response{Revisioned: &kv.RevisedAnswer{Revision: 9}}, nil, `"result":"ok","revision":9,"keys":[{"op":"put","keyspace":"shop","key":"b"}]}`},
 		{txn, nil, kv.Errorf(kv.Canceled, "value"), `"result":"unknown","keys":[{"op":"put","keyspace":"shop","key":"a"},{"op":"put","keyspace":"shop","key":"b"}]}`},
 	} {
 		var b bytes.Buffer

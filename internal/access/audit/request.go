@@ -16,8 +16,8 @@ func OfRequest(keyspace kv.KeyspaceID, q *kv.Request, a *kv.Response, err *kv.Er
 	if a == nil {
 		a = &kv.Response{}
 	}
-	if q.Revised != nil {
-		r.addRevised(q.Revised, a.Revised)
+	if q.Revisioned != nil {
+		r.addRevisioned(q.Revisioned, a.Revisioned)
 		return r
 	}
 	r.Timestamp = uint64(a.Timestamp)
@@ -69,8 +69,8 @@ func (r *Record) addReads(keys []kv.Key, s kv.Span) {
 	}
 }
 
-// addRevised describes a request to a revisioned keyspace. a is nil if it failed.
-func (r *Record) addRevised(q *kv.Revised, a *kv.RevisedAnswer) {
+// addRevisioned describes a request to a revisioned keyspace. a is nil if it failed.
+func (r *Record) addRevisioned(q *kv.RevisionedRequest, a *kv.RevisedAnswer) {
 	var result *kv.TransactionResult
 	if a != nil {
 		r.Revision = a.Revision

@@ -218,10 +218,10 @@ func (c *Caller) Done(keyspace kv.KeyspaceID, q *kv.Request, a *kv.Response, err
 
 // audits reports whether a request belongs in the audit log.
 func (m *Meter) audits(q *kv.Request, a *kv.Response, err *kv.Error) bool {
-	switch r := q.Revised; {
+	switch r := q.Revisioned; {
 	case q.Writes() && !q.IsReadOnlyTransaction(), q.Outcome != nil, err != nil && err.Kind == kv.Denied:
 		return true
-	case !m.AuditReads, q.IsDraw():
+	case !m.AuditReads, q.IsTimestampRequest():
 		return false
 	case q.IsWatch():
 		return err == nil && (a == nil || workOf(q, a).bytes > 0)

@@ -11,7 +11,7 @@ const visitBytes = 32
 
 // exempt reports whether no limit applies to a request (rule U14).
 func exempt(keyspace string, q *kv.Request) bool {
-	switch r := q.Revised; {
+	switch r := q.Revisioned; {
 	case r == nil:
 		return q.Outcome != nil || releasesClaims(q)
 	case r.Lease != nil:
@@ -88,9 +88,9 @@ func workOf(q *kv.Request, a *kv.Response) (w work) {
 	for i := range a.Changes {
 		w.add(a.Changes[i].Key, a.Changes[i].Value)
 	}
-	if r := a.Revised; r != nil {
+	if r := a.Revisioned; r != nil {
 		w.addResult(&r.Result)
-		if q.Revised.Range != nil && !q.Revised.Range.CountOnly {
+		if q.Revisioned.Range != nil && !q.Revisioned.Range.CountOnly {
 			w.visited = 0 // each page of a listing counts all the keys after it
 		}
 		for i := range r.Results {

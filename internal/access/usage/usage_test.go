@@ -102,7 +102,7 @@ func TestRefusalAtAPortIsFree(t *testing.T) {
 	m.SetPolicy(p)
 	rights := guard.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "").Rights()
 	m.EtcdCaller(t.Context(), access.EtcdOpen, 2).Sent(2, 100)
-	put := &kv.Request{Revised: &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{
+	put := &kv.Request{Revisioned: &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{
 		{Put: &kv.RevisionPut{Key: kv.MakeKey(2, []byte("k")), Value: make([]byte, 1<<20)}},
 	}}}}
 	for range 100 {

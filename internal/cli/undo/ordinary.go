@@ -21,7 +21,7 @@ type ordinary struct {
 func (o *ordinary) now(ctx context.Context) (Point, *kv.Error) {
 	var now kv.Timestamp
 	err := o.retry(ctx, func(ctx context.Context) (err *kv.Error) {
-		now, err = o.router.Draw(ctx, o.Keyspace, nil)
+		now, err = o.router.NewTimestamp(ctx, o.Keyspace, nil)
 		return err
 	})
 	return Point(now), err

@@ -11,18 +11,18 @@ import (
 type revisioned struct{ cluster }
 
 // send sends an idempotent request.
-func (r *revisioned) send(ctx context.Context, q *kv.Revised) (answer *kv.RevisedAnswer, err *kv.Error) {
+func (r *revisioned) send(ctx context.Context, q *kv.RevisionedRequest) (answer *kv.RevisedAnswer, err *kv.Error) {
 	err = r.retry(ctx, func(ctx context.Context) *kv.Error {
-		a, err := r.router.Revised(ctx, r.Keyspace, q)
+		a, err := r.router.Revisioned(ctx, r.Keyspace, q)
 		switch c := q.Changes; {
-		case err != nil && err.Kind == kv.TooOld, err == nil && c != nil && a.Revised.Compacted > c.After:
+		case err != nil && err.Kind == kv.TooOld, err == nil && c != nil && a.Revisioned.Compacted > c.After:
 			return kv.Errorf(kv.TooOld, "revision %d of keyspace %q was compacted, or skipped by a restore: start the interval later, or restore a backup", r.After, r.Keyspace.Name)
 		case err != nil:
 			return err
-		case c != nil && a.Revised.Revision <= c.After: // a deposed leader also serves changes
+		case c != nil && a.Revisioned.Revision <= c.After: // a deposed leader also serves changes
 			return kv.Errorf(kv.Unavailable, "the node has not reached revision %d yet", c.After+1)
 		}
-		answer = a.Revised
+		answer = a.Revisioned
 		return nil
 	})
 	return answer, err
@@ -33,7 +33,7 @@ func (r *revisioned) now(ctx context.Context) (Point, *kv.Error) {
 	if len(r.Prefix) == 0 {
 		key = key.Next()
 	}
-	a, err := r.send(ctx, &kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: key}, KeysOnly: true}})
+	a, err := r.send(ctx, &kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: key}, KeysOnly: true}})
 	if err != nil {
 		return 0, err
 	}
@@ -43,9 +43,9 @@ func (r *revisioned) now(ctx context.Context) (Point, *kv.Error) {
 // hold has an effect only for an admin. Any other user is refused once.
 func (r *revisioned) hold(ctx context.Context) func() {
 	denied := false
-	return router.HoldCompaction(ctx, func(ctx context.Context, q *kv.Revised) {
+	return router.HoldCompaction(ctx, func(ctx context.Context, q *kv.RevisionedRequest) {
 		if !denied {
-			_, err := r.router.Revised(ctx, r.Keyspace, q)
+			_, err := r.router.Revisioned(ctx, r.Keyspace, q)
 			denied = err != nil && err.Kind == kv.Denied
 		}
 	})
@@ -64,7 +64,7 @@ func (r *revisioned) before(ctx context.Context, s kv.Span, n int) (found []vers
 		Keys: kv.Keys{Key: s.Start, End: s.End}, Revision: kv.Revision(r.After),
 		Limit: int64(n), Bytes: pageBytes, Uncounted: true,
 	}
-	a, err := r.send(ctx, &kv.Revised{Range: q})
+	a, err := r.send(ctx, &kv.RevisionedRequest{Range: q})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -86,7 +86,7 @@ func (r *revisioned) changes(ctx context.Context, s *kv.Span, after, upTo Point,
 			Keys: kv.Keys{Key: start, End: s.End}, After: kv.Revision(after),
 			Bytes: pageBytes, Bounded: !piece, Piece: piece,
 		}
-		a, err := r.send(ctx, &kv.Revised{Changes: q})
+		a, err := r.send(ctx, &kv.RevisionedRequest{Changes: q})
 		for i := 0; err == nil && i < len(a.Changes) && Point(a.Changes[i].ModRevision) <= upTo; i++ {
 			visit(versionOf(&a.Changes[i].KeyValue, !a.Changes[i].Deleted))
 		}
@@ -115,7 +115,7 @@ func (r *revisioned) findLifetimes(ctx context.Context, items []*item) *kv.Error
 	for _, x := range items {
 		id := x.old.lease
 		if _, ok := ended[id]; !ok {
-			a, err := r.send(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: id}}})
+			a, err := r.send(ctx, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: id}}})
 			if err != nil {
 				return err
 			}
@@ -158,14 +158,14 @@ func (r *revisioned) write(ctx context.Context, items []*item, checked Point) *k
 	ctx = context.WithoutCancel(ctx) // an interrupt must not separate the transaction from retract
 	attempt, cancel := context.WithTimeout(ctx, r.Timeout)
 	defer cancel()
-	a, err := r.router.Revised(attempt, r.Keyspace, &kv.Revised{Transaction: t})
+	a, err := r.router.Revisioned(attempt, r.Keyspace, &kv.RevisionedRequest{Transaction: t})
 	switch {
 	case err != nil && err.Kind != kv.NoLease:
 		return err
-	case err != nil || !a.Revised.Succeeded:
+	case err != nil || !a.Revisioned.Succeeded:
 		return kv.Errorf(kv.Conflict, "a key was written, or its lease ended, during the undo")
 	}
-	return r.retract(ctx, items, checked, Point(a.Revised.Revision))
+	return r.retract(ctx, items, checked, Point(a.Revisioned.Revision))
 }
 
 // retract deletes the restored keys that another client created and deleted between the revisions
@@ -186,6 +186,6 @@ func (r *revisioned) retract(ctx context.Context, items []*item, checked, writte
 	if len(t.Then) == 0 {
 		return nil
 	}
-	_, err := r.send(ctx, &kv.Revised{Transaction: t})
+	_, err := r.send(ctx, &kv.RevisionedRequest{Transaction: t})
 	return err
 }

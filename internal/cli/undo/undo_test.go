@@ -231,9 +231,9 @@ func TestRefusals(t *testing.T) {
 		internal.Keyspace = kv.Keyspace{Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange}
 		w.refused(internal, kv.Invalid)
 		if w.etcd() {
-			w.revised(kv.Revised{Compact: &kv.Compact{Revision: kv.Revision(after)}})
+			w.revisioned(kv.RevisionedRequest{Compact: &kv.Compact{Revision: kv.Revision(after)}})
 			w.apply(w.open(o), Counts{Restored: 1})
-			w.revised(kv.Revised{Compact: &kv.Compact{Revision: kv.Revision(until)}})
+			w.revisioned(kv.RevisionedRequest{Compact: &kv.Compact{Revision: kv.Revision(until)}})
 			w.refused(o, kv.TooOld)
 		}
 		w.ok(w.client.Admin().DropKeyspace(w.Context(), w.ks.Name))

@@ -57,10 +57,10 @@ func (w *world) ok(err error) {
 
 func (w *world) etcd() bool { return w.ks.Scheme == kv.SchemeRevisioned }
 
-func (w *world) revised(q kv.Revised) *kv.RevisedAnswer {
-	a, err := w.client.Admin().Router().Revised(w.Context(), w.ks, &q)
+func (w *world) revisioned(q kv.RevisionedRequest) *kv.RevisedAnswer {
+	a, err := w.client.Admin().Router().Revisioned(w.Context(), w.ks, &q)
 	w.ok(err)
-	return a.Revised
+	return a.Revisioned
 }
 
 // write commits a row to all keys. An etcd keyspace ignores the TTL.
@@ -74,7 +74,7 @@ func (w *world) write(r row, ttl time.Duration, keys ...string) Point {
 			}
 			t.Then = append(t.Then, op)
 		}
-		return Point(w.revised(kv.Revised{Transaction: t}).Revision)
+		return Point(w.revisioned(kv.RevisionedRequest{Transaction: t}).Revision)
 	}
 	var opts []client.WriteOption
 	if ttl != 0 {
@@ -105,7 +105,7 @@ func (w *world) del(keys ...string) Point { return w.write(row{}, 0, keys...) }
 
 func (w *world) grant() kv.LeaseID {
 	if w.etcd() {
-		return w.revised(kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: time.Hour}}}).Leases[0].ID
+		return w.revisioned(kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: time.Hour}}}).Leases[0].ID
 	}
 	l, err := w.client.GrantLease(w.Context(), time.Hour)
 	w.ok(err)
@@ -115,7 +115,7 @@ func (w *world) grant() kv.LeaseID {
 
 func (w *world) revoke(id kv.LeaseID) {
 	if w.etcd() {
-		w.revised(kv.Revised{Lease: &kv.LeaseRequest{Revoke: id}})
+		w.revisioned(kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: id}})
 	} else {
 		w.ok(w.leases[id].Revoke(w.Context()))
 	}
@@ -126,7 +126,7 @@ func (w *world) rows(prefix string) map[string]row {
 	if w.etcd() {
 		start := w.ks.FullKey([]byte(prefix))
 		for keys := (kv.Keys{Key: start, End: kv.PrefixEnd(start)}); keys.Key != nil; {
-			page := w.revised(kv.Revised{Range: &kv.Range{Keys: keys}}).Result
+			page := w.revisioned(kv.RevisionedRequest{Range: &kv.Range{Keys: keys}}).Result
 			for _, r := range page.Rows {
 				all[string(w.ks.UserKey(r.Key))] = row{value: string(r.Value), lease: r.Lease}
 			}

@@ -163,11 +163,11 @@ func (s *Server) revisionInOutage(ctx context.Context, c *userCall) kv.Revision 
 	if err := c.await(waiting, c.provisional); err == nil || absent.Err() == nil {
 		return 0
 	}
-	a, err := s.askReplica(asNode(ctx), &kv.Revised{State: &kv.StateQuery{}})
+	a, err := s.askReplica(asNode(ctx), &kv.RevisionedRequest{State: &kv.StateQuery{}})
 	if err != nil {
 		return 0
 	}
-	return a.Revised.Revision
+	return a.Revisioned.Revision
 }
 
 // await blocks until a policy arrives with which unready returns false.
@@ -223,7 +223,7 @@ type guardedStore struct {
 
 // Ask forwards a request to the wrapped Store. For a user's call, it authorizes both the request
 // and the response.
-func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (s guardedStore) Ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	c := userCallOf(ctx)
 	if c == nil {
 		return s.metered(ctx, q)
@@ -235,7 +235,7 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 	}
 	rights := c.Rights()
 	rights.NameLease(q, s.keyspace)
-	p := access.Permit{Rights: rights, Request: &kv.Request{Revised: q}, Revisioned: s.keyspace}
+	p := access.Permit{Rights: rights, Request: &kv.Request{Revisioned: q}, Revisioned: s.keyspace}
 	err := rights.Request(p.Request, s.keyspace)
 	if err == nil {
 		err = c.checkMethod(rights) // grants may have changed since the headers arrived
@@ -258,7 +258,7 @@ func (s *Server) authorizeRenewal(ctx context.Context, l kv.LeaseID) error {
 	if c := userCallOf(ctx); c == nil || c.Rights().Lease(kv.VerbWrite, s.options.Keyspace, l) == nil {
 		return nil
 	}
-	_, err := s.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{l}}})
+	_, err := s.ask(ctx, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{l}}})
 	return err
 }
 
@@ -268,7 +268,8 @@ func (s *watchStream) authorizeWatch(k kv.Keys) error {
 	if s.user != nil {
 		err = s.user.Rights().Keys(kv.VerbRead, k)
 	}
-	s.client.Done(s.server.options.Keyspace, &kv.Request{Revised: &kv.Revised{Changes: &kv.Changes{Keys: k}}}, nil, err)
+	s.client.Done(s.server.options.Keyspace,
+		&kv.Request{Revisioned: &kv.RevisionedRequest{Changes: &kv.Changes{Keys: k}}}, nil, err)
 	return s.server.refusal(err)
 }
 

@@ -206,7 +206,7 @@ func TestWaitForLockEndsWithGrant(t *testing.T) {
 	g.model.waitFor(t, 2)
 	for placed := false; !placed && g.ctx.Err() == nil; time.Sleep(time.Millisecond) { // until it has looked who is before it
 		g.model.mu.Lock()
-		placed = slices.ContainsFunc(g.model.asked[before:], func(q *kv.Revised) bool { return q.Range != nil })
+		placed = slices.ContainsFunc(g.model.asked[before:], func(q *kv.RevisionedRequest) bool { return q.Range != nil })
 		g.model.mu.Unlock()
 	}
 	g.grant()

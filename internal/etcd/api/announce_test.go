@@ -11,7 +11,7 @@ import (
 // fullStore refuses everything.
 type fullStore struct{}
 
-func (fullStore) Ask(context.Context, *kv.Revised) (*kv.Response, *kv.Error) {
+func (fullStore) Ask(context.Context, *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	return nil, kv.Errorf(kv.DiskFull, "full")
 }
 

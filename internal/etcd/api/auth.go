@@ -36,7 +36,7 @@ var errNoPasswordUser = grpcstatus.Error(codes.Unknown,
 
 func (s *authService) header() *pb.ResponseHeader {
 	newest := kv.Revision(s.server.newest.revision.Load())
-	return s.server.header(&kv.Response{Revised: &kv.RevisedAnswer{Revision: newest}})
+	return s.server.header(&kv.Response{Revisioned: &kv.RevisedAnswer{Revision: newest}})
 }
 
 // table returns the keyspace's users and roles.

@@ -394,14 +394,14 @@ func TestStoredPolicyServesOnlyStoredEvents(t *testing.T) {
 	replica := newModel()
 	write := func() {
 		put := &kv.RevisionPut{Key: newSpace(9).full([]byte("k"))}
-		if _, err := replica.Ask(t.Context(), &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: put}}}}); err != nil {
+		if _, err := replica.Ask(t.Context(), &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: put}}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	write()
 	p := serveProtected(t, func(o *Options) {
 		o.Guard, o.Replica = access.NewGuard(true), ownReplica{replica}
-		o.Store = storeFunc(func(context.Context, *kv.Revised) (*kv.Response, *kv.Error) { return nil, errLeaderless })
+		o.Store = storeFunc(func(context.Context, *kv.RevisionedRequest) (*kv.Response, *kv.Error) { return nil, errLeaderless })
 		o.StoredPolicy = &kv.Policy{Keyspaces: []kv.Keyspace{{ID: 9, Scheme: kv.SchemeRevisioned}}}
 	})
 	w, err := pb.NewWatchClient(p.plain).Watch(p.ctx)

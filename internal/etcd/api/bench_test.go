@@ -23,7 +23,7 @@ type turns struct {
 	next chan struct{}
 }
 
-func (s *turns) Ask(ctx context.Context, _ *kv.Revised) (*kv.Response, *kv.Error) {
+func (s *turns) Ask(ctx context.Context, _ *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	s.mu.Lock()
 	next := s.next
 	s.mu.Unlock()
@@ -55,7 +55,7 @@ func cpu(b *testing.B) time.Duration {
 // BenchmarkPut is what a put costs with all that lies between a client and the store, the client included.
 func BenchmarkPut(b *testing.B) {
 	const connections, workers = 8, 64
-	s := &turns{known: known{Response: kv.Response{Term: 1, Revised: &kv.RevisedAnswer{Revision: 5, Results: make([]kv.Result, 1)}}}, next: make(chan struct{})}
+	s := &turns{known: known{Response: kv.Response{Term: 1, Revisioned: &kv.RevisedAnswer{Revision: 5, Results: make([]kv.Result, 1)}}}, next: make(chan struct{})}
 	ctx, cancel := context.WithCancel(b.Context())
 	var group sync.WaitGroup
 	defer group.Wait()
@@ -65,11 +65,11 @@ func BenchmarkPut(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	door := New(Options{Store: s, Keyspace: 9, Cluster: clusterID, Member: memberID})
-	port := mux.Open(l, door.Protocols(), mux.Options{})
-	door.Serve(port)
+	service := New(Options{Store: s, Keyspace: 9, Cluster: clusterID, Member: memberID})
+	port := mux.Open(l, service.Protocols(), mux.Options{})
+	service.Serve(port)
 	defer port.Close()
-	defer door.Close()
+	defer service.Close()
 	var clients []pb.KVClient
 	for range connections {
 		c, err := grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())

@@ -261,7 +261,7 @@ func (s *watchStream) learnCompacted(w *watcher) *kv.Error {
 	s.mu.Lock()
 	others := slices.Clone(s.behind)
 	s.mu.Unlock()
-	a, err := s.server.leaderFirst(s.ctx, &kv.Revised{State: &kv.StateQuery{}})
+	a, err := s.server.leaderFirst(s.ctx, &kv.RevisionedRequest{State: &kv.StateQuery{}})
 	if err != nil {
 		return err
 	}
@@ -294,21 +294,21 @@ func (s *watchStream) read(w *watcher, q *kv.Changes) (events []*event, _ *kv.Re
 	q.Previous = w.previous
 	ctx, cancel := w.timeout.begin(s.ctx, kv.RequestTimeoutDefault)
 	defer cancel()
-	a, err := s.server.leaderFirst(ctx, &kv.Revised{Changes: q})
+	a, err := s.server.leaderFirst(ctx, &kv.RevisionedRequest{Changes: q})
 	w.timeout.end(err)
 	if err != nil {
 		return nil, nil, err
 	}
-	if a.Revised.Revision < w.next {
+	if a.Revisioned.Revision < w.next {
 		return nil, nil, errNothingNew
 	}
 	s.server.newest.note(a)
-	for i := range a.Revised.Changes {
-		if e := newEvent(&a.Revised.Changes[i]); w.wants(e) {
+	for i := range a.Revisioned.Changes {
+		if e := newEvent(&a.Revisioned.Changes[i]); w.wants(e) {
 			events = append(events, e)
 		}
 	}
-	return events, a.Revised, nil
+	return events, a.Revisioned, nil
 }
 
 // handleFetchError handles a failure to read a watcher's next page. A transient error is retried, a

@@ -68,7 +68,7 @@ func (p *paged) dial(opts ...grpc.DialOption) *grpc.ClientConn {
 }
 
 // Ask implements Store.
-func (p *paged) Ask(ctx context.Context, r *kv.Revised) (*kv.Response, *kv.Error) {
+func (p *paged) Ask(ctx context.Context, r *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	q := r.Changes
 	if q != nil && q.Previous {
 		p.previous.Add(1)
@@ -81,7 +81,7 @@ func (p *paged) Ask(ctx context.Context, r *kv.Revised) (*kv.Response, *kv.Error
 	if q == nil || err != nil {
 		return response, err
 	}
-	a := response.Revised
+	a := response.Revisioned
 	if p.broken.Load() && slices.ContainsFunc(a.Changes, func(c kv.Change) bool { return string(user(c.Key)) == "bad" }) {
 		return nil, kv.Errorf(kv.Limit, "the response is too long")
 	}

@@ -66,7 +66,7 @@ func (s *Server) announce(ctx context.Context) {
 	if urls != "" && ctx.Err() == nil {
 		retry(func() *kv.Error {
 			_, err := o.Store.Ask(ctx,
-				&kv.Revised{State: &kv.StateQuery{Announce: &kv.Endpoint{Node: o.Member, URL: urls}}})
+				&kv.RevisionedRequest{State: &kv.StateQuery{Announce: &kv.Endpoint{Node: o.Member, URL: urls}}})
 			return err
 		})
 	}
@@ -201,14 +201,14 @@ func (s *Server) members(nodes []kv.Member, state *kv.KeyspaceState) (all []*pb.
 
 // state requests the state of the keyspace from its leader.
 func (s *Server) state(ctx context.Context) (*kv.Response, *kv.KeyspaceState, error) {
-	a, err := s.ask(ctx, &kv.Revised{State: &kv.StateQuery{}})
+	a, err := s.ask(ctx, &kv.RevisionedRequest{State: &kv.StateQuery{}})
 	if err != nil {
 		return nil, nil, err
 	}
-	if a.Revised.State == nil {
+	if a.Revisioned.State == nil {
 		return nil, nil, status(errIncompleteResponse)
 	}
-	return a, a.Revised.State, nil
+	return a, a.Revisioned.State, nil
 }
 
 // clusterService implements etcd's Cluster service. members.go has the calls that change members.

@@ -93,10 +93,10 @@ func TestMoveLeaderWaitsForTheTarget(t *testing.T) {
 	m := newModel()
 	var leader atomic.Uint64
 	leader.Store(memberID)
-	s, conn := serve(t, storeFunc(func(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	s, conn := serve(t, storeFunc(func(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 		a, err := m.Ask(ctx, q)
 		if err == nil && q.State != nil {
-			a.Revised.State.Leader = kv.NodeID(leader.Load())
+			a.Revisioned.State.Leader = kv.NodeID(leader.Load())
 		}
 		return a, err
 	}))

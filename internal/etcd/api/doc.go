@@ -1,7 +1,7 @@
 // Package api serves etcd's API, version 3, for one revisioned keyspace: over gRPC, and as JSON
 // over HTTP (gateway.go).
 //
-//	etcd client ─► gRPC ─► validation ─► conversion to kv.Revised ─► Store ─► the keyspace's leader
+//	etcd client ─► gRPC ─► validation ─► conversion to kv.RevisionedRequest ─► Store ─► the keyspace's leader
 //
 // The package reaches the cluster only through Store and the other fields of Options. It keeps no
 // durable state of its own. Rule numbers refer to docs/design/revisions.md.

@@ -65,11 +65,11 @@ func (s *electionService) Campaign(
 // recreated.
 func (s *electionService) proclaim(ctx context.Context, l *recipespb.LeaderKey, value []byte) (*kv.Response, error) {
 	k := kv.Keys{Key: s.server.space.full(l.Key)}
-	a, err := s.server.ask(ctx, &kv.Revised{Transaction: &kv.Transaction{
+	a, err := s.server.ask(ctx, &kv.RevisionedRequest{Transaction: &kv.Transaction{
 		Compares: []kv.Compare{{Keys: k, Target: kv.CompareCreateRevision, Number: l.Rev}},
 		Then:     []kv.Operation{{Put: &kv.RevisionPut{Key: k.Key, Value: value, Lease: kv.LeaseID(l.Lease)}}},
 	}})
-	if err == nil && !a.Revised.Succeeded {
+	if err == nil && !a.Revisioned.Succeeded {
 		err = errNotElected
 	}
 	return a, err
@@ -146,7 +146,7 @@ func (s *electionService) Observe(r *recipespb.LeaderRequest, stream recipespb.E
 		switch {
 		case err != nil:
 		case x == nil:
-			err = s.server.awaitEvent(ctx, &watcher{keys: q.all(), next: a.Revised.Revision + 1, noDelete: true})
+			err = s.server.awaitEvent(ctx, &watcher{keys: q.all(), next: a.Revisioned.Revision + 1, noDelete: true})
 		default:
 			err = s.observeLeader(out, a, x)
 		}
@@ -159,7 +159,7 @@ func (s *electionService) Observe(r *recipespb.LeaderRequest, stream recipespb.E
 // observeLeader sends the current leader and every value that it proclaims, until its key is
 // deleted.
 func (s *electionService) observeLeader(out *outlet, a *kv.Response, x *kv.KeyValue) error {
-	ctx, keys, after := out.grpc.Context(), kv.Keys{Key: bytes.Clone(x.Key)}, a.Revised.Revision
+	ctx, keys, after := out.grpc.Context(), kv.Keys{Key: bytes.Clone(x.Key)}, a.Revisioned.Revision
 	if err := out.sendMessage(s.server.hub.memory, s.leader(a, x)); err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (s *electionService) observeLeader(out *outlet, a *kv.Response, x *kv.KeyVa
 		if err := s.server.awaitEvent(ctx, &watcher{keys: keys, next: after + 1}); err != nil {
 			return err
 		}
-		a, err := s.server.readQueue(ctx, &kv.Revised{Changes: &kv.Changes{
+		a, err := s.server.readQueue(ctx, &kv.RevisionedRequest{Changes: &kv.Changes{
 			Keys:  keys,
 			After: after,
 			Bytes: queuePageBytes,
@@ -175,16 +175,16 @@ func (s *electionService) observeLeader(out *outlet, a *kv.Response, x *kv.KeyVa
 		if err != nil {
 			return err
 		}
-		for i := range a.Revised.Changes {
-			c := &a.Revised.Changes[i]
+		for i := range a.Revisioned.Changes {
+			c := &a.Revisioned.Changes[i]
 			if c.Deleted {
 				return nil
 			}
-			at := kv.Response{Term: a.Term, Revised: &kv.RevisedAnswer{Revision: c.ModRevision}}
+			at := kv.Response{Term: a.Term, Revisioned: &kv.RevisedAnswer{Revision: c.ModRevision}}
 			if err := out.sendMessage(s.server.hub.memory, s.leader(&at, &c.KeyValue)); err != nil {
 				return err
 			}
 		}
-		after = a.Revised.Revision
+		after = a.Revisioned.Revision
 	}
 }

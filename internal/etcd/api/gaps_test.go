@@ -12,7 +12,7 @@ import (
 // restoredStore is empty until done is closed. Then it has skipped the revisions from 2 to 99, and
 // has a change at revision 101.
 func restoredStore(done <-chan struct{}) storeFunc {
-	return func(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	return func(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 		a := &kv.RevisedAnswer{Revision: 1, State: &kv.KeyspaceState{Leader: 1}}
 		c := q.Changes
 		if c != nil && c.Wait > 0 {
@@ -38,7 +38,7 @@ func restoredStore(done <-chan struct{}) storeFunc {
 		case c.After < 101:
 			a.Changes = []kv.Change{{KeyValue: kv.KeyValue{Key: newSpace(9).full([]byte("k")), ModRevision: 101}}}
 		}
-		return &kv.Response{Term: 1, Revised: a}, nil
+		return &kv.Response{Term: 1, Revisioned: a}, nil
 	}
 }
 

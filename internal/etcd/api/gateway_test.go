@@ -246,7 +246,7 @@ func FuzzGatewayBody(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	s := New(Options{Keyspace: 9, Store: storeFunc(func(context.Context, *kv.Revised) (*kv.Response, *kv.Error) {
+	s := New(Options{Keyspace: 9, Store: storeFunc(func(context.Context, *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 		return nil, kv.Errorf(kv.Invalid, "refused")
 	})})
 	defer s.Close()

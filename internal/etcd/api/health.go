@@ -59,7 +59,7 @@ func (s *Server) tryRead(ctx context.Context, local bool) *kv.Error {
 	const timeout = 5 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	q := &kv.Revised{Range: &kv.Range{}, Local: local}
+	q := &kv.RevisionedRequest{Range: &kv.Range{}, Local: local}
 	s.space.fillRange(q.Range, &pb.RangeRequest{Key: []byte(healthKey), KeysOnly: true})
 	if local {
 		_, err := s.replicaFirst(ctx, q)

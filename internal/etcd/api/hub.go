@@ -213,14 +213,14 @@ func (h *hub) wanted() bool {
 
 // begin reads the current revision, from which polling starts.
 func (h *hub) begin(ctx context.Context) *kv.Error {
-	a, err := h.server.leaderFirst(ctx, &kv.Revised{State: &kv.StateQuery{}})
+	a, err := h.server.leaderFirst(ctx, &kv.RevisionedRequest{State: &kv.StateQuery{}})
 	if err != nil {
 		return err
 	}
 	h.server.newest.note(a)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.dispatched = a.Revised.Revision
+	h.dispatched = a.Revisioned.Revision
 	h.recent.restart(h.dispatched)
 	for w := range h.waiters {
 		if w.next <= h.dispatched {
@@ -246,25 +246,25 @@ func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 		h.interrupt = interrupt
 	}
 	h.mu.Unlock()
-	a, err := h.server.leaderFirst(ctx, &kv.Revised{Changes: &q})
+	a, err := h.server.leaderFirst(ctx, &kv.RevisionedRequest{Changes: &q})
 	if err != nil {
 		return err
 	}
 	h.server.newest.note(a)
-	if a.Revised.Revision <= h.dispatched && h.server.leader.absent.signal().Err() != nil {
+	if a.Revisioned.Revision <= h.dispatched && h.server.leader.absent.signal().Err() != nil {
 		return errNothingNew
 	}
-	if skips(h.dispatched, a.Revised) {
+	if skips(h.dispatched, a.Revisioned) {
 		return errSkipped
 	}
-	events := make([]*event, len(a.Revised.Changes))
+	events := make([]*event, len(a.Revisioned.Changes))
 	for i := range events {
-		events[i] = newEvent(&a.Revised.Changes[i])
+		events[i] = newEvent(&a.Revisioned.Changes[i])
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.dispatched = max(h.dispatched, a.Revised.Revision)
-	if omitted := a.Revised.Omitted; omitted != nil {
+	h.dispatched = max(h.dispatched, a.Revisioned.Revision)
+	if omitted := a.Revisioned.Omitted; omitted != nil {
 		events = []*event{{revision: h.dispatched, omitted: omitted}}
 		h.skipOmitted(*omitted)
 	} else {

@@ -46,7 +46,7 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	if r.Revision <= 0 && (errors.Is(err, rpctypes.ErrGRPCCompacted) || errors.Is(err, rpctypes.ErrGRPCFutureRev)) {
 		answer = nil // release the pages read so far
 		if head, err = s.whole(ctx, r); err == nil {
-			answer, more = newRangeResponse(&head.Revised.Results[0]), head.Revised.Results[0].More
+			answer, more = newRangeResponse(&head.Revisioned.Results[0]), head.Revisioned.Results[0].More
 		}
 	}
 	if err != nil {
@@ -93,13 +93,13 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 	}
 	last.end.Header = s.server.header(head)
 	last.end.More = more
-	last.end.Count = head.Revised.Result.Count
+	last.end.Count = head.Revisioned.Result.Count
 	return stream.SendMsg(last)
 }
 
 // writeRequest holds a transaction with a single operation in one allocation.
 type writeRequest struct {
-	kv.Revised
+	kv.RevisionedRequest
 	transaction kv.Transaction
 	operations  [1]kv.Operation
 }
@@ -109,19 +109,19 @@ func (s *kvService) write(ctx context.Context, o kv.Operation) (*kv.Response, *k
 	q := &writeRequest{operations: [1]kv.Operation{o}}
 	q.transaction.Then = q.operations[:]
 	q.Transaction = &q.transaction
-	a, err := s.change(ctx, &q.Revised)
+	a, err := s.change(ctx, &q.RevisionedRequest)
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(a.Revised.Results) != 1 {
+	if len(a.Revisioned.Results) != 1 {
 		return nil, nil, status(kv.Errorf(kv.Internal, "the store returned %d results for a single operation",
-			len(a.Revised.Results)))
+			len(a.Revisioned.Results)))
 	}
-	return a, &a.Revised.Results[0], nil
+	return a, &a.Revisioned.Results[0], nil
 }
 
 // change sends a transaction to the store. Unlike Server.ask, it reports NotFound as a missing key.
-func (s *kvService) change(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
+func (s *kvService) change(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, error) {
 	a, err := s.server.options.Store.Ask(ctx, q)
 	s.server.calls.countProposal(q, err)
 	if err != nil && err.Kind == kv.NotFound && requiresKey(q.Transaction) {
@@ -195,7 +195,7 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 		return nil, err
 	}
 	var a *kv.Response
-	if q := (&kv.Revised{Transaction: t}); serializable(r) {
+	if q := (&kv.RevisionedRequest{Transaction: t}); serializable(r) {
 		a, err = s.server.observeResponse(s.server.readSerializable(ctx, q))
 	} else {
 		a, err = s.change(ctx, q)
@@ -203,7 +203,7 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 	if err != nil {
 		return nil, err
 	}
-	x := a.Revised
+	x := a.Revisioned
 	ops := newTxnResponses(x.Revision, r, x.Succeeded, x.Results)
 	return &pb.TxnResponse{
 		Header:    s.server.header(a),
@@ -226,7 +226,7 @@ func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.C
 	if r.Revision < 0 { // older than any revision
 		return nil, rpctypes.ErrGRPCCompacted
 	}
-	a, err := s.server.ask(ctx, &kv.Revised{Compact: &kv.Compact{Revision: kv.Revision(r.Revision)}})
+	a, err := s.server.ask(ctx, &kv.RevisionedRequest{Compact: &kv.Compact{Revision: kv.Revision(r.Revision)}})
 	if err != nil {
 		return nil, err
 	}

@@ -191,7 +191,7 @@ func TestRowsFromHere(t *testing.T) {
 		if err != nil || len(a.Kvs) != x.rows || a.Count != want || a.More != (want > 100) || a.Header.Revision != 252 || string(a.Kvs[x.rows-1].Value) != "old" {
 			t.Errorf("from %s: %d keys of %d, more %v, at %d, %v", x.from, len(a.GetKvs()), a.GetCount(), a.GetMore(), a.GetHeader().GetRevision(), err)
 		}
-		if here := slices.DeleteFunc(m.asked, func(q *kv.Revised) bool { return !q.Local }); len(here) != 1 {
+		if here := slices.DeleteFunc(m.asked, func(q *kv.RevisionedRequest) bool { return !q.Local }); len(here) != 1 {
 			t.Errorf("from %s: %d questions to the replica here", x.from, len(here))
 		}
 	}

@@ -79,14 +79,14 @@ func (o *Options) lag(ctx context.Context) (string, *kv.Error) {
 		return "", nil
 	}
 	deadline := time.Now().Add(healthLagMax)
-	a, err := o.Store.Ask(unmetered(asNode(ctx)), &kv.Revised{State: &kv.StateQuery{}})
+	a, err := o.Store.Ask(unmetered(asNode(ctx)), &kv.RevisionedRequest{State: &kv.StateQuery{}})
 	if err != nil {
 		return "", err
 	}
-	if a.Revised == nil || a.Revised.State == nil {
+	if a.Revisioned == nil || a.Revisioned.State == nil {
 		return "", errIncompleteResponse
 	}
-	leader := a.Revised.State.Index
+	leader := a.Revisioned.State.Index
 	own, err := o.awaitApplied(ctx, leader, deadline)
 	switch {
 	case err != nil:
@@ -132,11 +132,12 @@ func (s *Server) ownState(
 	if own.applied >= state.Index {
 		return a, state, own, nil
 	}
-	local, failed := s.askReplica(ctx, &kv.Revised{State: &kv.StateQuery{}})
-	if failed != nil || local.Revised == nil || local.Revised.State == nil { // it may still lack its first snapshot
+	local, failed := s.askReplica(ctx, &kv.RevisionedRequest{State: &kv.StateQuery{}})
+	if failed != nil || local.Revisioned == nil || local.Revisioned.State == nil {
+		// it may still lack its first snapshot
 		return a, state, own, nil
 	}
-	behind := *local.Revised.State
+	behind := *local.Revisioned.State
 	behind.Leader = state.Leader
 	return local, &behind, own, nil
 }

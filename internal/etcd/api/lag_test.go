@@ -47,7 +47,7 @@ func TestLag(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			o := c.options
-			o.Store = storeFunc(func(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+			o.Store = storeFunc(func(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 				if name != "catches up meanwhile" {
 					defer cancel() // ends the wait for the replica
 				}

@@ -73,7 +73,7 @@ func (m *leaderMonitor) probe(ctx context.Context, store Store, timeout time.Dur
 	m.lost.arm()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	a, err := store.Ask(ctx, &kv.Revised{State: &kv.StateQuery{}})
+	a, err := store.Ask(ctx, &kv.RevisionedRequest{State: &kv.StateQuery{}})
 	if err == nil {
 		m.state.Store(a)
 	}

@@ -32,16 +32,16 @@ func (r *modelReplica) Leader(context.Context) (kv.NodeID, bool) {
 // router, it reports a write that is canceled meanwhile as ambiguous.
 type stalled struct {
 	*model
-	holds   func(*kv.Revised) bool
+	holds   func(*kv.RevisionedRequest) bool
 	held    chan struct{} // one for each request, except probes
 	release chan struct{}
 }
 
-func newStalled(holds func(*kv.Revised) bool) *stalled {
+func newStalled(holds func(*kv.RevisionedRequest) bool) *stalled {
 	return &stalled{model: newModel(), holds: holds, held: make(chan struct{}, 100), release: make(chan struct{})}
 }
 
-func (s *stalled) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (s *stalled) Ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	if !s.holds(q) {
 		return s.model.Ask(ctx, q)
 	}
@@ -82,7 +82,7 @@ func wantError(t *testing.T, what string, got, want error) {
 }
 
 func TestCallsInFlightWhenLeaderIsLost(t *testing.T) {
-	m := newStalled(func(q *kv.Revised) bool { return q.Transaction == nil || len(q.Transaction.Compares) == 0 }) // a lock gets its key
+	m := newStalled(func(q *kv.RevisionedRequest) bool { return q.Transaction == nil || len(q.Transaction.Compares) == 0 }) // a lock gets its key
 	m.leases[10] = time.Minute
 	replica := &modelReplica{model: newModel()}
 	replica.leader.Store(1)
@@ -124,7 +124,7 @@ func TestCallsInFlightWhenLeaderIsLost(t *testing.T) {
 
 func TestSlowLeaderIsNotLost(t *testing.T) {
 	const lostAfter = 20 * time.Millisecond
-	m := newStalled(func(*kv.Revised) bool { return true })
+	m := newStalled(func(*kv.RevisionedRequest) bool { return true })
 	replica := &modelReplica{model: newModel()}
 	replica.leader.Store(3)
 	_, conn := serveWith(t, m, replica, lostAfter)
@@ -153,7 +153,7 @@ func TestNodeWithoutReplicaKeepsLastState(t *testing.T) {
 }
 
 func TestDrain(t *testing.T) {
-	m := newStalled(func(q *kv.Revised) bool { return q.Compact != nil })
+	m := newStalled(func(q *kv.RevisionedRequest) bool { return q.Compact != nil })
 	m.leases[10], m.leases[11] = time.Minute, time.Minute
 	s, conn := serve(t, m)
 	ctx := t.Context()

@@ -24,11 +24,11 @@ type leaseService struct {
 const leaseSecondsMax = 9_000_000_000
 
 func (s *leaseService) ask(ctx context.Context, q *kv.LeaseRequest) (*kv.Response, []kv.LeaseState, error) {
-	a, err := s.server.ask(ctx, &kv.Revised{Lease: q})
+	a, err := s.server.ask(ctx, &kv.RevisionedRequest{Lease: q})
 	if err != nil {
 		return nil, nil, err
 	}
-	return a, a.Revised.Leases, nil
+	return a, a.Revisioned.Leases, nil
 }
 
 // askOne sends a lease request whose response must contain exactly one lease.

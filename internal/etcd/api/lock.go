@@ -60,7 +60,7 @@ func (s *lockService) Unlock(ctx context.Context, r *recipespb.UnlockRequest) (*
 		return nil, err
 	}
 	o := kv.Operation{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: s.server.space.full(r.Key)}}}
-	a, err := s.server.ask(ctx, &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{o}}})
+	a, err := s.server.ask(ctx, &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{o}}})
 	if err != nil {
 		return nil, err
 	}

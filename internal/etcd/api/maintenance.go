@@ -83,7 +83,7 @@ func hash32(digest uint64) uint32 { return uint32(digest>>32) ^ uint32(digest) }
 func (s *maintenanceService) digest(ctx context.Context, at kv.Revision) (*kv.Response, error) {
 	const again, timeout = 10 * time.Millisecond, 5 * time.Second
 	for end := time.Now().Add(timeout); ; {
-		a, err := s.server.observeResponse(s.server.replicaFirst(ctx, &kv.Revised{
+		a, err := s.server.observeResponse(s.server.replicaFirst(ctx, &kv.RevisionedRequest{
 			Digest: &kv.RevisionDigest{Revision: at, Stable: true},
 			Local:  true,
 		}))
@@ -105,7 +105,7 @@ func (s *maintenanceService) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.H
 	if err != nil {
 		return nil, err
 	}
-	return &pb.HashResponse{Header: s.server.header(a), Hash: hash32(a.Revised.Digest)}, nil
+	return &pb.HashResponse{Header: s.server.header(a), Hash: hash32(a.Revisioned.Digest)}, nil
 }
 
 // HashKV implements pb.MaintenanceServer.
@@ -116,12 +116,12 @@ func (s *maintenanceService) HashKV(ctx context.Context, r *pb.HashKVRequest) (*
 		return nil, err
 	}
 	if at == 0 {
-		at = a.Revised.Revision
+		at = a.Revisioned.Revision
 	}
 	return &pb.HashKVResponse{
 		Header:          s.server.header(a),
-		Hash:            hash32(a.Revised.Digest),
-		CompactRevision: int64(a.Revised.Compacted),
+		Hash:            hash32(a.Revisioned.Digest),
+		CompactRevision: int64(a.Revisioned.Compacted),
 		HashRevision:    int64(at),
 	}, nil
 }

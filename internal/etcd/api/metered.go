@@ -43,8 +43,8 @@ func (s *Server) meterCall(ctx context.Context) (context.Context, error) {
 func unmetered(ctx context.Context) context.Context { return (*usage.Caller)(nil).Context(ctx) }
 
 // metered sends an authorized request to the wrapped Store, within the limits of its caller.
-func (s guardedStore) metered(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
-	client, request := usage.FromContext(ctx), &kv.Request{Revised: q}
+func (s guardedStore) metered(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
+	client, request := usage.FromContext(ctx), &kv.Request{Revisioned: q}
 	if !client.Limited() || !s.unlocks(ctx, q.Transaction) {
 		if err := client.Wait(ctx, s.keyspace, request); err != nil {
 			return nil, err
@@ -67,6 +67,7 @@ func (s guardedStore) unlocks(ctx context.Context, t *kv.Transaction) bool {
 	if err != nil || lease == 0 {
 		return false
 	}
-	a, failure := s.Store.Ask(unmetered(ctx), &kv.Revised{Range: &kv.Range{Keys: keys, KeysOnly: true}})
-	return failure == nil && len(a.Revised.Result.Rows) == 1 && a.Revised.Result.Rows[0].Lease == kv.LeaseID(lease)
+	a, failure := s.Store.Ask(unmetered(ctx), &kv.RevisionedRequest{Range: &kv.Range{Keys: keys, KeysOnly: true}})
+	return failure == nil && len(a.Revisioned.Result.Rows) == 1 &&
+		a.Revisioned.Result.Rows[0].Lease == kv.LeaseID(lease)
 }

@@ -114,11 +114,11 @@ func (c *calls) count(name string, run func() error) error {
 
 // countProposal counts a request to the store if it is a write that failed for lack of a working
 // leader.
-func (c *calls) countProposal(q *kv.Revised, err *kv.Error) {
+func (c *calls) countProposal(q *kv.RevisionedRequest, err *kv.Error) {
 	if err == nil || err.Kind != kv.Unavailable && err.Kind != kv.Timeout && err.Kind != kv.Ambiguous {
 		return
 	}
-	if r := (&kv.Request{Revised: q}); r.Writes() && !r.IsReadOnlyTransaction() {
+	if r := (&kv.Request{Revisioned: q}); r.Writes() && !r.IsReadOnlyTransaction() {
 		c.failedProposals.Inc()
 	}
 }
@@ -195,9 +195,9 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 			cmp.Or(quota, float64(sizes.DbSize)+freeBytes))
 	}
 	gauge("debugging_mvcc_keys_total", "Estimated number of keys.", float64(s.Keys))
-	gauge("debugging_mvcc_current_revision", "Current revision of the keyspace.", float64(a.Revised.Revision))
+	gauge("debugging_mvcc_current_revision", "Current revision of the keyspace.", float64(a.Revisioned.Revision))
 	gauge("debugging_mvcc_compact_revision", "Revision up to which the keyspace is compacted.",
-		float64(a.Revised.Compacted))
+		float64(a.Revisioned.Compacted))
 }
 
 // traffic returns the bytes that were received from and sent to clients on all ports.

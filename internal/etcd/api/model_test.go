@@ -24,7 +24,7 @@ type model struct {
 	leases    map[kv.LeaseID]time.Duration
 	endpoints []kv.Endpoint
 	changed   chan struct{} // closed by the next change
-	asked     []*kv.Revised
+	asked     []*kv.RevisionedRequest
 	pageRows  int       // rows of a page at most; 0 = any
 	refuse    *kv.Error // all questions
 	silent    int       // so many renewals get no answer
@@ -57,7 +57,7 @@ func (m *model) lag(times int) {
 }
 
 // Ask implements Store.
-func (m *model) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (m *model) Ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	if c := q.Changes; c != nil && c.Wait > 0 {
 		m.await(ctx, c)
 	}
@@ -116,11 +116,11 @@ func (m *model) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error
 		return nil, err
 	}
 	a.Revision = m.newest()
-	return &kv.Response{Term: m.term, Revised: a}, nil
+	return &kv.Response{Term: m.term, Revisioned: a}, nil
 }
 
 // ignores reports whether there is no answer to a question, as if the leader were paused.
-func (m *model) ignores(q *kv.Revised) bool {
+func (m *model) ignores(q *kv.RevisionedRequest) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if q.Lease == nil || len(q.Lease.Renew) == 0 || m.silent == 0 {
@@ -468,7 +468,7 @@ func (m *model) digest(r kv.Revision) (uint64, *kv.Error) {
 }
 
 // leasesOf returns the leases that a request uses, whose owner the leader checks against its scope.
-func leasesOf(q *kv.Revised) (all []kv.LeaseID) {
+func leasesOf(q *kv.RevisionedRequest) (all []kv.LeaseID) {
 	if l := q.Lease; l != nil {
 		all = append(slices.Clone(l.Renew), l.Revoke)
 		if l.Look != nil {

@@ -14,7 +14,7 @@ import (
 
 // rangeRequest holds a store request and its range in one allocation.
 type rangeRequest struct {
-	kv.Revised
+	kv.RevisionedRequest
 	keys kv.Range
 }
 
@@ -64,7 +64,7 @@ func (s *kvService) pages(
 		if err != nil {
 			return nil, false, err
 		}
-		page := &a.Revised.Result
+		page := &a.Revisioned.Result
 		if head == nil {
 			head = a
 		}
@@ -74,7 +74,7 @@ func (s *kvService) pages(
 		left, found = left-int64(len(page.Rows)), found+int64(len(page.Rows))
 		if page.Resume == nil || r.Limit > 0 && left <= 0 {
 			if head != a { // use the count, since a later page cannot tell whether live keys follow
-				return head, head.Revised.Result.Count > found, nil
+				return head, head.Revisioned.Result.Count > found, nil
 			}
 			return head, page.More || page.Resume != nil, nil
 		}
@@ -88,7 +88,7 @@ func (s *kvService) pages(
 			at.Key = page.Resume
 		}
 		if at.Revision == 0 {
-			at.Revision = a.Revised.Revision
+			at.Revision = a.Revisioned.Revision
 		}
 	}
 }
@@ -117,15 +117,15 @@ func (s *kvService) short(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	k.Limit = shortKeysMax
 	k.Bytes = shortBytesMax
 	k.Uncounted = true
-	a, err := s.server.ask(ctx, &q.Revised)
+	a, err := s.server.ask(ctx, &q.RevisionedRequest)
 	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCCompacted) ||
-		err == nil && (a.Revised.Result.Resume != nil || a.Revised.Result.More) {
+		err == nil && (a.Revisioned.Result.Resume != nil || a.Revisioned.Result.More) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	answer := newRangeResponse(&a.Revised.Result)
+	answer := newRangeResponse(&a.Revisioned.Result)
 	s.server.fill(&answer.header, a)
 	return &answer.response, nil
 }
@@ -142,13 +142,13 @@ func (q *rangeRequest) plain() bool {
 func (s *kvService) whole(ctx context.Context, r *pb.RangeRequest) (*kv.Response, error) {
 	var keys kv.Range
 	s.server.space.fillRange(&keys, r)
-	q := &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Range: &keys}}}}
+	q := &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Range: &keys}}}}
 	ask := s.server.options.Store.Ask
 	if r.Serializable {
 		ask = s.server.readSerializable
 	}
 	a, err := s.server.observeResponse(ask(ctx, q))
-	if err == nil && len(a.Revised.Results) != 1 {
+	if err == nil && len(a.Revisioned.Results) != 1 {
 		return nil, status(errIncompleteResponse)
 	}
 	return a, err
@@ -172,7 +172,7 @@ func (q *rangeRequest) canReadLocally() bool {
 // earlier page of the same request.
 func (s *kvService) page(ctx context.Context, q *rangeRequest, checked bool) (*kv.Response, error) {
 	if !q.canReadLocally() {
-		return s.server.ask(ctx, &q.Revised)
+		return s.server.ask(ctx, &q.RevisionedRequest)
 	}
 	rows := &rangeRequest{keys: q.keys}
 	rows.Range = &rows.keys
@@ -181,28 +181,28 @@ func (s *kvService) page(ctx context.Context, q *rangeRequest, checked bool) (*k
 	var here *kv.Response
 	var missing *kv.Error
 	var reading sync.WaitGroup
-	reading.Go(func() { here, missing = s.server.options.Store.Ask(ctx, &rows.Revised) })
+	reading.Go(func() { here, missing = s.server.options.Store.Ask(ctx, &rows.RevisionedRequest) })
 	var a *kv.Response
 	var err error
 	if !checked {
 		count := &rangeRequest{keys: q.keys}
 		count.Range = &count.keys
 		count.keys.CountOnly = true
-		a, err = s.server.ask(unmetered(ctx), &count.Revised) // the client has asked only for a page
+		a, err = s.server.ask(unmetered(ctx), &count.RevisionedRequest) // the client has asked only for a page
 	}
 	reading.Wait()
 	switch {
 	case err != nil:
 		return nil, err
-	case missing != nil || here.Revised == nil: // no local replica, or it lacks the revision
-		return s.server.ask(ctx, &q.Revised)
+	case missing != nil || here.Revisioned == nil: // no local replica, or it lacks the revision
+		return s.server.ask(ctx, &q.RevisionedRequest)
 	case checked:
 		return here, nil
 	}
-	answer := *a.Revised
-	found := &here.Revised.Result
+	answer := *a.Revisioned
+	found := &here.Revisioned.Result
 	answer.Result.Rows = found.Rows
 	answer.Result.Resume = found.Resume
 	answer.Result.More = found.Resume == nil && answer.Result.Count > int64(len(found.Rows))
-	return &kv.Response{Term: a.Term, Revised: &answer}, nil
+	return &kv.Response{Term: a.Term, Revisioned: &answer}, nil
 }

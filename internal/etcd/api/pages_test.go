@@ -59,7 +59,7 @@ type crowdedStore struct {
 	samples, later atomic.Int32
 }
 
-func (s *crowdedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (s *crowdedStore) Ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	if r := q.Range; r != nil && r.Limit > shortKeysMax {
 		if r.Bytes != 0 && r.Uncounted {
 			s.later.Add(1)
@@ -105,7 +105,7 @@ type sizingStore struct {
 	sizes []int
 }
 
-func (s *sizingStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (s *sizingStore) Ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	if q.Range != nil && memory.CallOf(ctx) != nil {
 		s.sizes = append(s.sizes, q.Range.Bytes)
 	}

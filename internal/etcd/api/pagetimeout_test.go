@@ -22,14 +22,14 @@ type slowPages struct {
 	takes time.Duration
 }
 
-func (s slowPages) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (s slowPages) Ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, kv.RequestTimeoutDefault)
 		defer cancel()
 	}
 	a, err := s.model.Ask(ctx, q)
-	if err == nil && len(a.Revised.Changes) > 0 && !sleep(ctx, s.takes) {
+	if err == nil && len(a.Revisioned.Changes) > 0 && !sleep(ctx, s.takes) {
 		return nil, kv.Errorf(kv.Timeout, "no response before the deadline")
 	}
 	return a, err

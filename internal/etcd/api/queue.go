@@ -43,16 +43,17 @@ type queueEntry struct {
 func (q queue) enter(ctx context.Context, lease int64, value []byte) (*queueEntry, error) {
 	p := &queueEntry{lease: kv.LeaseID(lease), value: value}
 	if lease == 0 {
-		a, err := q.server.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: implicitLeaseTTL}}})
+		a, err := q.server.ask(ctx,
+			&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: implicitLeaseTTL}}})
 		if err != nil {
 			return nil, err
 		}
-		p.lease = a.Revised.Leases[0].ID
+		p.lease = a.Revisioned.Leases[0].ID
 		p.ownsLease = true
 	}
 	p.key = strconv.AppendInt(slices.Clone(q.prefix), int64(p.lease), 16)
 	key := kv.Keys{Key: q.server.space.full(p.key)}
-	a, err := q.server.ask(ctx, &kv.Revised{Transaction: &kv.Transaction{
+	a, err := q.server.ask(ctx, &kv.RevisionedRequest{Transaction: &kv.Transaction{
 		Compares: []kv.Compare{{Keys: key, Target: kv.CompareCreateRevision}},
 		Then:     []kv.Operation{{Put: &kv.RevisionPut{Key: key.Key, Value: value, Lease: p.lease}}},
 		Else:     []kv.Operation{{Range: &kv.Range{Keys: key}}},
@@ -61,9 +62,9 @@ func (q queue) enter(ctx context.Context, lease int64, value []byte) (*queueEntr
 		return nil, err
 	}
 	p.answer = a
-	p.revision = a.Revised.Revision
-	if !a.Revised.Succeeded {
-		was := &a.Revised.Results[0].Rows[0]
+	p.revision = a.Revisioned.Revision
+	if !a.Revisioned.Succeeded {
+		was := &a.Revisioned.Results[0].Rows[0]
 		p.revision = was.CreateRevision
 		p.value = was.Value
 	}
@@ -83,11 +84,11 @@ func (q queue) first(ctx context.Context) (*kv.Response, *kv.KeyValue, error) {
 
 func (q queue) one(ctx context.Context, r *kv.Range) (*kv.Response, *kv.KeyValue, error) {
 	r.Bytes = queuePageBytes
-	a, err := q.server.readQueue(ctx, &kv.Revised{Range: r})
-	if err != nil || len(a.Revised.Result.Rows) == 0 {
+	a, err := q.server.readQueue(ctx, &kv.RevisionedRequest{Range: r})
+	if err != nil || len(a.Revisioned.Result.Rows) == 0 {
 		return a, nil, err
 	}
-	return a, &a.Revised.Result.Rows[0], nil
+	return a, &a.Revisioned.Result.Rows[0], nil
 }
 
 // await blocks until p is first in the queue. If the wait fails or is canceled, it removes p.
@@ -129,7 +130,7 @@ func (q queue) awaitTurn(ctx context.Context, p *queueEntry) error {
 		err = q.server.untilDrain(ctx, func(ctx context.Context) error {
 			return q.server.awaitEvent(ctx, &watcher{
 				keys:   kv.Keys{Key: before.Key},
-				next:   a.Revised.Revision + 1,
+				next:   a.Revisioned.Revision + 1,
 				noPuts: true,
 			})
 		})
@@ -147,7 +148,7 @@ func (s *Server) keep(ctx context.Context, lease kv.LeaseID) {
 		select {
 		case <-every.C:
 			// A failure is retried at the next tick.
-			_, _ = s.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{lease}}})
+			_, _ = s.ask(ctx, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{lease}}})
 		case <-ctx.Done():
 			return
 		}
@@ -174,7 +175,7 @@ const (
 
 // readQueue sends a read for a queue. If ctx has no deadline, the read waits through an outage as
 // long as a write would, so that Lock and Campaign do not fail between their writes.
-func (s *Server) readQueue(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
+func (s *Server) readQueue(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, kv.ReceiptWindow)
@@ -191,7 +192,7 @@ func (s *Server) readQueue(ctx context.Context, q *kv.Revised) (*kv.Response, er
 // leave deletes a queue key, provided that it has the given create revision.
 func (s *Server) leave(ctx context.Context, key []byte, made kv.Revision) (*kv.Response, error) {
 	k := kv.Keys{Key: s.space.full(key)}
-	return s.ask(ctx, &kv.Revised{Transaction: &kv.Transaction{
+	return s.ask(ctx, &kv.RevisionedRequest{Transaction: &kv.Transaction{
 		Compares: []kv.Compare{{Keys: k, Target: kv.CompareCreateRevision, Number: int64(made)}},
 		Then:     []kv.Operation{{Delete: &kv.RevisionDelete{Keys: k}}},
 	}})

@@ -188,7 +188,7 @@ func TestLongCampaign(t *testing.T) {
 			t.Errorf("%d renewals in the time of three leases", n)
 		}
 		for _, lease := range []kv.LeaseID{11, 10} {
-			if _, err := s.ask(t.Context(), &kv.Revised{Lease: &kv.LeaseRequest{Revoke: lease}}); err != nil {
+			if _, err := s.ask(t.Context(), &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: lease}}); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()

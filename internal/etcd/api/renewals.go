@@ -102,9 +102,9 @@ func (r *renewals) renewBatch(all []renewal, timeout time.Duration) bool {
 	// The round trips are the request, a timestamp and a commit.
 	ctx, cancel := context.WithTimeout(r.stop, timeout+r.server.options.roundTrips(3))
 	defer cancel()
-	a, err := r.server.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{Renew: ids}})
+	a, err := r.server.ask(ctx, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Renew: ids}})
 	switch {
-	case err == nil && len(a.Revised.Leases) != len(ids):
+	case err == nil && len(a.Revisioned.Leases) != len(ids):
 		err = status(errIncompleteResponse)
 	case err != nil && ctx.Err() != nil && r.stop.Err() == nil:
 		r.fail(r.again(all), rpctypes.ErrGRPCNoLeader)
@@ -115,7 +115,7 @@ func (r *renewals) renewBatch(all []renewal, timeout time.Duration) bool {
 		return true
 	}
 	for i, x := range all {
-		l := &a.Revised.Leases[i]
+		l := &a.Revisioned.Leases[i]
 		x.stream.answers <- renewed{message: &pb.LeaseKeepAliveResponse{
 			Header: r.server.header(a),
 			ID:     int64(x.id),

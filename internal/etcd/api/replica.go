@@ -24,10 +24,10 @@ func (o *Options) knownLeader(ctx context.Context) (leader kv.NodeID, ok bool) {
 }
 
 // storeFunc adapts a function to Store.
-type storeFunc func(context.Context, *kv.Revised) (*kv.Response, *kv.Error)
+type storeFunc func(context.Context, *kv.RevisionedRequest) (*kv.Response, *kv.Error)
 
 // Ask calls f.
-func (f storeFunc) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (f storeFunc) Ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	return f(ctx, q)
 }
 
@@ -35,7 +35,7 @@ var errNoReplica = kv.Errorf(kv.Unavailable, "this node has no replica of the ke
 
 // askReplica sends a read to this node's replica. It returns errNoReplica if the node has no
 // replica that can serve the read.
-func (s *Server) askReplica(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (s *Server) askReplica(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	o := &s.options
 	if o.Replica == nil || o.replicaIncomplete() {
 		return nil, errNoReplica
@@ -50,7 +50,7 @@ func (s *Server) askReplica(ctx context.Context, q *kv.Revised) (*kv.Response, *
 
 // replicaFirst sends a serializable read to this node's replica, and falls back to the store if the
 // node has no replica.
-func (s *Server) replicaFirst(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (s *Server) replicaFirst(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	if a, err := s.askReplica(ctx, q); err != errNoReplica {
 		return a, err
 	}
@@ -66,12 +66,12 @@ func (s *Server) replicaFirst(ctx context.Context, q *kv.Revised) (*kv.Response,
 // which this node has already returned. An etcd member responds only after it has applied a write,
 // and clients rely on reading their own writes there. Without a leader, the replica's state has to
 // do.
-func (s *Server) readSerializable(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (s *Server) readSerializable(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	returned := kv.Revision(s.newest.revision.Load())
 	a, err := s.replicaFirst(ctx, q)
 	behind := err != nil && err.Kind == kv.Future
-	if err == nil && a.Revised != nil && (q.Range == nil || q.Range.Revision == 0) {
-		behind = a.Revised.Revision < returned
+	if err == nil && a.Revisioned != nil && (q.Range == nil || q.Range.Revision == 0) {
+		behind = a.Revisioned.Revision < returned
 	}
 	if !behind || s.leader.absent.signal().Err() != nil {
 		return a, err
@@ -82,7 +82,7 @@ func (s *Server) readSerializable(ctx context.Context, q *kv.Revised) (*kv.Respo
 }
 
 // leaderFirst sends a read to the leader, or to this node's replica while the leader is absent.
-func (s *Server) leaderFirst(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (s *Server) leaderFirst(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	absent := s.leader.absent.signal()
 	if absent.Err() == nil {
 		present, release := until(ctx, absent)
@@ -94,7 +94,7 @@ func (s *Server) leaderFirst(ctx context.Context, q *kv.Revised) (*kv.Response, 
 	if q.Changes != nil { // only a leader waits for changes
 		applied := *q.Changes
 		applied.Wait = 0
-		q = &kv.Revised{Changes: &applied}
+		q = &kv.RevisionedRequest{Changes: &applied}
 	}
 	return s.replicaFirst(ctx, q)
 }
@@ -113,7 +113,7 @@ func (s *Server) knownState(ctx context.Context) (*kv.Response, *kv.KeyspaceStat
 		}
 		leader, hasReplica = s.options.knownLeader(ctx)
 	}
-	a, err := s.askReplica(ctx, &kv.Revised{State: &kv.StateQuery{}})
+	a, err := s.askReplica(ctx, &kv.RevisionedRequest{State: &kv.StateQuery{}})
 	if err == errNoReplica {
 		a, err = s.leader.state.Load(), nil
 		if a == nil {
@@ -122,10 +122,10 @@ func (s *Server) knownState(ctx context.Context) (*kv.Response, *kv.KeyspaceStat
 	}
 	if a, err := s.observeResponse(a, err); err != nil {
 		return nil, nil, err
-	} else if a.Revised.State == nil {
+	} else if a.Revisioned.State == nil {
 		return nil, nil, status(errIncompleteResponse)
 	}
-	state := *a.Revised.State
+	state := *a.Revisioned.State
 	if hasReplica || s.leader.lost.signal().Err() != nil {
 		state.Leader = leader
 	}

@@ -26,7 +26,7 @@ import (
 
 // Store executes requests on one revisioned keyspace.
 type Store interface {
-	Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error)
+	Ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error)
 }
 
 // ProgressEveryDefault is the default interval between watch progress notifications, as in etcd.
@@ -281,9 +281,9 @@ func (s *Server) listeners() []net.Listener {
 type newest struct{ revision, term, compacted atomic.Uint64 }
 
 func (n *newest) note(a *kv.Response) {
-	raise(&n.revision, uint64(a.Revised.Revision))
+	raise(&n.revision, uint64(a.Revisioned.Revision))
 	raise(&n.term, uint64(a.Term))
-	raise(&n.compacted, uint64(a.Revised.Compacted))
+	raise(&n.compacted, uint64(a.Revisioned.Compacted))
 }
 
 func raise(a *atomic.Uint64, to uint64) {
@@ -297,7 +297,7 @@ func raise(a *atomic.Uint64, to uint64) {
 
 // ask sends a request to the store, or to the local replica if q.Local is set. It returns errors as
 // gRPC statuses.
-func (s *Server) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
+func (s *Server) ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, error) {
 	if q.Local {
 		return s.observeResponse(s.readSerializable(ctx, q))
 	}
@@ -315,7 +315,7 @@ func (s *Server) observeResponse(a *kv.Response, err *kv.Error) (*kv.Response, e
 		}
 		return nil, status(err)
 	}
-	if a.Revised == nil {
+	if a.Revisioned == nil {
 		return nil, status(errIncompleteResponse)
 	}
 	s.newest.note(a)
@@ -328,7 +328,7 @@ var errIncompleteResponse = kv.Errorf(kv.Internal, "the response from the revisi
 func (s *Server) fill(h *pb.ResponseHeader, a *kv.Response) {
 	h.ClusterId = s.options.Cluster
 	h.MemberId = uint64(s.options.Member)
-	h.Revision = int64(a.Revised.Revision)
+	h.Revision = int64(a.Revisioned.Revision)
 	h.RaftTerm = uint64(a.Term)
 	if a.Term == 0 { // a follower's response may have no term
 		h.RaftTerm = s.newest.term.Load()

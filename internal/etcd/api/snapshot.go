@@ -65,7 +65,8 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, to pb.Maintenance_S
 // revisions.
 func (x *snapshots) make(ctx context.Context) (*snapshot.Writer, error) {
 	s := x.server
-	defer router.HoldCompaction(ctx, func(ctx context.Context, q *kv.Revised) { _, _ = s.options.Store.Ask(ctx, q) })()
+	defer router.HoldCompaction(ctx,
+		func(ctx context.Context, q *kv.RevisionedRequest) { _, _ = s.options.Store.Ask(ctx, q) })()
 	if _, hasReplica := s.options.knownLeader(ctx); !hasReplica {
 		return x.makeFrom(ctx, s.options.Store)
 	}
@@ -112,17 +113,17 @@ type snapshotSource struct {
 // fill writes the keyspace as of the revision at which the leases were listed, so that every lease
 // that a key refers to is in the file.
 func (x snapshotSource) fill(ctx context.Context, file *snapshot.Writer, history bool) error {
-	a, err := x.ask(ctx, &kv.Revised{Lease: &kv.LeaseRequest{List: true}})
+	a, err := x.ask(ctx, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{List: true}})
 	if err != nil {
 		return err
 	}
-	leases, upTo := a.Revised.Leases, a.Revised.Revision
-	a, err = x.ask(ctx, &kv.Revised{State: &kv.StateQuery{Gaps: true}})
+	leases, upTo := a.Revisioned.Leases, a.Revisioned.Revision
+	a, err = x.ask(ctx, &kv.RevisionedRequest{State: &kv.StateQuery{Gaps: true}})
 	if err != nil {
 		return err
 	}
-	index, term, from := a.Revised.State.Index, a.Term, a.Revised.Compacted
-	for _, g := range a.Revised.State.Gaps.Between(from, upTo) { // etcd has no gaps: treat them as compacted
+	index, term, from := a.Revisioned.State.Index, a.Term, a.Revisioned.Compacted
+	for _, g := range a.Revisioned.State.Gaps.Between(from, upTo) { // etcd has no gaps: treat them as compacted
 		from = g.To
 	}
 	if !history || from > upTo { // a compaction may have happened after the leases were listed
@@ -153,12 +154,12 @@ func (x snapshotSource) fill(ctx context.Context, file *snapshot.Writer, history
 	return file.Finish(from, index, term)
 }
 
-func (x snapshotSource) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
+func (x snapshotSource) ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, error) {
 	a, err := x.store.Ask(ctx, q)
 	switch {
 	case err != nil:
 		return nil, err
-	case a.Revised == nil:
+	case a.Revisioned == nil:
 		return nil, errIncompleteResponse
 	}
 	return a, nil
@@ -169,16 +170,16 @@ func (x snapshotSource) ask(ctx context.Context, q *kv.Revised) (*kv.Response, e
 func (x snapshotSource) base(ctx context.Context, file *snapshot.Writer, at kv.Revision) error {
 	keys := kv.Keys{Key: x.space.full(nil), End: x.space.end}
 	for keys.Key != nil {
-		q := &kv.Revised{Range: &kv.Range{Keys: keys, Revision: at, Uncounted: true}, Local: true}
+		q := &kv.RevisionedRequest{Range: &kv.Range{Keys: keys, Revision: at, Uncounted: true}, Local: true}
 		a, err := x.ask(ctx, q)
 		if kv.KindOf(err) == kv.Future {
-			a, err = x.ask(ctx, &kv.Revised{Range: q.Range})
+			a, err = x.ask(ctx, &kv.RevisionedRequest{Range: q.Range})
 		}
 		if err != nil {
 			return err
 		}
-		for i := range a.Revised.Result.Rows {
-			row := &a.Revised.Result.Rows[i]
+		for i := range a.Revisioned.Result.Rows {
+			row := &a.Revisioned.Result.Rows[i]
 			if row.ModRevision == at {
 				continue
 			}
@@ -187,7 +188,7 @@ func (x snapshotSource) base(ctx context.Context, file *snapshot.Writer, at kv.R
 				return err
 			}
 		}
-		keys.Key = a.Revised.Result.Resume
+		keys.Key = a.Revisioned.Result.Resume
 	}
 	return nil
 }
@@ -196,17 +197,17 @@ func (x snapshotSource) base(ctx context.Context, file *snapshot.Writer, at kv.R
 func (x snapshotSource) changes(ctx context.Context, file *snapshot.Writer, after, upTo kv.Revision) error {
 	keys := kv.Keys{Key: x.space.full(nil), End: x.space.end}
 	for after < upTo {
-		a, err := x.ask(ctx, &kv.Revised{Changes: &kv.Changes{Keys: keys, After: after, Bounded: true}})
+		a, err := x.ask(ctx, &kv.RevisionedRequest{Changes: &kv.Changes{Keys: keys, After: after, Bounded: true}})
 		if err != nil {
 			return err
 		}
-		if a.Revised.Omitted != nil && a.Revised.Revision <= upTo {
-			if err := x.omitted(ctx, file, a.Revised); err != nil {
+		if a.Revisioned.Omitted != nil && a.Revisioned.Revision <= upTo {
+			if err := x.omitted(ctx, file, a.Revisioned); err != nil {
 				return err
 			}
 		}
-		for i := range a.Revised.Changes {
-			c := &a.Revised.Changes[i]
+		for i := range a.Revisioned.Changes {
+			c := &a.Revisioned.Changes[i]
 			if c.ModRevision > upTo {
 				return nil
 			}
@@ -215,7 +216,7 @@ func (x snapshotSource) changes(ctx context.Context, file *snapshot.Writer, afte
 				return err
 			}
 		}
-		after = a.Revised.Revision
+		after = a.Revisioned.Revision
 	}
 	return nil
 }
@@ -223,11 +224,11 @@ func (x snapshotSource) changes(ctx context.Context, file *snapshot.Writer, afte
 // omitted writes a revision that exceeds a page (rule R35).
 func (x snapshotSource) omitted(ctx context.Context, file *snapshot.Writer, a *kv.RevisedAnswer) error {
 	ask := func(q *kv.Changes) (*kv.RevisedAnswer, error) {
-		piece, err := x.ask(ctx, &kv.Revised{Changes: q})
+		piece, err := x.ask(ctx, &kv.RevisionedRequest{Changes: q})
 		if err != nil {
 			return nil, err
 		}
-		return piece.Revised, nil
+		return piece.Revisioned, nil
 	}
 	return file.LargeRevision(a.Revision, func(add func(uint64, *kv.Change) error) error {
 		return router.ReadPieces(a, ask, func(rank uint64, c *kv.Change) error {

@@ -146,12 +146,14 @@ func changesTwice(way []*pb.RequestOp) bool {
 // known answers all questions with one answer.
 type known struct{ kv.Response }
 
-func (k *known) Ask(context.Context, *kv.Revised) (*kv.Response, *kv.Error) { return &k.Response, nil }
+func (k *known) Ask(context.Context, *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
+	return &k.Response, nil
+}
 
 // BenchmarkCalls shows what a call costs between gRPC and the store.
 func BenchmarkCalls(b *testing.B) {
 	row := kv.KeyValue{Key: kv.MakeKey(9, []byte("key")), Value: []byte("value"), CreateRevision: 2, ModRevision: 2, Version: 1}
-	store := &known{kv.Response{Term: 3, Revised: &kv.RevisedAnswer{Revision: 2, Result: kv.Result{Rows: []kv.KeyValue{row}, Count: 1}, Results: make([]kv.Result, 1)}}}
+	store := &known{kv.Response{Term: 3, Revisioned: &kv.RevisedAnswer{Revision: 2, Result: kv.Result{Rows: []kv.KeyValue{row}, Count: 1}, Results: make([]kv.Result, 1)}}}
 	c := &kvService{server: New(Options{Store: store, Keyspace: 9, Cluster: clusterID, Member: memberID})}
 	get, set := &pb.RangeRequest{Key: []byte("key")}, &pb.PutRequest{Key: []byte("key"), Value: []byte("value")}
 	for name, call := range map[string]func() error{

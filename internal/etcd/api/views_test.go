@@ -42,7 +42,7 @@ func TestCancellationPrecedesProgress(t *testing.T) {
 func TestLaterPageAtAnOlderReplica(t *testing.T) {
 	m := newModel()
 	m.pageRows = 3
-	_, conn := serve(t, storeFunc(func(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	_, conn := serve(t, storeFunc(func(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 		if q.Range != nil && q.Range.Revision != 0 {
 			return nil, kv.Errorf(kv.Future, "the replica is behind")
 		}

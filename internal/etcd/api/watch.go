@@ -152,8 +152,8 @@ func (s *Server) ofDroppedKeyspace(ctx context.Context, start kv.Revision) bool 
 	}
 	ctx, cancel := context.WithTimeout(ctx, pollWait+pollGrace)
 	defer cancel()
-	a, err := s.leaderFirst(ctx, &kv.Revised{State: &kv.StateQuery{}})
-	return err == nil && a.Revised.Revision == empty && !a.Revised.State.Importing
+	a, err := s.leaderFirst(ctx, &kv.RevisionedRequest{State: &kv.StateQuery{}})
+	return err == nil && a.Revisioned.Revision == empty && !a.Revisioned.State.Importing
 }
 
 // progressEvery returns the delay until a stream's next periodic progress notification. It adds

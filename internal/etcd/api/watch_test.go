@@ -279,7 +279,7 @@ type heldPolls struct {
 	release chan struct{}
 }
 
-func (s heldPolls) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (s heldPolls) Ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	if q.Changes != nil && q.Changes.Wait > 0 {
 		select {
 		case <-s.release:

@@ -17,8 +17,8 @@ type routedStore struct {
 
 // Ask sends a request to the keyspace's leader. After a NotFound error, it prompts awaitDrop to
 // check whether the keyspace was dropped.
-func (s routedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
-	a, err := s.router.Revised(ctx, s.keyspace, q)
+func (s routedStore) Ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
+	a, err := s.router.Revisioned(ctx, s.keyspace, q)
 	if err != nil && err.Kind == kv.NotFound {
 		select {
 		case s.missing <- struct{}{}:
@@ -37,7 +37,7 @@ type localReplica struct {
 }
 
 // Ask serves a read from this node's replica, without contacting other nodes.
-func (r localReplica) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+func (r localReplica) Ask(ctx context.Context, q *kv.RevisionedRequest) (*kv.Response, *kv.Error) {
 	return r.node.Clients.ReadReplica(ctx, r.partition, q)
 }
 

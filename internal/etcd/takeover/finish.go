@@ -64,7 +64,7 @@ func (m *Move) load(ctx context.Context, k *keyspace) *kv.Error {
 	err := importer.Send(m.member.file, h.Leases, id, func(p *kv.Import, _ int) error {
 		k.addPrefix(p)
 		for {
-			_, err := k.router.Revised(ctx, k.Keyspace, &kv.Revised{Import: p})
+			_, err := k.router.Revisioned(ctx, k.Keyspace, &kv.RevisionedRequest{Import: p})
 			if err == nil {
 				return nil
 			}
@@ -77,7 +77,7 @@ func (m *Move) load(ctx context.Context, k *keyspace) *kv.Error {
 		return kv.AsError(err)
 	}
 	last := &kv.Import{ID: id, Newest: m.decision.Revision, Compacted: m.member.file.Compacted}
-	_, failed := k.router.Revised(ctx, k.Keyspace, &kv.Revised{Import: last})
+	_, failed := k.router.Revisioned(ctx, k.Keyspace, &kv.RevisionedRequest{Import: last})
 	if failed != nil { // a repetition of the last page is refused
 		if done, err := k.imported(ctx, m.decision.Revision); done || err != nil {
 			return err
@@ -100,12 +100,12 @@ type keyspace struct {
 func (k *keyspace) imported(ctx context.Context, revision kv.Revision) (_ bool, err *kv.Error) {
 	var a *kv.Response
 	if k.Keyspace, err = k.router.Keyspace(ctx, k.name); err == nil {
-		a, err = k.router.Revised(ctx, k.Keyspace, &kv.Revised{State: &kv.StateQuery{}})
+		a, err = k.router.Revisioned(ctx, k.Keyspace, &kv.RevisionedRequest{State: &kv.StateQuery{}})
 	}
 	if err != nil && err.Kind == kv.NotFound {
 		return false, nil
 	}
-	return err == nil && !a.Revised.State.Importing && a.Revised.Revision >= revision, err
+	return err == nil && !a.Revisioned.State.Importing && a.Revisioned.Revision >= revision, err
 }
 
 // create creates the keyspace if necessary, and replaces its users and roles.

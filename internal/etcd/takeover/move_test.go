@@ -303,7 +303,7 @@ func TestMoveSurvivesARestart(t *testing.T) {
 			t.Fatal(permanent, failed)
 		}
 		if failed = k.create(ctx, nil); failed == nil {
-			_, failed = k.router.Revised(ctx, k.Keyspace, &kv.Revised{Import: &kv.Import{ID: nodes[0].move.decision.Cluster, First: true}})
+			_, failed = k.router.Revisioned(ctx, k.Keyspace, &kv.RevisionedRequest{Import: &kv.Import{ID: nodes[0].move.decision.Cluster, First: true}})
 		}
 	}
 	waiting, stopWaiting := context.WithTimeout(ctx, 300*time.Millisecond)
@@ -329,12 +329,12 @@ func TestMoveSurvivesARestart(t *testing.T) {
 	}
 	finished.Wait()
 	r := nodes[0].clients.Router()
-	a, failed := r.Revised(ctx, k.Keyspace, &kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: k.FullKey([]byte("a")), End: k.FullKey([]byte("z"))}}})
+	a, failed := r.Revisioned(ctx, k.Keyspace, &kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: k.FullKey([]byte("a")), End: k.FullKey([]byte("z"))}}})
 	if failed != nil {
 		t.Fatal(failed)
 	}
-	if rows := a.Revised.Result.Rows; a.Revised.Revision != 6 || len(rows) != 2 || string(rows[0].Value) != "2" || rows[1].Lease == 0 {
-		t.Errorf("revision %d has %+v", a.Revised.Revision, rows)
+	if rows := a.Revisioned.Result.Rows; a.Revisioned.Revision != 6 || len(rows) != 2 || string(rows[0].Value) != "2" || rows[1].Lease == 0 {
+		t.Errorf("revision %d has %+v", a.Revisioned.Revision, rows)
 	}
 	p, failed := r.Admin(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{}})
 	if failed != nil {

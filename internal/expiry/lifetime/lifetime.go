@@ -52,11 +52,11 @@ func leaseOver(ctx context.Context, r *router.Router, id kv.LeaseID) (bool, *kv.
 	if err != nil {
 		return false, err
 	}
-	a, err := r.Revised(ctx, leases, &kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: id}}})
+	a, err := r.Revisioned(ctx, leases, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: id}}})
 	if err != nil {
 		return false, err
 	}
-	return len(a.Revised.Leases) == 1 && a.Revised.Leases[0].TTL == 0, nil
+	return len(a.Revisioned.Leases) == 1 && a.Revisioned.Leases[0].TTL == 0, nil
 }
 
 // Store implements locator.Store on a real cluster. Its calls fail once Context is done.

@@ -34,8 +34,8 @@ type Cluster interface {
 	Keyspaces() ([]kv.Keyspace, *kv.Error)
 	// Leases returns the keyspace kv.KeyspaceLeases, or a NotFound error if it does not exist.
 	Leases() (kv.Keyspace, *kv.Error)
-	// Revised sends a request to the leases keyspace.
-	Revised(leases kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, *kv.Error)
+	// Revisioned sends a request to the leases keyspace.
+	Revisioned(leases kv.Keyspace, q *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error)
 	// Removed is called with the entries whose keys were deleted, and the current timestamp.
 	Removed(entries []kv.Expiry, now kv.Timestamp)
 	// Unreadable is called once for an entry that this binary cannot decode. The entry's key is not

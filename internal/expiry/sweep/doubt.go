@@ -162,7 +162,7 @@ func (d *Doubt) Complete() bool { return d == nil || d.list != nil }
 func (d *Doubt) Screen(q *kv.Request, resp *kv.Response, err *kv.Error) *kv.Error {
 	due := false
 	switch {
-	case d == nil || q.IsDraw():
+	case d == nil || q.IsTimestampRequest():
 	case err != nil:
 		due = q.Commit != nil && err.Actual != nil && !isRemoval(q.Commit) && d.isDue(*err.Actual)
 	case q.Read != nil && d.affects(q.Read.Timestamp):

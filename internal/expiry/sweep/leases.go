@@ -90,7 +90,7 @@ func (f *Follower) Follow(c Cluster) (ended Ended) {
 	start, end := kv.ExpiryMarks()
 	marks := kv.Keys{Key: index.FullKey(start), End: index.FullKey(end)}
 	for f.upTo != 0 {
-		a, err := c.Revised(index, &kv.Revised{Changes: &kv.Changes{Keys: marks, After: f.upTo}})
+		a, err := c.Revisioned(index, &kv.RevisionedRequest{Changes: &kv.Changes{Keys: marks, After: f.upTo}})
 		// The changes were compacted or are too large, so restart from the current revision.
 		if err != nil && (err.Kind == kv.TooOld || err.Kind == kv.Limit) {
 			f.upTo = 0
@@ -112,7 +112,7 @@ func (f *Follower) Follow(c Cluster) (ended Ended) {
 	}
 	// There is no position to follow from, so this read only obtains the current revision. Leases
 	// that ended before it are left to a check of all leases.
-	a, err := c.Revised(index, &kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: marks.Key}}})
+	a, err := c.Revisioned(index, &kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: marks.Key}}})
 	if err != nil {
 		return ended
 	}
@@ -179,7 +179,7 @@ func (s *sweep) over(l kv.LeaseID) (bool, *kv.Error) {
 		}
 		return false, err
 	}
-	a, err := s.cluster.Revised(index, &kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: l}}})
+	a, err := s.cluster.Revisioned(index, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: l}}})
 	if err != nil {
 		return false, err
 	}

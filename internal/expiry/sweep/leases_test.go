@@ -47,7 +47,7 @@ func TestEndedLeasesAreLookedAtTwice(t *testing.T) {
 // oversized is a cluster whose changes exceed the limit of a response.
 type oversized struct{ *memory }
 
-func (oversized) Revised(_ kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
+func (oversized) Revisioned(_ kv.Keyspace, q *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error) {
 	if q.Changes != nil {
 		return nil, kv.LimitError("bytes", 1, 2, "")
 	}

@@ -22,7 +22,7 @@ func (m *memory) Keyspaces() ([]kv.Keyspace, *kv.Error) { return nil, nil }
 func (m *memory) Leases() (kv.Keyspace, *kv.Error)      { return kv.Keyspace{ID: 3}, nil }
 func (m *memory) Removed([]kv.Expiry, kv.Timestamp)     {}
 func (m *memory) Unreadable([]byte, *kv.Error)          { m.unreadable++ }
-func (m *memory) Revised(kv.Keyspace, *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
+func (m *memory) Revisioned(kv.Keyspace, *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error) {
 	return &kv.RevisedAnswer{Leases: []kv.LeaseState{{}}}, nil
 }
 

@@ -57,7 +57,7 @@ func (w *Watches) add(q *kv.Request, delta int) {
 	if q.Scan != nil {
 		span = q.Scan.Span
 	} else {
-		span = q.Revised.Changes.Span()
+		span = q.Revisioned.Changes.Span()
 	}
 	r := watchedRange{
 		string(span.Start[:min(len(span.Start), watchedKeyBytesMax)]),

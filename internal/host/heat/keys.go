@@ -8,18 +8,18 @@ import (
 
 // writesKeys reports whether a request may change keys.
 func writesKeys(q *kv.Request) bool {
-	if q.Revised != nil {
-		return q.Revised.Transaction != nil && operationKey(q.Revised.Transaction, true, 0) != nil
+	if q.Revisioned != nil {
+		return q.Revisioned.Transaction != nil && operationKey(q.Revisioned.Transaction, true, 0) != nil
 	}
 	return q.Writes()
 }
 
 // reads reports whether a request reads keys. Watches do not count, because they mostly wait.
 func reads(q *kv.Request) bool {
-	if r := q.Revised; r != nil {
+	if r := q.Revisioned; r != nil {
 		return r.Range != nil || r.Transaction != nil && operationKey(r.Transaction, false, 0) != nil
 	}
-	return q.Read != nil && len(q.Read.Keys) > 0 || q.Scan != nil && q.Scan.Feed == nil && !q.IsDraw()
+	return q.Read != nil && len(q.Read.Keys) > 0 || q.Scan != nil && q.Scan.Feed == nil && !q.IsTimestampRequest()
 }
 
 // anyKey returns a random key that the request writes or, if it writes none, reads. A range is
@@ -32,10 +32,10 @@ func anyKey(q *kv.Request) kv.Key {
 		return q.Scan.Span.Start
 	case q.Commit != nil:
 		return anyWrite(q.Commit)
-	case q.Revised.Range != nil:
-		return q.Revised.Range.Key
+	case q.Revisioned.Range != nil:
+		return q.Revisioned.Range.Key
 	}
-	return operationKey(q.Revised.Transaction, writesKeys(q), int(rand.Int32()))
+	return operationKey(q.Revisioned.Transaction, writesKeys(q), int(rand.Int32()))
 }
 
 func anyWrite(c *kv.Commit) kv.Key {

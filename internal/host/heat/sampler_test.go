@@ -21,7 +21,7 @@ func get(key string) *kv.Request { return &kv.Request{Read: &kv.Read{Keys: []kv.
 func TestEachKindOfRequest(t *testing.T) {
 	a, b := kv.Key("a"), kv.Key("b")
 	revise := func(then ...kv.Operation) kv.Request {
-		return kv.Request{Revised: &kv.Revised{Transaction: &kv.Transaction{Then: then}}}
+		return kv.Request{Revisioned: &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: then}}}
 	}
 	readA, putB := kv.Operation{Range: &kv.Range{Keys: kv.Keys{Key: a}}}, kv.Operation{Put: &kv.RevisionPut{Key: b}}
 	for name, c := range map[string]struct {
@@ -34,7 +34,7 @@ func TestEachKindOfRequest(t *testing.T) {
 		"watch":         {kv.Request{Scan: &kv.Scan{Feed: &kv.Feed{}}}, ""},
 		"transaction":   {kv.Request{Commit: &kv.Commit{Writes: []kv.Write{{Key: a}}, Parts: []kv.Part{{}, {Writes: []kv.Write{{Key: b}}}}}}, "write a b"},
 		"validation":    {kv.Request{Commit: &kv.Commit{}}, ""},
-		"range":         {kv.Request{Revised: &kv.Revised{Range: readA.Range}}, "read a"},
+		"range":         {kv.Request{Revisioned: &kv.RevisionedRequest{Range: readA.Range}}, "read a"},
 		"revise":        {revise(readA, putB), "write b"},
 		"nested":        {revise(kv.Operation{Transaction: &kv.Transaction{Else: []kv.Operation{putB}}}), "write b"},
 		"only ranges":   {revise(readA), "read a"},

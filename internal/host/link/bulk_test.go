@@ -37,7 +37,7 @@ func same(a, b node.Message) bool {
 
 // TestBulkGivesWay: all that is queued later overtakes a large message, but what appends to the same log.
 func TestBulkGivesWay(t *testing.T) {
-	behind, heartbeat, draw := appendTo(7, 2, 1), node.Message{Heartbeat: &replication.Heartbeat{Incarnation: 1}}, node.Message{Draw: &core.Draw{Seq: 2}}
+	behind, heartbeat, draw := appendTo(7, 2, 1), node.Message{Heartbeat: &replication.Heartbeat{Incarnation: 1}}, node.Message{TimestampRequest: &core.TimestampRequest{Seq: 2}}
 	for _, large := range []node.Message{appendTo(7, 1, bulkBytesMin), prepareOf(bulkBytesMin)} {
 		o := newOutbox()
 		o.opened()

@@ -74,7 +74,7 @@ func TestOnlyTheNewestLinkIsHeard(t *testing.T) {
 func sampleMessages() []node.Message {
 	return []node.Message{
 		{Heartbeat: &replication.Heartbeat{Incarnation: 1, Sent: 2}},
-		{Draw: &core.Draw{Seq: 3, Count: 4}},
+		{TimestampRequest: &core.TimestampRequest{Seq: 3, Count: 4}},
 		{OrderDone: &core.OrderDone{Partition: 5, Replica: 6, Err: "no"}},
 	}
 }
@@ -141,12 +141,12 @@ func FuzzDecodeFrames(f *testing.F) {
 
 func TestOutboxLetsHeartbeatsOvertake(t *testing.T) {
 	o := newOutbox()
-	o.add(&node.Message{Draw: &core.Draw{Seq: 1}})
+	o.add(&node.Message{TimestampRequest: &core.TimestampRequest{Seq: 1}})
 	if o.flush(); o.queued() != 0 {
 		t.Error("a message was kept though there is no stream")
 	}
 	o.opened()
-	o.add(&node.Message{Draw: &core.Draw{Seq: 2}})
+	o.add(&node.Message{TimestampRequest: &core.TimestampRequest{Seq: 2}})
 	o.add(&node.Message{Heartbeat: &replication.Heartbeat{Incarnation: 1}})
 	if o.flush() {
 		t.Error("something was lost")
@@ -205,9 +205,9 @@ func TestOutboxWakesItsSender(t *testing.T) {
 	o.opened()
 	got := make(chan []byte)
 	go func() { got <- o.take(nil) }()
-	o.add(&node.Message{Draw: &core.Draw{Seq: 7}})
+	o.add(&node.Message{TimestampRequest: &core.TimestampRequest{Seq: 7}})
 	o.flush()
-	if m, err := decodeFrames(<-got); err != nil || len(m) != 1 || m[0].Draw.Seq != 7 {
+	if m, err := decodeFrames(<-got); err != nil || len(m) != 1 || m[0].TimestampRequest.Seq != 7 {
 		t.Errorf("the sender got %+v, %v", m, err)
 	}
 	go func() { got <- o.take(nil) }()

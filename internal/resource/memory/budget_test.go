@@ -208,7 +208,7 @@ func listingPage(rows int, count int64) (*kv.Request, *kv.Response) {
 	for i := range page.Rows {
 		page.Rows[i].Value = make([]byte, mib)
 	}
-	return &kv.Request{Revised: &kv.Revised{Range: &kv.Range{}}}, &kv.Response{Revised: &kv.RevisedAnswer{Result: page}}
+	return &kv.Request{Revisioned: &kv.RevisionedRequest{Range: &kv.Range{}}}, &kv.Response{Revisioned: &kv.RevisedAnswer{Result: page}}
 }
 
 func TestListingQueuesForItsTotal(t *testing.T) {
@@ -243,7 +243,7 @@ func TestResponseToWriteIsNeverRefused(t *testing.T) {
 	c.Begin(t.Context(), b)
 	_, a := listingPage(20, 0)
 	put := &kv.Transaction{Then: []kv.Operation{{Put: &kv.RevisionPut{Key: kv.Key("k")}}}}
-	if err := c.Receive(&kv.Request{Revised: &kv.Revised{Transaction: put}}, a); err != nil {
+	if err := c.Receive(&kv.Request{Revisioned: &kv.RevisionedRequest{Transaction: put}}, a); err != nil {
 		t.Fatal(err)
 	}
 	if again, _ := c.Restart(1); again || c.Bulk.Bytes() < 20*mib || !b.short() {

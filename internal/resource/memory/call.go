@@ -80,8 +80,8 @@ func (c *Call) Receive(q *kv.Request, a *kv.Response) *kv.Error {
 	defer c.mu.Unlock()
 	c.wrote = c.wrote || q.WriteBytes() > 0 || q.Writes() && !q.IsReadOnlyTransaction()
 	cost, rest := ResponseCost(a), int64(0)
-	if a != nil && a.Revised != nil && q.Revised != nil && q.Revised.Range != nil {
-		cost, rest = listingCost(q.Revised.Range, &a.Revised.Result)
+	if a != nil && a.Revisioned != nil && q.Revisioned != nil && q.Revisioned.Range != nil {
+		cost, rest = listingCost(q.Revisioned.Range, &a.Revisioned.Result)
 	}
 	if c.Expansion > 1 {
 		cost, rest = cost*c.Expansion, rest*c.Expansion

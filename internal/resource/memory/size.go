@@ -29,7 +29,7 @@ func ResponseCost(r *kv.Response) (n int64) {
 			n += RowCost(len(c.Previous.Value))
 		}
 	}
-	a := r.Revised
+	a := r.Revisioned
 	if a == nil {
 		return n
 	}

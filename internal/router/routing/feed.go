@@ -8,29 +8,29 @@ import (
 )
 
 // Feed merges the changes of several partitions into whole transactions, in commit order. It keeps
-// a FeedPlace for each partition, with the buffered changes and the resolved timestamp (the mark)
-// up to which they are complete. Changes at or below the lowest resolved timestamp are delivered.
+// a FeedSpan for each partition, with the buffered changes and the resolved timestamp up to which
+// they are complete. Changes at or below the lowest resolved timestamp are delivered.
 //
 // Invariants:
 //   - More changes are requested for a span only after all its buffered changes were delivered, so
 //     a feed buffers at most one page per partition.
 //   - Every change is delivered exactly once, even if responses are lost or delayed.
 type Feed struct {
-	places   []*FeedPlace // sorted by span
+	spans    []*FeedSpan // sorted by span
 	previous bool
 	bytes    int // maximum page size
 }
 
-// FeedPlace is a feed's state for a span of keys that is believed to lie in one partition.
-type FeedPlace struct {
-	Span    kv.Span
-	mark    kv.Timestamp
-	changes []kv.Changed // buffered, not yet delivered
-	page    int          // page size in bytes of the next long poll
+// FeedSpan is a feed's state for a span of keys that is believed to lie in one partition.
+type FeedSpan struct {
+	Span     kv.Span
+	resolved kv.Timestamp
+	changes  []kv.Changed // buffered, not yet delivered
+	page     int          // page size in bytes of the next long poll
 }
 
-// Mark returns the span's resolved timestamp, up to which all its changes have been received.
-func (p *FeedPlace) Mark() kv.Timestamp { return p.mark }
+// Resolved returns the span's resolved timestamp, up to which all its changes have been received.
+func (p *FeedSpan) Resolved() kv.Timestamp { return p.resolved }
 
 // The pages of a feed add up to at most feedBytesMax, unless there are so many partitions that the
 // minimum page size applies.
@@ -50,18 +50,18 @@ const (
 func NewFeed(spans []kv.Span, after kv.Timestamp, previous bool) *Feed {
 	f := &Feed{previous: previous, bytes: min(max(feedBytesMax/max(len(spans), 1), feedPageBytesMin), feedPageBytesMax)}
 	for _, s := range spans {
-		f.places = append(f.places, &FeedPlace{Span: s, mark: after, page: f.bytes})
+		f.spans = append(f.spans, &FeedSpan{Span: s, resolved: after, page: f.bytes})
 	}
 	return f
 }
 
-// Places returns the state of all spans. The caller must not modify it.
-func (f *Feed) Places() []*FeedPlace { return f.places }
+// Spans returns the state of all spans. The caller must not modify it.
+func (f *Feed) Spans() []*FeedSpan { return f.spans }
 
 // Op returns the request for the changes of p up to a timestamp. If upTo is 0, the request returns
 // the available changes, or waits for the next ones.
-func (f *Feed) Op(p *FeedPlace, upTo kv.Timestamp) Op {
-	feed, bytes := &kv.Feed{After: p.mark, Previous: f.previous}, f.bytes
+func (f *Feed) Op(p *FeedSpan, upTo kv.Timestamp) Op {
+	feed, bytes := &kv.Feed{After: p.resolved, Previous: f.previous}, f.bytes
 	if upTo == 0 {
 		feed.Wait = kv.FeedWaitMax
 		bytes = p.page
@@ -74,28 +74,28 @@ func (f *Feed) Op(p *FeedPlace, upTo kv.Timestamp) Op {
 
 // Answered merges the response to a request from Op. sent is the request as it was sent. Changes
 // that were already received are ignored. The feed retains the response's slices.
-func (f *Feed) Answered(p *FeedPlace, sent *kv.Scan, a *kv.Response) {
-	i := slices.Index(f.places, p)
+func (f *Feed) Answered(p *FeedSpan, sent *kv.Scan, a *kv.Response) {
+	i := slices.Index(f.spans, p)
 	// A long poll and a query up to a timestamp can be in flight for the same span, and Join may
-	// have replaced the span. A late response must not move the mark back.
-	if i < 0 || !bytes.Equal(sent.Span.Start, p.Span.Start) || a.Timestamp <= p.mark {
+	// have replaced the span. A late response must not move the resolved timestamp back.
+	if i < 0 || !bytes.Equal(sent.Span.Start, p.Span.Start) || a.Timestamp <= p.resolved {
 		return
 	}
 	// The request was clamped to one partition. The response says nothing about the remaining keys,
-	// so they become a span of their own at the old mark.
+	// so they become a span of their own at the old resolved timestamp.
 	if rest := (kv.Span{Start: sent.Span.End, End: p.Span.End}); !bytes.Equal(sent.Span.End, p.Span.End) {
 		if len(p.changes) > 0 || len(rest.Start) == 0 || len(rest.End) != 0 && bytes.Compare(rest.Start, rest.End) > 0 {
 			return // the span was divided after this request was sent
 		}
-		f.places = slices.Insert(f.places, i+1, &FeedPlace{Span: rest, mark: p.mark, page: f.bytes})
+		f.spans = slices.Insert(f.spans, i+1, &FeedSpan{Span: rest, resolved: p.resolved, page: f.bytes})
 		p.Span.End = sent.Span.End
 	}
 	known := 0
-	for known < len(a.Changes) && a.Changes[known].Version <= p.mark {
+	for known < len(a.Changes) && a.Changes[known].Version <= p.resolved {
 		known++
 	}
 	p.changes = append(p.changes, a.Changes[known:]...)
-	p.mark = a.Timestamp
+	p.resolved = a.Timestamp
 	size := 0
 	for i := range a.Changes {
 		size += len(a.Changes[i].Key) + len(a.Changes[i].Value)
@@ -105,30 +105,31 @@ func (f *Feed) Answered(p *FeedPlace, sent *kv.Scan, a *kv.Response) {
 
 // Join replaces neighboring spans that m places in one partition by a single span, and reports whether
 // there were any. The feed of a queue would otherwise keep polling for every partition that it has seen.
-// Spans without buffered changes have none above the feed's mark, so the lower mark repeats nothing.
+// Spans without buffered changes have none above the feed's resolved timestamp, so the lower one
+// repeats nothing.
 func (f *Feed) Join(m *Map) bool {
-	var kept []*FeedPlace
-	for _, p := range f.places {
+	var kept []*FeedSpan
+	for _, p := range f.spans {
 		n := len(kept) - 1
 		if n >= 0 && len(kept[n].changes)+len(p.changes) == 0 && bytes.Equal(kept[n].Span.End, p.Span.Start) {
 			both := kv.Span{Start: kept[n].Span.Start, End: p.Span.End}
 			if at, ok := m.Find(both.Start, false); ok && at.Descriptor.Span.ContainsSpan(both) {
-				kept[n] = &FeedPlace{Span: both, mark: min(kept[n].mark, p.mark), page: f.bytes}
+				kept[n] = &FeedSpan{Span: both, resolved: min(kept[n].resolved, p.resolved), page: f.bytes}
 				continue
 			}
 		}
 		kept = append(kept, p)
 	}
-	joined := len(kept) < len(f.places)
-	f.places = kept
+	joined := len(kept) < len(f.spans)
+	f.spans = kept
 	return joined
 }
 
-// Mark returns the feed's resolved timestamp, which is the lowest of all its spans.
-func (f *Feed) Mark() kv.Timestamp {
-	lowest := f.places[0].mark
-	for _, p := range f.places[1:] {
-		lowest = min(lowest, p.mark)
+// Resolved returns the feed's resolved timestamp, which is the lowest of all its spans.
+func (f *Feed) Resolved() kv.Timestamp {
+	lowest := f.spans[0].resolved
+	for _, p := range f.spans[1:] {
+		lowest = min(lowest, p.resolved)
 	}
 	return lowest
 }
@@ -136,19 +137,19 @@ func (f *Feed) Mark() kv.Timestamp {
 // Next returns the writes of the next transaction, sorted by key. It returns nil if more responses
 // are needed first.
 func (f *Feed) Next() []kv.Changed {
-	mark, at := f.Mark(), kv.Timestamp(0)
-	for _, p := range f.places {
+	resolved, at := f.Resolved(), kv.Timestamp(0)
+	for _, p := range f.spans {
 		if len(p.changes) > 0 && (at == 0 || p.changes[0].Version < at) {
 			at = p.changes[0].Version
 		}
 	}
-	// Above the lowest mark, some partition may still report an earlier transaction, or its share
-	// of this one.
-	if at == 0 || at > mark {
+	// Above the lowest resolved timestamp, some partition may still report an earlier transaction,
+	// or its share of this one.
+	if at == 0 || at > resolved {
 		return nil
 	}
 	var all []kv.Changed
-	for _, p := range f.places {
+	for _, p := range f.spans {
 		n := 0
 		for n < len(p.changes) && p.changes[n].Version == at {
 			n++
@@ -162,26 +163,26 @@ func (f *Feed) Next() []kv.Changed {
 
 // Behind returns the spans that delay the delivery of buffered changes, and the timestamp up to
 // which they must be queried. It returns no spans if all changes have been delivered.
-func (f *Feed) Behind() (places []*FeedPlace, upTo kv.Timestamp) {
-	for _, p := range f.places {
+func (f *Feed) Behind() (spans []*FeedSpan, upTo kv.Timestamp) {
+	for _, p := range f.spans {
 		if n := len(p.changes); n > 0 {
 			upTo = max(upTo, p.changes[n-1].Version)
 		}
 	}
-	for _, p := range f.places {
-		if len(p.changes) == 0 && p.mark < upTo {
-			places = append(places, p)
+	for _, p := range f.spans {
+		if len(p.changes) == 0 && p.resolved < upTo {
+			spans = append(spans, p)
 		}
 	}
-	return places, upTo
+	return spans, upTo
 }
 
 // Waiting returns the spans without buffered changes, which may be polled for more.
-func (f *Feed) Waiting() (places []*FeedPlace) {
-	for _, p := range f.places {
+func (f *Feed) Waiting() (spans []*FeedSpan) {
+	for _, p := range f.spans {
 		if len(p.changes) == 0 {
-			places = append(places, p)
+			spans = append(spans, p)
 		}
 	}
-	return places
+	return spans
 }

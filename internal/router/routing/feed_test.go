@@ -58,7 +58,7 @@ func (w *feedWorld) answer(q *kv.Scan) (*kv.Scan, *kv.Response) {
 
 // asked is a request whose answer has not come.
 type asked struct {
-	place *routing.FeedPlace
+	place *routing.FeedSpan
 	sent  *kv.Scan
 	a     *kv.Response
 }
@@ -77,7 +77,7 @@ func TestFeedMerges(t *testing.T) {
 		var got []kv.Changed
 		s := routing.New(rand.New(rand.NewPCG(seed, 2)))
 		var late []asked
-		for round := 0; round < 200 || f.Mark() < w.now; round++ {
+		for round := 0; round < 200 || f.Resolved() < w.now; round++ {
 			if w.rng.IntN(3) == 0 && round < 200 {
 				w.commit()
 			}
@@ -113,8 +113,8 @@ func TestFeedMerges(t *testing.T) {
 		for all := f.Next(); all != nil; all = f.Next() {
 			got = append(got, all...)
 		}
-		if f.Join(&s.Map); len(f.Places()) != len(w.bounds)+1 {
-			t.Fatalf("seed %d: %d spans for the bounds %q", seed, len(f.Places()), w.bounds)
+		if f.Join(&s.Map); len(f.Spans()) != len(w.bounds)+1 {
+			t.Fatalf("seed %d: %d spans for the bounds %q", seed, len(f.Spans()), w.bounds)
 		}
 		want := slices.DeleteFunc(slices.Clone(w.commits), func(c kv.Changed) bool { return c.Version <= after || c.Key[0] == 'z' })
 		if a, b := fmt.Sprint(got), fmt.Sprint(want); a != b {
@@ -126,7 +126,7 @@ func TestFeedMerges(t *testing.T) {
 // TestFeedWaitsForLittle: a request that waits for a change asks for a small page if little came last, and for a whole one again when more comes.
 func TestFeedWaitsForLittle(t *testing.T) {
 	f := routing.NewFeed([]kv.Span{{Start: kv.Key("a"), End: kv.Key("k")}}, 1, false)
-	p, at := f.Places()[0], kv.Timestamp(1)
+	p, at := f.Spans()[0], kv.Timestamp(1)
 	answered := func(bytes int) int {
 		at++
 		a := &kv.Response{Timestamp: at, Changes: []kv.Changed{{Row: kv.Row{Key: kv.Key("a"), Value: make([]byte, bytes), Version: at}}}}
@@ -152,7 +152,7 @@ func TestFeedWaitsForLittle(t *testing.T) {
 
 func TestFeedKeepsNoDeliveredValue(t *testing.T) {
 	f := routing.NewFeed([]kv.Span{{Start: kv.Key("a"), End: kv.Key("k")}}, 1, false)
-	p, value := f.Places()[0], make([]byte, 1<<20)
+	p, value := f.Spans()[0], make([]byte, 1<<20)
 	kept := weak.Make(&value[0])
 	f.Answered(p, f.Op(p, 0).Request.Scan, &kv.Response{Timestamp: 2, Changes: []kv.Changed{{Row: kv.Row{Key: kv.Key("a"), Value: value, Version: 2}}}})
 	if n := len(f.Next()); n != 1 {

@@ -179,15 +179,15 @@ func (m *Map) Anchor(writes []kv.Write) int {
 	return 0
 }
 
-// DrawsFirst returns which of the n requests of a read to send first. Its response supplies the
-// timestamp for the others. key returns any key of request i.
+// TimestampSource returns which of the n requests of a read to send first. Its response supplies
+// the timestamp for the others. key returns any key of request i.
 //
 // Every node except the core's leader must contact the timestamp oracle once, either to allocate
 // the timestamp or to verify that it was allocated (rule D1). So if the read involves the oracle's
 // node and one other node, the other node goes first, and the oracle's node needs no verification.
 // If it involves several other nodes, the oracle's node goes first, so that the others verify in
 // parallel without first waiting for a remote allocation.
-func (m *Map) DrawsFirst(n int, key func(i int) kv.Key) int {
+func (m *Map) TimestampSource(n int, key func(i int) kv.Key) int {
 	atCore, elsewhere := -1, -1
 	var other kv.NodeID // leader of the request at the index elsewhere
 	several := false    // the read involves several nodes besides the core's leader

@@ -33,10 +33,10 @@ func TestOverloadedNodeIsAskedWithBackoff(t *testing.T) {
 	for _, q := range []kv.Request{
 		{Read: &kv.Read{Keys: []kv.Key{key}}},
 		{Commit: &kv.Commit{Writes: []kv.Write{{Kind: kv.WritePut, Key: key}}}},
-		{Revised: compaction},
+		{Revisioned: compaction},
 	} {
 		var c routing.Retrier
-		refuseFor(t, &c, c.Begin(revisedSession(), routing.Op{Key: key, Request: q}), 10*time.Second, kv.Errorf(kv.Unavailable, "out of memory"))
+		refuseFor(t, &c, c.Begin(revisionedSession(), routing.Op{Key: key, Request: q}), 10*time.Second, kv.Errorf(kv.Unavailable, "out of memory"))
 		if err := c.Ended(kv.Errorf(kv.Timeout, "late")).Err; err.Kind != kv.Unavailable || !strings.Contains(err.Message, "out of memory") {
 			t.Errorf("%+v: %v", q, err)
 		}
@@ -45,9 +45,9 @@ func TestOverloadedNodeIsAskedWithBackoff(t *testing.T) {
 
 func TestTimeoutNamesTheErrorThatWasRetried(t *testing.T) {
 	var c routing.Retrier
-	s := revisedSession()
+	s := revisionedSession()
 	s.Writer = routing.NewWriter(4, 0, 1)
-	refuseFor(t, &c, sendRevised(t, &c, s, compaction, 0), time.Second, kv.Errorf(kv.Internal, "input/output error"))
+	refuseFor(t, &c, sendRevisioned(t, &c, s, compaction, 0), time.Second, kv.Errorf(kv.Internal, "input/output error"))
 	if err := c.Ended(kv.Errorf(kv.Timeout, "late")).Err; err.Kind != kv.Ambiguous || !strings.Contains(err.Message, "input/output error") {
 		t.Error(err)
 	}
@@ -58,9 +58,9 @@ func TestUnknownOutcomeQuotesOnlyTheCause(t *testing.T) {
 	old := &kv.Error{Kind: refusal.Kind, Message: refusal.Message} // from a node of release 0.6.0
 	for last, quoted := range map[*kv.Error]string{refusal: "the disk failed", old: "internal"} {
 		var c routing.Retrier
-		s := revisedSession()
+		s := revisionedSession()
 		s.Writer = routing.NewWriter(4, 0, 1)
-		refuseFor(t, &c, sendRevised(t, &c, s, compaction, 0), time.Second, last)
+		refuseFor(t, &c, sendRevisioned(t, &c, s, compaction, 0), time.Second, last)
 		err := c.Ended(kv.Errorf(kv.Timeout, "late")).Err
 		if err.Kind != kv.Ambiguous || !strings.HasSuffix(err.Message, "last error: "+quoted) || err.Remedy != "" {
 			t.Errorf("%v, with the remedy %q", err, err.Remedy)
@@ -72,7 +72,7 @@ func TestUnknownOutcomeQuotesOnlyTheCause(t *testing.T) {
 // has a timestamp to offer.
 func TestCommitWaitsForTheFirstTimestamp(t *testing.T) {
 	var c routing.Retrier
-	s := revisedSession()
+	s := revisionedSession()
 	a := c.Begin(s, routing.Op{Key: key, Request: kv.Request{Commit: &kv.Commit{Writes: []kv.Write{{Kind: kv.WritePut, Key: key}}}}})
 	first := *a.Request.Commit
 	if a = c.Refused(kv.Errorf(kv.Expired, "too old")); first.AsOf != 0 || a.Kind != routing.Wait {

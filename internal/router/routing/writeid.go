@@ -41,7 +41,7 @@ type writeAttempt struct {
 // takeSlot reserves one of the keyspace's write ID slots if the request needs one. It returns false
 // if all slots are in use, in which case the request must wait.
 func (c *Retrier) takeSlot(k kv.KeyspaceID) bool {
-	w, q := c.s.Writer, c.op.Request.Revised
+	w, q := c.s.Writer, c.op.Request.Revisioned
 	if w == nil || q == nil || !q.TakesID() || c.write.pool != nil {
 		return true
 	}
@@ -86,23 +86,23 @@ func (c *Retrier) querying() bool { return c.hasID() && c.attempt.maybeExecuted 
 // addressWrite builds the next request of a write with an ID: a query, or a new attempt.
 func (c *Retrier) addressWrite(p *Location) {
 	x := &struct {
-		request kv.Request
-		revised kv.Revised
+		request    kv.Request
+		revisioned kv.RevisionedRequest
 	}{request: c.op.Request}
 	if id := &c.write.id; c.querying() {
-		x.revised.Receipt = &kv.ReceiptQuery{ID: *id, Write: c.op.Request.Revised}
+		x.revisioned.Receipt = &kv.ReceiptQuery{ID: *id, Write: c.op.Request.Revisioned}
 	} else {
 		w := c.s.Writer
 		w.seq++
 		id.Node = w.node
 		id.Seq = w.seq
 		id.Term = p.Term
-		x.revised = *c.op.Request.Revised
-		x.revised.ID = *id
+		x.revisioned = *c.op.Request.Revisioned
+		x.revisioned.ID = *id
 	}
 	x.request.Partition = p.Descriptor.Partition
 	x.request.Generation = p.Descriptor.Generation
-	x.request.Revised = &x.revised
+	x.request.Revisioned = &x.revisioned
 	c.req = &x.request
 }
 

@@ -28,7 +28,7 @@ func (authorizer) Admit(ctx context.Context, q *kv.Request, keyspace kv.Keyspace
 	c := callOf(ctx)
 	if c == nil {
 		// The client compacts the lease keyspace in the background, which every user may do.
-		if r := q.Revised; r != nil &&
+		if r := q.Revisioned; r != nil &&
 			(r.Compact != nil || r.State != nil && *r.State == kv.StateQuery{Gaps: r.State.Gaps}) {
 			return upkeep{q}, nil
 		}
@@ -37,9 +37,9 @@ func (authorizer) Admit(ctx context.Context, q *kv.Request, keyspace kv.Keyspace
 	p := &pass{call: c}
 	p.records, _ = ctx.Value(recordKey{}).([]kv.Key)
 	rights := p.rights()
-	if q.Revised != nil && !rights.All() {
+	if q.Revisioned != nil && !rights.All() {
 		q = copyForLease(q)
-		rights.NameLease(q.Revised, keyspace)
+		rights.NameLease(q.Revisioned, keyspace)
 	}
 	p.permit = access.Permit{Rights: rights, Request: q, Revisioned: keyspace}
 	if err := c.guard.Refused(rights.Request(q, keyspace)); err != nil {
@@ -82,11 +82,11 @@ func (authorizer) AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error 
 
 // copyForLease copies the parts of a revisioned request that Rights.NameLease modifies.
 func copyForLease(q *kv.Request) *kv.Request {
-	request, revised := *q, *q.Revised
-	request.Revised = &revised
-	if l := revised.Lease; l != nil && l.Grant != nil {
+	request, revisioned := *q, *q.Revisioned
+	request.Revisioned = &revisioned
+	if l := revisioned.Lease; l != nil && l.Grant != nil {
 		grant := *l.Grant
-		revised.Lease = &kv.LeaseRequest{Grant: &grant}
+		revisioned.Lease = &kv.LeaseRequest{Grant: &grant}
 	}
 	return &request
 }

@@ -85,8 +85,8 @@ func TestRequestWithoutCallerIsDenied(t *testing.T) {
 	for name, q := range map[string]*kv.Request{
 		"read":        {Read: &kv.Read{}},
 		"commit":      {Commit: &kv.Commit{}},
-		"transaction": {Revised: &kv.Revised{Transaction: &kv.Transaction{}}},
-		"pause":       {Revised: &kv.Revised{State: &kv.StateQuery{Pause: true}}},
+		"transaction": {Revisioned: &kv.RevisionedRequest{Transaction: &kv.Transaction{}}},
+		"pause":       {Revisioned: &kv.RevisionedRequest{State: &kv.StateQuery{Pause: true}}},
 	} {
 		if _, err := (authorizer{}).Admit(ctx, q, 1); err != errNoCaller {
 			t.Errorf("%s: %v", name, err)
@@ -95,7 +95,7 @@ func TestRequestWithoutCallerIsDenied(t *testing.T) {
 	if err := (authorizer{}).AdmitAdmin(ctx, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{}}}); err != errNoCaller {
 		t.Errorf("lifetime: %v", err)
 	}
-	if _, err := (authorizer{}).Admit(ctx, &kv.Request{Revised: &kv.Revised{Compact: &kv.Compact{}}}, 1); err != nil {
+	if _, err := (authorizer{}).Admit(ctx, &kv.Request{Revisioned: &kv.RevisionedRequest{Compact: &kv.Compact{}}}, 1); err != nil {
 		t.Errorf("compaction: %v", err)
 	}
 }

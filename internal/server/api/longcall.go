@@ -80,7 +80,7 @@ func (l *lasting) beginPoll(p *pass) *kv.Error {
 	if l.ended {
 		return kv.Errorf(kv.Canceled, "the call has ended")
 	}
-	if p.permit.Request.Revised != nil { // the client has consumed its earlier responses
+	if p.permit.Request.Revisioned != nil { // the client has consumed its earlier responses
 		l.shrink(l.base)
 	}
 	if err := l.polling.Grow(pollBytes); err != nil {

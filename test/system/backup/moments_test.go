@@ -84,16 +84,16 @@ func writeToEtcd(ctx context.Context, addresses []string) (all []etcdWrite) {
 }
 
 // askEtcd sends a request, which it builds from all keys, to the keyspace "etcd".
-func askEtcd(t *testing.T, db *client.Client, build func(kv.Keys) kv.Revised) (answer *kv.RevisedAnswer) {
+func askEtcd(t *testing.T, db *client.Client, build func(kv.Keys) kv.RevisionedRequest) (answer *kv.RevisedAnswer) {
 	eventually(t, "the revisioned keyspace responds", func() bool {
 		topology, err := db.Admin().Topology(t.Context(), "etcd")
 		if err != nil {
 			return false
 		}
 		k := topology.Keyspaces[0]
-		a, bad := db.Admin().Router().Revised(t.Context(), k, new(build(kv.Keys{Key: k.Span().Start, End: k.Span().End})))
+		a, bad := db.Admin().Router().Revisioned(t.Context(), k, new(build(kv.Keys{Key: k.Span().Start, End: k.Span().End})))
 		if bad == nil {
-			answer = a.Revised
+			answer = a.Revisioned
 		}
 		return bad == nil
 	})
@@ -188,7 +188,9 @@ func anyMomentIsRestored(t *testing.T, w *weed) {
 	awaitRestorable(t, c)
 	var history []kv.Change
 	for after, more := kv.Revision(1), true; more; {
-		a := askEtcd(t, db, func(all kv.Keys) kv.Revised { return kv.Revised{Changes: &kv.Changes{Keys: all, After: after}} })
+		a := askEtcd(t, db, func(all kv.Keys) kv.RevisionedRequest {
+			return kv.RevisionedRequest{Changes: &kv.Changes{Keys: all, After: after}}
+		})
 		history, after, more = append(history, a.Changes...), a.Revision, len(a.Changes) > 0
 	}
 	for _, p := range followers {
@@ -215,7 +217,7 @@ func compareMoments(t *testing.T, dest []string, seen []moment, writes []etcdWri
 		}
 		distinct[fmt.Sprint(want.content)] = true
 
-		a := askEtcd(t, fresh, func(all kv.Keys) kv.Revised { return kv.Revised{Range: &kv.Range{Keys: all}} })
+		a := askEtcd(t, fresh, func(all kv.Keys) kv.RevisionedRequest { return kv.RevisionedRequest{Range: &kv.Range{Keys: all}} })
 		rows, whole := map[string]string{}, map[string]string{}
 		for _, x := range a.Result.Rows {
 			key, state := describeRow(x)
@@ -288,10 +290,10 @@ func revisionsKeepTheirTimeWithoutTheCore(t *testing.T, w *weed) {
 	k, replicas := topology.Keyspaces[0], topology.Partitions[0].Descriptor.Replicas
 	var writes []etcdWrite
 	put := func() {
-		q := &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: &kv.RevisionPut{Key: k.FullKey([]byte("a"))}}}}}
+		q := &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: &kv.RevisionPut{Key: k.FullKey([]byte("a"))}}}}}
 		sent := time.Now()
-		if a, err := db.Admin().Router().Revised(t.Context(), k, q); err == nil {
-			writes = append(writes, etcdWrite{sent, time.Now(), a.Revised.Revision})
+		if a, err := db.Admin().Router().Revisioned(t.Context(), k, q); err == nil {
+			writes = append(writes, etcdWrite{sent, time.Now(), a.Revisioned.Revision})
 		}
 	}
 	put()
@@ -312,7 +314,7 @@ func revisionsKeepTheirTimeWithoutTheCore(t *testing.T, w *weed) {
 		at := began.Add(after)
 		must(t, db.Admin().DropKeyspace(t.Context(), "etcd"))
 		restoreAt(t, c, at.Format(time.RFC3339Nano), append([]string{"--keyspace", "etcd"}, dest...)...)
-		a := askEtcd(t, db, func(all kv.Keys) kv.Revised { return kv.Revised{Range: &kv.Range{Keys: all}} })
+		a := askEtcd(t, db, func(all kv.Keys) kv.RevisionedRequest { return kv.RevisionedRequest{Range: &kv.Range{Keys: all}} })
 		t.Logf("the restore is %v ahead", checkRevision(t, at, a.Revision, writes, false))
 	}
 }

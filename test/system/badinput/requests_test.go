@@ -165,7 +165,7 @@ func TestCommitLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	door := apipb.NewKeysClient(conn)
+	service := apipb.NewKeysClient(conn)
 	put := func(n int, value []byte) *apipb.Write {
 		return &apipb.Write{Key: fmt.Appendf(nil, "commit-%06d", n), Op: &apipb.Write_Value{Value: value}}
 	}
@@ -188,7 +188,7 @@ func TestCommitLimits(t *testing.T) {
 		"bytes of a key":    {longKey, kv.KeyBytesMax},
 		"bytes of a value":  {longValue, kv.ValueBytesMax},
 	} {
-		_, err := door.Commit(t.Context(), &apipb.CommitRequest{Keyspace: new(client.KeyspaceDefault), Writes: b.writes})
+		_, err := service.Commit(t.Context(), &apipb.CommitRequest{Keyspace: new(client.KeyspaceDefault), Writes: b.writes})
 		e := wire.FromStatus(err)
 		if err == nil || e.Kind != kv.Limit || e.LimitValue != b.limit || e.Got <= b.limit || !strings.Contains(e.Message, fmt.Sprint(b.limit)) {
 			t.Errorf("%s: %+v", what, err)

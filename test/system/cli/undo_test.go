@@ -40,11 +40,11 @@ func (s shop) orders() kv.Keys {
 }
 
 func (s shop) transact(ctx context.Context, ops ...kv.Operation) (uint64, error) {
-	a, err := s.Admin().Router().Revised(ctx, s.ks, &kv.Revised{Transaction: &kv.Transaction{Then: ops}})
+	a, err := s.Admin().Router().Revisioned(ctx, s.ks, &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: ops}})
 	if err != nil {
 		return 0, err
 	}
-	return uint64(a.Revised.Revision), nil
+	return uint64(a.Revisioned.Revision), nil
 }
 
 // put sets n keys to their names with a suffix, and returns the commit's timestamp or revision.
@@ -88,14 +88,14 @@ func (s shop) read(t *testing.T) map[string]string {
 		return all
 	}
 	for keys := s.orders(); keys.Key != nil; {
-		a, err := s.Admin().Router().Revised(ctx, s.ks, &kv.Revised{Range: &kv.Range{Keys: keys, Uncounted: true}})
+		a, err := s.Admin().Router().Revisioned(ctx, s.ks, &kv.RevisionedRequest{Range: &kv.Range{Keys: keys, Uncounted: true}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, r := range a.Revised.Result.Rows {
+		for _, r := range a.Revisioned.Result.Rows {
 			all[string(s.ks.UserKey(r.Key))] = string(r.Value)
 		}
-		keys.Key = a.Revised.Result.Resume
+		keys.Key = a.Revisioned.Result.Resume
 	}
 	return all
 }

@@ -28,7 +28,7 @@ func (s caller) waitForLock(name, lease string) func() reply {
 			return err
 		}
 		key := ks.FullKey(fmt.Appendf(nil, "locks/%s/%016x", name, id))
-		if a, err := r.Revised(s.ctx, ks, &kv.Revised{Range: &kv.Range{Keys: kv.Keys{Key: key}}}); err != nil || len(a.Revised.Result.Rows) == 0 {
+		if a, err := r.Revisioned(s.ctx, ks, &kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: key}}}); err != nil || len(a.Revisioned.Result.Rows) == 0 {
 			return fmt.Errorf("the lease is not queued (%v)", err)
 		}
 		return nil

@@ -26,11 +26,11 @@ func TestLargeLeaseEndsAtOneRevision(t *testing.T) {
 		t.Fatal(err)
 	}
 	// A write whose response was lost is repeated. If it is then refused, it had happened.
-	ask := func(q *kv.Revised) (a *kv.RevisedAnswer) {
+	ask := func(q *kv.RevisionedRequest) (a *kv.RevisedAnswer) {
 		c.Eventually(t, "the keyspace answers", func() error {
-			switch response, err := r.Revised(ctx, ks, q); {
+			switch response, err := r.Revisioned(ctx, ks, q); {
 			case err == nil:
-				a = response.Revised
+				a = response.Revisioned
 			case err.Kind != kv.Exists && err.Kind != kv.NoLease:
 				return err
 			}
@@ -38,22 +38,22 @@ func TestLargeLeaseEndsAtOneRevision(t *testing.T) {
 		})
 		return a
 	}
-	ask(&kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: lease, TTL: time.Hour}}})
+	ask(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{ID: lease, TTL: time.Hour}}})
 	for first := 0; first < keys; first += page {
 		puts := &kv.Transaction{}
 		for i := range page {
 			key := ks.FullKey(fmt.Appendf(nil, "event/%06d", first+i))
 			puts.Then = append(puts.Then, kv.Operation{Put: &kv.RevisionPut{Key: key, Lease: lease}})
 		}
-		ask(&kv.Revised{Transaction: puts})
+		ask(&kv.RevisionedRequest{Transaction: puts})
 	}
-	before := ask(&kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: lease, Keys: true}}})
+	before := ask(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: lease, Keys: true}}})
 	if n := len(before.Leases[0].Keys); n != keys {
 		t.Errorf("the lease has %d keys", n)
 	}
-	ask(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: lease}})
+	ask(&kv.RevisionedRequest{Lease: &kv.LeaseRequest{Revoke: lease}})
 	all := kv.Keys{Key: ks.FullKey([]byte("event/")), End: ks.FullKey([]byte("event0"))}
-	if a := ask(&kv.Revised{Range: &kv.Range{Keys: all, CountOnly: true}}); a.Result.Count != 0 || a.Revision != before.Revision+1 {
+	if a := ask(&kv.RevisionedRequest{Range: &kv.Range{Keys: all, CountOnly: true}}); a.Result.Count != 0 || a.Revision != before.Revision+1 {
 		t.Errorf("%d keys at revision %d; the last put made %d", a.Result.Count, a.Revision, before.Revision)
 	}
 	c.Nodes[2].Restart(t)

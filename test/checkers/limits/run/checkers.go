@@ -126,7 +126,7 @@ var needed = []struct{ scenarios, limit string }{
 	{"live-wide", "partition.PreparedMaxDefault"},
 	{"live-wide", "partition.holdersMax"},
 	// They must not queue for the oracle, or for a log that has one small message in flight.
-	{"live-additions", "core.DrawsWaitingMax"},
+	{"live-additions", "core.TimestampWaitersMax"},
 	{"live-additions", "replication.inflightMessagesDefault"},
 	// With one order per tick, the last leader is elected just before the load begins. The first
 	// transactions then spend their time on finding it.
