@@ -124,6 +124,7 @@ func (s *Sweeper) run(ctx context.Context) {
 		for _, x := range led {
 			select {
 			case x.busy <- struct{}{}:
+				index := index // the sweep may start after the next refresh
 				s.running.Go(func() {
 					defer func() { <-x.busy }()
 					x.sweep(ctx, cluster{s, ctx}, index)
