@@ -122,10 +122,16 @@ func notConnected(address string, err error) *kv.Error {
 	if err == nil { // gRPC does not report the cause
 		return kv.Errorf(kv.Unavailable, "no connection to %s", address)
 	}
+	return kv.Errorf(kv.Unavailable, "no connection to %s: %v", address, quotable(err))
+}
+
+// quotable converts the error of a connection to an argument of kv.Errorf. A node's error stays a
+// kv.Error, so that its remedy is left out if a write was in flight.
+func quotable(err error) error {
 	if errors.As(err, new(*kv.Error)) || wire.Answered(err) {
-		return kv.Errorf(kv.Unavailable, "no connection to %s: %v", address, wire.FromStatus(err))
+		return wire.FromStatus(err)
 	}
-	return kv.Errorf(kv.Unavailable, "no connection to %s: %s", address, status.Convert(err).Message())
+	return errors.New(status.Convert(err).Message())
 }
 
 // send sends batches until the stream's context ends.
@@ -181,8 +187,7 @@ func (l *link) receive(stream stream) *kv.Error {
 	for {
 		m, pooled, err := stream.RecvPooled()
 		if err != nil {
-			return kv.Errorf(kv.Unavailable, "the connection to %s was closed: %s",
-				l.address, status.Convert(err).Message())
+			return kv.Errorf(kv.Unavailable, "the connection to %s was closed: %v", l.address, quotable(err))
 		}
 		b, bad := wire.OpenBatch(m)
 		if bad != nil {

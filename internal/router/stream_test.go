@@ -68,6 +68,29 @@ func TestFarewell(t *testing.T) {
 	}
 }
 
+// endedStream is a stream that has ended with an error.
+type endedStream struct {
+	stream
+	err error
+}
+
+func (s endedStream) RecvPooled() ([]byte, bool, error) { return nil, false, s.err }
+
+// A node ends a gRPC stream with a status, whose remedy does not hold for the writes in flight.
+func TestStatusOfStreamKeepsItsRemedyApart(t *testing.T) {
+	const closed = "the connection to there was closed: unavailable"
+	refusal := kv.Errorf(kv.Unavailable, "no memory").WithRemedy(": retry later")
+	for cause, e := range map[string]*kv.Error{
+		closed + ": no memory": refusal,
+		closed:                 {Kind: kv.Unavailable, Message: refusal.Message}, // release 0.6.0
+	} {
+		why := newIdleLink().receive(endedStream{err: wire.Status(e)})
+		if why.Message != closed+": no memory: retry later" || why.Cause != cause {
+			t.Errorf("message %q, cause %q; want the cause %q", why.Message, why.Cause, cause)
+		}
+	}
+}
+
 // sentOnly is a stream that keeps what is sent.
 type sentOnly struct {
 	stream
