@@ -17,7 +17,7 @@ type Request struct {
 	Revisioned *RevisionedRequest // the only operation that a revisioned keyspace accepts
 
 	// These operations are sent between partition leaders during a cross-partition commit. Clients
-	// send none of them, except for a Prepare with Ahead set.
+	// send none of them.
 	Prepare *Prepare
 	Stage   *Stage
 	Resolve *Resolve
