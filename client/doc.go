@@ -58,7 +58,8 @@
 //   - A Membership, Leadership or Lock has a Context that is canceled before the cluster passes it
 //     to another process, unless its lease is ended forcibly by RevokeLease or by a Join with the
 //     same name.
-//   - A Client is safe for concurrent use. Close leaves no goroutine running.
+//   - A Client is safe for concurrent use. Close stops its goroutines. Only a lookup of a host
+//     name, which all clients of the process share, can go on for up to two minutes.
 //
 // # Implementation
 //

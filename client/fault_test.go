@@ -75,7 +75,7 @@ func TestExactlyOnce(t *testing.T) {
 	}
 }
 
-// TestReads goes on through the same faults.
+// TestReadsThroughFaults checks that reads go on through the same faults.
 func TestReadsThroughFaults(t *testing.T) {
 	w := newWorld(t, 3)
 	all := w.open(t)

@@ -41,7 +41,7 @@
 //     timestamp, which it requests concurrently from the core's leader (firstread.go).
 //   - A feed buffers at most one page per partition, and requests the next page when that one has
 //     been consumed (feed.go).
-//   - Close leaves no goroutine running.
+//   - Close leaves no goroutine running, except a name lookup, which belongs to the process.
 //
 // Package routing makes all decisions about retries and exactly-once execution.
 package router
