@@ -96,7 +96,7 @@ type nodeRow struct {
 	Locality string    `json:"locality"`
 	State    string    `json:"state"`
 	Answers  bool      `json:"answers"`
-	Older    bool      `json:"older"` // the node's release predates the console, so it reports no version or rates
+	Older    bool      `json:"older"` // the node serves no console, so it reports no version or rates
 	Core     bool      `json:"core"`
 	Version  string    `json:"version"`
 	Uptime   float64   `json:"uptime"`

@@ -117,7 +117,7 @@ func (c *Console) queryMember(ctx context.Context, n kv.NodeInfo) member {
 	a, err := c.queryActivity(ctx, n)
 	m.older = status.Code(err) == codes.Unimplemented
 	if m.older {
-		a, err = c.queryOlderNode(ctx, n)
+		a, err = c.queryStatusOnly(ctx, n)
 	}
 	switch id := kv.NodeID(a.GetStatus().GetInfo().GetId()); {
 	case status.Code(err) == codes.DeadlineExceeded:
@@ -145,9 +145,8 @@ func (c *Console) queryActivity(ctx context.Context, n kv.NodeInfo) (*consolepb.
 	return consolepb.NewConsoleClient(conn).Activity(ctx, &consolepb.ActivityRequest{})
 }
 
-// queryOlderNode queries a node that lacks the Console service, using a request that every release
-// supports.
-func (c *Console) queryOlderNode(ctx context.Context, n kv.NodeInfo) (*consolepb.ActivityResponse, error) {
+// queryStatusOnly queries a node that lacks the Console service, such as an embedded one.
+func (c *Console) queryStatusOnly(ctx context.Context, n kv.NodeInfo) (*consolepb.ActivityResponse, error) {
 	a, err := c.queryAdmin(ctx, n, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}})
 	if err != nil {
 		return nil, err

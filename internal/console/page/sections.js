@@ -62,7 +62,7 @@ export function nodes(overview, unfolded) {
       ["CPU", measured((n) => [percent(n.cpu / 1000), fullness(n.cpu / 1000)]), "number"],
       ["Disk", measured((n) => [bytes(n.diskFree), muted(" free"), fullness(1 - n.diskFree / n.diskSize)]), "number"],
       ["Round trip", (n) => (n.roundTrips ? roundTrips(n.roundTrips) : unknown), "number"],
-      ["Version", (n) => (n.older ? "older release" : n.version || unknown), "version"],
+      ["Version", (n) => n.version || unknown, "version"],
     ],
   });
 }
