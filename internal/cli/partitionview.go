@@ -42,7 +42,7 @@ func (v *partitionView) check(f *pflag.FlagSet) error {
 // choose filters, sorts and truncates all in place.
 func (v *partitionView) choose(all []kv.PartitionInfo) ([]kv.PartitionInfo, error) {
 	if (v.hot || v.unhealthy) && slices.ContainsFunc(all, func(p kv.PartitionInfo) bool { return p.Detail == nil }) {
-		return nil, kv.Errorf(kv.Unavailable, "the core's leader has not reported the load and problems of the partitions: try again")
+		return nil, kv.Errorf(kv.Unavailable, "the core's leader has not reported the load and problems of the partitions")
 	}
 	all = slices.DeleteFunc(all, func(p kv.PartitionInfo) bool {
 		return v.unhealthy && p.Detail.Trouble == "" || v.hot && p.Detail.Requests == 0

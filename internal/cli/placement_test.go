@@ -202,7 +202,7 @@ func TestFollowEvents(t *testing.T) {
 
 func TestPartitionViews(t *testing.T) {
 	withoutDetails, _ := newScriptedApp(t)
-	withoutDetails.says(t, "partitions --unhealthy", exitError, "upgrade all nodes")
+	withoutDetails.says(t, "partitions --unhealthy", exitUnavailable, "has not reported the load")
 	withChanging(t, func(t *testing.T, a *testApp, c *changing) {
 		c.partitions = func(time.Duration) []kv.PartitionInfo {
 			all := []kv.PartitionInfo{partitionOn(10), partitionOn(11), partitionOn(12)}

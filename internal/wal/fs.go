@@ -43,8 +43,8 @@ type writeBacker interface{ WriteBack() error }
 // writeError converts the error of a write that left the log unchanged into a kv.Error.
 func writeError(what string, err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return kv.Errorf(kv.DiskFull, "%s: %v: free some space (the log's reserve file can be released), then retry",
-			what, err)
+		return kv.Errorf(kv.DiskFull, "%s: %v", what, err).
+			WithRemedy(": free some space (the log's reserve file can be released), then retry")
 	}
 	return kv.Errorf(kv.Internal, "%s: %v", what, err)
 }

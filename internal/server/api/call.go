@@ -23,7 +23,7 @@ const (
 	LastingRequestBytesMax = memory.LongBodyBytes
 )
 
-var errDraining = kv.Errorf(kv.Unavailable, "the node is stopping: try another node")
+var errDraining = kv.Errorf(kv.Unavailable, "the node is stopping").WithRemedy(": try another node")
 
 // call is one call in progress. The gate finds it in the context of each request.
 type call struct {
