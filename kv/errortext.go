@@ -90,6 +90,8 @@ func quotedBy(arg any) (inner *Error, cause string) {
 	switch {
 	case inner == nil:
 		return nil, ""
+	case inner.Kind == Ambiguous && inner.Cause == "":
+		return inner, kind + inner.Message // it claims no outcome
 	case inner.Cause == "":
 		return inner, inner.Kind.String()
 	}

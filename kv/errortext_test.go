@@ -33,6 +33,9 @@ func TestErrorText(t *testing.T) {
 		"ambiguous, nested":  {Errorf(Ambiguous, "%s", nested.Quote()), "late: " + cause, "late: " + cause, ""},
 		"ambiguous, wrapped": {Errorf(Ambiguous, "%v", wrapped), "unavailable: " + cause, "unavailable: " + cause, ""},
 		"ambiguous, old":     {Errorf(Ambiguous, "lost: %v", old), "lost: unavailable", "lost: unavailable", ""},
+		"old ambiguous": {
+			Errorf(Ambiguous, "put: %s", (&Error{Kind: Ambiguous, Message: "lost"}).Quote()), "put: lost", "put: lost", "",
+		},
 		"ambiguous, reworded": {
 			Errorf(Ambiguous, "lost").WithMessage("after %s", refusal.Quote()), "after " + cause, "after " + cause, "",
 		},

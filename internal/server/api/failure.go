@@ -86,7 +86,8 @@ func Fail(err error) error {
 	switch e.Kind {
 	// Routing is the node's concern, and TooNew means that the cluster has not been upgraded yet.
 	case kv.NotLeader, kv.WrongPartition, kv.StaleTerm, kv.Closed, kv.TooNew:
-		e = *kv.Errorf(kv.Unavailable, "%s", e.Quote())
+		inner := e // the new error must not quote itself
+		e = *kv.Errorf(kv.Unavailable, "%s", inner.Quote())
 	case kv.Conflict, kv.Expectation:
 	default:
 		e.Key = nil // it may be a full key
