@@ -66,7 +66,7 @@ func (s *settings) dialer() (*certs.Dialer, *kv.Error) {
 	}
 	log := cmp.Or(s.log, slog.Default())
 	return folder.ClientDialer(func(err error) {
-		log.Warn("cannot reload certificates; keeping the old ones", "err", err, "error", err)
+		log.Warn("cannot reload certificates; keeping the old ones", "error", err)
 	}), nil
 }
 

@@ -265,7 +265,7 @@ func (f *Feed) take(a feedAnswer) *kv.Error {
 		return a.err
 	}
 	f.router.log.Debug("change feed is waiting for a partition",
-		"key", a.span.Span.Start, "err", a.err, "error", a.err)
+		"key", a.span.Span.Start, "error", a.err)
 	if f.query.OnWait != nil {
 		f.query.OnWait(a.err)
 	}

@@ -25,7 +25,7 @@ func (r *Router) ReportRetry(task string, err *kv.Error) {
 	r.mu.Unlock()
 	if due {
 		r.log.Warn("background task failed and will keep failing until the cause is fixed",
-			"task", task, "err", err, "error", err)
+			"task", task, "error", err)
 	}
 }
 

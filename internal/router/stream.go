@@ -54,7 +54,7 @@ func (l *link) serve() {
 	stream, err := l.dial(ctx, cut)
 	if err != nil {
 		why := l.route.explain(notConnected(l.address, err))
-		l.router.log.Debug("cannot connect to node", "node", l.address, "err", why, "error", why)
+		l.router.log.Debug("cannot connect to node", "node", l.address, "error", why)
 		l.fail(why)
 		return
 	}
@@ -77,7 +77,7 @@ func (l *link) serve() {
 	<-sender
 	if l.router.stop.Err() == nil {
 		l.router.log.Debug("a stream ended; retrying the requests that were in flight",
-			"node", l.address, "err", why, "error", why)
+			"node", l.address, "error", why)
 	}
 	l.fail(why)
 }
