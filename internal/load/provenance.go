@@ -2,10 +2,10 @@ package load
 
 import (
 	"runtime"
-	"runtime/debug"
 	"time"
 
 	"github.com/kvd-db/kvd/internal/load/machine"
+	"github.com/kvd-db/kvd/internal/release"
 )
 
 // Provenance records where and how a result was measured.
@@ -26,24 +26,12 @@ type Provenance struct {
 type Hardware = machine.Hardware
 
 func provenance(command []string, began time.Time) Provenance {
-	p := Provenance{
+	build := release.Current()
+	return Provenance{
 		Command: command, Started: began.UTC().Round(time.Millisecond),
-		Ended: time.Now().UTC().Round(time.Millisecond), Version: "unknown",
+		Ended:   time.Now().UTC().Round(time.Millisecond),
+		Version: build.Version, Revision: build.Commit, Modified: build.Modified,
 		Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 		GOMAXPROCS: runtime.GOMAXPROCS(0), Hardware: machine.ReadHardware(),
 	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return p
-	}
-	p.Version = info.Main.Version
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			p.Revision = s.Value
-		case "vcs.modified":
-			p.Modified = s.Value == "true"
-		}
-	}
-	return p
 }
