@@ -16,7 +16,8 @@ func (r *Router) ClusterTime(ctx context.Context, keyspace string) (*kv.ClusterT
 		return nil, err
 	}
 	if a.Topology.Time == nil {
-		return nil, kv.Errorf(kv.Unavailable, "the core's leader has not reported cluster time").WithRemedy(": try again")
+		return nil, kv.Errorf(kv.Unavailable, "the core's leader has not reported cluster time").
+			WithRemedy(": try again")
 	}
 	return a.Topology.Time, nil
 }
