@@ -21,6 +21,7 @@ import (
 // it.
 type Node interface {
 	Info() kv.NodeInfo
+	ClusterID() uint64
 	KnownNodes() []kv.NodeInfo
 	DialNode(address string) (*grpc.ClientConn, error)
 	Inspect(context.Context, *kv.AdminRequest) (*kv.AdminResponse, error)
@@ -76,7 +77,7 @@ func New(n Node, o Options) *Console {
 	c := &Console{
 		node: n, options: o,
 		service: &service{node: n, options: o, started: time.Now()},
-		peers:   &peers{dial: n.DialNode},
+		peers:   &peers{node: n},
 	}
 	c.dataReads = make(chan struct{}, dataReadsMax)
 	c.routes = c.newRoutes()

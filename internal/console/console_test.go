@@ -50,6 +50,8 @@ func (*fakeNode) Policy() *kv.Policy {
 	return &kv.Policy{Users: []kv.User{reader}, Keyspaces: []kv.Keyspace{shop}}
 }
 
+func (*fakeNode) ClusterID() uint64 { return 1 }
+
 func (*fakeNode) DialNode(string) (*grpc.ClientConn, error) {
 	return nil, kv.Errorf(kv.Unavailable, "no network")
 }

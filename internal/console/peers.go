@@ -14,11 +14,18 @@ const peerIdleMax = time.Minute
 
 // peers holds the connections to other nodes.
 type peers struct {
-	dial func(address string) (*grpc.ClientConn, error)
+	node Node
 
 	mu        sync.Mutex
-	byAddress map[string]*peer
+	byAddress map[peerAddress]*peer
 	closed    bool
+}
+
+// peerAddress includes this node's cluster ID at the time of the dial. A connection from before it had
+// one does not prove membership, so the other nodes would refuse its calls for as long as it is in use.
+type peerAddress struct {
+	cluster uint64
+	address string
 }
 
 type peer struct {
@@ -33,29 +40,30 @@ func (p *peers) conn(address string) (*grpc.ClientConn, error) {
 	if p.closed {
 		return nil, kv.Errorf(kv.Unavailable, "this node is stopping")
 	}
+	to := peerAddress{p.node.ClusterID(), address}
 	// If the timer has already fired, drop is closing that connection, so a new one is needed.
-	if known := p.byAddress[address]; known != nil && known.idle.Stop() {
+	if known := p.byAddress[to]; known != nil && known.idle.Stop() {
 		known.idle.Reset(peerIdleMax)
 		return known.conn, nil
 	}
-	conn, err := p.dial(address)
+	conn, err := p.node.DialNode(address)
 	if err != nil {
 		return nil, err
 	}
 	if p.byAddress == nil {
-		p.byAddress = map[string]*peer{}
+		p.byAddress = map[peerAddress]*peer{}
 	}
-	p.byAddress[address] = &peer{conn, time.AfterFunc(peerIdleMax, func() { p.drop(address, conn) })}
+	p.byAddress[to] = &peer{conn, time.AfterFunc(peerIdleMax, func() { p.drop(to, conn) })}
 	return conn, nil
 }
 
 // drop closes an idle connection. conn may already have been replaced in the map.
-func (p *peers) drop(address string, conn *grpc.ClientConn) {
+func (p *peers) drop(to peerAddress, conn *grpc.ClientConn) {
 	_ = conn.Close() // fails only if already closed
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if known := p.byAddress[address]; known != nil && known.conn == conn {
-		delete(p.byAddress, address)
+	if known := p.byAddress[to]; known != nil && known.conn == conn {
+		delete(p.byAddress, to)
 	}
 }
 

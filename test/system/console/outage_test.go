@@ -38,6 +38,7 @@ func TestWithoutLeaderOfTheCore(t *testing.T) {
 	c.Restart(t)
 	c.Nodes[0].WaitReady(t)
 	c.MustCLI(t, "split", "middle")
+	b.awaitText("#verdict", "Healthy") // on the page that has been open since before there was a cluster
 
 	inside, outside := byCore(t, c)
 	b.visit("http://" + outside.Admin)
