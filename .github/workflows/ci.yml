@@ -24,7 +24,7 @@ jobs:
     # has both. The tests that create network namespaces or mount a small disk need --privileged,
     # and --init reaps the orphaned processes of tests that kill process trees.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5

@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 340
     # ci.yml gives the reasons for this container and checkout.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5

@@ -35,7 +35,7 @@ jobs:
           grep -xF "const Number = \"${VERSION%-rc.*}\"" internal/release/release.go
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
       - run: tools/vulnerabilities.sh

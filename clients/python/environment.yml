@@ -10,7 +10,7 @@ dependencies:
   - aiohttp
   - ruff=0.16
   - mypy=1.20
-  - nodejs>=22.18
+  - nodejs>=26
   - typescript=5.9
   - biome=2.4
   - jq

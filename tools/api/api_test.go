@@ -53,7 +53,7 @@ func TestCheck(t *testing.T) {
 	}
 	root, cache := t.TempDir(), t.TempDir()
 	base := map[string]string{
-		"go.mod": "module " + modulePath + "\ngo 1.26\n", "client/kvotel/go.mod": "module " + modulePath + "/client/kvotel\ngo 1.26\n",
+		"go.mod": "module " + modulePath + "\ngo 1.27\n", "client/kvotel/go.mod": "module " + modulePath + "/client/kvotel\ngo 1.27\n",
 		kv: releasedKV, client: releasedClient, acceptedFile: "# A comment.\n",
 		otel: "package kvotel\nfunc Trace() {}\n", server: "package server\nfunc Serve() {}\n",
 		"client/kvtest/a.go": "package kvtest\n", "client/tuple/a.go": "package tuple\n", "embedded/a.go": "package embedded\n",

@@ -2,11 +2,10 @@ package transfer
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/kvd-db/kvd/kv"
 )

@@ -42,7 +42,7 @@ func TestOlderEtcdClients(t *testing.T) {
 	for _, version := range []string{"v3.5.21", "v3.6.4"} {
 		t.Run(version, func(t *testing.T) {
 			dir := t.TempDir()
-			module := fmt.Sprintf("module app\ngo 1.26.0\nrequire go.etcd.io/etcd/client/v3 %s\n%s%[1]s\nreplace github.com/kvd-db/kvd => %[3]q\n", version, replace, root)
+			module := fmt.Sprintf("module app\ngo 1.27.0\nrequire go.etcd.io/etcd/client/v3 %s\n%s%[1]s\nreplace github.com/kvd-db/kvd => %[3]q\n", version, replace, root)
 			succeed(t, os.CopyFS(dir, os.DirFS("testdata")))
 			succeed(t, os.WriteFile(filepath.Join(dir, "go.mod"), []byte(module), 0o600))
 			succeed(t, os.WriteFile(filepath.Join(dir, "imports.go"), []byte(imports), 0o600))
