@@ -37,7 +37,7 @@ func TestEveryFlagIsInOneGroup(t *testing.T) {
 		c, help := helpOf(t, path)
 		c.Flags().VisitAll(func(f *pflag.Flag) {
 			exists[f.Name] = true
-			listed := regexp.MustCompile(`(?m)^  (-\w,|   ) --`+f.Name+` `).FindAllString(help, -1)
+			listed := regexp.MustCompile(`(?m)^  (-\w,|   ) --`+f.Name+`[ \[]`).FindAllString(help, -1)
 			if groups[f.Name] != 1 || len(listed) != 1 {
 				t.Errorf("kvd %s: --%s is in %d groups, and is listed %d times", path, f.Name, groups[f.Name], len(listed))
 			}
