@@ -106,7 +106,19 @@ func TestStaleReadWithoutTheCore(t *testing.T) {
 		}
 		return nil
 	}
-	l.Eventually(t, "the follower serves the value", read)
+	written, err := db.Get(t.Context(), []byte("k"))
+	noError(t, "a get", err)
+	// A read that succeeds would not show this, because the follower may have sent it on to the leader.
+	l.Eventually(t, "the follower can serve the value", func() error {
+		s, err := db.Admin().NodeStatus(t.Context(), follower.ID)
+		if err == nil && !slices.ContainsFunc(s.Replicas, func(r kv.ReplicaStatus) bool {
+			return r.Partition == data.Descriptor.Partition && r.Closed >= written.Version
+		}) {
+			err = fmt.Errorf("its replicas are %+v", s.Replicas)
+		}
+		return err
+	})
+	l.Eventually(t, "a stale read", read)
 	for _, n := range l.Nodes {
 		if n != follower {
 			n.Pause(t)
