@@ -27,6 +27,7 @@ type keyring struct {
 
 // NewKey returns a new age private key, as the contents of an identity file, and its public key.
 func NewKey() (identity, public string, err error) {
+	//lint:ignore SA1019 age refuses to combine its successor, the post-quantum key, with the keys that users have.
 	k, err := age.GenerateX25519Identity()
 	if err != nil {
 		return "", "", err
@@ -38,6 +39,7 @@ func NewKey() (identity, public string, err error) {
 func parseKeys(recipients, identities []string) (k keyring, _ error) {
 	var names []string
 	for _, text := range recipients {
+		//lint:ignore SA1019 It accepts post-quantum keys too, whereas its successor refuses those of NewKey.
 		parsed, err := age.ParseRecipients(strings.NewReader(text))
 		if err != nil {
 			return k, kv.Errorf(kv.Invalid, "--encrypt-to needs an age public key, %s: create one with kvcli backup keygen FILE", recipientProblem(text))
