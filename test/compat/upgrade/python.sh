@@ -3,11 +3,14 @@
 # package and with the package of this tree. The arguments are passed to pytest.
 set -euo pipefail
 release=31db806d87ccbd0a5fdef32b29d95c836eef4f52
-# The tests that rely on behavior for whose change CHANGELOG.md has an upgrade step. Each line is
-# PACKAGE:TEST or PACKAGE:FILE with a comment that names the change. PACKAGE is released, current or both.
+# The tests that rely on behavior for whose change CHANGELOG.md has an upgrade step, or on private parts
+# of the package. Each line is PACKAGE:TEST or PACKAGE:FILE with a comment that names the change. PACKAGE is
+# released, current or both.
 excused=(
 	current:tests/test_identity.py # it imports the check for nodes of 0.3.0, and adopts another cluster
 	current:tests/test_retries.py::test_node_without # nodes of 0.3.0 are refused
+	# It plants a node's error without its field "cause". This tree's test of that name plants a whole one.
+	current:tests/test_retries.py::test_unknown_outcome_claims_nothing
 	current:tests/test_bodies.py::test_older_node_and_short_urls # nodes of 0.3.0 are refused
 	'current:tests/test_bodies.py::test_same_meaning[True-65000]' # nodes of 0.3.0 are refused
 	both:tests/test_mistakes.py::test_blank_arguments # blank conditions and prefixes are refused
