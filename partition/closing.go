@@ -40,7 +40,8 @@ func (p *Partition) Close(t kv.Timestamp) bool {
 	c.number++
 	c.next = t
 	c.tokenLimit = l.partition.tokens
-	c.until = p.sink.Now().Add(closingWaitMax + l.roundTrips(2)) // to the coordinator, and from there to the oracle
+	// The round trips are to the coordinator, from there to the oracle, and for the oracle's confirmation.
+	c.until = p.sink.Now().Add(closingWaitMax + l.roundTrips(3))
 	c.inMemoryLocks = l.distributed.markInMemoryLocks(c.number)
 	l.advanceClosed()
 	return true

@@ -10,7 +10,7 @@ import (
 
 const (
 	// validationTimeout limits how long a commit waits for the partitions that it has only read,
-	// apart from the round trip. Meanwhile it delays the readers of its writes and the closed
+	// apart from the round trips. Meanwhile it delays the readers of its writes and the closed
 	// timestamp, as a parallel commit does.
 	validationTimeout = closingWaitMax
 	// validationPause is how long a leader then uses locks for all commits. An unavailable or
@@ -55,7 +55,8 @@ func (v *validation) timestampReceived() bool {
 	c, co := v.c, v.in
 	c.phase = phaseValidating
 	v.left = len(c.req.Parts)
-	v.until = co.sink.Now().Add(validationTimeout + co.roundTrips(1))
+	// One round trip is to the other leader, and one confirms its leadership.
+	v.until = co.sink.Now().Add(validationTimeout + co.roundTrips(2))
 	co.timestamps.withhold(c.timestamp)
 	co.validations = append(co.validations, v)
 	v.sendValidations(c.timestamp, v)

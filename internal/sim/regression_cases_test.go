@@ -122,3 +122,9 @@ func commitBeforeAnyTimestamp(t *testing.T, _ Config, _ *Result) {
 	c.Scenario.Load.Clients = 0
 	reaches(commitWithoutTime)(t, c, mustPass(t, c))
 }
+
+// The timeout of a validation once left no time for the other leader's confirmation, so distant commits
+// always fell back on locks. The scenario's script counts the validations.
+func TestDistantValidationsAwaitConfirmations(t *testing.T) {
+	mustPass(t, Config{Seed: 1799403000, Scenario: Find("distant-validations")})
+}

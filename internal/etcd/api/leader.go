@@ -51,7 +51,7 @@ func (m *leaderMonitor) run(ctx context.Context, o *Options) {
 		leader, hasReplica := o.knownLeader(ctx)
 		pause, timeout := probeEvery, kv.RequestTimeoutDefault
 		if hasReplica { // poll often: a new leader is known before it serves requests
-			pause, timeout = observeEvery, probeEvery+o.roundTrips(1)
+			pause, timeout = observeEvery, probeEvery+o.roundTrips(2) // the leader also confirms itself
 		}
 		found := leader != 0
 		if !found {
