@@ -102,9 +102,9 @@ var plainWord = regexp.MustCompile(`^[\w./=:,+-]+$`)
 // needed lists the limits that keep their production values in the scenarios with a given prefix, because
 // those check the very benefit that the limit provides.
 var needed = []struct{ scenarios, limit string }{
-	{"live-", "partition.claimBytesMax"}, // a read without a claim is correct, but not fair
-	{"returning", "node.recentEntries"},  // a snapshot is correct, but the scenario allows none
-	{"returning", "node.recentSegments"},
+	{"live-", "partition.claimBytesMax"},         // a read without a claim is correct, but not fair
+	{"returning", "internal/node.recentEntries"}, // a snapshot is correct, but the scenario allows none
+	{"returning", "internal/node.recentSegments"},
 	// The oracle proposes two entries a second under any load. If a sync takes half a second or more,
 	// only pipelining lets the core's log keep up with messages of one entry.
 	{"gray-disks", "replication.inflightMessagesDefault"},
@@ -114,24 +114,27 @@ var needed = []struct{ scenarios, limit string }{
 	{"distant", "replication.inflightMessagesDefault"},
 	// These scenarios can have more than 32 requests between partitions in flight. An overloaded node
 	// refuses some, and one retry takes longer than the scenarios allow for a transaction.
-	{"live-additions", "node.inboundMax"},
-	{"live-additions", "node.outboundMax"},
-	{"live-turns", "node.inboundMax"},
-	{"live-turns", "node.outboundMax"},
-	{"live-wide", "node.inboundMax"},
-	{"live-wide", "node.outboundMax"},
+	{"live-additions", "internal/node.inboundMax"},
+	{"live-additions", "internal/node.outboundMax"},
+	{"live-turns", "internal/node.inboundMax"},
+	{"live-turns", "internal/node.outboundMax"},
+	{"live-wide", "internal/node.inboundMax"},
+	{"live-wide", "internal/node.outboundMax"},
 	// Their 24 clients also exceed a partition's smallest limits for transactions and for add locks.
 	{"live-additions", "partition.PreparedMaxDefault"},
 	{"live-additions", "partition.holdersMax"},
 	{"live-wide", "partition.PreparedMaxDefault"},
 	{"live-wide", "partition.holdersMax"},
 	// They must not queue for the oracle, or for a log that has one small message in flight.
-	{"live-additions", "core.TimestampWaitersMax"},
+	{"live-additions", "internal/core.TimestampWaitersMax"},
 	{"live-additions", "replication.inflightMessagesDefault"},
 	// With one order per tick, the last leader is elected just before the load begins. The first
 	// transactions then spend their time on finding it.
-	{"live-additions", "core.ordersPerTickMax"},
-	{"live-wide", "core.ordersPerTickMax"},
+	{"live-additions", "internal/core.ordersPerTickMax"},
+	{"live-wide", "internal/core.ordersPerTickMax"},
+	// A batch of timestamps takes two round trips between regions. Batches of one serve so few requests a
+	// second that the clients miss the scenario's bounds on time.
+	{"lasting-regions", "internal/node.timestampsPerBatchMax"},
 	// The simulated clients of these scenarios send and renew their GC holds at the production intervals.
 	{"held", "/retention"},
 	{"time-steps", "/retention"},
