@@ -175,5 +175,14 @@ func (s *leaderReads) lostLeadership(r *replica, p kv.PartitionID) *kv.Error {
 }
 
 func (s *leaderReads) gauges() []Gauge {
-	return []Gauge{{"reads waiting for leadership confirmation", int64(s.unconfirmed), unconfirmedMax, 0}}
+	// Idle nodes keep requesting timestamps, so a distant oracle may never be without a recent batch.
+	var idle int64
+	if r := s.loop.replicas[kv.SystemPartition]; r != nil {
+		for _, x := range r.unconfirmed {
+			if x.task == nil && x.admin == 0 && s.loop.now-x.since < timestampTimeoutMax {
+				idle++
+			}
+		}
+	}
+	return []Gauge{{"reads waiting for leadership confirmation", int64(s.unconfirmed), unconfirmedMax, idle}}
 }
