@@ -177,7 +177,7 @@ func (s *leaderReads) lostLeadership(r *replica, p kv.PartitionID) *kv.Error {
 func (s *leaderReads) gauges() []Gauge {
 	// Idle nodes keep requesting timestamps, so a distant oracle may never be without a recent batch.
 	var idle int64
-	if r := s.loop.replicas[kv.SystemPartition]; r != nil {
+	if r := s.loop.replicas[kv.SystemPartition]; r != nil && s.loop.groups.Farthest() > 0 {
 		for _, x := range r.unconfirmed {
 			if x.task == nil && x.admin == 0 && s.loop.now-x.since < timestampTimeoutMax {
 				idle++

@@ -231,11 +231,15 @@ func (t *timestampRequests) gauges() []Gauge {
 	for _, b := range t.batches {
 		pending += len(b.requests)
 	}
-	// The two extra requests are for requestCurrentTime and for a closed timestamp round, and each may
-	// be a batch of its own. Each batch, sent or not, may also have one for clients.
+	// The two extra requests are for requestCurrentTime and for a closed timestamp round. Each
+	// batch, sent or not, may also have one for clients.
 	limit := len(t.loop.groups.Groups())*timestampRequestsMax(p.RequestsMax) + 2 + timestampBatchesMax + 1
+	idleBatches := int64(1)
+	if t.loop.groups.Farthest() > 0 { // with a distant oracle, the batches of those two requests overlap
+		idleBatches = 2
+	}
 	return []Gauge{
 		{"pending timestamp requests", int64(pending), int64(limit), 2},
-		{"timestamp batches in flight", int64(len(t.batches)), timestampBatchesMax, 2},
+		{"timestamp batches in flight", int64(len(t.batches)), timestampBatchesMax, idleBatches},
 	}
 }
