@@ -2,8 +2,8 @@ module github.com/kvd-db/kvd
 
 go 1.27.0
 
-// Earlier patch releases have security advisories, also in TLS. This line binds only builds of this
-// module itself, so programs that import it choose their own release.
+// kvd is tested with this patch release. This line binds only builds of this module itself, so
+// programs that import it choose their own release.
 toolchain go1.27.5
 
 require (

@@ -123,8 +123,8 @@ func commitBeforeAnyTimestamp(t *testing.T, _ Config, _ *Result) {
 	reaches(commitWithoutTime)(t, c, mustPass(t, c))
 }
 
-// The timeout of a validation once left no time for the other leader's confirmation, so distant commits
-// always fell back on locks. The scenario's script counts the validations.
+// Unless the timeout of a validation allows for the other leader's confirmation, distant commits fall back
+// on locks. The scenario's script counts the validations.
 func TestDistantValidationsAwaitConfirmations(t *testing.T) {
 	mustPass(t, Config{Seed: 1799403000, Scenario: Find("distant-validations")})
 }
