@@ -3,6 +3,7 @@ package kv
 import (
 	"errors"
 	"fmt"
+	"time"
 )
 
 // Kind classifies an Error. The numbers are sent over the network and must not change.
@@ -118,6 +119,10 @@ type Error struct {
 	ID          TxID          // Ambiguous: the commit to query; Conflict: the conflicting commit, if known
 	Oldest      Timestamp     // TooOld: the oldest readable timestamp
 	Closed      Timestamp     // NotLeader for a follower read: the replica's closed timestamp, or 0
+
+	// RetryAfter is set if an Unavailable error is due to overload. The caller should wait at least
+	// that long before it sends the request again.
+	RetryAfter time.Duration
 
 	// Late reports that the call ended because its deadline passed. It can accompany any Kind. It
 	// is set on the caller's side and is not sent over the network.

@@ -26,6 +26,7 @@ const (
 	ProblemForeign         = "foreign nodes"
 	ProblemBacklogs        = "backlogs" // background work is behind
 	ProblemLinks           = "links"    // a broken link is relayed
+	ProblemOverload        = "overload" // a node refuses requests
 )
 
 // SortAdvice is the Sort of a Problem that does no harm yet. It is listed in Status.Advice, and
@@ -40,7 +41,7 @@ func ProblemSorts() []string {
 		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates,
 		ProblemClusterTime, ProblemUnresolved, ProblemSpace,
 		ProblemMemory, ProblemConnections, ProblemDiverged, ProblemContradicted,
-		ProblemForeign, ProblemBacklogs, ProblemLinks,
+		ProblemForeign, ProblemBacklogs, ProblemLinks, ProblemOverload,
 	}
 }
 

@@ -3,7 +3,7 @@ package kv
 import "time"
 
 // Request is one operation on one partition. Exactly one of its pointer fields is set; Kind reports
-// which. A Request has no deadline of its own: the node's host cancels requests that time out.
+// which. Its deadline is in its Submission, and the node's host cancels requests that time out.
 type Request struct {
 	Partition  PartitionID
 	Generation Generation // newest generation of the partition's descriptor that the client knows, or 0

@@ -1,5 +1,7 @@
 package kv
 
+import "time"
+
 // Submission is a request in flight inside a node. The same object travels from the caller to the
 // event loop and back, so a small request needs no further allocation.
 type Submission struct {
@@ -14,6 +16,17 @@ type Submission struct {
 	Arrived Instant
 	// Client is the user, or else the address, for which the request is made. It is empty for a node's own work.
 	Client string
+	// Timeout is the time that was left until the caller's deadline when it submitted the request. 0
+	// means RequestTimeoutDefault.
+	Timeout time.Duration
+	// Admission is reserved for the node. It is set while the request counts toward a window.
+	Admission Admission
+}
+
+// Admission is a request's share of the work that its node admits at once.
+type Admission interface {
+	// Done returns the share. It is called once, when the request gets its response.
+	Done()
 }
 
 // Caller receives the result of a Submission.

@@ -84,7 +84,7 @@ var settings = []setting{
 	flag("dev", "has no effect, because gRPC reflection is always on", func(c *config) *bool { return &c.dev }),
 	number("requests-max", host.RequestsMaxDefault, "maximum number of in-flight requests on this node",
 		func(c *config, n int64) { c.host.Limits.RequestsMax = int(n) }),
-	size("request-bytes-max", host.RequestBytesMaxDefault, "maximum total size of in-flight writes on this node",
+	size("request-bytes-max", host.RequestBytesMaxDefault, "maximum total size of the writes that wait for this node's disk",
 		func(c *config, n int64) { c.host.Limits.RequestBytesMax = n }),
 	sizeOrOff("partition-size", core.PartitionBytesDefault, "size above which a partition is split automatically, at least 64KiB; \"off\" allows only manual splits. Unless this is set, a partition that every node stores may grow to 4GiB. The value on the core's leader applies", func(c *config, n int64) { c.host.Timing.Core.PartitionBytes = n }),
 	sizeOrOff("snapshot-bytes-per-second", host.SnapshotBytesPerSecondDefault, "rate limit for sending replica snapshots to other nodes; \"off\" removes the limit", func(c *config, n int64) { c.host.Limits.SnapshotBytesPerSecond = n }),

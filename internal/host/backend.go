@@ -25,7 +25,7 @@ func (h *Host) Submit(batch []*kv.Submission) {
 	if q := h.quotas.Load(); q != nil {
 		batch = h.refuse(batch, q.admit)
 	}
-	r.loops.submit(gatherAcross(r.loops, &h.metrics.requests, batch))
+	r.loops.admit(batch)
 }
 
 // refuse rejects each request for which why returns an error, and returns the remaining requests.
@@ -53,7 +53,7 @@ func (h *Host) notRunning() *kv.Error {
 // Cancel reports that the caller no longer waits for a submission. The submission still receives
 // exactly one response.
 func (h *Host) Cancel(s *kv.Submission) {
-	if r := h.running.Load(); r != nil {
+	if r := h.running.Load(); r != nil && !r.loops.of(s.Request.Partition).admitter.cancel(s) {
 		r.loops.cancelSubmission(s)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // TestBacklogIsBounded: with much to write a node takes no more of it, and hears of everything else.
 func TestBacklogIsBounded(t *testing.T) {
-	l := &loop{inbox: newInbox(0, &budget{loops: 1, max: 10, bytesMax: 10}, &newMetrics().requests)}
+	l := &loop{inbox: newInbox(0, &budget{loops: 1, max: 10}, &newMetrics().requests)}
 	const most = 64 << 20
 	r := &running{
 		backlogBytesMax: most,

@@ -68,7 +68,7 @@ func (x *testLoop) surround(n *node.Node) {
 	m := newMetrics()
 	clock := &Clock{source: func() kv.Instant { return kv.Instant(x.now.Load()) }}
 	x.loop = &loop{
-		node: n, self: 1, inbox: newInbox(0, &budget{max: 100, bytesMax: 1 << 20}, &newMetrics().requests), clock: clock, wall: time.Now,
+		node: n, self: 1, inbox: newInbox(0, &budget{max: 100}, &newMetrics().requests), clock: clock, wall: time.Now,
 		logger: hclog.NewNullLogger(), requests: requestTable{metrics: &m.requests},
 	}
 	x.tickTimer = tickTimer{ticker: time.NewTicker(time.Hour), tickEvery: tickInterval}

@@ -51,7 +51,6 @@ func gatherAcross(ls loops, metrics *requestMetrics, batch []*kv.Submission) []*
 }
 
 func (g *gathering) start(all []kv.Portion) {
-	g.whole.Arrived = stopwatch()
 	batch := make([]*kv.Submission, len(all))
 	for i := range all {
 		p := &g.portions[i]

@@ -20,7 +20,7 @@ func gatherOn(t *testing.T, q *kv.Request, responses ...*kv.Response) (_ *kv.Res
 	t.Helper()
 	metrics := &requestMetrics{}
 	metrics.register(prometheus.NewRegistry())
-	box, done := newInbox(0, &budget{max: 100, bytesMax: 100}, metrics), make(gatheredResponse, 2)
+	box, done := newInbox(0, &budget{max: 100}, metrics), make(gatheredResponse, 2)
 	if left := gatherAcross(loops{{inbox: box}}, metrics, []*kv.Submission{{Request: q, Caller: done}}); len(left) > 0 {
 		t.Fatal("the request was not gathered")
 	}

@@ -45,7 +45,6 @@ type inputs struct {
 // request is an admitted submission. Its Handle is the request ID.
 type request struct {
 	*kv.Submission
-	bytes    int64
 	prepared *revision.Prepared // nil unless the request is a small write to a revisioned keyspace
 }
 
@@ -105,11 +104,11 @@ func (b *inbox) unlockAndWake() {
 
 // take swaps the collected inputs with an empty set and frees the IDs of ended requests. It reports
 // whether the inbox is closed.
-func (b *inbox) take(empty *inputs, ended []endedRequest) (closed bool) {
+func (b *inbox) take(empty *inputs, ended []uint64) (closed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, f := range ended {
-		b.ids.give(f)
+	for _, id := range ended {
+		b.ids.give(id)
 	}
 	b.in, *empty = *empty, b.in
 	b.in.messageBytes = 0
@@ -170,7 +169,7 @@ var errStopping = kv.Errorf(kv.Unavailable, "this node is stopping; use another 
 // submit queues requests for the loop. It immediately rejects those that exceed the budget or
 // arrive after close.
 func (b *inbox) submit(batch []*kv.Submission) {
-	refused, now := 0, stopwatch()
+	refused := 0
 	requests := b.prepare(make([]request, 0, 16), batch) // the capacity keeps most batches off the heap
 	b.mu.Lock()
 	closed := b.closed
@@ -178,7 +177,7 @@ func (b *inbox) submit(batch []*kv.Submission) {
 		var id uint64
 		ok := !closed
 		if ok {
-			id, ok = b.ids.take(s.bytes)
+			id, ok = b.ids.take(s.Request.Precedence())
 		}
 		if !ok {
 			// The refused requests gather at the front of batch. They get their errors only after
@@ -188,7 +187,6 @@ func (b *inbox) submit(batch []*kv.Submission) {
 			refused++
 			continue
 		}
-		s.Arrived = now
 		atomic.StoreUint64(&s.Handle, id) // Cancel may run concurrently; it ignores handle 0
 		b.in.requests = append(b.in.requests, s)
 	}
@@ -206,7 +204,7 @@ func (b *inbox) submit(batch []*kv.Submission) {
 // the loop the work that needs none of its state.
 func (b *inbox) prepare(dst []request, batch []*kv.Submission) []request {
 	for _, s := range batch {
-		r := request{Submission: s, bytes: int64(s.Request.WriteBytes())}
+		r := request{Submission: s}
 		if q := s.Request.Revisioned; q != nil && b.engine != nil {
 			r.prepared = revision.Prepare(q, b.engine.Newest())
 		}
@@ -216,11 +214,8 @@ func (b *inbox) prepare(dst []request, batch []*kv.Submission) []request {
 }
 
 func (b *inbox) overloaded() *kv.Error {
-	x := b.ids.budget
-	return kv.Errorf(kv.Unavailable,
-		"this node is overloaded with %d requests and %d bytes of writes in flight, and the limits are %d (requests-max) and %d (request-bytes-max)",
-		x.open.Load(), x.bytes.Load(), x.max, x.bytesMax).
-		WithRemedy("; try again later")
+	return kv.Errorf(kv.Unavailable, "this node is overloaded with %d requests in flight, which is the limit (requests-max)",
+		b.ids.budget.max).WithRemedy("; try again later")
 }
 
 // admin queues an admin request and returns its ID.
@@ -230,7 +225,7 @@ func (b *inbox) admin(req *kv.AdminRequest, answer chan adminAnswer) (uint64, *k
 		b.mu.Unlock()
 		return 0, errStopping
 	}
-	id, ok := b.ids.take(0)
+	id, ok := b.ids.take(kv.Finishing)
 	if !ok {
 		err := b.overloaded()
 		b.mu.Unlock()

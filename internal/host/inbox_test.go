@@ -31,12 +31,12 @@ func asks(n int, a kv.Caller, req *kv.Request) []*kv.Submission {
 	return out
 }
 
-func newTestInbox(requestsMax, bytesMax int64) *inbox {
-	return newInbox(0, &budget{max: requestsMax, bytesMax: bytesMax}, &newMetrics().requests)
+func newTestInbox(requestsMax int) *inbox {
+	return newInbox(0, &budget{max: requestsMax}, &newMetrics().requests)
 }
 
 func TestInboxRefusesWhatItHasNoRoomFor(t *testing.T) {
-	b := newTestInbox(10, 1000)
+	b := newTestInbox(10)
 	var a countingCaller
 	batch := asks(12, &a, get(1, kv.Key("k")))
 	b.submit(batch)
@@ -48,7 +48,7 @@ func TestInboxRefusesWhatItHasNoRoomFor(t *testing.T) {
 	if len(in.requests) != 10 {
 		t.Fatalf("took %d requests", len(in.requests))
 	}
-	ended := []endedRequest{{in.requests[0].Handle, 0}, {in.requests[1].Handle, 0}}
+	ended := []uint64{in.requests[0].Handle, in.requests[1].Handle}
 	in.reset()
 	b.take(&in, ended)
 	b.submit(asks(3, &a, get(1, kv.Key("k"))))
@@ -59,7 +59,7 @@ func TestInboxRefusesWhatItHasNoRoomFor(t *testing.T) {
 
 // TestIDsAreNeverTheNodesOwn: what the node calls its own requests, no id of the host is.
 func TestIDsAreNeverTheNodesOwn(t *testing.T) {
-	s := requestIDs{budget: &budget{max: slotMask, bytesMax: 1}, loop: uint64(kv.LoopsMax-1) << loopShift, generation: make([]uint32, slotMask+1), free: []uint32{slotMask}}
+	s := requestIDs{budget: &budget{max: slotMask}, loop: uint64(kv.LoopsMax-1) << loopShift, generation: make([]uint32, slotMask+1), free: []uint32{slotMask}}
 	s.generation[slotMask] = 1<<32 - 2
 	id, ok := s.take(0)
 	if want := uint64(kv.LoopsMax-1)<<loopShift | (1<<32-1)<<slotBits | slotMask; !ok || id != want {
@@ -70,24 +70,8 @@ func TestIDsAreNeverTheNodesOwn(t *testing.T) {
 	}
 }
 
-func TestInboxBoundsBytes(t *testing.T) {
-	b := newTestInbox(100, 1000)
-	var a countingCaller
-	big := put(1, kv.Key("k"), string(make([]byte, 700)), 0, 0)
-	b.submit(asks(1, &a, big))
-	b.submit(asks(1, &a, big))
-	if a.answers.Load() != 1 {
-		t.Errorf("%d refused, want the second", a.answers.Load())
-	}
-	huge := newTestInbox(100, 10)
-	huge.submit(asks(1, &a, big))
-	if a.answers.Load() != 1 {
-		t.Error("a request larger than the limit must pass when nothing else waits")
-	}
-}
-
 func TestInboxWakesOnce(t *testing.T) {
-	b := newTestInbox(1000, 1)
+	b := newTestInbox(1000)
 	if !b.trySleep() {
 		t.Fatal("an empty inbox has work")
 	}
@@ -111,7 +95,7 @@ func TestInboxWakesOnce(t *testing.T) {
 
 // TestInboxLosesNothing runs a loop against many submitters: each request is taken exactly once.
 func TestInboxLosesNothing(t *testing.T) {
-	b := newTestInbox(1<<16, 1)
+	b := newTestInbox(1 << 16)
 	const submitters, each = 4, 2000
 	seen := make(chan int)
 	go func() {
@@ -119,13 +103,13 @@ func TestInboxLosesNothing(t *testing.T) {
 		tick := time.NewTicker(time.Millisecond)
 		defer tick.Stop()
 		n := 0
-		var ended []endedRequest
+		var ended []uint64
 		for {
 			closed := b.take(&in, ended)
 			ended = ended[:0]
 			for _, r := range in.requests {
 				n++
-				ended = append(ended, endedRequest{id: r.Handle})
+				ended = append(ended, r.Handle)
 			}
 			in.reset()
 			if closed {
@@ -159,7 +143,7 @@ func TestInboxLosesNothing(t *testing.T) {
 }
 
 func TestInboxHoldsReceiversBack(t *testing.T) {
-	b := newTestInbox(1, 1)
+	b := newTestInbox(1)
 	b.receive(2, []node.Message{{}}, inboxMessageBytesMax+1)
 	done := make(chan bool)
 	go func() { done <- b.receive(2, []node.Message{{}}, 1) }()
@@ -236,7 +220,7 @@ func TestInboxCountsRevisionedWrites(t *testing.T) {
 	inner := &kv.Transaction{Else: []kv.Operation{{Put: &kv.RevisionPut{Key: kv.Key("k"), Value: make([]byte, 600)}}}}
 	q := &kv.Request{Revisioned: &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Transaction: inner}}}}}
 	var a countingCaller
-	if newTestInbox(10, 1000).submit(asks(2, &a, q)); a.answers.Load() != 1 {
+	if newTestInbox(10).submit(asks(2, &a, q)); a.answers.Load() != 1 {
 		t.Errorf("%d of two writes of 600 bytes were refused, with room for 1000", a.answers.Load())
 	}
 }

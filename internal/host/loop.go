@@ -22,6 +22,7 @@ type loop struct {
 	node      *node.Node
 	self      kv.NodeID
 	inbox     *inbox
+	admitter  *admitter
 	clock     *Clock
 	pacing    *pace.Controller
 	wall      func() time.Time
@@ -91,6 +92,7 @@ type published struct {
 	inputs     atomic.Uint64
 	iteratedAt atomic.Int64 // start of the last iteration, by the node's clock
 	open       atomic.Int64 // requests in flight
+	lag        atomic.Int64 // total duration of the iterations that took longIteration or more
 	faulty     atomic.Int64
 	won        atomic.Int64 // leaderships won
 }
@@ -108,7 +110,11 @@ func (l *loop) run() {
 	for {
 		closed := l.inbox.take(&l.in, l.requests.ended)
 		l.requests.ended = l.requests.ended[:0]
+		began := stopwatch()
 		l.iterate(l.clock.Now())
+		if took := time.Duration(stopwatch() - began); took >= longIteration {
+			l.published.lag.Add(int64(took))
+		}
 		if closed {
 			l.endRequests()
 			return
@@ -234,7 +240,7 @@ func (l *loop) readsDone(now kv.Instant) {
 func (l *loop) admit(now kv.Instant) {
 	for i := range l.in.requests {
 		r := &l.in.requests[i]
-		l.requests.add(r.Handle, r.Submission, nil, r.bytes)
+		l.requests.add(r.Handle, r.Submission, nil)
 		if r.prepared != nil {
 			// The rows were read before the request was queued, and may be outdated (rule R1a).
 			r.prepared.Refresh(l.inbox.engine.Newest())
@@ -243,7 +249,7 @@ func (l *loop) admit(now kv.Instant) {
 	}
 	for i := range l.in.admins {
 		a := &l.in.admins[i]
-		l.requests.add(a.id, nil, a.answer, 0)
+		l.requests.add(a.id, nil, a.answer)
 		l.node.Admin(now, node.RequestID(a.id), a.req)
 	}
 	// Cancellations come last, because a request and its cancellation may arrive in the same

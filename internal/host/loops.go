@@ -62,15 +62,24 @@ func split[T any](ls loops, all []T, partition func(*T) kv.PartitionID) [][]T {
 	return parts
 }
 
-// submit queues each request on the loop that owns its partition.
+// admit passes each request to the admitter of the loop that owns its partition.
+func (ls loops) admit(batch []*kv.Submission) {
+	ls.distribute(batch, func(l *loop, part []*kv.Submission) { l.admitter.submit(part) })
+}
+
+// submit queues each admitted request on the loop that owns its partition.
 func (ls loops) submit(batch []*kv.Submission) {
+	ls.distribute(batch, func(l *loop, part []*kv.Submission) { l.inbox.submit(part) })
+}
+
+func (ls loops) distribute(batch []*kv.Submission, deliver func(*loop, []*kv.Submission)) {
 	if len(ls) == 1 {
-		ls[0].inbox.submit(batch)
+		deliver(ls[0], batch)
 		return
 	}
 	for i, part := range split(ls, batch, func(s **kv.Submission) kv.PartitionID { return (*s).Request.Partition }) {
 		if len(part) > 0 {
-			ls[i].inbox.submit(part)
+			deliver(ls[i], part)
 		}
 	}
 }

@@ -94,7 +94,7 @@ func (l *loop) taken() (in inputs) {
 
 // TestEverythingComesToItsLoop: by partition, by the loop that is named, or to all.
 func TestEverythingComesToItsLoop(t *testing.T) {
-	ls := loopsOf(3, &budget{max: 100, bytesMax: 100})
+	ls := loopsOf(3, &budget{max: 100})
 	frame := func(p kv.PartitionID) node.Message { return node.Message{Raft: &replication.Frame{Partition: p}} }
 	ls.receive(9, []node.Message{frame(1), frame(2), frame(3), frame(5), {Heartbeat: &replication.Heartbeat{}}}, 50)
 	for i, want := range [][]kv.PartitionID{{1}, {2, 5}, {3}} {
@@ -130,7 +130,7 @@ func TestEverythingComesToItsLoop(t *testing.T) {
 
 // TestLoopsShareTheirLimits: what a node takes on is bounded for all its loops together.
 func TestLoopsShareTheirLimits(t *testing.T) {
-	ls := loopsOf(2, &budget{max: 3, bytesMax: 1000})
+	ls := loopsOf(2, &budget{max: 3})
 	var a countingCaller
 	for p := range kv.PartitionID(4) {
 		ls.submit(asks(1, &a, get(p+1, kv.Key("k"))))
@@ -139,7 +139,7 @@ func TestLoopsShareTheirLimits(t *testing.T) {
 		t.Errorf("%d of 4 were refused with %v, the limit is 3", a.answers.Load(), a.err.Load())
 	}
 	in := ls[0].taken()
-	ls[0].inbox.take(&inputs{}, []endedRequest{{in.requests[0].Handle, 0}})
+	ls[0].inbox.take(&inputs{}, []uint64{in.requests[0].Handle})
 	ls.submit(asks(2, &a, get(2, kv.Key("k"))))
 	if a.answers.Load() != 2 {
 		t.Errorf("one ended in loop 0, two came to loop 1: %d refused", a.answers.Load()-1)

@@ -125,7 +125,7 @@ type Network struct {
 // Limits bounds the load that a node accepts.
 type Limits struct {
 	RequestsMax            int   // maximum number of requests in flight
-	RequestBytesMax        int64 // maximum total size of in-flight writes
+	RequestBytesMax        int64 // maximum total size of the writes that wait for the disk
 	MemoryBytes            int64 // budget for requests, responses and watches; 0 means unlimited
 	SnapshotBytesPerSecond int64 // total rate of outgoing snapshots, or Off
 	// Ports is the number of additional ports opened with OpenPort. The limit on client connections

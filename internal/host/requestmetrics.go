@@ -68,16 +68,17 @@ func kindOf(q *kv.Request) requestKind {
 // requestMetrics delivers every response to its caller and records it in the metrics. The series
 // are stored in arrays because there are few kinds.
 type requestMetrics struct {
-	byError [kv.KindMax + 1]prometheus.Counter // index 0 counts successes
-	seconds [kindWatch]prometheus.Observer
-	refused prometheus.Counter
-	slow    slowLog
-	keys    heat.Sampler
-	feeds   feedStalls
-	lags    feedLags
-	trend   activity.Trend
-	watches activity.Watches
-	screen  func() Screen // may be nil
+	byError   [kv.KindMax + 1]prometheus.Counter // index 0 counts successes
+	seconds   [kindWatch]prometheus.Observer
+	refused   prometheus.Counter
+	overloads overloads
+	slow      slowLog
+	keys      heat.Sampler
+	feeds     feedStalls
+	lags      feedLags
+	trend     activity.Trend
+	watches   activity.Watches
+	screen    func() Screen // may be nil
 }
 
 func (m *requestMetrics) register(r prometheus.Registerer) {
@@ -98,7 +99,7 @@ func (m *requestMetrics) register(r prometheus.Registerer) {
 	}
 	m.refused = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "kvd_requests_refused_total",
-		Help: "Requests rejected immediately because the node was overloaded, starting or stopping.",
+		Help: "Requests refused before they started, because the node was overloaded, starting or stopping.",
 	})
 	m.slow.count = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "kvd_slow_requests_total",
@@ -109,10 +110,24 @@ func (m *requestMetrics) register(r prometheus.Registerer) {
 
 // refuse responds to a request that was not admitted.
 func (m *requestMetrics) refuse(s *kv.Submission, err *kv.Error) {
+	endAdmission(s)
+	m.countRefusal(err)
+	s.Caller.Answer(nil, err)
+}
+
+func (m *requestMetrics) countRefusal(err *kv.Error) {
+	if err.Overloaded() {
+		m.overloads.note(err)
+	}
 	m.refused.Inc()
 	m.trend.Refused()
 	m.byError[err.Kind].Inc()
-	s.Caller.Answer(nil, err)
+}
+
+func endAdmission(s *kv.Submission) {
+	if s.Admission != nil {
+		s.Admission.Done()
+	}
 }
 
 // wasClosed reports whether a canceled request belongs to a watch that its client has ended. The node is
@@ -124,6 +139,7 @@ func wasClosed(s *kv.Submission) bool {
 // answer records and delivers the response to an admitted request. It strips the timing breakdown
 // unless the request asked for a trace.
 func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Error) {
+	endAdmission(s)
 	if screen := m.currentScreen(); screen != nil {
 		if refusal := screen.Screen(s.Request, resp, err); refusal != nil {
 			resp, err = nil, refusal

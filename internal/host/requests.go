@@ -14,9 +14,8 @@ type openRequest struct {
 	id         uint64           // loop << loopShift | generation << slotBits | slot
 	submission *kv.Submission   // nil for admin requests
 	admin      chan adminAnswer // set instead of submission for admin requests; capacity 1
-	bytes      int64
-	charge     *memory.Charge // memory charged for the request's read result
-	reading    int            // reads in the pool that may respond to this request
+	charge     *memory.Charge   // memory charged for the request's read result
+	reading    int              // reads in the pool that may respond to this request
 	answered   atomic.Bool
 	metrics    *requestMetrics
 }
@@ -42,31 +41,23 @@ const (
 	loopShift = 58
 )
 
-// budget limits the number and size of the requests in flight on all loops of a node.
+// budget limits the number of requests in flight on all loops of a node.
 type budget struct {
-	loops         int
-	open, bytes   atomic.Int64
-	max, bytesMax int64
+	loops int
+	open  atomic.Int64
+	max   int
 }
 
-// take reserves capacity for one request and reports whether it fits. A request that exceeds
-// bytesMax by itself is admitted when no other writes are in flight.
-func (b *budget) take(bytes int64) bool {
-	open := b.open.Add(1)
-	if open > b.max {
+// take reserves capacity for one request and reports whether it fits.
+func (b *budget) take(p kv.Precedence) bool {
+	if b.open.Add(1) > int64(min(p.Limit(b.max), slotMask)) {
 		b.open.Add(-1)
-		return false
-	}
-	all := b.bytes.Add(bytes)
-	if all > b.bytesMax && all > bytes {
-		b.give(bytes)
 		return false
 	}
 	return true
 }
 
-func (b *budget) give(bytes int64) {
-	b.bytes.Add(-bytes)
+func (b *budget) give() {
 	open := b.open.Add(-1)
 	if invariant.Expensive {
 		invariant.Check(open >= 0, "a request returned its capacity twice, so the limit on requests no longer holds")
@@ -81,11 +72,11 @@ type requestIDs struct {
 	generation []uint32 // indexed by slot
 }
 
-// take allocates an ID if the budget admits a request of the given size. Slots are reused, but each
+// take allocates an ID if the budget admits a request of that precedence. Slots are reused, but each
 // use has a new generation, so a late response or cancellation cannot reach the slot's next
 // request. Generations start at 1, which leaves the ID 0 for a request that was not admitted.
-func (s *requestIDs) take(bytes int64) (id uint64, ok bool) {
-	taken := s.budget.take(bytes)
+func (s *requestIDs) take(p kv.Precedence) (id uint64, ok bool) {
+	taken := s.budget.take(p)
 	if !taken {
 		return 0, false
 	}
@@ -102,28 +93,22 @@ func (s *requestIDs) take(bytes int64) (id uint64, ok bool) {
 	return s.loop | uint64(s.generation[slot])<<slotBits | uint64(slot), true
 }
 
-func (s *requestIDs) give(f endedRequest) {
-	s.free = append(s.free, uint32(f.id&slotMask))
-	s.budget.give(f.bytes)
-}
-
-// endedRequest identifies a finished request whose ID and budget can be freed.
-type endedRequest struct {
-	id    uint64
-	bytes int64
+func (s *requestIDs) give(id uint64) {
+	s.free = append(s.free, uint32(id&slotMask))
+	s.budget.give()
 }
 
 // requestTable holds the requests in flight, indexed by slot. Only the loop accesses it.
 type requestTable struct {
 	bySlot  []*openRequest
 	pool    []*openRequest // ended requests, for reuse
-	ended   []endedRequest // ended since the last iteration
+	ended   []uint64       // the IDs of the requests that have ended since the last iteration
 	open    int
 	metrics *requestMetrics
 }
 
 // add registers a request under its ID.
-func (t *requestTable) add(id uint64, asked *kv.Submission, admin chan adminAnswer, bytes int64) *openRequest {
+func (t *requestTable) add(id uint64, asked *kv.Submission, admin chan adminAnswer) *openRequest {
 	slot := int(id & slotMask)
 	for len(t.bySlot) <= slot {
 		t.bySlot = append(t.bySlot, nil)
@@ -139,7 +124,6 @@ func (t *requestTable) add(id uint64, asked *kv.Submission, admin chan adminAnsw
 	r.id = id
 	r.submission = asked
 	r.admin = admin
-	r.bytes = bytes
 	if asked != nil {
 		t.metrics.watches.Begin(asked.Request)
 	}
@@ -177,7 +161,7 @@ func (t *requestTable) end(r *openRequest) {
 		return
 	}
 	t.bySlot[r.id&slotMask] = nil
-	t.ended = append(t.ended, endedRequest{r.id, r.bytes})
+	t.ended = append(t.ended, r.id)
 	r.charge.Release()
 	r.id = 0
 	r.submission = nil

@@ -40,7 +40,8 @@ type running struct {
 	info      atomic.Pointer[kv.NodeInfo] // this node's registry entry
 	votesFrom kv.Instant                  // after a restart, the node does not vote before this time (L6)
 	ended     chan struct{}               // closed when all loops have exited
-	use       atomic.Pointer[diskUse]     // nil if unknown
+	admitters sync.WaitGroup
+	use       atomic.Pointer[diskUse] // nil if unknown
 	backlogs  atomic.Pointer[node.Backlogs]
 	sizing    chan struct{} // semaphore that allows one engine size query at a time
 
@@ -147,6 +148,7 @@ func (h *Host) assemble(o *opening, id node.Identity) (*running, error) {
 	var loopGroup sync.WaitGroup
 	for _, l := range r.loops {
 		loopGroup.Go(l.run)
+		r.admitters.Go(func() { l.admitter.run(r.ended) })
 	}
 	go func() {
 		loopGroup.Wait()
@@ -185,11 +187,7 @@ func (h *Host) makeLoops(r *running, o *opening, id node.Identity) error {
 	coreOptions := h.options.Timing.Core
 	coreOptions.NoEarlierClients = h.options.portless()
 	cryptorand.Read(coreOptions.Secret[:])
-	limits := &budget{
-		loops:    id.Loops,
-		max:      int64(h.options.Limits.RequestsMax),
-		bytesMax: h.options.Limits.RequestBytesMax,
-	}
+	limits := &budget{loops: id.Loops, max: h.options.Limits.RequestsMax}
 	for id.Loop = range id.Loops {
 		n, err := node.New(r.clock.Now(), node.Config{
 			Replication:     *h.options.params(s.Support),
@@ -263,8 +261,10 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	links.Offer = r.peers.Offer
 	r.receiver = link.NewReceiver(links)
 	h.connectSnapshots(r, self)
+	start := func(batch []*kv.Submission) { ls.submit(gatherAcross(ls, &h.metrics.requests, batch)) }
 	for _, l := range ls {
 		l.all = ls
+		l.admitter = newAdmitter(h.options.Limits.RequestsMax, &l.published.lag, &h.metrics.requests, start)
 		l.executors = executors{
 			disk:      r.disk,
 			applier:   r.applier,
@@ -376,6 +376,7 @@ func (r *running) stop(abandoned func() bool) error {
 		l.inbox.close()
 	}
 	<-r.ended
+	r.admitters.Wait()
 	r.peers.Close()
 	r.snapshots.close()
 	r.readers.close()

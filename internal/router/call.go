@@ -58,8 +58,10 @@ type sentAttempt struct {
 type queuePosition struct {
 	id     uint64
 	batch  *batch
-	offset int       // offset of the frame in the batch
+	offset int // offset of the frame in the batch
+	queued time.Time
 	until  time.Time // the attempt counts as lost after this time
+	exempt bool      // the attempt is sent however long it has waited
 	// partition is the partition whose leader must respond. It is 0 if any replica may respond, and
 	// for a call without a retrier, such as a leader probe. Such attempts cause no probes.
 	partition kv.PartitionID
@@ -186,12 +188,13 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 			a = c.send(ctx, a, observed)
 		case routing.Wait:
 			// Two nodes that each hold memory and retry for the other's could wait for each other.
-			if why := c.retrier.Last(); memory.Refused(why) && memory.CallOf(ctx).HoldsBulk() {
+			why := c.retrier.Last()
+			if memory.Refused(why) && memory.CallOf(ctx).HoldsBulk() || c.tooLate(a.Delay) {
 				a = c.step(func(m *routing.Retrier) routing.Action { return m.Ended(why) })
 				continue
 			}
 			if c.OnRetry != nil {
-				c.OnRetry(c.commitID(), c.retrier.Stats().Sends, c.retrier.Last(), a.Delay)
+				c.OnRetry(c.commitID(), c.retrier.Stats().Sends, why, a.Delay)
 			}
 			a = c.wait(ctx, a.Delay)
 			// Only the number of failures has asked for this refresh, so it is a precaution.
@@ -319,6 +322,9 @@ func (c *ClientCall) send(ctx context.Context, a routing.Action, observed kv.Tim
 func (c *ClientCall) submit(
 	ctx context.Context, a routing.Action, observed kv.Timestamp,
 ) (sentAttempt, routing.Action) {
+	if err := c.takeToken(a.Request); err != nil {
+		return sentAttempt{}, c.step(func(m *routing.Retrier) routing.Action { return m.Refused(err) })
+	}
 	if c.router.config.Gate != nil {
 		return c.submitGated(ctx, a, observed)
 	}
@@ -439,6 +445,7 @@ func (c *ClientCall) decode(ctx context.Context, d delivery, ok bool) (routing.A
 	case errored:
 		err = wire.DecodeError(d.body)
 	case lost:
+		c.settleToken(err)
 		return c.step(func(m *routing.Retrier) routing.Action { return m.Lost(err) }), err
 	}
 	if err.Kind == kv.Closed && c.router.stop.Err() != nil {
@@ -453,6 +460,7 @@ func (c *ClientCall) answered(a *kv.Response) routing.Action {
 	if err != nil {
 		return c.refused(err)
 	}
+	c.settleToken(nil)
 	return c.step(func(m *routing.Retrier) routing.Action {
 		if c.Op.Anywhere {
 			c.router.near.noteAnswer(m.Request(), m.Node(), a.Timestamp)
@@ -464,6 +472,7 @@ func (c *ClientCall) answered(a *kv.Response) routing.Action {
 // refused passes an error to the retrier and updates the replica's recorded lag.
 func (c *ClientCall) refused(err *kv.Error) routing.Action {
 	_, err = c.review(nil, err)
+	c.settleToken(err)
 	return c.step(func(m *routing.Retrier) routing.Action {
 		if c.Op.Anywhere {
 			c.router.near.noteRefusal(m.Request(), c.Op.Bound(), m.Node(), err)

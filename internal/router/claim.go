@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"math"
 	"slices"
 
 	"github.com/kvd-db/kvd/internal/router/routing"
@@ -54,7 +53,7 @@ func (r *Router) ReadClaimed(
 // sends a commit with an impossible condition for each key. Such a commit writes nothing. Errors
 // are ignored, because claims also expire.
 func (r *Router) ReleaseClaims(ctx context.Context, keys []kv.Key, age kv.Age, meter *Meter) {
-	never := kv.Expect{Kind: kv.ExpectVersion, Version: math.MaxInt64}
+	never := kv.Expect{Kind: kv.ExpectVersion, Version: kv.VersionImpossible}
 	calls := make([]*ClientCall, len(keys))
 	for i, k := range keys {
 		c := r.NewCall()

@@ -18,6 +18,10 @@ type end struct {
 	at      time.Time
 }
 
+// left returns the timeout to send with an attempt. A node would take less than a millisecond for the
+// default.
+func (e *end) left(now time.Time) time.Duration { return max(e.at.Sub(now), time.Millisecond) }
+
 func (e *end) startTimer(d time.Duration) {
 	e.timer.Reset(d)
 	e.expired = e.timer.C

@@ -22,8 +22,8 @@ const (
 )
 
 func laneOf(q *kv.Request) lane {
-	switch {
-	case q.WriteBytes() > memory.LongBodyBytes-frameOverhead:
+	switch _, bytes := q.Size(); {
+	case bytes > memory.LongBodyBytes-frameOverhead:
 		return laneUpload
 	case isBulk(q):
 		return laneDownload

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/internal/invariant"
+	"github.com/kvd-db/kvd/internal/resource/overload"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
@@ -189,18 +190,18 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 		return kv.Errorf(kv.Unavailable, "reconnecting to %s by another route", l.address)
 	case l.ended:
 		return errClosed()
-	case len(l.pending) >= OpsInFlightMax:
-		return kv.Errorf(kv.Unavailable, "%d requests to %s are in flight, which is the limit: wait for some to finish",
-			OpsInFlightMax, l.address)
-	case l.queue.bytes > QueueBytesMax:
-		return kv.Errorf(kv.Unavailable, "%d bytes are queued for %s: the node is receiving too slowly",
-			l.queue.bytes, l.address)
+	case len(l.pending) >= q.Precedence().Limit(OpsInFlightMax):
+		return kv.Errorf(kv.Unavailable, "%d requests to %s are in flight, which is the limit",
+			OpsInFlightMax, l.address).WithRetryAfter(0)
+	case l.queue.bytes > q.Precedence().Limit(QueueBytesMax):
+		return kv.Errorf(kv.Unavailable, "%d bytes are queued for %s, which is receiving too slowly",
+			l.queue.bytes, l.address).WithRetryAfter(0)
 	}
 	if c.router != nil && c.router.config.Local != nil {
 		l.nameOwner(c.owner, observed)
 	}
 	l.lastID++
-	c.at = queuePosition{id: l.lastID, until: now.Add(c.attemptTimeout())}
+	c.at = queuePosition{id: l.lastID, queued: now, until: now.Add(c.attemptTimeout()), exempt: overload.Exempt(q)}
 	if c.router != nil && !c.retrier.Near() {
 		c.at.partition = q.Partition
 	}
@@ -212,7 +213,7 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 		c.at.batch = b
 		c.at.offset = len(b.frames)
 		b.last = c.at.id
-		b.frames = wire.AppendRequest(b.frames, c.at.id, c.end.at.Sub(now), q)
+		b.frames = wire.AppendRequest(b.frames, c.at.id, c.end.left(now), q)
 	}
 	l.queue.bytes += c.at.batch.bytes() - c.at.offset
 	// An idle node owes no response, so its silence counts from this request. That does not hold

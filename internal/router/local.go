@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/kvd-db/kvd/internal/resource/memory"
 	"github.com/kvd-db/kvd/internal/router/routing"
@@ -15,6 +16,7 @@ func (c *ClientCall) submitLocal(ctx context.Context, local Backend, a routing.A
 	s := &kv.Submission{
 		Request: a.Request,
 		Client:  c.owner,
+		Timeout: c.end.left(time.Now()),
 		Caller:  memory.CallOf(ctx).Credit(localCaller(c.delivered)),
 	}
 	local.Submit([]*kv.Submission{s})

@@ -136,6 +136,7 @@ type Router struct {
 	across   acrossSender
 	changing changing
 	undated  undated
+	budgets  budgets
 	writer   atomic.Bool // the session has a Writer, so revisioned writes get IDs
 
 	mu         sync.Mutex

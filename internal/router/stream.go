@@ -147,6 +147,7 @@ func (l *link) send(ctx context.Context, stream stream) {
 		return // the receiver reports the error
 	}
 	var sent *batch
+	busySince := time.Now()
 	for {
 		l.mu.Lock()
 		if sent != nil {
@@ -154,6 +155,7 @@ func (l *link) send(ctx context.Context, stream stream) {
 		}
 		for len(l.queue.batches) == 0 && ctx.Err() == nil {
 			l.work.Wait()
+			busySince = time.Now()
 		}
 		if ctx.Err() != nil {
 			l.mu.Unlock()
@@ -164,6 +166,7 @@ func (l *link) send(ctx context.Context, stream stream) {
 		// runnable goroutines can add theirs first.
 		runtime.Gosched()
 		l.mu.Lock()
+		l.refuseStale(l.queue.batches[0], busySince)
 		sent = l.queue.take()
 		withdrawn := sent.upload != nil && l.pending[sent.upload.id] == nil
 		l.mu.Unlock()

@@ -39,7 +39,7 @@ func (r *Router) startWithTimestamp(ctx context.Context, calls []*ClientCall, d 
 
 // submitAll submits the first attempts of calls that all go to the same node.
 func (r *Router) submitAll(ctx context.Context, a routing.Action, calls []*ClientCall, d *timestampRequest) {
-	if len(calls) == 1 && !d.goesTo(a.Node) || r.config.Local != nil {
+	if len(calls) == 1 && !d.goesTo(a.Node) || r.config.Local != nil || r.budgets.active.Load() {
 		for _, c := range calls {
 			c.started.attempt, c.started.action = c.submit(ctx, c.started.action, c.started.observed)
 		}

@@ -37,7 +37,7 @@ type upload struct {
 
 func newUpload(l *link, c *ClientCall, q *kv.Request, now time.Time, observed kv.Timestamp) *upload {
 	u := &upload{link: l, id: c.at.id, timeout: c.at.until.Sub(now)}
-	u.rest, u.bytes = wire.ScatteredBatch(observed, u.id, c.end.at.Sub(now), q)
+	u.rest, u.bytes = wire.ScatteredBatch(observed, u.id, c.end.left(now), q)
 	return u
 }
 

@@ -1,12 +1,15 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/internal/resource/admission"
 	"github.com/kvd-db/kvd/internal/resource/memory"
+	"github.com/kvd-db/kvd/internal/resource/overload"
 	"github.com/kvd-db/kvd/internal/resource/pace"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
@@ -35,13 +38,17 @@ const requestBytes = 2 << 10
 // charges is the memory that one request of a stream holds until its reply is sent.
 type charges struct {
 	body, response memory.Charge
-	held           int64 // this request's share of stream.held
+	held           int64  // this request's share of stream.held
+	endTurn        func() // see upload
 }
 
 // upload tracks the large message that the receiver has just read or skipped.
 type upload struct {
-	charge  memory.Charge
-	refusal *kv.Error // set if the body was skipped
+	charge    memory.Charge
+	refusal   *kv.Error // set if the body was skipped
+	began     time.Time // when its first bytes arrived, from which its timeout counts
+	endTurn   func()    // nil unless the upload has its turn, which passes to the request
+	turnTimer *time.Timer
 
 	// The following fields are set once the first of several chunks has been read.
 	pace    *pace.Pacer
@@ -54,6 +61,12 @@ func (u *upload) admitted() bool { return u.charge != memory.Charge{} }
 func (u *upload) end() {
 	if u.unwatch != nil {
 		u.unwatch()
+	}
+	if u.turnTimer != nil {
+		u.turnTimer.Stop()
+	}
+	if u.endTurn != nil {
+		u.endTurn()
 	}
 	u.charge.Release()
 	*u = upload{}
@@ -75,13 +88,29 @@ func (m meter) wait(ctx context.Context, bytes int) *kv.Error {
 	return u.charge.Wait(ctx, memory.ForRequest, m.stream, cost)
 }
 
-// Admit waits for the memory of a large message before its body is read. It returns false, and
-// records the error, if the body must be skipped. It implements wire.Meter.
-func (m meter) Admit(bytes int) bool {
-	ctx, cancel := context.WithTimeout(m.ended, memory.WaitMax)
-	defer cancel()
-	m.stream.receiver.upload.refusal = m.wait(ctx, bytes)
-	return m.stream.receiver.upload.refusal == nil
+// uploadTurnMax is how long an incomplete upload can keep others waiting. A slower one is limited by its
+// client or its network, and not by this node.
+const uploadTurnMax = time.Second
+
+// Admit waits for the turn and the memory of a large request before its body is read. It returns false,
+// and records the error, if the body must be skipped. It implements wire.Meter.
+func (m meter) Admit(bytes int, timeout time.Duration, p kv.PartitionID) bool {
+	u := &m.stream.receiver.upload
+	u.began = time.Now()
+	timeout = cmp.Or(timeout, kv.RequestTimeoutDefault)
+	turn, err := m.stream.server.backend.AdmitUpload(m.ended, p, bytes, timeout)
+	if err == nil {
+		u.endTurn = sync.OnceFunc(turn.Done)
+		u.turnTimer = time.AfterFunc(uploadTurnMax, u.endTurn)
+		waitMax := min(overload.WaitMax(timeout), memory.WaitMax)
+		ctx, cancel := context.WithTimeout(m.ended, waitMax)
+		defer cancel()
+		if err = m.wait(ctx, bytes); memory.Refused(err) {
+			err = err.WithRetryAfter(waitMax)
+		}
+	}
+	u.refusal = err
+	return err == nil
 }
 
 // Received is called after each chunk of a large message is read. It throttles the upload while the
@@ -108,12 +137,15 @@ func (p pipeTransport) Recv(m meter) ([]byte, error) { return p.Pipe.Recv(memory
 //
 // It never waits, because that would hold up the other frames of the stream. A long poll takes
 // standing memory, so that watchers cannot use up the floor of small requests. A stream that holds
-// more than its share of that floor is charged to the page class instead (rule M5).
+// more than its share of that floor is charged to the page class instead (rule M5), except for the
+// requests that finish its work.
 func (s *stream) charge(o *streamRequest, n int) *kv.Error {
 	b, c := s.server.port.Budget, &o.charges
 	cost := memory.BodyCopies * int64(n)
 	if u := &s.receiver.upload; u.admitted() {
 		u.charge.Move(&c.body, cost)
+		c.endTurn = u.endTurn
+		u.endTurn = nil
 		return nil
 	}
 	cost += requestBytes + portionBytes*int64(len(o.Request.Portions()))
@@ -122,7 +154,7 @@ func (s *stream) charge(o *streamRequest, n int) *kv.Error {
 		return c.body.Grow(cost)
 	}
 	c.body = b.Open(memory.Small)
-	if s.held.Load() > b.Share() || c.body.Grow(cost) != nil {
+	if s.held.Load() > b.Share() && o.Request.Precedence() != kv.Finishing || c.body.Grow(cost) != nil {
 		c.body = b.Open(memory.Page)
 		if err := c.body.Grow(cost); err != nil {
 			return err
@@ -153,6 +185,9 @@ func (s *stream) chargeResponse(o *streamRequest, a *kv.Response) {
 // release returns a request's memory to the budget. c is nil for a reply without charges.
 func (s *stream) release(c *charges) {
 	if c != nil {
+		if c.endTurn != nil {
+			c.endTurn()
+		}
 		c.body.Release()
 		c.response.Release()
 		s.held.Add(-c.held)

@@ -21,7 +21,7 @@
 // Invariants:
 //   - Each request frame gets exactly one reply, unless it was canceled or the stream ended.
 //   - A stream has at most OpsInFlightMax requests in the backend, and at most InFlightBytesMax
-//     bytes in requests and their potential responses.
+//     bytes in requests and their potential responses, apart from the reserve of kv.Finishing.
 //   - A request that exceeds a limit fails with kv.Limit before it reaches the backend.
 //   - An unauthorized request never reaches the backend, and each response is authorized again
 //     before it is sent (admit.go).

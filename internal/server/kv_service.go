@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"google.golang.org/grpc/peer"
 
@@ -51,6 +52,7 @@ func (g *grpcTransport) Recv(m meter) ([]byte, error) {
 	var refusal *kv.Error // ends the stream, because gRPC cannot skip a message
 	err := port.Receive(g.stream.Context(), &batch, func(bytes int) *kv.Error {
 		if bytes > memory.LongBodyBytes {
+			m.stream.receiver.upload.began = time.Now()
 			refusal = port.Queue(m.ended, bytes, func(ctx context.Context) *kv.Error { return m.wait(ctx, bytes) })
 		}
 		return refusal

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"time"
 
 	"github.com/kvd-db/kvd/internal/resource/memory"
 	"github.com/kvd-db/kvd/kv"
@@ -28,6 +29,9 @@ func (s *Server) submit(ctx context.Context, q *kv.Request) (*kv.Response, *kv.E
 	done := make(replyChannel, 1)
 	call := memory.CallOf(ctx)
 	submission := &kv.Submission{Request: q, Caller: call.Credit(done)}
+	if deadline, ok := ctx.Deadline(); ok {
+		submission.Timeout = max(time.Until(deadline), time.Millisecond)
+	}
 	localBackend{s.backend, s}.Submit([]*kv.Submission{submission})
 	select {
 	case r := <-done:

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -88,7 +89,8 @@ type receiver struct {
 	slab         []streamRequest
 	upload       upload
 	now          time.Time      // arrival time of the current batch
-	rights       *access.Rights // the caller's rights at that time
+	waited       time.Duration  // from the batch's first bytes until then, if it is large
+	rights       *access.Rights // the caller's rights when it arrived
 	locality     string         // the client's locality, if it has sent one
 	client       *usage.Caller  // for those rights; nil if forwarded is set
 	forwarded    bool           // the stream is from a node, which has metered its requests
@@ -201,6 +203,10 @@ func (s *stream) handleBatch(m []byte, first bool) *kv.Error {
 		return bad
 	}
 	s.receiver.now = time.Now()
+	s.receiver.waited = 0
+	if began := s.receiver.upload.began; !began.IsZero() {
+		s.receiver.waited = s.receiver.now.Sub(began)
+	}
 	s.receiver.setRights(s.caller.Load().Rights(), s.server.meter)
 	defer s.receiver.upload.end()
 	defer s.submit()
@@ -321,11 +327,9 @@ func (s *stream) newRequest(id uint64) *streamRequest {
 // admit registers a request as in flight. If bad is set or the stream cannot accept the request, it
 // queues an error reply instead and returns the error.
 func (s *stream) admit(o *streamRequest, n int, bad *kv.Error) *kv.Error {
-	timeout := o.frame.Timeout
-	if timeout == 0 {
-		timeout = kv.RequestTimeoutDefault
-	}
-	o.deadline = s.receiver.now.Add(timeout)
+	o.Timeout = cmp.Or(o.frame.Timeout, kv.RequestTimeoutDefault) - s.receiver.waited
+	o.deadline = s.receiver.now.Add(o.Timeout)
+	precedence := o.Request.Precedence()
 	o.reserved = n + responseReservation(&o.frame.Request)
 	s.mu.Lock()
 	switch {
@@ -337,10 +341,13 @@ func (s *stream) admit(o *streamRequest, n int, bad *kv.Error) *kv.Error {
 		bad = errDraining
 	case s.inFlight.waiting[o.id] != nil:
 		bad = kv.Errorf(kv.Invalid, "request ID %d is already in use by an in-flight request", o.id)
-	case s.inFlight.active >= OpsInFlightMax:
+	case o.Timeout <= 0:
+		bad = kv.Errorf(kv.Unavailable, "the request's deadline passed while it was arriving").
+			WithRetryAfter(s.receiver.waited)
+	case s.inFlight.active >= precedence.Limit(OpsInFlightMax):
 		bad = kv.Errorf(kv.Unavailable, "this stream already has %d requests in flight: wait for some of them to finish", OpsInFlightMax)
 	// An idle stream is exempt, because a request above the limit could otherwise never run.
-	case s.inFlight.reserved+o.reserved > InFlightBytesMax && s.inFlight.active > 0:
+	case s.inFlight.reserved+o.reserved > precedence.Limit(InFlightBytesMax) && s.inFlight.active > 0:
 		bad = kv.Errorf(kv.Unavailable, "the in-flight requests and responses of this stream exceed %d bytes: wait for some of them to finish", InFlightBytesMax)
 	default:
 		s.inFlight.waiting[o.id] = o

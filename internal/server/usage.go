@@ -73,6 +73,7 @@ func (o *streamRequest) submitDelayed() {
 		return
 	}
 	o.delay.submitted = true
+	o.Timeout = max(time.Until(o.deadline), time.Millisecond)
 	o.stream.backend.Submit([]*kv.Submission{&o.Submission})
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -154,6 +155,7 @@ func ErrorMessage(e *kv.Error) *kvpb.Error {
 		Partition: uint64(e.Partition), Term: uint64(e.Term), What: strings.ToValidUTF8(e.What, "?"),
 		LimitValue: e.LimitValue, Got: e.Got, Oldest: uint64(e.Oldest), Closed: uint64(e.Closed),
 		Cause: strings.ToValidUTF8(e.Cause, "?"), Remedy: strings.ToValidUTF8(e.Remedy, "?"),
+		RetryAfterMillis: uint32(e.RetryAfter.Milliseconds()),
 	}
 	for _, d := range e.Descriptors {
 		m.Descriptors = append(m.Descriptors, descriptorMessage(d))
@@ -177,6 +179,7 @@ func ErrorOf(m *kvpb.Error) *kv.Error {
 		Partition: kv.PartitionID(m.GetPartition()), Term: kv.Term(m.GetTerm()), What: m.GetWhat(),
 		LimitValue: m.GetLimitValue(), Got: m.GetGot(), Oldest: kv.Timestamp(m.GetOldest()),
 		Closed: kv.Timestamp(m.GetClosed()), Cause: m.GetCause(), Remedy: m.GetRemedy(),
+		RetryAfter: time.Duration(m.GetRetryAfterMillis()) * time.Millisecond,
 	}
 	if k := m.GetKind(); k == 0 || k > uint32(kv.KindMax) {
 		e.Kind = kv.Internal

@@ -11,8 +11,9 @@ import (
 // Meter decides whether a large frame is read into memory.
 type Meter interface {
 	// Admit is called with the length of a frame before memory is allocated for it, and may block.
-	// If it returns false, the frame's body is skipped.
-	Admit(bytes int) bool
+	// If it returns false, the frame's body is skipped. The other arguments are those of the
+	// request, if the frame holds one.
+	Admit(bytes int, timeout time.Duration, p kv.PartitionID) bool
 	// Received is called after each piece of an admitted frame is read, except the last, and may
 	// block. step is the size of the piece and length that of the frame, in bytes; took is the time
 	// spent on the frame so far. Received returns false if the sender is too slow.
@@ -94,7 +95,13 @@ func (p *Pipe) frameLength() (int, error) {
 
 // longFrame returns the next frame, of n bytes, as a batch.
 func (p *Pipe) longFrame(n int, m Meter) ([]byte, error) {
-	if !m.Admit(n) {
+	head, err := p.in.Peek(min(n, frameHeadMax+2*binary.MaxVarintLen64))
+	if err != nil {
+		return nil, unexpected(err)
+	}
+	r := newReader(head[lengthBytes+1:])
+	r.Uvarint() // the ID
+	if !m.Admit(n, r.timeout(), kv.PartitionID(r.Uvarint())) {
 		return p.skipFrame(n)
 	}
 	batch, began := make([]byte, HeadBytes+n), time.Now()

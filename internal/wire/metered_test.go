@@ -8,13 +8,15 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // oddMeter admits frames of odd length.
 type oddMeter struct{}
 
-func (oddMeter) Admit(bytes int) bool                  { return bytes%2 == 1 }
-func (oddMeter) Received(int, int, time.Duration) bool { return true }
+func (oddMeter) Admit(bytes int, _ time.Duration, _ kv.PartitionID) bool { return bytes%2 == 1 }
+func (oddMeter) Received(int, int, time.Duration) bool                   { return true }
 
 // readerConn is a connection that only reads.
 type readerConn struct {

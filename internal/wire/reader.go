@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"time"
 
 	"github.com/kvd-db/kvd/internal/codec"
 	"github.com/kvd-db/kvd/kv"
@@ -51,3 +52,7 @@ func appendTimestamp(b []byte, t kv.Timestamp) []byte {
 }
 
 func appendSpan(b []byte, s kv.Span) []byte { return kv.AppendBytes(kv.AppendBytes(b, s.Start), s.End) }
+
+func (r *reader) timeout() time.Duration {
+	return time.Duration(min(r.Uvarint(), uint64(TimeoutMax/time.Millisecond))) * time.Millisecond
+}

@@ -268,7 +268,7 @@ func appendOutcome(b []byte, q *kv.OutcomeOf) []byte {
 // rejects operations that are reserved for nodes: see DecodeCall.
 func DecodeRequest(body []byte, op *Op) *kv.Error {
 	r := newReader(body)
-	op.Timeout = time.Duration(min(r.Uvarint(), uint64(TimeoutMax/time.Millisecond))) * time.Millisecond
+	op.Timeout = r.timeout()
 	return op.decode(&r, lastSharedPart)
 }
 

@@ -4559,10 +4559,12 @@ type Error struct {
 	Claimed *bool `protobuf:"varint,9,opt,name=claimed,proto3,oneof" json:"claimed,omitempty"`
 	// The part of the message that says what went wrong. Only this part holds for a write of which an
 	// earlier attempt may have been applied.
-	Cause         *string `protobuf:"bytes,10,opt,name=cause,proto3,oneof" json:"cause,omitempty"`
-	Remedy        *string `protobuf:"bytes,11,opt,name=remedy,proto3,oneof" json:"remedy,omitempty"` // the part that says what became of this attempt, and what to do
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cause  *string `protobuf:"bytes,10,opt,name=cause,proto3,oneof" json:"cause,omitempty"`
+	Remedy *string `protobuf:"bytes,11,opt,name=remedy,proto3,oneof" json:"remedy,omitempty"` // the part that says what became of this attempt, and what to do
+	// For unavailable, if the node is overloaded: the least time to wait before a retry.
+	RetryAfterMillis *uint32 `protobuf:"varint,12,opt,name=retry_after_millis,json=retryAfterMillis,proto3,oneof" json:"retry_after_millis,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Error) Reset() {
@@ -4670,6 +4672,13 @@ func (x *Error) GetRemedy() string {
 		return *x.Remedy
 	}
 	return ""
+}
+
+func (x *Error) GetRetryAfterMillis() uint32 {
+	if x != nil && x.RetryAfterMillis != nil {
+		return *x.RetryAfterMillis
+	}
+	return 0
 }
 
 var File_proto_apipb_api_proto protoreflect.FileDescriptor
@@ -5075,7 +5084,7 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\"\x18\n" +
 	"\x16CreateKeyspaceResponse\"8\n" +
 	"\rErrorResponse\x12'\n" +
-	"\x05error\x18\x01 \x01(\v2\x11.kvd.api.v1.ErrorR\x05error\"\xc0\x03\n" +
+	"\x05error\x18\x01 \x01(\v2\x11.kvd.api.v1.ErrorR\x05error\"\x8a\x04\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x15\n" +
@@ -5090,7 +5099,8 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\aclaimed\x18\t \x01(\bH\x05R\aclaimed\x88\x01\x01\x12\x19\n" +
 	"\x05cause\x18\n" +
 	" \x01(\tH\x06R\x05cause\x88\x01\x01\x12\x1b\n" +
-	"\x06remedy\x18\v \x01(\tH\aR\x06remedy\x88\x01\x01B\x06\n" +
+	"\x06remedy\x18\v \x01(\tH\aR\x06remedy\x88\x01\x01\x121\n" +
+	"\x12retry_after_millis\x18\f \x01(\rH\bR\x10retryAfterMillis\x88\x01\x01B\x06\n" +
 	"\x04_keyB\t\n" +
 	"\a_oldestB\x0f\n" +
 	"\r_commit_tokenB\r\n" +
@@ -5099,7 +5109,8 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\n" +
 	"\b_claimedB\b\n" +
 	"\x06_causeB\t\n" +
-	"\a_remedy2\xbb\a\n" +
+	"\a_remedyB\x15\n" +
+	"\x13_retry_after_millis2\xbb\a\n" +
 	"\x04Keys\x126\n" +
 	"\x03Get\x12\x16.kvd.api.v1.GetRequest\x1a\x17.kvd.api.v1.GetResponse\x129\n" +
 	"\x04Read\x12\x17.kvd.api.v1.ReadRequest\x1a\x18.kvd.api.v1.ReadResponse\x129\n" +

@@ -601,10 +601,12 @@ type Error struct {
 	// attempt and what to do next. To report a request whose outcome is unknown, quote only the cause,
 	// or the kind if there is none. Both are absent before release 0.7.0, and in a gRPC status whose
 	// message is long.
-	Cause         string `protobuf:"bytes,19,opt,name=cause,proto3" json:"cause,omitempty"`
-	Remedy        string `protobuf:"bytes,20,opt,name=remedy,proto3" json:"remedy,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cause  string `protobuf:"bytes,19,opt,name=cause,proto3" json:"cause,omitempty"`
+	Remedy string `protobuf:"bytes,20,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	// For unavailable, if the node is overloaded: the least time to wait before a retry.
+	RetryAfterMillis uint32 `protobuf:"varint,21,opt,name=retry_after_millis,json=retryAfterMillis,proto3" json:"retry_after_millis,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Error) Reset() {
@@ -775,6 +777,13 @@ func (x *Error) GetRemedy() string {
 		return x.Remedy
 	}
 	return ""
+}
+
+func (x *Error) GetRetryAfterMillis() uint32 {
+	if x != nil {
+		return x.RetryAfterMillis
+	}
+	return 0
 }
 
 // The copy of a partition on one node.
@@ -6654,7 +6663,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x1c\n" +
 	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x1f\n" +
 	"\vkeyspace_id\x18\x04 \x01(\rR\n" +
-	"keyspaceId\"\xae\x04\n" +
+	"keyspaceId\"\xdc\x04\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x10\n" +
@@ -6679,7 +6688,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"applied_at\x18\x12 \x01(\x04R\tappliedAt\x12\x14\n" +
 	"\x05cause\x18\x13 \x01(\tR\x05cause\x12\x16\n" +
-	"\x06remedy\x18\x14 \x01(\tR\x06remedy\"A\n" +
+	"\x06remedy\x18\x14 \x01(\tR\x06remedy\x12,\n" +
+	"\x12retry_after_millis\x18\x15 \x01(\rR\x10retryAfterMillis\"A\n" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12\x12\n" +

@@ -44,6 +44,9 @@ func status(err *kv.Error) error {
 	if memory.Refused(err) {
 		return grpcstatus.Error(codes.Unavailable, "etcdserver: "+err.Message)
 	}
+	if err.Overloaded() {
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
 	for _, s := range authStatuses {
 		if err.What == kv.EtcdAuthRule && err.Message == rpctypes.ErrorDesc(s) {
 			return s

@@ -1,6 +1,8 @@
 package routing
 
 import (
+	"time"
+
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -67,6 +69,9 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		if e.What == kv.QuotaLimit || e.What == kv.SpaceLimit {
 			return c.end(e)
 		}
+		if e.Overloaded() {
+			return c.overloaded(e)
+		}
 		if e.What == kv.MemoryLimit && e.LimitValue != 0 {
 			return c.overLimit(e)
 		}
@@ -107,6 +112,16 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		}
 	}
 	return c.end(e)
+}
+
+// overloaded handles the refusal of a leader that has too much work. It follows the leader's advice,
+// and spreads the retries over as long again.
+func (c *Retrier) overloaded(e *kv.Error) Action {
+	c.tries.last = e
+	d := e.RetryAfter + time.Duration(c.s.rand.Uint64()%uint64(e.RetryAfter))
+	c.stats.Backoff += d
+	c.state = stateWaiting
+	return Action{Kind: Wait, Delay: d}
 }
 
 // overLimit handles the refusal of a user's limit (rule U13). The node's queue for the user is full, and
@@ -269,7 +284,7 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 	if last := c.tries.last; last != nil && why.Kind == kv.Timeout && (c.readOnly() || !c.attempt.inFlight) {
 		switch last.Kind {
 		case kv.Unavailable, kv.NotLeader:
-			late := kv.Error{Kind: kv.Unavailable, Late: true, Partition: last.Partition}
+			late := kv.Error{Kind: kv.Unavailable, Late: true, Partition: last.Partition, RetryAfter: last.RetryAfter}
 			why = late.WithMessage("%s; last error: %s", why.Quote(), last.Quote())
 		case kv.DiskFull:
 			full := *last
@@ -282,6 +297,11 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 	return c.end(why)
 }
 
+// InDoubt reports whether the request is a write that may have been executed.
+func (c *Retrier) InDoubt() bool {
+	return !c.readOnly() && (c.attempt.maybeExecuted || c.attempt.inFlight)
+}
+
 // readOnly reports whether the request has no writes or has not been sent.
 func (c *Retrier) readOnly() bool {
 	return c.req == nil || !atMostOnce(&c.op.Request) && !c.req.Writes()
@@ -290,7 +310,7 @@ func (c *Retrier) readOnly() bool {
 // end fails the request with an error that does not determine its outcome. If a write may have been
 // executed, the error becomes Ambiguous.
 func (c *Retrier) end(e *kv.Error) Action {
-	if c.readOnly() || !c.attempt.maybeExecuted && !c.attempt.inFlight {
+	if !c.InDoubt() {
 		return c.fail(e)
 	}
 	if e.Kind == kv.Invalid && !c.querying() {

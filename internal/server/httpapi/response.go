@@ -123,6 +123,9 @@ func describe(err error) (*apipb.ErrorResponse, int) {
 	if d.Oldest != 0 {
 		e.Oldest = &d.Oldest
 	}
+	if d.RetryAfterMillis != 0 {
+		e.RetryAfterMillis = &d.RetryAfterMillis
+	}
 	if d.AppliedAt != 0 {
 		e.AppliedAt = &d.AppliedAt
 	}

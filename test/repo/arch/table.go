@@ -27,8 +27,9 @@ var deterministic = []string{
 	"partition", "partition/command", "partition/lead", "partition/limits", "partition/machine", "partition/view",
 	"internal/codec", "internal/core", "internal/delay", "internal/expiry/sweep", "internal/failureorder",
 	"internal/fairqueue", "internal/invariant", "internal/invariant/interleave", "internal/lifecycle",
-	"internal/node", "internal/recovery", "internal/recovery/witness", "internal/resource/sizing",
-	"internal/revision", "internal/router/locator", "internal/router/routing", "internal/transport/route",
+	"internal/node", "internal/recovery", "internal/recovery/witness", "internal/resource/overload",
+	"internal/resource/sizing", "internal/revision",
+	"internal/router/locator", "internal/router/routing", "internal/transport/route",
 }
 
 // These size limits may only be lowered.

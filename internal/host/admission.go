@@ -1,0 +1,249 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvd-db/kvd/internal/resource/overload"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	// admissionPollEvery bounds how late a waiting request is refused while nothing is answered.
+	admissionPollEvery = 20 * time.Millisecond
+	// longIteration is the duration from which an iteration counts toward overload.Queue.Lag. A loop
+	// that keeps up takes a small fraction of it.
+	longIteration = 10 * time.Millisecond
+)
+
+// admitter puts an overload.Queue in front of one event loop. Waiting and refused requests cost that
+// loop nothing.
+type admitter struct {
+	start   func([]*kv.Submission)
+	metrics *requestMetrics
+	lag     *atomic.Int64 // published.lag of the loop
+	wake    chan struct{} // capacity 1
+
+	mu      sync.Mutex
+	queue   *overload.Queue
+	waiting map[*kv.Submission]*admissionTicket
+	stopped bool
+}
+
+// admissionTicket is the kv.Submission.Admission of a request that has passed through an admitter.
+type admissionTicket struct {
+	overload.Ticket
+	by         *admitter
+	submission *kv.Submission // nil for an upload
+	decided    chan struct{}  // for an upload: closed when it stops waiting
+}
+
+func newAdmitter(waitingMax int, lag *atomic.Int64, metrics *requestMetrics, start func([]*kv.Submission)) *admitter {
+	return &admitter{
+		start: start, metrics: metrics, lag: lag, wake: make(chan struct{}, 1),
+		queue: overload.NewQueue(waitingMax), waiting: map[*kv.Submission]*admissionTicket{},
+	}
+}
+
+// lock locks a.mu, and returns the time for the calls of the queue.
+func (a *admitter) lock() kv.Instant {
+	a.mu.Lock()
+	a.queue.Lag = time.Duration(a.lag.Load())
+	return stopwatch()
+}
+
+func (a *admitter) signal() {
+	select {
+	case a.wake <- struct{}{}:
+	default:
+	}
+}
+
+// submit starts, queues or refuses each request. It overwrites the elements of batch.
+func (a *admitter) submit(batch []*kv.Submission) {
+	tickets, starting := make([]admissionTicket, len(batch)), batch[:0]
+	var refused []*admissionTicket
+	now := a.lock()
+	for i, s := range batch {
+		s.Arrived = now
+		if a.stopped || overload.Exempt(s.Request) {
+			starting = append(starting, s)
+			continue
+		}
+		t := &tickets[i]
+		t.submission = s
+		switch waits := a.enter(now, t, overload.Request(s.Request), s.Timeout); {
+		case waits:
+			a.waiting[s] = t
+		case t.Refusal != nil:
+			refused = append(refused, t)
+		default:
+			s.Admission = t
+			starting = append(starting, s)
+		}
+	}
+	a.mu.Unlock()
+	a.release(starting, refused)
+}
+
+// enter must be called with a.mu held.
+func (a *admitter) enter(now kv.Instant, t *admissionTicket, w overload.Work, timeout time.Duration) (waits bool) {
+	t.by = a
+	t.Owner = t
+	t.Work = w
+	waits = a.queue.Enter(now, &t.Ticket, cmp.Or(timeout, kv.RequestTimeoutDefault))
+	if waits && a.queue.Waiting() == 1 {
+		a.signal()
+	}
+	return waits
+}
+
+// AdmitUpload blocks until the body of a large request for a partition may be read, or fails if the
+// request has waited too long. Unless the result is nil, the caller must call its Done.
+func (h *Host) AdmitUpload(
+	ctx context.Context, p kv.PartitionID, bytes int, timeout time.Duration,
+) (kv.Admission, *kv.Error) {
+	r := h.running.Load()
+	if r == nil {
+		return nil, h.notRunning()
+	}
+	a, t := r.loops.of(p).admitter, &admissionTicket{decided: make(chan struct{})}
+	waits := a.enter(a.lock(), t, overload.Upload(p, bytes), timeout)
+	a.mu.Unlock()
+	if waits {
+		select {
+		case <-t.decided:
+		case <-ctx.Done():
+		case <-r.ended:
+		}
+		a.mu.Lock()
+		if a.queue.Cancel(&t.Ticket) {
+			t.Refusal = errCanceledInQueue
+		}
+		a.mu.Unlock()
+	}
+	if t.Refusal != nil {
+		a.metrics.countRefusal(t.Refusal)
+		return nil, t.Refusal
+	}
+	return t, nil
+}
+
+// release must be called without a.mu, because a response may cancel or finish other requests.
+func (a *admitter) release(starting []*kv.Submission, refused []*admissionTicket) {
+	if len(starting) > 0 {
+		a.start(starting)
+	}
+	for _, t := range refused {
+		a.metrics.refuse(t.submission, t.Refusal)
+	}
+}
+
+// Done implements kv.Admission.
+func (t *admissionTicket) Done() {
+	a := t.by
+	poll := a.queue.Done(a.lock(), &t.Ticket)
+	a.mu.Unlock()
+	if poll {
+		a.signal()
+	}
+}
+
+var errCanceledInQueue = kv.Errorf(kv.Unavailable, "the request was canceled while it waited to start")
+
+// cancel responds to a request if it is still waiting, and reports whether it was.
+func (a *admitter) cancel(s *kv.Submission) bool {
+	a.mu.Lock()
+	t := a.waiting[s]
+	if t != nil {
+		a.queue.Cancel(&t.Ticket)
+		delete(a.waiting, s)
+	}
+	a.mu.Unlock()
+	if t != nil {
+		a.metrics.refuse(s, errCanceledInQueue)
+	}
+	return t != nil
+}
+
+// run starts and refuses the waiting requests until the loops have ended.
+func (a *admitter) run(ended <-chan struct{}) {
+	var tick <-chan time.Time
+	for {
+		select {
+		case <-a.wake:
+		case <-tick:
+			tick = nil
+		case <-ended:
+			a.stop()
+			return
+		}
+		if waiting := a.poll(); waiting && tick == nil {
+			tick = time.After(admissionPollEvery)
+		}
+	}
+}
+
+// poll reports whether requests are still waiting.
+func (a *admitter) poll() (waiting bool) {
+	var starting []*kv.Submission
+	var refused []*admissionTicket
+	for _, x := range a.queue.Poll(a.lock(), nil) {
+		t := x.Owner.(*admissionTicket)
+		delete(a.waiting, t.submission)
+		switch {
+		case t.submission == nil:
+			close(t.decided)
+		case t.Refusal != nil:
+			refused = append(refused, t)
+		default:
+			t.submission.Admission = t
+			starting = append(starting, t.submission)
+		}
+	}
+	waiting = a.queue.Waiting() > 0
+	a.mu.Unlock()
+	a.release(starting, refused)
+	return waiting
+}
+
+// stop refuses the waiting requests. Later ones go to the closed inbox, which refuses them.
+func (a *admitter) stop() {
+	a.mu.Lock()
+	a.stopped = true
+	waiting := a.waiting
+	a.waiting = nil
+	a.mu.Unlock()
+	for s := range waiting {
+		a.metrics.refuse(s, errStopping)
+	}
+}
+
+// overloadLasts is how long a node counts as overloaded after its last refusal. Clients probe an
+// overloaded partition more often than that.
+const overloadLasts = 5 * time.Second
+
+// overloads remembers the last request that was refused because of overload.
+type overloads struct {
+	last atomic.Pointer[kv.Error]
+	at   atomic.Int64 // by the stopwatch
+}
+
+func (o *overloads) note(err *kv.Error) {
+	o.at.Store(int64(stopwatch()))
+	o.last.Store(err)
+}
+
+// check is a health check that reports recent refusals.
+func (o *overloads) check() []kv.Problem {
+	last := o.last.Load()
+	if last == nil || stopwatch() > kv.Instant(o.at.Load()).Add(overloadLasts) {
+		return nil
+	}
+	return []kv.Problem{{Sort: kv.ProblemOverload, Text: fmt.Sprintf(
+		"it refuses requests (%s); find the source with kvcli clients, and limit it, or add nodes or CPUs", last.Cause)}}
+}

@@ -1,0 +1,265 @@
+package overload
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// The busy lanes of a Queue divide these amounts among themselves. Each may have its share in flight,
+// however small its own window is.
+const (
+	// calmCost lets a burst start at once, as long as no response is late.
+	calmCost = 4096
+	// congestedCost and congestedRequests keep the batches large, and all stages of the node busy.
+	congestedCost     = 256
+	congestedRequests = 4
+)
+
+// queueWaitMax limits WaitMax in a Queue. It is below the time after which a client sends its request
+// again.
+const queueWaitMax = 2 * time.Second
+
+// Ticket is one request in a Queue.
+type Ticket struct {
+	Work
+	Owner any // for the caller
+	// Refusal is set if Queue.Poll or Queue.Enter has refused the request.
+	Refusal *kv.Error
+
+	lane  *lane
+	waits bool
+
+	arrived, started, deadline kv.Instant
+	beside                     int           // the lane's cost in flight at the start, including its own
+	lag                        time.Duration // Queue.Lag at the start
+}
+
+// Queue holds the requests for the partitions of one event loop until they may start.
+type Queue struct {
+	// Lag is the total time that the loop has spent in long iterations. The caller keeps it current.
+	Lag time.Duration
+
+	waitingMax int
+	lanes      map[laneKey]*lane
+	blocked    []*lane // the lanes with waiting requests
+	busy       int     // number of lanes with requests in flight
+	waiting    int
+	sweptAt    kv.Instant
+}
+
+type lane struct {
+	laneKey
+	window
+	levels      [kv.Finishing]level // by precedence
+	blocked     bool
+	movingSince kv.Instant // the first response since requests began to wait; 0 if there is none
+	answeredAt  kv.Instant // the last response, or the time when the lane became busy
+}
+
+// level holds the requests of one precedence in a lane.
+type level struct {
+	queue                   []*Ticket // in arrival order; includes canceled tickets
+	waitingCost, flightCost int
+	flying                  int
+}
+
+func (l *lane) flying() int { return l.levels[kv.Starting].flying + l.levels[kv.Continuing].flying }
+
+// NewQueue returns a Queue in which about waitingMax requests can wait.
+func NewQueue(waitingMax int) *Queue {
+	return &Queue{waitingMax: waitingMax, lanes: map[laneKey]*lane{}}
+}
+
+// Waiting returns the number of waiting requests.
+func (q *Queue) Waiting() int { return q.waiting }
+
+// Enter adds a request, and reports whether it waits. If not, it is either refused or in flight.
+// The caller must pass each request in flight to Done.
+func (q *Queue) Enter(now kv.Instant, t *Ticket, timeout time.Duration) (waits bool) {
+	q.sweep(now)
+	l := q.lanes[t.key]
+	if l == nil {
+		l = &lane{laneKey: t.key}
+		q.lanes[t.key] = l
+	}
+	t.lane = l
+	t.arrived = now
+	t.deadline = now.Add(timeout)
+
+	v := &l.levels[t.precedence]
+	if v.waitingCost == 0 && q.fits(now, t) {
+		q.start(now, t)
+		return false
+	}
+	// A queue that has stood for a while predicts the wait, which saves the request from it.
+	delay := time.Duration(float64(l.latency) * float64(v.waitingCost) / q.size(now, l))
+	standing := l.movingSince != 0 && now > l.movingSince.Add(t.waitMax())
+	// Once half of the room is taken, the rest is for the lanes with less than their share.
+	crowded := q.waiting >= q.waitingMax/2 && len(v.queue) >= q.waitingMax/(2*len(q.blocked)+2)
+	if standing && delay > t.waitMax() || crowded || q.waiting >= q.waitingMax {
+		t.refuse(now, delay)
+		return false
+	}
+	t.waits = true
+	v.queue = append(v.queue, t)
+	v.waitingCost += t.cost
+	q.waiting++
+	if !l.blocked {
+		l.blocked = true
+		q.blocked = append(q.blocked, l)
+	}
+	return true
+}
+
+func (t *Ticket) waitMax() time.Duration {
+	return min(WaitMax(time.Duration(t.deadline-t.arrived)), queueWaitMax)
+}
+
+// refuse sets the refusal. That of a stalled lane gives no advice, so that the client looks for
+// another leader.
+func (t *Ticket) refuse(now kv.Instant, delay time.Duration) {
+	if l := t.lane; now > l.answeredAt.Add(queueWaitMax) {
+		t.Refusal = kv.Errorf(kv.Unavailable, "partition %d is not answering its requests on this node", l.partition).
+			WithRemedy("; the request had no effect; try again")
+	} else {
+		t.Refusal = kv.Errorf(kv.Unavailable, "partition %d is overloaded: its requests wait too long to start",
+			l.partition).WithRetryAfter(delay)
+	}
+	t.Refusal.Partition = t.lane.partition
+}
+
+// size returns the cost that a lane may have in flight.
+func (q *Queue) size(now kv.Instant, l *lane) float64 {
+	shared := calmCost
+	if now < l.congestedUntil {
+		shared = congestedCost
+	}
+	return max(l.size, float64(shared)/float64(max(q.busy, 1)))
+}
+
+// fits reports whether a request may start. Continuing requests do not count the new work in flight,
+// so they never wait for it. New work gets only the least share while they wait (rule M12).
+func (q *Queue) fits(now kv.Instant, t *Ticket) bool {
+	l := t.lane
+	own := &l.levels[t.precedence]
+	busy := max(q.busy, 1)
+	if own.flying*busy < congestedRequests || (own.flightCost+t.cost)*busy <= congestedCost {
+		return true
+	}
+	cost := own.flightCost + t.cost
+	if t.precedence == kv.Starting {
+		if l.continuingWaits() || l.kind == reads && q.lanes[laneKey{l.partition, writes}].continuingWaits() {
+			return false
+		}
+		cost += l.levels[kv.Continuing].flightCost
+	}
+	return float64(cost) <= q.size(now, l)
+}
+
+func (l *lane) continuingWaits() bool { return l != nil && l.levels[kv.Continuing].waitingCost > 0 }
+
+func (q *Queue) start(now kv.Instant, t *Ticket) {
+	l := t.lane
+	if l.flying() == 0 {
+		q.busy++
+		l.answeredAt = now
+	}
+	v := &l.levels[t.precedence]
+	v.flying++
+	v.flightCost += t.cost
+	t.started = now
+	t.lag = q.Lag
+	t.beside = l.levels[kv.Starting].flightCost + l.levels[kv.Continuing].flightCost
+}
+
+// Done ends a request in flight, whatever its result. It reports whether Poll may now have work.
+func (q *Queue) Done(now kv.Instant, t *Ticket) (poll bool) {
+	l := t.lane
+	v := &l.levels[t.precedence]
+	v.flying--
+	v.flightCost -= t.cost
+	if l.flying() == 0 {
+		q.busy--
+	}
+	l.answeredAt = now
+	l.adapt(now, t, q.Lag-t.lag)
+	if l.blocked && l.movingSince == 0 {
+		l.movingSince = now
+	}
+	return l.blocked
+}
+
+// Cancel removes a request if it is still waiting, and reports whether it was.
+func (q *Queue) Cancel(t *Ticket) bool {
+	if !t.waits {
+		return false
+	}
+	t.waits = false
+	t.lane.levels[t.precedence].waitingCost -= t.cost
+	q.waiting--
+	return true
+}
+
+// Poll appends the requests that stop waiting to out. Each is either refused or in flight. While
+// requests wait, the caller must also call it regularly.
+func (q *Queue) Poll(now kv.Instant, out []*Ticket) []*Ticket {
+	q.blocked = slices.DeleteFunc(q.blocked, func(l *lane) bool {
+		out = q.pollLevel(now, &l.levels[kv.Continuing], out)
+		out = q.pollLevel(now, &l.levels[kv.Starting], out)
+		l.blocked = len(l.levels[kv.Starting].queue)+len(l.levels[kv.Continuing].queue) > 0
+		if !l.blocked {
+			l.movingSince = 0
+		}
+		return !l.blocked
+	})
+	return out
+}
+
+func (q *Queue) pollLevel(now kv.Instant, v *level, out []*Ticket) []*Ticket {
+	for ; len(v.queue) > 0; v.queue = v.queue[1:] {
+		t := v.queue[0]
+		v.queue[0] = nil
+		switch {
+		case !t.waits:
+			continue
+		case t.overdue(now):
+			t.refuse(now, time.Duration(now-t.arrived))
+		case q.fits(now, t):
+			q.start(now, t)
+		default:
+			v.queue[0] = t
+			return out
+		}
+		q.Cancel(t)
+		out = append(out, t)
+	}
+	v.queue = nil
+	return out
+}
+
+// overdue reports whether a waiting request must be refused (rule M9). The time in which its lane has
+// answered nothing does not count, because that is a stall and not an overload. The request then waits
+// until it could hardly finish. Neither does a request start with less time than the others need.
+func (t *Ticket) overdue(now kv.Instant) bool {
+	l := t.lane
+	if now.Add(t.waitMax()) > t.deadline {
+		return true
+	}
+	return l.movingSince != 0 &&
+		(now > max(t.arrived, l.movingSince).Add(t.waitMax()) || now.Add(l.latency) > t.deadline)
+}
+
+// sweep forgets the lanes that are no longer used. The order of the map has no effect.
+func (q *Queue) sweep(now kv.Instant) {
+	if now < q.sweptAt.Add(congestionLasts) {
+		return
+	}
+	for key, l := range q.lanes {
+		if l.answeredAt < q.sweptAt && l.flying() == 0 && !l.blocked {
+			delete(q.lanes, key)
+		}
+	}
+	q.sweptAt = now
+}

@@ -1,0 +1,41 @@
+package overload
+
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	// lagMax is how long a request may be delayed by long iterations of its event loop. It keeps the
+	// loop responsive for heartbeats and other keyspaces, however long the deadlines are.
+	lagMax = 200 * time.Millisecond
+	// congestionLasts is how long a window counts as congested after a late response.
+	congestionLasts = 5 * time.Second
+)
+
+// window is the cost that a lane may have in flight (rule M10).
+type window struct {
+	size           float64
+	latency        time.Duration // moving average
+	congestedUntil kv.Instant
+}
+
+// adapt resizes the window after a request has ended. By Little's law, latency is proportional to the
+// work in flight once the node is saturated. Each request thus tells which size would have just met
+// its limit, and moves the window toward that size by its share of the work.
+func (w *window) adapt(now kv.Instant, t *Ticket, lag time.Duration) {
+	latency := time.Duration(now - t.started)
+	// A stall says nothing about the next request, so one response can at most double the average.
+	w.latency += (min(latency, 9*w.latency+time.Millisecond) - w.latency) / 8
+	limit := max(time.Duration(t.deadline-t.started)*2/5, time.Millisecond)
+	pressure := max(float64(latency)/float64(limit), float64(lag)/float64(lagMax))
+	target := float64(t.beside) / min(max(pressure, 0.5), 2)
+	if pressure > 1 {
+		w.congestedUntil = now.Add(congestionLasts)
+	}
+	// A light load says nothing about a larger window, and neither does a late request about a smaller.
+	if pressure > 1 == (target < w.size) {
+		w.size += (target - w.size) * float64(t.cost) / float64(t.beside)
+	}
+}

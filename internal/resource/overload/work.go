@@ -1,0 +1,66 @@
+package overload
+
+import "github.com/kvd-db/kvd/kv"
+
+// A request's cost is its approximate CPU time in multiples of a small put's. The estimate only
+// weighs requests against each other, because windows follow the measured latency.
+const (
+	keysPerCost  = 8
+	bytesPerCost = 4 << 10
+	partCost     = 3 // a Prepare, its log entries and its Resolve
+	pageCost     = 8 // a scan, whose size is unknown until it has run
+)
+
+// Work describes a request to a Queue.
+type Work struct {
+	key        laneKey
+	precedence kv.Precedence
+	cost       int
+}
+
+// Each partition has its own lanes, so that neither a stalled disk nor a backlog elsewhere delays
+// requests that could be served (rule M11).
+type laneKey struct {
+	partition kv.PartitionID
+	kind      laneKind
+}
+
+type laneKind uint8
+
+const (
+	reads laneKind = iota
+	writes
+	uploads
+)
+
+func keyOf(q *kv.Request) laneKey {
+	if q.Writes() {
+		return laneKey{q.Partition, writes}
+	}
+	return laneKey{q.Partition, reads}
+}
+
+// Exempt reports whether a request bypasses the Queue and the Budgets. The latency of a watch says
+// nothing about the load, and watches that are behind are paced instead.
+func Exempt(q *kv.Request) bool { return q.Precedence() == kv.Finishing || q.IsWatch() }
+
+// Request describes a request that is not Exempt.
+func Request(q *kv.Request) Work { return Work{keyOf(q), q.Precedence(), costOf(q)} }
+
+// Upload describes a large request whose body has not been read yet. Reading many at once would make all
+// of them late.
+func Upload(p kv.PartitionID, bytes int) Work {
+	return Work{laneKey{p, uploads}, kv.Starting, 1 + bytes/bytesPerCost}
+}
+
+func costOf(q *kv.Request) int {
+	keys, bytes := q.Size()
+	cost := 1 + keys/keysPerCost + bytes/bytesPerCost + len(q.Portions())
+	switch r := q.Revisioned; {
+	case q.Commit != nil:
+		cost += partCost * len(q.Commit.Parts)
+	case q.Scan != nil, r != nil && r.Range != nil && len(r.Range.End) > 0:
+		cost += pageCost
+	}
+	return cost
+}

@@ -1,0 +1,67 @@
+package router
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvd-db/kvd/internal/resource/overload"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// budgets makes the overload.Budgets of a router safe for concurrent use. Without an overload, a call
+// pays only for reading active.
+type budgets struct {
+	active atomic.Bool
+	mu     sync.Mutex
+	all    overload.Budgets
+}
+
+var processStart = time.Now()
+
+func (b *budgets) use(f func(all *overload.Budgets, now kv.Instant)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	f(&b.all, kv.Instant(time.Since(processStart)))
+	b.active.Store(!b.all.Empty())
+}
+
+// takeToken returns an error if the partition's budget holds back the call's next attempt.
+func (c *ClientCall) takeToken(q *kv.Request) (err *kv.Error) {
+	if b := &c.router.budgets; b.active.Load() {
+		b.use(func(all *overload.Budgets, now kv.Instant) { err = all.Take(now, q, c.retrier.Last().Overloaded()) })
+	}
+	return err
+}
+
+// settleToken passes the result of the call's attempt to the partition's budget.
+func (c *ClientCall) settleToken(err *kv.Error) {
+	if b := &c.router.budgets; b.active.Load() || err.Overloaded() {
+		b.use(func(all *overload.Budgets, now kv.Instant) { all.Settle(now, c.retrier.Request(), err) })
+	}
+}
+
+// tooLate reports whether a call that an overloaded node has refused should fail now, because a retry
+// after the delay could hardly finish in time. A write whose outcome is unknown keeps trying.
+func (c *ClientCall) tooLate(delay time.Duration) bool {
+	why := c.retrier.Last()
+	return why.Overloaded() && !c.retrier.InDoubt() && time.Until(c.end.at) < delay+why.RetryAfter
+}
+
+// refuseStale refuses the attempts of a batch that have waited too long behind other batches. Their
+// frames state the timeout from before that wait, so the node would work on them after their callers
+// have left. The wait counts from since, or from when an attempt was queued. l.mu must be held.
+func (l *link) refuseStale(b *batch, since time.Time) {
+	now := time.Now()
+	if now.Sub(since) < kv.RetryAfterMin {
+		return
+	}
+	for _, c := range l.pending {
+		waited := min(now.Sub(c.at.queued), now.Sub(since))
+		if c.at.batch == b && c.at.id > l.queue.sentUpTo && waited > overload.WaitMax(c.end.at.Sub(c.at.queued)) &&
+			!c.at.exempt {
+			l.lose(c, kv.Errorf(kv.Unavailable, "%s is overloaded: it receives requests too slowly", l.address).
+				WithRetryAfter(waited))
+		}
+	}
+}
