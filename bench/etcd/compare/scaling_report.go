@@ -132,36 +132,6 @@ func (all scalingResults) publish(s settings, out io.Writer) error {
 	return writeFile(filepath.Join(dir, "scaling.svg"), all.picture())
 }
 
-// The geometry of the picture in pixels, and its colors.
-const (
-	plotTop, plotBottom = 64.0, 264.0
-	kvdColor, etcdColor = "#0b6bcb", "#8c959f"
-)
-
-// plot is a picture in progress. Its panels share one vertical scale, which starts at 0.
-type plot struct {
-	strings.Builder
-	step, top float64 // transfers per second between grid lines, and at the top
-}
-
-func (p *plot) y(rate float64) float64 { return plotBottom - (plotBottom-plotTop)*rate/p.top }
-
-func (p *plot) text(x, y float64, anchor, text string) {
-	fmt.Fprintf(p, "<text x=\"%.0f\" y=\"%.0f\" text-anchor=%q>%s</text>\n", x, y, anchor, text)
-}
-
-func (p *plot) box(x, y, width, height float64, color string) {
-	fmt.Fprintf(p, "<rect x=\"%.0f\" y=\"%.0f\" width=\"%.0f\" height=\"%.0f\" fill=%q/>\n", x, y, width, height, color)
-}
-
-func (p *plot) panel(left, width float64, title string) {
-	p.text(left, 26, "start", `<tspan font-size="14" font-weight="bold">`+title+"</tspan>")
-	for rate := 0.0; rate <= p.top; rate += p.step {
-		p.box(left, p.y(rate), width, 1, "#e4e8ec")
-		p.text(left-6, p.y(rate)+4, "end", format(rate))
-	}
-}
-
 // picture draws the transfers of each cluster, and the round of "grow" with the median gain.
 func (all scalingResults) picture() string {
 	const smoothing = 5 // seconds per point
@@ -177,14 +147,7 @@ func (all scalingResults) picture() string {
 			curve, control = append(curve, run.Commits.rate(end, smoothing)), append(control, run.Control.rate(end, smoothing))
 		}
 	}
-	highest := slices.MaxFunc(slices.Concat(bars, curve, control, []float64{10}), cmp.Compare) // ignores NaN
-	p := &plot{step: math.Pow(10, math.Floor(math.Log10(highest)))}
-	if highest < 3*p.step {
-		p.step /= 2
-	}
-	p.top = p.step * math.Ceil(highest/p.step)
-	p.WriteString(`<svg xmlns="http://www.w3.org/2000/svg" width="880" height="336" viewBox="0 0 880 336" font-family="sans-serif" font-size="12" fill="#24292f">` + "\n")
-	p.box(0, 0, 880, 336, "#fff")
+	p := newPlot(slices.Concat(bars, curve, control, []float64{10}))
 	p.panel(52, 300, "Transfers per second, uniform keys")
 	for i, c := range scalingClusters {
 		if x := 82 + 60*float64(i); !math.IsNaN(bars[i]) {
@@ -207,15 +170,14 @@ func (all scalingResults) picture() string {
 		p.text(x(run.Joined)+5, plotTop-9, "start", "6 nodes join")
 		p.text(x(run.Leaving)-5, plotTop-9, "end", "6 nodes leave")
 		line := func(rates []float64, color string) {
-			fmt.Fprintf(p, `<polyline fill="none" stroke=%q stroke-width="2" stroke-linejoin="round" points="`, color)
-			for i, rate := range rates {
-				fmt.Fprintf(p, "%.0f,%.0f ", x(i*smoothing+smoothing/2), p.y(rate))
+			var seconds []float64
+			for i := range rates {
+				seconds = append(seconds, x(i*smoothing+smoothing/2))
 			}
-			p.WriteString("\"/>\n")
+			p.line(seconds, rates, color)
 		}
 		line(control, etcdColor)
 		line(curve, kvdColor)
 	}
-	p.text(440, 324, "middle", fmt.Sprintf("All nodes shared one machine, and each was limited to %.2g CPUs.", all[0].Quota))
-	return p.String() + "</svg>\n"
+	return p.finish(all[0].Quota)
 }
