@@ -42,7 +42,7 @@ type settings struct {
 	delay         time.Duration // one-way link delay
 	network       *network
 	syncs         slowSyncs  // applies to all servers from startup
-	groups        *cpuGroups // limits all servers; nil except with -scaling
+	groups        *cpuGroups // limits all servers; nil except with -scaling and -overload
 	modes
 }
 
@@ -69,6 +69,11 @@ type modes struct {
 	quota   float64 // CPUs per server
 	workers int     // of the skewed load
 	hot     int     // partitions under the skewed load
+
+	overload  string    // directory for the tables and the picture
+	subjects  []subject // selected by -sides
+	multiples []float64 // of the capacity
+	capacity  float64   // requests per second; 0 means that it is measured
 }
 
 // measures reports whether -rows selects a row.

@@ -53,7 +53,7 @@ func parse(args []string) (settings, error) {
 	f.StringVar(&s.points, "points", "", "comma-separated points or groups to measure (default "+groupSpeed+", with -delay "+groupCloud+"): "+describeGroups())
 	f.StringVar(&sides, "sides", "etcd,kvd,postgres", "the systems to measure, if the points use them")
 	f.IntVar(&s.rounds, "rounds", 3, "rounds of each contender")
-	f.Float64Var(&s.seconds, "seconds", 0, "measured length of a round (default 10), after a warm-up of a quarter of that, at most 3. With -bad-day: length of a sustained fault (default 15 to 60). With -contention and -orders, the default is 3")
+	f.Float64Var(&s.seconds, "seconds", 0, "measured length of a round (default 10), after a warm-up of a quarter of that, at most 3. With -bad-day: length of a sustained fault (default 15 to 60). With -contention, -orders and -overload, the default is 3")
 	f.IntVar(&s.keys, "keys", 100_000, "number of keys to load")
 	f.DurationVar(&s.rest, "rest", time.Second, "pause before each turn")
 	f.StringVar(&s.markdown, "markdown", "", "write the tables to `FILE`")
@@ -77,6 +77,7 @@ func parse(args []string) (settings, error) {
 	f.BoolVar(&s.contention, "contention", false, "mode: measure transactions on hot keys, on six kvd nodes with spread leaders")
 	f.BoolVar(&s.orders, "orders", false, "mode: compare order entry, modeled on TPC-C, with PostgreSQL and two standbys")
 	s.scalingFlags(f)
+	s.overloadFlags(f)
 	if err := f.Parse(args); err != nil {
 		return s, err
 	}
@@ -84,6 +85,11 @@ func parse(args []string) (settings, error) {
 	s.only = splitList(only)
 	if err := s.validateTables(f); err != nil {
 		return s, err
+	}
+	if s.overload != "" {
+		if err := s.configureOverload(givenFlags(f)); err != nil {
+			return s, err
+		}
 	}
 	if s.points == "" && s.delay > 0 {
 		s.points = groupCloud
@@ -149,7 +155,7 @@ func describeGroups() string {
 
 // given returns the number of selected modes.
 func (m modes) given() (n int) {
-	for _, is := range []bool{m.failovers > 0, m.badDay, m.contention, m.orders, m.scaling != ""} {
+	for _, is := range []bool{m.failovers > 0, m.badDay, m.contention, m.orders, m.scaling != "", m.overload != ""} {
 		if is {
 			n++
 		}
@@ -176,7 +182,7 @@ func (s settings) validate(rest []string) error {
 	case s.partitions < 1 || s.partitions > kv.HashPartitionsMax:
 		return fmt.Errorf("-partitions is %d, but must be between 1 and %d", s.partitions, kv.HashPartitionsMax)
 	case s.modes.given() > 1:
-		return errors.New("-failover, -bad-day, -scaling, -contention and -orders are separate modes: choose one")
+		return errors.New("-failover, -bad-day, -scaling, -overload, -contention and -orders are separate modes: choose one")
 	case s.paired() && s.modes.given() > 0:
 		return errors.New("-baseline and -snapshot-cost compare points, and cannot be combined with another mode, except -baseline with -bad-day or -failover")
 	case s.failovers < 0:
@@ -195,8 +201,8 @@ func (s settings) validate(rest []string) error {
 		return fmt.Errorf("-hot must be between 1 and 100, and -workers between 1 and %d", scalingKeys/2)
 	case s.stops < 1:
 		return fmt.Errorf("-stops is %d, but must be 1 or more", s.stops)
-	case len(s.rows) > 0 && !s.badDay && s.scaling == "" && s.contests() == nil:
-		return errors.New("-rows selects rows of -bad-day, -scaling, -contention or -orders: add one of them, or select with -points")
+	case len(s.rows) > 0 && !s.badDay && s.scaling == "" && s.overload == "" && s.contests() == nil:
+		return errors.New("-rows selects rows of -bad-day, -scaling, -overload, -contention or -orders: add one of them, or select with -points")
 	case slices.ContainsFunc(s.clients, func(c string) bool { return c != clientEtcd && c != clientKvd }):
 		return fmt.Errorf("-clients is %q: the clients are etcd and kvd", s.clients)
 	}
@@ -280,6 +286,8 @@ func runMode(ctx context.Context, s settings, about string, chosen []point, out 
 		summary, err = runContests(ctx, s, about, out)
 	case s.scaling != "":
 		err = runScaling(ctx, s, about, out)
+	case s.overload != "":
+		err = runOverload(ctx, s, about, out)
 	default:
 		summary, err = runPoints(ctx, s, about, chosen, out)
 	}
@@ -295,7 +303,7 @@ func (s *settings) selectSides(out io.Writer) ([]point, error) {
 	if s.scaling != "" && !s.measures("etcd") {
 		s.sides = without("etcd")
 	}
-	if s.badDay || s.scaling != "" {
+	if s.badDay || s.scaling != "" || s.overload != "" {
 		s.sides = without("postgres")
 		return nil, nil
 	}

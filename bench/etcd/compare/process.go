@@ -32,7 +32,7 @@ type process struct {
 	as      *syscall.Credential
 	syncs   slowSyncs
 	nice    int
-	group   string         // directory of its control group, with -scaling
+	group   string         // directory of its control group, if it has one
 	host    *lab.Host      // nil means the host of this program
 	child   *child.Process // the latest run; nil before the first start
 }

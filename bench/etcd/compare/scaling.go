@@ -51,7 +51,7 @@ func (s *settings) scalingFlags(f *flag.FlagSet) {
 		"-rows selects among "+strings.Join(scalingRows, ",")+", and -keep also prints the cluster's events")
 	f.IntVar(&s.hot, "hot", 6, "with -scaling: the initial number of partitions in the tenth of the keys that has all the load")
 	f.IntVar(&s.workers, "workers", 144, "with -scaling: the number of workers while the cluster grows and shrinks")
-	f.Float64Var(&s.quota, "quota", 0.1125, "with -scaling: the CPUs that each node may use; twelve nodes and their clients run at once")
+	f.Float64Var(&s.quota, "quota", 0.1125, fmt.Sprint("with -scaling: the CPUs that each node may use; twelve nodes and their clients run at once. With -overload, the default is ", overloadQuota))
 }
 
 // runScaling implements -scaling. It measures the rounds that are not saved yet, and reports on all.
@@ -154,13 +154,15 @@ func (c limited) close() {
 
 // unlimited lifts the quotas during a call that loads or checks data.
 func (c limited) unlimited(ctx context.Context, call func(context.Context) error) error {
-	set := func(cpus float64) (err error) {
-		for _, p := range c.processes().processes {
-			err = errors.Join(err, c.settings.groups.limit(p.group, cpus))
-		}
-		return err
+	return errors.Join(c.setQuota(0), c.bounded(ctx, call), c.setQuota(c.settings.quota))
+}
+
+// setQuota limits each server to a number of CPUs. 0 removes the limit.
+func (c limited) setQuota(cpus float64) (err error) {
+	for _, p := range c.processes().processes {
+		err = errors.Join(err, c.settings.groups.limit(p.group, cpus))
 	}
-	return errors.Join(set(0), c.bounded(ctx, call), set(c.settings.quota))
+	return err
 }
 
 // bounded runs a call that loads or checks data, with a timeout.

@@ -51,7 +51,7 @@ func openGroups() (*cpuGroups, error) {
 		err = g.create(base)
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("-scaling needs Linux, root, and the cpu controller enabled in %s: %w", base, err), g.close())
+		return nil, errors.Join(fmt.Errorf("CPU quotas need Linux, root, and the cpu controller enabled in %s: %w", base, err), g.close())
 	}
 	return g, nil
 }
