@@ -135,7 +135,7 @@ mutants: ## check that the tests or the simulator detect every planted bug in te
 	KVD_TEST_BINARIES="$(abspath $(BIN))/_mutants" $(GO) test $(PLANTED) -tags mutants -count=1 -timeout 20m -run Mutant ./test/checkers/conformance ./test/compat/upgrade
 	$(LIMITS) -bin $(BIN)/_limits-mutants -mutant FollowerLocksCut -scenario parallel-scans -seed 1 -seeds 100 sim
 
-bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS=-bad-day, ARGS=-contention, ARGS="-orders -scale 0.05", ARGS="-baseline BINARY"
+bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS=-bad-day, ARGS="-overload DIR", ARGS=-contention, ARGS="-orders -scale 0.05", ARGS="-baseline BINARY"
 	cd bench/etcd && $(GO) run ./compare -kvd ../../bin/kvd $(ARGS)
 
 profile: ## renew the CPU profile for which kvd is compiled; do so before a release

@@ -15,6 +15,7 @@
 //     turn per round.
 //   - A comparison is the ratio of one metric between two contenders.
 //   - A mode, such as -bad-day, replaces the comparison of points. Its files are named after it.
+//   - A subject is a system together with a client, in the mode -overload. A flood is its load.
 //   - A contest is a row of the modes -contention and -orders, and its entrants take the turns.
 //
 // The command stops every process that it started, including on SIGINT, and the kernel stops them

@@ -17,7 +17,6 @@ import (
 const (
 	overloadSeconds    = 3
 	overloadSecondsMax = 120
-	overloadQuota      = quotaMin
 	multipleMax        = 100
 )
 
@@ -59,9 +58,6 @@ func (s *settings) configureOverload(given map[string]bool) error {
 	if !given["rounds"] {
 		s.rounds = 1
 	}
-	if !given["quota"] {
-		s.quota = overloadQuota
-	}
 	if !given["sides"] {
 		s.sides = subjectNames()
 	}
@@ -73,7 +69,11 @@ func (s *settings) configureOverload(given map[string]bool) error {
 		if i < 0 {
 			return fmt.Errorf("-sides: unknown side %q; with -overload, the sides are %s", name, strings.Join(subjectNames(), ","))
 		}
-		s.subjects, s.sides = append(s.subjects, subjects[i]), append(s.sides, subjects[i].system)
+		x := subjects[i]
+		if given["quota"] {
+			x.quota = s.quota
+		}
+		s.subjects, s.sides = append(s.subjects, x), append(s.sides, x.system)
 	}
 	switch {
 	case slices.ContainsFunc(s.rows, func(row string) bool { return !slices.Contains(overloadCases, row) }):

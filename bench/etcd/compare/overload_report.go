@@ -15,6 +15,7 @@ type overloadResult struct {
 	subject, group, label string // the group is a case
 	isCapacity            bool   // the closed loop that the multiples refer to
 
+	quota                   float64 // CPUs per node
 	offered, completed      float64 // requests per second
 	refused, unclear        float64 // attempts per second
 	latency, refusalLatency float64 // medians in ms
@@ -96,20 +97,20 @@ func (all overloadResults) peak(subject, group string) (most float64) {
 // table returns the rows of one case.
 func (all overloadResults) table(group string) table {
 	t := table{head: []string{
-		"Side", "Load", "Offered/s", "In time/s", "Of peak", "p50 ms", "Refused/s", "Refusal p50 ms", "Unclear/s",
+		"Side", "CPUs per node", "Load", "Offered/s", "In time/s", "Of peak", "p50 ms", "Refused/s", "Refusal p50 ms", "Unclear/s",
 		"Leader changes", "Lease", "Quota used %", "Generator CPUs",
 	}}
 	if group == casePause {
-		t.head = []string{"Side", "Load", "Offered/s", "Recovery s", "In time/s at the end", "Leader changes", "Lease"}
+		t.head = []string{"Side", "CPUs per node", "Load", "Offered/s", "Recovery s", "In time/s at the end", "Leader changes", "Lease"}
 	}
 	for _, x := range all.where(func(x overloadResult) bool { return x.group == group }) {
 		row := []string{
-			x.subject, x.label, format(x.offered), format(x.completed), fmt.Sprintf("%.2f", x.completed/max(all.peak(x.subject, group), 1e-9)),
+			x.subject, fmt.Sprint(x.quota), x.label, format(x.offered), format(x.completed), fmt.Sprintf("%.2f", x.completed/max(all.peak(x.subject, group), 1e-9)),
 			format(x.latency), format(x.refused), format(x.refusalLatency), format(x.unclear),
 			format(x.changes), x.leaseText(), format(math.Round(100 * x.quotaUsed)), fmt.Sprintf("%.2f", x.generator),
 		}
 		if group == casePause {
-			row = []string{x.subject, x.label, format(x.offered), x.recoveryText(), format(x.completed), format(x.changes), x.leaseText()}
+			row = []string{x.subject, fmt.Sprint(x.quota), x.label, format(x.offered), x.recoveryText(), format(x.completed), format(x.changes), x.leaseText()}
 		}
 		t.rows = append(t.rows, row)
 	}
@@ -119,8 +120,8 @@ func (all overloadResults) table(group string) table {
 var overloadTitles = map[string]string{
 	caseSteps:   "Multiples of the capacity",
 	casePause:   fmt.Sprintf("The busiest node pauses for %v s", pauseLength.Seconds()),
-	caseCommits: fmt.Sprintf("Commits of 1 MB, with %d times the quota", crowdQuota),
-	caseScans:   fmt.Sprintf("Scans of 1 MB, with %d times the quota", crowdQuota),
+	caseCommits: "Commits of 1 MB",
+	caseScans:   "Scans of 1 MB",
 }
 
 // publish prints the tables, and writes them and the picture to the directory of -overload.
@@ -137,7 +138,7 @@ func (all overloadResults) publish(s settings, about string, out io.Writer) erro
 			t.writeMarkdown(&page)
 		}
 	}
-	fmt.Fprintf(&page, "*%s; %.2g CPUs per node.*\n", strings.TrimSuffix(s.conditions(about), "."), s.quota)
+	fmt.Fprintf(&page, "*%s*\n", s.conditions(about))
 	err := errors.Join(writeFile(filepath.Join(s.overload, "overload.md"), page.String()), writeFile(s.markdown, page.String()))
 	if s.measures(caseSteps) {
 		err = errors.Join(err, writeFile(filepath.Join(s.overload, "overload.svg"), all.picture(s)))
@@ -148,7 +149,7 @@ func (all overloadResults) publish(s settings, about string, out io.Writer) erro
 // picture draws the completed load against the load that was really offered. Both are relative to
 // each subject's peak or capacity, and the horizontal scale is logarithmic.
 func (all overloadResults) picture(s settings) string {
-	const left, width = 52.0, 590.0
+	const left, width = 52.0, 560.0
 	low, high := s.multiples[0]/1.25, s.multiples[len(s.multiples)-1]*1.25
 	x := func(multiple float64) float64 {
 		return left + width*math.Log(min(max(multiple, low), high)/low)/math.Log(high/low)
@@ -180,7 +181,7 @@ func (all overloadResults) picture(s settings) string {
 		y := plotTop + 40*float64(i)
 		p.box(left+width+20, y, 16, 4, who.color)
 		p.text(left+width+42, y+6, "start", who.title)
-		p.text(left+width+42, y+21, "start", "peak: "+format(math.Round(peak))+" per second")
+		p.text(left+width+42, y+21, "start", fmt.Sprintf("peak %.0f/s at %v CPUs per node", peak, who.quota))
 	}
-	return p.finish(s.quota)
+	return p.finish("Three nodes with CPU quotas shared one machine. A request had up to five attempts of 1 s each.")
 }

@@ -19,18 +19,21 @@ import (
 
 const (
 	capacityClients = 128
+	// stepTTL is shorter than a step, so that a lease cannot outlast one without renewals.
+	stepTTL = 3 * time.Second
 
 	pauseMultiple = 0.7
 	pauseAfter    = 2 * time.Second
 	pauseLength   = 3 * time.Second
+	pauseTTL      = 2 * pauseLength
 	recoveryMax   = 15 * time.Second
 
 	fewClients, manyClients = 4, 256
 	// A large commit or scan has about 1 MB, because etcd accepts requests of up to 1.5 MiB.
 	commitKeys, commitValueBytes = 16, 64_000
 	crowdRows, scanValueBytes    = 10 * scalingBatch, 1000
-	// crowdQuota multiplies the quota for large requests, so that few clients meet their deadlines.
-	crowdQuota = 6
+	// crowdQuota is the least quota for large requests, so that few clients meet their deadlines.
+	crowdQuota = 0.3
 )
 
 // overloadRun measures the cases of one subject on one cluster.
@@ -44,12 +47,15 @@ type overloadRun struct {
 }
 
 func (r *overloadRun) measure(ctx context.Context, s settings) (err error) {
-	s.variant = r.variant
+	s.variant, s.quota = r.variant, r.quota
 	if r.cluster, err = startLimited(ctx, s, r.system, nodes); err != nil {
 		return err
 	}
 	defer r.cluster.close()
-	defer func() { err = errors.Join(err, r.cluster.processes().checkAlive(), r.cluster.setQuota(0)) }()
+	defer func() {
+		err = errors.Join(err, r.cluster.processes().checkAlive(), r.cluster.setQuota(0))
+		r.cluster.processes().signal(syscall.SIGKILL) // an orderly stop takes seconds, and the data is not needed
+	}()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err := r.cluster.unlimited(ctx, r.createSpaces); err != nil {
@@ -71,7 +77,7 @@ func (r *overloadRun) measure(ctx context.Context, s settings) (err error) {
 	if selected(casePause) {
 		err = r.pauseBusiest(ctx, pauseMultiple*capacity)
 	}
-	r.cluster.settings.quota *= crowdQuota
+	r.cluster.settings.quota = max(r.quota, crowdQuota)
 	if selected(caseScans) {
 		err = r.largeScans(ctx)
 	}
@@ -117,7 +123,7 @@ func (r *overloadRun) settle(ctx context.Context) error {
 
 // observe runs a flood on a settled cluster, and adds the result of play to r.results, along with
 // the leader changes and the fate of a lease. The quota applies only during the flood.
-func (r *overloadRun) observe(ctx context.Context, do operation, play func(*flood) overloadResult) error {
+func (r *overloadRun) observe(ctx context.Context, do operation, ttl time.Duration, play func(*flood) overloadResult) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var before, after map[kv.PartitionID]uint64
@@ -135,7 +141,7 @@ func (r *overloadRun) observe(ctx context.Context, do operation, play func(*floo
 		return errors.Join(terms(bounded, &before), retry(bounded, "granting a lease", func(attempt context.Context) (err error) {
 			stop := context.AfterFunc(attempt, cancel) // the lease outlives this attempt, but its grant must not
 			defer stop()
-			alive, err = r.client.lease(ctx)
+			alive, err = r.client.lease(ctx, ttl)
 			return err
 		}))
 	}); err != nil {
@@ -143,7 +149,7 @@ func (r *overloadRun) observe(ctx context.Context, do operation, play func(*floo
 	}
 	f := newFlood(ctx, do, &r.numbers)
 	x := play(f)
-	x.subject, x.leaseKept = r.subject.name, alive()
+	x.subject, x.quota, x.leaseKept = r.name, r.cluster.settings.quota, alive()
 	f.stop()
 	if err := r.cluster.unlimited(ctx, func(ctx context.Context) error { return terms(ctx, &after) }); err != nil {
 		return err
@@ -183,7 +189,7 @@ func (r *overloadRun) cpusBetween(f *flood, from, to time.Duration) []float64 {
 func (r *overloadRun) step(ctx context.Context, group, label string, do operation, start func(*flood)) error {
 	window := time.Duration(r.cluster.settings.seconds * float64(time.Second)).Round(slotLength)
 	from := min(window/2, attemptsMax*attemptDeadline).Round(slotLength)
-	return r.observe(ctx, do, func(f *flood) overloadResult {
+	return r.observe(ctx, do, stepTTL, func(f *flood) overloadResult {
 		start(f)
 		cpus := r.cpusBetween(f, from, from+window)
 		t := f.between(from, from+window)
@@ -215,7 +221,7 @@ func (r *overloadRun) measureCapacity(ctx context.Context) (float64, error) {
 // pauseBusiest suspends the server that uses the most CPU time, and measures the time from its
 // resumption until service is normal.
 func (r *overloadRun) pauseBusiest(ctx context.Context, rate float64) error {
-	return r.observe(ctx, r.client.small, func(f *flood) overloadResult {
+	return r.observe(ctx, r.client.small, pauseTTL, func(f *flood) overloadResult {
 		f.openLoop(rate)
 		cpus := r.cpusBetween(f, 0, pauseAfter)[:nodes]
 		busiest := r.cluster.processes().processes[slices.Index(cpus, slices.Max(cpus))]

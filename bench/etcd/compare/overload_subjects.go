@@ -26,17 +26,20 @@ type subject struct {
 	name, title, color string
 	system             string
 	variant            variant
-	cases              []string
+	// quota is the CPUs of each node. With more, a generator on two CPUs could not offer ten times the
+	// capacity. With less, the wait for the next period of the quota would take up much of the deadline.
+	quota float64
+	cases []string
 	// connect returns the client. Its connections end with ctx.
 	connect func(ctx context.Context, s side) (access, error)
 }
 
 var subjects = []subject{
-	{"kvd", "kvd, Go client, puts", kvdColor, "kvd", "", []string{caseSteps, caseCommits, caseScans}, throughGo(putOne)},
-	{"kvd-tx", "kvd, Go client, transactions", "#8250df", "kvd", "", []string{caseSteps, casePause}, throughGo(updateTwo)},
-	{"kvd-http", "kvd, HTTP, puts", "#1a7f37", "kvd", "", []string{caseSteps, casePause}, throughHTTP},
-	{"kvd-etcd", "kvd, etcd's client, puts", "#bc4c00", "kvd", variantEtcd, overloadCases, throughEtcd},
-	{"etcd", "etcd, puts", etcdColor, "etcd", "", overloadCases, throughEtcd},
+	{"kvd", "kvd, Go client, puts", kvdColor, "kvd", "", 0.05, []string{caseSteps, caseCommits, caseScans}, throughGo(putOne)},
+	{"kvd-tx", "kvd, Go client, transactions", "#8250df", "kvd", "", 0.1, []string{caseSteps, casePause}, throughGo(updateTwo)},
+	{"kvd-http", "kvd, HTTP, puts", "#1a7f37", "kvd", "", 0.08, []string{caseSteps}, throughHTTP},
+	{"kvd-etcd", "kvd, etcd's client, puts", "#bc4c00", "kvd", variantEtcd, 0.07, overloadCases, throughEtcd},
+	{"etcd", "etcd, puts", etcdColor, "etcd", "", 0.07, overloadCases, throughEtcd},
 }
 
 func subjectNames() (names []string) {
@@ -51,11 +54,8 @@ type access struct {
 	small operation   // the request of the steps and the pause
 	large load.Target // for large commits and scans
 	// lease grants a lease and renews it until ctx ends. alive reports whether it has lasted so far.
-	lease func(ctx context.Context) (alive func() bool, err error)
+	lease func(ctx context.Context, ttl time.Duration) (alive func() bool, err error)
 }
-
-// overloadTTL is shorter than a step, so that a lease cannot outlast one without renewals.
-const overloadTTL = 3 * time.Second
 
 var smallValue = randomBytes(scalingValueBytes)
 
@@ -101,8 +101,8 @@ func throughGo(small func(load.Target) operation) func(context.Context, side) (a
 			return access{}, err
 		}
 		context.AfterFunc(ctx, func() { _ = c.Close() })
-		lease := func(ctx context.Context) (func() bool, error) {
-			l, err := c.GrantLease(ctx, overloadTTL)
+		lease := func(ctx context.Context, ttl time.Duration) (func() bool, error) {
+			l, err := c.GrantLease(ctx, ttl)
 			if err != nil {
 				return nil, err
 			}
@@ -119,8 +119,8 @@ func throughEtcd(ctx context.Context, s side) (access, error) {
 		return access{}, err
 	}
 	context.AfterFunc(ctx, func() { _ = c.Close() })
-	lease := func(ctx context.Context) (func() bool, error) {
-		granted, err := c.Grant(ctx, int64(overloadTTL/time.Second))
+	lease := func(ctx context.Context, ttl time.Duration) (func() bool, error) {
+		granted, err := c.Grant(ctx, int64(ttl/time.Second))
 		if err != nil {
 			return nil, err
 		}
@@ -194,10 +194,10 @@ func (c *httpClient) call(ctx context.Context, method, path string, body []byte)
 }
 
 // lease renews three times per TTL, and retries a failed renewal after failurePause.
-func (c *httpClient) lease(ctx context.Context) (func() bool, error) {
+func (c *httpClient) lease(ctx context.Context, ttl time.Duration) (func() bool, error) {
 	var granted struct{ ID string }
 	renewed := time.Now()
-	body, err := c.call(ctx, http.MethodPost, "_leases", fmt.Appendf(nil, `{"ttl": "%v"}`, overloadTTL))
+	body, err := c.call(ctx, http.MethodPost, "_leases", fmt.Appendf(nil, `{"ttl": "%v"}`, ttl))
 	if err == nil {
 		err = json.Unmarshal(body, &granted)
 	}
@@ -205,15 +205,15 @@ func (c *httpClient) lease(ctx context.Context) (func() bool, error) {
 		return nil, err
 	}
 	var lost atomic.Bool
-	expiry := time.AfterFunc(time.Until(renewed.Add(overloadTTL)), func() { lost.Store(true) })
+	expiry := time.AfterFunc(time.Until(renewed.Add(ttl)), func() { lost.Store(true) })
 	go func() {
 		defer expiry.Stop()
 		for ctx.Err() == nil {
-			pause(ctx, max(failurePause, time.Until(renewed.Add(overloadTTL/3))))
+			pause(ctx, max(failurePause, time.Until(renewed.Add(ttl/3))))
 			sent := time.Now()
 			if _, err := c.call(ctx, http.MethodPost, "_leases/"+granted.ID+"/renew", nil); err == nil {
 				renewed = sent
-				expiry.Reset(time.Until(sent.Add(overloadTTL)))
+				expiry.Reset(time.Until(sent.Add(ttl)))
 			}
 		}
 	}()

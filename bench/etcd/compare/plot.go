@@ -61,7 +61,7 @@ func (p *plot) line(xs, rates []float64, color string) {
 }
 
 // finish adds the footer, and returns the SVG document.
-func (p *plot) finish(quota float64) string {
-	p.text(440, 324, "middle", fmt.Sprintf("All nodes shared one machine, and each was limited to %.2g CPUs.", quota))
+func (p *plot) finish(footer string) string {
+	p.text(440, 324, "middle", footer)
 	return p.String() + "</svg>\n"
 }

@@ -51,7 +51,7 @@ func (s *settings) scalingFlags(f *flag.FlagSet) {
 		"-rows selects among "+strings.Join(scalingRows, ",")+", and -keep also prints the cluster's events")
 	f.IntVar(&s.hot, "hot", 6, "with -scaling: the initial number of partitions in the tenth of the keys that has all the load")
 	f.IntVar(&s.workers, "workers", 144, "with -scaling: the number of workers while the cluster grows and shrinks")
-	f.Float64Var(&s.quota, "quota", 0.1125, fmt.Sprint("with -scaling: the CPUs that each node may use; twelve nodes and their clients run at once. With -overload, the default is ", overloadQuota))
+	f.Float64Var(&s.quota, "quota", 0.1125, "with -scaling: the CPUs that each node may use; twelve nodes and their clients run at once. With -overload, each side has its own default")
 }
 
 // runScaling implements -scaling. It measures the rounds that are not saved yet, and reports on all.

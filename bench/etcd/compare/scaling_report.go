@@ -179,5 +179,5 @@ func (all scalingResults) picture() string {
 		line(control, etcdColor)
 		line(curve, kvdColor)
 	}
-	return p.finish(all[0].Quota)
+	return p.finish(fmt.Sprintf("All nodes shared one machine, and each was limited to %.2g CPUs.", all[0].Quota))
 }
