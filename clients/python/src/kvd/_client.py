@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import inspect
 import itertools
+import logging
 import os
 import ssl
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -46,6 +47,9 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 _TIMEOUT_MAX = 1800  # half of the time for which the cluster remembers an idempotency key
+_CONFLICTS_WARNED = 16  # a transaction logs a warning when it has lost this often
+
+_log = logging.getLogger("kvd")
 
 
 class Client(Reader):
@@ -53,6 +57,9 @@ class Client(Reader):
 
     Every call tries one node after another until the timeout. Every write is applied exactly once,
     or raises an error that says so: only after AmbiguousError is its outcome unknown.
+
+    If the cluster is overloaded, a call waits as long as the node advises, and all calls share a
+    budget of retries. A call that has no time left for that raises UnavailableError at once.
 
     Args:
         target: The addresses of one or more nodes, as in "db1:7411,db2:7411", or that of a
@@ -305,7 +312,8 @@ class Client(Reader):
         """Call function(tx, *args, **kwargs), commit the transaction, and return the result.
 
         After a conflict, the function is called again with a new transaction, so it must have no
-        other effects. If it raises an exception, nothing is written.
+        other effects. If it raises an exception, nothing is written. Many conflicts in a row cause
+        a warning from the logger "kvd", which names the key.
 
         An argument that is a generator, a built-in iterator or a seekable file starts over for each
         call. If the function refers to another iterator, a retry causes a warning, or InvalidError
@@ -326,7 +334,8 @@ class Client(Reader):
         positional = [self._argument_type(a) for a in args]
         named = {k: self._argument_type(a) for k, a in kwargs.items()}
         spent: list[object] = []
-        writes = 0
+        writes = lost = 0
+        contended: bytes | None = None
         retry_token: str | None = None
         while True:
             tx = self.begin()
@@ -350,6 +359,14 @@ class Client(Reader):
             except ConflictError as conflict:
                 if now() > deadline:
                     raise
+                lost, contended = lost + 1, conflict.key or contended
+                if lost == _CONFLICTS_WARNED:
+                    _log.warning(
+                        "a transaction has conflicted %d times, last on %s, and keeps retrying: "
+                        "read hot keys with get_for_update, and write only through the transaction",
+                        lost,
+                        "an unknown key" if contended is None else f"key {contended!r}",
+                    )
                 spent = unreplayed(function, [*positional, *named.values()])
                 writes = tx._state.writes()
                 retry_token = conflict.retry_token

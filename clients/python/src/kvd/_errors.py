@@ -1,6 +1,6 @@
 """The exceptions that calls raise."""
 
-from ._types import Json
+from ._types import Json, bytes_of
 
 
 class KvdError(Exception):
@@ -8,6 +8,8 @@ class KvdError(Exception):
 
     kind = "internal"
     """The stable name of the error in the HTTP API, such as "conflict" or "disk_full"."""
+    retry_after: float | None = None
+    """If the cluster is overloaded, the least number of seconds to wait before another call."""
     _cause = ""  # set in a node's errors; those of this package have no remedy to leave out
 
 
@@ -33,6 +35,8 @@ class ConflictError(KvdError):
     """Another transaction changed what this one read. Running it again may succeed."""
 
     kind = "conflict"
+    key: bytes | None = None
+    """A key that caused the conflict, if the node has named one."""
     retry_token: str | None = None
     """Pass this to Client.begin, so that the next attempt keeps the transaction's priority."""
     claimed = False
@@ -70,7 +74,10 @@ class TooOldError(KvdError):
 
 
 class UnavailableError(KvdError):
-    """No node could serve the request within the client's timeout."""
+    """No node could serve the request within the client's timeout.
+
+    If retry_after is set, the cluster is overloaded, and the call may have given up earlier.
+    """
 
     kind = "unavailable"
 
@@ -91,6 +98,12 @@ def cause_of(error: KvdError) -> str:
     return error._cause or str(error)
 
 
+def with_advice(error: KvdError, cause: KvdError) -> KvdError:
+    """Return error, with the advice of the error that it replaces."""
+    error.retry_after = cause.retry_after
+    return error
+
+
 _CLASSES = {cls.kind: cls for cls in KvdError.__subclasses__()} | {
     "aborted": ConflictError,
     "canceled": UnavailableError,
@@ -106,6 +119,9 @@ def error_of(message: Json) -> KvdError:
     error = _CLASSES.get(message["kind"], KvdError)(message["message"])
     error.kind = message["kind"]
     error._cause = message.get("cause") or error.kind  # a node of release 0.6.0 sends no cause
+    if millis := message.get("retry_after_millis"):
+        error.retry_after = int(millis) / 1000
     if isinstance(error, ConflictError):
+        error.key = bytes_of(message, "key") or None
         error.retry_token, error.claimed = message.get("retry_token"), message.get("claimed", False)
     return error

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 
+from ._budget import RetryBudget
 from ._credentials import Token
 from ._descriptors import EXHAUSTED, descriptors
 from ._dialer import Dialer
@@ -31,6 +32,7 @@ from ._errors import (
     UnavailableError,
     cause_of,
     error_of,
+    with_advice,
 )
 from ._identity import majority
 from ._pool import Pool
@@ -46,6 +48,8 @@ _GONE_AFTER = 3.0  # how long a probe waits for an advertised address
 _PROBE_WAIT = 0.25  # how long advertised addresses that drop packets may delay a retry
 _PROBES_MAX = 8  # the advertised addresses that are probed at once
 _BYTES_PER_SECOND_MIN = 2 << 20  # a large request gets more time for each attempt
+_BUDGET_POLL_MAX = 0.5  # bounds the growing pauses of a call that finds the retry budget empty
+_OVERLOADED_STAY = 1.0  # the least time between two moves away from an overloaded node
 
 # A web page cannot send this header, so a node then accepts any host name, such as a balancer's.
 _PROGRAM = {"Sec-Kvd-Client": "python"}
@@ -296,18 +300,25 @@ def _lane(request: Request) -> str:
     return "claiming " + lane if request.fields.get("for_update") else lane
 
 
+def _budgeted(request: Request) -> bool:
+    """Report whether a request's retries need the budget. Leases and outcomes must not wait."""
+    return not request.urgent and not request.path.startswith(("/v1/_leases/", "/v1/_outcome"))
+
+
 class Failures:
     """The consecutive failures of one request or stream."""
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
         self._mismatches = 0
+        self._advice: float | None = None
         self.count = 0
         self.foreign: KvdError | None = None  # the latest refusal of another cluster
 
     def add(self, error: KvdError) -> bool:
         """Record a failure, and report whether another attempt may succeed."""
         self.count += 1
+        self._advice = error.retry_after
         if isinstance(error, _MismatchError):
             self._mismatches += 1
             return self._mismatches < len(self._transport._addresses)
@@ -317,7 +328,7 @@ class Failures:
         return isinstance(error, UnavailableError | AmbiguousError)
 
     def pause(self) -> float:
-        return backoff(self.count - 1)
+        return self._advice * random.uniform(1, 2) if self._advice else backoff(self.count - 1)
 
 
 class Transport:
@@ -340,6 +351,8 @@ class Transport:
         self._members: set[str] = set()  # the addresses known to have belonged to the cluster
         self._reached = set(seeds)  # and the advertised addresses that have passed a probe
         self._probe_at = 0.0
+        self._budget = RetryBudget(now())
+        self._stay_until = 0.0  # until then, overload is no reason to leave a node
         self._once: dict[str, int] = {}  # setdefault is atomic, and unlike a lock survives a fork
         self.timeout = timeout
         self.closed = False
@@ -552,7 +565,7 @@ class Transport:
         error = connection.failure_of(response, content)
         if response.status >= 500 and isinstance(error, UnavailableError) and _proxied(response):
             # Another node may have applied it.
-            raise AmbiguousError(cause_of(error)) from error
+            raise with_advice(AmbiguousError(cause_of(error)), error) from error
         raise error
 
     def send(self, request: Request, *, timeout: float | None = None, wait: float = 0) -> Response:
@@ -562,16 +575,26 @@ class Transport:
         """
         timeout = self.timeout if timeout is None else timeout
         deadline = now() + wait + timeout
-        with contextlib.nullcontext() if wait else self.runtime.slot(_lane(request), timeout):
-            return self._send(request, timeout, wait, deadline)
+        with contextlib.ExitStack() as slot:
+            if not wait:
+                slot.enter_context(self.runtime.slot(_lane(request), timeout))
+            return self._send(request, timeout, wait, deadline, slot)
 
-    def _send(self, request: Request, timeout: float, wait: float, deadline: float) -> Response:
+    def _send(
+        self,
+        request: Request,
+        timeout: float,
+        wait: float,
+        deadline: float,
+        slot: contextlib.ExitStack,
+    ) -> Response:
         key = request.idempotency_key
         prepared = prepare(request)
         pool = self._reserved if request.urgent else self._pool
         # A frozen node must not use up the timeout, but a slow request must get enough time.
         limit = wait + max(timeout / 10, 0.5) + len(prepared.body or b"") / _BYTES_PER_SECOND_MIN
         in_doubt, blind, failures = False, False, Failures(self)
+        has_token = False  # whether the next attempt has a token of the retry budget
         error: KvdError = UnavailableError("no time was left to send the request")
         while not self.closed and (left := deadline - now()) > 0.01:
             address, began, blind = pool.current, now(), False
@@ -589,34 +612,73 @@ class Transport:
             except KvdError as failure:
                 error = failure
             else:
+                self._budget.settle(has_token, served=True)
                 self.responded(address, limit)
                 self._discover(address, request.urgent, deadline)
                 return replace(response, repeated=response.repeated or failures.count > 0)
             in_doubt = in_doubt or isinstance(error, AmbiguousError) or error.kind == "internal"
-            if not failures.add(error) or (blind and in_doubt):
+            transient = failures.add(error)
+            if not error.retry_after:
+                self._budget.settle(has_token, served=not transient)
+            if not transient or (blind and in_doubt):
                 break
             if now() - began > limit * 0.8:
                 limit += limit - wait
             if wait:  # it may exceed a proxy's timeout, and the caller asks again anyway
                 request = replace(request, fields=request.fields | {"wait": "0s"})
                 prepared, limit, wait = prepare(request), limit - wait, 0
-            if not isinstance(error, _ExhaustedError):
+            if self._leaves(error, failures):
                 following = self.after(address)
                 if pool.current == address:  # unless another thread has moved on already
                     pool.current = following
                     pool.drop()
-            self.runtime.sleep(failures.pause())
+            has_token = False
+            if not error.retry_after:
+                self.runtime.sleep(failures.pause())
+                continue
+            slot.close()  # other calls may be for partitions that are not overloaded
+            has_token = _budgeted(request)
+            if not self._await_retry(error.retry_after, deadline, has_token):
+                break
+            slot.enter_context(self.runtime.slot(_lane(request), deadline - now()))
         if key and in_doubt and (blind or not self._refused(key, error, deadline)):
             cause = cause_of(error)
             doubt = AmbiguousError(f"the outcome of write {key} is unknown: {cause}")
             doubt.idempotency_key = key
-            raise doubt from error
+            raise with_advice(doubt, error) from error
         self.check_open()
         if isinstance(error, UnavailableError | AmbiguousError):
             if foreign := failures.foreign:
                 raise ClusterChangedError(f"no node could serve the request: {foreign}") from error
-            raise UnavailableError(f"no node could serve the request in time: {error}") from error
+            late = UnavailableError(f"no node could serve the request in time: {error}")
+            raise with_advice(late, error) from error
         raise error
+
+    def _leaves(self, error: KvdError, failures: Failures) -> bool:
+        """Decide whether to move to another node after a failure.
+
+        An overload is usually that of a partition's leader, and new connections would add to it.
+        """
+        if not error.retry_after:
+            return not isinstance(error, _ExhaustedError)
+        if failures.count < 2 or now() < self._stay_until:
+            return False
+        self._stay_until = now() + _OVERLOADED_STAY
+        return True
+
+    def _await_retry(self, advice: float, deadline: float, budgeted: bool) -> bool:
+        """Wait as an overloaded node has advised, and then for a token if the retry is budgeted.
+
+        Return False as soon as the retry would have less time left than the advice, which reflects
+        the node's queueing delay.
+        """
+        pause = advice
+        while not self.closed and (spare := deadline - now() - advice) >= advice:
+            self.runtime.sleep(random.uniform(min(pause, spare), min(2 * pause, spare)))
+            if not budgeted or self._budget.take(now()):
+                return True
+            pause = min(2 * pause, _BUDGET_POLL_MAX)
+        return False
 
     def _refused(self, key: str, error: KvdError, deadline: float) -> bool:
         """Report whether the error of a write's last attempt is also its outcome."""

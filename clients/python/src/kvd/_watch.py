@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Generator, Iterator
 from typing import Generic, TypeVar
 
-from ._errors import AmbiguousError, KvdError, UnavailableError
+from ._errors import AmbiguousError, KvdError, UnavailableError, with_advice
 from ._request import Request, prepare
 from ._transport import Connection, Failures, Transport, now
 from ._types import Changes, Event, Json, bytes_of, pair_of
@@ -69,7 +69,8 @@ class Stream:
                 if not failures.add(error):
                     raise
                 if now() > deadline:
-                    raise UnavailableError(f"no node accepted the watch: {error}") from error
+                    late = UnavailableError(f"no node accepted the watch: {error}")
+                    raise with_advice(late, error) from error
             if failures.count > 1 and now() - began >= patience:  # the first message may be slow
                 patience = min(2 * patience, 8 * _SILENCE_MAX)
             address = transport.after(address)
