@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/resource/admission"
+	"github.com/kvd-db/kvd/internal/server/api"
 	"github.com/kvd-db/kvd/internal/transport/identity"
 	"github.com/kvd-db/kvd/internal/transport/mux"
 	"github.com/kvd-db/kvd/internal/wire"
@@ -38,6 +39,8 @@ func (h *Host) callChecks() []grpc.ServerOption {
 	h.calls = admission.NewTap(h.memory, h.pacing, waitingMethods, h.memory.RejectsStanding)
 	return []grpc.ServerOption{grpc.InTapHandle(h.admitHeaders), grpc.ChainUnaryInterceptor(h.admitMessage)}
 }
+
+var errShed = wire.Status(admission.ErrShed)
 
 // waitingMethods are the methods for clients whose calls may stay open indefinitely.
 var waitingMethods = map[string]bool{
@@ -67,6 +70,9 @@ func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Contex
 	}
 	if err := rights.Method(info.FullMethodName); err != nil {
 		return ctx, wire.Status(h.guard.Refused(h.meter.CallerOf(ctx, rights).Denied(err)))
+	}
+	if api.StartsWork(info.FullMethodName) && h.shedder.Sheds(ctx) {
+		return ctx, errShed
 	}
 	if err := h.calls.Admit(ctx, info); err != nil {
 		return ctx, wire.Status(err)

@@ -126,6 +126,7 @@ func (c *ClientCall) Release() {
 	c.OnRetry = nil
 	c.Meter = nil
 	c.end.timeout = 0
+	c.end.refusedWith = 0
 	r.calls.Put(c)
 }
 

@@ -14,8 +14,9 @@ type end struct {
 	timer   *time.Timer   // enforces timeout if the context has no deadline
 	// expired is the timer's channel, or nil while it is stopped. A select would pay even for a stopped
 	// timer.
-	expired <-chan time.Time
-	at      time.Time
+	expired     <-chan time.Time
+	at          time.Time
+	refusedWith time.Duration // the time that was left at the first refusal because of overload
 }
 
 // left returns the timeout to send with an attempt. A node would take less than a millisecond for the

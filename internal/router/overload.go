@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,14 @@ func (b *budgets) use(f func(all *overload.Budgets, now kv.Instant)) {
 	b.active.Store(!b.all.Empty())
 }
 
+// limiting reports whether any partition has a budget.
+func (b *budgets) limiting() bool {
+	if b.active.Load() {
+		b.use((*overload.Budgets).Expire)
+	}
+	return b.active.Load()
+}
+
 // takeToken returns an error if the partition's budget holds back the call's next attempt.
 func (c *ClientCall) takeToken(q *kv.Request) (err *kv.Error) {
 	if b := &c.router.budgets; b.active.Load() {
@@ -44,8 +53,12 @@ func (c *ClientCall) settleToken(err *kv.Error) {
 // tooLate reports whether a call that an overloaded node has refused should fail now, because a retry
 // after the delay could hardly finish in time. A write whose outcome is unknown keeps trying.
 func (c *ClientCall) tooLate(delay time.Duration) bool {
-	why := c.retrier.Last()
-	return why.Overloaded() && !c.retrier.InDoubt() && time.Until(c.end.at) < delay+why.RetryAfter
+	if !c.retrier.Last().Overloaded() || c.retrier.InDoubt() {
+		return false
+	}
+	left := time.Until(c.end.at)
+	c.end.refusedWith = cmp.Or(c.end.refusedWith, left)
+	return overload.TooLate(c.end.refusedWith, left-delay)
 }
 
 // refuseStale refuses the attempts of a batch that have waited too long behind other batches. Their

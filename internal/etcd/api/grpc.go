@@ -51,9 +51,18 @@ var waitingMethods = map[string]bool{
 	"/v3electionpb.Election/Campaign": true, "/v3electionpb.Election/Observe": true,
 }
 
+// sheddable are the methods that start new work.
+var sheddable = map[string]bool{
+	pb.KV_Range_FullMethodName: true, pb.KV_RangeStream_FullMethodName: true, pb.KV_Put_FullMethodName: true,
+	pb.KV_DeleteRange_FullMethodName: true, pb.KV_Txn_FullMethodName: true, pb.Lease_LeaseGrant_FullMethodName: true,
+}
+
 // tap runs on the goroutine that reads a connection, before a call gets its own goroutine. It
 // authorizes the call and accounts for it, and must not block.
 func (s *Server) tap(ctx context.Context, info *tap.Info) (_ context.Context, err error) {
+	if sheddable[info.FullMethodName] && s.options.Shedder.Sheds(ctx) {
+		return ctx, status(admission.ErrShed)
+	}
 	if !isHealthMethod(info.FullMethodName) {
 		if ctx, err = s.admit(ctx, info); err != nil {
 			return ctx, err
@@ -74,7 +83,7 @@ func (o *Options) admissionPort() *admission.Port {
 	exempt[pb.Auth_Authenticate_FullMethodName] = true // its own queue is bounded, and must not fill the budget
 	return &admission.Port{
 		Budget: o.Memory, MessageBytes: o.messageBytesMax(), WindowBytes: windowBytes, Status: status,
-		Exempt: exempt, Inspect: inspectRequest, Gzip: true,
+		Exempt: exempt, Inspect: inspectRequest, Gzip: true, Shedder: o.Shedder,
 		Pages: map[string]int64{pb.KV_RangeStream_FullMethodName: pages},
 	}
 }

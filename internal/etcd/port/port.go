@@ -290,6 +290,7 @@ func (p *Port) serveKeyspace(
 		Farthest:    n.Host.Farthest,
 		ReportRetry: store.router.ReportRetry,
 		Memory:      n.Host.Port().Budget, Pacing: n.Host.Port().Pacing, Metrics: n.Host.Metrics(),
+		Shedder: n.Host.Port().Shedder,
 
 		Origins: p.opts.Origins, Hosts: p.opts.Hosts, TxnOpsMax: p.opts.TxnOpsMax,
 		RequestBytesMax: p.opts.RequestBytesMax, AlarmsFailHealth: p.opts.AlarmsFailHealth,

@@ -4,6 +4,7 @@
 package admission
 
 import (
+	"time"
 	"context"
 	"errors"
 	"io"
@@ -28,8 +29,9 @@ const callBytes = 16 << 10
 // Port configures how the calls of one gRPC server are charged to a memory budget. The server must
 // use the codec of wire.ServerOptions.
 type Port struct {
-	Budget *memory.Budget
-	Pacing *pace.Controller
+	Budget  *memory.Budget
+	Pacing  *pace.Controller
+	Shedder *Shedder
 	// MessageBytes is the server's maximum request size, and WindowBytes its flow-control window
 	// per stream. gRPC buffers up to WindowBytes of a request that is waiting for memory.
 	MessageBytes, WindowBytes int
@@ -187,6 +189,7 @@ func (c *call) intercept(
 // run calls the handler. If that fails because its responses exceeded the memory budget, run waits
 // for enough memory and calls it again.
 func (c *call) run(ctx context.Context, request any) (any, error) {
+	defer c.port.Shedder.callEnded(ctx, time.Now())
 	for {
 		response, err := c.handler(ctx, request)
 		if err == nil {

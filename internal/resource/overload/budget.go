@@ -8,9 +8,11 @@ import (
 )
 
 const (
-	// tokensPerResponse is what a served request returns for the token that it took. The surplus
-	// probes for more capacity, so a node refuses about one request for every ten that it serves.
-	tokensPerResponse = 1.1
+	// A served request returns its token, and a surplus that probes for more capacity. With surplusMin,
+	// a node refuses about one request for every ten that it serves. While it refuses none, the surplus
+	// grows to a whole token within rampTime.
+	surplusMin = 0.1
+	rampTime   = 2 * time.Second
 	// budgetLasts is how long a budget outlives the last request that it or the node has refused.
 	budgetLasts = time.Second
 )
@@ -22,10 +24,13 @@ type Budgets struct {
 }
 
 type budget struct {
-	tokens  float64
-	refusal *kv.Error  // the last, which the budget repeats
-	probeAt kv.Instant // from this time, one request may be sent without a token
-	endsAt  kv.Instant
+	tokens    float64
+	beganAt   kv.Instant
+	refusedAt kv.Instant    // the node's last refusal
+	advice    time.Duration // of that refusal
+	refusal   *kv.Error     // for the requests that are held back
+	probeAt   kv.Instant    // from this time, one request may be sent without a token
+	endsAt    kv.Instant
 }
 
 // Empty reports whether no partition has a budget.
@@ -38,17 +43,29 @@ func (bs *Budgets) Take(now kv.Instant, q *kv.Request, refused bool) *kv.Error {
 	switch {
 	case b == nil || Exempt(q):
 	case now > b.endsAt:
-		bs.expire(now)
+		bs.Expire(now)
 	// A transaction that has begun may overdraw the budget once, at the expense of new ones.
 	case b.tokens >= 1 || !refused && q.Precedence() == kv.Continuing:
 		b.tokens--
 	case now >= b.probeAt:
-		b.probeAt = now.Add(b.refusal.RetryAfter)
+		b.probeAt = now.Add(b.advice)
 	default:
 		b.endsAt = now.Add(budgetLasts)
+		b.lengthenAdvice(now, q.Partition)
 		return b.refusal
 	}
 	return nil
+}
+
+// lengthenAdvice makes held calls pause for longer as the overload goes on. Those with a short deadline
+// then fail at once.
+func (b *budget) lengthenAdvice(now kv.Instant, p kv.PartitionID) {
+	age := time.Duration(now - b.beganAt)
+	if b.refusal == nil || b.refusal.RetryAfter < kv.RetryAfterMax && age > 3*b.refusal.RetryAfter {
+		b.refusal = kv.Errorf(kv.Unavailable, "partition %d is overloaded, and the client's retry budget is used up", p).
+			WithRetryAfter(max(age, 2*b.advice))
+		b.refusal.Partition = p
+	}
 }
 
 // Settle is called with the node's reply to a request. err is nil for a response.
@@ -59,24 +76,25 @@ func (bs *Budgets) Settle(now kv.Instant, q *kv.Request, err *kv.Error) {
 	case Exempt(q):
 	case err.Overloaded():
 		if b == nil {
-			bs.expire(now)
-			b = &budget{probeAt: now.Add(err.RetryAfter)}
+			bs.Expire(now)
+			b = &budget{beganAt: now, probeAt: now.Add(err.RetryAfter)}
 			bs.byKey[key] = b
 		}
 		b.tokens = max(b.tokens, 0) // the debt was for requests like this one, which return nothing
-		b.refusal = err
+		b.refusedAt = now
+		b.advice = err.RetryAfter
 		b.endsAt = now.Add(budgetLasts)
 	case b == nil || err != nil && err.What == kv.MemoryLimit:
 	// The partition has another leader or none, and a failover must not be slowed down.
 	case err != nil && (err.Kind == kv.NotLeader || err.Kind == kv.WrongPartition || err.Kind == kv.Unavailable):
 		delete(bs.byKey, key)
 	default:
-		b.tokens += tokensPerResponse
+		b.tokens += 1 + min(max(float64(now-b.refusedAt)/float64(rampTime), surplusMin), 1)
 	}
 }
 
-// expire removes the budgets that have ended. The order of the map has no effect.
-func (bs *Budgets) expire(now kv.Instant) {
+// Expire removes the budgets that have ended. The order of the map has no effect.
+func (bs *Budgets) Expire(now kv.Instant) {
 	if bs.byKey == nil {
 		bs.byKey = map[laneKey]*budget{}
 	}

@@ -12,6 +12,10 @@ package overload
 
 import "time"
 
+// TooLate reports whether a call that an overload has refused should fail instead of being retried. left
+// is the part of its timeout that would remain. A retry with little time would probably waste its turn.
+func TooLate(timeout, left time.Duration) bool { return left < min(timeout/2, time.Second) }
+
 // WaitMax returns how long a request with the given time until its deadline may wait in a queue that
 // is being served. The rest is left for its execution, and for the later steps of its transaction.
 func WaitMax(timeout time.Duration) time.Duration { return timeout / 4 }

@@ -80,9 +80,15 @@ func (m *model) run() {
 // offer starts calls at random times between from and to, at a multiple of the capacity.
 func (m *model) offer(q *kv.Request, multiple float64, from, to, timeout time.Duration) *tally {
 	n := &tally{}
-	for at := from; at < to; at += time.Duration(m.rng.ExpFloat64() * float64(time.Second) / capacity / multiple) {
-		m.after(at, func() { m.call(q, timeout, n) })
+	end := m.now.Add(to)
+	var arrive func()
+	arrive = func() {
+		if m.now < end {
+			m.call(q, timeout, n)
+			m.after(time.Duration(m.rng.ExpFloat64()*float64(time.Second)/capacity/multiple), arrive)
+		}
 	}
+	m.after(from, arrive)
 	return n
 }
 
@@ -115,7 +121,7 @@ func (m *model) retry(c *modelCall, err *kv.Error) {
 	c.refused = true
 	d := max(err.RetryAfter, ms)
 	d += time.Duration(m.rng.Int64N(int64(d)))
-	if m.now.Add(d+err.RetryAfter) < c.deadline {
+	if !TooLate(time.Duration(c.deadline-c.began), time.Duration(c.deadline-m.now)-d) {
 		m.after(d, func() { m.send(c) })
 	}
 }

@@ -16,7 +16,7 @@ func levelsOff(multiple float64) (violation string) {
 	m := newModel()
 	m.offer(put(2), multiple, 0, 2*s, s)
 	during := m.offer(put(2), multiple, 2*s, 6*s, s)
-	after := m.offer(put(2), 0.7, 6*s+s/2, 9*s, s)
+	after := m.offer(put(2), 0.7, 7*s, 9*s, s)
 	m.run()
 	switch {
 	case during.inTime < 4*capacity*85/100:
@@ -135,7 +135,7 @@ func TestQueueIsBoundedAndShared(t *testing.T) {
 	const waitingMax = 100
 	q, now := NewQueue(waitingMax), kv.Instant(time.Hour)
 	fill := func(p kv.PartitionID) (waiting int) {
-		for range 2 * calmCost {
+		for range calmCost + waitingMax {
 			if q.Enter(now, &Ticket{Work: Request(put(p))}, s) {
 				waiting++
 			}

@@ -56,6 +56,8 @@ type lane struct {
 	blocked     bool
 	movingSince kv.Instant // the first response since requests began to wait; 0 if there is none
 	answeredAt  kv.Instant // the last response, or the time when the lane became busy
+	refusal     *kv.Error  // the last one built
+	refusedAt   kv.Instant
 }
 
 // level holds the requests of one precedence in a lane.
@@ -95,10 +97,9 @@ func (q *Queue) Enter(now kv.Instant, t *Ticket, timeout time.Duration) (waits b
 	}
 	// A queue that has stood for a while predicts the wait, which saves the request from it.
 	delay := time.Duration(float64(l.latency) * float64(v.waitingCost) / q.size(now, l))
-	standing := l.movingSince != 0 && now > l.movingSince.Add(t.waitMax())
 	// Once half of the room is taken, the rest is for the lanes with less than their share.
 	crowded := q.waiting >= q.waitingMax/2 && len(v.queue) >= q.waitingMax/(2*len(q.blocked)+2)
-	if standing && delay > t.waitMax() || crowded || q.waiting >= q.waitingMax {
+	if t.standing(now) && delay > t.waitMax()/2 || crowded || q.waiting >= q.waitingMax {
 		t.refuse(now, delay)
 		return false
 	}
@@ -120,14 +121,21 @@ func (t *Ticket) waitMax() time.Duration {
 // refuse sets the refusal. That of a stalled lane gives no advice, so that the client looks for
 // another leader.
 func (t *Ticket) refuse(now kv.Instant, delay time.Duration) {
-	if l := t.lane; now > l.answeredAt.Add(queueWaitMax) {
+	l := t.lane
+	switch {
+	case l.refusal != nil && now < l.refusedAt.Add(kv.RetryAfterMin): // an error costs more than a get
+		t.Refusal = l.refusal
+		return
+	case now > l.answeredAt.Add(queueWaitMax):
 		t.Refusal = kv.Errorf(kv.Unavailable, "partition %d is not answering its requests on this node", l.partition).
 			WithRemedy("; the request had no effect; try again")
-	} else {
+	default:
 		t.Refusal = kv.Errorf(kv.Unavailable, "partition %d is overloaded: its requests wait too long to start",
-			l.partition).WithRetryAfter(delay)
+			l.partition).WithRetryAfter(delay + l.latency)
 	}
-	t.Refusal.Partition = t.lane.partition
+	t.Refusal.Partition = l.partition
+	l.refusal = t.Refusal
+	l.refusedAt = now
 }
 
 // size returns the cost that a lane may have in flight.
@@ -244,11 +252,14 @@ func (q *Queue) pollLevel(now kv.Instant, v *level, out []*Ticket) []*Ticket {
 // until it could hardly finish. Neither does a request start with less time than the others need.
 func (t *Ticket) overdue(now kv.Instant) bool {
 	l := t.lane
-	if now.Add(t.waitMax()) > t.deadline {
-		return true
-	}
-	return l.movingSince != 0 &&
-		(now > max(t.arrived, l.movingSince).Add(t.waitMax()) || now.Add(l.latency) > t.deadline)
+	return now.Add(t.waitMax()) > t.deadline || l.movingSince != 0 && now.Add(l.latency) > t.deadline ||
+		t.standing(now) && now > t.arrived.Add(t.waitMax()/2)
+}
+
+// standing reports whether the lane's queue has not emptied for long, although it is being served. It is
+// then no longer a burst, and a long wait would only add latency.
+func (t *Ticket) standing(now kv.Instant) bool {
+	return t.lane.movingSince != 0 && now > t.lane.movingSince.Add(t.waitMax())
 }
 
 // sweep forgets the lanes that are no longer used. The order of the map has no effect.

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -12,6 +13,7 @@ import (
 	"github.com/kvd-db/kvd/internal/access/usage"
 	"github.com/kvd-db/kvd/internal/resource/memory"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/apipb"
 )
 
 const (
@@ -208,4 +210,11 @@ func (s *callStream) RecvMsg(m any) error {
 func (s *callStream) SendMsg(m any) error {
 	defer s.service.port.Transfer(s.ctx, int(callOf(s.ctx).lasting.buffered()))()
 	return s.ServerStream.SendMsg(m)
+}
+
+// StartsWork reports whether the method with the given full name reads or writes keys. The other methods
+// keep leases and locks, settle outcomes or watch, and an overloaded port still takes them.
+func StartsWork(method string) bool {
+	return method == apipb.Counters_AddIf_FullMethodName || strings.HasPrefix(method, "/kvd.api.v1.Keys/") &&
+		method != apipb.Keys_Outcome_FullMethodName && method != apipb.Keys_Watch_FullMethodName
 }

@@ -34,6 +34,7 @@ type conn struct {
 
 	delaying sync.Mutex
 	waits    []func() // see DelayRead
+	backlog  backlog
 
 	claims claims
 	// withdraw holds the result of Options.Presented until it is called.
@@ -260,6 +261,7 @@ func (c *conn) delay(b []byte) []byte {
 	c.delaying.Unlock()
 	for ; len(waits) > 0 && !c.ended.Load(); waits = waits[1:] {
 		waits[0]()
+		c.backlog.reset() // this wait is deliberate
 		b = b[:min(len(b), limit)]
 	}
 	return b
@@ -276,6 +278,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	if !c.provisional.Load() {
 		n, err := c.Conn.Read(b)
 		c.listener.received.Add(uint64(n))
+		c.backlog.read(n, c.unread)
 		return n, err
 	}
 	if !c.anonymous {
