@@ -178,7 +178,9 @@ const (
 )
 
 // normalFrom reports whether service was normal in the slot at t, and in the window that begins there.
+// It first waits until the first attempts of that window have ended.
 func (f *flood) normalFrom(t time.Duration) bool {
+	f.await(t + normalWindow + attemptDeadline)
 	normal := func(x tally) bool { return x.arrived > 0 && float64(x.prompt) >= normalShare*float64(x.arrived) }
 	return normal(f.between(t, t+slotLength)) && normal(f.between(t, t+normalWindow))
 }

@@ -232,7 +232,7 @@ func (r *overloadRun) pauseBusiest(ctx context.Context, rate float64) error {
 		x := overloadResult{group: casePause, label: fmt.Sprint(pauseMultiple, "×"), recovery: math.Inf(1)}
 		var t time.Duration
 		for ; t <= recoveryMax && math.IsInf(x.recovery, 1); t += slotLength {
-			if f.await(resumed + t + normalWindow); f.normalFrom(resumed + t) {
+			if f.normalFrom(resumed + t) {
 				x.recovery = t.Seconds()
 			}
 		}

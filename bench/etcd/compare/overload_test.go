@@ -69,11 +69,11 @@ func TestServiceIsNormalOnceFirstAttemptsSucceed(t *testing.T) {
 			if time.Now().Before(healthy) {
 				return errors.New("down")
 			}
+			time.Sleep(attemptDeadline / 2)
 			return nil
 		}, new(atomic.Int64))
+		defer f.stop()
 		f.openLoop(1000)
-		f.await(4 * time.Second)
-		f.stop()
 		if f.normalFrom(time.Second-slotLength) || !f.normalFrom(time.Second) {
 			t.Error("service did not become normal after exactly 1 s")
 		}
