@@ -181,7 +181,7 @@ func (all overloadResults) picture(s settings) string {
 		y := plotTop + 40*float64(i)
 		p.box(left+width+20, y, 16, 4, who.color)
 		p.text(left+width+42, y+6, "start", who.title)
-		p.text(left+width+42, y+21, "start", fmt.Sprintf("peak %.0f/s at %v CPUs per node", peak, who.quota))
+		p.text(left+width+42, y+21, "start", fmt.Sprintf("peak %.0f/s at %v CPUs", peak, who.quota))
 	}
 	return p.finish("Three nodes with CPU quotas shared one machine. A request had up to five attempts of 1 s each.")
 }
