@@ -73,6 +73,7 @@ type modes struct {
 	overload  string    // directory for the tables and the picture
 	subjects  []subject // selected by -sides
 	multiples []float64 // of the capacity
+	attempts  int       // of each request, at most
 	capacity  float64   // requests per second; 0 means that it is measured
 }
 

@@ -33,6 +33,7 @@ var overloadCases = []string{caseSteps, casePause, caseCommits, caseScans}
 func (s *settings) overloadFlags(f *flag.FlagSet) {
 	f.StringVar(&s.overload, "overload", "", "mode: offer multiples of the capacity in an open loop, and write overload.md and overload.svg to `DIR`; needs Linux and root. "+
 		"-sides selects among "+strings.Join(subjectNames(), ",")+", and -rows among "+strings.Join(overloadCases, ","))
+	f.IntVar(&s.attempts, "attempts", attemptsMax, "with -overload: how often the application tries a request")
 	f.Float64Var(&s.capacity, "capacity", 0, "with -overload: the capacity in requests per second, so that two builds get the same load (default: measured)")
 	s.multiples = []float64{0.5, 0.7, 1, 2, 5, 10}
 	f.Func("multiples", "with -overload: the `LIST` of offered loads, as multiples of the capacity (default 0.5,0.7,1,2,5,10)", func(list string) error {
@@ -84,6 +85,8 @@ func (s *settings) configureOverload(given map[string]bool) error {
 		return errors.New("-overload runs in plaintext on the loopback interface: omit -tls and -delay")
 	case !(s.quota >= quotaMin):
 		return fmt.Errorf("-quota is %v, but must be at least %v", s.quota, quotaMin)
+	case s.attempts < 1 || s.attempts > attemptsMax:
+		return fmt.Errorf("-attempts is %d, but must be between 1 and %d", s.attempts, attemptsMax)
 	case !(s.capacity >= 0 && s.capacity <= arrivalRateMax):
 		return fmt.Errorf("-capacity is %v, but must be between 0 and %d", s.capacity, arrivalRateMax)
 	case !(s.seconds <= overloadSecondsMax):

@@ -41,13 +41,14 @@ type tally struct {
 
 // flood sends the requests of an application that has deadlines and retries.
 type flood struct {
-	do      operation
-	numbers *atomic.Int64 // of the requests; shared by all floods of a cluster
-	began   time.Time
-	ctx     context.Context
-	cancel  context.CancelFunc
-	group   sync.WaitGroup
-	active  atomic.Int64 // requests of the open loop in progress
+	do       operation
+	numbers  *atomic.Int64 // of the requests; shared by all floods of a cluster
+	attempts int           // of each request, at most
+	began    time.Time
+	ctx      context.Context
+	cancel   context.CancelFunc
+	group    sync.WaitGroup
+	active   atomic.Int64 // requests of the open loop in progress
 
 	mu                       sync.Mutex
 	slots                    []tally
@@ -56,7 +57,7 @@ type flood struct {
 
 // newFlood returns a flood that has no requests yet. The caller must call stop.
 func newFlood(ctx context.Context, do operation, numbers *atomic.Int64) *flood {
-	f := &flood{do: do, numbers: numbers, began: time.Now()}
+	f := &flood{do: do, numbers: numbers, attempts: attemptsMax, began: time.Now()}
 	f.ctx, f.cancel = context.WithCancel(ctx)
 	return f
 }
@@ -99,16 +100,16 @@ func (f *flood) closedLoop(clients int) {
 	}
 }
 
-// request makes attempts until one succeeds, or attemptsMax have failed.
+// request makes attempts until one succeeds, or f.attempts have failed.
 func (f *flood) request() {
 	n, arrived := int(f.numbers.Add(1)), time.Now()
 	f.count(arrived, func(t *tally) { t.arrived++ })
-	for attempt := range attemptsMax {
+	for attempt := range f.attempts {
 		advice, ok := f.attempt(n)
 		if ok && attempt == 0 {
 			f.count(arrived, func(t *tally) { t.prompt++ })
 		}
-		if ok || attempt == attemptsMax-1 {
+		if ok || attempt == f.attempts-1 {
 			return
 		}
 		if pause(f.ctx, advice+rand.N(backoffFirst<<attempt)); f.ctx.Err() != nil {

@@ -183,5 +183,5 @@ func (all overloadResults) picture(s settings) string {
 		p.text(left+width+42, y+6, "start", who.title)
 		p.text(left+width+42, y+21, "start", fmt.Sprintf("peak %.0f/s at %v CPUs", peak, who.quota))
 	}
-	return p.finish("Three nodes with CPU quotas shared one machine. A request had up to five attempts of 1 s each.")
+	return p.finish(fmt.Sprintf("Three nodes with CPU quotas shared one machine. Attempts of 1 s per request: %d.", s.attempts))
 }

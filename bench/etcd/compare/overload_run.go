@@ -148,6 +148,7 @@ func (r *overloadRun) observe(ctx context.Context, do operation, ttl time.Durati
 		return err
 	}
 	f := newFlood(ctx, do, &r.numbers)
+	f.attempts = r.cluster.settings.attempts
 	x := play(f)
 	x.subject, x.quota, x.leaseKept = r.name, r.cluster.settings.quota, alive()
 	f.stop()
