@@ -38,8 +38,8 @@ type admitter struct {
 type admissionTicket struct {
 	overload.Ticket
 	by         *admitter
-	submission *kv.Submission // nil for an upload
-	decided    chan struct{}  // for an upload: closed when it stops waiting
+	submission *kv.Submission // nil if a goroutine waits instead
+	decided    chan struct{}  // closed when that goroutine may go on
 }
 
 func newAdmitter(waitingMax int, lag *atomic.Int64, metrics *requestMetrics, start func([]*kv.Submission)) *admitter {
@@ -103,7 +103,7 @@ func (a *admitter) enter(now kv.Instant, t *admissionTicket, w overload.Work, ti
 }
 
 // AdmitUpload blocks until the body of a large request for a partition may be read, or fails if the
-// request has waited too long. Unless the result is nil, the caller must call its Done.
+// request has waited too long. Unless it fails, the caller must call Done on the result.
 func (h *Host) AdmitUpload(
 	ctx context.Context, p kv.PartitionID, bytes int, timeout time.Duration,
 ) (kv.Admission, *kv.Error) {
@@ -111,14 +111,44 @@ func (h *Host) AdmitUpload(
 	if r == nil {
 		return nil, h.notRunning()
 	}
-	a, t := r.loops.of(p).admitter, &admissionTicket{decided: make(chan struct{})}
-	waits := a.enter(a.lock(), t, overload.Upload(p, bytes), timeout)
+	return r.loops.of(p).admitter.await(ctx, r.ended, overload.Upload(p, bytes), timeout)
+}
+
+// saturatedShare is the utilization, in thousandths, from which calls need admission. Below it, late calls
+// are waiting for a partition, and must not hold up those for the others.
+const saturatedShare = 750
+
+// AdmitCall implements admission.Shedder.
+func (h *Host) AdmitCall(ctx context.Context, timeout time.Duration) (kv.Admission, *kv.Error) {
+	r := h.running.Load()
+	if r == nil || r.loops[0].published.used.Load() < saturatedShare {
+		return uncounted{}, nil
+	}
+	return r.calls.await(ctx, r.ended, overload.Call(), timeout)
+}
+
+type uncounted struct{}
+
+func (uncounted) Done() {}
+
+// CountRefusal implements admission.Shedder.
+func (h *Host) CountRefusal(err *kv.Error) { h.metrics.requests.countRefusal(err) }
+
+// await blocks until work that has a goroutine of its own may start, or is refused.
+func (a *admitter) await(
+	ctx context.Context, ended <-chan struct{}, w overload.Work, timeout time.Duration,
+) (kv.Admission, *kv.Error) {
+	t := &admissionTicket{}
+	waits := a.enter(a.lock(), t, w, timeout)
+	if waits {
+		t.decided = make(chan struct{})
+	}
 	a.mu.Unlock()
 	if waits {
 		select {
 		case <-t.decided:
 		case <-ctx.Done():
-		case <-r.ended:
+		case <-ended:
 		}
 		a.mu.Lock()
 		if a.queue.Cancel(&t.Ticket) {

@@ -17,7 +17,7 @@ func (h *Host) Port() admission.Port {
 	return admission.Port{
 		Budget:       h.memory,
 		Pacing:       h.pacing,
-		Shedder:      h.shedder,
+		Shedder:      h,
 		MessageBytes: link.MessageBytesMax,
 		WindowBytes:  streamWindowBytes,
 	}

@@ -48,7 +48,6 @@ type Host struct {
 	memory    *memory.Budget
 	pacing    *pace.Controller
 	calls     *admission.Tap
-	shedder   *admission.Shedder
 	guard     *access.Guard
 	meter     *usage.Meter
 	lastKnown lastKnown
@@ -110,7 +109,6 @@ func Open(o Options) (*Host, error) {
 		h.AddCheck(memoryCheck(h.memory))
 	}
 	h.pacing = newPacing(h.metrics)
-	h.shedder = admission.NewShedder(h.metrics.requests.countRefusal)
 	h.AddCheck(h.net.refusals.check)
 	h.AddCheck(h.metrics.requests.overloads.check)
 	h.life.woken = make(chan struct{})

@@ -93,6 +93,7 @@ type published struct {
 	iteratedAt atomic.Int64 // start of the last iteration, by the node's clock
 	open       atomic.Int64 // requests in flight
 	lag        atomic.Int64 // total duration of the iterations that took longIteration or more
+	used       atomic.Int64 // see cpuUsage.measure
 	faulty     atomic.Int64
 	won        atomic.Int64 // leaderships won
 }
@@ -151,6 +152,7 @@ func (l *loop) iterate(now kv.Instant) {
 		l.learnFromLoops(now)
 		used, ok := l.usage.measure(now)
 		if ok {
+			l.published.used.Store(int64(used))
 			n.InUse(now, used)
 			n.Capacity(now, l.usage.capacity)
 		}

@@ -40,6 +40,7 @@ type running struct {
 	info      atomic.Pointer[kv.NodeInfo] // this node's registry entry
 	votesFrom kv.Instant                  // after a restart, the node does not vote before this time (L6)
 	ended     chan struct{}               // closed when all loops have exited
+	calls     *admitter                   // for the calls of gRPC and HTTP
 	admitters sync.WaitGroup
 	use       atomic.Pointer[diskUse] // nil if unknown
 	backlogs  atomic.Pointer[node.Backlogs]
@@ -145,6 +146,8 @@ func (h *Host) assemble(o *opening, id node.Identity) (*running, error) {
 		// loop.
 		l.published.iteratedAt.Store(int64(r.clock.Now()))
 	}
+	r.calls = newAdmitter(h.options.Limits.RequestsMax, new(atomic.Int64), &h.metrics.requests, nil)
+	r.admitters.Go(func() { r.calls.run(r.ended) })
 	var loopGroup sync.WaitGroup
 	for _, l := range r.loops {
 		loopGroup.Go(l.run)

@@ -26,6 +26,7 @@ type ClientCall struct {
 	router    *Router
 	retrier   routing.Retrier
 	reply     wire.Reply
+	grouped   bool          // the call was started together with others
 	borrows   bool          // the reply may be stored in a pooled buffer
 	borrowed  []byte        // that buffer, which the caller may recycle; nil if there is none
 	delivered chan delivery // capacity 1: at most one attempt is in flight
@@ -119,6 +120,7 @@ func (c *ClientCall) Release() {
 	c.Writes = [1]kv.Write{}
 	c.router = nil
 	c.reply = wire.Reply{}
+	c.grouped = false
 	c.borrows = false
 	c.borrowed = nil
 	c.at = queuePosition{}

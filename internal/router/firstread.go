@@ -43,9 +43,8 @@ type timestampRequest struct {
 func (r *Router) ReadFirst(
 	ctx context.Context, keys []kv.Key, meter *Meter,
 ) (_ []Found, held routing.Held, latest kv.Timestamp, _ *kv.Error) {
-	// Requests that are sent together would be wasted whenever a budget holds back one of them.
 	to, request := r.oracle.choose(keys[0])
-	if request == nil || r.budgets.limiting() {
+	if request == nil {
 		return nil, routing.Never, 0, nil
 	}
 	if to == 0 {

@@ -27,18 +27,28 @@ func (b *budgets) use(f func(all *overload.Budgets, now kv.Instant)) {
 	b.active.Store(!b.all.Empty())
 }
 
-// limiting reports whether any partition has a budget.
-func (b *budgets) limiting() bool {
-	if b.active.Load() {
-		b.use((*overload.Budgets).Expire)
+// holdsBack reports whether a budget would hold back a read of the first key. Reads that are sent
+// together are admitted by this test, because one that is held back would waste the others.
+func (r *Router) holdsBack(keys []kv.Key) (held bool) {
+	if !r.budgets.active.Load() || len(keys) == 0 {
+		return false
 	}
-	return b.active.Load()
+	var partition kv.PartitionID
+	r.mu.Lock()
+	if p, ok := r.session.Map.Find(keys[0], false); ok {
+		partition = p.Descriptor.Partition
+	}
+	r.mu.Unlock()
+	r.budgets.use(func(all *overload.Budgets, now kv.Instant) { held = !all.HasToken(now, partition) })
+	return held
 }
 
-// takeToken returns an error if the partition's budget holds back the call's next attempt.
+// takeToken returns an error if the partition's budget holds back the call's next attempt. It holds back
+// neither a call of a group nor a transaction that has begun, until the node has refused that call.
 func (c *ClientCall) takeToken(q *kv.Request) (err *kv.Error) {
 	if b := &c.router.budgets; b.active.Load() {
-		b.use(func(all *overload.Budgets, now kv.Instant) { err = all.Take(now, q, c.retrier.Last().Overloaded()) })
+		overdraw := (c.grouped || q.Precedence() == kv.Continuing) && !c.retrier.Last().Overloaded()
+		b.use(func(all *overload.Budgets, now kv.Instant) { err = all.Take(now, q, overdraw) })
 	}
 	return err
 }

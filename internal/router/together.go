@@ -18,6 +18,7 @@ func (r *Router) startAll(ctx context.Context, calls []*ClientCall) {
 // startWithTimestamp is like startAll, and also sends the timestamp request d unless it is nil.
 func (r *Router) startWithTimestamp(ctx context.Context, calls []*ClientCall, d *timestampRequest) {
 	for _, c := range calls {
+		c.grouped = len(calls) > 1 || d != nil
 		c.begin(ctx)
 	}
 	byNode := slices.Clone(calls)
@@ -39,11 +40,14 @@ func (r *Router) startWithTimestamp(ctx context.Context, calls []*ClientCall, d 
 
 // submitAll submits the first attempts of calls that all go to the same node.
 func (r *Router) submitAll(ctx context.Context, a routing.Action, calls []*ClientCall, d *timestampRequest) {
-	if len(calls) == 1 && !d.goesTo(a.Node) || r.config.Local != nil || r.budgets.active.Load() {
+	if len(calls) == 1 && !d.goesTo(a.Node) || r.config.Local != nil {
 		for _, c := range calls {
 			c.started.attempt, c.started.action = c.submit(ctx, c.started.action, c.started.observed)
 		}
 		return
+	}
+	for _, c := range calls {
+		_ = c.takeToken(c.started.action.Request) // never fails for the first attempt of a group
 	}
 	l, err := r.linkTo(ctx, a)
 	switch {

@@ -114,3 +114,21 @@ func TestUploadDoesNotTimeOutWhileItProgresses(t *testing.T) {
 		}
 	})
 }
+
+// The node would work on a request that states its whole timeout, although most of that has passed.
+func TestRequestThatWaitedBehindOthersIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, s := startSender(t)
+		submitUpload(t, l)
+		stale := submitUpload(t, l)
+		time.Sleep(20 * time.Minute)
+		fresh := submitUpload(t, l)
+		s.advance(uploadSteps)
+		if len(stale.delivered) == 0 || len(fresh.delivered) > 0 {
+			t.Fatalf("the stale request has %d results, and the fresh one %d", len(stale.delivered), len(fresh.delivered))
+		}
+		if d := <-stale.delivered; d.how != refused || !d.err.Overloaded() || s.ctx.Err() != nil {
+			t.Errorf("the result is %+v, and the stream's error %v", d, s.ctx.Err())
+		}
+	})
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/kvd-db/kvd/internal/resource/memory"
 	"github.com/kvd-db/kvd/internal/resource/overload"
 	"github.com/kvd-db/kvd/internal/resource/pace"
+	"github.com/kvd-db/kvd/internal/server/api"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -20,6 +21,7 @@ import (
 func portOf(b Backend) *admission.Port {
 	p := new(b.Port())
 	p.Status = func(err *kv.Error) error { return wire.Status(err) }
+	p.StartsWork = api.StartsWork
 	p.ElementsMax = 2 * kv.CommitKeysMax // a commit has its keys, and at most one part or keyspace for each
 	// A scan holds the current page, reads one page ahead, and encodes a third.
 	p.Pages = map[string]int64{kvpb.KV_Scan_FullMethodName: 3 * kv.ScanPageBytesMax}

@@ -60,8 +60,8 @@ var sheddable = map[string]bool{
 // tap runs on the goroutine that reads a connection, before a call gets its own goroutine. It
 // authorizes the call and accounts for it, and must not block.
 func (s *Server) tap(ctx context.Context, info *tap.Info) (_ context.Context, err error) {
-	if sheddable[info.FullMethodName] && s.options.Shedder.Sheds(ctx) {
-		return ctx, status(admission.ErrShed)
+	if sheddable[info.FullMethodName] && admission.Backlogged(ctx, s.options.Shedder) {
+		return ctx, status(admission.ErrBacklog)
 	}
 	if !isHealthMethod(info.FullMethodName) {
 		if ctx, err = s.admit(ctx, info); err != nil {
@@ -83,7 +83,8 @@ func (o *Options) admissionPort() *admission.Port {
 	exempt[pb.Auth_Authenticate_FullMethodName] = true // its own queue is bounded, and must not fill the budget
 	return &admission.Port{
 		Budget: o.Memory, MessageBytes: o.messageBytesMax(), WindowBytes: windowBytes, Status: status,
-		Exempt: exempt, Inspect: inspectRequest, Gzip: true, Shedder: o.Shedder,
+		Exempt: exempt, Inspect: inspectRequest, Gzip: true,
+		Shedder: o.Shedder, StartsWork: func(method string) bool { return sheddable[method] },
 		Pages: map[string]int64{pb.KV_RangeStream_FullMethodName: pages},
 	}
 }

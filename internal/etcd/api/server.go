@@ -73,7 +73,7 @@ type Options struct {
 	// Pacing is the node's controller, which throttles bursts. It may be nil.
 	Pacing *pace.Controller
 	// Shedder refuses calls while the node is overloaded. It may be nil.
-	Shedder *admission.Shedder
+	Shedder admission.Shedder
 	// Metrics gathers the node's metrics, some of which are exported under etcd's names. It may be
 	// nil.
 	Metrics prometheus.Gatherer

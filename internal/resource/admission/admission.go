@@ -4,7 +4,6 @@
 package admission
 
 import (
-	"time"
 	"context"
 	"errors"
 	"io"
@@ -29,9 +28,11 @@ const callBytes = 16 << 10
 // Port configures how the calls of one gRPC server are charged to a memory budget. The server must
 // use the codec of wire.ServerOptions.
 type Port struct {
-	Budget  *memory.Budget
-	Pacing  *pace.Controller
-	Shedder *Shedder
+	Budget *memory.Budget
+	Pacing *pace.Controller
+	// Shedder, if set, admits the unary calls of the methods for which StartsWork is true.
+	Shedder    Shedder
+	StartsWork func(method string) bool
 	// MessageBytes is the server's maximum request size, and WindowBytes its flow-control window
 	// per stream. gRPC buffers up to WindowBytes of a request that is waiting for memory.
 	MessageBytes, WindowBytes int
@@ -179,6 +180,13 @@ func (p *Port) Queue(ctx context.Context, bytes int, wait func(context.Context) 
 func (c *call) intercept(
 	ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (any, error) {
+	if p := c.port; p.Shedder != nil && p.StartsWork(info.FullMethod) {
+		turn, err := p.Shedder.AdmitCall(ctx, timeoutOf(ctx))
+		if err != nil {
+			return nil, p.Status(err)
+		}
+		defer turn.Done()
+	}
 	c.handler = handler
 	if c.interceptor == nil {
 		return c.run(ctx, request)
@@ -189,7 +197,6 @@ func (c *call) intercept(
 // run calls the handler. If that fails because its responses exceeded the memory budget, run waits
 // for enough memory and calls it again.
 func (c *call) run(ctx context.Context, request any) (any, error) {
-	defer c.port.Shedder.callEnded(ctx, time.Now())
 	for {
 		response, err := c.handler(ctx, request)
 		if err == nil {

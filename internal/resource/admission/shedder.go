@@ -2,8 +2,6 @@ package admission
 
 import (
 	"context"
-	"runtime"
-	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/internal/resource/overload"
@@ -11,86 +9,34 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const (
-	// probeEvery is the least interval between two measurements of the run queue.
-	probeEvery = 2 * time.Millisecond
-	// runQueueWaits is about how often a call waits for a CPU on its way through a node.
-	runQueueWaits = 8
-	// lateLasts is how long a late call counts as evidence that the run queue is too long. A long queue
-	// alone is also normal for a CPU quota, or for many clients that each wait for their last call.
-	lateLasts = 5 * time.Second
-)
-
-var processStart = time.Now()
-
-// Shedder refuses calls of gRPC and HTTP as soon as their headers are read, while calls wait too long in
-// sockets or for a CPU (rule M13). Most of their cost comes before a partition could refuse them. A nil
-// Shedder refuses nothing.
-type Shedder struct {
-	refused func(*kv.Error)
-
-	// The times are since processStart.
-	probing    atomic.Bool
-	probeBegan atomic.Int64
-	lateUntil atomic.Int64 // lateLasts after the last call that took half of its time
+// Shedder keeps the calls of gRPC and HTTP from using up a node's CPUs (rule M13). Most of their cost
+// comes before a partition could refuse them. Package host implements it.
+type Shedder interface {
+	// AdmitCall blocks until a call may run. Unless it fails, the caller must call Done on the result.
+	AdmitCall(ctx context.Context, timeout time.Duration) (kv.Admission, *kv.Error)
+	// CountRefusal records a refusal in the node's metrics and health.
+	CountRefusal(*kv.Error)
 }
 
-// NewShedder returns a Shedder that reports each refusal to refused.
-func NewShedder(refused func(*kv.Error)) *Shedder { return &Shedder{refused: refused} }
-
-// ErrShed is the refusal of a Shedder. It is a constant, so that a port can encode it in advance.
-var ErrShed = kv.Errorf(kv.Unavailable, "this node is overloaded: its calls wait too long for a CPU").
+// ErrBacklog refuses a call that has waited too long in its socket. It is a constant, so that a port can
+// encode it in advance.
+var ErrBacklog = kv.Errorf(kv.Unavailable, "this node is overloaded: it reads its connections too slowly").
 	WithRetryAfter(2 * kv.RetryAfterMax)
 
-// Sheds reports whether a call that starts new work must be refused with ErrShed. It never blocks.
-func (s *Shedder) Sheds(ctx context.Context) bool {
-	if s == nil {
+// Backlogged reports whether a call whose headers have just been read must be refused with ErrBacklog. Its
+// timeout does not account for its wait in the socket, so its client may have given up. s may be nil.
+func Backlogged(ctx context.Context, s Shedder) bool {
+	waited := mux.Backlog(clientOf(ctx))
+	if s == nil || waited < kv.RetryAfterMin || waited < overload.WaitMax(timeoutOf(ctx)) {
 		return false
 	}
-	now := time.Now()
-	// A very short timeout would be exceeded by the scheduling of an idle node.
-	waitMax := max(overload.WaitMax(timeoutOf(ctx, now)), runQueueWaits*probeEvery)
-	if mux.Backlog(clientOf(ctx)) > waitMax || runQueueWaits*s.runQueueWait(now.Sub(processStart)) > waitMax {
-		s.refused(ErrShed)
-		return true
-	}
-	return false
+	s.CountRefusal(ErrBacklog)
+	return true
 }
 
-func timeoutOf(ctx context.Context, now time.Time) time.Duration {
+func timeoutOf(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
-		return deadline.Sub(now)
+		return max(time.Until(deadline), time.Millisecond)
 	}
 	return kv.RequestTimeoutDefault
-}
-
-// callEnded is called with the context of a unary call, and the time at which its handler began.
-func (s *Shedder) callEnded(ctx context.Context, began time.Time) {
-	if s != nil && time.Since(began) > timeoutOf(ctx, began)/2 {
-		s.lateUntil.Store(int64(time.Since(processStart) + lateLasts))
-	}
-}
-
-// runQueueWait returns how long the current probe has waited for a CPU, or 0 if no calls are late. The
-// calls themselves start the probes, so an idle node has none.
-func (s *Shedder) runQueueWait(now time.Duration) time.Duration {
-	if now > time.Duration(s.lateUntil.Load()) {
-		return 0
-	}
-	probing, wait := s.probing.Load(), now-time.Duration(s.probeBegan.Load())
-	if probing {
-		return wait
-	}
-	if wait >= probeEvery {
-		s.probeBegan.Store(int64(now))
-		if s.probing.CompareAndSwap(false, true) {
-			go s.probe()
-		}
-	}
-	return 0
-}
-
-func (s *Shedder) probe() {
-	runtime.Gosched() // a new goroutine runs next, and only now joins the end of the queue
-	s.probing.Store(false)
 }

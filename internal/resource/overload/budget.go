@@ -13,14 +13,15 @@ const (
 	// grows to a whole token within rampTime.
 	surplusMin = 0.1
 	rampTime   = 2 * time.Second
-	// budgetLasts is how long a budget outlives the last request that it or the node has refused.
-	budgetLasts = time.Second
+	// budgetLasts is how long a budget outlives the node's last refusal.
+	budgetLasts = rampTime + time.Second
 )
 
 // Budgets limits what all calls of one client send to overloaded partitions (rule M14). A partition has a
 // budget only from a refusal until shortly after the last. The zero value is ready for use.
 type Budgets struct {
-	byKey map[laneKey]*budget
+	byKey     map[laneKey]*budget
+	expiredAt kv.Instant
 }
 
 type budget struct {
@@ -30,27 +31,34 @@ type budget struct {
 	advice    time.Duration // of that refusal
 	refusal   *kv.Error     // for the requests that are held back
 	probeAt   kv.Instant    // from this time, one request may be sent without a token
-	endsAt    kv.Instant
+}
+
+func (b *budget) ended(now kv.Instant) bool { return now > b.refusedAt.Add(budgetLasts) }
+
+// HasToken reports whether a read of a partition would be sent now.
+func (bs *Budgets) HasToken(now kv.Instant, p kv.PartitionID) bool {
+	b := bs.byKey[laneKey{p, reads}]
+	return b == nil || b.ended(now) || b.tokens >= 1
 }
 
 // Empty reports whether no partition has a budget.
 func (bs *Budgets) Empty() bool { return len(bs.byKey) == 0 }
 
 // Take is called before a request is sent. If it returns an error, the request must be handled as if
-// the node had refused it. refused says whether that has happened to its call before.
-func (bs *Budgets) Take(now kv.Instant, q *kv.Request, refused bool) *kv.Error {
+// the node had refused it. A request whose transaction has begun may overdraw the budget, at the expense
+// of new ones.
+func (bs *Budgets) Take(now kv.Instant, q *kv.Request, overdraw bool) *kv.Error {
+	if now > bs.expiredAt.Add(kv.RetryAfterMin) {
+		bs.expire(now)
+	}
 	b := bs.byKey[keyOf(q)]
 	switch {
 	case b == nil || Exempt(q):
-	case now > b.endsAt:
-		bs.Expire(now)
-	// A transaction that has begun may overdraw the budget once, at the expense of new ones.
-	case b.tokens >= 1 || !refused && q.Precedence() == kv.Continuing:
+	case b.tokens >= 1 || overdraw:
 		b.tokens--
 	case now >= b.probeAt:
 		b.probeAt = now.Add(b.advice)
 	default:
-		b.endsAt = now.Add(budgetLasts)
 		b.lengthenAdvice(now, q.Partition)
 		return b.refusal
 	}
@@ -76,14 +84,13 @@ func (bs *Budgets) Settle(now kv.Instant, q *kv.Request, err *kv.Error) {
 	case Exempt(q):
 	case err.Overloaded():
 		if b == nil {
-			bs.Expire(now)
+			bs.expire(now)
 			b = &budget{beganAt: now, probeAt: now.Add(err.RetryAfter)}
 			bs.byKey[key] = b
 		}
 		b.tokens = max(b.tokens, 0) // the debt was for requests like this one, which return nothing
 		b.refusedAt = now
 		b.advice = err.RetryAfter
-		b.endsAt = now.Add(budgetLasts)
 	case b == nil || err != nil && err.What == kv.MemoryLimit:
 	// The partition has another leader or none, and a failover must not be slowed down.
 	case err != nil && (err.Kind == kv.NotLeader || err.Kind == kv.WrongPartition || err.Kind == kv.Unavailable):
@@ -93,10 +100,11 @@ func (bs *Budgets) Settle(now kv.Instant, q *kv.Request, err *kv.Error) {
 	}
 }
 
-// Expire removes the budgets that have ended. The order of the map has no effect.
-func (bs *Budgets) Expire(now kv.Instant) {
+// expire removes the budgets that have ended. The order of the map has no effect.
+func (bs *Budgets) expire(now kv.Instant) {
 	if bs.byKey == nil {
 		bs.byKey = map[laneKey]*budget{}
 	}
-	maps.DeleteFunc(bs.byKey, func(_ laneKey, b *budget) bool { return now > b.endsAt })
+	bs.expiredAt = now
+	maps.DeleteFunc(bs.byKey, func(_ laneKey, b *budget) bool { return b.ended(now) })
 }

@@ -105,7 +105,7 @@ func (m *model) call(q *kv.Request, timeout time.Duration, n *tally) {
 }
 
 func (m *model) send(c *modelCall) {
-	if err := m.budgets.Take(m.now, c.request, c.refused); err != nil {
+	if err := m.budgets.Take(m.now, c.request, !c.refused && c.request.Precedence() == kv.Continuing); err != nil {
 		m.retry(c, err)
 		return
 	}

@@ -1,7 +1,6 @@
 package overload
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -10,59 +9,52 @@ import (
 
 const s = time.Second
 
-// These properties return a description of their violation, so that planted bugs can be run against them.
+func TestThroughputLevelsOff(t *testing.T)         { throughputLevelsOff(t) }
+func TestStalledDiskCausesNoRefusals(t *testing.T) { stalledDiskCausesNoRefusals(t) }
+func TestOverloadSparesOtherWork(t *testing.T)     { overloadSparesOtherWork(t) }
 
-func levelsOff(multiple float64) (violation string) {
-	m := newModel()
-	m.offer(put(2), multiple, 0, 2*s, s)
-	during := m.offer(put(2), multiple, 2*s, 6*s, s)
-	after := m.offer(put(2), 0.7, 7*s, 9*s, s)
-	m.run()
-	switch {
-	case during.inTime < 4*capacity*85/100:
-		return describe("too few requests were served in time", during)
-	case during.refusals > during.inTime/2:
-		return describe("the client has sent too many requests that were refused", during)
-	case after.inTime != after.calls:
-		return describe("requests failed after the overload", after)
-	}
-	return ""
-}
-
-func TestThroughputLevelsOff(t *testing.T) {
+func throughputLevelsOff(t testing.TB) {
 	for _, multiple := range []float64{1.2, 2, 10} {
-		if v := levelsOff(multiple); v != "" {
-			t.Errorf("at %v times the capacity: %s", multiple, v)
+		m := newModel()
+		m.offer(put(2), multiple, 0, 2*s, s)
+		during := m.offer(put(2), multiple, 2*s, 6*s, s)
+		after := m.offer(put(2), 0.7, 7*s, 9*s, s)
+		m.run()
+		if during.inTime < 4*capacity*85/100 || during.refusals > during.inTime/2 || after.inTime != after.calls {
+			t.Errorf("at %v times the capacity: %+v, and afterwards %+v", multiple, during, after)
 		}
 	}
 }
 
-func stallIsNoOverload(timeout time.Duration) (violation string) {
-	m := newModel()
-	stalled, resumed := m.now.Add(s), m.now.Add(3*s)
-	m.delay = func(q *kv.Request) time.Duration {
-		if q.Writes() && m.now > stalled && m.now < resumed {
-			return time.Duration(resumed - m.now)
-		}
-		return ms
-	}
-	writes, reads := m.offer(put(2), 0.4, 0, 6*s, timeout), m.offer(get(2), 0.1, s, 3*s-100*ms, s)
-	m.queue.lanes[keyOf(put(2))] = &lane{laneKey: keyOf(put(2)), window: window{congestedUntil: resumed}}
-	m.run()
-	switch {
-	case writes.refusals > 0 || writes.inTime != writes.calls:
-		return describe("writes failed", writes)
-	case reads.slowest > 20*ms || reads.inTime != reads.calls:
-		return describe("reads waited for the writes", reads)
-	}
-	return ""
-}
-
-func TestStalledDiskCausesNoRefusals(t *testing.T) {
+func stalledDiskCausesNoRefusals(t testing.TB) {
 	for _, timeout := range []time.Duration{4 * s, 10 * s} {
-		if v := stallIsNoOverload(timeout); v != "" {
-			t.Errorf("with a timeout of %v: %s", timeout, v)
+		m := newModel()
+		stalled, resumed := m.now.Add(s), m.now.Add(3*s)
+		m.delay = func(q *kv.Request) time.Duration {
+			if q.Writes() && m.now > stalled && m.now < resumed {
+				return time.Duration(resumed - m.now)
+			}
+			return ms
 		}
+		// The window is small already, so that the writes have to wait.
+		m.queue.lanes[keyOf(put(2))] = &lane{laneKey: keyOf(put(2)), window: window{congestedUntil: resumed}}
+		writes, reads := m.offer(put(2), 0.3, 0, 6*s, timeout), m.offer(get(2), 0.1, s, 3*s-100*ms, s)
+		m.run()
+		if writes.refusals > 0 || writes.inTime != writes.calls || reads.slowest > 20*ms || reads.inTime != reads.calls {
+			t.Errorf("with a timeout of %v, the writes are %+v, and the reads %+v", timeout, writes, reads)
+		}
+	}
+}
+
+func overloadSparesOtherWork(t testing.TB) {
+	m := newModel()
+	transaction := put(2)
+	transaction.Commit.Start = 1
+	m.offer(put(2), 5, 0, 6*s, s)
+	other, begun := m.offer(put(3), 0.02, 2*s, 6*s, s), m.offer(transaction, 0.3, 2*s, 6*s, s)
+	m.run()
+	if other.refusals > 0 || other.inTime != other.calls || begun.refusals > 0 || begun.inTime != begun.calls {
+		t.Errorf("another partition's writes are %+v, and the transactions that had begun %+v", other, begun)
 	}
 }
 
@@ -72,7 +64,7 @@ func TestDistanceCausesNoRefusals(t *testing.T) {
 	n := m.offer(put(2), 0.7, 0, 10*s, 3*s)
 	m.run()
 	if n.refusals > 0 || n.inTime != n.calls {
-		t.Error(describe("writes failed", n))
+		t.Errorf("the writes are %+v", n)
 	}
 }
 
@@ -83,29 +75,7 @@ func TestBurstWithinItsDeadlineCompletes(t *testing.T) {
 	}
 	m.run()
 	if n.inTime != n.calls {
-		t.Error(describe("writes failed", n))
-	}
-}
-
-func othersGoOn() (violation string) {
-	m := newModel()
-	transaction := put(2)
-	transaction.Commit.Start = 1
-	m.offer(put(2), 5, 0, 6*s, s)
-	other, begun := m.offer(put(3), 0.02, 2*s, 6*s, s), m.offer(transaction, 0.05, 2*s, 6*s, s)
-	m.run()
-	switch {
-	case other.refusals > 0 || other.inTime != other.calls:
-		return describe("another partition's writes failed", other)
-	case begun.refusals > 0 || begun.inTime != begun.calls:
-		return describe("transactions that had begun failed", begun)
-	}
-	return ""
-}
-
-func TestOverloadSparesOtherWork(t *testing.T) {
-	if v := othersGoOn(); v != "" {
-		t.Error(v)
+		t.Errorf("the writes are %+v", n)
 	}
 }
 
@@ -182,7 +152,7 @@ func TestFailoverEndsABudget(t *testing.T) {
 	var bs Budgets
 	now, query := kv.Instant(time.Hour), &kv.Request{Partition: 2, Outcome: &kv.OutcomeOf{}}
 	bs.Settle(now, get(2), kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(s))
-	if bs.Take(now, get(2), false) == nil || bs.Take(now, get(3), false) != nil || bs.Take(now, query, true) != nil {
+	if bs.Take(now, get(2), false) == nil || bs.Take(now, get(3), false) != nil || bs.Take(now, query, false) != nil {
 		t.Error("the budget must hold back new work for its partition, and nothing else")
 	}
 	bs.Settle(now, get(2), kv.Errorf(kv.NotLeader, "moved"))
@@ -190,5 +160,3 @@ func TestFailoverEndsABudget(t *testing.T) {
 		t.Error("the budget has outlived its leader")
 	}
 }
-
-func describe(what string, n *tally) string { return fmt.Sprintf("%s: %+v", what, *n) }

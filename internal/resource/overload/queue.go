@@ -127,11 +127,11 @@ func (t *Ticket) refuse(now kv.Instant, delay time.Duration) {
 		t.Refusal = l.refusal
 		return
 	case now > l.answeredAt.Add(queueWaitMax):
-		t.Refusal = kv.Errorf(kv.Unavailable, "partition %d is not answering its requests on this node", l.partition).
+		t.Refusal = kv.Errorf(kv.Unavailable, "%v has not answered its requests for %v", l.laneKey, queueWaitMax).
 			WithRemedy("; the request had no effect; try again")
 	default:
-		t.Refusal = kv.Errorf(kv.Unavailable, "partition %d is overloaded: its requests wait too long to start",
-			l.partition).WithRetryAfter(delay + l.latency)
+		t.Refusal = kv.Errorf(kv.Unavailable, "%v is overloaded: its requests wait too long to start", l.laneKey).
+			WithRetryAfter(delay + l.latency)
 	}
 	t.Refusal.Partition = l.partition
 	l.refusal = t.Refusal
@@ -148,19 +148,19 @@ func (q *Queue) size(now kv.Instant, l *lane) float64 {
 }
 
 // fits reports whether a request may start. Continuing requests do not count the new work in flight,
-// so they never wait for it. New work gets only the least share while they wait (rule M12).
+// so they never wait for it. While they wait, only a few new requests start (rule M12).
 func (q *Queue) fits(now kv.Instant, t *Ticket) bool {
 	l := t.lane
 	own := &l.levels[t.precedence]
 	busy := max(q.busy, 1)
-	if own.flying*busy < congestedRequests || (own.flightCost+t.cost)*busy <= congestedCost {
-		return true
-	}
 	cost := own.flightCost + t.cost
-	if t.precedence == kv.Starting {
-		if l.continuingWaits() || l.kind == reads && q.lanes[laneKey{l.partition, writes}].continuingWaits() {
-			return false
-		}
+	switch {
+	case own.flying*busy < congestedRequests:
+		return true
+	case t.precedence == kv.Continuing:
+	case l.continuingWaits() || l.kind == reads && q.lanes[laneKey{l.partition, writes}].continuingWaits():
+		return false
+	case cost*busy > congestedCost:
 		cost += l.levels[kv.Continuing].flightCost
 	}
 	return float64(cost) <= q.size(now, l)

@@ -1,6 +1,10 @@
 package overload
 
-import "github.com/kvd-db/kvd/kv"
+import (
+	"fmt"
+
+	"github.com/kvd-db/kvd/kv"
+)
 
 // A request's cost is its approximate CPU time in multiples of a small put's. The estimate only
 // weighs requests against each other, because windows follow the measured latency.
@@ -9,6 +13,7 @@ const (
 	bytesPerCost = 4 << 10
 	partCost     = 3 // a Prepare, its log entries and its Resolve
 	pageCost     = 8 // a scan, whose size is unknown until it has run
+	callCost     = 8
 )
 
 // Work describes a request to a Queue.
@@ -31,6 +36,7 @@ const (
 	reads laneKind = iota
 	writes
 	uploads
+	calls // of a port, whatever their partitions
 )
 
 func keyOf(q *kv.Request) laneKey {
@@ -51,6 +57,16 @@ func Request(q *kv.Request) Work { return Work{keyOf(q), q.Precedence(), costOf(
 // of them late.
 func Upload(p kv.PartitionID, bytes int) Work {
 	return Work{laneKey{p, uploads}, kv.Starting, 1 + bytes/bytesPerCost}
+}
+
+// Call describes a call of gRPC or HTTP.
+func Call() Work { return Work{laneKey{kind: calls}, kv.Starting, callCost} }
+
+func (k laneKey) String() string {
+	if k.kind == calls {
+		return "this node"
+	}
+	return fmt.Sprint("partition ", k.partition)
 }
 
 func costOf(q *kv.Request) int {

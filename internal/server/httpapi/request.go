@@ -65,9 +65,6 @@ func (x *exchange) run(ctx context.Context) error {
 	if x.r.ProtoMajor == 2 {
 		port = x.server.port2
 	}
-	if api.StartsWork(x.route.call) && port.Shedder.Sheds(ctx) {
-		return admission.ErrShed
-	}
 	charges, err := port.Begin(ctx, x.route.call, 1) // responses are encoded as they are written
 	if err != nil {
 		return err

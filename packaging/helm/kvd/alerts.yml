@@ -79,6 +79,11 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "Compactions, garbage collection, expiry or a rebuild in {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} cannot keep up. See kvcli status."}
+      - alert: KvdOverloaded
+        expr: max by (job, namespace, cluster, app_kubernetes_io_name) (kvd_problems{sort="overload"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A node of {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} is overloaded, and refuses requests. See kvcli status and kvcli clients."}
       - alert: KvdAuditRecordsLost
         # The counter keeps the alert on if the node restarts.
         expr: kvd_audit_loss_recent > 0 or increase(kvd_audit_dropped_total[1h]) > 0

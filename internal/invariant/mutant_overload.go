@@ -1,0 +1,10 @@
+package invariant
+
+// Mutants of admission under overload.
+const (
+	WaitsToDeadline Mutant = "WaitsToDeadline" // a request waits until its deadline
+	StallRefused    Mutant = "StallRefused"    // the time in which nothing is answered counts as overload
+	WindowFixed     Mutant = "WindowFixed"     // a window ignores late responses
+	BegunWaits      Mutant = "BegunWaits"      // a transaction's later steps queue with new work
+	NoBudget        Mutant = "NoBudget"        // a client sends every request to an overloaded partition
+)

@@ -1,0 +1,76 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/harness/cluster"
+)
+
+// TestOverload has far more clients run expensive transactions than a node can serve in time. It is not
+// parallel, because it takes all CPUs.
+func TestOverload(t *testing.T) {
+	c := cluster.Start(t, 1)
+	db, other := c.Client(t).In("busy"), c.Client(t)
+	check(t, db.Admin().CreateKeyspace(t.Context(), "busy", client.ByHash(64)))
+	lease, err := db.GrantLease(t.Context(), 10*time.Second)
+	check(t, err)
+
+	var next atomic.Int64
+	var committed, refused sync.Map
+	ctx, stop := context.WithCancel(t.Context())
+	var load sync.WaitGroup
+	defer load.Wait()
+	defer stop()
+	for range 2000 {
+		load.Go(func() {
+			for ctx.Err() == nil {
+				attempt, cancel := context.WithTimeout(ctx, time.Second)
+				key := fmt.Sprint(next.Add(1), "/")
+				_, err := db.Update(attempt, func(_ context.Context, tx *client.Tx) error {
+					tx.DeletePrefix([]byte(key))
+					tx.Put([]byte(key), nil)
+					return nil
+				})
+				if err == nil {
+					committed.Store(key, true)
+				} else if kv.AsError(err).Overloaded() && errors.Is(err, client.ErrUnavailable) {
+					refused.Store(key, true)
+					<-attempt.Done()
+				}
+				cancel()
+			}
+		})
+	}
+	awaitProblem(t, c, kv.ProblemOverload, "it refuses requests")
+	if hasPromtool(t) {
+		fires(t, c, "KvdOverloaded")
+	}
+	committed.Clear()
+	c.Eventually(t, "a transaction commits during the overload", func() error {
+		for range committed.Range {
+			return nil
+		}
+		return errors.New("none has committed")
+	})
+	_, err = other.Put(t.Context(), []byte("k"), nil)
+	check(t, err)
+	check(t, lease.Context().Err())
+
+	stop()
+	load.Wait()
+	awaitHealthy(t, c)
+	for row, err := range db.Scan(t.Context(), client.All()) {
+		check(t, err)
+		if _, ok := refused.Load(string(row.Key)); ok {
+			t.Errorf("the refused write of %s was applied", row.Key)
+		}
+	}
+}
