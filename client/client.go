@@ -27,6 +27,7 @@ type shared struct {
 	unsettled unsettled
 	settled   settled
 	hot       hot
+	warnings  conflictWarnings
 	leases    *leases
 	closing   sync.Once
 	closed    atomic.Bool

@@ -21,7 +21,8 @@ const (
 // Update runs fn in a transaction and commits it atomically. If data that fn read has changed in
 // the meantime, Update calls fn again with a new Tx, until the commit succeeds, the context ends or
 // WithMaxAttempts is reached. fn should therefore have no side effects outside the Tx (see
-// Tx.OnCommit).
+// Tx.OnCommit). If the context has no deadline and the conflicts do not end, Update logs a warning
+// that names the key (see WithLogger).
 //
 // If fn returns an error, the transaction is rolled back and the error is returned unchanged. A
 // panic also rolls back, and is propagated. If the context ends before the outcome of the commit is
@@ -49,6 +50,7 @@ func (c *Client) Update(
 		if r.settings.attemptsMax > 0 && r.attempts >= r.settings.attemptsMax {
 			return r.end(ctx, tx.attempt, done, err)
 		}
+		r.warnOfRepeats(ctx, tx.attempt, err)
 		if gone := r.pause(ctx, tx, err); gone != nil {
 			return r.end(ctx, tx.attempt, done, fmt.Errorf("%w: attempt %d of the transaction had failed with: %w",
 				gone, r.attempts, err))
@@ -107,6 +109,7 @@ type run struct {
 	latest   atomic.Pointer[attempt]
 	backoff  time.Duration
 	losses   losses
+	repeats  repeats
 	over     bool // committed or possibly committed, so no attempt may follow
 }
 
