@@ -30,6 +30,7 @@ var deterministic = []string{
 	"internal/node", "internal/recovery", "internal/recovery/witness", "internal/resource/overload",
 	"internal/resource/sizing", "internal/revision",
 	"internal/router/locator", "internal/router/routing", "internal/transport/route",
+	"internal/spans",
 }
 
 // These size limits may only be lowered.
