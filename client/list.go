@@ -166,7 +166,7 @@ func (l *listing) page(ctx context.Context, m *merge, limit int) error {
 			return m.failed(key, err)
 		case key == nil:
 			l.done = true
-		case !rangesContain([]Range{l.rest}, key):
+		case !l.rest.span().Contains(key):
 			waste += len(key) + len(value)
 		default:
 			open := m.reach(key)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/spans"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -71,16 +72,11 @@ func protectionOf(plan *kv.Commit) (p kv.Protection) {
 			p.Reads = append(p.Reads, m)
 		}
 	}
-	// The search is quadratic, so a large commit skips it. Its written keys inside the spans are
-	// then claimed only as parts of those spans.
-	const comparisonsMax = 1 << 20
 	p.Spans = plan.Spans
-	if len(p.Spans)*len(plan.Writes) <= comparisonsMax {
-		for i := range plan.Writes {
-			key := plan.Writes[i].Key
-			if slices.ContainsFunc(p.Spans, func(s kv.Span) bool { return s.Contains(key) }) {
-				p.Writes = append(p.Writes, kv.Write{Kind: kv.WritePut, Key: key})
-			}
+	scanned := spans.Merge(plan.Spans)
+	for i := range plan.Writes {
+		if key := plan.Writes[i].Key; spans.Contain(scanned, key) {
+			p.Writes = append(p.Writes, kv.Write{Kind: kv.WritePut, Key: key})
 		}
 	}
 	return p

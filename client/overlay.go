@@ -3,10 +3,12 @@ package client
 import (
 	"bytes"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/google/btree"
 
+	"github.com/kvd-db/kvd/internal/spans"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -62,11 +64,23 @@ type overlay struct {
 	writes *btree.BTreeG[*buffered] // nil until the first write
 	// cleared holds the ranges deleted by DeleteRange. A later write takes precedence over them. A
 	// later Add becomes a Put there, because its result is known.
-	cleared rangeSet
-	// fences has the keys passed to Tx.Fence, which no range in cleared contains, with the highest
-	// token that has passed in this transaction.
-	fences map[string]uint64
-	bytes  int // total size of the keys and values in writes
+	// Fences are exempt, although the ranges contain them.
+	cleared spans.Set
+	fences  *btree.BTreeG[fence] // nil until the first call of Tx.Fence
+	// unswept has the writes that no deleted range has covered since they were made, so that
+	// overlapping ranges visit each write once. It is nil until a range is deleted.
+	unswept *btree.BTreeG[*buffered]
+	bytes   int // total size of the keys and values in writes
+}
+
+// fence is a key passed to Tx.Fence, with the highest token that has passed in this transaction.
+type fence struct {
+	key    []byte
+	passed uint64
+}
+
+func newWrites() *btree.BTreeG[*buffered] {
+	return btree.NewG(overlayDegree, func(a, b *buffered) bool { return bytes.Compare(a.key, b.key) < 0 })
 }
 
 func (o *overlay) find(key []byte) (*buffered, bool) {
@@ -76,11 +90,34 @@ func (o *overlay) find(key []byte) (*buffered, bool) {
 	return o.writes.Get(&buffered{key: key})
 }
 
-func (o *overlay) isCleared(key []byte) bool { return o.cleared.contains(key) }
+func (o *overlay) isCleared(key []byte) bool { return o.cleared.Contains(key) && !o.isFence(key) }
+
+func (o *overlay) isFence(key []byte) bool { return o.fences != nil && o.fences.Has(fence{key: key}) }
+
+// clearedIn returns the deleted parts of a range, in order and without the fences.
+func (o *overlay) clearedIn(r Range) (all []kv.Span) {
+	for rest := range o.cleared.Within(r.span()) {
+		if o.fences != nil {
+			o.fences.AscendGreaterOrEqual(fence{key: rest.Start}, func(f fence) bool {
+				if !rest.Contains(f.key) {
+					return false
+				}
+				all = append(all, kv.Span{Start: rest.Start, End: f.key})
+				rest.Start = kv.Key(f.key).Next()
+				return true
+			})
+		}
+		all = append(all, rest)
+	}
+	return slices.DeleteFunc(all, kv.Span.IsEmpty)
+}
 
 func (o *overlay) set(b *buffered) {
 	if o.writes == nil {
-		o.writes = btree.NewG(overlayDegree, func(a, b *buffered) bool { return bytes.Compare(a.key, b.key) < 0 })
+		o.writes = newWrites()
+	}
+	if o.unswept != nil {
+		o.unswept.ReplaceOrInsert(b)
 	}
 	o.bytes += len(b.key) + len(b.value)
 	old, was := o.writes.ReplaceOrInsert(b)
@@ -156,40 +193,46 @@ func (o *overlay) add(key []byte, delta int64, expect kv.Expect) *kv.Error {
 // clear deletes a range, except for its fences. Buffered writes in it become deletions instead of being
 // dropped, because the key whose partition decides the commit (the anchor) must remain a written key.
 func (o *overlay) clear(r Range) {
-	for _, b := range o.in(r) {
-		if _, spared := o.fences[string(b.key)]; !spared {
-			o.set(&buffered{key: b.key, kind: kv.WriteDelete, expect: b.expect})
+	if o.unswept == nil {
+		o.unswept = newWrites()
+		for _, b := range o.in(Range{}) {
+			o.unswept.ReplaceOrInsert(b)
 		}
 	}
-	o.cleared.add(r)
-	for key := range o.fences {
-		o.cleared.remove([]byte(key))
+	for _, b := range writesIn(o.unswept, r) {
+		if !o.isFence(b.key) {
+			o.set(&buffered{key: b.key, kind: kv.WriteDelete, expect: b.expect})
+		}
+		o.unswept.Delete(b)
 	}
+	o.cleared.Add(r.span())
 }
 
 // spare exempts a fence from the deleted ranges, both earlier and later ones. Without its fence, a
 // former owner could write again. It returns the highest token that has passed so far.
 func (o *overlay) spare(key []byte, passed uint64) uint64 {
 	if o.fences == nil {
-		o.fences = map[string]uint64{}
+		o.fences = btree.NewG(overlayDegree, func(a, b fence) bool { return bytes.Compare(a.key, b.key) < 0 })
 	}
-	passed = max(passed, o.fences[string(key)])
-	o.fences[string(key)] = passed
-	o.cleared.remove(key)
+	before, _ := o.fences.Get(fence{key: key})
+	passed = max(passed, before.passed)
+	o.fences.ReplaceOrInsert(fence{slices.Clone(key), passed})
 	return passed
 }
 
 // in returns the writes in a range, in key order.
-func (o *overlay) in(r Range) []*buffered {
-	if o.writes == nil || r.empty() {
+func (o *overlay) in(r Range) []*buffered { return writesIn(o.writes, r) }
+
+func writesIn(writes *btree.BTreeG[*buffered], r Range) []*buffered {
+	if writes == nil || r.empty() {
 		return nil
 	}
 	var all []*buffered
 	take := func(b *buffered) bool { all = append(all, b); return true }
 	if len(r.End) == 0 {
-		o.writes.AscendGreaterOrEqual(&buffered{key: r.Start}, take)
+		writes.AscendGreaterOrEqual(&buffered{key: r.Start}, take)
 	} else {
-		o.writes.AscendRange(&buffered{key: r.Start}, &buffered{key: r.End}, take)
+		writes.AscendRange(&buffered{key: r.Start}, &buffered{key: r.End}, take)
 	}
 	return all
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/spans"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -18,7 +19,7 @@ const cacheBytesMax = 16 << 20
 type readSet struct {
 	keys   map[string]seen
 	bytes  int
-	spans  []Range // spans[:merged] is sorted and merged
+	spans  []kv.Span // spans[:merged] is sorted and merged
 	merged int
 	over   bool // the reads exceeded the commit limit, so the set is incomplete
 }
@@ -64,10 +65,10 @@ func (r *readSet) noteSpan(s Range) {
 	if s.empty() {
 		return
 	}
-	r.spans = append(r.spans, s.clone())
+	r.spans = append(r.spans, s.clone().span())
 	// Merging sorts the whole list, so it waits until the list has doubled.
 	if len(r.spans) >= 2*r.merged+64 {
-		r.spans = mergeRanges(r.spans)
+		r.spans = spans.Merge(r.spans)
 		r.merged = len(r.spans)
 		if r.merged > kv.CommitKeysMax {
 			r.spans = r.spans[:kv.CommitKeysMax]
@@ -78,11 +79,11 @@ func (r *readSet) noteSpan(s Range) {
 
 // list returns the reads that a commit must validate, sorted: the ranges, and the keys outside of
 // them.
-func (r *readSet) list() (keys []string, spans []Range) {
-	r.spans = mergeRanges(r.spans)
+func (r *readSet) list() (keys []string, ranges []kv.Span) {
+	r.spans = spans.Merge(r.spans)
 	r.merged = len(r.spans)
 	for k := range r.keys {
-		if !rangesContain(r.spans, []byte(k)) {
+		if !spans.Contain(r.spans, []byte(k)) {
 			keys = append(keys, k)
 		}
 	}

@@ -44,7 +44,9 @@ type attempt struct {
 	done   bool
 	spaces map[string]*space
 	anchor *anchor
-	scans  []*merge // the open scans whose rows are not in the read set yet
+	// keys and bytes measure the writes in all keyspaces, until the attempt is closed.
+	keys, bytes int
+	scans       []*merge // the open scans whose rows are not in the read set yet
 	// invalid is the error of the first invalid write, which Commit returns.
 	invalid *kv.Error
 	// overtaken is the error of a read that can succeed only in a new attempt.
@@ -224,7 +226,7 @@ func (t *Tx) DeleteRange(r Range) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.writable() {
-		t.space.writes.clear(r)
+		_ = t.edit(func(o *overlay) *kv.Error { o.clear(r); return nil })
 	}
 }
 
@@ -257,7 +259,7 @@ func (t *Tx) write(key []byte, invalid *kv.Error, do func(*overlay) *kv.Error) {
 		invalid = t.checkWriteLimits()
 	}
 	if invalid == nil {
-		invalid = do(&t.space.writes)
+		invalid = t.edit(do)
 	}
 	if invalid != nil {
 		if t.invalid == nil {
@@ -270,18 +272,24 @@ func (t *Tx) write(key []byte, invalid *kv.Error, do func(*overlay) *kv.Error) {
 	}
 }
 
+// edit changes the writes in t's keyspace, and updates the attempt's totals. t.mu must be held.
+func (t *Tx) edit(do func(*overlay) *kv.Error) *kv.Error {
+	o := &t.space.writes
+	keys, bytes := o.count(), o.bytes
+	err := do(o)
+	t.keys += o.count() - keys
+	t.bytes += o.bytes - bytes
+	return err
+}
+
 // checkWriteLimits rejects further writes once the buffer exceeds the limits of a commit, so that a
 // transaction that is bound to fail cannot exhaust memory. a.mu must be held.
 func (a *attempt) checkWriteLimits() *kv.Error {
-	keys, size := 0, 0
-	for _, s := range a.spaces {
-		keys, size = keys+s.writes.count(), size+s.writes.bytes
-	}
 	switch {
-	case keys > kv.CommitKeysMax:
-		return tooManyKeys(keys)
-	case size > kv.CommitBytesMax:
-		return tooManyBytes(size)
+	case a.keys > kv.CommitKeysMax:
+		return tooManyKeys(a.keys)
+	case a.bytes > kv.CommitBytesMax:
+		return tooManyBytes(a.bytes)
 	}
 	return nil
 }

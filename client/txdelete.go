@@ -21,7 +21,7 @@ func (a *attempt) expand(ctx context.Context) *kv.Error {
 		left -= s.writes.count()
 	}
 	for _, s := range a.sorted() {
-		for some := range slices.Chunk(s.writes.cleared.overlapping(Range{}), deletedRangesAtOnce) {
+		for some := range slices.Chunk(s.writes.clearedIn(Range{}), deletedRangesAtOnce) {
 			n, err := a.deleteIn(ctx, s, some, left)
 			if err != nil {
 				return err
@@ -33,7 +33,7 @@ func (a *attempt) expand(ctx context.Context) *kv.Error {
 }
 
 // deleteIn buffers a deletion for each stored key in the ranges. It fails if there are more than limit.
-func (a *attempt) deleteIn(ctx context.Context, s *space, ranges []Range, limit int) (n int, err *kv.Error) {
+func (a *attempt) deleteIn(ctx context.Context, s *space, ranges []kv.Span, limit int) (n int, err *kv.Error) {
 	ks, err := a.view.keyspace(ctx, s.name)
 	if err != nil {
 		return 0, err
@@ -68,17 +68,17 @@ func (a *attempt) deleteIn(ctx context.Context, s *space, ranges []Range, limit 
 		}
 		// A key that another transaction inserts after the scan would survive the deletion. With
 		// the range in the read set, it causes a conflict instead.
-		s.reads.noteSpan(ranges[i])
+		s.reads.noteSpan(Range{Start: ranges[i].Start, End: ranges[i].End})
 	}
 	return n, nil
 }
 
 // scanKeys opens a scan of the keys of each range, concurrently. The caller must close the scans, even
 // after an error.
-func (a *attempt) scanKeys(ctx context.Context, ks kv.Keyspace, ranges []Range) ([]*rows, *kv.Error) {
+func (a *attempt) scanKeys(ctx context.Context, ks kv.Keyspace, ranges []kv.Span) ([]*rows, *kv.Error) {
 	scans, errs := make([]*rows, len(ranges)), make([]*kv.Error, len(ranges))
 	open := func(i int) {
-		q, _ := queryOf(ks, ranges[i], &scanSettings{keysOnly: true})
+		q, _ := queryOf(ks, Range{Start: ranges[i].Start, End: ranges[i].End}, &scanSettings{keysOnly: true})
 		q.Urgent = true // the commit waits for the scan, and conflicts with every write meanwhile
 		scans[i], errs[i] = a.view.scan(ctx, q)
 	}

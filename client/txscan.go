@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/spans"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -68,7 +69,7 @@ type merge struct {
 	ks       kv.Keyspace
 	store    *rows
 	writes   []*buffered // remaining writes, in scan order
-	cleared  []Range
+	cleared  []kv.Span
 	used     bool // the stored row in store.next has been consumed
 
 	// The attempt's mu guards the following fields.
@@ -84,9 +85,9 @@ func (t *Tx) merger(whole Range) opener {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var writes []*buffered
-	var cleared []Range
+	var cleared []kv.Span
 	if !t.done { // the commit uses the overlay without the mutex
-		writes, cleared = t.space.writes.in(whole), t.space.writes.cleared.overlapping(whole)
+		writes, cleared = t.space.writes.in(whole), t.space.writes.clearedIn(whole)
 	}
 	return func(ctx context.Context, r Range, s *scanSettings) (*merge, error) {
 		t.mu.Lock()
@@ -118,13 +119,13 @@ func (m *merge) seek(ctx context.Context, rest Range, limit int) error {
 	m.store.close()
 	q.Limit = limit
 	m.used = false
-	for len(m.writes) > 0 && !rangesContain([]Range{rest}, m.writes[0].key) {
+	for len(m.writes) > 0 && !rest.span().Contains(m.writes[0].key) {
 		m.writes = m.writes[1:]
 	}
 	// Fetch extra rows, because each buffered write can hide one stored row and a deleted range can
 	// hide any number.
 	switch {
-	case slices.ContainsFunc(m.cleared, rest.overlaps):
+	case spans.Overlap(m.cleared, rest.span()):
 		q.Limit = 0
 	case q.Limit > 0:
 		q.Limit += min(len(m.writes), math.MaxInt-q.Limit)
@@ -214,7 +215,7 @@ func (m *merge) next() (key, value []byte, version Timestamp, err *kv.Error) {
 		order := m.compare(row)
 		m.used = order >= 0
 		if order > 0 {
-			if rangesContain(m.cleared, row) {
+			if spans.Contain(m.cleared, row) {
 				continue
 			}
 			return row, m.store.next.Value, m.store.next.Version, nil

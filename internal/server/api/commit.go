@@ -301,9 +301,6 @@ func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
 		case *apipb.Write_Delete:
 			tx.Delete(w.Key)
 		case *apipb.Write_DeleteRange:
-			if ctx.Err() != nil { // each range takes time that grows with the writes before it
-				return ctx.Err()
-			}
 			r, _ := rangeOf(op.DeleteRange) // already checked
 			if op.DeleteRange.GetAll() {
 				r = client.All()
