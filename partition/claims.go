@@ -185,14 +185,11 @@ func (ks *claims) releaseAll() {
 // meanwhile.
 func (k *claim) overtakenBy(x *intent) *kv.Error {
 	id := x.owner.transaction()
-	// The check only saves a wait, so a commit for which it would be expensive just waits.
-	const comparisonsMax = 1 << 20
-	reads := len(x.req.Reads) + len(x.req.Spans)
-	if id.IsZero() || reads == 0 || reads*len(x.req.Writes) > comparisonsMax {
+	if id.IsZero() {
 		return nil
 	}
 	for i := range x.req.Writes {
-		if key := x.req.Writes[i].Key; k.writes(key) && x.reads(key) {
+		if key := x.req.Writes[i].Key; x.reads(i) && k.writes(key) {
 			err := limits.KeyError(kv.Conflict, key,
 				"claimed by another transaction, which commit %v would overtake; claim the key or read it again, then commit with a new ID",
 				id)

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/kvd-db/kvd/internal/spans"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/txn"
 )
@@ -18,15 +19,15 @@ func spanOf(a, b int) kv.Span {
 }
 
 // The latched spans cover all spans that were read, and are few, disjoint and sorted.
-func TestMergeSpans(t *testing.T) {
+func TestSpansToLatch(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
-		var spans []kv.Span
+		var read []kv.Span
 		for range rng.IntN(60) {
 			a := rng.IntN(1000)
-			spans = append(spans, spanOf(a, a+1+rng.IntN(30)))
+			read = append(read, spanOf(a, a+1+rng.IntN(30)))
 		}
-		merged := mergeSpans(spans)
+		merged := spansToLatch(spans.Merge(read))
 		if len(merged) > spansLatchedMax {
 			t.Fatalf("%d spans are latched, more than spansLatchedMax", len(merged))
 		}
@@ -35,7 +36,7 @@ func TestMergeSpans(t *testing.T) {
 				t.Fatalf("span %s is not strictly after %s", m, merged[i-1])
 			}
 		}
-		for _, s := range spans {
+		for _, s := range read {
 			covered := false
 			for _, m := range merged {
 				covered = covered || m.ContainsSpan(s)
@@ -66,6 +67,29 @@ func TestDeclareNamesEachKeyOnce(t *testing.T) {
 	}
 	if string(c.latchOf(0).Span.Start) != "m" || string(c.latchOf(1).Span.Start) != "c" || c.declared.blind {
 		t.Fatalf("the writes map to the wrong latches, or count as blind: %v", c.declared)
+	}
+}
+
+func TestDeclareFindsWritesThatWereRead(t *testing.T) {
+	q := &kv.Commit{
+		Reads: []kv.ReadMark{{Key: kv.Key("900")}, {Key: kv.Key("901")}, {Key: kv.Key("900")}},
+		Spans: []kv.Span{spanOf(500, 600)},
+	}
+	for i := range 2 * spansLatchedMax { // their latches also cover the gaps between them
+		q.Spans = append(q.Spans, spanOf(10*i, 10*i+5))
+	}
+	want := map[string]bool{"900": true, "902": false, "599": true, "600": false, "004": true, "005": false}
+	for key := range want {
+		q.Writes = append(q.Writes, kv.Write{Kind: kv.WriteAdd, Key: kv.Key(key)})
+	}
+	c := newCommit(nil, q)
+	if err := c.declare(EncodeAheadBytesDefault); err != nil {
+		t.Fatal(err)
+	}
+	for i, w := range q.Writes {
+		if c.reads(i) != want[string(w.Key)] {
+			t.Errorf("key %s counts as read: %v", w.Key, c.reads(i))
+		}
 	}
 }
 

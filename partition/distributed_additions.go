@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// commutingKeysMax limits the keys and spans of a part that takes add locks, because each
-	// addition is compared with each read.
+	// commutingKeysMax limits the keys and spans of a part that takes add locks, because the event
+	// loop checks each addition against all holders of its key.
 	commutingKeysMax = 1024
 	// holdersMax limits the add locks on one key, because each admission checks them all.
 	holdersMax = 4096
@@ -26,7 +26,7 @@ func (s *services) commuting(x *intent) (writes []int) {
 	for i := range q.Writes {
 		w := &q.Writes[i]
 		commutes := w.Kind == kv.WriteAdd && (w.Expect.Kind == kv.ExpectNothing || w.Expect.Kind == kv.ExpectBetween)
-		if commutes && !x.reads(w.Key) {
+		if commutes && !x.reads(i) {
 			writes = append(writes, i)
 		}
 	}

@@ -21,7 +21,7 @@ type lockedReads struct {
 // reads the engine. A transaction that prepares after that point receives a timestamp above the
 // read's.
 type conflicts struct {
-	locks   []lockConflict // in key order
+	locks   []lockConflict // in the order of the read's keys
 	queried map[*prepared]int
 	left    int // number of outcome queries and unapplied locks that the read waits for
 }
@@ -51,7 +51,7 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 	if r.ticket.Work == nil {
 		lr.requests.Add(&r.ticket, id, r)
 	}
-	for i := range conflictsOf(r).locks { // in key order
+	for i := range conflictsOf(r).locks {
 		lr.queryOutcome(r, conflictsOf(r).locks[i].p)
 	}
 	if conflictsOf(r).left == 0 {
@@ -154,11 +154,13 @@ func (lr *lockedReads) serveRead(r *read) {
 	if conflictsOf(r).left > 0 {
 		return
 	}
+	var committed []view.Candidate
 	for _, k := range conflictsOf(r).locks {
 		if c := k.seen(r); c != 0 && !k.adds {
-			r.task.Candidates = append(r.task.Candidates, view.Candidate{Key: k.key, ID: k.p.ID, Timestamp: c})
+			committed = append(committed, view.Candidate{Key: k.key, ID: k.p.ID, Timestamp: c})
 		}
 	}
+	r.task.SetCandidates(committed)
 	lr.reads.serve(r, r.ticket.ID)
 }
 
@@ -190,6 +192,10 @@ func (lr *lockedReads) awaitLocks(r *read) {
 			if c := k.seen(r); c > newest && k.p.phase != resolved {
 				newest, unfolded = c, k.p
 			}
+			continue
+		}
+		// The read waits once for all locks of a part, because leave searches the list for each lock.
+		if n := len(k.p.readers); n > 0 && k.p.readers[n-1] == r {
 			continue
 		}
 		if k.p.unapplied && k.seen(r) != 0 {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kvd-db/kvd/internal/failureorder"
+	"github.com/kvd-db/kvd/internal/spans"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/limits"
@@ -60,9 +61,14 @@ type intentOwner interface {
 
 // declared holds the data derived from an intent's request when its latches are built.
 type declared struct {
-	bytes int   // total size of the written keys and values
-	blind bool  // no reads, conditions or additions, so no evaluation
-	at    []int // latch index of each write; nil for a single write and latch
+	bytes  int             // total size of the written keys and values
+	blind  bool            // no reads, conditions or additions, so no evaluation
+	writes []declaredWrite // nil for a single write and latch
+}
+
+type declaredWrite struct {
+	latch int32 // index of its latch
+	read  bool  // the intent also reads the key, by itself or in a span
 }
 
 // evaluation holds the results of evaluating an intent's writes under its latches.
@@ -131,9 +137,10 @@ func (x *intent) declareMany() *kv.Error {
 		}
 		return b.write - a.write // sort writes before reads
 	})
-	spans := mergeSpans(x.req.Spans)
-	latches := make([]txn.Latch, 0, len(uses)+len(spans))
-	x.declared.at = make([]int, len(x.req.Writes))
+	scanned := spans.Merge(x.req.Spans)
+	wide := spansToLatch(scanned)
+	latches := make([]txn.Latch, 0, len(uses)+len(wide))
+	x.declared.writes = make([]declaredWrite, len(x.req.Writes))
 	for i, u := range uses {
 		// The writes of a key sort first, so a write that is not the key's first use is a second
 		// write. A read is covered by the latch that the key already has.
@@ -141,56 +148,42 @@ func (x *intent) declareMany() *kv.Error {
 			if u.write >= 0 {
 				return limits.KeyError(kv.Invalid, u.key, "written twice in one commit; keep only the last write")
 			}
+			if w := uses[i-1].write; w >= 0 {
+				x.declared.writes[w].read = true
+			}
 			continue
 		}
 		mode := txn.Shared
 		if u.write >= 0 {
 			mode = txn.Exclusive
-			x.declared.at[u.write] = len(latches)
+			x.declared.writes[u.write] = declaredWrite{int32(len(latches)), spans.Contain(scanned, u.key)}
 		}
 		latches = append(latches, txn.Latch{Span: kv.Span{Start: u.key}, Mode: mode})
 	}
-	for _, s := range spans {
+	for _, s := range wide {
 		latches = append(latches, txn.Latch{Span: s, Wide: true, Mode: txn.Shared})
 	}
 	x.guard.Latches = latches
 	return nil
 }
 
-// mergeSpans returns at most spansLatchedMax sorted, disjoint spans that cover the given spans.
-func mergeSpans(spans []kv.Span) []kv.Span {
-	if len(spans) == 0 {
-		return nil
-	}
-	sorted := slices.Clone(spans)
-	slices.SortFunc(sorted, func(a, b kv.Span) int { return bytes.Compare(a.Start, b.Start) })
-	merged := sorted[:1]
-	for _, s := range sorted[1:] {
-		last := &merged[len(merged)-1]
-		if len(last.End) != 0 && bytes.Compare(s.Start, last.End) > 0 {
-			merged = append(merged, s)
-		} else if len(last.End) != 0 && (len(s.End) == 0 || bytes.Compare(s.End, last.End) > 0) {
-			last.End = s.End
-		}
-	}
+// spansToLatch returns at most spansLatchedMax spans that cover the merged spans.
+func spansToLatch(merged []kv.Span) (wide []kv.Span) {
 	if len(merged) <= spansLatchedMax {
 		return merged
 	}
-	step := (len(merged) + spansLatchedMax - 1) / spansLatchedMax
-	n := 0
-	for i := 0; i < len(merged); i += step {
-		merged[n] = kv.Span{Start: merged[i].Start, End: merged[min(i+step, len(merged))-1].End}
-		n++
+	for some := range slices.Chunk(merged, (len(merged)+spansLatchedMax-1)/spansLatchedMax) {
+		wide = append(wide, kv.Span{Start: some[0].Start, End: some[len(some)-1].End})
 	}
-	return merged[:n]
+	return wide
 }
 
 // latchOf returns the latch of the write with the given index.
 func (x *intent) latchOf(write int) *txn.Latch {
-	if x.declared.at == nil {
+	if x.declared.writes == nil {
 		return &x.guard.Latches[0]
 	}
-	return &x.guard.Latches[x.declared.at[write]]
+	return &x.guard.Latches[x.declared.writes[write].latch]
 }
 
 // written returns the evaluated value of write i.
@@ -217,8 +210,7 @@ func (x *intent) sums() (sums []int64) {
 	return sums
 }
 
-// reads reports whether the intent's read set includes key.
-func (x *intent) reads(key kv.Key) bool {
-	return slices.ContainsFunc(x.req.Reads, func(m kv.ReadMark) bool { return bytes.Equal(m.Key, key) }) ||
-		slices.ContainsFunc(x.req.Spans, func(s kv.Span) bool { return s.Contains(key) })
+// reads reports whether the intent's read set includes the key of the write with the given index.
+func (x *intent) reads(write int) bool {
+	return x.declared.writes != nil && x.declared.writes[write].read
 }

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/kvd-db/kvd/internal/failureorder"
+	"github.com/kvd-db/kvd/internal/spans"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/limits"
@@ -92,12 +93,13 @@ type evaluator interface {
 // held. Pending versions count as versions (rule C5b), so the current value of a written key is
 // read from the engine only if the key has no pending version.
 func (in *intents) evaluate(x *intent) {
-	if key := in.pendingConflict(x); key != nil {
+	scanned := spans.Merge(x.req.Spans) // so that overlapping spans visit each key once
+	if key := in.pendingConflict(x, scanned); key != nil {
 		x.owner.reject(in.conflict(x, key, in.pendingWriter(key)))
 		return
 	}
 	x.evaluation.failure = nil
-	ev := &view.Evaluation{Start: x.req.Start, Keys: x.req.Reads, Spans: x.req.Spans}
+	ev := &view.Evaluation{Start: x.req.Start, Keys: x.req.Reads, Spans: scanned}
 	for i := range x.req.Writes {
 		w := &x.req.Writes[i]
 		if isBlindWrite(w) {
@@ -182,13 +184,13 @@ func (in *intents) conclude(x *intent) {
 
 // pendingConflict returns a key in the read set that has a pending version above the read
 // timestamp, or nil.
-func (in *intents) pendingConflict(x *intent) kv.Key {
+func (in *intents) pendingConflict(x *intent, scanned []kv.Span) kv.Key {
 	for _, m := range x.req.Reads {
 		if p, ok := in.table.Newest(m.Key); ok && p.Timestamp > x.req.Start {
 			return m.Key
 		}
 	}
-	for _, s := range x.req.Spans {
+	for _, s := range scanned {
 		if k := in.table.NewerIn(s, x.req.Start); k != nil {
 			return k
 		}

@@ -202,15 +202,17 @@ func (t *Task) Again() (*Task, bool) {
 	if f.left > 0 {
 		return nil, false
 	}
-	again := *t
+	var committed []Candidate
 	for _, k := range f.locks {
 		if c := f.responses[k.attempt].commit; c != 0 {
-			again.Candidates = append(again.Candidates, Candidate{
+			committed = append(committed, Candidate{
 				Key:       k.key,
 				ID:        f.queried[k.attempt].ID,
 				Timestamp: c,
 			})
 		}
 	}
+	again := *t
+	again.SetCandidates(committed)
 	return &again, true
 }

@@ -2,6 +2,7 @@ package view
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/kvd-db/kvd/kv"
@@ -85,13 +86,23 @@ type Candidate struct {
 	Timestamp kv.Timestamp
 }
 
+// SetCandidates sorts candidates into Task.Candidates. A read may list its keys in any order, and
+// repeatedly.
+func (t *Task) SetCandidates(all []Candidate) {
+	slices.SortFunc(all, func(a, b Candidate) int {
+		return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Timestamp, b.Timestamp))
+	})
+	t.Candidates = slices.CompactFunc(all, func(a, b Candidate) bool {
+		return a.ID == b.ID && bytes.Equal(a.Key, b.Key)
+	})
+}
+
 // candidate returns the committed lock's value if it supersedes found as the newest version of key.
 // Otherwise it returns nil.
 func (t *Task) candidate(r *mvcc.Reader, key kv.Key, found mvcc.Version, ok bool) (*mvcc.Version, error) {
-	first := slices.IndexFunc(t.Candidates, func(c Candidate) bool { return bytes.Equal(c.Key, key) })
-	if first < 0 {
-		return nil, nil
-	}
+	first, _ := slices.BinarySearchFunc(t.Candidates, key, func(c Candidate, key kv.Key) int {
+		return bytes.Compare(c.Key, key)
+	})
 	// A key has several candidates if locks were released early (rule F8). The engine has at most
 	// one of those locks.
 	for _, c := range t.Candidates[first:] {

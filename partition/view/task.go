@@ -44,7 +44,7 @@ type Task struct {
 	// current, if it had no successor when that timestamp was allocated (rule L124).
 	Past kv.Timestamp
 	// Candidates lists the committed locks that this read may have to treat as versions, in key
-	// order.
+	// order (see SetCandidates).
 	Candidates []Candidate
 
 	Ahead    *Ahead // large writes to encode for the log; the task reads nothing

@@ -107,6 +107,26 @@ func TestFollowerWaitsForEveryAnchor(t *testing.T) {
 	}
 }
 
+// A read finds the committed locks of its keys in whatever order it lists them.
+func TestUnsortedReadFindsCommittedLocks(t *testing.T) {
+	r := replicaWith(t, func(b *mvcc.Batch) {
+		for _, key := range []string{"b", "d", "f", "h"} {
+			must(t, b.PutLock(stagedLock(key, committedAt)))
+		}
+	})
+	read := &kv.Read{}
+	for _, key := range "hbcfbd" {
+		read.Keys = append(read.Keys, kv.Key{byte(key)})
+	}
+	task := FollowerTask(1, &kv.Request{Partition: testPartition, Read: read}, readAt, readAt, 1, 1)
+	task.Questions(task.Execute(r))
+	task.Answered(0, &kv.Response{Outcome: kv.OutcomeCommitted, Timestamp: committedAt}, nil)
+	again, _ := task.Again()
+	if res := again.Execute(r); res.Err != nil || !slices.Equal(res.Response.Found, []bool{true, true, false, true, true, true}) {
+		t.Errorf("got %+v, %v; want all locked keys", res.Response, res.Err)
+	}
+}
+
 // A replica that was removed must not pass for one without keys or commits.
 func TestRemovedReplicaIsNotEmpty(t *testing.T) {
 	r := replicaWith(t, func(*mvcc.Batch) {})
