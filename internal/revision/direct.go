@@ -2,8 +2,10 @@ package revision
 
 import (
 	"errors"
+	"iter"
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/spans"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 )
@@ -16,7 +18,7 @@ type direct struct {
 	at     kv.Revision // the revision that the transaction reads
 	// erased holds the ranges that the transaction has deleted. Their keys are not listed
 	// individually in evaluation.changes.
-	erased []kv.Span
+	erased spans.Set
 	out    *largeWrite // receives the changes; nil if they are discarded
 }
 
@@ -35,8 +37,13 @@ func (d *direct) timestamp(at kv.Revision) kv.Timestamp {
 	return readTimestamp(at)
 }
 
-func (d *direct) erases(k kv.Key) bool {
-	return slices.ContainsFunc(d.erased, func(s kv.Span) bool { return s.Contains(k) })
+// remaining iterates over the parts of a span that a read at a revision must scan. The current state, which
+// is revision 0, has no stored keys in the erased ranges.
+func (d *direct) remaining(s kv.Span, at kv.Revision) iter.Seq[kv.Span] {
+	if at != 0 {
+		return slices.Values([]kv.Span{s})
+	}
+	return d.erased.Gaps(s)
 }
 
 // stored returns the key as stored in the engine at a revision, or nil if it is absent.
@@ -57,18 +64,19 @@ func (d *direct) unleased(s kv.Span) bool {
 // deleted as part of a range. It avoids reading values, which may be in blob files. The lease is
 // stored with the value, so it is not reported either.
 func (d *direct) eachKey(s kv.Span, fn func(kv.KeyValue) error) error {
-	for {
-		rows, resume, _, err := d.reader.Scan(mvcc.ScanArgs{Span: s, Timestamp: d.timestamp(0), KeysOnly: true})
-		for i := 0; i < len(rows) && err == nil; i++ {
-			if !d.erases(rows[i].Key) {
+	for rest := range d.remaining(s, 0) {
+		for rest.Start != nil {
+			rows, resume, _, err := d.reader.Scan(mvcc.ScanArgs{Span: rest, Timestamp: d.timestamp(0), KeysOnly: true})
+			for i := 0; i < len(rows) && err == nil; i++ {
 				err = fn(kv.KeyValue{Key: rows[i].Key})
 			}
-		}
-		s.Start = resume
-		if err != nil || resume == nil {
-			return err
+			if err != nil {
+				return err
+			}
+			rest.Start = resume
 		}
 	}
+	return nil
 }
 
 // errEnough stops an iteration over rows early.
@@ -78,7 +86,7 @@ var errEnough = errors.New("no more rows are needed")
 // state, including the transaction's own changes.
 func (e *evaluation) oneDirect(k kv.Key, at kv.Revision) (*kv.KeyValue, error) {
 	switch c := e.changed(k); {
-	case at != 0, c == nil && !e.direct.erases(k):
+	case at != 0, c == nil && !e.direct.erased.Contains(k):
 		return e.direct.stored(k, at)
 	case c == nil, c.deleted:
 		return nil, nil
@@ -99,8 +107,8 @@ func (e *evaluation) eachDirect(k kv.Keys, at kv.Revision, heads bool, fn func(k
 		return fn(*x)
 	}
 	own := e.newer(k.Span(), at)
-	err := pages(d.reader, scanOf(k.Span(), d.timestamp(at), heads), func(x kv.KeyValue) error {
-		replaced := at == 0 && d.erases(x.Key)
+	stored := func(x kv.KeyValue) error {
+		replaced := false
 		for ; len(own) > 0 && slices.Compare(own[0].Key, x.Key) <= 0; own = own[1:] {
 			replaced = replaced || slices.Equal(own[0].Key, x.Key)
 			if err := visit(present(own[0]), fn); err != nil {
@@ -111,11 +119,18 @@ func (e *evaluation) eachDirect(k kv.Keys, at kv.Revision, heads bool, fn func(k
 			return nil
 		}
 		return fn(x)
-	})
-	for ; err == nil && len(own) > 0; own = own[1:] {
-		err = visit(present(own[0]), fn)
 	}
-	return err
+	for part := range d.remaining(k.Span(), at) {
+		if err := pages(d.reader, scanOf(part, d.timestamp(at), heads), stored); err != nil {
+			return err
+		}
+	}
+	for _, c := range own {
+		if err := visit(present(c), fn); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // canCountInEngine reports whether the engine can count the range by itself, so that no rows beyond
@@ -128,7 +143,7 @@ func (e *evaluation) canCountInEngine(q *kv.Range) bool {
 		return false
 	}
 	s := q.Span()
-	return q.Revision != 0 || len(e.newer(s, 0)) == 0 && !slices.ContainsFunc(e.direct.erased, s.Overlaps)
+	return q.Revision != 0 || len(e.newer(s, 0)) == 0 && !e.direct.erased.Overlaps(s)
 }
 
 // readCounted lets the engine count the keys of a range, and reads only the rows up to the range's
@@ -157,12 +172,24 @@ func (e *evaluation) readCounted(q *kv.Range) (r kv.Result, err error) {
 	return r, err
 }
 
+// erase records that the transaction has deleted a range, in which it found that many keys.
+func (e *evaluation) erase(s kv.Span, keys int64) {
+	e.direct.erased.Add(s)
+	// The own changes in the range are deletions, which later ranges no longer need to visit.
+	for _, c := range e.own(s) {
+		e.sorted.Delete(c)
+	}
+	if out := e.direct.out; out != nil && keys > 0 {
+		out.written = append(out.written, s)
+	}
+}
+
 // checkErased rejects a put of a key that the transaction has already deleted as part of a range.
 //
 // The keys of such a range are not in e.changes, so write cannot detect the second change. A key
 // that the engine does not have was not deleted, and may be put.
 func (e *evaluation) checkErased(k kv.Key) error {
-	if e.direct == nil || !e.direct.erases(k) {
+	if e.direct == nil || !e.direct.erased.Contains(k) {
 		return nil
 	}
 	x, err := e.direct.stored(k, 0)

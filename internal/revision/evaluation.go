@@ -3,7 +3,8 @@ package revision
 import (
 	"bytes"
 	"cmp"
-	"slices"
+
+	"github.com/google/btree"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -27,6 +28,9 @@ type evaluation struct {
 	byKey    map[string]int // index into changes by key; nil below manyChanges
 	bytes    int            // size of the changes in the log
 	returned int            // size of the rows in the response, in bytes
+	// sorted orders changes[:indexed] by key. Only operations on ranges create and extend it.
+	sorted  *btree.BTreeG[*change]
+	indexed int
 }
 
 // manyChanges is the number of changes at which byKey replaces a linear search.
@@ -281,8 +285,8 @@ func (e *evaluation) delete(q *kv.RevisionDelete) (r kv.Result, err error) {
 	} else {
 		err = e.each(q.Keys, 0, !q.Previous, remove)
 	}
-	if erases && r.Count > 0 {
-		e.direct.erased = append(e.direct.erased, q.Span())
+	if erases {
+		e.erase(q.Span(), r.Count)
 	}
 	return r, err
 }
@@ -413,21 +417,40 @@ func (e *evaluation) newer(s kv.Span, at kv.Revision) (newer []*change) {
 	if e.history != nil {
 		e.history.in(s, at, func(r *recent) { newer = append(newer, r.change) })
 	}
-	if at == 0 {
-		for i := range e.changes {
-			if c := &e.changes[i]; s.Contains(c.Key) {
-				j, found := slices.BinarySearchFunc(newer, c.Key, func(x *change, k kv.Key) int {
-					return bytes.Compare(x.Key, k)
-				})
-				if found {
-					newer[j] = c
-				} else {
-					newer = slices.Insert(newer, j, c)
-				}
+	if at != 0 {
+		return newer
+	}
+	var all []*change
+	for _, c := range e.own(s) {
+		for ; len(newer) > 0 && bytes.Compare(newer[0].Key, c.Key) <= 0; newer = newer[1:] {
+			if !bytes.Equal(newer[0].Key, c.Key) {
+				all = append(all, newer[0])
 			}
 		}
+		all = append(all, c)
 	}
-	return newer
+	return append(all, newer...)
+}
+
+// own returns the transaction's changes in a bounded span, sorted by key. It omits the deletions that an
+// erased range has covered since.
+func (e *evaluation) own(s kv.Span) (own []*change) {
+	if len(e.changes) == 0 {
+		return nil
+	}
+	if e.sorted == nil {
+		e.sorted = btree.NewG(16, func(a, b *change) bool { return bytes.Compare(a.Key, b.Key) < 0 })
+	}
+	// A change is not modified during the evaluation, so a pointer stays valid if e.changes moves.
+	for ; e.indexed < len(e.changes); e.indexed++ {
+		e.sorted.ReplaceOrInsert(&e.changes[e.indexed])
+	}
+	from, to := &change{KeyValue: kv.KeyValue{Key: s.Start}}, &change{KeyValue: kv.KeyValue{Key: s.End}}
+	e.sorted.AscendRange(from, to, func(c *change) bool {
+		own = append(own, c)
+		return true
+	})
+	return own
 }
 
 // merged overlays the newer changes in a span on the rows read from the engine.

@@ -66,11 +66,11 @@ func (w *largeWrite) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	w.encoded = &command.ReviseBuilder{}
 	w.leased = nil
 	w.moves = nil
+	w.written = nil
 	at := w.readable.newest
 	e := evaluation{direct: &direct{reader: r, at: at, out: w}, readable: w.readable, oldest: at, revision: at + 1}
 	w.result, w.err = e.transaction(w.of.t)
 	w.oldest = e.oldest
-	w.written = e.direct.erased
 	for i := range e.changes {
 		w.written = append(w.written, kv.Keys{Key: e.changes[i].Key}.Span())
 	}
