@@ -11,15 +11,32 @@ import (
 // Validate executes a read-only commit whose reads may span several partitions. Each partition
 // validates its reads up to a timestamp that it allocates, so all reads were valid at the lowest of
 // those timestamps.
-func (r *Router) Validate(ctx context.Context, left kv.Commit) (*kv.Response, *kv.Error) {
+func (r *Router) Validate(ctx context.Context, q kv.Commit) (*kv.Response, *kv.Error) {
 	// The partitions need no locks and no common timestamp. If one finds its keys unchanged from
-	// left.Start to 10, and the next finds its own unchanged to 12, all were unchanged at 10.
+	// q.Start to 10, and the next finds its own unchanged to 12, all were unchanged at 10.
 	valid := &kv.Response{}
+	r.mu.Lock()
+	parts := r.session.Map.Split(&q)
+	r.mu.Unlock()
+	if parts == nil { // the map does not cover all reads yet
+		parts = []kv.Part{{Reads: q.Reads, Spans: q.Spans}}
+	}
+	for _, p := range parts {
+		if err := r.validatePart(ctx, kv.Commit{Start: q.Start, Reads: p.Reads, Spans: p.Spans}, valid); err != nil {
+			return nil, err
+		}
+	}
+	return valid, nil
+}
+
+// validatePart validates reads that lie in one partition, unless the map is outdated, and lowers the
+// timestamp of valid accordingly.
+func (r *Router) validatePart(ctx context.Context, left kv.Commit, valid *kv.Response) *kv.Error {
 	for len(left.Reads)+len(left.Spans) > 0 {
 		key := firstRead(&left)
 		location, err := r.Locate(ctx, key)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		here, rest := splitReads(&left, location.Descriptor.Span)
 		c := r.NewCall()
@@ -31,10 +48,10 @@ func (r *Router) Validate(ctx context.Context, left kv.Commit) (*kv.Response, *k
 		}
 		c.Release()
 		if err != nil && err.Kind != kv.WrongPartition { // after another split, retry with the updated map
-			return nil, err
+			return err
 		}
 	}
-	return valid, nil
+	return nil
 }
 
 // firstRead returns the key at which the reads of a commit begin. There must be at least one.
