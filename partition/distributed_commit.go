@@ -22,6 +22,8 @@ type distributedCommit struct {
 	locked       bool               // whether the anchor's own part is locked
 	ownPart      bool               // whether the anchor's own part is the last of the participants (rule F15)
 	staging      *staging           // nil unless this is a parallel commit
+	refused      *kv.Error          // from a Prepare that found no room, until a Prepare is resent
+	awaited      bool               // whether a participant has reported a waiter for its locks
 }
 
 // distributedOf returns the coordinator's state for c, which must span several partitions.
@@ -132,6 +134,10 @@ func (o *distributedCommit) handleResponse(i int, resp *kv.Response, err *kv.Err
 	case err == nil && o.acks.Answered(i):
 		o.in.prepared(c)
 	case err == nil:
+	case err.What == noRoom:
+		o.refused = err
+		o.in.remote.retryLater(o, i)
+		o.giveWay()
 	case retryable(err):
 		o.in.remote.retryLater(o, i)
 	case err.Kind == kv.WrongPartition && o.participants[i].Partition == o.in.id:
@@ -139,6 +145,29 @@ func (o *distributedCommit) handleResponse(i int, resp *kv.Response, err *kv.Err
 	case c.phase < phaseQueued:
 		o.rejectedBy(i, err)
 	}
+}
+
+// queried notes that a writer waits for a preparing transaction in another partition.
+func (ds *distributed) queried(q *kv.OutcomeOf) {
+	if q.Ask != kv.AskQuery || q.Term != ds.term {
+		return
+	}
+	if c, ok := ds.seen.Look(q.ID).Owner.(*commit); ok && c.coordination != nil && c.phase == phasePreparing {
+		distributedOf(c).awaited = true
+		distributedOf(c).giveWay()
+	}
+}
+
+// giveWay aborts a preparing commit that waits for room while others wait for its locks. Those
+// waiters may be what fills the queue, and wound-wait does not see such a cycle (rule H13).
+func (o *distributedCommit) giveWay() {
+	if o.refused == nil || !o.awaited && o.c.guard.Waiters() == 0 {
+		return
+	}
+	e := kv.Errorf(kv.Unavailable, "commit %v was aborted to release its locks: %s", o.attempt.ID, o.refused.Quote()).
+		WithRemedy("; it wrote nothing; try again later")
+	e.Partition = o.refused.Partition
+	o.in.commits.abort(o.c, NoRoom(e))
 }
 
 // rejectedBy aborts the commit because participant i has rejected its Prepare.
@@ -154,6 +183,7 @@ func (o *distributedCommit) rejectedBy(i int, err *kv.Error) {
 func (o *distributedCommit) retry(i int) {
 	c := o.c
 	if c.phase < phaseQueued && !o.acks.Has(i) {
+		o.refused = nil
 		o.in.prepareAt(c, i)
 	}
 }

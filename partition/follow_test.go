@@ -67,6 +67,8 @@ func (s *story) parseAnswer(d *datadriven.TestData, a datadriven.CmdArg) (resp *
 	case "ok", "undecided":
 	case "never":
 		return nil, kv.Errorf(kv.Aborted, "scripted failure")
+	case "full":
+		return nil, NoRoom(kv.Errorf(kv.Unavailable, "scripted failure"))
 	case "unmet":
 		return nil, &kv.Error{Kind: kv.Expectation, Key: kv.Key(a.Vals[0]), Partition: kv.PartitionID(s.number(d, "p", 8))}
 	case "aborted":

@@ -26,6 +26,8 @@ type distributedLayer interface {
 	readLocked(r *read, id RequestID) (waits bool)
 	// cancelRead stops tracking a canceled read.
 	cancelRead(r *read)
+	// queried is called before an outcome query is handled, and may abort the transaction.
+	queried(q *kv.OutcomeOf)
 	// outcome handles an outcome query. It returns false if the transaction has no record here.
 	outcome(id RequestID, q *kv.OutcomeOf) bool
 	// join makes request t wait for the outcome of a parallel commit that an earlier leader left

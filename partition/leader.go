@@ -33,18 +33,12 @@ func (l *leader) admit(id RequestID, req *kv.Request) {
 	case req.Scan != nil:
 		l.reads.admitScan(id, req)
 	case req.Outcome != nil:
+		l.distributed.queried(req.Outcome)
 		l.outcomes.admit(id, req.Outcome)
 	case l.distributed.admit(id, req):
 	default:
 		l.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "the request contains no operation that this partition supports"))
 	}
-}
-
-// full reports whether new requests must be rejected. Timestamp requests count even if their
-// clients have given up, because they remain queued until the oracle responds and would pile up
-// while it is unreachable.
-func (l *leader) full() bool {
-	return max(l.requests.Len(), l.timestamps.queue.Len()) >= l.opts.RequestsMax
 }
 
 // run resumes all work that the last event has unblocked.

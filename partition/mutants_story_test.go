@@ -24,7 +24,6 @@ var notInStories = map[invariant.Mutant]string{
 	"LatePageShown":    "it is about revisioned keyspaces; the simulator shows it",
 	"LockedPastServed": "the node confirms the leadership; the simulator shows it",
 	"PCTimeout":        "it is right as well (P8), and no rule is off",
-	"QueueUnbounded":   "no rule of transactions is off; TestOverload shows it",
 	"RevisionApart":    "it is about revisioned keyspaces; the simulator shows it",
 }
 

@@ -28,7 +28,7 @@ type Options struct {
 	// WaitersPerKeyMax limits the number of commits that hold or wait for the latch on one key.
 	WaitersPerKeyMax int
 	// RequestsMax limits the number of pending requests and the number of in-flight timestamp
-	// requests.
+	// requests. Requests that other work depends on may exceed it (see Priority.Limit).
 	RequestsMax int
 	// CommitBytesMax limits the total size of the keys and values of commits that are admitted but
 	// not applied. A commit that exceeds it is admitted only if it runs alone.

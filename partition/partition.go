@@ -82,7 +82,7 @@ func (p *Partition) Request(id RequestID, req *kv.Request) {
 		p.sink.Reply(id, nil, p.notLeader(0, 0))
 		return
 	}
-	if l.full() {
+	if l.full(req) {
 		p.sink.Reply(id, nil, l.overloaded("pending requests", p.opts.RequestsMax))
 		return
 	}

@@ -81,7 +81,7 @@ func (s *services) overloaded(what string, limit int) *kv.Error {
 		"partition %d is overloaded: %s have reached the limit of %d", s.id, what, limit).
 		WithRemedy("; try again later")
 	e.Partition = s.id
-	return e
+	return NoRoom(e)
 }
 
 func (s *services) aborted(id kv.TxID) *kv.Error {

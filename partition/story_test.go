@@ -200,6 +200,10 @@ func (s *story) run(d *datadriven.TestData) {
 		s.p.Request(s.request(d), &kv.Request{Outcome: &kv.OutcomeOf{
 			ID: testID(s.number(d, "id", 0)), Term: kv.Term(s.number(d, "term", int(s.term))), AsOf: s.stampArg(d, "asof", 1), Anchor: kv.Key(s.words(d)[0]),
 		}})
+	case "fill": // with reads of a key, until the partition admits no new work
+		for id := s.number(d, "r", 0); !s.p.lead.full(&kv.Request{}); id++ {
+			s.p.Request(RequestID(id), &kv.Request{Read: &kv.Read{Keys: []kv.Key{kv.Key(s.words(d)[0])}, Stamped: true}})
+		}
 	case "close":
 		s.say("%v", s.p.Close(s.stamp(d.CmdArgs[0].Key)))
 	case "follow", "anchor":

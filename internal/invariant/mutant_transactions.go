@@ -266,6 +266,16 @@ const (
 	RecheckOnce        Mutant = "RecheckOnce"        // a failure that a recheck finds is reported without another round
 )
 
+// Mutants of full queues (rules H10 to H13).
+const (
+	FinishingQueues   Mutant = "FinishingQueues"   // a partition that is full of new work refuses all requests
+	FinishingUnranked Mutant = "FinishingUnranked" // all requests between partitions compete for the same slots
+	SlotsUnshared     Mutant = "SlotsUnshared"     // all keyspaces compete for the same slots
+	BeginsWithoutRoom Mutant = "BeginsWithoutRoom" // a commit begins although its Prepares would find no slots
+	ResendTakesSlot   Mutant = "ResendTakesSlot"   // every resend of a request takes another slot
+	RefusedKeepsLocks Mutant = "RefusedKeepsLocks" // a commit that finds no room keeps the locks that others wait for
+)
+
 // Mutants of cluster time (rules T).
 const (
 	ClockFromBound   Mutant = "ClockFromBound"   // after an outage, cluster time continues where it stopped

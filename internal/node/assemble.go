@@ -1,6 +1,8 @@
 package node
 
 import (
+	"cmp"
+
 	"github.com/kvd-db/kvd/internal/wal"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -28,6 +30,7 @@ func (n *Node) assembleRequests() {
 		core:      &n.core.replica,
 		admin:     &n.admin,
 		inbound:   &n.remote.inbound,
+		outbound:  &n.remote.outbound,
 		followers: &n.reads.follower,
 		clients:   &n.clientTimestamps,
 		locator:   &n.core.locator,
@@ -96,6 +99,7 @@ func (n *Node) assembleRemote() {
 		deliver:   deliverToLeader,
 		seq:       n.firstSequence(),
 		byNumber:  map[uint64]*outboundRequest{},
+		slots:     newSlots(cmp.Or(n.loop.cfg.RemoteRequestsMax, outboundMax)),
 		awaited:   map[kv.NodeID]int{},
 		leaders:   map[kv.PartitionID]kv.NodeID{},
 	}
@@ -105,6 +109,8 @@ func (n *Node) assembleRemote() {
 		locator:  &n.core.locator,
 		requests: &n.requests,
 		open:     map[RequestID]inboundRequest{},
+		steps:    map[commitStep]RequestID{},
+		slots:    newSlots(cmp.Or(n.loop.cfg.RemoteRequestsMax, inboundMax)),
 	}
 }
 

@@ -47,6 +47,9 @@ type Config struct {
 	Leases      bool   // --read-mode=lease: trust the clocks instead of confirming each read (L20)
 	Seed        uint64 // seed of the node's random source
 	Partition   partition.Options
+	// RemoteRequestsMax limits the requests of each priority that a loop has in progress to other
+	// partitions, and those from them. 0 means outboundMax and inboundMax.
+	RemoteRequestsMax int
 	// RecentBytesMax limits the recent changes that a revisioned keyspace keeps in memory for its
 	// watchers. 0 means revision.RecentBytesMaxDefault.
 	RecentBytesMax int

@@ -18,6 +18,7 @@
 //	│ admin            admin.go            handles admin requests               │
 //	│ remote.inbound   inbound.go          requests from other partitions       │
 //	│ remote.outbound  outbound.go         requests to other partitions         │
+//	│                  slots.go            shares their limits among keyspaces  │
 //	│ reads.leader     leaderreads.go      confirmed reads and lease reads      │
 //	│ reads.follower   followerreads.go    reads at closed timestamps           │
 //	│                                                                           │

@@ -1,6 +1,9 @@
 package node
 
-import "github.com/kvd-db/kvd/kv"
+import (
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/partition"
+)
 
 // InboundRequest is a bit that the node sets in the IDs that it assigns to requests from other
 // partitions' leaders. IDs assigned by the host never have it.
@@ -15,6 +18,8 @@ type inboundRequests struct {
 	requests *requests
 	next     RequestID
 	open     map[RequestID]inboundRequest // requests in progress; never iterated, as map order is not deterministic
+	steps    map[commitStep]RequestID     // the requests in progress that their senders may resend; never iterated
+	slots    slots
 }
 
 // inboundRequest records where to send the response.
@@ -23,10 +28,42 @@ type inboundRequest struct {
 	number   uint64
 	loop     int
 	deferred bool // the response only lets the sender delete its transaction record, so it can wait
+	slot     slot
+	step     commitStep // zero unless the request is in steps
 }
 
-// inboundMax is the maximum number of inbound requests in progress.
-const inboundMax = 1 << 14
+// commitStep identifies a Prepare, Stage or Resolve across its resends. The response to any of
+// them is valid for all. That does not hold for outcome queries (rule D9), which have no commitStep.
+type commitStep struct {
+	node      kv.NodeID
+	loop      int
+	partition kv.PartitionID
+	kind      kv.RequestKind
+	id        kv.TxID
+	attempt   uint64 // the term of a Prepare, or else the commit timestamp
+}
+
+func commitStepOf(from kv.NodeID, c *RemoteRequest) commitStep {
+	q := c.Request
+	s := commitStep{node: from, loop: c.Loop, partition: q.Partition, kind: q.Kind()}
+	switch s.kind {
+	case kv.RequestPrepare:
+		s.id = q.Prepare.ID
+		s.attempt = uint64(q.Prepare.Term)
+	case kv.RequestStage:
+		s.id = q.Stage.ID
+		s.attempt = uint64(q.Stage.Commit)
+	case kv.RequestResolve:
+		s.id = q.Resolve.ID
+		s.attempt = uint64(q.Resolve.Commit)
+	default:
+		return commitStep{}
+	}
+	return s
+}
+
+// inboundMax is the maximum number of inbound requests of each priority in progress.
+const inboundMax = 1 << 16
 
 // receive handles a request from another partition's leader by routing it like a client request.
 func (b *inboundRequests) receive(from kv.NodeID, c *RemoteRequest) {
@@ -43,17 +80,41 @@ func (b *inboundRequests) receive(from kv.NodeID, c *RemoteRequest) {
 	case q == nil || !q.AllowedBetweenPartitions():
 		b.respond(w, nil, kv.Errorf(kv.Invalid,
 			"request from node %d is not a prepare, stage, resolve, outcome or validation request", from))
-	case len(b.open) >= inboundMax:
-		b.respond(w, nil, kv.Errorf(kv.Unavailable,
-			"node %d has too many requests from other partitions in progress (limit %d)",
-			b.loop.id.Node, inboundMax).
-			WithRemedy("; try again"))
 	default:
-		b.next++
-		id := b.next | InboundRequest
-		b.open[id] = w
-		b.requests.route(id, q, nil)
+		w.step = commitStepOf(from, c)
+		w.slot = slotFor(b.loop.replicas[q.Partition], q)
+		b.admit(w, q)
 	}
+}
+
+// admit routes a request if there is a slot for it. A resend instead takes the place of its
+// predecessor, whose sender has stopped waiting (rule H12).
+func (b *inboundRequests) admit(w inboundRequest, q *kv.Request) {
+	if id, resent := b.steps[w.step]; resent {
+		if earlier := b.open[id]; earlier.number < w.number {
+			w.slot = earlier.slot
+			b.open[id] = w
+			b.respond(earlier, nil, kv.Errorf(kv.Timeout, "the request was replaced by its resend"))
+			return
+		}
+		w.step = commitStep{} // the network has delayed this copy, so it must not take the response
+	}
+	if !b.slots.fits(w.slot, 1) {
+		e := kv.Errorf(kv.Unavailable,
+			"node %d has too many requests from other partitions in progress for the keyspace of partition %d",
+			b.loop.id.Node, q.Partition).WithRemedy("; try again")
+		e.Partition = q.Partition
+		b.respond(w, nil, partition.NoRoom(e))
+		return
+	}
+	b.slots.take(w.slot)
+	b.next++
+	id := b.next | InboundRequest
+	b.open[id] = w
+	if w.step.kind != kv.RequestNone {
+		b.steps[w.step] = id
+	}
+	b.requests.route(id, q, nil)
 }
 
 // reply sends the response to an inbound request.
@@ -63,6 +124,8 @@ func (b *inboundRequests) reply(id RequestID, resp *kv.Response, err *kv.Error) 
 		return
 	}
 	delete(b.open, id)
+	delete(b.steps, w.step)
+	b.slots.release(w.slot)
 	b.respond(w, resp, err)
 }
 
@@ -116,5 +179,5 @@ func (b *inboundRequests) locate(p kv.PartitionID, key kv.Key) *kv.Error {
 }
 
 func (b *inboundRequests) gauges() []Gauge {
-	return []Gauge{{"requests from other partitions", int64(len(b.open)), inboundMax, 0}}
+	return []Gauge{b.slots.gauge("requests from other partitions")}
 }

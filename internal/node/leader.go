@@ -44,6 +44,7 @@ type server interface {
 type timestamped interface {
 	server
 	Request(id RequestID, req *kv.Request)
+	Knows(id kv.TxID) bool
 	// DeliverTimestamp delivers a requested timestamp, and Answered delivers the response from
 	// another partition. The token identifies the request.
 	DeliverTimestamp(token uint64, t kv.Timestamp)

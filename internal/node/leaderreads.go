@@ -16,7 +16,7 @@ type leaderReads struct {
 	requests    *requests
 	followers   *followerReads
 	damage      *damage
-	unconfirmed int // total length of the replicas' queues
+	unconfirmed [unconfirmedKinds]int // the contents of the replicas' queues, by kind
 }
 
 // unconfirmed is a read, or other work of a leader, that waits for a confirmation of the leadership.
@@ -27,6 +27,28 @@ type unconfirmed struct {
 	// then is called instead of serving a task. Its error says why there will be no confirmation.
 	then  func(*kv.Error)
 	admin RequestID // the admin request that then serves, or 0
+}
+
+// The kinds of work that wait for a confirmation. Each has its own limit, because commits that hold
+// locks wait for validations and timestamps (rule H10).
+const (
+	unconfirmedRead = iota
+	unconfirmedValidation
+	unconfirmedAdmin
+	unconfirmedTimestamps
+	unconfirmedKinds
+)
+
+func (x *unconfirmed) kind() int {
+	switch {
+	case x.task != nil && x.task.Request&InboundRequest != 0:
+		return unconfirmedValidation
+	case x.task != nil:
+		return unconfirmedRead
+	case x.admin != 0:
+		return unconfirmedAdmin
+	}
+	return unconfirmedTimestamps
 }
 
 // read submits a read that a partition leader has admitted. A read that evaluates a write goes
@@ -52,13 +74,13 @@ func (s *leaderReads) read(t *view.Task) {
 	s.confirmLeadership(r, unconfirmed{task: t})
 }
 
-// unconfirmedMax limits the number of requests that wait for a confirmation.
+// unconfirmedMax limits the number of requests of each kind that wait for a confirmation.
 const unconfirmedMax = 1 << 16
 
 // confirmLeadership holds x until a majority has confirmed that r still leads.
 func (s *leaderReads) confirmLeadership(r *replica, x unconfirmed) {
 	x.since = s.loop.now
-	if s.unconfirmed >= unconfirmedMax {
+	if s.unconfirmed[x.kind()] >= unconfirmedMax {
 		s.refuse(x, kv.Errorf(kv.Unavailable,
 			"too many reads are waiting for leadership confirmation (limit %d)", unconfirmedMax).
 			WithRemedy("; try again"))
@@ -71,7 +93,7 @@ func (s *leaderReads) confirmLeadership(r *replica, x unconfirmed) {
 	}
 	x.round = round
 	r.unconfirmed = append(r.unconfirmed, x)
-	s.unconfirmed++
+	s.unconfirmed[x.kind()]++
 }
 
 func (s *leaderReads) refuse(x unconfirmed, err *kv.Error) {
@@ -87,7 +109,7 @@ func (s *leaderReads) refuse(x unconfirmed, err *kv.Error) {
 func (s *leaderReads) cancelAdmin(r *replica, id RequestID) {
 	before := len(r.unconfirmed)
 	r.unconfirmed = slices.DeleteFunc(r.unconfirmed, func(x unconfirmed) bool { return x.admin == id })
-	s.unconfirmed -= before - len(r.unconfirmed)
+	s.unconfirmed[unconfirmedAdmin] -= before - len(r.unconfirmed)
 }
 
 func (s *leaderReads) timeConfirmation(x unconfirmed) {
@@ -105,6 +127,7 @@ func (s *leaderReads) leadershipConfirmed(r *replica, round uint64) {
 	n := 0
 	for ; n < len(r.unconfirmed) && r.unconfirmed[n].round <= round; n++ {
 		x := r.unconfirmed[n]
+		s.unconfirmed[x.kind()]--
 		if x.then != nil {
 			x.then(nil)
 			continue
@@ -113,7 +136,6 @@ func (s *leaderReads) leadershipConfirmed(r *replica, round uint64) {
 		s.loop.out.Reads = append(s.loop.out.Reads, r.leaselessRead(x.task))
 	}
 	r.unconfirmed = slices.Delete(r.unconfirmed, 0, n)
-	s.unconfirmed -= n
 	// Thousands of partitions must not each keep the array of their largest burst.
 	if len(r.unconfirmed) == 0 && cap(r.unconfirmed) > 128 {
 		r.unconfirmed = nil
@@ -124,8 +146,8 @@ func (s *leaderReads) leadershipConfirmed(r *replica, round uint64) {
 func (s *leaderReads) drop(r *replica) {
 	gone := r.unconfirmed
 	r.unconfirmed = nil
-	s.unconfirmed -= len(gone)
 	for _, x := range gone {
+		s.unconfirmed[x.kind()]--
 		s.refuse(x, notLeader(r.group))
 	}
 }
@@ -179,10 +201,14 @@ func (s *leaderReads) gauges() []Gauge {
 	var idle int64
 	if r := s.loop.replicas[kv.SystemPartition]; r != nil && s.loop.groups.Farthest() > 0 {
 		for _, x := range r.unconfirmed {
-			if x.task == nil && x.admin == 0 && s.loop.now-x.since < timestampTimeoutMax {
+			if x.kind() == unconfirmedTimestamps && s.loop.now-x.since < timestampTimeoutMax {
 				idle++
 			}
 		}
 	}
-	return []Gauge{{"reads waiting for leadership confirmation", int64(s.unconfirmed), unconfirmedMax, idle}}
+	reads, batches := slices.Max(s.unconfirmed[:unconfirmedTimestamps]), s.unconfirmed[unconfirmedTimestamps]
+	return []Gauge{
+		{"reads waiting for leadership confirmation", int64(reads), unconfirmedMax, 0},
+		{"timestamp batches waiting for leadership confirmation", int64(batches), unconfirmedMax, idle},
+	}
 }

@@ -3,6 +3,8 @@ package node
 import (
 	"math"
 	"slices"
+
+	"github.com/kvd-db/kvd/partition"
 )
 
 // Gauge is the occupancy of one queue. For a per-group or per-partition queue, it describes the
@@ -58,7 +60,7 @@ func (l *loop) groupGauges() []Gauge {
 		{"bytes of log writes in flight", 0, 2*writes + checkpointBytesMax, 0},
 		{"bytes of log writes waiting for a snapshot", 0, 2 * writes, 0},
 		{"deferred empty appends", 0, 0, 0},
-		{"requests that wait for a leader", 0, waitingMax, 0},
+		{"requests that wait for a leader", 0, int64(partition.Finishing.Limit(waitingMax)), 0},
 		{"snapshots that wait to be installed", 0, 1, 0},
 		{"bytes being applied", 0, int64(f.ApplyBytesMax) + entry, 0},
 	}
@@ -90,7 +92,7 @@ func (l *loop) groupGauges() []Gauge {
 func (l *loop) partitionGauges() []Gauge {
 	o := l.cfg.Partition.WithDefaults()
 	g := []Gauge{
-		{"pending requests of a partition", 0, int64(o.RequestsMax), 0},
+		{"pending requests of a partition", 0, int64(partition.Finishing.Limit(o.RequestsMax)), 0},
 		{"bytes of commits that are not applied", 0, int64(o.CommitBytesMax), 0},
 		// The IDs expire by cluster time, which may stall.
 		{"IDs in the deduplication window of a partition", 0, int64(o.SeenIDsMax), int64(o.SeenIDsMax)},

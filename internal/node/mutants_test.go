@@ -31,6 +31,11 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.DriftIgnored:       estimatesNoticeOtherChanges,
 	invariant.PassPostponed:      passesWaitForABoundedTime,
 
+	invariant.FinishingUnranked: finishingHasItsOwnSlots,
+	invariant.SlotsUnshared:     keyspacesHaveTheirOwnSlots,
+	invariant.BeginsWithoutRoom: commitsNeedSlotsToBegin,
+	invariant.ResendTakesSlot:   resendsShareASlot,
+
 	// These restore bugs that the simulator found.
 	invariant.ForgottenTwice:     forgottenOnce,
 	invariant.CheckIDShared:      checksumForAnotherLeader,

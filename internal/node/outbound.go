@@ -36,7 +36,7 @@ type RemoteResponse struct {
 
 // outboundRequests tracks the requests that this loop's partitions send to other partitions. Each
 // request is a single attempt: it follows a few redirects to find the leader, and then either gets
-// a response or fails. Retrying is up to the partition.
+// a response or fails, but is never dropped. Retrying is up to the partition.
 //
 // Invariants: each message gets a new number, so a response is never matched to the wrong request
 // or delivered twice. A response to a request from one term is never delivered in another term
@@ -50,6 +50,7 @@ type outboundRequests struct {
 	byNumber  map[uint64]*outboundRequest // requests in flight; never iterated, as map order is not deterministic
 	awaited   map[kv.NodeID]int           // requests in flight per node, excluding Resolves, which nothing waits for
 	list      []*outboundRequest          // in start order; finished requests have a nil rep
+	slots     slots                       // one for each request in byNumber
 	// failed holds requests whose error is delivered at the next tick, because a partition must not
 	// receive a response while it is still sending the request.
 	failed  []*outboundRequest
@@ -65,6 +66,7 @@ type outboundRequest struct {
 	at         kv.Instant    // start time
 	until      kv.Instant    // deadline
 	req        *kv.Request
+	slot       slot
 	number     uint64
 	node       kv.NodeID // node that the request was last sent to
 	find       bool      // the last message was a lookup of the partition's location
@@ -75,7 +77,7 @@ type outboundRequest struct {
 }
 
 const (
-	outboundMax = 1 << 14 // maximum number of requests in flight
+	outboundMax = 1 << 16 // maximum number of requests of each priority in flight
 	// outboundTimeout covers all hops of a small request. It exceeds leaderWaitMax, so that a
 	// replica without a leader has time to report that.
 	outboundTimeout = kv.Instant(time.Second)
@@ -107,12 +109,13 @@ func (c *outboundRequests) begin(x *outboundRequest) {
 	to := x.req.Partition
 	extra := replication.ExtraTimeout(partition.ValueBytes(x.req.Prepare)) + c.loop.groups.Slack()
 	x.until = (x.at + outboundTimeout).Add(extra)
-	if len(c.byNumber)+len(c.failed) >= outboundMax {
-		c.fail(x, outboundError(kv.Unavailable, to,
-			"this node has too many requests to other partitions in flight (limit %d)", outboundMax))
+	x.slot = slotFor(x.rep, x.req)
+	if !c.slots.fits(x.slot, 1) {
+		c.fail(x, partition.NoRoom(outboundError(kv.Unavailable, to,
+			"this node has too many requests to other partitions in flight for the keyspace")))
 		return
 	}
-	if len(c.list) >= 2*outboundMax {
+	if len(c.list) >= c.slots.limit+2*len(c.byNumber) {
 		c.removeEnded()
 	}
 	c.list = append(c.list, x)
@@ -209,6 +212,7 @@ func (c *outboundRequests) dispatch(x *outboundRequest, node kv.NodeID, find boo
 
 func (c *outboundRequests) add(x *outboundRequest) {
 	c.byNumber[x.number] = x
+	c.slots.take(x.slot)
 	if x.req.Resolve == nil {
 		c.awaited[x.node]++
 	}
@@ -220,6 +224,7 @@ func (c *outboundRequests) remove(x *outboundRequest) {
 		return
 	}
 	delete(c.byNumber, x.number)
+	c.slots.release(x.slot)
 	if x.req.Resolve != nil {
 		return
 	}
@@ -229,14 +234,9 @@ func (c *outboundRequests) remove(x *outboundRequest) {
 	}
 }
 
-// fail schedules an error response for the next tick. If too many errors are already scheduled, it
-// drops the request without a response.
+// fail schedules an error response for the next tick.
 func (c *outboundRequests) fail(x *outboundRequest, err *kv.Error) {
 	c.remove(x)
-	if len(c.failed) >= outboundMax {
-		x.rep = nil
-		return
-	}
 	x.err = err
 	c.failed = append(c.failed, x)
 }
@@ -463,7 +463,8 @@ func (c *outboundRequests) forgetLeader(p kv.PartitionID, node kv.NodeID) {
 
 func (c *outboundRequests) gauges() []Gauge {
 	return []Gauge{
-		{"requests to other partitions", int64(len(c.byNumber)), outboundMax, 0},
-		{"requests to other partitions that have failed", int64(len(c.failed)), outboundMax, 0},
+		c.slots.gauge("requests to other partitions"),
+		// Every tick empties the list, and a partition retries a request only after its error.
+		{"requests to other partitions that have failed", int64(len(c.failed)), unbounded, 0},
 	}
 }

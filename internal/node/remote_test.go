@@ -369,7 +369,9 @@ func TestOutboundEndsWithItsTerm(t *testing.T) {
 func TestOutboundIsBounded(t *testing.T) {
 	a, _ := newRequester(t, 1)
 	a.node.remote.outbound.learn(900, 7)
-	for range outboundMax {
+	const most = 8 // half of the slots
+	a.node.remote.outbound.slots.limit = 2 * most
+	for range most {
 		a.ask(900)
 	}
 	over := a.ask(900)
@@ -382,8 +384,8 @@ func TestOutboundIsBounded(t *testing.T) {
 		t.Errorf("%d responses, the last one has %+v", len(a.answers), a.answers[over])
 	}
 	a.node.PeerLost(a.now, 7)
-	if len(a.answers) != outboundMax+1 {
-		t.Errorf("%d responses to %d requests", len(a.answers), outboundMax+1)
+	if len(a.answers) != most+1 {
+		t.Errorf("%d responses to %d requests", len(a.answers), most+1)
 	}
 	a.idle()
 }

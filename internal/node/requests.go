@@ -17,6 +17,7 @@ type requests struct {
 	core      *coreReplica
 	admin     *admin
 	inbound   *inboundRequests
+	outbound  *outboundRequests
 	followers *followerReads
 	clients   *clientTimestamps
 	locator   *coreLocator
@@ -67,6 +68,10 @@ func (q *requests) serve(r *replica, id RequestID, req *kv.Request, prepared *re
 		q.reply(id, nil, err)
 		return
 	}
+	if err := q.outbound.admit(r, req); err != nil {
+		q.reply(id, nil, err)
+		return
+	}
 	q.loop.activate(r)
 	r.usedAt = q.loop.now
 	r.demand.request(req)
@@ -100,7 +105,7 @@ func (q *requests) reply(id RequestID, resp *kv.Response, err *kv.Error) {
 // reach the leader, and would still be backing off when the election ends (L89).
 func (q *requests) wait(r *replica, w waitingRequest) {
 	g := r.group
-	if q.ledElsewhere(g) || r.waiting.len() >= waitingMax {
+	if q.ledElsewhere(g) || r.waiting.len() >= w.priority().Limit(waitingMax) {
 		q.refuse(w, notLeader(g))
 		return
 	}

@@ -1,8 +1,12 @@
 package node
 
-import "github.com/kvd-db/kvd/kv"
+import (
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/partition"
+)
 
 // waitingMax limits the number of requests waiting for one replica to become a ready leader.
+// Those that other work depends on may exceed it (rule H10).
 const waitingMax = 4096
 
 type waitingRequest struct {
@@ -10,6 +14,13 @@ type waitingRequest struct {
 	req   *kv.Request
 	admin *kv.AdminRequest
 	at    kv.Instant // when the request started waiting
+}
+
+func (w waitingRequest) priority() partition.Priority {
+	if w.admin != nil {
+		return partition.Querying
+	}
+	return partition.PriorityOf(w.req)
 }
 
 // waitingList is a FIFO queue of waiting requests that supports cancellation by ID.

@@ -77,7 +77,8 @@ func (r reached) load(gauges []node.Gauge) {
 		case "pending requests of a partition":
 			requests = g
 		case "timestamp requests of a partition":
-			r.countIf(drawsFillPartition, g.Now >= requests.Max && requests.Now < requests.Max)
+			limit := g.Max / 2 // partition.Options.RequestsMax
+			r.countIf(drawsFillPartition, g.Now >= limit && requests.Now < limit)
 		}
 	}
 }

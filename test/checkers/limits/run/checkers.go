@@ -120,6 +120,7 @@ var needed = []struct{ scenarios, limit string }{
 	{"live-turns", "internal/node.outboundMax"},
 	{"live-wide", "internal/node.inboundMax"},
 	{"live-wide", "internal/node.outboundMax"},
+	{"live-", "internal/node.preparesAwaitedMax"},
 	// Their 24 clients also exceed a partition's smallest limits for transactions and for add locks.
 	{"live-additions", "partition.PreparedMaxDefault"},
 	{"live-additions", "partition.holdersMax"},
