@@ -47,6 +47,7 @@ func Mutants() []MutantCase {
 	all = append(all, successorsMutants()...)
 	all = append(all, additionMutants()...)
 	all = append(all, progressMutants()...)
+	all = append(all, burstMutants()...)
 	all = append(all, validationMutants()...)
 	all = append(all, refusalMutants()...)
 	all = append(all, gapMutants()...)

@@ -145,6 +145,8 @@ var smoke = []struct {
 	{"disputed-data", []uint64{1}, 0, 0},
 	{"lasting-relay", []uint64{1}, 0, 0},
 	{"revised-recreated", []uint64{1}, 6 * time.Second, 0},
+	{"bursts", []uint64{1}, 2 * time.Second, 0},
+	{"bursts-queues", []uint64{1}, 2 * time.Second, 0},
 }
 
 // briefEvery is the distance between the rows of smoke that even the short tests run.

@@ -81,6 +81,9 @@ var workloads = map[string]workload{
 	"slow-scan": slowScan(slowWork),
 	"long-scan": slowScan(longWork),
 
+	"burst":     burst,
+	"bystander": bystander,
+
 	"consult": consult,
 	"derive":  derive,
 
