@@ -14,6 +14,16 @@ type barrierEntry struct {
 	err     *kv.Error    // error to respond with, or nil to acknowledge
 }
 
+// respondAfterBarrier discards a Prepare that is not proposed, and responds to it with err, or with
+// an acknowledgment, once a new barrier entry is applied.
+func (pa *participant) respondAfterBarrier(p *prepared, err *kv.Error) {
+	b := &barrierEntry{in: pa, tickets: pa.dropPrepare(p), err: err}
+	for t := b.tickets; t != nil; t = t.Duplicate {
+		t.Work = b
+	}
+	pa.proposals.Add(b)
+}
+
 func (b *barrierEntry) EncodedLen() int { return 1 }
 
 func (b *barrierEntry) Append(dst []byte) []byte { return append(dst, byte(command.KindBarrier)) }

@@ -27,9 +27,8 @@ type pendingCall struct {
 	more  int // remaining extensions of the timeout by callTimeout
 }
 
-// A call times out after callTimeout, plus another callTimeout for each callBytesPerTimeout of
-// values that it carries. This is a backstop: the node normally fails a call much sooner, but may
-// drop calls when it has too many.
+// A call times out after callTimeout, plus another callTimeout for each callBytesPerTimeout of its
+// CallBytes. This is a backstop: the node normally fails a call much sooner.
 const (
 	callTimeout         = 5 * time.Second
 	callBytesPerTimeout = 16 << 20
@@ -43,16 +42,32 @@ func (rr *remoteRequests) send(req *kv.Request, caller remoteCaller, i int) {
 	rr.partition.callTokens++
 	if caller != nil {
 		rr.byToken[token] = remoteRequest{caller, i}
-		rr.timeouts.Push(pendingCall{token, rr.sink.Now(), ValueBytes(req.Prepare) / callBytesPerTimeout})
+		rr.timeouts.Push(pendingCall{token, rr.sink.Now(), CallBytes(req) / callBytesPerTimeout})
 	}
 	rr.sink.Call(rr.partition, token, req.Partition, req)
 }
 
-// ValueBytes returns the total size of the values in a Prepare, or 0 if q is nil.
-func ValueBytes(q *kv.Prepare) (n int) {
-	if q != nil {
+// callKeyBytes is the size of a value that costs about as much to process as one more key does.
+const callKeyBytes = 256
+
+// CallBytes returns the size of a request to another partition, for its timeout. It counts the keys,
+// ranges, values and conditions, and callKeyBytes for each key or range.
+func CallBytes(req *kv.Request) (n int) {
+	if q := req.Read; q != nil {
+		for _, key := range q.Keys {
+			n += callKeyBytes + len(key)
+		}
+	}
+	if q := req.Prepare; q != nil {
+		for _, m := range q.Reads {
+			n += callKeyBytes + len(m.Key)
+		}
+		for _, s := range q.Spans {
+			n += callKeyBytes + len(s.Start) + len(s.End)
+		}
 		for i := range q.Writes {
-			n += len(q.Writes[i].Value)
+			w := &q.Writes[i]
+			n += callKeyBytes + len(w.Key) + len(w.Value) + len(w.Expect.Value)
 		}
 	}
 	return n

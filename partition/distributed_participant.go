@@ -196,7 +196,7 @@ func (p *prepared) transaction() kv.TxID { return p.ID }
 func (p *prepared) blocked() bool { return false }
 
 // ready proposes the locks together with the evaluated values. In a parallel commit it takes the
-// locks in memory instead.
+// locks in memory instead, and for a recheck it takes none.
 func (p *prepared) ready() {
 	// Without this check, a late duplicate of a Prepare could lock a key again and be resolved
 	// below the GC threshold, where it could restore a deleted value (rules H3, J2).
@@ -205,6 +205,11 @@ func (p *prepared) ready() {
 		return
 	}
 	if !p.admitAdditions() {
+		return
+	}
+	if IsRecheck(&p.Attempt) {
+		// The barrier proves that the evaluation has seen the partition's current state (rule C9).
+		p.in.respondAfterBarrier(p, nil)
 		return
 	}
 	if p.localCommit != nil {
@@ -242,7 +247,7 @@ func (p *prepared) reject(err *kv.Error) {
 // still the leader.
 func (p *prepared) rejectOnValue(f *failure) {
 	p.addTiming(f.err)
-	p.in.proposals.Add(&barrierEntry{in: p.in, tickets: p.in.dropPrepare(p), err: f.err})
+	p.in.respondAfterBarrier(p, f.err)
 }
 
 // dropPrepare discards a Prepare that is not proposed. It returns the list of tickets that still
@@ -307,6 +312,9 @@ func (p *prepared) resumeReaders() {
 func (pa *participant) newestKnown() kv.Timestamp { return max(pa.sink.Observed(), pa.newestCommit) }
 
 func (p *prepared) headerBytes() (bytes int, locks bool) {
+	if IsRecheck(&p.Attempt) {
+		return 0, false
+	}
 	return headBytes + command.RecordHeaderLen(&p.Attempt, nil), true
 }
 

@@ -13,6 +13,7 @@ import (
 
 // recheckRetryPeriod is how long a refusal retries a partition that cannot respond. It covers a
 // transfer of leadership. After that, the client is told the partition, and its deadline decides.
+// A partition that is merely slow, or waits for a lock, is retried for as long as the client waits.
 const recheckRetryPeriod = time.Second
 
 // refusal holds back the response to a commit over several partitions that a stored value has
@@ -35,15 +36,15 @@ type refusal struct {
 	withoutReads bool
 }
 
-// recheck is one round of a refusal. It sends Prepares under an ID that no coordinator runs, so they
-// cannot commit, and no response can stem from an evaluation that preceded the failure.
+// recheck is one round of a refusal. It sends Prepares under a new ID, so that no response can stem
+// from an evaluation that preceded the failure. They have no term, so they cannot commit.
 type recheck struct {
 	*refusal
 	id       kv.TxID
 	of       *failure      // the failure that this round has to confirm
 	requests []*kv.Request // by part; nil if the part has nothing to check
 	left     int           // requests without a final response
-	until    kv.Instant    // no request is retried after this time
+	until    kv.Instant    // end of the recheckRetryPeriod; 0 until a partition is unavailable
 }
 
 // failureOf returns the failure that err reports for one of the writes, or nil if err is not caused
@@ -92,7 +93,6 @@ func (r *refusal) recheck(previous kv.TxID) {
 		id:       nextID(previous),
 		of:       r.failure,
 		requests: make([]*kv.Request, len(r.parts)),
-		until:    r.in.sink.Now().Add(recheckRetryPeriod),
 	}
 	for i := range r.parts {
 		if q := k.prepareFor(&r.parts[i]); q != nil {
@@ -117,6 +117,7 @@ func nextID(id kv.TxID) kv.TxID {
 func (k *recheck) prepareFor(p *kv.Part) *kv.Prepare {
 	q := &kv.Prepare{Attempt: k.attempt, Start: k.start}
 	q.ID = k.id
+	q.Term = 0
 	if p.Partition != k.of.err.Partition || k.withoutReads { // otherwise it validated its reads when the write failed
 		q.Reads = p.Reads
 		q.Spans = p.Spans
@@ -146,11 +147,26 @@ func (k *recheck) retry(i int) {
 	}
 }
 
+// IsRecheck reports whether a Prepare belongs to a recheck, and therefore needs no locks.
+func IsRecheck(q *kv.Attempt) bool { return q.Term == 0 }
+
+// retries reports whether a request that has failed with err is sent again.
+func (k *recheck) retries(err *kv.Error) bool {
+	if err.Kind == kv.Timeout {
+		return true
+	}
+	now := k.in.sink.Now()
+	if k.until == 0 {
+		k.until = now.Add(recheckRetryPeriod)
+	}
+	return retryable(err) && now < k.until
+}
+
 // handleResponse handles the response of part i. An acknowledgment proves that the part's reads
-// were still valid after the failure, so its locks are released at once.
+// were still valid after the failure.
 func (k *recheck) handleResponse(i int, _ *kv.Response, err *kv.Error) {
 	co, p := k.in, &k.parts[i]
-	if err == nil {
+	if err == nil { // a node of release 0.6.0 has taken locks
 		co.remote.send(&kv.Request{Partition: p.Partition, Resolve: &kv.Resolve{ID: k.id}}, nil, i)
 	}
 	if !k.awaited() {
@@ -159,7 +175,7 @@ func (k *recheck) handleResponse(i int, _ *kv.Response, err *kv.Error) {
 	if err != nil {
 		f := failureOf(p.Writes, err)
 		switch {
-		case f == nil && retryable(err) && co.sink.Now() < k.until:
+		case f == nil && k.retries(err):
 			co.remote.retryLater(k, i)
 			return
 		case f == nil:

@@ -263,6 +263,7 @@ const (
 	RefusalUnchecked   Mutant = "RefusalUnchecked"   // a failed write is reported without regard to the reads of other partitions
 	RecheckSkipsSpans  Mutant = "RecheckSkipsSpans"  // a recheck validates keys, but not ranges
 	RecheckSkipsWrites Mutant = "RecheckSkipsWrites" // a recheck does not look for failures that take precedence
+	RecheckUnproven    Mutant = "RecheckUnproven"    // a participant acknowledges a recheck without proving that it leads
 	RecheckOnce        Mutant = "RecheckOnce"        // a failure that a recheck finds is reported without another round
 )
 

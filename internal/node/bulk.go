@@ -7,7 +7,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/partition"
 )
 
 // A Raft append or a Prepare request can be as large as a commit. On a busy machine, copying tens
@@ -22,8 +21,11 @@ func (m *Message) Bulk() (n int) {
 		for _, e := range m.Raft.Message.GetEntries() {
 			n += len(e.GetData())
 		}
-	case m.RemoteRequest != nil && m.RemoteRequest.Request != nil:
-		n = partition.ValueBytes(m.RemoteRequest.Request.Prepare)
+	case m.RemoteRequest != nil && m.RemoteRequest.Request != nil && m.RemoteRequest.Request.Prepare != nil:
+		writes := m.RemoteRequest.Request.Prepare.Writes
+		for i := range writes {
+			n += len(writes[i].Value)
+		}
 	}
 	return n
 }

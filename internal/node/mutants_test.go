@@ -26,6 +26,7 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.ClosedKeepsIndex: closedTable,
 
 	invariant.ValidationNoLease:  validationNeedsTheLease,
+	invariant.RecheckUnproven:    recheckNeedsAMajority,
 	invariant.BulkOutrunsApplier: bulkWritesWaitForTheApplier,
 	invariant.OverwritesGrow:     overwritesSplitNothing,
 	invariant.DriftIgnored:       estimatesNoticeOtherChanges,

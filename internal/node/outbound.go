@@ -107,7 +107,7 @@ func (c *outboundRequests) sendForFollower(f *followerRead, i int, req *kv.Reque
 
 func (c *outboundRequests) begin(x *outboundRequest) {
 	to := x.req.Partition
-	extra := replication.ExtraTimeout(partition.ValueBytes(x.req.Prepare)) + c.loop.groups.Slack()
+	extra := replication.ExtraTimeout(partition.CallBytes(x.req)) + c.loop.groups.Slack()
 	x.until = (x.at + outboundTimeout).Add(extra)
 	x.slot = slotFor(x.rep, x.req)
 	if !c.slots.fits(x.slot, 1) {

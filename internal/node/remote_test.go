@@ -468,3 +468,23 @@ func TestInbound(t *testing.T) {
 		t.Errorf("no node leads: %v", x.Err)
 	}
 }
+
+// TestOutboundTimeoutFollowsTheSize checks that each part of a Prepare extends its timeout.
+func TestOutboundTimeoutFollowsTheSize(t *testing.T) {
+	a, _ := newRequester(t, 1)
+	out, large := &a.node.remote.outbound, make([]byte, 8<<20)
+	out.learn(900, 7)
+	for name, q := range map[string]*kv.Prepare{
+		"reads":      {Reads: make([]kv.ReadMark, 40_000)},
+		"ranges":     {Spans: make([]kv.Span, 40_000)},
+		"deletions":  {Writes: make([]kv.Write, 40_000)},
+		"keys":       {Writes: []kv.Write{{Key: large}}},
+		"values":     {Writes: []kv.Write{{Value: large}}},
+		"conditions": {Writes: []kv.Write{{Expect: kv.Expect{Value: large}}}},
+	} {
+		out.send(a.node.loop.replicas[a.from], 1, 900, &kv.Request{Prepare: q})
+		if x := out.byNumber[out.seq]; x.until-x.at < 3*outboundTimeout {
+			t.Errorf("a Prepare with large %s times out after %v", name, time.Duration(x.until-x.at))
+		}
+	}
+}

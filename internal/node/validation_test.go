@@ -32,3 +32,24 @@ func validationNeedsTheLease(t testing.TB) {
 		}
 	}
 }
+
+func TestRecheckNeedsAMajority(t *testing.T) { recheckNeedsAMajority(t) }
+
+// recheckNeedsAMajority checks that a leader that may have a successor confirms no reads, although a
+// recheck logs no locks (rule C9).
+func recheckNeedsAMajority(t testing.TB) {
+	f := newFollowed(t)
+	n := f.nodes[f.leader]
+	f.nextID++
+	id, a := f.nextID, kv.Attempt{ID: txid(900), AsOf: n.Observed(), Partition: f.anchor, Anchor: f.anchorKey}
+	q := &kv.Prepare{Attempt: a, Start: n.Observed(), Reads: []kv.ReadMark{{Key: f.key}}}
+	n.Request(f.now, id, &kv.Request{Partition: f.p, Prepare: q}, nil)
+	f.alone(f.leader, 50*time.Millisecond)
+	if r, ok := f.replies[id]; ok {
+		t.Fatalf("a leader without followers has responded %+v", r)
+	}
+	f.run(time.Second)
+	if r, ok := f.replies[id]; !ok || r.Err != nil {
+		t.Fatalf("with its followers, the leader has responded: %v, with the error %v", ok, r.Err)
+	}
+}
