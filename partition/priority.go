@@ -48,9 +48,10 @@ func NoRoom(e *kv.Error) *kv.Error {
 	return e
 }
 
-// Knows reports whether this leader has seen a commit, so that a request with its ID starts no work.
+// Knows reports whether this leader has seen a commit or holds its Prepare, so that a request with
+// its ID starts no work.
 func (p *Partition) Knows(id kv.TxID) bool {
-	return p.lead != nil && p.lead.seen.Look(id).Status != txn.Unknown
+	return p.lead != nil && (p.lead.seen.Look(id).Status != txn.Unknown || p.lead.distributed.blocks(id))
 }
 
 // full reports whether a request must be rejected. Timestamp requests count even if their clients

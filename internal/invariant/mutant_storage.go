@@ -110,3 +110,10 @@ const (
 	CreateOvertakes     Mutant = "CreateOvertakes"     // a new replica is durable before the batch that has freed its keys
 	SplitOvertakes      Mutant = "SplitOvertakes"      // the first log record of a split's new replica overtakes the parent's commit index
 )
+
+// Mutants of rebuilds under load (rule S25).
+const (
+	LocksUncharged Mutant = "LocksUncharged" // shared locks are not slowed down for a rebuild
+	RebuildOutrun  Mutant = "RebuildOutrun"  // writes are only delayed for a rebuild, however many arrive
+	RebuildLogCut  Mutant = "RebuildLogCut"  // the log for a new replica is given up at the size of the node's data
+)

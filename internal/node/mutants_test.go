@@ -28,6 +28,8 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.ValidationNoLease:  validationNeedsTheLease,
 	invariant.RecheckUnproven:    recheckNeedsAMajority,
 	invariant.BulkOutrunsApplier: bulkWritesWaitForTheApplier,
+	invariant.LocksUncharged:     rebuildSlowsAllNewWork,
+	invariant.RebuildOutrun:      rebuildSlowsAllNewWork,
 	invariant.OverwritesGrow:     overwritesSplitNothing,
 	invariant.DriftIgnored:       estimatesNoticeOtherChanges,
 	invariant.PassPostponed:      passesWaitForABoundedTime,

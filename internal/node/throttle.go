@@ -7,12 +7,13 @@ import (
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/partition"
 	"github.com/kvd-db/kvd/replication"
 )
 
 // throttle slows down clients' writes while storage engines or a rebuild fall behind (rule S21), or
-// the applier does (rule S23). It only delays a request before the leader sees it, as a slow network
-// would.
+// the applier does (rule S23). It delays a request before the leader sees it, as a slow network
+// would. Only a rebuild that delays cannot save makes it refuse requests (rule S25).
 type throttle struct {
 	loop      *loop
 	requests  *requests
@@ -22,6 +23,7 @@ type throttle struct {
 
 	engines map[kv.NodeID]int // the nodes whose engines report a pressure, including this one
 	spent   kv.Instant        // until when the writes so far have used up the rate
+	excess  kv.Instant        // the same for the writes that no delay could keep within the rate
 	waiting []delayedWrite    // for the rate
 	held    []delayedWrite    // for the applier
 	delayed int64             // writes since the start
@@ -99,13 +101,11 @@ func (t *throttle) pressure(r *replica) int {
 	return level
 }
 
-// delay reports whether it has taken a request, which it routes again later. The steps of a commit
-// that has begun are not delayed, because they hold locks.
+// delay reports whether it has taken a request, which it has refused or routes again later.
 func (t *throttle) delay(r *replica, id RequestID, req *kv.Request) bool {
-	if req.Prepare != nil {
-		return false
-	}
-	switch wait := t.charge(r, req); {
+	switch wait, admitted := t.charge(r, req); {
+	case !admitted:
+		t.requests.reply(id, nil, errRebuilding(req.Partition))
 	case wait > 0:
 		t.waiting = append(t.waiting, delayedWrite{id, req, t.loop.now.Add(wait)})
 	case t.isBulk(req.Commit) && t.applierBehind(req.Partition):
@@ -115,6 +115,13 @@ func (t *throttle) delay(r *replica, id RequestID, req *kv.Request) bool {
 	}
 	t.delayed++
 	return true
+}
+
+func errRebuilding(p kv.PartitionID) *kv.Error {
+	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: it takes few writes until its new replica has caught up", p).
+		WithRemedy("; try again later")
+	e.Partition = p
+	return partition.NoRoom(e)
 }
 
 // applierBehind reports whether this loop leads a partition whose entries have waited too long.
@@ -151,30 +158,91 @@ func (t *throttle) bulkKeys(writes []kv.Write) (n int) {
 	return n
 }
 
-// charge counts a request against the rate of its partition's pressure, and returns how long it
-// must wait.
-func (t *throttle) charge(r *replica, req *kv.Request) time.Duration {
-	pressure := t.pressure(r)
-	if pressure == 0 {
+// storedBytes returns what a client's request adds to the engines. A Prepare is charged at its
+// anchor, before it holds any lock.
+func (t *throttle) storedBytes(req *kv.Request) (bytes int64) {
+	if req.Prepare != nil {
 		return 0
 	}
-	var bytes int64
 	req.EachWrite(func(key kv.Key, n int, grows bool) {
-		if grows && key != nil && key.Keyspace() != t.space.retention.expiry { // expiry and leases must keep up
-			bytes += int64(n) + throttleKeyBytes
+		if grows && key != nil {
+			bytes += t.keyBytes(key, n)
 		}
 	})
+	return bytes
+}
+
+// loggedBytes returns what new work adds to the log of r, including deletions and shared locks. The
+// later steps of a commit are free, because they release locks (rule S25).
+func (t *throttle) loggedBytes(r *replica, req *kv.Request) (bytes int64) {
+	var part kv.Part
+	switch c, p := req.Commit, req.Prepare; {
+	case req.Revisioned != nil && req.WriteBytes() > 0:
+		return int64(req.WriteBytes()) + throttleKeyBytes
+	case r.timestamped == nil:
+	case c != nil && !r.timestamped.Knows(c.ID):
+		part.Writes = c.Writes
+		if len(c.Parts) > 0 { // the reads of a commit in one partition are never logged
+			part.Reads = c.Reads
+			part.Spans = c.Spans
+		}
+	case p != nil && !r.timestamped.Knows(p.ID) && !partition.IsRecheck(&p.Attempt):
+		part = kv.Part{Reads: p.Reads, Spans: p.Spans, Writes: p.Writes}
+	}
+	for i := range part.Writes {
+		w := &part.Writes[i]
+		bytes += t.keyBytes(w.Key, len(w.Key)+len(w.Value))
+	}
+	for _, m := range part.Reads {
+		bytes += t.keyBytes(m.Key, len(m.Key))
+	}
+	for _, s := range part.Spans {
+		bytes += t.keyBytes(s.Start, len(s.Start)+len(s.End))
+	}
+	return bytes
+}
+
+// keyBytes returns the charge for n bytes under a key. The expiry index is free, because expiry must
+// keep up.
+func (t *throttle) keyBytes(key kv.Key, n int) int64 {
+	if key.Keyspace() == t.space.retention.expiry {
+		return 0
+	}
+	return int64(n) + throttleKeyBytes
+}
+
+// charge counts a request against the rate of its partition's pressure, and returns how long it
+// must wait, or false if it must be refused.
+func (t *throttle) charge(r *replica, req *kv.Request) (wait time.Duration, admitted bool) {
+	pressure := t.pressure(r)
+	if pressure == 0 {
+		return 0, true
+	}
+	var logged int64
+	if r.rebuilding.pressure > 0 {
+		logged = t.loggedBytes(r, req)
+	}
+	bytes := max(t.storedBytes(req), logged)
 	now, cost := t.loop.now, time.Duration(bytes)*time.Second/(throttleBytes>>pressure)
+	// The waiting writes share the rate equally, so a small one does not wait for the large ones.
+	wait = cost * time.Duration(len(t.waiting)+1)
+	// Writes that would have to wait longer than they may exceed the rate, without bound if enough of
+	// them arrive. As a last resort for a rebuild, they pass only one at a time.
+	if wait > writeDelayMax && logged > 0 && r.rebuilding.pressure == mvcc.PressureMax {
+		if now < t.excess {
+			return 0, false
+		}
+		t.excess = now.Add(cost)
+	}
 	// spent is a virtual clock, which each write advances by the time that it takes at the rate.
 	// Writes wait only while it is more than a burst ahead of the real one. It is capped, so that a
 	// peak of writes leaves no debt that would delay writers long afterwards.
 	ahead := t.spent > now.Add(throttleBurst)
 	t.spent = min(max(t.spent, now).Add(cost), now.Add(writeDelayMax))
-	if !ahead || bytes == 0 {
-		return 0
+	if !ahead {
+		return 0, true
 	}
-	// The waiting writes share the rate equally, so a small one does not wait for the large ones.
-	return min(cost*time.Duration(len(t.waiting)+1), writeDelayMax)
+	return min(wait, writeDelayMax), true
 }
 
 func (t *throttle) cancel(id RequestID) {
@@ -221,8 +289,8 @@ func (t *throttle) reviewRebuild(r *replica) {
 		return
 	}
 	r.group.FollowerLogs(func(f replication.FollowerLog) {
-		switch n := r.group.NodeOf(f.Replica); {
-		case !f.Learner || n != r.change.add || t.space.of(n) <= 0:
+		switch {
+		case !t.log.isRebuilt(r, f):
 		case f.SnapshotPending && (t.snapshots.retryDelayed(r.group, f.Replica) || t.log.cheaperThanCopy(r)):
 			// Slower writers would not help.
 		default:
@@ -231,12 +299,12 @@ func (t *throttle) reviewRebuild(r *replica) {
 	})
 }
 
-// next reviews a learner. kept is the fraction of its limit that the retained log has reached.
+// next reviews a learner. kept is the fraction of its target size that the retained log has reached.
 func (was rebuilding) next(f replication.FollowerLog, commit kv.LogIndex, kept float64) rebuilding {
 	now := rebuilding{match: f.Match, lag: commit - min(commit, f.Match), pressure: was.pressure}
 	switch {
-	case f.SnapshotPending: // the snapshot is wasted if the log is given up before it arrives
-		// The pressure is 0 up to half of the limit, and reaches its maximum just before the limit.
+	case f.SnapshotPending: // the learner will have to replay all that is written meanwhile
+		// The pressure is 0 up to half of the target, and reaches its maximum just before the target.
 		now.pressure = int((2*kept - 1) * (mvcc.PressureMax + 1))
 	case now.match == was.match || now.lag <= learnerLagMax: // slower writers would not help
 		now.pressure--

@@ -136,3 +136,51 @@ func bulkWritesWaitForTheApplier(t testing.TB) {
 		t.Fatalf("%v before its delay ends, the former leader has responded %v, want NotLeader", time.Duration(expires-w.now), err)
 	}
 }
+
+func TestRebuildSlowsAllNewWork(t *testing.T) { rebuildSlowsAllNewWork(t) }
+
+// rebuildSlowsAllNewWork shows rule S25: each kind of request that writes the log is kept near the
+// rate, although far more of them arrive and none waits for another.
+func rebuildSlowsAllNewWork(t testing.TB) {
+	f := newFollowed(t)
+	n := f.nodes[f.leader]
+	r, x := n.loop.replicas[f.p], &n.throttle
+	r.rebuilding.pressure = mvcc.PressureMax
+	const bytes, seconds = 100 << 10, 10
+	key := slices.Concat(f.key, make([]byte, bytes))
+	a := kv.Attempt{ID: txid(900), Term: 1}
+	remove, read := []kv.Write{{Kind: kv.WriteDelete, Key: key}}, []kv.ReadMark{{Key: key}}
+	admitted := func(req *kv.Request) (share float64) {
+		x.waiting, x.spent, x.excess = nil, 0, 0
+		for range seconds * time.Second / tickEvery {
+			n.loop.now = n.loop.now.Add(tickEvery)
+			x.waiting = slices.DeleteFunc(x.waiting, func(w delayedWrite) bool { return w.until <= n.loop.now })
+			n.loop.out.Replies = nil
+			if x.delay(r, 1, req); len(n.loop.out.Replies) == 0 {
+				share += float64(bytes) / seconds / (throttleBytes >> mvcc.PressureMax)
+			}
+		}
+		return share
+	}
+	for name, req := range map[string]*kv.Request{
+		"deletions":             {Commit: &kv.Commit{ID: a.ID, Writes: remove}},
+		"the anchor's reads":    {Commit: &kv.Commit{ID: a.ID, Reads: read, Parts: make([]kv.Part, 1)}},
+		"prepared writes":       {Prepare: &kv.Prepare{Attempt: a, Writes: remove}},
+		"shared locks":          {Prepare: &kv.Prepare{Attempt: a, Reads: read}},
+		"shared locks on spans": {Prepare: &kv.Prepare{Attempt: a, Spans: []kv.Span{{Start: key}}}},
+	} {
+		if share := admitted(req); share < 0.9 || share > 2.2 {
+			t.Fatalf("%s get %.2f of the rate", name, share)
+		}
+	}
+	for name, req := range map[string]*kv.Request{
+		"a Stage":                {Stage: &kv.Stage{ID: a.ID}},
+		"a Resolve":              {Resolve: &kv.Resolve{ID: a.ID}},
+		"a recheck":              {Prepare: &kv.Prepare{Reads: read}},
+		"a commit's local reads": {Commit: &kv.Commit{ID: a.ID, Reads: read}},
+	} {
+		if x.delay(r, 1, req) {
+			t.Fatalf("%s is delayed", name)
+		}
+	}
+}

@@ -154,7 +154,9 @@ const segmentsKept = 2
 //   - log-keep-bytes, for an unreachable follower, which may stay away indefinitely.
 //
 // Only the free space limits a partition whose own entries are cheaper than a copy of it, until its
-// follower has stood still for as long as the core takes to replace a node.
+// follower has stood still for as long as the core takes to replace a node. The same
+// holds for the new replica of a membership change, for which the writers are slowed down instead
+// (rule S25). A change that makes no progress times out.
 const (
 	replayCost     = 2       // the cost of replaying a byte of the log, relative to that of copying a byte
 	logWaitFlushes = 4       // bytes kept for a lagging follower, as a multiple of log-keep-bytes
@@ -196,6 +198,9 @@ func (t *logTruncation) truncate(r *replica) {
 	// give that follower up, which then needs a snapshot, and try the next one.
 	for _, f := range t.behind(r, to) {
 		g.Compact(f.Has)
+		if t.isRebuilt(r, f) && t.fits(g.View()) {
+			return
+		}
 		if t.cheaperThanCopy(r) || !t.keptTooLong(r, f.SnapshotPending || f.Streaming) {
 			return
 		}
@@ -204,6 +209,12 @@ func (t *logTruncation) truncate(r *replica) {
 		}
 	}
 	g.Compact(to)
+}
+
+// isRebuilt reports whether f is the new replica of r's membership change, on a node that responds
+// and has free space.
+func (t *logTruncation) isRebuilt(r *replica, f replication.FollowerLog) bool {
+	return f.Learner && r.change != nil && r.group.NodeOf(f.Replica) == r.change.add && t.space.of(r.change.add) > 0
 }
 
 // lagUnknown reports whether another replica may lack entries without this one knowing which. A
@@ -232,8 +243,12 @@ func (t *logTruncation) cheaperThanCopy(r *replica) bool {
 		r.logWait = logWait{v.FirstIndex(), t.loop.now}
 	}
 	dead := t.loop.now > r.logWait.since.Add(cmp.Or(t.loop.cfg.Core.DeadAfter, core.DeadAfterDefault))
-	fits := !t.health.full() && v.LastIndex()-v.FirstIndex() <= logWaitEntries && (t.room == 0 || t.pinned(v) <= t.room)
-	return !dead && fits && replayCost*v.LiveBytes() <= r.stored()
+	return !dead && t.fits(v) && replayCost*v.LiveBytes() <= r.stored()
+}
+
+// fits reports whether the disk and the memory have room for a group's log.
+func (t *logTruncation) fits(v *wal.View) bool {
+	return !t.health.full() && v.LastIndex()-v.FirstIndex() <= logWaitEntries && (t.room == 0 || t.pinned(v) <= t.room)
 }
 
 // behind returns the followers that lack entries up to index to and can still catch up from the

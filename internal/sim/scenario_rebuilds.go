@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/internal/node"
@@ -30,6 +32,39 @@ func copying() *Scenario {
 	c.Limits.Copies = 1
 	c.Script.Act = func(w *World) { w.after(8*s, w.loseReplica) }
 	return c
+}
+
+// copyingUnderLocks is like copying, but the log fills with shared locks, which add no data that would
+// let more of it be retained (rule S25).
+func copyingUnderLocks() *Scenario {
+	c := copying()
+	c.Name = "copying-locks"
+	c.About = "a replica is rebuilt while transactions of another keyspace fill its log with shared locks"
+	c.HashPartitions = 1
+	c.Duration = 16 * time.Second
+	c.Load.Mix = []Share{{"register", 1}, {"txn", 1}, {"locker", 1}}
+	c.Load.Clients = 6
+	c.Script.Act = func(w *World) {
+		w.after(6*s, func() {
+			if followers := w.followerMachines(w.traps.partitions[0]); len(followers) == 2 {
+				w.machine(followers[0]).crash(3600 * s)
+			}
+		})
+	}
+	return c
+}
+
+// locker reads long absent keys and an empty span of the first partition, and writes to the hash
+// keyspace. The span makes it lock its reads.
+func locker(c *client, then func()) {
+	w := c.w
+	p := plan{spans: []kv.Span{w.span(0, "nil")}, decide: func(a *attempt) {
+		a.put(w.spaces.hash.FullKey(fmt.Appendf(nil, "lck%d", c.id)), decimal(c.delta()))
+	}}
+	for i := range 4 {
+		p.keys = append(p.keys, w.key(0, strings.Repeat("l", 1000), i))
+	}
+	c.transact(p, func(*attempt) { then() })
 }
 
 // returning restarts the whole cluster. The machine that stops first returns last. It has missed so
@@ -73,16 +108,7 @@ func (w *World) restartAll() {
 // loseReplica crashes a follower's machine and keeps it down until the faults end.
 func (w *World) loseReplica() {
 	id := w.traps.partitions[0]
-	x, _ := w.leader(id)
-	if x == nil {
-		return
-	}
-	var followers []kv.NodeID
-	for _, m := range w.machines {
-		if p := m.alive(); p != nil && p != x && w.traps.replicas[member{id, m.id}] != 0 {
-			followers = append(followers, m.id)
-		}
-	}
+	followers := w.followerMachines(id)
 	if len(followers) != 2 {
 		return
 	}
@@ -93,6 +119,17 @@ func (w *World) loseReplica() {
 		w.cfg.Limits.Copies++
 		w.after(3*s, func() { w.transfer(id, followers[1-k]) })
 	}
+}
+
+// followerMachines returns the running machines that follow a partition's leader, if it has one.
+func (w *World) followerMachines(id kv.PartitionID) (followers []kv.NodeID) {
+	x, _ := w.leader(id)
+	for _, m := range w.machines {
+		if p := m.alive(); x != nil && p != nil && p != x && w.traps.replicas[member{id, m.id}] != 0 {
+			followers = append(followers, m.id)
+		}
+	}
+	return followers
 }
 
 // copies counts the snapshots that a replica has received.

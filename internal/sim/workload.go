@@ -83,6 +83,7 @@ var workloads = map[string]workload{
 
 	"burst":     burst,
 	"bystander": bystander,
+	"locker":    locker,
 
 	"consult": consult,
 	"derive":  derive,
