@@ -17,6 +17,7 @@
 //   - peers.go, reconnect.go, session.go and outbox.go are the sending side; receiver.go is the
 //     receiving side.
 //   - routes.go drives the route table, and path.go opens connections on the routes that it chooses.
+//   - measure.go reads the round trips and the lost packets of connections from the kernel.
 //   - bulk.go splits large messages into parts, so that they do not delay heartbeats.
 //   - duplicate.go refuses one of two processes that use the same node ID.
 package link

@@ -28,6 +28,9 @@ type link struct {
 
 	version uint32 // the protocol on which both sides have agreed; set only at the sender
 
+	measured   tcpInfo // the latest reading at the sender
+	measuredAt time.Time
+
 	pulseEvery time.Duration // 0 unless this is the receiver's end, and the handshake is over
 	pulseAt    time.Time     // when the next pulse is due
 }

@@ -54,6 +54,9 @@ type Options struct {
 	// RoundTrip receives the round-trip time of each open link about once per second. It may be
 	// nil.
 	RoundTrip func(kv.NodeID, time.Duration)
+	// Lossy receives the peers to which packets are lost, once per second while there are any, and once
+	// more afterwards. It may be nil.
+	Lossy func([]kv.NodeID)
 	// Fail stops this process because it is a duplicate of another process with the same node ID.
 	// If it is nil, the process only keeps reconnecting.
 	Fail func(error)
@@ -77,6 +80,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.RoundTrip == nil {
 		o.RoundTrip = func(kv.NodeID, time.Duration) {}
+	}
+	if o.Lossy == nil {
+		o.Lossy = func([]kv.NodeID) {}
 	}
 	if o.Screen == nil {
 		o.Screen = func(*Handshake) error { return nil }

@@ -40,6 +40,7 @@ type Peers struct {
 	rolledBack func(by kv.NodeID)
 	witness    func(context.Context, kv.NodeID, string, certs.Connect) error // see Options.CheckWitness
 	roundTrip  func(kv.NodeID, time.Duration)
+	lossy      func([]kv.NodeID)
 	log        hclog.Logger
 	pacing     *pace.Controller
 	dial       func(ctx context.Context, address string) (net.Conn, error)
@@ -82,6 +83,7 @@ func NewPeers(o Options) *Peers {
 		self:      o.Self,
 		lost:      o.Lost,
 		roundTrip: o.RoundTrip,
+		lossy:     o.Lossy,
 		log:       o.Log,
 		dial:      o.Dial,
 		dialer:    o.Dialer,
@@ -163,6 +165,7 @@ func (p *Peers) start(id kv.NodeID) *Peer {
 	p.ticking.Do(func() {
 		p.group.Go(p.askForRelays)
 		p.group.Go(p.keepLinksAlive)
+		p.group.Go(p.reportLoss)
 	})
 	return x
 }

@@ -111,15 +111,13 @@ func (s *session) send(l *link, out *outbox) {
 // watch passes the signals of a connection to the route table, until the connection fails.
 func (s *session) watch(l *link) error {
 	p, id := s.peers, s.peer.id
-	var measured time.Time
 	return l.watch(func() {
 		p.routes.report(s.path, func(t *route.Table, now kv.Instant) { t.Heard(now, id, s.path.via()) })
-		// On a relayed link, the kernel knows only the round trip to the relay.
-		if s.path.relay != nil || time.Since(measured) < time.Second {
+		// On a relayed link, the kernel knows only the path to the relay.
+		if s.path.relay != nil {
 			return
 		}
-		measured = time.Now()
-		if d, ok := roundTrip(l.conn); ok {
+		if d, ok := s.measure(l); ok {
 			p.roundTrip(id, d)
 		}
 	}, func(targets []kv.NodeID) {
@@ -167,6 +165,7 @@ func (s *session) probe() {
 			defer cancel()
 			_ = l.watch(func() { // after any error, the probe starts over
 				s.peers.routes.report(s.path, func(t *route.Table, now kv.Instant) { t.Probed(now, s.peer.id) })
+				s.measure(l)
 			}, func([]kv.NodeID) {})
 		})
 		for ctx.Err() == nil {

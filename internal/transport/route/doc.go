@@ -9,9 +9,11 @@
 //	  │═════════════ a link inside a tunnel ═══════════════════►│
 //	  │───────────── a direct probe, until it is steady ───────►│
 //
-// The only evidence is the pulse, which the receiver of a link returns on the same connection. A
-// missing response to a heartbeat would not show which of the two links between a pair has failed.
-// Offers return on the query's connection for the same reason.
+// The only evidence for a route is the pulse, which the receiver of a link returns on the same
+// connection. A missing response to a heartbeat would not show which of the two links between a pair
+// has failed. Offers return on the query's connection for the same reason.
+//
+// The table also records which links lose packets. That moves leaders, but changes no route.
 //
 // Invariants:
 //   - A route has at most one relay, and both of its legs are direct links.

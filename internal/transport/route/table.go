@@ -50,6 +50,7 @@ type peer struct {
 	opening bool   // evidence has chosen the route, and its first link has neither opened nor failed
 	link    pulses // of the link
 	probe   pulses
+	loss    loss
 	rounds  int // queries since the route was last heard
 	// crowdedUntil is how long another relay is sought, because the present one has refused a connection.
 	crowdedUntil kv.Instant

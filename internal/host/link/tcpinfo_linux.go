@@ -10,22 +10,26 @@ import (
 	"github.com/kvd-db/kvd/internal/transport/certs"
 )
 
-// roundTrip returns the kernel's smoothed round-trip time of a TCP connection. ok is false if the
-// connection is closed or of another kind.
-func roundTrip(c net.Conn) (d time.Duration, ok bool) {
+// readTCPInfo returns the kernel's view of a TCP connection. ok is false if the connection is closed or
+// of another kind.
+func readTCPInfo(c net.Conn) (i tcpInfo, ok bool) {
 	if encrypted, is := c.(*certs.Conn); is {
 		c = encrypted.Conn
 	}
 	socket, is := c.(syscall.Conn)
 	if !is {
-		return 0, false
+		return i, false
 	}
 	if raw, err := socket.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { // on error, ok stays false
 			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-				d, ok = time.Duration(info.Rtt)*time.Microsecond, true
+				i.roundTrip = time.Duration(info.Rtt) * time.Microsecond
+				// A delayed acknowledgment also causes a retransmission, which arrives as a duplicate.
+				i.lost = info.Total_retrans - info.Dsack_dups
+				i.sent = info.Data_segs_out
+				ok = true
 			}
 		})
 	}
-	return d, ok
+	return i, ok
 }
