@@ -51,6 +51,10 @@ type earlyPreVote struct {
 // campaigns, because it may be the only one that can win.
 const deferralsMax = 16
 
+// lossyDeferralsMax is the same for a replica on a lossy node (L135). It allows about 6 s, because the
+// messages that release its followers may need several retransmissions.
+const lossyDeferralsMax = 4 * deferralsMax
+
 // noteStatus adjusts the plan to a change of role, term or leader.
 func (e *election) noteStatus(was, now raftStatus) {
 	s := e.group.set
@@ -310,8 +314,12 @@ func (e *election) startTime() kv.Instant {
 
 // defers reports whether this replica leaves the election to healthier voters (L84). A replica
 // whose disk is full or stalled defers for as long as that lasts, because a candidate must sync its
-// own vote. One whose disk is merely slow defers only deferralsMax times.
+// own vote. One whose disk is merely slow defers only deferralsMax times, and one
+// whose links lose packets lossyDeferralsMax times.
 func (e *election) defers() bool {
+	if e.deferred < lossyDeferralsMax && e.group.tooLossy(e.group.replica) {
+		return true
+	}
 	a := e.group.quorumAdvantage()
 	return e.group.set.health.diskBlocked || a == workingDisk || a == fasterDisk && e.deferred < deferralsMax
 }

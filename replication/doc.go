@@ -32,9 +32,9 @@
 //     all their groups (rounds.go). Reads rely on the lease only with Options.Leases.
 //   - A leader whose followers are fully caught up goes to sleep (sleep.go): it is not ticked and
 //     sends no messages.
-//   - Disk health (health.go), a lagging applier (backlog.go), delayed heartbeats (grace.go) and
-//     unreachable nodes (reach.go) affect when a leadership transfer or an election starts. They
-//     never affect when a lease expires.
+//   - Disk health (health.go), a lagging applier (backlog.go), delayed heartbeats (grace.go),
+//     unreachable nodes (reach.go) and lost packets (loss.go) affect when a leadership transfer or an
+//     election starts. They never affect when a lease expires.
 //   - The responses to a log write are delivered in order, and only after that write and all
 //     earlier writes of its group are durable (append.go).
 //

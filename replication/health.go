@@ -20,8 +20,8 @@ type Health struct {
 	// Blocked is set while the node cannot lead: its disk is full, or an event loop is stalled.
 	Blocked bool
 	// Resting is set while the node should not be given leaderships: it is slower than most of its
-	// peers, it recently had to give up a leadership, it observes irregular heartbeats (L85), or a
-	// peer is better connected (L118).
+	// peers, it recently had to give up a leadership, it observes irregular heartbeats (L85), a
+	// peer is better connected (L118), or its links lose packets (L135).
 	Resting bool
 	// Stopping is set once the node has begun to shut down (L91).
 	Stopping bool
@@ -35,6 +35,7 @@ type Health struct {
 	Pressure int
 	// Reach is how well the node is connected. Nodes before version 12 do not report it.
 	Reach Reach
+	Loss  Loss
 }
 
 const (
@@ -123,7 +124,7 @@ func (s *Set) Health() Health {
 	return Health{
 		Disk: h.disk, Blocked: h.diskBlocked || h.loopStalled, Stopping: h.stopping,
 		Resting: h.outlier || s.env.Now() < h.restUntil || s.jitter.grace > 0 || s.reach.outranked,
-		Lagging: s.backlog.lags(s.env.Now()), Reach: s.reach.score,
+		Lagging: s.backlog.lags(s.env.Now()), Reach: s.reach.score, Loss: Loss{Node: s.loss.lossy},
 	}
 }
 
@@ -147,6 +148,7 @@ func (s *Set) DiskDegraded() bool {
 func (s *Set) sendHealth() {
 	h := s.Health()
 	for _, p := range s.support.pairs {
+		h.Loss.Link = slices.Contains(s.loss.to, p.node)
 		s.env.SendHealth(p.node, h)
 	}
 }
@@ -258,7 +260,7 @@ func (g *Group) quorumAdvantage() advantage {
 
 // shouldYield reports whether this leader should give up its leadership for health reasons.
 func (g *Group) shouldYield() bool {
-	return g.set.health.loopStalled || g.quorumAdvantage() != noAdvantage
+	return g.set.health.loopStalled || g.quorumAdvantage() != noAdvantage || g.tooLossy(g.replica)
 }
 
 // whyYield returns the reason for a transfer, for the operator log. The text is the same for all
@@ -271,6 +273,8 @@ func (g *Group) whyYield() string {
 		return "the disk is full"
 	case g.quorumAdvantage() == workingDisk:
 		return "a disk write is stalled on this node but not on other nodes"
+	case g.tooLossy(g.replica):
+		return "the links between this node and most others lose packets"
 	default:
 		return fmt.Sprintf("a disk sync takes %s, much longer than on other nodes",
 			h.disk.Median.Round(10*time.Millisecond))

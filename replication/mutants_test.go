@@ -30,5 +30,8 @@ func TestTestsShowMutants(t *testing.T) {
 
 		invariant.FlappingCounts: flappingPeerMovesNoLeader,
 		invariant.FlappingHides:  flappingPeerHidesNoLostPeer,
+
+		invariant.LossyFlees:     lossyLeaderYieldsOnlyToASoundQuorum,
+		invariant.LossyCampaigns: lossyNodeCampaignsLast,
 	})
 }

@@ -51,11 +51,16 @@ func (x *exchange) overdue(now kv.Instant) bool {
 	return x.inFlight() && now > x.silentSince.Add(x.timeout())
 }
 
-// compare orders two exchanges by preference. Among peers at about the same distance, it prefers one
-// that the round includes anyway, and then the one that was used last, which is probably awake.
+// compare orders two exchanges by preference. Lossy links come last. Among peers at about the same
+// distance, it prefers one that the round includes anyway, and then the one that was used last, which
+// is probably awake.
 func (x *exchange) compare(y *exchange) int {
 	order := cmp.Compare(x.peer.trip.Shortest()/sameDistance, y.peer.trip.Shortest()/sameDistance)
 	switch {
+	case y.peer.lossy && !x.peer.lossy:
+		return -1
+	case x.peer.lossy && !y.peer.lossy:
+		return 1
 	case order != 0:
 		return order
 	case x.due && !y.due:

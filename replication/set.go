@@ -29,6 +29,7 @@ type Set struct {
 	timers  timers
 	health  ownHealth
 	reach   reach
+	loss    ownLoss
 	jitter  jitter
 	backlog backlog
 	logger  raft.Logger

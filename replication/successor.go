@@ -50,6 +50,12 @@ func (t *transfer) checkSuccessor(to kv.ReplicaID) *kv.Error {
 				"repair its network or choose another node",
 			node, g.id)
 	}
+	if g.tooLossy(to) {
+		return kv.Errorf(kv.Unavailable,
+			"node %d cannot lead partition %d now because its links lose packets; "+
+				"repair its network or choose another node",
+			node, g.id)
+	}
 	var f FollowerLog
 	g.FollowerLogs(func(x FollowerLog) {
 		if x.Replica == to {

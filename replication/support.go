@@ -47,6 +47,7 @@ type pair struct {
 	arrivals arrivals
 	contact  contact
 	trip     delay.Floor
+	lossy    bool // the link loses packets in either direction
 }
 
 // promising reports whether any event loop of the peer currently supports this node.

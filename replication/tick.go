@@ -22,6 +22,7 @@ func (s *Set) Tick() {
 		s.measureGrace(now)
 		s.measureFarthest()
 		s.compareReach(now)
+		s.compareLoss(now)
 		s.sendHeartbeats(now)
 	}
 	s.sendDeferred()

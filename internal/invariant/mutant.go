@@ -320,3 +320,13 @@ const (
 	FlappingFilled     Mutant = "FlappingFilled"     // replicas move to a node whose links keep failing
 	HungKeepsReplicas  Mutant = "HungKeepsReplicas"  // the replicas on a disk that hangs are never replaced
 )
+
+// Mutants of the rules for lost packets (L134 and L135).
+const (
+	BurstIsLoss        Mutant = "BurstIsLoss"        // one second with many lost packets makes a link lossy
+	IncomingLossUnseen Mutant = "IncomingLossUnseen" // a node ignores the losses that its peers report
+	LossyLeads         Mutant = "LossyLeads"         // a leader stays on a node whose links lose packets
+	LossyFlees         Mutant = "LossyFlees"         // it yields even if the other voters have no sound quorum
+	LossyCampaigns     Mutant = "LossyCampaigns"     // such a node campaigns like any other
+	ToTheLossy         Mutant = "ToTheLossy"         // a leader transfers to such a node
+)

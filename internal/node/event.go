@@ -19,6 +19,7 @@ import (
 //	Cancel(now, id, partition)         the caller no longer waits for request id
 //	Receive(now, from, Message)        a message from another node or from this one
 //	PeerLost(now, node)                the connection to a node broke or dropped a message
+//	LossyLinks(now, nodes)             the peers to which packets are lost; goes to all loops
 //	Stored(now, []*replication.Append, [][]wal.Position)
 //	Applied(now, []*Apply)             in the order of the effects
 //	ReadDone(now, []*Read)             reads that the host could not reply to directly

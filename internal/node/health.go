@@ -27,11 +27,31 @@ func (h *health) fault(p kv.PartitionID, err error) {
 	h.loop.out.Faulty = append(h.loop.out.Faulty, s)
 }
 
+// LossyLinks replaces the list of the peers to which this node's packets are lost (L134). The host
+// repeats it while it is not empty.
+func (n *Node) LossyLinks(now kv.Instant, to []kv.NodeID) {
+	n.at(now)
+	// Without the reports of its peers, each node of a lossy network would take itself for the only one.
+	if n.loop.id.Version() >= kv.VersionSafeDefaults {
+		n.loop.groups.LossyLinks(to)
+	}
+}
+
+// lossAdvice returns advice if this node's links lose packets (L135).
+func (l *loop) lossAdvice() (advice kv.Problem, found bool) {
+	return kv.Problem{
+		Sort: kv.SortAdvice,
+		Text: "its links to most other nodes lose packets, so it avoids leading, and the requests that it " +
+			"forwards are slow: check its network interface, cable and switch port",
+	}, l.groups.Lossy()
+}
+
 // reportedDelayMax bounds the delays in a health report, so that sums of them cannot overflow.
 const reportedDelayMax = time.Hour
 
 // appendHealth encodes a health report: one byte of flags, four latencies in microseconds, the free
-// space if it is known, and the node's reach if it is set. The pressure is in the top three flags.
+// space if it is known, the node's reach if it is set, and then a byte of flags if packets are lost.
+// The pressure is in the top three bits of the first byte.
 func appendHealth(b []byte, h *replication.Health) []byte {
 	flags := flag(h.Blocked) | flag(h.Resting)<<1 | flag(h.RoomKnown)<<2 | flag(h.Stopping)<<3 | flag(h.Lagging)<<4
 	b = append(b, flags|byte(h.Pressure)<<5)
@@ -43,6 +63,9 @@ func appendHealth(b []byte, h *replication.Health) []byte {
 	}
 	if h.Reach != (replication.Reach{}) {
 		b = words(b, uint64(h.Reach.Steady), uint64(h.Reach.Recent), uint64(h.Reach.Flapping))
+		if h.Loss != (replication.Loss{}) {
+			b = append(b, flag(h.Loss.Link)|flag(h.Loss.Node)<<1)
+		}
 	}
 	return b
 }
@@ -69,6 +92,13 @@ func decodeHealth(d *kv.Decoder) *replication.Health {
 		}
 		if h.Reach.Recent == 0 {
 			d.Fail("the node does not reach itself")
+		}
+	}
+	if d.More() {
+		loss := d.Byte()
+		h.Loss = replication.Loss{Link: loss&1 != 0, Node: loss&2 != 0}
+		if loss == 0 || loss > 3 {
+			d.Fail("the flags for lost packets are invalid")
 		}
 	}
 	return h

@@ -56,7 +56,7 @@ func (m *Message) Since() kv.Version {
 		return kv.VersionSafeDefaults
 	}
 	if m.ProblemReport != nil && len(m.ProblemReport.Detours) > 0 || m.Retain != nil && len(m.Retain.Suspended) > 0 ||
-		m.Order != nil && m.Order.Floor != 0 {
+		m.Order != nil && m.Order.Floor != 0 || m.Health != nil && m.Health.Loss != (replication.Loss{}) {
 		return kv.VersionSafeDefaults
 	}
 	return kv.VersionFloor

@@ -96,8 +96,10 @@ func (f *problemReporter) send(l *loop, to kv.NodeID, complete bool) {
 	if l.id.Version() >= kv.VersionSafeDefaults {
 		m.Detours = f.detours
 	}
-	if advice, ok := l.distanceAdvice(); ok && len(m.Problems) < core.ProblemsMax {
-		m.Problems = append(slices.Clip(m.Problems), advice)
+	for _, check := range [...]func() (kv.Problem, bool){l.distanceAdvice, l.lossAdvice} {
+		if advice, ok := check(); ok && len(m.Problems) < core.ProblemsMax {
+			m.Problems = append(slices.Clip(m.Problems), advice)
+		}
 	}
 	for _, n := range f.notices {
 		m.Notices = append(m.Notices, n.Notice)

@@ -92,6 +92,8 @@ func samples() []Message {
 		{Health: &replication.Health{Disk: delay.Times{Median: time.Millisecond, Pending: time.Second, Recent: 2 * time.Second, Worst: time.Minute}, Resting: true}},
 		{Health: &replication.Health{Stopping: true}},
 		{Health: &replication.Health{Room: 7, RoomKnown: true, Reach: replication.Reach{Steady: 3, Recent: 8196, Flapping: 1}}},
+		{Health: &replication.Health{Reach: replication.Reach{Steady: 1, Recent: 3}, Loss: replication.Loss{Link: true}}},
+		{Health: &replication.Health{Reach: replication.Reach{Steady: 1, Recent: 3}, Loss: replication.Loss{Node: true}}},
 		{Health: &replication.Health{Lagging: true, Pressure: 5}},
 		{Report: &core.Report{Loops: 1, DiskSlow: true, Resting: true}},
 		{Order: &core.Order{Seal: &core.SealOrder{Partition: 7, Generation: 2}}},

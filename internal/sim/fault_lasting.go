@@ -43,6 +43,7 @@ type damage struct {
 	clocks    []ns          // error of the wall clock
 	noTunnels []bool        // the node's slots for tunnels are all taken
 	rhythm    flapping      // of all flapping links; by default, each node has its own
+	loss      float64       // share of packets that all lossy links lose; by default, each has its own
 	healthy   []kv.NodeID   // sorted
 	over      bool
 	// sporadic is set if a link is lossy, or flaps for less than the support duration. Such a link can
@@ -248,7 +249,7 @@ func (d *damage) impose() {
 			case linkWalled:
 				l.walled = never
 			case linkLossy:
-				l.loss = pick(w, 0.02, 0.1, 0.3, 0.6)
+				l.loss = cmp.Or(d.loss, pick(w, 0.02, 0.1, 0.3, 0.6))
 				d.sporadic = true
 			case linkFlaps:
 				d.flap(l, flaps)

@@ -38,9 +38,13 @@ func (n *network) blocks(x leg) bool {
 }
 
 // passes decides whether a segment and its acknowledgment get across a leg.
-func (n *network) passes(x leg) bool {
-	return !n.blocks(x) && !n.w.chance(n.link(x.from, x.to).loss) && !n.w.chance(n.link(x.to, x.from).loss)
-}
+func (n *network) passes(x leg) bool { return n.arrives(x) && n.returns(x) }
+
+// arrives decides whether a packet of a leg's opener gets across.
+func (n *network) arrives(x leg) bool { return !n.blocks(x) && !n.w.chance(n.link(x.from, x.to).loss) }
+
+// returns decides whether a packet gets back to the opener of a leg that is not blocked.
+func (n *network) returns(x leg) bool { return !n.w.chance(n.link(x.to, x.from).loss) }
 
 // wall blocks the connections that a opens to b for d, old and new. Those of b still work.
 func (n *network) wall(a, b kv.NodeID, d ns) {
@@ -67,6 +71,8 @@ type connection struct {
 	closed bool // by the opener; all data in flight is lost
 	out    stream
 	back   stream
+
+	segments route.Segments // of out, since the opener last received a pulse
 
 	heardAt ns         // when the opener last received a pulse
 	pulseAt kv.Instant // when the receiver's next pulse is due
@@ -184,7 +190,7 @@ func (c *connection) flush(x *stream, retransmits int) {
 	switch {
 	case c.closed, c.from.dead && (x == &c.back || retransmits > 0):
 		x.held = nil
-	case !c.passes():
+	case !c.passes(x):
 		wait := retransmitTimeout << retransmits
 		if retransmits == 0 {
 			wait = w.between(retransmitMin, wait)
@@ -206,9 +212,18 @@ func (c *connection) flush(x *stream, retransmits int) {
 	}
 }
 
-func (c *connection) passes() bool {
+// passes decides whether a segment of a stream gets across all legs, and counts it as the opener's
+// kernel would. A lost acknowledgment causes a retransmission, but does not count as a loss.
+func (c *connection) passes(of *stream) bool {
 	for _, x := range c.legs {
-		if !c.net.passes(x) {
+		arrived := c.net.arrives(x)
+		if of == &c.out {
+			c.segments.Sent++
+			if !arrived {
+				c.segments.Lost++
+			}
+		}
+		if !arrived || !c.net.returns(x) {
 			return false
 		}
 	}

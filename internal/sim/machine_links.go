@@ -30,6 +30,7 @@ type links struct {
 	table   *route.Table
 	peers   []*peerLinks    // by ID-1; nil for the node itself
 	detours []kv.PeerStatus // as the node was last told
+	lossy   []kv.NodeID     // likewise
 }
 
 // peerLinks holds the connections between a process and one other node.
@@ -64,9 +65,22 @@ func (p *process) startLinks() {
 	p.later(detoursEvery, t.reportDetours)
 }
 
+// reportLoss tells the node which links lose packets.
+func (t *links) reportLoss() {
+	lossy := t.table.Lossy()
+	if !slices.Equal(lossy, t.lossy) {
+		t.p.w.trace.line("node %d: packets to the nodes %v are lost", t.p.m.id, lossy)
+	}
+	if len(lossy)+len(t.lossy) > 0 {
+		t.p.every(fromTimer, func(n *node.Node, now kv.Instant) { n.LossyLinks(now, lossy) })
+	}
+	t.lossy = lossy
+}
+
 // reportDetours tells the node which links are relayed or down, as the host's health checks do.
 func (t *links) reportDetours() {
 	t.p.later(detoursEvery, t.reportDetours)
+	t.reportLoss()
 	var detours []kv.PeerStatus
 	for _, x := range t.peers {
 		switch {
@@ -235,6 +249,10 @@ func (t *links) pulse(c *connection, heard func()) {
 	c.pulseAt = now.Add(t.timing.Pulse())
 	c.respond(func() {
 		c.heardAt = t.p.w.now
+		if c.via == route.Direct {
+			t.table.Counted(t.now(), c.peer, c.segments)
+			c.segments = route.Segments{}
+		}
 		heard()
 	})
 }

@@ -52,6 +52,7 @@ func Mutants() []MutantCase {
 	all = append(all, refusalMutants()...)
 	all = append(all, gapMutants()...)
 	all = append(all, lastingMutants()...)
+	all = append(all, lossyMutants()...)
 	all = append(all, regionMutants()...)
 	return append(append(all, revisionedMutants()...), append(importMutants(), expiringMutants()...)...)
 }

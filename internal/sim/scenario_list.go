@@ -49,6 +49,7 @@ func scenarios() []*Scenario {
 	all = append(all, refusalScenarios()...)
 	all = append(all, usersScenario(), successorsScenario(), thinLink())
 	all = append(all, lastingScenarios()...)
+	all = append(all, lossyScenarios()...)
 	all = append(all, bootScenarios()...)
 	all = append(all, regionScenarios()...)
 	return slices.Concat(all, crossings(), callScenarios(), parallelScenarios(), revisionedScenarios(),

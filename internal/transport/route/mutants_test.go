@@ -9,7 +9,10 @@ import (
 	"github.com/kvd-db/kvd/test/checkers/planted"
 )
 
-// TestTestsShowMutants covers a bug that the simulator finds only with a rare rhythm of faults.
+// TestTestsShowMutants covers bugs that the simulator finds only with a rare rhythm of faults.
 func TestTestsShowMutants(t *testing.T) {
-	planted.Each(t, map[invariant.Mutant]func(testing.TB){invariant.ProbationDoubles: probationGrowsFourfold})
+	planted.Each(t, map[invariant.Mutant]func(testing.TB){
+		invariant.ProbationDoubles: probationGrowsFourfold,
+		invariant.BurstIsLoss:      lossNeedsALastingRate,
+	})
 }
