@@ -254,6 +254,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 		Self: self, Addresses: h.addresses.book, Log: log.Named("peers"),
 		Dial: h.options.Network.Dial, Dialer: h.options.Network.Dialer(), Fail: h.fail,
 		Lost:      func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) },
+		Lossy:     func(to []kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.LossyLinks(now, to) }) },
 		RoundTrip: h.metrics.observeRoundTrip,
 		Pacing:    h.pacing,
 		Follow:    func(oldest uint32) error { return h.markVersions(r, node.Versions{Marked: kv.Version(oldest)}) },
