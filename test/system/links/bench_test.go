@@ -172,19 +172,10 @@ func (s *site) countLeaders(b *testing.B, nodes []*cluster.Node) []int {
 	return counts
 }
 
-// share describes how many of the puts or transfers that began in a period have succeeded. The load
-// must have stopped.
+// share formats the result of succeeded.
 func (l *load) share(via string, puts bool, begin, end time.Time) string {
-	all, good := 0, 0
-	for _, r := range l.results {
-		if r.via == via && (r.key != "") == puts && !r.began.Before(begin) && r.began.Before(end) {
-			all++
-			if r.err == nil {
-				good++
-			}
-		}
-	}
-	return fmt.Sprintf("%.3f of %d", float64(good)/float64(all), all)
+	share, all := l.succeeded(via, puts, begin, end)
+	return fmt.Sprintf("%.3f of %d", share, all)
 }
 
 // longestGap returns the longest part of a period in which some partition acknowledged no put. The

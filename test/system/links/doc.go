@@ -8,6 +8,9 @@
 // At the end, every acknowledged put must be present, and the accounts must have their total. No
 // node may repeat a log message often during a fault.
 //
+// No relay helps a node whose links all lose packets. Its tests check that it stops leading, and count
+// the transfers that meet their deadline.
+//
 // `test/system/bench.sh links` measures the shares of requests that succeed, and the gaps in
 // writes.
 package links

@@ -120,6 +120,21 @@ func (l *load) record(r result, deadline time.Duration, send func(context.Contex
 	return r.err
 }
 
+// succeeded returns how many puts or transfers began in a period, and the share of them that has
+// succeeded. The load must have stopped.
+func (l *load) succeeded(via string, puts bool, begin, end time.Time) (share float64, all int) {
+	good := 0
+	for _, r := range l.results {
+		if r.via == via && (r.key != "") == puts && !r.began.Before(begin) && r.began.Before(end) {
+			all++
+			if r.err == nil {
+				good++
+			}
+		}
+	}
+	return float64(good) / float64(all), all
+}
+
 // awaitService waits until a put and a transfer succeed for every partition through every interface
 // of every node but the given ones, several times in a row.
 func (l *load) awaitService(t testing.TB, except ...*cluster.Node) {
