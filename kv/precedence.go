@@ -84,7 +84,7 @@ func (p Precedence) Limit(common int) int {
 
 // Size returns the number of keys and ranges that a client's request names, and their length in
 // bytes together with its values. For a revisioned keyspace, it counts only the outermost operations
-// and the bytes to write.
+// and comparisons, and the bytes to write.
 func (q *Request) Size() (keys, bytes int) {
 	add := func(reads []ReadMark, spans []Span, writes []Write) {
 		keys += len(reads) + len(spans) + len(writes)
@@ -117,6 +117,9 @@ func (q *Request) Size() (keys, bytes int) {
 		bytes = q.Revisioned.writeBytes()
 		if t := q.Revisioned.Transaction; t != nil {
 			keys = len(t.Compares) + len(t.Then) + len(t.Else)
+			for i := range t.Compares {
+				bytes += len(t.Compares[i].Key) + len(t.Compares[i].End) + len(t.Compares[i].Value)
+			}
 		}
 	}
 	return keys, bytes

@@ -19,13 +19,15 @@ type Submission struct {
 	// Timeout is the time that was left until the caller's deadline when it submitted the request. 0
 	// means RequestTimeoutDefault.
 	Timeout time.Duration
-	// Admission is reserved for the node. It is set while the request counts toward a window.
-	Admission Admission
+	// Admission is set by the node if the request counts toward a window. The node ends it before it
+	// responds, unless CallerEndsAdmission is set.
+	Admission           Admission
+	CallerEndsAdmission bool
 }
 
 // Admission is a request's share of the work that its node admits at once.
 type Admission interface {
-	// Done returns the share. It is called once, when the request gets its response.
+	// Done returns the share. It is called once.
 	Done()
 }
 

@@ -42,9 +42,10 @@ func (p Priority) Limit(starting int) int { return starting + int(p)*((starting+
 const noRoom = "no room"
 
 // NoRoom marks e as the refusal of a full queue, and returns it. A transaction whose Prepare gets
-// such an error gives way to those that wait for it (rule H13).
+// such an error gives way to those that wait for it (rule H13), and a client backs off.
 func NoRoom(e *kv.Error) *kv.Error {
 	e.What = noRoom
+	e.RetryAfter = retryAfter
 	return e
 }
 

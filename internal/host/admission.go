@@ -12,13 +12,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const (
-	// admissionPollEvery bounds how late a waiting request is refused while nothing is answered.
-	admissionPollEvery = 20 * time.Millisecond
-	// longIteration is the duration from which an iteration counts toward overload.Queue.Lag. A loop
-	// that keeps up takes a small fraction of it.
-	longIteration = 10 * time.Millisecond
-)
+// longIteration is the duration from which an iteration counts toward overload.Queue.Lag. A loop that
+// keeps up takes a small fraction of it.
+const longIteration = 10 * time.Millisecond
 
 // admitter puts an overload.Queue in front of one event loop. Waiting and refused requests cost that
 // loop nothing.
@@ -102,14 +98,13 @@ func (a *admitter) enter(now kv.Instant, t *admissionTicket, w overload.Work, ti
 	return waits
 }
 
-// AdmitUpload blocks until the body of a large request for a partition may be read, or fails if the
-// request has waited too long. Unless it fails, the caller must call Done on the result.
+// AdmitUpload implements admission.Shedder.
 func (h *Host) AdmitUpload(
 	ctx context.Context, p kv.PartitionID, bytes int, timeout time.Duration,
 ) (kv.Admission, *kv.Error) {
 	r := h.running.Load()
 	if r == nil {
-		return nil, h.notRunning()
+		return uncounted{}, nil
 	}
 	return r.loops.of(p).admitter.await(ctx, r.ended, overload.Upload(p, bytes), timeout)
 }
@@ -213,7 +208,7 @@ func (a *admitter) run(ended <-chan struct{}) {
 			return
 		}
 		if waiting := a.poll(); waiting && tick == nil {
-			tick = time.After(admissionPollEvery)
+			tick = time.After(overload.PollEvery)
 		}
 	}
 }
@@ -264,8 +259,10 @@ type overloads struct {
 }
 
 func (o *overloads) note(err *kv.Error) {
-	o.at.Store(int64(stopwatch()))
-	o.last.Store(err)
+	if err.Overloaded() {
+		o.at.Store(int64(stopwatch()))
+		o.last.Store(err)
+	}
 }
 
 // check is a health check that reports recent refusals.

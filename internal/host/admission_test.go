@@ -1,6 +1,7 @@
 package host
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -50,5 +51,15 @@ func TestAdmitterAnswersEachRequestOnce(t *testing.T) {
 		if n := callers[i].answers.Load(); n != 1 {
 			t.Fatalf("request %d has %d responses", i, n)
 		}
+	}
+}
+
+// A request is in neither the admitter nor the inbox while it passes from one to the other.
+func TestCancelBeforeTheInboxIsNotLost(t *testing.T) {
+	b, batch := newTestInbox(1), asks(1, &countingCaller{}, get(2, kv.Key("k")))
+	loops{{inbox: b}}.cancelSubmission(batch[0])
+	b.submit(batch)
+	if !slices.Contains(b.in.cancels, b.in.requests[0].id) {
+		t.Errorf("the cancellations are %v", b.in.cancels)
 	}
 }

@@ -42,9 +42,10 @@ type inputs struct {
 	functions    []func(now kv.Instant)
 }
 
-// request is an admitted submission. Its Handle is the request ID.
+// request is an admitted submission.
 type request struct {
 	*kv.Submission
+	id       uint64
 	prepared *revision.Prepared // nil unless the request is a small write to a revisioned keyspace
 }
 
@@ -187,7 +188,10 @@ func (b *inbox) submit(batch []*kv.Submission) {
 			refused++
 			continue
 		}
-		atomic.StoreUint64(&s.Handle, id) // Cancel may run concurrently; it ignores handle 0
+		s.id = id
+		if atomic.SwapUint64(&s.Handle, id) == handleCanceled { // Cancel may run concurrently
+			b.in.cancels = append(b.in.cancels, id)
+		}
 		b.in.requests = append(b.in.requests, s)
 	}
 	err := errStopping

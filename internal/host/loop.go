@@ -242,12 +242,12 @@ func (l *loop) readsDone(now kv.Instant) {
 func (l *loop) admit(now kv.Instant) {
 	for i := range l.in.requests {
 		r := &l.in.requests[i]
-		l.requests.add(r.Handle, r.Submission, nil)
+		l.requests.add(r.id, r.Submission, nil)
 		if r.prepared != nil {
 			// The rows were read before the request was queued, and may be outdated (rule R1a).
 			r.prepared.Refresh(l.inbox.engine.Newest())
 		}
-		l.node.Request(now, node.RequestID(r.Handle), r.Request, r.prepared)
+		l.node.Request(now, node.RequestID(r.id), r.Request, r.prepared)
 	}
 	for i := range l.in.admins {
 		a := &l.in.admins[i]

@@ -91,8 +91,13 @@ func (ls loops) cancel(id uint64) {
 	}
 }
 
-// cancelSubmission is like cancel, for a request that may not have been admitted.
-func (ls loops) cancelSubmission(s *kv.Submission) { ls.cancel(atomic.LoadUint64(&s.Handle)) }
+// cancelSubmission is like cancel, for a request that may not have reached its inbox yet.
+func (ls loops) cancelSubmission(s *kv.Submission) {
+	ls.cancel(atomic.SwapUint64(&s.Handle, handleCanceled))
+}
+
+// handleCanceled is the kv.Submission.Handle of a canceled request. It is the ID of none.
+const handleCanceled = slotMask
 
 // receive routes messages from another node to their loops. It blocks while one of those loops is
 // behind, which applies backpressure to the sender. It returns false if the node is stopping.

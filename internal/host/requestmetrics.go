@@ -116,16 +116,14 @@ func (m *requestMetrics) refuse(s *kv.Submission, err *kv.Error) {
 }
 
 func (m *requestMetrics) countRefusal(err *kv.Error) {
-	if err.Overloaded() {
-		m.overloads.note(err)
-	}
+	m.overloads.note(err)
 	m.refused.Inc()
 	m.trend.Refused()
 	m.byError[err.Kind].Inc()
 }
 
 func endAdmission(s *kv.Submission) {
-	if s.Admission != nil {
+	if s.Admission != nil && !s.CallerEndsAdmission {
 		s.Admission.Done()
 	}
 }
@@ -153,6 +151,7 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 	var timing *kv.Timing
 	if err != nil {
 		failed, timing = min(err.Kind, kv.KindMax), err.Timing
+		m.overloads.note(err)
 	} else if resp != nil {
 		timing = resp.Timing
 	}

@@ -433,6 +433,7 @@ func (c *ClientCall) decode(ctx context.Context, d delivery, ok bool) (routing.A
 		if d.how == refused {
 			return c.unsent(ctx), c.cause(ctx)
 		}
+		c.settleToken(c.cause(ctx))
 		return c.ended(ctx), c.cause(ctx)
 	}
 	err := d.err

@@ -22,8 +22,8 @@ const (
 )
 
 func laneOf(q *kv.Request) lane {
-	switch _, bytes := q.Size(); {
-	case bytes > memory.LongBodyBytes-frameOverhead:
+	switch keys, bytes := q.Size(); {
+	case bytes+keys*keyOverhead > memory.LongBodyBytes-frameOverhead:
 		return laneUpload
 	case isBulk(q):
 		return laneDownload
@@ -33,6 +33,9 @@ func laneOf(q *kv.Request) lane {
 
 // frameOverhead is the allowance for the bytes of a request other than its keys and values.
 const frameOverhead = 4 << 10
+
+// keyOverhead is the allowance for the lengths, the kind and the condition that are sent with a key.
+const keyOverhead = 16
 
 // memoryWait returns how long the request may wait for memory at its node.
 func (c *ClientCall) memoryWait() time.Duration {

@@ -73,5 +73,6 @@ func (c *ClientCall) awaitLocalAnswer(ctx context.Context, f sentAttempt) routin
 	}
 	c.router.config.Local.Cancel(f.local)
 	c.delivered = make(chan delivery, 1) // a late response goes to the old channel
+	c.settleToken(c.cause(ctx))
 	return c.ended(ctx)
 }

@@ -34,29 +34,33 @@ func (r *Router) holdsBack(keys []kv.Key) (held bool) {
 		return false
 	}
 	var partition kv.PartitionID
+	var leader kv.NodeID
 	r.mu.Lock()
 	if p, ok := r.session.Map.Find(keys[0], false); ok {
 		partition = p.Descriptor.Partition
+		leader = p.Leader
 	}
 	r.mu.Unlock()
-	r.budgets.use(func(all *overload.Budgets, now kv.Instant) { held = !all.HasToken(now, partition) })
+	r.budgets.use(func(all *overload.Budgets, now kv.Instant) { held = !all.HasToken(now, leader, partition) })
 	return held
 }
 
-// takeToken returns an error if the partition's budget holds back the call's next attempt. It holds back
+// takeToken returns an error if the node's budget holds back the call's next attempt. It holds back
 // neither a call of a group nor a transaction that has begun, until the node has refused that call.
 func (c *ClientCall) takeToken(q *kv.Request) (err *kv.Error) {
 	if b := &c.router.budgets; b.active.Load() {
 		overdraw := (c.grouped || q.Precedence() == kv.Continuing) && !c.retrier.Last().Overloaded()
-		b.use(func(all *overload.Budgets, now kv.Instant) { err = all.Take(now, q, overdraw) })
+		b.use(func(all *overload.Budgets, now kv.Instant) { err = all.Take(now, c.retrier.Node(), q, overdraw) })
 	}
 	return err
 }
 
-// settleToken passes the result of the call's attempt to the partition's budget.
+// settleToken passes the result of the call's attempt to the node's budget.
 func (c *ClientCall) settleToken(err *kv.Error) {
 	if b := &c.router.budgets; b.active.Load() || err.Overloaded() {
-		b.use(func(all *overload.Budgets, now kv.Instant) { all.Settle(now, c.retrier.Request(), err) })
+		b.use(func(all *overload.Budgets, now kv.Instant) {
+			all.Settle(now, c.retrier.Node(), c.retrier.Request(), err)
+		})
 	}
 }
 

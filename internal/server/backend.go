@@ -1,9 +1,6 @@
 package server
 
 import (
-	"context"
-	"time"
-
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/access/usage"
 	"github.com/kvd-db/kvd/internal/resource/admission"
@@ -26,9 +23,6 @@ type Backend interface {
 	// Port returns the limits on the resources of calls.
 	Port() admission.Port
 
-	// AdmitUpload blocks until the body of a large request for a partition may be read. Unless it
-	// fails, the caller must call Done on the result.
-	AdmitUpload(ctx context.Context, p kv.PartitionID, bytes int, timeout time.Duration) (kv.Admission, *kv.Error)
 	// Instance returns the secret with which the node proves its membership (proof.Proof.Instance).
 	Instance() uint64
 	// AddressOf returns the last known address of a node, or "" if there is none.

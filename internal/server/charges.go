@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -39,18 +38,17 @@ const requestBytes = 2 << 10
 
 // charges is the memory that one request of a stream holds until its reply is sent.
 type charges struct {
-	body, response memory.Charge
-	held           int64  // this request's share of stream.held
-	endTurn        func() // see upload
+	body, response   memory.Charge
+	held             int64 // this request's share of stream.held
+	upload, download *admission.Turn
 }
 
 // upload tracks the large message that the receiver has just read or skipped.
 type upload struct {
-	charge    memory.Charge
-	refusal   *kv.Error // set if the body was skipped
-	began     time.Time // when its first bytes arrived, from which its timeout counts
-	endTurn   func()    // nil unless the upload has its turn, which passes to the request
-	turnTimer *time.Timer
+	charge  memory.Charge
+	refusal *kv.Error       // set if the body was skipped
+	began   time.Time       // when its first bytes arrived, from which its timeout counts
+	turn    *admission.Turn // passes to the request
 
 	// The following fields are set once the first of several chunks has been read.
 	pace    *pace.Pacer
@@ -64,12 +62,7 @@ func (u *upload) end() {
 	if u.unwatch != nil {
 		u.unwatch()
 	}
-	if u.turnTimer != nil {
-		u.turnTimer.Stop()
-	}
-	if u.endTurn != nil {
-		u.endTurn()
-	}
+	u.turn.End()
 	u.charge.Release()
 	*u = upload{}
 }
@@ -90,20 +83,15 @@ func (m meter) wait(ctx context.Context, bytes int) *kv.Error {
 	return u.charge.Wait(ctx, memory.ForRequest, m.stream, cost)
 }
 
-// uploadTurnMax is how long an incomplete upload can keep others waiting. A slower one is limited by its
-// client or its network, and not by this node.
-const uploadTurnMax = time.Second
-
 // Admit waits for the turn and the memory of a large request before its body is read. It returns false,
 // and records the error, if the body must be skipped. It implements wire.Meter.
 func (m meter) Admit(bytes int, timeout time.Duration, p kv.PartitionID) bool {
 	u := &m.stream.receiver.upload
 	u.began = time.Now()
 	timeout = cmp.Or(timeout, kv.RequestTimeoutDefault)
-	turn, err := m.stream.server.backend.AdmitUpload(m.ended, p, bytes, timeout)
+	turn, err := m.stream.server.port.AwaitUpload(m.ended, p, bytes, timeout)
 	if err == nil {
-		u.endTurn = sync.OnceFunc(turn.Done)
-		u.turnTimer = time.AfterFunc(uploadTurnMax, u.endTurn)
+		u.turn = turn
 		waitMax := min(overload.WaitMax(timeout), memory.WaitMax)
 		ctx, cancel := context.WithTimeout(m.ended, waitMax)
 		defer cancel()
@@ -146,8 +134,8 @@ func (s *stream) charge(o *streamRequest, n int) *kv.Error {
 	cost := memory.BodyCopies * int64(n)
 	if u := &s.receiver.upload; u.admitted() {
 		u.charge.Move(&c.body, cost)
-		c.endTurn = u.endTurn
-		u.endTurn = nil
+		c.upload = u.turn
+		u.turn = nil
 		return nil
 	}
 	cost += requestBytes + portionBytes*int64(len(o.Request.Portions()))
@@ -167,10 +155,18 @@ func (s *stream) charge(o *streamRequest, n int) *kv.Error {
 	return nil
 }
 
-// chargeResponse charges the memory budget for a response that is already allocated. A large
+// chargeResponse ends the request's admission, or extends it until a large response has been sent. It
+// charges the memory budget for that response, which is already allocated. A large
 // response was charged by the reader that produced it, which releases its charge afterward.
 func (s *stream) chargeResponse(o *streamRequest, a *kv.Response) {
 	cost := memory.ResponseCost(a)
+	switch {
+	case o.Admission == nil:
+	case cost > memory.SmallBytesMax: // sending it may cost more than reading it did
+		o.charges.download = admission.NewTurn(o.Admission)
+	default:
+		o.Admission.Done()
+	}
 	if cost <= requestBytes/2 {
 		return
 	}
@@ -187,9 +183,8 @@ func (s *stream) chargeResponse(o *streamRequest, a *kv.Response) {
 // release returns a request's memory to the budget. c is nil for a reply without charges.
 func (s *stream) release(c *charges) {
 	if c != nil {
-		if c.endTurn != nil {
-			c.endTurn()
-		}
+		c.upload.End()
+		c.download.End()
 		c.body.Release()
 		c.response.Release()
 		s.held.Add(-c.held)

@@ -321,6 +321,7 @@ func (s *stream) newRequest(id uint64) *streamRequest {
 	o.id = id
 	o.Request = &o.frame.Request
 	o.Caller = o
+	o.CallerEndsAdmission = true
 	return o
 }
 

@@ -102,15 +102,22 @@ type call struct {
 	port        *Port
 	interceptor grpc.UnaryServerInterceptor
 	handler     grpc.UnaryHandler
+	exempt      bool
+	upload      *Turn // lasts until the call ends
+}
+
+func (c *call) end() {
+	c.upload.End()
+	c.End(nil)
 }
 
 func (p *Port) unary(handler grpc.MethodHandler, exempt bool) grpc.MethodHandler {
 	return func(
 		service any, ctx context.Context, _ func(any) error, interceptor grpc.UnaryServerInterceptor,
 	) (any, error) {
-		c := &call{port: p, interceptor: interceptor}
+		c := &call{port: p, interceptor: interceptor, exempt: exempt}
 		c.Begin(ctx, p.Budget)
-		defer c.End(nil)
+		defer c.end()
 		if exempt {
 			return handler(service, ctx, func(request any) error {
 				defer c.End(nil)
@@ -151,9 +158,14 @@ func (c *call) reserve(bytes int) *kv.Error {
 	if bytes <= memory.LongBodyBytes && (cost < callBytes/4 || c.Small.Grow(cost) == nil) {
 		return nil
 	}
-	return c.port.Queue(c.Context, bytes, func(ctx context.Context) *kv.Error {
+	return c.port.Queue(c.Context, bytes, func(ctx context.Context) (err *kv.Error) {
 		// Queue has charged the call as Standing for the duration of the wait.
 		c.Small.Release()
+		if bytes > memory.LongBodyBytes && !c.exempt && c.upload == nil {
+			if c.upload, err = c.port.AwaitUpload(ctx, 0, bytes, timeoutOf(c.Context)); err != nil {
+				return err
+			}
+		}
 		return c.WaitForBody(ctx, clientOf(ctx), cost)
 	})
 }

@@ -11,15 +11,12 @@ import (
 // Exchange charges a unary call that arrives by another transport than gRPC's, under the same
 // rules. Its owner calls ReserveRequest before it reads the request, then Run, and End once it has
 // sent the response.
-type Exchange struct {
-	call   call
-	exempt bool
-}
+type Exchange struct{ call call }
 
 // Begin starts an Exchange for the method with the given full name. The transport's encoding
 // multiplies the memory of a response by expansion. The caller must call End unless Begin fails.
 func (p *Port) Begin(ctx context.Context, method string, expansion int64) (*Exchange, error) {
-	x := &Exchange{call: call{port: p}, exempt: p.Exempt[method]}
+	x := &Exchange{call: call{port: p, exempt: p.Exempt[method]}}
 	x.call.Begin(ctx, p.Budget)
 	x.call.Expansion = expansion
 	if err := x.call.Small.Grow(callBytes); err != nil {
@@ -44,7 +41,7 @@ func (x *Exchange) Run(
 	service any, handler grpc.MethodHandler, decode func(any) error, interceptor grpc.UnaryServerInterceptor,
 ) (any, error) {
 	c := &x.call
-	if x.exempt {
+	if c.exempt {
 		c.End(nil)
 		return handler(service, c.Context, decode, interceptor)
 	}
@@ -53,7 +50,7 @@ func (x *Exchange) Run(
 }
 
 // End releases the call's memory.
-func (x *Exchange) End() { x.call.End(nil) }
+func (x *Exchange) End() { x.call.end() }
 
 // Transfer monitors a message of the given size that is being sent or received, until done is
 // called. It disconnects the client of ctx if that stalls while others wait for memory.

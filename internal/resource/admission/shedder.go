@@ -9,11 +9,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Shedder keeps the calls of gRPC and HTTP from using up a node's CPUs (rule M13). Most of their cost
-// comes before a partition could refuse them. Package host implements it.
+// Shedder keeps large bodies, and the calls of gRPC and HTTP, from using up a node's CPUs (rule M13).
+// Most of their cost comes before a partition could refuse them. Package host implements it.
 type Shedder interface {
 	// AdmitCall blocks until a call may run. Unless it fails, the caller must call Done on the result.
 	AdmitCall(ctx context.Context, timeout time.Duration) (kv.Admission, *kv.Error)
+	// AdmitUpload is like AdmitCall, for a large request whose body has not been read. p is 0 if its
+	// partition is not known yet.
+	AdmitUpload(ctx context.Context, p kv.PartitionID, bytes int, timeout time.Duration) (kv.Admission, *kv.Error)
 	// CountRefusal records a refusal in the node's metrics and health.
 	CountRefusal(*kv.Error)
 }
@@ -39,4 +42,38 @@ func timeoutOf(ctx context.Context) time.Duration {
 		return max(time.Until(deadline), time.Millisecond)
 	}
 	return kv.RequestTimeoutDefault
+}
+
+// turnMax is how long the transfer of a large message can keep others waiting. A slower one is limited
+// by its client or its network, and not by this node.
+const turnMax = time.Second
+
+// Turn is an admission that lasts while a large message is transferred. A nil Turn is over.
+type Turn struct {
+	admission kv.Admission
+	timer     *time.Timer
+}
+
+// NewTurn returns a Turn that ends a after turnMax at the latest.
+func NewTurn(a kv.Admission) *Turn { return &Turn{a, time.AfterFunc(turnMax, a.Done)} }
+
+// End ends the admission, unless that has happened.
+func (t *Turn) End() {
+	if t != nil && t.timer.Stop() {
+		t.admission.Done()
+	}
+}
+
+// AwaitUpload blocks until the body of a large request may be read.
+func (p *Port) AwaitUpload(
+	ctx context.Context, partition kv.PartitionID, bytes int, timeout time.Duration,
+) (*Turn, *kv.Error) {
+	if p.Shedder == nil {
+		return nil, nil
+	}
+	a, err := p.Shedder.AdmitUpload(ctx, partition, bytes, timeout)
+	if err != nil {
+		return nil, err
+	}
+	return NewTurn(a), nil
 }

@@ -8,50 +8,63 @@ import (
 )
 
 const (
-	// A served request returns its token, and a surplus that probes for more capacity. With surplusMin,
-	// a node refuses about one request for every ten that it serves. While it refuses none, the surplus
-	// grows to a whole token within rampTime.
-	surplusMin = 0.1
-	rampTime   = 2 * time.Second
-	// budgetLasts is how long a budget outlives the node's last refusal.
-	budgetLasts = rampTime + time.Second
+	// A served request returns its token. New work adds a surplus, which probes for more capacity. The
+	// node's refusals follow only after many round trips, so the surplus is small at first. After rampTime
+	// without a failure it begins to grow, and after twice that time it is a whole token.
+	surplusMin = 0.04
+	rampTime   = time.Second
+	// budgetLasts is how long a lane stays under a budget after its last failure.
+	budgetLasts = 3 * rampTime
+	// debtMax limits what new work must repay for the overdrafts that have failed.
+	debtMax = 32
 )
 
-// Budgets limits what all calls of one client send to overloaded partitions (rule M14). A partition has a
-// budget only from a refusal until shortly after the last. The zero value is ready for use.
+// Budgets limits what all calls of one client send to overloaded nodes (rule M14). A node has a budget
+// only from a refusal until shortly after the last, and it covers only the lanes that have refused. The
+// zero value is ready for use.
 type Budgets struct {
-	byKey     map[laneKey]*budget
+	byNode    map[kv.NodeID]*budget
 	expiredAt kv.Instant
 }
 
 type budget struct {
-	tokens    float64
-	beganAt   kv.Instant
-	refusedAt kv.Instant    // the node's last refusal
-	advice    time.Duration // of that refusal
-	refusal   *kv.Error     // for the requests that are held back
-	probeAt   kv.Instant    // from this time, one request may be sent without a token
+	lanes    map[laneKey]kv.Instant // when each has last failed
+	tokens   float64
+	beganAt  kv.Instant
+	failedAt kv.Instant    // the last refusal or missed deadline
+	advice   time.Duration // of the last refusal
+	refusal  *kv.Error     // for the requests that are held back
+	probeAt  kv.Instant    // from this time, one request may be sent without a token
 }
 
-func (b *budget) ended(now kv.Instant) bool { return now > b.refusedAt.Add(budgetLasts) }
+// Empty reports whether no node has a budget.
+func (bs *Budgets) Empty() bool { return len(bs.byNode) == 0 }
 
-// HasToken reports whether a read of a partition would be sent now.
-func (bs *Budgets) HasToken(now kv.Instant, p kv.PartitionID) bool {
-	b := bs.byKey[laneKey{p, reads}]
-	return b == nil || b.ended(now) || b.tokens >= 1
-}
-
-// Empty reports whether no partition has a budget.
-func (bs *Budgets) Empty() bool { return len(bs.byKey) == 0 }
-
-// Take is called before a request is sent. If it returns an error, the request must be handled as if
-// the node had refused it. A request whose transaction has begun may overdraw the budget, at the expense
-// of new ones.
-func (bs *Budgets) Take(now kv.Instant, q *kv.Request, overdraw bool) *kv.Error {
-	if now > bs.expiredAt.Add(kv.RetryAfterMin) {
-		bs.expire(now)
+// covering returns the budget that covers a lane, or nil.
+func (bs *Budgets) covering(now kv.Instant, n kv.NodeID, key laneKey) *budget {
+	if now > bs.expiredAt.Add(PollEvery) { // the order of the maps has no effect
+		bs.expiredAt = now
+		maps.DeleteFunc(bs.byNode, func(_ kv.NodeID, b *budget) bool {
+			maps.DeleteFunc(b.lanes, func(_ laneKey, failed kv.Instant) bool { return now > failed.Add(budgetLasts) })
+			return len(b.lanes) == 0
+		})
 	}
-	b := bs.byKey[keyOf(q)]
+	if b := bs.byNode[n]; b != nil && b.lanes[key] != 0 {
+		return b
+	}
+	return nil
+}
+
+// HasToken reports whether a read of a partition would be sent to a node now.
+func (bs *Budgets) HasToken(now kv.Instant, n kv.NodeID, p kv.PartitionID) bool {
+	b := bs.covering(now, n, laneKey{partition: p, kind: reads})
+	return b == nil || b.tokens >= 1
+}
+
+// Take is called before a request is sent to a node. If it returns an error, the request must be handled
+// as if the node had refused it. An overdraft is at the expense of new work.
+func (bs *Budgets) Take(now kv.Instant, n kv.NodeID, q *kv.Request, overdraw bool) *kv.Error {
+	b := bs.covering(now, n, keyOf(q))
 	switch {
 	case b == nil || Exempt(q):
 	case b.tokens >= 1 || overdraw:
@@ -59,7 +72,7 @@ func (bs *Budgets) Take(now kv.Instant, q *kv.Request, overdraw bool) *kv.Error 
 	case now >= b.probeAt:
 		b.probeAt = now.Add(b.advice)
 	default:
-		b.lengthenAdvice(now, q.Partition)
+		b.lengthenAdvice(now, n)
 		return b.refusal
 	}
 	return nil
@@ -67,44 +80,50 @@ func (bs *Budgets) Take(now kv.Instant, q *kv.Request, overdraw bool) *kv.Error 
 
 // lengthenAdvice makes held calls pause for longer as the overload goes on. Those with a short deadline
 // then fail at once.
-func (b *budget) lengthenAdvice(now kv.Instant, p kv.PartitionID) {
+func (b *budget) lengthenAdvice(now kv.Instant, n kv.NodeID) {
 	age := time.Duration(now - b.beganAt)
 	if b.refusal == nil || b.refusal.RetryAfter < kv.RetryAfterMax && age > 3*b.refusal.RetryAfter {
-		b.refusal = kv.Errorf(kv.Unavailable, "partition %d is overloaded, and the client's retry budget is used up", p).
+		b.refusal = kv.Errorf(kv.Unavailable, "node %d is overloaded, and the client's retry budget is used up", n).
 			WithRetryAfter(max(age, 2*b.advice))
-		b.refusal.Partition = p
 	}
 }
 
-// Settle is called with the node's reply to a request. err is nil for a response.
-func (bs *Budgets) Settle(now kv.Instant, q *kv.Request, err *kv.Error) {
+// Settle is called with the result of a request that was sent to a node. err is nil for a response.
+func (bs *Budgets) Settle(now kv.Instant, n kv.NodeID, q *kv.Request, err *kv.Error) {
 	key := keyOf(q)
-	b := bs.byKey[key]
+	b := bs.covering(now, n, key)
 	switch {
 	case Exempt(q):
 	case err.Overloaded():
-		if b == nil {
-			bs.expire(now)
-			b = &budget{beganAt: now, probeAt: now.Add(err.RetryAfter)}
-			bs.byKey[key] = b
-		}
-		b.tokens = max(b.tokens, 0) // the debt was for requests like this one, which return nothing
-		b.refusedAt = now
+		b = bs.open(now, n, err)
 		b.advice = err.RetryAfter
-	case b == nil || err != nil && err.What == kv.MemoryLimit:
+		b.fail(now, key)
+	case b == nil || err != nil && (err.What == kv.MemoryLimit || err.Kind == kv.Canceled):
+	// The client may see a wait that the node does not, such as that of many pages within one deadline.
+	case err != nil && err.Kind == kv.Timeout:
+		b.fail(now, key)
 	// The partition has another leader or none, and a failover must not be slowed down.
 	case err != nil && (err.Kind == kv.NotLeader || err.Kind == kv.WrongPartition || err.Kind == kv.Unavailable):
-		delete(bs.byKey, key)
+		delete(b.lanes, key)
+	case q.Precedence() == kv.Continuing:
+		b.tokens++
 	default:
-		b.tokens += 1 + min(max(float64(now-b.refusedAt)/float64(rampTime), surplusMin), 1)
+		b.tokens += 1 + min(max(float64(now-b.failedAt)/float64(rampTime)-1, surplusMin), 1)
 	}
 }
 
-// expire removes the budgets that have ended. The order of the map has no effect.
-func (bs *Budgets) expire(now kv.Instant) {
-	if bs.byKey == nil {
-		bs.byKey = map[laneKey]*budget{}
+func (bs *Budgets) open(now kv.Instant, n kv.NodeID, refusal *kv.Error) *budget {
+	if bs.byNode == nil {
+		bs.byNode = map[kv.NodeID]*budget{}
 	}
-	bs.expiredAt = now
-	maps.DeleteFunc(bs.byKey, func(_ laneKey, b *budget) bool { return b.ended(now) })
+	if bs.byNode[n] == nil {
+		bs.byNode[n] = &budget{lanes: map[laneKey]kv.Instant{}, beganAt: now, probeAt: now.Add(refusal.RetryAfter)}
+	}
+	return bs.byNode[n]
+}
+
+func (b *budget) fail(now kv.Instant, key laneKey) {
+	b.lanes[key] = now
+	b.failedAt = now
+	b.tokens = max(b.tokens, -debtMax)
 }

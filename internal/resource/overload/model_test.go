@@ -105,7 +105,7 @@ func (m *model) call(q *kv.Request, timeout time.Duration, n *tally) {
 }
 
 func (m *model) send(c *modelCall) {
-	if err := m.budgets.Take(m.now, c.request, !c.refused && c.request.Precedence() == kv.Continuing); err != nil {
+	if err := m.budgets.Take(m.now, 1, c.request, !c.refused && c.request.Precedence() == kv.Continuing); err != nil {
 		m.retry(c, err)
 		return
 	}
@@ -143,7 +143,7 @@ func (m *model) decided(t *Ticket) {
 	if t.Refusal != nil {
 		c.tally.refusals++
 		m.compute(refusalTime)
-		m.budgets.Settle(m.now, c.request, t.Refusal)
+		m.budgets.Settle(m.now, 1, c.request, t.Refusal)
 		m.retry(c, t.Refusal)
 		return
 	}
@@ -152,7 +152,7 @@ func (m *model) decided(t *Ticket) {
 			c.tally.inTime++
 			c.tally.slowest = max(c.tally.slowest, time.Duration(m.now-c.began))
 		}
-		m.budgets.Settle(m.now, c.request, nil)
+		m.budgets.Settle(m.now, 1, c.request, nil)
 		if m.queue.Done(m.now, t) {
 			m.poll()
 		}

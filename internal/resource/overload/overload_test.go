@@ -151,12 +151,40 @@ func TestNothingIsLeftBehind(t *testing.T) {
 func TestFailoverEndsABudget(t *testing.T) {
 	var bs Budgets
 	now, query := kv.Instant(time.Hour), &kv.Request{Partition: 2, Outcome: &kv.OutcomeOf{}}
-	bs.Settle(now, get(2), kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(s))
-	if bs.Take(now, get(2), false) == nil || bs.Take(now, get(3), false) != nil || bs.Take(now, query, false) != nil {
+	bs.Settle(now, 1, get(2), kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(s))
+	if bs.Take(now, 1, get(2), false) == nil || bs.Take(now, 1, get(3), false) != nil || bs.Take(now, 1, query, false) != nil {
 		t.Error("the budget must hold back new work for its partition, and nothing else")
 	}
-	bs.Settle(now, get(2), kv.Errorf(kv.NotLeader, "moved"))
-	if !bs.Empty() {
+	bs.Settle(now, 1, get(2), kv.Errorf(kv.NotLeader, "moved"))
+	if bs.Take(now, 1, get(2), false) != nil {
 		t.Error("the budget has outlived its leader")
+	}
+}
+
+func TestSlowRequestsDoNotHoldUpOthers(t *testing.T) {
+	q, now := NewQueue(100), kv.Instant(time.Hour)
+	enter := func(request *kv.Request, timeout time.Duration) (*Ticket, bool) {
+		x := &Ticket{Work: Request(request)}
+		return x, q.Enter(now, x, timeout)
+	}
+	for p := range kv.PartitionID(64) {
+		enter(get(p+10), s)
+	}
+	large := put(2)
+	large.Commit.Writes[0].Value = make([]byte, 5<<20)
+	for q.Waiting() == 0 {
+		enter(large, 30*s)
+	}
+	if _, waits := enter(put(2), s); waits {
+		t.Error("a small put waits for large commits")
+	}
+	hurried, _ := enter(large, s)
+	if left := q.Poll(now.Add(s-100*ms), nil); len(left) != 1 || left[0] != hurried || hurried.Refusal == nil {
+		t.Errorf("a request was not refused before its deadline: %+v", left)
+	}
+	brief, _ := enter(get(3), 2*ms)
+	q.Done(now.Add(3*ms), brief)
+	if brief.lane.congestedUntil != 0 {
+		t.Error("a request that had no time has marked its lane as congested")
 	}
 }

@@ -12,6 +12,8 @@ import (
 const (
 	// calmCost lets a burst start at once, as long as no response is late.
 	calmCost = 4096
+	// calmRequests is not divided. It lets a request pass one that waits for a lock.
+	calmRequests = 2
 	// congestedCost and congestedRequests keep the batches large, and all stages of the node busy.
 	congestedCost     = 256
 	congestedRequests = 4
@@ -20,6 +22,12 @@ const (
 // queueWaitMax limits WaitMax in a Queue. It is below the time after which a client sends its request
 // again.
 const queueWaitMax = 2 * time.Second
+
+// scanStartEvery is how often a new scan starts while the pages of others wait.
+const scanStartEvery = 100 * time.Millisecond
+
+// PollEvery is how often Poll must be called while requests wait.
+const PollEvery = 20 * time.Millisecond
 
 // Ticket is one request in a Queue.
 type Ticket struct {
@@ -47,6 +55,7 @@ type Queue struct {
 	busy       int     // number of lanes with requests in flight
 	waiting    int
 	sweptAt    kv.Instant
+	checkedAt  kv.Instant // when Poll last checked every waiting request
 }
 
 type lane struct {
@@ -56,6 +65,7 @@ type lane struct {
 	blocked     bool
 	movingSince kv.Instant // the first response since requests began to wait; 0 if there is none
 	answeredAt  kv.Instant // the last response, or the time when the lane became busy
+	startedAt   kv.Instant // when new work last started
 	refusal     *kv.Error  // the last one built
 	refusedAt   kv.Instant
 }
@@ -155,15 +165,24 @@ func (q *Queue) fits(now kv.Instant, t *Ticket) bool {
 	busy := max(q.busy, 1)
 	cost := own.flightCost + t.cost
 	switch {
-	case own.flying*busy < congestedRequests:
+	// A first page is quick, so even a few in flight would begin more scans than can finish.
+	case l.kind == scans && t.precedence == kv.Starting && l.continuingWaits():
+		return now >= l.startedAt.Add(scanStartEvery)
+	case own.flying*busy < congestedRequests || own.flying < calmRequests && now >= l.congestedUntil:
 		return true
 	case t.precedence == kv.Continuing:
-	case l.continuingWaits() || l.kind == reads && q.lanes[laneKey{l.partition, writes}].continuingWaits():
+	case l.continuingWaits() || l.kind != writes && l.kind != uploads && q.commitsWait(l.partition):
 		return false
-	case cost*busy > congestedCost:
+	default:
 		cost += l.levels[kv.Continuing].flightCost
 	}
 	return float64(cost) <= q.size(now, l)
+}
+
+// commitsWait reports whether transactions that have read are waiting to commit in a partition.
+func (q *Queue) commitsWait(p kv.PartitionID) bool {
+	return len(q.blocked) > 0 &&
+		(q.lanes[laneKey{p, writes, false}].continuingWaits() || q.lanes[laneKey{p, writes, true}].continuingWaits())
 }
 
 func (l *lane) continuingWaits() bool { return l != nil && l.levels[kv.Continuing].waitingCost > 0 }
@@ -177,6 +196,9 @@ func (q *Queue) start(now kv.Instant, t *Ticket) {
 	v := &l.levels[t.precedence]
 	v.flying++
 	v.flightCost += t.cost
+	if t.precedence == kv.Starting {
+		l.startedAt = now
+	}
 	t.started = now
 	t.lag = q.Lag
 	t.beside = l.levels[kv.Starting].flightCost + l.levels[kv.Continuing].flightCost
@@ -211,39 +233,45 @@ func (q *Queue) Cancel(t *Ticket) bool {
 }
 
 // Poll appends the requests that stop waiting to out. Each is either refused or in flight. While
-// requests wait, the caller must also call it regularly.
+// requests wait, the caller must also call it at every PollEvery.
 func (q *Queue) Poll(now kv.Instant, out []*Ticket) []*Ticket {
+	// Deadlines differ, so a request can become overdue behind one that keeps waiting.
+	checkAll := now >= q.checkedAt.Add(PollEvery)
+	if checkAll {
+		q.checkedAt = now
+	}
+	leaves := func(t *Ticket, mayStart bool) bool {
+		switch {
+		case !t.waits:
+			return true
+		case t.overdue(now):
+			t.refuse(now, time.Duration(now-t.arrived))
+		case mayStart && q.fits(now, t):
+			q.start(now, t)
+		default:
+			return false
+		}
+		q.Cancel(t)
+		out = append(out, t)
+		return true
+	}
 	q.blocked = slices.DeleteFunc(q.blocked, func(l *lane) bool {
-		out = q.pollLevel(now, &l.levels[kv.Continuing], out)
-		out = q.pollLevel(now, &l.levels[kv.Starting], out)
-		l.blocked = len(l.levels[kv.Starting].queue)+len(l.levels[kv.Continuing].queue) > 0
+		l.blocked = false
+		for _, v := range [...]*level{&l.levels[kv.Continuing], &l.levels[kv.Starting]} {
+			for len(v.queue) > 0 && leaves(v.queue[0], true) {
+				v.queue[0] = nil
+				v.queue = v.queue[1:]
+			}
+			if checkAll {
+				v.queue = slices.DeleteFunc(v.queue, func(t *Ticket) bool { return leaves(t, false) })
+			}
+			l.blocked = l.blocked || len(v.queue) > 0
+		}
 		if !l.blocked {
 			l.movingSince = 0
 		}
 		return !l.blocked
 	})
-	return out
-}
-
-func (q *Queue) pollLevel(now kv.Instant, v *level, out []*Ticket) []*Ticket {
-	for ; len(v.queue) > 0; v.queue = v.queue[1:] {
-		t := v.queue[0]
-		v.queue[0] = nil
-		switch {
-		case !t.waits:
-			continue
-		case t.overdue(now):
-			t.refuse(now, time.Duration(now-t.arrived))
-		case q.fits(now, t):
-			q.start(now, t)
-		default:
-			v.queue[0] = t
-			return out
-		}
-		q.Cancel(t)
-		out = append(out, t)
-	}
-	v.queue = nil
 	return out
 }
 

@@ -9,7 +9,9 @@ import (
 const (
 	// lagMax is how long a request may be delayed by long iterations of its event loop. It keeps the
 	// loop responsive for heartbeats and other keyspaces, however long the deadlines are.
-	lagMax = 200 * time.Millisecond
+	lagMax = 400 * time.Millisecond
+	// latencyMin keeps a request that is almost out of time from making its lane look congested.
+	latencyMin = 50 * time.Millisecond
 	// congestionLasts is how long a window counts as congested after a late response.
 	congestionLasts = 5 * time.Second
 )
@@ -28,8 +30,7 @@ func (w *window) adapt(now kv.Instant, t *Ticket, lag time.Duration) {
 	latency := time.Duration(now - t.started)
 	// A stall says nothing about the next request, so one response can at most double the average.
 	w.latency += (min(latency, 9*w.latency+time.Millisecond) - w.latency) / 8
-	limit := max(time.Duration(t.deadline-t.started)*2/5, time.Millisecond)
-	pressure := max(float64(latency)/float64(limit), float64(lag)/float64(lagMax))
+	pressure := max(float64(latency)/float64(t.latencyMax()), float64(lag)/float64(lagMax))
 	target := float64(t.beside) / min(max(pressure, 0.5), 2)
 	if pressure > 1 {
 		w.congestedUntil = now.Add(congestionLasts)
@@ -38,4 +39,18 @@ func (w *window) adapt(now kv.Instant, t *Ticket, lag time.Duration) {
 	if pressure > 1 == (target < w.size) {
 		w.size += (target - w.size) * float64(t.cost) / float64(t.beside)
 	}
+}
+
+// latencyMax returns the latency beyond which a request's response is late.
+func (t *Ticket) latencyMax() time.Duration {
+	left := time.Duration(t.deadline - t.started)
+	limit := left * 2 / 5
+	switch {
+	case t.precedence != kv.Continuing:
+	case t.key.kind == scans: // the page needs no other node, and many may share the deadline
+		limit = left / 20
+	case t.key.kind == writes: // no further step follows
+		limit = left * 2 / 3
+	}
+	return max(limit, latencyMin)
 }

@@ -11,8 +11,9 @@ import (
 const (
 	keysPerCost  = 8
 	bytesPerCost = 4 << 10
-	partCost     = 3 // a Prepare, its log entries and its Resolve
-	pageCost     = 8 // a scan, whose size is unknown until it has run
+	partCost     = 3  // a Prepare, its log entries and its Resolve
+	pageCost     = 8  // a scan, whose size is unknown until it has run
+	largeCost    = 32 // beyond it, a request has a lane for large ones
 	callCost     = 8
 )
 
@@ -28,22 +29,28 @@ type Work struct {
 type laneKey struct {
 	partition kv.PartitionID
 	kind      laneKind
+	large     bool // one large request can fill a window, and small ones must not wait for it
 }
 
 type laneKind uint8
 
 const (
 	reads laneKind = iota
+	scans
 	writes
 	uploads
 	calls // of a port, whatever their partitions
 )
 
 func keyOf(q *kv.Request) laneKey {
-	if q.Writes() {
-		return laneKey{q.Partition, writes}
+	key := laneKey{partition: q.Partition}
+	switch r := q.Revisioned; {
+	case q.Writes():
+		key.kind = writes
+	case q.Scan != nil, r != nil && r.Range != nil && len(r.Range.End) > 0:
+		key.kind = scans
 	}
-	return laneKey{q.Partition, reads}
+	return key
 }
 
 // Exempt reports whether a request bypasses the Queue and the Budgets. The latency of a watch says
@@ -51,19 +58,23 @@ func keyOf(q *kv.Request) laneKey {
 func Exempt(q *kv.Request) bool { return q.Precedence() == kv.Finishing || q.IsWatch() }
 
 // Request describes a request that is not Exempt.
-func Request(q *kv.Request) Work { return Work{keyOf(q), q.Precedence(), costOf(q)} }
+func Request(q *kv.Request) Work {
+	w := Work{keyOf(q), q.Precedence(), costOf(q)}
+	w.key.large = w.cost > largeCost
+	return w
+}
 
 // Upload describes a large request whose body has not been read yet. Reading many at once would make all
 // of them late.
 func Upload(p kv.PartitionID, bytes int) Work {
-	return Work{laneKey{p, uploads}, kv.Starting, 1 + bytes/bytesPerCost}
+	return Work{laneKey{partition: p, kind: uploads}, kv.Starting, 1 + bytes/bytesPerCost}
 }
 
 // Call describes a call of gRPC or HTTP.
 func Call() Work { return Work{laneKey{kind: calls}, kv.Starting, callCost} }
 
 func (k laneKey) String() string {
-	if k.kind == calls {
+	if k.partition == 0 {
 		return "this node"
 	}
 	return fmt.Sprint("partition ", k.partition)
@@ -72,10 +83,10 @@ func (k laneKey) String() string {
 func costOf(q *kv.Request) int {
 	keys, bytes := q.Size()
 	cost := 1 + keys/keysPerCost + bytes/bytesPerCost + len(q.Portions())
-	switch r := q.Revisioned; {
+	switch {
 	case q.Commit != nil:
 		cost += partCost * len(q.Commit.Parts)
-	case q.Scan != nil, r != nil && r.Range != nil && len(r.Range.End) > 0:
+	case keyOf(q).kind == scans:
 		cost += pageCost
 	}
 	return cost

@@ -3,7 +3,6 @@ package servertest
 
 import (
 	"context"
-	"time"
 
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/access/usage"
@@ -34,11 +33,3 @@ func (Unguarded) Ready() error                             { return nil }
 func (Unguarded) Names() []string                          { return nil }
 
 func (Unguarded) Audit(context.Context, string, string, string, *kv.Error) {}
-
-func (Unguarded) AdmitUpload(context.Context, kv.PartitionID, int, time.Duration) (kv.Admission, *kv.Error) {
-	return admitted{}, nil
-}
-
-type admitted struct{}
-
-func (admitted) Done() {}
