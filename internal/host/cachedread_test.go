@@ -269,7 +269,7 @@ func (x *testLoop) called(a kv.Caller, reads int) (*openRequest, []*node.Read) {
 	x.t.Helper()
 	const id = 1<<slotBits | 77
 	req := get(turnedPartition, kv.Key("k"))
-	term, c := x.term(), x.requests.add(id, &kv.Submission{Request: req, Caller: a}, nil, 0)
+	term, c := x.term(), x.requests.add(id, &kv.Submission{Request: req, Caller: a}, nil)
 	all := make([]*node.Read, reads)
 	for i := range all {
 		all[i] = &node.Read{Task: &view.Task{

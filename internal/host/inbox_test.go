@@ -172,7 +172,7 @@ func TestCallIsAnsweredOnceByWhoeverIsFirst(t *testing.T) {
 	m := newMetrics()
 	table := requestTable{metrics: &m.requests}
 	var a countingCaller
-	c := table.add(1<<slotBits, &kv.Submission{Request: &kv.Request{}, Caller: &a}, nil, 5)
+	c := table.add(1<<slotBits, &kv.Submission{Request: &kv.Request{}, Caller: &a}, nil)
 	c.reading = 1
 	c.answer(&kv.Response{}, nil) // the reader
 	if table.get(1<<slotBits) != c {
@@ -184,7 +184,7 @@ func TestCallIsAnsweredOnceByWhoeverIsFirst(t *testing.T) {
 	if a.answers.Load() != 1 || a.err.Load() != nil || table.open != 0 || len(table.ended) != 1 {
 		t.Errorf("%d answers, error %v, %d open, %d ended", a.answers.Load(), a.err.Load(), table.open, len(table.ended))
 	}
-	again := table.add(2<<slotBits, &kv.Submission{Request: &kv.Request{}, Caller: &a}, nil, 0)
+	again := table.add(2<<slotBits, &kv.Submission{Request: &kv.Request{}, Caller: &a}, nil)
 	if table.get(1<<slotBits) != nil || table.get(2<<slotBits) != again {
 		t.Error("the slot's earlier request is still found")
 	}
@@ -208,19 +208,10 @@ func TestStopLeavesWritesAmbiguous(t *testing.T) {
 		for i, q := range requests {
 			var a countingCaller
 			l := &loop{requests: requestTable{metrics: &newMetrics().requests}}
-			l.requests.add(1<<slotBits, &kv.Submission{Request: q, Caller: &a}, nil, 0)
+			l.requests.add(1<<slotBits, &kv.Submission{Request: q, Caller: &a}, nil)
 			if l.endRequests(); a.err.Load().Kind != want {
 				t.Errorf("request %d: %v, want %v", i, a.err.Load(), want)
 			}
 		}
-	}
-}
-
-func TestInboxCountsRevisionedWrites(t *testing.T) {
-	inner := &kv.Transaction{Else: []kv.Operation{{Put: &kv.RevisionPut{Key: kv.Key("k"), Value: make([]byte, 600)}}}}
-	q := &kv.Request{Revisioned: &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Transaction: inner}}}}}
-	var a countingCaller
-	if newTestInbox(10).submit(asks(2, &a, q)); a.answers.Load() != 1 {
-		t.Errorf("%d of two writes of 600 bytes were refused, with room for 1000", a.answers.Load())
 	}
 }

@@ -13,7 +13,7 @@ func TestResponderRespondsOnceBeforeItStops(t *testing.T) {
 	var caller countingCaller
 	var replies []node.Reply
 	for i, s := range asks(2*responderBatchMin, &caller, get(1, kv.Key("k"))) {
-		l.requests.add(uint64(i+1), s, nil, 0)
+		l.requests.add(uint64(i+1), s, nil)
 		replies = append(replies, node.Reply{ID: node.RequestID(i + 1), Response: &kv.Response{}})
 	}
 	l.requests.get(1).answer(&kv.Response{}, nil) // as a reader does
