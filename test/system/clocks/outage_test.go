@@ -65,15 +65,15 @@ func TestClocksAheadAtStart(t *testing.T) {
 	undecided(t, c, db, "month")
 	reports(t, c, "the wall clocks show an outage of 8760h")
 	c.MustCLI(t, "put", "renewed", "2", "--ttl", "1h")
+	if r := c.CLI(t, "export", "renewed"); r.Code == 0 || !strings.Contains(r.Stderr, "length of an outage") {
+		t.Errorf("an export has guessed an expiry time: %v", r)
+	}
 	c.MustCLI(t, "add", "renewed", "1")
 	for _, key := range []string{"permanent", "decade", "renewed"} {
 		c.MustCLI(t, "get", key)
 	}
 	saved := filepath.Join(t.TempDir(), "backup")
 	backup := c.StartCLI(t, "backup", saved, "--retry-for", "1s")
-	if r := c.CLI(t, "export", "renewed"); r.Code == 0 || !strings.Contains(r.Stderr, "length of an outage") {
-		t.Errorf("an export has guessed an expiry time: %v", r)
-	}
 	c.MustCLI(t, "put", "brief", "x", "--ttl", "1s")
 	gone(t, c, db, "brief")
 
