@@ -104,9 +104,6 @@ type retry struct {
 	i      int
 }
 
-// retryAfter is the delay before a failed call is retried.
-const retryAfter = 100 * time.Millisecond
-
 // retryLater schedules a call of caller.retry(i) after retryAfter.
 func (rr *remoteRequests) retryLater(caller retrier, i int) {
 	rr.retries.Push(retry{at: rr.sink.Now().Add(retryAfter), caller: caller, i: i})

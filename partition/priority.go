@@ -1,6 +1,8 @@
 package partition
 
 import (
+	"time"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/txn"
 )
@@ -37,6 +39,9 @@ func PriorityOf(req *kv.Request) Priority {
 // Limit returns the length up to which a queue accepts requests of this priority, if it accepts new
 // work up to starting.
 func (p Priority) Limit(starting int) int { return starting + int(p)*((starting+1)/2) }
+
+// retryAfter is the delay before a failed call is retried.
+const retryAfter = 100 * time.Millisecond
 
 // noRoom is the Error.What of a request that was refused because a queue is full.
 const noRoom = "no room"
