@@ -11,7 +11,7 @@ type Precedence uint8
 
 // The precedences, from the lowest.
 const (
-	// Starting is new work, which costs nothing more if it is refused.
+	// Starting is new work, so refusing it wastes no earlier request.
 	Starting Precedence = iota
 	// Continuing is a later step of a transaction or a listing, whose earlier steps would be wasted.
 	Continuing

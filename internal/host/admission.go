@@ -21,7 +21,7 @@ const longIteration = 10 * time.Millisecond
 type admitter struct {
 	start   func([]*kv.Submission)
 	metrics *requestMetrics
-	lag     *atomic.Int64 // published.lag of the loop
+	lag     *atomic.Int64 // nanoseconds that the loop has spent in long iterations
 	wake    chan struct{} // capacity 1
 
 	mu      sync.Mutex
@@ -122,6 +122,7 @@ func (h *Host) AdmitCall(ctx context.Context, timeout time.Duration) (kv.Admissi
 	return r.calls.await(ctx, r.ended, overload.Call(), timeout)
 }
 
+// uncounted is the admission of work that no queue tracks.
 type uncounted struct{}
 
 func (uncounted) Done() {}

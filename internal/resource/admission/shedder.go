@@ -21,8 +21,8 @@ type Shedder interface {
 	CountRefusal(*kv.Error)
 }
 
-// ErrBacklog refuses a call that has waited too long in its socket. It is a constant, so that a port can
-// encode it in advance.
+// ErrBacklog refuses a call that has waited too long in its socket. Its text never changes, so a port
+// can encode it in advance. WithRetryAfter halves its argument, so it advises the longest pause.
 var ErrBacklog = kv.Errorf(kv.Unavailable, "this node is overloaded: it reads its connections too slowly").
 	WithRetryAfter(2 * kv.RetryAfterMax)
 
