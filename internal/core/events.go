@@ -191,6 +191,12 @@ func (el *eventLog) flush() {
 	}
 }
 
+// flushNow is like flush, but does not wait for eventsEvery to pass.
+func (el *eventLog) flushNow() {
+	el.due = 0
+	el.flush()
+}
+
 // Events returns the applied events that match the query. It also works on a machine that is not
 // the leader.
 func (m *Machine) Events(q *kv.EventsQuery) *kv.EventsAnswer {

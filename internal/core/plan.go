@@ -288,8 +288,7 @@ func (pl *plans) finish(t *PlanTask) {
 		return x.Kind == placement.MoveLeader && x.Partition == kv.SystemPartition
 	})
 	if handsOver {
-		pl.events.due = 0
-		pl.events.flush()
+		pl.events.flushNow()
 	}
 	for i := range t.steps {
 		x := &t.steps[i]

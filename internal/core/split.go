@@ -260,11 +260,11 @@ func (sp *splits) applied(p, upperID kv.PartitionID) {
 		writers:         lower.place.writers,
 		work:            lower.place.work.halve(now),
 	}
-	reason := "the split was ordered earlier"
+	reason, requested := "the split was ordered earlier", false
 	if o := lower.operator; o != nil && o.split != nil {
-		reason = o.reason
+		reason, requested = o.reason, !o.planned
 		lower.failure = failure{}
-		if !o.planned && sp.state.automatic[upperID] { // the administrator may have stopped waiting
+		if requested && sp.state.automatic[upperID] { // the administrator may have stopped waiting
 			sp.env.propose(&keepBoundary{mergeTarget{upperID}})
 		}
 		sp.operators.end(o, nil)
@@ -273,6 +273,9 @@ func (sp *splits) applied(p, upperID kv.PartitionID) {
 	text := fmt.Sprintf("partition %d was split off partition %d at %s: %s",
 		upperID, p, sp.state.quoteKey(d.Span.Start), reason)
 	sp.events.addDecision(p, "split", 0, text)
+	if requested { // the administrator's next step may be to stop this node
+		sp.events.flushNow()
+	}
 	upper.reason = lower.reason
 	if e, ok := sp.early[upperID]; ok {
 		delete(sp.early, upperID)

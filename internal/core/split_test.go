@@ -3,6 +3,7 @@ package core
 import (
 	"bytes"
 	"math/big"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -142,6 +143,17 @@ func TestSplitsByHand(t *testing.T) {
 		if n, s := len(f.m.Topology("k").Partitions), f.m.state.splits; n != k.Partitions+3 || len(s.next)+len(s.newborn) != 0 {
 			t.Errorf("the %v keyspace has %d partitions and the split records %+v, want three more than at first and no records", scheme, n, s)
 		}
+	}
+}
+
+// An administrator may stop the core's leader as soon as a split has returned.
+func TestRequestedSplitIsRecordedAtOnce(t *testing.T) {
+	f := newest(t, 3, Options{})
+	f.m.lead.events.due = f.now.Add(time.Hour)
+	f.reply(f.split("default", "m"))
+	f.commit()
+	if !slices.ContainsFunc(f.m.state.events, func(e kv.Event) bool { return e.Kind == "split" }) {
+		t.Errorf("the stored events lack the split: %+v", f.m.state.events)
 	}
 }
 
