@@ -31,7 +31,8 @@ type applies struct {
 	damage      *damage
 	splits      *splits
 	merges      *merges
-	deferred    lead.Deferred[*Apply]
+	deferred    lead.Deferred[*Apply] // has nil in the place of each one that release has submitted
+	released    int                   // number of those places
 }
 
 const (
@@ -52,8 +53,8 @@ func (s *applies) deferredBytesMax() int64 {
 func (s *applies) add(a *Apply) {
 	switch {
 	case a.deferred:
+		a.rep.applying.deferred = append(a.rep.applying.deferred, len(s.deferred.Items))
 		s.deferred.Add(s.loop.now, a)
-		a.rep.applying.deferred++
 		return
 	case a.rep == nil:
 		// A creation or deletion may affect another replica's deferred work.
@@ -67,17 +68,18 @@ func (s *applies) add(a *Apply) {
 // release submits a replica's deferred work because a request is waiting for it.
 func (s *applies) release(r *replica) {
 	r.applying.awaited = true
-	if r.applying.deferred == 0 {
-		return
-	}
-	r.applying.deferred = 0
-	s.loop.out.Applies = s.deferred.Release(s.loop.out.Applies, func(a *Apply) bool {
-		if a.rep != r {
-			return false
-		}
+	// A commit in many partitions releases each of them, so a search of the list would be quadratic.
+	for _, i := range r.applying.deferred {
+		a := s.deferred.Items[i]
 		a.deferred = false
-		return true
-	})
+		s.loop.out.Applies = append(s.loop.out.Applies, a)
+		s.deferred.Items[i] = nil
+		s.released++
+	}
+	r.applying.deferred = r.applying.deferred[:0]
+	if s.released == len(s.deferred.Items) {
+		s.releaseAll()
+	}
 }
 
 // idle reports whether no applies are deferred.
@@ -94,10 +96,15 @@ func (s *applies) tick() {
 // follow-up work to do.
 func (s *applies) releaseAll() {
 	for _, a := range s.deferred.Items {
-		a.rep.applying.deferred = 0
-		a.deferred = !a.rep.leading
+		if a != nil {
+			a.rep.applying.deferred = a.rep.applying.deferred[:0]
+			a.deferred = !a.rep.leading
+			s.loop.out.Applies = append(s.loop.out.Applies, a)
+		}
 	}
-	s.loop.out.Applies = s.deferred.ReleaseAll(s.loop.out.Applies)
+	clear(s.deferred.Items)
+	s.deferred.Items = s.deferred.Items[:0]
+	s.released = 0
 }
 
 // committed notifies the leader of committed entries, so that it can respond to their requests, and

@@ -73,8 +73,8 @@ func TestFollowersDefer(t *testing.T) {
 	f.hasCommitted(n, 7)
 	f.hasCommitted(n, deferredBytesMax)
 	wantHanded(t, "when it is much", n, []int{7, deferredBytesMax}, []bool{false, false})
-	if r.applying.deferred != 0 || len(n.applies.deferred.Items) != 0 {
-		t.Errorf("%d of the replica are deferred, of all %d", r.applying.deferred, len(n.applies.deferred.Items))
+	if len(r.applying.deferred) != 0 || len(n.applies.deferred.Items) != 0 {
+		t.Errorf("%d of the replica are deferred, of all %d", len(r.applying.deferred), len(n.applies.deferred.Items))
 	}
 }
 
@@ -113,8 +113,8 @@ func TestLeadersDeferLocks(t *testing.T) {
 		Writes: []kv.Write{f.write(f.anchorKey, "a")},
 		Parts:  []kv.Part{{Partition: f.p, Writes: []kv.Write{f.write(f.key, "new")}}},
 	}})
-	if c.Err != nil || r.applying.deferred == 0 || r.group.Applied() != was {
-		t.Fatalf("committed with %v: %d applies are deferred, %d entries were applied", c.Err, r.applying.deferred, r.group.Applied()-was)
+	if c.Err != nil || len(r.applying.deferred) == 0 || r.group.Applied() != was {
+		t.Fatalf("committed with %v: %d applies are deferred, %d entries were applied", c.Err, len(r.applying.deferred), r.group.Applied()-was)
 	}
 	now := f.now
 	f.want(f.get(f.leader, kv.Read{}), "new")
@@ -124,8 +124,8 @@ func TestLeadersDeferLocks(t *testing.T) {
 	f.run(300 * time.Millisecond)
 	was, now = r.group.Applied(), f.now
 	f.put("newer")
-	if f.now != now || r.group.Applied() == was || r.applying.deferred != 0 {
-		t.Errorf("after a commit %d applies are deferred, %d entries were applied", r.applying.deferred, r.group.Applied()-was)
+	if f.now != now || r.group.Applied() == was || len(r.applying.deferred) != 0 {
+		t.Errorf("after a commit %d applies are deferred, %d entries were applied", len(r.applying.deferred), r.group.Applied()-was)
 	}
 }
 

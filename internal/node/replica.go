@@ -62,8 +62,8 @@ type leadership struct {
 type applying struct {
 	batches  int
 	bytes    int64
-	deferred int  // number of pending applies that are deferred
-	awaited  bool // a request has started waiting for an apply since the last commit
+	deferred []int // indexes in applies.deferred of the pending applies that are deferred
+	awaited  bool  // a request has started waiting for an apply since the last commit
 }
 
 func (x *applying) add(a *Apply, sign int) {
