@@ -13,10 +13,11 @@ import (
 
 // submitLocal passes one attempt to the node in this process.
 func (c *ClientCall) submitLocal(ctx context.Context, local Backend, a routing.Action) *kv.Submission {
+	c.at.queued = time.Now()
 	s := &kv.Submission{
 		Request: a.Request,
 		Client:  c.owner,
-		Timeout: c.end.left(time.Now()),
+		Timeout: c.end.left(c.at.queued),
 		Caller:  memory.CallOf(ctx).Credit(localCaller(c.delivered)),
 	}
 	local.Submit([]*kv.Submission{s})

@@ -55,9 +55,13 @@ func (c *ClientCall) takeToken(q *kv.Request) (err *kv.Error) {
 	return err
 }
 
+// missedAfter is how long an attempt must have waited for its timeout to say something about the node.
+const missedAfter = 100 * time.Millisecond
+
 // settleToken passes the result of the call's attempt to the node's budget.
 func (c *ClientCall) settleToken(err *kv.Error) {
-	if b := &c.router.budgets; b.active.Load() || err.Overloaded() {
+	missed := err != nil && err.Kind == kv.Timeout && time.Since(c.at.queued) >= missedAfter
+	if b := &c.router.budgets; b.active.Load() || err.Overloaded() || missed {
 		b.use(func(all *overload.Budgets, now kv.Instant) {
 			all.Settle(now, c.retrier.Node(), c.retrier.Request(), err)
 		})

@@ -13,14 +13,17 @@ const (
 	// without a failure it begins to grow, and after twice that time it is a whole token.
 	surplusMin = 0.04
 	rampTime   = time.Second
-	// budgetLasts is how long a lane stays under a budget after its last failure.
+	// budgetLasts is how long a budget lasts after its last failure.
 	budgetLasts = 3 * rampTime
 	// debtMax limits what new work must repay for the overdrafts that have failed.
 	debtMax = 32
+	// missedMax is by how many a node's missed deadlines must outnumber its responses to count as a refusal.
+	// A flooded node reads its requests too late to refuse them.
+	missedMax = 64
 )
 
 // Budgets limits what all calls of one client send to overloaded nodes (rule M14). A node has a budget
-// only from a refusal until shortly after the last, and it covers only the lanes that have refused. The
+// only from a failure until shortly after the last, and it covers only the lanes that have failed. The
 // zero value is ready for use.
 type Budgets struct {
 	byNode    map[kv.NodeID]*budget
@@ -28,8 +31,9 @@ type Budgets struct {
 }
 
 type budget struct {
-	lanes    map[laneKey]kv.Instant // when each has last failed
+	lanes    map[laneKey]kv.Instant // when each has last failed, or held back a request
 	tokens   float64
+	missed   int // deadlines, less one for each later response
 	beganAt  kv.Instant
 	failedAt kv.Instant    // the last refusal or missed deadline
 	advice   time.Duration // of the last refusal
@@ -46,7 +50,7 @@ func (bs *Budgets) covering(now kv.Instant, n kv.NodeID, key laneKey) *budget {
 		bs.expiredAt = now
 		maps.DeleteFunc(bs.byNode, func(_ kv.NodeID, b *budget) bool {
 			maps.DeleteFunc(b.lanes, func(_ laneKey, failed kv.Instant) bool { return now > failed.Add(budgetLasts) })
-			return len(b.lanes) == 0
+			return now > b.failedAt.Add(budgetLasts)
 		})
 	}
 	if b := bs.byNode[n]; b != nil && b.lanes[key] != 0 {
@@ -64,7 +68,8 @@ func (bs *Budgets) HasToken(now kv.Instant, n kv.NodeID, p kv.PartitionID) bool 
 // Take is called before a request is sent to a node. If it returns an error, the request must be handled
 // as if the node had refused it. An overdraft is at the expense of new work.
 func (bs *Budgets) Take(now kv.Instant, n kv.NodeID, q *kv.Request, overdraw bool) *kv.Error {
-	b := bs.covering(now, n, keyOf(q))
+	key := keyOf(q)
+	b := bs.covering(now, n, key)
 	switch {
 	case b == nil || Exempt(q):
 	case b.tokens >= 1 || overdraw:
@@ -72,6 +77,7 @@ func (bs *Budgets) Take(now kv.Instant, n kv.NodeID, q *kv.Request, overdraw boo
 	case now >= b.probeAt:
 		b.probeAt = now.Add(b.advice)
 	default:
+		b.lanes[key] = now // without the budget, all the held calls would arrive at once
 		b.lengthenAdvice(now, n)
 		return b.refusal
 	}
@@ -91,17 +97,28 @@ func (b *budget) lengthenAdvice(now kv.Instant, n kv.NodeID) {
 // Settle is called with the result of a request that was sent to a node. err is nil for a response.
 func (bs *Budgets) Settle(now kv.Instant, n kv.NodeID, q *kv.Request, err *kv.Error) {
 	key := keyOf(q)
-	b := bs.covering(now, n, key)
+	covered := bs.covering(now, n, key) != nil
+	b := bs.byNode[n]
+	if b != nil && err == nil {
+		b.missed = max(b.missed-1, 0)
+	}
 	switch {
 	case Exempt(q):
 	case err.Overloaded():
-		b = bs.open(now, n, err)
+		b = bs.open(n)
 		b.advice = err.RetryAfter
 		b.fail(now, key)
-	case b == nil || err != nil && (err.What == kv.MemoryLimit || err.Kind == kv.Canceled):
-	// The client may see a wait that the node does not, such as that of many pages within one deadline.
+	// The client may see a wait that the node does not, such as that in its socket, or that of many pages
+	// within one deadline.
 	case err != nil && err.Kind == kv.Timeout:
-		b.fail(now, key)
+		b = bs.open(n)
+		b.missed = min(b.missed+1, missedMax)
+		if covered || b.missed == missedMax {
+			b.fail(now, key)
+		} else if len(b.lanes) == 0 {
+			b.failedAt = now
+		}
+	case !covered || err != nil && (err.What == kv.MemoryLimit || err.Kind == kv.Canceled):
 	// The partition has another leader or none, and a failover must not be slowed down.
 	case err != nil && (err.Kind == kv.NotLeader || err.Kind == kv.WrongPartition || err.Kind == kv.Unavailable):
 		delete(b.lanes, key)
@@ -112,17 +129,22 @@ func (bs *Budgets) Settle(now kv.Instant, n kv.NodeID, q *kv.Request, err *kv.Er
 	}
 }
 
-func (bs *Budgets) open(now kv.Instant, n kv.NodeID, refusal *kv.Error) *budget {
+func (bs *Budgets) open(n kv.NodeID) *budget {
 	if bs.byNode == nil {
 		bs.byNode = map[kv.NodeID]*budget{}
 	}
 	if bs.byNode[n] == nil {
-		bs.byNode[n] = &budget{lanes: map[laneKey]kv.Instant{}, beganAt: now, probeAt: now.Add(refusal.RetryAfter)}
+		bs.byNode[n] = &budget{lanes: map[laneKey]kv.Instant{}, advice: kv.RetryAfterMin}
 	}
 	return bs.byNode[n]
 }
 
+// fail puts a lane under the budget, which begins empty.
 func (b *budget) fail(now kv.Instant, key laneKey) {
+	if len(b.lanes) == 0 {
+		b.tokens, b.refusal = 0, nil
+		b.beganAt, b.probeAt = now, now.Add(b.advice)
+	}
 	b.lanes[key] = now
 	b.failedAt = now
 	b.tokens = max(b.tokens, -debtMax)

@@ -25,6 +25,8 @@ type model struct {
 	budgets Budgets
 
 	cpuFreeAt kv.Instant
+	// readTime is the CPU time for reading a request, which waits for it in the socket.
+	readTime time.Duration
 	// delay returns the time that a request spends on the disk or the network after its CPU time.
 	delay func(*kv.Request) time.Duration
 }
@@ -96,6 +98,7 @@ type modelCall struct {
 	request         *kv.Request
 	began, deadline kv.Instant
 	refused         bool
+	inFlight        bool
 	tally           *tally
 }
 
@@ -109,9 +112,32 @@ func (m *model) send(c *modelCall) {
 		m.retry(c, err)
 		return
 	}
+	c.inFlight = true
+	timeout := time.Duration(c.deadline - m.now)
+	m.after(timeout+1, func() { m.settle(c, errDeadline) })
+	if m.readTime == 0 {
+		m.enter(c, timeout)
+	} else {
+		m.after(m.compute(m.readTime), func() { m.enter(c, timeout) })
+	}
+}
+
+var errDeadline = kv.Errorf(kv.Timeout, "no response")
+
+// settle reports whether the client was still waiting for the result.
+func (m *model) settle(c *modelCall, err *kv.Error) bool {
+	if !c.inFlight {
+		return false
+	}
+	c.inFlight = false
+	m.budgets.Settle(m.now, 1, c.request, err)
+	return true
+}
+
+func (m *model) enter(c *modelCall, timeout time.Duration) {
 	t := &Ticket{Work: Request(c.request), Owner: c}
-	if waits := m.queue.Enter(m.now, t, time.Duration(c.deadline-m.now)); waits {
-		m.after(time.Duration(c.deadline-m.now), func() {}) // the model polls until then
+	if waits := m.queue.Enter(m.now, t, timeout); waits {
+		m.after(timeout, func() {}) // the model polls until then
 		return
 	}
 	m.decided(t)
@@ -143,16 +169,16 @@ func (m *model) decided(t *Ticket) {
 	if t.Refusal != nil {
 		c.tally.refusals++
 		m.compute(refusalTime)
-		m.budgets.Settle(m.now, 1, c.request, t.Refusal)
-		m.retry(c, t.Refusal)
+		if m.settle(c, t.Refusal) {
+			m.retry(c, t.Refusal)
+		}
 		return
 	}
 	m.after(m.compute(time.Duration(t.cost)*time.Second/capacity)+m.delay(c.request), func() {
-		if m.now <= c.deadline {
+		if m.settle(c, nil) {
 			c.tally.inTime++
 			c.tally.slowest = max(c.tally.slowest, time.Duration(m.now-c.began))
 		}
-		m.budgets.Settle(m.now, 1, c.request, nil)
 		if m.queue.Done(m.now, t) {
 			m.poll()
 		}

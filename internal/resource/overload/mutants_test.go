@@ -15,6 +15,8 @@ func TestTestsShowMutants(t *testing.T) {
 		invariant.WaitsToDeadline: throughputLevelsOff,
 		invariant.WindowFixed:     throughputLevelsOff,
 		invariant.NoBudget:        throughputLevelsOff,
+		invariant.TimeoutsIgnored: floodEnds,
+		invariant.ShedLate:        callsAreShedUnread,
 		invariant.StallRefused:    stalledDiskCausesNoRefusals,
 		invariant.BegunWaits:      overloadSparesOtherWork,
 	})

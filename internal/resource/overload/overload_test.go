@@ -13,6 +13,55 @@ func TestThroughputLevelsOff(t *testing.T)         { throughputLevelsOff(t) }
 func TestStalledDiskCausesNoRefusals(t *testing.T) { stalledDiskCausesNoRefusals(t) }
 func TestOverloadSparesOtherWork(t *testing.T)     { overloadSparesOtherWork(t) }
 
+func TestFloodEnds(t *testing.T)          { floodEnds(t) }
+func TestCallsAreShedUnread(t *testing.T) { callsAreShedUnread(t) }
+
+// The node cannot even read ten times its capacity, so its first refusals come after the deadlines.
+func floodEnds(t testing.TB) {
+	m := newModel()
+	m.readTime = refusalTime
+	m.cpuFreeAt = m.now.Add(s)
+	m.offer(put(2), 10, 0, 8*s, s)
+	during := m.offer(put(2), 10, 8*s, 18*s, s)
+	m.run()
+	if during.inTime < 10*capacity*6/10 {
+		t.Errorf("the writes are %+v", during)
+	}
+}
+
+// A port reads many headers before any of their calls can enter.
+func callsAreShedUnread(t testing.TB) {
+	q, now := NewQueue(1<<16), kv.Instant(time.Hour)
+	expected := func() (n int) {
+		for ; n < 10_000 && q.Expect(now, Call(), s); n++ {
+		}
+		return n
+	}
+	var calls []*Ticket
+	for q.Waiting() == 0 {
+		calls = append(calls, &Ticket{Work: Call()})
+		q.Enter(now, calls[len(calls)-1], s)
+	}
+	now = now.Add(500 * ms)
+	for _, late := range calls[:len(calls)-1] {
+		q.Done(now, late)
+	}
+	if n := expected(); n < 10_000 {
+		t.Errorf("a pause has limited a burst to %d", n)
+	}
+	now = now.Add(300 * ms)
+	if left := q.Poll(now, nil); len(left) != 1 || left[0].Refusal == nil {
+		t.Fatalf("got %+v, want a refusal", left)
+	}
+	if n := expected(); n == 0 || n > len(calls) {
+		t.Errorf("after a refusal, %d calls are read", n)
+	}
+	now = now.Add(sheddingLasts)
+	if n := expected(); n < 10_000 {
+		t.Errorf("after the overload, %d calls are read", n)
+	}
+}
+
 func throughputLevelsOff(t testing.TB) {
 	for _, multiple := range []float64{1.2, 2, 10} {
 		m := newModel()
@@ -158,6 +207,47 @@ func TestFailoverEndsABudget(t *testing.T) {
 	bs.Settle(now, 1, get(2), kv.Errorf(kv.NotLeader, "moved"))
 	if bs.Take(now, 1, get(2), false) != nil {
 		t.Error("the budget has outlived its leader")
+	}
+}
+
+func TestScatteredTimeoutsBeginNoBudget(t *testing.T) {
+	var bs Budgets
+	now := kv.Instant(time.Hour)
+	for range 10 * missedMax {
+		bs.Settle(now, 1, get(2), errDeadline)
+		bs.Settle(now, 1, get(3), nil)
+		if err := bs.Take(now, 1, get(2), false); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestBudgetKeepsTheLanesThatItHoldsBack(t *testing.T) {
+	var bs Budgets
+	now, refusal := kv.Instant(time.Hour), kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(s)
+	held := func() bool { return bs.Take(now, 1, get(2), false) != nil || bs.Take(now, 1, get(2), false) != nil }
+	bs.Settle(now, 1, get(2), refusal)
+	for range 10 {
+		now = now.Add(s)
+		bs.Settle(now, 1, get(3), refusal)
+		if !held() {
+			t.Fatal("a lane has left the budget of an overloaded node with all its load")
+		}
+	}
+	now = now.Add(budgetLasts + ms)
+	if held() {
+		t.Error("holding calls back has prolonged the budget")
+	}
+}
+
+func TestFirstWindowFollowsTheCPUs(t *testing.T) {
+	q, now, started := NewQueue(100), kv.Instant(time.Hour), 0
+	q.CPUs = 0.25
+	for !q.Enter(now, &Ticket{Work: Request(put(2))}, s) {
+		started++
+	}
+	if started != calmCost/4 {
+		t.Errorf("%d requests have started", started)
 	}
 }
 

@@ -1,6 +1,7 @@
 package overload
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -10,7 +11,8 @@ import (
 // The busy lanes of a Queue divide these amounts among themselves. Each may have its share in flight,
 // however small its own window is.
 const (
-	// calmCost lets a burst start at once, as long as no response is late.
+	// calmCost lets a burst start at once, as long as no response is late. It is about 100 ms of work for a
+	// CPU, so a node with a fraction of one gets that fraction.
 	calmCost = 4096
 	// calmRequests is not divided. It lets a request pass one that waits for a lock.
 	calmRequests = 2
@@ -26,6 +28,10 @@ const queueWaitMax = 2 * time.Second
 // scanStartEvery is how often a new scan starts while the pages of others wait.
 const scanStartEvery = 100 * time.Millisecond
 
+// sheddingLasts is how long after a refusal Expect may refuse too. It never begins to refuse by itself,
+// because a short pause would then cost requests that could still finish in time.
+const sheddingLasts = time.Second
+
 // PollEvery is how often Poll must be called while requests wait.
 const PollEvery = 20 * time.Millisecond
 
@@ -35,6 +41,9 @@ type Ticket struct {
 	Owner any // for the caller
 	// Refusal is set if Queue.Poll or Queue.Enter has refused the request.
 	Refusal *kv.Error
+	// Failed is set by the caller before Queue.Done if a later queue has refused the request. It then
+	// counts as late, however quick it was.
+	Failed bool
 
 	lane  *lane
 	waits bool
@@ -48,6 +57,8 @@ type Ticket struct {
 type Queue struct {
 	// Lag is the total time that the loop has spent in long iterations. The caller keeps it current.
 	Lag time.Duration
+	// CPUs is how many the node may use, or 0 if that is not known. The caller keeps it current.
+	CPUs float64
 
 	waitingMax int
 	lanes      map[laneKey]*lane
@@ -61,13 +72,16 @@ type Queue struct {
 type lane struct {
 	laneKey
 	window
-	levels      [kv.Finishing]level // by precedence
-	blocked     bool
-	movingSince kv.Instant // the first response since requests began to wait; 0 if there is none
-	answeredAt  kv.Instant // the last response, or the time when the lane became busy
-	startedAt   kv.Instant // when new work last started
-	refusal     *kv.Error  // the last one built
-	refusedAt   kv.Instant
+	levels        [kv.Finishing]level // by precedence
+	blocked       bool
+	movingSince   kv.Instant // the first response since requests began to wait; 0 if there is none
+	answeredAt    kv.Instant // the last response, or the time when the lane became busy
+	startedAt     kv.Instant // when new work last started
+	refusal       *kv.Error  // the last one built
+	refusedAt     kv.Instant
+	sheddingUntil kv.Instant // see sheddingLasts
+	expected      int        // the cost that Expect has let pass, and that has not entered yet
+	expectedAt    kv.Instant // when it last let a request pass
 }
 
 // level holds the requests of one precedence in a lane.
@@ -87,6 +101,29 @@ func NewQueue(waitingMax int) *Queue {
 // Waiting returns the number of waiting requests.
 func (q *Queue) Waiting() int { return q.waiting }
 
+// Expect reports whether a request that has not been read yet is worth reading. A refusal from its headers
+// costs a fraction of one from Enter or Poll. The request need not enter afterward.
+func (q *Queue) Expect(now kv.Instant, w Work, timeout time.Duration) bool {
+	l := q.lanes[w.key]
+	if l == nil {
+		return true
+	}
+	waitMax := min(WaitMax(timeout), queueWaitMax)
+	if now > l.expectedAt.Add(waitMax) {
+		l.expected = 0
+	}
+	v, size := &l.levels[w.precedence], q.size(now, l)
+	ahead := float64(v.flightCost+v.waitingCost+l.expected) - size
+	// The limit is half of the one in Poll, so that few requests are refused after all.
+	if now < l.sheddingUntil && float64(l.latency)*ahead/size > float64(waitMax/4) {
+		l.sheddingUntil = now.Add(sheddingLasts)
+		return false
+	}
+	l.expected += w.cost
+	l.expectedAt = now
+	return true
+}
+
 // Enter adds a request, and reports whether it waits. If not, it is either refused or in flight.
 // The caller must pass each request in flight to Done.
 func (q *Queue) Enter(now kv.Instant, t *Ticket, timeout time.Duration) (waits bool) {
@@ -96,6 +133,7 @@ func (q *Queue) Enter(now kv.Instant, t *Ticket, timeout time.Duration) (waits b
 		l = &lane{laneKey: t.key}
 		q.lanes[t.key] = l
 	}
+	l.expected = max(l.expected-t.cost, 0)
 	t.lane = l
 	t.arrived = now
 	t.deadline = now.Add(timeout)
@@ -109,7 +147,7 @@ func (q *Queue) Enter(now kv.Instant, t *Ticket, timeout time.Duration) (waits b
 	delay := time.Duration(float64(l.latency) * float64(v.waitingCost) / q.size(now, l))
 	// Once half of the room is taken, the rest is for the lanes with less than their share.
 	crowded := q.waiting >= q.waitingMax/2 && len(v.queue) >= q.waitingMax/(2*len(q.blocked)+2)
-	if t.standing(now) && delay > t.waitMax()/2 || crowded || q.waiting >= q.waitingMax {
+	if l.standing(now, t.waitMax()) && delay > t.waitMax()/2 || crowded || q.waiting >= q.waitingMax {
 		t.refuse(now, delay)
 		return false
 	}
@@ -132,6 +170,7 @@ func (t *Ticket) waitMax() time.Duration {
 // another leader.
 func (t *Ticket) refuse(now kv.Instant, delay time.Duration) {
 	l := t.lane
+	l.sheddingUntil = now.Add(sheddingLasts)
 	switch {
 	case l.refusal != nil && now < l.refusedAt.Add(kv.RetryAfterMin): // an error costs more than a get
 		t.Refusal = l.refusal
@@ -150,11 +189,11 @@ func (t *Ticket) refuse(now kv.Instant, delay time.Duration) {
 
 // size returns the cost that a lane may have in flight.
 func (q *Queue) size(now kv.Instant, l *lane) float64 {
-	shared := calmCost
-	if now < l.congestedUntil {
-		shared = congestedCost
+	shared := float64(congestedCost)
+	if now >= l.congestedUntil {
+		shared = max(shared, calmCost*min(cmp.Or(q.CPUs, 1), 1))
 	}
-	return max(l.size, float64(shared)/float64(max(q.busy, 1)))
+	return max(l.size, shared/float64(max(q.busy, 1)))
 }
 
 // fits reports whether a request may start. Continuing requests do not count the new work in flight,
@@ -281,13 +320,13 @@ func (q *Queue) Poll(now kv.Instant, out []*Ticket) []*Ticket {
 func (t *Ticket) overdue(now kv.Instant) bool {
 	l := t.lane
 	return now.Add(t.waitMax()) > t.deadline || l.movingSince != 0 && now.Add(l.latency) > t.deadline ||
-		t.standing(now) && now > t.arrived.Add(t.waitMax()/2)
+		l.standing(now, t.waitMax()) && now > t.arrived.Add(t.waitMax()/2)
 }
 
 // standing reports whether the lane's queue has not emptied for long, although it is being served. It is
 // then no longer a burst, and a long wait would only add latency.
-func (t *Ticket) standing(now kv.Instant) bool {
-	return t.lane.movingSince != 0 && now > t.lane.movingSince.Add(t.waitMax())
+func (l *lane) standing(now kv.Instant, waitMax time.Duration) bool {
+	return l.movingSince != 0 && now > l.movingSince.Add(waitMax)
 }
 
 // sweep forgets the lanes that are no longer used. The order of the map has no effect.

@@ -31,6 +31,9 @@ func (w *window) adapt(now kv.Instant, t *Ticket, lag time.Duration) {
 	// A stall says nothing about the next request, so one response can at most double the average.
 	w.latency += (min(latency, 9*w.latency+time.Millisecond) - w.latency) / 8
 	pressure := max(float64(latency)/float64(t.latencyMax()), float64(lag)/float64(lagMax))
+	if t.Failed {
+		pressure = 2
+	}
 	target := float64(t.beside) / min(max(pressure, 0.5), 2)
 	if pressure > 1 {
 		w.congestedUntil = now.Add(congestionLasts)
@@ -46,6 +49,8 @@ func (t *Ticket) latencyMax() time.Duration {
 	left := time.Duration(t.deadline - t.started)
 	limit := left * 2 / 5
 	switch {
+	case t.key.kind == calls: // each has a goroutine, and must leave room for the wait in its partition's lane
+		limit = left / 5
 	case t.precedence != kv.Continuing:
 	case t.key.kind == scans: // the page needs no other node, and many may share the deadline
 		limit = left / 20
