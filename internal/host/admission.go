@@ -16,12 +16,19 @@ import (
 // keeps up takes a small fraction of it.
 const longIteration = 10 * time.Millisecond
 
+// loopLoad is what an event loop publishes for the admitters.
+type loopLoad struct {
+	lag       atomic.Int64 // total duration of the iterations that took longIteration or more
+	capacity  atomic.Int64 // thousandths of a CPU that the process may use
+	saturated atomic.Bool  // one of the last two utilizations was saturatedShare or more
+}
+
 // admitter puts an overload.Queue in front of one event loop. Waiting and refused requests cost that
 // loop nothing.
 type admitter struct {
 	start   func([]*kv.Submission)
 	metrics *requestMetrics
-	lag     *atomic.Int64 // nanoseconds that the loop has spent in long iterations
+	load    *loopLoad
 	wake    chan struct{} // capacity 1
 
 	mu      sync.Mutex
@@ -38,9 +45,9 @@ type admissionTicket struct {
 	decided    chan struct{}  // closed when that goroutine may go on
 }
 
-func newAdmitter(waitingMax int, lag *atomic.Int64, metrics *requestMetrics, start func([]*kv.Submission)) *admitter {
+func newAdmitter(waitingMax int, load *loopLoad, metrics *requestMetrics, start func([]*kv.Submission)) *admitter {
 	return &admitter{
-		start: start, metrics: metrics, lag: lag, wake: make(chan struct{}, 1),
+		start: start, metrics: metrics, load: load, wake: make(chan struct{}, 1),
 		queue: overload.NewQueue(waitingMax), waiting: map[*kv.Submission]*admissionTicket{},
 	}
 }
@@ -48,7 +55,8 @@ func newAdmitter(waitingMax int, lag *atomic.Int64, metrics *requestMetrics, sta
 // lock locks a.mu, and returns the time for the calls of the queue.
 func (a *admitter) lock() kv.Instant {
 	a.mu.Lock()
-	a.queue.Lag = time.Duration(a.lag.Load())
+	a.queue.Lag = time.Duration(a.load.lag.Load())
+	a.queue.CPUs = float64(a.load.capacity.Load()) / 1000
 	return stopwatch()
 }
 
@@ -106,20 +114,46 @@ func (h *Host) AdmitUpload(
 	if r == nil {
 		return uncounted{}, nil
 	}
-	return r.loops.of(p).admitter.await(ctx, r.ended, overload.Upload(p, bytes), timeout)
+	t, err := r.loops.of(p).admitter.await(ctx, r.ended, overload.Upload(p, bytes), timeout)
+	if err != nil {
+		return nil, err
+	}
+	return t, nil
 }
 
 // saturatedShare is the utilization, in thousandths, from which calls need admission. Below it, late calls
 // are waiting for a partition, and must not hold up those for the others.
 const saturatedShare = 750
 
-// AdmitCall implements admission.Shedder.
-func (h *Host) AdmitCall(ctx context.Context, timeout time.Duration) (kv.Admission, *kv.Error) {
+// refusedCallLasts is how long a call keeps its place after a partition has refused it. Such a refusal can
+// take no time at all, and the window would then not limit their rate.
+const refusedCallLasts = kv.RetryAfterMax / 2
+
+// ExpectCall implements admission.Shedder.
+func (h *Host) ExpectCall(timeout time.Duration) bool {
 	r := h.running.Load()
-	if r == nil || r.loops[0].published.used.Load() < saturatedShare {
-		return uncounted{}, nil
+	if r == nil || !r.calls.load.saturated.Load() {
+		return true
 	}
-	return r.calls.await(ctx, r.ended, overload.Call(), timeout)
+	now := r.calls.lock()
+	defer r.calls.mu.Unlock()
+	return r.calls.queue.Expect(now, overload.Call(), timeout)
+}
+
+// AdmitCall implements admission.Shedder.
+func (h *Host) AdmitCall(ctx context.Context, timeout time.Duration) (done func(refused bool), _ *kv.Error) {
+	r := h.running.Load()
+	if r == nil || !r.calls.load.saturated.Load() {
+		return func(bool) {}, nil
+	}
+	t, err := r.calls.await(ctx, r.ended, overload.Call(), timeout)
+	return func(refused bool) {
+		if t.Failed = refused; refused {
+			time.AfterFunc(refusedCallLasts, t.Done)
+		} else {
+			t.Done()
+		}
+	}, err
 }
 
 // uncounted is the admission of work that no queue tracks.
@@ -133,7 +167,7 @@ func (h *Host) CountRefusal(err *kv.Error) { h.metrics.requests.countRefusal(err
 // await blocks until work that has a goroutine of its own may start, or is refused.
 func (a *admitter) await(
 	ctx context.Context, ended <-chan struct{}, w overload.Work, timeout time.Duration,
-) (kv.Admission, *kv.Error) {
+) (*admissionTicket, *kv.Error) {
 	t := &admissionTicket{}
 	waits := a.enter(a.lock(), t, w, timeout)
 	if waits {

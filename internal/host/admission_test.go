@@ -3,7 +3,6 @@ package host
 import (
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"github.com/kvd-db/kvd/kv"
@@ -13,7 +12,7 @@ import (
 func TestAdmitterAnswersEachRequestOnce(t *testing.T) {
 	metrics, ended := &newMetrics().requests, make(chan struct{})
 	started := make(chan *kv.Submission, 1<<16)
-	a := newAdmitter(1<<16, new(atomic.Int64), metrics, func(batch []*kv.Submission) {
+	a := newAdmitter(1<<16, &loopLoad{}, metrics, func(batch []*kv.Submission) {
 		for _, s := range batch {
 			started <- s
 		}

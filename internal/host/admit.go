@@ -40,7 +40,7 @@ func (h *Host) callChecks() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.InTapHandle(h.admitHeaders), grpc.ChainUnaryInterceptor(h.admitMessage)}
 }
 
-var errBacklog = wire.Status(admission.ErrBacklog)
+var errShed = wire.Status(admission.ErrShed)
 
 // waitingMethods are the methods for clients whose calls may stay open indefinitely.
 var waitingMethods = map[string]bool{
@@ -71,8 +71,8 @@ func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Contex
 	if err := rights.Method(info.FullMethodName); err != nil {
 		return ctx, wire.Status(h.guard.Refused(h.meter.CallerOf(ctx, rights).Denied(err)))
 	}
-	if api.StartsWork(info.FullMethodName) && admission.Backlogged(ctx, h) {
-		return ctx, errBacklog
+	if api.StartsWork(info.FullMethodName) && admission.Shed(ctx, h) {
+		return ctx, errShed
 	}
 	if err := h.calls.Admit(ctx, info); err != nil {
 		return ctx, wire.Status(err)

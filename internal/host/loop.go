@@ -35,6 +35,7 @@ type loop struct {
 	scratch scratch
 	tickTimer
 	usage     cpuUsage
+	used      int // the last result of usage.measure
 	published published
 	logger    hclog.Logger
 	leaderLog hclog.Logger // limits the lines about changes of leaders; set by run
@@ -92,10 +93,9 @@ type published struct {
 	inputs     atomic.Uint64
 	iteratedAt atomic.Int64 // start of the last iteration, by the node's clock
 	open       atomic.Int64 // requests in flight
-	lag        atomic.Int64 // total duration of the iterations that took longIteration or more
-	used       atomic.Int64 // see cpuUsage.measure
-	faulty     atomic.Int64
-	won        atomic.Int64 // leaderships won
+	loopLoad
+	faulty atomic.Int64
+	won    atomic.Int64 // leaderships won
 }
 
 // run iterates until the inbox is closed.
@@ -152,7 +152,9 @@ func (l *loop) iterate(now kv.Instant) {
 		l.learnFromLoops(now)
 		used, ok := l.usage.measure(now)
 		if ok {
-			l.published.used.Store(int64(used))
+			l.published.saturated.Store(max(l.used, used) >= saturatedShare)
+			l.used = used
+			l.published.capacity.Store(int64(l.usage.capacity))
 			n.InUse(now, used)
 			n.Capacity(now, l.usage.capacity)
 		}

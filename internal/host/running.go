@@ -146,7 +146,7 @@ func (h *Host) assemble(o *opening, id node.Identity) (*running, error) {
 		// loop.
 		l.published.iteratedAt.Store(int64(r.clock.Now()))
 	}
-	r.calls = newAdmitter(h.options.Limits.RequestsMax, new(atomic.Int64), &h.metrics.requests, nil)
+	r.calls = newAdmitter(h.options.Limits.RequestsMax, &r.loops[0].published.loopLoad, &h.metrics.requests, nil)
 	r.admitters.Go(func() { r.calls.run(r.ended) })
 	var loopGroup sync.WaitGroup
 	for _, l := range r.loops {
@@ -268,7 +268,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	start := func(batch []*kv.Submission) { ls.submit(gatherAcross(ls, &h.metrics.requests, batch)) }
 	for _, l := range ls {
 		l.all = ls
-		l.admitter = newAdmitter(h.options.Limits.RequestsMax, &l.published.lag, &h.metrics.requests, start)
+		l.admitter = newAdmitter(h.options.Limits.RequestsMax, &l.published.loopLoad, &h.metrics.requests, start)
 		l.executors = executors{
 			disk:      r.disk,
 			applier:   r.applier,

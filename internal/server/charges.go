@@ -21,6 +21,7 @@ func portOf(b Backend) *admission.Port {
 	p := new(b.Port())
 	p.Status = func(err *kv.Error) error { return wire.Status(err) }
 	p.StartsWork = api.StartsWork
+	p.Overloaded = api.Overloaded
 	p.ElementsMax = 2 * kv.CommitKeysMax // a commit has its keys, and at most one part or keyspace for each
 	// A scan holds the current page, reads one page ahead, and encodes a third.
 	p.Pages = map[string]int64{kvpb.KV_Scan_FullMethodName: 3 * kv.ScanPageBytesMax}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/tap"
@@ -60,8 +61,8 @@ var sheddable = map[string]bool{
 // tap runs on the goroutine that reads a connection, before a call gets its own goroutine. It
 // authorizes the call and accounts for it, and must not block.
 func (s *Server) tap(ctx context.Context, info *tap.Info) (_ context.Context, err error) {
-	if sheddable[info.FullMethodName] && admission.Backlogged(ctx, s.options.Shedder) {
-		return ctx, status(admission.ErrBacklog)
+	if sheddable[info.FullMethodName] && admission.Shed(ctx, s.options.Shedder) {
+		return ctx, status(admission.ErrShed)
 	}
 	if !isHealthMethod(info.FullMethodName) {
 		if ctx, err = s.admit(ctx, info); err != nil {
@@ -85,7 +86,8 @@ func (o *Options) admissionPort() *admission.Port {
 		Budget: o.Memory, MessageBytes: o.messageBytesMax(), WindowBytes: windowBytes, Status: status,
 		Exempt: exempt, Inspect: inspectRequest, Gzip: true,
 		Shedder: o.Shedder, StartsWork: func(method string) bool { return sheddable[method] },
-		Pages: map[string]int64{pb.KV_RangeStream_FullMethodName: pages},
+		Overloaded: func(err error) bool { return err == rpctypes.ErrGRPCRequestTooManyRequests },
+		Pages:      map[string]int64{pb.KV_RangeStream_FullMethodName: pages},
 	}
 }
 

@@ -33,6 +33,8 @@ type Port struct {
 	// Shedder, if set, admits the unary calls of the methods for which StartsWork is true.
 	Shedder    Shedder
 	StartsWork func(method string) bool
+	// Overloaded reports whether the error of such a call, which may be nil, is the refusal of an overload.
+	Overloaded func(error) bool
 	// MessageBytes is the server's maximum request size, and WindowBytes its flow-control window
 	// per stream. gRPC buffers up to WindowBytes of a request that is waiting for memory.
 	MessageBytes, WindowBytes int
@@ -191,13 +193,13 @@ func (p *Port) Queue(ctx context.Context, bytes int, wait func(context.Context) 
 // once even if run restarts the handler.
 func (c *call) intercept(
 	ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
-) (any, error) {
+) (_ any, err error) {
 	if p := c.port; p.Shedder != nil && p.StartsWork(info.FullMethod) {
-		turn, err := p.Shedder.AdmitCall(ctx, timeoutOf(ctx))
-		if err != nil {
-			return nil, p.Status(err)
+		done, refusal := p.Shedder.AdmitCall(ctx, timeoutOf(ctx))
+		if refusal != nil {
+			return nil, p.Status(refusal)
 		}
-		defer turn.Done()
+		defer func() { done(p.Overloaded(err)) }()
 	}
 	c.handler = handler
 	if c.interceptor == nil {

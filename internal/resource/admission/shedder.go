@@ -12,28 +12,34 @@ import (
 // Shedder keeps large bodies, and the calls of gRPC and HTTP, from using up a node's CPUs (rule M13).
 // Most of their cost comes before a partition could refuse them. Package host implements it.
 type Shedder interface {
-	// AdmitCall blocks until a call may run. Unless it fails, the caller must call Done on the result.
-	AdmitCall(ctx context.Context, timeout time.Duration) (kv.Admission, *kv.Error)
-	// AdmitUpload is like AdmitCall, for a large request whose body has not been read. p is 0 if its
-	// partition is not known yet.
+	// ExpectCall reports whether a call whose headers have arrived is worth reading. It does not block.
+	ExpectCall(timeout time.Duration) bool
+	// AdmitCall blocks until a call may run. Unless it fails, the caller must call done, and tell it whether
+	// a partition has refused the call.
+	AdmitCall(ctx context.Context, timeout time.Duration) (done func(refused bool), _ *kv.Error)
+	// AdmitUpload blocks until the body of a large request may be read. p is 0 if its partition is not known
+	// yet. Unless it fails, the caller must call Done on the result.
 	AdmitUpload(ctx context.Context, p kv.PartitionID, bytes int, timeout time.Duration) (kv.Admission, *kv.Error)
 	// CountRefusal records a refusal in the node's metrics and health.
 	CountRefusal(*kv.Error)
 }
 
-// ErrBacklog refuses a call that has waited too long in its socket. Its text never changes, so a port
-// can encode it in advance. WithRetryAfter halves its argument, so it advises the longest pause.
-var ErrBacklog = kv.Errorf(kv.Unavailable, "this node is overloaded: it reads its connections too slowly").
+// ErrShed refuses a call from its headers. Its text never changes, so a port can encode it in advance.
+// WithRetryAfter halves its argument, so it advises the longest pause.
+var ErrShed = kv.Errorf(kv.Unavailable, "this node is overloaded: its calls wait too long to start").
 	WithRetryAfter(2 * kv.RetryAfterMax)
 
-// Backlogged reports whether a call whose headers have just been read must be refused with ErrBacklog. Its
-// timeout does not account for its wait in the socket, so its client may have given up. s may be nil.
-func Backlogged(ctx context.Context, s Shedder) bool {
-	waited := mux.Backlog(clientOf(ctx))
-	if s == nil || waited < kv.RetryAfterMin || waited < overload.WaitMax(timeoutOf(ctx)) {
+// Shed reports whether a call whose headers have just been read must be refused with ErrShed. s may be nil.
+func Shed(ctx context.Context, s Shedder) bool {
+	if s == nil {
 		return false
 	}
-	s.CountRefusal(ErrBacklog)
+	// The timeout does not account for the wait in the socket, so the client may have given up.
+	waited, timeout := mux.Backlog(clientOf(ctx)), timeoutOf(ctx)
+	if waited < max(overload.WaitMax(timeout), kv.RetryAfterMin) && s.ExpectCall(timeout) {
+		return false
+	}
+	s.CountRefusal(ErrShed)
 	return true
 }
 

@@ -24,6 +24,12 @@ type Failure struct {
 // Error implements the error interface.
 func (f *Failure) Error() string { return kv.Kind(f.Detail.Kind).String() + ": " + f.Detail.Message }
 
+// Overloaded reports whether err is a Failure that advises a later retry.
+func Overloaded(err error) bool {
+	f, ok := err.(*Failure)
+	return ok && f.Detail.RetryAfterMillis != 0
+}
+
 // appliedError is the error of a request under whose idempotency key a write has committed.
 type appliedError struct {
 	error
@@ -62,6 +68,9 @@ const actualBytesMax = 1 << 10
 
 // Fail converts an error to a *Failure. It returns nil for nil, and a gRPC status unchanged.
 func Fail(err error) error {
+	if _, ok := err.(*Failure); ok { // the next test would encode its status
+		return err
+	}
 	if _, ok := status.FromError(err); ok {
 		return err
 	}

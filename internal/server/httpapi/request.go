@@ -65,6 +65,10 @@ func (x *exchange) run(ctx context.Context) error {
 	if x.r.ProtoMajor == 2 {
 		port = x.server.port2
 	}
+	if api.StartsWork(x.route.call) && admission.Shed(ctx, port.Shedder) {
+		x.shed()
+		return nil
+	}
 	charges, err := port.Begin(ctx, x.route.call, 1) // responses are encoded as they are written
 	if err != nil {
 		return err

@@ -7,13 +7,16 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/resource/admission"
 	"github.com/kvd-db/kvd/internal/server/api"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/kv"
@@ -147,6 +150,12 @@ func (x *exchange) failWith(status int, err error) {
 	if status == 0 {
 		status = usual
 	}
+	x.beginFailure(status)
+	_ = encode(x.w, body) // fails only if the client has disconnected
+}
+
+// beginFailure sends the headers of an error.
+func (x *exchange) beginFailure(status int) {
 	h := x.w.Header()
 	h.Set("Content-Type", "application/json")
 	switch status {
@@ -157,7 +166,27 @@ func (x *exchange) failWith(status int, err error) {
 	}
 	_ = x.control.SetWriteDeadline(transferDeadline(0))
 	x.w.WriteHeader(status)
-	_ = encode(x.w, body) // fails only if the client has disconnected
+}
+
+var shedBody = sync.OnceValue(func() []byte {
+	message, _ := describe(admission.ErrShed)
+	var body bytes.Buffer
+	_ = encode(&body, message) // a buffer never fails
+	return body.Bytes()
+})
+
+// shed refuses a request because the node is overloaded. Each connection has a goroutine, so thousands of
+// refusals could be runnable at once. They take turns to yield instead, and so let all other work pass.
+func (x *exchange) shed() {
+	x.discardBody()
+	x.server.shedding <- struct{}{}
+	runtime.Gosched()
+	<-x.server.shedding
+	if x.r.Context().Err() != nil {
+		panic(http.ErrAbortHandler) // the client has left, and a response would be half of the cost
+	}
+	x.beginFailure(http.StatusServiceUnavailable)
+	_, _ = x.w.Write(shedBody()) // fails only if the client has disconnected
 }
 
 // refuse tells a client why its connection is not served.

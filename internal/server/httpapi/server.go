@@ -36,6 +36,8 @@ const (
 	// idleTimeout is longer than the time for which clients and proxies usually keep an unused
 	// connection, so that the node does not close one just as a request is sent.
 	idleTimeout = 5 * time.Minute
+	// sheddingMax is how many refusals run for each turn of the node's other work.
+	sheddingMax = 8
 )
 
 // Options configures a Server.
@@ -50,12 +52,13 @@ type Options struct {
 
 // Server serves the HTTP API of one node.
 type Server struct {
-	options Options
-	port    *admission.Port
-	port2   *admission.Port // for HTTP/2, which buffers a part of each body
-	methods map[string]api.Method
-	ready   func() bool
-	http    *mux.HTTPServer
+	options  Options
+	port     *admission.Port
+	port2    *admission.Port // for HTTP/2, which buffers a part of each body
+	methods  map[string]api.Method
+	ready    func() bool
+	http     *mux.HTTPServer
+	shedding chan struct{} // see exchange.shed
 }
 
 // New returns a Server for the methods of a service. The caller must close it.
@@ -64,6 +67,7 @@ func New(service *api.Service, o Options) *Server {
 	port.WindowBytes = 0 // a body that waits for memory stays in the socket
 	port2.WindowBytes = mux.HTTP2WindowBytes
 	s := &Server{options: o, port: &port, port2: &port2, methods: service.Methods(), ready: service.Ready}
+	s.shedding = make(chan struct{}, sheddingMax)
 	s.http = mux.NewHTTPServer(&http.Server{
 		Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes: headerBytesMax, ErrorLog: o.Log,

@@ -32,6 +32,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -198,6 +199,7 @@ func (l *Listener) run() {
 		case err == nil:
 			pause = pauses.Min
 			l.take(c, nil)
+			runtime.Gosched() // a flood must wait in the socket, and not in the run queue ahead of heartbeats
 		case errors.Is(err, net.ErrClosed):
 			l.err = err
 			return
