@@ -25,6 +25,7 @@ type loaded struct {
 	batching float64           // utilization is the load to this power
 	settles  int               // round from which the view is settled
 	done     map[OperatorKind]int
+	measure  func() // sets the utilizations and the partitions' loads for a round
 }
 
 type loadedPartition struct {
@@ -42,6 +43,7 @@ func newLoaded(t *testing.T, seed uint64, nodes, zones, partitions int) *loaded 
 	c.rng = rand.New(rand.NewPCG(seed, 1))
 	c.replica, c.batching = []float64{0, 0.4, 1}[seed%3], []float64{1, 0.5, 0.2, 0}[seed%4]
 	c.Gather, c.LoadMovesMax, c.SplitsMax, c.PartitionBytes = seed%5 != 0, 9, 1, 1<<40
+	c.measure = c.closedLoop
 	return c
 }
 
@@ -64,15 +66,29 @@ func (c *loaded) levels() (levels []float64, mean float64) {
 	return levels, work / capacity
 }
 
-func (c *loaded) report() {
+func (c *loaded) closedLoop() {
 	levels, _ := c.levels()
 	top := slices.Max(levels)
 	for i := range c.Nodes {
-		id, l := c.Nodes[i].Node, &c.Nodes[i].Load
+		l := &c.Nodes[i].Load
 		l.OracleLatency, l.CPU = 100*time.Microsecond, c.rng.IntN(50)
 		if levels[i] > 0 {
 			l.CPU += int(950 * math.Pow(levels[i]/top, c.batching))
 		}
+	}
+	for i := range c.parts {
+		x := &c.parts[i]
+		x.noise = 0.9*x.noise + 0.015*c.rng.NormFloat64() // a standard deviation of 3.4%
+		rate := 10 * x.share / top * (1 + x.noise)
+		c.Partitions[i].Load = PartitionLoad{Requests: int(rate), LeaderWork: int64(1000 * rate), ReplicaWork: int64(1000 * rate * c.replica)}
+	}
+}
+
+// report measures the load, and adds the core's conclusions from it.
+func (c *loaded) report() {
+	c.measure()
+	for i := range c.Nodes {
+		id, l := c.Nodes[i].Node, &c.Nodes[i].Load
 		if c.busy[id]++; l.CPU < cpuFull || l.CPU <= cpuBusy && !l.Overloaded {
 			c.busy[id] = 0
 		}
@@ -84,12 +100,9 @@ func (c *loaded) report() {
 		}
 		l.Lasting, l.Strained = l.Overloaded && c.Round >= c.began[id]+20, c.Round < c.strained[id]
 	}
-	for i := range c.parts {
-		x, p := &c.parts[i], &c.Partitions[i]
-		x.noise = 0.9*x.noise + 0.015*c.rng.NormFloat64() // a standard deviation of 3.4%
-		rate := 10 * x.share / top * (1 + x.noise)
-		p.Load = PartitionLoad{Requests: int(rate), LeaderWork: int64(1000 * rate), ReplicaWork: int64(1000 * rate * c.replica), Rests: c.Round < x.rests}
-		p.Split.ByLoad = c.Round >= x.splitAt
+	for i, x := range c.parts {
+		p := &c.Partitions[i]
+		p.Load.Rests, p.Split.ByLoad = c.Round < x.rests, c.Round >= x.splitAt
 	}
 }
 
