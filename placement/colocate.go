@@ -18,6 +18,7 @@ type NodeLoad struct {
 	Overloaded    bool          // utilization has been too high for a while, so leaders move away
 	Lasting       bool          // the overload has lasted long enough to justify moving replicas
 	Strained      bool          // the node was overloaded in the last few minutes
+	Refusing      bool          // the node has refused requests for overload in the last few seconds
 	Capacity      int           // thousandths of a CPU that the node can use; 0 if unknown
 }
 

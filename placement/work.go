@@ -156,6 +156,11 @@ func (part *partition) workOn(n *Node) int64 {
 // moving 20 gives 70 and 70, a relief of 20. Moving 35 is refused: the target would end at 85,
 // within a quarter of the moved work of the source's 90.
 func relief(from, to *Node, work int64) int64 {
+	// Refused requests are not counted as work. Such a node's level shows only how much it can serve,
+	// and would not rise with more leaders (rule Z23).
+	if to.Load.Overloaded && to.Load.Refusing {
+		return 0
+	}
 	before, after := from.level(), to.levelOf(to.work+work)
 	if to.unit == 0 || after+max(before/levelMargin, from.levelOf(work)/movedMargin) > before {
 		return 0

@@ -18,7 +18,8 @@ type LoadReport struct {
 	OracleLatency time.Duration // best-case latency of a timestamp request; 0 if unknown
 	Disk          kv.DiskSpace
 	Partitions    []PartitionLoad
-	Capacity      int // thousandths of a CPU that the node may use; 0 if unknown
+	Capacity      int  // thousandths of a CPU that the node may use; 0 if unknown
+	Refusing      bool // the node refuses requests for overload; only with Capacity, and from version 13
 }
 
 // PartitionLoad describes the recent load on a partition's leader. Rates are per second.
@@ -223,6 +224,7 @@ func (ns *nodeState) load() (l placement.NodeLoad) {
 	for i := range ns.loops {
 		x := &ns.loops[i].load
 		l.CPU = max(l.CPU, x.CPU)
+		l.Refusing = l.Refusing || x.Refusing
 		l.Capacity = max(l.Capacity, min(x.Capacity, loopCapacity*len(ns.loops)))
 		if x.OracleLatency != 0 && (l.OracleLatency == 0 || x.OracleLatency < l.OracleLatency) {
 			l.OracleLatency = x.OracleLatency

@@ -80,6 +80,9 @@ const GatherBlind Mutant = "GatherBlind"
 // CountsIgnoreWork evens out replicas and leaders by number, even if that undoes a move for load.
 const CountsIgnoreWork Mutant = "CountsIgnoreWork"
 
+// RefuserFilled moves work to a saturated node that refuses requests, because its level is low.
+const RefuserFilled Mutant = "RefuserFilled"
+
 // CoreInOneZone makes the core choose its number of voters from the number of nodes alone,
 // ignoring their failure domains.
 const CoreInOneZone Mutant = "CoreInOneZone"

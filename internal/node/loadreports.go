@@ -18,6 +18,7 @@ type loadReports struct {
 	usual      int  // smoothed CPU utilization
 	known      bool // the host measures CPU utilization
 	cpus       int  // thousandths of a CPU that the node may use; 0 if unknown
+	refusing   bool // the host refuses requests for overload
 	disk       kv.DiskSpace
 	at         kv.Instant
 }
@@ -27,6 +28,13 @@ type loadReports struct {
 func (n *Node) Capacity(now kv.Instant, thousandths int) {
 	n.at(now)
 	n.core.load.cpus = thousandths
+}
+
+// Refusing reports whether the node has refused requests for overload in the last few seconds. The
+// node cannot tell, because those requests do not reach it.
+func (n *Node) Refusing(now kv.Instant, refusing bool) {
+	n.at(now)
+	n.core.load.refusing = refusing
 }
 
 // inUse records the current CPU utilization.
@@ -58,6 +66,7 @@ func (x *loadReports) send(to kv.NodeID) {
 		OracleLatency: x.timestamps.distance(),
 		Disk:          x.disk,
 		Capacity:      x.cpus,
+		Refusing:      x.refusing && x.loop.id.Version() >= kv.VersionSafeDefaults,
 	}
 	for _, r := range x.loop.active {
 		if !r.leading {
@@ -138,6 +147,9 @@ func appendLoadReport(b []byte, r *core.LoadReport) []byte {
 	}
 	if r.Capacity != 0 {
 		b = words(b, uint64(r.Capacity))
+		if r.Refusing {
+			b = words(b, 1)
+		}
 	}
 	return b
 }
@@ -171,6 +183,12 @@ func decodeLoadReport(d *kv.Decoder) *core.LoadReport {
 		r.Capacity = int(d.Uvarint(most))
 		if r.Capacity == 0 {
 			d.Fail("a load report has a capacity of 0")
+		}
+	}
+	if d.More() {
+		r.Refusing = d.Uvarint(1) == 1
+		if !r.Refusing {
+			d.Fail("a load report ends with a flag that is not set")
 		}
 	}
 	return r

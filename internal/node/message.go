@@ -52,7 +52,8 @@ type Message struct {
 // Since returns the protocol version that introduced the message, or the floor. The message is not
 // sent to peers with an older version.
 func (m *Message) Since() kv.Version {
-	if m.Inquiry != nil || m.InquiryResponse != nil || m.TimestampRequest != nil && m.TimestampRequest.Epoch != 0 {
+	if m.Inquiry != nil || m.InquiryResponse != nil || m.TimestampRequest != nil && m.TimestampRequest.Epoch != 0 ||
+		m.LoadReport != nil && m.LoadReport.Refusing {
 		return kv.VersionSafeDefaults
 	}
 	if m.ProblemReport != nil && len(m.ProblemReport.Detours) > 0 || m.Retain != nil && len(m.Retain.Suspended) > 0 ||

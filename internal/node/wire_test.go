@@ -80,6 +80,7 @@ func samples() []Message {
 		{Report: &core.Report{Loops: 1, Leaders: []core.LeaderReport{{Partition: 7, Stored: 9, History: 1 << 40}}}},
 		{LoadReport: &core.LoadReport{Loop: 63, CPU: 1000, OracleLatency: time.Millisecond, Partitions: []core.PartitionLoad{{Partition: 7, Requests: 9, TimestampRequests: 8, Writers: []placement.WriteShare{{Locality: "region=a", Share: 510}, {Locality: "region=b", Share: 490}}}, {Partition: 1 << 40, Requests: 1}}}},
 		{Report: &core.Report{Loops: 1, Leaders: []core.LeaderReport{{Partition: 7, Term: 2, Kept: true}}}},
+		{LoadReport: &core.LoadReport{CPU: 1000, Capacity: 2000, Refusing: true}},
 		{LeaderMoved: &core.LeaderMoved{Partition: 7}},
 		{Order: &core.Order{Split: &core.SplitOrder{Partition: 7, Generation: 3, New: 9, At: kv.Key("m"), ByLoad: true}}},
 		{SplitDeclined: &core.SplitDeclined{Partition: 7, Skew: kv.SkewHotKey, Key: kv.Key("k")}},

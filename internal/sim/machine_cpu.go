@@ -98,4 +98,5 @@ func (l *eventLoop) measure(now kv.Instant) {
 	u.at = now
 	l.node.InUse(now, latest)
 	l.node.Capacity(now, l.p.m.cpus())
+	l.node.Refusing(now, l.p.w.cfg.refuses && latest == 1000)
 }

@@ -94,6 +94,7 @@ func livenessMutants() []MutantCase {
 		{Mutant: invariant.RemovedAtOnce, Scenarios: []string{"onelost"}, Seeds: 10},
 		{Mutant: invariant.VotesTellNothing, Scenarios: []string{"onelost"}, Seeds: 10},
 		{Mutant: invariant.CountsIgnoreWork, Scenarios: []string{"shedding"}, Seeds: 3},
+		{Mutant: invariant.RefuserFilled, Scenarios: []string{"flooded"}, Seeds: 3},
 		{Mutant: invariant.GatherBlind, Scenarios: []string{"gathering"}, Seeds: 10},
 		{Mutant: invariant.CoreInOneZone, Scenarios: []string{"zones"}, Seeds: 2},
 		{Mutant: invariant.CheckBefore, Scenarios: []string{"paused", "regain", "slowread"}, Seeds: 6, Harmless: "a check of the lease before an applied, monotone state is read is linearizable too (rule L17)"},

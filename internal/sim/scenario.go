@@ -69,6 +69,7 @@ type Shape struct {
 	seed    uint64 // set by Run
 
 	largeNode kv.NodeID // reports more CPUs than the others; 0 for none
+	refuses   bool      // saturated nodes report that they refuse requests
 	geography geography
 	installs  []install // with Upgrade: machines begin on the previous release, and each later start picks one of these
 }

@@ -50,6 +50,7 @@ func scenarios() []*Scenario {
 	all = append(all, usersScenario(), successorsScenario(), thinLink())
 	all = append(all, lastingScenarios()...)
 	all = append(all, lossyScenarios()...)
+	all = append(all, flooded())
 	all = append(all, bootScenarios()...)
 	all = append(all, regionScenarios()...)
 	return slices.Concat(all, crossings(), callScenarios(), parallelScenarios(), revisionedScenarios(),

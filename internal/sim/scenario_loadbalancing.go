@@ -37,6 +37,33 @@ func shedding() *Scenario {
 	return c
 }
 
+// flooded is like shedding, but the nodes refuse requests. The large node's low level then shows that
+// it serves little, and not that it has room (rule Z23).
+func flooded() *Scenario {
+	c := shedding()
+	c.Name = "flooded"
+	c.About = "leaders stay where they are while all nodes are saturated and refuse requests"
+	c.Nodes = 3
+	c.largeNode = 3
+	c.refuses = true
+	c.Duration = 26 * time.Second
+	c.Script.Act = func(w *World) {
+		// No node counts as overloaded for its first ten seconds.
+		w.after(8*s, func() {
+			for _, id := range w.traps.partitions {
+				before, _ := w.leader(id)
+				w.after(17*s, func() {
+					if now, _ := w.leader(id); before != nil && now != nil && now != before {
+						w.violate("placement follows load", "", "the leader of partition %d moved from node %d to node %d, "+
+							"which refuses requests too", id, before.m.id, now.m.id)
+					}
+				})
+			}
+		})
+	}
+	return c
+}
+
 // keepsReplicas checks that a node still has a voter of each partition in held, and adds its new ones.
 func keepsReplicas(w *World, n kv.NodeID, held map[kv.PartitionID]bool) {
 	for _, id := range w.traps.partitions {

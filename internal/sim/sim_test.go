@@ -148,6 +148,7 @@ var smoke = []struct {
 	{"bursts", []uint64{1}, 2 * time.Second, 0},
 	{"bursts-queues", []uint64{1}, 2 * time.Second, 0},
 	{"copying-locks", []uint64{1}, 0, 0},
+	{"flooded", []uint64{1}, 0, 0},
 	{"lasting-lossy", []uint64{1}, 0, 0},
 }
 
