@@ -83,7 +83,7 @@ func (t *Tx) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOpt
 	prefix = slices.Clone(prefix)
 	delimiter = slices.Clone(delimiter)
 	opts = slices.Clone(opts)
-	open := t.merger(Prefix(prefix))
+	open := t.merger(Prefix(prefix), scanSettings{})
 	return func(yield func(Entry, error) bool) {
 		var failure error
 		info := CallInfo{Method: "list", Keyspace: t.space.name, Within: t.within}

@@ -223,6 +223,35 @@ func (o *overlay) spare(key []byte, passed uint64) uint64 {
 // in returns the writes in a range, in key order.
 func (o *overlay) in(r Range) []*buffered { return writesIn(o.writes, r) }
 
+// reachable is like in, but omits the writes that a scan with a limit cannot reach. Every write other
+// than a deletion yields a pair.
+func (o *overlay) reachable(r Range, limit int, reverse bool) (all []*buffered) {
+	if limit <= 0 || o.writes == nil {
+		return o.in(r)
+	}
+	take := func(b *buffered) bool {
+		if !r.span().Contains(b.key) {
+			return reverse && bytes.Equal(b.key, r.End) // the descent begins at the exclusive end
+		}
+		all = append(all, b)
+		if b.kind != kv.WriteDelete {
+			limit--
+		}
+		return limit > 0
+	}
+	switch {
+	case !reverse:
+		o.writes.AscendGreaterOrEqual(&buffered{key: r.Start}, take)
+		return all
+	case len(r.End) == 0:
+		o.writes.Descend(take)
+	default:
+		o.writes.DescendLessOrEqual(&buffered{key: r.End}, take)
+	}
+	slices.Reverse(all)
+	return all
+}
+
 func writesIn(writes *btree.BTreeG[*buffered], r Range) []*buffered {
 	if writes == nil || r.empty() {
 		return nil

@@ -18,7 +18,7 @@ import (
 // that is still open at the commit, which then yields ErrTxDone in place of its next pair.
 func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
 	r, opts = r.clone(), slices.Clone(opts)
-	open := t.merger(r)
+	open := t.merger(r, scanSettingsOf(opts))
 	return func(yield func(Pair, error) bool) {
 		var failure error
 		info := CallInfo{Method: "scan", Keyspace: t.space.name, Within: t.within}
@@ -81,13 +81,15 @@ type merge struct {
 type opener func(context.Context, Range, *scanSettings) (*merge, error)
 
 // merger returns an opener for the parts of a range, whose scans see the writes made so far.
-func (t *Tx) merger(whole Range) opener {
+// If planned has a limit, they must keep to it and to its direction.
+func (t *Tx) merger(whole Range, planned scanSettings) opener {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var writes []*buffered
 	var cleared []kv.Span
 	if !t.done { // the commit uses the overlay without the mutex
-		writes, cleared = t.space.writes.in(whole), t.space.writes.clearedIn(whole)
+		writes = t.space.writes.reachable(whole, planned.limit, planned.reverse)
+		cleared = t.space.writes.clearedIn(whole)
 	}
 	return func(ctx context.Context, r Range, s *scanSettings) (*merge, error) {
 		t.mu.Lock()

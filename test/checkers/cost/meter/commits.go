@@ -61,6 +61,8 @@ func (n *node) measureGo(t *testing.T) {
 	n.measureShape(t, n.commitInGo, "one-partition", allIn(1), commits, conflicts, unmet, bounded, fenced, denied)
 	n.measureShape(t, n.commitInGo, "two-partitions", allIn(2), conflicts, commits, unmet)
 	n.measureShape(t, n.commitInGo, "all", shape{growing: commitLists}, commits)
+	wide := shape{growing: []string{"ranges", "writes"}, partitions: 2, overlap: true, outcome: commits}
+	measure(t, "wide,scans", n.commit(wide, n.scanInGo))
 }
 
 // measureGRPC also grows each two lists alone, which can take paths that a commit with everything does not.

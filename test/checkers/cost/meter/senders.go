@@ -44,6 +44,28 @@ func (n *node) commitInGo(ctx context.Context, m *apipb.CommitRequest, interfere
 	return fmt.Sprint(kv.KindOf(err), ": ", err)
 }
 
+// scanInGo writes first, and then takes one pair from each end of each range. It deletes no ranges.
+func (n *node) scanInGo(ctx context.Context, m *apipb.CommitRequest, _ func()) string {
+	_, err := n.user.In(m.GetKeyspace()).Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+		for _, w := range m.Writes {
+			if w.GetDeleteRange() == nil {
+				tx.Put(w.Key, []byte("3"))
+			}
+		}
+		for _, r := range m.Ranges {
+			for _, opts := range [][]client.ScanOption{{client.Limit(1)}, {client.Limit(1), client.Reverse()}} {
+				for _, err := range tx.Scan(ctx, client.Range{Start: r.Start, End: r.End}, opts...) {
+					if err != nil {
+						return err
+					}
+				}
+			}
+		}
+		return nil
+	})
+	return choose(err == nil, string(commits), fmt.Sprint(err))
+}
+
 func readInGo(ctx context.Context, tx *client.Tx, m *apipb.CommitRequest) error {
 	var keys [][]byte
 	for _, k := range m.Reads {
@@ -54,7 +76,7 @@ func readInGo(ctx context.Context, tx *client.Tx, m *apipb.CommitRequest) error 
 	}
 	for _, r := range m.Ranges {
 		// Each scan is a request of its own, whose cost depends on its range. So only the deleted
-		// ranges overlap here.
+		// ranges overlap here, and scanInGo has the scans that overlap.
 		for _, err := range tx.Scan(ctx, client.Prefix(r.Start)) {
 			if err != nil {
 				return err
