@@ -75,17 +75,16 @@ func (c *counts) split(at string) int {
 
 // add records the changes of a committed entry.
 //
-// A put creates a key exactly if its version is 1. An entry that does not list its changes could
-// have changed any range by any amount, so all tracking starts again.
+// An entry that does not list its changes could have changed any range by any amount, so all tracking
+// starts again.
 func (c *counts) add(e *entry) {
 	if e.unlisted != nil {
 		*c = counts{}
 	}
 	for i := range e.changes {
-		x, by := &e.changes[i], int64(1)
-		if x.deleted {
-			by = -1
-		} else if x.Version != 1 {
+		x := &e.changes[i]
+		by := x.growth()
+		if by == 0 {
 			continue
 		}
 		after := sort.Search(len(c.intervals), func(i int) bool { return c.intervals[i].start > string(x.Key) })

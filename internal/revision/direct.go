@@ -20,6 +20,9 @@ type direct struct {
 	// individually in evaluation.changes.
 	erased spans.Set
 	out    *largeWrite // receives the changes; nil if they are discarded
+	// tallies has the counts of ranges, by the revision that they name. The tally of revision 0 follows
+	// the transaction's changes.
+	tallies map[kv.Revision]*tally
 }
 
 // engine returns the engine reader, or nil if d is nil.
@@ -133,50 +136,79 @@ func (e *evaluation) eachDirect(k kv.Keys, at kv.Revision, heads bool, fn func(k
 	return nil
 }
 
-// canCountInEngine reports whether the engine can count the range by itself, so that no rows beyond
-// the range's limit have to be read.
-//
-// That requires a count alone, or a limit on rows in key order. The engine knows nothing of the
-// transaction's own changes, so the range must have none or be read at an explicit revision.
-func (e *evaluation) canCountInEngine(q *kv.Range) bool {
-	if e.direct == nil || len(q.End) == 0 || !q.CountOnly && (q.Limit <= 0 || !plain(q)) {
-		return false
-	}
-	s := q.Span()
-	return q.Revision != 0 || len(e.newer(s, 0)) == 0 && !e.direct.erased.Overlaps(s)
-}
-
-// readCounted lets the engine count the keys of a range, and reads only the rows up to the range's
-// limit. canCountInEngine must be true.
+// readCounted takes the count of a range from its tally, and reads only the rows up to its limit.
 func (e *evaluation) readCounted(q *kv.Range) (r kv.Result, err error) {
-	d := e.direct
-	if r.Count, err = d.reader.CountAt(q.Span(), d.timestamp(q.Revision)); err != nil || q.CountOnly {
-		return r, err
+	r.Count = e.direct.tallies[q.Revision].count(q.Span())
+	if q.CountOnly || r.Count == 0 {
+		return r, nil
 	}
-	args := scanOf(q.Span(), d.timestamp(q.Revision), q.KeysOnly)
-	args.Reverse = q.Descending
-	args.Keys = int(min(q.Limit, kv.ScanPageKeysMax))
-	err = pages(d.reader, args, func(x kv.KeyValue) error {
+	r.More = r.Count > q.Limit
+	err = e.eachInOrder(q, func(x kv.KeyValue) error {
 		if q.KeysOnly {
 			x.Value = nil
 		}
-		if err := e.keep(&r, x); err != nil || int64(len(r.Rows)) < q.Limit {
+		if err := e.keep(&r, x); err != nil || int64(len(r.Rows)) < min(q.Limit, r.Count) {
 			return err
 		}
 		return errEnough
 	})
-	r.More = r.Count > int64(len(r.Rows))
 	if err == errEnough {
 		err = nil
 	}
 	return r, err
 }
 
+// eachInOrder is like eachDirect, but follows the direction of a range with a limit. Its work ends
+// with the row at which fn stops it.
+func (e *evaluation) eachInOrder(q *kv.Range, fn func(kv.KeyValue) error) error {
+	d, rest := e.direct, q.Span()
+	own := func(s kv.Span) error {
+		if q.Revision == 0 {
+			for c := range e.own(s, q.Descending) {
+				if err := visit(present(c), fn); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+	stored := func(x kv.KeyValue) error {
+		if q.Revision != 0 || len(e.changes) == 0 {
+			return fn(x)
+		}
+		passed := rest // up to and including x
+		if q.Descending {
+			passed.Start = x.Key
+			rest.End = x.Key
+		} else {
+			passed.End = x.Key.Next()
+			rest.Start = passed.End
+		}
+		if err := own(passed); err != nil || e.changed(x.Key) != nil {
+			return err
+		}
+		return fn(x)
+	}
+	parts := slices.Collect(d.remaining(rest, q.Revision))
+	if q.Descending {
+		slices.Reverse(parts)
+	}
+	for _, part := range parts {
+		args := scanOf(part, d.timestamp(q.Revision), q.KeysOnly)
+		args.Reverse = q.Descending
+		args.Keys = int(min(q.Limit, kv.ScanPageKeysMax))
+		if err := pages(d.reader, args, stored); err != nil {
+			return err
+		}
+	}
+	return own(rest)
+}
+
 // erase records that the transaction has deleted a range, in which it found that many keys.
 func (e *evaluation) erase(s kv.Span, keys int64) {
 	e.direct.erased.Add(s)
 	// The own changes in the range are deletions, which later ranges no longer need to visit.
-	for _, c := range e.own(s) {
+	for _, c := range slices.Collect(e.own(s, false)) {
 		e.sorted.Delete(c)
 	}
 	if out := e.direct.out; out != nil && keys > 0 {

@@ -3,6 +3,7 @@ package revision
 import (
 	"bytes"
 	"cmp"
+	"iter"
 
 	"github.com/google/btree"
 
@@ -31,6 +32,7 @@ type evaluation struct {
 	// sorted orders changes[:indexed] by key. Only operations on ranges create and extend it.
 	sorted  *btree.BTreeG[*change]
 	indexed int
+	merges  int // number of those changes that ranges have visited
 }
 
 // manyChanges is the number of changes at which byKey replaces a linear search.
@@ -43,6 +45,9 @@ const manyChanges = 16
 // therefore advance e.next past the comparisons and branches that they do not evaluate.
 func (e *evaluation) transaction(t *kv.Transaction) (kv.TransactionResult, *kv.Error) {
 	c, err := e.compare(t)
+	if err == nil && e.direct != nil {
+		err = e.tallyRanges(t, c)
+	}
 	if err != nil {
 		return kv.TransactionResult{}, kv.AsError(err)
 	}
@@ -185,7 +190,7 @@ func (e *evaluation) read(q *kv.Range) (kv.Result, error) {
 	if q.Revision != 0 {
 		e.oldest = min(e.oldest, q.Revision)
 	}
-	if e.canCountInEngine(q) {
+	if e.direct != nil && counted(q) {
 		return e.readCounted(q)
 	}
 	s := newSelection(q)
@@ -302,6 +307,9 @@ func (e *evaluation) write(c *change) error {
 	case e.direct.out != nil:
 		e.bytes = e.direct.out.add(c)
 	}
+	if e.direct != nil {
+		e.direct.tallies[0].add(c.Key, c.growth())
+	}
 	if e.bytes > entryBytesMax {
 		return kv.LimitError("bytes written by one transaction", entryBytesMax, int64(e.bytes),
 			"split the writes or deletions into several transactions")
@@ -309,6 +317,18 @@ func (e *evaluation) write(c *change) error {
 	// The log entry counts double against the memory budget, because it is copied twice as often as
 	// a response.
 	return e.direct.engine().Keep(e.returned + 2*e.bytes)
+}
+
+// growth returns by how much a change alters the number of keys. A put creates a key exactly if its
+// version is 1.
+func (c *change) growth() int64 {
+	switch {
+	case c.deleted:
+		return -1
+	case c.Version == 1:
+		return 1
+	}
+	return 0
 }
 
 func writtenTwice(k kv.Key) *kv.Error {
@@ -371,7 +391,8 @@ func (e *evaluation) each(k kv.Keys, at kv.Revision, heads bool, fn func(kv.KeyV
 	switch {
 	case e.direct != nil:
 		return e.eachDirect(k, at, heads, fn)
-	case e.gathered.skipped(e.next):
+	// The transaction's own changes cost the event loop as much as the rows that were read ahead.
+	case e.gathered.skipped(e.next), e.merges > e.gathered.rangeKeys:
 		return errNotGathered
 	}
 	return visit(e.rows(k, at), fn)
@@ -421,7 +442,8 @@ func (e *evaluation) newer(s kv.Span, at kv.Revision) (newer []*change) {
 		return newer
 	}
 	var all []*change
-	for _, c := range e.own(s) {
+	for c := range e.own(s, false) {
+		e.merges++
 		for ; len(newer) > 0 && bytes.Compare(newer[0].Key, c.Key) <= 0; newer = newer[1:] {
 			if !bytes.Equal(newer[0].Key, c.Key) {
 				all = append(all, newer[0])
@@ -432,25 +454,29 @@ func (e *evaluation) newer(s kv.Span, at kv.Revision) (newer []*change) {
 	return append(all, newer...)
 }
 
-// own returns the transaction's changes in a bounded span, sorted by key. It omits the deletions that an
+// own iterates over the transaction's changes in a bounded span, by key. It omits the deletions that an
 // erased range has covered since.
-func (e *evaluation) own(s kv.Span) (own []*change) {
-	if len(e.changes) == 0 {
-		return nil
+func (e *evaluation) own(s kv.Span, descending bool) iter.Seq[*change] {
+	return func(yield func(*change) bool) {
+		if len(e.changes) == 0 {
+			return
+		}
+		if e.sorted == nil {
+			e.sorted = btree.NewG(16, func(a, b *change) bool { return bytes.Compare(a.Key, b.Key) < 0 })
+		}
+		// A change is not modified during the evaluation, so a pointer stays valid if e.changes moves.
+		for ; e.indexed < len(e.changes); e.indexed++ {
+			e.sorted.ReplaceOrInsert(&e.changes[e.indexed])
+		}
+		from, to := &change{KeyValue: kv.KeyValue{Key: s.Start}}, &change{KeyValue: kv.KeyValue{Key: s.End}}
+		if !descending {
+			e.sorted.AscendRange(from, to, yield)
+			return
+		}
+		e.sorted.DescendLessOrEqual(to, func(c *change) bool {
+			return bytes.Equal(c.Key, s.End) || s.Contains(c.Key) && yield(c)
+		})
 	}
-	if e.sorted == nil {
-		e.sorted = btree.NewG(16, func(a, b *change) bool { return bytes.Compare(a.Key, b.Key) < 0 })
-	}
-	// A change is not modified during the evaluation, so a pointer stays valid if e.changes moves.
-	for ; e.indexed < len(e.changes); e.indexed++ {
-		e.sorted.ReplaceOrInsert(&e.changes[e.indexed])
-	}
-	from, to := &change{KeyValue: kv.KeyValue{Key: s.Start}}, &change{KeyValue: kv.KeyValue{Key: s.End}}
-	e.sorted.AscendRange(from, to, func(c *change) bool {
-		own = append(own, c)
-		return true
-	})
-	return own
 }
 
 // merged overlays the newer changes in a span on the rows read from the engine.

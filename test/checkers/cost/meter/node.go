@@ -39,6 +39,7 @@ type node struct {
 	http        *http.Client
 	address     string
 	keyspaces   map[string]kv.KeyspaceID
+	prefixes    int // number of fresh prefixes that the cases have used
 }
 
 func startNode(t *testing.T) *node {

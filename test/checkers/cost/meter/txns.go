@@ -21,6 +21,11 @@ const rejected outcome = "rejected"
 type txnShape struct {
 	growing []string // the other lists have one item
 	overlap bool     // each deleted range contains those after it, and the single deletions
+	// wide makes each range that is read extend over those after it and the writes, and over the deletions
+	// if it is descending. Its response is still a count, and at most one key.
+	wide     bool
+	empty    bool // only the conditions' keys are stored, so that the leader's reading ahead finds little
+	readOnly bool // there are no writes and deletions
 	// direct adds a count of more keys than the leader reads ahead, so that it evaluates the Txn on the
 	// engine.
 	direct  bool
@@ -48,6 +53,9 @@ func (n *node) measureTxns(t *testing.T) {
 	run("all", txnShape{growing: txnLists}, commits, unmet, rejected)
 	run("direct", txnShape{growing: txnLists, direct: true}, commits, unmet, rejected)
 	run("nested", txnShape{growing: txnLists, nested: true}, commits)
+	run("wide,read-only", txnShape{growing: []string{"ranges"}, wide: true, readOnly: true}, commits)
+	run("wide,written", txnShape{growing: []string{"ranges", "writes", "deletions"}, wide: true}, commits)
+	run("wide,created", txnShape{growing: []string{"ranges", "writes"}, wide: true, empty: true}, commits)
 	for _, pair := range pairsOf(txnLists) {
 		run(strings.Join(pair, ","), txnShape{growing: pair}, commits, rejected)
 	}
@@ -75,15 +83,17 @@ func deleteOp(q *pb.DeleteRangeRequest) *pb.RequestOp {
 }
 
 // generate returns a Txn, and the keys that must be stored before it, all with the value 2.
-func (s txnShape) generate(size int) (q *pb.TxnRequest, stored [][]byte) {
+func (s txnShape) generate(prefix string, size int) (q *pb.TxnRequest, stored [][]byte) {
 	q = &pb.TxnRequest{}
 	var ops []*pb.RequestOp
 	// The keys of a list are adjacent, because etcd refuses a write inside a deleted range. Those of
 	// "deletions" follow those of "deleted".
 	each := func(list string, add func(k []byte, last bool)) {
 		for i := choose(slices.Contains(s.growing, list), 0, size-1); i < size; i++ {
-			k := fmt.Appendf(nil, "%s%s/%04d", granted, list, i)
-			stored = append(stored, k)
+			k := fmt.Appendf(nil, "%s%s/%04d", prefix, list, i)
+			if !s.empty || list == "conditions" {
+				stored = append(stored, k)
+			}
 			add(k, i == size-1)
 		}
 	}
@@ -95,13 +105,23 @@ func (s txnShape) generate(size int) (q *pb.TxnRequest, stored [][]byte) {
 	})
 	each("deletions", func(k []byte, _ bool) { ops = append(ops, deleteOp(&pb.DeleteRangeRequest{Key: k})) })
 	each("deleted", func(k []byte, _ bool) {
-		end := kv.PrefixEnd(choose(s.overlap, []byte(granted+"delet"), k))
+		end := kv.PrefixEnd(choose(s.overlap, []byte(prefix+"delet"), k))
 		ops = append(ops, deleteOp(&pb.DeleteRangeRequest{Key: k, RangeEnd: end}))
 	})
 	each("writes", func(k []byte, _ bool) { ops = append(ops, putOp(&pb.PutRequest{Key: k})) })
+	if s.readOnly {
+		ops = nil
+	}
 	each("reads", func(k []byte, _ bool) { ops = append(ops, rangeOp(&pb.RangeRequest{Key: k})) })
 	each("ranges", func(k []byte, _ bool) {
-		ops = append(ops, rangeOp(&pb.RangeRequest{Key: k, RangeEnd: kv.PrefixEnd(k), Limit: 1}))
+		r := &pb.RangeRequest{Key: k, RangeEnd: kv.PrefixEnd(k), Limit: 1}
+		if s.wide {
+			r.RangeEnd, r.CountOnly = kv.PrefixEnd([]byte(prefix)), len(ops)%3 == 0
+			if len(ops)%3 == 1 {
+				r.Key, r.SortOrder = []byte(prefix+"conditions"), pb.RangeRequest_DESCEND
+			}
+		}
+		ops = append(ops, rangeOp(r))
 	})
 	if s.direct {
 		ops = append(ops, rangeOp(&pb.RangeRequest{Key: ballast, RangeEnd: kv.PrefixEnd(ballast), CountOnly: true}))
@@ -124,7 +144,12 @@ func (s txnShape) generate(size int) (q *pb.TxnRequest, stored [][]byte) {
 // txn returns the request of a shape.
 func (n *node) txn(s txnShape) request {
 	return func(t *testing.T, size int) func() {
-		q, stored := s.generate(size)
+		prefix := granted
+		if s.empty { // each range would otherwise pass the tombstones that earlier cases have left
+			n.prefixes++
+			prefix = fmt.Sprintf("%snew%d/", granted, n.prefixes)
+		}
+		q, stored := s.generate(prefix, size)
 		// The keys of a larger request would otherwise count for this one.
 		others := &pb.DeleteRangeRequest{Key: kv.PrefixEnd(ballast), RangeEnd: kv.PrefixEnd([]byte(granted))}
 		_, err := n.etcd.DeleteRange(t.Context(), others)
