@@ -116,4 +116,6 @@ const (
 	LocksUncharged Mutant = "LocksUncharged" // shared locks are not slowed down for a rebuild
 	RebuildOutrun  Mutant = "RebuildOutrun"  // writes are only delayed for a rebuild, however many arrive
 	RebuildLogCut  Mutant = "RebuildLogCut"  // the log for a new replica is given up at the size of the node's data
+	VoterOutrun    Mutant = "VoterOutrun"    // a voter gets no help, however many snapshots it needs
+	RescueEndless  Mutant = "RescueEndless"  // writers yield to a slow voter without a time limit
 )

@@ -48,6 +48,7 @@ type leadership struct {
 	demand     demand
 	keptTerm   kv.Term // the term that kv.MoveLeader.Keep applies to
 	rebuilding rebuilding
+	rescues    rescues
 
 	unconfirmed []unconfirmed // in the order of their rounds
 

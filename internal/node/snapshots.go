@@ -49,6 +49,7 @@ type snapshots struct {
 }
 
 func (s *snapshots) send(g *replication.Group, to kv.ReplicaID, m *raftpb.Message) {
+	s.loop.replicas[g.Partition()].rescues.requested(s.loop.now, to, s.loop.deadAfter())
 	args := mvcc.SnapshotArgs{Partition: g.Partition(), Span: g.Descriptor().Span}
 	if g.Partition() == kv.SystemPartition {
 		args.SystemPrefix = corePrefix
@@ -89,6 +90,9 @@ func (s *snapshots) sent(g *replication.Group, to kv.ReplicaID, ok bool) {
 		s.refused = append(s.refused, &refusedSnapshot{group: g, to: to, term: g.Term(), wait: snapshotRetryMin / 2})
 	}
 	x := s.refused[i]
+	if ok {
+		s.loop.replicas[g.Partition()].rescues.copied(s.loop.now, to)
+	}
 	switch {
 	case ok && g.Leads() && g.SnapshotOutdated(to):
 		// The snapshot that was sent can be newer than Raft knows, so the log may still have the

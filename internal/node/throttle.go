@@ -36,7 +36,7 @@ type delayedWrite struct {
 	until kv.Instant
 }
 
-// rebuilding is a leader's view of the learner that it brings up to date.
+// rebuilding is a leader's view of the replica that it brings up to date.
 type rebuilding struct {
 	match, lag kv.LogIndex // at the last review
 	pressure   int
@@ -118,7 +118,7 @@ func (t *throttle) delay(r *replica, id RequestID, req *kv.Request) bool {
 }
 
 func errRebuilding(p kv.PartitionID) *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: it takes few writes until its new replica has caught up", p).
+	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: it takes few writes until a replica has caught up", p).
 		WithRemedy("; try again later")
 	e.Partition = p
 	return partition.NoRoom(e)
@@ -280,20 +280,22 @@ func (t *throttle) tick() {
 	}
 }
 
-// reviewRebuild sets the pressure that the new replica of a membership change needs in order to
-// catch up.
+// reviewRebuild sets the pressure that the new replica of a membership change, or a rescued voter, needs
+// in order to catch up. If there are several, it reviews the one that is furthest behind.
 func (t *throttle) reviewRebuild(r *replica) {
 	was := r.rebuilding
 	r.rebuilding = rebuilding{}
-	if !r.leading || r.server == nil || r.change == nil {
+	if !r.leading || r.server == nil || r.change == nil && len(r.rescues) == 0 {
 		return
 	}
+	reviewed := false
 	r.group.FollowerLogs(func(f replication.FollowerLog) {
 		switch {
-		case !t.log.isRebuilt(r, f):
+		case !t.log.isRebuilt(r, f), reviewed && f.Match >= r.rebuilding.match:
 		case f.SnapshotPending && (t.snapshots.retryDelayed(r.group, f.Replica) || t.log.cheaperThanCopy(r)):
 			// Slower writers would not help.
 		default:
+			reviewed = true
 			r.rebuilding = was.next(f, r.group.Commit(), t.log.kept(r, true))
 		}
 	})
@@ -338,7 +340,7 @@ func (n *Node) Backlogs() Backlogs {
 		}
 		if r.rebuilding.pressure > 0 {
 			b.Problems = append(b.Problems, kv.Problem{Sort: kv.ProblemBacklogs, Text: fmt.Sprintf(
-				"writes to partition %d are slowed down until its new replica has caught up; "+
+				"writes to partition %d are slowed down until a replica has caught up; "+
 					"raise snapshot-bytes-per-second, or check that replica's disk and network",
 				g.Partition())})
 		}

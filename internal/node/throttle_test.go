@@ -184,3 +184,29 @@ func rebuildSlowsAllNewWork(t testing.TB) {
 		}
 	}
 }
+
+// TestRescuesBecomeRare shows rule S26, with a voter that needs a snapshot every minute for a day.
+func TestRescuesBecomeRare(t *testing.T) {
+	const voter, length = 2, 5 * time.Minute
+	var rs rescues
+	var now kv.Instant
+	var begun []int
+	for minute := range 24 * 60 {
+		before := rs.active(now, voter)
+		if rs.requested(now, voter, length); !before && rs.active(now, voter) {
+			begun = append(begun, minute)
+		}
+		now = now.Add(time.Minute)
+		rs.copied(now, voter)
+	}
+	if want := []int{1, 16, 41, 86, 171, 336, 661, 1306}; !slices.Equal(begun, want) {
+		t.Errorf("rescues began in the minutes %v, want %v", begun, want)
+	}
+	now = now.Add(rescueMemory + time.Minute)
+	for _, second := range []bool{false, true} {
+		if rs.requested(now, voter, length); rs.active(now, voter) != second {
+			t.Errorf("after an hour without snapshots, second=%v, and the rescues are %+v", second, rs)
+		}
+		rs.copied(now, voter)
+	}
+}

@@ -156,7 +156,8 @@ const segmentsKept = 2
 // Only the free space limits a partition whose own entries are cheaper than a copy of it, until its
 // follower has stood still for as long as the core takes to replace a node. The same
 // holds for the new replica of a membership change, for which the writers are slowed down instead
-// (rule S25). A change that makes no progress times out.
+// (rule S25), and for a voter that one snapshot did not help (rule S26). A change that makes no progress
+// times out, and so does the rescue of a voter.
 const (
 	replayCost     = 2       // the cost of replaying a byte of the log, relative to that of copying a byte
 	logWaitFlushes = 4       // bytes kept for a lagging follower, as a multiple of log-keep-bytes
@@ -211,10 +212,12 @@ func (t *logTruncation) truncate(r *replica) {
 	g.Compact(to)
 }
 
-// isRebuilt reports whether f is the new replica of r's membership change, on a node that responds
-// and has free space.
+// isRebuilt reports whether f is the new replica of r's membership change or a voter that is being
+// rescued, on a node that responds and has free space.
 func (t *logTruncation) isRebuilt(r *replica, f replication.FollowerLog) bool {
-	return f.Learner && r.change != nil && r.group.NodeOf(f.Replica) == r.change.add && t.space.of(r.change.add) > 0
+	n := r.group.NodeOf(f.Replica)
+	added := f.Learner && r.change != nil && n == r.change.add
+	return (added || !f.Learner && r.rescues.active(t.loop.now, f.Replica)) && t.space.of(n) > 0
 }
 
 // lagUnknown reports whether another replica may lack entries without this one knowing which. A
@@ -242,9 +245,11 @@ func (t *logTruncation) cheaperThanCopy(r *replica) bool {
 	if r.logWait.first != v.FirstIndex() {
 		r.logWait = logWait{v.FirstIndex(), t.loop.now}
 	}
-	dead := t.loop.now > r.logWait.since.Add(cmp.Or(t.loop.cfg.Core.DeadAfter, core.DeadAfterDefault))
+	dead := t.loop.now > r.logWait.since.Add(t.loop.deadAfter())
 	return !dead && t.fits(v) && replayCost*v.LiveBytes() <= r.stored()
 }
+
+func (l *loop) deadAfter() time.Duration { return cmp.Or(l.cfg.Core.DeadAfter, core.DeadAfterDefault) }
 
 // fits reports whether the disk and the memory have room for a group's log.
 func (t *logTruncation) fits(v *wal.View) bool {

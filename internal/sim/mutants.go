@@ -199,6 +199,8 @@ func storageMutants() []MutantCase {
 		{Mutant: invariant.FaultyRejoins, Scenarios: []string{"rejoin"}, Seeds: 40},
 		{Mutant: invariant.LogCutPastFlushed, Scenarios: []string{"rolling"}, Seeds: 20},
 		{Mutant: invariant.RebuildLogCut, Scenarios: []string{"copying-locks"}, Seeds: 3},
+		{Mutant: invariant.VoterOutrun, Scenarios: []string{"copying-voter"}, Seeds: 3},
+		{Mutant: invariant.RescueEndless, Scenarios: []string{"copying-laggard"}, Seeds: 3},
 		{Mutant: invariant.LogCutUnderCopy, Scenarios: []string{"copying"}, Seeds: 3},
 		{Mutant: invariant.LogCutAtOnce, Scenarios: []string{"returning"}, Seeds: 3},
 		{Mutant: invariant.ApplyWithoutIndex, Scenarios: disks, Seeds: 60},

@@ -44,7 +44,7 @@ func scenarios() []*Scenario {
 	all = append(all, additionScenarios()...)
 	all = append(all, progressScenarios()...)
 	all = append(all, burstScenarios()...)
-	all = append(all, copyingUnderLocks())
+	all = append(all, copyingUnderLocks(), copyingToVoter(), copyingToLaggard())
 	all = append(all, validationScenarios()...)
 	all = append(all, refusalScenarios()...)
 	all = append(all, usersScenario(), successorsScenario(), thinLink())

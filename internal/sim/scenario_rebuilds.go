@@ -54,6 +54,62 @@ func copyingUnderLocks() *Scenario {
 	return c
 }
 
+// copyingToVoter is like copyingUnderLocks, but the machine returns, and its voter needs a snapshot. The
+// log may be cut under the first snapshot, but not under the second (rule S26).
+func copyingToVoter() *Scenario {
+	c := copyingUnderLocks()
+	c.Name = "copying-voter"
+	c.About = "a voter needs a snapshot while shared locks fill the log faster than it can be sent"
+	c.Nodes = 3
+	c.Duration = 45 * time.Second
+	c.Node = smallLog
+	c.Load.Mix = []Share{{"register", 1}, {"locker", 2}}
+	c.Load.Clients = 3
+	c.Network.Chunk = 150 * ms
+	c.Limits.Copies = 2
+	c.Script.Act = func(w *World) {
+		w.after(6*s, func() {
+			if followers := w.followerMachines(w.traps.partitions[0]); len(followers) == 2 {
+				w.machine(followers[0]).crash(4 * s)
+			}
+		})
+	}
+	return c
+}
+
+// copyingToLaggard is like copyingToVoter, but the second snapshot crawls. The writers must yield to
+// it at first, and no longer once its rescue has ended (rule S26).
+func copyingToLaggard() *Scenario {
+	c := copyingToVoter()
+	c.Name = "copying-laggard"
+	c.About = "writers yield only for a while to a voter whose snapshots are too slow"
+	c.configure(func(n *node.Config) { n.Core.DeadAfter = 10 * time.Second })
+	c.Limits.Copies = 0
+	c.Duration = 50 * time.Second // an outdated snapshot is repeated only after ten seconds
+	crash := c.Script.Act
+	c.Script.Act = func(w *World) {
+		crash(w)
+		yielded := false
+		pressure := func() (level int) {
+			if p, _ := w.leader(w.traps.partitions[0]); p != nil {
+				level = p.loops[0].node.Backlogs().Pressure
+			}
+			return level
+		}
+		w.after(18*s, func() { w.cfg.Network.Chunk = 2 * s })
+		for at := 18 * s; at < 38*s; at += s {
+			w.after(at, func() { yielded = yielded || pressure() > 0 })
+		}
+		w.after(38*s, func() {
+			if level := pressure(); !yielded || level > 0 {
+				w.violate("copies end", "", "the writers have yielded to the voter: %v, and the pressure is %d", yielded, level)
+			}
+			w.cfg.Network.Chunk = 0
+		})
+	}
+	return c
+}
+
 // locker reads long absent keys and an empty span of the first partition, and writes to the hash
 // keyspace. The span makes it lock its reads.
 func locker(c *client, then func()) {

@@ -149,6 +149,8 @@ var smoke = []struct {
 	{"bursts-queues", []uint64{1}, 2 * time.Second, 0},
 	{"copying-locks", []uint64{1}, 0, 0},
 	{"flooded", []uint64{1}, 0, 0},
+	{"copying-voter", []uint64{1}, 0, 0},
+	{"copying-laggard", []uint64{1}, 0, 0},
 	{"lasting-lossy", []uint64{1}, 0, 0},
 }
 

@@ -61,7 +61,7 @@ func TestWritersOutrunARebuild(t *testing.T) {
 			}
 		}
 	})
-	awaitProblem(t, c, kv.ProblemBacklogs, "slowed down until its new replica has caught up")
+	awaitProblem(t, c, kv.ProblemBacklogs, "slowed down until a replica has caught up")
 	awaitPage(t, c, "/metrics", `kvd_write_pressure [1-7]`)
 	awaitPage(t, c, "/metrics", `kvd_writes_delayed_total [1-9]`)
 	fires(t, c, "KvdBacklog")
