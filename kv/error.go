@@ -120,8 +120,8 @@ type Error struct {
 	Oldest      Timestamp     // TooOld: the oldest readable timestamp
 	Closed      Timestamp     // NotLeader for a follower read: the replica's closed timestamp, or 0
 
-	// RetryAfter is set if an Unavailable error is due to overload. The caller should wait at least
-	// that long before it sends the request again.
+	// RetryAfter is set if an Unavailable error is due to overload or a hot key. The caller should
+	// wait at least that long before it sends the request again.
 	RetryAfter time.Duration
 
 	// Late reports that the call ended because its deadline passed. It can accompany any Kind. It

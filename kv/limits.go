@@ -48,3 +48,7 @@ const AddressDefault = "127.0.0.1:7411"
 // MemoryLimit is the Error.What of an error from a node's memory budget. The Kind is Unavailable if
 // the request will fit once other requests have finished, and Limit if it can never fit.
 const MemoryLimit = "memory budget"
+
+// WaitersLimit is the Error.What of a commit that was refused because too many others wait for one of its
+// keys. The Kind is Unavailable, and RetryAfter is set, but the node has room for other keys.
+const WaitersLimit = "waiters for one key"

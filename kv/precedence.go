@@ -141,5 +141,8 @@ func (e *Error) WithRetryAfter(delay time.Duration) *Error {
 	return e
 }
 
-// Overloaded reports whether e, which may be nil, refuses a request because of overload.
-func (e *Error) Overloaded() bool { return e != nil && e.Kind == Unavailable && e.RetryAfter > 0 }
+// Overloaded reports whether e, which may be nil, refuses a request because of overload. A hot
+// key is no overload, because holding back the requests for other keys would not relieve it.
+func (e *Error) Overloaded() bool {
+	return e != nil && e.Kind == Unavailable && e.RetryAfter > 0 && e.What != WaitersLimit
+}

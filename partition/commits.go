@@ -152,7 +152,7 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 		return
 	}
 	if !cs.table.Acquire(&c.guard) {
-		cs.sink.Reply(id, nil, cs.overloaded("commits waiting for the same key", cs.opts.WaitersPerKeyMax))
+		cs.sink.Reply(id, nil, cs.hotKey())
 		return
 	}
 	cs.register(c, id)

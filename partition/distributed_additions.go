@@ -188,7 +188,7 @@ func (p *prepared) admitAdditions() bool {
 	}
 	p.encoded = nil
 	if !p.in.table.Acquire(&p.guard) {
-		p.reject(p.in.overloaded("commits waiting for the same key", p.in.opts.WaitersPerKeyMax))
+		p.reject(p.in.hotKey())
 	}
 	return false
 }

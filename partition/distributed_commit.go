@@ -134,7 +134,7 @@ func (o *distributedCommit) handleResponse(i int, resp *kv.Response, err *kv.Err
 	case err == nil && o.acks.Answered(i):
 		o.in.prepared(c)
 	case err == nil:
-	case err.What == noRoom:
+	case err.What == noRoom, err.What == kv.WaitersLimit:
 		o.refused = err
 		o.in.remote.retryLater(o, i)
 		o.giveWay()
@@ -167,7 +167,8 @@ func (o *distributedCommit) giveWay() {
 	e := kv.Errorf(kv.Unavailable, "commit %v was aborted to release its locks: %s", o.attempt.ID, o.refused.Quote()).
 		WithRemedy("; it wrote nothing; try again later")
 	e.Partition = o.refused.Partition
-	o.in.commits.abort(o.c, NoRoom(e))
+	NoRoom(e).What = o.refused.What // a hot key does not become an overload
+	o.in.commits.abort(o.c, e)
 }
 
 // rejectedBy aborts the commit because participant i has rejected its Prepare.

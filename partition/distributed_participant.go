@@ -151,7 +151,7 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		pa.sink.Reply(id, nil, pa.overloaded("prepared transactions", pa.opts.PreparedMax))
 		return
 	case !pa.table.Acquire(&p.guard):
-		pa.sink.Reply(id, nil, pa.overloaded("commits waiting for the same key", pa.opts.WaitersPerKeyMax))
+		pa.sink.Reply(id, nil, pa.hotKey())
 		return
 	}
 	pa.admittedBytes += p.declared.bytes

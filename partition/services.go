@@ -84,6 +84,16 @@ func (s *services) overloaded(what string, limit int) *kv.Error {
 	return NoRoom(e)
 }
 
+// hotKey refuses a commit that would wait for a key whose queue is full.
+func (s *services) hotKey() *kv.Error {
+	e := NoRoom(kv.Errorf(kv.Unavailable,
+		"partition %d has a hot key: commits waiting for the same key have reached the limit of %d",
+		s.id, s.opts.WaitersPerKeyMax).WithRemedy("; try again later, and find the key with kvcli hot"))
+	e.Partition = s.id
+	e.What = kv.WaitersLimit
+	return e
+}
+
 func (s *services) aborted(id kv.TxID) *kv.Error {
 	e := kv.Errorf(kv.Aborted, "commit %v was refused", id).
 		WithRemedy("; it was not executed and never will be; retry it with a new ID")

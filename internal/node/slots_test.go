@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/resource/overload"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition"
 	"github.com/kvd-db/kvd/partition/view"
@@ -166,4 +167,51 @@ func TestTimestampsPassWaitingReads(t *testing.T) {
 	if err := f.replies[f.nextID].Err; !confirmed || kv.KindOf(err) != kv.Unavailable {
 		t.Errorf("the batch is confirmed: %v; the read beyond the limit got the error %v", confirmed, err)
 	}
+}
+
+// TestHotKeyHoldsBackNoOtherKey passes the refusal for a key's full queue to a client's budgets, both as
+// a commit gets it and as the coordinator of a refused Prepare passes it on.
+func TestHotKeyHoldsBackNoOtherKey(t *testing.T) {
+	const waiters = 4
+	f := newTrioWith(t, func(c *Config) { c.Partition.WaitersPerKeyMax = waiters }).followed()
+	n := f.nodes[f.leader]
+	commit := func(key kv.Key, parts ...kv.Part) *kv.Request {
+		f.nextID++
+		q := &kv.Request{Partition: f.p, Commit: &kv.Commit{
+			ID: txid(uint64(f.nextID)), Term: f.term, AsOf: n.Observed(), Writes: []kv.Write{f.write(key, "v")}, Parts: parts,
+		}}
+		n.Request(f.now, f.nextID, q, nil)
+		return q
+	}
+	check := func(q *kv.Request, refusal *kv.Error) {
+		t.Helper()
+		if refusal == nil || refusal.Kind != kv.Unavailable || refusal.RetryAfter == 0 {
+			t.Fatalf("the refusal is %+v", refusal)
+		}
+		var budgets overload.Budgets
+		budgets.Settle(f.now, 1, q, refusal)
+		other := *q
+		other.Commit = &kv.Commit{Writes: []kv.Write{f.write(f.key.Next().Next(), "v")}, Parts: q.Commit.Parts}
+		if err := budgets.Take(f.now, 1, &other, false); err != nil {
+			t.Errorf("after %q, a write of another key gets %q", refusal, err)
+		}
+	}
+	var last *kv.Request
+	for range waiters + 1 {
+		last = commit(f.key)
+	}
+	f.turn(f.leader)
+	full := f.replies[f.nextID].Err
+	check(last, full)
+
+	n.remote.outbound.learn(900, 9)
+	last = commit(f.key.Next(), kv.Part{Partition: 900, Writes: []kv.Write{f.write(f.anchorKey, "v")}})
+	id := f.nextID
+	f.runInside(50 * time.Millisecond)
+	prepare := n.remote.outbound.seq
+	commit(f.key.Next()) // waits for its lock, so that it gives way (rule H13)
+	f.runInside(10 * time.Millisecond)
+	n.Receive(f.now, 9, Message{RemoteResponse: &RemoteResponse{Number: prepare, Err: full}})
+	f.runInside(50 * time.Millisecond)
+	check(last, f.replies[id].Err)
 }

@@ -69,7 +69,7 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		if e.What == kv.QuotaLimit || e.What == kv.SpaceLimit {
 			return c.end(e)
 		}
-		if e.Overloaded() {
+		if e.RetryAfter > 0 {
 			return c.overloaded(e)
 		}
 		if e.What == kv.MemoryLimit && e.LimitValue != 0 {
@@ -114,8 +114,8 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 	return c.end(e)
 }
 
-// overloaded handles the refusal of a leader that has too much work. It follows the leader's advice,
-// and spreads the retries over as long again.
+// overloaded handles the refusal of a leader that has too much work, or too much for one key. It follows
+// the leader's advice, and spreads the retries over as long again.
 func (c *Retrier) overloaded(e *kv.Error) Action {
 	c.tries.last = e
 	d := e.RetryAfter + time.Duration(c.s.rand.Uint64()%uint64(e.RetryAfter))
@@ -285,6 +285,9 @@ func (c *Retrier) Ended(why *kv.Error) Action {
 		switch last.Kind {
 		case kv.Unavailable, kv.NotLeader:
 			late := kv.Error{Kind: kv.Unavailable, Late: true, Partition: last.Partition, RetryAfter: last.RetryAfter}
+			if last.RetryAfter > 0 {
+				late.What = last.What // which tells a hot key from an overload
+			}
 			why = late.WithMessage("%s; last error: %s", why.Quote(), last.Quote())
 		case kv.DiskFull:
 			full := *last

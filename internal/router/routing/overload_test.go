@@ -83,3 +83,26 @@ func TestCommitWaitsForTheFirstTimestamp(t *testing.T) {
 		t.Errorf("the next attempt is %+v", q)
 	}
 }
+
+// TestHotKeyKeepsTheLeader checks that a key's full queue is waited for as advised, without the search
+// for a leader that would delay the requests for other keys.
+func TestHotKeyKeepsTheLeader(t *testing.T) {
+	var c routing.Retrier
+	s := revisionedSession()
+	c.Begin(s, routing.Op{Key: key, Request: kv.Request{Commit: &kv.Commit{Writes: []kv.Write{{Kind: kv.WritePut, Key: key}}}}})
+	leader := c.Node()
+	full := &kv.Error{Kind: kv.Unavailable, What: kv.WaitersLimit, RetryAfter: time.Second}
+	if a := c.Refused(full); a.Kind != routing.Wait || a.Delay < full.RetryAfter {
+		t.Fatalf("the refusal leads to %+v", a)
+	}
+	if p, _ := s.Map.Find(key, false); p.Leader != leader {
+		t.Errorf("the map has the leader %d, want %d", p.Leader, leader)
+	}
+	if a := c.Woke(); a.Kind != routing.Send {
+		t.Fatalf("the wait ends with %+v", a)
+	}
+	c.Refused(full)
+	if err := c.Ended(kv.Errorf(kv.Timeout, "late")).Err; err.Kind != kv.Unavailable || err.Overloaded() {
+		t.Errorf("the call ends with %+v", err)
+	}
+}

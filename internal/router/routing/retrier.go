@@ -453,7 +453,7 @@ func (c *Retrier) Woke() Action {
 	if c.state != stateWaiting {
 		return c.misused("Woke")
 	}
-	if c.tries.failures%refreshEvery == 0 && !c.tries.last.Overloaded() {
+	if c.tries.failures%refreshEvery == 0 && (c.tries.last == nil || c.tries.last.RetryAfter == 0) {
 		return c.refresh()
 	}
 	return c.route()
