@@ -300,10 +300,18 @@ func (o *overloads) note(err *kv.Error) {
 	}
 }
 
+// recent returns the last refusal, or nil if it is older than overloadLasts.
+func (o *overloads) recent() *kv.Error {
+	if stopwatch() > kv.Instant(o.at.Load()).Add(overloadLasts) {
+		return nil
+	}
+	return o.last.Load()
+}
+
 // check is a health check that reports recent refusals.
 func (o *overloads) check() []kv.Problem {
-	last := o.last.Load()
-	if last == nil || stopwatch() > kv.Instant(o.at.Load()).Add(overloadLasts) {
+	last := o.recent()
+	if last == nil {
 		return nil
 	}
 	return []kv.Problem{{Sort: kv.ProblemOverload, Text: fmt.Sprintf(

@@ -157,6 +157,7 @@ func (l *loop) iterate(now kv.Instant) {
 			l.published.capacity.Store(int64(l.usage.capacity))
 			n.InUse(now, used)
 			n.Capacity(now, l.usage.capacity)
+			n.Refusing(now, l.inbox.metrics.overloads.recent() != nil)
 		}
 		n.DiskTimes(now, l.executors.disk.health.times())
 		n.Tick(now, l.wall().UnixMilli())

@@ -118,7 +118,7 @@ func (bs *Budgets) Settle(now kv.Instant, n kv.NodeID, q *kv.Request, err *kv.Er
 		} else if len(b.lanes) == 0 {
 			b.failedAt = now
 		}
-	case !covered || err != nil && (err.What == kv.MemoryLimit || err.Kind == kv.Canceled):
+	case !covered || err != nil && (err.What == kv.MemoryLimit || err.What == kv.WaitersLimit || err.Kind == kv.Canceled):
 	// The partition has another leader or none, and a failover must not be slowed down.
 	case err != nil && (err.Kind == kv.NotLeader || err.Kind == kv.WrongPartition || err.Kind == kv.Unavailable):
 		delete(b.lanes, key)

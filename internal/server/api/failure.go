@@ -27,7 +27,7 @@ func (f *Failure) Error() string { return kv.Kind(f.Detail.Kind).String() + ": "
 // Overloaded reports whether err is a Failure that advises a later retry.
 func Overloaded(err error) bool {
 	f, ok := err.(*Failure)
-	return ok && f.Detail.RetryAfterMillis != 0
+	return ok && f.Detail.RetryAfterMillis != 0 && f.Detail.What != kv.WaitersLimit
 }
 
 // appliedError is the error of a request under whose idempotency key a write has committed.
