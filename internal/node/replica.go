@@ -47,7 +47,8 @@ type leadership struct {
 	split      *split // split in progress
 	demand     demand
 	keptTerm   kv.Term // the term that kv.MoveLeader.Keep applies to
-	rebuilding rebuilding
+	rebuilds   map[kv.ReplicaID]rebuilding
+	rebuilding rebuilding // the one of those with the highest pressure
 	rescues    rescues
 
 	unconfirmed []unconfirmed // in the order of their rounds

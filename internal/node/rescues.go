@@ -18,7 +18,7 @@ type rescue struct {
 	rest   time.Duration // from then until the next rescue may begin
 }
 
-// rescueMemory is how long a follower must go without a snapshot before its rescues are forgotten.
+// rescueMemory is how long a follower must go without a snapshot or a rescue before it is forgotten.
 const rescueMemory = time.Hour
 
 // copied records that a follower has received a snapshot.
@@ -33,7 +33,7 @@ func (rs *rescues) copied(now kv.Instant, to kv.ReplicaID) {
 
 // requested records that a follower needs a snapshot. It may begin a rescue of the given length.
 func (rs rescues) requested(now kv.Instant, to kv.ReplicaID, length time.Duration) {
-	maps.DeleteFunc(rs, func(_ kv.ReplicaID, x rescue) bool { return now > x.copied.Add(rescueMemory) })
+	maps.DeleteFunc(rs, func(_ kv.ReplicaID, x rescue) bool { return now > max(x.copied, x.until).Add(rescueMemory) })
 	if x, ok := rs[to]; ok && now >= x.until.Add(x.rest) {
 		x.until = now.Add(length)
 		x.rest = 2 * max(x.rest, length)

@@ -177,7 +177,7 @@ func (t *throttle) storedBytes(req *kv.Request) (bytes int64) {
 func (t *throttle) loggedBytes(r *replica, req *kv.Request) (bytes int64) {
 	var part kv.Part
 	switch c, p := req.Commit, req.Prepare; {
-	case req.Revisioned != nil && req.WriteBytes() > 0:
+	case req.Revisioned != nil && req.Revisioned.Receipt == nil && req.WriteBytes() > 0:
 		return int64(req.WriteBytes()) + throttleKeyBytes
 	case r.timestamped == nil:
 	case c != nil && !r.timestamped.Knows(c.ID):
@@ -281,22 +281,25 @@ func (t *throttle) tick() {
 }
 
 // reviewRebuild sets the pressure that the new replica of a membership change, or a rescued voter, needs
-// in order to catch up. If there are several, it reviews the one that is furthest behind.
+// in order to catch up. If there are several, the highest applies.
 func (t *throttle) reviewRebuild(r *replica) {
-	was := r.rebuilding
-	r.rebuilding = rebuilding{}
+	was := r.rebuilds
+	r.rebuilds, r.rebuilding = nil, rebuilding{}
 	if !r.leading || r.server == nil || r.change == nil && len(r.rescues) == 0 {
 		return
 	}
-	reviewed := false
+	r.rebuilds = map[kv.ReplicaID]rebuilding{}
 	r.group.FollowerLogs(func(f replication.FollowerLog) {
 		switch {
-		case !t.log.isRebuilt(r, f), reviewed && f.Match >= r.rebuilding.match:
+		case !t.log.isRebuilt(r, f):
 		case f.SnapshotPending && (t.snapshots.retryDelayed(r.group, f.Replica) || t.log.cheaperThanCopy(r)):
 			// Slower writers would not help.
 		default:
-			reviewed = true
-			r.rebuilding = was.next(f, r.group.Commit(), t.log.kept(r, true))
+			now := was[f.Replica].next(f, r.group.Commit(), t.log.kept(r, true))
+			r.rebuilds[f.Replica] = now
+			if now.pressure > r.rebuilding.pressure {
+				r.rebuilding = now
+			}
 		}
 	})
 }

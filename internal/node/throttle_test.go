@@ -186,6 +186,35 @@ func rebuildSlowsAllNewWork(t testing.TB) {
 }
 
 // TestRescuesBecomeRare shows rule S26, with a voter that needs a snapshot every minute for a day.
+// A voter needs no snapshot while it is rescued, which does not show that it has recovered.
+func TestLongRescueIsRemembered(t *testing.T) {
+	const voter, length = 2, 2 * rescueMemory
+	var rs rescues
+	now := kv.Instant(time.Second)
+	rs.copied(now, voter)
+	rs.requested(now, voter, length)
+	now = now.Add(length)
+	for range 2 {
+		rs.requested(now, voter, length)
+		rs.copied(now, voter)
+	}
+	if rs.active(now, voter) {
+		t.Error("one rescue follows another")
+	}
+}
+
+func TestRebuildDelaysNoReceiptQuery(t *testing.T) {
+	r := &replica{leadership: leadership{rebuilding: rebuilding{pressure: mvcc.PressureMax}}}
+	x := throttle{loop: &loop{now: 1}, space: &space{retention: &retention{}}}
+	put := &kv.RevisionPut{Key: []byte("k"), Value: make([]byte, 1<<20)}
+	write := &kv.RevisionedRequest{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: put}}}}
+	x.charge(r, &kv.Request{Revisioned: write})
+	query := &kv.Request{Revisioned: &kv.RevisionedRequest{Receipt: &kv.ReceiptQuery{Write: write}}}
+	if wait, admitted := x.charge(r, query); !admitted || wait > 0 {
+		t.Errorf("the query waits %v, and admitted is %v", wait, admitted)
+	}
+}
+
 func TestRescuesBecomeRare(t *testing.T) {
 	const voter, length = 2, 5 * time.Minute
 	var rs rescues
