@@ -189,10 +189,10 @@ func TestHotKeyHoldsBackNoOtherKey(t *testing.T) {
 			t.Fatalf("the refusal is %+v", refusal)
 		}
 		var budgets overload.Budgets
-		budgets.Settle(f.now, 1, q, refusal)
+		budgets.Settle(f.now, 1, q, 0, refusal)
 		other := *q
 		other.Commit = &kv.Commit{Writes: []kv.Write{f.write(f.key.Next().Next(), "v")}, Parts: q.Commit.Parts}
-		if err := budgets.Take(f.now, 1, &other, false); err != nil {
+		if err := budgets.Take(f.now, 1, &other, time.Second, false); err != nil {
 			t.Errorf("after %q, a write of another key gets %q", refusal, err)
 		}
 	}

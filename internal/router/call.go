@@ -325,9 +325,6 @@ func (c *ClientCall) send(ctx context.Context, a routing.Action, observed kv.Tim
 func (c *ClientCall) submit(
 	ctx context.Context, a routing.Action, observed kv.Timestamp,
 ) (sentAttempt, routing.Action) {
-	if err := c.takeToken(a.Request); err != nil {
-		return sentAttempt{}, c.step(func(m *routing.Retrier) routing.Action { return m.Refused(err) })
-	}
 	if c.router.config.Gate != nil {
 		return c.submitGated(ctx, a, observed)
 	}
@@ -338,6 +335,10 @@ func (c *ClientCall) submit(
 func (c *ClientCall) dispatch(
 	ctx context.Context, a routing.Action, observed kv.Timestamp,
 ) (sentAttempt, routing.Action) {
+	// The token is taken only now, because the gate delays the requests of a user who is over a limit.
+	if err := c.takeToken(ctx, a.Request); err != nil {
+		return sentAttempt{}, c.step(func(m *routing.Retrier) routing.Action { return m.Refused(err) })
+	}
 	local := c.router.config.Local
 	if local != nil && local.Info().ID == a.Node && ctx.Err() == nil && c.router.stop.Err() == nil {
 		return sentAttempt{local: c.submitLocal(ctx, local, a)}, routing.Action{}
@@ -477,6 +478,11 @@ func (c *ClientCall) answered(a *kv.Response) routing.Action {
 func (c *ClientCall) refused(err *kv.Error) routing.Action {
 	_, err = c.review(nil, err)
 	c.settleToken(err)
+	return c.rejected(err)
+}
+
+// rejected is like refused, for an attempt that was never sent.
+func (c *ClientCall) rejected(err *kv.Error) routing.Action {
 	return c.step(func(m *routing.Retrier) routing.Action {
 		if c.Op.Anywhere {
 			c.router.near.noteRefusal(m.Request(), c.Op.Bound(), m.Node(), err)

@@ -34,7 +34,7 @@ func (c *ClientCall) submitGated(
 ) (sentAttempt, routing.Action) {
 	pass, err := c.router.config.Gate.Admit(ctx, a.Request, c.Op.Inside().Keyspace())
 	if err != nil {
-		return sentAttempt{}, c.refused(err)
+		return sentAttempt{}, c.rejected(err)
 	}
 	c.pass = pass
 	a.Request = pass.Request()

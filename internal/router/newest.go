@@ -41,7 +41,7 @@ func (r *Router) ReadNewest(
 func (r *Router) readNewest(
 	ctx context.Context, keys []kv.Key, until kv.Timestamp, meter *Meter, d *timestampRequest,
 ) ([]Found, routing.Held, *kv.Error) {
-	if r.changing.among(keys, time.Now()) || r.holdsBack(keys) {
+	if r.changing.among(keys, time.Now()) || r.holdsBack(ctx, keys) {
 		return nil, routing.Never, nil
 	}
 	m := &multiRead{

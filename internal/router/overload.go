@@ -2,6 +2,7 @@ package router
 
 import (
 	"cmp"
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,7 +30,7 @@ func (b *budgets) use(f func(all *overload.Budgets, now kv.Instant)) {
 
 // holdsBack reports whether a budget would hold back a read of the first key. Reads that are sent
 // together are admitted by this test, because one that is held back would waste the others.
-func (r *Router) holdsBack(keys []kv.Key) (held bool) {
+func (r *Router) holdsBack(ctx context.Context, keys []kv.Key) (held bool) {
 	if !r.budgets.active.Load() || len(keys) == 0 {
 		return false
 	}
@@ -41,29 +42,33 @@ func (r *Router) holdsBack(keys []kv.Key) (held bool) {
 		leader = p.Leader
 	}
 	r.mu.Unlock()
-	r.budgets.use(func(all *overload.Budgets, now kv.Instant) { held = !all.HasToken(now, leader, partition) })
+	timeout := kv.RequestTimeoutDefault
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = time.Until(deadline)
+	}
+	r.budgets.use(func(all *overload.Budgets, now kv.Instant) {
+		held = !all.HasToken(now, leader, partition, timeout)
+	})
 	return held
 }
 
 // takeToken returns an error if the node's budget holds back the call's next attempt. It holds back
 // neither a call of a group nor a transaction that has begun, until the node has refused that call.
-func (c *ClientCall) takeToken(q *kv.Request) (err *kv.Error) {
-	if b := &c.router.budgets; b.active.Load() {
+func (c *ClientCall) takeToken(ctx context.Context, q *kv.Request) (err *kv.Error) {
+	if b := &c.router.budgets; b.active.Load() && ctx.Err() == nil {
 		overdraw := (c.grouped || q.Precedence() == kv.Continuing) && !c.retrier.Last().Overloaded()
-		b.use(func(all *overload.Budgets, now kv.Instant) { err = all.Take(now, c.retrier.Node(), q, overdraw) })
+		b.use(func(all *overload.Budgets, now kv.Instant) {
+			err = all.Take(now, c.retrier.Node(), q, time.Until(c.end.at), overdraw)
+		})
 	}
 	return err
 }
 
-// missedAfter is how long an attempt must have waited for its timeout to say something about the node.
-const missedAfter = 100 * time.Millisecond
-
 // settleToken passes the result of the call's attempt to the node's budget.
 func (c *ClientCall) settleToken(err *kv.Error) {
-	missed := err != nil && err.Kind == kv.Timeout && time.Since(c.at.queued) >= missedAfter
-	if b := &c.router.budgets; b.active.Load() || err.Overloaded() || missed {
+	if b := &c.router.budgets; b.active.Load() || err.Overloaded() || err != nil && err.Kind == kv.Timeout {
 		b.use(func(all *overload.Budgets, now kv.Instant) {
-			all.Settle(now, c.retrier.Node(), c.retrier.Request(), err)
+			all.Settle(now, c.retrier.Node(), c.retrier.Request(), time.Since(c.at.queued), err)
 		})
 	}
 }

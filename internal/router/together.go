@@ -47,7 +47,7 @@ func (r *Router) submitAll(ctx context.Context, a routing.Action, calls []*Clien
 		return
 	}
 	for _, c := range calls {
-		_ = c.takeToken(c.started.action.Request) // never fails for the first attempt of a group
+		_ = c.takeToken(ctx, c.started.action.Request) // never fails for the first attempt of a group
 	}
 	l, err := r.linkTo(ctx, a)
 	switch {

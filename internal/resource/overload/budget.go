@@ -20,6 +20,8 @@ const (
 	// missedMax is by how many a node's missed deadlines must outnumber its responses to count as a refusal.
 	// A flooded node reads its requests too late to refuse them.
 	missedMax = 64
+	// missedAfterMin is how long they must have waited on average. Less says nothing about the node.
+	missedAfterMin = 100 * time.Millisecond
 )
 
 // Budgets limits what all calls of one client send to overloaded nodes (rule M14). A node has a budget
@@ -31,14 +33,23 @@ type Budgets struct {
 }
 
 type budget struct {
-	lanes    map[laneKey]kv.Instant // when each has last failed, or held back a request
+	lanes    map[laneKey]kv.Instant // when each has last failed
 	tokens   float64
-	missed   int // deadlines, less one for each later response
 	beganAt  kv.Instant
 	failedAt kv.Instant    // the last refusal or missed deadline
 	advice   time.Duration // of the last refusal
 	refusal  *kv.Error     // for the requests that are held back
 	probeAt  kv.Instant    // from this time, one request may be sent without a token
+
+	refusedUntil kv.Instant    // budgetLasts after the last refusal
+	missed       int           // deadlines, less one for each later response
+	missedAfter  time.Duration // moving average of how long those requests waited
+}
+
+// binds reports whether the budget applies to a request with the given timeout. Without a refusal, it does
+// so only if that is similar to the missed ones. One caller's short deadlines must not hold back the others.
+func (b *budget) binds(now kv.Instant, timeout time.Duration) bool {
+	return b != nil && (now < b.refusedUntil || b.missedAfter >= missedAfterMin && timeout <= 2*b.missedAfter)
 }
 
 // Empty reports whether no node has a budget.
@@ -60,24 +71,22 @@ func (bs *Budgets) covering(now kv.Instant, n kv.NodeID, key laneKey) *budget {
 }
 
 // HasToken reports whether a read of a partition would be sent to a node now.
-func (bs *Budgets) HasToken(now kv.Instant, n kv.NodeID, p kv.PartitionID) bool {
+func (bs *Budgets) HasToken(now kv.Instant, n kv.NodeID, p kv.PartitionID, timeout time.Duration) bool {
 	b := bs.covering(now, n, laneKey{partition: p, kind: reads})
-	return b == nil || b.tokens >= 1
+	return !b.binds(now, timeout) || b.tokens >= 1
 }
 
 // Take is called before a request is sent to a node. If it returns an error, the request must be handled
 // as if the node had refused it. An overdraft is at the expense of new work.
-func (bs *Budgets) Take(now kv.Instant, n kv.NodeID, q *kv.Request, overdraw bool) *kv.Error {
-	key := keyOf(q)
-	b := bs.covering(now, n, key)
+func (bs *Budgets) Take(now kv.Instant, n kv.NodeID, q *kv.Request, timeout time.Duration, overdraw bool) *kv.Error {
+	b := bs.covering(now, n, keyOf(q))
 	switch {
-	case b == nil || Exempt(q):
+	case !b.binds(now, timeout) || Exempt(q):
 	case b.tokens >= 1 || overdraw:
 		b.tokens--
 	case now >= b.probeAt:
 		b.probeAt = now.Add(b.advice)
 	default:
-		b.lanes[key] = now // without the budget, all the held calls would arrive at once
 		b.lengthenAdvice(now, n)
 		return b.refusal
 	}
@@ -94,8 +103,9 @@ func (b *budget) lengthenAdvice(now kv.Instant, n kv.NodeID) {
 	}
 }
 
-// Settle is called with the result of a request that was sent to a node. err is nil for a response.
-func (bs *Budgets) Settle(now kv.Instant, n kv.NodeID, q *kv.Request, err *kv.Error) {
+// Settle is called with the result of a request that was sent to a node, and how long it has waited for
+// that. err is nil for a response.
+func (bs *Budgets) Settle(now kv.Instant, n kv.NodeID, q *kv.Request, waited time.Duration, err *kv.Error) {
 	key := keyOf(q)
 	covered := bs.covering(now, n, key) != nil
 	b := bs.byNode[n]
@@ -106,13 +116,18 @@ func (bs *Budgets) Settle(now kv.Instant, n kv.NodeID, q *kv.Request, err *kv.Er
 	case Exempt(q):
 	case err.Overloaded():
 		b = bs.open(n)
+		if now >= b.refusedUntil { // the requests that it did not bind have left tokens
+			b.tokens = min(b.tokens, 0)
+		}
 		b.advice = err.RetryAfter
+		b.refusedUntil = now.Add(budgetLasts)
 		b.fail(now, key)
 	// The client may see a wait that the node does not, such as that in its socket, or that of many pages
 	// within one deadline.
 	case err != nil && err.Kind == kv.Timeout:
 		b = bs.open(n)
 		b.missed = min(b.missed+1, missedMax)
+		b.missedAfter += (waited - b.missedAfter) / 8
 		if covered || b.missed == missedMax {
 			b.fail(now, key)
 		} else if len(b.lanes) == 0 {
@@ -124,6 +139,8 @@ func (bs *Budgets) Settle(now kv.Instant, n kv.NodeID, q *kv.Request, err *kv.Er
 		delete(b.lanes, key)
 	case q.Precedence() == kv.Continuing:
 		b.tokens++
+	case now >= b.refusedUntil: // the node may only have stalled; if not, it can now refuse in time
+		b.tokens += 2
 	default:
 		b.tokens += 1 + min(max(float64(now-b.failedAt)/float64(rampTime)-1, surplusMin), 1)
 	}

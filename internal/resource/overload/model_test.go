@@ -95,11 +95,11 @@ func (m *model) offer(q *kv.Request, multiple float64, from, to, timeout time.Du
 }
 
 type modelCall struct {
-	request         *kv.Request
-	began, deadline kv.Instant
-	refused         bool
-	inFlight        bool
-	tally           *tally
+	request               *kv.Request
+	began, sent, deadline kv.Instant
+	refused               bool
+	inFlight              bool
+	tally                 *tally
 }
 
 func (m *model) call(q *kv.Request, timeout time.Duration, n *tally) {
@@ -108,12 +108,12 @@ func (m *model) call(q *kv.Request, timeout time.Duration, n *tally) {
 }
 
 func (m *model) send(c *modelCall) {
-	if err := m.budgets.Take(m.now, 1, c.request, !c.refused && c.request.Precedence() == kv.Continuing); err != nil {
+	timeout := time.Duration(c.deadline - m.now)
+	if err := m.budgets.Take(m.now, 1, c.request, timeout, !c.refused && c.request.Precedence() == kv.Continuing); err != nil {
 		m.retry(c, err)
 		return
 	}
-	c.inFlight = true
-	timeout := time.Duration(c.deadline - m.now)
+	c.inFlight, c.sent = true, m.now
 	m.after(timeout+1, func() { m.settle(c, errDeadline) })
 	if m.readTime == 0 {
 		m.enter(c, timeout)
@@ -130,7 +130,7 @@ func (m *model) settle(c *modelCall, err *kv.Error) bool {
 		return false
 	}
 	c.inFlight = false
-	m.budgets.Settle(m.now, 1, c.request, err)
+	m.budgets.Settle(m.now, 1, c.request, time.Duration(m.now-c.sent), err)
 	return true
 }
 

@@ -200,12 +200,12 @@ func TestNothingIsLeftBehind(t *testing.T) {
 func TestFailoverEndsABudget(t *testing.T) {
 	var bs Budgets
 	now, query := kv.Instant(time.Hour), &kv.Request{Partition: 2, Outcome: &kv.OutcomeOf{}}
-	bs.Settle(now, 1, get(2), kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(s))
-	if bs.Take(now, 1, get(2), false) == nil || bs.Take(now, 1, get(3), false) != nil || bs.Take(now, 1, query, false) != nil {
+	bs.Settle(now, 1, get(2), s, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(s))
+	if bs.Take(now, 1, get(2), s, false) == nil || bs.Take(now, 1, get(3), s, false) != nil || bs.Take(now, 1, query, s, false) != nil {
 		t.Error("the budget must hold back new work for its partition, and nothing else")
 	}
-	bs.Settle(now, 1, get(2), kv.Errorf(kv.NotLeader, "moved"))
-	if bs.Take(now, 1, get(2), false) != nil {
+	bs.Settle(now, 1, get(2), s, kv.Errorf(kv.NotLeader, "moved"))
+	if bs.Take(now, 1, get(2), s, false) != nil {
 		t.Error("the budget has outlived its leader")
 	}
 }
@@ -214,29 +214,52 @@ func TestScatteredTimeoutsBeginNoBudget(t *testing.T) {
 	var bs Budgets
 	now := kv.Instant(time.Hour)
 	for range 10 * missedMax {
-		bs.Settle(now, 1, get(2), errDeadline)
-		bs.Settle(now, 1, get(3), nil)
-		if err := bs.Take(now, 1, get(2), false); err != nil {
+		bs.Settle(now, 1, get(2), s, errDeadline)
+		bs.Settle(now, 1, get(3), s, nil)
+		if err := bs.Take(now, 1, get(2), s, false); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-func TestBudgetKeepsTheLanesThatItHoldsBack(t *testing.T) {
-	var bs Budgets
-	now, refusal := kv.Instant(time.Hour), kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(s)
-	held := func() bool { return bs.Take(now, 1, get(2), false) != nil || bs.Take(now, 1, get(2), false) != nil }
-	bs.Settle(now, 1, get(2), refusal)
-	for range 10 {
-		now = now.Add(s)
-		bs.Settle(now, 1, get(3), refusal)
-		if !held() {
-			t.Fatal("a lane has left the budget of an overloaded node with all its load")
+func TestHealthyLaneLeavesABudget(t *testing.T) {
+	m := newModel()
+	m.offer(put(2), 5, 0, 12*s, s)
+	m.after(2*s, func() { m.budgets.Settle(m.now, 1, put(3), 0, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(0)) })
+	m.offer(put(3), 0.02, 2*s, 6*s, s)
+	other := m.offer(put(3), 0.02, 6*s, 12*s, s)
+	m.run()
+	if other.inTime != other.calls {
+		t.Errorf("long after its only refusal, a partition's writes are %+v", other)
+	}
+}
+
+func TestShortDeadlinesHoldBackNoOtherCaller(t *testing.T) {
+	for _, short := range []time.Duration{2 * ms, 120 * ms} {
+		m := newModel()
+		m.delay = func(*kv.Request) time.Duration { return 150 * ms }
+		m.budgets.Settle(m.now, 1, put(2), 0, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(0))
+		m.offer(put(2), 0.2, 0, 12*s, short)
+		other := m.offer(put(2), 0.05, 4*s, 12*s, 2*s)
+		m.run()
+		if other.inTime != other.calls || other.slowest > 200*ms {
+			t.Errorf("beside deadlines of %v, the writes are %+v", short, other)
 		}
 	}
-	now = now.Add(budgetLasts + ms)
-	if held() {
-		t.Error("holding calls back has prolonged the budget")
+}
+
+func TestCallsThatNeverEnterAreForgotten(t *testing.T) {
+	q, now := NewQueue(100), kv.Instant(time.Hour)
+	for range 1000 {
+		x := &Ticket{Work: Call()}
+		q.Expect(now, Call(), s)
+		q.Expect(now, Call(), s)
+		q.Enter(now, x, s)
+		now = now.Add(10 * ms)
+		q.Done(now, x)
+	}
+	if n := q.lanes[Call().key].expected / callCost; n > 30 {
+		t.Errorf("%d calls are still expected", n)
 	}
 }
 

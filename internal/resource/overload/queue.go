@@ -81,7 +81,7 @@ type lane struct {
 	refusedAt     kv.Instant
 	sheddingUntil kv.Instant // see sheddingLasts
 	expected      int        // the cost that Expect has let pass, and that has not entered yet
-	expectedAt    kv.Instant // when it last let a request pass
+	expectedAt    kv.Instant // since when that has been above 0; some requests never enter
 }
 
 // level holds the requests of one precedence in a lane.
@@ -119,8 +119,10 @@ func (q *Queue) Expect(now kv.Instant, w Work, timeout time.Duration) bool {
 		l.sheddingUntil = now.Add(sheddingLasts)
 		return false
 	}
+	if l.expected == 0 {
+		l.expectedAt = now
+	}
 	l.expected += w.cost
-	l.expectedAt = now
 	return true
 }
 

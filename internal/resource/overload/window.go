@@ -50,7 +50,7 @@ func (t *Ticket) latencyMax() time.Duration {
 	limit := left * 2 / 5
 	switch {
 	case t.key.kind == calls: // each has a goroutine, and must leave room for the wait in its partition's lane
-		limit = left / 5
+		limit = left / 4
 	case t.precedence != kv.Continuing:
 	case t.key.kind == scans: // the page needs no other node, and many may share the deadline
 		limit = left / 20
