@@ -71,7 +71,7 @@ func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Contex
 	if err := rights.Method(info.FullMethodName); err != nil {
 		return ctx, wire.Status(h.guard.Refused(h.meter.CallerOf(ctx, rights).Denied(err)))
 	}
-	if api.StartsWork(info.FullMethodName) && admission.Shed(ctx, h) {
+	if api.StartsWork(info.FullMethodName) && admission.Shed(ctx, h, 0) {
 		return ctx, errShed
 	}
 	if err := h.calls.Admit(ctx, info); err != nil {

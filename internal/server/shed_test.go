@@ -18,28 +18,44 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// overloaded is a backend that expects no calls.
+// overloaded is a backend that expects all calls, or none.
 type overloaded struct {
 	fake
 	admission.Shedder
+	expects  bool
 	refusals atomic.Int32
 }
 
 func (o *overloaded) Port() admission.Port          { return admission.Port{Shedder: o} }
-func (o *overloaded) ExpectCall(time.Duration) bool { return false }
-func (o *overloaded) CountRefusal(*kv.Error)        { o.refusals.Add(1) }
+func (o *overloaded) ExpectCall(time.Duration) bool { return o.expects }
 
-// A new connection costs more than a refusal, so a shed request must leave its own usable.
-func TestHTTPShedsOnlyNewWork(t *testing.T) {
+func (o *overloaded) AdmitCall(context.Context, time.Duration) (func(bool), *kv.Error) {
+	return func(bool) {}, nil
+}
+
+func (o *overloaded) CountRefusal(*kv.Error) { o.refusals.Add(1) }
+
+func listen(t *testing.T) net.Listener {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	backend := &overloaded{}
-	s := Register(grpc.NewServer(GRPCOptions()...), backend, Options{})
+	return l
+}
+
+func serveOn(t *testing.T, l net.Listener, b Backend) {
+	s := Register(grpc.NewServer(GRPCOptions()...), b, Options{})
 	d := mux.Open(l, s.Protocols(), mux.Options{})
-	defer d.Close()
-	defer s.Close()
+	t.Cleanup(func() {
+		s.Close()
+		d.Close()
+	})
+}
+
+// A new connection costs more than a refusal, so a shed request must leave its own usable.
+func TestHTTPShedsOnlyNewWork(t *testing.T) {
+	l, backend := listen(t), &overloaded{}
+	serveOn(t, l, backend)
 	client := http.Client{Transport: &http.Transport{MaxConnsPerHost: 1}}
 	defer client.CloseIdleConnections()
 	var connections atomic.Int32

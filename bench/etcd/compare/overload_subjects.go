@@ -37,7 +37,7 @@ type subject struct {
 var subjects = []subject{
 	{"kvd", "kvd, Go client, puts", kvdColor, "kvd", "", 0.05, []string{caseSteps, caseCommits, caseScans}, throughGo(putOne)},
 	{"kvd-tx", "kvd, Go client, transactions", "#8250df", "kvd", "", 0.1, []string{caseSteps, casePause}, throughGo(updateTwo)},
-	{"kvd-http", "kvd, HTTP, puts", "#1a7f37", "kvd", "", 0.08, []string{caseSteps}, throughHTTP},
+	{"kvd-http", "kvd, HTTP, puts", "#1a7f37", "kvd", "", 0.08, []string{caseSteps, casePause}, throughHTTP},
 	{"kvd-etcd", "kvd, etcd's client, puts", "#bc4c00", "kvd", variantEtcd, 0.07, overloadCases, throughEtcd},
 	{"etcd", "etcd, puts", etcdColor, "etcd", "", 0.07, overloadCases, throughEtcd},
 }

@@ -61,7 +61,7 @@ var sheddable = map[string]bool{
 // tap runs on the goroutine that reads a connection, before a call gets its own goroutine. It
 // authorizes the call and accounts for it, and must not block.
 func (s *Server) tap(ctx context.Context, info *tap.Info) (_ context.Context, err error) {
-	if sheddable[info.FullMethodName] && admission.Shed(ctx, s.options.Shedder) {
+	if sheddable[info.FullMethodName] && admission.Shed(ctx, s.options.Shedder, 0) {
 		return ctx, status(admission.ErrShed)
 	}
 	if !isHealthMethod(info.FullMethodName) {

@@ -29,14 +29,18 @@ type Shedder interface {
 var ErrShed = kv.Errorf(kv.Unavailable, "this node is overloaded: its calls wait too long to start").
 	WithRetryAfter(2 * kv.RetryAfterMax)
 
-// Shed reports whether a call whose headers have just been read must be refused with ErrShed. s may be nil.
-func Shed(ctx context.Context, s Shedder) bool {
+// Shed reports whether a call whose headers have just been read must be refused with ErrShed. age is how long
+// it is known to have waited before that. s may be nil.
+func Shed(ctx context.Context, s Shedder, age time.Duration) bool {
 	if s == nil {
 		return false
 	}
-	// The timeout does not account for the wait in the socket, so the client may have given up.
-	waited, timeout := mux.Backlog(clientOf(ctx)), timeoutOf(ctx)
-	if waited < max(overload.WaitMax(timeout), kv.RetryAfterMin) && s.ExpectCall(timeout) {
+	// The timeout does not account for the wait in the socket. A node that is behind in reading or accepting
+	// would thus work only for clients that have given up, and never catch up.
+	timeout := timeoutOf(ctx)
+	stale := age >= kv.RetryAfterMin && overload.TooLate(timeout, timeout-age) ||
+		mux.Backlog(clientOf(ctx)) >= max(overload.WaitMax(timeout), kv.RetryAfterMin)
+	if !stale && s.ExpectCall(timeout) {
 		return false
 	}
 	s.CountRefusal(ErrShed)

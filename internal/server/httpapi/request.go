@@ -20,6 +20,7 @@ import (
 	"github.com/kvd-db/kvd/internal/resource/admission"
 	"github.com/kvd-db/kvd/internal/resource/memory"
 	"github.com/kvd-db/kvd/internal/server/api"
+	"github.com/kvd-db/kvd/internal/transport/mux"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
@@ -65,7 +66,7 @@ func (x *exchange) run(ctx context.Context) error {
 	if x.r.ProtoMajor == 2 {
 		port = x.server.port2
 	}
-	if api.StartsWork(x.route.call) && admission.Shed(ctx, port.Shedder) {
+	if api.StartsWork(x.route.call) && admission.Shed(ctx, port.Shedder, mux.Age(mux.ConnOf(x.r).LocalAddr())) {
 		x.shed()
 		return nil
 	}

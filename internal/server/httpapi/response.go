@@ -182,9 +182,6 @@ func (x *exchange) shed() {
 	x.server.shedding <- struct{}{}
 	runtime.Gosched()
 	<-x.server.shedding
-	if x.r.Context().Err() != nil {
-		panic(http.ErrAbortHandler) // the client has left, and a response would be half of the cost
-	}
 	x.beginFailure(http.StatusServiceUnavailable)
 	_, _ = x.w.Write(shedBody()) // fails only if the client has disconnected
 }

@@ -54,3 +54,12 @@ func Backlog(local net.Addr) time.Duration {
 	}
 	return 0
 }
+
+// Age returns a lower bound on the age of everything that the connection has read, including its wait to be
+// accepted. It suits a client that sends one request at a time. It returns 0 if it cannot tell.
+func Age(local net.Addr) time.Duration {
+	if a, ok := local.(localAddr); ok {
+		return a.conn.sinceData()
+	}
+	return 0
+}

@@ -2,5 +2,9 @@
 
 package mux
 
-// unread returns false, because sockets are inspected only on Linux.
-func (c *conn) unread() bool { return false }
+import "time"
+
+// Sockets are inspected only on Linux.
+
+func (c *conn) unread() bool             { return false }
+func (c *conn) sinceData() time.Duration { return 0 }
