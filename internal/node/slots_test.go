@@ -189,7 +189,7 @@ func TestHotKeyHoldsBackNoOtherKey(t *testing.T) {
 			t.Fatalf("the refusal is %+v", refusal)
 		}
 		var budgets overload.Budgets
-		budgets.Settle(f.now, 1, q, 0, refusal)
+		budgets.Settle(f.now, 1, q, overload.Wait{}, refusal)
 		other := *q
 		other.Commit = &kv.Commit{Writes: []kv.Write{f.write(f.key.Next().Next(), "v")}, Parts: q.Commit.Parts}
 		if err := budgets.Take(f.now, 1, &other, time.Second, false); err != nil {

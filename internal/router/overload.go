@@ -68,7 +68,8 @@ func (c *ClientCall) takeToken(ctx context.Context, q *kv.Request) (err *kv.Erro
 func (c *ClientCall) settleToken(err *kv.Error) {
 	if b := &c.router.budgets; b.active.Load() || err.Overloaded() || err != nil && err.Kind == kv.Timeout {
 		b.use(func(all *overload.Budgets, now kv.Instant) {
-			all.Settle(now, c.retrier.Node(), c.retrier.Request(), time.Since(c.at.queued), err)
+			w := overload.Wait{Took: time.Since(c.at.queued), Timeout: c.end.at.Sub(c.at.queued)}
+			all.Settle(now, c.retrier.Node(), c.retrier.Request(), w, err)
 		})
 	}
 }

@@ -48,8 +48,8 @@ func TestLimitedUserHoldsNoToken(t *testing.T) {
 		defer r.Close()
 		r.budgets.use(func(all *overload.Budgets, now kv.Instant) { // leaves one token
 			q := &kv.Request{Partition: 2, Commit: &kv.Commit{Writes: []kv.Write{{Kind: kv.WritePut, Key: key}}}}
-			all.Settle(now, 1, q, 0, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(time.Second))
-			all.Settle(now, 1, q, 0, nil)
+			all.Settle(now, 1, q, overload.Wait{}, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(time.Second))
+			all.Settle(now, 1, q, overload.Wait{}, nil)
 		})
 		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), limitedUser{}, true))
 		var limited sync.WaitGroup

@@ -13,8 +13,11 @@ const (
 	// without a failure it begins to grow, and after twice that time it is a whole token.
 	surplusMin = 0.04
 	rampTime   = time.Second
-	// budgetLasts is how long a budget lasts after its last failure.
-	budgetLasts = 3 * rampTime
+	// budgetLasts is how long a lane stays under a budget after its last failure. While it holds back many
+	// calls, it stays for up to budgetLastsMax after the last failure of any lane.
+	budgetLasts    = 3 * rampTime
+	budgetLastsMax = 10 * rampTime
+	reviewEvery    = rampTime / 4
 	// debtMax limits what new work must repay for the overdrafts that have failed.
 	debtMax = 32
 	// missedMax is by how many a node's missed deadlines must outnumber its responses to count as a refusal.
@@ -28,12 +31,12 @@ const (
 // only from a failure until shortly after the last, and it covers only the lanes that have failed. The
 // zero value is ready for use.
 type Budgets struct {
-	byNode    map[kv.NodeID]*budget
-	expiredAt kv.Instant
+	byNode     map[kv.NodeID]*budget
+	reviewedAt kv.Instant
 }
 
 type budget struct {
-	lanes    map[laneKey]kv.Instant // when each has last failed
+	lanes    map[laneKey]*covered
 	tokens   float64
 	beganAt  kv.Instant
 	failedAt kv.Instant    // the last refusal or missed deadline
@@ -44,6 +47,30 @@ type budget struct {
 	refusedUntil kv.Instant    // budgetLasts after the last refusal
 	missed       int           // deadlines, less one for each later response
 	missedAfter  time.Duration // moving average of how long those requests waited
+}
+
+// covered is a lane under a budget.
+type covered struct {
+	until kv.Instant
+	held  int // calls since the last review
+}
+
+// review ends the budget of the lanes that no longer need it. One with a large share of the held calls
+// stays, because they would all arrive at once. One with a small share is not the cause of the overload.
+func (b *budget) review(now kv.Instant) {
+	held, lanes := 0, len(b.lanes)
+	for _, l := range b.lanes {
+		held += l.held
+	}
+	for key, l := range b.lanes {
+		if 2*l.held*lanes > held {
+			l.until = max(l.until, min(now.Add(rampTime), b.failedAt.Add(budgetLastsMax)))
+		}
+		l.held = 0
+		if now > l.until {
+			delete(b.lanes, key)
+		}
+	}
 }
 
 // binds reports whether the budget applies to a request with the given timeout. Without a refusal, it does
@@ -57,14 +84,14 @@ func (bs *Budgets) Empty() bool { return len(bs.byNode) == 0 }
 
 // covering returns the budget that covers a lane, or nil.
 func (bs *Budgets) covering(now kv.Instant, n kv.NodeID, key laneKey) *budget {
-	if now > bs.expiredAt.Add(PollEvery) { // the order of the maps has no effect
-		bs.expiredAt = now
+	if now > bs.reviewedAt.Add(reviewEvery) { // the order of the maps has no effect
+		bs.reviewedAt = now
 		maps.DeleteFunc(bs.byNode, func(_ kv.NodeID, b *budget) bool {
-			maps.DeleteFunc(b.lanes, func(_ laneKey, failed kv.Instant) bool { return now > failed.Add(budgetLasts) })
-			return now > b.failedAt.Add(budgetLasts)
+			b.review(now)
+			return len(b.lanes) == 0 && now > b.failedAt.Add(budgetLasts)
 		})
 	}
-	if b := bs.byNode[n]; b != nil && b.lanes[key] != 0 {
+	if b := bs.byNode[n]; b != nil && b.lanes[key] != nil {
 		return b
 	}
 	return nil
@@ -79,7 +106,8 @@ func (bs *Budgets) HasToken(now kv.Instant, n kv.NodeID, p kv.PartitionID, timeo
 // Take is called before a request is sent to a node. If it returns an error, the request must be handled
 // as if the node had refused it. An overdraft is at the expense of new work.
 func (bs *Budgets) Take(now kv.Instant, n kv.NodeID, q *kv.Request, timeout time.Duration, overdraw bool) *kv.Error {
-	b := bs.covering(now, n, keyOf(q))
+	key := keyOf(q)
+	b := bs.covering(now, n, key)
 	switch {
 	case !b.binds(now, timeout) || Exempt(q):
 	case b.tokens >= 1 || overdraw:
@@ -87,6 +115,7 @@ func (bs *Budgets) Take(now kv.Instant, n kv.NodeID, q *kv.Request, timeout time
 	case now >= b.probeAt:
 		b.probeAt = now.Add(b.advice)
 	default:
+		b.lanes[key].held++
 		b.lengthenAdvice(now, n)
 		return b.refusal
 	}
@@ -103,11 +132,13 @@ func (b *budget) lengthenAdvice(now kv.Instant, n kv.NodeID) {
 	}
 }
 
-// Settle is called with the result of a request that was sent to a node, and how long it has waited for
-// that. err is nil for a response.
-func (bs *Budgets) Settle(now kv.Instant, n kv.NodeID, q *kv.Request, waited time.Duration, err *kv.Error) {
+// Wait is how long a request has waited for its result, out of the timeout with which it was sent.
+type Wait struct{ Took, Timeout time.Duration }
+
+// Settle is called with the result of a request that was sent to a node. err is nil for a response.
+func (bs *Budgets) Settle(now kv.Instant, n kv.NodeID, q *kv.Request, w Wait, err *kv.Error) {
 	key := keyOf(q)
-	covered := bs.covering(now, n, key) != nil
+	isCovered := bs.covering(now, n, key) != nil
 	b := bs.byNode[n]
 	if b != nil && err == nil {
 		b.missed = max(b.missed-1, 0)
@@ -127,20 +158,24 @@ func (bs *Budgets) Settle(now kv.Instant, n kv.NodeID, q *kv.Request, waited tim
 	case err != nil && err.Kind == kv.Timeout:
 		b = bs.open(n)
 		b.missed = min(b.missed+1, missedMax)
-		b.missedAfter += (waited - b.missedAfter) / 8
-		if covered || b.missed == missedMax {
+		b.missedAfter += (w.Took - b.missedAfter) / 8
+		if isCovered || b.missed == missedMax {
 			b.fail(now, key)
 		} else if len(b.lanes) == 0 {
 			b.failedAt = now
 		}
-	case !covered || err != nil && (err.What == kv.MemoryLimit || err.What == kv.WaitersLimit || err.Kind == kv.Canceled):
+	case !isCovered || err != nil && (err.What == kv.MemoryLimit || err.What == kv.WaitersLimit):
+	// A caller that cancels a group when one call is held back would otherwise never gain a token.
+	case err != nil && err.Kind == kv.Canceled && now < b.refusedUntil:
 	// The partition has another leader or none, and a failover must not be slowed down.
 	case err != nil && (err.Kind == kv.NotLeader || err.Kind == kv.WrongPartition || err.Kind == kv.Unavailable):
 		delete(b.lanes, key)
 	case q.Precedence() == kv.Continuing:
 		b.tokens++
+	case w.Took > WaitMax(w.Timeout): // the node is full, and a larger surplus would end in timeouts
+		b.tokens += 1 + surplusMin
 	case now >= b.refusedUntil: // the node may only have stalled; if not, it can now refuse in time
-		b.tokens += 2
+		b.tokens = max(b.tokens, 0) + 2
 	default:
 		b.tokens += 1 + min(max(float64(now-b.failedAt)/float64(rampTime)-1, surplusMin), 1)
 	}
@@ -151,7 +186,7 @@ func (bs *Budgets) open(n kv.NodeID) *budget {
 		bs.byNode = map[kv.NodeID]*budget{}
 	}
 	if bs.byNode[n] == nil {
-		bs.byNode[n] = &budget{lanes: map[laneKey]kv.Instant{}, advice: kv.RetryAfterMin}
+		bs.byNode[n] = &budget{lanes: map[laneKey]*covered{}, advice: kv.RetryAfterMin}
 	}
 	return bs.byNode[n]
 }
@@ -162,7 +197,10 @@ func (b *budget) fail(now kv.Instant, key laneKey) {
 		b.tokens, b.refusal = 0, nil
 		b.beganAt, b.probeAt = now, now.Add(b.advice)
 	}
-	b.lanes[key] = now
+	if b.lanes[key] == nil {
+		b.lanes[key] = &covered{}
+	}
+	b.lanes[key].until = now.Add(budgetLasts)
 	b.failedAt = now
 	b.tokens = max(b.tokens, -debtMax)
 }

@@ -130,7 +130,7 @@ func (m *model) settle(c *modelCall, err *kv.Error) bool {
 		return false
 	}
 	c.inFlight = false
-	m.budgets.Settle(m.now, 1, c.request, time.Duration(m.now-c.sent), err)
+	m.budgets.Settle(m.now, 1, c.request, Wait{time.Duration(m.now - c.sent), time.Duration(c.deadline - c.sent)}, err)
 	return true
 }
 

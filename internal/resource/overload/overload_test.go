@@ -200,11 +200,11 @@ func TestNothingIsLeftBehind(t *testing.T) {
 func TestFailoverEndsABudget(t *testing.T) {
 	var bs Budgets
 	now, query := kv.Instant(time.Hour), &kv.Request{Partition: 2, Outcome: &kv.OutcomeOf{}}
-	bs.Settle(now, 1, get(2), s, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(s))
+	bs.Settle(now, 1, get(2), Wait{s, s}, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(s))
 	if bs.Take(now, 1, get(2), s, false) == nil || bs.Take(now, 1, get(3), s, false) != nil || bs.Take(now, 1, query, s, false) != nil {
 		t.Error("the budget must hold back new work for its partition, and nothing else")
 	}
-	bs.Settle(now, 1, get(2), s, kv.Errorf(kv.NotLeader, "moved"))
+	bs.Settle(now, 1, get(2), Wait{s, s}, kv.Errorf(kv.NotLeader, "moved"))
 	if bs.Take(now, 1, get(2), s, false) != nil {
 		t.Error("the budget has outlived its leader")
 	}
@@ -214,18 +214,35 @@ func TestScatteredTimeoutsBeginNoBudget(t *testing.T) {
 	var bs Budgets
 	now := kv.Instant(time.Hour)
 	for range 10 * missedMax {
-		bs.Settle(now, 1, get(2), s, errDeadline)
-		bs.Settle(now, 1, get(3), s, nil)
+		bs.Settle(now, 1, get(2), Wait{s, s}, errDeadline)
+		bs.Settle(now, 1, get(3), Wait{s, s}, nil)
 		if err := bs.Take(now, 1, get(2), s, false); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
+func TestBudgetKeepsTheLanesThatItHoldsBack(t *testing.T) {
+	var bs Budgets
+	began := kv.Instant(time.Hour)
+	bs.Settle(began, 1, get(2), Wait{}, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(s))
+	now := began
+	for bs.Take(now, 1, get(2), s, false) != nil || bs.Take(now, 1, get(2), s, false) != nil {
+		bs.Settle(now, 1, get(3), Wait{s, s}, errDeadline)
+		now = now.Add(10 * ms)
+		if now > began.Add(budgetLastsMax) {
+			return
+		}
+	}
+	t.Errorf("the lane has left the budget with all its load after %v", time.Duration(now-began))
+}
+
 func TestHealthyLaneLeavesABudget(t *testing.T) {
 	m := newModel()
 	m.offer(put(2), 5, 0, 12*s, s)
-	m.after(2*s, func() { m.budgets.Settle(m.now, 1, put(3), 0, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(0)) })
+	m.after(2*s, func() {
+		m.budgets.Settle(m.now, 1, put(3), Wait{}, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(0))
+	})
 	m.offer(put(3), 0.02, 2*s, 6*s, s)
 	other := m.offer(put(3), 0.02, 6*s, 12*s, s)
 	m.run()
@@ -238,7 +255,7 @@ func TestShortDeadlinesHoldBackNoOtherCaller(t *testing.T) {
 	for _, short := range []time.Duration{2 * ms, 120 * ms} {
 		m := newModel()
 		m.delay = func(*kv.Request) time.Duration { return 150 * ms }
-		m.budgets.Settle(m.now, 1, put(2), 0, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(0))
+		m.budgets.Settle(m.now, 1, put(2), Wait{}, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(0))
 		m.offer(put(2), 0.2, 0, 12*s, short)
 		other := m.offer(put(2), 0.05, 4*s, 12*s, 2*s)
 		m.run()
