@@ -148,7 +148,8 @@ func (h *Host) AdmitCall(ctx context.Context, timeout time.Duration) (done func(
 	}
 	t, err := r.calls.await(ctx, r.ended, overload.Call(), timeout)
 	return func(refused bool) {
-		if t.Failed = refused; refused {
+		t.Failed = refused
+		if refused {
 			time.AfterFunc(refusedCallLasts, t.Done)
 		} else {
 			t.Done()

@@ -284,7 +284,8 @@ func (t *throttle) tick() {
 // in order to catch up. If there are several, the highest applies.
 func (t *throttle) reviewRebuild(r *replica) {
 	was := r.rebuilds
-	r.rebuilds, r.rebuilding = nil, rebuilding{}
+	r.rebuilds = nil
+	r.rebuilding = rebuilding{}
 	if !r.leading || r.server == nil || r.change == nil && len(r.rescues) == 0 {
 		return
 	}

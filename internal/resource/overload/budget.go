@@ -194,8 +194,10 @@ func (bs *Budgets) open(n kv.NodeID) *budget {
 // fail puts a lane under the budget, which begins empty.
 func (b *budget) fail(now kv.Instant, key laneKey) {
 	if len(b.lanes) == 0 {
-		b.tokens, b.refusal = 0, nil
-		b.beganAt, b.probeAt = now, now.Add(b.advice)
+		b.tokens = 0
+		b.refusal = nil
+		b.beganAt = now
+		b.probeAt = now.Add(b.advice)
 	}
 	if b.lanes[key] == nil {
 		b.lanes[key] = &covered{}
