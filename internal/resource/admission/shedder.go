@@ -29,6 +29,9 @@ type Shedder interface {
 var ErrShed = kv.Errorf(kv.Unavailable, "this node is overloaded: its calls wait too long to start").
 	WithRetryAfter(2 * kv.RetryAfterMax)
 
+// staleAgeMin keeps a short timeout and a delay of the scheduler from counting as an overload.
+const staleAgeMin = 100 * time.Millisecond
+
 // Shed reports whether a call whose headers have just been read must be refused with ErrShed. age is how long
 // it is known to have waited before that. s may be nil.
 func Shed(ctx context.Context, s Shedder, age time.Duration) bool {
@@ -38,7 +41,7 @@ func Shed(ctx context.Context, s Shedder, age time.Duration) bool {
 	// The timeout does not account for the wait in the socket. A node that is behind in reading or accepting
 	// would thus work only for clients that have given up, and never catch up.
 	timeout := timeoutOf(ctx)
-	stale := age >= kv.RetryAfterMin && overload.TooLate(timeout, timeout-age) ||
+	stale := age >= staleAgeMin && overload.TooLate(timeout, timeout-age) ||
 		mux.Backlog(clientOf(ctx)) >= max(overload.WaitMax(timeout), kv.RetryAfterMin)
 	if !stale && s.ExpectCall(timeout) {
 		return false
