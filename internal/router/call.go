@@ -199,7 +199,7 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 			if c.OnRetry != nil {
 				c.OnRetry(c.commitID(), c.retrier.Stats().Sends, why, a.Delay)
 			}
-			a = c.wait(ctx, a.Delay)
+			a = c.wait(ctx, c.pause(a.Delay))
 			// Only the number of failures has asked for this refresh, so it is a precaution.
 			if a.Kind == routing.Refresh {
 				a = c.refresh(ctx, refreshKey{keyspace: a.Keyspace, precaution: true})

@@ -3,6 +3,7 @@ package router
 import (
 	"cmp"
 	"context"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -83,6 +84,21 @@ func (c *ClientCall) tooLate(delay time.Duration) bool {
 	left := time.Until(c.end.at)
 	c.end.refusedWith = cmp.Or(c.end.refusedWith, left)
 	return overload.TooLate(c.end.refusedWith, left-delay)
+}
+
+// lastTryMin is the least time with which a call is sent again after a user's limit has refused it.
+const lastTryMin = 250 * time.Millisecond
+
+// pause returns how long the call waits for a retry that is due after delay. If a user's limit has refused
+// it and too little time would be left, it waits beyond its deadline. That retry would probably be refused
+// too, but could turn the definite error of a write into an ambiguous one.
+func (c *ClientCall) pause(delay time.Duration) time.Duration {
+	last := c.retrier.Last()
+	limited := last != nil && last.What == kv.MemoryLimit && last.LimitValue != 0
+	if limited && !c.retrier.InDoubt() && time.Until(c.end.at)-delay < lastTryMin {
+		return math.MaxInt64
+	}
+	return delay
 }
 
 // refuseStale refuses the attempts of a batch that have waited too long behind other batches. Their

@@ -21,6 +21,32 @@ func (*committing) Submit(batch []*kv.Submission) {
 	}
 }
 
+// limiting is a node that takes 100 ms to refuse every write for its user's limit.
+type limiting struct{ lone }
+
+func (*limiting) Submit(batch []*kv.Submission) {
+	refusal := kv.Errorf(kv.Unavailable, "over the limit")
+	refusal.What = kv.MemoryLimit
+	refusal.LimitValue = 1
+	for _, s := range batch {
+		time.AfterFunc(100*time.Millisecond, func() { s.Caller.Answer(nil, refusal) })
+	}
+}
+
+func TestLimitedWriteNeverEndsAmbiguous(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := New(Config{Local: &limiting{lone{topology: whole}}, Log: slog.New(slog.DiscardHandler)})
+		defer r.Close()
+		for timeout := 150 * time.Millisecond; timeout < 3*time.Second; timeout += 25 * time.Millisecond {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			if _, err, _ := r.put(ctx); kv.KindOf(err) != kv.Unavailable {
+				t.Errorf("with a timeout of %v: %v", timeout, err)
+			}
+			cancel()
+		}
+	})
+}
+
 type limitedUser struct{}
 
 // limitGate makes the calls of a limited user wait until they end.
