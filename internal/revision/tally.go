@@ -54,10 +54,11 @@ func (c choice) eachRange(t *kv.Transaction, fn func(*kv.Range)) {
 	if !c.succeeded {
 		branch = t.Else
 	}
+	nested := 0
 	for i := range branch {
 		if o := &branch[i]; o.Transaction != nil {
-			c.within[0].eachRange(o.Transaction, fn)
-			c.within = c.within[1:]
+			c.within[nested].eachRange(o.Transaction, fn)
+			nested++
 		} else if o.Range != nil {
 			fn(o.Range)
 		}

@@ -227,7 +227,11 @@ func TestBudgetKeepsTheLanesThatItHoldsBack(t *testing.T) {
 	began := kv.Instant(time.Hour)
 	bs.Settle(began, 1, get(2), Wait{}, kv.Errorf(kv.Unavailable, "busy").WithRetryAfter(s))
 	now := began
-	for bs.Take(now, 1, get(2), s, false) != nil || bs.Take(now, 1, get(2), s, false) != nil {
+	held := func() bool {
+		bs.Take(now, 1, get(2), s, false) // may pass as a probe
+		return bs.Take(now, 1, get(2), s, false) != nil
+	}
+	for held() {
 		bs.Settle(now, 1, get(3), Wait{s, s}, errDeadline)
 		now = now.Add(10 * ms)
 		if now > began.Add(budgetLastsMax) {
