@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/resource/overload"
+	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -93,9 +94,7 @@ const lastTryMin = 250 * time.Millisecond
 // it and too little time would be left, it waits beyond its deadline. That retry would probably be refused
 // too, but could turn the definite error of a write into an ambiguous one.
 func (c *ClientCall) pause(delay time.Duration) time.Duration {
-	last := c.retrier.Last()
-	limited := last != nil && last.What == kv.MemoryLimit && last.LimitValue != 0
-	if limited && !c.retrier.InDoubt() && time.Until(c.end.at)-delay < lastTryMin {
+	if routing.OverLimit(c.retrier.Last()) && !c.retrier.InDoubt() && time.Until(c.end.at)-delay < lastTryMin {
 		return math.MaxInt64
 	}
 	return delay

@@ -72,7 +72,7 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		if e.RetryAfter > 0 {
 			return c.overloaded(e)
 		}
-		if e.What == kv.MemoryLimit && e.LimitValue != 0 {
+		if OverLimit(e) {
 			return c.overLimit(e)
 		}
 		if e.What != kv.MemoryLimit { // a node that is low on memory is still the leader
@@ -123,6 +123,9 @@ func (c *Retrier) overloaded(e *kv.Error) Action {
 	c.state = stateWaiting
 	return Action{Kind: Wait, Delay: d}
 }
+
+// OverLimit reports whether e, which may be nil, is the refusal of a user's limit.
+func OverLimit(e *kv.Error) bool { return e != nil && e.What == kv.MemoryLimit && e.LimitValue != 0 }
 
 // overLimit handles the refusal of a user's limit (rule U13). The node's queue for the user is full, and
 // quick retries would cost it more than serving the requests.

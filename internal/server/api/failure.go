@@ -24,7 +24,7 @@ type Failure struct {
 // Error implements the error interface.
 func (f *Failure) Error() string { return kv.Kind(f.Detail.Kind).String() + ": " + f.Detail.Message }
 
-// Overloaded reports whether err is a Failure that advises a later retry.
+// Overloaded reports whether err is the Failure of an overload. That of a hot key advises a retry too.
 func Overloaded(err error) bool {
 	f, ok := err.(*Failure)
 	return ok && f.Detail.RetryAfterMillis != 0 && f.Detail.What != kv.WaitersLimit
