@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -267,9 +268,11 @@ func raise(a *atomic.Int64, to int64) {
 	}
 }
 
-// transient reports whether a fault or a deadline explains an error.
+// transient reports whether a fault, a deadline or an overload explains an error. A node refuses a
+// request that a stalled partition can no longer answer in time (M9).
 func transient(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, client.ErrAmbiguous) ||
+		errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) ||
 		slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled}, status.Code(err)) ||
 		slices.Contains([]kv.Kind{kv.Unavailable, kv.NotLeader, kv.Timeout, kv.Canceled, kv.StaleTerm, kv.Aborted, kv.Ambiguous, kv.Conflict}, kv.KindOf(err))
 }
