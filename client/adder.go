@@ -193,7 +193,7 @@ func (a *Adder) update(calls []*adderCall, net *netAdditions) (Commit, error) {
 	defer cancel()
 	return calls[0].client.Update(ctx, func(_ context.Context, tx *Tx) error {
 		for _, x := range net.list {
-			tx.add(x.Key, x.If.expect, x.Delta, nil)
+			tx.add(x.Key, x.Delta, writeSettings{expect: x.If})
 		}
 		return nil
 	})

@@ -107,26 +107,19 @@ func (d delegate) ValidateReads(ctx context.Context, tx *Tx) error {
 	return tx.commitError(err)
 }
 
-// AddIn is like Tx.Add, with the options of Client.Add that make the key expire. With any of them,
-// it reads the key.
-func (delegate) AddIn(ctx context.Context, tx *Tx, key []byte, delta int64, opts ...WriteOption) error {
-	if len(opts) == 0 {
-		tx.Add(key, delta)
-		return nil
-	}
+// AddIn is like Tx.Add, with the options of Client.Add.
+func (delegate) AddIn(tx *Tx, key []byte, delta int64, opts ...WriteOption) {
 	var s writeSettings
 	for _, o := range opts {
 		o(&s)
 	}
-	_, err := tx.addExpiring(ctx, key, s, delta)
-	return err
+	tx.add(key, delta, s)
 }
 
-// RenewIn is like Client.Renew, as a step of a transaction.
-func (delegate) RenewIn(ctx context.Context, tx *Tx, key []byte, ttl time.Duration) error {
-	var s writeSettings
-	WithTTL(ttl)(&s)
-	return tx.renew(ctx, key, s)
+// RenewIn is like Client.Renew, as the only write of a key in a transaction. The commit fails with an
+// *ExpectationError if the key does not exist.
+func (delegate) RenewIn(tx *Tx, key []byte, ttl time.Duration) {
+	tx.Put(key, nil, renewOptions(ttl)...)
 }
 
 // IsCommitToken reports whether s has the form of a commit token.

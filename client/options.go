@@ -102,7 +102,7 @@ type ScanOption interface{ scan(*scanSettings) }
 // ReadOption is an option for Get and GetMany. Every ReadOption is also a ScanOption.
 type ReadOption interface {
 	ScanOption
-	read(*anyBound)
+	isReadOption()
 }
 
 type scanSettings struct {
@@ -110,6 +110,7 @@ type scanSettings struct {
 	limit    int
 	reverse  bool
 	keysOnly bool
+	expiry   bool
 	after    []byte // for List only
 	borrow   bool   // each row is copied before the scan advances (router.ScanQuery.Borrow)
 }
@@ -142,9 +143,11 @@ func KeysOnly() ScanOption { return scanOption(func(s *scanSettings) { s.keysOnl
 type WriteOption func(*writeSettings)
 
 type writeSettings struct {
-	expect Expect
-	life   lifetime
-	bad    *kv.Error // set by an invalid option
+	expect                 Expect
+	ttl                    time.Duration
+	lease                  *Lease
+	keep, permanent, renew bool
+	bad                    *kv.Error // set by an invalid option
 }
 
 // If makes a Put or Delete conditional. If the key does not meet the condition, the write has no
@@ -163,14 +166,14 @@ func If(e Expect) WriteOption {
 	}
 }
 
-// WithTTL makes the key of a Put or an Add expire d after the commit, measured in cluster time. The
-// key is usually deleted within two seconds of expiring. A later write replaces the TTL, unless it
-// has KeepTTL: a write with WithTTL starts a new one, and a write with neither makes the key
-// permanent. Keys expire individually, even if they were written together.
+// WithTTL makes the key of a Put or an Add expire d after the commit, measured in cluster time. Within a
+// second after that, reads and writes of the key find it missing. A later write with WithTTL starts a new
+// TTL. Otherwise an Add keeps the TTL, and a Put makes the key permanent unless it has KeepTTL. Keys
+// expire individually, even if they were written together.
 func WithTTL(d time.Duration) WriteOption {
 	return func(s *writeSettings) {
-		s.life.ttl = d
-		if err := s.life.check(); err != nil {
+		var err *kv.Error
+		if s.ttl, err = checkTTL(d); err != nil {
 			s.bad = err
 		}
 	}
@@ -178,10 +181,10 @@ func WithTTL(d time.Duration) WriteOption {
 
 // WithLease binds the key of a Put or an Add to a lease, so that the key exists as long as the
 // process that renews the lease. The key is usually deleted within two seconds after the lease ends.
-// A later write of the key replaces the binding, unless it has KeepTTL.
+// Later writes keep or replace the binding as they do a TTL.
 func WithLease(l *Lease) WriteOption {
 	return func(s *writeSettings) {
-		s.life.lease = l
+		s.lease = l
 		if l == nil {
 			s.bad = kv.Errorf(kv.Invalid, "WithLease was given a nil lease: create one with GrantLease")
 		}
@@ -244,7 +247,7 @@ type anyBound struct {
 	most  Bound
 }
 
-func (o anyBound) read(b *anyBound)     { *b = o }
+func (anyBound) isReadOption()          {}
 func (o anyBound) scan(s *scanSettings) { s.bound = o }
 
 // WithBound sets the staleness of a read. The default is Strong.

@@ -23,7 +23,7 @@ type buffered struct {
 	value  []byte    // the value, if kind is WritePut
 	delta  int64     // the amount to add, if kind is WriteAdd
 	expect kv.Expect // condition on the state before the transaction
-	life   lifetime  // when the key expires, if kind is WritePut
+	life   kv.LifeChange
 }
 
 // over applies the write to the stored value base and returns what the transaction sees. found
@@ -137,7 +137,7 @@ func (o *overlay) checkCondition(key []byte, expect kv.Expect, written bool) *kv
 }
 
 // put buffers a put or a deletion.
-func (o *overlay) put(key, value []byte, kind kv.WriteKind, expect kv.Expect, life lifetime) *kv.Error {
+func (o *overlay) put(key, value []byte, kind kv.WriteKind, expect kv.Expect, life kv.LifeChange) *kv.Error {
 	old, written := o.find(key)
 	if err := o.checkCondition(key, expect, written); err != nil {
 		return err
@@ -145,38 +145,33 @@ func (o *overlay) put(key, value []byte, kind kv.WriteKind, expect kv.Expect, li
 	if written {
 		expect = old.expect
 	}
-	// KeepTTL refers to the key as the transaction sees it: its earlier write, or no key at all in
-	// a deleted range. Only otherwise does the commit look up the stored lifetime.
-	switch {
-	case !life.keep:
-	case written:
-		life = old.life.or(life)
-	case o.isCleared(key):
-		life.keep = false
+	if written || o.isCleared(key) {
+		life = lifeAfter(old, kind, life)
 	}
 	o.set(&buffered{key: key, kind: kind, value: value, expect: expect, life: life})
 	return nil
 }
 
 // add buffers an addition.
-func (o *overlay) add(key []byte, delta int64, expect kv.Expect) *kv.Error {
+func (o *overlay) add(key []byte, delta int64, expect kv.Expect, life kv.LifeChange) *kv.Error {
 	old, written := o.find(key)
 	if err := o.checkCondition(key, expect, written); err != nil {
 		return err
 	}
+	if !written && !o.isCleared(key) {
+		o.set(&buffered{key: key, kind: kv.WriteAdd, delta: delta, expect: expect, life: life})
+		return nil
+	}
+	life = lifeAfter(old, kv.WriteAdd, life)
 	if written && old.kind == kv.WriteAdd {
 		if overflows(old.delta, delta) {
 			return kv.Errorf(kv.Invalid, "key %q: the sum of the additions overflows 64 bits", key)
 		}
-		o.set(&buffered{key: key, kind: kv.WriteAdd, delta: old.delta + delta, expect: old.expect})
-		return nil
-	}
-	if !written && !o.isCleared(key) {
-		o.set(&buffered{key: key, kind: kv.WriteAdd, delta: delta, expect: expect})
+		o.set(&buffered{key: key, kind: kv.WriteAdd, delta: old.delta + delta, expect: old.expect, life: life})
 		return nil
 	}
 	// The transaction has put or deleted the key, so the sum does not depend on the stored value.
-	next := &buffered{key: key, kind: kv.WritePut}
+	next := &buffered{key: key, kind: kv.WritePut, life: life}
 	var err *kv.Error
 	if written {
 		next.expect = old.expect

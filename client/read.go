@@ -14,6 +14,10 @@ import (
 func (c *Client) Get(ctx context.Context, key []byte, opts ...ReadOption) (_ Pair, failure error) {
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "get", Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
+	return c.getPair(ctx, key, opts)
+}
+
+func (c *Client) getPair(ctx context.Context, key []byte, opts []ReadOption) (Pair, error) {
 	from, err := c.readFrom(ctx, key, opts)
 	if err != nil {
 		return Pair{}, typed(err)
@@ -49,7 +53,9 @@ func (c *Client) get(ctx context.Context, ks kv.Keyspace, key []byte, from route
 		return Pair{}, false, err
 	}
 	row := &a.Rows[0]
-	return pairOf(key, row.Value, row.Version), true, nil
+	p := pairOf(key, row.Value, row.Version)
+	p.Expires = expiresOf(row)
+	return p, true, nil
 }
 
 // pairOf copies a key and a value into a Pair, with a single allocation.
@@ -68,11 +74,20 @@ func (c *Client) readFrom(ctx context.Context, key []byte, opts []ReadOption) (r
 	if len(opts) == 0 {
 		return router.From{}, nil
 	}
-	var b anyBound
+	var s scanSettings
 	for _, o := range opts {
-		o.read(&b)
+		o.scan(&s)
 	}
-	return c.from(ctx, b)
+	return c.fromSettings(ctx, &s)
+}
+
+// fromSettings converts the bound and the other options of a read to a router.From.
+func (c *Client) fromSettings(ctx context.Context, s *scanSettings) (router.From, *kv.Error) {
+	from, err := c.from(ctx, s.bound)
+	if err == nil && s.expiry {
+		from.ExpiryOptions, err = expiryOptions(c.router.ClusterVersion(), true)
+	}
+	return from, err
 }
 
 // from converts a bound to a router.From.
@@ -182,6 +197,7 @@ func (c *Client) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, fro
 	pairs := make([]Pair, len(keys))
 	for i := range found {
 		pairs[i] = Pair{Key: ks.UserKey(full[i]), Value: found[i].Row.Value, Version: found[i].Row.Version}
+		pairs[i].Expires = expiresOf(&found[i].Row)
 	}
 	return pairs, nil
 }
@@ -221,7 +237,7 @@ func (c *Client) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq
 			if !ok {
 				return
 			}
-			if !yield(copies.pair(q.Keyspace.UserKey(row.Key), row.Value, row.Version), nil) {
+			if !yield(copies.row(&q.Keyspace, &row), nil) {
 				return
 			}
 		}
@@ -233,6 +249,13 @@ func (c *Client) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq
 type arena struct{ room []byte }
 
 const arenaBytes = 4 << 10
+
+// row copies a row of a keyspace.
+func (a *arena) row(ks *kv.Keyspace, row *kv.Row) Pair {
+	p := a.pair(ks.UserKey(row.Key), row.Value, row.Version)
+	p.Expires = expiresOf(row)
+	return p
+}
 
 func (a *arena) pair(key, value []byte, version Timestamp) Pair {
 	n := len(key) + len(value)
@@ -270,10 +293,11 @@ func (c *Client) scanQuery(ctx context.Context, r Range, opts []ScanOption) (rou
 	if err := s.check(); err != nil {
 		return router.ScanQuery{}, err
 	}
-	from, err := c.from(ctx, s.bound)
+	from, err := c.fromSettings(ctx, &s)
 	if err != nil {
 		return router.ScanQuery{}, err
 	}
+	from.Present = s.bound == anyBound{} && c.router.ClusterVersion() >= kv.VersionSafeDefaults
 	ks, err := c.ownKeyspace(ctx)
 	return router.ScanQuery{
 		Keyspace: ks,

@@ -241,7 +241,7 @@ func (s *Snapshot) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.S
 		var copies arena
 		for found.more {
 			row := found.next
-			if !yield(copies.pair(q.Keyspace.UserKey(row.Key), row.Value, row.Version), nil) {
+			if !yield(copies.row(&q.Keyspace, &row), nil) {
 				return
 			}
 			if err = found.advance(); err != nil {

@@ -52,9 +52,10 @@ type attempt struct {
 	// overtaken is the error of a read that can succeed only in a new attempt.
 	overtaken  *kv.Error
 	onCommit   []func(Commit)
-	expiring   expiring
-	owners     []*lockWaiter  // locks and leaderships to check before the commit (Tx.FenceOwner)
-	unreleased *kv.Protection // claims that the commit may not release
+	expires    bool               // a write changes a lifetime in another way than by default
+	leases     map[LeaseID]*Lease // those of WithLease
+	owners     []*lockWaiter      // locks and leaderships to check before the commit (Tx.FenceOwner)
+	unreleased *kv.Protection     // claims that the commit may not release
 }
 
 // space holds a transaction's reads and writes in one keyspace.
@@ -86,6 +87,7 @@ func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 		a.view.claims.keys, a.view.claims.all = r.losses.next(&c.hot, r.settings.protection)
 		a.unreleased = a.view.claims.all
 	}
+	a.view.present = c.router.ClusterVersion() >= kv.VersionSafeDefaults
 	a.view.opened = c.router.Keyspaces()
 	if !r.managed {
 		a.view.releaseOnGC()
@@ -165,32 +167,40 @@ func (t *Tx) Put(key, value []byte, opts ...WriteOption) {
 }
 
 func (t *Tx) put(key, value []byte, s writeSettings) {
-	err := checkKey(key)
-	switch {
-	case err != nil:
-	case len(value) > kv.ValueBytesMax:
+	life, err := s.life(kv.WritePut)
+	if len(value) > kv.ValueBytesMax {
 		err = kv.LimitError("value bytes", kv.ValueBytesMax, int64(len(value)), "store the value in parts")
-	case s.bad != nil:
-		err = s.bad
 	}
-	t.write(key, err, func(o *overlay) *kv.Error {
-		t.expiring.any = t.expiring.any || s.life != lifetime{}
-		return o.put(key, value, kv.WritePut, s.expect.expect, s.life)
+	t.write(key, cmp.Or(checkKey(key), err), func(o *overlay) *kv.Error {
+		t.noteLife(life, s.lease)
+		return o.put(key, value, kv.WritePut, s.expect.expect, life)
 	})
+}
+
+// noteLife records what the commit must prepare for a write's lifetime. lease may be nil. a.mu must be held.
+func (a *attempt) noteLife(life kv.LifeChange, lease *Lease) {
+	a.expires = a.expires || life.Mode != kv.LifeDefault
+	if lease == nil {
+		return
+	}
+	if a.leases == nil {
+		a.leases = map[LeaseID]*Lease{}
+	}
+	a.leases[lease.id] = lease
 }
 
 // Delete deletes a key. It is not an error if the key does not exist.
 func (t *Tx) Delete(key []byte) {
 	key = slices.Clone(key)
 	t.write(key, checkKey(key), func(o *overlay) *kv.Error {
-		return o.put(key, nil, kv.WriteDelete, kv.Expect{}, lifetime{})
+		return o.put(key, nil, kv.WriteDelete, kv.Expect{}, kv.LifeChange{})
 	})
 }
 
-// Add adds delta to a key that holds a decimal integer. A missing key counts as 0. Add does not
-// read the key, so transactions that only add to a key do not conflict. Reading the sum within the
+// Add adds delta to a key that holds a decimal integer. A missing key counts as 0, and the key keeps its
+// TTL and lease. Add does not read the key, so transactions that only add to a key do not conflict. Reading the sum within the
 // transaction counts as an ordinary read, and can conflict.
-func (t *Tx) Add(key []byte, delta int64) { t.add(key, kv.Expect{}, delta, nil) }
+func (t *Tx) Add(key []byte, delta int64) { t.add(key, delta, writeSettings{}) }
 
 // AddIf is like Add, but the commit fails with an *ExpectationError, and writes nothing, unless the
 // key meets the condition want. The key's leader checks the condition, so a transfer needs no read:
@@ -200,12 +210,16 @@ func (t *Tx) Add(key []byte, delta int64) { t.add(key, kv.Expect{}, delta, nil) 
 //
 // The condition refers to the key before the transaction, so AddIf must be the key's first write.
 func (t *Tx) AddIf(key []byte, want Expect, delta int64) {
-	t.add(key, want.expect, delta, want.check())
+	t.add(key, delta, writeSettings{expect: want, bad: want.check()})
 }
 
-func (t *Tx) add(key []byte, expect kv.Expect, delta int64, invalid *kv.Error) {
+func (t *Tx) add(key []byte, delta int64, s writeSettings) {
 	key = slices.Clone(key)
-	t.write(key, cmp.Or(checkKey(key), invalid), func(o *overlay) *kv.Error { return o.add(key, delta, expect) })
+	life, err := s.life(kv.WriteAdd)
+	t.write(key, cmp.Or(checkKey(key), err), func(o *overlay) *kv.Error {
+		t.noteLife(life, s.lease)
+		return o.add(key, delta, s.expect.expect, life)
+	})
 }
 
 // DeleteRange deletes all keys in a range, except for the fences that the transaction passes (see

@@ -72,7 +72,7 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	case a.overtaken != nil:
 		return done, a.overtaken
 	}
-	// expand and expire both add reads and writes, so they precede plan. expand also precedes the
+	// expand and index both add reads and writes, so they precede plan. expand also precedes the
 	// test for an anchor, because a deleted range may yield the transaction's only writes.
 	if err := a.expand(ctx); err != nil {
 		return done, err
@@ -82,14 +82,14 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 		done.Stats.ReadKeys = a.readKeys()
 		return done, a.checkOwners(ctx)
 	}
-	if a.expiring.any {
-		if err := a.expire(ctx); err != nil {
-			if err.Kind == kv.Ambiguous { // not ambiguous for the caller, as the commit was not sent
-				err = (&kv.Error{Kind: kv.Unavailable, Late: err.Late}).
-					WithMessage("cannot prepare the expiry of the keys: %s", err.Quote()).
-					WithRemedy("; nothing was committed")
-			}
-			return done, err
+	var entries *routing.Expiring
+	if a.expires {
+		err := a.markLeases(ctx)
+		if err == nil && a.client.indexed(ctx) {
+			entries, err = a.index(ctx)
+		}
+		if err != nil {
+			return done, a.client.upgradedSince(ctx, unsent(err))
 		}
 	}
 	plan, err := a.plan(ctx)
@@ -102,8 +102,11 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	}
 	done.Stats.ReadKeys = a.readKeys()
 	done.Stats.WrittenKeys = len(plan.Writes)
-	if done, err = a.send(ctx, plan, done); err == nil && a.expiring.any {
-		a.refile(ctx, done.Timestamp)
+	if done, err = a.send(ctx, plan, done); err == nil && entries != nil {
+		a.refile(ctx, entries, done.Timestamp)
+	}
+	if entries != nil {
+		err = a.client.upgradedSince(ctx, err)
 	}
 	return done, err
 }
@@ -130,7 +133,7 @@ func (a *attempt) plan(ctx context.Context) (*kv.Commit, *kv.Error) {
 			return nil, err
 		}
 		for _, b := range s.writes.in(Range{}) {
-			w := kv.Write{Kind: b.kind, Key: ks.FullKey(b.key), Value: b.value, Delta: b.delta, Expect: b.expect}
+			w := kv.Write{Kind: b.kind, Key: ks.FullKey(b.key), Value: b.value, Delta: b.delta, Expect: b.expect, Life: b.life}
 			if s == a.anchor.space && bytes.Equal(b.key, a.anchor.key) {
 				c.Writes[0] = w
 			} else {

@@ -19,6 +19,9 @@ type TxID = kv.TxID
 type Pair struct {
 	Key, Value []byte
 	Version    Timestamp // timestamp of the commit that wrote it; 0 if the key does not exist
+	// Expires is the time at which the key expires, in cluster time. It is set only with WithExpiry, and
+	// only if the key has a TTL.
+	Expires time.Time
 }
 
 // Range is the half-open key range [Start, End). A nil bound leaves that side open. Reads treat an

@@ -25,6 +25,7 @@ type view struct {
 
 	mu       sync.Mutex
 	at       Timestamp // 0 until determined
+	present  bool      // see kv.ExpiryOptions.Present; immutable
 	stale    bool      // any replica may serve the reads
 	spaces   map[string]kv.Keyspace
 	claims   claims
@@ -109,7 +110,7 @@ func (v *view) timestamp() Timestamp {
 // from returns the parameters for a read at the given timestamp. If the user chose the timestamp,
 // any replica may serve the read.
 func (v *view) from(at Timestamp) router.From {
-	return router.From{At: at, Stale: kv.Stale{Follower: v.stale}}
+	return router.From{At: at, Stale: kv.Stale{Follower: v.stale}, ExpiryOptions: kv.ExpiryOptions{Present: v.present}}
 }
 
 // keyspace resolves a keyspace name. A name resolves to the same keyspace for the lifetime of the
@@ -305,8 +306,13 @@ type rows struct {
 func (v *view) scan(ctx context.Context, q router.ScanQuery) (*rows, *kv.Error) {
 	r := &rows{}
 	q.Meter = v.meter
-	err := v.readIn(ctx, q.Keyspace, func(at Timestamp) (_ Timestamp, err *kv.Error) {
+	err := v.readIn(ctx, q.Keyspace, func(at Timestamp) (Timestamp, *kv.Error) {
+		wanted, err := expiryOptions(v.router.ClusterVersion(), q.Lifetimes)
+		if err != nil {
+			return 0, err
+		}
 		q.From = v.from(v.claim(ctx, at, nil))
+		q.Lifetimes = wanted.Lifetimes
 		r.scan = v.router.Scan(ctx, q)
 		r.next, r.more, err = r.scan.Next()
 		return r.scan.Timestamp(), err
@@ -363,6 +369,7 @@ func queryOf(ks kv.Keyspace, r Range, s *scanSettings) (router.ScanQuery, *kv.Er
 		Keyspace: ks,
 		Start:    r.Start,
 		End:      r.End,
+		From:     router.From{ExpiryOptions: kv.ExpiryOptions{Lifetimes: s.expiry}},
 		Reverse:  s.reverse,
 		KeysOnly: s.keysOnly,
 		Limit:    s.limit,

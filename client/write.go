@@ -35,7 +35,7 @@ func (c *Client) CompareAndSet(
 }
 
 // Add atomically adds delta to a key that holds a decimal integer, and returns the sum. A missing
-// key counts as 0. With WithTTL, WithLease or KeepTTL, Add is a transaction that reads the key.
+// key counts as 0. The key keeps its TTL and lease, unless an option says otherwise.
 func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...WriteOption) (int64, Commit, error) {
 	done, sums, err := c.write(ctx, "add", key, kv.Write{Kind: kv.WriteAdd, Delta: delta}, opts)
 	if err != nil {
@@ -67,18 +67,15 @@ func (c *Client) write(
 			o(&s)
 		}
 		w.Expect = s.expect.expect
-		switch {
-		case s.bad != nil:
-			return Commit{}, nil, typed(s.bad)
-		case s.life == lifetime{}:
-		case w.Kind == kv.WriteDelete:
-			return Commit{}, nil, typed(kv.Errorf(kv.Invalid,
-				"a Delete cannot have a TTL or a lease: to delete a key later, use Renew"))
-		case w.Kind == kv.WriteAdd:
-			return c.addExpiring(ctx, key, s, w.Delta)
-		default:
-			done, err := c.putExpiring(ctx, key, s, w.Value)
-			return done, nil, err
+		var err *kv.Error
+		if w.Life, err = s.life(w.Kind); err == nil && s.lease != nil {
+			err = s.lease.mark(ctx)
+		}
+		if err != nil {
+			return Commit{}, nil, typed(err)
+		}
+		if w.Life.Mode != kv.LifeDefault && c.indexed(ctx) {
+			return c.writeIndexed(ctx, key, &w, s)
 		}
 	}
 	for {

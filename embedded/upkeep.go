@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/assembly"
 	"github.com/kvd-db/kvd/internal/durable"
+	"github.com/kvd-db/kvd/internal/expiry/index"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -41,9 +42,9 @@ type ledger struct {
 	// Leases has the end of each lease that this run has found and not renewed. It is zero for a lease that
 	// a client in another process may hold (rule R13a).
 	Leases map[kv.LeaseID]time.Time
-	Round  time.Time               // when the latest round of collection began
-	Next   kv.Key                  // where it continues; nil if it has ended
-	Pruned [kv.ExpiryShards][]byte // where the pruning of the expiry index continues
+	Round  time.Time // when the latest round of collection began
+	Next   kv.Key    // where it continues; nil if it has ended
+	index.Progress
 }
 
 // upkeep does at the start of a run the background work that short runs leave undone.
@@ -91,7 +92,7 @@ func (u *upkeep) catchUp(ctx context.Context) (err error) {
 	}
 	sweeping, cancel := context.WithTimeout(ctx, expireMax)
 	defer cancel()
-	u.node.Sweeper().Sweep(sweeping, &u.Pruned)
+	u.node.Sweep(sweeping, &u.Progress)
 	if !portless {
 		return nil
 	}

@@ -74,6 +74,9 @@ type DropKeyspace struct {
 	// DismissThrough deletes the saved LostWrite records, which forced keyspace drops leave
 	// behind, up to and including this Seq.
 	DismissThrough uint64
+	// Converted is the ID of KeyspaceExpiry, whose entries have all been stored with their keys. It is dropped
+	// even if it is protected. Only nodes set this field.
+	Converted KeyspaceID
 }
 
 // TopologyQuery requests the named keyspace, its partitions and all nodes. An empty name selects
@@ -160,7 +163,7 @@ type AdminResponse struct {
 	Operators    *OperatorsAnswer
 	Events       *EventsAnswer
 	Policy       *PolicyAnswer
-	Lifetime     *Lifetime
+	Lifetime     *Remaining
 	Members      *MembersAnswer
 }
 
@@ -186,6 +189,9 @@ type Topology struct {
 	Drawn Drawn
 	// Version is the cluster version as the responding node knows it. It is 0 before release 0.6.0.
 	Version Version
+	// LifetimesFrom is the timestamp from which all versions that can be read carry their own lifetimes. It is
+	// 1 if they always did, and 0 while some may be in KeyspaceExpiry instead.
+	LifetimesFrom Timestamp
 	// Farthest is the longest round trip from the responding node to another. It is 0 within a region,
 	// and before release 0.6.0.
 	Farthest time.Duration

@@ -66,16 +66,16 @@ func (c *ClusterTime) Provisional(t Timestamp) bool {
 	return c.Now == 0 || -c.Offset > OutageTrustedMax
 }
 
-// ClaimedEnd returns the time at which the key of e expires if the wall clocks were right at all starts
+// ClaimedEnd returns the time at which the TTL of l elapses if the wall clocks were right at all starts
 // that are in doubt.
-func (c *ClusterTime) ClaimedEnd(e *Expiry) Timestamp {
+func (c *ClusterTime) ClaimedEnd(l Lifetime) Timestamp {
 	var lag time.Duration
 	for _, d := range c.Doubts {
-		if d.Bound <= e.Start() {
+		if d.Bound <= l.Start {
 			lag = d.By
 		}
 	}
-	return c.End(e) + MakeTimestamp(lag.Milliseconds(), 0)
+	return c.End(l) + MakeTimestamp(lag.Milliseconds(), 0)
 }
 
 // Wall returns the time according to the wall clocks.
@@ -93,13 +93,13 @@ func (c *ClusterTime) SteppedSince(t Timestamp) (sum time.Duration) {
 	return sum
 }
 
-// End returns the time at which the key of the expiry entry e expires: Expiry.End plus the clock's
-// forward jumps since its TTL started. c may be nil.
-func (c *ClusterTime) End(e *Expiry) Timestamp {
+// End returns the time at which the TTL of l elapses: Lifetime.End plus the clock's forward jumps since
+// its start. c may be nil.
+func (c *ClusterTime) End(l Lifetime) Timestamp {
 	if c == nil {
-		return e.End()
+		return l.End()
 	}
-	return e.End() + MakeTimestamp(c.SteppedSince(e.Start()).Milliseconds(), 0)
+	return l.End() + MakeTimestamp(c.SteppedSince(l.Start).Milliseconds(), 0)
 }
 
 // Verifies reports whether all timestamps between from and to are within TimeErrorMax of the time

@@ -34,8 +34,6 @@ const (
 	// ExpiryShards is the number of shards of the expiry index, and its initial number of
 	// partitions.
 	ExpiryShards = 16
-	// TTLMax is the longest allowed TTL of a key.
-	TTLMax = 100 * 365 * 24 * time.Hour
 	// ExpiryKept is a flag in Expiry.No. It marks an entry that keeps the TTL of an earlier version
 	// of its key. The TTL then ends exactly at Due, however long the commit takes.
 	ExpiryKept = 1 << 31
@@ -143,7 +141,15 @@ func DecodeExpiry(key, value []byte, version Timestamp) (e Expiry, err error) {
 }
 
 // End returns the time at which the key expires. It is meaningless for an entry with a lease.
-func (e *Expiry) End() Timestamp { return e.Start() + MakeTimestamp(e.TTL.Milliseconds(), 0) }
+func (e *Expiry) End() Timestamp { return e.Lifetime().End() }
+
+// Lifetime returns the lifetime that the entry gives its key.
+func (e *Expiry) Lifetime() Lifetime {
+	if e.Lease != 0 {
+		return Lifetime{Lease: e.Lease}
+	}
+	return Lifetime{TTL: e.TTL, Start: e.Start()}
+}
 
 // Start returns the time from which the TTL is counted.
 func (e *Expiry) Start() Timestamp {

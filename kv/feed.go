@@ -20,6 +20,7 @@ const FeedWaitMax = 2 * time.Second
 type Changed struct {
 	Row
 	Deleted  bool // the change deleted the key
+	Expired  bool // with ExpiryOptions.Lifetimes: it did so because the key's TTL or lease had ended
 	ID       TxID // the transaction's ID, on the first key that it wrote; otherwise zero
 	Previous *Row // the previous row if Feed.Previous was set; nil if the key was absent
 }

@@ -91,6 +91,19 @@ func (t Timestamp) UnixMillis() int64 { return int64(t >> TimestampCounterBits) 
 // Counter returns the counter component, which orders timestamps within a millisecond.
 func (t Timestamp) Counter() uint32 { return uint32(t & (1<<TimestampCounterBits - 1)) }
 
+// Add returns t moved by d, in whole milliseconds. The result is at least 0.
+func (t Timestamp) Add(d time.Duration) Timestamp {
+	if d < 0 {
+		return t - min(t, MakeTimestamp(-d.Milliseconds(), 0))
+	}
+	return t + MakeTimestamp(d.Milliseconds(), 0)
+}
+
+// Sub returns the time from u to t, in whole milliseconds.
+func (t Timestamp) Sub(u Timestamp) time.Duration {
+	return time.Duration(t.UnixMillis()-u.UnixMillis()) * time.Millisecond
+}
+
 // EndOfMillisecond returns the last timestamp that has the same time component.
 func (t Timestamp) EndOfMillisecond() Timestamp { return t | (1<<TimestampCounterBits - 1) }
 

@@ -54,6 +54,7 @@ type Read struct {
 	// transaction's claims, and fails with Conflict if a key has changed (rule K4).
 	Unchanged Timestamp
 	Stale
+	ExpiryOptions
 	// Across, if set, makes the node read these portions instead of Keys. Rows and Found of the
 	// response cover the keys of all portions in order. Both are empty if any portion was not read.
 	Across []Portion
@@ -111,6 +112,7 @@ type Scan struct {
 	After Timestamp
 	Feed  *Feed
 	Stale
+	ExpiryOptions
 	// Across, if set, makes the node search these portions instead of Span, and return no rows.
 	// Response.Found is false for each portion that certainly has no row or, with Feed, no change.
 	Across []Portion
@@ -139,13 +141,15 @@ type Expect struct {
 type ExpectKind uint8
 
 // The kinds of condition: none, the key is absent, the key has a given version, the key has a given
-// value, and the key holds a decimal integer within bounds. For the last, an absent key counts as 0.
+// value, the key holds a decimal integer within bounds, and the key exists. For the bounds, an absent key
+// counts as 0.
 const (
 	ExpectNothing ExpectKind = 0
 	ExpectAbsent  ExpectKind = 1
 	ExpectVersion ExpectKind = 2
 	ExpectValue   ExpectKind = 3
 	ExpectBetween ExpectKind = 4
+	ExpectPresent ExpectKind = 5 // requires VersionSafeDefaults
 )
 
 // Write is one put, delete or add within a Commit.
@@ -155,6 +159,7 @@ type Write struct {
 	Value  []byte // for WritePut
 	Delta  int64  // for WriteAdd
 	Expect Expect
+	Life   LifeChange // for WritePut and WriteAdd
 }
 
 // ReadMark is a key that a transaction has read. The commit fails with Conflict if the key has a
@@ -214,6 +219,7 @@ type Row struct {
 	Key     Key
 	Value   []byte
 	Version Timestamp
+	Life    *RowLifetime // with ExpiryOptions.Lifetimes, if the version expires
 }
 
 // Response is the response to a Request. The comment of each field names the operations for which

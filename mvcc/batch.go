@@ -34,6 +34,8 @@ type Batch struct {
 	grown    grown
 	tally    Tally // versions written since the last call of TakeTally
 	sampler  *Sampler
+	expiring *[]Expiring // see NoteExpiring
+	key      []byte      // buffer for the keys of the lifetime index
 	changes  changeListWriter
 	// late is set if the batch may write versions below existing versions of the same keys.
 	late bool
@@ -111,60 +113,54 @@ func (b *Batch) step() {
 
 // Put writes a version of k. id is the ID of the writing transaction, or zero if there is none.
 func (b *Batch) Put(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte) error {
-	return b.version(k, ts, id, value, false)
+	return b.Write(k, Version{Timestamp: ts, ID: id, Value: value})
 }
 
 // Delete writes a tombstone, which makes k absent as of ts.
 func (b *Batch) Delete(k kv.Key, ts kv.Timestamp, id kv.TxID) error {
-	return b.version(k, ts, id, nil, true)
+	return b.Write(k, Version{Timestamp: ts, ID: id, Tombstone: true})
 }
 
 // PutResolved writes a prepared transaction's value or tombstone at its commit timestamp. The key
 // may already have newer versions.
 //
-// If a version exists at ts, it is left unchanged. A delayed duplicate of a prepare can lock the
+// If a version exists at that timestamp, it is left unchanged. A delayed duplicate of a prepare can lock the
 // key again after it was resolved (rule H9), and an increment evaluated at that point would have a
 // different result.
 //
-// ts must be above the partition's GC threshold. Below the threshold, the version that overwrote
+// v must be above the partition's GC threshold. Below the threshold, the version that overwrote
 // this one may already have been collected (rule J2).
-func (b *Batch) PutResolved(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, tombstone bool) error {
-	if tombstone {
-		value = nil
-	}
-	if err := checkVersion(k, ts, value); err != nil {
+func (b *Batch) PutResolved(k kv.Key, v Version) error {
+	if err := checkVersion(k, &v); err != nil {
 		return err
 	}
 	if invariant.Expensive {
-		if err := b.checkResolved(k, Version{Timestamp: ts, ID: id}); err != nil {
+		if err := b.checkResolved(k, Version{Timestamp: v.Timestamp, ID: v.ID}); err != nil {
 			return err
 		}
 	}
-	if there, err := b.resolvedBefore(k, ts); err != nil || there {
+	if there, err := b.resolvedBefore(k, v.Timestamp); err != nil || there {
 		return err
 	}
-	return b.setVersion(k, ts, id, value, tombstone)
+	return b.setVersion(k, &v)
 }
 
-// PutFirst is like PutResolved, but the caller guarantees that no version exists at ts. It skips
-// the lookup, which costs more than the write.
-func (b *Batch) PutFirst(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, tombstone bool) error {
+// PutFirst is like PutResolved, but the caller guarantees that no version exists at v's timestamp. It
+// skips the lookup, which costs more than the write.
+func (b *Batch) PutFirst(k kv.Key, v Version) error {
 	if invariant.Expensive {
-		there, err := b.hasVersion(appendDataKey(nil, k, ts), k)
+		there, err := b.hasVersion(appendDataKey(nil, k, v.Timestamp), k)
 		if err != nil {
 			return err
 		}
-		invariant.Check(!there, "key %x already has a version at %v, but PutFirst requires that it has none", k, ts)
-		return b.PutResolved(k, ts, id, value, tombstone)
+		invariant.Check(!there, "key %x already has a version at %v, but PutFirst requires that it has none", k, v.Timestamp)
+		return b.PutResolved(k, v)
 	}
-	if tombstone {
-		value = nil
-	}
-	if err := checkVersion(k, ts, value); err != nil {
+	if err := checkVersion(k, &v); err != nil {
 		return err
 	}
-	b.markResolved(appendDataKey(nil, k, ts))
-	return b.setVersion(k, ts, id, value, tombstone)
+	b.markResolved(appendDataKey(nil, k, v.Timestamp))
+	return b.setVersion(k, &v)
 }
 
 // resolvedBefore reports whether k already has a version at ts, and marks that version as resolved
@@ -205,24 +201,30 @@ func (b *Batch) hasVersion(ek []byte, k kv.Key) (bool, error) {
 	return true, nil
 }
 
-func (b *Batch) version(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, tombstone bool) error {
-	if err := checkVersion(k, ts, value); err != nil {
+// Write writes a version of k, which must be its newest. It may store the newest version again with
+// another lifetime.
+func (b *Batch) Write(k kv.Key, v Version) error {
+	if err := checkVersion(k, &v); err != nil {
 		return err
 	}
 	if invariant.Expensive && !b.late {
-		if err := b.checkOrder(k, Version{Timestamp: ts, ID: id}); err != nil {
+		if err := b.checkOrder(k, Version{Timestamp: v.Timestamp, ID: v.ID}); err != nil {
 			return err
 		}
 	}
-	return b.setVersion(k, ts, id, value, tombstone)
+	return b.setVersion(k, &v)
 }
 
-// checkVersion validates the key length, value length and timestamp of a version.
-func checkVersion(k kv.Key, ts kv.Timestamp, value []byte) error {
-	if err := checkLengths(k, value); err != nil {
+// checkVersion validates the key length, value length and timestamp of a version. It removes the value
+// of a tombstone.
+func checkVersion(k kv.Key, v *Version) error {
+	if v.Tombstone {
+		v.Value = nil
+	}
+	if err := checkLengths(k, v.Value); err != nil {
 		return err
 	}
-	if ts == 0 || ts == MaxTimestamp {
+	if ts := v.Timestamp; ts == 0 || ts == MaxTimestamp {
 		return kv.Errorf(kv.Invalid,
 			"cannot write key %x at the reserved timestamp %d; use a timestamp from the oracle", k, uint64(ts))
 	}
@@ -240,9 +242,10 @@ func checkLengths(k kv.Key, value []byte) error {
 	return nil
 }
 
-func (b *Batch) setVersion(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, tombstone bool) error {
+func (b *Batch) setVersion(k kv.Key, v *Version) error {
 	b.step()
-	op := b.b.SetDeferred(1+len(k)+1+versionSuffixBytes, storedLen(id, value))
+	ts := v.Timestamp
+	op := b.b.SetDeferred(1+len(k)+1+versionSuffixBytes, storedLen(v))
 	appendDataKey(op.Key[:0], k, ts)
 	if b.pause != nil {
 		// Page faults on newly allocated memory take much longer than the copy, so touch the pages
@@ -252,18 +255,23 @@ func (b *Batch) setVersion(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, 
 			b.pause()
 		}
 	}
-	putStored(op.Value, id, value, tombstone)
+	putStored(op.Value, v)
 	stored := op.Value
 	size := int64(len(k) + len(stored))
 	b.tally = b.tally.Plus(Tally{1, size})
-	if !tombstone {
+	if !v.Tombstone {
 		b.sampler.add(k, ts, size)
 	}
 	b.grown.write(stored)
-	if err := op.Finish(); err != nil || !b.e.indexes(k) {
+	switch err := op.Finish(); {
+	case err != nil:
 		return wrapError("writing a version", err)
+	case !v.Life.IsZero():
+		return b.indexLifetime(k, v)
+	case b.e.indexes(k):
+		return b.index(k, ts, stored)
 	}
-	return b.index(k, ts, stored)
+	return nil
 }
 
 // checkOrder asserts rule B4: the versions of a key are written in timestamp order, and writes at

@@ -30,7 +30,7 @@ func backlogsChangeNoPage(t testing.TB) {
 			b := e.NewBatch()
 			for range n {
 				k, ts := kv.MakeKey(7, fmt.Append(nil, rng.IntN(300))), threshold+1+kv.Timestamp(rng.IntN(newest))
-				must(t, b.PutResolved(k, ts, kv.TxID{}, make([]byte, rng.IntN(40)<<(6*(rng.IntN(8)/7))), rng.IntN(9) == 0))
+				must(t, b.PutResolved(k, Version{Timestamp: ts, Value: make([]byte, rng.IntN(40)<<(6*(rng.IntN(8)/7))), Tombstone: rng.IntN(9) == 0}))
 			}
 			must(t, b.Commit())
 		}
@@ -128,7 +128,7 @@ func TestBacklogsBoundTheWorkOfAPage(t *testing.T) {
 		for i, k := range rand.New(rand.NewPCG(1, 1)).Perm(versions) {
 			// Only the oldest versions are read, so the others can be empty.
 			value := make([]byte, c.valueBytes*(1-min(i/(4*pageLookupsMax), 1)))
-			must(t, b.PutResolved(kv.MakeKey(7, fmt.Appendf(nil, "%06d", k)), kv.Timestamp(i+1), kv.TxID{}, value, false))
+			must(t, b.PutResolved(kv.MakeKey(7, fmt.Appendf(nil, "%06d", k)), Version{Timestamp: kv.Timestamp(i + 1), Value: value}))
 		}
 		must(t, b.Commit())
 		must(t, e.Flush())

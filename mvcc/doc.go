@@ -15,6 +15,7 @@
 //	engine key = [kind][bytes][0x00][suffix][suffix length]    (see docs/format.md)
 //	  0x01 replica state   0x02 system   0x03 data   0x04 locks   0x05 transaction records
 //	  0x06 unversioned rows   0x07 heads of long values   0x08 change lists (see EnableIndexes)
+//	  0x09 the lifetime index
 //
 // Data, locks, records and rows are all keyed by full key (a user key with its keyspace prefix)
 // within their kind, so a split or a replica snapshot selects all four with the same span.

@@ -89,7 +89,12 @@ func (e *Engine) collectOnce(a GCArgs) (GCResult, error) {
 	if a.Span.IsEmpty() || a.Threshold == 0 || a.Threshold == MaxTimestamp {
 		return GCResult{}, nil
 	}
-	g := collector{r: r, a: a, b: e.NewBatch()}
+	lifetimes, err := newLifetimeCollector(r, a.Span)
+	if err != nil {
+		return GCResult{}, err
+	}
+	defer lifetimes.close(r)
+	g := collector{r: r, a: a, b: e.NewBatch(), lifetimes: lifetimes}
 	g.b.basis = r
 	// Change lists are ordered by revision, not by key, so only the last step of a span trims them.
 	if err = g.run(); err == nil && g.res.Resume == nil {
@@ -115,6 +120,8 @@ type collector struct {
 	b      *Batch
 	res    GCResult
 	prefix []byte // of the current key
+
+	lifetimes lifetimeCollector
 }
 
 func (g *collector) run() error {
@@ -224,6 +231,9 @@ func (g *collector) delete(ek []byte, storedBytes int) error {
 	err := g.b.b.DeleteSized(ek, uint32(storedBytes), nil) // the size tells Pebble which compactions free space
 	if err == nil && storedBytes >= headFromBytes && g.b.e.indexes(ek[1:]) {
 		err = g.b.deleteKey(headKeyOf(nil, ek))
+	}
+	if err == nil {
+		err = g.lifetimes.delete(g.b, ek)
 	}
 	return wrapError("collecting garbage", err)
 }

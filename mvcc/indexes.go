@@ -17,10 +17,12 @@ func (e *Engine) EnableIndexes() { e.indexing.Store(true) }
 // indexes reports whether new versions of k are indexed.
 func (e *Engine) indexes(k kv.Key) bool { return k.Keyspace().Revisioned() && e.indexing.Load() }
 
-// indexSections returns the engine key ranges of the indexes of a partition's span.
+// indexSections returns the engine key ranges of the indexes of a partition's span. Other keyspaces than
+// revisioned ones have only the lifetime index.
 func indexSections(s kv.Span) (all []section) {
 	if !s.Start.Keyspace().Revisioned() {
-		return nil
+		lo, hi := spanBounds(kindLifetime, s)
+		return []section{newSection(kindLifetime, lo, hi)}
 	}
 	for _, kind := range indexKinds {
 		lo, hi := spanBounds(kind, s)

@@ -20,7 +20,7 @@ type SnapshotSink struct {
 	args   SnapshotArgs
 	state  ReplicaState
 	tables tables
-	index  tables // replaces the indexes: it holds the heads of the versions, and no change lists
+	index  tables // replaces the indexes: it holds heads or lifetimes, and no change lists
 	number uint32 // number of the next expected chunk
 	totals snapshotTotals
 	last   []byte // last engine key received
@@ -120,16 +120,28 @@ func (s *SnapshotSink) entries(body []byte) error {
 		if err := s.tables.set(k, v); err != nil {
 			return err
 		}
-		if k[0] == kindData && len(v) >= headFromBytes && len(s.index.sections) > 0 && s.e.indexes(k[1:]) {
-			if err := s.index.set(headKeyOf(nil, k), v[:headBytes]); err != nil {
-				return err
-			}
+		if err := s.derive(k, v); err != nil {
+			return err
 		}
 		s.last = append(s.last[:0], k...)
 		s.totals.entries++
 		s.totals.bytes += uint64(len(k) + len(v))
 	}
 	return decoded(&c, "the snapshot entries")
+}
+
+// derive adds a valid entry of the snapshot to the indexes.
+func (s *SnapshotSink) derive(ek, stored []byte) error {
+	switch {
+	case ek[0] != kindData:
+	case stored[0]&flagLifetime != 0:
+		k, ts, _ := splitDataKey(ek)
+		v, _ := splitStored(stored)
+		return lifetimeEntries(new([]byte), k, ts, v.Life, s.index.set)
+	case len(stored) >= headFromBytes && s.args.Span.Start.Keyspace().Revisioned() && s.e.indexes(ek[1:]):
+		return s.index.set(headKeyOf(nil, ek), stored[:headBytes])
+	}
+	return nil
 }
 
 func (s *SnapshotSink) end(body []byte) error {

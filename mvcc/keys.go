@@ -24,6 +24,7 @@ const (
 
 	kindHead       byte = 0x07 // the first bytes of long versions, by full key
 	kindChangeList byte = 0x08 // the keys that revisions changed, by keyspace and revision
+	kindLifetime   byte = 0x09 // the versions that expire, by full key
 )
 
 // spanKinds lists, in key order, the kinds that are keyed by full key. A partition owns the keys of

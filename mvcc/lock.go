@@ -27,12 +27,22 @@ type Lock struct {
 	End        kv.Key       // if Shared, the lock covers [Key, End); empty means Key only
 	Write      kv.WriteKind // set if Exclusive
 	Value      []byte       // value of a WritePut, or the delta and bounds of a WriteAdd
+	Life       kv.Lifetime  // of a WritePut
 	// Staged is the holder's commit timestamp in a parallel commit (rule P2); the holder may still
 	// abort. It is 0 in a two-phase commit, where the timestamp is allocated after the prepare.
 	Staged kv.Timestamp
 }
 
-const lockFormat byte = 1
+// The formats of a lock.
+const (
+	lockFormat         byte = 1
+	lockFormatLifetime byte = 2 // Lock.Life follows the other fields; since cluster version 13
+)
+
+// Version returns the version that an exclusive lock other than an add lock becomes at timestamp c.
+func (l *Lock) Version(c kv.Timestamp, id kv.TxID) Version {
+	return Version{Timestamp: c, ID: id, Value: l.Value, Life: l.Life, Tombstone: l.Write == kv.WriteDelete}
+}
 
 // appendLockKey appends the engine key of a lock. All locks on a key share the same prefix.
 func appendLockKey(dst []byte, k kv.Key, s Strength, id kv.TxID) []byte {
@@ -58,19 +68,28 @@ func splitLockKey(ek []byte) (k kv.Key, s Strength, id kv.TxID, err error) {
 
 // appendLock appends the fields of l that are not part of its engine key.
 func appendLock(dst []byte, l *Lock) []byte {
-	dst = appendAttempt(append(dst, lockFormat), &l.Attempt)
+	format := lockFormat
+	if !l.Life.IsZero() {
+		format = lockFormatLifetime
+	}
+	dst = appendAttempt(append(dst, format), &l.Attempt)
 	dst = append(dst, byte(l.Write))
 	dst = binary.BigEndian.AppendUint64(dst, uint64(l.Staged))
 	dst = kv.AppendBytes(dst, l.Anchor)
 	dst = kv.AppendBytes(dst, l.End)
-	return kv.AppendBytes(dst, l.Value)
+	dst = kv.AppendBytes(dst, l.Value)
+	if format == lockFormat {
+		return dst
+	}
+	return kv.AppendLifetime(dst, l.Life)
 }
 
 // decodeLock decodes the fields of l that are not part of its engine key.
 func decodeLock(b []byte, l *Lock) error {
 	c := codec.NewReader(b)
-	if f := c.Byte(); f != lockFormat {
-		return unknownFormat("the format of a lock", f, lockFormat)
+	format := c.Byte()
+	if format != lockFormat && format != lockFormatLifetime {
+		return unknownFormat("the format of a lock", format, lockFormatLifetime)
 	}
 	readAttempt(&c, &l.Attempt)
 	l.Write = kv.WriteKind(c.Byte())
@@ -81,6 +100,12 @@ func decodeLock(b []byte, l *Lock) error {
 	l.Anchor = c.BytesCopy()
 	l.End = c.BytesCopy()
 	l.Value = c.BytesCopy()
+	if format == lockFormatLifetime {
+		l.Life = kv.ReadLifetime(&c)
+		if l.Life.IsZero() {
+			c.Fail("the lifetime is empty")
+		}
+	}
 	return decoded(&c, "a lock")
 }
 

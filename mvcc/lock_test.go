@@ -312,14 +312,14 @@ func TestPutResolved(t *testing.T) {
 		step(func(b *Batch) { must(t, b.Put(k, 10, kv.TxID{1}, []byte("ten"))) })
 		step(func(b *Batch) {
 			must(t, b.Put(k, 30, kv.TxID{3}, []byte("thirty")))
-			must(t, b.PutResolved(k, 20, kv.TxID{2}, []byte("ignored"), true)) // below one in the batch
+			must(t, b.PutResolved(k, Version{Timestamp: 20, ID: kv.TxID{2}, Value: []byte("ignored"), Tombstone: true})) // below one in the batch
 		})
 		for range 2 {
-			step(func(b *Batch) { must(t, b.PutResolved(k, 15, kv.TxID{4}, []byte{}, false)) })
+			step(func(b *Batch) { must(t, b.PutResolved(k, Version{Timestamp: 15, ID: kv.TxID{4}, Value: []byte{}})) })
 		}
 		step(func(b *Batch) {
-			must(t, b.PutResolved(k, 40, kv.TxID{5}, []byte("forty"), false)) // the newest
-			must(t, b.PutResolved(k, 30, kv.TxID{3}, []byte("thirty"), false))
+			must(t, b.PutResolved(k, Version{Timestamp: 40, ID: kv.TxID{5}, Value: []byte("forty")})) // the newest
+			must(t, b.PutResolved(k, Version{Timestamp: 30, ID: kv.TxID{3}, Value: []byte("thirty")}))
 			must(t, b.Put(k, 50, kv.TxID{6}, nil))
 		})
 		for ts, want := range map[kv.Timestamp]Version{
@@ -339,12 +339,14 @@ func TestPutResolved(t *testing.T) {
 			t.Errorf("collected %+v, want 3 versions", res)
 		}
 		for what, write := range map[string]func(b *Batch) error{
-			"zero": func(b *Batch) error { return b.PutResolved(k, 0, kv.TxID{1}, nil, false) },
-			"max":  func(b *Batch) error { return b.PutResolved(k, MaxTimestamp, kv.TxID{1}, nil, false) },
+			"zero": func(b *Batch) error { return b.PutResolved(k, Version{Timestamp: 0, ID: kv.TxID{1}}) },
+			"max":  func(b *Batch) error { return b.PutResolved(k, Version{Timestamp: MaxTimestamp, ID: kv.TxID{1}}) },
 			"long": func(b *Batch) error {
-				return b.PutResolved(make(kv.Key, fullKeyBytesMax+1), 60, kv.TxID{1}, nil, false)
+				return b.PutResolved(make(kv.Key, fullKeyBytesMax+1), Version{Timestamp: 60, ID: kv.TxID{1}})
 			},
-			"big": func(b *Batch) error { return b.PutResolved(k, 60, kv.TxID{1}, make([]byte, valueBytesMax+1), false) },
+			"big": func(b *Batch) error {
+				return b.PutResolved(k, Version{Timestamp: 60, ID: kv.TxID{1}, Value: make([]byte, valueBytesMax+1)})
+			},
 		} {
 			b := e.NewBatch()
 			if err := write(b); err == nil || !b.Empty() {
@@ -367,7 +369,7 @@ func resolvedVersionsStay(t testing.TB) {
 		for _, values := range [][]string{{"1", "2"}, {"3"}, {""}} {
 			b := e.NewBatch()
 			for _, v := range values {
-				must(t, b.PutResolved(k, 10, kv.TxID{}, []byte(v), v == ""))
+				must(t, b.PutResolved(k, Version{Timestamp: 10, Value: []byte(v), Tombstone: v == ""}))
 			}
 			must(t, b.Commit())
 			if flushed {
@@ -392,10 +394,10 @@ func TestCheckOfResolvedVersions(t *testing.T) {
 	k := kv.Key("k")
 	put(t, e, "k", 5, []byte("a"))
 	b := e.NewBatch()
-	must(t, b.PutResolved(k, 8, kv.TxID{2}, nil, false))
+	must(t, b.PutResolved(k, Version{Timestamp: 8, ID: kv.TxID{2}}))
 	for name, write := range map[string]func() error{
-		"by another":           func() error { return b.PutResolved(k, 5, kv.TxID{2}, []byte("a"), false) },
-		"by another, in batch": func() error { return b.PutResolved(k, 8, kv.TxID{3}, nil, false) },
+		"by another":           func() error { return b.PutResolved(k, Version{Timestamp: 5, ID: kv.TxID{2}, Value: []byte("a")}) },
+		"by another, in batch": func() error { return b.PutResolved(k, Version{Timestamp: 8, ID: kv.TxID{3}}) },
 		"put below":            func() error { return b.Put(k, 7, kv.TxID{3}, nil) },
 	} {
 		func() {

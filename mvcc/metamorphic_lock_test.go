@@ -77,7 +77,7 @@ func (r *run) resolve(b *Batch, p kv.PartitionID, l *Lock) {
 	if there, ok := m.get(l.Key, v.Timestamp); ok && there.Timestamp > g && (there.Timestamp == v.Timestamp || r.rng.IntN(2) == 0) {
 		v = there
 	}
-	r.check(b.PutResolved(l.Key, v.Timestamp, v.ID, v.Value, v.Tombstone))
+	r.check(b.PutResolved(l.Key, v))
 	m.resolve(l.Key, v)
 }
 

@@ -16,6 +16,9 @@ var blockProperties = []func() pebble.BlockPropertyCollector{
 	func() pebble.BlockPropertyCollector {
 		return sstable.NewBlockIntervalCollector(propertyVersion, versionMapper{}, nil)
 	},
+	func() pebble.BlockPropertyCollector {
+		return sstable.NewBlockIntervalCollector(propertyMark, markMapper{}, nil)
+	},
 }
 
 // newerThan returns a filter for blocks that may contain a version newer than after.

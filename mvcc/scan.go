@@ -20,6 +20,7 @@ type ScanArgs struct {
 	Reverse   bool
 	KeysOnly  bool
 	CountOnly bool
+	Lifetimes bool // sets kv.Row.Life, without its Ends
 	// ValueBytes, if not zero, truncates each value to this length. The limits apply to the
 	// truncated values.
 	ValueBytes int
@@ -239,7 +240,7 @@ func (s *scan) addCurrent(k kv.Key, ts kv.Timestamp) (more bool, err error) {
 	if ts <= s.a.After {
 		return true, nil
 	}
-	if s.a.KeysOnly || s.a.CountOnly {
+	if s.skipsValues() {
 		if lv := s.it.LazyValue(); lv.Len() > tombstoneBytesMax {
 			return s.row(k, ts, nil), nil
 		}
@@ -250,6 +251,9 @@ func (s *scan) addCurrent(k kv.Key, ts kv.Timestamp) (more bool, err error) {
 	}
 	return s.candidate(k, ts, b)
 }
+
+// skipsValues reports whether the scan needs nothing from the stored values of live keys.
+func (s *scan) skipsValues() bool { return s.a.CountOnly || s.a.KeysOnly && !s.a.Lifetimes }
 
 // candidate decodes the visible version of k and adds it to the page. It returns false if the page
 // is full.
@@ -271,7 +275,11 @@ func (s *scan) candidate(k kv.Key, ts kv.Timestamp, stored []byte) (more bool, e
 	if n := s.a.ValueBytes; n > 0 && len(v.Value) > n {
 		v.Value = v.Value[:n]
 	}
-	return s.row(k, ts, v.Value), nil
+	more = s.row(k, ts, v.Value)
+	if more && s.a.Lifetimes && !s.a.CountOnly && !v.Life.IsZero() {
+		s.rows[len(s.rows)-1].Life = &kv.RowLifetime{Lifetime: v.Life.Of(ts)}
+	}
+	return more, nil
 }
 
 // observe raises ScanArgs.Newest to ts, the timestamp of a version on which the page depends.
@@ -429,7 +437,7 @@ func (s *scan) leaveBackward() (left bool) {
 }
 
 func (s *scan) keep() error {
-	if s.a.KeysOnly || s.a.CountOnly {
+	if s.skipsValues() {
 		if lv := s.it.LazyValue(); lv.Len() > tombstoneBytesMax {
 			s.stored = append(s.stored[:0], 0) // the value is not needed, so store an empty one that is not a tombstone
 			return nil
@@ -439,7 +447,7 @@ func (s *scan) keep() error {
 	if err != nil {
 		return err
 	}
-	if n := 1 + idBytes + s.a.ValueBytes; s.a.ValueBytes > 0 && len(b) > n {
+	if n := 1 + idBytes + kv.LifetimeBytesMax + s.a.ValueBytes; s.a.ValueBytes > 0 && len(b) > n {
 		b = b[:n]
 	}
 	s.stored = append(s.stored[:0], b...)

@@ -224,13 +224,10 @@ func (t *tables) finish(s *ReplicaState) error {
 	return t.closeWriter()
 }
 
-// clear adds sstables that delete the locks, records and rows in s. The versions in s are excised
-// instead.
+// clear adds sstables that delete the locks, records, rows and lifetimes in s. The versions in s are
+// excised instead.
 func (t *tables) clear(s kv.Span) error {
-	for _, kind := range spanKinds {
-		if kind == kindData {
-			continue
-		}
+	for _, kind := range [...]byte{kindLock, kindRecord, kindRow, kindLifetime} {
 		if err := t.openTable(); err != nil {
 			return err
 		}

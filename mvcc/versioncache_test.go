@@ -107,7 +107,7 @@ func resolvedLate(t testing.TB) {
 	put(t, e, "k", 20, []byte("b"))
 	get(t, e, "k", 20)
 	b := e.NewBatch()
-	must(t, b.PutResolved(kv.Key("k"), 15, kv.TxID{15}, []byte("late"), false))
+	must(t, b.PutResolved(kv.Key("k"), Version{Timestamp: 15, ID: kv.TxID{15}, Value: []byte("late")}))
 	must(t, b.Commit())
 	wantCached(t, e.Newest(), "k", MaxTimestamp, "b at 20")
 }
@@ -317,7 +317,7 @@ func TestCacheShowsTheEnginesState(t *testing.T) {
 			case 1:
 				ts -= kv.Timestamp(1 + rng.IntN(5)) // another transaction's, under what may be there
 				binary.BigEndian.PutUint64(id[8:], uint64(ts))
-				must(t, b.PutResolved(k, ts, id, fmt.Append(nil, "late", i), false))
+				must(t, b.PutResolved(k, Version{Timestamp: ts, ID: id, Value: fmt.Append(nil, "late", i)}))
 			default:
 				must(t, b.Put(k, ts, id, fmt.Append(nil, i, string(make([]byte, rng.IntN(50))))))
 			}

@@ -128,6 +128,8 @@ func (k *claim) blocked() bool { return false }
 
 func (k *claim) unblocked() {}
 
+func (k *claim) yields() {}
+
 // reject responds with err. It is not expected to run, because a claim has nothing to evaluate.
 func (k *claim) reject(err *kv.Error) { k.in.requests.Answer(&k.ticket, nil, err) }
 

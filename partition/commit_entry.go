@@ -9,8 +9,8 @@ import (
 func (c *commit) EncodedLen() int {
 	n := command.UvarintLen(uint64(len(c.req.Writes)))
 	for i := range c.req.Writes {
-		v, tombstone := c.written(i)
-		n += command.VersionLen(c.req.Writes[i].Key, v, tombstone)
+		v := c.written(i)
+		n += v.Len()
 	}
 	if c.coordination != nil {
 		return n + c.coordination.encodedLen()

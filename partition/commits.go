@@ -99,6 +99,10 @@ func (cs *commits) admit(id RequestID, req *kv.Request) {
 		cs.sink.Reply(id, nil, err)
 		return
 	}
+	if q.Adopts() {
+		cs.adopt(id, q)
+		return
+	}
 	if cs.outcomes.ownTerm(q.Term) {
 		if e := cs.seen.Look(q.ID); e.Status != txn.Unknown {
 			cs.outcomes.respondToDuplicate(id, q, e)
@@ -193,6 +197,8 @@ func (c *commit) blocked() bool {
 }
 
 func (c *commit) unblocked() {}
+
+func (c *commit) yields() {}
 
 func (c *commit) reject(err *kv.Error) { c.in.abort(c, err) }
 

@@ -39,9 +39,10 @@ type counter struct {
 	key              kv.Key
 	users            int // additions that refer to the counter
 	distributedUsers int // users whose transactions span several partitions
-	// sum is the value at the timestamp newest, which is that of the last fold or else the key's
-	// newest version. Both are set once loaded is true.
+	// sum and life are those at the timestamp newest, which is that of the last fold or else the key's
+	// newest version. All are set once loaded is true.
 	sum     int64
+	life    kv.Lifetime
 	newest  kv.Timestamp
 	loaded  bool
 	holders []*addition // admitted, and neither folded nor aborted
@@ -57,8 +58,9 @@ type addition struct {
 	command.Addition
 	part    *prepared
 	counter *counter
-	write   int   // index in the Prepare; unknown for a restored lock
-	sum     int64 // set by the fold
+	write   int         // index in the Prepare; unknown for a restored lock
+	sum     int64       // set by the fold
+	life    kv.Lifetime // likewise
 }
 
 // adding is the state of a part that has add locks, or is the anchor's own part (rule F15).
@@ -75,6 +77,7 @@ type adding struct {
 func (k *counter) load(v *view.FoundVersion) {
 	if !k.loaded {
 		k.sum, k.loaded = integerOf(v)
+		k.life = v.Life
 		k.newest = v.Timestamp
 	}
 }
@@ -156,6 +159,12 @@ func (p *prepared) unblocked() {
 	}
 }
 
+// yields undoes the evaluation. The part's writes must be encoded again after the next one.
+func (p *prepared) yields() {
+	p.detach()
+	p.encoded = nil
+}
+
 // admitAdditions makes an evaluated part a holder of its counters, and reports whether it did.
 // Otherwise the part waits again: for a stalled fold, or for exclusive locks on the keys whose
 // result depends on the order of the holders (rule F11).
@@ -179,14 +188,12 @@ func (p *prepared) admitAdditions() bool {
 	if rejected == nil {
 		return true
 	}
-	p.detach()
-	// The table forbids changing a queued latch, so leave the queues first. The part is evaluated
-	// again when it is granted, and its writes must then be encoded again too.
+	p.yields()
+	// The table forbids changing a queued latch, so leave the queues first.
 	p.in.table.Drop(&p.guard)
 	for _, l := range rejected {
 		l.Mode = txn.Exclusive
 	}
-	p.encoded = nil
 	if !p.in.table.Acquire(&p.guard) {
 		p.reject(p.in.hotKey())
 	}

@@ -123,7 +123,9 @@ func (p *prepared) fold() {
 			k := a.counter
 			k.sum += a.Delta
 			k.newest = c
+			k.life = a.Life.After(k.life).Of(c)
 			a.sum = k.sum
+			a.life = k.life
 		}
 	}
 	p.in.queueResolution(p)
@@ -145,7 +147,7 @@ func (p *prepared) foldCommand() []byte {
 		c.Timestamp = p.finalOutcome.commit
 		for _, a := range p.additions {
 			sum := strconv.AppendInt(nil, a.sum, 10)
-			c.Versions = append(c.Versions, command.Version{Key: a.counter.key, Value: sum})
+			c.Versions = append(c.Versions, command.Version{Key: a.counter.key, Value: sum, Life: a.life})
 		}
 		slices.SortFunc(c.Versions, func(a, b command.Version) int { return slices.Compare(a.Key, b.Key) })
 	}

@@ -324,8 +324,8 @@ func (p *prepared) EncodedLen() int {
 	}
 	n := 1 + command.AttemptLen(&p.Attempt) + command.UvarintLen(uint64(p.locks()))
 	for i := range p.req.Writes {
-		v, tombstone := p.written(i)
-		n += command.ExclusiveLen(p.req.Writes[i].Key, v, tombstone)
+		v := p.written(i)
+		n += 1 + v.Len()
 	}
 	p.eachShared(func(s kv.Span) { n += 1 + command.BytesLen(s.Start) + command.BytesLen(s.End) })
 	return n

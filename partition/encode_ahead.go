@@ -51,8 +51,8 @@ const headBytes = 1 + command.WriteHeaderBytes + 3*binary.MaxVarintLen64
 // any kind of command.
 func bodyLen(x *intent) (n int) {
 	for i := range x.req.Writes {
-		v, tombstone := x.written(i)
-		n += command.ExclusiveLen(x.req.Writes[i].Key, v, tombstone)
+		v := x.written(i)
+		n += 1 + v.Len()
 	}
 	for i := range x.guard.Latches {
 		if s := &x.guard.Latches[i]; s.Mode == txn.Shared {

@@ -23,6 +23,7 @@ type intent struct {
 	declared   declared
 	evaluation evaluation
 	task       *view.Task  // in-flight evaluation or encoding task, or nil
+	clock      *view.Clock // of the evaluation; kept for the next one only if that has forced expiries
 	timer      *view.Timer // nil unless the request is timed
 	locks      bool        // the keys stay locked after evaluation, until the outcome is known
 	filled     bool        // the latches hold the written values
@@ -52,6 +53,8 @@ type intentOwner interface {
 	blocked() bool
 	// unblocked is called when nothing conflicts with the intent, before it is evaluated.
 	unblocked()
+	// yields is called before an evaluated intent gives up its latches in order to start over.
+	yields()
 	// headerBytes returns the maximum number of bytes that precede the writes in a log entry, or 0
 	// if the owner writes nothing. It also reports whether the writes are logged as locks.
 	headerBytes() (bytes int, locks bool)
@@ -77,6 +80,8 @@ type evaluation struct {
 	values  []command.Value     // evaluated values; nil if the request's values apply
 	bases   []view.FoundVersion // for each write with a txn.Add latch, the newest version of its key
 	failure *failure            // of the writes that have failed, the first in precedence; or nil
+	due     []kv.Key            // the keys whose newest versions must expire first
+	doubted bool                // a write depends on a version that is in doubt (rule T15)
 }
 
 // failure is the error of a write that a stored value has caused.
@@ -90,7 +95,7 @@ type failure struct {
 const spansLatchedMax = 16
 
 func isBlindWrite(w *kv.Write) bool {
-	return w.Kind != kv.WriteAdd && w.Expect.Kind == kv.ExpectNothing
+	return !w.Derived() && w.Expect.Kind == kv.ExpectNothing
 }
 
 // declare builds the intent's latches, one per key in key order: exclusive for writes and shared
@@ -186,8 +191,8 @@ func (x *intent) latchOf(write int) *txn.Latch {
 	return &x.guard.Latches[x.declared.writes[write].latch]
 }
 
-// written returns the evaluated value of write i.
-func (x *intent) written(i int) (v []byte, tombstone bool) {
+// written returns the version that write i produces.
+func (x *intent) written(i int) command.Version {
 	return command.Written(x.req.Writes, x.evaluation.values, i)
 }
 
@@ -195,8 +200,8 @@ func (x *intent) written(i int) (v []byte, tombstone bool) {
 func (x *intent) fillLatches() {
 	x.filled = true
 	for i := range x.req.Writes {
-		v, tombstone := x.written(i)
-		x.latchOf(i).Write = txn.Pending{Value: v, Tombstone: tombstone}
+		v := x.written(i)
+		x.latchOf(i).Write = txn.Pending{Value: v.Value, Life: v.Life, Tombstone: v.Tombstone}
 	}
 }
 

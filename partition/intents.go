@@ -18,7 +18,8 @@ import (
 // transactions.
 type intents struct {
 	*services
-	claims *claims
+	claims  *claims
+	sweeper *sweeper
 }
 
 // granted evaluates an intent that has received all its latches, unless it must wait for another
@@ -98,7 +99,13 @@ func (in *intents) evaluate(x *intent) {
 		x.owner.reject(in.conflict(x, key, in.pendingWriter(key)))
 		return
 	}
+	if x.evaluation.due == nil {
+		x.clock = nil
+	}
+	x.clock = in.clockSince(x.clock)
 	x.evaluation.failure = nil
+	x.evaluation.due = nil
+	x.evaluation.doubted = false
 	ev := &view.Evaluation{Start: x.req.Start, Keys: x.req.Reads, Spans: scanned}
 	for i := range x.req.Writes {
 		w := &x.req.Writes[i]
@@ -110,7 +117,7 @@ func (in *intents) evaluate(x *intent) {
 			ev.Newest = append(ev.Newest, w.Key)
 			continue
 		}
-		v := view.FoundVersion{Timestamp: p.Timestamp, Value: p.Value, Tombstone: p.Tombstone}
+		v := view.FoundVersion{Timestamp: p.Timestamp, Value: p.Value, Life: p.Life.Of(p.Timestamp), Tombstone: p.Tombstone}
 		x.evaluateWrite(i, &v)
 	}
 	if len(ev.Newest) == 0 && len(ev.Keys) == 0 && len(ev.Spans) == 0 {
@@ -162,6 +169,10 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 
 // evaluateWrite resolves write i, and records its failure unless another takes precedence.
 func (x *intent) evaluateWrite(i int, v *view.FoundVersion) {
+	if x.clock.Due(v.Life) {
+		x.evaluation.due = append(x.evaluation.due, x.req.Writes[i].Key)
+	}
+	x.evaluation.doubted = x.evaluation.doubted || x.clock.Doubts(v.Life, txn.Strong)
 	err := x.resolve(i, v)
 	if err == nil {
 		return
@@ -175,11 +186,16 @@ func (x *intent) evaluateWrite(i int, v *view.FoundVersion) {
 // conclude continues once the reads are validated and all writes are evaluated. Only then may a
 // write's failure be reported, because a conflict or another failure may take precedence (rule C8).
 func (in *intents) conclude(x *intent) {
-	if f := x.evaluation.failure; f != nil {
-		x.owner.rejectOnValue(f)
-		return
+	switch e := &x.evaluation; {
+	case e.doubted:
+		x.owner.reject(x.clock.Doubt(in.id))
+	case e.due != nil:
+		in.sweeper.forceIntent(x)
+	case e.failure != nil:
+		x.owner.rejectOnValue(e.failure)
+	default:
+		in.finishEvaluation(x)
 	}
-	in.finishEvaluation(x)
 }
 
 // pendingConflict returns a key in the read set that has a pending version above the read
@@ -221,12 +237,12 @@ func modified(p kv.PartitionID, key kv.Key, start kv.Timestamp, id, by kv.TxID) 
 	return e
 }
 
-// resolve checks the condition of write i against v, the newest version of its key. For a WriteAdd
-// it also computes the sum. Under an add lock, both depend on the other holders (rules F11, F12).
+// resolve checks the condition of write i against v, the newest version of its key. For a derived write
+// it also computes the value and the lifetime. Under an add lock, both depend on the other holders (rules F11, F12).
 func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 	w := &x.req.Writes[i]
 	x.evaluation.newest = max(x.evaluation.newest, v.Timestamp)
-	if w.Kind == kv.WriteAdd && x.evaluation.values == nil {
+	if w.Derived() && x.evaluation.values == nil {
 		x.evaluation.values = make([]command.Value, len(x.req.Writes))
 	}
 	if x.latchOf(i).Mode == txn.Add {
@@ -245,14 +261,21 @@ func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 		}
 		return e
 	}
-	if w.Kind != kv.WriteAdd {
+	if !w.Derived() {
 		return nil
 	}
-	sum, err := add(w, v)
-	if err != nil {
-		return err
+	next := command.Value{Bytes: w.Value, Life: w.Life.After(v.Life)}
+	if w.Life.Mode == kv.LifeRenew {
+		next.Bytes = v.Value
 	}
-	x.evaluation.values[i] = command.Value{Bytes: strconv.AppendInt(nil, sum, 10), Sum: sum}
+	if w.Kind == kv.WriteAdd {
+		var err *kv.Error
+		if next.Sum, err = add(w, v); err != nil {
+			return err
+		}
+		next.Bytes = strconv.AppendInt(nil, next.Sum, 10)
+	}
+	x.evaluation.values[i] = next
 	return nil
 }
 
@@ -260,6 +283,8 @@ func meets(x *kv.Expect, v *view.FoundVersion) bool {
 	switch x.Kind {
 	case kv.ExpectAbsent:
 		return !v.Present()
+	case kv.ExpectPresent:
+		return v.Present()
 	case kv.ExpectVersion:
 		return v.Present() && v.Timestamp == x.Version
 	case kv.ExpectValue:

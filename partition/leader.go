@@ -17,6 +17,7 @@ type leader struct {
 	outcomes outcomes
 	claims   claims
 	feeds    feeds
+	sweeper  sweeper
 	sweptAt  kv.Instant // the last call of txn.Table.Sweep
 }
 
@@ -24,10 +25,12 @@ func (l *leader) admit(id RequestID, req *kv.Request) {
 	switch {
 	case req.Commit != nil:
 		l.commits.admit(id, req)
-	case l.seal != unsealed && (req.Read != nil || req.Scan != nil):
+	case l.seal != unsealed && (req.Read != nil || req.Scan != nil) && !l.retired:
 		l.sink.Reply(id, nil, l.sealed())
+	case l.retired && (req.Read != nil || req.Scan != nil) && !l.drained(), req.Scan != nil && req.Scan.Final && !l.retired:
+		l.sink.Reply(id, nil, l.retiring())
 	case req.Read != nil:
-		l.reads.admit(id, req)
+		l.reads.admit(id, req, nil)
 	case req.Scan != nil && req.Scan.Feed != nil:
 		l.feeds.admit(id, req)
 	case req.Scan != nil:

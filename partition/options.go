@@ -57,6 +57,8 @@ type Options struct {
 	// TimeAll adds timing to the response of every request that had to wait, even if the client did
 	// not request it.
 	TimeAll bool
+	// Expiries is shared with the other partitions of the event loop. By default, no key expires.
+	Expiries *Expiries
 }
 
 // Default values of Options.
@@ -82,6 +84,9 @@ func (o *Options) setDefaults() {
 	setDefault(&o.PreparedMax, PreparedMaxDefault)
 	setDefault(&o.SeenWindow, SeenWindowDefault)
 	setDefault(&o.WaitMax, WaitMaxDefault)
+	if o.Expiries == nil {
+		o.Expiries = &Expiries{}
+	}
 }
 
 func setDefault[T int | time.Duration](field *T, value T) {

@@ -51,9 +51,10 @@ func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, gc, horizon kv.Times
 	s.retained.applied(gc, horizon)
 	l := &leader{services: s}
 	l.commits = commits{services: s, outcomes: &l.outcomes, reads: &l.reads, feeds: &l.feeds}
-	l.reads = reads{services: s, claims: &l.claims, feeds: &l.feeds}
+	l.reads = reads{services: s, claims: &l.claims, feeds: &l.feeds, sweeper: &l.sweeper}
 	l.feeds = feeds{services: s, reads: &l.reads}
-	l.intents = intents{services: s, claims: &l.claims}
+	l.intents = intents{services: s, claims: &l.claims, sweeper: &l.sweeper}
+	l.sweeper = newSweeper(s, &l.feeds)
 	l.outcomes = outcomes{services: s, commits: &l.commits, reads: &l.reads}
 	l.claims = claims{services: s, reads: &l.reads, byAge: map[kv.Age][]*claim{}}
 	s.distributed = p.layer(l)
@@ -70,6 +71,7 @@ func (p *Partition) EndLeadership(leader kv.NodeID, term kv.Term) {
 		return
 	}
 	p.lead = nil
+	l.sweeper.schedule.clear()
 	l.requests.Depose(leader, term)
 }
 
@@ -118,17 +120,19 @@ func (p *Partition) DeliverTimestamp(token uint64, ts kv.Timestamp) {
 	}
 }
 
-// ReadDone delivers the result of an internal task, that is, one with Serve unset. Results from
-// another term are ignored (rule A5).
+// ReadDone delivers the result of an internal task, that is, one with Serve unset, or of a read
+// that has found keys to be due. Results from another term are ignored (rule A5).
 func (p *Partition) ReadDone(t *view.Task, r *view.Result) {
 	l := p.lead
 	if l == nil || t.Term != l.term {
 		return
 	}
-	if e, ok := t.Owner.(evaluator); ok {
+	if len(r.Due) > 0 {
+		l.sweeper.forceRead(t, r.Due)
+	} else if e, ok := t.Owner.(evaluator); ok {
 		e.evaluated(t, r)
-		l.run()
 	}
+	l.run()
 }
 
 // Answered delivers the response to a Sink.Call.
@@ -217,13 +221,13 @@ func (p *Partition) Inflight() (commands, bytes int) {
 	return p.lead.proposals.InFlight()
 }
 
-// Waiting returns the total number of pending requests, unfinished multi-partition transactions and
-// claims.
+// Waiting returns the total number of pending requests, unfinished multi-partition transactions,
+// claims, and deletions of expired keys.
 func (p *Partition) Waiting() int {
 	if p.lead == nil {
 		return 0
 	}
-	return p.lead.requests.Len() + p.lead.distributed.len() + len(p.lead.claims.held)
+	return p.lead.requests.Len() + p.lead.distributed.len() + len(p.lead.claims.held) + p.lead.sweeper.len()
 }
 
 // Blocks reports whether a transaction over several partitions is running here, and cannot hand its

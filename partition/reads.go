@@ -10,8 +10,9 @@ import (
 // reads admits reads and manages them until they can be executed.
 type reads struct {
 	*services
-	claims *claims
-	feeds  *feeds
+	claims  *claims
+	feeds   *feeds
+	sweeper *sweeper
 }
 
 // read is a read that is waiting for its timestamp or for in-flight writes (rule D2). Once serve
@@ -31,13 +32,14 @@ type read struct {
 	notBefore kv.Timestamp // lower bound for the requested timestamp
 }
 
-func (rs *reads) admit(id RequestID, req *kv.Request) {
+// admit starts a read. forcedBy is the clock by which it has already forced expiries, or nil.
+func (rs *reads) admit(id RequestID, req *kv.Request, forcedBy *view.Clock) {
 	q := req.Read
 	if err := rs.limits().CheckRead(q); err != nil {
 		rs.sink.Reply(id, nil, err)
 		return
 	}
-	r := &read{in: rs, keys: q.Keys, at: q.Timestamp, task: view.Task{Read: q, Timer: rs.newTimer(req.Trace)}}
+	r := &read{in: rs, keys: q.Keys, at: q.Timestamp, task: view.Task{Read: q, Clock: forcedBy, Timer: rs.newTimer(req.Trace)}}
 	switch {
 	case q.Validates():
 		rs.claims.release(q.Claim) // their waiters will commit above the validated timestamp
@@ -184,8 +186,11 @@ func (rs *reads) fillTask(r *read, id RequestID) {
 	t.Serve = true
 	t.At = r.at
 	t.Observed = rs.sink.Observed()
+	t.Clock = rs.clockSince(t.Clock)
 	if t.Scan != nil && t.Scan.Feed != nil {
 		rs.feeds.complete(t)
+	} else if t.Scan != nil {
+		rs.sweeper.screenScan(t)
 	}
 }
 

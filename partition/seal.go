@@ -32,7 +32,27 @@ func (p *Partition) Seal(generation kv.Generation) (drained bool) {
 		l.seal = sealProposed
 		l.proposals.Add(sealEntry{l.services})
 	}
+	return l.drained()
+}
+
+func (l *leader) drained() bool {
 	return l.seal == sealDurable && l.describeInFlight(l.desc.Span) == ""
+}
+
+// Retire seals a partition of the expiry index of cluster version 12. Unlike that of a dropped keyspace, it
+// serves reads again once it is drained. Their results are then final (rule N12).
+func (p *Partition) Retire() {
+	if l := p.lead; l != nil {
+		l.retired = true
+		p.Seal(l.desc.Generation)
+	}
+}
+
+func (s *services) retiring() *kv.Error {
+	e := kv.Errorf(kv.Unavailable, "partition %d of the expiry index is being closed to writes", s.id).
+		WithRemedy("; try again")
+	e.Partition = s.id
+	return e
 }
 
 // Sealed reports whether this replica leads the partition, and knows that its seal is committed.
@@ -54,4 +74,12 @@ func (e sealEntry) Committed() bool {
 
 func (sealEntry) Applied() {}
 
-func (s *services) sealed() *kv.Error { return limits.Sealed(s.desc) }
+func (s *services) sealed() *kv.Error {
+	switch {
+	case !s.retired:
+		return limits.Sealed(s.desc)
+	case s.seal == sealDurable:
+		return kv.RetiredIndex()
+	}
+	return s.retiring()
+}

@@ -30,6 +30,7 @@ type services struct {
 	distributed distributedLayer
 	barrier     splitBarrier
 	seal        sealPhase
+	retired     bool // see Partition.Retire
 
 	admittedBytes int  // key and value bytes of running commits and unapplied locks
 	restoring     bool // whether the locks are still being loaded from disk

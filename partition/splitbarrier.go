@@ -87,7 +87,7 @@ func (l *leader) describeInFlight(s kv.Span) string {
 	if id := g.Owner.(*intent).owner.transaction(); !id.IsZero() {
 		return fmt.Sprintf("transaction %v", id)
 	}
-	return "a transaction's claim on a key"
+	return "a transaction's claim on a key, or the expiry of one"
 }
 
 // mustPark reports whether a request has to wait until a split has ended. Until Shut succeeds, only

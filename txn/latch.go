@@ -57,6 +57,7 @@ func (l *Latch) overlaps(s kv.Span) bool {
 type Pending struct {
 	Timestamp kv.Timestamp
 	Value     []byte
+	Life      kv.Lifetime // as it was written, so Start may be 0
 	Tombstone bool
 }
 

@@ -93,6 +93,9 @@ func (r *Rights) write(w *kv.Write) *kv.Error {
 	if r.inExpiryIndex(w.Key) {
 		return r.entry(w)
 	}
+	if w.Life.Mode == kv.LifeAdopt { // it would change a version without a new one, which watches would miss
+		return r.Admin("adding a lifetime to an existing version")
+	}
 	return r.Key(kv.VerbWrite, w.Key)
 }
 

@@ -15,8 +15,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/internal/expiry"
+	"github.com/kvd-db/kvd/internal/expiry/index"
 	"github.com/kvd-db/kvd/internal/host"
 	"github.com/kvd-db/kvd/internal/logging"
+	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/internal/server"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/transport/mux"
@@ -25,7 +27,7 @@ import (
 
 // Options configures a node. Only Host is required.
 type Options struct {
-	Host     host.Options                    // Open sets Admin and Services
+	Host     host.Options                    // Open sets Admin, Expiry and Services
 	Server   server.Options                  // Open sets Certs and Log
 	Backend  func(*host.Host) server.Backend // wraps the host for the server
 	Register func(grpc.ServiceRegistrar)     // adds services to the node's port
@@ -36,8 +38,9 @@ type Node struct {
 	Host   *host.Host
 	Server *server.Server // nil until Start
 
-	sweeper *expiry.Sweeper // nil unless Start has succeeded
-	screen  *expiry.Screen
+	expiry  *expiry.Service
+	sweeper *index.Sweeper // nil unless Start has succeeded
+	stop    func()         // ends the work of Start; set with sweeper
 	log     hclog.Logger
 }
 
@@ -49,7 +52,8 @@ func Open(o Options) (_ *Node, err error) {
 	if o.Host.Log == nil {
 		o.Host.Log = hclog.NewNullLogger()
 	}
-	n := &Node{log: o.Host.Log}
+	n := &Node{log: o.Host.Log, expiry: expiry.NewService()}
+	o.Host.Expiry = func(loop int, r node.ExpiryReport) { n.expiry.Report(loop, r.Leases, r.Delays, r.Backlog) }
 	o.Server.Certs = o.Host.Network.Dialer()
 	o.Server.Log = n.log.Named("doors")
 	var opened atomic.Pointer[host.Host] // a restarting member of kvd etcd makes calls during host.Open
@@ -74,19 +78,12 @@ func Open(o Options) (_ *Node, err error) {
 	if n.Host, err = host.Open(o.Host); err != nil {
 		return nil, err
 	}
-	n.screen = expiry.NewScreen(n.Host.Wall, n.Host.Observed)
-	n.Host.SetScreen(func() host.Screen {
-		if d := n.screen.Doubt(); d != nil {
-			return d
-		}
-		return nil
-	})
 	opened.Store(n.Host)
 	return n, nil
 }
 
 // Start starts the node. At a first start, it waits for the other nodes until ctx is done. prepare
-// may be nil; it runs once the node serves, and before keys begin to expire.
+// may be nil; it runs once the node serves, and before the keys of leases begin to expire.
 func (n *Node) Start(ctx context.Context, prepare func(context.Context) error) error {
 	err := n.Host.Start(ctx)
 	if err == nil && prepare != nil {
@@ -95,11 +92,19 @@ func (n *Node) Start(ctx context.Context, prepare func(context.Context) error) e
 	if err != nil {
 		return err
 	}
-	n.sweeper = expiry.Start(expiry.Options{
-		Router: n.Server.Router(), Node: n.Host.Info().ID, Log: logging.Rare(n.log.Named("expiry")), Screen: n.screen,
+	n.sweeper = index.Start(index.Options{
+		Router: n.Server.Router(), Node: n.Host.Info().ID, Log: logging.Rare(n.log.Named("expiry")), Service: n.expiry,
 	})
-	n.Host.AddMetrics(n.sweeper.Metrics())
-	n.Host.AddCheck(n.sweeper.Problems)
+	running, cancel := context.WithCancel(context.Background())
+	var polling sync.WaitGroup
+	polling.Go(func() { n.expiry.Run(running, n.Server.Router(), n.Host.LeasesEnded) })
+	n.stop = func() {
+		cancel()
+		n.sweeper.Close()
+		polling.Wait()
+	}
+	n.Host.AddMetrics(n.expiry.Metrics())
+	n.Host.AddCheck(n.expiry.Problems)
 	return nil
 }
 
@@ -116,8 +121,18 @@ func (n *Node) AwaitCluster(ctx context.Context) error {
 	return nil
 }
 
-// Sweeper returns the sweeper of a node that has started.
-func (n *Node) Sweeper() *expiry.Sweeper { return n.sweeper }
+// Sweep deletes the keys that have expired on the only node of a cluster, and returns when that is done or
+// ctx is. It is for a process that may end before the background work does.
+func (n *Node) Sweep(ctx context.Context, progress *index.Progress) {
+	n.sweeper.Sweep(ctx, progress)
+	if n.Host.InProcess() != nil {
+		n.Host.Sweep(ctx)
+		n.expiry.Poll(ctx, n.Server.Router(), func(ended []kv.LeaseID) {
+			n.Host.LeasesEnded(ended)
+			n.Host.Sweep(ctx)
+		})
+	}
+}
 
 // FinishCalls refuses new calls, and waits until those in flight have finished or ctx is done.
 func (n *Node) FinishCalls(ctx context.Context) {
@@ -130,7 +145,7 @@ func (n *Node) FinishCalls(ctx context.Context) {
 // Close stops the node. It may be called before Start, or after Start has returned.
 func (n *Node) Close() error {
 	if n.sweeper != nil {
-		n.sweeper.Close()
+		n.stop()
 	}
 	if n.Server != nil {
 		_ = n.Server.Close() // never fails

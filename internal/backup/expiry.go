@@ -51,7 +51,7 @@ func summarizeEntry(x *record, clock *kv.ClusterTime) error {
 	x.Value = append(binary.BigEndian.AppendUint64(nil, uint64(e.Version)), e.Key...)
 	x.Lease = e.Lease
 	if e.Lease == 0 {
-		x.expires = clock.End(&e).UnixMillis()
+		x.expires = clock.End(e.Lifetime()).UnixMillis()
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (r *restorer) entries(to kv.KeyspaceID, records []record) (writes []kv.Writ
 			ttl = time.Duration(min(max(x.expires-e.AsOf.UnixMillis(), 1), kv.TTLMax.Milliseconds())) * time.Millisecond
 		}
 		if x.canExpire() {
-			e.Add(kv.MakeKey(to, x.Key), x.Lease, ttl)
+			e.Add(kv.MakeKey(to, x.Key), kv.Lifetime{TTL: ttl, Lease: x.Lease})
 		}
 	}
 	if len(e.Entries) == 0 {

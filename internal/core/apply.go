@@ -170,6 +170,9 @@ func (s *state) checkCreatable(name string, partitions int) *kv.Error {
 	if _, taken := s.names[name]; taken {
 		return kv.Errorf(kv.Exists, "keyspace %q already exists", name)
 	}
+	if name == kv.KeyspaceExpiry && s.version >= kv.VersionSafeDefaults {
+		return kv.RetiredIndex()
+	}
 	if s.keyspaces.Len() >= KeyspacesMax {
 		return kv.LimitError("the number of keyspaces", KeyspacesMax, int64(s.keyspaces.Len())+1, "drop one first")
 	}

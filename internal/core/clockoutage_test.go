@@ -197,7 +197,7 @@ func TestTTLsOfShortRuns(t *testing.T) {
 			life := told.Lifetime(&kept[i])
 			kept[i] = kv.Expiry{No: kv.ExpiryKept, Due: life.End, TTL: life.Left}
 			for _, e := range []kv.Expiry{entries[i], kept[i]} {
-				if late := duration(told.ClaimedEnd(&e).UnixMillis() - ends[i]); late < -kv.ClockDriftMax || late > 3*lost {
+				if late := duration(told.ClaimedEnd(e.Lifetime()).UnixMillis() - ends[i]); late < -kv.ClockDriftMax || late > 3*lost {
 					t.Fatalf("in run %d, the TTL %+v of run %d ends %v late: %+v", run, e, i-1, late, told)
 				}
 			}

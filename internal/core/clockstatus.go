@@ -25,6 +25,16 @@ func (m *Machine) clusterTime() *kv.ClusterTime {
 	return t
 }
 
+// ClusterTime returns what the expiry of keys needs of cluster time. It returns nil unless the machine
+// leads, and has established the time.
+func (m *Machine) ClusterTime() *kv.ClusterTime {
+	if m.lead == nil || !m.lead.oracle.running {
+		return nil
+	}
+	t := m.clusterTime()
+	return &kv.ClusterTime{Now: t.Now, Offset: t.Offset, Steps: t.Steps, Doubts: t.Doubts}
+}
+
 // RecordedTime returns the state of cluster time as far as the applied state shows it. It works on any
 // replica, and returns nil if nothing is recorded yet.
 func (m *Machine) RecordedTime() *kv.ClusterTime {

@@ -64,6 +64,7 @@ const (
 	kindCreateInheriting kind = 50 // since version 12
 
 	kindRecreateInheriting kind = 65 // since version 13
+	kindEndExpiryIndex     kind = 66
 )
 
 // command is a replicated change to the applied state.
@@ -163,6 +164,8 @@ func newCommand(k kind) command {
 		return &recordTime{}
 	case kindSealKeyspace:
 		return &sealKeyspace{}
+	case kindEndExpiryIndex:
+		return &endExpiryIndex{}
 	case kindEndSealing:
 		return &endSealing{}
 	case kindSaveLost:

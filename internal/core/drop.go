@@ -51,6 +51,10 @@ func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	if err := s.checkUnprotected(k); err != nil {
 		return result{err: err}
 	}
+	return s.dropUnchecked(k, seal)
+}
+
+func (s *state) dropUnchecked(k keyspaceRecord, seal bool) result {
 	k.Sealing = seal
 	if !seal {
 		k.Phase = phaseDropping
@@ -156,6 +160,8 @@ func (ar *adminRequests) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
 		ar.forceDrop(id, r.Force)
 	case kv.DropKeyspace{DismissThrough: r.DismissThrough}:
 		ar.dismissLost(id, r.DismissThrough)
+	case kv.DropKeyspace{Converted: r.Converted}:
+		ar.endExpiryIndex(id, r.Converted)
 	default:
 		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid,
 			"a request must do only one of these: drop a keyspace, force a drop, or dismiss lost writes"))

@@ -18,7 +18,8 @@ const (
 	keyCluster       = "cluster"
 	keyIDs           = "meta/ids"
 	keyRevision      = "meta/revision"
-	keyVersion       = "meta/version" // cluster version; kv.VersionOldest if absent
+	keyVersion       = "meta/version"   // cluster version; kv.VersionOldest if absent
+	keyConverted     = "meta/lifetimes" // when the expiry index was dropped; since version 13
 	keyVotersMin     = "meta/replicas"
 	keyDrops         = "meta/drops"
 	keyAlarms        = "meta/alarms"
@@ -141,6 +142,9 @@ func (s *state) load(key string, value []byte) error {
 	case keyVersion:
 		d.Format(valueFormat)
 		s.version = decodeVersion(d)
+	case keyConverted:
+		d.Format(valueFormat)
+		s.convertedAt = kv.Timestamp(d.Uvarint(maxUint64))
 	case keyVotersMin:
 		d.Format(valueFormat)
 		s.votersMin = int(d.Uvarint(kv.ReplicasMax))

@@ -111,7 +111,7 @@ func (h *holds) retain(loop int) Retain {
 	k.Compactions = h.state.compactionList()
 	k.CoreVoters = h.state.coreVoters()
 	k.Suspended = h.state.suspended(&h.env.opts)
-	if index, ok := h.state.keyspaceNamed(kv.KeyspaceExpiry); ok && index.Own() {
+	if index, ok := h.state.expiryIndex(); ok {
 		k.Expiry = index.ID
 	}
 	return k

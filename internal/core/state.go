@@ -13,10 +13,11 @@ import (
 // state is the applied state, which is derived from the log alone. All changes go through the put
 // and delete methods, which also write the system keys.
 type state struct {
-	cluster  *clusterRecord // nil until the cluster is initialized
-	ids      idsRecord
-	revision kv.Revision
-	version  kv.Version // cluster version
+	cluster     *clusterRecord // nil until the cluster is initialized
+	ids         idsRecord
+	revision    kv.Revision
+	version     kv.Version   // cluster version
+	convertedAt kv.Timestamp // see endExpiryIndex; 0 if the cluster has not had the index
 	// votersMin is the lower limit for the target number of voters of a data partition. It is the
 	// target that applied when a node was last removed, or that fitVoters has set.
 	votersMin int

@@ -22,7 +22,7 @@ func (m *Machine) Topology(keyspace string) *kv.Topology {
 
 // topology implements Machine.Topology. reported is nil on a node that does not lead the core.
 func (s *state) topology(keyspace string, reported *partitionTable) *kv.Topology {
-	t := &kv.Topology{ClusterID: s.clusterID(), Nodes: s.nodeList()}
+	t := &kv.Topology{ClusterID: s.clusterID(), Nodes: s.nodeList(), LifetimesFrom: s.lifetimesFrom()}
 	if keyspace != "" {
 		k, ok := s.keyspaceNamed(keyspace)
 		if !ok {
@@ -56,9 +56,10 @@ func (s *state) addPartitions(t *kv.Topology, k kv.Keyspace, reported *partition
 func (m *Machine) replyTopology(id RequestID, q *kv.TopologyQuery) {
 	if q.Time && m.lead != nil {
 		m.sink.Reply(id, &kv.AdminResponse{Topology: &kv.Topology{
-			ClusterID: m.state.clusterID(),
-			Time:      m.clusterTime(),
-			Timelines: m.state.timelineList(),
+			ClusterID:     m.state.clusterID(),
+			Time:          m.clusterTime(),
+			Timelines:     m.state.timelineList(),
+			LifetimesFrom: m.state.lifetimesFrom(),
 		}}, nil)
 		return
 	}

@@ -2,6 +2,7 @@ package expiry
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -18,18 +19,22 @@ func newMetrics() *metrics {
 	})}
 }
 
-func (m *metrics) removed(entries []kv.Expiry, now kv.Timestamp) {
-	for i := range entries {
-		var lateMillis int64
-		if e := &entries[i]; e.Lease == 0 { // the end of a lease is not recorded
-			lateMillis = max(now.UnixMillis()-e.End().UnixMillis(), 0)
-		}
-		m.late.Observe(float64(lateMillis) / 1000)
+// Deleted counts expired keys that this node has deleted, given the delay of each.
+func (s *Service) Deleted(delays []time.Duration) {
+	for _, d := range delays {
+		s.metrics.late.Observe(d.Seconds())
 	}
 }
 
-// Metrics returns the sweeper's Prometheus metrics.
-func (s *Sweeper) Metrics() prometheus.Collector {
+// AddBacklog makes the service also report the backlog of the expiry index of cluster version 12.
+func (s *Service) AddBacklog(index func() time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.index = index
+}
+
+// Metrics returns the Prometheus metrics of the deletions.
+func (s *Service) Metrics() prometheus.Collector {
 	backlog := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "kvd_expiry_backlog_seconds", Help: "Time since the oldest expiration that this node may have yet to carry out.",
 	}, func() float64 { return s.backlog().Seconds() })
@@ -39,12 +44,12 @@ func (s *Sweeper) Metrics() prometheus.Collector {
 	})
 }
 
-func (s *Sweeper) backlog() (longest time.Duration) {
-	now := s.options.Router.Present()
-	for i := range s.shards {
-		if swept := kv.Timestamp(s.shards[i].swept.Load()); swept != 0 {
-			longest = max(longest, time.Duration(now.UnixMillis()-swept.UnixMillis())*time.Millisecond)
-		}
+func (s *Service) backlog() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	longest := slices.Max(s.backlogs[:])
+	if s.index != nil {
+		longest = max(longest, s.index())
 	}
 	return longest
 }
@@ -52,8 +57,8 @@ func (s *Sweeper) backlog() (longest time.Duration) {
 // backlogHealthy allows for a failover, and for a large number of keys that expire together.
 const backlogHealthy = 2 * time.Minute
 
-// Problems is the sweeper's health check.
-func (s *Sweeper) Problems() []kv.Problem {
+// Problems is the health check of the deletions.
+func (s *Service) Problems() []kv.Problem {
 	if late := s.backlog(); late > backlogHealthy {
 		return []kv.Problem{{Sort: kv.ProblemBacklogs, Text: fmt.Sprintf(
 			"it deletes expired keys up to %v late; check that their partitions are available, and look for the cause in its log", late.Round(time.Minute))}}

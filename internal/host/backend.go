@@ -19,9 +19,6 @@ func (h *Host) Submit(batch []*kv.Submission) {
 	if r.behind() {
 		batch = h.refuse(batch, r.refuseWrite)
 	}
-	if screen := h.metrics.requests.currentScreen(); screen != nil {
-		batch = h.refuse(batch, func(q *kv.Request) *kv.Error { return screen.Admit(q, r.cachedVersion) })
-	}
 	if q := h.quotas.Load(); q != nil {
 		batch = h.refuse(batch, q.admit)
 	}

@@ -33,9 +33,6 @@ func NewClock() *Clock {
 	return &Clock{source: func() kv.Instant { return kv.Instant(time.Since(start)) + 1 }}
 }
 
-// Wall returns the time of the node's wall clock.
-func (h *Host) Wall() time.Time { return h.options.Timing.Wall() }
-
 // synchronized reports whether the kernel's clock follows a time service, and wall shows that clock.
 func synchronized(wall func() time.Time) bool {
 	kernel, ok := synchronizedSeconds()

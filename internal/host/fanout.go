@@ -69,7 +69,8 @@ func (g *gathering) start(all []kv.Portion) {
 // requestOfPortion returns the request that executes p. A scan needs only the first row or change.
 func requestOfPortion(whole *kv.Request, p *kv.Portion) kv.Request {
 	if whole.Read != nil {
-		return kv.Request{Partition: p.Partition, Read: &kv.Read{Keys: p.Keys, Timestamp: whole.Read.Timestamp}}
+		q := &kv.Read{Keys: p.Keys, Timestamp: whole.Read.Timestamp, ExpiryOptions: whole.Read.ExpiryOptions}
+		return kv.Request{Partition: p.Partition, Read: q}
 	}
 	s := &kv.Scan{Span: p.Span, Timestamp: whole.Scan.Timestamp, KeysOnly: true, Keys: 1}
 	if whole.Scan.Feed != nil {

@@ -70,7 +70,8 @@ type executors struct {
 	snapshots *snapshots
 	registry  func(info kv.NodeInfo, nodes []kv.NodeInfo)
 	versions  func(node.Versions)
-	fail      func(error) // reports a fatal error
+	expiry    func(loop int, r node.ExpiryReport) // may be nil
+	fail      func(error)                         // reports a fatal error
 
 	contradict func(why string)
 }
@@ -347,6 +348,9 @@ func (l *loop) dispatchRare(e *node.Effects) {
 	}
 	for _, w := range e.Warnings {
 		l.logger.Warn(w)
+	}
+	for i := 0; l.executors.expiry != nil && i < len(e.Expiry); i++ {
+		l.executors.expiry(l.index, e.Expiry[i])
 	}
 	if e.Nodes != nil {
 		l.executors.registry(l.node.Info(), e.Nodes)

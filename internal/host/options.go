@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/core"
 	"github.com/kvd-db/kvd/internal/host/datadir"
+	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/transport/mux"
 	"github.com/kvd-db/kvd/internal/transport/origin"
@@ -85,6 +86,9 @@ type Options struct {
 	// ClusterID, if not 0, is the only cluster that an empty directory joins. The node then founds none. A
 	// directory that belongs to a cluster ignores it, because a recovery changes the ID.
 	ClusterID uint64
+	// Expiry receives the reports of the event loops on expired keys, and must not block. Keys of leases are
+	// deleted only if its owner calls LeasesEnded.
+	Expiry func(loop int, r node.ExpiryReport)
 	// ClusterVersionMax keeps the cluster from advancing beyond this version, so that its nodes can
 	// return to an earlier release (rule V8). Every node needs it. 0 lets the version advance.
 	ClusterVersionMax kv.Version

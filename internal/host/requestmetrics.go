@@ -78,7 +78,6 @@ type requestMetrics struct {
 	lags      feedLags
 	trend     activity.Trend
 	watches   activity.Watches
-	screen    func() Screen // may be nil
 }
 
 func (m *requestMetrics) register(r prometheus.Registerer) {
@@ -138,11 +137,6 @@ func wasClosed(s *kv.Submission) bool {
 // unless the request asked for a trace.
 func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Error) {
 	endAdmission(s)
-	if screen := m.currentScreen(); screen != nil {
-		if refusal := screen.Screen(s.Request, resp, err); refusal != nil {
-			resp, err = nil, refusal
-		}
-	}
 	if p, ok := s.Caller.(*portion); ok {
 		p.Answer(resp, err)
 		return

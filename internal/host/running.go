@@ -276,6 +276,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 			peers:     r.peers,
 			snapshots: r.snapshots,
 			fail:      h.fail,
+			expiry:    h.options.Expiry,
 		}
 		l.executors.registry = func(info kv.NodeInfo, nodes []kv.NodeInfo) {
 			r.info.Store(&info)

@@ -32,6 +32,9 @@ func (a *admin) reply(id RequestID, resp *kv.AdminResponse, err *kv.Error) {
 		resp.Topology.Drawn = a.loop.lastDrawn()
 		resp.Topology.Farthest = a.loop.groups.Farthest()
 		resp.Topology.Version = a.loop.id.Version()
+		if resp.Topology.LifetimesFrom != 0 { // the core's state may be ahead of the store's record
+			resp.Topology.Version = max(resp.Topology.Version, kv.VersionSafeDefaults)
+		}
 		resp.Topology.CoreLeader = a.locator.leader()
 	}
 	a.loop.out.AdminReplies = append(a.loop.out.AdminReplies, AdminReply{ID: id, Response: resp, Err: err})

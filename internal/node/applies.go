@@ -24,6 +24,7 @@ import (
 // replica.
 type applies struct {
 	loop        *loop
+	expiries    *expiries
 	reports     *coreReports
 	sizes       *sizes
 	leaderships *leaderships
@@ -119,6 +120,7 @@ func (s *applies) committed(
 		entries: entries,
 		confs:   confs,
 		done:    done,
+		leading: r.leading,
 		summary: applied{Counters: r.applied.Counters},
 	}
 	r.applying.add(a, 1)
@@ -195,6 +197,7 @@ func (s *applies) applied(a *Apply) {
 		r.republish = true
 		s.reports.changed(r)
 	}
+	s.expiries.applied(r, a.expiring)
 	if r.leading && r.server != nil {
 		r.server.Applied(a.reached.index, a.summary.gc, a.summary.horizon)
 	}

@@ -42,12 +42,14 @@ type Apply struct {
 	confs   []*raftpb.ConfState // configuration after entries[i]; nil for normal entries
 	writes  [][]core.Write      // writes of the system partition, per entry
 	done    replication.Responses
+	leading bool // the replica needs expiring
 
 	// These fields are the result of applyEntries.
 	reached   reached
 	summary   applied          // the applied state; on input, it holds the latest Counters
 	written   mvcc.Tally       // counts an entry twice if it was rerun; the next pass corrects that
 	samples   []mvcc.Sample    // of the written versions
+	expiring  []mvcc.Expiring  // the written versions that have lifetimes
 	damage    error            // why the entries after reached could not be applied
 	digests   []*DigestTask    // consistency checks that the entries requested
 	fromSplit []*kv.Descriptor // partitions that the entries split off
@@ -416,7 +418,11 @@ func (a *Apply) entry(i int, e *raftpb.Entry, b *mvcc.Batch) ([]uint64, error) {
 		data = nil
 	}
 	b.SampleWith(&a.rep.sampler)
+	if a.leading {
+		b.NoteExpiring(&a.expiring)
+	}
 	res, err := m.Apply(index, term, data, b)
+	b.NoteExpiring(nil)
 	b.SampleWith(nil)
 	a.written = a.written.Plus(b.TakeTally())
 	a.samples = append(a.samples, a.rep.sampler.Take()...)

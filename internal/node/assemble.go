@@ -9,6 +9,7 @@ import (
 
 // assemble initializes the components and wires them together.
 func (n *Node) assemble() {
+	n.assembleExpiries()
 	n.assembleRequests()
 	n.assembleReads()
 	n.assembleRemote()
@@ -22,6 +23,12 @@ func (n *Node) assemble() {
 // incarnation in its upper bits, so it exceeds all values that the node used before a restart.
 func (n *Node) firstSequence() uint64 { return n.loop.id.Incarnation << 32 }
 
+func (n *Node) assembleExpiries() {
+	n.expiries = expiries{loop: &n.loop, locator: &n.core.locator}
+	n.expiries.shared.BytesMax = cmp.Or(n.loop.cfg.ScheduleBytesMax, scheduleBytesDefault)
+	n.loop.cfg.Partition.Expiries = &n.expiries.shared
+}
+
 func (n *Node) assembleRequests() {
 	n.requests = requests{
 		loop:      &n.loop,
@@ -33,6 +40,7 @@ func (n *Node) assembleRequests() {
 		outbound:  &n.remote.outbound,
 		followers: &n.reads.follower,
 		clients:   &n.clientTimestamps,
+		retention: &n.retention,
 		locator:   &n.core.locator,
 		throttle:  &n.throttle,
 		space:     &n.space,
@@ -147,6 +155,7 @@ func (n *Node) assembleCore() {
 
 func (n *Node) assembleLeading() {
 	n.leading.terms = leaderships{
+		expiries:       &n.expiries,
 		loop:           &n.loop,
 		admin:          &n.admin,
 		requests:       &n.requests,
@@ -169,6 +178,7 @@ func (n *Node) assembleLeading() {
 		snapshots: &n.lifecycle.snapshots,
 	}
 	n.applies = applies{
+		expiries:    &n.expiries,
 		loop:        &n.loop,
 		reports:     &n.core.reports,
 		splits:      &n.leading.splits,

@@ -59,8 +59,10 @@ type Config struct {
 	// ReceiptWindow is how long the outcome of a write to a revisioned keyspace is retained. 0
 	// means kv.ReceiptWindow.
 	ReceiptWindow time.Duration
-	Flow          replication.Flow
-	Core          core.Options
+	// ScheduleBytesMax is partition.Expiries.BytesMax. 0 means scheduleBytesDefault.
+	ScheduleBytesMax int
+	Flow             replication.Flow
+	Core             core.Options
 	// LogKeepBytes is the amount of log data that triggers an engine flush, after which the log can
 	// be truncated.
 	LogKeepBytes    int64

@@ -57,6 +57,7 @@
 //	│                  checks.go           checks replicas for consistency      │
 //	│                  comparisons.go      compares them in the background      │
 //	│ retention        garbage.go          keyspace settings from the core      │
+//	│ expiries         expiries.go         the clock by which keys expire       │
 //	│ health           health.go           tracks full and slow disks           │
 //	└────┬──────────────────────────────────────────────────────────────────────┘
 //	     │

@@ -53,6 +53,8 @@ type Effects struct {
 	// FlushEngine requests a background flush of the engine's memtable, so that the log can be
 	// truncated.
 	FlushEngine bool
+	// Expiry reports the deletion of expired keys.
+	Expiry []ExpiryReport
 	// Faulty describes replicas that were found damaged (rule 56), for the operator log.
 	Faulty []string
 	// LeaderChanges summarizes which leaderships this loop won and lost, and why, for the operator
@@ -235,7 +237,7 @@ func (x *Read) finish(fresh kv.Instant) (Reply, bool) {
 	if !x.Task.Serve || !x.Leaseless && !x.leased && !x.Guard.Holds(fresh) {
 		return Reply{}, false
 	}
-	if x.Task.Unanswered(x.Result) {
+	if x.Task.Unanswered(x.Result) || len(x.Result.Due) > 0 {
 		return Reply{}, false
 	}
 	if e := x.Result.Err; e != nil && (e.Kind == kv.Corruption || e.Kind == kv.TooNew) {

@@ -36,6 +36,7 @@ import (
 //	Marked(now, Versions)              Effects.Versions is now durable
 //	InUse(now, thousandths)            CPU utilization, about twice per second
 //	DiskSpace(now, kv.DiskSpace)       about once per second
+//	LeasesEnded(now, []kv.LeaseID)     see Effects.Expiry; goes to all loops
 //	Planned(now, *core.PlanTask)
 //	Flush(now) *Effects
 //
@@ -94,6 +95,10 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.space.reported(from, m.Health)
 		n.throttle.reported(from, m.Health.Pressure)
 		n.core.replica.machine.WritePending(from, m.Health.Disk.Pending)
+	case m.TimeQuery != nil:
+		n.core.replica.handleTimeQuery(from)
+	case m.Time != nil:
+		n.expiries.receive(m.Time)
 	case m.ClockQuery != nil:
 		n.core.replica.machine.ClockQuery(n.loop.now, from, *m.ClockQuery)
 	case m.ClockReply != nil:

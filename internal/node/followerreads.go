@@ -79,6 +79,7 @@ func (s *followerReads) tryServe(r *replica, id RequestID, req *kv.Request) bool
 	}
 	t := view.FollowerTask(id, req, at, s.loop.observed, r.group.Replica(), r.group.Applied())
 	t.On(s.loop.id.Node)
+	t.Clock = s.loop.cfg.Partition.Expiries.Clock
 	s.read(r, t)
 	return true
 }

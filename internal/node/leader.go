@@ -1,11 +1,14 @@
 package node
 
 import (
+	"time"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvd-db/kvd/internal/core"
 	"github.com/kvd-db/kvd/internal/revision"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition"
 	"github.com/kvd-db/kvd/partition/lead"
 	"github.com/kvd-db/kvd/partition/view"
@@ -68,9 +71,15 @@ type timestamped interface {
 	// that wait for deleted keyspaces.
 	Seal(generation kv.Generation) (drained bool)
 	Sealed() bool
+	Retire()
 	Unresolved() kv.Unresolved
 	Settle(s *kv.Settlement)
 	Restoring() bool
+	// Expiring and LeasesEnded tell the leader which keys may expire, and Sweep makes it delete them.
+	Expiring([]mvcc.Expiring)
+	LeasesEnded([]kv.LeaseID) bool
+	Sweep() (again bool, backlog time.Duration)
+	Sweeping() bool
 	Transactions(most int) (list []kv.TransactionStatus, more int)
 }
 

@@ -184,6 +184,8 @@ func (s *leaderReads) done(x *Read) {
 		// The term has ended, and the request got its response at that point.
 	case r == nil || !r.leading || r.term != t.Term:
 		s.requests.reply(t.Request, nil, t.Refuse(s.lostLeadership(r, t.Partition), x.Result))
+	case len(x.Result.Due) > 0:
+		r.server.ReadDone(t, x.Result)
 	default:
 		s.confirmLeadership(r, unconfirmed{task: t})
 	}

@@ -11,6 +11,7 @@ import (
 // leadership.
 type leaderships struct {
 	loop           *loop
+	expiries       *expiries
 	admin          *admin
 	requests       *requests
 	reports        *coreReports
@@ -81,6 +82,7 @@ func (l *leaderships) begin(r *replica) {
 	}
 	if r.timestamped != nil {
 		l.closedSender.leads(r)
+		l.expiries.watch(r)
 		l.timestamps.requestCurrentTime()
 	}
 	for _, w := range r.waiting.takeAll() {

@@ -21,7 +21,7 @@ func (m *Message) Loop(loops int) int {
 	switch {
 	case m.Raft != nil:
 		return m.Raft.Partition.Loop(loops)
-	case m.Heartbeat != nil, m.Ack != nil, m.Health != nil:
+	case m.Heartbeat != nil, m.Ack != nil, m.Health != nil, m.Time != nil:
 		return EveryLoop
 	case m.TimestampGrant != nil && m.TimestampGrant.Loop < loops:
 		return m.TimestampGrant.Loop

@@ -45,6 +45,8 @@ type Message struct {
 	Transactions     *core.TransactionReport
 	Checksum         *core.Checksum
 	Progress         *Progress
+	TimeQuery        *TimeQuery
+	Time             *kv.ClusterTime // the response to a TimeQuery, without Verified and Unverified
 
 	Inquiry, InquiryResponse *replication.Inquiry
 }
@@ -53,7 +55,7 @@ type Message struct {
 // sent to peers with an older version.
 func (m *Message) Since() kv.Version {
 	if m.Inquiry != nil || m.InquiryResponse != nil || m.TimestampRequest != nil && m.TimestampRequest.Epoch != 0 ||
-		m.LoadReport != nil && m.LoadReport.Refusing {
+		m.LoadReport != nil && m.LoadReport.Refusing || m.TimeQuery != nil || m.Time != nil {
 		return kv.VersionSafeDefaults
 	}
 	if m.ProblemReport != nil && len(m.ProblemReport.Detours) > 0 || m.Retain != nil && len(m.Retain.Suspended) > 0 ||

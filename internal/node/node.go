@@ -19,6 +19,7 @@ type Node struct {
 	health           health
 	space            space
 	retention        retention
+	expiries         expiries
 	requests         requests
 	throttle         throttle
 	admin            admin
@@ -173,6 +174,7 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.loop.out.LeaderChanges = n.loop.groups.LeaderChanges()
 	n.loop.releaseAllSends()
 	n.core.replica.tick(wallMillis, n.timestamps.receivedAt)
+	n.expiries.tick(wallMillis)
 	n.leading.terms.tick()
 	n.core.locator.tick()
 	n.requests.tick()

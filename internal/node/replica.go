@@ -26,8 +26,9 @@ type replica struct {
 	usedAt     kv.Instant    // time of the latest request
 	// wrote is the observed timestamp at the latest write. It is reset to 0 once the outcome
 	// horizon, up to which the outcomes of commits may be forgotten, has passed it.
-	wrote  kv.Timestamp
-	active bool // the replica is in the loop's active list
+	wrote    kv.Timestamp
+	sweeping bool // the replica is in expiries.sweeping
+	active   bool // the replica is in the loop's active list
 }
 
 // applier is the part of a replica that the applier owns while an Apply is in progress.

@@ -23,6 +23,7 @@ type requests struct {
 	locator   *coreLocator
 	throttle  *throttle
 	space     *space
+	retention *retention
 	waiting   []*replica // replicas that have requests waiting for a leader
 }
 
@@ -71,6 +72,14 @@ func (q *requests) serve(r *replica, id RequestID, req *kv.Request, prepared *re
 	if err := q.outbound.admit(r, req); err != nil {
 		q.reply(id, nil, err)
 		return
+	}
+	if err := q.loop.admitLifetimes(req); err != nil {
+		q.reply(id, nil, err)
+		return
+	}
+	if r.timestamped != nil && r.group.Descriptor().Keyspace == q.retention.expiry &&
+		q.loop.id.Version() >= kv.VersionSafeDefaults {
+		r.timestamped.Retire()
 	}
 	q.loop.activate(r)
 	r.usedAt = q.loop.now

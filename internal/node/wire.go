@@ -55,6 +55,8 @@ const (
 	wireInquiry               byte = 50 // this and the following kinds: since version 13
 	wireInquiryResponse       byte = 51
 	wireBoundTimestampRequest byte = 52 // a TimestampRequest with an epoch
+	wireTimeQuery             byte = 53
+	wireTime                  byte = 54
 	wireDetours               byte = 60 // ProblemReport with Detours
 	wireSuspended             byte = 61 // a wireUpkeep with Suspended
 )
@@ -138,6 +140,10 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return words(append(b, wireProgress), m.Progress.Run, m.Progress.End, uint64(flag(m.Progress.Served)))
 	case m.Health != nil:
 		return appendHealth(append(b, wireHealth), m.Health)
+	case m.TimeQuery != nil:
+		return append(b, wireTimeQuery)
+	case m.Time != nil:
+		return appendTime(append(b, wireTime), m.Time)
 	case m.ClockQuery != nil:
 		return appendClockQuery(append(b, wireClockQuery), m.ClockQuery)
 	case m.ClockReply != nil:
@@ -255,6 +261,10 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.Progress = &Progress{Run: word(d), End: word(d), Served: d.Uvarint(1) == 1}
 	case wireHealth:
 		m.Health = decodeHealth(d)
+	case wireTimeQuery:
+		m.TimeQuery = &TimeQuery{}
+	case wireTime:
+		m.Time = decodeTime(d)
 	case wireClockQuery:
 		m.ClockQuery = decodeClockQuery(d)
 	case wireClockReply:

@@ -115,7 +115,7 @@ func (x *acrossSender) findEmpty(
 func (m *multiRead) readAcross(ctx context.Context, groups [][]int) [][]int {
 	// Up to parallelMax groups take a single round anyway. The request below carries only a
 	// timestamp, so it cannot stand for a read with a claim, a staleness bound or Unchanged.
-	if len(groups) <= parallelMax || m.from.Known(m.at) != (From{At: m.at}) {
+	if len(groups) <= parallelMax || m.from.Known(m.at) != (From{At: m.at, ExpiryOptions: m.from.ExpiryOptions}) {
 		return groups
 	}
 	all := make([]kv.Portion, len(groups))
@@ -128,7 +128,7 @@ func (m *multiRead) readAcross(ctx context.Context, groups [][]int) [][]int {
 		first := some[0].Keys[:1]
 		return routing.Op{
 			Key:     first[0],
-			Request: kv.Request{Read: &kv.Read{Keys: first, Timestamp: m.at, Across: some}},
+			Request: kv.Request{Read: &kv.Read{Keys: first, Timestamp: m.at, Across: some, ExpiryOptions: m.from.ExpiryOptions}},
 		}
 	}, func(b *bundle, a *kv.Response) {
 		var keys []int
@@ -169,6 +169,9 @@ type lookahead struct {
 func (s *Scan) looksAhead() bool { return s.at != 0 && s.query.Stale == kv.Stale{} }
 
 func (s *Scan) findEmpty(spans []kv.Span) []bool {
+	if s.query.Final { // only the partitions' own responses prove that
+		return make([]bool, len(spans))
+	}
 	all := make([]kv.Portion, len(spans))
 	for i := range spans {
 		all[i].Span = spans[i]

@@ -120,7 +120,7 @@ func (s *Scan) Next() (kv.Row, bool, *kv.Error) {
 func (s *Scan) settle() *kv.Error {
 	if !s.begun {
 		s.begun = true
-		return s.begin()
+		return s.beginPresent()
 	}
 	if !s.moved {
 		return nil
@@ -139,6 +139,49 @@ func (s *Scan) settle() *kv.Error {
 	}
 	heap.Fix(&s.heap, 0)
 	return nil
+}
+
+// beginPresent is like begin. A scan that allocates its own timestamp starts over for as long as a partition
+// has overdue keys at that timestamp. It can no longer do so once it has returned a row, so a later partition
+// refuses such keys only if the caller has set From.Present.
+func (s *Scan) beginPresent() *kv.Error {
+	q := &s.query
+	if !s.router.startsOver(q) {
+		return s.begin()
+	}
+	defer func(wanted bool) { q.Present = wanted }(q.Present)
+	q.Present = true
+	return s.router.untilSwept(s.ctx, func() *kv.Error {
+		err := s.begin()
+		if err.Overdue() {
+			s.endCursors()
+			s.all = nil
+			s.at = 0
+		}
+		return err
+	})
+}
+
+// startsOver reports whether the router can repeat a query that has met overdue keys.
+func (r *Router) startsOver(q *ScanQuery) bool {
+	return q.undated() && r.ClusterVersion() >= kv.VersionSafeDefaults
+}
+
+// untilSwept calls read until it meets no overdue keys, or the request's time is up.
+func (r *Router) untilSwept(ctx context.Context, read func() *kv.Error) *kv.Error {
+	err := read()
+	if !err.Overdue() {
+		return err
+	}
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	for failures := 0; err.Overdue(); failures++ {
+		if !r.Wait(ctx, r.Jitter(failures)) {
+			return r.contextError(ctx, kv.Errorf(kv.Unavailable, "expired keys in the range are still being deleted"))
+		}
+		err = read()
+	}
+	return err
 }
 
 // begin fetches the first page of every span.
@@ -199,7 +242,13 @@ func (s *Scan) beginAt() *kv.Error {
 // Close ends the scan and cancels its requests.
 func (s *Scan) Close() {
 	s.cancel()
+	s.endCursors()
+}
+
+// endCursors waits for the pages in flight, and releases them.
+func (s *Scan) endCursors() {
 	s.hold.Release()
+	s.hold = nil
 	for _, c := range s.all {
 		if c.next.call != nil {
 			_ = c.finish()
@@ -209,7 +258,19 @@ func (s *Scan) Close() {
 }
 
 // Count returns the number of keys that match q, and the timestamp at which they were counted.
-func (r *Router) Count(ctx context.Context, q ScanQuery) (int64, kv.Timestamp, *kv.Error) {
+func (r *Router) Count(ctx context.Context, q ScanQuery) (n int64, at kv.Timestamp, err *kv.Error) {
+	if !r.startsOver(&q) {
+		return r.count(ctx, q)
+	}
+	q.Present = true
+	err = r.untilSwept(ctx, func() (err *kv.Error) {
+		n, at, err = r.count(ctx, q)
+		return err
+	})
+	return n, at, err
+}
+
+func (r *Router) count(ctx context.Context, q ScanQuery) (int64, kv.Timestamp, *kv.Error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	q.Limit = 0

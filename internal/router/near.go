@@ -315,14 +315,21 @@ type From struct {
 	// Unchanged, if set, is the timestamp of an earlier point read of the keys. The request then
 	// returns the timestamp up to which they have stayed unchanged.
 	Unchanged kv.Timestamp
+	kv.ExpiryOptions
 }
+
+// undated reports whether the read is of the present, at a timestamp that a leader has yet to allocate.
+func (f From) undated() bool { return f == From{ExpiryOptions: f.ExpiryOptions} }
 
 // Known returns the From for further requests once the read timestamp at is known.
 func (f From) Known(at kv.Timestamp) From {
 	if at == 0 {
 		return f
 	}
-	return From{At: at, Stale: kv.Stale{Follower: f.Stale != kv.Stale{}}, Claim: f.Claim, Unchanged: f.Unchanged}
+	return From{
+		At: at, Stale: kv.Stale{Follower: f.Stale != kv.Stale{}}, Claim: f.Claim, Unchanged: f.Unchanged,
+		ExpiryOptions: f.ExpiryOptions,
+	}
 }
 
 // bound returns the oldest acceptable read timestamp.
@@ -339,6 +346,8 @@ func (f From) read(c *ClientCall, keys []kv.Key, stamped bool) {
 		Newest:    f.Newest,
 		Until:     f.Until,
 		Unchanged: f.Unchanged,
+
+		ExpiryOptions: f.ExpiryOptions,
 	}
 	c.Op = routing.Op{Key: keys[0], Request: kv.Request{Read: &c.Read}, Anywhere: f.anywhere(c.router)}
 }

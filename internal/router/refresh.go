@@ -187,6 +187,7 @@ func (rf *refresher) queryNodes(
 					r.mu.Lock()
 					r.noteDrawn(a.Topology.Drawn, asked)
 					r.version = max(r.version, a.Topology.Version)
+					r.lifetimesFrom = max(r.lifetimesFrom, a.Topology.LifetimesFrom)
 					r.mu.Unlock()
 				}
 				results <- result{a, err}

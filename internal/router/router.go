@@ -145,11 +145,14 @@ type Router struct {
 	observedAt time.Time
 	dating     dating
 	version    kv.Version // the newest cluster version that came with a map
-	oracle     oracleFinder
-	links      map[linkKey]*link
-	refresher  refresher
-	reported   map[string]time.Time // by task: when ReportRetry last logged
-	closed     bool
+	// lifetimesFrom came with a map too. upgradeAsked is when LifetimesFrom last requested one.
+	lifetimesFrom kv.Timestamp
+	upgradeAsked  time.Time
+	oracle        oracleFinder
+	links         map[linkKey]*link
+	refresher     refresher
+	reported      map[string]time.Time // by task: when ReportRetry last logged
+	closed        bool
 }
 
 // source is a random source backed by the runtime's generator, which is safe for concurrent use.

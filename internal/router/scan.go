@@ -85,13 +85,14 @@ func (q *ScanQuery) Spans() []kv.Span {
 
 // page is one scan response. Its rows alias the message buffer.
 type page struct {
-	rows   []kv.Row
-	buffer []byte // the message buffer, if it is pooled
-	count  int64
-	at     kv.Timestamp
-	held   routing.Held // when the rows were valid, if read without a timestamp
-	rest   kv.Span      // the remaining span; empty at the end
-	err    *kv.Error
+	rows    []kv.Row
+	buffer  []byte // the message buffer, if it is pooled
+	count   int64
+	at      kv.Timestamp
+	held    routing.Held // when the rows were valid, if read without a timestamp
+	rest    kv.Span      // the remaining span; empty at the end
+	partial bool         // rest begins in the same partition
+	err     *kv.Error
 }
 
 // fetch is a page request in flight.
@@ -126,6 +127,8 @@ func (r *Router) prepareFetch(q *ScanQuery, s kv.Span, at kv.Timestamp, rows int
 			Bytes:     q.pageBytes(),
 			Newest:    from.Newest,
 			Stale:     from.Stale,
+
+			ExpiryOptions: from.ExpiryOptions,
 		}},
 	}
 	if q.Reverse {
@@ -144,12 +147,13 @@ func (f fetch) page(ctx context.Context) page {
 		return page{err: err}
 	}
 	p := page{
-		rows:   a.Rows,
-		buffer: c.borrowed,
-		count:  a.Count,
-		at:     a.Timestamp,
-		held:   routing.HeldBy(a, c.started.observed),
-		rest:   rest(f.span, c.Sent().Scan.Span, a.Resume, f.reverse),
+		rows:    a.Rows,
+		buffer:  c.borrowed,
+		count:   a.Count,
+		at:      a.Timestamp,
+		held:    routing.HeldBy(a, c.started.observed),
+		rest:    rest(f.span, c.Sent().Scan.Span, a.Resume, f.reverse),
+		partial: a.Resume != nil,
 	}
 	if len(p.rows) == 1 {
 		p.rows = []kv.Row{a.Rows[0]} // a single row is stored inline in the call
@@ -184,6 +188,8 @@ type cursor struct {
 
 	// small is set until a scan without a limit has received rows of this span.
 	small bool
+	// screened is set if the next page is from a partition that has found no overdue keys in the span.
+	screened bool
 	// prefetchAt is the number of rows left in rows at which the next page is requested.
 	prefetchAt int
 
@@ -198,6 +204,9 @@ func (c *cursor) start() { c.prepare().Start(c.scan.ctx) }
 func (c *cursor) prepare() *ClientCall {
 	s := c.scan
 	c.next = s.router.prepareFetch(&s.query, c.rest, s.at, s.pageRows(), false)
+	if c.screened {
+		c.next.call.Op.Request.Scan.Present = false
+	}
 	if c.small {
 		c.next.call.Op.Request.Scan.Bytes = s.query.smallPageBytes()
 	}
@@ -236,6 +245,7 @@ func (c *cursor) finish() *kv.Error {
 	c.keep(p)
 	c.rows = p.rows
 	c.rest = p.rest
+	c.screened = p.partial
 	c.prefetchAt = len(p.rows)
 	if c.small && len(c.rows) > 0 {
 		c.small = false

@@ -27,7 +27,7 @@ func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	q := &s.query
 	// The timestamp that such a scan ends up with is good only for the rows that it has read. Other
 	// keys may lack finished commits there (rule D12), so no other read may share it.
-	if !q.Alone || q.From != (From{}) || q.Limit == 0 || q.Limit > newestRowsMax || len(s.all) == 0 ||
+	if !q.Alone || !q.undated() || q.Limit == 0 || q.Limit > newestRowsMax || len(s.all) == 0 ||
 		len(s.all) > parallelMax {
 		return false, nil
 	}

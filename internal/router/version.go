@@ -1,6 +1,10 @@
 package router
 
-import "github.com/kvd-db/kvd/kv"
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
 
 // ClusterVersion returns a version that the cluster has reached. It is 0 until a node has sent a map.
 func (r *Router) ClusterVersion() kv.Version {
@@ -10,4 +14,22 @@ func (r *Router) ClusterVersion() kv.Version {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.version
+}
+
+// upgradePoll is how often LifetimesFrom asks whether an upgrade has finished.
+const upgradePoll = time.Second
+
+// LifetimesFrom returns kv.Topology.LifetimesFrom as of the last map. While that is 0, it refreshes the
+// map of a keyspace in the background.
+func (r *Router) LifetimesFrom(keyspace string) kv.Timestamp {
+	r.mu.Lock()
+	from, ask := r.lifetimesFrom, r.lifetimesFrom == 0 && time.Since(r.upgradeAsked) > upgradePoll
+	if ask {
+		r.upgradeAsked = time.Now()
+	}
+	r.mu.Unlock()
+	if ask {
+		r.refresher.start(refreshKey{keyspace: keyspace, precaution: true})
+	}
+	return from
 }

@@ -61,7 +61,10 @@ func (svc *adminService) DropKeyspace(
 	ctx context.Context, m *kvpb.DropKeyspaceRequest,
 ) (*kvpb.DropKeyspaceResponse, error) {
 	q := &kv.AdminRequest{
-		DropKeyspace: &kv.DropKeyspace{Name: m.GetName(), Force: m.GetForce(), DismissThrough: m.GetDismissThrough()},
+		DropKeyspace: &kv.DropKeyspace{
+			Name: m.GetName(), Force: m.GetForce(), DismissThrough: m.GetDismissThrough(),
+			Converted: kv.KeyspaceID(m.GetConverted()),
+		},
 	}
 	return callAdmin(ctx, svc, q, pickEmpty[kvpb.DropKeyspaceResponse])
 }
@@ -122,7 +125,7 @@ func (svc *adminService) Clients(ctx context.Context, _ *kvpb.ClientsRequest) (*
 func (svc *adminService) Lifetime(ctx context.Context, m *kvpb.LifetimeRequest) (*kvpb.LifetimeResponse, error) {
 	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: wire.LifetimeQueryOf(m)}}
 	return callAdmin(ctx, svc, q,
-		pickField(func(r *kv.AdminResponse) *kv.Lifetime { return r.Lifetime }, wire.LifetimeMessage))
+		pickField(func(r *kv.AdminResponse) *kv.Remaining { return r.Lifetime }, wire.LifetimeMessage))
 }
 
 // Topology implements kvpb.AdminServer.

@@ -25,6 +25,8 @@ type Backend interface {
 
 	// Instance returns the secret with which the node proves its membership (proof.Proof.Instance).
 	Instance() uint64
+	// OldestVersion returns the cluster version that the node requires its peers to support.
+	OldestVersion() kv.Version
 	// AddressOf returns the last known address of a node, or "" if there is none.
 	AddressOf(kv.NodeID) string
 	// CutOff reports whether this node knows that it cannot reach another.

@@ -170,23 +170,11 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 		})
 		return
 	}
-	if c.req != nil {
-		if err := p.doubt.Admit(c.req, func(kv.Key) kv.Timestamp { return 0 }); err != nil {
-			w.after(c.delay(), func() { c.deliver(answer{err: err}) })
-			return
-		}
-	}
 	var text string
 	if w.trace.lines {
 		text = describeRequest(c.req, c.admin)
 	}
 	id := p.requests.admit(openRequest{text: text, tell: func(a answer) {
-		if c.req != nil {
-			if err := p.doubt.Screen(c.req, a.response, a.err); err != nil {
-				a.response = nil
-				a.err = err
-			}
-		}
 		refused := c.duplicateRefused(a)
 		w.hist.reached.countIf(duplicateMeetsFullDisk, refused)
 		if w.chance(w.faults().Clients.LoseAnswer) || refused {

@@ -3,7 +3,6 @@ package sim
 import (
 	"sync"
 
-	"github.com/kvd-db/kvd/internal/expiry/sweep"
 	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
@@ -52,7 +51,6 @@ type process struct {
 	snapshots snapshots
 	flow      replication.Flow // the node's flow control limits
 	scripts   []*script        // those that are running
-	doubt     *sweep.Doubt     // screens the responses
 	dead      bool
 }
 

@@ -3,7 +3,8 @@ package sim
 import (
 	"time"
 
-	"github.com/kvd-db/kvd/internal/expiry/sweep"
+	"github.com/kvd-db/kvd/internal/expiry/index/sweep"
+	leasewatch "github.com/kvd-db/kvd/internal/expiry/leases"
 	"github.com/kvd-db/kvd/internal/sim/check"
 	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
@@ -23,7 +24,7 @@ const firstSweeper = 3000
 type sweeper struct {
 	p      *process
 	c      *client
-	leases sweep.Follower
+	leases leasewatch.Follower
 	shards [kv.ExpiryShards]sweptShard
 }
 
@@ -45,7 +46,6 @@ func (p *process) startSweeper() {
 		x.shards[i].No = uint8(i)
 	}
 	p.run(x.run)
-	p.run(x.watchTime)
 	if p.w.cfg.Locators {
 		p.run(x.updateLocators)
 		p.run(x.findLifetimes)
@@ -63,7 +63,7 @@ func (x *sweeper) run(t *script) {
 			}
 			led = x.led()
 			if len(led) > 0 {
-				ended := x.leases.Follow(sweeps{x, t})
+				ended := sweep.Follow(&x.leases, sweeps{x, t})
 				for _, s := range led {
 					s.ended.Merge(ended)
 				}
@@ -80,19 +80,6 @@ func (x *sweeper) run(t *script) {
 					return
 				}
 			}
-		}
-	}
-}
-
-// watchTime keeps the doubt of the process current.
-func (x *sweeper) watchTime(t *script) {
-	for p, c := x.p, (sweeps{x, t}); t.sleep(sweepEvery) && !p.w.phase.swept; {
-		if heard := p.observed(); heard == 0 ||
-			p.doubt == nil && !sweep.Lags(heard, kv.MakeTimestamp(p.m.clock.wallMillis(), 0)) {
-			continue
-		}
-		if clock, err := c.ClusterTime(); err == nil && clock.Now != 0 {
-			p.doubt, _ = p.doubt.Review(c, p.w.spaces.expiry, clock) // the next round tries again
 		}
 	}
 }
@@ -286,3 +273,9 @@ func (x sweeps) Removed(entries []kv.Expiry, _ kv.Timestamp) {
 func (x sweeps) Unreadable([]byte, *kv.Error) {
 	x.sweeper.p.w.hist.counts["entries unreadable"]++
 }
+
+// ScanFinal implements sweep.Cluster.
+func (x sweeps) ScanFinal(kv.Span, int) ([]kv.Row, *kv.Error) { panic("TODO") }
+
+// EndIndex implements sweep.Cluster.
+func (x sweeps) EndIndex(kv.Keyspace) *kv.Error { panic("TODO") }

@@ -130,7 +130,7 @@ func (c *client) putExpiring(late ns, then func()) {
 		writes = append(writes, kv.Write{Kind: kv.WritePut, Key: k, Value: value})
 		w.hist.lives[string(value)] = life
 		lives = append(lives, life)
-		x.Add(k, life.Lease, life.TTL)
+		x.Add(k, kv.Lifetime{TTL: life.TTL, Lease: life.Lease})
 	}
 	for i := range x.Entries {
 		key, value := x.Entries[i].Encode()

@@ -209,7 +209,7 @@ func (x *lasting) expiryTask(k kv.Key) task {
 			e := &routing.Expiring{ID: c.s.NewID(), AsOf: c.present(1), Shard: uint8(w.rng.IntN(kv.ExpiryShards))}
 			life, value := &check.Lifetime{TTL: time.Duration(ttlShort)}, w.value()
 			w.hist.lives[string(value)] = life
-			e.Add(k, 0, life.TTL)
+			e.Add(k, kv.Lifetime{TTL: life.TTL})
 			key, entry := e.Entries[0].Encode()
 			writes := []kv.Write{
 				{Kind: kv.WritePut, Key: k, Value: value}, {Kind: kv.WritePut, Key: index.FullKey(key), Value: entry},

@@ -19,6 +19,7 @@ func TopologyMessage(t *kv.Topology) *kvpb.TopologyResponse {
 	m.Drawn = uint64(t.Drawn.Timestamp)
 	m.DrawnAgeNanos = int64(t.Drawn.Age)
 	m.Version = uint32(t.Version)
+	m.LifetimesFrom = uint64(t.LifetimesFrom)
 	m.FarthestNanos = int64(t.Farthest)
 	for _, x := range t.Timelines {
 		m.Timelines = append(m.Timelines, &kvpb.Timeline{Id: x.ID, Start: uint64(x.From), End: uint64(x.To)})
@@ -43,6 +44,7 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 		Version: kv.Version(m.GetVersion()), Farthest: time.Duration(m.GetFarthestNanos()),
 	}
 	t.Keyspaces = keyspacesOf(m.GetKeyspaces())
+	t.LifetimesFrom = kv.Timestamp(m.GetLifetimesFrom())
 	t.Time = clusterTimeOf(m.GetTime())
 	for _, x := range m.GetTimelines() {
 		t.Timelines = append(t.Timelines,

@@ -26,7 +26,9 @@ func CallAdmin(
 	case q.DropKeyspace != nil:
 		r := q.DropKeyspace
 		_, err := c.DropKeyspace(ctx,
-			&kvpb.DropKeyspaceRequest{Name: r.Name, Force: r.Force, DismissThrough: r.DismissThrough}, opts...)
+			&kvpb.DropKeyspaceRequest{
+				Name: r.Name, Force: r.Force, DismissThrough: r.DismissThrough, Converted: uint32(r.Converted),
+			}, opts...)
 		return &kv.AdminResponse{}, err
 	case q.SetKeyspace != nil && q.SetKeyspace.Replicas != 0:
 		_, err := c.SetReplicas(ctx,

@@ -15,7 +15,7 @@ func callLifetime(
 ) (*kv.AdminResponse, error) {
 	m, err := c.Lifetime(ctx,
 		&kvpb.LifetimeRequest{FullKey: q.Key, Version: uint64(q.Version), Timestamp: uint64(q.At)}, opts...)
-	life := &kv.Lifetime{
+	life := &kv.Remaining{
 		End: kv.Timestamp(m.GetEnd()), Left: time.Duration(m.GetLeftNanos()),
 		Lease: kv.LeaseID(m.GetLease()), Over: m.GetOver(),
 	}
@@ -29,7 +29,7 @@ func LifetimeQueryOf(m *kvpb.LifetimeRequest) *kv.LifetimeQuery {
 	}
 }
 
-// LifetimeMessage converts a kv.Lifetime to its protobuf message.
-func LifetimeMessage(l *kv.Lifetime) *kvpb.LifetimeResponse {
+// LifetimeMessage converts a kv.Remaining to its protobuf message.
+func LifetimeMessage(l *kv.Remaining) *kvpb.LifetimeResponse {
 	return &kvpb.LifetimeResponse{End: uint64(l.End), LeftNanos: int64(l.Left), Lease: int64(l.Lease), Over: l.Over}
 }

@@ -19,7 +19,11 @@ const (
 	feedChangeDeleted  = 1
 	feedChangeID       = 2 // a 16-byte transaction ID follows
 	feedChangePrevious = 4 // a version and a value follow
-	feedChangeFlagsAll = feedChangeDeleted | feedChangeID | feedChangePrevious
+	// The following flags are set only for kv.ExpiryOptions.Lifetimes.
+	feedChangeExpired      = 8
+	feedChangeLife         = 16 // the change ends with its lifetime
+	feedChangePreviousLife = 32 // and then with that of the previous row
+	feedChangeFlagsAll     = feedChangePreviousLife<<1 - 1
 )
 
 func appendFeed(b []byte, q *kv.Scan) []byte {
@@ -40,6 +44,7 @@ func (op *Op) decodeFeed(r *reader) {
 	f.Wait = time.Duration(min(r.Uvarint(), uint64(kv.FeedWaitMax/time.Millisecond))) * time.Millisecond
 	q.Bytes = int(min(r.Uvarint(), kv.ScanPageBytesMax))
 	q.Span = r.span()
+	q.ExpiryOptions = r.expiryOptions()
 	op.Request.Scan = q
 }
 
@@ -48,8 +53,9 @@ func appendFeedChanges(b []byte, all []kv.Changed, long *LongResponse) []byte {
 	for i := range all {
 		c := &all[i]
 		b = append(b,
-			flag(c.Deleted, feedChangeDeleted)|flag(!c.ID.IsZero(), feedChangeID)|flag(c.Previous != nil,
-				feedChangePrevious))
+			flag(c.Deleted, feedChangeDeleted)|flag(!c.ID.IsZero(), feedChangeID)|flag(c.Previous != nil, feedChangePrevious)|
+				flag(c.Expired, feedChangeExpired)|flag(c.Life != nil, feedChangeLife)|
+				flag(c.Previous != nil && c.Previous.Life != nil, feedChangePreviousLife))
 		b = appendTimestamp(b, c.Version)
 		b = kv.AppendBytes(b, c.Key)
 		if !c.Deleted {
@@ -61,6 +67,10 @@ func appendFeedChanges(b []byte, all []kv.Changed, long *LongResponse) []byte {
 		if c.Previous != nil {
 			b = long.appendValue(appendTimestamp(b, c.Previous.Version), c.Previous.Value)
 		}
+		b = appendRowLifetime(b, c.Life)
+		if c.Previous != nil {
+			b = appendRowLifetime(b, c.Previous.Life)
+		}
 	}
 	return b
 }
@@ -70,7 +80,7 @@ func decodeFeedChanges(r *reader) []kv.Changed {
 	all := make([]kv.Changed, 0, n)
 	for range n {
 		flags := r.flags(feedChangeFlagsAll)
-		c := kv.Changed{Deleted: flags&feedChangeDeleted != 0}
+		c := kv.Changed{Deleted: flags&feedChangeDeleted != 0, Expired: flags&feedChangeExpired != 0}
 		c.Version = r.timestamp()
 		c.Key = r.Bytes()
 		if !c.Deleted {
@@ -81,6 +91,12 @@ func decodeFeedChanges(r *reader) []kv.Changed {
 		}
 		if flags&feedChangePrevious != 0 {
 			c.Previous = &kv.Row{Key: c.Key, Version: r.timestamp(), Value: r.Bytes()}
+		}
+		c.Life = r.rowLifetime(flags&feedChangeLife != 0)
+		if c.Previous != nil {
+			c.Previous.Life = r.rowLifetime(flags&feedChangePreviousLife != 0)
+		} else if flags&feedChangePreviousLife != 0 {
+			r.fail()
 		}
 		all = append(all, c)
 	}

@@ -61,6 +61,36 @@ const (
 	readUntil     = 128
 )
 
+// The flags of kv.ExpiryOptions. Their byte ends a read, scan or feed, unless it would be zero.
+const (
+	expiryLifetimes = 1
+	expiryPresent   = 2
+	expiryFinal     = 4
+)
+
+// writeLife is added to the kind of a write that ends with its kv.LifeChange.
+const writeLife = 8
+
+func appendExpiryOptions(b []byte, o kv.ExpiryOptions) []byte {
+	if o == (kv.ExpiryOptions{}) {
+		return b
+	}
+	return append(b, flag(o.Lifetimes, expiryLifetimes)|flag(o.Present, expiryPresent)|flag(o.Final, expiryFinal))
+}
+
+func (r *reader) expiryOptions() kv.ExpiryOptions {
+	if len(r.Rest()) == 0 {
+		return kv.ExpiryOptions{}
+	}
+	flags := r.flags(expiryLifetimes | expiryPresent | expiryFinal)
+	if flags == 0 {
+		r.fail()
+	}
+	return kv.ExpiryOptions{
+		Lifetimes: flags&expiryLifetimes != 0, Present: flags&expiryPresent != 0, Final: flags&expiryFinal != 0,
+	}
+}
+
 // Op is a decoded request with inline storage for its operation, so that a single-key read or write
 // takes one allocation, or none if the Op is in a slab. It must not be copied after decoding,
 // because Request points into it.
@@ -101,11 +131,11 @@ func appendRequest(b []byte, q *kv.Request, omit *omitted) []byte {
 func appendPart(b []byte, q *kv.Request, omit *omitted) []byte {
 	switch {
 	case q.Read != nil:
-		return appendRead(b, q.Read)
+		return appendExpiryOptions(appendRead(b, q.Read), q.Read.ExpiryOptions)
 	case q.Scan != nil && q.Scan.Feed != nil:
-		return appendFeed(append(b, partFeed), q.Scan)
+		return appendExpiryOptions(appendFeed(append(b, partFeed), q.Scan), q.Scan.ExpiryOptions)
 	case q.Scan != nil:
-		return appendScan(append(b, partScan), q.Scan)
+		return appendExpiryOptions(appendScan(append(b, partScan), q.Scan), q.Scan.ExpiryOptions)
 	case q.Commit != nil:
 		return appendCommit(b, q.Commit, omit)
 	case q.Outcome != nil:
@@ -230,10 +260,10 @@ func appendBody(b []byte, reads []kv.ReadMark, spans []kv.Span, writes []kv.Writ
 	return b
 }
 
-// appendWrite appends a write. Its first byte holds the WriteKind in the low 4 bits and the
+// appendWrite appends a write. Its first byte holds the WriteKind and writeLife in the low 4 bits, and the
 // ExpectKind in the high 4.
 func appendWrite(b []byte, w *kv.Write, omit *omitted) []byte {
-	b = append(b, byte(w.Kind)|byte(w.Expect.Kind)<<4)
+	b = append(b, byte(w.Kind)|flag(w.Life.Mode != kv.LifeDefault, writeLife)|byte(w.Expect.Kind)<<4)
 	b = kv.AppendBytes(b, w.Key)
 	switch w.Kind {
 	case kv.WritePut:
@@ -248,6 +278,9 @@ func appendWrite(b []byte, w *kv.Write, omit *omitted) []byte {
 		b = kv.AppendBytes(b, w.Expect.Value)
 	case kv.ExpectBetween:
 		b = appendVarint(appendVarint(b, w.Expect.Min), w.Expect.Max)
+	}
+	if w.Life.Mode != kv.LifeDefault {
+		b = kv.AppendLifetime(append(b, byte(w.Life.Mode)), w.Life.Lifetime)
 	}
 	return b
 }
@@ -364,6 +397,7 @@ func (op *Op) decodeRead(r *reader) {
 		keys = append(keys, r.Bytes())
 	}
 	op.read.Keys = keys
+	op.read.ExpiryOptions = r.expiryOptions()
 	op.Request.Read = &op.read
 }
 
@@ -396,6 +430,7 @@ func (op *Op) decodeScan(r *reader) {
 	q.Keys = int(min(r.Uvarint(), kv.ScanPageKeysMax))
 	q.Bytes = int(min(r.Uvarint(), kv.ScanPageBytesMax))
 	q.Span = r.span()
+	q.ExpiryOptions = r.expiryOptions()
 	op.Request.Scan = q
 }
 
@@ -452,7 +487,7 @@ func decodeBody(r *reader, prealloc []kv.Write) (reads []kv.ReadMark, spans []kv
 
 func decodeWrite(r *reader) (w kv.Write) {
 	kinds := r.Byte()
-	w.Kind = kv.WriteKind(kinds & 15)
+	w.Kind = kv.WriteKind(kinds & 7)
 	w.Expect.Kind = kv.ExpectKind(kinds >> 4)
 	w.Key = r.Bytes()
 	switch w.Kind {
@@ -465,7 +500,7 @@ func decodeWrite(r *reader) (w kv.Write) {
 		r.fail()
 	}
 	switch w.Expect.Kind {
-	case kv.ExpectNothing, kv.ExpectAbsent:
+	case kv.ExpectNothing, kv.ExpectAbsent, kv.ExpectPresent:
 	case kv.ExpectVersion:
 		w.Expect.Version = r.timestamp()
 	case kv.ExpectValue:
@@ -475,6 +510,12 @@ func decodeWrite(r *reader) (w kv.Write) {
 		w.Expect.Max = r.varint()
 	default:
 		r.fail()
+	}
+	if kinds&writeLife != 0 {
+		w.Life = kv.LifeChange{Mode: kv.LifeMode(r.Byte()), Lifetime: kv.ReadLifetime(&r.Reader)}
+		if w.Life.Mode == kv.LifeDefault || w.Life.Mode > kv.LifeAdopt {
+			r.fail()
+		}
 	}
 	return w
 }

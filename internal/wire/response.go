@@ -27,7 +27,8 @@ const (
 const (
 	moreRevisioned = 1
 	moreChanges    = 2
-	moreFlagsAll   = moreRevisioned | moreChanges
+	moreLifetimes  = 4 // for each row: 0, or 1 and its lifetime
+	moreFlagsAll   = moreRevisioned | moreChanges | moreLifetimes
 )
 
 // AppendResponse appends a response frame. Response.Observed is sent in the batch header instead.
@@ -74,7 +75,8 @@ func appendResponse(b []byte, a *kv.Response, long *LongResponse) []byte {
 
 // appendMore appends the second flags byte and its fields, if the response has any.
 func appendMore(b []byte, a *kv.Response, long *LongResponse) []byte {
-	more := flag(a.Revisioned != nil, moreRevisioned) | flag(len(a.Changes) > 0, moreChanges)
+	more := flag(a.Revisioned != nil, moreRevisioned) | flag(len(a.Changes) > 0, moreChanges) |
+		flag(hasLifetimes(a.Rows), moreLifetimes)
 	if more == 0 {
 		return b
 	}
@@ -85,7 +87,35 @@ func appendMore(b []byte, a *kv.Response, long *LongResponse) []byte {
 	if len(a.Changes) > 0 {
 		b = appendFeedChanges(b, a.Changes, long)
 	}
+	for i := 0; more&moreLifetimes != 0 && i < len(a.Rows); i++ {
+		b = appendRowLifetime(append(b, flag(a.Rows[i].Life != nil, 1)), a.Rows[i].Life)
+	}
 	return b
+}
+
+func hasLifetimes(rows []kv.Row) bool {
+	for i := range rows {
+		if rows[i].Life != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// appendRowLifetime appends nothing if l is nil.
+func appendRowLifetime(b []byte, l *kv.RowLifetime) []byte {
+	if l == nil {
+		return b
+	}
+	return binary.AppendUvarint(kv.AppendLifetime(b, l.Lifetime), uint64(l.Ends))
+}
+
+// rowLifetime reads a lifetime if one is present.
+func (r *reader) rowLifetime(present bool) *kv.RowLifetime {
+	if !present {
+		return nil
+	}
+	return &kv.RowLifetime{Lifetime: kv.ReadLifetime(&r.Reader), Ends: kv.Timestamp(r.Uvarint())}
 }
 
 func decodeMore(r *reader, a *kv.Response) {
@@ -98,6 +128,14 @@ func decodeMore(r *reader, a *kv.Response) {
 	}
 	if more&moreChanges != 0 {
 		a.Changes = decodeFeedChanges(r)
+	}
+	if more&moreLifetimes != 0 {
+		for i := range a.Rows {
+			a.Rows[i].Life = r.rowLifetime(r.flags(1) != 0)
+		}
+		if !hasLifetimes(a.Rows) {
+			r.fail()
+		}
 	}
 }
 

@@ -4,13 +4,16 @@ import (
 	"encoding/binary"
 	"math"
 
+	"github.com/kvd-db/kvd/internal/codec"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Addition is the value of an add lock (rule F10). It is stored as three 8-byte numbers.
+// Addition is the value of an add lock (rule F10). It is stored as three 8-byte numbers, followed by
+// the mode and the lifetime unless the mode is kv.LifeDefault.
 type Addition struct {
 	Delta    int64
 	Min, Max int64 // inclusive bounds on the key's value before the addition
+	Life     kv.LifeChange
 }
 
 const additionBytes = 24
@@ -18,9 +21,9 @@ const additionBytes = 24
 // AdditionOf returns the Addition of a WriteAdd whose condition, if any, is ExpectBetween.
 func AdditionOf(w *kv.Write) Addition {
 	if w.Expect.Kind == kv.ExpectBetween {
-		return Addition{w.Delta, w.Expect.Min, w.Expect.Max}
+		return Addition{w.Delta, w.Expect.Min, w.Expect.Max, w.Life}
 	}
-	return Addition{w.Delta, math.MinInt64, math.MaxInt64}
+	return Addition{w.Delta, math.MinInt64, math.MaxInt64, w.Life}
 }
 
 // Encode returns the stored form of a.
@@ -29,15 +32,24 @@ func (a Addition) Encode() []byte {
 	for _, n := range [...]int64{a.Delta, a.Min, a.Max} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
 	}
-	return b
+	if a.Life.Mode == kv.LifeDefault {
+		return b
+	}
+	return kv.AppendLifetime(append(b, byte(a.Life.Mode)), a.Life.Lifetime)
 }
 
 // DecodeAddition is the inverse of Addition.Encode.
 func DecodeAddition(b []byte) (Addition, error) {
-	if len(b) != additionBytes {
-		return Addition{}, kv.Errorf(kv.Corruption,
-			"the value of an add lock has %d bytes instead of %d; replace this replica", len(b), additionBytes)
+	r := codec.NewReader(b)
+	a := Addition{Delta: int64(r.Uint64()), Min: int64(r.Uint64()), Max: int64(r.Uint64())}
+	if len(r.Rest()) > 0 {
+		a.Life = kv.LifeChange{Mode: kv.LifeMode(r.Byte()), Lifetime: kv.ReadLifetime(&r)}
+		if a.Life.Mode != kv.LifeSet && a.Life.Mode != kv.LifeKeep {
+			r.Fail("invalid mode")
+		}
 	}
-	at := func(i int) int64 { return int64(binary.BigEndian.Uint64(b[8*i:])) }
-	return Addition{at(0), at(1), at(2)}, nil
+	if !r.Done() {
+		return Addition{}, kv.Errorf(kv.Corruption, "cannot decode the %d bytes of an add lock; replace this replica", len(b))
+	}
+	return a, nil
 }

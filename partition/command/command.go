@@ -20,6 +20,10 @@ const Format = 1
 //	entry      = format 1, then per command: length (uvarint), command
 //	write      = 1, id (16), asOf (8), c (8), number of versions (uvarint), versions
 //	version    = 1, key, value | 2, key                      a tombstone has no value
+//	           | 4, key, lifetime, value
+//	lifetime   = TTL in ms (uvarint), start (uvarint), lease (uvarint)
+//	expire     = 19, c (8), number of keys (uvarint), per key: its newest version (8), key, lifetime
+//	adopt      = 20, number of versions (uvarint), per version: its timestamp (8), id (16), version
 //	setGC      = 2, GC threshold (8)
 //	setHorizon = 3, outcome horizon (8)
 //	digest     = 4, id of the check (8)
@@ -72,6 +76,8 @@ const (
 	KindSeal    Kind = 16 // since cluster version 9
 	KindRevoke  Kind = 17 // since cluster version 9
 	KindFold    Kind = 18 // since cluster version 10, like add locks and a record without versions
+	KindExpire  Kind = 19 // since cluster version 13, like lifetimes and KindAdopt
+	KindAdopt   Kind = 20
 )
 
 // Version is a key version that a command writes.
@@ -81,6 +87,7 @@ type Version struct {
 	// empty in decoded versions.
 	Head      []byte
 	Value     []byte
+	Life      kv.Lifetime
 	Tombstone bool
 	Revision  kv.Revision // set only in an import
 }
@@ -101,6 +108,9 @@ type Command struct {
 	Participants []mvcc.Participant // set in record, stage and decide commands
 	First        bool               // resolve: the keys have no versions at the commit timestamp yet
 
+	Expired []mvcc.Expiring // the versions that an expire command ends
+	Adopted []mvcc.Changed  // the versions that an adopt command stores again
+
 	Digest     uint64         // in a digest command, the ID of the replica consistency check
 	Descriptor *kv.Descriptor // new descriptor; applies only if the current one has Generation
 	Generation kv.Generation
@@ -116,11 +126,12 @@ type Command struct {
 
 // Sizes in bytes.
 const (
-	WriteHeaderBytes      = 1 + 16 + 8 + 8
-	TimestampBytes        = 1 + 8
-	versionKindPut   byte = 1
-	versionKindDel   byte = 2
-	versionKindAdd   byte = 3 // only in a lock
+	WriteHeaderBytes         = 1 + 16 + 8 + 8
+	TimestampBytes           = 1 + 8
+	versionKindPut      byte = 1
+	versionKindDel      byte = 2
+	versionKindAdd      byte = 3 // only in a lock
+	versionKindExpiring byte = 4
 )
 
 func UvarintLen(x uint64) (n int) {
@@ -158,12 +169,35 @@ func AppendWriteHeader(dst []byte, id kv.TxID, asOf, c kv.Timestamp) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(c))
 }
 
-func appendVersion(dst []byte, key kv.Key, value []byte, tombstone bool) []byte {
-	if tombstone {
-		return AppendBytes(append(dst, versionKindDel), key)
+// At returns a decoded version as the engine stores it.
+func (v *Version) At(c kv.Timestamp, id kv.TxID) mvcc.Version {
+	return mvcc.Version{Timestamp: c, ID: id, Value: v.Value, Life: v.Life, Tombstone: v.Tombstone}
+}
+
+// Len returns the encoded length of the version. As an exclusive lock, it takes one more byte.
+func (v *Version) Len() int {
+	n := 1 + BytesLen(v.Key)
+	if v.Tombstone {
+		return n
 	}
-	dst = AppendBytes(append(dst, versionKindPut), key)
-	return AppendBytes(dst, value)
+	if !v.Life.IsZero() {
+		n += v.Life.EncodedLen()
+	}
+	value := len(v.Head) + len(v.Value)
+	return n + UvarintLen(uint64(value)) + value
+}
+
+func (v *Version) append(dst []byte) []byte {
+	switch {
+	case v.Tombstone:
+		return AppendBytes(append(dst, versionKindDel), v.Key)
+	case v.Life.IsZero():
+		dst = AppendBytes(append(dst, versionKindPut), v.Key)
+	default:
+		dst = kv.AppendLifetime(AppendBytes(append(dst, versionKindExpiring), v.Key), v.Life)
+	}
+	dst = binary.AppendUvarint(dst, uint64(len(v.Head)+len(v.Value)))
+	return kv.AppendInSteps(append(dst, v.Head...), v.Value)
 }
 
 func appendVersions(dst []byte, vs []Version) []byte {
@@ -171,13 +205,6 @@ func appendVersions(dst []byte, vs []Version) []byte {
 		dst = vs[i].append(dst)
 	}
 	return dst
-}
-
-func VersionLen(key kv.Key, value []byte, tombstone bool) int {
-	if tombstone {
-		return 1 + BytesLen(key)
-	}
-	return 1 + BytesLen(key) + BytesLen(value)
 }
 
 // Append encodes a command; it is the inverse of decode.
@@ -198,6 +225,10 @@ func Append(dst []byte, c *Command) []byte {
 		dst = AppendRevise(dst, c.Revision, c.Timestamp, c.Versions, c.Rows)
 	case KindRevoke:
 		dst = AppendRevoke(dst, c.Revision, c.Attached, c.Rows)
+	case KindExpire:
+		dst = appendExpire(dst, c)
+	case KindAdopt:
+		dst = appendAdopt(dst, c)
 	case KindImport:
 		dst = AppendImport(dst, c.Revision, c.Timestamp, c.Versions, c.Rows)
 	default:
@@ -251,6 +282,9 @@ func (d *decoder) version() Version {
 	switch kind {
 	case versionKindPut:
 		v.Value = d.bytes()
+	case versionKindExpiring:
+		v.Life = d.lifetime()
+		v.Value = d.bytes()
 	case versionKindDel:
 		v.Tombstone = true
 	default:
@@ -302,6 +336,10 @@ func decode(b []byte, c *Command) *kv.Error {
 		c.Revision = kv.Revision(d.timestamp())
 		c.Attached = d.bytes()
 		d.rows(c)
+	case KindExpire:
+		d.expire(c)
+	case KindAdopt:
+		d.adopt(c)
 	case KindImport:
 		d.imported(c)
 	default:

@@ -43,28 +43,11 @@ func ObservedOf(id kv.TxID) kv.Timestamp { return kv.Timestamp(binary.BigEndian.
 // PositionOf returns a version's position within its revision, from an ID built by RevisionedID.
 func PositionOf(id kv.TxID) int { return int(binary.BigEndian.Uint64(id[8:])) }
 
-func (v *Version) len() int {
-	if v.Tombstone {
-		return 1 + BytesLen(v.Key)
-	}
-	n := len(v.Head) + len(v.Value)
-	return 1 + BytesLen(v.Key) + UvarintLen(uint64(n)) + n
-}
-
-func (v *Version) append(dst []byte) []byte {
-	if len(v.Head) == 0 || v.Tombstone {
-		return appendVersion(dst, v.Key, v.Value, v.Tombstone)
-	}
-	dst = AppendBytes(append(dst, versionKindPut), v.Key)
-	dst = binary.AppendUvarint(dst, uint64(len(v.Head)+len(v.Value)))
-	return kv.AppendInSteps(append(dst, v.Head...), v.Value)
-}
-
 // ReviseLen returns the number of bytes that AppendRevise appends.
 func ReviseLen(versions []Version, rows []Row) int {
 	n := 1 + 8 + 8 + UvarintLen(uint64(len(versions))) + UvarintLen(uint64(len(rows)))
 	for i := range versions {
-		n += versions[i].len()
+		n += versions[i].Len()
 	}
 	for i := range rows {
 		n += rows[i].len()

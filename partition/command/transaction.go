@@ -28,12 +28,8 @@ func AppendPrepareHeader(dst []byte, a *kv.Attempt, locks int) []byte {
 	return binary.AppendUvarint(dst, uint64(locks))
 }
 
-func ExclusiveLen(key kv.Key, value []byte, tombstone bool) int {
-	return 1 + VersionLen(key, value, tombstone)
-}
-
-func appendExclusive(dst []byte, key kv.Key, value []byte, tombstone bool) []byte {
-	return appendVersion(append(dst, byte(mvcc.Exclusive)), key, value, tombstone)
+func appendExclusive(dst []byte, v *Version) []byte {
+	return v.append(append(dst, byte(mvcc.Exclusive)))
 }
 
 func appendAddLock(dst []byte, key kv.Key, addition []byte) []byte {
@@ -125,7 +121,7 @@ func appendLocks(dst []byte, locks []mvcc.Lock) []byte {
 		if k.Write == kv.WriteAdd {
 			dst = appendAddLock(dst, k.Key, k.Value)
 		} else if k.Strength == mvcc.Exclusive {
-			dst = appendExclusive(dst, k.Key, k.Value, k.Write == kv.WriteDelete)
+			dst = appendExclusive(dst, &Version{Key: k.Key, Value: k.Value, Life: k.Life, Tombstone: k.Write == kv.WriteDelete})
 		} else {
 			dst = AppendShared(dst, kv.Span{Start: k.Key, End: k.End})
 		}
@@ -243,13 +239,14 @@ func (d *decoder) locks(c *Command) {
 			k.Key = d.bytes()
 			k.Value = d.bytes()
 			k.Write = kv.WriteAdd
-			if len(k.Value) != additionBytes {
+			if _, err := DecodeAddition(k.Value); err != nil {
 				d.Fail("invalid add lock")
 			}
 		} else {
 			v := d.version()
 			k.Key = v.Key
 			k.Value = v.Value
+			k.Life = v.Life
 			k.Write = kv.WritePut
 			if v.Tombstone {
 				k.Write = kv.WriteDelete

@@ -79,6 +79,9 @@ func (l Limits) CheckCommit(q *kv.Commit) *kv.Error {
 	if err != nil {
 		return err
 	}
+	if err := checkAdoptions(q.Writes, q.Adopts() && len(q.Reads)+len(q.Spans)+len(q.Parts) == 0); err != nil {
+		return err
+	}
 	if len(q.Parts) > 0 {
 		if err := l.checkParts(q, size); err != nil {
 			return err
@@ -144,12 +147,23 @@ func (l Limits) CheckPrepare(q *kv.Prepare) *kv.Error {
 	if _, err := l.checkWrites(q.Writes); err != nil {
 		return err
 	}
+	if err := checkAdoptions(q.Writes, false); err != nil {
+		return err
+	}
 	return l.checkReads(q.ID, q.Reads, q.Spans)
 }
 
 // checkWrites checks each write and returns the total size of the keys and values.
 func (l Limits) checkWrites(ws []kv.Write) (size int, err *kv.Error) {
+	renewals := 0
 	for i := range ws {
+		// A renewal logs the stored value again, which the size of the commit does not include.
+		if ws[i].Life.Mode == kv.LifeRenew {
+			renewals++
+		}
+		if renewals > 1 {
+			return 0, KeyError(kv.Invalid, ws[i].Key, "a commit can renew only one key in each partition")
+		}
 		if err := l.checkWrite(&ws[i]); err != nil {
 			return 0, err
 		}
@@ -165,7 +179,7 @@ func (l Limits) checkWrite(w *kv.Write) *kv.Error {
 	if w.Kind < kv.WritePut || w.Kind > kv.WriteAdd {
 		return KeyError(kv.Invalid, w.Key, "unknown write kind %d", w.Kind)
 	}
-	if w.Expect.Kind > kv.ExpectBetween || w.Expect.Kind == kv.ExpectVersion && w.Expect.Version == 0 {
+	if w.Expect.Kind > kv.ExpectPresent || w.Expect.Kind == kv.ExpectVersion && w.Expect.Version == 0 {
 		return KeyError(kv.Invalid, w.Key,
 			"invalid write condition of kind %d; to require a missing key, expect absence instead of version 0",
 			w.Expect.Kind)
@@ -177,6 +191,33 @@ func (l Limits) checkWrite(w *kv.Write) *kv.Error {
 	if len(w.Value) > kv.ValueBytesMax {
 		return kv.LimitError("the length of a value in bytes", kv.ValueBytesMax, int64(len(w.Value)),
 			"split the value across several keys")
+	}
+	if !validLife(w) {
+		return KeyError(kv.Invalid, w.Key, "the lifetime %+v does not suit a write of kind %d", w.Life, w.Kind)
+	}
+	return nil
+}
+
+func validLife(w *kv.Write) bool {
+	switch w.Life.Mode {
+	case kv.LifeDefault:
+		return w.Life.IsZero()
+	case kv.LifeSet, kv.LifeKeep:
+		return w.Life.Valid() && w.Kind != kv.WriteDelete
+	case kv.LifeRenew:
+		return w.Life.Valid() && w.Kind == kv.WritePut && w.Expect.Kind == kv.ExpectPresent
+	case kv.LifeAdopt:
+		return w.Life.Valid() && !w.Life.IsZero() && w.Kind == kv.WritePut && w.Expect.Kind == kv.ExpectVersion
+	}
+	return false
+}
+
+// checkAdoptions rejects writes that adopt a lifetime unless allowed is true, and all others if it is.
+func checkAdoptions(ws []kv.Write, allowed bool) *kv.Error {
+	for i := range ws {
+		if (ws[i].Life.Mode == kv.LifeAdopt) != allowed {
+			return KeyError(kv.Invalid, ws[i].Key, "a commit that adopts lifetimes can do nothing else")
+		}
 	}
 	return nil
 }

@@ -117,6 +117,15 @@ func (m *Machine) command(c *command.Command, b *mvcc.Batch, res *Result) *kv.Er
 	case command.KindWrite:
 		res.Writes++
 		return m.write(c, b)
+	case command.KindExpire:
+		res.Writes++
+		return kv.AsError(m.expire(c, b))
+	case command.KindAdopt:
+		for i := range c.Adopted {
+			if err := b.Write(c.Adopted[i].Key, c.Adopted[i].Version); err != nil {
+				return kv.AsError(err)
+			}
+		}
 	case command.KindHorizon:
 		if c.Timestamp > m.state.Horizon {
 			m.state.Horizon = c.Timestamp
@@ -208,7 +217,7 @@ func (m *Machine) resolve(c *command.Command, b *mvcc.Batch) error {
 			id = c.ID
 		}
 		if k.Write != kv.WriteAdd {
-			return put(k.Key, c.Timestamp, id, k.Value, k.Write == kv.WriteDelete)
+			return put(k.Key, k.Version(c.Timestamp, id))
 		}
 		i, found := slices.BinarySearchFunc(c.Versions, k.Key, func(v command.Version, key kv.Key) int {
 			return bytes.Compare(v.Key, key)
@@ -218,7 +227,7 @@ func (m *Machine) resolve(c *command.Command, b *mvcc.Batch) error {
 				"the log has no sum for the add lock of transaction %v on key %x; replace this replica",
 				c.ID, []byte(k.Key))
 		}
-		return put(k.Key, c.Timestamp, id, c.Versions[i].Value, false)
+		return put(k.Key, c.Versions[i].At(c.Timestamp, id))
 	})
 }
 
@@ -259,17 +268,27 @@ func (m *Machine) write(c *command.Command, b *mvcc.Batch) *kv.Error {
 		if !m.state.Descriptor.Span.Contains(v.Key) {
 			invariant.Violated("a partition must not write a key outside its span: %x", []byte(v.Key))
 		}
-		var err error
-		if v.Tombstone {
-			err = b.Delete(v.Key, c.Timestamp, id)
-		} else {
-			err = b.Put(v.Key, c.Timestamp, id, v.Value)
-		}
-		if err != nil {
+		if err := b.Write(v.Key, v.At(c.Timestamp, id)); err != nil {
 			return kv.AsError(err)
 		}
 		// Only the first write, at the anchor key, carries the transaction ID (rule I9).
 		id = kv.TxID{}
+	}
+	return nil
+}
+
+// expire stores the tombstones that end lifetimes (rule N5).
+func (m *Machine) expire(c *command.Command, b *mvcc.Batch) error {
+	if c.Timestamp <= m.state.GC {
+		invariant.Violated("a write must be above the GC threshold: %d, %d", c.Timestamp, m.state.GC)
+	}
+	for _, x := range c.Expired {
+		if !m.state.Descriptor.Span.Contains(x.Key) {
+			invariant.Violated("a partition must not write a key outside its span: %x", []byte(x.Key))
+		}
+		if err := b.Expire(x, c.Timestamp); err != nil {
+			return err
+		}
 	}
 	return nil
 }

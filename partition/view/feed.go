@@ -44,13 +44,17 @@ func (t *Task) executeFeed(r *mvcc.Reader) *Result {
 	for i := range changes {
 		c := &changes[i]
 		resp.Changes[i] = kv.Changed{
-			Row:     kv.Row{Key: c.Key, Value: c.Value, Version: c.Timestamp},
+			Row:     c.Row(c.Key, t.Scan.Lifetimes),
 			Deleted: c.Tombstone,
+			Expired: c.Expired && t.Scan.Lifetimes,
 			ID:      c.ID,
+		}
+		if err := t.dateLifetime(&resp.Changes[i].Row); err != nil {
+			return &Result{Err: err}
 		}
 	}
 	if f.Previous {
-		if err := addPrevious(r, resp, limit(t.Scan.Bytes, kv.ScanPageBytesMax)); err != nil {
+		if err := t.addPrevious(r, resp, limit(t.Scan.Bytes, kv.ScanPageBytesMax)); err != nil {
 			return Failed(err)
 		}
 	}
@@ -112,7 +116,7 @@ func (t *Task) addCommittedLocks(
 			if !there {
 				continue // the transaction only read the key, under a shared lock
 			}
-			v = mvcc.Version{Timestamp: c.Timestamp, Value: k.Value, Tombstone: k.Write == kv.WriteDelete}
+			v = k.Version(c.Timestamp, kv.TxID{})
 			if bytes.Equal(k.Anchor, k.Key) {
 				v.ID = k.ID
 			}
@@ -132,7 +136,7 @@ func (t *Task) addCommittedLocks(
 // addPrevious adds the previous value to each change. Those values are still retained, because each
 // change is above the feed's timestamp. If they exceed pageBytes, the page is cut before the
 // transaction that crosses the limit, unless it is the first.
-func addPrevious(r *mvcc.Reader, resp *kv.Response, pageBytes int) error {
+func (t *Task) addPrevious(r *mvcc.Reader, resp *kv.Response, pageBytes int) error {
 	size, first := 0, 0 // first is the index at which the current transaction starts
 	for i := range resp.Changes {
 		c := &resp.Changes[i]
@@ -159,7 +163,10 @@ func addPrevious(r *mvcc.Reader, resp *kv.Response, pageBytes int) error {
 		if err := r.Keep(size); err != nil {
 			return err
 		}
-		c.Previous = &kv.Row{Key: c.Key, Value: v.Value, Version: v.Timestamp}
+		c.Previous = new(v.Row(c.Key, t.Scan.Lifetimes))
+		if err := t.dateLifetime(c.Previous); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func (x *Restored) readAdditions(r *mvcc.Reader) error {
 			return err
 		}
 		k.Value = nil
-		x.Additions = append(x.Additions, RestoredAddition{a, FoundVersion{v.Timestamp, v.Value, v.Tombstone}})
+		x.Additions = append(x.Additions, RestoredAddition{a, foundVersion(&v)})
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (t *Task) candidate(r *mvcc.Reader, key kv.Key, found mvcc.Version, ok bool
 		if k, there, err := r.LockOf(key, c.ID); err != nil {
 			return nil, err
 		} else if there {
-			return &mvcc.Version{Timestamp: c.Timestamp, Value: k.Value, Tombstone: k.Write == kv.WriteDelete}, nil
+			return new(k.Version(c.Timestamp, kv.TxID{})), nil
 		}
 	}
 	return nil, nil

@@ -123,11 +123,12 @@ func (p *scanPage) add(k *committedLock) {
 	if p.args.CountOnly {
 		return
 	}
-	row := kv.Row{Key: k.key, Version: k.version.Timestamp}
+	row := k.version.Row(k.key, p.args.Lifetimes)
 	if k.version.Tombstone {
 		row.Version = 0
-	} else if !p.args.KeysOnly {
-		row.Value = k.version.Value
+	}
+	if k.version.Tombstone || p.args.KeysOnly {
+		row.Value = nil
 	}
 	p.bytes -= len(row.Key) + len(row.Value)
 	p.rows = append(p.rows, row)

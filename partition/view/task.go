@@ -47,6 +47,10 @@ type Task struct {
 	// order (see SetCandidates).
 	Candidates []Candidate
 
+	Clock *Clock // by which TTLs end; may be nil
+	// Unswept, if set, is a lower bound on the ends of the overdue keys that a Scan must look for.
+	Unswept *kv.Timestamp
+
 	Ahead    *Ahead // large writes to encode for the log; the task reads nothing
 	Observed kv.Timestamp
 	Until    kv.Timestamp // for a Newest read: the node's observed timestamp when it arrived
@@ -78,6 +82,9 @@ type Result struct {
 	Response *kv.Response
 	Err      *kv.Error
 
+	// Due lists the keys of a Read that the leader must delete before it runs the read again. Err is set too.
+	Due []kv.Key
+
 	Versions []FoundVersion // Evaluation: one per key in Newest
 	Conflict kv.Key         // Evaluation: a key written after Start, or nil
 	// Writer is the transaction that wrote Conflict, if known. Only the first version that a commit
@@ -105,7 +112,12 @@ type Result struct {
 type FoundVersion struct {
 	Timestamp kv.Timestamp
 	Value     []byte
+	Life      kv.Lifetime // with an explicit Start
 	Tombstone bool
+}
+
+func foundVersion(v *mvcc.Version) FoundVersion {
+	return FoundVersion{Timestamp: v.Timestamp, Value: v.Value, Life: v.Lifetime(), Tombstone: v.Tombstone}
 }
 
 func (v *FoundVersion) Present() bool { return v.Timestamp != 0 && !v.Tombstone }
@@ -251,6 +263,7 @@ func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 	}
 	resp := &kv.Response{Timestamp: t.At, Found: make([]bool, len(t.Read.Keys)), Term: t.Term, Observed: t.Observed}
 	var newest kv.Timestamp // newest version encountered, including tombstones
+	var due []kv.Key
 	kept := 0
 	for i, k := range t.Read.Keys {
 		v, ok, err := view.Get(k, t.At)
@@ -270,14 +283,29 @@ func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 			resp.Timestamp = v.Timestamp
 			newest = max(newest, v.Timestamp)
 		}
-		if ok && !v.Tombstone {
-			kept += len(k) + len(v.Value)
-			if err := r.Keep(kept); err != nil {
-				return Failed(err)
-			}
-			resp.Found[i] = true
-			resp.Rows = append(resp.Rows, kv.Row{Key: k, Value: v.Value, Version: v.Timestamp})
+		switch {
+		case !ok || v.Tombstone:
+			continue
+		case v.Life.TTL == 0:
+		case t.Clock.Doubts(v.Lifetime(), t.At):
+			return &Result{Err: t.Clock.Doubt(t.Partition)}
+		case t.forces(v.Lifetime()):
+			due = append(due, k)
+			continue
 		}
+		kept += len(k) + len(v.Value)
+		if err := r.Keep(kept); err != nil {
+			return Failed(err)
+		}
+		row := v.Row(k, t.Read.Lifetimes)
+		if err := t.dateLifetime(&row); err != nil {
+			return &Result{Err: err}
+		}
+		resp.Found[i] = true
+		resp.Rows = append(resp.Rows, row)
+	}
+	if due != nil {
+		return &Result{Err: t.Lagging(), Due: due}
 	}
 	if t.Read.Newest {
 		return t.setValidity(resp, newest, view)
@@ -299,6 +327,7 @@ func (t *Task) executeScan(r *mvcc.Reader) *Result {
 		Reverse:   s.Reverse,
 		KeysOnly:  s.KeysOnly,
 		CountOnly: s.CountOnly,
+		Lifetimes: s.Lifetimes,
 		Keys:      s.Keys,
 		Bytes:     s.Bytes,
 	}
@@ -307,6 +336,14 @@ func (t *Task) executeScan(r *mvcc.Reader) *Result {
 	page := scanPage{args: args}
 	if err := page.read(r, t); err != nil {
 		return Failed(err)
+	}
+	if err := t.screenScan(r, page.resume); err != nil {
+		return Failed(err)
+	}
+	for i := 0; s.Lifetimes && i < len(page.rows); i++ {
+		if err := t.dateLifetime(&page.rows[i]); err != nil {
+			return &Result{Err: err}
+		}
 	}
 	resp := &kv.Response{Rows: page.rows, Resume: page.resume, Timestamp: t.At, Term: t.Term, Observed: t.Observed}
 	if s.CountOnly {
@@ -383,7 +420,7 @@ func (e *Evaluation) execute(view versions, r *mvcc.Reader) *Result {
 			return Failed(err)
 		}
 		if ok {
-			res.Versions[i] = FoundVersion{Timestamp: v.Timestamp, Value: v.Value, Tombstone: v.Tombstone}
+			res.Versions[i] = foundVersion(&v)
 		}
 	}
 	return res

@@ -1080,8 +1080,10 @@ type DropKeyspaceRequest struct {
 	Force string `protobuf:"bytes,2,opt,name=force,proto3" json:"force,omitempty"`
 	// Deletes the LostWrite records up to and including this seq.
 	DismissThrough uint64 `protobuf:"varint,3,opt,name=dismiss_through,json=dismissThrough,proto3" json:"dismiss_through,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The ID of the keyspace _expiry, once the nodes have stored all its entries with their keys.
+	Converted     uint32 `protobuf:"varint,4,opt,name=converted,proto3" json:"converted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DropKeyspaceRequest) Reset() {
@@ -1131,6 +1133,13 @@ func (x *DropKeyspaceRequest) GetForce() string {
 func (x *DropKeyspaceRequest) GetDismissThrough() uint64 {
 	if x != nil {
 		return x.DismissThrough
+	}
+	return 0
+}
+
+func (x *DropKeyspaceRequest) GetConverted() uint32 {
+	if x != nil {
+		return x.Converted
 	}
 	return 0
 }
@@ -1562,6 +1571,8 @@ type TopologyResponse struct {
 	DrawnAgeNanos int64                  `protobuf:"varint,12,opt,name=drawn_age_nanos,json=drawnAgeNanos,proto3" json:"drawn_age_nanos,omitempty"` // the time since the node requested it, on its monotonic clock
 	Version       uint32                 `protobuf:"varint,13,opt,name=version,proto3" json:"version,omitempty"`                                    // the cluster version as the node knows it; 0 before release 0.6.0
 	FarthestNanos int64                  `protobuf:"varint,14,opt,name=farthest_nanos,json=farthestNanos,proto3" json:"farthest_nanos,omitempty"`   // the longest round trip from the node to another; 0 within a region
+	// The timestamp from which all versions carry their own lifetimes; 0 while some may be in _expiry.
+	LifetimesFrom uint64 `protobuf:"varint,15,opt,name=lifetimes_from,json=lifetimesFrom,proto3" json:"lifetimes_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1690,6 +1701,13 @@ func (x *TopologyResponse) GetVersion() uint32 {
 func (x *TopologyResponse) GetFarthestNanos() int64 {
 	if x != nil {
 		return x.FarthestNanos
+	}
+	return 0
+}
+
+func (x *TopologyResponse) GetLifetimesFrom() uint64 {
+	if x != nil {
+		return x.LifetimesFrom
 	}
 	return 0
 }
@@ -6715,11 +6733,12 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\x121\n" +
 	"\fnamed_scheme\x18\x06 \x01(\x0e2\x0e.kvd.v1.SchemeR\vnamedScheme\x12\x1a\n" +
 	"\breplicas\x18\a \x01(\x03R\breplicas\"\x18\n" +
-	"\x16CreateKeyspaceResponse\"h\n" +
+	"\x16CreateKeyspaceResponse\"\x86\x01\n" +
 	"\x13DropKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\tR\x05force\x12'\n" +
-	"\x0fdismiss_through\x18\x03 \x01(\x04R\x0edismissThrough\"\x16\n" +
+	"\x0fdismiss_through\x18\x03 \x01(\x04R\x0edismissThrough\x12\x1c\n" +
+	"\tconverted\x18\x04 \x01(\rR\tconverted\"\x16\n" +
 	"\x14DropKeyspaceResponse\"Q\n" +
 	"\x12SetKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
@@ -6742,7 +6761,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\bR\x06detail\x12\x12\n" +
-	"\x04time\x18\x04 \x01(\bR\x04time\"\x82\x04\n" +
+	"\x04time\x18\x04 \x01(\bR\x04time\"\xa9\x04\n" +
 	"\x10TopologyResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12.\n" +
@@ -6762,7 +6781,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05drawn\x18\v \x01(\x04R\x05drawn\x12&\n" +
 	"\x0fdrawn_age_nanos\x18\f \x01(\x03R\rdrawnAgeNanos\x12\x18\n" +
 	"\aversion\x18\r \x01(\rR\aversion\x12%\n" +
-	"\x0efarthest_nanos\x18\x0e \x01(\x03R\rfarthestNanos\"B\n" +
+	"\x0efarthest_nanos\x18\x0e \x01(\x03R\rfarthestNanos\x12%\n" +
+	"\x0elifetimes_from\x18\x0f \x01(\x04R\rlifetimesFrom\"B\n" +
 	"\bTimeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x06R\x05start\x12\x10\n" +

@@ -80,25 +80,25 @@ func (k Keyspace) Partitioner(ctx context.Context) func(key []byte) kv.Partition
 
 // LifetimeAt returns the TTL and the lease that a key had at a timestamp, or has now if that is 0. The
 // result is zero for a missing key.
-func (k Keyspace) LifetimeAt(ctx context.Context, key []byte, at kv.Timestamp) (kv.Lifetime, error) {
+func (k Keyspace) LifetimeAt(ctx context.Context, key []byte, at kv.Timestamp) (kv.Remaining, error) {
 	snapshot, err := k.db.Snapshot(ctx, query.Bound{At: at}.SnapshotOption())
 	if err != nil {
-		return kv.Lifetime{}, err
+		return kv.Remaining{}, err
 	}
 	defer snapshot.Close()
 	found, err := snapshot.GetMany(ctx, key)
 	if err != nil || found[0].Version == 0 {
-		return kv.Lifetime{}, err
+		return kv.Remaining{}, err
 	}
 	r := k.db.Admin().Router()
 	ks, failed := r.Keyspace(ctx, k.db.Keyspace())
 	if failed != nil {
-		return kv.Lifetime{}, failed
+		return kv.Remaining{}, failed
 	}
 	q := &kv.LifetimeQuery{Key: ks.FullKey(key), Version: found[0].Version, At: snapshot.Timestamp()}
 	a, failed := r.Admin(ctx, "", &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: q}})
 	if failed != nil {
-		return kv.Lifetime{}, failed
+		return kv.Remaining{}, failed
 	}
-	return *cmp.Or(a.Lifetime, &kv.Lifetime{}), nil
+	return *cmp.Or(a.Lifetime, &kv.Remaining{}), nil
 }

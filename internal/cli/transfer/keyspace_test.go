@@ -56,8 +56,8 @@ func (r *recorder) Get(ctx context.Context, key []byte) (client.Pair, error) {
 	return client.Pair{Key: key, Value: row.Value}, nil
 }
 
-func (r *recorder) LifetimeAt(context.Context, []byte, kv.Timestamp) (kv.Lifetime, error) {
-	return kv.Lifetime{}, nil
+func (r *recorder) LifetimeAt(context.Context, []byte, kv.Timestamp) (kv.Remaining, error) {
+	return kv.Remaining{}, nil
 }
 
 // written returns the number of writes so far.

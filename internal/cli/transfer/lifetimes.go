@@ -157,7 +157,7 @@ func readEnds(
 			return nil, kv.Errorf(kv.Unavailable,
 				"TTLs depend on the length of an outage, which is not confirmed yet: try again, or see kvcli status")
 		case known.at == 0:
-			known.at = clock.End(&e)
+			known.at = clock.End(e.Lifetime())
 		}
 		ends[string(key)] = known
 	}

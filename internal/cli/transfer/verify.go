@@ -17,7 +17,7 @@ import (
 // Reader is what Verify compares the items with. A missing key is client.ErrNotFound.
 type Reader interface {
 	Get(ctx context.Context, key []byte) (client.Pair, error)
-	LifetimeAt(ctx context.Context, key []byte, at kv.Timestamp) (kv.Lifetime, error)
+	LifetimeAt(ctx context.Context, key []byte, at kv.Timestamp) (kv.Remaining, error)
 }
 
 // Verify compares all items with their stored values, and the lifetimes if the source states
@@ -138,7 +138,7 @@ func (r *runner) compare(ctx context.Context, rd Reader, item *Item, want []byte
 	p := retries{until: time.Now().Add(r.options.RetryFor)}
 	for {
 		var got client.Pair
-		var life *kv.Lifetime
+		var life *kv.Remaining
 		err := r.attempt(ctx, func(ctx context.Context) (err error) {
 			if got, err = rd.Get(ctx, key); err == nil {
 				life, err = r.lifetime(ctx, rd, item, got.Version)
@@ -159,18 +159,18 @@ func (r *runner) compare(ctx context.Context, rd Reader, item *Item, want []byte
 }
 
 // lifetime returns the lifetime of a stored item. It returns nil if that is not to be compared.
-func (r *runner) lifetime(ctx context.Context, rd Reader, item *Item, version kv.Timestamp) (*kv.Lifetime, error) {
+func (r *runner) lifetime(ctx context.Context, rd Reader, item *Item, version kv.Timestamp) (*kv.Remaining, error) {
 	switch {
 	case !item.Timed:
 		return nil, nil
 	case r.options.Permanent != nil && r.options.Permanent(item.Key, version):
-		return &kv.Lifetime{}, nil
+		return &kv.Remaining{}, nil
 	}
 	life, err := rd.LifetimeAt(ctx, item.Key, 0)
 	return &life, err
 }
 
-func compareLifetime(item *Item, life *kv.Lifetime) error {
+func compareLifetime(item *Item, life *kv.Remaining) error {
 	if life == nil {
 		return nil
 	}

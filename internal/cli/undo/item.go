@@ -13,7 +13,7 @@ type item struct {
 	last     version // the state at the end of the interval; with AllChanges, without its value
 	old      version // the state to return to
 	oldUntil Point   // the last Point at which the key had that state
-	life     kv.Lifetime
+	life     kv.Remaining
 
 	// overwritten is set if AllChanges must replace a value that the interval wrote.
 	overwritten bool
@@ -129,7 +129,7 @@ func (x *item) outcomeOfOld() Outcome {
 // separately, and may have been computed with different corrections of cluster time.
 const endErrorMax = time.Second
 
-func sameLifetime(a, b kv.Lifetime) bool {
+func sameLifetime(a, b kv.Remaining) bool {
 	apart := a.End.UnixMillis() - b.End.UnixMillis()
 	return a.Over && b.Over || a.Lease == b.Lease && max(apart, -apart) <= endErrorMax.Milliseconds()
 }

@@ -86,7 +86,7 @@ func (o *ordinary) findLifetimes(ctx context.Context, items []*item) *kv.Error {
 		if e := o.table.entries[idOf(x.key, x.old.at)]; e.lease != 0 {
 			x.life = witnesses[e.lease].life
 		} else {
-			x.life = clock.Lifetime(&kv.Expiry{Version: e.start, TTL: e.ttl})
+			x.life = clock.Remaining(kv.Lifetime{Start: e.start, TTL: e.ttl})
 		}
 	}
 	return nil

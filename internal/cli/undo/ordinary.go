@@ -103,7 +103,7 @@ func (o *ordinary) write(ctx context.Context, items []*item, checked Point) *kv.
 		if x.restores() {
 			w.Kind = kv.WritePut
 			w.Value = x.old.value
-			expiring.Keep(x.key, x.life)
+			expiring.Add(x.key, x.life.Lifetime())
 		}
 		q.Reads = append(q.Reads, kv.ReadMark{Key: x.key})
 		q.Writes = append(q.Writes, w)

@@ -18,27 +18,21 @@ type Expiring struct {
 	Entries []kv.Expiry
 }
 
-// Add adds the entries for a key that expires with a lease, after a TTL, or with whichever ends
-// first. A zero lease or ttl is ignored.
-func (x *Expiring) Add(key kv.Key, lease kv.LeaseID, ttl time.Duration) {
+// Add adds the entries for a key with a lifetime.
+func (x *Expiring) Add(key kv.Key, l kv.Lifetime) {
 	e := kv.Expiry{Shard: x.Shard, ID: x.ID, Key: key}
-	if lease != 0 {
-		e.Lease = lease
+	if l.Lease != 0 {
+		e.Lease = l.Lease
 		x.add(e)
 	}
-	if ttl != 0 {
+	if l.TTL != 0 {
 		e.Lease = 0
-		e.Due = after(x.AsOf, ttl)
-		e.TTL = ttl
+		e.Due = l.Of(x.AsOf).End()
+		e.TTL = l.TTL
+		if l.Start != 0 {
+			e.No = kv.ExpiryKept
+		}
 		x.add(e)
-	}
-}
-
-// Keep adds the entries for a key that keeps the lifetime of its previous version.
-func (x *Expiring) Keep(key kv.Key, l kv.Lifetime) {
-	x.Add(key, l.Lease, 0)
-	if l.End != 0 {
-		x.add(kv.Expiry{Shard: x.Shard, ID: x.ID, Key: key, No: kv.ExpiryKept, Due: l.End, TTL: l.Left})
 	}
 }
 
@@ -65,15 +59,10 @@ func (x *Expiring) Refiled(index kv.Keyspace, at kv.Timestamp) (writes []kv.Writ
 			e.No &^= kv.ExpiryKept
 		}
 		e.Version = at
-		e.Due = after(at, e.TTL)
+		e.Due = at.Add(e.TTL)
 		right, value := e.Encode()
 		remove := kv.Write{Kind: kv.WriteDelete, Key: index.FullKey(wrong)}
 		writes = append(writes, remove, kv.Write{Kind: kv.WritePut, Key: index.FullKey(right), Value: value})
 	}
 	return writes
-}
-
-// after returns t advanced by d.
-func after(t kv.Timestamp, d time.Duration) kv.Timestamp {
-	return t + kv.MakeTimestamp(d.Milliseconds(), 0)
 }

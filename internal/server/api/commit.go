@@ -285,19 +285,21 @@ func (t *transaction) passFences(ctx context.Context, tx *client.Tx) error {
 	return nil
 }
 
-func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
+func (t *transaction) write(_ context.Context, whole *client.Tx) error {
 	for _, w := range t.request.Writes {
 		tx := whole.In(t.keyspaceOf(keyspaceOfWrite(w)))
 		if t.renews {
-			return t.delegate.RenewIn(ctx, tx, w.Key, w.Ttl.AsDuration())
+			t.delegate.RenewIn(tx, w.Key, w.Ttl.AsDuration())
 		}
 		switch op := w.Op.(type) {
 		case *apipb.Write_Value:
 			tx.Put(w.Key, op.Value, lifetimeOf(w, t.lease(w.GetLease()))...)
 		case *apipb.Write_Add:
-			if err := t.add(ctx, tx, w); err != nil {
-				return err
+			options := lifetimeOf(w, t.lease(w.GetLease()))
+			if b := w.Expect.GetBetween(); b != nil {
+				options = append(options, client.If(client.Between(limitsOf(b))))
 			}
+			t.delegate.AddIn(tx, w.Key, op.Add, options...)
 		case *apipb.Write_Delete:
 			tx.Delete(w.Key)
 		case *apipb.Write_DeleteRange:
@@ -309,19 +311,6 @@ func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
 		}
 	}
 	return nil
-}
-
-func (t *transaction) add(ctx context.Context, tx *client.Tx, w *apipb.Write) error {
-	options := lifetimeOf(w, t.lease(w.GetLease()))
-	if b := w.Expect.GetBetween(); b != nil {
-		want := client.Between(limitsOf(b))
-		if len(options) == 0 {
-			tx.AddIf(w.Key, want, w.GetAdd())
-			return nil
-		}
-		options = append(options, client.If(want))
-	}
-	return t.delegate.AddIn(ctx, tx, w.Key, w.GetAdd(), options...)
 }
 
 // lease returns the handle of a lease, or nil for 0.

@@ -75,14 +75,8 @@ func (h handlers) add(ctx context.Context, m *apipb.AddRequest, want *apipb.Expe
 	// A commit returns no sum. Reading it at the commit's timestamp gives a repeated request the
 	// same sum, whatever was added since.
 	p, err := c.Get(ctx, m.Key, client.WithBound(boundAt(done.Timestamp)))
-	if errors.Is(err, client.ErrNotFound) { // the key's time was up, so keep_ttl deleted it
-		p, err = c.Get(ctx, m.Key, client.WithBound(boundAt(done.Timestamp-1)))
-		a.Sum = delta
-	}
 	if err == nil {
-		var stored int64
-		stored, err = strconv.ParseInt(string(p.Value), 10, 64)
-		a.Sum += stored
+		a.Sum, err = strconv.ParseInt(string(p.Value), 10, 64)
 	}
 	if err != nil { // any other kind would claim that nothing was written
 		err = kv.Errorf(kv.Ambiguous, "the addition was committed at %d, but its sum could not be read: %v", done.Timestamp, err)
@@ -99,5 +93,9 @@ func (h handlers) RenewTTL(ctx context.Context, m *apipb.RenewTTLRequest) (*apip
 	request := &apipb.CommitRequest{
 		Keyspace: m.Keyspace, Writes: []*apipb.Write{{Key: m.Key, Ttl: m.Ttl}}, IdempotencyKey: m.IdempotencyKey,
 	}
-	return (&transaction{Service: h.Service, request: request, renews: true}).commit(ctx)
+	a, err := (&transaction{Service: h.Service, request: request, renews: true}).commit(ctx)
+	if errors.Is(err, client.ErrCAS) {
+		err = client.ErrNotFound
+	}
+	return a, err
 }

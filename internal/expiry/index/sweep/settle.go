@@ -41,14 +41,14 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 	// writes a key twice is always rejected.
 	refiled := map[string]bool{}
 	for _, e := range entries {
-		switch end := clock.End(&e); {
+		switch end := clock.End(e.Lifetime()); {
 		case e.Lease != 0, end <= now:
 			// Entries with a lease are passed here only after the lease has ended.
 			due = append(due, e)
 		case end > now+misfiled && end > e.Due:
 			changes = append(changes, s.drop(&e))
 			if e.No&kv.ExpiryKept != 0 { // its start moves with Due, and must stay clear of future steps
-				life := clock.Lifetime(&e)
+				life := clock.Remaining(e.Lifetime())
 				end = life.End
 				e.TTL = life.Left
 			}

@@ -1,6 +1,4 @@
-// Package lifetime answers queries for the time at which a key expires. It connects package locator
-// to a real cluster.
-package lifetime
+package index
 
 import (
 	"context"
@@ -11,27 +9,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Find answers a query with a node's router. The caller must have authorized it.
-func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifetime, *kv.Error) {
+// Find answers a query with a node's router. The caller must have authorized it. marked says whether the
+// node's store is marked for cluster version 13. Other nodes may then already store lifetimes with the keys.
+func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery, marked bool) (*kv.Remaining, *kv.Error) {
 	if q.Version <= 1 || q.At < q.Version || q.Version >= kv.ExpiryDueReserved {
 		return nil, kv.Errorf(kv.Invalid, "a query for the lifetime of a key needs its version, and a timestamp at which it has that version")
 	}
-	index, err := r.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
-	if err != nil && err.Kind == kv.NotFound { // no key has ever had a TTL or a lease
-		return &kv.Lifetime{}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	found, err := locator.Find(Store{Router: r, Context: ctx}, index, q)
-	life := kv.Lifetime{}
-	if err == nil && found.Timed != nil {
+	l, err := lifetimeOf(ctx, r, q, marked)
+	life := kv.Remaining{}
+	if err == nil && l.TTL != 0 {
 		var clock *kv.ClusterTime
 		if clock, err = r.ClusterTime(ctx, kv.KeyspaceExpiry); err == nil {
-			life = clock.Lifetime(found.Timed)
+			life = clock.Remaining(l)
 		}
 	}
-	life.Lease = found.Lease
+	life.Lease = l.Lease
 	if err == nil && life.Lease != 0 && !life.Over {
 		life.Over, err = leaseOver(ctx, r, life.Lease)
 	}
@@ -41,6 +33,32 @@ func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifet
 			WithRemedy(": try again")
 	}
 	return &life, err
+}
+
+// lifetimeOf combines the lifetime in the index with the one that is stored with the version. It reads the
+// index first, which is dropped only after its last entry has been adopted.
+func lifetimeOf(ctx context.Context, r *router.Router, q *kv.LifetimeQuery, marked bool) (kv.Lifetime, *kv.Error) {
+	var found locator.Found
+	index, err := r.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
+	if err == nil {
+		found, err = locator.Find(Store{Router: r, Context: ctx}, index, q)
+	} else if err.Kind == kv.NotFound {
+		err = nil
+	}
+	indexed := kv.LifeChange{Mode: kv.LifeAdopt, Lifetime: kv.Lifetime{Lease: found.Lease}}
+	if found.Timed != nil {
+		indexed.TTL = found.Timed.TTL
+		indexed.Start = found.Timed.Start()
+	}
+	if err != nil || !marked {
+		return indexed.Lifetime, err
+	}
+	from := router.From{At: q.At, ExpiryOptions: kv.ExpiryOptions{Lifetimes: true}}
+	rows, _, err := r.ReadMany(ctx, []kv.Key{q.Key}, from, nil)
+	if err != nil || rows[0].Row.Life == nil {
+		return indexed.Lifetime, err
+	}
+	return indexed.After(rows[0].Row.Life.Lifetime), nil
 }
 
 // leaseOver reports whether a lease has ended.
@@ -76,11 +94,15 @@ func (s Store) Get(keys []kv.Key, at kv.Timestamp) ([][]byte, kv.Timestamp, *kv.
 }
 
 // Rows implements locator.Reader.
-func (s Store) Rows(keys kv.Span, at kv.Timestamp, limit int) (rows []kv.Row, err *kv.Error) {
+func (s Store) Rows(keys kv.Span, at kv.Timestamp, limit int) ([]kv.Row, *kv.Error) {
+	return s.rows(keys, router.From{At: at}, limit)
+}
+
+func (s Store) rows(keys kv.Span, from router.From, limit int) (rows []kv.Row, err *kv.Error) {
 	index := kv.Keyspace{ID: keys.Start.Keyspace(), Scheme: kv.SchemeRange}
 	scan := s.Router.Scan(s.Context, router.ScanQuery{
 		Keyspace: index, Start: index.UserKey(keys.Start), End: index.UserKey(keys.End),
-		From: router.From{At: at}, Limit: limit, Alone: at == 0,
+		From: from, Limit: limit, Alone: from.At == 0,
 	})
 	defer scan.Close()
 	for {

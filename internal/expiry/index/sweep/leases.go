@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/expiry/leases"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -70,54 +71,11 @@ func (x *Shard) due(now kv.Instant) (all Ended) {
 	return all
 }
 
-// Follower detects ended leases by following the deletions of their marker keys, which are deleted
-// together with the leases.
-type Follower struct {
-	keyspace kv.KeyspaceID
-	upTo     kv.Revision // revision up to which changes were processed; initially 0
-}
-
-// Follow returns the leases that have ended since the last call.
-func (f *Follower) Follow(c Cluster) (ended Ended) {
-	index, err := c.Leases()
-	if err != nil {
-		f.upTo = 0
-		return ended
+// Follow returns the leases that have ended since the follower's last call.
+func Follow(f *leases.Follower, c Cluster) (ended Ended) {
+	if missed := f.Follow(c, ended.Add); missed {
+		ended.Forget()
 	}
-	if index.ID != f.keyspace {
-		*f = Follower{keyspace: index.ID}
-	}
-	start, end := kv.ExpiryMarks()
-	marks := kv.Keys{Key: index.FullKey(start), End: index.FullKey(end)}
-	for f.upTo != 0 {
-		a, err := c.Revisioned(index, &kv.RevisionedRequest{Changes: &kv.Changes{Keys: marks, After: f.upTo}})
-		// The changes were compacted or are too large, so restart from the current revision.
-		if err != nil && (err.Kind == kv.TooOld || err.Kind == kv.Limit) {
-			f.upTo = 0
-			break
-		}
-		if err != nil {
-			return ended
-		}
-		for i := range a.Changes {
-			if c := &a.Changes[i]; c.Deleted {
-				ended.Add(kv.MarkedLease(index.UserKey(c.Key)))
-			}
-		}
-		over := a.Revision == f.upTo || len(a.Changes) == 0
-		f.upTo = a.Revision
-		if over {
-			return ended
-		}
-	}
-	// There is no position to follow from, so this read only obtains the current revision. Leases
-	// that ended before it are left to a check of all leases.
-	a, err := c.Revisioned(index, &kv.RevisionedRequest{Range: &kv.Range{Keys: kv.Keys{Key: marks.Key}}})
-	if err != nil {
-		return ended
-	}
-	f.upTo = a.Revision
-	ended.Forget()
 	return ended
 }
 
@@ -157,7 +115,7 @@ func (s *sweep) sweepAllLeases() (err *kv.Error) {
 		}
 		lease := first[0].Lease
 		start = kv.PrefixEnd(kv.ExpiryLease(s.No, lease))
-		over, err := s.over(lease)
+		over, err := leases.Over(s.cluster, lease)
 		if err == nil && over {
 			err = s.all(kv.ExpiryLease(s.No, lease), start)
 		}
@@ -166,22 +124,4 @@ func (s *sweep) sweepAllLeases() (err *kv.Error) {
 		}
 	}
 	return nil
-}
-
-// over reports whether a lease has ended.
-func (s *sweep) over(l kv.LeaseID) (bool, *kv.Error) {
-	index, err := s.cluster.Leases()
-	if err != nil {
-		// The leases keyspace was dropped. Once it is recreated without the old leases, they will
-		// count as ended.
-		if err.Kind == kv.NotFound {
-			err = nil
-		}
-		return false, err
-	}
-	a, err := s.cluster.Revisioned(index, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: l}}})
-	if err != nil {
-		return false, err
-	}
-	return len(a.Leases) == 1 && a.Leases[0].TTL == 0, nil
 }

@@ -1,4 +1,5 @@
-// Package expiry deletes expired keys. Every node runs a Sweeper, which provides the clock,
+// Package index keeps the TTLs of a cluster at version 12, and stores them with their keys once the cluster
+// has reached version 13 (docs/design/expiry.md). Every node runs a Sweeper, which provides the clock,
 // goroutines and connections. The decisions are made in package sweep.
 //
 // A client writes an expiring key together with an entry (kv.Expiry) in the expiry index, which is
@@ -17,8 +18,6 @@
 //   - A key is deleted only after its TTL has elapsed since its commit. The TTL is measured in
 //     cluster time, excluding steps of that clock, so it does not depend on the clock of any client
 //     or single node (docs/design/time.md).
-//   - While a long outage is in doubt, the keys that it would expire are neither deleted nor served
-//     (see Screen).
 //   - A key that has been rewritten, by any kind of write, is not deleted.
 //   - A key that is written just as its lease ends is deleted soon afterwards, because the sweeper
 //     searches twice for the keys of an ended lease.
@@ -31,4 +30,4 @@
 // scanning them, a sweep starts shortly before the position where the previous one ended. An
 // occasional full scan finds entries further back, which were misfiled by clients that crashed
 // before they could correct them.
-package expiry
+package index

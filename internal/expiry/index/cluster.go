@@ -1,4 +1,4 @@
-package expiry
+package index
 
 import (
 	"cmp"
@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/expiry/lifetime"
-	"github.com/kvd-db/kvd/internal/expiry/sweep"
+	"github.com/kvd-db/kvd/internal/expiry"
+	"github.com/kvd-db/kvd/internal/expiry/index/sweep"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
@@ -37,7 +37,7 @@ func (c cluster) ClusterTime() (*kv.ClusterTime, *kv.Error) {
 
 // Scan returns up to limit rows of the expiry index in the span.
 func (c cluster) Scan(keys kv.Span, limit int) ([]kv.Row, *kv.Error) {
-	return lifetime.Store{Router: c.options.Router, Context: c.ctx}.Rows(keys, 0, limit)
+	return Store{Router: c.options.Router, Context: c.ctx}.Rows(keys, 0, limit)
 }
 
 // Commit runs one commit per list of writes, concurrently, and returns the error of each. within is
@@ -103,7 +103,7 @@ func (c cluster) Versions(keys []kv.Key) (all []kv.Timestamp, first *kv.Error) {
 
 // countingStore counts the new entries that an update of the locators reads.
 type countingStore struct {
-	lifetime.Store
+	Store
 	added *atomic.Int64
 }
 
@@ -137,28 +137,40 @@ func (c cluster) Keyspaces() ([]kv.Keyspace, *kv.Error) {
 	return a.Topology.Keyspaces, nil
 }
 
-// Leases looks up the internal keyspace that stores leases.
-func (c cluster) Leases() (kv.Keyspace, *kv.Error) {
-	return c.options.Router.Keyspace(c.ctx, kv.KeyspaceLeases)
+// Leases implements leases.Cluster.
+func (c cluster) Leases() (kv.Keyspace, *kv.Error) { return c.leaseClient().Leases() }
+
+// Revisioned implements leases.Cluster.
+func (c cluster) Revisioned(space kv.Keyspace, q *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error) {
+	return c.leaseClient().Revisioned(space, q)
 }
 
-// Revisioned sends a request to the leases keyspace, and refreshes the router's map if that
-// keyspace is not found.
-func (c cluster) Revisioned(leases kv.Keyspace, q *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error) {
-	a, err := c.options.Router.Revisioned(c.ctx, leases, q)
-	if err != nil {
-		// The keyspace was dropped and may have been recreated.
-		if err.Kind == kv.NotFound {
-			_ = c.options.Router.Refresh(c.ctx, kv.KeyspaceLeases)
-		}
-		c.options.Router.ReportRetry("finding leases that have ended", err)
-		return nil, err
-	}
-	return a.Revisioned, nil
+func (c cluster) leaseClient() expiry.LeaseClient {
+	return expiry.LeaseClient{Router: c.options.Router, Context: c.ctx}
+}
+
+// ScanFinal implements sweep.Cluster.
+func (c cluster) ScanFinal(keys kv.Span, limit int) ([]kv.Row, *kv.Error) {
+	from := router.From{ExpiryOptions: kv.ExpiryOptions{Final: true}}
+	return Store{Router: c.options.Router, Context: c.ctx}.rows(keys, from, limit)
+}
+
+// EndIndex implements sweep.Cluster.
+func (c cluster) EndIndex(index kv.Keyspace) *kv.Error {
+	_, err := c.options.Router.Admin(c.ctx, "", &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Converted: index.ID}})
+	return err
 }
 
 // Removed records the deletion of expired keys in the metrics.
-func (c cluster) Removed(entries []kv.Expiry, now kv.Timestamp) { c.metrics.removed(entries, now) }
+func (c cluster) Removed(entries []kv.Expiry, now kv.Timestamp) {
+	delays := make([]time.Duration, len(entries))
+	for i := range entries {
+		if e := &entries[i]; e.Lease == 0 { // the end of a lease is not recorded
+			delays[i] = max(now.Sub(e.End()), 0)
+		}
+	}
+	c.options.Service.Deleted(delays)
+}
 
 // Unreadable logs a warning about an index entry that cannot be decoded.
 func (c cluster) Unreadable(entry []byte, why *kv.Error) {

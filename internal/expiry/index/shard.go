@@ -1,4 +1,4 @@
-package expiry
+package index
 
 import (
 	"context"
@@ -7,8 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/kvd-db/kvd/internal/expiry/lifetime"
-	"github.com/kvd-db/kvd/internal/expiry/sweep"
+	"github.com/kvd-db/kvd/internal/expiry/index/sweep"
 	"github.com/kvd-db/kvd/internal/router/locator"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -75,7 +74,7 @@ func (x *shard) sweep(ctx context.Context, c cluster, index kv.Keyspace) {
 func (x *shard) locate(c cluster, index kv.Keyspace) {
 	if r := c.options.Router; x.locating.TryLock() {
 		defer x.locating.Unlock()
-		store := countingStore{lifetime.Store{Router: r, Context: c.ctx}, &x.added}
+		store := countingStore{Store{Router: r, Context: c.ctx}, &x.added}
 		r.ReportRetry("updating the locators of expiring keys", locator.Update(store, index, x.No))
 	}
 }

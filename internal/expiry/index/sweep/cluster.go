@@ -1,6 +1,6 @@
 // Package sweep implements the logic of key expiration: which entries of the expiry index are due,
 // which keys to delete, and how to update the entries. It reads no clock and starts no goroutine.
-// Package expiry drives it on a real cluster, and the simulator on a simulated one.
+// Package index drives it on a real cluster, and the simulator on a simulated one.
 //
 // A Shard remembers its progress and must be swept by one caller at a time. Several nodes may sweep
 // the same shard concurrently, and a sweep may stop at any point. This is safe because every key
@@ -10,6 +10,7 @@ package sweep
 import (
 	"time"
 
+	"github.com/kvd-db/kvd/internal/expiry/leases"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -32,10 +33,11 @@ type Cluster interface {
 	// Keyspaces returns all keyspaces according to the core's leader. It also refreshes the
 	// partition map that Partition uses.
 	Keyspaces() ([]kv.Keyspace, *kv.Error)
-	// Leases returns the keyspace kv.KeyspaceLeases, or a NotFound error if it does not exist.
-	Leases() (kv.Keyspace, *kv.Error)
-	// Revisioned sends a request to the leases keyspace.
-	Revisioned(leases kv.Keyspace, q *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error)
+	leases.Cluster
+	// ScanFinal is like Scan, with kv.ExpiryOptions.Final.
+	ScanFinal(keys kv.Span, limit int) ([]kv.Row, *kv.Error)
+	// EndIndex drops the index after its conversion.
+	EndIndex(index kv.Keyspace) *kv.Error
 	// Removed is called with the entries whose keys were deleted, and the current timestamp.
 	Removed(entries []kv.Expiry, now kv.Timestamp)
 	// Unreadable is called once for an entry that this binary cannot decode. The entry's key is not

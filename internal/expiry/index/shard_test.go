@@ -1,4 +1,4 @@
-package expiry
+package index
 
 import (
 	"strings"

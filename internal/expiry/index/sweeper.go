@@ -1,4 +1,4 @@
-package expiry
+package index
 
 import (
 	"context"
@@ -7,7 +7,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/kvd-db/kvd/internal/expiry/sweep"
+	"github.com/kvd-db/kvd/internal/expiry"
+	"github.com/kvd-db/kvd/internal/expiry/index/sweep"
+	"github.com/kvd-db/kvd/internal/expiry/leases"
 	"github.com/kvd-db/kvd/internal/resource/cadence"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
@@ -23,19 +25,18 @@ const (
 
 // Options configures a Sweeper.
 type Options struct {
-	Router *router.Router // the node's router
-	Node   kv.NodeID
-	Log    hclog.Logger // nil disables logging
-	Screen *Screen      // kept current if it is set
+	Router  *router.Router // the node's router
+	Node    kv.NodeID
+	Log     hclog.Logger    // nil disables logging
+	Service *expiry.Service // counts the deletions
 }
 
 // Sweeper deletes the expired keys whose index entries are in shards that its node leads.
 type Sweeper struct {
 	options Options
-	metrics *metrics
 	started time.Time
 	shards  [kv.ExpiryShards]shard
-	leases  sweep.Follower
+	leases  leases.Follower
 	stop    context.CancelFunc
 	running sync.WaitGroup
 }
@@ -45,7 +46,7 @@ func Start(o Options) *Sweeper {
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
-	s := &Sweeper{options: o, metrics: newMetrics(), started: time.Now()}
+	s := &Sweeper{options: o, started: time.Now()}
 	for i := range s.shards {
 		x := &s.shards[i]
 		x.No = uint8(i)
@@ -55,9 +56,7 @@ func Start(o Options) *Sweeper {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.running.Go(func() { s.run(ctx) })
-	if o.Screen != nil {
-		s.running.Go(func() { s.watchTime(ctx) })
-	}
+	o.Service.AddBacklog(s.backlog)
 	return s
 }
 
@@ -67,11 +66,23 @@ func (s *Sweeper) Close() {
 	s.running.Wait()
 }
 
-// Sweep sweeps every shard once, whoever leads it, and returns when that is done or ctx is. It is for a
-// process that may end before the first periodic sweep. pruned carries each shard's sweep.Pruner.Next to
-// the next such process.
-func (s *Sweeper) Sweep(ctx context.Context, pruned *[kv.ExpiryShards][]byte) {
+// Progress is what a process that may end early passes to the next one.
+type Progress struct {
+	Pruned [kv.ExpiryShards][]byte // each shard's sweep.Pruner.Next
+	// Converted is where the conversion continues, in the index with the ID Converting.
+	Converted  []byte
+	Converting kv.KeyspaceID
+}
+
+// Sweep sweeps every shard once, whoever leads it, or converts the index. It returns when that is done or
+// ctx is. It is for a process that may end before the first periodic sweep.
+func (s *Sweeper) Sweep(ctx context.Context, progress *Progress) {
 	c, index := cluster{s, ctx}, s.index(ctx)
+	if index.ID != 0 && s.upgraded() {
+		s.convert(ctx, index, progress)
+		return
+	}
+	pruned := &progress.Pruned
 	var sweeps sync.WaitGroup
 	for i := 0; index.ID != 0 && i < len(s.shards); i++ {
 		x := &s.shards[i]
@@ -89,7 +100,42 @@ func (s *Sweeper) Sweep(ctx context.Context, pruned *[kv.ExpiryShards][]byte) {
 	sweeps.Wait()
 }
 
-// run starts sweeps periodically, with at most one goroutine per shard.
+func (s *Sweeper) upgraded() bool { return s.options.Router.ClusterVersion() >= kv.VersionSafeDefaults }
+
+// convert converts the index, and retries until it is gone or ctx is done.
+func (s *Sweeper) convert(ctx context.Context, index kv.Keyspace, p *Progress) {
+	if p.Converting != index.ID {
+		*p = Progress{Converting: index.ID}
+	}
+	r, log := s.options.Router, s.options.Log
+	log.Info("storing the TTLs of the keyspace " + kv.KeyspaceExpiry + " with their keys")
+	for failures := 0; r.LifetimesFrom("") == 0 && r.Wait(ctx, r.Jitter(failures)); failures++ {
+		err := sweep.Convert(cluster{s, ctx}, index, &p.Converted)
+		if err == nil || err.Kind == kv.NotFound && s.index(ctx).ID == 0 {
+			log.Info("all TTLs are now stored with their keys")
+			return
+		}
+		if failures >= quietFailures && ctx.Err() == nil {
+			log.Warn("cannot store TTLs with their keys; will retry", "error", err.Message)
+		}
+	}
+}
+
+// quietFailures is the number of failed attempts at a conversion that are normal while its partitions close.
+const quietFailures = 20
+
+func (s *Sweeper) backlog() (longest time.Duration) {
+	now := s.options.Router.Present()
+	for i := range s.shards {
+		if swept := kv.Timestamp(s.shards[i].swept.Load()); swept != 0 {
+			longest = max(longest, now.Sub(swept))
+		}
+	}
+	return longest
+}
+
+// run starts sweeps periodically, with at most one goroutine per shard. At cluster version 13, the leader of
+// the first shard converts the index instead. run returns when it is gone.
 func (s *Sweeper) run(ctx context.Context) {
 	var index kv.Keyspace
 	var led []*shard
@@ -102,15 +148,18 @@ func (s *Sweeper) run(ctx context.Context) {
 		if rounds%refreshRounds == 0 {
 			led = nil
 			index = s.index(ctx)
-			if index.ID != 0 {
+			if index.ID != 0 && !s.upgraded() {
 				led = s.led(index)
 			} else {
 				for i := range s.shards {
 					s.shards[i].swept.Store(0)
 				}
 			}
+			if s.upgraded() && s.finish(ctx, index) {
+				return
+			}
 			if len(led) > 0 {
-				ended := s.leases.Follow(cluster{s, ctx})
+				ended := sweep.Follow(&s.leases, cluster{s, ctx})
 				index := index // the goroutines may outlast the next refresh
 				for _, x := range led {
 					x.addEnded(ended)
@@ -135,6 +184,15 @@ func (s *Sweeper) run(ctx context.Context) {
 	}
 }
 
+// finish converts the index if that is this node's task. It reports whether the cluster no longer has one.
+func (s *Sweeper) finish(ctx context.Context, index kv.Keyspace) bool {
+	r := s.options.Router
+	if _, leader := r.Lookup(index.Span().Start); index.ID != 0 && leader == s.options.Node {
+		s.convert(ctx, index, &Progress{})
+	}
+	return r.LifetimesFrom("") != 0
+}
+
 // led returns the shards that this node leads. It marks the other shards, so that all their leases
 // are checked if this node becomes their leader.
 func (s *Sweeper) led(index kv.Keyspace) (all []*shard) {
@@ -157,7 +215,7 @@ func (s *Sweeper) index(ctx context.Context) kv.Keyspace {
 	if err == nil {
 		index, err = s.options.Router.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
 	}
-	if err != nil {
+	if err != nil || !index.Own() {
 		s.options.Router.ReportRetry("finding the index of expiring keys", err)
 		return kv.Keyspace{}
 	}

@@ -1,4 +1,4 @@
-package expiry_test
+package index_test
 
 import (
 	"context"

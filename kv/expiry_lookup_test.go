@@ -17,7 +17,7 @@ func TestKeptLifetime(t *testing.T) {
 			clock.Steps = append(clock.Steps, TimeStep{Bound: clock.Now + MakeTimestamp(750, 0), By: 600 * time.Millisecond})
 			clock.Now, want = clock.Now+MakeTimestamp(600, 0), want+MakeTimestamp(600, 0)
 		}
-		life := clock.Lifetime(&e)
+		life := clock.Remaining(e.Lifetime())
 		if life.End != want || life.Over {
 			t.Fatalf("round %d: %+v, want the end %d", i, life, want)
 		}
@@ -28,7 +28,7 @@ func TestKeptLifetime(t *testing.T) {
 		}
 	}
 	clock.Now = want + 1
-	if life := clock.Lifetime(&e); life != (Lifetime{End: want, Over: true}) {
+	if life := clock.Remaining(e.Lifetime()); life != (Remaining{End: want, Over: true}) {
 		t.Errorf("after the end: %+v", life)
 	}
 }

@@ -1,0 +1,83 @@
+package sweep
+
+import (
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Convert stores the lifetimes of all entries from the user key next on with their keys, and then drops the
+// index (rules N12 to N14). It advances next, so that a later call continues after an error. Starting over
+// is safe too, and so are several conversions at once.
+func Convert(c Cluster, index kv.Keyspace, next *[]byte) *kv.Error {
+	s := &sweep{Shard: &Shard{}, cluster: final{c}, index: index}
+	for shard := range uint8(kv.ExpiryShards) {
+		// The rows before and after these are no entries. The locators follow them.
+		start, end := kv.ExpiryLease(shard, 0), kv.ExpiryDue(shard, kv.ExpiryDueReserved)
+		for slices.Compare(*next, end) < 0 {
+			entries, rest, err := s.page(slices.MaxFunc([][]byte{start, *next}, slices.Compare), end, pageEntries)
+			if err == nil {
+				err = s.adopt(entries)
+			}
+			if err != nil {
+				return err
+			}
+			*next = rest
+			if rest == nil {
+				*next = end
+			}
+		}
+	}
+	return c.EndIndex(index)
+}
+
+// final makes the scans of a sweep wait until no more entries can be written.
+type final struct{ Cluster }
+
+func (f final) Scan(keys kv.Span, limit int) ([]kv.Row, *kv.Error) { return f.ScanFinal(keys, limit) }
+
+// adopt stores the lifetimes of entries with their keys.
+func (s *sweep) adopt(entries []kv.Expiry) *kv.Error {
+	s.known = nil // the list must be newer than the entries
+	var commits [][]kv.Write
+	open := map[kv.PartitionID]int{} // the index of each partition's last commit
+	seen := map[string]bool{}
+	for i := range entries {
+		e := &entries[i]
+		p := s.location(e.Key)
+		switch {
+		case p.partition == 0 && s.dropped(p.keyspace), p.keyspace.Revisioned(), !e.Lifetime().Valid(), e.Lifetime().IsZero():
+			continue
+		case p.partition == 0:
+			return kv.Errorf(kv.Unavailable, "the partition of an expiring key is not known yet")
+		}
+		n, ok := open[p.partition]
+		if !ok || seen[string(e.Key)] { // a commit can write each key only once
+			n = len(commits)
+			open[p.partition] = n
+			commits = append(commits, nil)
+		}
+		seen[string(e.Key)] = true
+		commits[n] = append(commits[n], kv.Write{
+			Kind:   kv.WritePut,
+			Key:    e.Key,
+			Expect: kv.Expect{Kind: kv.ExpectVersion, Version: e.Version},
+			Life:   kv.LifeChange{Mode: kv.LifeAdopt, Lifetime: e.Lifetime()},
+		})
+	}
+	for len(commits) > 0 {
+		n := min(len(commits), commitsMax)
+		for i, err := range s.cluster.Commit(commits[:n], commitTimeout) {
+			switch writes := commits[i]; {
+			case err == nil:
+			case err.Kind == kv.Limit && len(writes) > 1: // the values are large
+				commits = append(commits, writes[:len(writes)/2], writes[len(writes)/2:])
+			default:
+				s.loadKeyspaces() // the next attempt must know of splits and drops
+				return err
+			}
+		}
+		commits = commits[n:]
+	}
+	return nil
+}
