@@ -72,6 +72,8 @@ func (n *node) Admin(_ context.Context, q *kv.AdminRequest) (*kv.AdminResponse, 
 	return a, nil
 }
 
+func (n *node) OldestVersion() kv.Version { return kv.VersionFloor }
+
 func (n *node) AddressOf(id kv.NodeID) string {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()

@@ -34,8 +34,12 @@ func sampleRecord() Record {
 }
 
 func stored(id kv.TxID, value []byte, tombstone bool) []byte {
-	b := make([]byte, storedLen(id, value))
-	putStored(b, id, value, tombstone)
+	return storedVersion(Version{ID: id, Value: value, Tombstone: tombstone})
+}
+
+func storedVersion(v Version) []byte {
+	b := make([]byte, storedLen(&v))
+	putStored(b, &v)
 	return b
 }
 
@@ -47,6 +51,8 @@ func FuzzStoredValue(f *testing.F) {
 	f.Add(stored(kv.TxID{1}, nil, false))
 	f.Add(stored(kv.TxID{1}, nil, true))
 	f.Add(stored(kv.TxID{}, nil, true))
+	f.Add(storedVersion(Version{Tombstone: true, Expired: true}))
+	f.Add(storedVersion(Version{Value: []byte("v"), Life: kv.Lifetime{TTL: kv.TTLMax, Start: 7, Lease: 9}}))
 	f.Add([]byte{flagID, 1, 2})
 	f.Add([]byte{0x80})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -60,7 +66,7 @@ func FuzzStoredValue(f *testing.F) {
 		if v.Tombstone && len(b) > tombstoneBytesMax {
 			t.Fatalf("a tombstone of %d bytes", len(b))
 		}
-		if again := stored(v.ID, v.Value, v.Tombstone); !bytes.Equal(again, b) {
+		if again := storedVersion(v); !bytes.Equal(again, b) {
 			t.Fatalf("%x decodes to %+v, which encodes to %x", b, v, again)
 		}
 	})

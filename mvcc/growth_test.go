@@ -176,7 +176,7 @@ func TestMediumValuesAreCachedOnceTheyAreRead(t *testing.T) {
 	value := func(n int) []byte { return fmt.Appendf(nil, "%-1000d", n) }
 	write := func(n int) { // Put would read the key to check its invariants
 		b := e.NewBatch()
-		must(t, b.setVersion(k, kv.Timestamp(n), kv.TxID{}, value(n), false))
+		must(t, b.setVersion(k, &Version{Timestamp: kv.Timestamp(n), Value: value(n)}))
 		must(t, b.Commit())
 	}
 	write(1)

@@ -1,6 +1,7 @@
 package kvtest_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -25,14 +27,14 @@ func oneCommitGivesOneExpiry(t testing.TB) {
 	type write func(*client.Tx, []byte)
 	writes := []write{(*client.Tx).Delete, func(tx *client.Tx, k []byte) { tx.DeleteRange(client.Key(k)) }}
 	keep := client.KeepTTL()
-	for _, o := range [][]client.WriteOption{nil, {keep}, {client.WithTTL(time.Hour)}, {keep, client.WithTTL(2 * time.Hour)}, {keep, lease()}} {
+	for _, o := range [][]client.WriteOption{nil, {client.NoTTL()}, {keep}, {client.WithTTL(time.Hour)}, {keep, client.WithTTL(2 * time.Hour)}, {keep, lease()}} {
 		writes = append(writes,
 			func(tx *client.Tx, k []byte) { tx.Put(k, []byte("7"), o...) },
-			func(tx *client.Tx, k []byte) { succeed(t, api.AddIn(ctx, tx, k, 1, o...)) })
+			func(tx *client.Tx, k []byte) { api.AddIn(tx, k, 1, o...) })
 	}
 	// commit writes one key for each pair of writes.
-	commit := func(prefix string, do func(tx *client.Tx, k []byte, first, second write)) client.Timestamp {
-		done, err := c.Update(ctx, func(_ context.Context, tx *client.Tx) error {
+	commit := func(prefix string, do func(tx *client.Tx, k []byte, first, second write)) {
+		_, err := c.Update(ctx, func(_ context.Context, tx *client.Tx) error {
 			for i, first := range writes {
 				for j, second := range writes {
 					do(tx, fmt.Appendf(nil, "%s%d,%d", prefix, i, j), first, second)
@@ -41,30 +43,38 @@ func oneCommitGivesOneExpiry(t testing.TB) {
 			return nil
 		})
 		succeed(t, err)
-		return done.Timestamp
 	}
 	held := lease()
 	for _, prefix := range []string{"a", "b"} {
 		commit(prefix, func(tx *client.Tx, k []byte, _, _ write) { tx.Put(k, []byte("3"), client.WithTTL(5*time.Hour), held) })
 	}
-	together := commit("a", func(tx *client.Tx, k []byte, first, second write) { first(tx, k); second(tx, k) })
+	commit("a", func(tx *client.Tx, k []byte, first, second write) { first(tx, k); second(tx, k) })
 	commit("b", func(tx *client.Tx, k []byte, first, _ write) { first(tx, k) })
-	apart := commit("b", func(tx *client.Tx, k []byte, _, second write) { second(tx, k) })
+	commit("b", func(tx *client.Tx, k []byte, _, second write) { second(tx, k) })
 
-	surplus := map[string]int{}
-	for p, err := range c.In(kv.KeyspaceExpiry).Scan(ctx, client.All()) {
-		succeed(t, err)
-		e, bad := kv.DecodeExpiry(p.Key, p.Value, p.Version)
-		if sign := map[client.Timestamp]int{together: 1, apart: -1}[e.Version]; bad == nil && len(e.Key) > 0 && sign != 0 {
-			surplus[fmt.Sprintf("writes %s: TTL %v, lease %d", []byte(e.Key[kv.KeyspacePrefixBytes+1:]), e.TTL.Round(time.Hour), e.Lease)] += sign
+	results := map[byte][]string{}
+	r := c.Admin().Router()
+	ks, _ := r.Keyspace(ctx, "default")
+	scan := r.Scan(ctx, router.ScanQuery{Keyspace: ks, Lifetimes: true})
+	defer scan.Close()
+	for {
+		row, more, err := scan.Next()
+		if err != nil {
+			t.Fatal(err)
 		}
+		if !more {
+			break
+		}
+		key, life := ks.UserKey(row.Key), cmp.Or(row.Life, &kv.RowLifetime{})
+		results[key[0]] = append(results[key[0]], fmt.Sprintf("writes %s: %s, TTL %v, lease %d", key[1:], row.Value, life.TTL, life.Lease))
 	}
-	if len(surplus) < len(writes) {
-		t.Errorf("the index has only %d entries", len(surplus))
+	together, apart := results['a'], results['b']
+	if len(together) < len(writes) || len(together) != len(apart) {
+		t.Fatalf("one commit leaves %d keys, and two leave %d", len(together), len(apart))
 	}
-	for entry, n := range surplus {
-		if n != 0 {
-			t.Errorf("%s: one commit has %d more of this entry than two", entry, n)
+	for i := range together {
+		if together[i] != apart[i] {
+			t.Errorf("one commit: %s; two: %s", together[i], apart[i])
 		}
 	}
 }

@@ -41,6 +41,9 @@ func (n *node) open(join []string, c *Cluster) (err error) {
 		},
 		Timing: host.Timing{Wall: c.wall, Retain: retainEvery},
 	}
+	if held, ok := c.tb.(interface{ ClusterVersionMax() kv.Version }); ok {
+		o.ClusterVersionMax = held.ClusterVersionMax()
+	}
 	o.Timing.Core.ClockJumpMax = jumpMax
 	o.Timing.Core.PartitionBytes = c.partitionBytes
 	n.parts, err = assembly.Open(assembly.Options{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
+	"github.com/kvd-db/kvd/internal/testkit/held"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -44,7 +45,7 @@ func TestQuotaStopsWritesOfOneKeyspace(t *testing.T) {
 }
 
 func TestExpiryEntriesCountAgainstTheQuota(t *testing.T) {
-	c := kvtest.NewCluster(t, 3).Client()
+	c := kvtest.NewCluster(&held.TB{TB: t, Version: kv.VersionSafeDefaults - 1}, 3).Client()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	succeed(t, c.Admin().CreateKeyspace(ctx, "other", client.ByRange()))

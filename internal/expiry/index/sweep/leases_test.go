@@ -43,20 +43,3 @@ func TestEndedLeasesAreLookedAtTwice(t *testing.T) {
 		now += kv.Instant(i) * lateWriteMax
 	}
 }
-
-// oversized is a cluster whose changes exceed the limit of a response.
-type oversized struct{ *memory }
-
-func (oversized) Revisioned(_ kv.Keyspace, q *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error) {
-	if q.Changes != nil {
-		return nil, kv.LimitError("bytes", 1, 2, "")
-	}
-	return &kv.RevisedAnswer{Revision: 9}, nil
-}
-
-func TestFollowerSkipsChangesThatItCannotGet(t *testing.T) {
-	f := Follower{keyspace: 3, upTo: 5}
-	if ended := f.Follow(oversized{&memory{}}); !ended.all || f.upTo != 9 {
-		t.Errorf("it is at revision %d; all leases are looked at: %t", f.upTo, ended.all)
-	}
-}

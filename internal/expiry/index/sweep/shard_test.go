@@ -26,6 +26,10 @@ func (m *memory) Revisioned(kv.Keyspace, *kv.RevisionedRequest) (*kv.RevisedAnsw
 	return &kv.RevisedAnswer{Leases: []kv.LeaseState{{}}}, nil
 }
 
+func (m *memory) EndIndex(kv.Keyspace) *kv.Error { return nil }
+
+func (m *memory) ScanFinal(keys kv.Span, limit int) ([]kv.Row, *kv.Error) { return m.Scan(keys, limit) }
+
 func (m *memory) Scan(keys kv.Span, limit int) (found []kv.Row, _ *kv.Error) {
 	for _, r := range m.rows {
 		if keys.Contains(r.Key) && len(found) < limit {

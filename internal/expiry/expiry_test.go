@@ -1,4 +1,4 @@
-package index_test
+package expiry_test
 
 import (
 	"context"
@@ -12,6 +12,8 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
+	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/internal/testkit/held"
 	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -57,17 +59,37 @@ func indexHolds(t *testing.T, c *client.Client, n int64) bool {
 	return rows == 2*n+kv.ExpiryShards
 }
 
-func TestExpiry(t *testing.T) {
-	cluster := kvtest.NewCluster(t, 3)
+// indexVersion is the last cluster version that has the expiry index.
+const indexVersion = kv.VersionSafeDefaults - 1
+
+// inBothVersions runs a test on a new cluster, and on one that is held at indexVersion.
+func inBothVersions(t *testing.T, test func(t *testing.T, tb testing.TB, indexed bool)) {
+	t.Parallel()
+	t.Run("native", func(t *testing.T) {
+		t.Parallel()
+		test(t, t, false)
+	})
+	t.Run("indexed", func(t *testing.T) {
+		t.Parallel()
+		test(t, &held.TB{TB: t, Version: indexVersion}, true)
+	})
+}
+
+func TestExpiry(t *testing.T) { inBothVersions(t, testExpiry) }
+
+func testExpiry(t *testing.T, tb testing.TB, indexed bool) {
+	cluster := kvtest.NewCluster(tb, 3)
 	c := cluster.Client()
 	t.Run("refused", func(t *testing.T) { testRefused(t, c) })
 	t.Run("leases", func(t *testing.T) { testLeases(t, c, cluster.Client()) })
 	t.Run("keyspaces", func(t *testing.T) { testDropped(t, c) })
-	late(t, c, "l/late")
+	late(t, c, "l/late", indexed)
 	t.Run("model", func(t *testing.T) { testModel(t, cluster, c) })
 	gone(t, c, "l/late")
-	eventually(t, "the entries that were due or void are gone", func() bool { return indexHolds(t, c, 0) })
-	t.Run("lost", func(t *testing.T) { testLost(t, cluster, c) })
+	if indexed {
+		eventually(t, "the entries that were due or void are gone", func() bool { return indexHolds(t, c, 0) })
+		t.Run("lost", func(t *testing.T) { testLost(t, cluster, c) })
+	}
 	t.Run("jump", func(t *testing.T) { // the client takes the time for an hour earlier than it is
 		put(t, c, "jump", "1", client.WithTTL(time.Millisecond))
 		gone(t, c, "jump")
@@ -75,7 +97,7 @@ func TestExpiry(t *testing.T) {
 		put(t, c, "jump", "1", client.WithTTL(time.Second))
 		gone(t, c, "jump")
 	})
-	eventually(t, "all entries are gone", func() bool { return indexHolds(t, c, 0) })
+	eventually(t, "all entries are gone", func() bool { return !indexed || indexHolds(t, c, 0) })
 }
 
 func testRefused(t *testing.T, c *client.Client) {
@@ -131,7 +153,7 @@ func testLeases(t *testing.T, c, other *client.Client) {
 }
 
 // late writes a key under a lease that has ended, and was heard of, a moment ago: the client had seen the lease before.
-func late(t *testing.T, c *client.Client, key string) {
+func late(t *testing.T, c *client.Client, key string, indexed bool) {
 	t.Helper()
 	lease, err := c.GrantLease(t.Context(), 5*time.Second)
 	if err != nil {
@@ -148,6 +170,12 @@ func late(t *testing.T, c *client.Client, key string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if !indexed {
+		commit(t, c, kv.Write{Kind: kv.WritePut, Key: all[0].FullKey([]byte(key)), Life: kv.LifeChange{
+			Mode: kv.LifeSet, Lifetime: kv.Lifetime{Lease: lease.ID()},
+		}})
+		return
+	}
 	e := kv.Expiry{Shard: 3, Lease: lease.ID(), ID: kv.TxID{2}, Key: all[0].FullKey([]byte(key))}
 	if _, err := c.Update(t.Context(), func(_ context.Context, tx *client.Tx) error {
 		tx.Put([]byte(key), nil)
@@ -162,7 +190,19 @@ func late(t *testing.T, c *client.Client, key string) {
 		if _, err := c.In(kv.KeyspaceExpiry).Delete(t.Context(), entry); err != nil {
 			t.Fatal(err)
 		}
-		late(t, c, key)
+		late(t, c, key, indexed)
+	}
+}
+
+// commit sends writes that the client would not.
+func commit(t *testing.T, c *client.Client, writes ...kv.Write) {
+	t.Helper()
+	call := c.Admin().Router().NewCall()
+	defer call.Release()
+	call.Commit.Writes = writes
+	call.Op = routing.Op{Key: writes[0].Key, Split: true, Request: kv.Request{Commit: &call.Commit}}
+	if _, err := call.Do(t.Context()); err != nil {
+		t.Fatal(err)
 	}
 }
 

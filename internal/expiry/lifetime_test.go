@@ -1,4 +1,4 @@
-package index_test
+package expiry_test
 
 import (
 	"context"
@@ -37,9 +37,12 @@ func end(done client.Commit, ttl time.Duration) int64 {
 	return done.Timestamp.UnixMillis() + ttl.Milliseconds()
 }
 
-// located waits until the marks of all shards have passed a timestamp.
+// located waits until the marks of all shards of the expiry index, if there is one, have passed a timestamp.
 func located(t *testing.T, admin *client.Client, at client.Timestamp) {
 	t.Helper()
+	if admin.Admin().Router().ClusterVersion() > indexVersion {
+		return
+	}
 	for no := range uint8(kv.ExpiryShards) {
 		key, _ := (&kv.Expiry{Shard: no, Due: ^kv.Timestamp(0)}).Encode()
 		eventually(t, "the locators are written", func() bool {
@@ -51,8 +54,10 @@ func located(t *testing.T, admin *client.Client, at client.Timestamp) {
 }
 
 // TestLifetimes runs as a user who may access only the keys that begin with "u/".
-func TestLifetimes(t *testing.T) {
-	cluster := kvtest.NewSecureCluster(t, 3)
+func TestLifetimes(t *testing.T) { inBothVersions(t, testLifetimes) }
+
+func testLifetimes(t *testing.T, tb testing.TB, indexed bool) {
+	cluster := kvtest.NewSecureCluster(tb, 3)
 	admin := cluster.Client()
 	must(0, admin.Admin().AddUser(t.Context(), "app"))(t)
 	must(0, admin.Admin().Grant(t.Context(), "app", client.Grant{Verb: client.VerbWrite, Keyspace: "default", Prefix: []byte("u/")}))(t)
@@ -69,6 +74,9 @@ func TestLifetimes(t *testing.T) {
 			})
 		}
 	})
+	if !indexed {
+		return
+	}
 	t.Run("rebuilt", func(t *testing.T) { // as after an upgrade: there are entries, but no locators
 		want := end(put(t, c, "u/old", "1", client.WithTTL(time.Hour)), time.Hour)
 		// The nodes keep advancing the marks, so a slow transaction over all shards could lose for ever.
@@ -199,14 +207,14 @@ func testKeepLease(t *testing.T, c, admin *client.Client) {
 	located(t, admin, put(t, c, "u/l/busy", "1", client.WithLease(lease)).Timestamp)
 	put(t, c, "u/l/renewed", "2", client.KeepTTL())
 	must(0, lease.Revoke(t.Context()))(t)
-	// The write deletes the key, unless the sweeper has, in which case it creates a permanent key.
+	// The write keeps the lease, unless the key has been deleted.
 	if p, err := c.Get(t.Context(), []byte("u/l/busy")); err == nil {
 		_, err := c.Put(t.Context(), p.Key, nil, client.KeepTTL(), client.If(client.VersionIs(p.Version)))
-		if err != nil && !errors.Is(err, client.ErrCAS) || present(t, c, "u/l/busy") {
-			t.Errorf("a write has outlived its key's lease: %v", err)
+		if err != nil && !errors.Is(err, client.ErrCAS) {
+			t.Error(err)
 		}
 	}
-	gone(t, c, "u/l/kept", "u/l/renewed")
+	gone(t, c, "u/l/kept", "u/l/renewed", "u/l/busy")
 }
 
 // testOver rewrites a key faster than the sweeper can delete it.

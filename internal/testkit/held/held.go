@@ -1,0 +1,18 @@
+// Package held lets kvd's own tests hold a cluster of package kvtest at an older version.
+package held
+
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// TB takes the place of the test in a constructor of package kvtest.
+type TB struct {
+	testing.TB
+	// Version is the --cluster-version-max of each node that starts or restarts.
+	Version kv.Version
+}
+
+// ClusterVersionMax returns tb.Version. Package kvtest looks for this method.
+func (tb *TB) ClusterVersionMax() kv.Version { return tb.Version }
