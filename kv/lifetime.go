@@ -87,7 +87,7 @@ const (
 	// LifeRenew replaces the TTL, and keeps the lease and the value. It is for a put with ExpectPresent,
 	// of which a commit may have one in each partition.
 	LifeRenew LifeMode = 3
-	// LifeAdopt adds a lifetime to an existing version, if that is still the newest (rule N13). It is for a
+	// LifeAdopt adds a lifetime to an existing version, if that is still the newest (rule T33). It is for a
 	// put with ExpectVersion, in a commit of one partition that has no other kind of write or read. Only
 	// nodes send it.
 	LifeAdopt LifeMode = 4
@@ -132,9 +132,9 @@ type ExpiryOptions struct {
 	Lifetimes bool
 	// Present says that the request's timestamp stands for the present, and that the caller can start over
 	// at a newer one. The request then fails with an error that is Overdue if it would return keys whose
-	// deletion lags far behind (rule N8).
+	// deletion lags far behind (rule T28).
 	Present bool
-	// Final makes a Scan of KeyspaceExpiry fail as Unavailable until no more entries can be written (rule N12).
+	// Final makes a Scan of KeyspaceExpiry fail as Unavailable until no more entries can be written (rule T32).
 	Final bool
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The lifetime index finds the versions that expire (rule N9). It is derived from the versions, in the
+// The lifetime index finds the versions that expire (rule T29). It is derived from the versions, in the
 // same batch. A version has one entry for its TTL and one for its lease:
 //
 //	[kindLifetime][full key][0x00][^version][mark][suffix length] = the lease ID, or nothing

@@ -9,7 +9,7 @@ import (
 )
 
 // adoption is a request that moves lifetimes from the expiry index of cluster version 12 into their versions
-// (rule N13). It is idempotent, so it needs no outcome. It keeps its latches until it is applied, because
+// (rule T33). It is idempotent, so it needs no outcome. It keeps its latches until it is applied, because
 // it writes no pending versions.
 type adoption struct {
 	ownIntent

@@ -51,7 +51,7 @@ type cause struct {
 
 func (c *cause) ends(l kv.Lifetime) bool { return c.clock.Due(l) || c.ended[l.Lease] }
 
-// expiry is a commit of the leader itself, which deletes keys whose lifetimes have ended (rule N5).
+// expiry is a commit of the leader itself, which deletes keys whose lifetimes have ended (rule T25).
 type expiry struct {
 	ownIntent
 	cause
@@ -200,7 +200,7 @@ func (e *expiry) Applied() {
 	e.in.advance()
 }
 
-// forcingRead is a read by name that has met due versions, and waits for their expiry (rule N6).
+// forcingRead is a read by name that has met due versions, and waits for their expiry (rule T26).
 type forcingRead struct {
 	in     *sweeper
 	ticket lead.Ticket
@@ -252,7 +252,7 @@ func (r *forcingRead) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *k
 }
 
 // forceIntent deletes the keys that an intent has found to be due. The intent gives up its latches, and
-// queues for them again behind the expiry (rule N6).
+// queues for them again behind the expiry (rule T26).
 func (s *sweeper) forceIntent(x *intent) {
 	due := x.evaluation.due
 	x.owner.yields()

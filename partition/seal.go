@@ -40,7 +40,7 @@ func (l *leader) drained() bool {
 }
 
 // Retire seals a partition of the expiry index of cluster version 12. Unlike that of a dropped keyspace, it
-// serves reads again once it is drained. Their results are then final (rule N12).
+// serves reads again once it is drained. Their results are then final (rule T32).
 func (p *Partition) Retire() {
 	if l := p.lead; l != nil {
 		l.retired = true

@@ -41,7 +41,7 @@ const (
 	lateEpisode = 10 * time.Second
 )
 
-// sweeper finds the keys whose lifetimes have ended, and deletes them (rules N10, N11).
+// sweeper finds the keys whose lifetimes have ended, and deletes them (rules T30, T31).
 //
 // Invariant: the newest version of a key with a TTL ends at or after unscheduled, or the key is in the
 // schedule, ahead of the timed search, in a running expiry, or in an entry that is not applied yet.
@@ -336,7 +336,7 @@ func (s *sweeper) deleted(e *expiry) {
 	}
 }
 
-// screenScan keeps a scan of the present from returning keys that are overdue (rule N8).
+// screenScan keeps a scan of the present from returning keys that are overdue (rule T28).
 func (s *sweeper) screenScan(t *view.Task) {
 	c := t.Clock
 	if c == nil || c.Time == nil || !t.Undated() && !t.Scan.Present {

@@ -7,7 +7,7 @@ import (
 )
 
 // endExpiryIndex drops the expiry index of cluster version 12, whose lifetimes have all been stored with
-// their keys before the timestamp At (rule N14).
+// their keys before the timestamp At (rule T34).
 type endExpiryIndex struct {
 	sealKeyspace
 	At kv.Timestamp

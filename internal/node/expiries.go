@@ -78,7 +78,7 @@ func (x *expiries) receive(t *kv.ClusterTime) {
 	x.setClock(0)
 }
 
-// setClock publishes the present lower bound on cluster time, which may run a tenth slow (rules N4, T5).
+// setClock publishes the present lower bound on cluster time, which may run a tenth slow (rules T24, T5).
 func (x *expiries) setClock(wallMillis int64) {
 	if x.time == nil {
 		x.shared.Clock = &view.Clock{Wall: max(kv.MakeTimestamp(max(wallMillis, 0), 0).Add(-view.ClockMargin), 1)}

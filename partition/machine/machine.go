@@ -277,7 +277,7 @@ func (m *Machine) write(c *command.Command, b *mvcc.Batch) *kv.Error {
 	return nil
 }
 
-// expire stores the tombstones that end lifetimes (rule N5).
+// expire stores the tombstones that end lifetimes (rule T25).
 func (m *Machine) expire(c *command.Command, b *mvcc.Batch) error {
 	if c.Timestamp <= m.state.GC {
 		invariant.Violated("a write must be above the GC threshold: %d, %d", c.Timestamp, m.state.GC)

@@ -18,7 +18,7 @@ const (
 	OverdueAfter = time.Second
 )
 
-// Clock is a node's knowledge of cluster time at one moment (rule N4). It is immutable. No TTL ends by
+// Clock is a node's knowledge of cluster time at one moment (rule T24). It is immutable. No TTL ends by
 // a nil Clock.
 type Clock struct {
 	Time *kv.ClusterTime // the core's last description; nil before the first

@@ -1,4 +1,4 @@
-// Package leases finds out when the leases of a node's keys end (rule N11 of docs/design/expiry.md). It reads
+// Package leases finds out when the leases of a node's keys end (rule T31 of docs/design/expiry.md). It reads
 // no clock and starts no goroutine. Package expiry drives it on a real cluster, and the simulator on a
 // simulated one.
 //

@@ -25,7 +25,8 @@ var layers = [][]string{
 var deterministic = []string{
 	"kv", "txn", "placement", "replication",
 	"partition", "partition/command", "partition/lead", "partition/limits", "partition/machine", "partition/view",
-	"internal/codec", "internal/core", "internal/delay", "internal/expiry/index/sweep", "internal/failureorder",
+	"internal/codec", "internal/core", "internal/delay", "internal/expiry/index/sweep", "internal/expiry/leases",
+	"internal/failureorder",
 	"internal/fairqueue", "internal/invariant", "internal/invariant/interleave", "internal/lifecycle",
 	"internal/node", "internal/recovery", "internal/recovery/witness", "internal/resource/overload",
 	"internal/resource/sizing", "internal/revision",

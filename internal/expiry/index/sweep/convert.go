@@ -7,7 +7,7 @@ import (
 )
 
 // Convert stores the lifetimes of all entries from the user key next on with their keys, and then drops the
-// index (rules N12 to N14). It advances next, so that a later call continues after an error. Starting over
+// index (rules T32 to T34). It advances next, so that a later call continues after an error. Starting over
 // is safe too, and so are several conversions at once.
 func Convert(c Cluster, index kv.Keyspace, next *[]byte) *kv.Error {
 	s := &sweep{Shard: &Shard{}, cluster: final{c}, index: index}
