@@ -177,7 +177,7 @@ func (l *listing) page(ctx context.Context, m *merge, limit int) error {
 			e := Entry{Pair: copies.pair(name, nil, 0), IsPrefix: true}
 			waste = len(value)
 			if !isPrefix {
-				e, waste = Entry{Pair: copies.pair(key, value, version)}, 0
+				e, waste = Entry{Pair: m.pair(&copies, key, value, version)}, 0
 			}
 			l.pass(name, isPrefix)
 			l.yielded++

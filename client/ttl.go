@@ -18,7 +18,8 @@ func KeepTTL() WriteOption { return func(s *writeSettings) { s.keep = true } }
 // NoTTL makes the key of an Add permanent, as a Put does by default.
 func NoTTL() WriteOption { return func(s *writeSettings) { s.permanent = true } }
 
-// WithExpiry makes a Get, GetMany or Scan of a Client, or a Scan of a Tx or Snapshot, set Pair.Expires.
+// WithExpiry makes a Get or GetMany of a Client, or any Scan or List, set Pair.Expires. A pair that its own
+// transaction has written has no such time yet.
 func WithExpiry() ReadOption { return withExpiry{} }
 
 type withExpiry struct{}

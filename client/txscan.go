@@ -53,7 +53,7 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 				yield(Pair{}, failure)
 				return
 			}
-			if !yield(copies.pair(key, value, version), nil) {
+			if !yield(m.pair(&copies, key, value, version), nil) {
 				return
 			}
 		}
@@ -229,6 +229,15 @@ func (m *merge) next() (key, value []byte, version Timestamp, err *kv.Error) {
 			return w.key, value, Buffered, err
 		}
 	}
+}
+
+// pair copies the last result of next.
+func (m *merge) pair(copies *arena, key, value []byte, version Timestamp) Pair {
+	p := copies.pair(key, value, version)
+	if version != Buffered {
+		p.Expires = expiresOf(&m.store.next)
+	}
+	return p
 }
 
 // over returns the value that results from a write. same tells whether the store's next row has the
