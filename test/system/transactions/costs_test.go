@@ -42,31 +42,37 @@ var costMetrics = [][2]string{
 	{"go_memstats_mallocs_total", "Allocations"},
 }
 
-// BenchmarkCosts prints the table of docs/benchmarks.md that compares the work of three nodes for a
-// put, a put with a TTL, and a transfer between two partitions. The operations take turns.
-func BenchmarkCosts(b *testing.B) {
+// operation is one row of a table of costs.
+type operation struct {
+	name string
+	do   func(context.Context) (client.Commit, error)
+}
+
+// startWithDefaults starts three nodes with the default sizes.
+func startWithDefaults(b *testing.B, flags ...string) *cluster.Cluster {
 	small := cluster.SmallFlags
-	cluster.SmallFlags = nil // measure the default settings
-	defer func() { cluster.SmallFlags = small }()
-	c := cluster.Start(b, 3, "--leaders", "spread")
+	cluster.SmallFlags = nil
+	b.Cleanup(func() { cluster.SmallFlags = small })
+	return cluster.Start(b, 3, flags...)
+}
+
+func costKey() []byte { return strconv.AppendInt([]byte("key"), rand.Int64N(costKeys), 10) }
+
+// BenchmarkCosts prints the table of docs/benchmarks.md that compares the work of three nodes for a
+// put and a transfer between two partitions.
+func BenchmarkCosts(b *testing.B) {
+	c := startWithDefaults(b, "--leaders", "spread")
 	db := c.Client(b).In("costs")
 	if err := db.Admin().CreateKeyspace(b.Context(), "costs", client.ByHash(costPartitions)); err != nil {
 		b.Fatal(err)
 	}
 	value := make([]byte, 100)
-	key := func() []byte { return strconv.AppendInt([]byte("key"), rand.Int64N(costKeys), 10) }
-	operations := []struct {
-		name string
-		do   func(context.Context) (client.Commit, error)
-	}{
-		{"Put", func(ctx context.Context) (client.Commit, error) { return db.Put(ctx, key(), value) }},
-		{"Put with a TTL", func(ctx context.Context) (client.Commit, error) {
-			return db.Put(ctx, key(), value, client.WithTTL(time.Hour))
-		}},
+	printCosts(b, c, []operation{
+		{"Put", func(ctx context.Context) (client.Commit, error) { return db.Put(ctx, costKey(), value) }},
 		{"Transfer", func(ctx context.Context) (client.Commit, error) {
-			from, to := key(), key()
+			from, to := costKey(), costKey()
 			for kv.Bucket(from, costPartitions) == kv.Bucket(to, costPartitions) {
-				to = key()
+				to = costKey()
 			}
 			return db.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
 				_, err := tx.GetMany(ctx, from, to)
@@ -75,7 +81,11 @@ func BenchmarkCosts(b *testing.B) {
 				return err
 			})
 		}},
-	}
+	})
+}
+
+// printCosts runs the operations in turns, and compares each with the first, which is a put.
+func printCosts(b *testing.B, c *cluster.Cluster, operations []operation) {
 	rounds := make([][]map[string]float64, len(operations))
 	for round := -1; round < costRounds; round++ { // the first round warms up
 		for i, op := range operations {
@@ -136,7 +146,7 @@ func measureCost(b *testing.B, c *cluster.Cluster, name string, do func(context.
 	workers.Wait()
 	operations := float64(done.Load())
 	cost := map[string]float64{"rate": operations / time.Since(start).Seconds()}
-	time.Sleep(1200 * time.Millisecond) // the nodes write the locators of expiring keys once a second
+	time.Sleep(500 * time.Millisecond) // for the work that follows the responses
 	profilers.Wait()
 	for metric, after := range sumMetrics(b, c) {
 		cost[metric] = (after - before[metric]) / operations
