@@ -46,7 +46,7 @@ func (x *loadReports) inUse(thousandths int) {
 
 // moved notifies the core that an administrator has moved a partition's leader.
 func (x *loadReports) moved(p kv.PartitionID) {
-	if to := x.locator.leader(); to != 0 && x.known {
+	if to := x.locator.leader(); to != 0 {
 		x.loop.send(to, Message{LeaderMoved: &core.LeaderMoved{Partition: p}})
 	}
 }

@@ -116,10 +116,9 @@ func TestPartsAreCountedOnce(t *testing.T) {
 }
 
 // TestManualMoveIsReported checks that the core is notified of an administrator's leader move, even
-// if the leader is already on that node.
+// if the leader is already on that node, and before the host has first measured the CPU utilization.
 func TestManualMoveIsReported(t *testing.T) {
 	f := newFollowed(t)
-	f.loads()
 	told := 0
 	f.lose = func(m *Message) bool {
 		if m.LeaderMoved != nil && m.LeaderMoved.Partition == f.p {
