@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -19,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/kvd-db/kvd/replication"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
@@ -131,11 +134,7 @@ func TestMemberIsUnhealthyWhileBehind(t *testing.T) {
 			} else {
 				behind.Pause(t)
 			}
-			value := make([]byte, 1<<20)
-			for i := range 32 {
-				rand.Read(value)
-				leader.put(t, c, fmt.Sprint("data/", i), value)
-			}
+			outrunLogs(t, c, leader, other)
 			leader.put(t, c, "last", []byte("written"))
 			want := leader.status(t, c)
 			if absence == "killed" {
@@ -162,6 +161,47 @@ func TestMemberIsUnhealthyWhileBehind(t *testing.T) {
 			leader.put(t, c, "after", nil)
 		})
 	}
+}
+
+// outrunLogs writes until an absent member can catch up from the log of neither of the other two.
+// Writing enough does not suffice, because a node truncates its log only some time later.
+func outrunLogs(t *testing.T, c *cluster.Cluster, leader, other member) {
+	t.Helper()
+	value, written := make([]byte, 1<<20), 0
+	write := func() {
+		rand.Read(value)
+		leader.put(t, c, fmt.Sprint("data/", written), value)
+		written += len(value)
+	}
+	for range 32 {
+		write()
+	}
+	// A frozen member still receives the appends in flight, so the gap must be well above those.
+	gap := 2 * int(replication.DefaultFlow().InflightBytesMax)
+	c.Eventually(t, "truncated logs", func() error {
+		if kept := max(leader.logBytes(t), other.logBytes(t)); kept > written-gap {
+			write()
+			return fmt.Errorf("a log has %d bytes, and %d were written", kept, written)
+		}
+		return nil
+	})
+}
+
+var logBytesSeries = regexp.MustCompile(`\nkvd_log_bytes (\S+)`)
+
+// logBytes returns the size of the log segments that a member has in use.
+func (m member) logBytes(t *testing.T) int {
+	t.Helper()
+	var size float64
+	m.Eventually(t, "the size of the log", func() (err error) {
+		found := logBytesSeries.FindStringSubmatch(metricsOf(t, m.Node))
+		if found == nil {
+			return errors.New("the metrics lack it")
+		}
+		size, err = strconv.ParseFloat(found[1], 64)
+		return err
+	})
+	return int(size)
 }
 
 // checkBehind checks that a member serves clients, but does not hide that it lacks the leader's data.
