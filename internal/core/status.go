@@ -59,6 +59,7 @@ func (m *Machine) replyTopology(id RequestID, q *kv.TopologyQuery) {
 			ClusterID:     m.state.clusterID(),
 			Time:          m.clusterTime(),
 			Timelines:     m.state.timelineList(),
+			Version:       m.state.version,
 			LifetimesFrom: m.state.lifetimesFrom(),
 		}}, nil)
 		return

@@ -31,7 +31,7 @@ func (a *admin) reply(id RequestID, resp *kv.AdminResponse, err *kv.Error) {
 		resp.Topology.Heard = a.loop.observed
 		resp.Topology.Drawn = a.loop.lastDrawn()
 		resp.Topology.Farthest = a.loop.groups.Farthest()
-		resp.Topology.Version = a.loop.id.Version()
+		resp.Topology.Version = max(resp.Topology.Version, a.loop.id.Version())
 		if resp.Topology.LifetimesFrom != 0 { // the core's state may be ahead of the store's record
 			resp.Topology.Version = max(resp.Topology.Version, kv.VersionSafeDefaults)
 		}
