@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"slices"
 	"strconv"
@@ -22,7 +23,8 @@ import (
 // An idempotency key has a record in kv.KeyspaceRequests. A write creates the record in
 // its own transaction, so at most one write with that key commits, and the record's version is its
 // commit timestamp. The value is a hash of the request. An empty record instead seals the key: no
-// write with it has committed, and none can.
+// write with it has committed, and none can. A restore gives records new versions, so it appends the
+// commit timestamp to the hash (package backup).
 //
 // The header Idempotency-Key is specified as a quoted string, so k and "k" are one key. Each
 // spelling has a record of its own, as in release 0.6.0, whose nodes share the records during an
@@ -125,13 +127,22 @@ func (r record) find(ctx context.Context) (_ client.Pair, sealed []string, _ err
 	found, err := r.client.GetMany(ctx, [][]byte{r.key(r.spellings[0]), r.key(r.spellings[1])})
 	for i, p := range found {
 		if len(p.Value) > 0 {
-			return p, nil, err
+			return asWritten(p), nil, err
 		}
 		if p.Version != 0 {
 			sealed = append(sealed, r.spellings[i])
 		}
 	}
 	return client.Pair{}, sealed, err
+}
+
+// asWritten returns a record with the value and the version that it had before any restore.
+func asWritten(p client.Pair) client.Pair {
+	if len(p.Value) == sha256.Size+8 {
+		p.Version = client.Timestamp(binary.BigEndian.Uint64(p.Value[sha256.Size:]))
+		p.Value = p.Value[:sha256.Size]
+	}
+	return p
 }
 
 // settle is like find, but seals the key if no write was applied. A write that is still in flight
@@ -153,7 +164,7 @@ func (r record) seal(ctx context.Context, spelling string) (p client.Pair, err e
 	var taken *client.ExpectationError
 	switch {
 	case errors.As(err, &taken):
-		return taken.Actual, nil
+		return asWritten(taken.Actual), nil
 	case errors.Is(err, client.ErrAmbiguous): // this says nothing about the caller's write
 		return p, kv.Errorf(kv.Unavailable, "the outcome of the idempotency key could not be made final in time: repeat the request")
 	}
