@@ -216,9 +216,9 @@ func TestMomentsOfThePast(t *testing.T) {
 	must(t, w.try(next, What{}, small))
 }
 
-func TestKeysStillExpire(t *testing.T) {
-	t.Parallel()
-	w, to := newWorld(t, 1), newWorld(t, 1)
+func TestKeysStillExpire(t *testing.T) { betweenVersions(t, keysStillExpire) }
+
+func keysStillExpire(t *testing.T, w, to *world) {
 	lease, err := w.GrantLease(w.ctx, time.Hour)
 	must(t, err)
 	w.put("default", "leased", "", client.WithLease(lease))

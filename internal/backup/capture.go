@@ -140,7 +140,7 @@ func (c *capture) rangeTasks(k *keyspace, isNew bool) (all []func(context.Contex
 // readExisting copies the keys that a new keyspace had before the interval. There are none, unless a
 // former leader of the core answered that the keyspace did not exist.
 func (c *capture) readExisting(ctx context.Context, k *keyspace, span kv.Span) error {
-	for row, err := range c.rows(ctx, kv.Scan{Span: span, Timestamp: c.after}) {
+	for row, err := range c.rows(ctx, kv.Scan{Span: span, Timestamp: c.after, Lifetimes: c.Lifetimes}) {
 		if err == nil {
 			err = c.addChange(ctx, k, &kv.Changed{Row: row})
 		}
@@ -161,6 +161,7 @@ func (c *capture) readChanges(ctx context.Context, k *keyspace, span kv.Span, af
 	for at := after; at < c.To && !span.IsEmpty(); {
 		a, err := c.page(ctx, kv.Scan{
 			Span: span, Timestamp: c.To, Bytes: kv.ScanPageBytesMax / 2, Feed: &kv.Feed{After: at},
+			Lifetimes: c.Lifetimes,
 		})
 		for i := 0; err == nil && i < len(a.Changes); i++ {
 			err = c.addChange(ctx, k, &a.Changes[i])
@@ -185,17 +186,17 @@ func (c *capture) addChange(ctx context.Context, k *keyspace, x *kv.Changed) err
 	r := record{KeyValue: kv.KeyValue{Key: x.Key, Value: x.Value}, deleted: x.Deleted, written: x.Version}
 	if k != c.catalog.Index {
 		c.observe(x.Key, x.Version, 0)
+		if err := r.setLifetime(x.Life, c.clock); err != nil {
+			return err
+		}
 		return c.add(ctx, r)
 	}
 	if x.Deleted { // the entry was moved, or its key was deleted or overwritten
 		return nil
 	}
-	clock, err := c.clock()
 	r.Key = stripKeyspace(x.Key)
-	if err == nil {
-		err = summarizeEntry(&r, clock)
-	}
-	if err != nil || len(lifetimeOf(&r).Key) == 0 { // nodes derive the rows that name no key
+	// Nodes derive the rows that name no key.
+	if err := summarizeEntry(&r, c.clock); err != nil || len(lifetimeOf(&r).Key) == 0 {
 		return err
 	}
 	r.Key = kv.MakeKey(k.ID, nil) // the index key is of no use, and does not compress

@@ -78,13 +78,13 @@ func (r *restorer) checkTime(ctx context.Context, c *Chain) error {
 	if !c.byTime || !c.fromLog || !r.own {
 		return nil
 	}
-	a, err := r.admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Time: true}})
-	if err != nil || a.Topology.Time == nil {
+	now, err := r.timeAndVersion(ctx)
+	if err != nil || now.Time == nil {
 		return err
 	}
 	// The present state of the clocks must not keep an operator from restoring.
 	if past, at := (kv.ClusterTime{
-		Unverified: a.Topology.Time.Unverified, Verified: true,
+		Unverified: now.Time.Unverified, Verified: true,
 	}), c.Summary.Timestamp; !past.Verifies(at, at) {
 		r.losef("cluster time was not verified at %s, so the restore may reach another time, unless --at is a version", timeOf(at))
 	}

@@ -70,7 +70,7 @@ func errHopeless(format string, args ...any) error {
 // isHopeless reports whether the cluster can no longer supply the rest of a backup. No error of the
 // destination means that.
 func isHopeless(err error) bool {
-	return err != nil && (kv.KindOf(err) == kv.TooOld || kv.AsError(err).What == hopeless)
+	return err != nil && (kv.KindOf(err) == kv.TooOld || kv.AsError(err).What == hopeless || isUpgrade(err))
 }
 
 // discard removes a backup that can never be completed, so that the next run starts over. The plan

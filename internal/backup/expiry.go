@@ -5,32 +5,44 @@ import (
 	"context"
 	"encoding/binary"
 	"iter"
+	"slices"
+	"sync"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The expiry index refers to versions, which a restore cannot preserve, and is not in key order. A
-// backup saves its entries in their own order, and each key with its version. A restore sorts the
-// entries by key, joins them with the keys, and writes new entries.
+// From cluster version 13 on, each record has its own expiry time and lease.
+//
+// Earlier backups of format 2 have the expiry index instead, which refers to versions and is not in key
+// order. They hold its entries in their own order, and each key with its version. A restore sorts the
+// entries by key, and joins them with the keys.
 
 const versionBytes = 8
 
 // doubtPoll is the interval at which a run asks whether the time is still in doubt.
 const doubtPoll = time.Second
 
+// timeAndVersion returns a topology without keyspaces, but with cluster time and the cluster version.
+func (c cluster) timeAndVersion(ctx context.Context) (*kv.Topology, error) {
+	a, err := c.admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Time: true}})
+	if err != nil {
+		return nil, err
+	}
+	return a.Topology, nil
+}
+
 // clusterTime returns the state of cluster time once the expiry times as of at, or of the present if at is 0,
 // are final. Before that, the nodes refuse to read the keys that may be due, and the TTLs that have started
 // since the outage would be saved as too short by its length (rule T15).
 func (c cluster) clusterTime(ctx context.Context, at kv.Timestamp) (*kv.ClusterTime, error) {
 	for noted := false; ; noted = true {
-		a, err := c.admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: kv.KeyspaceExpiry, Time: true}})
+		now, err := c.timeAndVersion(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if !a.Topology.Time.Provisional(at) {
-			return a.Topology.Time, nil
+		if !now.Time.Provisional(at) {
+			return now.Time, nil
 		}
 		if !noted {
 			c.notef("waiting until the length of the outage is confirmed, on which TTLs depend: see kvcli status")
@@ -41,19 +53,62 @@ func (c cluster) clusterTime(ctx context.Context, at kv.Timestamp) (*kv.ClusterT
 	}
 }
 
-// summarizeEntry converts a row of the expiry index to the form that backups store: the record has
-// the expiry time or lease, and its value is the version and the full key that expire.
-func summarizeEntry(x *record, clock *kv.ClusterTime) error {
-	e, err := kv.DecodeExpiry(x.Key, x.Value, x.written)
-	if err != nil {
-		return err
+// expectsTTLs reports whether a backup may meet a key with a TTL. At version 13, it has to read the keys.
+func (t *taker) expectsTTLs(ctx context.Context) bool {
+	if named(t.topology, kv.KeyspaceExpiry).ID != 0 {
+		return true
 	}
-	x.Value = append(binary.BigEndian.AppendUint64(nil, uint64(e.Version)), e.Key...)
-	x.Lease = e.Lease
-	if e.Lease == 0 {
-		x.expires = clock.End(e.Lifetime()).UnixMillis()
+	once := cluster{newRun(Options{Timeout: t.Timeout}), t.router} // a key in doubt fails every retry
+	return t.topology.LifetimesFrom != 0 && slices.ContainsFunc(t.chosen(), func(k kv.Keyspace) bool {
+		if k.Scheme == kv.SchemeRevisioned {
+			return false
+		}
+		for row, err := range once.rows(ctx, kv.Scan{Span: k.Span(), KeysOnly: true, Lifetimes: true}) {
+			if err != nil || row.Life != nil && row.Life.TTL != 0 {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// lazyClock returns a function that calls clusterTime once, so that only keys with a TTL wait for it.
+func (c cluster) lazyClock(ctx context.Context, at kv.Timestamp) func() (*kv.ClusterTime, error) {
+	return sync.OnceValues(func() (*kv.ClusterTime, error) { return c.clusterTime(ctx, at) })
+}
+
+// setLifetime gives a record the lifetime of its row, which may be nil.
+func (x *record) setLifetime(life *kv.RowLifetime, clock func() (*kv.ClusterTime, error)) error {
+	if life == nil {
+		return nil
 	}
-	return nil
+	x.Lease = life.Lease
+	if life.Start == 0 {
+		return nil
+	}
+	now, err := clock() // the node that sent life.Ends may not know of the last step
+	if err == nil {
+		x.expires = now.End(life.Lifetime).UnixMillis()
+	}
+	return err
+}
+
+// lifetime returns the lifetime that ends at the record's expiry time if it counts from start.
+func (x *record) lifetime(start kv.Timestamp) kv.Lifetime {
+	l := kv.Lifetime{Lease: x.Lease}
+	if x.expires != 0 {
+		l.Start = start
+		l.TTL = time.Duration(min(max(x.expires-start.UnixMillis(), 1), kv.TTLMax.Milliseconds())) * time.Millisecond
+	}
+	return l
+}
+
+// startOfTTLs returns a timestamp from which restored TTLs can count.
+func (r *restorer) startOfTTLs(ctx context.Context) (kv.Timestamp, error) {
+	if _, err := r.clusterTime(ctx, 0); err != nil {
+		return 0, err
+	}
+	return r.newTimestampIn(ctx, []kv.Keyspace{r.journal.Keyspace}, r.router.Present())
 }
 
 // lifetimeOf returns the full key and version that a summarized entry refers to, with their expiry.
@@ -65,12 +120,6 @@ func lifetimeOf(entry *record) (x record) {
 	x.expires = entry.expires
 	x.Lease = entry.Lease
 	return x
-}
-
-// needsEntry reports whether a summarized entry belongs to a saved keyspace and is not in the base.
-func (m *manifest) needsEntry(entry *record) bool {
-	k := m.find(lifetimeOf(entry).Key.Keyspace())
-	return k != nil && uint64(entry.written) > k.After
 }
 
 // mergeLifetimes keeps the lifetime of a key's newest version. One version may have both a TTL
@@ -109,6 +158,11 @@ func (p piece) wanted(ctx context.Context) iter.Seq2[record, error] {
 // dropExpired returns the records that have not expired and whose leases, if any, exist in the
 // cluster. It reuses the slice.
 func (r *restorer) dropExpired(ctx context.Context, records []record) ([]record, error) {
+	if slices.ContainsFunc(records, func(x record) bool { return x.expires != 0 }) {
+		if _, err := r.start(); err != nil { // the present is not known before that
+			return nil, err
+		}
+	}
 	left := records[:0]
 	now, alive := r.router.Present().UnixMillis(), map[kv.LeaseID]bool{0: true}
 	for i := range records {
@@ -131,29 +185,4 @@ func (r *restorer) dropExpired(ctx context.Context, records []record) ([]record,
 		}
 	}
 	return left, nil
-}
-
-// entries returns the expiry index writes that must be committed together with records.
-func (r *restorer) entries(to kv.KeyspaceID, records []record) (writes []kv.Write, err error) {
-	e := routing.Expiring{ID: r.router.NewID(), AsOf: r.router.Present()}
-	e.Shard = e.ID[0] % kv.ExpiryShards
-	for i := range records {
-		x := &records[i]
-		var ttl time.Duration
-		if x.expires != 0 {
-			ttl = time.Duration(min(max(x.expires-e.AsOf.UnixMillis(), 1), kv.TTLMax.Milliseconds())) * time.Millisecond
-		}
-		if x.canExpire() {
-			e.Add(kv.MakeKey(to, x.Key), kv.Lifetime{TTL: ttl, Lease: x.Lease})
-		}
-	}
-	if len(e.Entries) == 0 {
-		return nil, nil
-	}
-	index, err := r.index()
-	for i := range e.Entries {
-		key, value := e.Entries[i].Encode()
-		writes = append(writes, kv.Write{Kind: kv.WritePut, Key: index.FullKey(key), Value: value})
-	}
-	return writes, err
 }

@@ -195,6 +195,8 @@ func (f *follower) recover(ctx context.Context, x *tail, err error) error {
 	case ctx.Err() != nil:
 	case errors.Is(err, errOvertaken):
 		f.standBy(ctx, x.chain)
+	case isUpgrade(err):
+		f.notef("chain %d ends at %v, because the cluster was upgraded", x.chain.number, x.last.To)
 	case kind == kv.TooOld && x.last.Last >= 0:
 		f.notef("the log has fallen behind the retention: %s; chain %d ends at %v, and a new chain begins with a full backup", text, x.chain.number, x.last.To)
 		f.broken = x.chain.number

@@ -160,13 +160,11 @@ func everyPointIsRestored(t testing.TB) {
 	refused(t, err, kv.Invalid, "--encrypt-to")
 }
 
-func TestExpiryIsInTheLog(t *testing.T) {
-	t.Parallel()
-	w, to, dest := newWorld(t, 1), newWorld(t, 1), t.TempDir()
+func TestExpiryIsInTheLog(t *testing.T) { betweenVersions(t, expiryIsInTheLog) }
+
+func expiryIsInTheLog(t *testing.T, w, to *world) {
+	dest := t.TempDir()
 	x := w.attach(dest, small)
-	// Neither the full backup nor the log has the records of idempotency keys.
-	_, err := x.ensure(w.ctx, &kv.CreateKeyspace{Name: kv.KeyspaceRequests, Scheme: kv.SchemeHash, Partitions: 1})
-	must(t, err)
 	x.full()
 	lease, err := w.GrantLease(w.ctx, time.Hour)
 	must(t, err)

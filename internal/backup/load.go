@@ -47,7 +47,7 @@ func (r *restorer) load(ctx context.Context, p piece) (err error) {
 	defer func() { p.loaded.scratch = nil }() // the digests of all pieces are kept
 	for try := 0; try < loadTries; try++ {
 		err = r.compare(ctx, p, func(absent []record) error {
-			err := r.write(ctx, p.ID, absent)
+			err := r.write(ctx, p.target, absent)
 			if err == nil {
 				// Everything up to this key has been compared or written, so a retry starts here.
 				p.span.Start = absent[len(absent)-1].Key
@@ -62,23 +62,36 @@ func (r *restorer) load(ctx context.Context, p piece) (err error) {
 	return p.differs(stripKeyspace(kv.AsError(err).Key), "keeps appearing and disappearing")
 }
 
-// write commits records together with their expiry entries. Each key must be absent, so a commit
-// that is sent twice fails the second time, and no other client's write is overwritten.
-func (r *restorer) write(ctx context.Context, to kv.KeyspaceID, records []record) error {
-	entries, err := r.entries(to, records)
-	if err != nil {
-		return err
-	}
+// write commits records with their lifetimes. Each key must be absent, so a commit that is sent twice
+// fails the second time, and no other client's write is overwritten.
+func (r *restorer) write(ctx context.Context, to *target, records []record) (err error) {
+	indexed := r.indexed.Load()
 	writes := make([]kv.Write, len(records))
 	var size int64
+	var start kv.Timestamp
 	for i := range records {
-		x := &records[i]
-		writes[i] = kv.Write{
-			Kind: kv.WritePut, Key: kv.MakeKey(to, x.Key), Value: x.Value, Expect: kv.Expect{Kind: kv.ExpectAbsent},
+		x, w := &records[i], &writes[i]
+		*w = kv.Write{Kind: kv.WritePut, Key: kv.MakeKey(to.ID, x.Key), Value: x.Value}
+		w.Expect.Kind = kv.ExpectAbsent
+		if to.holdsRequests() {
+			w.Value = x.requestValue(indexed)
+		}
+		if x.expires != 0 && start == 0 {
+			if start, err = r.start(); err != nil {
+				return err
+			}
+		}
+		if x.canExpire() && !indexed {
+			w.Life = kv.LifeChange{Mode: kv.LifeSet, Lifetime: x.lifetime(start)}
 		}
 		size += x.size()
 	}
-	if err = r.commit(ctx, append(writes, entries...)); err == nil {
+	if !indexed {
+		err = r.commit(ctx, writes)
+	} else if err = r.commitIndexed(ctx, to.ID, writes, records); err != nil && !r.indexed.Load() {
+		return r.write(ctx, to, records)
+	}
+	if err == nil {
 		r.advance(int64(len(records)), size)
 	}
 	return err
@@ -128,6 +141,10 @@ func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record
 	unread := join(p.wanted(ctx), r.stored(ctx, p), func(want, got *record) bool {
 		switch {
 		case got == nil && want.deleted:
+		case got != nil && p.holdsRequests(): // a client of any keyspace may have written it, which is final
+			if want != nil && !want.deleted {
+				err = b.add(ctx, want, true)
+			}
 		case want == nil || want.deleted:
 			err = p.differs(got.Key, "is not in the backup")
 		case got != nil && !bytes.Equal(want.Value, got.Value):

@@ -12,7 +12,7 @@ import (
 // looked up, beside a keyspace with many more.
 func TestSmallKeyspaceReadsNoIndex(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 1)
+	w, _ := heldWorld(t, indexedVersion)
 	w.create("small", client.ByHash(2))
 	w.update("default", 3000, func(tx *client.Tx, i int) { tx.Put(numbered(i), nil, client.WithTTL(time.Hour)) })
 	lease, err := w.GrantLease(w.ctx, time.Hour)

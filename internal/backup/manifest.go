@@ -34,7 +34,9 @@ type manifest struct {
 	Keyspaces     []*keyspace  `json:"keyspaces"`
 	// Skipped names the keyspaces that were being imported, or were dropped during the backup.
 	Skipped []string `json:"skipped,omitempty"`
-	// Index holds the entries of the expiry index. In format 1, the records hold them instead.
+	// Lifetimes is set if the cluster stored lifetimes with the keys, so that the records hold them.
+	Lifetimes bool `json:"lifetimes,omitempty"`
+	// Index holds the entries of the expiry index of an older cluster. In format 1, the records hold them.
 	Index *keyspace `json:"expiry,omitempty"`
 	Users []user    `json:"users,omitempty"`
 	// Recipients is the fingerprint of the public keys of an encrypted backup. Sealed is then the

@@ -50,9 +50,13 @@ func (t *taker) resume(ctx context.Context, dir blob.Dir) (*manifest, error) {
 		t.notef("starting over: an earlier release began the backup in %s", dir)
 		discard(ctx, dir)
 		return nil, checkEmpty(ctx, dir, partialPlan)
+	case t.lifetimesFrom != 0 && !m.Lifetimes && !m.WithoutExpiry:
+		t.notef("starting over: the backup in %s began before the cluster was upgraded", dir)
+		discard(ctx, dir)
+		return nil, checkEmpty(ctx, dir, partialPlan)
 	case t.At != 0 && t.At != m.Timestamp || t.Keyspace != m.Only || t.WithoutExpiry != m.WithoutExpiry ||
 		t.keys.fingerprint != m.Recipients ||
-		(t.base == nil) != (m.Base == nil) || t.base != nil && t.base.ID != m.Base.ID:
+		(t.base == nil || t.outdatesBase()) != (m.Base == nil) || m.Base != nil && t.base.ID != m.Base.ID:
 		return nil, kv.Errorf(kv.Exists, "%s contains an unfinished backup that was started with other flags: use the same flags, or specify a new directory", dir)
 	}
 	t.notef("resuming the backup at %v", m.Timestamp)
@@ -107,7 +111,7 @@ func (t *taker) replan(ctx context.Context, m *manifest, k *keyspace) error {
 func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 	m := &manifest{
 		ID: rand.Uint64(), Cluster: t.topology.ClusterID, Only: t.Keyspace,
-		WithoutExpiry: t.WithoutExpiry, Recipients: t.keys.fingerprint,
+		WithoutExpiry: t.WithoutExpiry, Lifetimes: t.lifetimesFrom != 0, Recipients: t.keys.fingerprint,
 		dir: dir, keys: t.keys, format: format,
 	}
 	now, exact, err := t.chooseTimestamp(ctx)
@@ -123,6 +127,10 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 		return nil, kv.Errorf(kv.Future, "--at %v is in the future: the cluster is at %v", t.At, now)
 	} else if t.At != 0 {
 		m.Timestamp = t.At
+	}
+	if t.At != 0 && t.At < t.lifetimesFrom {
+		return nil, kv.Errorf(kv.TooOld, "the TTLs of %v are no longer known, because the cluster's upgrade ended at %v",
+			t.At, t.lifetimesFrom).WithRemedy(": back up a later timestamp, or add --without-expiry")
 	}
 	if err := t.link(m); err != nil {
 		return nil, err
@@ -145,7 +153,16 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 			continue
 		}
 		k := describe(d, t.topology)
-		k.After = t.after(d.ID)
+		if k.holdsRequests() {
+			if policy, err := t.optionalPolicy(ctx); err != nil {
+				return nil, err
+			} else if policy == nil { // only an admin may read them; saveSettings reports that
+				continue
+			}
+		}
+		if m.Base != nil {
+			k.After = t.after(d.ID)
+		}
 		if d.Scheme == kv.SchemeRevisioned {
 			if k.History, err = t.planHistory(ctx, d, exact[d.ID]); err != nil {
 				return nil, err
@@ -176,16 +193,16 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 	return m, nil
 }
 
-// isOmitted reports whether backups leave a keyspace out: restore journals, the records of
-// idempotency keys, and the expiry index, which is saved in another form.
-func isOmitted(name string) bool {
-	return name == kv.KeyspaceExpiry || name == kv.KeyspaceRequests || journalName.MatchString(name)
+// isOmitted reports whether a backup leaves a keyspace out: restore journals, the expiry index, which is
+// saved in another form, and the records of idempotency keys unless withRequests is set.
+func isOmitted(name string, withRequests bool) bool {
+	return name == kv.KeyspaceExpiry || name == kv.KeyspaceRequests && !withRequests || journalName.MatchString(name)
 }
 
 // chosen returns the keyspaces to copy.
 func (t *taker) chosen() []kv.Keyspace {
 	return slices.DeleteFunc(slices.Clone(t.topology.Keyspaces), func(k kv.Keyspace) bool {
-		return isOmitted(k.Name) || t.Keyspace != "" && k.Name != t.Keyspace
+		return isOmitted(k.Name, t.lifetimesFrom != 0 && t.Keyspace == "") || t.Keyspace != "" && k.Name != t.Keyspace
 	})
 }
 
@@ -217,6 +234,10 @@ func (t *taker) after(id kv.KeyspaceID) uint64 {
 	return uint64(t.base.Timestamp)
 }
 
+// outdatesBase reports whether keys may have adopted lifetimes since the base, which no scan shows as a
+// change (rule N14).
+func (t *taker) outdatesBase() bool { return t.lifetimesFrom != 0 && !t.base.Lifetimes }
+
 // link validates the base of an incremental backup and records it in m.
 func (t *taker) link(m *manifest) error {
 	switch {
@@ -230,6 +251,9 @@ func (t *taker) link(m *manifest) error {
 		return kv.Errorf(kv.Invalid, "%s has no key expiry times: take a full backup, or add --without-expiry", t.Since)
 	case t.base.Recipients != "" && m.Recipients == "":
 		return kv.Errorf(kv.Invalid, "%s is encrypted, but this backup would not be: add --encrypt-to, or take a full backup", t.Since)
+	case t.outdatesBase():
+		t.notef("saving everything, because %s was taken before the cluster's upgrade", t.Since)
+		return nil
 	}
 	from, to := absolute(m.dir), absolute(t.base.dir)
 	m.Base = &base{ID: t.base.ID, Paths: []string{to}}

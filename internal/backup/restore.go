@@ -20,8 +20,10 @@ type restorer struct {
 	own         bool             // the backup is of this cluster
 	policy      *kv.PolicyAnswer // from before the restore; nil if the cluster does not provide one
 	scratchKeys keyring
-	leases      kv.Keyspace                 // zero if the cluster has no lease keyspace
-	index       func() (kv.Keyspace, error) // returns the expiry index, creating it on first use
+	leases      kv.Keyspace                  // zero if the cluster has no lease keyspace
+	index       func() (kv.Keyspace, error)  // returns the expiry index, creating it on first use
+	indexed     atomic.Bool                  // the cluster is at version 12
+	start       func() (kv.Timestamp, error) // calls startOfTTLs once
 	// These count the keys that are left out, because their TTL or their lease has ended.
 	expired, unleased atomic.Int64
 }
@@ -37,9 +39,11 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 		}
 		return r.ensure(ctx, q)
 	})
+	r.start = sync.OnceValues(func() (kv.Timestamp, error) { return r.startOfTTLs(ctx) })
 	if err := r.choose(ctx, c, as); err != nil {
 		return Summary{}, err
 	}
+	r.planRequests(c)
 	if err := r.checkTime(ctx, c); err != nil {
 		return Summary{}, err
 	}
@@ -60,11 +64,6 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 	}
 	if at := c.Summary.Timestamp; c.fromLog {
 		r.notef("restoring the state at %s (--at %d)", timeOf(at), uint64(at))
-	}
-	if c.newest.Index != nil { // the saved expiry times become TTLs, which count from cluster time
-		if _, err := r.clusterTime(ctx, 0); err != nil {
-			return Summary{}, err
-		}
 	}
 	if err := r.prepare(ctx, c.command); err != nil {
 		return Summary{}, err
@@ -100,12 +99,14 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 	}
 	var total int64
 	var histories []*target
-	var pieces []piece
+	var pieces, requests []piece
 	for _, t := range r.targets {
 		for _, l := range t.from {
 			total += l.rawBytes()
 		}
-		if t.Scheme != kv.SchemeRevisioned {
+		if t.holdsRequests() {
+			requests = t.pieces()
+		} else if t.Scheme != kv.SchemeRevisioned {
 			pieces = append(pieces, t.pieces()...)
 		} else if r.journal.states[t.ID] != stateVerified {
 			// A history that an earlier run verified is left out, because clients may have changed
@@ -126,11 +127,14 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 	if err := parallel(ctx, r.Workers, pieces, r.load); err != nil {
 		return err
 	}
+	if err := parallel(ctx, r.Workers, requests, r.load); err != nil { // after their writes (rule N15)
+		return err
+	}
 	r.phase("verified", verified.Bytes+r.progress.Bytes)
 	r.advance(verified.Keys, verified.Bytes)
 	r.expired.Store(0) // the verification sees each missing key exactly once
 	r.unleased.Store(0)
-	if err := parallel(ctx, r.Workers, pieces, r.verify); err != nil {
+	if err := parallel(ctx, r.Workers, append(pieces, requests...), r.verify); err != nil {
 		return err
 	}
 	if n := r.expired.Load(); n > 0 {

@@ -22,7 +22,8 @@ type segment struct {
 	To         kv.Timestamp `json:"to,string"`
 	Timeline   uint64       `json:"timeline,string,omitempty"` // of To
 	Recipients string       `json:"recipients,omitempty"`
-	Serial     uint64       `json:"serial"` // of the policy from which the newest catalog was made
+	Lifetimes  bool         `json:"lifetimes,omitempty"` // as in a manifest; the same throughout a chain
+	Serial     uint64       `json:"serial"`              // of the policy from which the newest catalog was made
 	// Newest is the highest ID of a keyspace with timestamps that the log follows. Revisions has the
 	// revision that the log has reached in each revisioned keyspace.
 	Newest    kv.KeyspaceID                 `json:"newest"`

@@ -66,6 +66,10 @@ func (x *tail) run(ctx context.Context) error {
 
 // attach finds the end of the newest chain, or prepares a new chain.
 func (x *tail) attach(ctx context.Context) error {
+	lifetimesFrom, err := x.awaitConversion(ctx)
+	if err != nil {
+		return err
+	}
 	topology, err := x.topology(ctx, "")
 	if err != nil {
 		return err
@@ -76,6 +80,7 @@ func (x *tail) attach(ctx context.Context) error {
 	}
 	x.chain = chainAt(x.dest, 1)
 	x.last = &segment{Cluster: topology.ClusterID, Last: -1, Recipients: x.keys.fingerprint}
+	x.last.Lifetimes = lifetimesFrom != 0
 	// The newest chain with anything readable identifies the cluster and its history. The log
 	// continues only in the newest chain, and only if its last object is intact. Otherwise a new
 	// chain begins, unless the cluster or the keys are refused below.
@@ -111,6 +116,8 @@ func (x *tail) attach(ctx context.Context) error {
 			return kv.Errorf(kv.Exists, "another backup process writes to %s with other keys: give all of them the same --encrypt-to", x.dest)
 		case tip.Recipients != x.keys.fingerprint:
 			x.notef("the keys have changed, so a new chain begins with a full backup")
+		case tip.Lifetimes != x.last.Lifetimes: // feeds do not show adoptions (rule N14)
+			x.notef("the cluster was upgraded, so a new chain begins with a full backup")
 		case newest && intact && c.number > x.broken:
 			x.notef("continuing chain %d in %s at %v", c.number, x.dest, tip.To)
 			x.chain = c
@@ -218,7 +225,7 @@ func (x *tail) updateCatalog(ctx context.Context) error {
 		}
 		if d.Name == kv.KeyspaceExpiry {
 			m.Index = k
-		} else if !isOmitted(d.Name) {
+		} else if !isOmitted(d.Name, x.last.Lifetimes) {
 			m.Keyspaces = append(m.Keyspaces, k)
 		}
 	}
@@ -247,13 +254,16 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 	// The order matters: revisions that are read before the timestamp is allocated precede it.
 	settled := x.settled(ctx)
 	now, err := x.now(ctx)
+	if err == nil && !x.last.Lifetimes {
+		err = x.checkIndexed(ctx)
+	}
 	if err != nil || now <= x.scanned {
 		return false, err
 	}
 	next := x.last.Last + 1
 	s := &segment{
 		Cluster: x.last.Cluster, Chain: x.chain.number, First: next, Last: next,
-		Recipients: x.last.Recipients, Serial: x.serial,
+		Recipients: x.last.Recipients, Lifetimes: x.last.Lifetimes, Serial: x.serial,
 		From: x.last.To, To: min(now, x.scanned+max(x.stride, strideMin)), Newest: x.last.Newest, ID: rand.Uint64(),
 	}
 	if next == 0 {
@@ -275,7 +285,7 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 	s.Timeline = end.timeline
 	s.Witnesses = map[kv.KeyspaceID]witness{}
 	c := &capture{cluster: x.cluster, segment: s, after: x.scanned, now: now, catalog: x.catalog, outage: x.outage}
-	c.clock = sync.OnceValues(func() (*kv.ClusterTime, error) { return x.clusterTime(ctx, s.To) })
+	c.clock = x.lazyClock(ctx, s.To)
 	c.out = &writer{layer: x.chain.layer(s, x.keys), limit: x.fileBytes, unordered: true, file: file{Range: int(next)}}
 	if err := c.read(ctx, x.last, anchor || next == 0); err != nil {
 		return false, err

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"math"
@@ -26,7 +27,9 @@ type taker struct {
 	base      *manifest // nil for a full backup
 	continues moment    // of the base or the log; zero if there is neither
 	topology  *kv.Topology
-	clock     *kv.ClusterTime
+	clock     func() (*kv.ClusterTime, error)
+	// lifetimesFrom is kv.Topology.LifetimesFrom. It is 0 if the backup takes no lifetimes from the keys.
+	lifetimesFrom kv.Timestamp
 }
 
 // task is the key range of a keyspace that one worker copies.
@@ -68,14 +71,15 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 		}
 		defer func() { _ = locked.Close() }() // nothing is written through it
 	}
-	m, err := t.begin(ctx, to)
-	if err != nil {
-		return Summary{}, err
-	}
-	if err := t.save(ctx, m); err != nil {
-		if isHopeless(err) {
-			discard(ctx, to)
+	m, err := t.take(ctx, to)
+	for isUpgrade(err) {
+		t.notef("starting over: %s", kv.AsError(err).Message)
+		t.losses = nil
+		if err = t.survey(ctx); err == nil {
+			m, err = t.take(ctx, to)
 		}
+	}
+	if err != nil {
 		return Summary{}, err
 	}
 	if m.Only == "" {
@@ -90,11 +94,30 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 	return m.summary(), t.checkLosses("everything else is saved in " + to.String() + ", and can be restored: take another backup, or add --accept-loss to allow this")
 }
 
+// take begins or resumes a backup, and removes it if it can never be completed.
+func (t *taker) take(ctx context.Context, dir blob.Dir) (*manifest, error) {
+	m, err := t.begin(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	if err = t.save(ctx, m); isHopeless(err) {
+		discard(ctx, dir)
+	}
+	return m, err
+}
+
 // survey fetches the topology. If keys can expire, it waits out a doubt about the time, so that the backup
 // does not get a timestamp from before the outage.
 func (t *taker) survey(ctx context.Context) (err error) {
-	t.topology, err = t.cluster.topology(ctx, "")
-	if err != nil || named(t.topology, kv.KeyspaceExpiry).ID == 0 {
+	if !t.WithoutExpiry {
+		if t.lifetimesFrom, err = t.awaitConversion(ctx); err != nil {
+			return err
+		}
+	}
+	if t.topology, err = t.cluster.topology(ctx, ""); err != nil {
+		return err
+	}
+	if now, err := t.timeAndVersion(ctx); err != nil || !now.Time.Provisional(t.At) || !t.expectsTTLs(ctx) {
 		return err
 	}
 	if _, err := t.clusterTime(ctx, t.At); err != nil {
@@ -127,6 +150,9 @@ func (t *taker) save(ctx context.Context, m *manifest) (failure error) {
 	}()
 	m.verify = func(ctx context.Context) error {
 		_, err := t.locate(ctx, 0, t.continues, m.moment())
+		if err == nil && !m.Lifetimes && !m.WithoutExpiry {
+			err = t.checkIndexed(ctx)
+		}
 		return err
 	}
 	if err := m.verify(ctx); err != nil {
@@ -160,12 +186,8 @@ func (t *taker) checkTimestamp(m *manifest) error {
 	return nil
 }
 
-func (t *taker) copyAll(ctx context.Context, m *manifest) (err error) {
-	if m.Index != nil {
-		if t.clock, err = t.clusterTime(ctx, m.Timestamp); err != nil {
-			return err
-		}
-	}
+func (t *taker) copyAll(ctx context.Context, m *manifest) error {
+	t.clock = t.lazyClock(ctx, m.Timestamp)
 	var histories, ranges []*task
 	for _, k := range m.all() {
 		if k.History != nil {
@@ -250,6 +272,9 @@ func (t *taker) copy(ctx context.Context, x *task) (err error) {
 	} else {
 		err = t.copyRange(ctx, x)
 	}
+	if kv.KindOf(err) == kv.NotFound && x.keyspace == x.backup.Index {
+		err = cmp.Or(t.checkIndexed(ctx), err)
+	}
 	if kv.KindOf(err) == kv.NotFound && t.Keyspace == "" {
 		if now, bad := t.cluster.topology(ctx, ""); bad == nil && named(now, x.Name).ID != x.ID {
 			x.dropped = true
@@ -330,6 +355,7 @@ func (t *taker) scan(ctx context.Context, x *task, span kv.Span, keysOnly bool) 
 		return t.lookedUp(ctx, m, span)
 	}
 	q := kv.Scan{Span: fullSpan(x.ID, span), Timestamp: m.Timestamp, After: kv.Timestamp(x.After), KeysOnly: keysOnly}
+	q.Lifetimes = m.Lifetimes && !keysOnly
 	return func(yield func([]record, error) bool) {
 		var records []record
 		for rows, err := range t.pages(ctx, q) {
@@ -342,9 +368,10 @@ func (t *taker) scan(ctx context.Context, x *task, span kv.Span, keysOnly bool) 
 					KeyValue: kv.KeyValue{Key: stripKeyspace(rows[i].Key), Value: rows[i].Value},
 					deleted:  rows[i].Version == 0,
 				}
-				if m.Index != nil { // only index entries refer to versions
+				if m.Index != nil || x.holdsRequests() { // a restore needs no other versions
 					r.written = rows[i].Version
 				}
+				err = r.setLifetime(rows[i].Life, t.clock)
 				if x.keyspace == m.Index {
 					if err = summarizeEntry(&r, t.clock); err != nil || !m.needsEntry(&r) {
 						continue

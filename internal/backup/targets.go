@@ -115,12 +115,17 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 		r.notef("resuming an incomplete restore")
 	}
 	r.leases = named(topology, kv.KeyspaceLeases)
+	r.indexed.Store(topology.Version < kv.VersionSafeDefaults)
 	r.own = topology.ClusterID == c.newest.Cluster
 	var obstacles []string
 	for _, s := range c.sources {
 		name := cmp.Or(as, s.from.top().Name)
 		t := &target{Keyspace: named(topology, name), source: s}
 		t.Name = name
+		if c.only != "" && s.holdsRequests() {
+			return kv.Errorf(kv.Invalid, "keyspace %q cannot be restored without the writes that it records", c.only).
+				WithRemedy(": restore all keyspaces into a new cluster")
+		}
 		if r.Users == UsersOnly {
 			if t.ID != 0 {
 				r.targets = append(r.targets, t)
@@ -137,6 +142,7 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 			return err
 		case why == "":
 			r.targets = append(r.targets, t)
+		case t.holdsRequests(): // planRequests warns of that
 		case t.Own() && len(c.sources) > 1:
 			report := r.notef
 			// In their own cluster, they have lived on.
@@ -165,6 +171,8 @@ func (r *restorer) obstacle(ctx context.Context, t *target) (string, error) {
 		return fmt.Sprintf("has the scheme %s, not %s", t.Scheme, k.Scheme), nil
 	case t.Scheme == kv.SchemeHash && t.Partitions != k.Buckets:
 		return fmt.Sprintf("is hashed into %d partitions, not %d", t.Partitions, k.Buckets), nil
+	case t.holdsRequests(): // the clients of all keyspaces share it
+		return "", nil
 	case t.Scheme == kv.SchemeRevisioned:
 		importing, used, err := r.historyState(ctx, t)
 		if importing || used {

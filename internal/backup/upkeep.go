@@ -140,7 +140,7 @@ func (u *upkeep) takeFull(ctx context.Context, from int64) (err error) {
 	t := &taker{cluster: cluster{newRun(o), u.router}}
 	t.keys = u.keys
 	t.continues = *u.end.Load()
-	if t.topology, err = u.topology(ctx, ""); err != nil {
+	if err := t.survey(ctx); err != nil {
 		return err
 	}
 	m, err := t.begin(ctx, dir)

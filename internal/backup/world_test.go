@@ -12,6 +12,8 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
 	"github.com/kvd-db/kvd/internal/backup/blob"
+	"github.com/kvd-db/kvd/internal/testkit/held"
+	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -29,6 +31,39 @@ var small = Options{fileBytes: 32 << 10, sortBytes: 4 << 10, RetryFor: time.Minu
 func newWorld(t testing.TB, nodes int) *world {
 	c := kvtest.NewCluster(t, nodes)
 	return &world{Client: c.Client(client.WithEtcdRootPassword("secret")), t: t, ctx: t.Context(), nodes: c}
+}
+
+// indexedVersion is the last cluster version with an expiry index.
+const indexedVersion = kv.VersionSafeDefaults - 1
+
+// heldWorld returns a node that is held at a cluster version, and a function that ends the hold.
+func heldWorld(t testing.TB, v kv.Version) (_ *world, upgrade func()) {
+	hold := &held.TB{TB: t, Version: v}
+	w := newWorld(hold, 1)
+	return w, func() {
+		hold.Version = kv.VersionNewest
+		w.nodes.Kill(0)
+		w.nodes.Restart(0)
+		poll.Until(t, "the version advances", func() bool {
+			now, err := w.Admin().Topology(w.ctx, "")
+			return err == nil && now.Version == kv.VersionNewest
+		})
+	}
+}
+
+// betweenVersions runs a test with a source and a target cluster of each version.
+func betweenVersions(t *testing.T, test func(t *testing.T, from, to *world)) {
+	t.Parallel()
+	for _, from := range []kv.Version{indexedVersion, kv.VersionNewest} {
+		for _, to := range []kv.Version{indexedVersion, kv.VersionNewest} {
+			t.Run(fmt.Sprint(from, " to ", to), func(t *testing.T) {
+				t.Parallel()
+				source, _ := heldWorld(t, from)
+				target, _ := heldWorld(t, to)
+				test(t, source, target)
+			})
+		}
+	}
 }
 
 func dirAt(t testing.TB, path string) blob.Dir {
