@@ -20,7 +20,9 @@ func TestContinuousBackupAcrossTheConversion(t *testing.T) {
 	t.Parallel()
 	released := cluster.BuildReleased(t, cluster.SixthRelease)
 	startWith := func(c *cluster.Cluster, kvd string, flags ...string) *cluster.Cluster {
-		c.KillAll(t)
+		if c.Nodes[0].Running() {
+			c.KillAll(t)
+		}
 		c.SetFlags(flags...)
 		c.Nodes[0].KVD = kvd
 		c.Restart(t)
