@@ -146,7 +146,7 @@ func (pol *policies) commandApplied(c command) {
 		pol.events.add(c.event(pol.state))
 	case *createInheriting:
 		pol.events.add(c.event())
-	case *createKeyspace, *recreateKeyspace, *createRaised, *setKeyspace, *dropKeyspace, *sealKeyspace:
+	case *createKeyspace, *recreateKeyspace, *createRaised, *setKeyspace, *dropKeyspace, *sealKeyspace, *endExpiryIndex:
 	default:
 		return
 	}
