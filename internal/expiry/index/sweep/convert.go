@@ -2,6 +2,7 @@ package sweep
 
 import (
 	"slices"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -44,6 +45,9 @@ func (s *sweep) adopt(entries []kv.Expiry) *kv.Error {
 	seen := map[string]bool{}
 	for i := range entries {
 		e := &entries[i]
+		if e.No&kv.ExpiryKept != 0 { // release 0.6.0 rounds the rest of a kept TTL down, even to 0
+			e.TTL = max(e.TTL, time.Millisecond)
+		}
 		p := s.location(e.Key)
 		switch {
 		case p.partition == 0 && s.dropped(p.keyspace), p.keyspace.Revisioned(), !e.Lifetime().Valid(), e.Lifetime().IsZero():
