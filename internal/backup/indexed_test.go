@@ -139,6 +139,9 @@ func TestUpgradeEndsTheChain(t *testing.T) {
 	}
 	x = w.attach(dest, small)
 	x.during(x.upkeep.round)
+	if x.catalog.Index != nil {
+		t.Fatal("the core's policy still lists the index")
+	}
 	poll.Until(t, "the second chain is restorable", func() bool { x.step(); return len(w.intervals(dest)) == 2 })
 	if all := w.intervals(dest); all[0].To < end || all[1].From < w.converted() {
 		t.Errorf("the conversion ended at %v, and the intervals are %+v", w.converted(), all)
