@@ -85,7 +85,7 @@ func (c *Client) readFrom(ctx context.Context, key []byte, opts []ReadOption) (r
 func (c *Client) fromSettings(ctx context.Context, s *scanSettings) (router.From, *kv.Error) {
 	from, err := c.from(ctx, s.bound)
 	if err == nil && s.expiry {
-		from.ExpiryOptions, err = expiryOptions(c.router.ClusterVersion(), true)
+		from.ExpiryOptions, err = expiryOptions(ctx, c.router, true)
 	}
 	return from, err
 }

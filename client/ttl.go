@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -27,8 +28,13 @@ func (withExpiry) isReadOption()        {}
 func (withExpiry) scan(s *scanSettings) { s.expiry = true }
 
 // expiryOptions returns the options of a read that may want lifetimes.
-func expiryOptions(cluster kv.Version, wanted bool) (kv.ExpiryOptions, *kv.Error) {
-	if wanted && cluster < kv.VersionSafeDefaults {
+func expiryOptions(ctx context.Context, r *router.Router, wanted bool) (kv.ExpiryOptions, *kv.Error) {
+	if wanted && r.ClusterVersion() < kv.VersionSafeDefaults { // the last map may be older than the upgrade
+		if err := r.Refresh(ctx, ""); err != nil {
+			return kv.ExpiryOptions{}, err
+		}
+	}
+	if wanted && r.ClusterVersion() < kv.VersionSafeDefaults {
 		return kv.ExpiryOptions{}, kv.Errorf(kv.Invalid,
 			"reading expiry times with the keys requires cluster version %d: finish the upgrade", kv.VersionSafeDefaults)
 	}

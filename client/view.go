@@ -307,7 +307,7 @@ func (v *view) scan(ctx context.Context, q router.ScanQuery) (*rows, *kv.Error) 
 	r := &rows{}
 	q.Meter = v.meter
 	err := v.readIn(ctx, q.Keyspace, func(at Timestamp) (Timestamp, *kv.Error) {
-		wanted, err := expiryOptions(v.router.ClusterVersion(), q.Lifetimes)
+		wanted, err := expiryOptions(ctx, v.router, q.Lifetimes)
 		if err != nil {
 			return 0, err
 		}
