@@ -137,7 +137,7 @@ func TestOutageDuringDoubt(t *testing.T) {
 		last := w.wantDoubt(-week - second - 2*lost)
 		told := w.m.clusterTime()
 		for ttl, want := range map[time.Duration]bool{second - 10*time.Second: true, second + time.Minute: false} {
-			if due := told.ClaimedEnd(&kv.Expiry{Version: first, TTL: ttl}) <= told.Wall(); due != want {
+			if due := told.ClaimedEnd(kv.Lifetime{Start: first, TTL: ttl}) <= told.Wall(); due != want {
 				t.Errorf("after %v, the wall clocks show a TTL of %v as due: %v", second, ttl, due)
 			}
 		}
@@ -194,7 +194,7 @@ func TestTTLsOfShortRuns(t *testing.T) {
 	for run := range 60 {
 		told := w.runBriefly([]time.Duration{day, 3 * week, 3 * time.Minute, time.Second, day, time.Hour}[run%6])
 		for i := range entries {
-			life := told.Lifetime(&kept[i])
+			life := told.Remaining(kept[i].Lifetime())
 			kept[i] = kv.Expiry{No: kv.ExpiryKept, Due: life.End, TTL: life.Left}
 			for _, e := range []kv.Expiry{entries[i], kept[i]} {
 				if late := duration(told.ClaimedEnd(e.Lifetime()).UnixMillis() - ends[i]); late < -kv.ClockDriftMax || late > 3*lost {

@@ -18,7 +18,9 @@ func (f *fakeCluster) restrict(c kv.RestrictionChange) {
 }
 
 func TestInternalKeyspacesAreProtected(t *testing.T) {
-	f := newest(t, 3, Options{})
+	f := newFakeCluster(t, Options{Self: 1}) // at version 12, which has the expiry index
+	f.found(3, 3, func(int) string { return "" })
+	f.run(5 * time.Second)
 	refused := func(name, what string) {
 		t.Helper()
 		id := f.drop(name)

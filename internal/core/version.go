@@ -28,6 +28,12 @@ type VersionReport struct {
 	Held, Marking bool
 }
 
+// awaitsClients reports whether the node delays the upgrade for clients of release 0.6.0 (rule V12). That has
+// no flag, because a leader of that release could not decode one.
+func (a VersionReport) awaitsClients() bool {
+	return !a.Held && a.Supported == kv.VersionSafeDefaults-1
+}
+
 // Advance tells a node the progress of a cluster version upgrade, in response to its VersionReport.
 type Advance struct {
 	Mark    kv.Version // minimum version for the node to record in its store; 0 if none yet
@@ -105,6 +111,9 @@ func (m *Machine) ReportVersions(from kv.NodeID, a VersionReport) {
 func (vs *versions) setVersionReport(from kv.NodeID, a VersionReport) {
 	if n, ok := vs.state.node(from); !ok || n.Replaced {
 		return
+	}
+	if a.awaitsClients() && vs.anyMarked(kv.VersionSafeDefaults) { // a marked node refuses them already
+		a.Supported = kv.VersionSafeDefaults
 	}
 	v := &vs.nodes.node(from).versions
 	*v = nodeVersions{report: a, reportAt: vs.env.listened, marked: max(v.marked, a.Marked), known: true}

@@ -15,12 +15,13 @@ type upgradeSurvey struct {
 	deadAfter time.Duration
 
 	// Each node that is not dead is in one of these lists.
-	ready  []kv.NodeID // agree to the newest version
-	held   []kv.NodeID // have --cluster-version-max
-	behind []kv.NodeID // run an older release, or do not respond
+	ready    []kv.NodeID // agree to the newest version
+	held     []kv.NodeID // have --cluster-version-max
+	behind   []kv.NodeID // run an older release, or do not respond
+	awaiting []kv.NodeID // wait for old clients
 
 	heldAt   kv.Version // lowest version to which a node in held agrees
-	expiring bool       // none of the nodes in held and behind responds
+	expiring bool       // none of the nodes in held, behind and awaiting responds
 
 	// These lists include dead nodes, which can return with their stores.
 	marked  []kv.NodeID // have marked their stores for a version above the cluster's
@@ -59,6 +60,8 @@ func (u *upgradeSurvey) addRelease(n kv.NodeID, a VersionReport, liveness kv.Liv
 	case a.Held:
 		u.held = append(u.held, n)
 		u.heldAt = min(u.heldAt, a.Supported)
+	case liveness == kv.NodeLive && a.awaitsClients():
+		u.awaiting = append(u.awaiting, n)
 	default:
 		u.behind = append(u.behind, n)
 	}
@@ -82,7 +85,7 @@ func (u *upgradeSurvey) rollback() kv.Rollback {
 	switch {
 	case u.version == kv.VersionNewest || len(u.marked) > 0:
 		return kv.RollbackImpossible
-	case len(u.marking) > 0 || len(u.held)+len(u.behind) == 0:
+	case len(u.marking) > 0 || len(u.held)+len(u.behind)+len(u.awaiting) == 0:
 		return kv.RollbackEnding
 	case len(u.unknown) > 0:
 		return kv.RollbackUnknown
@@ -109,6 +112,9 @@ func (u *upgradeSurvey) obstacles() (clauses []string) {
 	}
 	if len(u.behind) > 0 {
 		clauses = append(clauses, fmt.Sprintf("the upgrade to version %d is waiting for these nodes to run a release that supports it: %s", kv.VersionNewest, idList(u.behind)))
+	}
+	if len(u.awaiting) > 0 {
+		clauses = append(clauses, fmt.Sprintf("the upgrade to version %d is waiting until no client of release 0.6.0 uses TTLs or takes backups through these nodes: %s", kv.VersionSafeDefaults, idList(u.awaiting)))
 	}
 	if len(clauses) == 0 {
 		clauses = append(clauses, fmt.Sprintf("the upgrade to version %d completes in a few seconds", kv.VersionNewest))

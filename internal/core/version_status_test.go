@@ -92,3 +92,26 @@ func TestNewLeaderPromisesNothingForSilentNodes(t *testing.T) {
 	u.m.ReportVersions(3, VersionReport{Supported: kv.VersionNewest, Marked: kv.VersionNewest})
 	u.says(kv.RollbackImpossible, "have marked their stores: 3", "without --cluster-version-max on these nodes: 1 2")
 }
+
+// TestOldClientsDelayTheVersion checks that one node's old clients hold the version, but not once a store is
+// marked (rule V12).
+func TestOldClientsDelayTheVersion(t *testing.T) {
+	u := newUpgrading(t)
+	awaitClients := func() {
+		delete(u.programs, 3)
+		for range 40 {
+			u.live(500 * time.Millisecond)
+			u.m.ReportVersions(3, VersionReport{Supported: kv.VersionSafeDefaults - 1, Marked: u.marked[3]})
+			if mark := u.advanced[3].Mark; mark != 0 {
+				u.marked[3] = mark
+			}
+		}
+	}
+	u.install(kv.VersionNewest, 1, 2)
+	awaitClients()
+	u.want(0, kv.VersionFloor, "with old clients")
+	u.says(kv.RollbackPossible, "takes backups through these nodes: 3;")
+	u.marked[1] = kv.VersionNewest
+	awaitClients()
+	u.want(3, kv.VersionNewest, "with old clients that came after the first mark")
+}

@@ -116,6 +116,7 @@ func Open(o Options) (*Host, error) {
 	h.AddCheck(h.checkLinks)
 	h.AddCheck(h.tls.clients.problems)
 	h.AddCheck(h.versionMaxCheck())
+	h.AddCheck(h.oldClientsCheck())
 	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
 	h.guard.Cluster = h
 	h.instance = datadir.RandomID()

@@ -25,6 +25,7 @@ type loop struct {
 	active     []*replica // leaders that are in use and therefore ticked
 	out        *Effects
 	deferred   lead.Deferred[Send]
+	oldClients bool       // see Node.AwaitClients
 	firstMark  kv.Version // version for which this node, as the core's leader, has begun to mark its store
 }
 

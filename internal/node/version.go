@@ -52,6 +52,10 @@ func (n *Node) Version() kv.Version {
 	return max(n.core.replica.machine.Version(), n.loop.id.Version())
 }
 
+// AwaitClients says whether clients of release 0.6.0 may need the expiry index. The node then does not offer
+// the version that retires it (rule V12). Call it on loop 0.
+func (n *Node) AwaitClients(wait bool) { n.loop.oldClients = wait }
+
 // sendVersionReport tells the core's leader, after each report, if this node's release supports a
 // newer version than the cluster uses.
 func (l *loop) sendVersionReport(to kv.NodeID) {
@@ -61,6 +65,9 @@ func (l *loop) sendVersionReport(to kv.NodeID) {
 	}
 	a := core.VersionReport{Supported: id.offered(), Marked: id.Marked, Marking: l.firstMark > id.Marked}
 	a.Held = a.Supported < id.Supported
+	if l.oldClients && !a.Marking {
+		a.Supported = id.Offered(a.Supported, kv.VersionSafeDefaults-1)
+	}
 	if a.Marking {
 		l.recordVersions(Versions{Marked: l.firstMark}) // the write may have failed
 	}

@@ -143,7 +143,7 @@ func (l *link) send(ctx context.Context, stream stream) {
 	if l.router.config.Local != nil {
 		first = wire.AppendOwner(first, "")
 	}
-	if stream.Send(wire.AppendAcceptParts(first)) != nil {
+	if stream.Send(wire.AppendAcceptParts(wire.AppendAnnouncement(first))) != nil {
 		return // the receiver reports the error
 	}
 	var sent *batch

@@ -71,7 +71,7 @@ func (r *Router) expiryEntriesAt(
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	pages, err := kvpb.NewKVClient(l.conn).Scan(ctx, &kvpb.ScanRequest{
+	pages, err := kvpb.NewKVClient(l.conn).Scan(wire.Announce(ctx), &kvpb.ScanRequest{
 		Keyspace:  kv.KeyspaceExpiry,
 		Timestamp: uint64(at),
 	})

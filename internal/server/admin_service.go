@@ -135,6 +135,9 @@ func (svc *adminService) Topology(ctx context.Context, m *kvpb.TopologyRequest) 
 			Keyspace: m.GetKeyspace(), Local: m.GetLocal(), Detail: m.GetDetail(), Time: m.GetTime(),
 		},
 	}
+	if err := svc.server.admitTopology(ctx, q.Topology); err != nil {
+		return nil, wire.Status(err)
+	}
 	return callAdmin(ctx, svc, q,
 		pickField(func(r *kv.AdminResponse) *kv.Topology { return r.Topology }, wire.TopologyMessage))
 }

@@ -87,6 +87,11 @@ func pairMessage(ks kv.Keyspace, r *kv.Row) *kvpb.Pair {
 // Scan streams or counts the keys in a range. It routes the request to the right nodes.
 func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 	ctx := out.Context()
+	if m.GetKeyspace() == kv.KeyspaceExpiry {
+		if err := svc.server.admitOldCall(ctx, kv.Invalid); err != nil {
+			return wire.Status(err)
+		}
+	}
 	ks, err := svc.keyspaceToScan(ctx, m)
 	if err != nil {
 		return wire.Status(err)

@@ -94,6 +94,7 @@ type receiver struct {
 	locality     string         // the client's locality, if it has sent one
 	client       *usage.Caller  // for those rights; nil if forwarded is set
 	forwarded    bool           // the stream is from a node, which has metered its requests
+	announced    bool           // the client is newer than release 0.6.0
 	owner        string         // the kv.Submission.Client of the next request
 	in           []*kv.Submission
 	group        *streamRequest // the first request of the group being received, or nil
@@ -264,6 +265,10 @@ func (s *stream) handleFrame(f wire.Frame) {
 		}
 		if p, ok := proof.OfFrame(f); ok {
 			s.prove(p)
+			return
+		}
+		if f.Announces() {
+			s.receiver.announced = true
 			return
 		}
 		if f.AcceptsParts() {

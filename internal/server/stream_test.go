@@ -41,6 +41,8 @@ func (f *fake) Admin(context.Context, *kv.AdminRequest) (*kv.AdminResponse, erro
 
 func (f *fake) Info() kv.NodeInfo { return kv.NodeInfo{ID: 1, Address: "none"} }
 
+func (f *fake) OldestVersion() kv.Version { return kv.VersionNewest }
+
 func (f *fake) Observed() kv.Timestamp {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -43,7 +43,11 @@ func (s *stream) authorize(o *streamRequest) (err *kv.Error) {
 	if !s.receiver.rights.All() {
 		s.server.placeEmptyScan(q)
 	}
-	if o.permit, err = s.server.permit(s.receiver.rights, q); err != nil {
+	o.permit, err = s.server.permit(s.receiver.rights, q)
+	if err == nil && o.client != nil && !s.receiver.announced {
+		err = s.admitOld(q)
+	}
+	if err != nil {
 		o.client.Done(o.keyspace, q, nil, err)
 		return err
 	}

@@ -56,7 +56,7 @@ func CallAdmin(
 			}, opts...)
 		return &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: kv.Timestamp(m.GetOldest())}}, err
 	case q.Topology != nil:
-		m, err := c.Topology(ctx,
+		m, err := c.Topology(Announce(ctx),
 			&kvpb.TopologyRequest{
 				Keyspace: q.Topology.Keyspace, Local: q.Topology.Local,
 				Detail: q.Topology.Detail, Time: q.Topology.Time,

@@ -32,6 +32,7 @@ type Meter struct {
 	now    func() time.Duration // a monotonic clock
 	policy atomic.Pointer[policy]
 	table  table
+	old    oldClients
 }
 
 // subject is what a limit applies to: a user, or the etcd ports of a keyspace.
@@ -56,6 +57,7 @@ func New() *Meter {
 	m := &Meter{now: func() time.Duration { return time.Since(start) }}
 	m.table.rows = map[rowKey]*row{}
 	m.table.connections = map[subject]int64{}
+	m.old.seen = map[string]time.Duration{}
 	m.policy.Store(&policy{})
 	return m
 }
