@@ -31,7 +31,8 @@ func TestBackupOfReleaseIsRestoredAndContinued(t *testing.T) {
 }
 
 func restoreAndContinue(t *testing.T, r release) {
-	c, etcd := newNode(t, r, retainAll...)
+	// The conversion of the expiry index would begin a new chain.
+	c, etcd := newNode(t, r, append(holdAt(previous.version), retainAll...)...)
 	must(t, unpack(r.file("backup.tar.gz"), c.Dir))
 	dir := filepath.Join(c.Dir, destination)
 	restores := func(name, answers string, args ...string) {

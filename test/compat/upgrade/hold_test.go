@@ -48,6 +48,7 @@ func TestHeldUpgradeIsUndone(t *testing.T) {
 	revisioned := startEtcdLoad(t, c, openEtcdPorts(t, c))
 	released, l := startReleased(t, c, r, 3)
 	l.repeat(c.Binaries.KVCLI, "--workload", "list-append")
+	expiring := startLifetimes(t, c)
 	roll(t, c, c.Binaries.KVD, holdAt(r.version), c.Nodes...)
 	statusSays(t, c, kv.RollbackPossible, "--cluster-version-max on these nodes: 1 2 3;")
 
@@ -76,6 +77,7 @@ func TestHeldUpgradeIsUndone(t *testing.T) {
 	revisioned.progress()
 	mergeAt(t, c, db, []byte("d"))
 	l.end()
+	expiring.verify()
 	revisioned.verify()
 	for _, key := range keys {
 		if p, err := db.Get(t.Context(), []byte(key)); err != nil || string(p.Value) != "value of "+key {

@@ -69,6 +69,7 @@ func openStore(t *testing.T, r release) {
 		checkAnswers(t, c, etcd, r.file("answers.txt"))
 		c.Check(t)
 		reachesVersion(t, c, kv.VersionNewest)
+		awaitConversion(t, c)
 	}
 	if r.version >= second.version {
 		checkExpiry(t, c, etcd)

@@ -74,6 +74,7 @@ func upgradeOneByOne(t *testing.T, r release, c *cluster.Cluster) {
 	revisioned := startEtcdLoad(t, c, openEtcdPorts(t, c))
 	released, l := startReleased(t, c, r, 3)
 	l.repeat(c.Binaries.KVCLI, "--workload", "list-append")
+	expiring := startLifetimes(t, c)
 	revisioned.progress()
 	run := func(program string, nodes ...*cluster.Node) {
 		for _, n := range nodes {
@@ -104,8 +105,10 @@ func upgradeOneByOne(t *testing.T, r release, c *cluster.Cluster) {
 	run(released.KVD, c.Nodes[:2]...)
 	run(c.Binaries.KVD, c.Nodes...)
 	reachesVersion(t, c, kv.VersionNewest)
+	awaitConversion(t, c)
 	revisioned.progress()
 	l.end()
+	expiring.verify()
 	revisioned.verify()
 	c.Check(t)
 

@@ -235,7 +235,6 @@ func TestStep(t *testing.T) {
 	const behind = 100 * time.Second // a longer step would wait for five minutes
 	c := startWithClocks(t, -behind, -behind, -behind)
 	c.WaitHealthy(t)
-	c.MustCLI(t, "put", "first", "x", "--ttl", "100h") // creates the index while all nodes run
 	c.KillAll(t)
 	setClock(t, c.Nodes[1], 0)
 	setClock(t, c.Nodes[2], 0)

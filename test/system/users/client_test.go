@@ -104,13 +104,18 @@ func keysThatExpire(s *scene) {
 	s.denied(s.put(other, "e/timed", client.WithTTL(time.Hour)), `"neighbor"`, "write", `"shop"`)
 	s.denied(other.RevokeLease(s.ctx, lease.ID()))
 	s.denied(errOf(other.KeepAlive(s.ctx, lease.ID())))
-	s.denied(errOf(other.In(kv.KeyspaceExpiry).Count(s.ctx, client.All())))
 	if all, err := other.Leases(s.ctx); len(all) > 0 || err != nil {
 		s.Errorf("another user lists %v, %v", all, err)
 	}
-	for page, err := range other.Admin().Router().ExpiryEntries(s.ctx, 0) {
-		if len(page) > 0 || err != nil {
-			s.Errorf("another user sees the entries %v, %v", page, err)
+	if !s.indexed {
+		_, _, err := other.ExpiresAt(s.ctx, []byte("e/leased"))
+		s.denied(err, `"neighbor"`, "read")
+	} else {
+		s.denied(errOf(other.In(kv.KeyspaceExpiry).Count(s.ctx, client.All())))
+		for page, err := range other.Admin().Router().ExpiryEntries(s.ctx, 0) {
+			if len(page) > 0 || err != nil {
+				s.Errorf("another user sees the entries %v, %v", page, err)
+			}
 		}
 	}
 	s.ok(lease.Revoke(s.ctx))

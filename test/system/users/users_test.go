@@ -48,12 +48,21 @@ func TestUsers(t *testing.T) {
 	}
 }
 
+func TestKeysThatExpireAtVersion12(t *testing.T) {
+	t.Parallel()
+	c := cluster.StartSecure(t, 1, "--cluster-version-max", "12")
+	s := &scene{T: t, ctx: t.Context(), cluster: c, admin: c.Client(t).In("shop"), indexed: true}
+	s.ok(s.admin.Admin().CreateKeyspace(s.ctx, "shop", client.ByRange()))
+	keysThatExpire(s)
+}
+
 // scene is one case. Its clients look at the keyspace "shop".
 type scene struct {
 	*testing.T
 	ctx     context.Context
 	cluster *cluster.Cluster
 	admin   *client.Client
+	indexed bool // the cluster is at version 12, and keeps lifetimes in the expiry index
 }
 
 func reads(keyspace, prefix string) client.Grant {
