@@ -19,11 +19,16 @@ func randomFeed(rng *rand.Rand) *kv.Scan {
 
 func randomChanged(rng *rand.Rand) kv.Changed {
 	row := func() kv.Row {
-		return kv.Row{Key: randomBytes(rng, 9), Value: randomBytes(rng, 20), Version: kv.Timestamp(rng.Uint64())}
+		r := kv.Row{Key: randomBytes(rng, 9), Value: randomBytes(rng, 20), Version: kv.Timestamp(rng.Uint64())}
+		if rng.IntN(2) == 0 {
+			r.Life = &kv.RowLifetime{Lifetime: randomLifetime(rng), Ends: kv.Timestamp(rng.Uint64())}
+		}
+		return r
 	}
 	c := kv.Changed{Row: row(), Deleted: rng.IntN(3) == 0}
 	if c.Deleted {
 		c.Value = nil
+		c.Expired = rng.IntN(2) == 0
 	}
 	if rng.IntN(2) == 0 {
 		c.ID = randomID(rng)

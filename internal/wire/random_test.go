@@ -72,12 +72,14 @@ func randomRequest(rng *rand.Rand) *kv.Request {
 		if rng.IntN(2) == 0 {
 			q.Read.Unchanged = kv.Timestamp(rng.Uint64())
 		}
+		q.Read.ExpiryOptions = randomExpiryOptions(rng)
 		q.Read.Across = list(rng, 3, func() kv.Portion { return kv.Portion{Partition: q.Partition, Keys: []kv.Key{key(), key()}} })
 	case 1:
 		q.Scan = &kv.Scan{
 			Span: randomSpan(rng), Timestamp: at, Reverse: rng.IntN(2) == 0, KeysOnly: rng.IntN(2) == 0, CountOnly: rng.IntN(2) == 0, Newest: rng.IntN(2) == 0,
 			Keys: rng.IntN(kv.ScanPageKeysMax), Bytes: rng.IntN(kv.ScanPageBytesMax), Stale: randomStale(rng), After: at % 2 * (at / 3),
 		}
+		q.Scan.ExpiryOptions = randomExpiryOptions(rng)
 		q.Scan.Across = list(rng, 3, func() kv.Portion { return kv.Portion{Partition: q.Partition, Span: randomSpan(rng), After: at} })
 	case 2:
 		q.Commit = &kv.Commit{
@@ -144,7 +146,7 @@ func randomWrite(rng *rand.Rand) kv.Write {
 	case kv.WriteAdd:
 		w.Delta = int64(rng.Uint64())
 	}
-	w.Expect.Kind = kv.ExpectKind(rng.IntN(5))
+	w.Expect.Kind = kv.ExpectKind(rng.IntN(6))
 	switch w.Expect.Kind {
 	case kv.ExpectVersion:
 		w.Expect.Version = kv.Timestamp(rng.Uint64())
@@ -153,7 +155,19 @@ func randomWrite(rng *rand.Rand) kv.Write {
 	case kv.ExpectBetween:
 		w.Expect.Min, w.Expect.Max = int64(rng.Uint64()), int64(rng.Uint64())
 	}
+	if mode := kv.LifeMode(rng.IntN(5)); mode != kv.LifeDefault {
+		w.Life = kv.LifeChange{Mode: mode, Lifetime: randomLifetime(rng)}
+	}
 	return w
+}
+
+func randomLifetime(rng *rand.Rand) kv.Lifetime {
+	ttl := time.Duration(1+rng.Uint32()/2) * time.Millisecond
+	return kv.Lifetime{TTL: ttl, Start: kv.Timestamp(rng.Uint64() >> 2), Lease: kv.LeaseID(rng.Uint64())}
+}
+
+func randomExpiryOptions(rng *rand.Rand) kv.ExpiryOptions {
+	return kv.ExpiryOptions{Lifetimes: rng.IntN(2) == 0, Present: rng.IntN(2) == 0, Final: rng.IntN(2) == 0}
 }
 
 func randomError(rng *rand.Rand, k kv.Kind) *kv.Error {
