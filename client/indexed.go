@@ -28,7 +28,8 @@ func (c *Client) upgradedSince(ctx context.Context, err *kv.Error) *kv.Error {
 		return err
 	}
 	was := c.router.ClusterVersion()
-	if c.router.Refresh(ctx, "") != nil || err.Kind == kv.NotFound && c.router.ClusterVersion() < kv.VersionSafeDefaults {
+	if c.router.Refresh(ctx, "") != nil ||
+		err.Kind == kv.NotFound && c.router.ClusterVersion() < kv.VersionSafeDefaults {
 		return err
 	}
 	return kv.Errorf(kv.Aborted, "the cluster was upgraded from version %d during the commit", was).
@@ -168,7 +169,8 @@ func (a *attempt) expire(ctx context.Context, s *space, key []byte, version Time
 		return err
 	}
 	a.releaseClaims(ctx)
-	w := kv.Write{Kind: kv.WriteDelete, Key: ks.FullKey(key), Expect: kv.Expect{Kind: kv.ExpectVersion, Version: version}}
+	unchanged := kv.Expect{Kind: kv.ExpectVersion, Version: version}
+	w := kv.Write{Kind: kv.WriteDelete, Key: ks.FullKey(key), Expect: unchanged}
 	if _, _, err := a.client.commitOne(ctx, ks, key, &w); err != nil && err.Kind != kv.Expectation {
 		return err
 	}

@@ -134,8 +134,9 @@ func lifeAfter(earlier *buffered, kind kv.WriteKind, next kv.LifeChange) kv.Life
 			both.Mode = kv.LifeKeep
 		}
 	}
-	if both == (kv.LifeChange{Mode: kv.LifeSet}) && (kind == kv.WritePut || earlier == nil || earlier.kind != kv.WriteAdd) {
-		return kv.LifeChange{} // the result is a put, which makes its key permanent anyway
+	isPut := kind == kv.WritePut || earlier == nil || earlier.kind != kv.WriteAdd
+	if isPut && both == (kv.LifeChange{Mode: kv.LifeSet}) {
+		return kv.LifeChange{} // a put makes its key permanent anyway
 	}
 	return both
 }

@@ -198,8 +198,8 @@ func (t *Tx) Delete(key []byte) {
 }
 
 // Add adds delta to a key that holds a decimal integer. A missing key counts as 0, and the key keeps its
-// TTL and lease. Add does not read the key, so transactions that only add to a key do not conflict. Reading the sum within the
-// transaction counts as an ordinary read, and can conflict.
+// TTL and lease. Add does not read the key, so transactions that only add to a key do not conflict.
+// Reading the sum within the transaction counts as an ordinary read, and can conflict.
 func (t *Tx) Add(key []byte, delta int64) { t.add(key, delta, writeSettings{}) }
 
 // AddIf is like Add, but the commit fails with an *ExpectationError, and writes nothing, unless the

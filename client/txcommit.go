@@ -133,7 +133,9 @@ func (a *attempt) plan(ctx context.Context) (*kv.Commit, *kv.Error) {
 			return nil, err
 		}
 		for _, b := range s.writes.in(Range{}) {
-			w := kv.Write{Kind: b.kind, Key: ks.FullKey(b.key), Value: b.value, Delta: b.delta, Expect: b.expect, Life: b.life}
+			w := kv.Write{
+				Kind: b.kind, Key: ks.FullKey(b.key), Value: b.value, Delta: b.delta, Expect: b.expect, Life: b.life,
+			}
 			if s == a.anchor.space && bytes.Equal(b.key, a.anchor.key) {
 				c.Writes[0] = w
 			} else {

@@ -65,7 +65,9 @@ func (l Lifetime) EncodedLen() int {
 // ReadLifetime is the inverse of AppendLifetime. It fails r if the lifetime is not valid.
 func ReadLifetime(r *codec.Reader) Lifetime {
 	millis := r.Uvarint()
-	l := Lifetime{TTL: time.Duration(millis) * time.Millisecond, Start: Timestamp(r.Uvarint()), Lease: LeaseID(r.Uvarint())}
+	l := Lifetime{
+		TTL: time.Duration(millis) * time.Millisecond, Start: Timestamp(r.Uvarint()), Lease: LeaseID(r.Uvarint()),
+	}
 	if millis > uint64(TTLMax.Milliseconds()) || !l.Valid() {
 		r.Fail("invalid lifetime")
 	}

@@ -43,7 +43,9 @@ func splitLifetimeKey(ek []byte) (k kv.Key, version, mark kv.Timestamp, err erro
 }
 
 // lifetimeEntries calls fn with the entries of a version, in key order. It uses buf for their keys.
-func lifetimeEntries(buf *[]byte, k kv.Key, version kv.Timestamp, l kv.Lifetime, fn func(ek, value []byte) error) error {
+func lifetimeEntries(
+	buf *[]byte, k kv.Key, version kv.Timestamp, l kv.Lifetime, fn func(ek, value []byte) error,
+) error {
 	if l.TTL != 0 {
 		*buf = appendLifetimeKey((*buf)[:0], k, version, l.Of(version).End())
 		if err := fn(*buf, nil); err != nil {
@@ -222,7 +224,8 @@ func (c *lifetimeCollector) delete(b *Batch, ek []byte) error {
 	}
 	c.key = appendLifetimeKey(c.key[:0], k, version, 0)
 	upToMark := c.key[:len(c.key)-8-1]
-	for ok := c.it.SeekGE(c.key); ok && len(c.it.Key()) == len(c.key) && bytes.HasPrefix(c.it.Key(), upToMark); ok = c.it.Next() {
+	ofVersion := func(ek []byte) bool { return len(ek) == len(c.key) && bytes.HasPrefix(ek, upToMark) }
+	for ok := c.it.SeekGE(c.key); ok && ofVersion(c.it.Key()); ok = c.it.Next() {
 		if err := b.b.Delete(c.it.Key(), nil); err != nil {
 			return err
 		}

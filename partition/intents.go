@@ -117,7 +117,9 @@ func (in *intents) evaluate(x *intent) {
 			ev.Newest = append(ev.Newest, w.Key)
 			continue
 		}
-		v := view.FoundVersion{Timestamp: p.Timestamp, Value: p.Value, Life: p.Life.Of(p.Timestamp), Tombstone: p.Tombstone}
+		v := view.FoundVersion{
+			Timestamp: p.Timestamp, Value: p.Value, Life: p.Life.Of(p.Timestamp), Tombstone: p.Tombstone,
+		}
 		x.evaluateWrite(i, &v)
 	}
 	if len(ev.Newest) == 0 && len(ev.Keys) == 0 && len(ev.Spans) == 0 {

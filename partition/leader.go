@@ -27,7 +27,8 @@ func (l *leader) admit(id RequestID, req *kv.Request) {
 		l.commits.admit(id, req)
 	case l.seal != unsealed && (req.Read != nil || req.Scan != nil) && !l.retired:
 		l.sink.Reply(id, nil, l.sealed())
-	case l.retired && (req.Read != nil || req.Scan != nil) && !l.drained(), req.Scan != nil && req.Scan.Final && !l.retired:
+	case l.retired && (req.Read != nil || req.Scan != nil) && !l.drained(),
+		req.Scan != nil && req.Scan.Final && !l.retired:
 		l.sink.Reply(id, nil, l.retiring())
 	case req.Read != nil:
 		l.reads.admit(id, req, nil)

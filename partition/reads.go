@@ -39,7 +39,8 @@ func (rs *reads) admit(id RequestID, req *kv.Request, forcedBy *view.Clock) {
 		rs.sink.Reply(id, nil, err)
 		return
 	}
-	r := &read{in: rs, keys: q.Keys, at: q.Timestamp, task: view.Task{Read: q, Clock: forcedBy, Timer: rs.newTimer(req.Trace)}}
+	r := &read{in: rs, keys: q.Keys, at: q.Timestamp}
+	r.task = view.Task{Read: q, Clock: forcedBy, Timer: rs.newTimer(req.Trace)}
 	switch {
 	case q.Validates():
 		rs.claims.release(q.Claim) // their waiters will commit above the validated timestamp

@@ -49,7 +49,7 @@ func (s *state) lifetimesFrom() kv.Timestamp {
 
 func (ar *adminRequests) endExpiryIndex(id RequestID, index kv.KeyspaceID) {
 	if ar.state.version < kv.VersionSafeDefaults {
-		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Unavailable, "the cluster still needs the expiry index at version %d", ar.state.version))
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Unavailable, "the cluster still needs the expiry index"))
 		return
 	}
 	at, ok := ar.oracle.allocate(1, min(ar.oracle.now(), ar.oracle.limit-2))

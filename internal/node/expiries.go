@@ -122,7 +122,8 @@ func (x *expiries) sweep() {
 	})
 	s := &x.shared
 	if len(s.Leases)+len(s.Delays) > 0 || longest != x.backlog {
-		x.loop.out.Expiry = append(x.loop.out.Expiry, ExpiryReport{Leases: s.Leases, Delays: s.Delays, Backlog: longest})
+		report := ExpiryReport{Leases: s.Leases, Delays: s.Delays, Backlog: longest}
+		x.loop.out.Expiry = append(x.loop.out.Expiry, report)
 		s.Leases = nil
 		s.Delays = nil
 		x.backlog = longest

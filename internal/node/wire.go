@@ -140,6 +140,13 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return words(append(b, wireProgress), m.Progress.Run, m.Progress.End, uint64(flag(m.Progress.Served)))
 	case m.Health != nil:
 		return appendHealth(append(b, wireHealth), m.Health)
+	}
+	return appendClockMessage(b, m)
+}
+
+// appendClockMessage appends a message about wall clocks or cluster time, if m is one.
+func appendClockMessage(b []byte, m *Message) []byte {
+	switch {
 	case m.TimeQuery != nil:
 		return append(b, wireTimeQuery)
 	case m.Time != nil:
@@ -261,6 +268,14 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.Progress = &Progress{Run: word(d), End: word(d), Served: d.Uvarint(1) == 1}
 	case wireHealth:
 		m.Health = decodeHealth(d)
+	default:
+		m = decodeClockMessage(d, kind)
+	}
+	return m, d.Finish()
+}
+
+func decodeClockMessage(d *kv.Decoder, kind byte) (m Message) {
+	switch kind {
 	case wireTimeQuery:
 		m.TimeQuery = &TimeQuery{}
 	case wireTime:
@@ -272,7 +287,7 @@ func DecodeMessage(b []byte) (Message, error) {
 	default:
 		d.Fail("unknown message kind %d", kind)
 	}
-	return m, d.Finish()
+	return m
 }
 
 func decodeAck(d *kv.Decoder) *replication.HeartbeatAck {

@@ -127,8 +127,10 @@ func (m *multiRead) readAcross(ctx context.Context, groups [][]int) [][]int {
 	m.router.across.ask(ctx, all, m.meter, func(some []kv.Portion) routing.Op {
 		first := some[0].Keys[:1]
 		return routing.Op{
-			Key:     first[0],
-			Request: kv.Request{Read: &kv.Read{Keys: first, Timestamp: m.at, Across: some, ExpiryOptions: m.from.ExpiryOptions}},
+			Key: first[0],
+			Request: kv.Request{Read: &kv.Read{
+				Keys: first, Timestamp: m.at, Across: some, ExpiryOptions: m.from.ExpiryOptions,
+			}},
 		}
 	}, func(b *bundle, a *kv.Response) {
 		var keys []int

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/kvd-db/kvd/internal/expiry/index"
+	"github.com/kvd-db/kvd/internal/expiry/index/lookup"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/transport/identity"
@@ -50,7 +50,8 @@ func (l localBackend) Admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminR
 // that leader, unless q has already been forwarded.
 func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
 	if q.NodeStatus != nil && q.NodeStatus.Lifetime != nil {
-		life, err := index.Find(ctx, s.router, q.NodeStatus.Lifetime, s.backend.OldestVersion() >= kv.VersionSafeDefaults)
+		marked := s.backend.OldestVersion() >= kv.VersionSafeDefaults
+		life, err := lookup.Find(ctx, s.router, q.NodeStatus.Lifetime, marked)
 		if err != nil {
 			return nil, err
 		}

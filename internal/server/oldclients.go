@@ -52,7 +52,8 @@ func (s *Server) admitTopology(ctx context.Context, q *kv.TopologyQuery) *kv.Err
 func (s *stream) admitOld(q *kv.Request) *kv.Error {
 	inIndex := func(k kv.Key) bool { return s.server.meter.Keyspace(k.Keyspace()).Name == kv.KeyspaceExpiry }
 	writesIndex := func(p kv.Part) bool { return len(p.Writes) > 0 && inIndex(p.Writes[0].Key) }
-	if q.Outcome == nil && inIndex(q.FirstKey()) || q.Commit != nil && slices.ContainsFunc(q.Commit.Parts, writesIndex) {
+	if q.Outcome == nil && inIndex(q.FirstKey()) ||
+		q.Commit != nil && slices.ContainsFunc(q.Commit.Parts, writesIndex) {
 		return s.server.admitOld(s.receiver.client, kv.Invalid)
 	}
 	return nil

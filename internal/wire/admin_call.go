@@ -24,11 +24,7 @@ func CallAdmin(
 		_, err := c.CreateKeyspace(ctx, CreateKeyspaceMessage(q.CreateKeyspace), opts...)
 		return &kv.AdminResponse{}, err
 	case q.DropKeyspace != nil:
-		r := q.DropKeyspace
-		_, err := c.DropKeyspace(ctx,
-			&kvpb.DropKeyspaceRequest{
-				Name: r.Name, Force: r.Force, DismissThrough: r.DismissThrough, Converted: uint32(r.Converted),
-			}, opts...)
+		_, err := c.DropKeyspace(ctx, dropKeyspaceMessage(q.DropKeyspace), opts...)
 		return &kv.AdminResponse{}, err
 	case q.SetKeyspace != nil && q.SetKeyspace.Replicas != 0:
 		_, err := c.SetReplicas(ctx,
@@ -168,5 +164,11 @@ func CreateKeyspaceOf(m *kvpb.CreateKeyspaceRequest) *kv.CreateKeyspace {
 		Name: m.GetName(), Scheme: kv.Scheme(min(cmp.Or(m.GetScheme(), uint32(m.GetNamedScheme())), math.MaxUint8)),
 		Partitions: int(m.GetPartitions()), SplitAt: m.GetSplitAt(),
 		Retention: time.Duration(m.GetRetentionNanos()), Replicas: int(m.GetReplicas()),
+	}
+}
+
+func dropKeyspaceMessage(r *kv.DropKeyspace) *kvpb.DropKeyspaceRequest {
+	return &kvpb.DropKeyspaceRequest{
+		Name: r.Name, Force: r.Force, DismissThrough: r.DismissThrough, Converted: uint32(r.Converted),
 	}
 }

@@ -53,8 +53,9 @@ func appendFeedChanges(b []byte, all []kv.Changed, long *LongResponse) []byte {
 	for i := range all {
 		c := &all[i]
 		b = append(b,
-			flag(c.Deleted, feedChangeDeleted)|flag(!c.ID.IsZero(), feedChangeID)|flag(c.Previous != nil, feedChangePrevious)|
-				flag(c.Expired, feedChangeExpired)|flag(c.Life != nil, feedChangeLife)|
+			flag(c.Deleted, feedChangeDeleted)|flag(!c.ID.IsZero(), feedChangeID)|
+				flag(c.Previous != nil, feedChangePrevious)|flag(c.Expired, feedChangeExpired)|
+				flag(c.Life != nil, feedChangeLife)|
 				flag(c.Previous != nil && c.Previous.Life != nil, feedChangePreviousLife))
 		b = appendTimestamp(b, c.Version)
 		b = kv.AppendBytes(b, c.Key)

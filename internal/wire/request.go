@@ -61,36 +61,6 @@ const (
 	readUntil     = 128
 )
 
-// The flags of kv.ExpiryOptions. Their byte ends a read, scan or feed, unless it would be zero.
-const (
-	expiryLifetimes = 1
-	expiryPresent   = 2
-	expiryFinal     = 4
-)
-
-// writeLife is added to the kind of a write that ends with its kv.LifeChange.
-const writeLife = 8
-
-func appendExpiryOptions(b []byte, o kv.ExpiryOptions) []byte {
-	if o == (kv.ExpiryOptions{}) {
-		return b
-	}
-	return append(b, flag(o.Lifetimes, expiryLifetimes)|flag(o.Present, expiryPresent)|flag(o.Final, expiryFinal))
-}
-
-func (r *reader) expiryOptions() kv.ExpiryOptions {
-	if len(r.Rest()) == 0 {
-		return kv.ExpiryOptions{}
-	}
-	flags := r.flags(expiryLifetimes | expiryPresent | expiryFinal)
-	if flags == 0 {
-		r.fail()
-	}
-	return kv.ExpiryOptions{
-		Lifetimes: flags&expiryLifetimes != 0, Present: flags&expiryPresent != 0, Final: flags&expiryFinal != 0,
-	}
-}
-
 // Op is a decoded request with inline storage for its operation, so that a single-key read or write
 // takes one allocation, or none if the Op is in a slab. It must not be copied after decoding,
 // because Request points into it.

@@ -93,31 +93,6 @@ func appendMore(b []byte, a *kv.Response, long *LongResponse) []byte {
 	return b
 }
 
-func hasLifetimes(rows []kv.Row) bool {
-	for i := range rows {
-		if rows[i].Life != nil {
-			return true
-		}
-	}
-	return false
-}
-
-// appendRowLifetime appends nothing if l is nil.
-func appendRowLifetime(b []byte, l *kv.RowLifetime) []byte {
-	if l == nil {
-		return b
-	}
-	return binary.AppendUvarint(kv.AppendLifetime(b, l.Lifetime), uint64(l.Ends))
-}
-
-// rowLifetime reads a lifetime if one is present.
-func (r *reader) rowLifetime(present bool) *kv.RowLifetime {
-	if !present {
-		return nil
-	}
-	return &kv.RowLifetime{Lifetime: kv.ReadLifetime(&r.Reader), Ends: kv.Timestamp(r.Uvarint())}
-}
-
 func decodeMore(r *reader, a *kv.Response) {
 	more := r.flags(moreFlagsAll)
 	if more == 0 {

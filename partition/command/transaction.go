@@ -121,7 +121,8 @@ func appendLocks(dst []byte, locks []mvcc.Lock) []byte {
 		if k.Write == kv.WriteAdd {
 			dst = appendAddLock(dst, k.Key, k.Value)
 		} else if k.Strength == mvcc.Exclusive {
-			dst = appendExclusive(dst, &Version{Key: k.Key, Value: k.Value, Life: k.Life, Tombstone: k.Write == kv.WriteDelete})
+			v := Version{Key: k.Key, Value: k.Value, Life: k.Life, Tombstone: k.Write == kv.WriteDelete}
+			dst = appendExclusive(dst, &v)
 		} else {
 			dst = AppendShared(dst, kv.Span{Start: k.Key, End: k.End})
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/expiry"
+	"github.com/kvd-db/kvd/internal/expiry/index/lookup"
 	"github.com/kvd-db/kvd/internal/expiry/index/sweep"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/router/routing"
@@ -37,7 +38,7 @@ func (c cluster) ClusterTime() (*kv.ClusterTime, *kv.Error) {
 
 // Scan returns up to limit rows of the expiry index in the span.
 func (c cluster) Scan(keys kv.Span, limit int) ([]kv.Row, *kv.Error) {
-	return Store{Router: c.options.Router, Context: c.ctx}.Rows(keys, 0, limit)
+	return lookup.Store{Router: c.options.Router, Context: c.ctx}.Rows(keys, 0, limit)
 }
 
 // Commit runs one commit per list of writes, concurrently, and returns the error of each. within is
@@ -103,7 +104,7 @@ func (c cluster) Versions(keys []kv.Key) (all []kv.Timestamp, first *kv.Error) {
 
 // countingStore counts the new entries that an update of the locators reads.
 type countingStore struct {
-	Store
+	lookup.Store
 	added *atomic.Int64
 }
 
@@ -152,7 +153,7 @@ func (c cluster) leaseClient() expiry.LeaseClient {
 // ScanFinal implements sweep.Cluster.
 func (c cluster) ScanFinal(keys kv.Span, limit int) ([]kv.Row, *kv.Error) {
 	from := router.From{ExpiryOptions: kv.ExpiryOptions{Final: true}}
-	return Store{Router: c.options.Router, Context: c.ctx}.rows(keys, from, limit)
+	return lookup.Store{Router: c.options.Router, Context: c.ctx}.RowsFrom(keys, from, limit)
 }
 
 // EndIndex implements sweep.Cluster.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/internal/expiry/index/lookup"
 	"github.com/kvd-db/kvd/internal/expiry/index/sweep"
 	"github.com/kvd-db/kvd/internal/router/locator"
 	"github.com/kvd-db/kvd/kv"
@@ -74,7 +75,7 @@ func (x *shard) sweep(ctx context.Context, c cluster, index kv.Keyspace) {
 func (x *shard) locate(c cluster, index kv.Keyspace) {
 	if r := c.options.Router; x.locating.TryLock() {
 		defer x.locating.Unlock()
-		store := countingStore{Store{Router: r, Context: c.ctx}, &x.added}
+		store := countingStore{lookup.Store{Router: r, Context: c.ctx}, &x.added}
 		r.ReportRetry("updating the locators of expiring keys", locator.Update(store, index, x.No))
 	}
 }

@@ -50,7 +50,8 @@ func (s *sweep) adopt(entries []kv.Expiry) *kv.Error {
 		}
 		p := s.location(e.Key)
 		switch {
-		case p.partition == 0 && s.dropped(p.keyspace), p.keyspace.Revisioned(), !e.Lifetime().Valid(), e.Lifetime().IsZero():
+		case p.partition == 0 && s.dropped(p.keyspace), p.keyspace.Revisioned(),
+			!e.Lifetime().Valid(), e.Lifetime().IsZero():
 			continue
 		case p.partition == 0:
 			return kv.Errorf(kv.Unavailable, "the partition of an expiring key is not known yet")

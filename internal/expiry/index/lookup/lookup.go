@@ -1,4 +1,6 @@
-package index
+// Package lookup finds the lifetime of a key while it may be in the expiry index of cluster version 12. It
+// connects package locator to a real cluster.
+package lookup
 
 import (
 	"context"
@@ -95,10 +97,11 @@ func (s Store) Get(keys []kv.Key, at kv.Timestamp) ([][]byte, kv.Timestamp, *kv.
 
 // Rows implements locator.Reader.
 func (s Store) Rows(keys kv.Span, at kv.Timestamp, limit int) ([]kv.Row, *kv.Error) {
-	return s.rows(keys, router.From{At: at}, limit)
+	return s.RowsFrom(keys, router.From{At: at}, limit)
 }
 
-func (s Store) rows(keys kv.Span, from router.From, limit int) (rows []kv.Row, err *kv.Error) {
+// RowsFrom is like Rows, with all options of a read.
+func (s Store) RowsFrom(keys kv.Span, from router.From, limit int) (rows []kv.Row, err *kv.Error) {
 	index := kv.Keyspace{ID: keys.Start.Keyspace(), Scheme: kv.SchemeRange}
 	scan := s.Router.Scan(s.Context, router.ScanQuery{
 		Keyspace: index, Start: index.UserKey(keys.Start), End: index.UserKey(keys.End),
