@@ -297,8 +297,8 @@ func (c *Client) scanQuery(ctx context.Context, r Range, opts []ScanOption) (rou
 	if err != nil {
 		return router.ScanQuery{}, err
 	}
-	from.Present = s.bound == anyBound{} && c.router.ClusterVersion() >= kv.VersionSafeDefaults
 	ks, err := c.ownKeyspace(ctx)
+	from.Present = s.bound == anyBound{} && c.router.ClusterVersion() >= kv.VersionSafeDefaults
 	return router.ScanQuery{
 		Keyspace: ks,
 		Start:    r.Start,

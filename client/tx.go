@@ -87,7 +87,7 @@ func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 		a.view.claims.keys, a.view.claims.all = r.losses.next(&c.hot, r.settings.protection)
 		a.unreleased = a.view.claims.all
 	}
-	a.view.present = c.router.ClusterVersion() >= kv.VersionSafeDefaults
+	a.view.present = true
 	a.view.opened = c.router.Keyspaces()
 	if !r.managed {
 		a.view.releaseOnGC()

@@ -110,7 +110,9 @@ func (v *view) timestamp() Timestamp {
 // from returns the parameters for a read at the given timestamp. If the user chose the timestamp,
 // any replica may serve the read.
 func (v *view) from(at Timestamp) router.From {
-	return router.From{At: at, Stale: kv.Stale{Follower: v.stale}, ExpiryOptions: kv.ExpiryOptions{Present: v.present}}
+	from := router.From{At: at, Stale: kv.Stale{Follower: v.stale}}
+	from.Present = v.present && v.router.ClusterVersion() >= kv.VersionSafeDefaults
+	return from
 }
 
 // keyspace resolves a keyspace name. A name resolves to the same keyspace for the lifetime of the

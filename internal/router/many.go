@@ -22,9 +22,23 @@ type Found struct {
 // It records its requests in meter, which may be nil.
 func (r *Router) ReadMany(
 	ctx context.Context, keys []kv.Key, from From, meter *Meter,
-) ([]Found, kv.Timestamp, *kv.Error) {
+) (found []Found, at kv.Timestamp, err *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
+	if len(keys) == 1 || !r.startsOver(from) {
+		return r.readMany(ctx, keys, from, meter)
+	}
+	from.Present = true
+	err = r.untilSwept(ctx, func() (err *kv.Error) {
+		found, at, err = r.readMany(ctx, keys, from, meter)
+		return err
+	})
+	return found, at, err
+}
+
+func (r *Router) readMany(
+	ctx context.Context, keys []kv.Key, from From, meter *Meter,
+) ([]Found, kv.Timestamp, *kv.Error) {
 	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: from, at: from.At, meter: meter}
 	left := positions(len(keys))
 	for failures := 0; len(left) > 0; failures++ {

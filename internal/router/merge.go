@@ -120,7 +120,17 @@ func (s *Scan) Next() (kv.Row, bool, *kv.Error) {
 func (s *Scan) settle() *kv.Error {
 	if !s.begun {
 		s.begun = true
-		return s.beginPresent()
+		if err := s.beginPresent(); err != nil {
+			return err
+		}
+		for _, c := range s.all {
+			if len(c.rows) > 0 {
+				s.heap.all = append(s.heap.all, c)
+				c.maybePrefetch()
+			}
+		}
+		heap.Init(&s.heap)
+		return nil
 	}
 	if !s.moved {
 		return nil
@@ -141,49 +151,6 @@ func (s *Scan) settle() *kv.Error {
 	return nil
 }
 
-// beginPresent is like begin. A scan that allocates its own timestamp starts over for as long as a partition
-// has overdue keys at that timestamp. It can no longer do so once it has returned a row, so a later partition
-// refuses such keys only if the caller has set From.Present.
-func (s *Scan) beginPresent() *kv.Error {
-	q := &s.query
-	if !s.router.startsOver(q) {
-		return s.begin()
-	}
-	defer func(wanted bool) { q.Present = wanted }(q.Present)
-	q.Present = true
-	return s.router.untilSwept(s.ctx, func() *kv.Error {
-		err := s.begin()
-		if err.Overdue() {
-			s.endCursors()
-			s.all = nil
-			s.at = 0
-		}
-		return err
-	})
-}
-
-// startsOver reports whether the router can repeat a query that has met overdue keys.
-func (r *Router) startsOver(q *ScanQuery) bool {
-	return q.undated() && r.ClusterVersion() >= kv.VersionSafeDefaults
-}
-
-// untilSwept calls read until it meets no overdue keys, or the request's time is up.
-func (r *Router) untilSwept(ctx context.Context, read func() *kv.Error) *kv.Error {
-	err := read()
-	if !err.Overdue() {
-		return err
-	}
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	for failures := 0; err.Overdue(); failures++ {
-		if !r.Wait(ctx, r.Jitter(failures)) {
-			return r.contextError(ctx, kv.Errorf(kv.Unavailable, "expired keys in the range are still being deleted"))
-		}
-		err = read()
-	}
-	return err
-}
-
 // begin fetches the first page of every span.
 func (s *Scan) begin() *kv.Error {
 	for _, span := range s.router.spans(&s.query) {
@@ -195,19 +162,7 @@ func (s *Scan) begin() *kv.Error {
 	if !ok && err == nil {
 		err = s.beginAt()
 	}
-	if err != nil {
-		return err
-	}
-	for _, c := range s.all {
-		if len(c.rows) > 0 {
-			s.heap.all = append(s.heap.all, c)
-		}
-	}
-	for _, c := range s.heap.all {
-		c.maybePrefetch()
-	}
-	heap.Init(&s.heap)
-	return nil
+	return err
 }
 
 // beginAt fetches the first pages at a single timestamp. If there is no timestamp yet, the first
@@ -259,7 +214,7 @@ func (s *Scan) endCursors() {
 
 // Count returns the number of keys that match q, and the timestamp at which they were counted.
 func (r *Router) Count(ctx context.Context, q ScanQuery) (n int64, at kv.Timestamp, err *kv.Error) {
-	if !r.startsOver(&q) {
+	if !r.startsOver(q.From) {
 		return r.count(ctx, q)
 	}
 	q.Present = true
