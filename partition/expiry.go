@@ -60,6 +60,7 @@ type expiry struct {
 	newest  []mvcc.Expiring // by write, once they are known
 	command []byte
 	at      kv.Timestamp
+	counted int // its share of sweeper.runningKeys
 }
 
 // expire starts an expiry of some of the keys, which must be distinct. read may be nil.
@@ -68,7 +69,7 @@ func (s *sweeper) expire(keys []kv.Key, why cause, read *forcingRead) {
 	for i, k := range keys {
 		writes[i] = kv.Write{Kind: kv.WriteDelete, Key: k}
 	}
-	e := &expiry{in: s, cause: why, read: read}
+	e := &expiry{in: s, cause: why, read: read, counted: len(keys)}
 	s.running[e] = struct{}{}
 	s.runningKeys += len(keys)
 	if err := e.acquire(s.services, e, writes, expiryAge); err != nil {
@@ -79,7 +80,12 @@ func (s *sweeper) expire(keys []kv.Key, why cause, read *forcingRead) {
 // end forgets an expiry that holds no latches.
 func (e *expiry) end() {
 	delete(e.in.running, e)
-	e.in.runningKeys -= len(e.req.Writes)
+	e.uncount()
+}
+
+func (e *expiry) uncount() {
+	e.in.runningKeys -= e.counted
+	e.counted = 0
 }
 
 // fail leaves the keys to a later search.
@@ -111,6 +117,8 @@ func (e *expiry) replace(lists ...[]kv.Key) {
 // blocked divides the keys, so that only a locked key waits for its lock.
 func (e *expiry) blocked() bool {
 	if len(e.req.Writes) == 1 {
+		e.uncount() // a stalled transaction must not pause the searches
+		e.in.advance()
 		return false
 	}
 	keys := make([]kv.Key, len(e.req.Writes))

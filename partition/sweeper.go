@@ -107,7 +107,7 @@ func (p *Partition) Sweep() (again bool, backlog time.Duration) {
 
 // Sweeping reports whether the leader knows of expired keys that it has not deleted, or is looking for them.
 func (p *Partition) Sweeping() bool {
-	if p.lead == nil || p.opts.Expiries.Clock == nil {
+	if p.lead == nil || p.opts.Expiries.Clock == nil || p.lead.seal != unsealed {
 		return false
 	}
 	s := &p.lead.sweeper
