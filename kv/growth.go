@@ -35,7 +35,8 @@ func (r *Request) EachWrite(fn func(key Key, bytes int, grows bool)) {
 func eachWrite(writes []Write, fn func(Key, int, bool)) {
 	for i := range writes {
 		w := &writes[i]
-		fn(w.Key, len(w.Key)+len(w.Value), w.Kind != WriteDelete)
+		// An adoption replaces a version. Refusing it would keep the keys of a full keyspace from expiring.
+		fn(w.Key, len(w.Key)+len(w.Value), w.Kind != WriteDelete && w.Life.Mode != LifeAdopt)
 	}
 }
 

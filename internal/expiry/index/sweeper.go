@@ -108,6 +108,9 @@ func (s *Sweeper) convert(ctx context.Context, index kv.Keyspace, p *Progress) {
 		*p = Progress{Converting: index.ID}
 	}
 	r, log := s.options.Router, s.options.Log
+	// No key expires until it is converted, so a conversion that does not end is a backlog.
+	s.shards[0].swept.Store(uint64(r.Present()))
+	defer s.shards[0].swept.Store(0)
 	log.Info("storing the TTLs of the keyspace " + kv.KeyspaceExpiry + " with their keys")
 	for failures := 0; r.LifetimesFrom("") == 0 && r.Wait(ctx, r.Jitter(failures)); failures++ {
 		err := sweep.Convert(cluster{s, ctx}, index, &p.Converted)

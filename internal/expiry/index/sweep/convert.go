@@ -1,6 +1,7 @@
 package sweep
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -10,24 +11,32 @@ import (
 // Convert stores the lifetimes of all entries from the user key next on with their keys, and then drops the
 // index (rules T32 to T34). It advances next, so that a later call continues after an error. Starting over
 // is safe too, and so are several conversions at once.
-func Convert(c Cluster, index kv.Keyspace, next *[]byte) *kv.Error {
-	s := &sweep{Shard: &Shard{}, cluster: final{c}, index: index}
+//
+// A partition that fails delays only its own keys, and the end. The others cannot expire before they are
+// converted.
+func Convert(c Cluster, index kv.Keyspace, next *[]byte) (failure *kv.Error) {
+	s := &sweep{Shard: &Shard{}, cluster: final{c}, index: index, failed: map[location]bool{}}
 	for shard := range uint8(kv.ExpiryShards) {
 		// The rows before and after these are no entries. The locators follow them.
-		start, end := kv.ExpiryLease(shard, 0), kv.ExpiryDue(shard, kv.ExpiryDueReserved)
-		for slices.Compare(*next, end) < 0 {
-			entries, rest, err := s.page(slices.MaxFunc([][]byte{start, *next}, slices.Compare), end, pageEntries)
-			if err == nil {
-				err = s.adopt(entries)
-			}
+		at := slices.MaxFunc([][]byte{kv.ExpiryLease(shard, 0), *next}, slices.Compare)
+		for end := kv.ExpiryDue(shard, kv.ExpiryDueReserved); slices.Compare(at, end) < 0; {
+			entries, rest, err := s.page(at, end, pageEntries)
 			if err != nil {
 				return err
 			}
-			*next = rest
+			failure = cmp.Or(failure, s.adopt(entries))
+			at = rest
 			if rest == nil {
-				*next = end
+				at = end
+			}
+			if failure == nil {
+				*next = at
 			}
 		}
+	}
+	if failure != nil {
+		s.loadKeyspaces() // the next attempt must know of splits and drops
+		return failure
 	}
 	return c.EndIndex(index)
 }
@@ -37,8 +46,8 @@ type final struct{ Cluster }
 
 func (f final) Scan(keys kv.Span, limit int) ([]kv.Row, *kv.Error) { return f.ScanFinal(keys, limit) }
 
-// adopt stores the lifetimes of entries with their keys.
-func (s *sweep) adopt(entries []kv.Expiry) *kv.Error {
+// adopt stores the lifetimes of entries with their keys, except in the partitions that have failed before.
+func (s *sweep) adopt(entries []kv.Expiry) (failure *kv.Error) {
 	s.known = nil // the list must be newer than the entries
 	var commits [][]kv.Write
 	open := map[kv.PartitionID]int{} // the index of each partition's last commit
@@ -54,7 +63,10 @@ func (s *sweep) adopt(entries []kv.Expiry) *kv.Error {
 			!e.Lifetime().Valid(), e.Lifetime().IsZero():
 			continue
 		case p.partition == 0:
-			return kv.Errorf(kv.Unavailable, "the partition of an expiring key is not known yet")
+			failure = kv.Errorf(kv.Unavailable, "the partition of an expiring key is not known yet")
+			continue
+		case s.failed[p]:
+			continue
 		}
 		n, ok := open[p.partition]
 		if !ok || seen[string(e.Key)] { // a commit can write each key only once
@@ -78,11 +90,11 @@ func (s *sweep) adopt(entries []kv.Expiry) *kv.Error {
 			case err.Kind == kv.Limit && len(writes) > 1: // the values are large
 				commits = append(commits, writes[:len(writes)/2], writes[len(writes)/2:])
 			default:
-				s.loadKeyspaces() // the next attempt must know of splits and drops
-				return err
+				s.failed[s.location(writes[0].Key)] = true
+				failure = err
 			}
 		}
 		commits = commits[n:]
 	}
-	return nil
+	return failure
 }
