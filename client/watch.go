@@ -19,6 +19,9 @@ type Event struct {
 	// Resolved event has only a Version, up to which all changes have been delivered.
 	Pair Pair
 	Prev *Pair // with WithPrev: the previous value, or nil if there was none
+	// Expired is set in a Delete event if the key's TTL or lease had ended. A Put that replaces such a key
+	// before it is deleted is an ordinary event.
+	Expired bool
 	// TxID is the transaction's Commit.ID if the watch covers the first key that it wrote, and zero
 	// otherwise. With TLS, only administrators receive it.
 	TxID TxID
@@ -310,7 +313,7 @@ func (w *watch) transaction(changes []kv.Changed) (more bool) {
 		})
 	}
 	for i := range changes {
-		e := Event{Kind: Put, Pair: w.pair(&changes[i].Row), TxID: id}
+		e := Event{Kind: Put, Pair: w.pair(&changes[i].Row), Expired: changes[i].Expired, TxID: id}
 		if changes[i].Deleted {
 			e.Kind = Delete
 			e.Pair.Value = nil

@@ -12,6 +12,11 @@ import (
 // ChangesPageBytes is the size of the page that Changes requests from each partition.
 const ChangesPageBytes = 1 << 20
 
+// feedOptions asks for lifetimes and for the marks of expiries, if the cluster has them.
+func (r *Router) feedOptions() kv.ExpiryOptions {
+	return kv.ExpiryOptions{Lifetimes: r.ClusterVersion() >= kv.VersionSafeDefaults}
+}
+
 // Changes returns the oldest changes in spans after f.After, in timestamp order, and the timestamp
 // up to which they are complete. That is upTo unless a page filled up. If upTo is 0, the leaders
 // choose a recent timestamp.
@@ -20,10 +25,11 @@ func (r *Router) Changes(
 ) (all []kv.Changed, complete kv.Timestamp, first *kv.Error) {
 	complete = ^kv.Timestamp(0)
 	spans = slices.Clone(spans)
+	options := r.feedOptions()
 	for len(spans) > 0 && first == nil {
 		calls := make([]*ClientCall, min(len(spans), parallelMax))
 		for i := range calls {
-			q := &kv.Scan{Span: spans[i], Timestamp: upTo, Bytes: ChangesPageBytes, Feed: &f}
+			q := &kv.Scan{Span: spans[i], Timestamp: upTo, Bytes: ChangesPageBytes, Feed: &f, ExpiryOptions: options}
 			calls[i] = r.NewCall()
 			calls[i].Op = routing.Op{Key: q.Span.Start, Request: kv.Request{Scan: q}}
 		}

@@ -104,6 +104,9 @@ func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
 		all := f.merged.Next()
 		if all != nil {
 			f.keep(all[0].Version)
+			if all[0].Deleted { // a client that only watches would otherwise never learn of an upgrade
+				f.router.LifetimesFrom(f.query.Keyspace.Name)
+			}
 			return all, nil
 		}
 		resolved := f.merged.Resolved()
@@ -168,7 +171,7 @@ func (f *Feed) catchUp(spans []*routing.FeedSpan, upTo kv.Timestamp) *kv.Error {
 		calls := make([]*ClientCall, n)
 		for i, p := range spans[:n] {
 			calls[i] = f.router.NewCall()
-			calls[i].Op = f.merged.Op(p, upTo)
+			calls[i].Op = f.op(p, upTo)
 		}
 		f.router.startAll(f.ctx, calls)
 		var first *kv.Error
@@ -183,6 +186,13 @@ func (f *Feed) catchUp(spans []*routing.FeedSpan, upTo kv.Timestamp) *kv.Error {
 		spans = spans[n:]
 	}
 	return nil
+}
+
+// op returns the request for the changes of p (see routing.Feed.Op).
+func (f *Feed) op(p *routing.FeedSpan, upTo kv.Timestamp) routing.Op {
+	op := f.merged.Op(p, upTo)
+	op.Request.Scan.ExpiryOptions = f.router.feedOptions()
+	return op
 }
 
 // finish completes and releases a call.
@@ -291,7 +301,7 @@ func (f *Feed) wait(timer <-chan time.Time) *kv.Error {
 		}
 		f.waits[p] = true
 		c := f.router.NewCall()
-		c.Op = f.merged.Op(p, 0)
+		c.Op = f.op(p, 0)
 		f.run.Go(func() {
 			began := time.Now()
 			c.Start(f.ctx)
