@@ -91,8 +91,9 @@ func (x *Done) GetHeld() bool {
 type Pair struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"` // absent if only keys were requested, or if the key does not exist
-	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`  // the timestamp of the commit that wrote it; 0 if the key does not exist
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`                    // absent if only keys were requested, or if the key does not exist
+	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`                     // the timestamp of the commit that wrote it; 0 if the key does not exist
+	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"` // by the cluster's clock; set only with with_expiry and a TTL
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -146,6 +147,13 @@ func (x *Pair) GetVersion() uint64 {
 		return x.Version
 	}
 	return 0
+}
+
+func (x *Pair) GetExpiresAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpiresAt
+	}
+	return nil
 }
 
 // A key in any keyspace.
@@ -514,6 +522,7 @@ type GetRequest struct {
 	// If set, the call fails with the kind "not_found" unless the keyspace still has this ID, which
 	// comes from the keyspaces of an earlier response. Pass it along with a timestamp.
 	KeyspaceId    *uint32 `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"`
+	WithExpiry    bool    `protobuf:"varint,5,opt,name=with_expiry,json=withExpiry,proto3" json:"with_expiry,omitempty"` // set expires_at in the pair; HTTP returns it in the header Kvd-Expires-At
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -574,6 +583,13 @@ func (x *GetRequest) GetKeyspaceId() uint32 {
 		return *x.KeyspaceId
 	}
 	return 0
+}
+
+func (x *GetRequest) GetWithExpiry() bool {
+	if x != nil {
+		return x.WithExpiry
+	}
+	return false
 }
 
 type GetResponse struct {
@@ -637,8 +653,9 @@ type ReadRequest struct {
 	// Claim the key, of which there must be exactly one, for a following write. Younger writers then
 	// wait for the commit, for at most 0.2 seconds. The commit must still list the read.
 	ForUpdate     bool   `protobuf:"varint,5,opt,name=for_update,json=forUpdate,proto3" json:"for_update,omitempty"`
-	RetryToken    string `protobuf:"bytes,6,opt,name=retry_token,json=retryToken,proto3" json:"retry_token,omitempty"` // with for_update: the last one that the transaction has received
-	Priority      int64  `protobuf:"varint,7,opt,name=priority,proto3" json:"priority,omitempty"`                      // with for_update: as in CommitRequest
+	RetryToken    string `protobuf:"bytes,6,opt,name=retry_token,json=retryToken,proto3" json:"retry_token,omitempty"`  // with for_update: the last one that the transaction has received
+	Priority      int64  `protobuf:"varint,7,opt,name=priority,proto3" json:"priority,omitempty"`                       // with for_update: as in CommitRequest
+	WithExpiry    bool   `protobuf:"varint,8,opt,name=with_expiry,json=withExpiry,proto3" json:"with_expiry,omitempty"` // set expires_at in the pairs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -720,6 +737,13 @@ func (x *ReadRequest) GetPriority() int64 {
 		return x.Priority
 	}
 	return 0
+}
+
+func (x *ReadRequest) GetWithExpiry() bool {
+	if x != nil {
+		return x.WithExpiry
+	}
+	return false
 }
 
 type ReadResponse struct {
@@ -805,6 +829,7 @@ type ScanRequest struct {
 	Limit         uint32  `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
 	PageToken     string  `protobuf:"bytes,9,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`            // the next_page_token of the previous page; repeat the other fields too
 	KeyspaceId    *uint32 `protobuf:"varint,10,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"` // as in GetRequest
+	WithExpiry    bool    `protobuf:"varint,11,opt,name=with_expiry,json=withExpiry,proto3" json:"with_expiry,omitempty"`       // set expires_at in the pairs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -907,6 +932,13 @@ func (x *ScanRequest) GetKeyspaceId() uint32 {
 		return *x.KeyspaceId
 	}
 	return 0
+}
+
+func (x *ScanRequest) GetWithExpiry() bool {
+	if x != nil {
+		return x.WithExpiry
+	}
+	return false
 }
 
 type ScanResponse struct {
@@ -2003,6 +2035,7 @@ type AddRequest struct {
 	Ttl            *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                   // the key expires this long after the commit
 	KeepTtl        bool                   `protobuf:"varint,5,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`                           // as in Write
 	IdempotencyKey *string                `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"` // as in CommitRequest
+	NoTtl          bool                   `protobuf:"varint,7,opt,name=no_ttl,json=noTtl,proto3" json:"no_ttl,omitempty"`                                 // as in Write
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2079,6 +2112,13 @@ func (x *AddRequest) GetIdempotencyKey() string {
 	return ""
 }
 
+func (x *AddRequest) GetNoTtl() bool {
+	if x != nil {
+		return x.NoTtl
+	}
+	return false
+}
+
 type AddIfRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace       *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
@@ -2089,6 +2129,7 @@ type AddIfRequest struct {
 	IdempotencyKey *string                `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"` // as in CommitRequest
 	AtLeast        *int64                 `protobuf:"varint,7,opt,name=at_least,json=atLeast,proto3,oneof" json:"at_least,omitempty"`                     // as in Bounds
 	AtMost         *int64                 `protobuf:"varint,8,opt,name=at_most,json=atMost,proto3,oneof" json:"at_most,omitempty"`                        // as in Bounds
+	NoTtl          bool                   `protobuf:"varint,9,opt,name=no_ttl,json=noTtl,proto3" json:"no_ttl,omitempty"`                                 // as in Write
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2179,6 +2220,13 @@ func (x *AddIfRequest) GetAtMost() int64 {
 	return 0
 }
 
+func (x *AddIfRequest) GetNoTtl() bool {
+	if x != nil {
+		return x.NoTtl
+	}
+	return false
+}
+
 type AddResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sum           int64                  `protobuf:"varint,1,opt,name=sum,proto3" json:"sum,omitempty"`
@@ -2246,8 +2294,10 @@ type Write struct {
 	Expect *Expect              `protobuf:"bytes,7,opt,name=expect,proto3" json:"expect,omitempty"`      // refers to the state before the transaction
 	Ttl    *durationpb.Duration `protobuf:"bytes,8,opt,name=ttl,proto3" json:"ttl,omitempty"`            // the key expires this long after the commit
 	Lease  *int64               `protobuf:"varint,9,opt,name=lease,proto3,oneof" json:"lease,omitempty"` // the key is deleted when this lease ends
-	// Keep the time at which the key expires. With ttl, that TTL applies only to a key that has none.
+	// Keep the time at which the key expires, and its lease, as an add does by default. With ttl, that TTL
+	// applies only to a key that has none.
 	KeepTtl       bool `protobuf:"varint,10,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`
+	NoTtl         bool `protobuf:"varint,11,opt,name=no_ttl,json=noTtl,proto3" json:"no_ttl,omitempty"` // make the key permanent, as a value does by default
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2367,6 +2417,13 @@ func (x *Write) GetKeepTtl() bool {
 	return false
 }
 
+func (x *Write) GetNoTtl() bool {
+	if x != nil {
+		return x.NoTtl
+	}
+	return false
+}
+
 type isWrite_Op interface {
 	isWrite_Op()
 }
@@ -2380,7 +2437,7 @@ type Write_Delete struct {
 }
 
 type Write_Add struct {
-	Add int64 `protobuf:"varint,5,opt,name=add,proto3,oneof"` // adds to the decimal integer in the key, which it reads only if it is to expire
+	Add int64 `protobuf:"varint,5,opt,name=add,proto3,oneof"` // adds to the decimal integer in the key, without reading it
 }
 
 type Write_DeleteRange struct {
@@ -3050,7 +3107,8 @@ type Event struct {
 	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"` // absent if the key was deleted
 	Version       uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`  // the commit timestamp
 	Deleted       bool                   `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"`
-	Prev          *Pair                  `protobuf:"bytes,5,opt,name=prev,proto3" json:"prev,omitempty"` // the previous version, if it was requested and there was one
+	Prev          *Pair                  `protobuf:"bytes,5,opt,name=prev,proto3" json:"prev,omitempty"`              // the previous version, if it was requested and there was one
+	Expired       *bool                  `protobuf:"varint,6,opt,name=expired,proto3,oneof" json:"expired,omitempty"` // true if the key was deleted because its TTL or lease had ended, else absent
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3118,6 +3176,13 @@ func (x *Event) GetPrev() *Pair {
 		return x.Prev
 	}
 	return nil
+}
+
+func (x *Event) GetExpired() bool {
+	if x != nil && x.Expired != nil {
+		return *x.Expired
+	}
+	return false
 }
 
 type GrantLeaseRequest struct {
@@ -4689,11 +4754,13 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"kvd.api.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"(\n" +
 	"\x04Done\x12\x17\n" +
 	"\x04held\x18\x01 \x01(\bH\x00R\x04held\x88\x01\x01B\a\n" +
-	"\x05_held\"W\n" +
+	"\x05_held\"\x92\x01\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversionB\b\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\x129\n" +
+	"\n" +
+	"expires_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAtB\b\n" +
 	"\x06_value\"E\n" +
 	"\x03Key\x12\x1f\n" +
 	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
@@ -4724,19 +4791,21 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\aat_most\x18\x02 \x01(\x03H\x01R\x06atMost\x88\x01\x01B\v\n" +
 	"\t_at_leastB\n" +
 	"\n" +
-	"\b_at_most\"\x92\x01\n" +
+	"\b_at_most\"\xb3\x01\n" +
 	"\n" +
 	"GetRequest\x12\x1f\n" +
 	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +
 	"\x02at\x18\x03 \x01(\x04R\x02at\x12$\n" +
 	"\vkeyspace_id\x18\x04 \x01(\rH\x01R\n" +
-	"keyspaceId\x88\x01\x01B\v\n" +
+	"keyspaceId\x88\x01\x01\x12\x1f\n" +
+	"\vwith_expiry\x18\x05 \x01(\bR\n" +
+	"withExpiryB\v\n" +
 	"\t_keyspaceB\x0e\n" +
 	"\f_keyspace_id\"I\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12$\n" +
-	"\x04pair\x18\x02 \x01(\v2\x10.kvd.api.v1.PairR\x04pair\"\x82\x02\n" +
+	"\x04pair\x18\x02 \x01(\v2\x10.kvd.api.v1.PairR\x04pair\"\xa3\x02\n" +
 	"\vReadRequest\x12\x1f\n" +
 	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12#\n" +
 	"\x04keys\x18\x02 \x03(\v2\x0f.kvd.api.v1.KeyR\x04keys\x12\x0e\n" +
@@ -4747,7 +4816,9 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"for_update\x18\x05 \x01(\bR\tforUpdate\x12\x1f\n" +
 	"\vretry_token\x18\x06 \x01(\tR\n" +
 	"retryToken\x12\x1a\n" +
-	"\bpriority\x18\a \x01(\x03R\bpriorityB\v\n" +
+	"\bpriority\x18\a \x01(\x03R\bpriority\x12\x1f\n" +
+	"\vwith_expiry\x18\b \x01(\bR\n" +
+	"withExpiryB\v\n" +
 	"\t_keyspaceB\x0e\n" +
 	"\f_keyspace_id\"\xc7\x01\n" +
 	"\fReadResponse\x12&\n" +
@@ -4756,7 +4827,7 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\x12$\n" +
 	"\vretry_token\x18\x04 \x01(\tH\x00R\n" +
 	"retryToken\x88\x01\x01B\x0e\n" +
-	"\f_retry_token\"\xad\x02\n" +
+	"\f_retry_token\"\xce\x02\n" +
 	"\vScanRequest\x12\x1f\n" +
 	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -4770,7 +4841,9 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"page_token\x18\t \x01(\tR\tpageToken\x12$\n" +
 	"\vkeyspace_id\x18\n" +
 	" \x01(\rH\x01R\n" +
-	"keyspaceId\x88\x01\x01B\v\n" +
+	"keyspaceId\x88\x01\x01\x12\x1f\n" +
+	"\vwith_expiry\x18\v \x01(\bR\n" +
+	"withExpiryB\v\n" +
 	"\t_keyspaceB\x0e\n" +
 	"\f_keyspace_id\"\xd2\x01\n" +
 	"\fScanResponse\x12&\n" +
@@ -4888,7 +4961,7 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x06_startB\x06\n" +
 	"\x04_endB\t\n" +
 	"\a_prefixB\x12\n" +
-	"\x10_idempotency_key\"\xfb\x01\n" +
+	"\x10_idempotency_key\"\x92\x02\n" +
 	"\n" +
 	"AddRequest\x12\x1f\n" +
 	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
@@ -4896,10 +4969,11 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x05delta\x18\x03 \x01(\x03H\x01R\x05delta\x88\x01\x01\x12+\n" +
 	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x19\n" +
 	"\bkeep_ttl\x18\x05 \x01(\bR\akeepTtl\x12,\n" +
-	"\x0fidempotency_key\x18\x06 \x01(\tH\x02R\x0eidempotencyKey\x88\x01\x01B\v\n" +
+	"\x0fidempotency_key\x18\x06 \x01(\tH\x02R\x0eidempotencyKey\x88\x01\x01\x12\x15\n" +
+	"\x06no_ttl\x18\a \x01(\bR\x05noTtlB\v\n" +
 	"\t_keyspaceB\b\n" +
 	"\x06_deltaB\x12\n" +
-	"\x10_idempotency_key\"\xd4\x02\n" +
+	"\x10_idempotency_key\"\xeb\x02\n" +
 	"\fAddIfRequest\x12\x1f\n" +
 	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x19\n" +
@@ -4908,7 +4982,8 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\bkeep_ttl\x18\x05 \x01(\bR\akeepTtl\x12,\n" +
 	"\x0fidempotency_key\x18\x06 \x01(\tH\x02R\x0eidempotencyKey\x88\x01\x01\x12\x1e\n" +
 	"\bat_least\x18\a \x01(\x03H\x03R\aatLeast\x88\x01\x01\x12\x1c\n" +
-	"\aat_most\x18\b \x01(\x03H\x04R\x06atMost\x88\x01\x01B\v\n" +
+	"\aat_most\x18\b \x01(\x03H\x04R\x06atMost\x88\x01\x01\x12\x15\n" +
+	"\x06no_ttl\x18\t \x01(\bR\x05noTtlB\v\n" +
 	"\t_keyspaceB\b\n" +
 	"\x06_deltaB\x12\n" +
 	"\x10_idempotency_keyB\v\n" +
@@ -4917,7 +4992,7 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\b_at_most\"=\n" +
 	"\vAddResponse\x12\x10\n" +
 	"\x03sum\x18\x01 \x01(\x03R\x03sum\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xe4\x02\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xfb\x02\n" +
 	"\x05Write\x12\x1f\n" +
 	"\bkeyspace\x18\x01 \x01(\tH\x01R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x16\n" +
@@ -4929,7 +5004,8 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x03ttl\x18\b \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x19\n" +
 	"\x05lease\x18\t \x01(\x03H\x02R\x05lease\x88\x01\x01\x12\x19\n" +
 	"\bkeep_ttl\x18\n" +
-	" \x01(\bR\akeepTtlB\x04\n" +
+	" \x01(\bR\akeepTtl\x12\x15\n" +
+	"\x06no_ttl\x18\v \x01(\bR\x05noTtlB\x04\n" +
 	"\x02opB\v\n" +
 	"\t_keyspaceB\b\n" +
 	"\x06_lease\"\xc0\x01\n" +
@@ -4990,14 +5066,17 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\ttimestamp\x18\x03 \x01(\x04H\x01R\ttimestamp\x88\x01\x01B\x0f\n" +
 	"\r_resume_tokenB\f\n" +
 	"\n" +
-	"_timestamp\"\x98\x01\n" +
+	"_timestamp\"\xc3\x01\n" +
 	"\x05Event\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x18\n" +
 	"\adeleted\x18\x04 \x01(\bR\adeleted\x12$\n" +
-	"\x04prev\x18\x05 \x01(\v2\x10.kvd.api.v1.PairR\x04prevB\b\n" +
-	"\x06_value\"@\n" +
+	"\x04prev\x18\x05 \x01(\v2\x10.kvd.api.v1.PairR\x04prev\x12\x1d\n" +
+	"\aexpired\x18\x06 \x01(\bH\x01R\aexpired\x88\x01\x01B\b\n" +
+	"\x06_valueB\n" +
+	"\n" +
+	"\b_expired\"@\n" +
 	"\x11GrantLeaseRequest\x12+\n" +
 	"\x03ttl\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"\x1e\n" +
 	"\fLeaseRequest\x12\x0e\n" +
@@ -5242,125 +5321,126 @@ var file_proto_apipb_api_proto_goTypes = []any{
 	(*durationpb.Duration)(nil),    // 68: google.protobuf.Duration
 }
 var file_proto_apipb_api_proto_depIdxs = []int32{
-	6,  // 0: kvd.api.v1.Expect.between:type_name -> kvd.api.v1.Bounds
-	1,  // 1: kvd.api.v1.GetResponse.pair:type_name -> kvd.api.v1.Pair
-	2,  // 2: kvd.api.v1.ReadRequest.keys:type_name -> kvd.api.v1.Key
-	1,  // 3: kvd.api.v1.ReadResponse.pairs:type_name -> kvd.api.v1.Pair
-	3,  // 4: kvd.api.v1.ReadResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
-	1,  // 5: kvd.api.v1.ScanResponse.pairs:type_name -> kvd.api.v1.Pair
-	3,  // 6: kvd.api.v1.ScanResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
-	3,  // 7: kvd.api.v1.CountResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
-	17, // 8: kvd.api.v1.ListResponse.entries:type_name -> kvd.api.v1.Entry
-	3,  // 9: kvd.api.v1.ListResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
-	20, // 10: kvd.api.v1.HistoryResponse.versions:type_name -> kvd.api.v1.Version
-	67, // 11: kvd.api.v1.GetTTLResponse.expires_at:type_name -> google.protobuf.Timestamp
-	68, // 12: kvd.api.v1.GetTTLResponse.left:type_name -> google.protobuf.Duration
-	68, // 13: kvd.api.v1.RenewTTLRequest.ttl:type_name -> google.protobuf.Duration
-	5,  // 14: kvd.api.v1.PutRequest.expect:type_name -> kvd.api.v1.Expect
-	68, // 15: kvd.api.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
-	5,  // 16: kvd.api.v1.DeleteRequest.expect:type_name -> kvd.api.v1.Expect
-	68, // 17: kvd.api.v1.AddRequest.ttl:type_name -> google.protobuf.Duration
-	68, // 18: kvd.api.v1.AddIfRequest.ttl:type_name -> google.protobuf.Duration
-	4,  // 19: kvd.api.v1.Write.delete_range:type_name -> kvd.api.v1.Range
-	5,  // 20: kvd.api.v1.Write.expect:type_name -> kvd.api.v1.Expect
-	68, // 21: kvd.api.v1.Write.ttl:type_name -> google.protobuf.Duration
-	2,  // 22: kvd.api.v1.CommitRequest.reads:type_name -> kvd.api.v1.Key
-	4,  // 23: kvd.api.v1.CommitRequest.ranges:type_name -> kvd.api.v1.Range
-	30, // 24: kvd.api.v1.CommitRequest.writes:type_name -> kvd.api.v1.Write
-	31, // 25: kvd.api.v1.CommitRequest.fences:type_name -> kvd.api.v1.Fence
-	3,  // 26: kvd.api.v1.CommitRequest.keyspaces:type_name -> kvd.api.v1.Keyspace
-	38, // 27: kvd.api.v1.WatchResponse.events:type_name -> kvd.api.v1.Event
-	1,  // 28: kvd.api.v1.Event.prev:type_name -> kvd.api.v1.Pair
-	68, // 29: kvd.api.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	68, // 30: kvd.api.v1.Lease.ttl:type_name -> google.protobuf.Duration
-	68, // 31: kvd.api.v1.Lease.left:type_name -> google.protobuf.Duration
-	41, // 32: kvd.api.v1.ListLeasesResponse.leases:type_name -> kvd.api.v1.Lease
-	68, // 33: kvd.api.v1.LockRequest.wait:type_name -> google.protobuf.Duration
-	51, // 34: kvd.api.v1.MembersResponse.members:type_name -> kvd.api.v1.Member
-	68, // 35: kvd.api.v1.ElectRequest.wait:type_name -> google.protobuf.Duration
-	51, // 36: kvd.api.v1.LeaderResponse.leader:type_name -> kvd.api.v1.Member
-	58, // 37: kvd.api.v1.NodesResponse.nodes:type_name -> kvd.api.v1.Node
-	61, // 38: kvd.api.v1.ListKeyspacesResponse.keyspaces:type_name -> kvd.api.v1.KeyspaceInfo
-	68, // 39: kvd.api.v1.KeyspaceInfo.retention:type_name -> google.protobuf.Duration
-	63, // 40: kvd.api.v1.CreateKeyspaceRequest.split_at:type_name -> kvd.api.v1.Boundary
-	68, // 41: kvd.api.v1.CreateKeyspaceRequest.retention:type_name -> google.protobuf.Duration
-	66, // 42: kvd.api.v1.ErrorResponse.error:type_name -> kvd.api.v1.Error
-	1,  // 43: kvd.api.v1.Error.actual:type_name -> kvd.api.v1.Pair
-	7,  // 44: kvd.api.v1.Keys.Get:input_type -> kvd.api.v1.GetRequest
-	9,  // 45: kvd.api.v1.Keys.Read:input_type -> kvd.api.v1.ReadRequest
-	11, // 46: kvd.api.v1.Keys.Scan:input_type -> kvd.api.v1.ScanRequest
-	13, // 47: kvd.api.v1.Keys.Count:input_type -> kvd.api.v1.CountRequest
-	15, // 48: kvd.api.v1.Keys.List:input_type -> kvd.api.v1.ListRequest
-	18, // 49: kvd.api.v1.Keys.History:input_type -> kvd.api.v1.HistoryRequest
-	24, // 50: kvd.api.v1.Keys.Put:input_type -> kvd.api.v1.PutRequest
-	25, // 51: kvd.api.v1.Keys.Delete:input_type -> kvd.api.v1.DeleteRequest
-	26, // 52: kvd.api.v1.Keys.DeleteRange:input_type -> kvd.api.v1.DeleteRangeRequest
-	27, // 53: kvd.api.v1.Keys.Add:input_type -> kvd.api.v1.AddRequest
-	21, // 54: kvd.api.v1.Keys.GetTTL:input_type -> kvd.api.v1.GetTTLRequest
-	23, // 55: kvd.api.v1.Keys.RenewTTL:input_type -> kvd.api.v1.RenewTTLRequest
-	32, // 56: kvd.api.v1.Keys.Commit:input_type -> kvd.api.v1.CommitRequest
-	34, // 57: kvd.api.v1.Keys.Outcome:input_type -> kvd.api.v1.OutcomeRequest
-	36, // 58: kvd.api.v1.Keys.Watch:input_type -> kvd.api.v1.WatchRequest
-	28, // 59: kvd.api.v1.Counters.AddIf:input_type -> kvd.api.v1.AddIfRequest
-	39, // 60: kvd.api.v1.Leases.GrantLease:input_type -> kvd.api.v1.GrantLeaseRequest
-	40, // 61: kvd.api.v1.Leases.RenewLease:input_type -> kvd.api.v1.LeaseRequest
-	40, // 62: kvd.api.v1.Leases.GetLease:input_type -> kvd.api.v1.LeaseRequest
-	40, // 63: kvd.api.v1.Leases.RevokeLease:input_type -> kvd.api.v1.LeaseRequest
-	42, // 64: kvd.api.v1.Leases.ListLeases:input_type -> kvd.api.v1.ListLeasesRequest
-	44, // 65: kvd.api.v1.Locks.Lock:input_type -> kvd.api.v1.LockRequest
-	46, // 66: kvd.api.v1.Locks.Unlock:input_type -> kvd.api.v1.UnlockRequest
-	47, // 67: kvd.api.v1.Locks.GetLock:input_type -> kvd.api.v1.GetLockRequest
-	50, // 68: kvd.api.v1.Groups.Join:input_type -> kvd.api.v1.MemberRequest
-	50, // 69: kvd.api.v1.Groups.UpdateMember:input_type -> kvd.api.v1.MemberRequest
-	49, // 70: kvd.api.v1.Groups.Members:input_type -> kvd.api.v1.GroupRequest
-	49, // 71: kvd.api.v1.Groups.WatchMembers:input_type -> kvd.api.v1.GroupRequest
-	53, // 72: kvd.api.v1.Groups.Elect:input_type -> kvd.api.v1.ElectRequest
-	54, // 73: kvd.api.v1.Groups.Resign:input_type -> kvd.api.v1.ResignRequest
-	49, // 74: kvd.api.v1.Groups.Leader:input_type -> kvd.api.v1.GroupRequest
-	49, // 75: kvd.api.v1.Groups.WatchLeader:input_type -> kvd.api.v1.GroupRequest
-	56, // 76: kvd.api.v1.Cluster.Nodes:input_type -> kvd.api.v1.NodesRequest
-	59, // 77: kvd.api.v1.Keyspaces.ListKeyspaces:input_type -> kvd.api.v1.ListKeyspacesRequest
-	62, // 78: kvd.api.v1.Keyspaces.CreateKeyspace:input_type -> kvd.api.v1.CreateKeyspaceRequest
-	8,  // 79: kvd.api.v1.Keys.Get:output_type -> kvd.api.v1.GetResponse
-	10, // 80: kvd.api.v1.Keys.Read:output_type -> kvd.api.v1.ReadResponse
-	12, // 81: kvd.api.v1.Keys.Scan:output_type -> kvd.api.v1.ScanResponse
-	14, // 82: kvd.api.v1.Keys.Count:output_type -> kvd.api.v1.CountResponse
-	16, // 83: kvd.api.v1.Keys.List:output_type -> kvd.api.v1.ListResponse
-	19, // 84: kvd.api.v1.Keys.History:output_type -> kvd.api.v1.HistoryResponse
-	33, // 85: kvd.api.v1.Keys.Put:output_type -> kvd.api.v1.CommitResponse
-	33, // 86: kvd.api.v1.Keys.Delete:output_type -> kvd.api.v1.CommitResponse
-	33, // 87: kvd.api.v1.Keys.DeleteRange:output_type -> kvd.api.v1.CommitResponse
-	29, // 88: kvd.api.v1.Keys.Add:output_type -> kvd.api.v1.AddResponse
-	22, // 89: kvd.api.v1.Keys.GetTTL:output_type -> kvd.api.v1.GetTTLResponse
-	33, // 90: kvd.api.v1.Keys.RenewTTL:output_type -> kvd.api.v1.CommitResponse
-	33, // 91: kvd.api.v1.Keys.Commit:output_type -> kvd.api.v1.CommitResponse
-	35, // 92: kvd.api.v1.Keys.Outcome:output_type -> kvd.api.v1.OutcomeResponse
-	37, // 93: kvd.api.v1.Keys.Watch:output_type -> kvd.api.v1.WatchResponse
-	29, // 94: kvd.api.v1.Counters.AddIf:output_type -> kvd.api.v1.AddResponse
-	41, // 95: kvd.api.v1.Leases.GrantLease:output_type -> kvd.api.v1.Lease
-	41, // 96: kvd.api.v1.Leases.RenewLease:output_type -> kvd.api.v1.Lease
-	41, // 97: kvd.api.v1.Leases.GetLease:output_type -> kvd.api.v1.Lease
-	0,  // 98: kvd.api.v1.Leases.RevokeLease:output_type -> kvd.api.v1.Done
-	43, // 99: kvd.api.v1.Leases.ListLeases:output_type -> kvd.api.v1.ListLeasesResponse
-	45, // 100: kvd.api.v1.Locks.Lock:output_type -> kvd.api.v1.Turn
-	0,  // 101: kvd.api.v1.Locks.Unlock:output_type -> kvd.api.v1.Done
-	48, // 102: kvd.api.v1.Locks.GetLock:output_type -> kvd.api.v1.Holder
-	51, // 103: kvd.api.v1.Groups.Join:output_type -> kvd.api.v1.Member
-	51, // 104: kvd.api.v1.Groups.UpdateMember:output_type -> kvd.api.v1.Member
-	52, // 105: kvd.api.v1.Groups.Members:output_type -> kvd.api.v1.MembersResponse
-	52, // 106: kvd.api.v1.Groups.WatchMembers:output_type -> kvd.api.v1.MembersResponse
-	45, // 107: kvd.api.v1.Groups.Elect:output_type -> kvd.api.v1.Turn
-	0,  // 108: kvd.api.v1.Groups.Resign:output_type -> kvd.api.v1.Done
-	55, // 109: kvd.api.v1.Groups.Leader:output_type -> kvd.api.v1.LeaderResponse
-	55, // 110: kvd.api.v1.Groups.WatchLeader:output_type -> kvd.api.v1.LeaderResponse
-	57, // 111: kvd.api.v1.Cluster.Nodes:output_type -> kvd.api.v1.NodesResponse
-	60, // 112: kvd.api.v1.Keyspaces.ListKeyspaces:output_type -> kvd.api.v1.ListKeyspacesResponse
-	64, // 113: kvd.api.v1.Keyspaces.CreateKeyspace:output_type -> kvd.api.v1.CreateKeyspaceResponse
-	79, // [79:114] is the sub-list for method output_type
-	44, // [44:79] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	67, // 0: kvd.api.v1.Pair.expires_at:type_name -> google.protobuf.Timestamp
+	6,  // 1: kvd.api.v1.Expect.between:type_name -> kvd.api.v1.Bounds
+	1,  // 2: kvd.api.v1.GetResponse.pair:type_name -> kvd.api.v1.Pair
+	2,  // 3: kvd.api.v1.ReadRequest.keys:type_name -> kvd.api.v1.Key
+	1,  // 4: kvd.api.v1.ReadResponse.pairs:type_name -> kvd.api.v1.Pair
+	3,  // 5: kvd.api.v1.ReadResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	1,  // 6: kvd.api.v1.ScanResponse.pairs:type_name -> kvd.api.v1.Pair
+	3,  // 7: kvd.api.v1.ScanResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	3,  // 8: kvd.api.v1.CountResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	17, // 9: kvd.api.v1.ListResponse.entries:type_name -> kvd.api.v1.Entry
+	3,  // 10: kvd.api.v1.ListResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	20, // 11: kvd.api.v1.HistoryResponse.versions:type_name -> kvd.api.v1.Version
+	67, // 12: kvd.api.v1.GetTTLResponse.expires_at:type_name -> google.protobuf.Timestamp
+	68, // 13: kvd.api.v1.GetTTLResponse.left:type_name -> google.protobuf.Duration
+	68, // 14: kvd.api.v1.RenewTTLRequest.ttl:type_name -> google.protobuf.Duration
+	5,  // 15: kvd.api.v1.PutRequest.expect:type_name -> kvd.api.v1.Expect
+	68, // 16: kvd.api.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
+	5,  // 17: kvd.api.v1.DeleteRequest.expect:type_name -> kvd.api.v1.Expect
+	68, // 18: kvd.api.v1.AddRequest.ttl:type_name -> google.protobuf.Duration
+	68, // 19: kvd.api.v1.AddIfRequest.ttl:type_name -> google.protobuf.Duration
+	4,  // 20: kvd.api.v1.Write.delete_range:type_name -> kvd.api.v1.Range
+	5,  // 21: kvd.api.v1.Write.expect:type_name -> kvd.api.v1.Expect
+	68, // 22: kvd.api.v1.Write.ttl:type_name -> google.protobuf.Duration
+	2,  // 23: kvd.api.v1.CommitRequest.reads:type_name -> kvd.api.v1.Key
+	4,  // 24: kvd.api.v1.CommitRequest.ranges:type_name -> kvd.api.v1.Range
+	30, // 25: kvd.api.v1.CommitRequest.writes:type_name -> kvd.api.v1.Write
+	31, // 26: kvd.api.v1.CommitRequest.fences:type_name -> kvd.api.v1.Fence
+	3,  // 27: kvd.api.v1.CommitRequest.keyspaces:type_name -> kvd.api.v1.Keyspace
+	38, // 28: kvd.api.v1.WatchResponse.events:type_name -> kvd.api.v1.Event
+	1,  // 29: kvd.api.v1.Event.prev:type_name -> kvd.api.v1.Pair
+	68, // 30: kvd.api.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	68, // 31: kvd.api.v1.Lease.ttl:type_name -> google.protobuf.Duration
+	68, // 32: kvd.api.v1.Lease.left:type_name -> google.protobuf.Duration
+	41, // 33: kvd.api.v1.ListLeasesResponse.leases:type_name -> kvd.api.v1.Lease
+	68, // 34: kvd.api.v1.LockRequest.wait:type_name -> google.protobuf.Duration
+	51, // 35: kvd.api.v1.MembersResponse.members:type_name -> kvd.api.v1.Member
+	68, // 36: kvd.api.v1.ElectRequest.wait:type_name -> google.protobuf.Duration
+	51, // 37: kvd.api.v1.LeaderResponse.leader:type_name -> kvd.api.v1.Member
+	58, // 38: kvd.api.v1.NodesResponse.nodes:type_name -> kvd.api.v1.Node
+	61, // 39: kvd.api.v1.ListKeyspacesResponse.keyspaces:type_name -> kvd.api.v1.KeyspaceInfo
+	68, // 40: kvd.api.v1.KeyspaceInfo.retention:type_name -> google.protobuf.Duration
+	63, // 41: kvd.api.v1.CreateKeyspaceRequest.split_at:type_name -> kvd.api.v1.Boundary
+	68, // 42: kvd.api.v1.CreateKeyspaceRequest.retention:type_name -> google.protobuf.Duration
+	66, // 43: kvd.api.v1.ErrorResponse.error:type_name -> kvd.api.v1.Error
+	1,  // 44: kvd.api.v1.Error.actual:type_name -> kvd.api.v1.Pair
+	7,  // 45: kvd.api.v1.Keys.Get:input_type -> kvd.api.v1.GetRequest
+	9,  // 46: kvd.api.v1.Keys.Read:input_type -> kvd.api.v1.ReadRequest
+	11, // 47: kvd.api.v1.Keys.Scan:input_type -> kvd.api.v1.ScanRequest
+	13, // 48: kvd.api.v1.Keys.Count:input_type -> kvd.api.v1.CountRequest
+	15, // 49: kvd.api.v1.Keys.List:input_type -> kvd.api.v1.ListRequest
+	18, // 50: kvd.api.v1.Keys.History:input_type -> kvd.api.v1.HistoryRequest
+	24, // 51: kvd.api.v1.Keys.Put:input_type -> kvd.api.v1.PutRequest
+	25, // 52: kvd.api.v1.Keys.Delete:input_type -> kvd.api.v1.DeleteRequest
+	26, // 53: kvd.api.v1.Keys.DeleteRange:input_type -> kvd.api.v1.DeleteRangeRequest
+	27, // 54: kvd.api.v1.Keys.Add:input_type -> kvd.api.v1.AddRequest
+	21, // 55: kvd.api.v1.Keys.GetTTL:input_type -> kvd.api.v1.GetTTLRequest
+	23, // 56: kvd.api.v1.Keys.RenewTTL:input_type -> kvd.api.v1.RenewTTLRequest
+	32, // 57: kvd.api.v1.Keys.Commit:input_type -> kvd.api.v1.CommitRequest
+	34, // 58: kvd.api.v1.Keys.Outcome:input_type -> kvd.api.v1.OutcomeRequest
+	36, // 59: kvd.api.v1.Keys.Watch:input_type -> kvd.api.v1.WatchRequest
+	28, // 60: kvd.api.v1.Counters.AddIf:input_type -> kvd.api.v1.AddIfRequest
+	39, // 61: kvd.api.v1.Leases.GrantLease:input_type -> kvd.api.v1.GrantLeaseRequest
+	40, // 62: kvd.api.v1.Leases.RenewLease:input_type -> kvd.api.v1.LeaseRequest
+	40, // 63: kvd.api.v1.Leases.GetLease:input_type -> kvd.api.v1.LeaseRequest
+	40, // 64: kvd.api.v1.Leases.RevokeLease:input_type -> kvd.api.v1.LeaseRequest
+	42, // 65: kvd.api.v1.Leases.ListLeases:input_type -> kvd.api.v1.ListLeasesRequest
+	44, // 66: kvd.api.v1.Locks.Lock:input_type -> kvd.api.v1.LockRequest
+	46, // 67: kvd.api.v1.Locks.Unlock:input_type -> kvd.api.v1.UnlockRequest
+	47, // 68: kvd.api.v1.Locks.GetLock:input_type -> kvd.api.v1.GetLockRequest
+	50, // 69: kvd.api.v1.Groups.Join:input_type -> kvd.api.v1.MemberRequest
+	50, // 70: kvd.api.v1.Groups.UpdateMember:input_type -> kvd.api.v1.MemberRequest
+	49, // 71: kvd.api.v1.Groups.Members:input_type -> kvd.api.v1.GroupRequest
+	49, // 72: kvd.api.v1.Groups.WatchMembers:input_type -> kvd.api.v1.GroupRequest
+	53, // 73: kvd.api.v1.Groups.Elect:input_type -> kvd.api.v1.ElectRequest
+	54, // 74: kvd.api.v1.Groups.Resign:input_type -> kvd.api.v1.ResignRequest
+	49, // 75: kvd.api.v1.Groups.Leader:input_type -> kvd.api.v1.GroupRequest
+	49, // 76: kvd.api.v1.Groups.WatchLeader:input_type -> kvd.api.v1.GroupRequest
+	56, // 77: kvd.api.v1.Cluster.Nodes:input_type -> kvd.api.v1.NodesRequest
+	59, // 78: kvd.api.v1.Keyspaces.ListKeyspaces:input_type -> kvd.api.v1.ListKeyspacesRequest
+	62, // 79: kvd.api.v1.Keyspaces.CreateKeyspace:input_type -> kvd.api.v1.CreateKeyspaceRequest
+	8,  // 80: kvd.api.v1.Keys.Get:output_type -> kvd.api.v1.GetResponse
+	10, // 81: kvd.api.v1.Keys.Read:output_type -> kvd.api.v1.ReadResponse
+	12, // 82: kvd.api.v1.Keys.Scan:output_type -> kvd.api.v1.ScanResponse
+	14, // 83: kvd.api.v1.Keys.Count:output_type -> kvd.api.v1.CountResponse
+	16, // 84: kvd.api.v1.Keys.List:output_type -> kvd.api.v1.ListResponse
+	19, // 85: kvd.api.v1.Keys.History:output_type -> kvd.api.v1.HistoryResponse
+	33, // 86: kvd.api.v1.Keys.Put:output_type -> kvd.api.v1.CommitResponse
+	33, // 87: kvd.api.v1.Keys.Delete:output_type -> kvd.api.v1.CommitResponse
+	33, // 88: kvd.api.v1.Keys.DeleteRange:output_type -> kvd.api.v1.CommitResponse
+	29, // 89: kvd.api.v1.Keys.Add:output_type -> kvd.api.v1.AddResponse
+	22, // 90: kvd.api.v1.Keys.GetTTL:output_type -> kvd.api.v1.GetTTLResponse
+	33, // 91: kvd.api.v1.Keys.RenewTTL:output_type -> kvd.api.v1.CommitResponse
+	33, // 92: kvd.api.v1.Keys.Commit:output_type -> kvd.api.v1.CommitResponse
+	35, // 93: kvd.api.v1.Keys.Outcome:output_type -> kvd.api.v1.OutcomeResponse
+	37, // 94: kvd.api.v1.Keys.Watch:output_type -> kvd.api.v1.WatchResponse
+	29, // 95: kvd.api.v1.Counters.AddIf:output_type -> kvd.api.v1.AddResponse
+	41, // 96: kvd.api.v1.Leases.GrantLease:output_type -> kvd.api.v1.Lease
+	41, // 97: kvd.api.v1.Leases.RenewLease:output_type -> kvd.api.v1.Lease
+	41, // 98: kvd.api.v1.Leases.GetLease:output_type -> kvd.api.v1.Lease
+	0,  // 99: kvd.api.v1.Leases.RevokeLease:output_type -> kvd.api.v1.Done
+	43, // 100: kvd.api.v1.Leases.ListLeases:output_type -> kvd.api.v1.ListLeasesResponse
+	45, // 101: kvd.api.v1.Locks.Lock:output_type -> kvd.api.v1.Turn
+	0,  // 102: kvd.api.v1.Locks.Unlock:output_type -> kvd.api.v1.Done
+	48, // 103: kvd.api.v1.Locks.GetLock:output_type -> kvd.api.v1.Holder
+	51, // 104: kvd.api.v1.Groups.Join:output_type -> kvd.api.v1.Member
+	51, // 105: kvd.api.v1.Groups.UpdateMember:output_type -> kvd.api.v1.Member
+	52, // 106: kvd.api.v1.Groups.Members:output_type -> kvd.api.v1.MembersResponse
+	52, // 107: kvd.api.v1.Groups.WatchMembers:output_type -> kvd.api.v1.MembersResponse
+	45, // 108: kvd.api.v1.Groups.Elect:output_type -> kvd.api.v1.Turn
+	0,  // 109: kvd.api.v1.Groups.Resign:output_type -> kvd.api.v1.Done
+	55, // 110: kvd.api.v1.Groups.Leader:output_type -> kvd.api.v1.LeaderResponse
+	55, // 111: kvd.api.v1.Groups.WatchLeader:output_type -> kvd.api.v1.LeaderResponse
+	57, // 112: kvd.api.v1.Cluster.Nodes:output_type -> kvd.api.v1.NodesResponse
+	60, // 113: kvd.api.v1.Keyspaces.ListKeyspaces:output_type -> kvd.api.v1.ListKeyspacesResponse
+	64, // 114: kvd.api.v1.Keyspaces.CreateKeyspace:output_type -> kvd.api.v1.CreateKeyspaceResponse
+	80, // [80:115] is the sub-list for method output_type
+	45, // [45:80] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_proto_apipb_api_proto_init() }

@@ -79,6 +79,7 @@ type KeysClient interface {
 	// DeleteRange deletes all keys in a range in one transaction, so at most 100,000 of them.
 	DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Add adds to the decimal integer in a key, and returns the sum. A missing key counts as 0.
+	// By default, the key keeps its TTL and its lease.
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error)
 	// GetTTL returns the time at which a key expires, and the time left until then.
 	GetTTL(ctx context.Context, in *GetTTLRequest, opts ...grpc.CallOption) (*GetTTLResponse, error)
@@ -287,6 +288,7 @@ type KeysServer interface {
 	// DeleteRange deletes all keys in a range in one transaction, so at most 100,000 of them.
 	DeleteRange(context.Context, *DeleteRangeRequest) (*CommitResponse, error)
 	// Add adds to the decimal integer in a key, and returns the sum. A missing key counts as 0.
+	// By default, the key keeps its TTL and its lease.
 	Add(context.Context, *AddRequest) (*AddResponse, error)
 	// GetTTL returns the time at which a key expires, and the time left until then.
 	GetTTL(context.Context, *GetTTLRequest) (*GetTTLResponse, error)

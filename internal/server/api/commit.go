@@ -147,9 +147,12 @@ func (t *transaction) count(ctx context.Context, keyspace string, key []byte, r 
 
 // malformed returns what is wrong with a write, or "" if nothing is.
 func malformed(w *apipb.Write) string {
-	expires := w.Ttl != nil || w.Lease != nil || w.KeepTtl
+	expires := w.Ttl != nil || w.Lease != nil || w.KeepTtl || w.NoTtl
 	switch op := w.Op.(type) {
 	case *apipb.Write_Value, *apipb.Write_Add:
+		if w.NoTtl && (w.Ttl != nil || w.Lease != nil || w.KeepTtl) {
+			return "no_ttl cannot be combined with ttl, lease or keep_ttl"
+		}
 		expires = false
 	case *apipb.Write_Delete:
 		if !op.Delete {
@@ -169,7 +172,7 @@ func malformed(w *apipb.Write) string {
 	}
 	switch {
 	case expires:
-		return "ttl, lease and keep_ttl apply only to value and add"
+		return "ttl, lease, keep_ttl and no_ttl apply only to value and add"
 	case w.Expect != nil && w.Expect.Is == nil:
 		return "expect must have exists, version or value"
 	case w.Expect.GetBetween() != nil:
@@ -321,13 +324,16 @@ func (t *transaction) lease(id int64) *client.Lease {
 	return t.leases[id]
 }
 
-// lifetimeOf returns the options that make the key of w expire. lease may be nil.
+// lifetimeOf returns the options that say when the key of w expires. lease may be nil.
 func lifetimeOf(w *apipb.Write, lease *client.Lease) (options []client.WriteOption) {
 	if w.Ttl != nil {
 		options = append(options, client.WithTTL(w.Ttl.AsDuration()))
 	}
 	if w.KeepTtl {
 		options = append(options, client.KeepTTL())
+	}
+	if w.NoTtl {
+		options = append(options, client.NoTTL())
 	}
 	if lease != nil {
 		options = append(options, client.WithLease(lease))

@@ -18,7 +18,7 @@ func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) erro
 	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool {
 		return w.Expect == nil || w.Expect.GetBetween() != nil
 	})
-	pairs, err := readAll(ctx, conditional, t.request.GetKeyspace(), tx.In)
+	pairs, err := readAll(conditional, t.request.GetKeyspace(), readerOf(ctx, tx.In))
 	var first kv.Key // the full key of the failure that takes precedence
 	var failure error
 	for i, p := range pairs {

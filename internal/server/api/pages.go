@@ -152,6 +152,9 @@ func (h handlers) Scan(ctx context.Context, m *apipb.ScanRequest) (*apipb.ScanRe
 	default:
 		r = intersect(r, client.Range{Start: kv.Key(p.last).Next()})
 	}
+	if m.WithExpiry {
+		p.options = append(p.options, client.WithExpiry())
+	}
 	a := &apipb.ScanResponse{}
 	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.GetKeyspace(), p.at, func(s *client.Snapshot) (err error) {
 		a.Pairs, err = fill(ctx, &p, s.Scan(ctx, r, p.options...), func(x client.Pair) (*apipb.Pair, int) {

@@ -80,7 +80,17 @@ func valueIf(shown bool, value []byte) []byte {
 }
 
 func pairMessage(p client.Pair, keysOnly bool) *apipb.Pair {
-	return &apipb.Pair{Key: p.Key, Value: valueIf(p.Version != 0 && !keysOnly, p.Value), Version: uint64(p.Version)}
+	return &apipb.Pair{
+		Key: p.Key, Value: valueIf(p.Version != 0 && !keysOnly, p.Value), Version: uint64(p.Version),
+		ExpiresAt: expiryMessage(p),
+	}
+}
+
+func expiryMessage(p client.Pair) *timestamppb.Timestamp {
+	if p.Expires.IsZero() {
+		return nil
+	}
+	return timestamppb.New(p.Expires)
 }
 
 // fresh runs a read, and runs it again if its keyspace was not found. The client lives as long as
@@ -127,7 +137,11 @@ func (s *Service) view(
 
 // Get implements apipb.KeysServer.
 func (h handlers) Get(ctx context.Context, m *apipb.GetRequest) (*apipb.GetResponse, error) {
-	p, err := h.in(m.GetKeyspace()).Get(ctx, m.Key, client.WithBound(boundAt(m.At)))
+	options := []client.ReadOption{client.WithBound(boundAt(m.At))}
+	if m.WithExpiry {
+		options = append(options, client.WithExpiry())
+	}
+	p, err := h.in(m.GetKeyspace()).Get(ctx, m.Key, options...)
 	switch {
 	case errors.Is(err, client.ErrNotFound):
 		return &apipb.GetResponse{}, nil
@@ -138,7 +152,23 @@ func (h handlers) Get(ctx context.Context, m *apipb.GetRequest) (*apipb.GetRespo
 }
 
 // Read implements apipb.KeysServer.
-func (h handlers) Read(ctx context.Context, m *apipb.ReadRequest) (a *apipb.ReadResponse, err error) {
+func (h handlers) Read(ctx context.Context, m *apipb.ReadRequest) (*apipb.ReadResponse, error) {
+	a, err := h.read(ctx, m)
+	if err != nil || !m.WithExpiry {
+		return a, err
+	}
+	// The gets of a snapshot have no options, so the expiry times take a second read of the same state.
+	at := client.WithBound(boundAt(a.ReadTimestamp))
+	pairs, err := readAll(m.Keys, m.GetKeyspace(), func(keyspace string, keys [][]byte) ([]client.Pair, error) {
+		return h.in(keyspace).GetMany(ctx, keys, at, client.WithExpiry())
+	})
+	for i, p := range pairs {
+		a.Pairs[i].ExpiresAt = expiryMessage(p)
+	}
+	return a, err
+}
+
+func (h handlers) read(ctx context.Context, m *apipb.ReadRequest) (a *apipb.ReadResponse, err error) {
 	if m.ForUpdate {
 		return h.readForUpdate(ctx, m)
 	}
@@ -149,7 +179,7 @@ func (h handlers) Read(ctx context.Context, m *apipb.ReadRequest) (a *apipb.Read
 	var pairs []client.Pair
 	a = &apipb.ReadResponse{}
 	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.GetKeyspace(), m.At, func(s *client.Snapshot) (err error) {
-		pairs, err = readAll(ctx, m.Keys, m.GetKeyspace(), s.In)
+		pairs, err = readAll(m.Keys, m.GetKeyspace(), readerOf(ctx, s.In))
 		return err
 	})
 	for _, p := range pairs {
@@ -164,10 +194,16 @@ type keyed interface {
 	GetKey() []byte
 }
 
+// manyReader reads keys of one keyspace.
+type manyReader func(keyspace string, keys [][]byte) ([]client.Pair, error)
+
+// readerOf returns the manyReader of a snapshot or a transaction.
+func readerOf[R client.Reader](ctx context.Context, in func(string) R) manyReader {
+	return func(keyspace string, keys [][]byte) ([]client.Pair, error) { return in(keyspace).GetMany(ctx, keys...) }
+}
+
 // readAll returns a pair for each key, with one read for each keyspace.
-func readAll[K keyed, R client.Reader](
-	ctx context.Context, keys []K, keyspace string, in func(string) R,
-) ([]client.Pair, error) {
+func readAll[K keyed](keys []K, keyspace string, read manyReader) ([]client.Pair, error) {
 	places := map[string][]int{}
 	for i, k := range keys {
 		name := cmp.Or(k.GetKeyspace(), keyspace, client.KeyspaceDefault)
@@ -179,7 +215,7 @@ func readAll[K keyed, R client.Reader](
 		for i, place := range at {
 			batch[i] = keys[place].GetKey()
 		}
-		found, err := in(name).GetMany(ctx, batch...)
+		found, err := read(name, batch)
 		if err != nil {
 			return nil, err
 		}

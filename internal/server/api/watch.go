@@ -116,6 +116,9 @@ func (w *watcher) add(e client.Event) error {
 		m := &apipb.Event{
 			Key: e.Pair.Key, Value: valueIf(!deleted, e.Pair.Value), Version: uint64(e.Pair.Version), Deleted: deleted,
 		}
+		if e.Expired {
+			m.Expired = new(true)
+		}
 		w.cost += memory.RowCost(len(m.Key) + len(m.Value))
 		if e.Prev != nil {
 			m.Prev = pairMessage(*e.Prev, false)

@@ -49,7 +49,7 @@ func (h handlers) Add(ctx context.Context, m *apipb.AddRequest) (*apipb.AddRespo
 func (h handlers) AddIf(ctx context.Context, m *apipb.AddIfRequest) (*apipb.AddResponse, error) {
 	plain := &apipb.AddRequest{
 		Keyspace: m.Keyspace, Key: m.Key, Delta: m.Delta, Ttl: m.Ttl,
-		KeepTtl: m.KeepTtl, IdempotencyKey: m.IdempotencyKey,
+		KeepTtl: m.KeepTtl, NoTtl: m.NoTtl, IdempotencyKey: m.IdempotencyKey,
 	}
 	return h.add(ctx, plain,
 		&apipb.Expect{Is: &apipb.Expect_Between{Between: &apipb.Bounds{AtLeast: m.AtLeast, AtMost: m.AtMost}}})
@@ -61,9 +61,9 @@ func (h handlers) add(ctx context.Context, m *apipb.AddRequest, want *apipb.Expe
 		delta = *m.Delta
 	}
 	c, w := h.in(m.GetKeyspace()), &apipb.Write{
-		Key: m.Key, Op: &apipb.Write_Add{Add: delta}, Expect: want, Ttl: m.Ttl, KeepTtl: m.KeepTtl,
+		Key: m.Key, Op: &apipb.Write_Add{Add: delta}, Expect: want, Ttl: m.Ttl, KeepTtl: m.KeepTtl, NoTtl: m.NoTtl,
 	}
-	if m.IdempotencyKey == nil && want == nil {
+	if m.IdempotencyKey == nil && want == nil && malformed(w) == "" {
 		sum, done, err := c.Add(ctx, m.Key, delta, lifetimeOf(w, nil)...)
 		return &apipb.AddResponse{Sum: sum, Timestamp: uint64(done.Timestamp)}, err
 	}

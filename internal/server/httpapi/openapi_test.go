@@ -172,6 +172,7 @@ func (g generator) operation(r route, m protoreflect.MethodDescriptor) object {
 	case r.call == apipb.Keys_Put_FullMethodName:
 		o["requestBody"] = object{"description": "The value.", "content": content("application/octet-stream", binary)}
 	case r.call == apipb.Keys_Get_FullMethodName:
+		ok["headers"].(object)["Kvd-Expires-At"] = object{"description": "With with_expiry: when the key expires, in RFC 3339, if it has a TTL.", "schema": text}
 		delete(g.schemas, string(m.Output().Name()))
 		ok["content"], responses["304"] = content("application/octet-stream", binary), object{"description": "The key has the version in If-None-Match."}
 	case m.IsStreamingServer():

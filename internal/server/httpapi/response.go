@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -50,6 +51,9 @@ func (x *exchange) sendValue(p *apipb.Pair) {
 	}
 	h := x.w.Header()
 	h.Set("ETag", etag(p.Version))
+	if p.ExpiresAt != nil {
+		h.Set("Kvd-Expires-At", p.ExpiresAt.AsTime().Format(time.RFC3339Nano))
+	}
 	switch match := x.r.Header.Values("If-Match"); {
 	case len(match) > 0 && !matches(match, p.Version):
 		x.fail(kv.Errorf(kv.Expectation, "the key has version %d", p.Version))

@@ -210,6 +210,13 @@ func ttls(s caller) {
 	first = expiry("ttl/n")
 	s.equal(s.must("POST", "shop/counters/ttl/n", `{"delta":"-5","ttl":"1h","keep_ttl":true}`, "Idempotency-Key", "ttl").get("sum"), -4)
 	s.equal(expiry("ttl/n"), first)
+	s.must("POST", "shop/counters/ttl/n", "")
+	s.must("POST", "shop/commit", `{"writes":[{"key":"ttl/n","add":"1"}]}`)
+	s.equal(s.must("GET", "shop/keys?prefix=ttl/n&with_expiry", "").get("pairs.0.expires_at"), first)
+	s.equal(s.must("POST", "shop/read", `{"keys":[{"key":"ttl/n"}],"with_expiry":true}`).get("pairs.0.expires_at"), first)
+	s.fails("400 invalid", "POST", "shop/counters/ttl/n?no_ttl&ttl=1h", "")
+	s.must("POST", "shop/counters/ttl/n?no_ttl", "")
+	s.equal(expiry("ttl/n"), "<nil>")
 
 	s.must("PUT", "shop/keys/ttl/short?ttl=1ms", "1")
 	s.gone("ttl/short")

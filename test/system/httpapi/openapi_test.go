@@ -97,8 +97,8 @@ func (d *description) responseSchema(a *http.Response) (schema any, _ error) {
 	if response == nil {
 		return nil, fmt.Errorf("the status %d is not declared", a.StatusCode)
 	}
-	for name := range d.resolve(response["headers"]) {
-		if a.Header.Get(name) == "" {
+	for name, header := range d.resolve(response["headers"]) {
+		if at(header, "required") == true && a.Header.Get(name) == "" {
 			return nil, fmt.Errorf("the header %s is missing", name)
 		}
 	}

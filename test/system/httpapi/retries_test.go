@@ -53,7 +53,6 @@ func retryOverHTTP(admin caller) {
 	s.outlastWriter("slow/hot", func(token string, work func()) (string, bool) {
 		at := s.must("GET", "hashed/keys?prefix=slow/", "").state()
 		work()
-		// The addition reads its key, which shares the partition of the hot key.
 		r := s.send("POST", "hashed/commit", `{`+at+`"ranges":[{"prefix":"slow/"}],"writes":[{"key":"slow/c","add":"1","ttl":"1h"}],"retry_token":"`+token+`"}`,
 			"Idempotency-Key", rand.Text())
 		if r.StatusCode == http.StatusOK {

@@ -26,8 +26,8 @@ func grants(admin caller) {
 	for _, line := range []string{
 		"GET shop/keys/secret", "GET shop/keys", "GET shop/keys?prefix=app", "GET hashed/keys", "GET shop/count", "GET shop/list", "GET shop/history/secret",
 		"GET shop/ttl/secret", "PUT shop/ttl/shown/a?ttl=1h", "PUT shop/keys/shown/a", "DELETE shop/keys/secret", "DELETE shop/keys?all",
-		"POST shop/counters/secret", "GET shop/watch", "GET shop/watch?initial&prefix=secret", "GET _expiry/keys", "GET _requests/keys", "PUT _requests/keys/a",
-		"PUT _expiry/keys/a", "GET _locks/job", "GET _groups/g/members", "GET _groups/g/leader", "GET _groups/g/watch/members", "GET _groups/g/watch/leader",
+		"POST shop/counters/secret", "GET shop/watch", "GET shop/watch?initial&prefix=secret", "GET _requests/keys", "PUT _requests/keys/a",
+		"GET _locks/job", "GET _groups/g/members", "GET _groups/g/leader", "GET _groups/g/watch/members", "GET _groups/g/watch/leader",
 	} {
 		method, path, _ := strings.Cut(line, " ")
 		s.fails("403 denied", method, path, "")
