@@ -87,16 +87,15 @@ func (c *invocation) runImport(
 ) (transfer.Summary, error) {
 	searching, cancel := context.WithTimeout(ctx, timeCheckMax)
 	defer cancel()
-	removals, failed := transfer.TrackRemovals(searching, db)
+	removals, failed := transfer.TrackRemovals(searching, db, o.OpTimeout)
 	if failed == nil {
-		o.Written = func(item *transfer.Item) { removals.Wrote(item.Key, !item.Expires.IsZero()) }
+		defer removals.Close()
+		o.Written = func(item *transfer.Item) { removals.Wrote(ctx, item.Key, !item.Expires.IsZero()) }
 	}
 	sum, err := transfer.Import(ctx, transfer.KeyspaceOf(db), all, o)
 	var n int64
 	if failed == nil {
-		counting, cancel := c.within(ctx)
-		defer cancel()
-		n, failed = removals.Count(counting)
+		n, failed = removals.Count(ctx)
 	}
 	switch {
 	case failed == nil && n > 0:
@@ -110,7 +109,8 @@ func (c *invocation) runImport(
 func runVerify(ctx context.Context, db *client.Client, all items, o transfer.Options) (transfer.Summary, error) {
 	searching, cancel := context.WithTimeout(ctx, timeCheckMax)
 	defer cancel()
-	if expiring, err := transfer.TrackRemovals(searching, db); err == nil { // otherwise each key is looked up
+	if expiring, err := transfer.TrackRemovals(searching, db, o.OpTimeout); err == nil { // else each key is looked up
+		expiring.Close()
 		o.Permanent = expiring.Permanent
 	}
 	return transfer.Verify(ctx, transfer.KeyspaceOf(db), all, o)

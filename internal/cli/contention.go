@@ -29,28 +29,16 @@ func addWithin(
 	if limits[0] > limits[1] {
 		return 0, client.Commit{}, usage("--if-at-least must not exceed --if-at-most")
 	}
-	want := client.Between(limits[0], limits[1])
-	if l.given() {
-		if err := outsideTransaction(c, "add with --ttl, --keep-ttl or --lease"); err != nil {
-			return 0, client.Commit{}, err
-		}
-	}
-	if c.app.session != nil {
-		tx := c.app.session.In(c.globals.keyspace)
-		var done client.Commit
-		if bounded {
-			done, err = tx.AddIf(key, want, n)
-		} else {
-			done, err = tx.Add(key, n)
-		}
-		return 0, done, err
-	}
 	opts, err := l.options(ctx, c)
 	if err != nil {
 		return 0, client.Commit{}, err
 	}
 	if bounded {
-		opts = append(opts, client.If(want))
+		opts = append(opts, client.If(client.Between(limits[0], limits[1])))
+	}
+	if c.app.session != nil {
+		done, err := c.app.session.In(c.globals.keyspace).Add(key, n, opts...)
+		return 0, done, err
 	}
 	db, err := c.client(ctx)
 	if err != nil {

@@ -219,7 +219,8 @@ func newAdd(c *invocation) *cobra.Command {
 		Use:   "add KEY N",
 		Short: "Add N to a key that holds a decimal integer; a missing key counts as 0",
 		Long: `add adds N to the decimal integer stored in KEY and prints the sum. A missing key counts as 0.
-With --keep-ttl and --ttl, the key counts within a fixed window of time, as a rate limiter does.
+The key keeps its TTL and lease, unless --no-ttl, --ttl or --lease is given. With --keep-ttl and --ttl,
+it counts within a fixed window of time, as a rate limiter does.
 
 In a transaction, add does not read the key, so transactions that only add to it do not conflict. It
 therefore prints no sum, and the commit fails if the stored value is not an integer or is out of bounds.
@@ -243,7 +244,10 @@ An addition with bounds must be the transaction's first write of its key.`,
 				if err != nil {
 					return err
 				}
-				flags.warnOfRemoval(ctx, c, words[0], done)
+				// An addition removes a lifetime that is still in the expiry index of cluster version 12.
+				if db, _ := c.client(ctx); flags.none || db.Admin().Router().LifetimesFrom(db.Keyspace()) == 0 {
+					flags.warnOfRemoval(ctx, c, words[0], done)
+				}
 				if done.Timestamp == client.Buffered { // the sum is unknown until the commit
 					return c.written(words[0], done)
 				}

@@ -19,7 +19,7 @@ import (
 func newGet(c *invocation) *cobra.Command {
 	var bound boundFlags
 	var out string
-	var forUpdate bool
+	var forUpdate, expiry bool
 	cmd := &cobra.Command{
 		Use:               "get KEY...",
 		Short:             "Read keys from one consistent snapshot; exit code 3 if a key is missing",
@@ -36,15 +36,17 @@ func newGet(c *invocation) *cobra.Command {
 				return err
 			case out != "" && len(keys) > 1:
 				return usage("--out needs exactly one key; use export --to-dir to write several values")
+			case expiry && (out != "" || forUpdate):
+				return usage("--with-expiry cannot be combined with --out or --for-update")
 			case forUpdate && (len(keys) > 1 || b != query.Bound{}):
 				return usage("--for-update takes exactly one key, and none of --peek, --at, --stale-by and --max-stale")
 			}
 			if err := bound.check(cmd.Context(), c); err != nil {
 				return err
 			}
-			if len(keys) > 1 {
+			if len(keys) > 1 || expiry {
 				return c.withClient(cmd, func(ctx context.Context, db *client.Client) error {
-					return c.getSeveral(ctx, db, keys, b)
+					return c.getSeveral(ctx, db, keys, b, expiry)
 				})
 			}
 			return c.withData(cmd, func(ctx context.Context, d opentx.Data) error {
@@ -61,6 +63,7 @@ func newGet(c *invocation) *cobra.Command {
 	}
 	bound.add(cmd.Flags())
 	bound.addPeek(cmd.Flags())
+	addWithExpiry(cmd, &expiry)
 	cmd.Flags().BoolVar(&forUpdate, "for-update", false, "in a transaction, make younger writers of the key wait for the commit, for at most 0.2 s")
 	cmd.Flags().StringVar(&out, "out", "", "`FILE` write only the exact bytes of the value to this file (- for standard output)")
 	return cmd
@@ -80,17 +83,23 @@ func (c *invocation) writeValue(file string, value []byte) error {
 
 // getSeveral prints the keys that exist in the same form as scan, and returns an error that lists
 // the missing keys.
-func (c *invocation) getSeveral(ctx context.Context, db *client.Client, keys [][]byte, b query.Bound) error {
-	found, err := c.view(ctx, db, keys, b)
+func (c *invocation) getSeveral(
+	ctx context.Context, db *client.Client, keys [][]byte, b query.Bound, expiry bool,
+) error {
+	read := c.view
+	if expiry {
+		read = c.readWithExpiry
+	}
+	found, err := read(ctx, db, keys, b)
 	if err != nil {
 		return err
 	}
-	l := c.list().Like(pairRecord(client.Pair{}))
+	l := c.list().Like(withExpiry(pairRecord(client.Pair{}), client.Pair{}, expiry))
 	var missing []string
 	for i, p := range found {
 		if p.Version == 0 {
 			missing = append(missing, literal.Format(keys[i]))
-		} else if err := l.Row(c.rowOf(p, false)); err != nil {
+		} else if err := l.Row(withExpiry(c.rowOf(p, false), p, expiry)); err != nil {
 			return err
 		}
 	}
@@ -98,6 +107,15 @@ func (c *invocation) getSeveral(ctx context.Context, db *client.Client, keys [][
 		return err
 	}
 	return kv.Errorf(kv.NotFound, "%s not found: %s", plural(int64(len(missing)), "key"), strings.Join(missing, " "))
+}
+
+func (c *invocation) readWithExpiry(
+	ctx context.Context, db *client.Client, keys [][]byte, b query.Bound,
+) ([]client.Pair, error) {
+	if err := outsideTransaction(c, "get --with-expiry"); err != nil {
+		return nil, err
+	}
+	return db.GetMany(ctx, keys, b.Option(), client.WithExpiry())
 }
 
 // view reads keys in the open transaction, or from a snapshot if there is none. A missing key has

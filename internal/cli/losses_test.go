@@ -8,12 +8,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // TestLossesNeedAFlag runs each transfer that leaves out or alters data, without and with the flag that
 // accepts it.
-func TestLossesNeedAFlag(t *testing.T) {
-	a := servingApp(t)
+func TestLossesNeedAFlag(t *testing.T) { eachVersion(t, lossesNeedAFlag) }
+
+func lossesNeedAFlag(t *testing.T, a *testApp) {
 	database, err := os.ReadFile(etcdSnapshot)
 	if err != nil {
 		t.Fatal(err)
@@ -91,19 +94,27 @@ func TestLossesNeedAFlag(t *testing.T) {
 	a.expect(t, "verify --jsonl expiring", exitOK, `"verified":1`)
 }
 
-// TestImportReportsOnlyRemovedTTLs covers both ways to find the expiring keys: the scan of the index, and
-// the lookups with which a small keyspace avoids a large index.
-func TestImportReportsOnlyRemovedTTLs(t *testing.T) {
-	a := servingApp(t)
+// eachVersion runs a test on a new cluster, and on one that keeps its lifetimes in the expiry index.
+func eachVersion(t *testing.T, test func(*testing.T, *testApp)) {
+	for _, version := range []kv.Version{kv.VersionNewest, kv.VersionSafeDefaults - 1} {
+		t.Run(fmt.Sprint(version), func(t *testing.T) { test(t, servingAppAt(t, version)) })
+	}
+}
+
+// TestImportReportsOnlyRemovedTTLs runs beside many TTLs in another keyspace, and then in a keyspace that
+// is too large for a scan.
+func TestImportReportsOnlyRemovedTTLs(t *testing.T) { eachVersion(t, importReportsOnlyRemovedTTLs) }
+
+func importReportsOnlyRemovedTTLs(t *testing.T, a *testApp) {
 	t.Chdir(t.TempDir())
 	write(t, "rows", "key,value\na,1\nb,1\nc,1\n")
 	var many strings.Builder
-	for i := range 3000 {
+	for i := range 10_000 {
 		fmt.Fprintf(&many, `{"key":"%d","value":"","kvd_expires":"2100-01-01T00:00:00Z"}`+"\n", i)
 	}
 	write(t, "many", many.String())
 	a.must(t, "keyspace", "create", "sessions")
-	for range 2 {
+	for _, next := range []string{"sessions", "default", ""} {
 		a.must(t, "put", "a", "0", "--ttl", "1h")
 		a.must(t, "put", "b", "0", "--ttl", "1h")
 		a.must(t, "del", "b")
@@ -112,7 +123,9 @@ func TestImportReportsOnlyRemovedTTLs(t *testing.T) {
 				t.Errorf("exit code %d, %q; want %q", code, talk, want)
 			}
 		}
-		a.must(t, "import", "--jsonl", "many", "--keyspace", "sessions")
+		if next != "" {
+			a.must(t, "import", "--jsonl", "many", "--keyspace", next)
+		}
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvd-db/kvd/client/kvtest"
+	heldtest "github.com/kvd-db/kvd/internal/testkit/held"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // commandsOf returns every command that does not merely group others, by path.
@@ -45,11 +47,13 @@ func (t *testApp) runScript(text string, flags ...string) (string, int) {
 	return out + talk, code
 }
 
-func servingApp(t *testing.T) *testApp {
+func servingApp(t *testing.T) *testApp { return servingAppAt(t, kv.VersionNewest) }
+
+func servingAppAt(t *testing.T, version kv.Version) *testApp {
 	if testing.Short() {
 		t.Skip("it starts a node")
 	}
-	a := newRealApp(t, kvtest.NewServer(t).Target())
+	a := newRealApp(t, kvtest.NewServer(&heldtest.TB{TB: t, Version: version}).Target())
 	a.defaults.timeout = time.Minute
 	return a
 }
@@ -101,14 +105,14 @@ func TestEveryDataFlagHasAnEffect(t *testing.T) {
 		"ttl": "1h", "lease": "1", "out": "file", "to-dir": "dir", "expect-value": "9", "expect-version": old,
 		"value-file": "missing", "if-at-least": "9", "if-at-most": "0",
 	}
-	varying := regexp.MustCompile(`[0-9a-f]{15,}|tx ....|\d{4}-[-\d:.T]+Z|"(left_ms|seconds)":[\d.]+`)
+	varying := regexp.MustCompile(`[0-9a-f]{15,}|tx ....|\d{4}-[-\d:.T]+Z|"seconds":[\d.]+|"left_ms":(\d)[\d.]*`)
 	observe := func(script string) string {
 		if got, code := a.runScript("begin\nput a 2 --ttl 1d\nput b/c 3 --no-ttl\ncommit"); code != 0 {
 			t.Fatal(got)
 		}
 		got, _ := a.runScript(script)
 		stored, _ := a.runScript("scan\nttl a")
-		return varying.ReplaceAllString(got+stored, "")
+		return varying.ReplaceAllString(got+stored, "$1") // the first digit tells an hour from a day
 	}
 	for path, cmd := range commandsOf(modeScript) {
 		if cmd.GroupID != dataGroup && path != "export" || path == "watch" {
@@ -119,7 +123,7 @@ func TestEveryDataFlagHasAnEffect(t *testing.T) {
 			plain := observe(fmt.Sprintf(form, line))
 			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 				// These permit or select what happens anyway. Only a conflict would reveal --peek or --for-update.
-				if f.Name == "jsonl" || f.Name == "without-leases" || f.Name == "max-stale" || (f.Name == "peek" || f.Name == "for-update") && form != "%s" || strings.Contains(plain, "cannot run in a transaction") {
+				if f.Name == "jsonl" || f.Name == "without-leases" || f.Name == "max-stale" || f.Name == "keep-ttl" && path == "add" || (f.Name == "peek" || f.Name == "for-update") && form != "%s" || strings.Contains(plain, "cannot run in a transaction") {
 					return
 				}
 				script := fmt.Sprintf(form, line+" --"+f.Name+" "+values[f.Name])

@@ -282,18 +282,14 @@ func told(t *testing.T, table string) {
 
 // The confirmation overrides the default protection of an internal keyspace, but not a chosen one.
 func TestDropOfInternalKeyspace(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts a node")
-	}
-	a := newRealApp(t, startNode(t).Address())
-	waitUntilServing(t, a)
+	a := servingApp(t)
 	for range 2 {
-		a.must(t, "put", "k", "v", "--ttl", "1h")
-		a.must(t, "keyspace", "drop", kv.KeyspaceExpiry, "--yes")
+		a.must(t, "lease", "grant", "1h")
+		a.must(t, "keyspace", "drop", kv.KeyspaceLeases, "--yes")
 	}
-	a.must(t, "put", "k", "v", "--ttl", "1h")
-	a.must(t, "keyspace", "set", kv.KeyspaceExpiry, "--protect")
-	if _, talk, code := a.run("keyspace", "drop", kv.KeyspaceExpiry, "--yes"); code == exitOK || !strings.Contains(talk, "--protect=false") {
+	a.must(t, "lease", "grant", "1h")
+	a.must(t, "keyspace", "set", kv.KeyspaceLeases, "--protect")
+	if _, talk, code := a.run("keyspace", "drop", kv.KeyspaceLeases, "--yes"); code == exitOK || !strings.Contains(talk, "--protect=false") {
 		t.Errorf("exit code %d: %s", code, talk)
 	}
 }

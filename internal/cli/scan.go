@@ -67,7 +67,7 @@ func (r *rangeFlags) read(c *invocation, cmd *cobra.Command, args []string) (out
 func newScan(c *invocation) *cobra.Command {
 	var flags rangeFlags
 	var limit int
-	var reverse, keysOnly bool
+	var reverse, keysOnly, expiry bool
 	cmd := &cobra.Command{
 		Use:               "scan [PREFIX]",
 		Short:             "List keys and values in order, from one consistent snapshot",
@@ -80,6 +80,7 @@ func newScan(c *invocation) *cobra.Command {
 	f.IntVar(&limit, "limit", 0, "`N` maximum number of rows to list; 0 lists all")
 	f.BoolVar(&reverse, "reverse", false, "list in descending key order")
 	f.BoolVar(&keysOnly, "keys-only", false, "omit the values")
+	addWithExpiry(cmd, &expiry)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		r, err := flags.read(c, cmd, args)
 		if err != nil {
@@ -91,11 +92,16 @@ func newScan(c *invocation) *cobra.Command {
 		r.Limit = limit
 		r.Reverse = reverse
 		r.KeysOnly = keysOnly
+		r.Expiry = expiry
+		if err := outsideTransaction(c, "scan --with-expiry"); err != nil && expiry {
+			return err
+		}
 		ctx, touch, cancel := c.idle(cmd.Context())
 		defer cancel()
 		d, err := c.data(ctx)
 		if err == nil {
-			err = printAll(c, d.Scan(ctx, r), func(p client.Pair) output.Record { return c.rowOf(p, keysOnly) }, touch)
+			row := func(p client.Pair) output.Record { return withExpiry(c.rowOf(p, keysOnly), p, expiry) }
+			err = printAll(c, d.Scan(ctx, r), row, touch)
 		}
 		return cause(ctx, err)
 	}

@@ -25,8 +25,8 @@ type lifetimeFlags struct {
 func (l *lifetimeFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.DurationVar(&l.ttl, "ttl", 0, "`DURATION` expire the key after this time, such as 10s or 7d, unless it is written again")
-	f.BoolVar(&l.keep, "keep-ttl", false, "keep the key's expiry time and lease; --ttl then applies only if it has none, or its time is up")
-	f.BoolVar(&l.none, "no-ttl", false, "remove the key's expiry time and lease, as by default, but without checking for them and warning")
+	f.BoolVar(&l.keep, "keep-ttl", false, "keep the key's expiry time and lease, as add does by default; --ttl then applies only if it has none")
+	f.BoolVar(&l.none, "no-ttl", false, "remove the key's expiry time and lease; put and cas do so by default, but then warn")
 	f.StringVar(&l.lease, "lease", "", "`ID` delete the key when this lease ends, as printed by lease grant or join; this renews the lease once")
 }
 
@@ -51,6 +51,9 @@ func (l *lifetimeFlags) given() bool { return *l != lifetimeFlags{none: l.none} 
 func (l *lifetimeFlags) options(ctx context.Context, c *invocation) (opts []client.WriteOption, _ error) {
 	if l.keep {
 		opts = append(opts, client.KeepTTL())
+	}
+	if l.none {
+		opts = append(opts, client.NoTTL())
 	}
 	if l.ttl != 0 {
 		opts = append(opts, client.WithTTL(l.ttl))
@@ -116,6 +119,22 @@ func permanentAt(ctx context.Context, db *client.Client, key []byte, at kv.Times
 	// After an error, the write's own flags are the best evidence.
 	life, _ := transfer.KeyspaceOf(db).LifetimeAt(ctx, key, at)
 	return life.End == 0 && life.Lease == 0
+}
+
+// addWithExpiry adds the flag of reads that sets Pair.Expires.
+func addWithExpiry(cmd *cobra.Command, wanted *bool) {
+	cmd.Flags().BoolVar(wanted, "with-expiry", false, "also print the time at which each key expires; not in a transaction")
+}
+
+// withExpiry appends the expiry time of p to its row, if that is wanted.
+func withExpiry(rec output.Record, p client.Pair, wanted bool) output.Record {
+	switch {
+	case !wanted:
+		return rec
+	case p.Expires.IsZero():
+		return append(rec, output.Field{Name: "expires"})
+	}
+	return append(rec, output.Field{Name: "expires", Value: p.Expires})
 }
 
 // withOneKey calls do with the client and the parsed key, outside a transaction.

@@ -42,6 +42,7 @@ type history struct {
 	lasting kv.LeaseID
 	ending  kv.LeaseID // it ends before the undo
 	changes map[string][]keyChange
+	deleted map[string]bool // since their newest change; awaitExpiry adds those deletions
 	commits []uint64
 }
 
@@ -74,7 +75,7 @@ func (h *history) grant() kv.LeaseID {
 
 // generate makes the writes. The lease h.ending is revoked at some point in their second half.
 func (h *history) generate() {
-	h.lasting, h.ending = h.grant(), h.grant()
+	h.lasting, h.ending, h.deleted = h.grant(), h.grant(), map[string]bool{}
 	leases := []kv.LeaseID{0, 0, 0, 0, h.lasting, h.ending}
 	revocation := historySteps/2 + h.random.IntN(historySteps/2)
 	for step := range historySteps {
@@ -96,6 +97,7 @@ func (h *history) generate() {
 }
 
 func (h *history) record(key string, c keyChange) {
+	delete(h.deleted, key)
 	h.changes[key] = append(h.changes[key], c)
 	h.commits = append(h.commits, c.at)
 }
@@ -136,9 +138,16 @@ func (h *history) add(key string) {
 		h.put(key, keyState{value: strconv.Itoa(n + 1)}, 0)
 		return
 	}
-	sum, done, err := h.client.Add(h.Context(), []byte(key), 1)
+	next := h.newest(key)
+	var opts []client.WriteOption
+	// The addition keeps the lifetime, unless the key may be gone.
+	if next.brief || next.lease == h.ending || h.deleted[key] {
+		next, opts = keyChange{}, append(opts, client.NoTTL())
+	}
+	sum, done, err := h.client.Add(h.Context(), []byte(key), 1, opts...)
 	h.ok(err)
-	h.record(key, keyChange{keyState: keyState{value: fmt.Sprint(sum)}, at: uint64(done.Timestamp)})
+	next.value, next.at = fmt.Sprint(sum), uint64(done.Timestamp)
+	h.record(key, next)
 }
 
 // delete deletes two keys in one commit, whether or not they exist.
@@ -160,6 +169,7 @@ func (h *history) delete(a, b string) {
 	done, err := h.client.Update(h.Context(), func(_ context.Context, tx *client.Tx) error {
 		for _, key := range keys {
 			tx.Delete([]byte(key))
+			h.deleted[key] = true
 		}
 		return nil
 	})

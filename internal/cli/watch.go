@@ -18,7 +18,8 @@ import (
 
 const watchLong = `watch prints each change to the keys that begin with PREFIX, as whole transactions in commit order. The last
 line of each transaction has a resume token in the field resume. Pass the token to --from to continue from
-that point, even after a restart of kvcli or the cluster.
+that point, even after a restart of kvcli or the cluster. The field expired marks the deletion of a key whose
+TTL or lease has ended.
 
 With -- CMD ARGS, watch runs a command for each transaction instead. The command receives the same lines
 as JSON on standard input, and the resume token in $KVD_RESUME. If the command fails, watch stops and
@@ -194,7 +195,8 @@ func watchRecord(e *client.Event, prev bool) output.Record {
 	if len(e.Resume) > 0 {
 		resume = string(e.Resume)
 	}
-	return append(r, output.Field{Name: "id", Value: id}, output.Field{Name: "resume", Value: resume})
+	return append(r, output.Field{Name: "id", Value: id}, output.Field{Name: "resume", Value: resume},
+		output.Field{Name: "expired", Value: e.Expired})
 }
 
 // runWatched runs the user's command with one transaction's events as its input.

@@ -1,7 +1,6 @@
 package opentx
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/kvd-db/kvd/client"
@@ -22,12 +21,4 @@ func (d *View) GetForUpdate(ctx context.Context, key []byte) (client.Pair, error
 		}})
 	}
 	return p, err
-}
-
-// AddIf is like Add, but the commit fails unless the key meets a condition.
-func (d *View) AddIf(key []byte, want client.Expect, delta int64) (client.Commit, error) {
-	if err := cmp.Or(checkSizes(key, nil), d.writable()); err != nil {
-		return client.Commit{}, err
-	}
-	return d.write("add "+literal.Format(key), func(tx *client.Tx) { tx.AddIf(key, want, delta) })
 }

@@ -252,11 +252,12 @@ func (d *View) Delete(_ context.Context, keys ...[]byte) (client.Commit, error) 
 
 // Add buffers an addition. It does not read the key, so additions do not conflict with each other. The
 // commit fails if the value is not an integer.
-func (d *View) Add(key []byte, delta int64) (client.Commit, error) {
+func (d *View) Add(key []byte, delta int64, opts ...client.WriteOption) (client.Commit, error) {
 	if err := checkSizes(key, nil); err != nil {
 		return client.Commit{}, err
 	}
-	return d.write("add "+literal.Format(key), func(tx *client.Tx) { tx.Add(key, delta) })
+	add := client.Internal.Delegate(nil).AddIn // Tx.Add has no options
+	return d.write("add "+literal.Format(key), func(tx *client.Tx) { add(tx, key, delta, opts...) })
 }
 
 // CompareAndSet implements Data as a read followed by a write, so it sees the transaction's own writes. A

@@ -46,6 +46,7 @@ type Range struct {
 	Limit      int // 0 means no limit
 	Reverse    bool
 	KeysOnly   bool
+	Expiry     bool // set Pair.Expires
 	Bound      Bound
 }
 
@@ -63,6 +64,9 @@ func (r Range) Options() []client.ScanOption {
 	}
 	if r.KeysOnly {
 		opts = append(opts, client.KeysOnly())
+	}
+	if r.Expiry {
+		opts = append(opts, client.WithExpiry())
 	}
 	return opts
 }

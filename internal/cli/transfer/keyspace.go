@@ -1,12 +1,11 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"time"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/cli/query"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -81,24 +80,19 @@ func (k Keyspace) Partitioner(ctx context.Context) func(key []byte) kv.Partition
 // LifetimeAt returns the TTL and the lease that a key had at a timestamp, or has now if that is 0. The
 // result is zero for a missing key.
 func (k Keyspace) LifetimeAt(ctx context.Context, key []byte, at kv.Timestamp) (kv.Remaining, error) {
-	snapshot, err := k.db.Snapshot(ctx, query.Bound{At: at}.SnapshotOption())
+	r := k.db.Admin().Router()
+	ks, err := r.OrdinaryKeyspace(ctx, k.db.Keyspace())
 	if err != nil {
 		return kv.Remaining{}, err
 	}
-	defer snapshot.Close()
-	found, err := snapshot.GetMany(ctx, key)
-	if err != nil || found[0].Version == 0 {
-		return kv.Remaining{}, err
+	if r.LifetimesFrom(ks.Name) == 0 {
+		return k.indexedLifetimeAt(ctx, ks.FullKey(key), at)
 	}
-	r := k.db.Admin().Router()
-	ks, failed := r.Keyspace(ctx, k.db.Keyspace())
-	if failed != nil {
-		return kv.Remaining{}, failed
+	from := router.From{At: at, ExpiryOptions: kv.ExpiryOptions{Lifetimes: true}}
+	found, _, err := r.ReadMany(ctx, []kv.Key{ks.FullKey(key)}, from, nil)
+	if err != nil || found[0].Row.Life == nil {
+		return kv.Remaining{}, orNil(err)
 	}
-	q := &kv.LifetimeQuery{Key: ks.FullKey(key), Version: found[0].Version, At: snapshot.Timestamp()}
-	a, failed := r.Admin(ctx, "", &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: q}})
-	if failed != nil {
-		return kv.Remaining{}, failed
-	}
-	return *cmp.Or(a.Lifetime, &kv.Remaining{}), nil
+	life := found[0].Row.Life
+	return kv.Remaining{End: life.Ends, Lease: life.Lease, Over: life.Ends != 0 && life.Ends <= r.Present()}, nil
 }

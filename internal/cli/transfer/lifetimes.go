@@ -1,21 +1,20 @@
 package transfer
 
 import (
-	"bytes"
 	"context"
 	"iter"
 	"time"
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/query"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Lasting is a Pair with its expiry time.
+// Lasting is a Pair with its lifetime.
 type Lasting struct {
 	client.Pair
-	Expires time.Time // millisecond precision; zero if the key has no TTL
-	Leased  bool      // the key is deleted when a lease ends
+	Leased bool // the key is deleted when a lease ends
 }
 
 // ExportOptions configures an export.
@@ -31,8 +30,14 @@ type end struct {
 	leased  bool
 }
 
-// Export iterates over the keys of r, at its Bound, with their lifetimes. It first loads the expiry times
-// into memory, because the expiry index is not in key order.
+func (e end) of(p client.Pair) Lasting {
+	if e.at != 0 {
+		p.Expires = time.UnixMilli(e.at.UnixMillis()).UTC()
+	}
+	return Lasting{Pair: p, Leased: e.leased}
+}
+
+// Export iterates over the keys of r, at its Bound, with their lifetimes.
 func Export(ctx context.Context, db *client.Client, r query.Range, o ExportOptions) iter.Seq2[Lasting, error] {
 	return func(yield func(Lasting, error) bool) {
 		s, err := db.Snapshot(ctx, r.Bound.SnapshotOption())
@@ -41,153 +46,94 @@ func Export(ctx context.Context, db *client.Client, r query.Range, o ExportOptio
 			return
 		}
 		defer s.Close()
-		var ends map[string]end
-		if !o.WithoutExpiry {
-			if ends, err = readEnds(ctx, db, s, r, o.Alive); err != nil {
-				yield(Lasting{}, err)
-				return
-			}
-		}
-		for p, err := range s.Scan(ctx, r.Keys()) {
-			x := Lasting{Pair: p}
-			if e, ok := ends[string(p.Key)]; ok && e.version == p.Version { // otherwise the key has been overwritten
-				x.Leased = e.leased
-				if e.at != 0 {
-					x.Expires = time.UnixMilli(e.at.UnixMillis()).UTC()
-				}
-			}
-			if !yield(x, err) {
-				return
-			}
-		}
-	}
-}
-
-// expiryEntries returns the entries of the expiry index. For an authenticated user, a node returns only
-// the entries that the user may read.
-func expiryEntries(
-	ctx context.Context, db *client.Client, s *client.Snapshot, alive func(),
-) iter.Seq2[client.Pair, error] {
-	if !db.Admin().Router().IsUser() {
-		return s.In(kv.KeyspaceExpiry).Scan(ctx, client.All())
-	}
-	return func(yield func(client.Pair, error) bool) {
-		for page, err := range db.Admin().Router().ExpiryEntries(ctx, s.Timestamp()) {
-			if err != nil {
-				yield(client.Pair{}, err)
-				return
-			}
-			alive()
-			for _, p := range page {
-				if !yield(client.Pair{Key: p.GetKey(), Value: p.GetValue(), Version: kv.Timestamp(p.GetVersion())},
-					nil) {
-					return
-				}
-			}
-		}
-	}
-}
-
-// readEnds returns the expiry times of the keys in a range, taken from each key's newest index entry.
-func readEnds(
-	ctx context.Context, db *client.Client, s *client.Snapshot, r query.Range, alive func(),
-) (map[string]end, error) {
-	ends := map[string]end{}
-	var ks *kv.Keyspace
-	var clock *kv.ClusterTime
-	rows, retryAt := 0, 4*rowsPerLookup
-	for p, err := range expiryEntries(ctx, db, s, alive) {
-		switch kv.KindOf(err) {
-		case 0:
-		case kv.NotFound:
-			if index, _ := db.Admin().Router().Keyspace(ctx,
-				kv.KeyspaceExpiry); index.CheckReadAt(s.Timestamp()) == nil {
-				return nil, nil // no key has ever had an expiry
-			}
-			fallthrough
-		case kv.TooOld:
-			return nil, kv.Errorf(kv.TooOld, "key expiry times are not retained that far back: read a newer state, or add --without-expiry")
-		default:
-			return nil, err
-		}
-		if ks == nil {
-			t, err := db.Admin().Topology(ctx, db.Keyspace())
-			if err != nil || len(t.Keyspaces) == 0 {
-				return nil, err
-			}
-			ks = &t.Keyspaces[0]
-			var failed *kv.Error
-			clock, failed = db.Admin().Router().ClusterTime(ctx, ks.Name)
-			if failed != nil {
-				return nil, failed
-			}
-		}
-		alive()
-		rows++
-		// The size of the index is unknown. At each doubling of the rows read, try lookups instead,
-		// if they would cost no more than the scan has so far.
-		if rows == retryAt && !clock.Provisional(s.Timestamp()) {
-			if found, ok := lookUpEnds(ctx, db, s, ks, r, rows/rowsPerLookup, alive); ok {
-				return found, nil
-			}
-			retryAt *= 2
-		}
-		e, err := kv.DecodeExpiry(p.Key, p.Value, p.Version)
+		all, err := exportFrom(ctx, db, s, r, o)
 		if err != nil {
-			return nil, err
+			yield(Lasting{}, err)
+			return
 		}
-		if e.Key.Keyspace() != ks.ID {
-			continue
-		}
-		key := ks.UserKey(e.Key)
-		if bytes.Compare(key, r.Start) < 0 || len(r.End) > 0 && bytes.Compare(key, r.End) >= 0 {
-			continue
-		}
-		// The index may still hold entries of replaced versions, and one version can have both a
-		// TTL and a lease.
-		known := ends[string(key)]
-		if e.Version > known.version {
-			known = end{version: e.Version}
-		}
-		switch {
-		case e.Version < known.version:
-		case e.Lease != 0:
-			known.leased = true
-		case clock.Provisional(e.Start()):
-			return nil, kv.Errorf(kv.Unavailable,
-				"TTLs depend on the length of an outage, which is not confirmed yet: try again, or see kvcli status")
-		case known.at == 0:
-			known.at = clock.End(e.Lifetime())
-		}
-		ends[string(key)] = known
+		all(yield)
 	}
-	return ends, nil
 }
 
-// rowsPerLookup is about how many rows of the expiry index a scan reads in the time of one key's lookup.
-const rowsPerLookup = 256
+func exportFrom(
+	ctx context.Context, db *client.Client, s *client.Snapshot, r query.Range, o ExportOptions,
+) (iter.Seq2[Lasting, error], error) {
+	if o.WithoutExpiry {
+		return withEnds(s.Scan(ctx, r.Keys()), nil), nil
+	}
+	switch indexed, err := query.Indexed(ctx, db.Admin().Router(), db.Keyspace(), s.Timestamp()); {
+	case err != nil:
+		return nil, err.WithRemedy("; --without-expiry exports only the values")
+	case indexed:
+		return exportIndexed(ctx, db, s, r, o.Alive)
+	}
+	q := router.ScanQuery{Start: r.Start, End: r.End, From: router.From{At: s.Timestamp()}}
+	q.Stale.Follower = r.Bound.At != 0 || r.Bound.StaleBy != 0
+	return func(yield func(Lasting, error) bool) {
+		if err := scanLasting(ctx, db, q, func(x Lasting) bool { return yield(x, nil) }); err != nil {
+			yield(Lasting{}, err)
+		}
+	}, nil
+}
 
-// lookUpEnds is like readEnds, but asks for each key, so that a small export does not pay for the TTLs of other
-// keyspaces. It returns false if the range has more than keysMax keys, or the cluster cannot answer.
-func lookUpEnds(
-	ctx context.Context, db *client.Client, s *client.Snapshot, ks *kv.Keyspace,
-	r query.Range, keysMax int, alive func(),
-) (map[string]end, bool) {
-	ends := map[string]end{}
-	for p, err := range s.Scan(ctx, r.Keys(), client.KeysOnly(), client.Limit(keysMax+1)) {
-		if err != nil || len(ends) == keysMax {
-			return nil, false
-		}
-		ends[string(p.Key)] = end{version: p.Version}
+// withEnds gives pairs the ends of their versions.
+func withEnds(pairs iter.Seq2[client.Pair, error], ends map[string]end) iter.Seq2[Lasting, error] {
+	return func(yield func(Lasting, error) bool) {
+		pairs(func(p client.Pair, err error) bool {
+			if e := ends[string(p.Key)]; e.version == p.Version {
+				return yield(e.of(p), err)
+			}
+			return yield(Lasting{Pair: p}, err)
+		})
 	}
-	for key, e := range ends {
-		q := &kv.LifetimeQuery{Key: ks.FullKey([]byte(key)), Version: e.version, At: s.Timestamp()}
-		a, err := db.Admin().Router().Admin(ctx, "", &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: q}})
-		alive()
-		if err != nil || a.Lifetime == nil {
-			return nil, false
-		}
-		ends[key] = end{e.version, a.Lifetime.End, a.Lifetime.Lease != 0}
+}
+
+// scanLasting visits the rows of q in the keyspace of db, until visit returns false. It uses the router, because
+// the client does not report leases.
+func scanLasting(ctx context.Context, db *client.Client, q router.ScanQuery, visit func(Lasting) bool) (err *kv.Error) {
+	r := db.Admin().Router()
+	if q.Keyspace, err = r.OrdinaryKeyspace(ctx, db.Keyspace()); err != nil {
+		return err
 	}
-	return ends, true
+	if err := q.Keyspace.CheckReadAt(q.At); err != nil {
+		return err
+	}
+	q.Lifetimes = true
+	scan := r.Scan(ctx, q)
+	defer scan.Close()
+	var clock *kv.ClusterTime
+	for {
+		row, ok, err := scan.Next()
+		if err != nil || !ok {
+			return err
+		}
+		var e end
+		if row.Life != nil {
+			e = end{at: row.Life.Ends, leased: row.Life.Lease != 0}
+		}
+		if e.at != 0 && clock == nil {
+			if clock, err = r.ClusterTime(ctx, q.Keyspace.Name); err != nil {
+				return err
+			}
+		}
+		if e.at != 0 && clock.Provisional(row.Life.Start) {
+			return errProvisional()
+		}
+		if !visit(e.of(client.Pair{Key: q.Keyspace.UserKey(row.Key), Value: row.Value, Version: row.Version})) {
+			return nil
+		}
+	}
+}
+
+func errProvisional() *kv.Error {
+	return kv.Errorf(kv.Unavailable,
+		"TTLs depend on the length of an outage, which is not confirmed yet: try again, or see kvcli status")
+}
+
+// orNil keeps a nil *kv.Error from becoming an error that is not nil.
+func orNil(err *kv.Error) error {
+	if err == nil {
+		return nil
+	}
+	return err
 }

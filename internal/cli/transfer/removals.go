@@ -5,81 +5,143 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/query"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	// removalsScanMax is the number of keys up to which a scan of the keyspace replaces a read of each written key.
+	removalsScanMax = 10_000
+	removalsPerRead = 1000
 )
 
 // Removals counts the keys that lose their TTL or lease to a series of writes.
 type Removals struct {
-	db   *client.Client
-	at   kv.Timestamp   // precedes the writes
-	ends map[string]end // may include keys that were already permanent or deleted by then
+	router   *router.Router
+	keyspace kv.Keyspace
+	timeout  time.Duration // of one read
+	from     router.From   // precedes the writes
+	// ends has all keys that expired at that time, if complete is set. It may include replaced versions.
+	ends     map[string]end
+	complete bool
+	hold     *router.Hold
 
-	mu        sync.Mutex
-	permanent map[string]bool // the keys in ends whose last write had no lifetime
+	mu sync.Mutex
+	// These have the keys whose last write had no lifetime, and which may have had one, or did.
+	unchecked, removed map[string]bool
+	failure            *kv.Error
 }
 
-// TrackRemovals finds the keys that expire now, in order to tell which of them later writes make
-// permanent.
-func TrackRemovals(ctx context.Context, db *client.Client) (*Removals, error) {
+// TrackRemovals notes the present state, in order to tell which keys later writes make permanent. Unless it
+// fails, the caller must call Close.
+func TrackRemovals(ctx context.Context, db *client.Client, timeout time.Duration) (*Removals, error) {
 	s, err := db.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer s.Close()
-	ends, err := readEnds(ctx, db, s, query.Range{}, func() {})
-	return &Removals{db: db, at: s.Timestamp(), ends: ends, permanent: map[string]bool{}}, err
+	r := &Removals{
+		router: db.Admin().Router(), timeout: timeout, from: router.From{At: s.Timestamp()},
+		ends: map[string]end{}, complete: true, unchecked: map[string]bool{}, removed: map[string]bool{},
+	}
+	var failed *kv.Error
+	if r.keyspace, failed = r.router.OrdinaryKeyspace(ctx, db.Keyspace()); failed != nil {
+		return nil, failed
+	}
+	switch indexed, failed := query.Indexed(ctx, r.router, db.Keyspace(), r.from.At); {
+	case failed != nil:
+		return nil, failed
+	case indexed:
+		r.ends, err = indexedEnds(ctx, db, s, query.Range{}, func() {})
+		return r, err
+	}
+	r.from.Lifetimes = true
+	rows := 0
+	q := router.ScanQuery{From: r.from, KeysOnly: true, Limit: removalsScanMax}
+	failed = scanLasting(ctx, db, q, func(x Lasting) bool {
+		rows++
+		if x.Leased || !x.Expires.IsZero() {
+			r.ends[string(x.Key)] = end{version: x.Version}
+		}
+		return true
+	})
+	if failed != nil || rows == removalsScanMax { // a user may be allowed to read only the keys that it writes
+		r.ends = nil
+		r.complete = false
+		r.hold = r.router.Hold(r.from.At)
+	}
+	return r, nil
+}
+
+// Close releases the old versions.
+func (r *Removals) Close() { r.hold.Release() }
+
+// mayHaveExpired reports whether a key may have had a TTL or lease before the writes.
+func (r *Removals) mayHaveExpired(key []byte) bool {
+	_, listed := r.ends[string(key)]
+	return listed || !r.complete
 }
 
 // Permanent reports whether a key's current version is known to have no TTL and no lease.
 func (r *Removals) Permanent(key []byte, version kv.Timestamp) bool {
-	e := r.ends[string(key)]
-	return version <= r.at && e.at == 0 && !e.leased
+	return version <= r.from.At && !r.mayHaveExpired(key)
 }
 
 // Wrote records a write that has succeeded. It is safe for concurrent use.
-func (r *Removals) Wrote(key []byte, expires bool) {
-	if e := r.ends[string(key)]; e.at == 0 && !e.leased {
+func (r *Removals) Wrote(ctx context.Context, key []byte, expires bool) {
+	if !r.mayHaveExpired(key) {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.permanent[string(key)] = true
 	if expires {
-		delete(r.permanent, string(key))
+		delete(r.unchecked, string(key))
+		delete(r.removed, string(key))
+		return
+	}
+	r.unchecked[string(key)] = true
+	if len(r.unchecked) >= removalsPerRead {
+		r.checkAll(ctx)
 	}
 }
 
-// removalsPerRead bounds the values that Count holds at a time.
-const removalsPerRead = 100
-
 // Count returns the number of keys that the writes have made permanent. After an error, that is a
 // lower bound.
-func (r *Removals) Count(ctx context.Context) (n int64, _ error) {
-	if len(r.permanent) == 0 {
-		return 0, nil
+func (r *Removals) Count(ctx context.Context) (int64, error) {
+	r.checkAll(ctx)
+	return int64(len(r.removed)), orNil(r.failure)
+}
+
+func (r *Removals) checkAll(ctx context.Context) {
+	if r.failure == nil && len(r.unchecked) > 0 {
+		r.failure = r.check(ctx, slices.Collect(maps.Keys(r.unchecked)))
 	}
-	s, err := r.db.Snapshot(ctx, client.WithSnapshotBound(client.At(r.at)))
-	if err != nil {
-		return 0, err
+	clear(r.unchecked)
+}
+
+// check adds the keys that had a lifetime to removed.
+func (r *Removals) check(ctx context.Context, names []string) *kv.Error {
+	keys := make([]kv.Key, len(names))
+	for i, name := range names {
+		keys[i] = r.keyspace.FullKey([]byte(name))
 	}
-	defer s.Close()
-	for names := range slices.Chunk(slices.Sorted(maps.Keys(r.permanent)), removalsPerRead) {
-		keys := make([][]byte, len(names))
-		for i, name := range names {
-			keys[i] = []byte(name)
+	reading, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	found, _, err := r.router.ReadMany(reading, keys, r.from, nil)
+	if err != nil && err.Kind == kv.Limit && len(names) > 1 { // the values are large
+		if err := r.check(ctx, names[:len(names)/2]); err != nil {
+			return err
 		}
-		found, err := s.GetMany(ctx, keys...)
-		if err != nil {
-			return n, err
-		}
-		for i, p := range found {
-			if p.Version == r.ends[names[i]].version { // the index keeps the entries of replaced versions
-				n++
-			}
+		return r.check(ctx, names[len(names)/2:])
+	}
+	for i, f := range found {
+		if f.Ok && (f.Row.Life != nil || f.Row.Version == r.ends[names[i]].version) {
+			r.removed[names[i]] = true
 		}
 	}
-	return n, nil
+	return err
 }

@@ -50,35 +50,13 @@ func (p *pass) sift(ctx context.Context, items []*item, checked Point) ([]*item,
 	if err == nil {
 		err = countLater(ctx, p.keys, items, checked, now)
 	}
-	if err == nil {
-		err = p.compareLifetimes(ctx, items, now)
+	if err == nil && p.indexed != nil {
+		err = p.indexed.compareLifetimes(ctx, items, now)
 	}
 	if err != nil {
 		return nil, 0, err
 	}
 	return p.finish(items, func(x *item) bool { return x.later > 0 || x.lapsed() }), max(now, checked), nil
-}
-
-// compareLifetimes clears the field reverted where the old value has returned with another TTL or
-// lease. A later write of the same bytes would otherwise pass for the undo's own.
-func (p *pass) compareLifetimes(ctx context.Context, items []*item, now Point) *kv.Error {
-	var returned []*item
-	for _, x := range items {
-		if x.later == 1 && x.reverted && x.old.exists && !x.lapsed() {
-			returned = append(returned, &item{key: x.key, old: x.newest, oldUntil: max(now, x.newest.at)})
-		}
-	}
-	if len(returned) == 0 || p.present == nil {
-		return nil
-	}
-	if err := p.present.findLifetimes(ctx, returned); err != nil {
-		return err
-	}
-	for _, y := range returned {
-		x := find(items, y.key)
-		x.reverted = sameLifetime(x.life, y.life)
-	}
-	return nil
 }
 
 // countLater records the writes in (after, upTo] in their items. The current state would not do,

@@ -2,7 +2,6 @@ package undo
 
 import (
 	"bytes"
-	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -73,7 +72,7 @@ func (x *item) recordBefore(v version) {
 func (x *item) recordLater(n int, v version) {
 	x.later += n
 	x.newest = version{at: v.at, exists: v.exists}
-	x.reverted = v.exists == x.old.exists && v.lease == x.old.lease && bytes.Equal(v.value, x.old.value)
+	x.reverted = v.exists == x.old.exists && v.life == x.old.life && bytes.Equal(v.value, x.old.value)
 }
 
 // restores reports whether the undo writes the old value, as opposed to deleting the key.
@@ -123,13 +122,4 @@ func (x *item) outcomeOfOld() Outcome {
 		return Restored
 	}
 	return Removed
-}
-
-// endErrorMax is how far the TTL of a restored key may end from the original one. The two are rounded
-// separately, and may have been computed with different corrections of cluster time.
-const endErrorMax = time.Second
-
-func sameLifetime(a, b kv.Remaining) bool {
-	apart := a.End.UnixMillis() - b.End.UnixMillis()
-	return a.Over && b.Over || a.Lease == b.Lease && max(apart, -apart) <= endErrorMax.Milliseconds()
 }

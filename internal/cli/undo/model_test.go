@@ -139,9 +139,6 @@ func (m *model) compare(allChanges bool) map[string]Outcome {
 func (m *model) faulty(o Options) *Undo {
 	u := m.open(o)
 	u.windowKeys, u.batchKeys = 1+m.random.IntN(12), 1+m.random.IntN(6)
-	if k, ok := u.keys.(*ordinary); ok {
-		k.tableMax, k.lookups = 1+m.random.IntN(60), m.random.IntN(3)*lookupsBeforeScan
-	}
 	u.keys = intercepted{u.keys, func(write func() *kv.Error) *kv.Error {
 		faults := []kv.Kind{kv.Ambiguous, kv.Canceled, kv.Conflict}
 		i := m.random.IntN(10)

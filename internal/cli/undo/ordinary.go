@@ -3,7 +3,6 @@ package undo
 import (
 	"context"
 
-	"github.com/kvd-db/kvd/internal/router/locator"
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -11,11 +10,7 @@ import (
 // ordinary is a range or hash keyspace.
 type ordinary struct {
 	cluster
-	index    *kv.Keyspace // the expiry index: nil until it is looked up, and zero if there is none
-	table    lifetimeTable
-	tableMax int
-	// lookups counts the keys that table could not cover. From scanAfter on, a new table is worth a try.
-	lookups, scanAfter int
+	lifetimes bool // rows carry their lifetimes
 }
 
 func (o *ordinary) now(ctx context.Context) (Point, *kv.Error) {
@@ -41,6 +36,7 @@ func (o *ordinary) read(ctx context.Context, request func(context.Context) *kv.E
 // page returns the first page of a scan, from one partition, and the page's end.
 func (o *ordinary) page(ctx context.Context, q kv.Scan) (rows []kv.Row, end kv.Key, err *kv.Error) {
 	q.Bytes = pageBytes
+	q.Lifetimes = o.lifetimes
 	err = o.read(ctx, func(ctx context.Context) *kv.Error {
 		call := o.router.NewCall() // never released, because it owns the response
 		call.Op = routing.Op{Key: q.Span.Start, Request: kv.Request{Scan: &q}}
@@ -67,10 +63,18 @@ func (o *ordinary) narrow(ctx context.Context, s kv.Span, n int) (kv.Key, *kv.Er
 func (o *ordinary) before(ctx context.Context, s kv.Span, n int) ([]version, kv.Key, *kv.Error) {
 	rows, end, err := o.page(ctx, kv.Scan{Span: s, Timestamp: kv.Timestamp(o.After), Keys: n})
 	found := make([]version, len(rows))
-	for i, r := range rows {
-		found[i] = version{key: r.Key, at: Point(r.Version), exists: true, value: r.Value}
+	for i := range rows {
+		found[i] = rowVersion(&rows[i])
 	}
 	return found, end, err
+}
+
+func rowVersion(r *kv.Row) version {
+	v := version{key: r.Key, at: Point(r.Version), exists: true, value: r.Value}
+	if r.Life != nil {
+		v.life = r.Life.Lifetime
+	}
+	return v
 }
 
 func (o *ordinary) changes(ctx context.Context, s *kv.Span, after, upTo Point, visit func(version)) *kv.Error {
@@ -86,40 +90,37 @@ func (o *ordinary) changes(ctx context.Context, s *kv.Span, after, upTo Point, v
 			return err
 		}
 		for _, c := range page {
-			visit(version{key: c.Key, at: Point(c.Version), exists: !c.Deleted, value: c.Value})
+			v := rowVersion(&c.Row)
+			v.exists = !c.Deleted
+			visit(v)
 		}
 		after = Point(complete)
 	}
 	return nil
 }
 
-// write lists the keys as read at the end of the interval, which rule K1 allows for any retained
+func (o *ordinary) write(ctx context.Context, items []*item, _ Point) *kv.Error {
+	_, err := o.commit(ctx, o.reversal(items))
+	return err
+}
+
+// reversal lists the keys as read at the end of the interval, which rule K1 allows for any retained
 // timestamp. The leader then rejects the commit if a key has any later version, even a deletion.
-func (o *ordinary) write(ctx context.Context, items []*item, checked Point) *kv.Error {
+func (o *ordinary) reversal(items []*item) kv.Commit {
 	q := kv.Commit{Start: kv.Timestamp(o.Until)}
-	expiring := routing.Expiring{ID: o.router.NewID(), Shard: locator.Home(items[0].key), AsOf: kv.Timestamp(checked)}
 	for _, x := range items {
 		w := kv.Write{Kind: kv.WriteDelete, Key: x.key}
 		if x.restores() {
 			w.Kind = kv.WritePut
 			w.Value = x.old.value
-			expiring.Add(x.key, x.life.Lifetime())
+		}
+		if x.restores() && !x.old.life.IsZero() {
+			w.Life = kv.LifeChange{Mode: kv.LifeSet, Lifetime: x.old.life}
 		}
 		q.Reads = append(q.Reads, kv.ReadMark{Key: x.key})
 		q.Writes = append(q.Writes, w)
 	}
-	for i := range expiring.Entries {
-		key, value := expiring.Entries[i].Encode()
-		q.Writes = append(q.Writes, kv.Write{Kind: kv.WritePut, Key: o.index.FullKey(key), Value: value})
-	}
-	at, err := o.commit(ctx, q)
-	if err != nil {
-		return err
-	}
-	if moves := expiring.Refiled(*o.index, at); len(moves) > 0 {
-		_, _ = o.commit(ctx, kv.Commit{Writes: moves}) // after a failure, the sweeper's full scan finds the entries
-	}
-	return nil
+	return q
 }
 
 func (o *ordinary) commit(ctx context.Context, q kv.Commit) (kv.Timestamp, *kv.Error) {

@@ -56,7 +56,10 @@ func (r *revisioned) narrow(_ context.Context, s kv.Span, _ int) (kv.Key, *kv.Er
 }
 
 func versionOf(row *kv.KeyValue, exists bool) version {
-	return version{key: row.Key, at: Point(row.ModRevision), exists: exists, value: row.Value, lease: row.Lease}
+	return version{
+		key: row.Key, at: Point(row.ModRevision), exists: exists, value: row.Value,
+		life: kv.Lifetime{Lease: row.Lease},
+	}
 }
 
 func (r *revisioned) before(ctx context.Context, s kv.Span, n int) (found []version, end kv.Key, _ *kv.Error) {
@@ -113,7 +116,7 @@ func (r *revisioned) changes(ctx context.Context, s *kv.Span, after, upTo Point,
 func (r *revisioned) findLifetimes(ctx context.Context, items []*item) *kv.Error {
 	ended := map[kv.LeaseID]bool{0: false}
 	for _, x := range items {
-		id := x.old.lease
+		id := x.old.life.Lease
 		if _, ok := ended[id]; !ok {
 			a, err := r.send(ctx, &kv.RevisionedRequest{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: id}}})
 			if err != nil {
@@ -150,7 +153,7 @@ func (r *revisioned) write(ctx context.Context, items []*item, checked Point) *k
 			guard = modifiedAt(x.key, x.last.at)
 		}
 		if x.restores() {
-			op = kv.Operation{Put: &kv.RevisionPut{Key: x.key, Value: x.old.value, Lease: x.old.lease}}
+			op = kv.Operation{Put: &kv.RevisionPut{Key: x.key, Value: x.old.value, Lease: x.old.life.Lease}}
 		}
 		t.Compares = append(t.Compares, guard)
 		t.Then = append(t.Then, op)

@@ -6,6 +6,7 @@
 //	batch.go      leaves out the keys that have changed since or have expired, and writes the others
 //	ordinary.go   the requests for range and hash keyspaces; lifetimes.go finds their TTLs and leases
 //	unswept.go    finds the keys of ended leases that were not yet deleted when the interval ended
+//	indexed.go    finds both in the expiry index of a cluster at version 12
 //	revisioned.go the requests for etcd keyspaces
 //
 // An undo stores no progress. Its own commits are later writes like any other, so a repetition
@@ -18,6 +19,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -77,7 +79,7 @@ type version struct {
 	at     Point
 	exists bool
 	value  []byte
-	lease  kv.LeaseID // only in a revisioned keyspace
+	life   kv.Lifetime // with an explicit Start; zero if it is in the expiry index
 }
 
 // keyspace hides the differences between timestamps and revisions. Reads retry transient errors.
@@ -104,10 +106,8 @@ type keyspace interface {
 // Undo is one interval that can be planned and applied. It is not safe for concurrent use.
 type Undo struct {
 	cluster
-	keys keyspace
-	// present finds the lifetimes of current versions, so that keys can keep its table of the old ones.
-	// It is nil in a revisioned keyspace, whose versions include their leases.
-	present               *ordinary
+	keys                  keyspace
+	indexed               *indexed // the same as keys at cluster version 12, and otherwise nil
 	release               func()
 	windowKeys, batchKeys int
 }
@@ -126,8 +126,16 @@ func Open(ctx context.Context, r *router.Router, o Options) (*Undo, *kv.Error) {
 		if err := o.Keyspace.CheckReadAt(kv.Timestamp(o.After)); err != nil {
 			return nil, err
 		}
-		u.keys = &ordinary{cluster: u.cluster, tableMax: tableVersionsMax, scanAfter: lookupsBeforeScan}
-		u.present = &ordinary{cluster: u.cluster, tableMax: tableVersionsMax, scanAfter: lookupsBeforeScan}
+		old, err := query.Indexed(ctx, r, o.Keyspace.Name, kv.Timestamp(o.After))
+		if err != nil {
+			return nil, err
+		}
+		keys := &ordinary{cluster: u.cluster, lifetimes: !old}
+		u.keys = keys
+		if old {
+			u.indexed = &indexed{ordinary: keys}
+			u.keys = u.indexed
+		}
 	}
 	now, err := u.keys.now(ctx)
 	if err != nil {

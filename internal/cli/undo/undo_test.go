@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/client/kvtest"
+	"github.com/kvd-db/kvd/internal/testkit/held"
 	"github.com/kvd-db/kvd/internal/testkit/testenv"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -45,7 +47,7 @@ func TestWriteJustBeforeTheCommit(t *testing.T) {
 func TestExpiry(t *testing.T) {
 	eachScheme(t, func(w *world) {
 		after := w.put("v", "p/plain")
-		w.del("p/plain") // in the first keyspace, before the expiry index exists
+		w.del("p/plain") // at version 12 in the first keyspace, before the expiry index exists
 		ended, live := w.grant(), w.grant()
 		w.write(row{value: "v", lease: ended}, 0, numbered("p/ended", 100)...)
 		w.write(row{value: "v", lease: live}, 0, "p/live")
@@ -196,7 +198,7 @@ func TestUserOfAPrefix(t *testing.T) {
 		w.ok(admin.Grant(w.Context(), name, client.Grant{Verb: client.VerbRead, Keyspace: name, Prefix: []byte("r/")}))
 		user := *w
 		user.client = w.cluster.Client(client.WithCerts(w.cluster.Certs(name))).In(name)
-		keys := numbered("p/a", 2*lookupsBeforeScan)
+		keys := numbered("p/a", 2*lookupsParallel)
 		w.write(row{value: "v"}, time.Hour, keys...)
 		user.write(row{value: "v", lease: user.grant()}, 0, "p/b")
 		w.write(row{value: "v", lease: w.grant()}, 0, "p/foreign")
@@ -204,9 +206,6 @@ func TestUserOfAPrefix(t *testing.T) {
 		after, until := w.put("v", "r/a", "s/a"), w.del(append(keys, "p/b", "r/a", "s/a")...)
 		u := user.open(w.options("p/", after, until))
 		user.apply(u, Counts{Restored: int64(len(keys)) + 1})
-		if k, ok := u.keys.(*ordinary); ok && len(k.table.entries) == 0 {
-			w.Error("the user could not scan the expiry index")
-		}
 		for _, prefix := range []string{"r/", "s/", ""} {
 			user.refused(w.options(prefix, after, until), kv.Denied)
 		}
@@ -242,17 +241,24 @@ func TestRefusals(t *testing.T) {
 	})
 }
 
-// TestRetention lets first the TTLs and then the values leave their retention periods.
+// TestRetention lets first the expiry index, if there is one, and then the values leave their retention periods.
 func TestRetention(t *testing.T) {
 	eachScheme(t, func(w *world) {
 		if w.ks.Scheme != kv.SchemeRange {
 			w.Skip("the clock is advanced for one keyspace only")
 		}
 		o := w.options("p/", w.write(row{value: "v"}, time.Millisecond, "p/a"), w.del("p/a"))
-		w.ok(w.client.Admin().SetRetention(w.Context(), kv.KeyspaceExpiry, 2*time.Hour))
-		for i, retention := range []time.Duration{kv.RetentionMax, time.Hour} {
+		names := []string{`"range"`}
+		if w.indexed() {
+			w.ok(w.client.Admin().SetRetention(w.Context(), kv.KeyspaceExpiry, 2*time.Hour))
+			names = []string{kv.KeyspaceExpiry, `"range"`}
+		}
+		for _, lacking := range names {
+			retention := time.Hour
+			if lacking == kv.KeyspaceExpiry {
+				retention = kv.RetentionMax
+			}
 			w.ok(w.client.Admin().SetRetention(w.Context(), w.ks.Name, retention))
-			lacking := []string{kv.KeyspaceExpiry, `"range"`}[i]
 			eventually(w, lacking+" lacks the versions", func() bool {
 				w.cluster.Advance(time.Hour)
 				w.put("v", "other")
@@ -278,8 +284,8 @@ func TestRevivedKeyIsReported(t *testing.T) {
 // TestDroppedExpiryIndex removes the only evidence that a key was deleted by its TTL.
 func TestDroppedExpiryIndex(t *testing.T) {
 	eachScheme(t, func(w *world) {
-		if w.etcd() {
-			w.Skip("an etcd keyspace stores its own leases")
+		if !w.indexed() {
+			w.Skip("the keyspace stores its own lifetimes")
 		}
 		after := w.write(row{value: "v"}, time.Millisecond, "p/a")
 		eventually(w, "the key expires", func() bool { return len(w.rows("p/")) == 0 })
@@ -293,4 +299,27 @@ func TestDroppedExpiryIndex(t *testing.T) {
 		w.refused(o, kv.NotFound)
 		w.expect("p/", nil)
 	})
+}
+
+// TestUpgrade checks that the conversion of the expiry index cannot make a restored key permanent.
+func TestUpgrade(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts a node")
+	}
+	t.Parallel()
+	tb := &held.TB{TB: t, Version: kv.VersionSafeDefaults - 1}
+	w := newWorld(t, kvtest.NewServer(tb), "range", client.ByRange())
+	before := w.options("p/", w.write(row{value: "v"}, time.Hour, "p/a", "p/b"), w.del("p/a"))
+	overtaken, want := w.open(before), w.rows("p/")
+	tb.Version = 0
+	w.cluster.Kill(0)
+	w.cluster.Restart(0)
+	eventually(w, "the index is converted", func() bool { return !w.indexed() })
+
+	w.refused(before, kv.TooOld)
+	if _, err := overtaken.Plan(w.Context(), ignore); err == nil {
+		t.Error("an undo has used the index after its conversion")
+	}
+	w.apply(w.open(w.options("p/", w.put("v", "other"), w.del("p/b"))), Counts{Restored: 1})
+	w.expect("p/", want)
 }

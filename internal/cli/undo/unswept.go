@@ -1,7 +1,6 @@
 package undo
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"maps"
@@ -11,14 +10,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// unswept returns the keys that the interval may have lost by ending their leases. The sweeper deletes such
+// unswept returns the keys that the interval may have lost by ending their leases. Their leaders delete such
 // keys some time later, so the changes of the interval need not show them. Nothing records when a lease
 // ended, so the result includes the leases that ended after the interval.
 func (o *ordinary) unswept(ctx context.Context) (map[string]bool, *kv.Error) {
+	return o.unsweptOf(ctx, o.endedLeases)
+}
+
+// unsweptOf leaves out the keys from find that a writer has replaced since the interval.
+func (o *ordinary) unsweptOf(
+	ctx context.Context, find func(context.Context) (map[string]bool, *kv.Error),
+) (map[string]bool, *kv.Error) {
 	// The scan can take longer than the timeout that retry gives to one request.
-	ended, err := o.endedLeases(ctx)
+	ended, err := find(ctx)
 	for began, failures := time.Now(), 0; err != nil && o.backOff(ctx, err, began, failures); failures++ {
-		ended, err = o.endedLeases(ctx)
+		ended, err = find(ctx)
 	}
 	if err != nil && err.Kind == kv.TooOld { // if the values are gone too, that is the error to report
 		_, _, lacking := o.before(ctx, o.spans()[0], 1)
@@ -48,41 +54,31 @@ func (o *ordinary) unswept(ctx context.Context) (map[string]bool, *kv.Error) {
 
 // endedLeases returns the keys whose value at the end of the interval has a lease that has ended by now.
 func (o *ordinary) endedLeases(ctx context.Context) (map[string]bool, *kv.Error) {
-	if err := o.findIndex(ctx); err != nil || o.index.ID == 0 {
-		return nil, err
-	}
-	ended, alive := map[string]bool{}, map[kv.LeaseID]bool{}
-	err := o.scanIndex(ctx, o.Until, func(entries []kv.Expiry, _ int) *kv.Error {
-		var items []*item
-		for _, e := range entries {
-			replaced := o.AllChanges && Point(e.Version) > o.After // the undo does not want this value back
-			if e.Lease != 0 && !alive[e.Lease] && !replaced {
-				items = append(items, &item{
-					key: bytes.Clone(e.Key), old: version{at: Point(e.Version)}, oldUntil: o.Until,
-				})
+	ended := map[string]bool{}
+	for _, rest := range o.spans() {
+		for !rest.IsEmpty() {
+			rows, end, err := o.page(ctx, kv.Scan{Span: rest, Timestamp: kv.Timestamp(o.Until), KeysOnly: true})
+			if err != nil {
+				return nil, err
 			}
-		}
-		if err := inParallel(ctx, items, o.lookUpIfCurrent); err != nil {
-			return err
-		}
-		for _, x := range items {
-			if x.unleased() {
-				ended[string(x.key)] = true
-			} else if !x.life.Over {
-				alive[x.life.Lease] = true
+			var items []*item
+			for i := range rows {
+				v := rowVersion(&rows[i])
+				replaced := o.AllChanges && v.at > o.After // the undo does not want this value back
+				if v.life.Lease != 0 && !replaced {
+					items = append(items, &item{key: v.key, old: v, oldUntil: o.Until})
+				}
 			}
+			if err := o.findLifetimes(ctx, items); err != nil {
+				return nil, err
+			}
+			for _, x := range items {
+				if x.unleased() {
+					ended[string(x.key)] = true
+				}
+			}
+			rest.Start = end
 		}
-		return nil
-	})
-	return ended, err
-}
-
-// lookUpIfCurrent is like lookUp, but skips a replaced version, whose entries the index keeps for a while.
-func (o *ordinary) lookUpIfCurrent(ctx context.Context, x *item) *kv.Error {
-	q := kv.Scan{Span: spanOf([]*item{x}), Timestamp: kv.Timestamp(x.oldUntil), KeysOnly: true, Keys: 1}
-	rows, _, err := o.page(ctx, q)
-	if err != nil || len(rows) == 0 || Point(rows[0].Version) != x.old.at {
-		return err
 	}
-	return o.lookUp(ctx, x)
+	return ended, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
+	"github.com/kvd-db/kvd/internal/testkit/held"
 	"github.com/kvd-db/kvd/internal/testkit/poll"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -37,15 +38,26 @@ func eachScheme(t *testing.T, test func(*world)) {
 	c := kvtest.NewSecureCluster(t, 1)
 	schemes := []client.Scheme{client.ByRange([]byte("1/2"), []byte("p/c")), client.ByHash(3), client.Revisioned()}
 	for i, name := range []string{"range", "hash", "etcd"} {
-		t.Run(name, func(t *testing.T) {
-			w := &world{T: t, cluster: c, client: c.Client().In(name), leases: map[kv.LeaseID]*client.Lease{}}
-			w.ok(w.client.Admin().CreateKeyspace(t.Context(), name, schemes[i]))
-			ks, err := w.client.Admin().Router().Keyspace(t.Context(), name)
-			w.ok(err)
-			w.ks = ks
-			test(w)
-		})
+		t.Run(name, func(t *testing.T) { test(newWorld(t, c, name, schemes[i])) })
 	}
+	t.Run("range at version 12", func(t *testing.T) {
+		old := kvtest.NewSecureCluster(&held.TB{TB: t, Version: kv.VersionSafeDefaults - 1}, 1)
+		test(newWorld(t, old, "range", schemes[0]))
+	})
+}
+
+func newWorld(t *testing.T, c *kvtest.Cluster, name string, scheme client.Scheme) *world {
+	w := &world{T: t, cluster: c, client: c.Client().In(name), leases: map[kv.LeaseID]*client.Lease{}}
+	w.ok(w.client.Admin().CreateKeyspace(t.Context(), name, scheme))
+	ks, err := w.client.Admin().Router().Keyspace(t.Context(), name)
+	w.ok(err)
+	w.ks = ks
+	return w
+}
+
+// indexed reports whether the keyspace's lifetimes may be in the expiry index.
+func (w *world) indexed() bool {
+	return !w.etcd() && w.client.Admin().Router().LifetimesFrom(w.ks.Name) == 0
 }
 
 func (w *world) ok(err error) {
