@@ -23,6 +23,7 @@ WRONG = {
     "ttl wait timeout retention limit at priority owner lease split_at raw": ["5"],
     "delta if_version if_at_least if_at_most buckets after at priority lease": [1.5, "x", True],
     "reverse keys_only keep_ttl initial prev discover exist_ok progress": ["no", "false"],
+    "no_ttl with_expiry": ["no", "false"],
     "resume retry_token idempotency_key commit_token scheme token target": [b"secret"],
 }
 
@@ -32,6 +33,8 @@ def mistakes(call: Callable[..., Any]) -> Iterator[tuple[str, list[Any], dict[st
     signature = inspect.signature(call)
     named = [p for p in signature.parameters.values() if not str(p).startswith("*")]
     valid = {p.name: REQUIRED.get(p.name, "k") for p in named if p.default is p.empty}
+    if call.__name__ == "get_pairs":
+        valid["keys"] = ["k"]
     for name in {p.name for p in named}:
         wrong: list[Any] = [values for names, values in WRONG.items() if name in names.split()]
         for value in (object(), [1.5], *(value for values in wrong for value in values)):
@@ -83,6 +86,8 @@ def blanks(call: Callable[..., Any]) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield arguments for a call, of which one is a blank that it must refuse."""
     named = [p for p in inspect.signature(call).parameters.values() if not str(p).startswith("*")]
     valid = {p.name: REQUIRED.get(p.name, "k") for p in named if p.default is p.empty}
+    if call.__name__ == "get_pairs":
+        valid["keys"] = ["k"]
     for blank, ordinary in ((None, ORDINARY_NONE), ("", ORDINARY_EMPTY)):
         listed = " ".join(ordinary.values()).split()
         for name in (p.name for p in named):

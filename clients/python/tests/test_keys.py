@@ -72,7 +72,19 @@ def test_expiry(db: kvd.Client) -> None:
     later = db.expires_at("hits")
     assert later
     assert later - first < timedelta(seconds=PATIENCE)
-    db.renew("hits", 0.05)
+    assert db.add("hits") == 4
+    pair, missing = db.get_pairs(["hits", "none"], with_expiry=True)
+    assert pair
+    assert (pair.expires_at, missing) == (later, None)
+    assert tuple(pair) == (b"hits", b"4", pair.version)
+    assert [p.expires_at for p in db.scan(with_expiry=True)] == [later]
+    assert db.add("hits", no_ttl=True) == 5
+    assert db.expires_at("hits") is None
+    with db.watch("hits", prev=True) as watch:
+        db.renew("hits", 0.05)
+        (renewal,), (expiry,) = next(watch).events, next(watch).events
+    assert (renewal.expired, expiry.expired) == (False, True)
+    assert expiry.prev == (b"hits", b"5", renewal.version)
     eventually(lambda: db.get("hits") is None)
     with pytest.raises(KeyError):
         db.expires_at("hits")

@@ -117,7 +117,7 @@ _KINDS = {
     **dict.fromkeys(["at", "priority"], NUMERIC),
     **dict.fromkeys(["timeout", "wait", "retention", "ttl"], DURATION),
     **dict.fromkeys(["reverse", "keys_only", "keep_ttl", "initial", "prev"], FLAG),
-    **dict.fromkeys(["discover", "exist_ok", "progress"], FLAG),
+    **dict.fromkeys(["discover", "exist_ok", "progress", "no_ttl", "with_expiry"], FLAG),
     **dict.fromkeys(["scheme", "retry_token", "idempotency_key", "commit_token"], TEXT),
     "after": Kind(
         "an int or a Snapshot",

@@ -37,6 +37,7 @@ from ._types import (
     duration_text,
     range_fields,
     seconds_of,
+    time_of,
     to_bytes,
     to_range,
     to_seconds,
@@ -221,7 +222,7 @@ class Client(Reader):
             if_version: Raise ExpectationError unless the key has this version, or is ABSENT.
             if_value: Raise ExpectationError unless the key has this value.
             expect: Raise ExpectationError unless get would return this, so None means absent.
-            ttl: Delete the key after this time. Otherwise a write makes the key permanent.
+            ttl: Delete the key after this time. Otherwise a put makes the key permanent.
             lease: Delete the key when this lease, or the lease with this ID, ends.
             keep_ttl: Keep the time at which the key expires. Then ttl applies only if it has none.
         """
@@ -260,15 +261,17 @@ class Client(Reader):
         *,
         ttl: Duration | EllipsisType = ...,
         keep_ttl: bool = False,
+        no_ttl: bool = False,
         if_at_least: int | EllipsisType = ...,
         if_at_most: int | EllipsisType = ...,
     ) -> int:
         """Add to the decimal integer in a key, and return the sum. A missing key counts as 0.
 
-        With ttl and keep_ttl, the counter starts over ttl after its first addition. Unless the key
-        is within if_at_least and if_at_most before the addition, raise ExpectationError.
+        The key keeps its TTL and lease, unless ttl replaces them or no_ttl removes them. With ttl
+        and keep_ttl, the counter starts over ttl after its first addition. Unless the key is within
+        if_at_least and if_at_most before the addition, raise ExpectationError.
         """
-        fields = {"delta": delta} | lifetime(ttl, ..., keep_ttl)
+        fields = {"delta": delta} | lifetime(ttl, ..., keep_ttl) | {"no_ttl": no_ttl or None}
         between = bounds(if_at_least, if_at_most)
         target = path(self._keyspace, "add-if" if between else "counters", to_bytes(key))
         return int(self._transport.write(target, fields | between)["sum"])
@@ -290,9 +293,7 @@ class Client(Reader):
             if error.kind == "key_not_found":
                 raise KeyError(key) from None
             raise
-        text: str | None = response.get("expires_at")
-        at = None if text is None else datetime.fromisoformat(text.replace("Z", "+00:00"))
-        return at, seconds_of(response.get("left"))
+        return time_of(response.get("expires_at")), seconds_of(response.get("left"))
 
     @checked()
     def renew(self, key: Data, ttl: Duration) -> None:

@@ -47,10 +47,14 @@ class Reader:
         return None if pair is None else pair.value
 
     @checked()
-    def get_pair(self, key: Data) -> Pair | None:
-        """Return a key with its value and version, or None if it does not exist."""
-        if not fits_path(key := to_bytes(key)):  # unlike a placeholder, this works with any node
-            return self._read(key)
+    def get_pair(self, key: Data, *, with_expiry: bool = False) -> Pair | None:
+        """Return a key with its value and version, or None if it does not exist.
+
+        with_expiry sets Pair.expires_at.
+        """
+        key = to_bytes(key)
+        if with_expiry or not fits_path(key):  # unlike a placeholder, this works with any node
+            return self._read([key], with_expiry)[0]
         request = Request("GET", path(self._keyspace, "keys", key), {"at": self._at})
         try:
             response = self._transport.send(request)
@@ -59,22 +63,24 @@ class Reader:
                 return None
             raise
         if not response.etag:  # a proxy has removed it
-            return self._read(key)
+            return self._read([key])[0]
         return Pair(key, response.body, int(response.etag.strip('W/"')))
 
-    def _read(self, key: Data) -> Pair | None:
-        fields = {"keys": [{"key": to_bytes(key)}], "at": self._at}
-        pair = pair_of(self._page("POST", path(self._keyspace, "read"), fields)["pairs"][0])
-        return pair if pair.version else None
+    def _read(self, keys: list[bytes], with_expiry: bool = False) -> list[Pair | None]:
+        fields: Json = {"keys": [{"key": key} for key in keys], "at": self._at}
+        fields["with_expiry"] = with_expiry or None
+        pairs = self._page("POST", path(self._keyspace, "read"), fields)["pairs"]
+        return [pair if pair.version else None for pair in map(pair_of, pairs)]
 
     @checked(keys=KEY_LIST)
     def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
         """Return the values of several keys, which are read at one timestamp."""
-        wanted = [{"key": key} for key in key_list(keys)]
-        response = self._page(
-            "POST", path(self._keyspace, "read"), {"keys": wanted, "at": self._at}
-        )
-        return [pair.value if pair.version else None for pair in map(pair_of, response["pairs"])]
+        return [None if pair is None else pair.value for pair in self._read(key_list(keys))]
+
+    @checked(keys=KEY_LIST)
+    def get_pairs(self, keys: Iterable[Data], *, with_expiry: bool = False) -> list[Pair | None]:
+        """Like get_pair, for several keys that are read at one timestamp."""
+        return self._read(key_list(keys), with_expiry)
 
     @checked()
     def scan(
@@ -84,17 +90,19 @@ class Reader:
         limit: int | None = None,
         reverse: bool = False,
         keys_only: bool = False,
+        with_expiry: bool = False,
     ) -> Iterator[Pair]:
         """Iterate over a prefix or a range in key order. All pages are read at one timestamp."""
-        rows = self._scan(to_range(keys), limit, reverse, keys_only)
+        rows = self._scan(to_range(keys), limit, reverse, keys_only, with_expiry)
         return Rows(rows, limit)
 
     def _scan(
-        self, keys: Range, page: int | None, reverse: bool, keys_only: bool
+        self, keys: Range, page: int | None, reverse: bool, keys_only: bool, expiry: bool = False
     ) -> Iterator[Pair]:
         if keys.empty:
             return iter(())
         fields = range_fields(keys) | {"reverse": reverse, "keys_only": keys_only}
+        fields["with_expiry"] = expiry or None
         return map(pair_of, self._rows("POST", ["scan"], fields, "pairs", page))
 
     @checked()
@@ -171,9 +179,9 @@ class Snapshot(Reader):
         return other
 
     @checked()
-    def get_pair(self, key: Data) -> Pair | None:
+    def get_pair(self, key: Data, *, with_expiry: bool = False) -> Pair | None:
         """Return a key with its value and version, or None if it does not exist."""
-        return self._read(key)
+        return self._read([to_bytes(key)], with_expiry)[0]
 
     def _check_id(self) -> None:
         pin(self._ids, self._transport.call("POST", path(self._keyspace, "read")))

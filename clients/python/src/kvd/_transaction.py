@@ -265,6 +265,7 @@ class Transaction:
         *,
         ttl: Duration | EllipsisType = ...,
         keep_ttl: bool = False,
+        no_ttl: bool = False,
         if_at_least: int | EllipsisType = ...,
         if_at_most: int | EllipsisType = ...,
     ) -> None:
@@ -273,7 +274,9 @@ class Transaction:
         The commit checks the bounds, as in Client.add. Only a key's first write may have them.
         """
         own, key = self._own, to_bytes(key)
-        write = {"key": key, "add": delta} | lifetime(ttl, ..., keep_ttl)
+        write = (
+            {"key": key, "add": delta} | lifetime(ttl, ..., keep_ttl) | {"no_ttl": no_ttl or None}
+        )
         if between := bounds(if_at_least, if_at_most):
             if key in own.writes or own.is_cleared(key):
                 raise InvalidError(

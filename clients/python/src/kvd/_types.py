@@ -6,7 +6,7 @@ import base64
 import sys
 import warnings
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from types import EllipsisType
 from typing import Any, NamedTuple
 
@@ -19,12 +19,18 @@ ABSENT = 0
 """The version of a key that does not exist, as in put(..., if_version=ABSENT)."""
 
 
-class Pair(NamedTuple):
-    """A key and its value. The version is 0 for a transaction's own write."""
-
+# Programs unpack pairs and events, so later fields are attributes outside of the tuples.
+class _Pair(NamedTuple):
     key: bytes
     value: bytes
     version: int
+
+
+class Pair(_Pair):
+    """A key and its value. The version is 0 for a transaction's own write."""
+
+    expires_at: datetime | None = None
+    """When the key expires. It is None without a TTL, and unless the read had with_expiry=True."""
 
 
 class Entry(NamedTuple):
@@ -43,13 +49,18 @@ class Version(NamedTuple):
     value: bytes | None
 
 
-class Event(NamedTuple):
-    """A change to one key. The value is None for a deletion, and prev needs watch(prev=True)."""
-
+class _Event(NamedTuple):
     key: bytes
     value: bytes | None
     version: int
     prev: Pair | None
+
+
+class Event(_Event):
+    """A change to one key. The value is None for a deletion, and prev needs watch(prev=True)."""
+
+    expired: bool = False
+    """Whether the key was deleted because its TTL or lease had ended."""
 
 
 class Changes(NamedTuple):
@@ -181,6 +192,10 @@ def seconds_of(text: str | None) -> float | None:
     return None if text is None else float(text.removesuffix("s"))
 
 
+def time_of(text: str | None) -> datetime | None:
+    return None if text is None else datetime.fromisoformat(text.replace("Z", "+00:00"))
+
+
 def encode(value: Any) -> Any:
     """Convert a request to JSON types. Fields that are None are omitted."""
     if isinstance(value, dict):
@@ -203,4 +218,7 @@ def bytes_of(message: Json, name: str) -> bytes:
 
 
 def pair_of(message: Json) -> Pair:
-    return Pair(bytes_of(message, "key"), bytes_of(message, "value"), int(message["version"]))
+    pair = Pair(bytes_of(message, "key"), bytes_of(message, "value"), int(message["version"]))
+    if "expires_at" in message:
+        pair.expires_at = time_of(message["expires_at"])
+    return pair

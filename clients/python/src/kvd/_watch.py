@@ -184,4 +184,7 @@ def watch_state(stream: Stream, decode: Callable[[Json], T]) -> Watch[T]:
 def _event_of(message: Json) -> Event:
     value = None if message["deleted"] else bytes_of(message, "value")
     prev = pair_of(message["prev"]) if "prev" in message else None
-    return Event(bytes_of(message, "key"), value, int(message["version"]), prev)
+    event = Event(bytes_of(message, "key"), value, int(message["version"]), prev)
+    if message.get("expired"):
+        event.expired = True
+    return event

@@ -14,7 +14,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 from .. import _client, _reader, _transaction
 from .._arguments import FUNCTION, KEYS
 from .._coordination import TTL_DEFAULT
-from .._types import Changes, Data, Duration, Json, Range, to_range
+from .._types import Changes, Data, Duration, Json, Pair, Range, to_range
 from ._adapters import Facade, Opening, awaited, collected, immediate, iterated, unwrapped
 from ._bridge import run, suspend
 from ._handles import Group, Leadership, Lease, Lock, Watch
@@ -36,6 +36,11 @@ class _Reader(Facade[R]):
 
     async def get_many(self, keys: Iterable[Data] | AsyncIterable[Data]) -> list[bytes | None]:
         return await run(self._inner.get_many, await collected(keys))
+
+    async def get_pairs(
+        self, keys: Iterable[Data] | AsyncIterable[Data], *, with_expiry: bool = False
+    ) -> list[Pair | None]:
+        return await run(self._inner.get_pairs, await collected(keys), with_expiry=with_expiry)
 
 
 class Snapshot(_Reader[_reader.Snapshot]):
