@@ -20,6 +20,22 @@ func (p *program) write() {
 	}
 }
 
+// addToExpiring adds to a counter that has a TTL, and reads its expiry time in one of the ways.
+func (p *program) addToExpiring() {
+	via, s := p.via(everyInterface...), pick(p, p.spaces[:]...)
+	c := call{Op: "add", Keyspace: s.name, Key: counters[0], Delta: 1, NoTTL: p.oneIn(3)}
+	p.put(s, c.Key, hour)
+	p.writeOne(via, s, c)
+	read := pick(p, call{Op: "get", Keys: []data{c.Key}}, call{Op: "get", Keys: []data{"a", c.Key}}, call{Op: "scan", Prefix: c.Key})
+	read.Keyspace, read.Expiry = s.name, true
+	p.check(via, s, read, nil)
+	if c.NoTTL {
+		p.cover(via, "addition without TTL")
+	} else {
+		p.cover(via, "addition that keeps the TTL")
+	}
+}
+
 func (p *program) renew() {
 	s := pick(p, p.spaces[:]...)
 	p.writeOne(p.via(everyInterface...), s, call{Op: "renew", Keyspace: s.name, Key: p.someKey(s), TTL: 3 * hour})
@@ -157,6 +173,7 @@ func (p *program) read() {
 	if p.oneIn(3) {
 		c.At = p.someStamp(s)
 	}
+	c.Expiry = (c.Op == "get" || c.Op == "scan") && p.oneIn(2)
 	p.check(p.via(everyInterface...), s, c, nil)
 }
 
@@ -221,10 +238,13 @@ func (p *program) advance(k *cursor, c call) {
 		p.sameRows(r.Rows, want[:min(len(want), len(r.Rows))])
 		return
 	}
-	if python(k.via) && c.Op == "get" && (c.Session != 0 || len(c.Keys) > 1) {
+	if python(k.via) && c.Op == "get" && (c.Session != 0 || len(c.Keys) > 1 && !c.Expiry) {
 		want = withoutVersions(want)
 	}
 	p.sameRows(r.Rows, want)
+	if slices.ContainsFunc(want, func(r row) bool { return r.Expires != 0 }) {
+		p.cover(k.via, k.read.Op+" with expiry")
+	}
 	k.taken += len(want)
 	ended := c.Take == 0 || len(want) < c.Take
 	if !ended {

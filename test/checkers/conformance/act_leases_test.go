@@ -62,6 +62,7 @@ func (p *program) expire() {
 		p.failf("%v was deleted at %d, before its expiry at %d", c.Key, at, ends)
 	}
 	p.cover(viaAdmin, "expired key")
+	p.watchExpiry(s, c.Key)
 }
 
 // awaitDeletion waits until the cluster has deleted a key, and returns the deletion's timestamp.
@@ -72,7 +73,7 @@ func (p *program) awaitDeletion(s *space, key data) uint64 {
 		return last.Deleted
 	})
 	p.log = append(p.log, "     expired "+s.name+" "+key.String()+" "+last.String())
-	p.store(place{s, key}, cell{}, last.Version)
+	p.store(place{s, key}, cell{expired: true}, last.Version)
 	return last.Version
 }
 

@@ -178,7 +178,7 @@ func (p *program) buffer(t *session, s *space, c call) {
 		case !c.covers(key):
 		case c.Op == "delete_range":
 			t.read.note(place{s, key}, surely)
-		case c.Keep || c.If != "" || c.Op == "add" && (c.TTL != 0 || c.Lease != 0):
+		case c.If != "":
 			t.read.note(place{s, key}, perhaps)
 		}
 	}
@@ -296,7 +296,7 @@ func (p *program) rewriteKey(s *space, key data, keep bool) {
 	t := p.begin(0)
 	for range 2 + p.random.IntN(2) {
 		c := p.someWrite(t.via, s, key, true)
-		c.Keep = c.Keep || keep && (c.Op == "put" || c.Op == "add" && !native(t.via))
+		c.Keep = c.Keep || keep && (c.Op == "put" || c.Op == "add" && t.via != viaGo && !c.NoTTL)
 		if c.Keep && s.cell(key, newest, t.writes...).expires() && p.oneIn(2) {
 			c.TTL = 1 // it does not apply, and the key soon vanishes if it does
 		}

@@ -55,6 +55,22 @@ func (p *program) watch() {
 	}
 }
 
+// watchExpiry checks the event of a key that has just expired, through every interface.
+func (p *program) watchExpiry(s *space, key data) {
+	v := s.cell(key, newest)
+	for _, via := range everyInterface {
+		if p.drivers[via] == nil {
+			continue
+		}
+		w := p.newWatcher(position{space: s, prefix: key})
+		w.via, w.next.At = via, v.version-1
+		got, _ := p.nextChanges(w, false)
+		p.sameRows(got, s.events(call{Op: "watch", Prefix: key}, v.version-1))
+		p.do(via, call{Op: "abandon", Handle: w.handle})
+		p.cover(via, "expiry event")
+	}
+}
+
 // progress takes a token from a watch without changes, and resumes from it through any interface.
 func (p *program) progress() {
 	quiet := p.newWatcher(position{space: pick(p, p.spaces[:]...), prefix: counters[0], after: p.now})

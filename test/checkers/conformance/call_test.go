@@ -41,11 +41,13 @@ type call struct {
 	Take               int // the number of rows after which an iterator stays open; 0 takes all
 	Reverse, KeysOnly  bool
 	Peek, Initial      bool
+	Expiry             bool // a get or scan also returns expiry times
 
 	Delta     int64
 	TTL       int64 // milliseconds
 	Lease     int64
 	Keep      bool
+	NoTTL     bool
 	If        string // "absent", "version", "value" or "between"
 	IfVersion uint64
 	IfValue   data
@@ -77,6 +79,8 @@ type row struct {
 	Key, Value        data
 	Version           uint64 // 0 for a transaction's own write
 	Deleted, IsPrefix bool
+	Expires           int64 // Unix milliseconds, if the call asked for them
+	Expired           bool  // the deletion of an event is that of a TTL or lease
 	HasPrev           bool
 	Prev              data
 	Token             string

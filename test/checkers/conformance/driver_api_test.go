@@ -168,19 +168,19 @@ func unlessZero[T comparable](v T) *T {
 }
 
 func pairRow(p *apipb.Pair) row {
-	return row{Key: data(p.Key), Value: data(p.Value), Version: p.Version}
+	return row{Key: data(p.Key), Value: data(p.Value), Version: p.Version, Expires: p.ExpiresAt.AsTime().UnixMilli()}
 }
 
 func (d *apiDriver) get(ctx context.Context, keys apipb.KeysClient, c call) (r result, _ error) {
 	tx := d.sessions[c.Session]
 	if tx == nil && len(c.Keys) == 1 {
-		a, err := keys.Get(ctx, &apipb.GetRequest{Keyspace: unlessZero(c.Keyspace), Key: []byte(c.Keys[0]), At: c.At})
+		a, err := keys.Get(ctx, &apipb.GetRequest{Keyspace: unlessZero(c.Keyspace), Key: []byte(c.Keys[0]), At: c.At, WithExpiry: c.Expiry})
 		if a.GetFound() {
 			r.Rows = []row{pairRow(a.Pair)}
 		}
 		return r, err
 	}
-	q := &apipb.ReadRequest{Keyspace: unlessZero(c.Keyspace), ForUpdate: c.ForUpdate, Priority: tx.GetPriority()}
+	q := &apipb.ReadRequest{Keyspace: unlessZero(c.Keyspace), ForUpdate: c.ForUpdate, Priority: tx.GetPriority(), WithExpiry: c.Expiry}
 	at, id := d.state(c)
 	q.At, q.KeyspaceId = at, unlessZero(id)
 	for _, key := range c.Keys {
@@ -252,7 +252,7 @@ func (d *apiDriver) page(ctx context.Context, keys apipb.KeysClient, c call, at 
 	}
 	a, err := keys.Scan(ctx, &apipb.ScanRequest{
 		Keyspace: unlessZero(c.Keyspace), KeyspaceId: unlessZero(id), Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End),
-		At: at, Reverse: c.Reverse, KeysOnly: c.KeysOnly, Limit: size, PageToken: token,
+		At: at, Reverse: c.Reverse, KeysOnly: c.KeysOnly, Limit: size, PageToken: token, WithExpiry: c.Expiry,
 	})
 	for _, p := range a.GetPairs() {
 		rows = append(rows, pairRow(p))
@@ -295,7 +295,7 @@ func catalogAPI(ctx context.Context, node apipb.KeyspacesClient, c call) (r resu
 }
 
 func writeMessage(c call) *apipb.Write {
-	w := &apipb.Write{Key: []byte(c.Key), Lease: unlessZero(c.Lease), KeepTtl: c.Keep, Expect: map[string]*apipb.Expect{
+	w := &apipb.Write{Key: []byte(c.Key), Lease: unlessZero(c.Lease), KeepTtl: c.Keep, NoTtl: c.NoTTL, Expect: map[string]*apipb.Expect{
 		"absent":  {Is: &apipb.Expect_Exists{}},
 		"version": {Is: &apipb.Expect_Version{Version: c.IfVersion}},
 		"value":   {Is: &apipb.Expect_Value{Value: []byte(c.IfValue)}},
@@ -323,11 +323,11 @@ func writeOnce(ctx context.Context, node connection, c call) (result, error) {
 	switch w := writeMessage(c); {
 	case c.If == "between":
 		a, err := apipb.NewCountersClient(node).AddIf(ctx, &apipb.AddIfRequest{
-			Keyspace: unlessZero(c.Keyspace), Key: w.Key, Delta: &c.Delta, Ttl: w.Ttl, KeepTtl: c.Keep, IdempotencyKey: unlessZero(c.Idempotency), AtLeast: bound(c.Min), AtMost: bound(c.Max),
+			Keyspace: unlessZero(c.Keyspace), Key: w.Key, Delta: &c.Delta, Ttl: w.Ttl, KeepTtl: c.Keep, NoTtl: c.NoTTL, IdempotencyKey: unlessZero(c.Idempotency), AtLeast: bound(c.Min), AtMost: bound(c.Max),
 		})
 		return result{Number: a.GetSum(), Stamp: a.GetTimestamp()}, err
 	case c.Op == "add":
-		a, err := keys.Add(ctx, &apipb.AddRequest{Keyspace: unlessZero(c.Keyspace), Key: w.Key, Delta: &c.Delta, Ttl: w.Ttl, KeepTtl: c.Keep, IdempotencyKey: unlessZero(c.Idempotency)})
+		a, err := keys.Add(ctx, &apipb.AddRequest{Keyspace: unlessZero(c.Keyspace), Key: w.Key, Delta: &c.Delta, Ttl: w.Ttl, KeepTtl: c.Keep, NoTtl: c.NoTTL, IdempotencyKey: unlessZero(c.Idempotency)})
 		return result{Number: a.GetSum(), Stamp: a.GetTimestamp()}, err
 	case c.spelled(0) || c.If == "value": // HTTP has no header for this condition
 		return stamped(keys.Commit(ctx, &apipb.CommitRequest{Keyspace: unlessZero(c.Keyspace), Writes: []*apipb.Write{w}, IdempotencyKey: unlessZero(c.Idempotency)}))
@@ -361,7 +361,7 @@ func watchAPI(ctx context.Context, keys apipb.KeysClient, c call, yield func(row
 		var a *apipb.WatchResponse
 		a, err = stream.Recv()
 		for _, e := range a.GetEvents() {
-			r := row{Key: data(e.Key), Value: data(e.Value), Version: e.Version, Deleted: e.Deleted, HasPrev: e.Prev != nil, Prev: data(e.Prev.GetValue())}
+			r := row{Key: data(e.Key), Value: data(e.Value), Version: e.Version, Deleted: e.Deleted, Expired: e.GetExpired(), HasPrev: e.Prev != nil, Prev: data(e.Prev.GetValue())}
 			if !yield(r, nil) {
 				return
 			}

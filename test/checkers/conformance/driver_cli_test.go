@@ -209,6 +209,7 @@ func commandLine(c call) (words []string) {
 		add(c.TTL != 0, "--ttl", c.duration())
 		add(c.Lease != 0, "--lease", lease)
 		add(c.Keep, "--keep-ttl")
+		add(c.NoTTL, "--no-ttl")
 	case "begin":
 		add(true, "begin")
 		add(c.Priority != 0, "--priority", c.Priority)
@@ -242,6 +243,7 @@ func commandLine(c call) (words []string) {
 	add(c.KeysOnly, "--keys-only")
 	add(c.ForUpdate, "--for-update")
 	add(c.Peek, "--peek")
+	add(c.Expiry, "--with-expiry")
 	add(c.GiveUp, "--timeout", giveUpAfter)
 	return words
 }
@@ -266,17 +268,20 @@ func (r *result) addLine(c call, line string) {
 	}
 	// A field that is missing or malformed becomes 0, which the model then has to agree with.
 	version, _ := strconv.ParseUint(text("version"), 10, 64)
+	var expires int64
+	if at, err := time.Parse(time.RFC3339, text("expires")); err == nil {
+		expires = at.UnixMilli()
+	}
 	switch c.Op {
 	case "get", "scan", "list", "history", "watch":
 		r.Rows = append(r.Rows, row{
 			Key: data(text("key")), Value: data(text("value")), Version: version, IsPrefix: text("prefix") == "true",
 			Deleted: text("deleted") == "true" || text("kind") == "delete", HasPrev: fields["prev"] != nil, Prev: data(text("prev")), Token: text("resume"),
+			Expires: expires, Expired: text("expired") == "true",
 		})
 	case "ttl":
-		if at, err := time.Parse(time.RFC3339, text("expires")); err == nil {
-			left, _ := time.ParseDuration(text("left_ms") + "ms")
-			r.Number, r.Left = at.UnixMilli(), left.Milliseconds()
-		}
+		left, _ := time.ParseDuration(text("left_ms") + "ms")
+		r.Number, r.Left = expires, left.Milliseconds()
 	case "keyspaces":
 		id, _ := strconv.ParseUint(text("id"), 10, 64)
 		r.Rows = append(r.Rows, row{Key: data(text("name")), Value: data(text("scheme")), Version: id})

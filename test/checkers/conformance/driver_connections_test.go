@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"google.golang.org/grpc"
@@ -26,6 +27,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/test/harness/cluster"
@@ -243,6 +245,9 @@ func (h *httpConnection) Invoke(ctx context.Context, method string, request, res
 	if isGet && a.StatusCode == http.StatusOK {
 		version, _ := strconv.ParseUint(strings.Trim(a.Header.Get("ETag"), `"`), 10, 64) // 0 differs from the model
 		got.Found, got.Pair = true, &apipb.Pair{Key: request.(*apipb.GetRequest).Key, Value: body, Version: version}
+		if at, err := time.Parse(time.RFC3339, a.Header.Get("Kvd-Expires-At")); err == nil {
+			got.Pair.ExpiresAt = timestamppb.New(at)
+		}
 		return nil
 	}
 	switch err = decodeResponse(body, response); {

@@ -85,6 +85,9 @@ func (d *goDriver) row(p client.Pair) row {
 	if d.lent = append(d.lent, p.Key, p.Value); p.Version != client.Buffered {
 		r.Version = uint64(p.Version)
 	}
+	if !p.Expires.IsZero() {
+		r.Expires = p.Expires.UnixMilli()
+	}
 	return r
 }
 
@@ -263,6 +266,10 @@ func (d *goDriver) read(ctx context.Context, db *client.Client, c call) (r resul
 		bound = append(bound, client.WithBound(client.At(client.Timestamp(c.At))))
 		options = append(options, bound[0])
 	}
+	if c.Expiry {
+		bound = append(bound, client.WithExpiry())
+		options = append(options, client.WithExpiry())
+	}
 	if c.Limit != 0 {
 		options = append(options, client.Limit(c.Limit))
 	}
@@ -333,6 +340,9 @@ func (d *goDriver) writeOptions(ctx context.Context, c call) (options []client.W
 	}
 	if c.Keep {
 		options = append(options, client.KeepTTL())
+	}
+	if c.NoTTL {
+		options = append(options, client.NoTTL())
 	}
 	if c.If != "" {
 		options = append(options, client.If(map[string]client.Expect{
@@ -407,6 +417,7 @@ func (d *goDriver) watch(ctx context.Context, db *client.Client, c call) (result
 	}
 	return iterate(d, c, db.Watch(ctx, d.rangeOf(c), options...), func(e client.Event) row {
 		r := d.row(e.Pair)
+		r.Expired = e.Expired
 		if r.Deleted, r.Token = e.Kind == client.Delete, string(e.Resume); e.Prev != nil {
 			r.HasPrev, r.Prev = true, d.row(*e.Prev).Value
 		}

@@ -94,7 +94,10 @@ func (p *program) someWrite(via string, s *space, key data, inTransaction bool) 
 	if c.Op == "put" {
 		c.Value = p.someValue(key)
 	}
-	if c.Op == "delete" || c.Op == "add" && inTransaction && native(via) || p.oneIn(4) {
+	if c.Op == "delete" || c.Op == "add" && inTransaction && via == viaGo || p.oneIn(4) {
+		return c
+	}
+	if c.NoTTL = c.Op == "add" && p.oneIn(4); c.NoTTL {
 		return c
 	}
 	c.TTL, c.Keep = pick[int64](p, 0, 0, hour, 5*hour, 48*hour), !p.oneIn(3)

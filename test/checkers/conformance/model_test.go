@@ -27,6 +27,7 @@ type cell struct {
 	ttl     int64  // milliseconds from the commit, which turns it into ends
 	ends    int64  // Unix milliseconds
 	lease   int64
+	expired bool // the cluster has deleted the key
 }
 
 // after returns the cell after a write. It returns false for an addition to something else than an
@@ -45,7 +46,7 @@ func (old cell) after(w call) (cell, bool) {
 		}
 		next.value = data(strconv.FormatInt(n+w.Delta, 10))
 	}
-	if w.Keep {
+	if w.Keep || w.Op == "add" && !w.NoTTL && w.TTL == 0 && w.Lease == 0 {
 		next.lease = cmp.Or(w.Lease, old.lease)
 		if old.expires() {
 			next.ttl, next.ends = old.ttl, old.ends
@@ -167,6 +168,9 @@ func (s *space) read(c call, at uint64, writes ...call) (rows []row) {
 		if c.KeysOnly {
 			r.Value = ""
 		}
+		if c.Expiry {
+			r.Expires = v.ends
+		}
 		if i := strings.IndexByte(string(key[len(c.Prefix):]), '/'); c.Op == "list" && i >= 0 {
 			if r = (row{Key: key[:len(c.Prefix)+i+1], IsPrefix: true}); slices.Contains(rows, r) {
 				continue
@@ -199,7 +203,7 @@ func (s *space) events(c call, after uint64) (rows []row) {
 		var prev cell
 		for _, v := range s.versions[key] {
 			if v.version > after && c.covers(key) {
-				rows = append(rows, row{Key: key, Value: v.value, Version: v.version, Deleted: !v.exists, HasPrev: prev.exists, Prev: prev.value})
+				rows = append(rows, row{Key: key, Value: v.value, Version: v.version, Deleted: !v.exists, Expired: v.expired, HasPrev: prev.exists, Prev: prev.value})
 			}
 			prev = v
 		}

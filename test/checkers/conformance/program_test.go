@@ -63,6 +63,7 @@ var actions = []struct {
 	{1, (*program).expire},
 	{2, (*program).recreate},
 	{8, (*program).addWithin},
+	{8, (*program).addToExpiring},
 	{5, (*program).claim},
 	{3, (*program).catalog},
 	{2, (*program).progress},
@@ -78,6 +79,7 @@ var required = []struct {
 		"watch, outcome, grant, revoke, acquire, release, conflict, expectation_failed, denied, invalid, not_found, " +
 		"maximal key, repeated write, lost response, lost lock, foreign resume token"},
 	{everyInterface, "within bounds, out of bounds, bounds in a transaction, for update, progress token, create_keyspace, keyspaces"},
+	{everyInterface, "addition that keeps the TTL, addition without TTL, get with expiry, scan with expiry, expiry event"},
 	{libraries, "fence, abandon, scan open at commit"},
 	{[]string{viaGo, viaPython, viaAsyncio, viaCLI}, "forced retry"},
 	{[]string{viaGo}, "delete_in_batches, timestamp, conflict of a listing, commit of a listing"},

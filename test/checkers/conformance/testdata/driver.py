@@ -145,6 +145,11 @@ def row(key: bytes, value: bytes | None, version: int = 0, is_prefix: bool = Fal
     return fields | {"Deleted": value is None, "IsPrefix": is_prefix}
 
 
+def pair_row(pair: kvd.Pair) -> Json:
+    at = pair.expires_at
+    return row(*pair) | {"Expires": round(at.timestamp() * 1000) if at else 0}
+
+
 def range_of(c: Call) -> Any:
     if not (c.Prefix or c.Start or c.End):
         return kvd.Range.all()
@@ -204,8 +209,11 @@ class Driver:
 
     def do_get(self, c: Call) -> Json:
         if len(c.Keys) == 1 and not c.Session:
-            pair = self.target(c).get_pair(c.Keys[0])
-            return {"Rows": [row(*pair)] if pair else []}
+            pair = self.target(c).get_pair(c.Keys[0], with_expiry=c.Expiry)
+            return {"Rows": [pair_row(pair)] if pair else []}
+        if c.Expiry:
+            pairs = self.target(c).get_pairs(c.Keys, with_expiry=True)
+            return {"Rows": [pair_row(pair) for pair in pairs if pair]}
         reader = self.target(c)
         get = reader.get_for_update if c.ForUpdate else reader.get
         values = reader.get_many(c.Keys) if len(c.Keys) > 1 else [get(c.Keys[0])]
@@ -223,7 +231,8 @@ class Driver:
         self.handles.pop(c.Handle).close()
 
     def do_scan(self, c: Call) -> Json:
-        return self.open(c, (row(*p) for p in self.target(c).scan(range_of(c), **scan_options(c))))
+        options = scan_options(c) | ({"with_expiry": True} if c.Expiry else {})
+        return self.open(c, (pair_row(p) for p in self.target(c).scan(range_of(c), **options)))
 
     def do_list(self, c: Call) -> Json:
         return self.open(c, (row(*e) for e in self.target(c).children(c.Prefix, **scan_options(c))))
@@ -263,7 +272,7 @@ class Driver:
                 for changes in watch:
                     for e in changes.events:
                         prev = {"HasPrev": True, "Prev": e.prev.value.hex()} if e.prev else {}
-                        yield row(e.key, e.value, e.version) | prev
+                        yield row(e.key, e.value, e.version) | prev | {"Expired": e.expired}
                     yield {"Token": changes.resume_token}
 
         return self.open(c, rows())
@@ -272,6 +281,7 @@ class Driver:
         given = {
             "ttl": c.TTL / 1000,
             "keep_ttl": c.Keep,
+            "no_ttl": c.NoTTL,
             "lease": self.leases.get(c.Lease, c.Lease),
         }
         options = {name: value for name, value in given.items() if value}
