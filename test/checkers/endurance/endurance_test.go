@@ -48,7 +48,6 @@ type run struct {
 	watched  atomic.Int64 // the watch's position, in Unix milliseconds
 	written  atomic.Int64 // bytes written to the default keyspace since it was loaded
 	live     atomic.Int64 // bytes by which its newest versions have grown since then
-	records  atomic.Int64 // idempotent writes
 
 	mu        sync.Mutex
 	latencies []time.Duration // of the small puts since the last sample

@@ -191,7 +191,7 @@ func (r *run) renew(i int, lease *client.Lease) (err error) {
 		_, err = app.Put(r.ctx, []byte("heartbeat"), nil, client.WithLease(lease))
 	case 3:
 		_, err = app.Put(r.ctx, fmt.Append(nil, "brief/", i), nil, client.WithTTL(time.Second))
-	case 0: // the pruner must have left the entry of the last round
+	case 0: // the TTL of the last round must have outlasted the collection of older versions
 		if _, expires, err := app.ExpiresAt(r.ctx, key); i >= 10*sessions && (err != nil || !expires) {
 			return fmt.Errorf("%s has lost its TTL: %v", key, err)
 		}
@@ -235,7 +235,6 @@ func (r *run) readThePast(int) error {
 }
 
 func (r *run) addTwice(i int) error {
-	r.records.Add(1)
 	for range 2 {
 		if _, err := r.post(r.cluster.Nodes[0].Address+"/v1/app/commit", `{"writes":[{"key":"total","add":1}],"idempotency_key":"endurance-%016d"}`, i); err != nil {
 			return err

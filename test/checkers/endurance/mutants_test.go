@@ -14,7 +14,6 @@ import (
 var shownBy = map[invariant.Mutant]string{
 	invariant.MovingThresholdUnused: etcdUsage,
 	invariant.LargeValuesUncounted:  "bytes",
-	invariant.VoidEntriesKept:       "rows",
 }
 
 // plantBugs enables the bugs in the nodes that start from now on.

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
@@ -18,9 +17,9 @@ import (
 const samplesPerPeriod = 10
 
 type sample struct {
-	nodes                  [3]map[string]float64 // metrics by series; empty for a node that is down
-	own                    map[string]float64    // the figures that are not metrics
-	written, live, records int64
+	nodes         [3]map[string]float64 // metrics by series; empty for a node that is down
+	own           map[string]float64    // the figures that are not metrics
+	written, live int64
 }
 
 // get returns a figure of the test, or the highest value of a metric.
@@ -47,11 +46,11 @@ var figures = []figure{
 	{title: "Log, MiB", name: "kvd_log_bytes", unit: mib, slack: 8},
 	{title: "Heap with caches, MiB", name: "go_memstats_heap_alloc_bytes", unit: mib, slack: 1},
 	{title: "Live heap without blocks and memtables, MiB", name: "heap", unit: mib, slack: 4}, // the profile is a sample
-	{title: "Goroutines", name: "go_goroutines", slack: 16},                                   // one for each shard of the expiry index
+	{title: "Goroutines", name: "go_goroutines", slack: 16},
 	{title: "File descriptors", name: "process_open_fds", slack: 1},
 	{title: "Metric series", name: "series", slack: 1},
 	{title: "Keyspace etcd, MiB", name: etcdUsage, unit: mib, slack: 0.1},
-	{title: "Expiry rows beside idempotency records", name: "rows", most: 1000},
+	{title: "Keys with a TTL of one second", name: "brief", most: 1000},
 	{title: "Reported bytes / retained bytes", name: "bytes", least: 0.95, most: 1.35},
 	{title: "Reported keys / live keys", name: "keys", least: 1, most: 1},
 	{title: "Put p99, ms", name: "latency"},
@@ -91,13 +90,13 @@ func (r *run) scrape() *sample {
 
 func (r *run) takeSample(i int) error {
 	s := r.scrape()
-	s.written, s.live, s.records = r.written.Load(), r.live.Load(), r.records.Load()
+	s.written, s.live = r.written.Load(), r.live.Load()
 	var heap int64
 	for _, admin := range r.admins {
 		heap = max(heap, liveHeap(admin))
 	}
-	rows, err := r.db.In(kv.KeyspaceExpiry).Count(r.ctx, client.All())
-	if err != nil && kv.KindOf(err) != kv.NotFound { // the first TTL creates the index
+	brief, err := r.db.In("app").Count(r.ctx, client.Prefix([]byte("brief/")))
+	if err != nil {
 		return err
 	}
 	topology, err := r.db.Admin().Topology(r.ctx, "default")
@@ -120,7 +119,7 @@ func (r *run) takeSample(i int) error {
 	retained := int64(*keys)*smallBytes + ago(1).live + s.written - ago(1).written
 	s.own = map[string]float64{
 		"series": float64(max(len(s.nodes[0]), len(s.nodes[1]), len(s.nodes[2]))),
-		"rows":   float64(rows - 2*(s.records-ago(6).records)), // a record lasts an hour, and has an entry and a locator
+		"brief":  float64(brief),
 		"bytes":  s.get(`kvd_keyspace_used_bytes{keyspace="default"}`) / float64(retained),
 		"keys":   float64(reported) / float64(*keys+1),
 		"watch":  r.watchAge().Seconds(),

@@ -17,7 +17,7 @@ shortened() {
 
 case ${1:-} in
 mutants)
-	go run ./test/checkers/limits/run -bin bin/_limits-mutants -mutant VoidEntriesKept -seeds 0 soak-engine
+	go run ./test/checkers/limits/run -bin bin/_limits-mutants -mutant LargeValuesUncounted -seeds 0 soak-engine
 	shortened bin/_limits-mutants -picture= -periods 12 -bugs "${@:2}"
 	;;
 hour)
