@@ -101,20 +101,24 @@ func eachVersion(t *testing.T, test func(*testing.T, *testApp)) {
 	}
 }
 
-// TestImportReportsOnlyRemovedTTLs runs beside many TTLs in another keyspace, and then in a keyspace that
-// is too large for a scan.
-func TestImportReportsOnlyRemovedTTLs(t *testing.T) { eachVersion(t, importReportsOnlyRemovedTTLs) }
+// TestImportReportsOnlyRemovedTTLs covers each way to find the expiring keys: a scan, the reads that replace it
+// in a large keyspace, and at version 12 the lookups with which a small keyspace avoids a large index.
+func TestImportReportsOnlyRemovedTTLs(t *testing.T) {
+	t.Run("rows", func(t *testing.T) { importBeside(t, servingApp(t), 10_000, "sessions", "default") })
+	t.Run("index", func(t *testing.T) { importBeside(t, servingAppAt(t, kv.VersionSafeDefaults-1), 3000, "sessions") })
+}
 
-func importReportsOnlyRemovedTTLs(t *testing.T, a *testApp) {
+// importBeside checks the warning of an import, before and after each keyspace has received n expiring keys.
+func importBeside(t *testing.T, a *testApp, n int, keyspaces ...string) {
 	t.Chdir(t.TempDir())
 	write(t, "rows", "key,value\na,1\nb,1\nc,1\n")
 	var many strings.Builder
-	for i := range 10_000 {
+	for i := range n {
 		fmt.Fprintf(&many, `{"key":"%d","value":"","kvd_expires":"2100-01-01T00:00:00Z"}`+"\n", i)
 	}
 	write(t, "many", many.String())
 	a.must(t, "keyspace", "create", "sessions")
-	for _, next := range []string{"sessions", "default", ""} {
+	for _, next := range append(keyspaces, "") {
 		a.must(t, "put", "a", "0", "--ttl", "1h")
 		a.must(t, "put", "b", "0", "--ttl", "1h")
 		a.must(t, "del", "b")

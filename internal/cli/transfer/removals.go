@@ -49,7 +49,8 @@ func TrackRemovals(ctx context.Context, db *client.Client, timeout time.Duration
 		ends: map[string]end{}, complete: true, unchecked: map[string]bool{}, removed: map[string]bool{},
 	}
 	var failed *kv.Error
-	if r.keyspace, failed = r.router.OrdinaryKeyspace(ctx, db.Keyspace()); failed != nil {
+	r.keyspace, failed = r.router.OrdinaryKeyspace(ctx, db.Keyspace())
+	if failed != nil {
 		return nil, failed
 	}
 	switch indexed, failed := query.Indexed(ctx, r.router, db.Keyspace(), r.from.At); {
