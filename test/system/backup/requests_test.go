@@ -2,7 +2,7 @@ package backup
 
 import (
 	"encoding/json"
-	"fmt"
+	"errors"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -14,12 +14,21 @@ import (
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
-// post sends an HTTP request, with an idempotency key unless that is empty, and returns the response's fields.
-func post(t *testing.T, c *cluster.Cluster, path, key, body string) (fields map[string]any) {
+// answer has the fields of an HTTP response that show whether and when a write was applied.
+type answer struct {
+	Timestamp string
+	Committed bool
+	Error     struct {
+		AppliedAt string `json:"applied_at"`
+	}
+}
+
+// send repeats an HTTP request until its outcome is known. key is its idempotency key, unless it is empty.
+func send(t *testing.T, c *cluster.Cluster, method, path, key, body string) (got answer) {
 	t.Helper()
 	direct := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	c.Eventually(t, "POST "+path, func() error {
-		q, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+c.Target()+path, strings.NewReader(body))
+	c.Eventually(t, method+" "+path, func() error {
+		q, err := http.NewRequestWithContext(t.Context(), method, "http://"+c.Target()+path, strings.NewReader(body))
 		must(t, err)
 		if key != "" {
 			q.Header.Set("Idempotency-Key", key)
@@ -29,25 +38,27 @@ func post(t *testing.T, c *cluster.Cluster, path, key, body string) (fields map[
 			return err
 		}
 		defer a.Body.Close()
-		fields = nil
-		if err = json.NewDecoder(a.Body).Decode(&fields); a.StatusCode != http.StatusOK {
-			return fmt.Errorf("%s: %v", a.Status, fields)
+		got = answer{}
+		must(t, json.NewDecoder(a.Body).Decode(&got))
+		if a.StatusCode >= http.StatusInternalServerError && got.Error.AppliedAt == "" {
+			return errors.New(a.Status)
 		}
-		return err
+		return nil
 	})
-	return fields
+	return got
 }
 
-// A cluster moves twice by backup and restore. Clients then repeat a payment, and ask for the outcome of another.
+// A cluster moves twice by backup and restore. Clients then repeat their writes, and ask for an outcome.
 func TestPaymentIsAppliedOnceAcrossRestores(t *testing.T) {
 	t.Parallel()
 	c := cluster.Start(t, 1)
-	pay := func(key string) any {
-		return post(t, c, "/v1/default/counters/"+key+"?delta=100", key, "")["timestamp"]
+	pay := func(key string) answer {
+		return send(t, c, http.MethodPost, "/v1/default/counters/"+key+"?delta=100", key, "")
 	}
-	first, second := pay("payment-1"), pay("payment-2")
-	if first == nil || second == nil {
-		t.Fatal("a payment has no timestamp")
+	put := func() answer { return send(t, c, http.MethodPut, "/v1/default/keys/order", "order", "placed") }
+	first, second, order := pay("payment-1").Timestamp, pay("payment-2").Timestamp, put().Timestamp
+	if first == "" || second == "" || order == "" {
+		t.Fatal("a write has no timestamp")
 	}
 	for range 2 {
 		saved := filepath.Join(t.TempDir(), "saved")
@@ -55,15 +66,18 @@ func TestPaymentIsAppliedOnceAcrossRestores(t *testing.T) {
 		c.KillAll(t)
 		c = cluster.Start(t, 1)
 		c.MustCLI(t, "restore", saved)
-		if again := pay("payment-1"); again != first {
-			t.Errorf("the payment was made at %v, and its repetition at %v", first, again)
+		if again := put(); again.Timestamp != order {
+			t.Errorf("the order was placed at %s, but its repetition returns %+v", order, again)
+		}
+		if again := pay("payment-1"); again.Error.AppliedAt != first { // the sum of that time is not restored
+			t.Errorf("the payment was made at %s, but its repetition returns %+v", first, again)
 		}
 		if sum := strings.TrimSpace(c.MustCLI(t, "get", "payment-1", "-o", "raw")); sum != "100" {
 			t.Errorf("the sum is %s", sum)
 		}
-		outcome := post(t, c, "/v1/_outcome", "", `{"idempotency_key": "payment-2"}`)
-		if outcome["committed"] != true || outcome["timestamp"] != second {
-			t.Errorf("the payment was made at %v, but its outcome is %v", second, outcome)
+		outcome := send(t, c, http.MethodPost, "/v1/_outcome", "", `{"idempotency_key": "payment-2"}`)
+		if !outcome.Committed || outcome.Timestamp != second {
+			t.Errorf("the payment was made at %s, but its outcome is %+v", second, outcome)
 		}
 	}
 
@@ -76,7 +90,7 @@ func TestPaymentIsAppliedOnceAcrossRestores(t *testing.T) {
 			records++
 		}
 	}
-	if _, err := db.Admin().Topology(t.Context(), kv.KeyspaceExpiry); records != 3 || kv.KindOf(err) != kv.NotFound {
+	if _, err := db.Admin().Topology(t.Context(), kv.KeyspaceExpiry); records != 4 || kv.KindOf(err) != kv.NotFound {
 		t.Errorf("%d records expire in an hour, and the lookup of the index returns %v", records, err)
 	}
 }
