@@ -23,8 +23,8 @@ type answer struct {
 	}
 }
 
-// send repeats an HTTP request until its outcome is known. key is its idempotency key, unless it is empty.
-func send(t *testing.T, c *cluster.Cluster, method, path, key, body string) (got answer) {
+// askHTTP repeats an HTTP request until its outcome is known. key is its idempotency key, unless it is empty.
+func askHTTP(t *testing.T, c *cluster.Cluster, method, path, key, body string) (got answer) {
 	t.Helper()
 	direct := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	c.Eventually(t, method+" "+path, func() error {
@@ -53,9 +53,9 @@ func TestPaymentIsAppliedOnceAcrossRestores(t *testing.T) {
 	t.Parallel()
 	c := cluster.Start(t, 1)
 	pay := func(key string) answer {
-		return send(t, c, http.MethodPost, "/v1/default/counters/"+key+"?delta=100", key, "")
+		return askHTTP(t, c, http.MethodPost, "/v1/default/counters/"+key+"?delta=100", key, "")
 	}
-	put := func() answer { return send(t, c, http.MethodPut, "/v1/default/keys/order", "order", "placed") }
+	put := func() answer { return askHTTP(t, c, http.MethodPut, "/v1/default/keys/order", "order", "placed") }
 	first, second, order := pay("payment-1").Timestamp, pay("payment-2").Timestamp, put().Timestamp
 	if first == "" || second == "" || order == "" {
 		t.Fatal("a write has no timestamp")
@@ -75,7 +75,7 @@ func TestPaymentIsAppliedOnceAcrossRestores(t *testing.T) {
 		if sum := strings.TrimSpace(c.MustCLI(t, "get", "payment-1", "-o", "raw")); sum != "100" {
 			t.Errorf("the sum is %s", sum)
 		}
-		outcome := send(t, c, http.MethodPost, "/v1/_outcome", "", `{"idempotency_key": "payment-2"}`)
+		outcome := askHTTP(t, c, http.MethodPost, "/v1/_outcome", "", `{"idempotency_key": "payment-2"}`)
 		if !outcome.Committed || outcome.Timestamp != second {
 			t.Errorf("the payment was made at %s, but its outcome is %+v", second, outcome)
 		}
