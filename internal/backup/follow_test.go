@@ -471,7 +471,7 @@ func twoRunsShareADirectory(t testing.TB) {
 		x := &taker{cluster: cluster{newRun(o), w.Admin().Router()}, What: What{Keyspace: "ranged"}}
 		to, err := x.open(dir)
 		if err == nil {
-			x.topology, err = x.cluster.topology(w.ctx, "")
+			err = x.survey(w.ctx)
 		}
 		var m *manifest
 		if err == nil {
