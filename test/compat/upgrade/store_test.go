@@ -111,7 +111,11 @@ func ask(t *testing.T, c *cluster.Cluster, etcd grpc.ClientConnInterface, questi
 		} else if q == "etcd-state" {
 			b.WriteString(describeEtcd(t, etcd))
 		} else {
-			b.WriteString(volatile.ReplaceAllString(c.MustCLI(t, strings.Fields(q)...), ""))
+			args := strings.Fields(q)
+			if strings.Contains(q, "export --at") { // the lifetimes before a conversion are not kept
+				args = append(args, "--without-expiry")
+			}
+			b.WriteString(volatile.ReplaceAllString(c.MustCLI(t, args...), ""))
 		}
 	}
 	return b.String()
