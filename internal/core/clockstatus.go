@@ -31,6 +31,9 @@ func (m *Machine) ClusterTime() *kv.ClusterTime {
 	if m.lead == nil || !m.lead.oracle.running {
 		return nil
 	}
+	if m.guessing() && (m.lead.time.proposed || !m.state.time.inDoubt()) {
+		return nil // the outage is not recorded yet, so nodes would serve the keys that it may have ended
+	}
 	t := m.clusterTime()
 	return &kv.ClusterTime{Now: t.Now, Offset: t.Offset, Steps: t.Steps, Doubts: t.Doubts}
 }
