@@ -54,22 +54,22 @@ func saveAnswers(t *testing.T, c *cluster.Cluster, etcd grpc.ClientConnInterface
 }
 
 // TestStoresOfReleasesOpenWhole starts a node on a store that a release has written, and asks what
-// was asked then: in the version of that release, and again once the store is at the newest one.
+// was asked then: at the oldest version, and again once the store is at the newest one.
 func TestStoresOfReleasesOpenWhole(t *testing.T) { eachRelease(t, openStore) }
 
 func openStore(t *testing.T, r release) {
-	c, etcd := newNode(t, r)
+	c, etcd := newNode(t, r, holdAt(kv.VersionFloor)...) // an export fails during the conversion
 	must(t, unpack(r.file("store.tar.gz"), c.Nodes[0].Data))
 	for round := range 2 {
 		if round > 0 {
+			roll(t, c, c.Binaries.KVD, holdAt(kv.VersionNewest), c.Nodes...)
+			awaitConversion(t, c)
 			c.KillAll(t)
 		}
 		c.Restart(t)
 		c.WaitHealthy(t)
 		checkAnswers(t, c, etcd, r.file("answers.txt"))
 		c.Check(t)
-		reachesVersion(t, c, kv.VersionNewest)
-		awaitConversion(t, c)
 	}
 	if r.version >= second.version {
 		checkExpiry(t, c, etcd)
