@@ -44,7 +44,8 @@ func (c *Clock) Doubts(l kv.Lifetime, at kv.Timestamp) bool {
 	case c == nil || c.Wall == 0 || l.TTL == 0:
 		return false
 	case c.Time == nil:
-		return l.End() <= min(c.Wall, at)
+		// A timestamp that lags far behind may be the present, after an outage in doubt.
+		return l.End() <= c.Wall && (l.End() <= at || at.Add(kv.OutageTrustedMax/2) < c.Wall)
 	}
 	from, _ := c.Time.InDoubt()
 	return at >= from && l.Start < from && c.Time.ClaimedEnd(l) <= c.Wall && !c.Due(l)
