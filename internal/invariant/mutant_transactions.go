@@ -168,7 +168,26 @@ const (
 	HoldLostWithLeader Mutant = "HoldLostWithLeader" // a new leader does not honor its predecessor's compaction holds
 )
 
-// Mutants of key expiration.
+// Mutants of key expiration (rules T21 to T34).
+const (
+	HiddenByTimestamp  Mutant = "HiddenByTimestamp"  // a read at a timestamp omits the versions whose TTLs have elapsed by then
+	HiddenByObserved   Mutant = "HiddenByObserved"   // a read without a timestamp does so by the last observed one
+	HiddenUnwritten    Mutant = "HiddenUnwritten"    // a leader reports a due key as absent, and does not delete it first
+	DueIsAbsent        Mutant = "DueIsAbsent"        // a condition or an addition treats a due key as absent
+	TTLInTimestamps    Mutant = "TTLInTimestamps"    // a key is due once the node has observed a timestamp past its end
+	ReadUnforced       Mutant = "ReadUnforced"       // a read by name returns a due key
+	ConditionUnforced  Mutant = "ConditionUnforced"  // a condition or an addition uses a due key
+	OverdueScanned     Mutant = "OverdueScanned"     // a scan of the present returns keys that are long overdue
+	ExpiryIgnoresWrite Mutant = "ExpiryIgnoresWrite" // an expiry deletes the version that has replaced the due one
+	AdditionEndsTTL    Mutant = "AdditionEndsTTL"    // an addition drops the key's lifetime
+	FoldEndsTTL        Mutant = "FoldEndsTTL"        // an addition under an add lock drops the key's lifetime
+	UnscheduledLost    Mutant = "UnscheduledLost"    // a leader forgets the keys that do not fit into its schedule
+	LeasesUnlisted     Mutant = "LeasesUnlisted"     // a new leader does not look for the leases of its keys
+	AdoptsAnyVersion   Mutant = "AdoptsAnyVersion"   // an adoption gives the lifetime of a replaced version to the newest
+	AdoptionRewrites   Mutant = "AdoptionRewrites"   // an adoption stores the value as a new version
+)
+
+// Mutants of the expiry index of cluster version 12.
 const (
 	ExpiredByGuess   Mutant = "ExpiredByGuess"   // a sweeper uses its local time estimate instead of the oracle's time
 	RewrittenExpires Mutant = "RewrittenExpires" // a key is deleted although it was rewritten
@@ -213,7 +232,7 @@ const (
 	ScanKeepsBuffer    Mutant = "ScanKeepsBuffer"    // a scan takes its conflict range from the caller's buffer
 	OutcomeByName      Mutant = "OutcomeByName"      // an outcome query goes to a new keyspace of the same name
 	ReadBeforeKeyspace Mutant = "ReadBeforeKeyspace" // a new keyspace seems to be empty at the timestamps of its predecessor
-	TwoExpiries        Mutant = "TwoExpiries"        // a second write with KeepTTL adds its TTL to the one that was kept
+	TwoExpiries        Mutant = "TwoExpiries"        // a second write with KeepTTL replaces the TTL of the first
 )
 
 // Mutants of the age order, claims and add locks (rules A7, F7 and F9 to F15).

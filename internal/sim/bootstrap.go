@@ -108,6 +108,9 @@ func (w *World) learn(then func()) {
 					(k == w.spaces.ranges.ID || k == w.spaces.hash.ID || k == w.spaces.expiry.ID) {
 					w.traps.partitions = append(w.traps.partitions, p.Descriptor.Partition)
 				}
+				if k := p.Descriptor.Keyspace; k != 0 && k == w.spaces.expiry.ID {
+					w.spaces.indexParts = append(w.spaces.indexParts, p.Descriptor.Partition)
+				}
 				if x := w.revisionedOf(p.Descriptor.Keyspace); x != nil {
 					x.partition = p.Descriptor.Partition
 					w.traps.partitions = append(w.traps.partitions, x.partition)
@@ -177,7 +180,7 @@ func (w *World) populate() {
 	w.recorders()
 	for _, m := range w.machines {
 		if m.founder() && !w.cfg.boots {
-			m.process.startSweeper()
+			m.process.startExpiry()
 		}
 	}
 }

@@ -438,7 +438,12 @@ func versions(r *mvcc.Reader, k kv.Key, l *check.Ledger) error {
 		if err != nil || !ok {
 			return err
 		}
-		l.Put(string(k), check.Version{At: v.Timestamp, ID: v.ID, Value: string(v.Value), Deleted: v.Tombstone})
+		if v.Expired {
+			v.ID = expiryID(v.Timestamp)
+		}
+		l.Put(string(k), check.Version{
+			At: v.Timestamp, ID: v.ID, Value: string(v.Value), Life: v.Lifetime(), Deleted: v.Tombstone, Expired: v.Expired,
+		})
 		at = v.Timestamp - 1
 	}
 	return nil
@@ -447,10 +452,12 @@ func versions(r *mvcc.Reader, k kv.Key, l *check.Ledger) error {
 // judge runs all checks on the history. The linearizability search runs only if the other checks
 // pass, because it is very slow on an invalid history.
 func (w *World) judge() {
+	w.forgetIndex()
 	l := w.ledger()
 	if w.phase.broken != nil {
 		return
 	}
+	w.hist.ledger = l
 	h := &w.hist.ops
 	findings := check.Serial(h, l)
 	findings = append(findings, check.Refusals(h, l)...)

@@ -9,7 +9,7 @@ import (
 
 // begin records the start of an operation in the history.
 func (w *World) begin(c *client, k check.Kind) *check.Op {
-	op := &check.Op{Client: c.id, Kind: k, Call: w.now, Return: check.Never}
+	op := &check.Op{Client: c.id, Kind: k, Call: w.now, Return: check.Never, Present: c.expiry.Present}
 	w.hist.ops.Ops = append(w.hist.ops.Ops, op)
 	return op
 }
@@ -72,10 +72,11 @@ type history struct {
 	outcomes map[kv.TxID]outcome
 	counts   map[string]int
 	reached  reached
-	values   uint64                      // counter that makes values unique
-	lives    map[string]*check.Lifetime  // by expiring value
-	alive    map[kv.LeaseID]kv.Timestamp // see check.Expiring
-	shifts   []check.Shift
+	values   uint64 // counter that makes values unique
+	expiring check.Expiring
+	expiries map[kv.Timestamp]bool // those that are in ops
+	ttlMax   ns                    // the longest TTL that must end during the run
+	ledger   *check.Ledger         // set by judge
 
 	staleReads []check.StaleRead
 }
@@ -89,7 +90,8 @@ type outcome struct {
 func newHistory() *history {
 	return &history{
 		turns: map[string]int{}, outcomes: map[kv.TxID]outcome{}, counts: map[string]int{}, reached: reached{},
-		lives: map[string]*check.Lifetime{}, alive: map[kv.LeaseID]kv.Timestamp{},
+		expiring: check.Expiring{Indexed: map[string]*check.Lifetime{}, Alive: map[kv.LeaseID]kv.Timestamp{}},
+		expiries: map[kv.Timestamp]bool{},
 	}
 }
 
@@ -107,6 +109,7 @@ func (j *history) count(op *check.Op, err *kv.Error) {
 // that none lacks a sum.
 func (w *World) heardOf(m *kv.Commit, a answer) {
 	switch {
+	case m.Adopts(): // it is idempotent, and has no outcome
 	case a.response != nil:
 		w.final(m.ID, outcome{true, a.response.Timestamp})
 		if sums := a.response.Sums; len(m.Parts) == 0 && len(sums) != countAdditions(m.Writes) {

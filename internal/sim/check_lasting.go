@@ -112,7 +112,7 @@ func hasMajority(set []kv.NodeID, d *kv.Descriptor) bool {
 func (x *lasting) isEnough(set []kv.NodeID) bool {
 	spaces := &x.w.spaces
 	return !slices.ContainsFunc(x.partitions(), func(d *kv.Descriptor) bool {
-		internal := x.w.cfg.Expiring && (d.Keyspace == spaces.expiry.ID || d.Keyspace == spaces.revisioned[0].ID)
+		internal := x.w.cfg.Expiring && d.Keyspace == spaces.revisioned[0].ID
 		return (d.Partition == kv.SystemPartition || internal) && !hasMajority(set, d)
 	})
 }

@@ -48,7 +48,7 @@ func (w *World) keyspacesToMake() []*kv.CreateKeyspace {
 		w.spaces.revisioned = append(w.spaces.revisioned, x)
 		all = append(all, &kv.CreateKeyspace{Name: x.Name, Scheme: kv.SchemeRevisioned})
 	}
-	if w.cfg.Expiring { // two partitions, so that two nodes sweep
+	if w.cfg.Indexed { // two partitions, so that two nodes sweep
 		all = append(all, &kv.CreateKeyspace{
 			Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, SplitAt: [][]byte{{kv.ExpiryShards / 2}},
 		})

@@ -21,6 +21,8 @@ type client struct {
 	marked     kv.LeaseID // its newest lease that keys in other keyspaces may use
 	observedAt ns         // when it observed its newest timestamp
 
+	expiry kv.ExpiryOptions // of all its reads and scans
+
 	region  region
 	inside  *process    // the process that runs it, or nil
 	cutFrom []kv.NodeID // the nodes to which it cannot connect directly
@@ -55,6 +57,11 @@ type clientCall struct {
 func (c *client) do(op routing.Op, k *clientCall, timeout ns) {
 	k.c = c
 	k.revisioned = op.Request.Revisioned != nil
+	if q := op.Request.Read; q != nil && !q.Validates() {
+		q.ExpiryOptions = c.expiry
+	} else if q := op.Request.Scan; q != nil {
+		q.ExpiryOptions = c.expiry
+	}
 	if k.copyTimeout == 0 {
 		k.copyTimeout = c.w.between(max(copyTimeoutMin, c.w.cfg.Load.copyTimeoutMin), c.w.cfg.Load.CopyTimeout)
 	}
@@ -92,11 +99,14 @@ func (k *clientCall) act(a routing.Action) {
 		})
 	case routing.Done:
 		k.ended = true
-		if a.Err != nil && a.Err.Kind == kv.NotFound && !k.revisioned && w.spaces.dropping == nil {
+		if a.Err != nil && a.Err.Kind == kv.NotFound && !k.revisioned && w.spaces.dropping == nil && !w.phase.retired {
 			w.violate("keyspace", "", "client %d was told: %v", k.c.id, a.Err)
 		}
 		w.spendRequest(k.c, a.Err)
 		w.judgeVerdict(k.c, a.Err)
+		if a.Response != nil && k.c.expiry.Lifetimes {
+			w.noteLifetimes(a.Response.Rows)
+		}
 		k.done(a.Response, a.Err)
 	}
 }

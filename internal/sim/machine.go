@@ -148,7 +148,7 @@ func (p *process) startLoops(id node.Identity, boot node.Boot) {
 	}
 	p.log.grew(p.log.log.Stats().Segment)
 	p.startLinks()
-	p.startSweeper()
+	p.startExpiry()
 }
 
 // loops picks the number of event loops for a new process.

@@ -311,6 +311,9 @@ func (l *eventLoop) housekeeping(fx *node.Effects) {
 	if slices.ContainsFunc(fx.Nodes, func(n kv.NodeInfo) bool { return n.ID == p.m.stranger }) {
 		p.m.stranger = 0
 	}
+	for _, r := range fx.Expiry {
+		p.leasesMet = append(p.leasesMet, r.Leases...)
+	}
 	if fx.ReleaseLog != 0 {
 		p.log.release(p.low.Raise(l.index, fx.ReleaseLog))
 	}

@@ -13,7 +13,7 @@ import (
 
 // locatingScenario has nodes maintain the locators of the expiry index, and look up keys with them.
 func locatingScenario() *Scenario {
-	c := expiringAlone()
+	c := withIndex(expiringAlone())
 	c.Name = "expiring-found"
 	c.About = "nodes look up the expiry times of keys, while several of them update the index for those lookups"
 	c.Locators = true
@@ -49,8 +49,8 @@ func (x *sweeper) findLifetimes(t *script) {
 			continue
 		}
 		w.hist.counts["lifetimes found"]++
-		got, want := cmp.Or(found.Timed, &kv.Expiry{Version: row.Version}), cmp.Or(w.hist.lives[string(row.Value)],
-			&check.Lifetime{})
+		got := cmp.Or(found.Timed, &kv.Expiry{Version: row.Version})
+		want := cmp.Or(w.hist.expiring.Indexed[string(row.Value)], &check.Lifetime{})
 		if got.TTL != want.TTL || got.Version != row.Version || found.Lease != want.Lease {
 			w.violate("lifetimes are found", string(key), "%q of %d was written with %+v, but the index has %v from %d and lease %d",
 				row.Value, uint64(row.Version), *want, got.TTL, uint64(got.Version), found.Lease)

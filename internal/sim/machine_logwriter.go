@@ -50,6 +50,7 @@ func (t *logThread) add(as []*replication.Append) {
 	for _, a := range as {
 		t.p.w.traps.appended(t.p.w, t.p, a)
 		t.p.w.hist.reached.appended(t.p, a)
+		t.p.w.noteExpiries(a)
 		t.written.add(a)
 		if t.p.w.site == nil { // a site has several clusters, and copies of them
 			t.p.w.logs.match(t.p.w, t.p, a)

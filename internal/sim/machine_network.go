@@ -94,7 +94,8 @@ func (n *network) send(from, to kv.NodeID, m *node.Message) {
 		x.drained(from, m.Transactions.Drained)
 	}
 	if m.RemoteRequest != nil {
-		if n.w.spaces.dropping.delays(from, m.RemoteRequest.Request) || n.w.losesValidation(m.RemoteRequest.Request) {
+		if n.w.spaces.dropping.delays(from, m.RemoteRequest.Request) || n.w.losesValidation(m.RemoteRequest.Request) ||
+			n.w.stallsEntry(m.RemoteRequest.Request) {
 			return
 		}
 		n.w.traps.called(n.w, from, to, raw, m.RemoteRequest.Request)

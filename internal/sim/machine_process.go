@@ -3,6 +3,7 @@ package sim
 import (
 	"sync"
 
+	leasewatch "github.com/kvd-db/kvd/internal/expiry/leases"
 	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
@@ -51,6 +52,8 @@ type process struct {
 	snapshots snapshots
 	flow      replication.Flow // the node's flow control limits
 	scripts   []*script        // those that are running
+	leases    leasewatch.Watcher
+	leasesMet []kv.LeaseID // reported by the loops, and not passed to the watcher yet
 	dead      bool
 }
 

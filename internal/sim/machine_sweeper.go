@@ -5,12 +5,13 @@ import (
 
 	"github.com/kvd-db/kvd/internal/expiry/index/sweep"
 	leasewatch "github.com/kvd-db/kvd/internal/expiry/leases"
+	"github.com/kvd-db/kvd/internal/node"
 	"github.com/kvd-db/kvd/internal/sim/check"
 	"github.com/kvd-db/kvd/internal/sim/check/revisioned"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The sweeper's intervals, as in package expiry.
+// The sweeper's intervals, as in packages expiry and index.
 const (
 	sweepEvery = 500 * ms
 	askEvery   = 2
@@ -19,8 +20,8 @@ const (
 // firstSweeper plus a node's ID is the client ID of its sweeper.
 const firstSweeper = 3000
 
-// sweeper deletes expired keys, like package expiry. Its decisions come from the production code in
-// package sweep.
+// sweeper stands in for packages expiry and index. Its decisions come from the production code in
+// packages leases and sweep.
 type sweeper struct {
 	p      *process
 	c      *client
@@ -35,13 +36,17 @@ type sweptShard struct {
 	ended  sweep.Ended // leases that have ended since the last sweep began
 }
 
-// startSweeper starts the sweeper of a process, if there is an index.
-func (p *process) startSweeper() {
-	if p.w.spaces.expiry.ID == 0 {
+// startExpiry starts the watcher of a process's leases, and its sweeper if there is an index.
+func (p *process) startExpiry() {
+	if !p.w.cfg.Expiring || p.w.spaces.ranges.ID == 0 {
 		return
 	}
 	x := &sweeper{p: p, c: newClient(p.w, firstSweeper+int(p.m.id), p.w.rng.Uint64())}
 	x.c.inside = p
+	p.run(x.watchLeases)
+	if !p.w.cfg.Indexed {
+		return
+	}
 	for i := range x.shards {
 		x.shards[i].No = uint8(i)
 	}
@@ -53,10 +58,29 @@ func (p *process) startSweeper() {
 	}
 }
 
-// run begins a sweep of each shard that the node leads, every half second.
+// watchLeases tells the event loops which of their leases have ended, like expiry.Service.
+func (x *sweeper) watchLeases(t *script) {
+	for p := x.p; t.sleep(sweepEvery) && !p.w.phase.swept; {
+		for again := true; again; {
+			p.leases.Watch(p.leasesMet)
+			p.leasesMet = nil
+			var ended []kv.LeaseID
+			ended, again = p.leases.Poll(sweeps{x, t})
+			if len(ended) > 0 && !p.dead {
+				p.every(fromAnywhere, func(n *node.Node, now kv.Instant) { n.LeasesEnded(now, ended) })
+			}
+		}
+	}
+}
+
+// run begins a sweep of each shard that the node leads, every half second, until the cluster is upgraded.
 func (x *sweeper) run(t *script) {
 	var led []*sweptShard
 	for rounds := 0; t.sleep(sweepEvery) && !x.p.w.phase.swept; rounds++ {
+		if x.p.upgraded() {
+			x.convert(t)
+			return
+		}
 		if rounds%askEvery == 0 {
 			if !x.refresh(t) {
 				return
@@ -273,9 +297,3 @@ func (x sweeps) Removed(entries []kv.Expiry, _ kv.Timestamp) {
 func (x sweeps) Unreadable([]byte, *kv.Error) {
 	x.sweeper.p.w.hist.counts["entries unreadable"]++
 }
-
-// ScanFinal implements sweep.Cluster.
-func (x sweeps) ScanFinal(kv.Span, int) ([]kv.Row, *kv.Error) { panic("TODO") }
-
-// EndIndex implements sweep.Cluster.
-func (x sweeps) EndIndex(kv.Keyspace) *kv.Error { panic("TODO") }

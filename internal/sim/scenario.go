@@ -43,8 +43,9 @@ type Shape struct {
 	HashPartitions    int    // partitions of the hash keyspace; 0 omits it
 	Revisioned        int    // number of additional revisioned keyspaces
 	Imports           bool   // the second revisioned keyspace imports the first
-	Expiring          bool   // run expiry sweepers; Revisioned must be 1, for the leases
-	Locators          bool   // nodes also maintain and query the expiry locators
+	Expiring          bool   // keys have lifetimes; Revisioned must be 1, for the leases
+	Indexed           bool   // with Expiring: there is an expiry index, and without Upgrade the version stays 12
+	Locators          bool   // with Indexed: nodes also maintain and query the expiry locators
 	ClockPPM          int64
 	Leases            bool // --read-mode=lease
 	StoppingClocks    bool // a paused process's clocks stand still

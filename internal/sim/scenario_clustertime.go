@@ -55,7 +55,9 @@ func (w *World) judgeTime() {
 		return
 	}
 	told, began := a.Topology.Time, kv.MakeTimestamp(epochMillis+(w.phase.endOf-ns(w.cfg.Duration))/ms, 0)
-	x := &check.TrueTime{Epoch: epochMillis, Shifts: w.hist.shifts, Tolerance: kv.TimeErrorMax + time.Duration(skewMax)}
+	x := &check.TrueTime{
+		Epoch: epochMillis, Shifts: w.hist.expiring.Shifts, Tolerance: kv.TimeErrorMax + time.Duration(skewMax),
+	}
 	if limit == timeAdmitted {
 		x.Told = &kv.ClusterTime{Verified: true, Unverified: told.Unverified}
 	}
@@ -64,6 +66,9 @@ func (w *World) judgeTime() {
 	}
 	if f := check.WithinBounds(&w.hist.ops, w.hist.staleReads, x.Tolerance); len(f) > 0 {
 		w.violate(f[0].Check, "", "%s", f[0].Story())
+	}
+	if f := check.Outlived(&w.hist.ops, w.hist.ledger, x, w.lateness()); len(f) > 0 {
+		w.violate(f[0].Check, f[0].Key, "%s", f[0].Story())
 	}
 	if limit >= timeExact && !told.Verified ||
 		limit == timeVerified && !told.Verifies(began+kv.MakeTimestamp(5000, 0), told.Now) {
@@ -90,9 +95,6 @@ func timeStage(name, about string, limit timeLimit, act func(w *World)) *Scenari
 	}
 	return c
 }
-
-// timed writes keys with a TTL.
-func timed(c *client, then func()) { c.putExpiring(0, then) }
 
 func (w *World) moveCore() { w.transfer(kv.SystemPartition, kv.NodeID(1+w.rng.IntN(len(w.machines)))) }
 
@@ -185,7 +187,7 @@ func timeSteps() *Scenario {
 		for _, m := range w.machines {
 			m.clock.wall += by
 		}
-		w.hist.shifts = append(w.hist.shifts, check.Shift{At: w.now, By: by})
+		w.hist.expiring.Shifts = append(w.hist.expiring.Shifts, check.Shift{At: w.now, By: by})
 		for after, verified := range []bool{false, true} {
 			w.after(290*s+ns(after)*48*s, func() {
 				w.askTime(func(t *kv.ClusterTime) {

@@ -32,7 +32,7 @@ func fiveReplicas() *Scenario {
 			w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: rangeName, Key: []byte("z")}})
 		})
 		w.after(w.phase.endOf-w.now-ms, func() {
-			// The expiry index anchors too few commits to judge its gaps.
+			// The leases and the upper half of the split get too few commits to judge their gaps.
 			for _, id := range w.traps.partitions[c.Partitions:] {
 				delete(w.gaps.since, id)
 				delete(w.gaps.worst, id)

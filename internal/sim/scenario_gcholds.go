@@ -70,7 +70,7 @@ func (x *snapshot) renew() {
 		return
 	}
 	every := holdEvery
-	if len(w.hist.shifts) > 0 {
+	if len(w.hist.expiring.Shifts) > 0 {
 		// Frequent renewals would nearly always repair a hold that a clock step has expired.
 		every *= 3
 	}

@@ -204,7 +204,7 @@ func ofWorkload(w *World, id kv.PartitionID) bool {
 	if x := w.spaces.merging; x != nil {
 		return id >= x.first && !x.gone[id]
 	}
-	return id >= w.traps.partitions[0]
+	return id >= w.traps.partitions[0] && !slices.Contains(w.spaces.indexParts, id)
 }
 
 func mergeMutants() []MutantCase {

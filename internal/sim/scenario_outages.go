@@ -15,7 +15,7 @@ const (
 	day  = 24 * hour
 )
 
-// longLived is a key with a long TTL, which a script writes, reads and finally removes.
+// longLived is a key with a long TTL, which a script writes and reads.
 type longLived struct {
 	c   *client
 	key kv.Key
@@ -23,17 +23,11 @@ type longLived struct {
 
 // putLongLived writes a key with a TTL, and retries until that is acknowledged.
 func (w *World) putLongLived(n int, ttl ns, then func(longLived)) {
-	c, index := newClient(w, 1100+n, w.rng.Uint64()), w.spaces.expiry
-	key, value := w.key(0, "durable", n), w.value()
-	w.hist.lives[string(value)] = &check.Lifetime{TTL: time.Duration(ttl)}
-	// The entry is due at once, so a sweep moves it to its place.
-	entry, encoded := (&kv.Expiry{Due: 1, ID: c.s.NewID(), TTL: time.Duration(ttl), Key: key}).Encode()
+	c, key := newClient(w, 1100+n, w.rng.Uint64()), w.key(0, "durable", n)
+	life := kv.LifeChange{Mode: kv.LifeSet, Lifetime: kv.Lifetime{TTL: time.Duration(ttl)}}
 	var put func()
 	put = func() {
-		writes := []kv.Write{
-			{Kind: kv.WritePut, Key: key, Value: value},
-			{Kind: kv.WritePut, Key: index.FullKey(entry), Value: encoded},
-		}
+		writes := []kv.Write{{Kind: kv.WritePut, Key: key, Value: w.value(), Life: life}}
 		c.commit(change{writes: writes, timeout: opTimeoutMax}, func(o *check.Op) {
 			if o.Result != check.Done {
 				w.after(100*ms, put)
@@ -81,35 +75,12 @@ func (k longLived) want(result, when string) {
 	read()
 }
 
-// dropLongLived removes the long-lived keys from the expiry index, which must be empty after a run.
-func (w *World) dropLongLived() {
-	c, index := newClient(w, 1099, w.rng.Uint64()), w.spaces.expiry
-	c.scan(index.Span(), readOpts{timeout: opTimeoutMax}, func(o *check.Op) {
-		if o.Result != check.Done {
-			w.dropLongLived()
-			return
-		}
-		for _, r := range o.Scanned[0].Rows {
-			if e, err := kv.DecodeExpiry(index.UserKey(kv.Key(r.Key)), []byte(r.Value), r.Version); err == nil &&
-				ns(e.TTL) >= hour {
-				c.commit(change{writes: []kv.Write{{Kind: kv.WriteDelete, Key: kv.Key(r.Key)}}, timeout: opTimeoutMax},
-					func(o *check.Op) {
-						if o.Result != check.Done {
-							w.dropLongLived()
-						}
-					})
-			}
-		}
-	})
-}
-
 // outageStage writes keys with TTLs of a day and of ten years, and then calls act.
 func outageStage(name, about string, lasts time.Duration, act func(w *World, short, long longLived)) *Scenario {
 	c := timeStage(name, about, timeAdmitted, func(w *World) {
 		w.putLongLived(0, day, func(short longLived) {
 			w.putLongLived(1, 3650*day, func(long longLived) { w.after(s+w.upTo(2*s), func() { act(w, short, long) }) })
 		})
-		w.after(w.phase.endOf-w.now-3*s, w.dropLongLived)
 	})
 	c.Duration = lasts
 	return c
@@ -127,7 +98,7 @@ func (w *World) stopAllFor(d ns) {
 	for _, m := range w.machines {
 		m.clock.wall += d
 	}
-	w.hist.shifts = append(w.hist.shifts, check.Shift{At: w.now, By: d, Outage: true})
+	w.hist.expiring.Shifts = append(w.hist.expiring.Shifts, check.Shift{At: w.now, By: d, Outage: true})
 	w.stopAllBriefly()
 }
 

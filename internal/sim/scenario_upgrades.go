@@ -54,7 +54,10 @@ func (w *World) firstProgram() program {
 	if w.cfg.Upgrade {
 		return program{supported: versionPrevious, store: previous}
 	}
-	if w.cfg.Revisioned > 0 { // the version rises during the run
+	if w.cfg.Indexed {
+		return program{supported: kv.VersionNewest, limit: versionPrevious, store: previous}
+	}
+	if w.cfg.Revisioned > 0 && !w.cfg.Expiring { // the version rises during the run
 		return program{supported: kv.VersionNewest, store: previous}
 	}
 	return program{

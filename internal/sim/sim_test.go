@@ -98,6 +98,12 @@ var smoke = []struct {
 	{"revised-import", []uint64{1, 2}, 0, 0},
 	{"expiring", []uint64{1}, 6 * time.Second, 0},
 	{"expiring-quorum", []uint64{1}, 6 * time.Second, 0},
+	{"expiring-general", []uint64{1}, 6 * time.Second, 0},
+	{"expiring-moving", []uint64{1}, 6 * time.Second, 0},
+	{"expiring-backlog", []uint64{1}, 9 * time.Second, 0},
+	{"expiring-upgrade", []uint64{1}, 0, 0},
+	{"expiring-indexed", []uint64{1}, 6 * time.Second, 0},
+	{"expiring-drift", []uint64{1}, 6 * time.Second, 0},
 	{"expiring-found", []uint64{1}, 4 * time.Second, 0},
 	{"expiring-late", []uint64{1}, 6 * time.Second, 0},
 	{"splitting", []uint64{1}, 10 * time.Second, 0},
@@ -320,13 +326,17 @@ func TestRevisionedWorkIsDone(t *testing.T) {
 func TestExpiringWorkIsDone(t *testing.T) {
 	testenv.Long(t)
 	skipIfShort(t)
-	r := mustRun(t, Config{Seed: 1, Scenario: Find("expiring")})
-	if r.Violation != nil {
-		t.Fatal(r.Violation)
-	}
-	for what, least := range map[string]int{"commit": 400, "expired keys removed": 100, "entries filed again": 5, "revised lease": 50, "election": 6} {
-		if r.Counts[what] < least {
-			t.Errorf("%d of %q happened, want at least %d: %v", r.Counts[what], what, least, r.Counts)
+	for scenario, want := range map[string]map[string]int{
+		"expiring":         {"commit": 300, "keys expired": 100, "folds": 10, "revised lease": 50, "election": 6},
+		"expiring-moving":  {"keys expired": 100, "split": 2, "merge": 1, "snapshot": 2},
+		"expiring-upgrade": {"expired keys removed": 50, "adoptions logged": 50, "crashes in conversions": 1},
+		"expiring-indexed": {"commit": 400, "expired keys removed": 100, "entries filed again": 5, "revised lease": 50},
+	} {
+		r := mustPass(t, Config{Seed: 1, Scenario: Find(scenario)})
+		for what, least := range want {
+			if r.Counts[what] < least {
+				t.Errorf("%s: %d of %q happened, want at least %d: %v", scenario, r.Counts[what], what, least, r.Counts)
+			}
 		}
 	}
 }

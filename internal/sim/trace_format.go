@@ -150,6 +150,7 @@ var commandNames = map[command.Kind]string{
 	command.KindRecord: "record", command.KindStage: "stage",
 	command.KindResolve: "resolve", command.KindForget: "forget",
 	command.KindDecide: "decide", command.KindFold: "fold",
+	command.KindExpire: "expire", command.KindAdopt: "adopt",
 }
 
 // describeCommand formats a transaction's log command as one line. It returns "" for other commands.
@@ -161,6 +162,12 @@ func describeCommand(c *command.Command) string {
 	l := fmt.Sprintf("%s %.8s at %d", name, c.ID, uint64(c.Timestamp))
 	for _, v := range c.Versions {
 		l += fmt.Sprintf(" %q", v.Key)
+	}
+	for _, x := range c.Expired {
+		l += fmt.Sprintf(" %q@%d", x.Key, uint64(x.Version))
+	}
+	for _, x := range c.Adopted {
+		l += fmt.Sprintf(" %q@%d", x.Key, uint64(x.Timestamp))
 	}
 	for _, k := range c.Locks {
 		l += fmt.Sprintf(" lock %q", k.Key)

@@ -97,9 +97,12 @@ var workloads = map[string]workload{
 	"revoker": revoker,
 	"compact": compact,
 
-	"expiring": expiring,
-	"overdue":  overdue,
-	"timed":    timed,
+	"expiring":   expiring,
+	"lingering":  lingering,
+	"timed":      timed,
+	"indexed":    indexed,
+	"overdue":    overdue,
+	"converting": converting,
 }
 
 // bankTotal is the sum of a bank's accounts, and bankOpening is the initial balance of each.

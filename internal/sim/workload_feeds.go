@@ -27,6 +27,8 @@ func feed(c *client, then func()) {
 		return
 	}
 	seen := &check.Feed{Client: c.id, After: c.s.Observed(), Previous: w.rng.IntN(2) == 0}
+	seen.Expiries = w.cfg.Expiring && !w.cfg.Indexed
+	c.expiry.Lifetimes = seen.Expiries
 	switch old := w.hist.feeds; {
 	case w.rng.IntN(4) == 0:
 		seen.After = c.ago()

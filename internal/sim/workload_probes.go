@@ -201,33 +201,19 @@ func (x *lasting) poll(within ns, look func(done func(bool)), done func(bool)) {
 
 // expiryTask writes a key with a short TTL, and waits until it is gone.
 func (x *lasting) expiryTask(k kv.Key) task {
-	w, index := x.w, x.w.spaces.expiry
-	return task{name: x.named("the expiry", k), within: expiryMax, needs: []kv.Span{index.Span()}, try: func(
-		c *client, done func(bool),
-	) {
-		c.put(k, done, func(*check.Op) { // the client learns the present time
-			e := &routing.Expiring{ID: c.s.NewID(), AsOf: c.present(1), Shard: uint8(w.rng.IntN(kv.ExpiryShards))}
-			life, value := &check.Lifetime{TTL: time.Duration(ttlShort)}, w.value()
-			w.hist.lives[string(value)] = life
-			e.Add(k, kv.Lifetime{TTL: life.TTL})
-			key, entry := e.Entries[0].Encode()
-			writes := []kv.Write{
-				{Kind: kv.WritePut, Key: k, Value: value}, {Kind: kv.WritePut, Key: index.FullKey(key), Value: entry},
+	return task{name: x.named("the expiry", k), within: expiryMax, try: func(c *client, done func(bool)) {
+		life := kv.LifeChange{Mode: kv.LifeSet, Lifetime: kv.Lifetime{TTL: time.Duration(ttlShort)}}
+		writes := []kv.Write{{Kind: kv.WritePut, Key: k, Value: x.w.value(), Life: life}}
+		c.commit(change{writes: writes, timeout: requestMax}, func(o *check.Op) {
+			if o.Result != check.Done {
+				done(false)
+				return
 			}
-			c.commit(change{writes: writes, timeout: requestMax}, func(o *check.Op) {
-				c.refile(e, o, []*check.Lifetime{life}, func() {
-					if o.Result != check.Done || life.Lost {
-						done(false)
-						return
-					}
-					x.poll(expiryMax, func(gone func(bool)) {
-						c.read([]kv.Key{k}, readOpts{}, func(o *check.Op) {
-							gone(o.Result == check.Done &&
-								!o.Reads[0].Found)
-						})
-					}, done)
+			x.poll(expiryMax, func(gone func(bool)) { // unlike a read, a scan leaves the deletion to the sweeper
+				c.scan(kv.Span{Start: k, End: k.Next()}, readOpts{alone: true}, func(o *check.Op) {
+					gone(o.Result == check.Done && len(o.Scanned[0].Rows) == 0)
 				})
-			})
+			}, done)
 		})
 	}}
 }

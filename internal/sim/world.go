@@ -33,6 +33,7 @@ type World struct {
 type keyspaces struct {
 	ranges, hash kv.Keyspace
 	expiry       kv.Keyspace // the expiry index; its ID is 0 if the run has none
+	indexParts   []kv.PartitionID
 	revisioned   []*revisionedSpace
 	gateways     [gateways]gateway
 	dropping     *dropping // nil unless the scenario drops keyspaces
@@ -44,7 +45,10 @@ type phase struct {
 	calm    bool       // faults are disabled
 	endOf   ns         // when the fault phase ends
 	stopped bool       // clients start no new operations
-	swept   bool       // the sweepers have stopped
+	swept   bool       // the sweepers and the watchers of leases have stopped
+	marked  ns         // see stallsEntry
+	retired bool       // a node has asked the core to drop the expiry index
+	dropped ns         // when the core was known to have done so, or 0
 	broken  *Violation // the first violation
 }
 

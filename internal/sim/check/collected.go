@@ -13,7 +13,12 @@ import (
 // the version that the read saw, and at or before r.
 func Collected(h *History, complete kv.Timestamp) []Finding {
 	written := map[string][]*Op{} // acknowledged commits by key, in timestamp order
+	expiries := map[string][]kv.Timestamp{}
 	for _, o := range h.Ops {
+		for i := 0; o.Expiry && i < len(o.Change.Writes); i++ {
+			key := string(o.Change.Writes[i].Key)
+			expiries[key] = append(expiries[key], o.Timestamp)
+		}
 		if o.Kind == Commit && o.Result == Done {
 			for _, w := range o.Change.Writes {
 				written[string(w.Key)] = append(written[string(w.Key)], o)
@@ -34,7 +39,9 @@ func Collected(h *History, complete kv.Timestamp) []Finding {
 			if n == 0 || ops[n-1].Timestamp <= r.Version {
 				continue
 			}
-			if w := ops[n-1]; r.Found || !deletes(w, r.Key) {
+			w := ops[n-1]
+			between := func(t kv.Timestamp) bool { return w.Timestamp < t && t <= o.Timestamp }
+			if r.Found || !deletes(w, r.Key) && !slices.ContainsFunc(expiries[r.Key], between) {
 				findings = append(findings, Finding{
 					Check: "reads below G", Key: r.Key,
 					Text: fmt.Sprintf("it read %s at %d, although a newer version was committed",

@@ -16,6 +16,7 @@ type Feed struct {
 	After, Upto kv.Timestamp
 	Told        [][]kv.Changed // grouped by transaction, in order of arrival
 	Previous    bool           // each change includes the previous value
+	Expiries    bool           // expiries are marked
 }
 
 // Feeds checks that each feed delivered exactly the transactions in its interval, complete and in
@@ -71,6 +72,7 @@ func (l *Ledger) feed(f *Feed) [][]kv.Changed {
 				continue
 			}
 			c := kv.Changed{Row: kv.Row{Key: kv.Key(key), Value: []byte(v.Value), Version: v.At}, Deleted: v.Deleted}
+			c.Expired = f.Expiries && v.Expired
 			if f.Previous && i > 0 && !versions[i-1].Deleted {
 				c.Previous = &kv.Row{Value: []byte(versions[i-1].Value), Version: versions[i-1].At}
 			}
@@ -100,6 +102,9 @@ func describe(changes []kv.Changed) string {
 		fmt.Fprintf(&b, " %s=%q", printable(string(c.Key)), c.Value)
 		if c.Deleted {
 			b.WriteString(" deleted")
+		}
+		if c.Expired {
+			b.WriteString(" on expiry")
 		}
 		if c.Version != changes[0].Version {
 			fmt.Fprintf(&b, " at %d", uint64(c.Version))

@@ -63,6 +63,10 @@ type Op struct {
 	FixedAt Time         // when a Read's first part returned, if that fixed it (rule D13)
 	Latest  kv.Timestamp // with FixedAt: the latest timestamp that the snapshot may get
 	Past    bool         // the client chose Timestamp, so real-time order does not apply
+	Present bool         // a Read or Scan with kv.ExpiryOptions.Present
+	// Expiry marks the Commit by which a leader deletes expired keys. Its Call is when it was first logged, which
+	// is after it got its Timestamp, and its Result stays Unknown. Each write names a version and its lifetime.
+	Expiry  bool
 	Reads   []Seen
 	Scanned []Scanned
 	Told    []Seen  // versions that the client learned of out of band before Call
@@ -152,6 +156,9 @@ func (c *Change) print(b *strings.Builder) {
 			fmt.Fprintf(b, " delete %s", k)
 		case kv.WriteAdd:
 			fmt.Fprintf(b, " %s+=%d", k, w.Delta)
+		}
+		if w.Life != (kv.LifeChange{}) {
+			fmt.Fprintf(b, " life %d(%s)", w.Life.Mode, lasting(w.Life.Lifetime))
 		}
 		if w.Expect.Kind != kv.ExpectNothing {
 			fmt.Fprintf(b, " if %d(%d,%q)", w.Expect.Kind, uint64(w.Expect.Version), w.Expect.Value)

@@ -14,7 +14,9 @@ type Version struct {
 	At      kv.Timestamp
 	ID      kv.TxID // the commit that wrote it
 	Value   string
+	Life    kv.Lifetime // with an explicit Start
 	Deleted bool
+	Expired bool // the deletion is marked as an expiry
 }
 
 // Ledger holds all stored versions of all keys. It is the ground truth for the checks.
@@ -124,6 +126,9 @@ func after(w kv.Write, before Version) (value string, deleted bool, ok bool) {
 		}
 		return strconv.FormatInt(n+w.Delta, 10), false, true
 	}
+	if w.Life.Mode == kv.LifeRenew {
+		return before.Value, false, true
+	}
 	return string(w.Value), false, true
 }
 
@@ -140,6 +145,8 @@ func holds(e kv.Expect, before Version) bool {
 	switch e.Kind {
 	case kv.ExpectAbsent:
 		return before.Deleted
+	case kv.ExpectPresent:
+		return !before.Deleted
 	case kv.ExpectVersion:
 		return !before.Deleted && before.At == e.Version
 	case kv.ExpectValue:

@@ -206,7 +206,7 @@ type edge struct {
 func (s *serial) realTime() {
 	var edges []edge
 	for _, o := range s.h.Ops {
-		if o.Result == Refused || o.Past || o.Kind != Commit && o.Result != Done {
+		if o.Result == Refused || o.Past || o.Expiry || o.Kind != Commit && o.Result != Done {
 			continue
 		}
 		edges = append(edges, edge{o.Call, true, o})

@@ -2,6 +2,7 @@ package check
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -70,33 +71,71 @@ func Punctual(h *History, x *TrueTime) []Finding {
 
 // LivedOut checks that each key which was removed for its TTL lived that long in true time.
 func LivedOut(h *History, x *Expiring, l *Ledger) []Finding {
-	commits := map[kv.TxID]*Op{}
-	for _, o := range h.Ops {
-		if o.Kind == Commit {
-			commits[o.ID] = o
+	commits := commitsByTimestamp(h, l)
+	for _, r := range x.removals(h, l) {
+		start := commits[r.life.Start]
+		if start == nil || r.by == Never || x.leaseMayHaveEnded(r) {
+			continue
 		}
-	}
-	for _, key := range l.Keys() {
-		versions := l.Versions(key)
-		for i := 1; i < len(versions); i++ {
-			v, before := versions[i], versions[i-1]
-			life, put, removal := x.Lives[before.Value], commits[before.ID], commits[v.ID]
-			if !x.Removals[v.ID] || before.Deleted || life == nil || life.Lease != 0 ||
-				put == nil || removal.Result != Done {
-				continue
+		lived := time.Duration(r.by - start.Call)
+		for _, s := range x.Shifts {
+			if s.Outage && start.Call <= s.At && s.At < r.by {
+				lived += time.Duration(s.By)
 			}
-			lived := time.Duration(removal.Return - put.Call)
-			for _, s := range x.Shifts {
-				if s.Outage && put.Call <= s.At && s.At < removal.Return {
-					lived += time.Duration(s.By)
-				}
-			}
-			if lived < life.TTL {
-				return []Finding{{Check: "nothing expires early in true time", Key: key, Text: fmt.Sprintf(
-					"%s=%q was written to live for %v, and removed after %v", printable(key),
-					before.Value, life.TTL, lived)}}
-			}
+		}
+		if lived < r.life.TTL {
+			return []Finding{{Check: "nothing expires early in true time", Key: r.key, Ops: []*Op{start, r.op}, Text: fmt.Sprintf(
+				"%s was written to live for %v, and removed after %v", printable(r.key), r.life.TTL, lived)}}
 		}
 	}
 	return nil
+}
+
+// Lateness limits how long after the end of its TTL an operation may begin, and still see a key.
+type Lateness struct {
+	ByName time.Duration // a read by name without a timestamp, a condition, or a write that derives from the key
+	Others time.Duration // a scan, or a read at a timestamp that stands for the present
+	Since  Time          // earlier operations are not limited
+}
+
+// Outlived checks in true time that no operation on the present saw a version long after the end of its TTL.
+func Outlived(h *History, l *Ledger, x *TrueTime, most Lateness) []Finding {
+	commits := commitsByTimestamp(h, l)
+	var findings []Finding
+	saw := func(o *Op, key string, at kv.Timestamp, limit time.Duration) {
+		v, _ := l.at(key, at)
+		start := commits[v.Life.Start]
+		if v.Life.TTL == 0 || start == nil || start.Result != Done || o.Call < most.Since || len(findings) >= findingsMax {
+			return
+		}
+		late := time.Duration(o.Call-start.Return) - v.Life.TTL
+		if late > limit && (x.Told == nil || x.Told.Verifies(v.Life.Start, v.Life.End().Add(late))) {
+			findings = append(findings, Finding{Check: "nothing is seen late", Key: key, Ops: []*Op{start, o}, Text: fmt.Sprintf(
+				"%s was seen %v after the end of its TTL, and the limit is %v", shown(key, v), late, limit)})
+		}
+	}
+	for _, o := range h.Ops {
+		if o.Kind == Commit || o.Result != Done || o.Past || !o.Strong && !o.Newest && !o.Present {
+			continue
+		}
+		limit, rows := most.Others, o.Reads
+		if o.Kind == Read && (o.Strong || o.Newest) {
+			limit = most.ByName
+		}
+		for _, s := range o.Scanned {
+			rows = slices.Concat(rows, s.Rows)
+		}
+		for _, r := range rows {
+			saw(o, r.Key, r.Version, limit)
+		}
+	}
+	for _, at := range slices.Sorted(maps.Keys(commits)) {
+		o := commits[at]
+		for i := range o.Change.Writes {
+			if w := &o.Change.Writes[i]; !o.Expiry && at > l.Complete && (w.Derived() || w.Expect.Kind != kv.ExpectNothing) {
+				saw(o, string(w.Key), at-1, most.ByName)
+			}
+		}
+	}
+	return findings
 }
