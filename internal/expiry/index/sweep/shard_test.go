@@ -79,7 +79,7 @@ func TestUnreadableEntriesStopNobody(t *testing.T) {
 		}
 	}
 	if len(m.rows) != 3 || m.unreadable != 3 {
-		t.Errorf("%d rows are left, and %d were called unreadable, want 3 of each: %q", len(m.rows), m.unreadable, m.rows)
+		t.Errorf("%d rows are left, and %d were called unreadable, want 3 of each: %v", len(m.rows), m.unreadable, m.rows)
 	}
 }
 
