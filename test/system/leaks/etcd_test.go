@@ -96,8 +96,14 @@ func TestPeerPort(t *testing.T) {
 	for _, m := range members {
 		c.write(m)
 	}
-	if !marked(c.asRoot("events")) || !marked(c.asRoot("clients")) {
-		t.Error("root does not see the names of its users")
+	for _, command := range []string{"events", "clients"} {
+		// The core records an event only after its response.
+		c.Eventually(t, "root sees the names of its users", func() error {
+			if out := c.asRoot(command); !marked(out) {
+				return fmt.Errorf("kvcli %s prints %s", command, out)
+			}
+			return nil
+		})
 	}
 	for _, m := range members {
 		calls(t, dial(t, m.PeerAddress(), "")).requireUnmarked(t)
