@@ -25,6 +25,29 @@ var notInStories = map[invariant.Mutant]string{
 	"LockedPastServed": "the node confirms the leadership; the simulator shows it",
 	"PCTimeout":        "it is right as well (P8), and no rule is off",
 	"RevisionApart":    "it is about revisioned keyspaces; the simulator shows it",
+
+	"AdditionEndsTTL":    needsLifetimes,
+	"AdoptionRewrites":   needsLifetimes,
+	"AdoptsAnyVersion":   needsLifetimes,
+	"ConditionUnforced":  needsLifetimes,
+	"DueIsAbsent":        needsLifetimes,
+	"DueKeysServed":      needsLifetimes,
+	"ExpiryIgnoresWrite": needsLifetimes,
+	"FoldEndsTTL":        needsLifetimes,
+	"HiddenByObserved":   needsLifetimes,
+	"HiddenByTimestamp":  needsLifetimes,
+	"HiddenUnwritten":    needsLifetimes,
+	"LeasesUnlisted":     needsLifetimes,
+	"OverdueScanned":     needsLifetimes,
+	"ReadUnforced":       needsLifetimes,
+	"UnscheduledLost":    needsLifetimes,
+}
+
+const needsLifetimes = "stories have no lifetimes and no cluster time; the simulator shows it"
+
+// onlyInStories lists the planted bugs of this package that the simulator does not reach.
+var onlyInStories = []invariant.Mutant{
+	invariant.IndexUndrained,
 }
 
 // TestStoriesShowMutants checks that each planted bug of this package and of txn changes the output
@@ -36,6 +59,11 @@ func TestStoriesShowMutants(t *testing.T) {
 		t.Fatalf("no stories: %v", err)
 	}
 	rules := rulesByMutant(t)
+	for _, m := range onlyInStories {
+		if !slices.Contains(plantedHere(t), m) || notInStories[m] != "" {
+			t.Errorf("no story is checked for %s", m)
+		}
+	}
 	for _, m := range plantedHere(t) {
 		exempt, candidates := notInStories[m] != "", paths
 		if !exempt && len(rules[m]) > 0 {

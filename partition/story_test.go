@@ -164,6 +164,7 @@ func (s *story) run(d *datadriven.TestData) {
 		for _, x := range w[2:] {
 			q.Reverse = q.Reverse || x == "reverse"
 			q.CountOnly = q.CountOnly || x == "count"
+			q.Final = q.Final || x == "final"
 		}
 		s.p.Request(s.request(d), &kv.Request{Scan: q})
 	case "changes":
@@ -277,6 +278,8 @@ func (s *story) runDrop(d *datadriven.TestData) {
 	switch d.Cmd {
 	case "seal":
 		s.say("drained: %v", s.p.Seal(kv.Generation(s.number(d, "generation", 1))))
+	case "retire":
+		s.p.Retire()
 	case "unresolved":
 		u := s.p.Unresolved()
 		s.say("%d unresolved for %v, waiting for %x", u.Count, u.Age, u.Keyspaces)

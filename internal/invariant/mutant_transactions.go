@@ -183,6 +183,7 @@ const (
 	FoldEndsTTL        Mutant = "FoldEndsTTL"        // an addition under an add lock drops the key's lifetime
 	UnscheduledLost    Mutant = "UnscheduledLost"    // a leader forgets the keys that do not fit into its schedule
 	LeasesUnlisted     Mutant = "LeasesUnlisted"     // a new leader does not look for the leases of its keys
+	IndexUndrained     Mutant = "IndexUndrained"     // the conversion reads the old index while commits may still add entries
 	AdoptsAnyVersion   Mutant = "AdoptsAnyVersion"   // an adoption gives the lifetime of a replaced version to the newest
 	AdoptionRewrites   Mutant = "AdoptionRewrites"   // an adoption stores the value as a new version
 )

@@ -12,7 +12,8 @@ import (
 // TestTestsShowMutants covers the bugs that the simulator reaches in only one of hundreds of seeds.
 func TestTestsShowMutants(t *testing.T) {
 	planted.Each(t, map[invariant.Mutant]func(testing.TB){
-		invariant.SweptByGuess: entryWrittenBehindASweepIsFound,
-		invariant.MovedUnseen:  entryMovedBehindASweepIsFound,
+		invariant.SweptByGuess:    entryWrittenBehindASweepIsFound,
+		invariant.VoidEntriesKept: voidEntriesArePruned,
+		invariant.MovedUnseen:     entryMovedBehindASweepIsFound,
 	})
 }

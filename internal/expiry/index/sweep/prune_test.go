@@ -61,7 +61,9 @@ func (v *versioned) fill(n int, like kv.Expiry, dropped bool) {
 }
 
 // TestVoidEntriesArePruned shows rule T12.
-func TestVoidEntriesArePruned(t *testing.T) {
+func TestVoidEntriesArePruned(t *testing.T) { voidEntriesArePruned(t) }
+
+func voidEntriesArePruned(t testing.TB) {
 	v := &versioned{memory: memory{now: kv.MakeTimestamp(100_000, 0)}}
 	v.fill(1000, kv.Expiry{Due: 100 * v.now, TTL: time.Hour}, true)
 	v.fill(1000, kv.Expiry{Lease: 5}, true)
