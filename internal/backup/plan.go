@@ -179,18 +179,28 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 	if t.Keyspace != "" && len(m.Keyspaces) == 0 {
 		return nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist; run kvcli keyspace list to see the keyspaces", t.Keyspace)
 	}
-	if index := named(t.topology, kv.KeyspaceExpiry); index.ID != 0 && !t.WithoutExpiry {
-		if index.CheckReadAt(t.At) != nil {
-			return nil, kv.Errorf(kv.TooOld, "the key expiry times of %v were dropped: back up a later timestamp, or add --without-expiry", t.At)
-		}
-		m.Index = describe(index, t.topology)
-		if t.Keyspace != "" && t.prefersLookups(ctx, m) {
-			m.Index.LookedUp = true
-			m.Index.Bounds = nil
-			m.Index.Partitions = nil
-		}
+	if err := t.planIndex(ctx, m); err != nil {
+		return nil, err
 	}
 	return m, nil
+}
+
+// planIndex adds the expiry index of cluster version 12 to a plan, if there is one.
+func (t *taker) planIndex(ctx context.Context, m *manifest) error {
+	index := named(t.topology, kv.KeyspaceExpiry)
+	if index.ID == 0 || t.WithoutExpiry {
+		return nil
+	}
+	if index.CheckReadAt(t.At) != nil {
+		return kv.Errorf(kv.TooOld, "the key expiry times of %v were dropped: back up a later timestamp, or add --without-expiry", t.At)
+	}
+	m.Index = describe(index, t.topology)
+	if t.Keyspace != "" && t.prefersLookups(ctx, m) {
+		m.Index.LookedUp = true
+		m.Index.Bounds = nil
+		m.Index.Partitions = nil
+	}
+	return nil
 }
 
 // isOmitted reports whether a backup leaves a keyspace out: restore journals, the expiry index, which is

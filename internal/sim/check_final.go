@@ -442,7 +442,8 @@ func versions(r *mvcc.Reader, k kv.Key, l *check.Ledger) error {
 			v.ID = expiryID(v.Timestamp)
 		}
 		l.Put(string(k), check.Version{
-			At: v.Timestamp, ID: v.ID, Value: string(v.Value), Life: v.Lifetime(), Deleted: v.Tombstone, Expired: v.Expired,
+			At: v.Timestamp, ID: v.ID, Value: string(v.Value), Life: v.Lifetime(),
+			Deleted: v.Tombstone, Expired: v.Expired,
 		})
 		at = v.Timestamp - 1
 	}

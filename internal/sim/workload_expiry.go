@@ -32,7 +32,8 @@ func expiring(c *client, then func()) {
 	next := func(*check.Op) { then() }
 	switch n := w.rng.IntN(20); {
 	case n < 4:
-		c.read([]kv.Key{pick(w, c.expiringKey, c.expiringKey, c.expiringCounter)()}, readOpts{node: c.somewhere()}, next)
+		key := pick(w, c.expiringKey, c.expiringKey, c.expiringCounter)()
+		c.read([]kv.Key{key}, readOpts{node: c.somewhere()}, next)
 	case n == 4:
 		from := w.rng.IntN(100 + expiringKeys)
 		span := kv.Span{Start: w.key(c.somePartition(), "exp", from)}
@@ -53,8 +54,9 @@ func expiring(c *client, then func()) {
 		c.commit(change{writes: []kv.Write{put}}, next)
 	case n == 10:
 		c.commit(change{writes: []kv.Write{{
-			Kind: kv.WritePut, Key: pick(w, c.expiringKey, c.expiringCounter)(), Expect: kv.Expect{Kind: kv.ExpectPresent},
-			Life: kv.LifeChange{Mode: kv.LifeRenew, Lifetime: kv.Lifetime{TTL: w.ttl()}},
+			Kind: kv.WritePut, Key: pick(w, c.expiringKey, c.expiringCounter)(),
+			Expect: kv.Expect{Kind: kv.ExpectPresent},
+			Life:   kv.LifeChange{Mode: kv.LifeRenew, Lifetime: kv.Lifetime{TTL: w.ttl()}},
 		}}}, next)
 	case n < 14:
 		c.addToExpiring(next)
@@ -83,7 +85,8 @@ func lingering(c *client, then func()) {
 }
 
 func (c *client) putWith(k kv.Key, life kv.Lifetime, then func()) {
-	put := kv.Write{Kind: kv.WritePut, Key: k, Value: c.w.value(), Life: kv.LifeChange{Mode: kv.LifeSet, Lifetime: life}}
+	put := kv.Write{Kind: kv.WritePut, Key: k, Value: c.w.value()}
+	put.Life = kv.LifeChange{Mode: kv.LifeSet, Lifetime: life}
 	c.commit(change{writes: []kv.Write{put}}, func(*check.Op) { then() })
 }
 
@@ -151,7 +154,8 @@ func (c *client) expiringKey() kv.Key {
 }
 
 func (c *client) expiringCounter() kv.Key {
-	return c.w.key(c.somePartition(), "exn", pick(c.w, 0, c.w.rng.IntN(expiringCounters), c.w.rng.IntN(expiringCounters)))
+	return c.w.key(c.somePartition(), "exn",
+		pick(c.w, 0, c.w.rng.IntN(expiringCounters), c.w.rng.IntN(expiringCounters)))
 }
 
 // oneOrTwo picks distinct keys.

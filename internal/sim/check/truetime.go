@@ -84,7 +84,8 @@ func LivedOut(h *History, x *Expiring, l *Ledger) []Finding {
 			}
 		}
 		if lived < r.life.TTL {
-			return []Finding{{Check: "nothing expires early in true time", Key: r.key, Ops: []*Op{start, r.op}, Text: fmt.Sprintf(
+			ops := []*Op{start, r.op}
+			return []Finding{{Check: "nothing expires early in true time", Key: r.key, Ops: ops, Text: fmt.Sprintf(
 				"%s was written to live for %v, and removed after %v", printable(r.key), r.life.TTL, lived)}}
 		}
 	}
@@ -105,12 +106,14 @@ func Outlived(h *History, l *Ledger, x *TrueTime, most Lateness) []Finding {
 	saw := func(o *Op, key string, at kv.Timestamp, limit time.Duration) {
 		v, _ := l.at(key, at)
 		start := commits[v.Life.Start]
-		if v.Life.TTL == 0 || start == nil || start.Result != Done || o.Call < most.Since || len(findings) >= findingsMax {
+		if v.Life.TTL == 0 || start == nil || start.Result != Done || o.Call < most.Since ||
+			len(findings) >= findingsMax {
 			return
 		}
 		late := time.Duration(o.Call-start.Return) - v.Life.TTL
 		if late > limit && (x.Told == nil || x.Told.Verifies(v.Life.Start, v.Life.End().Add(late))) {
-			findings = append(findings, Finding{Check: "nothing is seen late", Key: key, Ops: []*Op{start, o}, Text: fmt.Sprintf(
+			ops := []*Op{start, o}
+			findings = append(findings, Finding{Check: "nothing is seen late", Key: key, Ops: ops, Text: fmt.Sprintf(
 				"%s was seen %v after the end of its TTL, and the limit is %v", shown(key, v), late, limit)})
 		}
 	}
@@ -132,7 +135,8 @@ func Outlived(h *History, l *Ledger, x *TrueTime, most Lateness) []Finding {
 	for _, at := range slices.Sorted(maps.Keys(commits)) {
 		o := commits[at]
 		for i := range o.Change.Writes {
-			if w := &o.Change.Writes[i]; !o.Expiry && at > l.Complete && (w.Derived() || w.Expect.Kind != kv.ExpectNothing) {
+			if w := &o.Change.Writes[i]; !o.Expiry && at > l.Complete &&
+				(w.Derived() || w.Expect.Kind != kv.ExpectNothing) {
 				saw(o, string(w.Key), at-1, most.ByName)
 			}
 		}
