@@ -17,7 +17,7 @@ import (
 )
 
 // TestMergesAfterAnUpgrade upgrades a loaded cluster of the previous release, and merges its partitions
-// while a load, a watch and a continuous backup of that release's kvcli continue.
+// while a load and a watch of that release's kvcli, and a continuous backup, continue.
 func TestMergesAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	c := cluster.New(t, 3)
@@ -37,8 +37,8 @@ func TestMergesAfterAnUpgrade(t *testing.T) {
 	}
 	from, dest := put("a"), filepath.Join(t.TempDir(), "backups")
 	var watched bytes.Buffer
-	spawn := func(out io.Writer, args ...string) *child.Process {
-		cmd := exec.Command(released.KVCLI, append([]string{"--target", c.Target()}, args...)...)
+	spawn := func(kvcli string, out io.Writer, args ...string) *child.Process {
+		cmd := exec.Command(kvcli, append([]string{"--target", c.Target()}, args...)...)
 		cmd.Env, cmd.Stdout = cluster.Environment(), out
 		p, err := child.Start(cmd, child.Options{Log: filepath.Join(c.Dir, args[0]+".log")})
 		if err != nil {
@@ -47,14 +47,22 @@ func TestMergesAfterAnUpgrade(t *testing.T) {
 		t.Cleanup(p.Kill)
 		return p
 	}
-	watch := spawn(&watched, "watch", "--keyspace", "old", "--from", fmt.Sprint(uint64(from)), "--limit", "9")
-	spawn(io.Discard, "backup", "--follow", dest)
+	watch := spawn(released.KVCLI, &watched, "watch", "--keyspace", "old", "--from", fmt.Sprint(uint64(from)), "--limit", "9")
+	spawn(c.Binaries.KVCLI, io.Discard, "backup", "--follow", dest) // the old one would delay the upgrade
 	for _, n := range c.Nodes {
 		replace(t, c, n, c.Binaries.KVD)
 	}
 	reachesVersion(t, c, kv.VersionNewest)
+	upgraded := put("a", "b", "c")
+	c.Eventually(t, "the backup has begun its new chain", func() error {
+		s, err := db.Admin().Status(t.Context())
+		if err == nil && (s.Backup == nil || s.Backup.Restorable < upgraded) {
+			err = fmt.Errorf("its status is %+v", s.Backup)
+		}
+		return err
+	})
 
-	last := put("a", "b", "c")
+	var last kv.Timestamp
 	for _, key := range []string{"b", "c"} {
 		mergeAt(t, c, db, []byte(key))
 		last = put("a", "b", "c")

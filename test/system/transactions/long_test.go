@@ -160,8 +160,7 @@ func TestProtectionUnderFaults(t *testing.T) {
 	}
 }
 
-// TestRateLimiterSendsFewRequests checks that an addition finds its key's TTL in the first shard of
-// the expiry index, and does not ask them all.
+// TestRateLimiterSendsFewRequests checks that an addition which keeps its key's TTL is a single request.
 func TestRateLimiterSendsFewRequests(t *testing.T) {
 	const additions = 200
 	c := cluster.Start(t, 3, "--leaders", "spread")
@@ -171,22 +170,16 @@ func TestRateLimiterSendsFewRequests(t *testing.T) {
 		return err
 	}
 	requests := func() float64 { return sumMetrics(t, c)["kvd_requests_total"] }
-	c.Eventually(t, "the first addition creates the index", add)
+	c.Eventually(t, "the first addition creates the key", add)
 	c.WaitHealthy(t)
 	c.Eventually(t, "an addition takes few requests", func() error { // once the leaders have settled
-		before, began := requests(), time.Now()
+		before := requests()
 		for range additions {
 			if err := add(); err != nil {
 				return err
 			}
 		}
-		// The sweepers send their requests by the clock, so a slow machine has more of them for each
-		// addition. An idle period of the same length shows how many to subtract.
-		took, after := time.Since(began), requests()
-		time.Sleep(took)
-		total, background := (after-before)/additions, (requests()-after)/additions
-		t.Logf("%.1f requests for each addition, %.1f of them in the background", total, background)
-		if each := total - background; each < 2 || each > 8 {
+		if each := (requests() - before) / additions; each < 0.9 || each > 1.1 {
 			return fmt.Errorf("it took %.1f requests", each)
 		}
 		return nil
