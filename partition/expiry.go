@@ -208,6 +208,10 @@ func (e *expiry) Applied() {
 	e.in.advance()
 }
 
+// forcedMax is the number of running expiries from which requests are refused instead of forcing more. An
+// expiry outlives its request, so they would otherwise pile up while the oracle is unavailable.
+const forcedMax = 4096
+
 // forcingRead is a read by name that has met due versions, and waits for their expiry (rule T26).
 type forcingRead struct {
 	in     *sweeper
@@ -220,7 +224,7 @@ func (s *sweeper) forceRead(t *view.Task, due []kv.Key) {
 	r := &forcingRead{in: s, task: t}
 	s.requests.Add(&r.ticket, t.Request, r)
 	// The keys may also have been split off since the read was admitted.
-	if !s.mayWrite() || s.limits().CheckKeys(due...) != nil {
+	if !s.mayWrite() || len(s.running) >= forcedMax || s.limits().CheckKeys(due...) != nil {
 		r.fail(t.Lagging())
 		return
 	}
@@ -262,6 +266,11 @@ func (r *forcingRead) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *k
 // forceIntent deletes the keys that an intent has found to be due. The intent gives up its latches, and
 // queues for them again behind the expiry (rule T26).
 func (s *sweeper) forceIntent(x *intent) {
+	if len(s.running) >= forcedMax {
+		x.owner.reject(kv.Errorf(kv.Unavailable, "partition %d is still deleting expired keys", s.id).
+			WithRemedy("; nothing was written; try again"))
+		return
+	}
 	due := x.evaluation.due
 	x.owner.yields()
 	s.table.Drop(&x.guard)
