@@ -66,6 +66,8 @@ type queuePosition struct {
 	// partition is the partition whose leader must respond. It is 0 if any replica may respond, and
 	// for a call without a retrier, such as a leader probe. Such attempts cause no probes.
 	partition kv.PartitionID
+	// left is the time from queued to the call's deadline, which only the call's own goroutine may read.
+	left time.Duration
 }
 
 // attemptTimeoutMin is the timeout of the first attempt at a live node. It doubles with each

@@ -201,7 +201,10 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 		l.nameOwner(c.owner, observed)
 	}
 	l.lastID++
-	c.at = queuePosition{id: l.lastID, queued: now, until: now.Add(c.attemptTimeout()), exempt: overload.Exempt(q)}
+	c.at = queuePosition{
+		id: l.lastID, queued: now, until: now.Add(c.attemptTimeout()), left: c.end.at.Sub(now),
+		exempt: overload.Exempt(q),
+	}
 	if c.router != nil && !c.retrier.Near() {
 		c.at.partition = q.Partition
 	}
