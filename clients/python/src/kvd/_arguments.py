@@ -175,7 +175,7 @@ def checked(**kinds: Kind) -> Callable[[F], F]:
 
         @functools.wraps(method)
         def call(self: object, /, *args: object, **kwargs: object) -> object:
-            for name, value in (*zip(positional, args, strict=False), *kwargs.items()):
+            for name, value in (*kwargs.items(), *zip(positional, args, strict=False)):
                 if name in own and value is not defaults[name]:
                     _check_blank(name, value, defaults[name], own[name])
                     own[name].check(name, value)
