@@ -51,7 +51,8 @@ func (w *World) hasRoom() {
 	}
 }
 
-// gathered checks that all partition leaders are on the node that leads the core.
+// gathered checks that all partition leaders are on the node that leads the core. It fails wrongly in the few
+// seeds, such as 1, in which the network's faults have made that node rest (rule L85).
 func (w *World) gathered() {
 	p, _ := w.leader(kv.SystemPartition)
 	for _, id := range w.traps.partitions {
