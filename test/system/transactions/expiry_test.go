@@ -33,9 +33,6 @@ func BenchmarkLifetimes(b *testing.B) {
 		{"With a TTL", func(ctx context.Context) (client.Commit, error) {
 			return db.Put(ctx, costKey(), value, client.WithTTL(time.Hour))
 		}},
-		{"With a TTL of 1 s", func(ctx context.Context) (client.Commit, error) {
-			return db.Put(ctx, costKey(), value, client.WithTTL(time.Second))
-		}},
 	})
 
 	var nodes []apipb.KeysClient
