@@ -55,21 +55,6 @@ type sentAttempt struct {
 	start   time.Time // send time; set only if the attempt is traced or is a follower read
 }
 
-// queuePosition locates an attempt in a link's send queue.
-type queuePosition struct {
-	id     uint64
-	batch  *batch
-	offset int // offset of the frame in the batch
-	queued time.Time
-	until  time.Time // the attempt counts as lost after this time
-	exempt bool      // the attempt is sent however long it has waited
-	// partition is the partition whose leader must respond. It is 0 if any replica may respond, and
-	// for a call without a retrier, such as a leader probe. Such attempts cause no probes.
-	partition kv.PartitionID
-	// left is the time from queued to the call's deadline, which only the call's own goroutine may read.
-	left time.Duration
-}
-
 // attemptTimeoutMin is the timeout of the first attempt at a live node. It doubles with each
 // further attempt, not counting attempts at nearby replicas. A slower request still completes,
 // because a resent commit joins its first attempt on the server.

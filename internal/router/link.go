@@ -393,3 +393,18 @@ func (l *link) lose(c *ClientCall, why *kv.Error) {
 	}
 	c.delivered <- d // never blocks: see ClientCall.delivered
 }
+
+// queuePosition locates an attempt in a link's send queue.
+type queuePosition struct {
+	id     uint64
+	batch  *batch
+	offset int // offset of the frame in the batch
+	queued time.Time
+	until  time.Time // the attempt counts as lost after this time
+	exempt bool      // the attempt is sent however long it has waited
+	// partition is the partition whose leader must respond. It is 0 if any replica may respond, and
+	// for a call without a retrier, such as a leader probe. Such attempts cause no probes.
+	partition kv.PartitionID
+	// left is the time from queued to the call's deadline, which only the call's own goroutine may read.
+	left time.Duration
+}
