@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -329,21 +330,30 @@ func damageInTheMiddleStopsOneReplica(t *testing.T, c *cluster) {
 func TestNewestSegmentGone(t *testing.T) {
 	c := newCluster(t, 3)
 	ks, p := c.firstPartition()
-	for i := range 8 {
-		c.put(p, ks.FullKey(fmt.Appendf(nil, "key%d", i)), strings.Repeat("x", 1<<20))
-	}
-	eventually(t, "the node has the writes, which the other two can commit without it", func() (bool, error) {
-		if stored, _, _ := c.hosts[0].ReplicaBytes(t.Context(), p); stored < 8<<20 {
-			return false, fmt.Errorf("it has %d bytes", stored)
+	// The node releases old segments and prepares an empty one, so the last write may be in its first. Removing
+	// the others would then lose nothing, and the test writes again.
+	var newest []string
+	for round := 0; len(newest) == 0; round++ {
+		if round == 10 {
+			t.Fatal("the last write is always in the first segment")
 		}
-		return true, nil
-	})
-	c.stop(0)
-	segments, err := filepath.Glob(filepath.Join(c.dir, "0", datadir.LogDirName, "*.log"))
-	if err != nil || len(segments) < 2 {
-		t.Fatalf("the log has the segments %q, %v", segments, err)
+		if round > 0 {
+			c.open(0, c.list[0])
+			c.start(0)
+		}
+		last := fmt.Sprint("the last write of round ", round)
+		for i := range 7 {
+			c.put(p, ks.FullKey(fmt.Appendf(nil, "key%d", i)), strings.Repeat("x", 1<<20))
+		}
+		c.awaitLog(0, p)
+		c.put(p, ks.FullKey([]byte("key7")), last)
+		c.awaitLog(0, p)
+		c.stop(0)
+		if all, i := segmentWith(t, filepath.Join(c.dir, "0", datadir.LogDirName), last); i > 0 {
+			newest = all[i:]
+		}
 	}
-	for _, s := range segments[1:] {
+	for _, s := range newest {
 		if err := os.Remove(s); err != nil {
 			t.Fatal(err)
 		}
@@ -364,6 +374,45 @@ func TestNewestSegmentGone(t *testing.T) {
 	if r := c.do(get(p, ks.FullKey([]byte("key7")))); len(r.Rows) != 1 {
 		t.Errorf("the last write is read as %+v", r)
 	}
+}
+
+// awaitLog waits until a node has applied what the others have, because they can commit without it.
+func (c *cluster) awaitLog(node int, p kv.PartitionID) {
+	c.t.Helper()
+	commit := func(h *Host) (committed, applied kv.LogIndex) {
+		s := eventually(c.t, "status", func() (*kv.NodeStatus, error) { return h.running.Load().nodeStatus() })
+		for _, r := range s.Replicas {
+			if r.Partition == p {
+				return r.Commit, r.Applied
+			}
+		}
+		return 0, 0
+	}
+	poll.NoError(c.t, "the node has the writes", func() error {
+		_, applied := commit(c.hosts[node])
+		for _, h := range c.hosts {
+			if committed, _ := commit(h); applied < committed {
+				return fmt.Errorf("it has applied %d of %d entries", applied, committed)
+			}
+		}
+		return nil
+	})
+}
+
+// segmentWith returns the paths of a log's segments, and the index of the first that holds the text, or -1.
+func segmentWith(t *testing.T, dir, text string) (all []string, index int) {
+	t.Helper()
+	all, err := filepath.Glob(filepath.Join(dir, "*.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all, slices.IndexFunc(all, func(path string) bool {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.Contains(string(data), text)
+	})
 }
 
 // damageLog flips a bit of the first place in the log that holds the text.
