@@ -145,7 +145,7 @@ func (mg *merges) request(id RequestID, r *kv.Split) {
 		err = noKeyspace(r.Keyspace)
 	case len(r.Key) > 0:
 		err = kv.Errorf(kv.Invalid, "a request must either split or merge; set only one of its keys")
-	case k.Own():
+	case keepsBounds(k, mg.state.version):
 		err = kv.Errorf(kv.Invalid, "keyspace %q is internal to kvd, and its partitions cannot be merged", k.Name)
 	default:
 		err = checkSplitAt([][]byte{r.MergeAt})

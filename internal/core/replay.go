@@ -16,6 +16,8 @@ const (
 	// From sinceGuards on, internal keyspaces are protected from a drop, and etcd's authentication
 	// outlasts the drop of its keyspace.
 	sinceGuards kv.Version = 12
+	// From sinceRequestSplits on, the keyspace of idempotency records may reserve a split.
+	sinceRequestSplits kv.Version = 13
 )
 
 // sinceVotersMin is the first version with the key keyVotersMin. kvd recover needs it because it

@@ -90,7 +90,7 @@ func (sp *splits) request(id RequestID, r *kv.Split) {
 		err = kv.Errorf(kv.Invalid,
 			"keyspace %q is revisioned and always has one partition; only range and hash keyspaces can be split",
 			k.Name)
-	case k.Own():
+	case keepsBounds(k, sp.state.version):
 		err = kv.Errorf(kv.Invalid, "keyspace %q is internal to kvd and cannot be split", k.Name)
 	case len(r.Key) == 0:
 		err = kv.Errorf(kv.Invalid, "the split key is empty; specify the first key of the new partition")

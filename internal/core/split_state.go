@@ -68,7 +68,12 @@ func (k keyspaceRecord) established(v kv.Version) bool {
 }
 
 func (k keyspaceRecord) splittable(v kv.Version) bool {
-	return k.established(v) && !k.Sealing && k.Scheme != kv.SchemeRevisioned && !k.Own()
+	return k.established(v) && !k.Sealing && k.Scheme != kv.SchemeRevisioned && !keepsBounds(k.Keyspace, v)
+}
+
+// keepsBounds reports whether k is an internal keyspace whose partitions neither split nor merge.
+func keepsBounds(k kv.Keyspace, v kv.Version) bool {
+	return k.Own() && (k.Name != kv.KeyspaceRequests || v < sinceRequestSplits)
 }
 
 // partitionCount returns the number of partitions including reserved IDs, because a split cannot be

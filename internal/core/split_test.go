@@ -170,6 +170,24 @@ func TestSplitsRefused(t *testing.T) {
 	f.wantError(f.split("default", "m"), kv.Limit, "number of partitions")
 }
 
+func TestIdempotencyRecordsSplitAsTheyGrow(t *testing.T) {
+	f := newest(t, 3, Options{PartitionBytes: 64 << 20})
+	f.reply(f.admin(&kv.AdminRequest{
+		CreateKeyspace: &kv.CreateKeyspace{Name: kv.KeyspaceRequests, Scheme: kv.SchemeHash, Partitions: 1},
+	}))
+	k, _ := f.m.state.keyspaceNamed(kv.KeyspaceRequests)
+	if !keepsBounds(k, sinceRequestSplits-1) {
+		t.Error("a replica of release 0.6.0 would refuse the reservation")
+	}
+	before := f.m.state.partitions.Len()
+	f.m.state.partitionsOf(k, func(d *kv.Descriptor) bool {
+		f.parts[d.Partition].bytes = 100 << 20
+		return true
+	})
+	f.until(time.Minute, "the partition has split", func() bool { return f.m.state.partitions.Len() == before+1 })
+	checkCovered(t, f.m.state)
+}
+
 // An abandoned split keeps its reserved ID. It may still happen, and a later leader of the core may
 // learn of it several generations later. A node that was down meanwhile is ordered to create its
 // replica.

@@ -33,8 +33,7 @@ import (
 const (
 	idempotencyKeyBytesMax = 256
 	// recordTTL is how long a record is kept. It must exceed the time for which any client retries.
-	recordTTL     = time.Hour
-	recordBuckets = 8
+	recordTTL = time.Hour
 )
 
 // bindIdempotencyKey copies the key in a call's gRPC metadata to a request that takes one.
@@ -100,10 +99,11 @@ func (s *Service) recordOf(ctx context.Context, idempotencyKey string) (context.
 		[]kv.Key{ks.FullKey(r.key(r.spellings[0])), ks.FullKey(r.key(bare))}), r, nil
 }
 
-// recordKeyspace returns the keyspace of the records, creating it if needed.
+// recordKeyspace returns the keyspace of the records, creating it if needed. It starts as one partition,
+// in which concurrent writes share log entries, and splits when its size or load requires it.
 func (s *Service) recordKeyspace(ctx context.Context) (kv.Keyspace, error) {
 	create := &kv.AdminRequest{
-		CreateKeyspace: &kv.CreateKeyspace{Name: kv.KeyspaceRequests, Scheme: kv.SchemeHash, Partitions: recordBuckets},
+		CreateKeyspace: &kv.CreateKeyspace{Name: kv.KeyspaceRequests, Scheme: kv.SchemeHash, Partitions: 1},
 	}
 	for failures := 0; ; failures++ {
 		ks, err := s.keyspace(ctx, kv.KeyspaceRequests)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 func transactions(s caller) {
@@ -56,6 +58,8 @@ func idempotencyKeys(s caller) {
 	for _, wait := range racing[1:] {
 		s.equal(wait().text, first.text)
 	}
+	_, err := s.admin.In(kv.KeyspaceRequests).Admin().Split(s.ctx, []byte{0x80}) // records follow their keys
+	s.ok(err)
 	s.equal(s.must("POST", "shop/counters/once/n", "").get("sum"), 6)
 	s.equal(s.must("POST", "shop/counters/once/n?delta=5", "", "Idempotency-Key", "add").text, first.text)
 	s.fails("400 invalid", "POST", "shop/counters/once/n?delta=6", "", "Idempotency-Key", "add")
