@@ -31,10 +31,10 @@ import (
 // Requests from clients:
 //
 //	commit r=R id=I [term= asof= start= age=]   followed by one line per operation:
-//	    put K V | del K | add K N  [if-absent | if-version TS | if-value V]
+//	    put K V | del K | add K N  [keep] [ttl SECONDS] [if-absent | if-version TS | if-value V]
 //	    read K | span A B
 //	    part P                                  the following lines belong to partition P
-//	get r=R K... [at=TS | not-before=TS] [claim=AGE] [unchanged=TS]
+//	get r=R K... [at=TS | not-before=TS] [claim=AGE] [unchanged=TS] [lifetimes=1]
 //	newest r=R K...                             read the newest versions (rule D11)
 //	scan r=R A B [at=TS] [reverse] [count] [keys=N]
 //	changes r=R A B after=TS [at=TS] [wait] [bytes=N] [previous]
@@ -75,6 +75,8 @@ import (
 //	close TS              close a timestamp
 //	tick [now=SECONDS]    tick the partition
 //	time SECONDS          advance the clock without a tick
+//	clock TS              set the node's bound on cluster time, by which keys are due
+//	sweep                 begin to delete the keys that are due
 //	gc TS | horizon TS | digest N     propose a maintenance command
 //	collect               collect the garbage below the GC threshold
 //	drain K | shut | reopen           run the steps of a split at K; reopen abandons it
@@ -154,6 +156,7 @@ func (s *story) run(d *datadriven.TestData) {
 		s.p.Request(s.request(d), &kv.Request{Commit: s.parseCommit(d)})
 	case "get", "newest":
 		q := &kv.Read{Timestamp: s.stampArg(d, "at", 0), Stale: s.stale(d), Claim: s.age(d, "claim"), Newest: d.Cmd == "newest", Unchanged: s.stampArg(d, "unchanged", 0)}
+		q.Lifetimes = s.number(d, "lifetimes", 0) != 0
 		for _, k := range s.words(d) {
 			q.Keys = append(q.Keys, kv.Key(k))
 		}
@@ -247,6 +250,10 @@ func (s *story) runLog(d *datadriven.TestData) {
 	case "tick":
 		s.now = kv.Instant(s.number(d, "now", 0)) * kv.Instant(time.Second)
 		s.p.Tick()
+	case "clock":
+		s.setClock(s.stamp(d.CmdArgs[0].Key))
+	case "sweep":
+		s.p.Sweep()
 	case "gc":
 		s.say("%v", s.p.ProposeGC(s.stamp(d.CmdArgs[0].Key)))
 	case "horizon":
@@ -307,6 +314,9 @@ func (s *story) show() {
 	if l := s.p.lead; l != nil {
 		if d := l.distributed.(*distributed); l.table.Locks()+len(d.participant.byID)+len(d.resolver.records) > 0 {
 			s.say("locked by %d, prepared %d, records %d", l.table.Locks(), len(d.participant.byID), len(d.resolver.records))
+		}
+		if x := &l.sweeper; x.len()+x.runningKeys > 0 {
+			s.say("expiries and searches %d, counted keys %d", x.len(), x.runningKeys)
 		}
 	}
 	s.say("waiting %d, in flight %d commands, %d bytes", s.p.Waiting(), commands, bytes)
@@ -441,6 +451,13 @@ func (s *story) parseWrite(f []string) kv.Write {
 		w.Kind = kv.WriteDelete
 	default:
 		s.t.Fatalf("unknown write %v", f)
+	}
+	if len(rest) > 0 && rest[0] == "keep" {
+		w.Life.Mode, rest = kv.LifeKeep, rest[1:]
+	}
+	if len(rest) > 0 && rest[0] == "ttl" {
+		w.Life.Mode = cmp.Or(w.Life.Mode, kv.LifeSet)
+		w.Life.TTL, rest = time.Duration(s.atoi(rest[1]))*time.Second, rest[2:]
 	}
 	if len(rest) == 0 {
 		return w

@@ -36,6 +36,12 @@ func describe(t *view.Task) string {
 			to = fmt.Sprintf("follow r%d", t.Request)
 		}
 	}
+	switch look := t.Look.(type) {
+	case *view.Search:
+		return "the index of lifetimes"
+	case *view.Lifetimes:
+		return fmt.Sprintf("the lifetimes of %s", look.Keys)
+	}
 	switch {
 	case t.Known != nil:
 		return to + " what is known"
@@ -97,7 +103,13 @@ func describeCall(q *kv.Request) string {
 	}[o.Ask], o.ID[15], o.Anchor)
 }
 
-func row(r *kv.Row) string { return fmt.Sprintf("%s=%s@%s", r.Key, r.Value, stamp(r.Version)) }
+func row(r *kv.Row) string {
+	s := fmt.Sprintf("%s=%s@%s", r.Key, r.Value, stamp(r.Version))
+	if r.Life != nil {
+		s += fmt.Sprintf(" (%v from %s)", r.Life.TTL, stamp(r.Life.Start))
+	}
+	return s
+}
 
 func answer(resp *kv.Response, err *kv.Error) string {
 	if err != nil {

@@ -172,6 +172,11 @@ func (w *world) depose(survive int) {
 	w.inflight = nil
 }
 
+// setClock sets the node's lower bound on cluster time.
+func (w *world) setClock(now kv.Timestamp) {
+	w.p.opts.Expiries.Clock = &view.Clock{Time: &kv.ClusterTime{}, Now: now}
+}
+
 func (w *world) drawn(token uint64, ts kv.Timestamp) {
 	w.observed = max(w.observed, ts)
 	for i, x := range w.draws {
@@ -255,7 +260,7 @@ func (w *world) takeRead(i int) *view.Task {
 
 // finish delivers a result; the lease holds if the task's term is still that of the leader.
 func (w *world) finish(t *view.Task, res *view.Result) {
-	if !t.Serve {
+	if !t.Serve || len(res.Due) > 0 {
 		w.p.ReadDone(t, res)
 		return
 	}
