@@ -174,6 +174,7 @@ const (
 	HiddenByObserved   Mutant = "HiddenByObserved"   // a read without a timestamp does so by the last observed one
 	HiddenUnwritten    Mutant = "HiddenUnwritten"    // a leader reports a due key as absent, and does not delete it first
 	DueIsAbsent        Mutant = "DueIsAbsent"        // a condition or an addition treats a due key as absent
+	ExpiredDropped     Mutant = "ExpiredDropped"     // replicas drop the versions of an expired key, and write no tombstone
 	TTLInTimestamps    Mutant = "TTLInTimestamps"    // a key is due once the node has observed a timestamp past its end
 	ReadUnforced       Mutant = "ReadUnforced"       // a read by name returns a due key
 	ConditionUnforced  Mutant = "ConditionUnforced"  // a condition or an addition uses a due key

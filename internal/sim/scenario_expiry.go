@@ -174,6 +174,7 @@ func expiringMutants() []MutantCase {
 		{Mutant: invariant.HiddenByObserved, Scenarios: plain, Seeds: 3},
 		{Mutant: invariant.HiddenUnwritten, Scenarios: backlog, Seeds: 3},
 		{Mutant: invariant.DueIsAbsent, Scenarios: backlog, Seeds: 3},
+		{Mutant: invariant.ExpiredDropped, Scenarios: plain, Seeds: 2},
 		{Mutant: invariant.TTLInTimestamps, Scenarios: []string{"time-jumps"}, Seeds: 3},
 		{Mutant: invariant.ReadUnforced, Scenarios: backlog, Seeds: 3},
 		{Mutant: invariant.ConditionUnforced, Scenarios: backlog, Seeds: 5},
