@@ -8,14 +8,16 @@ import (
 
 // gathering tests the colocation of leaders with the oracle, at a round-trip time of 1 ms. At
 // first, one node lacks the capacity to serve all clients. Later its capacity is raised.
+//
+// The network has no faults. Late heartbeats would make the oracle's node rest for half a minute, during which
+// no leader may move to it (rules L85, L87).
 func gathering() *Scenario {
 	c := base("gathering", "leaders move to the oracle's node under load, as far as its capacity allows")
 	c.Partitions = 6
 	c.HashPartitions = 2
 	c.Load.Clients = 40
-	c.Load.Think = 10 * ms
-	c.Network.DelayMin = 500 * us
-	c.Network.DelayMax = 600 * us
+	c.Load.Think = 60 * ms // about 1,000 requests per second, which overload one node, but none of three
+	c.Network = NetworkFaults{DelayMin: 500 * us, DelayMax: 600 * us}
 	c.Clients = ClientFaults{}
 	c.Load.Mix = append(c.Load.Mix, Share{"hash", 4})
 	c.Capacity = 800
@@ -23,7 +25,6 @@ func gathering() *Scenario {
 		w.after(12*s, func() {
 			w.hasRoom()
 			w.cfg.Capacity = 100_000
-			w.net.faults.Spike = 0 // a late message can abort a transfer, whose retry is slow
 		})
 		w.after(24*s, w.gathered)
 	}
@@ -46,13 +47,14 @@ func (w *World) hasRoom() {
 			leads++
 		}
 	}
-	if share := p.loops[0].usage.share; share > busyMax || leads == 0 {
+	share := p.loops[0].usage.share
+	w.hist.counts["oracle's utilization"] = share
+	if share > busyMax || leads == 0 {
 		w.violate("leaders gather where there is room", "", "the oracle's node leads %d partitions and has a utilization of %d/1000", leads, share)
 	}
 }
 
-// gathered checks that all partition leaders are on the node that leads the core. It fails wrongly in the few
-// seeds, such as 1, in which the network's faults have made that node rest (rule L85).
+// gathered checks that all partition leaders are on the node that leads the core.
 func (w *World) gathered() {
 	p, _ := w.leader(kv.SystemPartition)
 	for _, id := range w.traps.partitions {

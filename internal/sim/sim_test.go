@@ -84,7 +84,7 @@ var smoke = []struct {
 	{"lagging", []uint64{1}, 0, 0},
 	{"shedding", []uint64{1}, 0, 0},
 	{"shrinking", []uint64{1}, 0, 0},
-	{"gathering", []uint64{2}, 0, 0},
+	{"gathering", []uint64{1}, 0, 0},
 	{"feeds", []uint64{1, 2}, 5 * time.Second, 0},
 	{"feeds-parallel", []uint64{1}, 5 * time.Second, 0},
 	{"feeds-moving", []uint64{1}, 4 * time.Second, 0},
