@@ -128,3 +128,31 @@ func commitBeforeAnyTimestamp(t *testing.T, _ Config, _ *Result) {
 func TestDistantValidationsAwaitConfirmations(t *testing.T) {
 	mustPass(t, Config{Seed: 1799403000, Scenario: Find("distant-validations")})
 }
+
+// directoryReturnsToLeader puts an intact directory back while its old copy leads a partition. The next leader
+// cannot prove that the node has lost the copy's replica, so the node waits for its creation (rule L116).
+func directoryReturnsToLeader(t *testing.T, c Config, _ *Result) {
+	var returned ns
+	c.Scenario, c.Duration = witnessed(), time.Second
+	c.Scenario.Script.Act = func(w *World) {
+		m, id := w.machine(2), w.traps.partitions[0]
+		old, intact := m.service.dir.copy(w), m.service.dir
+		w.run(w.now + s)
+		m.exchange(old, 20*ms)
+		stepUntil(t, w, "the copy's refusal", func() bool { return old.gaveUp })
+		w.every(200*time.Millisecond, w.now+quiesceMax, func() {
+			if returned == 0 {
+				w.transfer(id, m.id)
+			}
+		})
+		stepUntil(t, w, "the copy's leadership", func() bool {
+			p, _ := w.leader(id)
+			return p != nil && p.m == m
+		})
+		returned = w.now
+		putBack(m, intact)
+	}
+	if after := mustPass(t, c).Simulated - time.Duration(returned); after < 20*time.Second {
+		t.Errorf("the run ended %v after the directory returned, before the node could miss the replica", after)
+	}
+}

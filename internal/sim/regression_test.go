@@ -57,6 +57,7 @@ var regressions = []struct {
 	{"an intact node ignores the refusal of a copy that is exiting", "boot-grown", 0, 0, 9910000449, 0, plantedAs("MuteRefuserBelieved")},
 	{"two clones of an empty store are not listed as one founder", "boot-founding", 0, 0, 43, 0, plantedAs("ClonesCountOnce")},
 	{"an intact leader opens no link to the node that has its peer's ID from a copy", "boot-grown", 0, 0, 28, 0, plantedAs("NamesakeLinked")},
+	{"the final comparison waits for a replica that a returned directory lacks", "witnessed", 0, 0, 16, 0, directoryReturnsToLeader},
 }
 
 // proof fails unless the case of a regression is still tested. It receives the seed's run.

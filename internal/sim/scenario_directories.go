@@ -41,9 +41,11 @@ func witnessed() *Scenario {
 }
 
 // putBack restarts a machine on its intact directory, once the old copy that has run in its place has
-// given up its replicas (rule L96).
+// given up its replicas (rule L96). The directory lacks the replicas that the copy has received since, so it
+// is an older image in turn.
 func putBack(m *machine, intact *directory) {
 	if !m.w.phase.calm && m.service.dir.gaveUp {
+		m.w.hist.counts["older image"]++
 		m.exchange(intact, 20*ms)
 	}
 }
