@@ -214,8 +214,6 @@ class Transaction:
         self, keys: Range, before: _Footprint, page: int | None, reverse: bool, keys_only: bool
     ) -> Iterator[Pair]:
         own = self._own
-        if self._state.timestamp is None:
-            self._read([])
         scanner = _Scanner(self._transport, self._keyspace, self._state)
         rows = scanner._scan(keys, page, reverse, keys_only)
         merged = heapq.merge(  # for equal keys, the stored pair comes first
