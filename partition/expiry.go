@@ -228,9 +228,14 @@ func (s *sweeper) forceRead(t *view.Task, due []kv.Key) {
 		r.fail(t.Lagging())
 		return
 	}
-	slices.SortFunc(due, slices.Compare)
-	due = slices.CompactFunc(due, slices.Equal)
+	due = distinct(due)
 	s.expire(due[:min(len(due), view.ExpiringKeysMax)], cause{clock: t.Clock, from: t.Clock.Now}, r)
+}
+
+// distinct sorts keys in place, and removes the duplicates.
+func distinct(keys []kv.Key) []kv.Key {
+	slices.SortFunc(keys, slices.Compare)
+	return slices.CompactFunc(keys, slices.Equal)
 }
 
 func (r *forcingRead) waits() bool { return r != nil && r.in.requests.Has(&r.ticket) }
@@ -271,7 +276,7 @@ func (s *sweeper) forceIntent(x *intent) {
 			WithRemedy("; nothing was written; try again"))
 		return
 	}
-	due := x.evaluation.due
+	due := distinct(x.evaluation.due)
 	x.owner.yields()
 	s.table.Drop(&x.guard)
 	for keys := range slices.Chunk(due, view.ExpiringKeysMax) {

@@ -127,7 +127,10 @@ func (in *intents) evaluate(x *intent) {
 		return
 	}
 	x.in = in
-	x.task = &view.Task{Partition: in.id, Term: in.term, Evaluation: ev, Owner: x, Timer: x.timer}
+	x.task = &view.Task{Partition: in.id, Term: in.term, Evaluation: ev, Clock: x.clock, Owner: x, Timer: x.timer}
+	if len(ev.Spans) > 0 {
+		in.sweeper.noteLag(x.task, ev.Start)
+	}
 	in.sink.Read(x.task)
 }
 
@@ -166,6 +169,8 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 		x.evaluateWrite(i, &r.Versions[next])
 		next++
 	}
+	// The expiry of a key that was read makes the transaction conflict (rule T27).
+	x.evaluation.due = append(x.evaluation.due, r.Overdue...)
 	x.in.conclude(x)
 }
 

@@ -348,7 +348,14 @@ func (s *sweeper) screenScan(t *view.Task) {
 	if s.late.at != 0 && s.late.from <= overdue && unseen && s.late.span.Overlaps(t.Scan.Span) &&
 		t.At < s.late.at.Add(lateEpisode) {
 		t.Known = &view.Result{Err: t.Lagging()}
-	} else if unswept := s.unswept(); unswept <= overdue {
+	} else {
+		s.noteLag(t, t.At)
+	}
+}
+
+// noteLag makes a task look for the keys that are overdue at a timestamp, if there may be any.
+func (s *sweeper) noteLag(t *view.Task, at kv.Timestamp) {
+	if unswept := s.unswept(); t.Clock != nil && t.Clock.Time != nil && unswept <= t.Clock.Overdue(at) {
 		t.Unswept = &unswept
 	}
 }

@@ -25,7 +25,8 @@ const expiringCounters = 20
 // expiring uses keys and counters with a TTL, a lease, both or neither, in every way that can meet a due one.
 func expiring(c *client, then func()) {
 	w := c.w
-	c.expiry = kv.ExpiryOptions{Lifetimes: true, Present: true}
+	// Every third client reads like a transaction over HTTP, which only its commit protects (rule T27).
+	c.expiry = kv.ExpiryOptions{Lifetimes: true, Present: c.id%3 != 0}
 	if c.tendLease(then) {
 		return
 	}

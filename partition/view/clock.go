@@ -37,6 +37,11 @@ func (c *Clock) Overdue(at kv.Timestamp) kv.Timestamp {
 	return min(c.Now, at.Add(-ClockMargin)).Add(-OverdueAfter)
 }
 
+// IsOverdue reports whether a read of the present at a timestamp must not return a version with lifetime l.
+func (c *Clock) IsOverdue(l kv.Lifetime, at kv.Timestamp) bool {
+	return c.Due(l) && c.Time.End(l) <= c.Overdue(at)
+}
+
 // Doubts reports whether the TTL of l has elapsed only if the wall clocks are right, so that a read at
 // a timestamp can report neither the key's value nor its absence (rule T15).
 func (c *Clock) Doubts(l kv.Lifetime, at kv.Timestamp) bool {
@@ -101,7 +106,7 @@ func (t *Task) forces(l kv.Lifetime) bool {
 	case t.Undated():
 		return true
 	}
-	return t.Read.Present && t.Clock.Time.End(l) <= t.Clock.Overdue(t.At)
+	return t.Read.Present && t.Clock.IsOverdue(l, t.At)
 }
 
 // screenScan returns an error if the span of a scan has a key that is overdue, or if its page may have one
@@ -110,18 +115,12 @@ func (t *Task) forces(l kv.Lifetime) bool {
 // It checks the whole span for the former, because a scan that has returned rows cannot start over.
 func (t *Task) screenScan(r *mvcc.Reader, resume kv.Key) error {
 	c, q := t.Clock, t.Scan
-	if t.Unswept != nil {
-		overdue := c.Overdue(t.At)
-		a := mvcc.ExpiringArgs{Span: q.Span, From: c.Unstepped(*t.Unswept), To: overdue}
-		found, err := contains(r, a, func(l kv.Lifetime) bool { return c.Time.End(l) <= overdue })
-		if err != nil {
-			return err
-		}
-		if found {
-			return t.Lagging()
-		}
-	}
-	if c == nil || c.Wall == 0 {
+	switch overdue, err := t.appendOverdue(nil, r, q.Span, t.At, 1); {
+	case err != nil:
+		return err
+	case overdue != nil:
+		return t.Lagging()
+	case c == nil || c.Wall == 0:
 		return nil
 	}
 	a := mvcc.ExpiringArgs{Span: q.Span, To: c.Wall}
@@ -130,20 +129,33 @@ func (t *Task) screenScan(r *mvcc.Reader, resume kv.Key) error {
 	} else if resume != nil {
 		a.Span.End = resume
 	}
-	found, err := contains(r, a, func(l kv.Lifetime) bool { return c.Doubts(l, t.At) })
+	found := false
+	_, err := r.FindExpiring(a, func(x mvcc.Expiring) bool {
+		found = c.Doubts(x.Life, t.At)
+		return !found
+	})
 	if found {
 		return c.Doubt(t.Partition)
 	}
 	return err
 }
 
-// contains reports whether a search finds a TTL that matches.
-func contains(r *mvcc.Reader, a mvcc.ExpiringArgs, matches func(kv.Lifetime) bool) (found bool, err error) {
-	_, err = r.FindExpiring(a, func(x mvcc.Expiring) bool {
-		found = x.Life.TTL != 0 && matches(x.Life)
-		return !found
+// appendOverdue appends the keys of a span that are overdue at a timestamp, until there are limit keys. It
+// searches only if the leader's deletions lag.
+func (t *Task) appendOverdue(
+	keys []kv.Key, r *mvcc.Reader, s kv.Span, at kv.Timestamp, limit int,
+) ([]kv.Key, error) {
+	if t.Unswept == nil || len(keys) >= limit {
+		return keys, nil
+	}
+	a := mvcc.ExpiringArgs{Span: s, From: t.Clock.Unstepped(*t.Unswept), To: t.Clock.Overdue(at)}
+	_, err := r.FindExpiring(a, func(x mvcc.Expiring) bool {
+		if t.Clock.IsOverdue(x.Life, at) {
+			keys = append(keys, x.Key)
+		}
+		return len(keys) < limit
 	})
-	return found, err
+	return keys, err
 }
 
 // dateLifetime sets the time at which a row's TTL elapses, if the row carries one.

@@ -48,7 +48,7 @@ type Task struct {
 	Candidates []Candidate
 
 	Clock *Clock // by which TTLs end; may be nil
-	// Unswept, if set, is a lower bound on the ends of the overdue keys that a Scan must look for.
+	// Unswept, if set, is a lower bound on the ends of the overdue keys that a Scan or an Evaluation must look for.
 	Unswept *kv.Timestamp
 
 	Ahead    *Ahead // large writes to encode for the log; the task reads nothing
@@ -87,6 +87,7 @@ type Result struct {
 
 	Versions []FoundVersion // Evaluation: one per key in Newest
 	Conflict kv.Key         // Evaluation: a key written after Start, or nil
+	Overdue  []kv.Key       // Evaluation: keys that were read although they were overdue at Start
 	// Writer is the transaction that wrote Conflict, if known. Only the first version that a commit
 	// writes carries its ID.
 	Writer kv.TxID
@@ -179,7 +180,7 @@ func (t *Task) Execute(r *mvcc.Reader) *Result {
 	case t.Scan != nil:
 		return t.executeScan(r)
 	case t.Evaluation != nil:
-		return t.Evaluation.execute(r, r)
+		return t.executeEvaluation(r, r)
 	case t.Restore != nil:
 		return t.Restore.execute(r, t.Partition)
 	default:
@@ -213,7 +214,7 @@ func (t *Task) ExecuteCached(n mvcc.Newest) (*Result, bool) {
 	case t.Read.Validates() && len(t.Read.Keys) <= CachedKeysMax:
 		res = t.executeValidation(v)
 	case e != nil && len(e.Spans) == 0 && len(e.Keys)+len(e.Newest) <= CachedKeysMax:
-		res = e.execute(v, nil)
+		res = t.executeEvaluation(v, nil)
 	default:
 		return nil, false
 	}
@@ -377,9 +378,9 @@ func replicaRemoved(p kv.PartitionID) *kv.Error {
 	return kv.Errorf(kv.Unavailable, "partition %d is no longer on this node; try another node", p)
 }
 
-// execute validates the reads and fetches the newest versions. r may be nil if there are no Spans.
-func (e *Evaluation) execute(view versions, r *mvcc.Reader) *Result {
-	res := &Result{}
+// executeEvaluation validates the reads and fetches the newest versions. r may be nil if there are no Spans.
+func (t *Task) executeEvaluation(view versions, r *mvcc.Reader) *Result {
+	e, res := t.Evaluation, &Result{}
 	for _, m := range e.Keys {
 		v, ok, err := view.Get(m.Key, txn.Strong)
 		if err != nil {
@@ -389,6 +390,9 @@ func (e *Evaluation) execute(view versions, r *mvcc.Reader) *Result {
 			res.Conflict = m.Key
 			res.Writer = v.ID
 			return res
+		}
+		if ok && t.Clock.IsOverdue(v.Lifetime(), e.Start) {
+			res.Overdue = append(res.Overdue, m.Key)
 		}
 	}
 	for _, s := range e.Spans {
@@ -404,6 +408,9 @@ func (e *Evaluation) execute(view versions, r *mvcc.Reader) *Result {
 			res.Conflict = k
 			res.Writer = v.ID
 			return res
+		}
+		if res.Overdue, err = t.appendOverdue(res.Overdue, r, s, e.Start, ExpiringKeysMax); err != nil {
+			return Failed(err)
 		}
 	}
 	if len(e.Newest) > 0 {

@@ -25,6 +25,9 @@ func (t *Task) executeValidation(view versions) *Result {
 		if ok && v.Timestamp > start {
 			return t.changed(k, v.ID)
 		}
+		if ok && t.Clock.IsOverdue(v.Lifetime(), start) {
+			return &Result{Err: t.Lagging()} // the commit starts over in two phases, which forces the expiry
+		}
 	}
 	return &Result{Response: &kv.Response{Timestamp: t.At, Term: t.Term, Observed: t.Observed}}
 }
