@@ -26,24 +26,18 @@ var notInStories = map[invariant.Mutant]string{
 	"PCTimeout":        "it is right as well (P8), and no rule is off",
 	"RevisionApart":    "it is about revisioned keyspaces; the simulator shows it",
 
-	"AdditionEndsTTL":    needsLifetimes,
-	"AdoptionRewrites":   needsLifetimes,
-	"AdoptsAnyVersion":   needsLifetimes,
-	"ConditionUnforced":  needsLifetimes,
-	"DueIsAbsent":        needsLifetimes,
-	"DueKeysServed":      needsLifetimes,
-	"ExpiryIgnoresWrite": needsLifetimes,
-	"FoldEndsTTL":        needsLifetimes,
-	"HiddenByObserved":   needsLifetimes,
-	"HiddenByTimestamp":  needsLifetimes,
-	"HiddenUnwritten":    needsLifetimes,
-	"LeasesUnlisted":     needsLifetimes,
-	"OverdueScanned":     needsLifetimes,
-	"ReadUnforced":       needsLifetimes,
-	"UnscheduledLost":    needsLifetimes,
+	"AdoptionRewrites":  otherExpiry,
+	"AdoptsAnyVersion":  otherExpiry,
+	"DueKeysServed":     otherExpiry,
+	"FoldEndsTTL":       otherExpiry,
+	"HiddenByObserved":  otherExpiry,
+	"HiddenByTimestamp": otherExpiry,
+	"LeasesUnlisted":    otherExpiry,
+	"OverdueScanned":    otherExpiry,
+	"UnscheduledLost":   otherExpiry,
 }
 
-const needsLifetimes = "stories have no lifetimes and no cluster time; the simulator shows it"
+const otherExpiry = "no story has its case of expiry; the simulator shows it"
 
 // onlyInStories lists the planted bugs of this package that the simulator does not reach.
 var onlyInStories = []invariant.Mutant{
