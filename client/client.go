@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
@@ -31,7 +32,8 @@ type shared struct {
 	leases    *leases
 	closing   sync.Once
 	closed    atomic.Bool
-	node      *router.Embedded // nil unless the client owns a node
+	added     atomic.Pointer[time.Time] // the last call of converting
+	node      *router.Embedded          // nil unless the client owns a node
 }
 
 // Open connects to a cluster through any of the nodes in target. The target has the form

@@ -21,6 +21,22 @@ func (c *Client) indexed(ctx context.Context) bool {
 	return c.router.LifetimesFrom(c.keyspace) == 0
 }
 
+// pauseMax is how long after an addition the next one relies on the refreshes that LifetimesFrom starts.
+const pauseMax = time.Second
+
+// converting reports whether an addition must look up the lifetime that it keeps, because the key's leader may
+// not have it yet. At version 12, additions keep none and stay concurrent.
+func (s *shared) converting(ctx context.Context, keyspace string) bool {
+	if s.router.LifetimesFrom(keyspace) != 0 {
+		return false
+	}
+	if last := s.added.Load(); last == nil || time.Since(*last) > pauseMax {
+		_ = s.router.Refresh(ctx, keyspace) // the caller's request will report an error
+	}
+	s.added.Store(new(time.Now()))
+	return s.router.ClusterVersion() >= kv.VersionSafeDefaults && s.router.LifetimesFrom(keyspace) == 0
+}
+
 // upgradedSince turns the error of a commit that has met the end of the index into a conflict, after which
 // the next attempt knows of the upgrade.
 func (c *Client) upgradedSince(ctx context.Context, err *kv.Error) *kv.Error {
@@ -55,7 +71,13 @@ func (c *Client) indexedExpiresAt(ctx context.Context, key []byte) (time.Time, b
 
 // writeIndexed runs a single write as a transaction. That reads a counter, because a commit that spans
 // partitions returns no sum.
-func (c *Client) writeIndexed(ctx context.Context, key []byte, w *kv.Write, s writeSettings) (Commit, []int64, error) {
+func (c *Client) writeIndexed(
+	ctx context.Context, key []byte, w kv.Write, opts []WriteOption,
+) (Commit, []int64, error) {
+	s := writeSettings{expect: Expect{w.Expect}}
+	for _, o := range opts {
+		o(&s)
+	}
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	var sum int64
@@ -80,14 +102,19 @@ func (c *Client) writeIndexed(ctx context.Context, key []byte, w *kv.Write, s wr
 // index makes the attempt's writes independent of stored lifetimes. At cluster version 12, it replaces their
 // lifetimes by index entries, which it returns.
 func (a *attempt) index(ctx context.Context) (*routing.Expiring, *kv.Error) {
+	upgraded := a.client.router.ClusterVersion() >= kv.VersionSafeDefaults
 	for _, s := range a.sorted() {
 		for _, b := range s.writes.in(Range{}) {
+			if b.life.Mode == kv.LifeDefault && (b.kind != kv.WriteAdd || !upgraded) ||
+				b.life.Mode == kv.LifeSet && b.kind == kv.WritePut {
+				continue
+			}
 			if err := a.resolve(ctx, s, b); err != nil {
 				return nil, err
 			}
 		}
 	}
-	if a.client.router.ClusterVersion() >= kv.VersionSafeDefaults {
+	if upgraded {
 		return nil, nil
 	}
 	x := &routing.Expiring{ID: a.id, AsOf: a.client.router.Present()}
@@ -134,9 +161,6 @@ func (a *attempt) putEntries(ctx context.Context, x *routing.Expiring) *kv.Error
 // resolve turns a write that needs the stored value or lifetime into a put with its own. It adds the key to
 // the read set, so both are still those of the key when the commit succeeds.
 func (a *attempt) resolve(ctx context.Context, s *space, b *buffered) *kv.Error {
-	if b.life.Mode == kv.LifeDefault || b.life.Mode == kv.LifeSet && b.kind == kv.WritePut {
-		return nil
-	}
 	all, err := (&Tx{attempt: a, space: s}).fetch(ctx, [][]byte{b.key}, kv.Age{})
 	if err != nil {
 		return err

@@ -53,6 +53,7 @@ type attempt struct {
 	overtaken  *kv.Error
 	onCommit   []func(Commit)
 	expires    bool               // a write changes a lifetime in another way than by default
+	adds       bool               // a write is an addition
 	leases     map[LeaseID]*Lease // those of WithLease
 	owners     []*lockWaiter      // locks and leaderships to check before the commit (Tx.FenceOwner)
 	unreleased *kv.Protection     // claims that the commit may not release
@@ -218,6 +219,7 @@ func (t *Tx) add(key []byte, delta int64, s writeSettings) {
 	life, err := s.life(kv.WriteAdd)
 	t.write(key, cmp.Or(checkKey(key), err), func(o *overlay) *kv.Error {
 		t.noteLife(life, s.lease)
+		t.adds = true
 		return o.add(key, delta, s.expect.expect, life)
 	})
 }

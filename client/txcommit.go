@@ -83,7 +83,7 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 		return done, a.checkOwners(ctx)
 	}
 	var entries *routing.Expiring
-	if a.expires {
+	if a.adds && a.client.converting(ctx, a.anchor.space.name) || a.expires {
 		err := a.markLeases(ctx)
 		if err == nil && a.client.indexed(ctx) {
 			entries, err = a.index(ctx)

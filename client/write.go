@@ -75,13 +75,16 @@ func (c *Client) write(
 			return Commit{}, nil, typed(err)
 		}
 		if w.Life.Mode != kv.LifeDefault && c.indexed(ctx) {
-			return c.writeIndexed(ctx, key, &w, s)
+			return c.writeIndexed(ctx, key, w, opts)
 		}
 	}
 	for {
 		ks, err := c.ownKeyspace(ctx)
 		if err != nil {
 			return Commit{}, nil, typed(err)
+		}
+		if w.Kind == kv.WriteAdd && c.converting(ctx, c.keyspace) {
+			return c.writeIndexed(ctx, key, w, opts)
 		}
 		w.Key = ks.FullKey(key)
 		done, sums, err := c.commitOne(ctx, ks, key, &w)

@@ -21,6 +21,12 @@ type node struct {
 	server   *server.Server // that of parts, once it has started
 }
 
+// heldTB is the test of an upgrade of kvd itself (package internal/testkit/held).
+type heldTB interface {
+	ClusterVersionMax() kv.Version
+	Refuses(*kv.Commit) bool
+}
+
 // open opens the node's data directory and listener. Cluster.start must follow.
 func (n *node) open(join []string, c *Cluster) (err error) {
 	network := host.Network{Advertise: n.proxy.address(), Dial: n.proxy.dial}
@@ -41,14 +47,15 @@ func (n *node) open(join []string, c *Cluster) (err error) {
 		},
 		Timing: host.Timing{Wall: c.wall, Retain: retainEvery},
 	}
-	if held, ok := c.tb.(interface{ ClusterVersionMax() kv.Version }); ok {
+	held, _ := c.tb.(heldTB)
+	if held != nil {
 		o.ClusterVersionMax = held.ClusterVersionMax()
 	}
 	o.Timing.Core.ClockJumpMax = jumpMax
 	o.Timing.Core.PartitionBytes = c.partitionBytes
 	n.parts, err = assembly.Open(assembly.Options{
 		Host:    o,
-		Backend: func(h *host.Host) server.Backend { return backend{h, &c.faults} },
+		Backend: func(h *host.Host) server.Backend { return backend{h, &c.faults, held} },
 	})
 	if err == nil {
 		n.host = n.parts.Host
@@ -80,6 +87,7 @@ type faults struct{ next atomic.Int32 }
 type backend struct {
 	*host.Host
 	faults *faults
+	held   heldTB // or nil
 }
 
 // Submit passes requests to the host, injecting the pending fault into the first commit.
@@ -87,6 +95,10 @@ func (b backend) Submit(batch []*kv.Submission) {
 	passed := make([]*kv.Submission, 0, len(batch))
 	for _, s := range batch {
 		if q := s.Request.Commit; q != nil {
+			if b.held != nil && b.held.Refuses(q) {
+				s.Caller.Answer(nil, kv.Errorf(kv.Unavailable, "the test refuses this commit"))
+				continue
+			}
 			failBefore := b.faults.next.CompareAndSwap(int32(BeforeCommitPoint), 0)
 			if failBefore {
 				conflict := kv.Errorf(kv.Conflict, "FailNextCommit: before the commit point")

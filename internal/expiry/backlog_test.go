@@ -2,6 +2,7 @@ package expiry_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -65,4 +66,56 @@ func TestFullKeyspaceIsConverted(t *testing.T) {
 	cluster.Restart(0)
 	eventually(t, "the index is converted", func() bool { return c.Admin().Router().LifetimesFrom("") != 0 })
 	expires(t, c, "19", end(last, time.Hour))
+}
+
+// Additions keep the lifetimes that are still in the index, also if the client's map is older than the upgrade.
+func TestAdditionsKeepLifetimesDuringTheConversion(t *testing.T) {
+	t.Parallel()
+	tb := &held.TB{TB: t, Version: indexVersion}
+	tb.Stalled.Store(true)
+	cluster := kvtest.NewServer(tb)
+	c, single, inTx, ctx := cluster.Client(), cluster.Client(), cluster.Client(), t.Context()
+	ends := map[string]int64{"permanent": 0}
+	put(t, c, "permanent", "1")
+	for _, key := range []string{"single", "transaction", "ended", "at 12"} {
+		ends[key] = end(put(t, c, key, "1", client.WithTTL(time.Hour)), time.Hour)
+	}
+	add := func(c *client.Client, key string, want int64, opts ...client.WriteOption) {
+		t.Helper()
+		if sum, _, err := c.Add(ctx, []byte(key), 1, opts...); err != nil || sum != want {
+			t.Fatalf("the sum of %s is %d, %v; want %d", key, sum, err, want)
+		}
+	}
+	add(c, "at 12", 2)
+	ends["at 12"] = 0
+
+	tb.Version = kv.VersionSafeDefaults
+	cluster.Kill(0)
+	cluster.Restart(0)
+	r := c.Admin().Router()
+	eventually(t, "the version advances", func() bool {
+		return r.Refresh(ctx, "") == nil && r.ClusterVersion() > indexVersion
+	})
+	add(single, "single", 2)
+	add(single, "single", 3, client.If(client.AtLeast(2)))
+	add(single, "permanent", 2)
+	add(single, "new", 1)
+	add(single, "ended", 2, client.NoTTL())
+	ends["new"], ends["ended"] = 0, 0
+	if _, _, err := single.Add(ctx, []byte("single"), 1, client.If(client.AtMost(2))); !errors.Is(err, client.ErrCAS) {
+		t.Errorf("a condition that does not hold: %v", err)
+	}
+	must(inTx.Update(ctx, func(_ context.Context, tx *client.Tx) error {
+		tx.Add([]byte("transaction"), 1)
+		return nil
+	}))(t)
+	if r.Refresh(ctx, "") != nil || r.LifetimesFrom("") != 0 {
+		t.Fatal("the conversion has not stalled")
+	}
+
+	tb.Stalled.Store(false)
+	eventually(t, "the index is converted", func() bool { return r.LifetimesFrom("") != 0 })
+	for key, want := range ends {
+		expires(t, c, key, want)
+	}
 }
