@@ -20,7 +20,7 @@ func (x *sweeper) convert(t *script) {
 	own := &sweeper{p: x.p, c: newClient(w, x.c.id, w.rng.Uint64())} // the last sweeps may still be running
 	own.c.inside = x.p
 	own.c.expiry.Final = true
-	var next []byte
+	var next [kv.ExpiryShards][]byte
 	for w.phase.dropped == 0 && t.sleep(w.upTo(100*ms)) {
 		if err := sweep.Convert(converts{sweeps{own, t}}, w.spaces.expiry, &next); err != nil {
 			w.hist.counts["conversion "+err.Kind.String()]++

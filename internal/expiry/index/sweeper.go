@@ -70,7 +70,7 @@ func (s *Sweeper) Close() {
 type Progress struct {
 	Pruned [kv.ExpiryShards][]byte // each shard's sweep.Pruner.Next
 	// Converted is where the conversion continues, in the index with the ID Converting.
-	Converted  []byte
+	Converted  [kv.ExpiryShards][]byte
 	Converting kv.KeyspaceID
 }
 

@@ -8,29 +8,33 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Convert stores the lifetimes of all entries from the user key next on with their keys, and then drops the
-// index (rules T32 to T34). It advances next, so that a later call continues after an error. Starting over
-// is safe too, and so are several conversions at once.
+// Convert stores the lifetimes of all entries from each shard's user key in next on with their keys, and then
+// drops the index (rules T32 to T34). It advances next, so that a later call continues after an error. Starting
+// over is safe too, and so are several conversions at once.
 //
-// A partition that fails delays only its own keys, and the end. The others cannot expire before they are
-// converted.
-func Convert(c Cluster, index kv.Keyspace, next *[]byte) (failure *kv.Error) {
+// Keys cannot expire before they are converted. The shards are in the order of time, so they take turns, and a
+// shard or partition that fails delays only its own keys, and the end.
+func Convert(c Cluster, index kv.Keyspace, next *[kv.ExpiryShards][]byte) (failure *kv.Error) {
 	s := &sweep{Shard: &Shard{}, cluster: final{c}, index: index, failed: map[location]bool{}}
-	for shard := range uint8(kv.ExpiryShards) {
-		// The rows before and after these are no entries. The locators follow them.
-		at := slices.MaxFunc([][]byte{kv.ExpiryLease(shard, 0), *next}, slices.Compare)
-		for end := kv.ExpiryDue(shard, kv.ExpiryDueReserved); slices.Compare(at, end) < 0; {
-			entries, rest, err := s.page(at, end, pageEntries)
-			if err != nil {
-				return err
+	at := *next
+	for more := true; more; {
+		more = false
+		for shard := range uint8(kv.ExpiryShards) {
+			// The rows before and after these are no entries. The locators follow them.
+			start := slices.MaxFunc([][]byte{kv.ExpiryLease(shard, 0), at[shard]}, slices.Compare)
+			end := kv.ExpiryDue(shard, kv.ExpiryDueReserved)
+			if slices.Compare(start, end) >= 0 {
+				continue
 			}
-			failure = cmp.Or(failure, s.adopt(entries))
-			at = rest
-			if rest == nil {
-				at = end
+			entries, rest, err := s.page(start, end, pageEntries)
+			failure = cmp.Or(failure, err, s.adopt(entries))
+			at[shard] = end
+			if rest != nil {
+				at[shard] = rest
+				more = true
 			}
 			if failure == nil {
-				*next = at
+				next[shard] = at[shard]
 			}
 		}
 	}
