@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/router/locator"
-	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/internal/expiry/index/locator"
+	"github.com/kvd-db/kvd/internal/expiry/index/lookup"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -101,7 +101,7 @@ func (c *Client) writeIndexed(
 
 // index makes the attempt's writes independent of stored lifetimes. At cluster version 12, it replaces their
 // lifetimes by index entries, which it returns.
-func (a *attempt) index(ctx context.Context) (*routing.Expiring, *kv.Error) {
+func (a *attempt) index(ctx context.Context) (*locator.Expiring, *kv.Error) {
 	upgraded := a.client.router.ClusterVersion() >= kv.VersionSafeDefaults
 	for _, s := range a.sorted() {
 		for _, b := range s.writes.in(Range{}) {
@@ -117,7 +117,7 @@ func (a *attempt) index(ctx context.Context) (*routing.Expiring, *kv.Error) {
 	if upgraded {
 		return nil, nil
 	}
-	x := &routing.Expiring{ID: a.id, AsOf: a.client.router.Present()}
+	x := &locator.Expiring{ID: a.id, AsOf: a.client.router.Present()}
 	for _, s := range a.sorted() {
 		for _, b := range s.writes.in(Range{}) {
 			ks, err := a.view.keyspace(ctx, s.name)
@@ -136,8 +136,8 @@ func (a *attempt) index(ctx context.Context) (*routing.Expiring, *kv.Error) {
 	return x, a.putEntries(ctx, x)
 }
 
-func (a *attempt) putEntries(ctx context.Context, x *routing.Expiring) *kv.Error {
-	index, err := a.client.expiryKeyspace(ctx)
+func (a *attempt) putEntries(ctx context.Context, x *locator.Expiring) *kv.Error {
+	index, err := lookup.Ensure(ctx, a.client.router)
 	if err != nil {
 		return err
 	}
@@ -145,15 +145,13 @@ func (a *attempt) putEntries(ctx context.Context, x *routing.Expiring) *kv.Error
 	if err != nil {
 		return err
 	}
-	x.Shard = a.client.expiryShard(index, anchor.FullKey(a.anchor.key), x.AsOf)
+	x.Shard = lookup.Shard(a.client.router, index, anchor.FullKey(a.anchor.key), x.AsOf)
 	if key := a.view.lookedUp; key != nil {
 		x.Shard = locator.Home(key)
 	}
 	to := &a.in(index.Name).writes
-	for i := range x.Entries {
-		x.Entries[i].Shard = x.Shard
-		key, value := x.Entries[i].Encode()
-		to.set(&buffered{key: key, kind: kv.WritePut, value: value})
+	for _, w := range x.Writes(index) {
+		to.set(&buffered{key: index.UserKey(w.Key), kind: w.Kind, value: w.Value})
 	}
 	return nil
 }
@@ -224,79 +222,25 @@ func (v *view) lifetimeOf(
 	}
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{
-		Key:     ks.FullKey(key),
-		Version: version,
-		At:      v.start(),
-	}}}
 	for timeout := lifetimeAttemptTimeout; ; timeout *= 2 {
 		attempt, cancel := context.WithTimeout(ctx, timeout)
-		a, err := v.router.Admin(attempt, "", q)
+		life, err := lookup.Ask(attempt, v.router, ks.FullKey(key), version, v.start())
 		late := attempt.Err() != nil && ctx.Err() == nil
 		cancel()
-		if err == nil {
-			return *a.Lifetime, nil
-		}
-		if !late {
-			return kv.Remaining{}, err
+		if err == nil || !late {
+			return life, err
 		}
 	}
-}
-
-// shardTurnMillis is how long the commits at one node use the same shard of the expiry index.
-// Concurrent commits then share log entries, and the keys that are due within a second still lie
-// in several shards, which are swept in parallel.
-const shardTurnMillis = 128
-
-// expiryShard chooses the shard for the index entries of a commit that writes key.
-func (s *shared) expiryShard(index kv.Keyspace, key kv.Key, now Timestamp) uint8 {
-	// Nodes that lead no shard must not all choose the same one.
-	_, leader := s.router.Lookup(key)
-	turn := uint64(now.UnixMillis()/shardTurnMillis) + uint64(leader)
-	if at := index.UserKey(s.router.Beside(key, index.Span(), turn)); len(at) > 0 {
-		return at[0]
-	}
-	return 0
 }
 
 // refile moves the expiry index entries to their correct due time if the commit timestamp at
 // differs too much from the client's estimate. It ignores errors.
-func (a *attempt) refile(ctx context.Context, entries *routing.Expiring, at Timestamp) {
+func (a *attempt) refile(ctx context.Context, entries *locator.Expiring, at Timestamp) {
 	index, err := a.view.keyspace(ctx, kv.KeyspaceExpiry)
 	if err != nil {
 		return
 	}
-	writes := entries.Refiled(index, at)
-	if len(writes) == 0 {
-		return
-	}
-	call := a.client.router.NewCall()
-	defer call.Release()
-	call.Meter = a.run.meter
-	call.Commit.Writes = writes
-	call.Op = routing.Op{Key: writes[0].Key, Split: true, Request: kv.Request{Commit: &call.Commit}}
-	_, _ = call.Do(ctx)
-}
-
-// expiryKeyspace returns the keyspace of the expiry index, creating it if needed.
-func (s *shared) expiryKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
-	q := &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{
-		Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, SplitAt: kv.ExpirySplitAt(),
-	}}
-	for failures := 0; ; failures++ {
-		ks, err := s.router.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
-		if err == nil || err.Kind != kv.NotFound {
-			return ks, err
-		}
-		_, err = s.router.Admin(ctx, "", q)
-		switch {
-		case err == nil:
-		case err.Kind == kv.Exists:
-			if !s.router.Wait(ctx, s.router.Jitter(failures)) {
-				return ks, err
-			}
-		default:
-			return ks, err
-		}
+	if writes := entries.Refiled(index, at); len(writes) > 0 {
+		_ = lookup.Store{Router: a.client.router, Context: ctx, Meter: a.run.meter}.Write(writes)
 	}
 }

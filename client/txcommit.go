@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/expiry/index/locator"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
@@ -82,7 +83,7 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 		done.Stats.ReadKeys = a.readKeys()
 		return done, a.checkOwners(ctx)
 	}
-	var entries *routing.Expiring
+	var entries *locator.Expiring
 	if a.adds && a.client.converting(ctx, a.anchor.space.name) || a.expires {
 		err := a.markLeases(ctx)
 		if err == nil && a.client.indexed(ctx) {

@@ -13,8 +13,8 @@
 // manifest.go, file.go, segment.go and layout.go define the format, which writer.go and reader.go
 // compress, and encrypt with keys.go. cluster.go sends the requests. history.go and import.go save
 // and restore revisioned keyspaces. jump.go advances revisions and fencing tokens after a restore,
-// expiry.go handles keys that expire, and requests.go the records of idempotency keys. indexed.go and
-// lookup.go serve cluster version 12. lineage.go verifies that the cluster continues a backup's
+// expiry.go handles keys that expire, and requests.go the records of idempotency keys. indexed.go
+// serves cluster version 12. lineage.go verifies that the cluster continues a backup's
 // history. resume.go finds the point of an interrupted restore, and quota.go makes a restore fit.
 // cutoff.go selects the revisions that precede a point, and losses.go reports what is left out.
 //

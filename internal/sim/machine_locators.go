@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/router/locator"
+	"github.com/kvd-db/kvd/internal/expiry/index/locator"
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/internal/sim/check"
 	"github.com/kvd-db/kvd/kv"

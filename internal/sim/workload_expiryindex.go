@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/internal/expiry/index/locator"
 	"github.com/kvd-db/kvd/internal/sim/check"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -58,7 +58,7 @@ func (c *client) putIndexed(late ns, then func()) {
 	w := c.w
 	keys := c.oneOrTwo(c.expiringKey)
 	index := w.spaces.expiry
-	x := &routing.Expiring{ID: c.s.NewID(), AsOf: c.present(1)}
+	x := &locator.Expiring{ID: c.s.NewID(), AsOf: c.present(1)}
 	// An estimate that is too high makes the entries move towards the start of the index, so that
 	// their locators see the new row before the deletion of the old one.
 	if w.cfg.Locators && x.AsOf != 0 && w.rng.IntN(4) == 0 {
@@ -82,10 +82,7 @@ func (c *client) putIndexed(late ns, then func()) {
 		lives = append(lives, life)
 		x.Add(k, picked)
 	}
-	for i := range x.Entries {
-		key, value := x.Entries[i].Encode()
-		writes = append(writes, kv.Write{Kind: kv.WritePut, Key: index.FullKey(key), Value: value})
-	}
+	writes = append(writes, x.Writes(index)...)
 	w.after(late, func() {
 		c.commit(change{writes: writes}, func(o *check.Op) { c.refile(x, o, lives, then) })
 	})
@@ -93,7 +90,7 @@ func (c *client) putIndexed(late ns, then func()) {
 
 // refile moves index entries to their correct position after a commit. It sometimes skips this, to
 // simulate a client crash.
-func (c *client) refile(x *routing.Expiring, o *check.Op, lives []*check.Lifetime, then func()) {
+func (c *client) refile(x *locator.Expiring, o *check.Op, lives []*check.Lifetime, then func()) {
 	w := c.w
 	if o.Result == check.Refused {
 		then()

@@ -10,7 +10,7 @@ import (
 // Indexed reports whether the cluster keeps lifetimes in the expiry index, as it does at version 12. Otherwise
 // the rows that are read at or after a timestamp carry them. If neither holds, Indexed fails.
 //
-// An upgrade can overtake a reader of the index, which must therefore call StillIndexed after its reads.
+// An upgrade can overtake a reader of the index, which must therefore call lookup.StillIndexed after its reads.
 func Indexed(ctx context.Context, r *router.Router, keyspace string, at kv.Timestamp) (bool, *kv.Error) {
 	if r.LifetimesFrom(keyspace) == 0 {
 		if err := r.Refresh(ctx, keyspace); err != nil {
@@ -28,13 +28,4 @@ func Indexed(ctx context.Context, r *router.Router, keyspace string, at kv.Times
 			WithRemedy(": choose a time from %v on, or restore a backup", from)
 	}
 	return false, nil
-}
-
-// StillIndexed fails if the cluster has left version 12, so that the expiry index may have been incomplete.
-func StillIndexed(ctx context.Context, r *router.Router, keyspace string) *kv.Error {
-	if err := r.Refresh(ctx, keyspace); err != nil || r.ClusterVersion() < kv.VersionSafeDefaults {
-		return err
-	}
-	return kv.Errorf(kv.TooOld, "an upgrade has begun to convert the TTLs and leases of all keys").
-		WithRemedy(": start over when it has finished")
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/expiry/index/lookup"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -85,11 +86,13 @@ func (k Keyspace) LifetimeAt(ctx context.Context, key []byte, at kv.Timestamp) (
 	if err != nil {
 		return kv.Remaining{}, err
 	}
-	if r.LifetimesFrom(ks.Name) == 0 {
-		return k.indexedLifetimeAt(ctx, ks.FullKey(key), at)
+	indexed := r.LifetimesFrom(ks.Name) == 0
+	from := router.From{At: at, ExpiryOptions: kv.ExpiryOptions{Lifetimes: !indexed}}
+	found, at, err := r.ReadMany(ctx, []kv.Key{ks.FullKey(key)}, from, nil)
+	if err == nil && indexed && found[0].Ok {
+		life, err := lookup.Ask(ctx, r, ks.FullKey(key), found[0].Row.Version, max(at, found[0].Row.Version))
+		return life, orNil(err)
 	}
-	from := router.From{At: at, ExpiryOptions: kv.ExpiryOptions{Lifetimes: true}}
-	found, _, err := r.ReadMany(ctx, []kv.Key{ks.FullKey(key)}, from, nil)
 	if err != nil || found[0].Row.Life == nil {
 		return kv.Remaining{}, orNil(err)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/query"
+	"github.com/kvd-db/kvd/internal/expiry/index/lookup"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -23,20 +24,6 @@ type ExportOptions struct {
 	Alive         func() // called on progress, even before the first key
 }
 
-// end records when a version of a key expires.
-type end struct {
-	version kv.Timestamp
-	at      kv.Timestamp // 0 without a TTL
-	leased  bool
-}
-
-func (e end) of(p client.Pair) Lasting {
-	if e.at != 0 {
-		p.Expires = time.UnixMilli(e.at.UnixMillis()).UTC()
-	}
-	return Lasting{Pair: p, Leased: e.leased}
-}
-
 // Export iterates over the keys of r, at its Bound, with their lifetimes.
 func Export(ctx context.Context, db *client.Client, r query.Range, o ExportOptions) iter.Seq2[Lasting, error] {
 	return func(yield func(Lasting, error) bool) {
@@ -46,59 +33,47 @@ func Export(ctx context.Context, db *client.Client, r query.Range, o ExportOptio
 			return
 		}
 		defer s.Close()
-		all, err := exportFrom(ctx, db, s, r, o)
-		if err != nil {
-			yield(Lasting{}, err)
+		if o.WithoutExpiry {
+			s.Scan(ctx, r.Keys())(func(p client.Pair, err error) bool { return yield(Lasting{Pair: p}, err) })
 			return
 		}
-		all(yield)
+		q := router.ScanQuery{Start: r.Start, End: r.End, From: router.From{At: s.Timestamp()}}
+		q.Stale.Follower = r.Bound.At != 0 || r.Bound.StaleBy != 0
+		if err := exportFrom(ctx, db, q, o.Alive, func(x Lasting) bool { return yield(x, nil) }); err != nil {
+			yield(Lasting{}, err)
+		}
 	}
 }
 
 func exportFrom(
-	ctx context.Context, db *client.Client, s *client.Snapshot, r query.Range, o ExportOptions,
-) (iter.Seq2[Lasting, error], error) {
-	if o.WithoutExpiry {
-		return withEnds(s.Scan(ctx, r.Keys()), nil), nil
-	}
-	switch indexed, err := query.Indexed(ctx, db.Admin().Router(), db.Keyspace(), s.Timestamp()); {
-	case err != nil:
-		return nil, err.WithRemedy("; --without-expiry exports only the values")
-	case indexed:
-		return exportIndexed(ctx, db, s, r, o.Alive)
-	}
-	q := router.ScanQuery{Start: r.Start, End: r.End, From: router.From{At: s.Timestamp()}}
-	q.Stale.Follower = r.Bound.At != 0 || r.Bound.StaleBy != 0
-	return func(yield func(Lasting, error) bool) {
-		if err := scanLasting(ctx, db, q, func(x Lasting) bool { return yield(x, nil) }); err != nil {
-			yield(Lasting{}, err)
-		}
-	}, nil
-}
-
-// withEnds gives pairs the ends of their versions.
-func withEnds(pairs iter.Seq2[client.Pair, error], ends map[string]end) iter.Seq2[Lasting, error] {
-	return func(yield func(Lasting, error) bool) {
-		pairs(func(p client.Pair, err error) bool {
-			if e := ends[string(p.Key)]; e.version == p.Version {
-				return yield(e.of(p), err)
-			}
-			return yield(Lasting{Pair: p}, err)
-		})
-	}
-}
-
-// scanLasting visits the rows of q in the keyspace of db, until visit returns false. It uses the router, because
-// the client does not report leases.
-func scanLasting(ctx context.Context, db *client.Client, q router.ScanQuery, visit func(Lasting) bool) (err *kv.Error) {
+	ctx context.Context, db *client.Client, q router.ScanQuery, alive func(), visit func(Lasting) bool,
+) *kv.Error {
 	r := db.Admin().Router()
+	indexed, err := query.Indexed(ctx, r, db.Keyspace(), q.At)
+	if err != nil {
+		return err.WithRemedy("; --without-expiry exports only the values")
+	}
+	q.Lifetimes = !indexed
 	if q.Keyspace, err = r.OrdinaryKeyspace(ctx, db.Keyspace()); err != nil {
 		return err
 	}
+	var ends map[string]lookup.End
+	if indexed {
+		if ends, err = lookup.Ends(ctx, r, q, alive); err != nil {
+			return err
+		}
+	}
+	return scanLasting(ctx, r, q, ends, visit)
+}
+
+// scanLasting visits the rows of q until visit returns false. It uses the router, because the client does not
+// report leases. ends has the lifetimes of a cluster at version 12.
+func scanLasting(
+	ctx context.Context, r *router.Router, q router.ScanQuery, ends map[string]lookup.End, visit func(Lasting) bool,
+) *kv.Error {
 	if err := q.Keyspace.CheckReadAt(q.At); err != nil {
 		return err
 	}
-	q.Lifetimes = true
 	scan := r.Scan(ctx, q)
 	defer scan.Close()
 	var clock *kv.ClusterTime
@@ -107,27 +82,31 @@ func scanLasting(ctx context.Context, db *client.Client, q router.ScanQuery, vis
 		if err != nil || !ok {
 			return err
 		}
-		var e end
-		if row.Life != nil {
-			e = end{at: row.Life.Ends, leased: row.Life.Lease != 0}
+		x := Lasting{Pair: client.Pair{Key: q.Keyspace.UserKey(row.Key), Value: row.Value, Version: row.Version}}
+		var end kv.Timestamp
+		if e := ends[string(x.Key)]; e.Version == row.Version {
+			end = e.At
+			x.Leased = e.Leased
 		}
-		if e.at != 0 && clock == nil {
-			if clock, err = r.ClusterTime(ctx, q.Keyspace.Name); err != nil {
-				return err
+		if row.Life != nil {
+			end = row.Life.Ends
+			x.Leased = row.Life.Lease != 0
+			if end != 0 && clock == nil {
+				if clock, err = r.ClusterTime(ctx, q.Keyspace.Name); err != nil {
+					return err
+				}
+			}
+			if end != 0 && clock.Provisional(row.Life.Start) {
+				return lookup.Provisional()
 			}
 		}
-		if e.at != 0 && clock.Provisional(row.Life.Start) {
-			return errProvisional()
+		if end != 0 {
+			x.Expires = time.UnixMilli(end.UnixMillis()).UTC()
 		}
-		if !visit(e.of(client.Pair{Key: q.Keyspace.UserKey(row.Key), Value: row.Value, Version: row.Version})) {
+		if !visit(x) {
 			return nil
 		}
 	}
-}
-
-func errProvisional() *kv.Error {
-	return kv.Errorf(kv.Unavailable,
-		"TTLs depend on the length of an outage, which is not confirmed yet: try again, or see kvcli status")
 }
 
 // orNil keeps a nil *kv.Error from becoming an error that is not nil.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/query"
+	"github.com/kvd-db/kvd/internal/expiry/index/lookup"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -26,7 +27,7 @@ type Removals struct {
 	timeout  time.Duration // of one read
 	from     router.From   // precedes the writes
 	// ends has all keys that expired at that time, if complete is set. It may include replaced versions.
-	ends     map[string]end
+	ends     map[string]lookup.End
 	complete bool
 	hold     *router.Hold
 
@@ -46,27 +47,28 @@ func TrackRemovals(ctx context.Context, db *client.Client, timeout time.Duration
 	defer s.Close()
 	r := &Removals{
 		router: db.Admin().Router(), timeout: timeout, from: router.From{At: s.Timestamp()},
-		ends: map[string]end{}, complete: true, unchecked: map[string]bool{}, removed: map[string]bool{},
+		ends: map[string]lookup.End{}, complete: true, unchecked: map[string]bool{}, removed: map[string]bool{},
 	}
 	var failed *kv.Error
 	r.keyspace, failed = r.router.OrdinaryKeyspace(ctx, db.Keyspace())
 	if failed != nil {
 		return nil, failed
 	}
+	q := router.ScanQuery{Keyspace: r.keyspace, From: r.from}
 	switch indexed, failed := query.Indexed(ctx, r.router, db.Keyspace(), r.from.At); {
 	case failed != nil:
 		return nil, failed
 	case indexed:
-		r.ends, err = indexedEnds(ctx, db, s, query.Range{}, func() {})
-		return r, err
+		r.ends, failed = lookup.Ends(ctx, r.router, q, func() {})
+		return r, orNil(failed)
 	}
 	r.from.Lifetimes = true
 	rows := 0
-	q := router.ScanQuery{From: r.from, KeysOnly: true, Limit: removalsScanMax}
-	failed = scanLasting(ctx, db, q, func(x Lasting) bool {
+	q = router.ScanQuery{Keyspace: r.keyspace, From: r.from, KeysOnly: true, Limit: removalsScanMax}
+	failed = scanLasting(ctx, r.router, q, nil, func(x Lasting) bool {
 		rows++
 		if x.Leased || !x.Expires.IsZero() {
-			r.ends[string(x.Key)] = end{version: x.Version}
+			r.ends[string(x.Key)] = lookup.End{Version: x.Version}
 		}
 		return true
 	})
@@ -140,7 +142,7 @@ func (r *Removals) check(ctx context.Context, names []string) *kv.Error {
 		return r.check(ctx, names[len(names)/2:])
 	}
 	for i, f := range found {
-		if f.Ok && (f.Row.Life != nil || f.Row.Version == r.ends[names[i]].version) {
+		if f.Ok && (f.Row.Life != nil || f.Row.Version == r.ends[names[i]].Version) {
 			r.removed[names[i]] = true
 		}
 	}

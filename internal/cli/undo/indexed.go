@@ -8,9 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/cli/query"
-	"github.com/kvd-db/kvd/internal/router/locator"
-	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/internal/expiry/index/locator"
+	"github.com/kvd-db/kvd/internal/expiry/index/lookup"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -26,7 +25,7 @@ func (o *indexed) findLifetimes(ctx context.Context, items []*item) *kv.Error {
 	if err == nil && o.index.ID != 0 {
 		err = inParallel(ctx, items, o.lookUp)
 	}
-	return cmp.Or(query.StillIndexed(ctx, o.router, o.Keyspace.Name), err)
+	return cmp.Or(lookup.StillIndexed(ctx, o.router, o.Keyspace.Name), err)
 }
 
 // findIndex sets o.index. An index that is created later has no entries for the interval.
@@ -35,38 +34,12 @@ func (o *indexed) findIndex(ctx context.Context) *kv.Error {
 		return nil
 	}
 	return o.retry(ctx, func(ctx context.Context) *kv.Error {
-		index, err := o.router.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
-		if err != nil && err.Kind == kv.NotFound {
-			err = o.checkNeverDropped(ctx)
+		index, err := lookup.IndexAt(ctx, o.router, kv.Timestamp(o.After))
+		if err == nil {
+			o.index = &index
 		}
-		if err != nil {
-			return err
-		}
-		if err := index.CheckReadAt(kv.Timestamp(o.After)); err != nil {
-			return err
-		}
-		o.index = &index
-		return nil
-	})
-}
-
-// checkNeverDropped fails if the index is missing because it was dropped, and not because no key has ever
-// had a TTL or a lease. Only an admin can find that out.
-func (o *indexed) checkNeverDropped(ctx context.Context) *kv.Error {
-	a, err := o.router.Admin(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Former: kv.KeyspaceExpiry}})
-	switch {
-	case err != nil && err.Kind == kv.Denied:
-		return nil
-	case err != nil:
 		return err
-	case slices.ContainsFunc(a.Policy.Policy.Keyspaces, func(k kv.Keyspace) bool {
-		return k.Name == kv.KeyspaceExpiry &&
-			k.Own()
-	}):
-		return kv.Errorf(kv.NotFound, "keyspace %s was dropped, so an undo could revive expired keys: restore a backup; "+
-			"later intervals can be undone once a write with a TTL has created that keyspace again", kv.KeyspaceExpiry)
-	}
-	return nil
+	})
 }
 
 const lookupsParallel = 8
@@ -93,27 +66,20 @@ func (o *indexed) scanIndex(ctx context.Context, at Point, visit func([]kv.Expir
 	// The timeout applies to the wait for each page, and so is stopped while visit runs.
 	idle := time.AfterFunc(o.Timeout, cancel)
 	defer idle.Stop()
-	for page, err := range o.router.ExpiryEntries(scanning, kv.Timestamp(at)) {
-		switch failed := kv.AsError(err); {
-		case failed == nil:
-		case failed.Kind == kv.TooOld:
+	for page, err := range lookup.Entries(scanning, o.router, kv.Timestamp(at)) {
+		switch {
+		case err == nil:
+		case err.Kind == kv.TooOld:
 			return errIndexTooOld(kv.Timestamp(at))
 		case scanning.Err() != nil && ctx.Err() == nil:
 			return kv.Errorf(kv.Timeout, "keyspace %s did not respond within %v", kv.KeyspaceExpiry, o.Timeout)
 		default:
-			return failed
+			return err
 		}
 		idle.Stop()
-		var entries []kv.Expiry
-		for _, p := range page {
-			e, err := kv.DecodeExpiry(p.GetKey(), p.GetValue(), kv.Timestamp(p.GetVersion()))
-			if err != nil {
-				return kv.AsError(err)
-			}
-			if e.Key.Keyspace() == o.Keyspace.ID && bytes.HasPrefix(o.Keyspace.UserKey(e.Key), o.Prefix) {
-				entries = append(entries, e)
-			}
-		}
+		entries := slices.DeleteFunc(page, func(e kv.Expiry) bool {
+			return e.Key.Keyspace() != o.Keyspace.ID || !bytes.HasPrefix(o.Keyspace.UserKey(e.Key), o.Prefix)
+		})
 		if err := visit(entries); err != nil {
 			return err
 		}
@@ -170,16 +136,13 @@ func (o *indexed) lookUpIfCurrent(ctx context.Context, x *item) *kv.Error {
 // write is like ordinary.write, with index entries for the restored keys.
 func (o *indexed) write(ctx context.Context, items []*item, checked Point) *kv.Error {
 	q := o.reversal(items)
-	expiring := routing.Expiring{ID: o.router.NewID(), Shard: locator.Home(items[0].key), AsOf: kv.Timestamp(checked)}
+	expiring := locator.Expiring{ID: o.router.NewID(), Shard: locator.Home(items[0].key), AsOf: kv.Timestamp(checked)}
 	for _, x := range items {
 		if x.restores() {
 			expiring.Add(x.key, x.life.Lifetime())
 		}
 	}
-	for i := range expiring.Entries {
-		key, value := expiring.Entries[i].Encode()
-		q.Writes = append(q.Writes, kv.Write{Kind: kv.WritePut, Key: o.index.FullKey(key), Value: value})
-	}
+	q.Writes = append(q.Writes, expiring.Writes(*o.index)...)
 	at, err := o.commit(ctx, q)
 	if err != nil {
 		return err

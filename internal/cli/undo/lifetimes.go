@@ -3,6 +3,7 @@ package undo
 import (
 	"context"
 
+	"github.com/kvd-db/kvd/internal/expiry/index/lookup"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -53,13 +54,12 @@ func (o *ordinary) clock(ctx context.Context) (clock *kv.ClusterTime, err *kv.Er
 
 // lookUp asks a node for the lifetime of the old version.
 func (o *ordinary) lookUp(ctx context.Context, x *item) *kv.Error {
-	q := &kv.LifetimeQuery{Key: x.key, Version: kv.Timestamp(x.old.at), At: kv.Timestamp(x.oldUntil)}
 	return o.retry(ctx, func(ctx context.Context) *kv.Error {
-		a, err := o.router.Admin(ctx, "", &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: q}})
+		life, err := lookup.Ask(ctx, o.router, x.key, kv.Timestamp(x.old.at), kv.Timestamp(x.oldUntil))
 		if err == nil {
-			x.life = *a.Lifetime
+			x.life = life
 		} else if err.Kind == kv.TooOld {
-			return errIndexTooOld(q.At)
+			return errIndexTooOld(kv.Timestamp(x.oldUntil))
 		}
 		return err
 	})

@@ -11,23 +11,24 @@
 //	every half second, on the node that leads a shard of the index:
 //	entries that are due ──► delete k if it still has version v ──► delete the entry
 //
-// The node also maintains the shard's locators, with which the entries of a key are found. See
-// package internal/router/locator.
+// An entry outlives its version, and each deletion is conditional on that version. A sweeper can therefore stop
+// at any point, and several can sweep one shard. Package locator finds the entries of a key, and package lookup
+// is what clients and tools call.
 //
-// Guarantees:
-//   - A key is deleted only after its TTL has elapsed since its commit. The TTL is measured in
-//     cluster time, excluding steps of that clock, so it does not depend on the clock of any client
-//     or single node (docs/design/time.md).
-//   - A key that has been rewritten, by any kind of write, is not deleted.
-//   - A key that is written just as its lease ends is deleted soon afterwards, because the sweeper
-//     searches twice for the keys of an ended lease.
-//   - An entry outlives its version. A sweeper can therefore stop at any point, and several can
-//     sweep the same shard.
-//   - A sweep reads only the entries that are due, a page at a time. A sweep.Pruner deletes the others
-//     once they are void, so the index follows the number of expiring keys.
+// # What the next release deletes
 //
-// Deleted entries remain in the engine as tombstones until they are garbage-collected. To avoid
-// scanning them, a sweep starts shortly before the position where the previous one ended. An
-// occasional full scan finds entries further back, which were misfiled by clients that crashed
-// before they could correct them.
+// This folder goes, with the calls into it and every branch for a kv.Topology.LifetimesFrom of 0. Undos and
+// exports still need lookup.Provisional, and lookup.Ask with the part of lookup.Find that reads no index.
+//
+// The rest lies in other packages. It uses their unexported types, or they lie below this one and cannot
+// import it:
+//   - The file indexed.go in client, internal/cli/undo and internal/backup. Restores keep reading the
+//     index of earlier backups.
+//   - kv/expiry.go except for the markers of leases, and kv.ExpiryOptions.Final.
+//   - Router.ExpiryEntries, internal/server/expiry_service.go and internal/access/expiry.go, with which a user
+//     reads and writes entries.
+//   - Partition.Retire and adoptions in partition, and the request that ends the index in internal/core. Their
+//     log commands must stay readable.
+//   - The uses of kv.KeyspaceExpiry for quotas and lost writes in internal/core and internal/node.
+//   - The simulator's scenarios with Indexed, and their planted bugs.
 package index

@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/internal/expiry/index/locator"
 	"github.com/kvd-db/kvd/internal/expiry/index/lookup"
 	"github.com/kvd-db/kvd/internal/expiry/index/sweep"
-	"github.com/kvd-db/kvd/internal/router/locator"
 	"github.com/kvd-db/kvd/kv"
 )
 

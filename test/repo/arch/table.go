@@ -11,7 +11,8 @@ var layers = [][]string{
 	{"internal/core", "internal/transport", "replication"},
 	{"internal/resource", "internal/recovery"},
 	{"mvcc", "internal/access", "internal/router", "internal/testkit"},
-	{"partition", "client", "internal/expiry"},
+	{"internal/expiry"},
+	{"partition", "client"},
 	{"internal/revision", "internal/server", "internal/backup"},
 	{"internal/node"},
 	{"internal/lifecycle"},
@@ -25,12 +26,12 @@ var layers = [][]string{
 var deterministic = []string{
 	"kv", "txn", "placement", "replication",
 	"partition", "partition/command", "partition/lead", "partition/limits", "partition/machine", "partition/view",
-	"internal/codec", "internal/core", "internal/delay", "internal/expiry/index/sweep", "internal/expiry/leases",
-	"internal/failureorder",
+	"internal/codec", "internal/core", "internal/delay", "internal/expiry/index/locator",
+	"internal/expiry/index/sweep", "internal/expiry/leases", "internal/failureorder",
 	"internal/fairqueue", "internal/invariant", "internal/invariant/interleave", "internal/lifecycle",
 	"internal/node", "internal/recovery", "internal/recovery/witness", "internal/resource/overload",
 	"internal/resource/sizing", "internal/revision",
-	"internal/router/locator", "internal/router/routing", "internal/transport/route",
+	"internal/router/routing", "internal/transport/route",
 	"internal/spans",
 }
 

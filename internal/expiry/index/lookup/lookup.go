@@ -1,12 +1,12 @@
-// Package lookup finds the lifetime of a key while it may be in the expiry index of cluster version 12. It
-// connects package locator to a real cluster.
+// Package lookup reads and writes the expiry index of cluster version 12 through a router, for nodes, the Go
+// client, backups, exports and undos. It connects package locator to a real cluster.
 package lookup
 
 import (
 	"context"
 
+	"github.com/kvd-db/kvd/internal/expiry/index/locator"
 	"github.com/kvd-db/kvd/internal/router"
-	"github.com/kvd-db/kvd/internal/router/locator"
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -35,6 +35,16 @@ func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery, marked boo
 			WithRemedy(": try again")
 	}
 	return &life, err
+}
+
+// Ask sends a query for the lifetime of a version to any node, which calls Find.
+func Ask(ctx context.Context, r *router.Router, key kv.Key, version, at kv.Timestamp) (kv.Remaining, *kv.Error) {
+	q := &kv.LifetimeQuery{Key: key, Version: version, At: at}
+	a, err := r.Admin(ctx, "", &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: q}})
+	if err != nil {
+		return kv.Remaining{}, err
+	}
+	return *a.Lifetime, nil
 }
 
 // lifetimeOf combines the lifetime in the index with the one that is stored with the version. It reads the
@@ -83,6 +93,7 @@ func leaseOver(ctx context.Context, r *router.Router, id kv.LeaseID) (bool, *kv.
 type Store struct {
 	Router  *router.Router
 	Context context.Context
+	Meter   *router.Meter // counts the requests of Write; may be nil
 }
 
 // Get implements locator.Reader.
@@ -103,17 +114,24 @@ func (s Store) Rows(keys kv.Span, at kv.Timestamp, limit int) ([]kv.Row, *kv.Err
 // RowsFrom is like Rows, with all options of a read.
 func (s Store) RowsFrom(keys kv.Span, from router.From, limit int) (rows []kv.Row, err *kv.Error) {
 	index := kv.Keyspace{ID: keys.Start.Keyspace(), Scheme: kv.SchemeRange}
-	scan := s.Router.Scan(s.Context, router.ScanQuery{
+	err = s.scan(router.ScanQuery{
 		Keyspace: index, Start: index.UserKey(keys.Start), End: index.UserKey(keys.End),
 		From: from, Limit: limit, Alone: from.At == 0,
+	}, func(row kv.Row) bool {
+		rows = append(rows, row)
+		return true
 	})
+	return rows, err
+}
+
+// scan visits the rows of q until visit returns false.
+func (s Store) scan(q router.ScanQuery, visit func(kv.Row) bool) *kv.Error {
+	scan := s.Router.Scan(s.Context, q)
 	defer scan.Close()
 	for {
-		row, ok, err := scan.Next()
-		if err != nil || !ok {
-			return rows, err
+		if row, ok, err := scan.Next(); err != nil || !ok || !visit(row) {
+			return err
 		}
-		rows = append(rows, row)
 	}
 }
 
@@ -126,6 +144,7 @@ func (s Store) Changes(spans []kv.Span, f kv.Feed, upTo kv.Timestamp) ([]kv.Chan
 func (s Store) Write(writes []kv.Write) *kv.Error {
 	call := s.Router.NewCall()
 	defer call.Release()
+	call.Meter = s.Meter
 	call.Commit = kv.Commit{Writes: writes}
 	call.Op = routing.Op{Key: writes[0].Key, Split: true, Request: kv.Request{Commit: &call.Commit}}
 	_, err := call.Do(s.Context)

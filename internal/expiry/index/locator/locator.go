@@ -1,5 +1,5 @@
-// Package locator finds the entries of the expiry index that belong to a key. The index is ordered
-// by time, so each shard also holds a locator for each of its entries, at an address that is
+// Package locator builds and finds the entries of the expiry index that belong to a key. The index is
+// ordered by time, so each shard also holds a locator for each of its entries, at an address that is
 // computed from the key and its version:
 //
 //	client ──► entry ──change feed──► Update ──► locator, and the shard's mark
@@ -7,13 +7,13 @@
 //	     └─► other shards: read the changes at that version, which their leaders have in memory
 //
 // The mark is the timestamp up to which the locators reflect the shard's entries (rule T10 of
-// docs/design/time.md). Clients write only entries, so it makes no difference which release wrote
+// docs/design/expiry.md). Clients write only entries, so it makes no difference which release wrote
 // a key, or whether a restore did.
 //
 // Locators and marks are encoded as entries that are never due and name no key. Programs of earlier
 // releases that read the whole index therefore ignore them.
 //
-// The package reads no clock and starts no goroutine. Packages expiry and lifetime drive it on a
+// The package reads no clock and starts no goroutine. Package lookup drives it on a
 // real cluster, and the simulator on a simulated one.
 package locator
 

@@ -1,4 +1,4 @@
-package routing
+package locator
 
 import (
 	"time"
@@ -39,6 +39,16 @@ func (x *Expiring) Add(key kv.Key, l kv.Lifetime) {
 func (x *Expiring) add(e kv.Expiry) {
 	e.No |= uint32(len(x.Entries))
 	x.Entries = append(x.Entries, e)
+}
+
+// Writes returns the writes that store the entries, in the shard that x names now.
+func (x *Expiring) Writes(index kv.Keyspace) (writes []kv.Write) {
+	for i := range x.Entries {
+		x.Entries[i].Shard = x.Shard
+		key, value := x.Entries[i].Encode()
+		writes = append(writes, kv.Write{Kind: kv.WritePut, Key: index.FullKey(key), Value: value})
+	}
+	return writes
 }
 
 // Refiled returns the writes that move the entries to their correct due time, given the commit
