@@ -244,8 +244,8 @@ An addition with bounds must be the transaction's first write of its key.`,
 				if err != nil {
 					return err
 				}
-				// An addition removes a lifetime that is still in the expiry index of cluster version 12.
-				if db, _ := c.client(ctx); flags.none || db.Admin().Router().LifetimesFrom(db.Keyspace()) == 0 {
+				// At cluster version 12, an addition removes the lifetime.
+				if db, _ := c.client(ctx); flags.none || db.Admin().Router().ClusterVersion() < kv.VersionSafeDefaults {
 					flags.warnOfRemoval(ctx, c, words[0], done)
 				}
 				if done.Timestamp == client.Buffered { // the sum is unknown until the commit
