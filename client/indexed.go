@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/router/locator"
-	"github.com/kvd-db/kvd/internal/router/routing"
+	"github.com/kvd-db/kvd/internal/expiry/index/locator"
+	"github.com/kvd-db/kvd/internal/expiry/index/lookup"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -19,6 +19,22 @@ import (
 func (c *Client) indexed(ctx context.Context) bool {
 	_, _ = c.ownKeyspace(ctx) // for a first map; the caller's request will report an error
 	return c.router.LifetimesFrom(c.keyspace) == 0
+}
+
+// pauseMax is how long after an addition the next one relies on the refreshes that LifetimesFrom starts.
+const pauseMax = time.Second
+
+// converting reports whether an addition must look up the lifetime that it keeps, because the key's leader may
+// not have it yet. At version 12, additions keep none and stay concurrent.
+func (s *shared) converting(ctx context.Context, keyspace string) bool {
+	if s.router.LifetimesFrom(keyspace) != 0 {
+		return false
+	}
+	if last := s.added.Load(); last == nil || time.Since(*last) > pauseMax {
+		_ = s.router.Refresh(ctx, keyspace) // the caller's request will report an error
+	}
+	s.added.Store(new(time.Now()))
+	return s.router.ClusterVersion() >= kv.VersionSafeDefaults && s.router.LifetimesFrom(keyspace) == 0
 }
 
 // upgradedSince turns the error of a commit that has met the end of the index into a conflict, after which
@@ -55,7 +71,13 @@ func (c *Client) indexedExpiresAt(ctx context.Context, key []byte) (time.Time, b
 
 // writeIndexed runs a single write as a transaction. That reads a counter, because a commit that spans
 // partitions returns no sum.
-func (c *Client) writeIndexed(ctx context.Context, key []byte, w *kv.Write, s writeSettings) (Commit, []int64, error) {
+func (c *Client) writeIndexed(
+	ctx context.Context, key []byte, w kv.Write, opts []WriteOption,
+) (Commit, []int64, error) {
+	s := writeSettings{expect: Expect{w.Expect}}
+	for _, o := range opts {
+		o(&s)
+	}
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	var sum int64
@@ -79,18 +101,23 @@ func (c *Client) writeIndexed(ctx context.Context, key []byte, w *kv.Write, s wr
 
 // index makes the attempt's writes independent of stored lifetimes. At cluster version 12, it replaces their
 // lifetimes by index entries, which it returns.
-func (a *attempt) index(ctx context.Context) (*routing.Expiring, *kv.Error) {
+func (a *attempt) index(ctx context.Context) (*locator.Expiring, *kv.Error) {
+	upgraded := a.client.router.ClusterVersion() >= kv.VersionSafeDefaults
 	for _, s := range a.sorted() {
 		for _, b := range s.writes.in(Range{}) {
+			if b.life.Mode == kv.LifeDefault && (b.kind != kv.WriteAdd || !upgraded) ||
+				b.life.Mode == kv.LifeSet && b.kind == kv.WritePut {
+				continue
+			}
 			if err := a.resolve(ctx, s, b); err != nil {
 				return nil, err
 			}
 		}
 	}
-	if a.client.router.ClusterVersion() >= kv.VersionSafeDefaults {
+	if upgraded {
 		return nil, nil
 	}
-	x := &routing.Expiring{ID: a.id, AsOf: a.client.router.Present()}
+	x := &locator.Expiring{ID: a.id, AsOf: a.client.router.Present()}
 	for _, s := range a.sorted() {
 		for _, b := range s.writes.in(Range{}) {
 			ks, err := a.view.keyspace(ctx, s.name)
@@ -109,8 +136,8 @@ func (a *attempt) index(ctx context.Context) (*routing.Expiring, *kv.Error) {
 	return x, a.putEntries(ctx, x)
 }
 
-func (a *attempt) putEntries(ctx context.Context, x *routing.Expiring) *kv.Error {
-	index, err := a.client.expiryKeyspace(ctx)
+func (a *attempt) putEntries(ctx context.Context, x *locator.Expiring) *kv.Error {
+	index, err := lookup.Ensure(ctx, a.client.router)
 	if err != nil {
 		return err
 	}
@@ -118,15 +145,13 @@ func (a *attempt) putEntries(ctx context.Context, x *routing.Expiring) *kv.Error
 	if err != nil {
 		return err
 	}
-	x.Shard = a.client.expiryShard(index, anchor.FullKey(a.anchor.key), x.AsOf)
+	x.Shard = lookup.Shard(a.client.router, index, anchor.FullKey(a.anchor.key), x.AsOf)
 	if key := a.view.lookedUp; key != nil {
 		x.Shard = locator.Home(key)
 	}
 	to := &a.in(index.Name).writes
-	for i := range x.Entries {
-		x.Entries[i].Shard = x.Shard
-		key, value := x.Entries[i].Encode()
-		to.set(&buffered{key: key, kind: kv.WritePut, value: value})
+	for _, w := range x.Writes(index) {
+		to.set(&buffered{key: index.UserKey(w.Key), kind: w.Kind, value: w.Value})
 	}
 	return nil
 }
@@ -134,9 +159,6 @@ func (a *attempt) putEntries(ctx context.Context, x *routing.Expiring) *kv.Error
 // resolve turns a write that needs the stored value or lifetime into a put with its own. It adds the key to
 // the read set, so both are still those of the key when the commit succeeds.
 func (a *attempt) resolve(ctx context.Context, s *space, b *buffered) *kv.Error {
-	if b.life.Mode == kv.LifeDefault || b.life.Mode == kv.LifeSet && b.kind == kv.WritePut {
-		return nil
-	}
 	all, err := (&Tx{attempt: a, space: s}).fetch(ctx, [][]byte{b.key}, kv.Age{})
 	if err != nil {
 		return err
@@ -200,79 +222,25 @@ func (v *view) lifetimeOf(
 	}
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{
-		Key:     ks.FullKey(key),
-		Version: version,
-		At:      v.start(),
-	}}}
 	for timeout := lifetimeAttemptTimeout; ; timeout *= 2 {
 		attempt, cancel := context.WithTimeout(ctx, timeout)
-		a, err := v.router.Admin(attempt, "", q)
+		life, err := lookup.Ask(attempt, v.router, ks.FullKey(key), version, v.start())
 		late := attempt.Err() != nil && ctx.Err() == nil
 		cancel()
-		if err == nil {
-			return *a.Lifetime, nil
-		}
-		if !late {
-			return kv.Remaining{}, err
+		if err == nil || !late {
+			return life, err
 		}
 	}
-}
-
-// shardTurnMillis is how long the commits at one node use the same shard of the expiry index.
-// Concurrent commits then share log entries, and the keys that are due within a second still lie
-// in several shards, which are swept in parallel.
-const shardTurnMillis = 128
-
-// expiryShard chooses the shard for the index entries of a commit that writes key.
-func (s *shared) expiryShard(index kv.Keyspace, key kv.Key, now Timestamp) uint8 {
-	// Nodes that lead no shard must not all choose the same one.
-	_, leader := s.router.Lookup(key)
-	turn := uint64(now.UnixMillis()/shardTurnMillis) + uint64(leader)
-	if at := index.UserKey(s.router.Beside(key, index.Span(), turn)); len(at) > 0 {
-		return at[0]
-	}
-	return 0
 }
 
 // refile moves the expiry index entries to their correct due time if the commit timestamp at
 // differs too much from the client's estimate. It ignores errors.
-func (a *attempt) refile(ctx context.Context, entries *routing.Expiring, at Timestamp) {
+func (a *attempt) refile(ctx context.Context, entries *locator.Expiring, at Timestamp) {
 	index, err := a.view.keyspace(ctx, kv.KeyspaceExpiry)
 	if err != nil {
 		return
 	}
-	writes := entries.Refiled(index, at)
-	if len(writes) == 0 {
-		return
-	}
-	call := a.client.router.NewCall()
-	defer call.Release()
-	call.Meter = a.run.meter
-	call.Commit.Writes = writes
-	call.Op = routing.Op{Key: writes[0].Key, Split: true, Request: kv.Request{Commit: &call.Commit}}
-	_, _ = call.Do(ctx)
-}
-
-// expiryKeyspace returns the keyspace of the expiry index, creating it if needed.
-func (s *shared) expiryKeyspace(ctx context.Context) (kv.Keyspace, *kv.Error) {
-	q := &kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{
-		Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, SplitAt: kv.ExpirySplitAt(),
-	}}
-	for failures := 0; ; failures++ {
-		ks, err := s.router.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
-		if err == nil || err.Kind != kv.NotFound {
-			return ks, err
-		}
-		_, err = s.router.Admin(ctx, "", q)
-		switch {
-		case err == nil:
-		case err.Kind == kv.Exists:
-			if !s.router.Wait(ctx, s.router.Jitter(failures)) {
-				return ks, err
-			}
-		default:
-			return ks, err
-		}
+	if writes := entries.Refiled(index, at); len(writes) > 0 {
+		_ = lookup.Store{Router: a.client.router, Context: ctx, Meter: a.run.meter}.Write(writes)
 	}
 }
