@@ -71,10 +71,21 @@ func (s *Service) Poll(ctx context.Context, r *router.Router, ended func([]kv.Le
 	}
 }
 
-// LeaseClient implements leases.Cluster on a real cluster. Its calls fail once Context is done.
+// LeaseClient implements leases.Concurrent on a real cluster. Its calls fail once Context is done.
 type LeaseClient struct {
 	Router  *router.Router
 	Context context.Context
+}
+
+var _ leases.Concurrent = LeaseClient{}
+
+// Together implements leases.Concurrent.
+func (LeaseClient) Together(n int, f func(int)) {
+	var calls sync.WaitGroup
+	for i := range n {
+		calls.Go(func() { f(i) })
+	}
+	calls.Wait()
 }
 
 // Leases implements leases.Cluster.

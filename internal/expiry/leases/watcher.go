@@ -21,8 +21,16 @@ type Cluster interface {
 	Revisioned(leases kv.Keyspace, q *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error)
 }
 
-// lookupsMax limits the lookups of one Poll, so that they do not delay the ends that it has found.
-const lookupsMax = 1000
+// Concurrent is a Cluster whose calls may overlap. Without it, a Watcher looks up one lease per round trip,
+// and clients can grant them faster.
+type Concurrent interface {
+	Cluster
+	// Together calls f concurrently with the numbers from 0 to n-1, and waits for all calls.
+	Together(n int, f func(int))
+}
+
+// lookupsMax limits the lookups of one Poll, which are all in flight at once.
+const lookupsMax = 256
 
 // Watcher watches a set of leases. The zero value watches none.
 type Watcher struct {
@@ -61,17 +69,38 @@ func (w *Watcher) Poll(c Cluster) (ended []kv.LeaseID, again bool) {
 	if missed := w.follower.Follow(c, end); missed {
 		w.unchecked = slices.Sorted(maps.Keys(w.watched))
 	}
-	for range min(len(w.unchecked), lookupsMax) {
-		over, err := Over(c, w.unchecked[0])
-		if err != nil {
-			return ended, false
+	batch := w.unchecked[:min(len(w.unchecked), lookupsMax)]
+	var failed []kv.LeaseID
+	for i, x := range lookUp(c, batch) {
+		if !x.answered {
+			failed = append(failed, batch[i])
+		} else if x.over {
+			end(batch[i])
 		}
-		if over {
-			end(w.unchecked[0])
-		}
-		w.unchecked = w.unchecked[1:]
 	}
-	return ended, len(w.unchecked) > 0
+	w.unchecked = append(failed, w.unchecked[len(batch):]...)
+	return ended, len(failed) == 0 && len(w.unchecked) > 0
+}
+
+type lookup struct{ answered, over bool }
+
+// lookUp calls Over for each lease. Unless the calls overlap, it stops at the first error.
+func lookUp(c Cluster, all []kv.LeaseID) []lookup {
+	results := make([]lookup, len(all))
+	ask := func(i int) {
+		over, err := Over(c, all[i])
+		results[i] = lookup{answered: err == nil, over: over}
+	}
+	if c, ok := c.(Concurrent); ok {
+		c.Together(len(all), ask)
+		return results
+	}
+	for i := range all {
+		if ask(i); !results[i].answered {
+			break
+		}
+	}
+	return results
 }
 
 // Over reports whether a lease has ended. It has not while the keyspace of the leases is missing, which a

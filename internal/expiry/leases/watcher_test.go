@@ -39,3 +39,54 @@ func TestWatcherLooksUpTheEndsThatItMisses(t *testing.T) {
 	w.Watch([]kv.LeaseID{1}) // a late write
 	want(1)
 }
+
+// distant is a cluster whose leases have all ended. It counts the round trips that lookups take.
+type distant struct {
+	refused    kv.LeaseID // its first lookup fails
+	together   bool
+	roundTrips int
+}
+
+func (*distant) Leases() (kv.Keyspace, *kv.Error) { return kv.Keyspace{ID: 3}, nil }
+
+func (c *distant) Together(n int, f func(int)) {
+	c.roundTrips++
+	c.together = true
+	for i := range n {
+		f(i)
+	}
+	c.together = false
+}
+
+func (c *distant) Revisioned(_ kv.Keyspace, q *kv.RevisionedRequest) (*kv.RevisedAnswer, *kv.Error) {
+	if q.Lease != nil && !c.together {
+		c.roundTrips++
+	}
+	if q.Lease != nil && q.Lease.Look.ID == c.refused {
+		c.refused = 0
+		return nil, kv.Errorf(kv.Unavailable, "overloaded")
+	}
+	return &kv.RevisedAnswer{Revision: 9, Leases: []kv.LeaseState{{}}}, nil
+}
+
+func TestWatcherLooksUpManyLeasesInOneRoundTrip(t *testing.T) {
+	var all []kv.LeaseID
+	for l := range kv.LeaseID(2 * lookupsMax) {
+		all = append(all, l+1)
+	}
+	var w Watcher
+	w.Watch(all)
+	c := &distant{refused: 1}
+	ended, again := w.Poll(c)
+	if again || !slices.Equal(ended, all[1:lookupsMax]) {
+		t.Fatalf("beside a refused lookup, %v have ended; again: %t", ended, again)
+	}
+	for again = true; again; {
+		var more []kv.LeaseID
+		more, again = w.Poll(c)
+		ended = append(ended, more...)
+	}
+	if slices.Sort(ended); !slices.Equal(ended, all) || c.roundTrips != 3 {
+		t.Errorf("%v have ended after %d round trips, want all after 3", ended, c.roundTrips)
+	}
+}
