@@ -23,6 +23,7 @@ WRONG = {
     "ttl wait timeout retention limit at priority owner lease split_at raw": ["5"],
     "delta if_version if_at_least if_at_most buckets after at priority lease": [1.5, "x", True],
     "reverse keys_only keep_ttl initial prev discover exist_ok progress": ["no", "false"],
+    "ttl": [True],
     "no_ttl with_expiry": ["no", "false"],
     "resume retry_token idempotency_key commit_token scheme token target": [b"secret"],
 }
