@@ -85,3 +85,48 @@ func TestForcedExpiriesAreLimited(t *testing.T) {
 	}
 	requireExpiries(0)
 }
+
+func TestRenewalsCountTheirValues(t *testing.T) {
+	const valueBytes = 1000
+	w := newWorld(t, Options{CommitBytesMax: 2*valueBytes + 100, EncodeAheadBytes: valueBytes})
+	replies := map[RequestID]*kv.Error{}
+	var last *kv.Response
+	w.onReply = func(id RequestID, resp *kv.Response, err *kv.Error) {
+		replies[id] = err
+		last = resp
+	}
+	commit := func(id int, write kv.Write) {
+		q := &kv.Commit{ID: testID(id), Term: w.term, AsOf: w.observed, Writes: []kv.Write{write}}
+		w.p.Request(RequestID(id), &kv.Request{Commit: q})
+	}
+	w.observed = kv.MakeTimestamp(1000, 0)
+	w.lead(2)
+	keys := []kv.Key{kv.Key("b"), kv.Key("c"), kv.Key("d")}
+	for i, k := range keys {
+		commit(1+i, kv.Write{Kind: kv.WritePut, Key: k, Value: make([]byte, valueBytes)})
+		w.quiesce()
+	}
+	for i, k := range keys {
+		commit(11+i, kv.Write{
+			Kind: kv.WritePut, Key: k, Expect: kv.Expect{Kind: kv.ExpectPresent},
+			Life: kv.LifeChange{Mode: kv.LifeRenew, TTL: time.Hour},
+		})
+	}
+	for len(w.reads) > 0 {
+		task := w.takeRead(0)
+		w.finish(task, w.execute(task))
+	}
+	w.quiesce()
+	if len(replies) != 6 || replies[11] != nil || replies[12] != nil || kv.KindOf(replies[13]) != kv.Unavailable {
+		t.Errorf("only the last renewal exceeds the limit, but the errors are %v", replies)
+	}
+	if n := w.p.lead.admittedBytes; n != 0 {
+		t.Errorf("%d bytes remain admitted", n)
+	}
+	w.setClock(w.observed)
+	w.p.Request(20, &kv.Request{Read: &kv.Read{Keys: keys[:1], Lifetimes: true}})
+	w.quiesce()
+	if last == nil || len(last.Rows[0].Value) != valueBytes || last.Rows[0].Life.TTL != time.Hour {
+		t.Errorf("the renewed key is read as %+v, %v", last, replies[20])
+	}
+}

@@ -64,9 +64,10 @@ type intentOwner interface {
 
 // declared holds the data derived from an intent's request when its latches are built.
 type declared struct {
-	bytes  int             // total size of the written keys and values
-	blind  bool            // no reads, conditions or additions, so no evaluation
-	writes []declaredWrite // nil for a single write and latch
+	bytes   int             // total size of the written keys and values
+	renewed int             // the part of bytes that is the stored value of a renewal, once it is evaluated
+	blind   bool            // no reads, conditions or additions, so no evaluation
+	writes  []declaredWrite // nil for a single write and latch
 }
 
 type declaredWrite struct {

@@ -3,6 +3,7 @@ package partition
 import (
 	"bytes"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/kvd-db/kvd/internal/failureorder"
@@ -200,9 +201,28 @@ func (in *intents) conclude(x *intent) {
 		in.sweeper.forceIntent(x)
 	case e.failure != nil:
 		x.owner.rejectOnValue(e.failure)
+	case !in.admitRenewal(x):
+		x.owner.reject(in.overloaded("bytes of unapplied commits", in.opts.CommitBytesMax))
 	default:
 		in.finishEvaluation(x)
 	}
+}
+
+// admitRenewal counts the value that a renewal stores again, which was unknown when the intent was admitted.
+// It reports whether that fits.
+func (in *intents) admitRenewal(x *intent) bool {
+	i := slices.IndexFunc(x.req.Writes, func(w kv.Write) bool { return w.Life.Mode == kv.LifeRenew })
+	if i < 0 {
+		return true
+	}
+	more := len(x.evaluation.values[i].Bytes) - x.declared.renewed // it may have been evaluated before
+	if in.admittedBytes > x.declared.bytes && in.admittedBytes+more > in.opts.CommitBytesMax {
+		return false
+	}
+	x.declared.renewed += more
+	x.declared.bytes += more
+	in.admittedBytes += more
+	return true
 }
 
 // pendingConflict returns a key in the read set that has a pending version above the read
