@@ -170,7 +170,11 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 		next++
 	}
 	// The expiry of a key that was read makes the transaction conflict (rule T27).
-	x.evaluation.due = append(x.evaluation.due, r.Overdue...)
+	for _, k := range r.Overdue {
+		if _, replaced := x.in.table.Newest(k); !replaced {
+			x.evaluation.due = append(x.evaluation.due, k)
+		}
+	}
 	x.in.conclude(x)
 }
 
