@@ -66,6 +66,7 @@ func (r *restorer) load(ctx context.Context, p piece) (err error) {
 // fails the second time, and no other client's write is overwritten.
 func (r *restorer) write(ctx context.Context, to *target, records []record) (err error) {
 	indexed := r.indexed.Load()
+	records = to.rehashed(records)
 	writes := make([]kv.Write, len(records))
 	var size int64
 	var start kv.Timestamp
@@ -100,6 +101,10 @@ func (r *restorer) write(ctx context.Context, to *target, records []record) (err
 // verify reads a piece back. It needs to read the backup again only if the digests differ, as they
 // do if keys have expired or load has started over.
 func (r *restorer) verify(ctx context.Context, p piece) error {
+	missing := func(absent []record) error { return p.differs(absent[0].Key, "is missing") }
+	if p.rehashes() {
+		return r.compare(ctx, p, missing)
+	}
 	var stored digest
 	var keys, size int64
 	if err := forEach(r.stored(ctx, p), func(x *record) error {
@@ -112,7 +117,7 @@ func (r *restorer) verify(ctx context.Context, p piece) error {
 		r.advance(keys, size)
 		return nil
 	}
-	return r.compare(ctx, p, func(absent []record) error { return p.differs(absent[0].Key, "is missing") })
+	return r.compare(ctx, p, missing)
 }
 
 func (t *target) differs(key kv.Key, how string) error {
@@ -137,6 +142,9 @@ func (r *restorer) stored(ctx context.Context, p piece) iter.Seq2[record, error]
 // compare reads a piece from both the backup and the cluster. It passes unexpired keys that are
 // missing in the cluster to onMissing, in batches. Any other difference is an error.
 func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record) error) (err error) {
+	if p.rehashes() {
+		return r.compareRehashed(ctx, p, onMissing)
+	}
 	b := batch{restorer: r, onMissing: onMissing}
 	unread := join(p.wanted(ctx), r.stored(ctx, p), func(want, got *record) bool {
 		switch {

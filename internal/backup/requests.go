@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -40,4 +42,54 @@ func (x *record) requestValue(indexed bool) []byte {
 		return binary.BigEndian.AppendUint64(slices.Clip(x.Value), uint64(x.written))
 	}
 	return x.Value // it is empty, or was restored before
+}
+
+// rehashes reports whether a client has created the keyspace of the records with other buckets than the backup's.
+func (t *target) rehashes() bool { return t.holdsRequests() && t.Partitions != t.from.top().Buckets }
+
+// rehashed returns the records with the keys that they have in the cluster.
+func (t *target) rehashed(records []record) []record {
+	if !t.rehashes() {
+		return records
+	}
+	records = slices.Clone(records)
+	for i := range records {
+		records[i].Key = stripKeyspace(t.FullKey(t.UserKey(kv.MakeKey(t.ID, records[i].Key))))
+	}
+	return records
+}
+
+// compareRehashed is like compare, but reads the keys by name, because they are in another order in the cluster.
+func (r *restorer) compareRehashed(ctx context.Context, p piece, onMissing func([]record) error) error {
+	b := batch{restorer: r, onMissing: func(all []record) error {
+		var keys []kv.Key
+		for _, x := range p.rehashed(all) {
+			keys = append(keys, kv.MakeKey(p.ID, x.Key))
+		}
+		found, err := retry(ctx, r.cluster, func(ctx context.Context) ([]router.Found, *kv.Error) {
+			found, _, err := r.router.ReadMany(ctx, keys, router.From{}, nil)
+			return found, err
+		})
+		var absent []record
+		for i := range found {
+			if found[i].Ok {
+				r.advance(1, all[i].size())
+			} else {
+				absent = append(absent, all[i])
+			}
+		}
+		if err != nil || len(absent) == 0 {
+			return err
+		}
+		return onMissing(absent)
+	}}
+	if err := forEach(p.wanted(ctx), func(x *record) error {
+		if x.deleted {
+			return nil
+		}
+		return b.add(ctx, x, false)
+	}); err != nil {
+		return err
+	}
+	return b.flush(ctx)
 }

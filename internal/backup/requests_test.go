@@ -71,3 +71,35 @@ func TestRequestsAreRestoredOnlyWithTheirWrites(t *testing.T) {
 	}
 	refused(t, part.restore(dest, kv.KeyspaceRequests, "", small), kv.Invalid, "all keyspaces")
 }
+
+// Clusters differ in the buckets of the records, and a client that retries creates them before the restore.
+func TestRequestsAreRestoredIntoOtherBuckets(t *testing.T) {
+	t.Parallel()
+	create := func(w *world, buckets int) {
+		q := &kv.CreateKeyspace{Name: kv.KeyspaceRequests, Scheme: kv.SchemeHash, Partitions: buckets}
+		_, err := cluster{newRun(small), w.Admin().Router()}.ensure(w.ctx, q)
+		must(t, err)
+	}
+	w := newWorld(t, 1)
+	create(w, 8)
+	want := map[string]string{}
+	for _, key := range strings.Split("abcdefgh", "") {
+		w.put(kv.KeyspaceRequests, key, "saved", client.WithTTL(time.Hour))
+		want[key] = "saved"
+	}
+	dest, _ := w.take(What{})
+	want["c"] = "of another client"
+	for _, v := range []kv.Version{kv.VersionNewest, indexedVersion} {
+		to, _ := heldWorld(t, v)
+		create(to, 1)
+		to.put(kv.KeyspaceRequests, "c", want["c"])
+		must(t, to.restore(dest, "", "", small))
+		to.has(kv.KeyspaceRequests, want)
+		for key := range want {
+			_, expires, err := to.In(kv.KeyspaceRequests).ExpiresAt(to.ctx, []byte(key))
+			if err != nil || expires != (key != "c") {
+				t.Errorf("version %d: record %s expires: %v, %v", v, key, expires, err)
+			}
+		}
+	}
+}

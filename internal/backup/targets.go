@@ -169,10 +169,10 @@ func (r *restorer) obstacle(ctx context.Context, t *target) (string, error) {
 		return "", nil
 	case t.Scheme != k.Scheme:
 		return fmt.Sprintf("has the scheme %s, not %s", t.Scheme, k.Scheme), nil
-	case t.Scheme == kv.SchemeHash && t.Partitions != k.Buckets:
-		return fmt.Sprintf("is hashed into %d partitions, not %d", t.Partitions, k.Buckets), nil
 	case t.holdsRequests(): // the clients of all keyspaces share it
 		return "", nil
+	case t.Scheme == kv.SchemeHash && t.Partitions != k.Buckets:
+		return fmt.Sprintf("is hashed into %d partitions, not %d", t.Partitions, k.Buckets), nil
 	case t.Scheme == kv.SchemeRevisioned:
 		importing, used, err := r.historyState(ctx, t)
 		if importing || used {
