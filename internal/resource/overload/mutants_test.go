@@ -18,6 +18,6 @@ func TestTestsShowMutants(t *testing.T) {
 		invariant.TimeoutsIgnored: floodEnds,
 		invariant.ShedLate:        callsAreShedUnread,
 		invariant.StallRefused:    stalledDiskCausesNoRefusals,
-		invariant.BegunWaits:      overloadSparesOtherWork,
+		invariant.BegunWaits:      begunTransactionsPassNewWork,
 	})
 }

@@ -11,7 +11,6 @@ const s = time.Second
 
 func TestThroughputLevelsOff(t *testing.T)         { throughputLevelsOff(t) }
 func TestStalledDiskCausesNoRefusals(t *testing.T) { stalledDiskCausesNoRefusals(t) }
-func TestOverloadSparesOtherWork(t *testing.T)     { overloadSparesOtherWork(t) }
 
 func TestFloodEnds(t *testing.T)          { floodEnds(t) }
 func TestCallsAreShedUnread(t *testing.T) { callsAreShedUnread(t) }
@@ -95,7 +94,7 @@ func stalledDiskCausesNoRefusals(t testing.TB) {
 	}
 }
 
-func overloadSparesOtherWork(t testing.TB) {
+func TestOverloadSparesOtherWork(t *testing.T) {
 	m := newModel()
 	transaction := put(2)
 	transaction.Commit.Start = 1
@@ -104,6 +103,22 @@ func overloadSparesOtherWork(t testing.TB) {
 	m.run()
 	if other.refusals > 0 || other.inTime != other.calls || begun.refusals > 0 || begun.inTime != begun.calls {
 		t.Errorf("another partition's writes are %+v, and the transactions that had begun %+v", other, begun)
+	}
+}
+
+func TestBegunTransactionsPassNewWork(t *testing.T) { begunTransactionsPassNewWork(t) }
+
+// In the model, the client's budget keeps the queue short. This queue has new work waiting.
+func begunTransactionsPassNewWork(t testing.TB) {
+	q, now := NewQueue(1<<16), kv.Instant(time.Hour)
+	for q.Waiting() == 0 {
+		q.Enter(now, &Ticket{Work: Request(put(2))}, s)
+	}
+	transaction := put(2)
+	transaction.Commit.Start = 1
+	commit := &Ticket{Work: Request(transaction)}
+	if waits := q.Enter(now, commit, s); waits || commit.Refusal != nil {
+		t.Errorf("the commit waits: %t, or is refused: %v", waits, commit.Refusal)
 	}
 }
 
