@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/base64"
 	"io"
+	"slices"
 	"strconv"
 	"sync"
 	"unicode/utf8"
@@ -45,48 +46,61 @@ func (e encoder) message(m protoreflect.Message) {
 		e.raw(separator)
 		e.raw(string(f.Name()))
 		separator = `,"`
-		v := m.Get(f)
-		if f.Kind() == protoreflect.BytesKind && !utf8.Valid(v.Bytes()) {
-			e.raw(base64Suffix + `":"`)
-			out := base64.NewEncoder(base64.StdEncoding, e)
-			_, _ = out.Write(v.Bytes())
-			_ = out.Close()
-			e.raw(`"`)
-			continue
+		switch v := m.Get(f); {
+		case f.IsList():
+			e.raw(`":`)
+			e.list(f, v.List())
+		case f.Kind() == protoreflect.BytesKind && !utf8.Valid(v.Bytes()):
+			e.raw(base64Suffix + `":`)
+			e.base64(v.Bytes())
+		default:
+			e.raw(`":`)
+			e.value(f, v)
 		}
-		e.raw(`":`)
-		e.value(v)
 	}
 	e.raw("}")
 }
 
-func (e encoder) value(v protoreflect.Value) {
-	switch x := v.Interface().(type) {
-	case protoreflect.List:
-		e.raw("[")
-		for i := range x.Len() {
-			if i > 0 {
-				e.raw(",")
-			}
-			e.value(x.Get(i))
+func (e encoder) list(f protoreflect.FieldDescriptor, l protoreflect.List) {
+	e.raw("[")
+	for i := range l.Len() {
+		if i > 0 {
+			e.raw(",")
 		}
-		e.raw("]")
-	case protoreflect.Message:
-		switch m := x.Interface().(type) {
+		e.value(f, l.Get(i))
+	}
+	e.raw("]")
+}
+
+func (e encoder) value(f protoreflect.FieldDescriptor, v protoreflect.Value) {
+	switch f.Kind() {
+	case protoreflect.MessageKind:
+		switch m := v.Message().Interface().(type) {
 		case *durationpb.Duration:
 			e.text([]byte(strconv.FormatFloat(m.AsDuration().Seconds(), 'f', -1, 64) + "s"))
 		case *timestamppb.Timestamp:
 			e.text([]byte(m.AsTime().Format("2006-01-02T15:04:05.000Z")))
 		default:
-			e.message(x)
+			e.message(v.Message())
 		}
-	case []byte:
-		e.text(x)
-	case string, int64, uint64: // JavaScript's numbers have only 53 bits
+	case protoreflect.BytesKind:
+		e.text(v.Bytes())
+	case protoreflect.Uint64Kind: // JavaScript's numbers have only 53 bits
+		_, _ = e.Write(append(strconv.AppendUint(append(e.AvailableBuffer(), '"'), v.Uint(), 10), '"'))
+	case protoreflect.StringKind, protoreflect.Int64Kind:
 		e.text([]byte(v.String()))
 	default:
 		e.raw(v.String())
 	}
+}
+
+// base64 writes any bytes as a string.
+func (e encoder) base64(b []byte) {
+	e.raw(`"`)
+	for part := range slices.Chunk(b, 3<<8) { // only the last part needs padding
+		_, _ = e.Write(base64.StdEncoding.AppendEncode(e.AvailableBuffer(), part))
+	}
+	e.raw(`"`)
 }
 
 // text writes valid UTF-8 as a string. It escapes all characters that any language takes for the
