@@ -8,7 +8,7 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from ._transport import Connection
+    from ._connection import Connection
 
 IDLE_CONNECTIONS_MAX = 32
 

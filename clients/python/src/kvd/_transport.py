@@ -4,12 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import http.client
 import json
 import random
-import re
-import socket
-import ssl
 import sys
 import time
 import uuid
@@ -19,19 +15,18 @@ from contextvars import ContextVar
 from dataclasses import dataclass, replace
 
 from ._budget import RetryBudget
+from ._connection import PROGRAM, Connection, ExhaustedError, MismatchError, complete, proxied
 from ._credentials import Token
-from ._descriptors import EXHAUSTED, descriptors
+from ._descriptors import descriptors
 from ._dialer import Dialer
 from ._errors import (
     AmbiguousError,
     ClusterChangedError,
     ConflictError,
-    DeniedError,
     InvalidError,
     KvdError,
     UnavailableError,
     cause_of,
-    error_of,
     with_advice,
 )
 from ._identity import majority
@@ -40,9 +35,7 @@ from ._request import Prepared, Request, path, prepare
 from ._runtime import COORDINATION, WAITERS, Runtime, Tls
 from ._types import Json
 
-_FIRST_REQUEST_BYTES_MAX = 2 << 10  # with the headers, below the 4 KiB of an unknown caller
 _DISCOVERY_INTERVAL = 60.0
-_PORT_MAX = 65535
 _SEED_WAIT = 1.0  # how long a frozen seed may delay the first request
 _GONE_AFTER = 3.0  # how long a probe waits for an advertised address
 _PROBE_WAIT = 0.25  # how long advertised addresses that drop packets may delay a retry
@@ -51,12 +44,8 @@ _BYTES_PER_SECOND_MIN = 2 << 20  # a large request gets more time for each attem
 _BUDGET_POLL_MAX = 0.5  # bounds the growing pauses of a call that finds the retry budget empty
 _OVERLOADED_STAY = 1.0  # the least time between two moves away from an overloaded node
 
-# A web page cannot send this header, so a node then accepts any host name, such as a balancer's.
-_PROGRAM = {"Sec-Kvd-Client": "python"}
 # A node returns these errors only after it has made sure that no attempt of the write can commit.
 _SEALED = {"aborted", "conflict", "expectation_failed", "fenced", "no_lease", "too_old"}
-# The start of this message is a wire format: release 0.6.0 sends the ID nowhere else.
-_OTHER_CLUSTER = re.compile(r"this node belongs to cluster (\d+),")
 
 
 _recorders: ContextVar[tuple[list[str], ...]] = ContextVar("kvd.record_writes", default=())
@@ -103,190 +92,6 @@ class Response:
         return message
 
 
-class Connection(http.client.HTTPConnection):
-    """A connection to one node. Its errors say whether the node may have received the request."""
-
-    def __init__(self, address: str, transport: Transport, urgent: bool = False) -> None:
-        super().__init__(address)
-        self.address = address
-        self.urgent = urgent  # whether it may take a spare descriptor
-        self._transport = transport
-        self.last_socket: socket.socket | None = None  # unlike sock, it outlasts Connection: close
-        self._headers: dict[str, str] = {}  # of the last request
-        self._verified: int | None = None  # the cluster of the transport at the last check
-
-    def connect(self) -> None:
-        if self.port > _PORT_MAX:  # the resolver would wrap it around to another port
-            raise UnavailableError(f"{self.address}: the port must be at most {_PORT_MAX}")
-        try:
-            self.sock = self._transport.dialer.dial(self.host, self.port, self.timeout, self.urgent)
-        except OSError as cause:
-            if cause.errno in EXHAUSTED:
-                remedy = "close watches or files, or raise ulimit -n"
-                raise _ExhaustedError(f"{self.address}: {cause}: {remedy}") from cause
-            raise self._failure(cause, UnavailableError) from cause
-
-    def close(self) -> None:
-        connected = self.sock is not None
-        super().close()
-        if connected:
-            descriptors.refill(1)  # before the program takes the descriptor
-
-    def _failure(self, cause: Exception, usual: type[KvdError]) -> KvdError:
-        self.close()
-        reason = getattr(cause, "reason", None) or ""
-        if any(word in reason for word in ("CERTIFICATE", "UNKNOWN_CA", "WRONG_VERSION")):
-            return _MismatchError(f"{self.address}: TLS failed, so check the certificates: {cause}")
-        return usual(f"{self.address}: {str(cause) or type(cause).__name__}")
-
-    @contextlib.contextmanager
-    def guarded(self) -> Iterator[None]:
-        """Convert the errors of the network, and close the connection after any interruption."""
-        try:
-            yield
-        except (OSError, http.client.HTTPException) as cause:
-            raise self._failure(cause, AmbiguousError) from cause
-        except BaseException:
-            self.close()
-            raise
-
-    def begin(self, target: str, method: str, body: bytes | None, wait: float) -> _Reply:
-        """Send a request and read the response's headers. wait limits each step."""
-        self.timeout = wait
-        with self.guarded():
-            fresh = self.sock is None
-            if fresh or self._verified != self._transport.cluster:
-                self._verify()
-            self._headers = self._transport.headers()
-            if self.sock is None:
-                self.connect()
-            if fresh and len(target) + len(body or b"") > _FIRST_REQUEST_BYTES_MAX:
-                self._introduce()
-            self.sock.settimeout(wait)
-            return self._exchange(method, target, body)
-
-    def _exchange(self, method: str, target: str, body: bytes | None) -> _Reply:
-        # A node may refuse a request and disconnect before it has received the body. The error for
-        # that depends on the version of Python.
-        with contextlib.suppress(ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):
-            self.request(method, target, body, self._headers)
-        self.last_socket = self.sock
-        return self.getresponse()
-
-    def _get(self, target: str) -> tuple[_Reply, bytes]:
-        """Send a request that precedes the caller's, so that its failure leaves no doubt."""
-        try:
-            response = self._exchange("GET", target, None)
-            return response, response.read()
-        except (OSError, http.client.HTTPException) as cause:
-            raise self._failure(cause, UnavailableError) from cause
-
-    def _verify(self) -> None:
-        transport = self._transport
-        if transport.cluster is None:  # this is a seed, and none has responded yet
-            return
-        self.close()
-        try:
-            cluster = self.identify()
-        except KvdError as error:
-            specific = isinstance(error, _MismatchError | _ExhaustedError)
-            final = specific or self.address in transport.seeds
-            if final and not isinstance(error, AmbiguousError):
-                raise
-            raise UnavailableError(str(error)) from error
-        transport.verify(self.address, cluster)
-        self._verified = transport.cluster
-
-    def identify(self) -> int:
-        """Return the node's cluster ID."""
-        self._headers = _PROGRAM
-        response, content = self._get(path("_cluster"))
-        self._headers = self._transport.headers()
-        if response.status in (401, 403):  # a proxy may want the token
-            response, content = self._get(path("_cluster"))
-        if response.status == 200:
-            with contextlib.suppress(ValueError, KeyError, TypeError):
-                return int(json.loads(content)["cluster_id"])
-        if response.status == 404 and content.startswith(b'{"error"'):
-            message = (
-                f"the node at {self.address} runs a release before 0.6.0, which this client does "
-                "not support: upgrade the nodes, or use the client of their release"
-            )
-            raise error_of({"kind": "too_new", "message": message})
-        raise self.failure_of(response, content)
-
-    def _introduce(self) -> None:
-        """Authenticate with a small request. A node reads little from an unknown caller."""
-        response, content = self._get(path())
-        if self.sock is None:  # a refusal closes the connection, but so do some proxies
-            error = self.failure_of(response, content)
-            if isinstance(error, DeniedError | UnavailableError):
-                raise error
-            self.connect()
-
-    def reusable(self) -> bool:
-        """Report whether an idle connection is still open, so that no write is lost in it."""
-        if self.sock is None:
-            return False
-        try:
-            self.sock.settimeout(0)
-            self.sock.recv(1)
-        except OSError as error:
-            return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
-        return False
-
-    def failure_of(self, response: _Reply, body: bytes) -> KvdError:
-        status = response.status
-        if status in (414, 431):
-            return error_of({"kind": "limit", "message": "the URL is too long: use shorter keys"})
-        with contextlib.suppress(ValueError, KeyError, TypeError):
-            return self.error_of(json.loads(body)["error"])
-        if status == 413:
-            remedy = "raise its limit, which is client_max_body_size in nginx"
-            message = f"the request is too large for the proxy at {self.address}: {remedy}"
-            return error_of({"kind": "limit", "message": message})
-        page = f"{status} {body[:200]!r}"
-        if status in (408, 429):
-            return UnavailableError(f"the proxy at {self.address} refused the request: {page}")
-        if status >= 500 or status == 200:
-            return AmbiguousError(f"{self.address} passed on no complete response of kvd: {page}")
-        return KvdError(f"{self.address} is not kvd's HTTP API: {page}")
-
-    def error_of(self, message: Json) -> KvdError:
-        error = error_of(message)
-        if other := _OTHER_CLUSTER.match(str(error)):  # a proxy has chosen another node
-            self._transport.verify(self.address, int(other[1]))
-        if isinstance(error, DeniedError) and self._headers != self._transport.headers():
-            return UnavailableError(f"the token was replaced during the request: {error}")
-        return error
-
-
-_Reply = http.client.HTTPResponse
-
-
-def _proxied(response: _Reply) -> bool:
-    """Report whether an HTTP proxy is in between, which may have sent the request several times.
-
-    HAProxy adds no header, but converts the names to lowercase.
-    """
-    names = [name for name, _ in response.getheaders()]
-    return "Server" in names or "Via" in names or "content-type" in names
-
-
-def _complete(response: _Reply, body: bytes) -> bool:
-    """Report whether a body is whole. Over HTTP/1.0, a proxy takes a node's death for its end."""
-    is_value = response.getheader("Content-Type") == "application/octet-stream"  # has a length
-    return is_value or body.endswith(b"}\n")
-
-
-class _MismatchError(DeniedError):
-    """A TLS handshake failed. Other nodes may have valid certificates."""
-
-
-class _ExhaustedError(UnavailableError):
-    """The process is out of file descriptors, which is no reason to leave a node."""
-
-
 def _lane(request: Request) -> str:
     """Return the class of requests behind which a request may queue in the client."""
     if request.urgent:
@@ -319,7 +124,7 @@ class Failures:
         """Record a failure, and report whether another attempt may succeed."""
         self.count += 1
         self._advice = error.retry_after
-        if isinstance(error, _MismatchError):
+        if isinstance(error, MismatchError):
             self._mismatches += 1
             return self._mismatches < len(self._transport._addresses)
         self._mismatches = 0
@@ -396,7 +201,7 @@ class Transport:
             self._keep(connection)
 
     def headers(self) -> dict[str, str]:
-        headers = _PROGRAM | {"Content-Type": "application/json"}
+        headers = PROGRAM | {"Content-Type": "application/json"}
         if self._token is not None:
             headers["Authorization"] = f"Bearer {self._token.current()}"
         if self.cluster:
@@ -560,10 +365,10 @@ class Transport:
         with connection.guarded():
             content = response.read()
         self._keep(connection, request.urgent)
-        if response.status == 200 and _complete(response, content):
-            return Response(content, response.getheader("ETag", ""), sent, _proxied(response))
+        if response.status == 200 and complete(response, content):
+            return Response(content, response.getheader("ETag", ""), sent, proxied(response))
         error = connection.failure_of(response, content)
-        if response.status >= 500 and isinstance(error, UnavailableError) and _proxied(response):
+        if response.status >= 500 and isinstance(error, UnavailableError) and proxied(response):
             # Another node may have applied it.
             raise with_advice(AmbiguousError(cause_of(error)), error) from error
         raise error
@@ -660,7 +465,7 @@ class Transport:
         An overload is usually that of a partition's leader, and new connections would add to it.
         """
         if not error.retry_after:
-            return not isinstance(error, _ExhaustedError)
+            return not isinstance(error, ExhaustedError)
         if failures.count < 2 or now() < self._stay_until:
             return False
         self._stay_until = now() + _OVERLOADED_STAY

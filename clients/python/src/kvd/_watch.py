@@ -10,9 +10,10 @@ import threading
 from collections.abc import Callable, Generator, Iterator
 from typing import Generic, TypeVar
 
+from ._connection import Connection
 from ._errors import AmbiguousError, KvdError, UnavailableError, with_advice
 from ._request import Request, prepare
-from ._transport import Connection, Failures, Transport, now
+from ._transport import Failures, Transport, now
 from ._types import Changes, Event, Json, bytes_of, pair_of
 
 T = TypeVar("T")

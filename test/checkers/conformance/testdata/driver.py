@@ -14,7 +14,7 @@ from typing import Any, cast
 
 import kvd
 from kvd import _client
-from kvd._transport import Connection
+from kvd._connection import Connection
 
 Json = dict[str, Any]
 
