@@ -9,5 +9,6 @@ dependencies:
   - python=3.10
   - pip
   - setuptools>=70.1
+  - httptools
   - actionlint
   - shellcheck

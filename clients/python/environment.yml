@@ -6,6 +6,7 @@ dependencies:
   - pip
   - setuptools
   - pytest
+  - httptools
   - greenlet
   - aiohttp
   - ruff=0.16

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import httptools
 from cluster import BINARIES, ENVIRONMENT, ROOT, free_addresses
 
 PAGE = (ROOT / "docs/build/languages.md").read_text()
@@ -49,6 +50,7 @@ def test_offline_installation(tmp_path: Path) -> None:
     (command,) = re.findall(r"without access to PyPI.*`(.*)`", PAGE)
     check(empty, "bash", "-ec", command, REPOSITORY=str(ROOT))
     # -E and -S hide PYTHONPATH and every installed package.
+    (empty / "httptools").symlink_to(Path(httptools.__file__).parent)
     program = "import kvd.tuples; print(kvd.Client.__name__, kvd.__file__)"
     printed = check(empty, sys.executable, "-ESc", program)
     assert printed == f"Client {empty / 'kvd/__init__.py'}\n"
@@ -71,6 +73,7 @@ def test_page(tmp_path: Path) -> None:
         PATH=os.pathsep.join([str(BINARIES), str(Path(sys.executable).parent), os.environ["PATH"]]),
         PIP_TARGET=site,
         PIP_NO_INDEX="1",
+        PIP_NO_DEPS="1",  # with a target, pip ignores that httptools is installed
         PIP_NO_BUILD_ISOLATION="0",  # pip reads this as "build isolation: off"
         PYTHONPATH=site,
         GOFLAGS="-trimpath",

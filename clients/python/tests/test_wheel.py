@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -22,7 +23,8 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
     home = tmp_path_factory.mktemp("wheel")
     source, site = home / "source", home / "site"
     shutil.copytree(ROOT / "clients/python", source, ignore=shutil.ignore_patterns(".*", "build"))
-    pip, offline = [sys.executable, "-m", "pip"], ["-q", "--no-index", "--no-build-isolation"]
+    pip = [sys.executable, "-m", "pip"]
+    offline = ["-q", "--no-index", "--no-build-isolation", "--no-deps"]
     subprocess.run([*pip, "wheel", *offline, "-w", home, source], check=True)
     subprocess.run([*pip, "install", *offline, "--target", site, *home.glob("*.whl")], check=True)
     shutil.copy(source / "examples/orders.py", site)
@@ -35,8 +37,13 @@ def python(site: Path, *args: str) -> str:
     return (done.stdout + done.stderr).decode()
 
 
-def test_no_dependencies(site: Path) -> None:
-    printed = python(site, "-Sc", "import kvd; print(kvd.__file__); import kvd.aio")
+def test_dependencies(site: Path) -> None:
+    (metadata,) = site.glob("kvd-*.dist-info/METADATA")
+    required = re.findall(r"^Requires-Dist: (\w+)[^;\n]*$", metadata.read_text(), re.MULTILINE)
+    assert required == ["httptools"]
+    assert "pip install httptools" in python(site, "-Sc", "import kvd")  # -S hides other packages
+    program = "import sys, kvd; print(kvd.__file__); sys.modules['greenlet'] = None; import kvd.aio"
+    printed = python(site, "-c", program)
     assert printed.startswith(str(site))
     assert "pip install greenlet" in printed
 

@@ -11,7 +11,7 @@ type pythonDriver struct{ *process }
 
 // havePython returns the Python clients that can run here.
 func havePython(t *testing.T) (found []string) {
-	for _, c := range []struct{ via, module string }{{viaPython, "ssl"}, {viaAsyncio, "greenlet"}} {
+	for _, c := range []struct{ via, module string }{{viaPython, "ssl, httptools"}, {viaAsyncio, "greenlet"}} {
 		err := exec.Command("python3", "-c", "import sys, "+c.module+"; sys.exit(sys.version_info < (3, 10))").Run()
 		if err != nil {
 			t.Run(c.via, func(t *testing.T) {

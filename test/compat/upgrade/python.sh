@@ -24,6 +24,8 @@ excused=(
 	current:tests/test_target.py::test_valid # a slash without a keyspace is refused
 	current:tests/test_target.py::test_empty_tls # an empty tls is refused
 	both:tests/test_mistakes.py::test_credentials # kvcli revokes all tokens only with all-tokens
+	current:tests/test_docs.py::test_offline_installation # the package needs httptools
+	current:tests/test_wheel.py::test_no_dependencies # the package needs httptools
 )
 root=$(cd "$(dirname "$0")/../../.." && pwd)
 export KVD_TEST_BINARIES=${KVD_TEST_BINARIES:-$root/bin}
@@ -48,6 +50,7 @@ run() {
 	if [[ $package == current ]]; then
 		rm -r src
 		cp -R "$root"/clients/python/{src,pyproject.toml} .
+		export PIP_NO_DEPS=1 # the tests install the package without an index, and httptools is present
 	fi
 	echo "the tests of ${release:0:7} with the $package package"
 	python3 -m pytest -q "$@"

@@ -30,7 +30,8 @@ func TestRelease(t *testing.T) {
 			{"chroot --userspec 65532:65532 $(" + buildah + " mount $(" + buildah + " from oci-archive:kvd-" + version + ".oci.tar)) /usr/local/bin/kvd version", version},
 			{"cd $(" + buildah + " mount $(" + buildah + " containers -q)); grep -q LevelDB-Go THIRD_PARTY_NOTICES; cat sbom.cdx.json", version},
 			{"kubectl get statefulset kvd -o wide", "registry.example/kvd:" + version},
-			{`python3 -m pip install -q --no-index -t site *.whl; cd site; python3 -c 'import kvd, importlib.metadata as m; print(m.version("kvd"))'`, "1.2.3rc4"},
+			{`python3 -m pip install -q --no-index --no-deps -t site *.whl; cd site; python3 -c 'import kvd, importlib.metadata as m; print(m.version("kvd"))'`, "1.2.3rc4"},
+			{"cat site/kvd-*.dist-info/METADATA", "Requires-Dist: httptools"},
 		} {
 			if got := shell(t, dir+"/dist", c.script); !strings.Contains(got, c.want) {
 				t.Errorf("%s: got %q, want %q", c.script, got, c.want)

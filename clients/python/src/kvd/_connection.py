@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import http.client
 import json
 import re
 import socket
@@ -13,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from ._descriptors import EXHAUSTED, descriptors
 from ._errors import AmbiguousError, DeniedError, KvdError, UnavailableError, error_of
+from ._http import Reply, encode_request, host_header
 from ._request import path
 from ._types import Json
 
@@ -28,23 +28,26 @@ PROGRAM = {"Sec-Kvd-Client": "python"}
 _OTHER_CLUSTER = re.compile(r"this node belongs to cluster (\d+),")
 
 
-class Connection(http.client.HTTPConnection):
+class Connection:
     """A connection to one node. Its errors say whether the node may have received the request."""
 
     def __init__(self, address: str, transport: Transport, urgent: bool = False) -> None:
-        super().__init__(address)
         self.address = address
         self.urgent = urgent  # whether it may take a spare descriptor
+        self.timeout = transport.timeout  # for each step
+        self.sock: socket.socket | None = None
+        host, _, port = address.rpartition(":")
+        self._host, self._port = host.strip("[]"), int(port)
+        self._host_header = host_header(self._host, self._port)
         self._transport = transport
-        self.last_socket: socket.socket | None = None  # unlike sock, it outlasts Connection: close
         self._headers: dict[str, str] = {}  # of the last request
         self._verified: int | None = None  # the cluster of the transport at the last check
 
-    def connect(self) -> None:
-        if self.port > _PORT_MAX:  # the resolver would wrap it around to another port
+    def _connect(self) -> socket.socket:
+        if self._port > _PORT_MAX:  # the resolver would wrap it around to another port
             raise UnavailableError(f"{self.address}: the port must be at most {_PORT_MAX}")
         try:
-            self.sock = self._transport.dialer.dial(self.host, self.port, self.timeout, self.urgent)
+            return self._transport.dialer.dial(self._host, self._port, self.timeout, self.urgent)
         except OSError as cause:
             if cause.errno in EXHAUSTED:
                 remedy = "close watches or files, or raise ulimit -n"
@@ -52,9 +55,9 @@ class Connection(http.client.HTTPConnection):
             raise self._failure(cause, UnavailableError) from cause
 
     def close(self) -> None:
-        connected = self.sock is not None
-        super().close()
-        if connected:
+        sock, self.sock = self.sock, None
+        if sock is not None:
+            sock.close()
             descriptors.refill(1)  # before the program takes the descriptor
 
     def _failure(self, cause: Exception, usual: type[KvdError]) -> KvdError:
@@ -69,13 +72,13 @@ class Connection(http.client.HTTPConnection):
         """Convert the errors of the network, and close the connection after any interruption."""
         try:
             yield
-        except (OSError, http.client.HTTPException) as cause:
+        except OSError as cause:
             raise self._failure(cause, AmbiguousError) from cause
         except BaseException:
             self.close()
             raise
 
-    def begin(self, target: str, method: str, body: bytes | None, wait: float) -> _Reply:
+    def begin(self, target: str, method: str, body: bytes | None, wait: float) -> Reply:
         """Send a request and read the response's headers. wait limits each step."""
         self.timeout = wait
         with self.guarded():
@@ -83,27 +86,34 @@ class Connection(http.client.HTTPConnection):
             if fresh or self._verified != self._transport.cluster:
                 self._verify()
             self._headers = self._transport.headers()
-            if self.sock is None:
-                self.connect()
             if fresh and len(target) + len(body or b"") > _FIRST_REQUEST_BYTES_MAX:
                 self._introduce()
-            self.sock.settimeout(wait)
             return self._exchange(method, target, body)
 
-    def _exchange(self, method: str, target: str, body: bytes | None) -> _Reply:
+    def _exchange(self, method: str, target: str, body: bytes | None) -> Reply:
+        request = encode_request(method, target, self._host_header, self._headers, body)
+        if self.sock is None:
+            self.sock = self._connect()
+        self.sock.settimeout(self.timeout)
         # A node may refuse a request and disconnect before it has received the body. The error for
         # that depends on the version of Python.
         with contextlib.suppress(ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):
-            self.request(method, target, body, self._headers)
-        self.last_socket = self.sock
-        return self.getresponse()
+            self.sock.sendall(request)
+        return Reply(self.sock)
 
-    def _get(self, target: str) -> tuple[_Reply, bytes]:
+    def finish(self, response: Reply) -> bytes:
+        """Read a response's body, and close the connection unless it can take another request."""
+        content = response.read()
+        if not response.keep_alive:
+            self.close()
+        return content
+
+    def _get(self, target: str) -> tuple[Reply, bytes]:
         """Send a request that precedes the caller's, so that its failure leaves no doubt."""
         try:
             response = self._exchange("GET", target, None)
-            return response, response.read()
-        except (OSError, http.client.HTTPException) as cause:
+            return response, self.finish(response)
+        except OSError as cause:
             raise self._failure(cause, UnavailableError) from cause
 
     def _verify(self) -> None:
@@ -147,7 +157,6 @@ class Connection(http.client.HTTPConnection):
             error = self.failure_of(response, content)
             if isinstance(error, DeniedError | UnavailableError):
                 raise error
-            self.connect()
 
     def reusable(self) -> bool:
         """Report whether an idle connection is still open, so that no write is lost in it."""
@@ -160,7 +169,7 @@ class Connection(http.client.HTTPConnection):
             return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
         return False
 
-    def failure_of(self, response: _Reply, body: bytes) -> KvdError:
+    def failure_of(self, response: Reply, body: bytes) -> KvdError:
         status = response.status
         if status in (414, 431):
             return error_of({"kind": "limit", "message": "the URL is too long: use shorter keys"})
@@ -186,21 +195,18 @@ class Connection(http.client.HTTPConnection):
         return error
 
 
-_Reply = http.client.HTTPResponse
-
-
-def proxied(response: _Reply) -> bool:
+def proxied(response: Reply) -> bool:
     """Report whether an HTTP proxy is in between, which may have sent the request several times.
 
     HAProxy adds no header, but converts the names to lowercase.
     """
-    names = [name for name, _ in response.getheaders()]
-    return "Server" in names or "Via" in names or "content-type" in names
+    names = response.names
+    return b"Server" in names or b"Via" in names or b"content-type" in names
 
 
-def complete(response: _Reply, body: bytes) -> bool:
+def complete(response: Reply, body: bytes) -> bool:
     """Report whether a body is whole. Over HTTP/1.0, a proxy takes a node's death for its end."""
-    is_value = response.getheader("Content-Type") == "application/octet-stream"  # has a length
+    is_value = response.headers.get(b"content-type") == b"application/octet-stream"  # has a length
     return is_value or body.endswith(b"}\n")
 
 

@@ -89,7 +89,7 @@ class Token:
                 token = file.read(_TOKEN_FILE_BYTES_MAX).strip()
             if not token:
                 raise ValueError("token_file is empty: write the output of kvcli user token to it")
-        if not token.isprintable():  # the error of http.client would show the token
+        if not token.isprintable():
             raise ValueError("a token is one line: pass only what kvcli user token printed")
         return token
 

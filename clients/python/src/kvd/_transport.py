@@ -363,10 +363,11 @@ class Transport:
         connection, sent = self._connection(address, request.urgent), now()
         response = connection.begin(target, prepared.method, prepared.body, limit)
         with connection.guarded():
-            content = response.read()
+            content = connection.finish(response)
         self._keep(connection, request.urgent)
         if response.status == 200 and complete(response, content):
-            return Response(content, response.getheader("ETag", ""), sent, proxied(response))
+            etag = response.headers.get(b"etag", b"").decode("latin-1")
+            return Response(content, etag, sent, proxied(response))
         error = connection.failure_of(response, content)
         if response.status >= 500 and isinstance(error, UnavailableError) and proxied(response):
             # Another node may have applied it.

@@ -82,14 +82,14 @@ class Stream:
         prepared = prepare(self.request)
         with contextlib.closing(Connection(address, self._transport)) as connection:
             response = connection.begin(prepared.target(), prepared.method, prepared.body, wait)
-            with response, connection.guarded():
-                if response.status != 200 or response.length is not None:
+            with connection.guarded():
+                if response.status != 200 or not response.streamed:
                     raise connection.failure_of(response, response.read())
-                self._socket, self._pid = connection.last_socket, os.getpid()
+                self._socket, self._pid = connection.sock, os.getpid()
                 if (sock := self._socket) is not None:
                     sock.settimeout(_SILENCE_MAX)
                 line = bytearray()
-                while not self._closed.is_set() and (chunk := response.read1(1 << 16)):
+                while not self._closed.is_set() and (chunk := response.read_some()):
                     self._transport.check_open()
                     *ends, rest = chunk.split(b"\n")
                     for end in ends:

@@ -33,7 +33,6 @@ class Network:
             response = exchange(connection, method, target, body)
             if self.losses > 0 and method != "GET":
                 self.losses -= 1
-                response.close()
                 raise ConnectionResetError("the response was lost")
             return response
 

@@ -1,8 +1,7 @@
-"""Non-blocking sockets that wait in the event loop, for http.client to speak HTTP on."""
+"""Non-blocking sockets that wait in the event loop."""
 
 from __future__ import annotations
 
-import io
 import os
 import socket
 import ssl
@@ -79,27 +78,10 @@ class Socket:
             rest = rest[self.retry(self.raw.send, rest, writing=True) :]
 
     def recv(self, size: int) -> bytes:
+        if self._timeout != 0:
+            # A node that sends faster than this task decodes must not stall the loop.
+            Wakeup().wait(0)
         return self.retry(self.raw.recv, size)
-
-    def makefile(self, _mode: str) -> io.BufferedIOBase:
-        return io.BufferedReader(_Input(self))
 
     def close(self) -> None:
         self.raw.close()
-
-
-class _Input(io.RawIOBase):
-    def __init__(self, sock: Socket) -> None:
-        self._socket = sock
-        self._hold = sock.raw.makefile("rb", 0)  # a socket stays open until its files are closed
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int:
-        Wakeup().wait(0)  # a node that sends faster than this task decodes must not stall the loop
-        return self._socket.retry(self._socket.raw.recv_into, buffer)
-
-    def close(self) -> None:
-        self._hold.close()
-        super().close()
