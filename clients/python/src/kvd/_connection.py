@@ -7,7 +7,6 @@ import json
 import re
 import socket
 import ssl
-from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from ._descriptors import EXHAUSTED, descriptors
@@ -52,7 +51,7 @@ class Connection:
             if cause.errno in EXHAUSTED:
                 remedy = "close watches or files, or raise ulimit -n"
                 raise ExhaustedError(f"{self.address}: {cause}: {remedy}") from cause
-            raise self._failure(cause, UnavailableError) from cause
+            raise self.failure(cause, UnavailableError) from cause
 
     def close(self) -> None:
         sock, self.sock = self.sock, None
@@ -60,35 +59,40 @@ class Connection:
             sock.close()
             descriptors.refill(1)  # before the program takes the descriptor
 
-    def _failure(self, cause: Exception, usual: type[KvdError]) -> KvdError:
+    def failure(self, cause: Exception, usual: type[KvdError]) -> KvdError:
+        """Close the connection, and convert an error of the network."""
         self.close()
         reason = getattr(cause, "reason", None) or ""
         if any(word in reason for word in ("CERTIFICATE", "UNKNOWN_CA", "WRONG_VERSION")):
             return MismatchError(f"{self.address}: TLS failed, so check the certificates: {cause}")
         return usual(f"{self.address}: {str(cause) or type(cause).__name__}")
 
-    @contextlib.contextmanager
-    def guarded(self) -> Iterator[None]:
-        """Convert the errors of the network, and close the connection after any interruption."""
+    def call(
+        self, target: str, method: str, body: bytes | None, wait: float
+    ) -> tuple[Reply, bytes]:
+        """Send a request, and read the whole response. Any interruption closes the connection."""
         try:
-            yield
+            response = self.begin(target, method, body, wait)
+            return response, self._finish(response)
         except OSError as cause:
-            raise self._failure(cause, AmbiguousError) from cause
+            raise self.failure(cause, AmbiguousError) from cause
         except BaseException:
             self.close()
             raise
 
     def begin(self, target: str, method: str, body: bytes | None, wait: float) -> Reply:
-        """Send a request and read the response's headers. wait limits each step."""
+        """Send a request and read the response's headers. wait limits each step.
+
+        The caller must convert an OSError with failure, and close after any other exception.
+        """
         self.timeout = wait
-        with self.guarded():
-            fresh = self.sock is None
-            if fresh or self._verified != self._transport.cluster:
-                self._verify()
-            self._headers = self._transport.headers()
-            if fresh and len(target) + len(body or b"") > _FIRST_REQUEST_BYTES_MAX:
-                self._introduce()
-            return self._exchange(method, target, body)
+        fresh = self.sock is None
+        if fresh or self._verified != self._transport.cluster:
+            self._verify()
+        self._headers = self._transport.headers()
+        if fresh and len(target) + len(body or b"") > _FIRST_REQUEST_BYTES_MAX:
+            self._introduce()
+        return self._exchange(method, target, body)
 
     def _exchange(self, method: str, target: str, body: bytes | None) -> Reply:
         request = encode_request(method, target, self._host_header, self._headers, body)
@@ -101,7 +105,7 @@ class Connection:
             self.sock.sendall(request)
         return Reply(self.sock)
 
-    def finish(self, response: Reply) -> bytes:
+    def _finish(self, response: Reply) -> bytes:
         """Read a response's body, and close the connection unless it can take another request."""
         content = response.read()
         if not response.keep_alive:
@@ -112,9 +116,9 @@ class Connection:
         """Send a request that precedes the caller's, so that its failure leaves no doubt."""
         try:
             response = self._exchange("GET", target, None)
-            return response, self.finish(response)
+            return response, self._finish(response)
         except OSError as cause:
-            raise self._failure(cause, UnavailableError) from cause
+            raise self.failure(cause, UnavailableError) from cause
 
     def _verify(self) -> None:
         transport = self._transport

@@ -9,7 +9,7 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent import futures
 from typing import Protocol, TypeVar
 
@@ -36,6 +36,23 @@ class Job(Protocol):
     def join(self, timeout: float | None = None) -> None: ...
 
 
+class Slot:
+    """Holds a caller's place in a lane, at most until the end of a with statement."""
+
+    on_release: Callable[[], object] | None = None  # set while it has a place
+
+    def release(self) -> None:
+        on_release, self.on_release = self.on_release, None
+        if on_release is not None:
+            on_release()
+
+    def __enter__(self) -> Slot:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+
 class Runtime:
     """Waits by blocking a thread. The asyncio client runs the same logic on a subclass."""
 
@@ -52,7 +69,8 @@ class Runtime:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if tls is None:
                 return sock
-            with self._permit((_HANDSHAKES, address), timeout):
+            with Slot() as slot:
+                self._queue(slot, (_HANDSHAKES, address), timeout)
                 return tls.wrap_socket(sock, server_hostname=host)
         except BaseException:
             sock.close()
@@ -99,25 +117,21 @@ class Runtime:
     def pace(self) -> None:
         """Let renewals run during a burst of costly steps. Threads are preempted anyway."""
 
-    def slot(self, lane: str, timeout: float) -> contextlib.AbstractContextManager[None]:
+    def occupy(self, slot: Slot, lane: str, timeout: float) -> None:
         """Limit the concurrent requests of one kind, unless they are stuck."""
-        if lane in (COORDINATION, WAITERS):
-            return self._permit(lane, timeout)
-        return contextlib.nullcontext()  # the program chooses its number of working threads
+        if lane in (COORDINATION, WAITERS):  # otherwise the program chooses its number of threads
+            self._queue(slot, lane, timeout)
 
-    @contextlib.contextmanager
-    def _permit(self, lane: object, timeout: float | None) -> Iterator[None]:
+    def _queue(self, slot: Slot, lane: object, timeout: float | None) -> None:
         """Queue for at most half of the caller's timeout, and then go ahead anyway."""
         if (key := (os.getpid(), lane)) not in self._permits:
             full: queue.SimpleQueue[None] = queue.SimpleQueue()
             for _ in range(_THREADS_MAX):
                 full.put(None)
             self._permits.setdefault(key, full)
-        with contextlib.ExitStack() as held:
-            with contextlib.suppress(queue.Empty):
-                self._permits[key].get(timeout=None if timeout is None else max(timeout / 2, 0))
-                held.callback(self._permits[key].put, None)
-            yield
+        with contextlib.suppress(queue.Empty):
+            self._permits[key].get(timeout=None if timeout is None else max(timeout / 2, 0))
+            slot.on_release = lambda: self._permits[key].put(None)
 
     # The other methods matter only if the caller can be cancelled, which a thread cannot.
 

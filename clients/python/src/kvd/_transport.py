@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import functools
 import json
+import os
 import random
 import sys
 import time
-import uuid
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
@@ -32,7 +32,7 @@ from ._errors import (
 from ._identity import majority
 from ._pool import Pool
 from ._request import Prepared, Request, path, prepare
-from ._runtime import COORDINATION, WAITERS, Runtime, Tls
+from ._runtime import COORDINATION, WAITERS, Runtime, Slot, Tls
 from ._types import Json
 
 _DISCOVERY_INTERVAL = 60.0
@@ -80,7 +80,7 @@ def backoff(failures: int) -> float:
     return random.uniform(0, min(0.005 * 2 ** min(failures, 7), 0.5))
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Response:
     body: bytes
     etag: str
@@ -359,11 +359,9 @@ class Transport:
         self, address: str, request: Request, prepared: Prepared, limit: float
     ) -> Response:
         # The node gives up first, so that its error can say that nothing was written.
-        target = prepared.target(timeout=f"{limit * 0.9:.6f}s")
+        target = prepared.target(timeout=limit * 0.9)
         connection, sent = self._connection(address, request.urgent), now()
-        response = connection.begin(target, prepared.method, prepared.body, limit)
-        with connection.guarded():
-            content = connection.finish(response)
+        response, content = connection.call(target, prepared.method, prepared.body, limit)
         self._keep(connection, request.urgent)
         if response.status == 200 and complete(response, content):
             etag = response.headers.get(b"etag", b"").decode("latin-1")
@@ -381,18 +379,13 @@ class Transport:
         """
         timeout = self.timeout if timeout is None else timeout
         deadline = now() + wait + timeout
-        with contextlib.ExitStack() as slot:
+        with Slot() as slot:
             if not wait:
-                slot.enter_context(self.runtime.slot(_lane(request), timeout))
+                self.runtime.occupy(slot, _lane(request), timeout)
             return self._send(request, timeout, wait, deadline, slot)
 
     def _send(
-        self,
-        request: Request,
-        timeout: float,
-        wait: float,
-        deadline: float,
-        slot: contextlib.ExitStack,
+        self, request: Request, timeout: float, wait: float, deadline: float, slot: Slot
     ) -> Response:
         key = request.idempotency_key
         prepared = prepare(request)
@@ -421,7 +414,8 @@ class Transport:
                 self._budget.settle(has_token, served=True)
                 self.responded(address, limit)
                 self._discover(address, request.urgent, deadline)
-                return replace(response, repeated=response.repeated or failures.count > 0)
+                response.repeated |= failures.count > 0
+                return response
             in_doubt = in_doubt or isinstance(error, AmbiguousError) or error.kind == "internal"
             transient = failures.add(error)
             if not error.retry_after:
@@ -442,11 +436,11 @@ class Transport:
             if not error.retry_after:
                 self.runtime.sleep(failures.pause())
                 continue
-            slot.close()  # other calls may be for partitions that are not overloaded
+            slot.release()  # other calls may be for partitions that are not overloaded
             has_token = _budgeted(request)
             if not self._await_retry(error.retry_after, deadline, has_token):
                 break
-            slot.enter_context(self.runtime.slot(_lane(request), deadline - now()))
+            self.runtime.occupy(slot, _lane(request), deadline - now())
         if key and in_doubt and (blind or not self._refused(key, error, deadline)):
             cause = cause_of(error)
             doubt = AmbiguousError(f"the outcome of write {key} is unknown: {cause}")
@@ -505,7 +499,7 @@ class Transport:
         """Send a write that is applied at most once, however often it has to be resent."""
         deadline = now() + self.timeout
         while True:
-            request = Request(method, path, fields, uuid.uuid4().hex)
+            request = Request(method, path, fields, os.urandom(16).hex())
             for keys in _recorders.get():
                 keys.append(request.idempotency_key)
             try:

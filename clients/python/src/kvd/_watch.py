@@ -80,26 +80,30 @@ class Stream:
 
     def _read(self, address: str, wait: float) -> Generator[Json, None, None]:
         prepared = prepare(self.request)
-        with contextlib.closing(Connection(address, self._transport)) as connection:
+        connection = Connection(address, self._transport)
+        try:
             response = connection.begin(prepared.target(), prepared.method, prepared.body, wait)
-            with connection.guarded():
-                if response.status != 200 or not response.streamed:
-                    raise connection.failure_of(response, response.read())
-                self._socket, self._pid = connection.sock, os.getpid()
-                if (sock := self._socket) is not None:
-                    sock.settimeout(_SILENCE_MAX)
-                line = bytearray()
-                while not self._closed.is_set() and (chunk := response.read_some()):
-                    self._transport.check_open()
-                    *ends, rest = chunk.split(b"\n")
-                    for end in ends:
-                        message, line = json.loads(line + end), bytearray()
-                        if "error" in message:
-                            raise connection.error_of(message["error"])
-                        yield message
-                    line += rest
-                    if self._inherited():
-                        break
+            if response.status != 200 or not response.streamed:
+                raise connection.failure_of(response, response.read())
+            self._socket, self._pid = connection.sock, os.getpid()
+            if (sock := self._socket) is not None:
+                sock.settimeout(_SILENCE_MAX)
+            line = bytearray()
+            while not self._closed.is_set() and (chunk := response.read_some()):
+                self._transport.check_open()
+                *ends, rest = chunk.split(b"\n")
+                for end in ends:
+                    message, line = json.loads(line + end), bytearray()
+                    if "error" in message:
+                        raise connection.error_of(message["error"])
+                    yield message
+                line += rest
+                if self._inherited():
+                    break
+        except OSError as cause:
+            raise connection.failure(cause, AmbiguousError) from cause
+        finally:
+            connection.close()
         raise AmbiguousError(f"{address}: the stream has ended")
 
 

@@ -7,13 +7,13 @@ import contextlib
 import socket
 import weakref
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent import futures
 from typing import Any, TypeVar, cast
 
 from .._errors import KvdError
 from .._pool import IDLE_CONNECTIONS_MAX
-from .._runtime import Runtime, Tls
+from .._runtime import Runtime, Slot, Tls
 from .._transport import now
 from .._watch import Watch
 from ._bridge import Wakeup, run, suspend
@@ -108,23 +108,23 @@ class Tasks(Runtime):
         ended.wait(timeout)
 
     def pace(self) -> None:
-        with self._slot("one turn of the loop"):
+        with Slot() as slot:
+            self.occupy(slot, "one turn of the loop", 0)
             self.sleep(0)
 
-    def slot(self, lane: str, timeout: float) -> contextlib.AbstractContextManager[None]:
-        return self._slot(lane)
-
-    @contextlib.contextmanager
-    def _slot(self, lane: str) -> Iterator[None]:
+    def occupy(self, slot: Slot, lane: str, timeout: float) -> None:
         if (loop := asyncio.get_running_loop()) is not self._loop:
             self._loop = loop
             self._lanes.clear()
         slots = self._lanes[lane]
         suspend(slots.acquire())
-        with contextlib.ExitStack() as held:
-            held.callback(slots.release)
-            held.callback(loop.call_later(_STUCK_AFTER, held.close).cancel)
-            yield
+        stuck = loop.call_later(_STUCK_AFTER, slot.release)
+
+        def release() -> None:
+            stuck.cancel()
+            slots.release()
+
+        slot.on_release = release
 
     def _start_shielded(self, function: Callable[[], object], owner: object) -> _Job:
         job = self.start("kvd-shield", function)
