@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import base64
 import sys
 import warnings
+from binascii import a2b_base64, b2a_base64
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from types import EllipsisType
@@ -197,24 +197,24 @@ def time_of(text: str | None) -> datetime | None:
 
 
 def encode(value: Any) -> Any:
-    """Convert a request to JSON types. Fields that are None are omitted."""
+    """Convert a request to JSON types. Fields that are None are omitted. No list may hold bytes."""
     if isinstance(value, dict):
-        return {
-            f"{name}_base64" if isinstance(field, bytes) else name: encode(field)
-            for name, field in value.items()
-            if field is not None
-        }
+        fields: Json = {}
+        for name, field in value.items():
+            if isinstance(field, bytes):
+                fields[f"{name}_base64"] = b2a_base64(field, newline=False).decode()
+            elif field is not None:
+                fields[name] = encode(field)
+        return fields
     if isinstance(value, list):
-        return [encode(element) for element in value]
-    if isinstance(value, bytes):
-        return base64.b64encode(value).decode()
+        return list(map(encode, value))
     return value if isinstance(value, bool) else str(value)
 
 
 def bytes_of(message: Json, name: str) -> bytes:
     """Return a field of bytes, which is either text or base64. A missing field is empty."""
     text: str | None = message.get(name)
-    return base64.b64decode(message.get(f"{name}_base64", "")) if text is None else text.encode()
+    return a2b_base64(message.get(f"{name}_base64", "")) if text is None else text.encode()
 
 
 def pair_of(message: Json) -> Pair:
