@@ -23,12 +23,12 @@ jobs:
           persist-credentials: false
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - name: Install the programs that test/compat/dropin and the release run
+      - name: Install the programs that test/compat/dropin, the conformance suite and the release run
         env:
           DEBIAN_FRONTEND: noninteractive
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends buildah iproute2 strace patroni postgresql prometheus python3-etcd python3-etcd3gw python3-tooz
+          apt-get install -y --no-install-recommends buildah iproute2 strace patroni postgresql prometheus python3-etcd python3-etcd3gw python3-httptools python3-tooz
       # The tests of the chart and of the release install packaging/environment.yml with it.
       - uses: mamba-org/setup-micromamba@v2
         with:
