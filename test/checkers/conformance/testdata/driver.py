@@ -14,7 +14,7 @@ from typing import Any, cast
 
 import kvd
 from kvd import _client
-from kvd._transport import Connection
+from kvd._connection import Connection
 
 Json = dict[str, Any]
 
@@ -33,7 +33,6 @@ class Network:
             response = exchange(connection, method, target, body)
             if self.losses > 0 and method != "GET":
                 self.losses -= 1
-                response.close()
                 raise ConnectionResetError("the response was lost")
             return response
 
