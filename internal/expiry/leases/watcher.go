@@ -96,7 +96,8 @@ func lookUp(c Cluster, all []kv.LeaseID) []lookup {
 		return results
 	}
 	for i := range all {
-		if ask(i); !results[i].answered {
+		ask(i)
+		if !results[i].answered {
 			break
 		}
 	}
