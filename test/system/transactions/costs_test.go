@@ -125,17 +125,31 @@ func printCosts(b *testing.B, c *cluster.Cluster, operations []operation) {
 // the increase of each metric per operation, and the operations per second as "rate".
 func measureCost(b *testing.B, c *cluster.Cluster, name string, do func(context.Context) (client.Commit, error)) map[string]float64 {
 	before := sumMetrics(b, c)
-	var profilers, workers sync.WaitGroup
+	var profilers sync.WaitGroup
 	if *profiles != "" {
 		for _, n := range c.Nodes {
 			profilers.Go(func() { saveProfile(b, n, name) })
 		}
 	}
+	start := time.Now()
+	operations := repeatFor(b, *costTurn, do)
+	cost := map[string]float64{"rate": operations / time.Since(start).Seconds()}
+	time.Sleep(500 * time.Millisecond) // for the work that follows the responses
+	profilers.Wait()
+	for metric, after := range sumMetrics(b, c) {
+		cost[metric] = (after - before[metric]) / operations
+	}
+	return cost
+}
+
+// repeatFor has all workers repeat an operation for some time, and returns how often it has succeeded.
+func repeatFor(b *testing.B, d time.Duration, do func(context.Context) (client.Commit, error)) float64 {
+	var workers sync.WaitGroup
 	var done atomic.Int64
 	start := time.Now()
 	for range costWorkers {
 		workers.Go(func() {
-			for ; time.Since(start) < *costTurn; done.Add(1) {
+			for ; time.Since(start) < d; done.Add(1) {
 				if _, err := do(b.Context()); err != nil {
 					b.Error(err)
 					return
@@ -144,14 +158,7 @@ func measureCost(b *testing.B, c *cluster.Cluster, name string, do func(context.
 		})
 	}
 	workers.Wait()
-	operations := float64(done.Load())
-	cost := map[string]float64{"rate": operations / time.Since(start).Seconds()}
-	time.Sleep(500 * time.Millisecond) // for the work that follows the responses
-	profilers.Wait()
-	for metric, after := range sumMetrics(b, c) {
-		cost[metric] = (after - before[metric]) / operations
-	}
-	return cost
+	return float64(done.Load())
 }
 
 // saveProfile profiles a node's CPU for one turn.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/proto/apipb"
+	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
 var (
@@ -23,36 +24,70 @@ var (
 	massLoad = flag.Duration("load", 30*time.Second, "the time that BenchmarkMassExpiry has to write them")
 )
 
-// BenchmarkLifetimes prints the tables of docs/benchmarks.md that compare puts with and without a TTL or an
+// costedPut writes one key. special selects the option whose cost is measured.
+type costedPut func(ctx context.Context, special bool) (client.Commit, error)
+
+// BenchmarkLifetimes prints the figures of docs/benchmarks.md that compare puts with and without a TTL or an
 // idempotency key.
 func BenchmarkLifetimes(b *testing.B) {
-	c := startWithDefaults(b)
-	db, value := c.Client(b), make([]byte, 200)
-	printCosts(b, c, []operation{
-		{"Go put", func(ctx context.Context) (client.Commit, error) { return db.Put(ctx, costKey(), value) }},
-		{"With a TTL", func(ctx context.Context) (client.Commit, error) {
-			return db.Put(ctx, costKey(), value, client.WithTTL(time.Hour))
-		}},
-	})
+	b.Run("TTL", func(b *testing.B) { comparePuts(b, putWithTTL) })
+	b.Run("IdempotencyKey", func(b *testing.B) { comparePuts(b, putWithIdempotencyKey) })
+}
 
+func putWithTTL(b *testing.B, c *cluster.Cluster) costedPut {
+	db, value := c.Client(b), make([]byte, 200)
+	return func(ctx context.Context, special bool) (client.Commit, error) {
+		if special {
+			return db.Put(ctx, costKey(), value, client.WithTTL(time.Hour))
+		}
+		return db.Put(ctx, costKey(), value)
+	}
+}
+
+func putWithIdempotencyKey(b *testing.B, c *cluster.Cluster) costedPut {
 	var nodes []apipb.KeysClient
 	for _, n := range c.Nodes {
 		conn, err := grpc.NewClient(n.Address, grpc.WithTransportCredentials(insecure.NewCredentials()))
 		if err != nil {
 			b.Fatal(err)
 		}
-		defer conn.Close()
+		b.Cleanup(func() { _ = conn.Close() })
 		nodes = append(nodes, apipb.NewKeysClient(conn))
 	}
-	put := func(ctx context.Context, idempotencyKey *string) (client.Commit, error) {
-		q := &apipb.PutRequest{Key: costKey(), Value: value, IdempotencyKey: idempotencyKey}
+	value := make([]byte, 200)
+	return func(ctx context.Context, special bool) (client.Commit, error) {
+		q := &apipb.PutRequest{Key: costKey(), Value: value}
+		if special {
+			q.IdempotencyKey = new(rand.Text())
+		}
 		_, err := nodes[mathrand.IntN(len(nodes))].Put(ctx, q)
 		return client.Commit{}, err
 	}
-	printCosts(b, c, []operation{
-		{"gRPC put", func(ctx context.Context) (client.Commit, error) { return put(ctx, nil) }},
-		{"With an idempotency key", func(ctx context.Context) (client.Commit, error) { return put(ctx, new(rand.Text())) }},
-	})
+}
+
+// comparePuts prints the servers' CPU time for a plain and a special put. Each has a cluster of its own, so that it
+// pays for its own flushes and compactions. Their turns are short, so that the machine's noise affects both alike.
+func comparePuts(b *testing.B, connect func(*testing.B, *cluster.Cluster) costedPut) {
+	const turns, turn = 40, 250 * time.Millisecond
+	var clusters [2]*cluster.Cluster
+	var puts [2]costedPut
+	for i := range clusters {
+		clusters[i] = startWithDefaults(b)
+		puts[i] = connect(b, clusters[i])
+	}
+	cpu := func(i int) float64 { return sumMetrics(b, clusters[i])["process_cpu_seconds_total"] }
+	for round := range 1 + costRounds { // the first round warms up
+		before := [2]float64{cpu(0), cpu(1)}
+		var done [2]float64
+		for n := range 2 * turns {
+			i := n % 2
+			done[i] += repeatFor(b, turn, func(ctx context.Context) (client.Commit, error) { return puts[i](ctx, i == 1) })
+		}
+		plain, special := (cpu(0)-before[0])/done[0], (cpu(1)-before[1])/done[1]
+		if round > 0 {
+			fmt.Printf("round %d: %.0f µs against %.0f µs, or %.2f\n", round, special*1e6, plain*1e6, special/plain)
+		}
+	}
 }
 
 func sessionKey(i int) []byte { return fmt.Appendf(nil, "session-%08d", i) }
