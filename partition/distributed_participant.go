@@ -82,6 +82,8 @@ type lowerBound struct {
 	// proven is true if at is at least the commit timestamp of every transaction resolved here
 	// before. This holds once the leader has received a timestamp in its own term: that timestamp
 	// is above those resolved in earlier terms, and the leader knows those resolved in this term.
+	// For a part that was staged in this term, only its own commit timestamp matters. That was requested
+	// after an acknowledgment in this term (rule P3), so no earlier leader can have resolved it.
 	proven bool
 }
 

@@ -87,6 +87,7 @@ func (pa *participant) stage(p *prepared, id RequestID, c kv.Timestamp) {
 	p.phase = locking
 	p.unapplied = true
 	p.staged.at = c
+	p.lowerBound.proven = true
 	p.timer = p.timer.Again(pa.sink.Now())
 	pa.folds.changed = true
 	pa.releaseClosing(p)
