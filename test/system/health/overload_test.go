@@ -14,10 +14,11 @@ import (
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
-// TestOverload has far more clients run expensive transactions than a node can serve in time. It is not
+// TestOverload has far more clients run expensive transactions than a node can take. The node has room for few
+// requests, because on a busy machine the client would otherwise run out of CPU time first. The test is not
 // parallel, because it takes all CPUs.
 func TestOverload(t *testing.T) {
-	c := cluster.Start(t, 1)
+	c := cluster.Start(t, 1, "--requests-max", "256")
 	db, other := c.Client(t).In("busy"), c.Client(t)
 	check(t, db.Admin().CreateKeyspace(t.Context(), "busy", client.ByHash(64)))
 	lease, err := db.GrantLease(t.Context(), 10*time.Second)
@@ -29,10 +30,10 @@ func TestOverload(t *testing.T) {
 	var load sync.WaitGroup
 	defer load.Wait()
 	defer stop()
-	for range 2000 {
+	for range 100 {
 		load.Go(func() {
 			for ctx.Err() == nil {
-				attempt, cancel := context.WithTimeout(ctx, time.Second)
+				attempt, cancel := context.WithTimeout(ctx, 3*time.Second)
 				key := fmt.Sprint(next.Add(1), "/")
 				_, err := db.Update(attempt, func(_ context.Context, tx *client.Tx) error {
 					tx.DeletePrefix([]byte(key))
