@@ -1,6 +1,9 @@
 package kv
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // ClusterTime describes the clock from which the oracle allocates timestamps, as the core's leader
 // sees it (docs/design/time.md).
@@ -47,20 +50,20 @@ const (
 	DoubtGap = 2 * time.Millisecond
 )
 
-// InDoubt reports whether the length of the last outage is still unknown. If so, from separates the
-// timestamps before the outage from those after it. c may be nil.
-func (c *ClusterTime) InDoubt() (from Timestamp, doubted bool) {
-	if c == nil || len(c.Doubts) == 0 {
-		return 0, false
-	}
-	return c.Doubts[len(c.Doubts)-1].Bound, true
+// InDoubt reports whether the length of the last outage is still unknown. c may be nil.
+func (c *ClusterTime) InDoubt() bool { return c != nil && len(c.Doubts) > 0 }
+
+// DoubtedBetween reports whether an outage in doubt lies between two timestamps. The last of Doubts does not
+// decide that: a leader can record its start twice, and the second bound is ahead of its first timestamps.
+func (c *ClusterTime) DoubtedBetween(from, to Timestamp) bool {
+	return slices.ContainsFunc(c.Doubts, func(d TimeStep) bool { return from < d.Bound && d.Bound <= to })
 }
 
 // Provisional reports whether t, or the present if t is 0, is far behind the wall clocks because of an outage
 // in doubt. The end of a TTL that starts then is not known until the doubt ends, which it does within
 // minutes. c may be nil.
 func (c *ClusterTime) Provisional(t Timestamp) bool {
-	if _, doubted := c.InDoubt(); !doubted || t != 0 && t < c.Doubts[0].Bound {
+	if !c.InDoubt() || t != 0 && t < c.Doubts[0].Bound {
 		return false
 	}
 	return c.Now == 0 || -c.Offset > OutageTrustedMax

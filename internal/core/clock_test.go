@@ -44,6 +44,7 @@ type clockWorld struct {
 	now     kv.Instant                  // also the true time since clockEpoch
 	off     map[kv.NodeID]time.Duration // errors of the wall clocks; a missing node is down
 	queries map[kv.NodeID]ClockQuery
+	stalled bool // the log commits nothing
 }
 
 func (w *clockWorld) QueryClock(to kv.NodeID, q ClockQuery) { w.queries[to] = q }
@@ -91,7 +92,7 @@ func (w *clockWorld) run(d time.Duration) {
 			}
 		}
 		clear(w.queries)
-		for len(w.queue) > 0 {
+		for len(w.queue) > 0 && !w.stalled {
 			w.index++
 			writes, err := w.m.Apply(w.index, w.term, PackCommands(w.take()))
 			if err != nil {

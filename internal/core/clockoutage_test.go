@@ -27,7 +27,7 @@ func newOutageWorld(t *testing.T) (*clockWorld, kv.Timestamp) {
 func (w *clockWorld) wantDoubt(ahead time.Duration) kv.Timestamp {
 	w.t.Helper()
 	w.run(5 * time.Second)
-	if _, doubted := w.m.clusterTime().InDoubt(); !doubted {
+	if !w.m.clusterTime().InDoubt() {
 		w.t.Fatalf("the time is not in doubt: %+v", w.m.clusterTime())
 	}
 	return w.want(ahead, false, "the wall clocks show an outage")
@@ -40,7 +40,7 @@ const lost = (windowUsualMax - windowMin + extendEvery/2) * time.Millisecond
 func (w *clockWorld) wantSteps(version kv.Timestamp, by time.Duration) {
 	w.t.Helper()
 	told := w.m.clusterTime()
-	if _, doubted := told.InDoubt(); doubted || (told.SteppedSince(version)-by).Abs() > 3*lost {
+	if told.InDoubt() || (told.SteppedSince(version)-by).Abs() > 3*lost {
 		w.t.Fatalf("a TTL is extended by %v, want %v: %+v", told.SteppedSince(version), by, told)
 	}
 }
@@ -79,6 +79,27 @@ func TestLongOutage(t *testing.T) {
 		w.wantSteps(before, 0)
 		w.wantSteps(during, week)
 		w.wantSteps(after, 0)
+	}
+}
+
+// With a slow log, the leader records its lag a second time, at a bound that it has extended meanwhile.
+func TestDoubtCoversTheFirstTimestamps(t *testing.T) {
+	w, before := newOutageWorld(t)
+	w.restart(week)
+	w.grants = nil
+	w.stalled = true
+	for range 20 {
+		w.run(50 * time.Millisecond)
+		w.m.AllocateTimestamps(0, 1, TimestampRequest{Count: 1})
+	}
+	w.stalled = false
+	w.run(200 * time.Millisecond)
+	told := w.m.ClusterTime()
+	if len(w.grants) == 0 || told == nil {
+		t.Fatalf("the grants are %v, and the time is %+v", w.grants, told)
+	}
+	if first := w.grants[0].First; !told.DoubtedBetween(before, first) || told.DoubtedBetween(before-1, before) {
+		t.Errorf("the outage is not between %d and %d: %+v", before, first, told)
 	}
 }
 

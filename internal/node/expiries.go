@@ -87,7 +87,7 @@ func (x *expiries) setClock(wallMillis int64) {
 	}
 	elapsed := time.Duration(x.loop.now - x.receivedAt)
 	c := &view.Clock{Time: x.time, Now: x.time.Now.Add(elapsed/100*89 - view.ClockMargin)}
-	if _, doubted := x.time.InDoubt(); doubted {
+	if x.time.InDoubt() {
 		// The offset is unknown until the core's leader has read the wall clocks.
 		lag := cmp.Or(-x.time.Offset, x.time.Doubts[len(x.time.Doubts)-1].By)
 		c.Wall = x.time.Now.Add(lag + elapsed - view.ClockMargin)

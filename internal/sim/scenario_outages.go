@@ -176,7 +176,7 @@ func timeWeek() *Scenario {
 
 func (w *World) wantVerified() {
 	w.askTime(func(t *kv.ClusterTime) {
-		if _, doubted := t.InDoubt(); doubted || t.Offset.Abs() > kv.TimeErrorMax {
+		if t.InDoubt() || t.Offset.Abs() > kv.TimeErrorMax {
 			w.violate("doubts end", "", "the clocks are right, and the cluster says %+v", t)
 		}
 	})

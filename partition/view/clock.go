@@ -52,8 +52,7 @@ func (c *Clock) Doubts(l kv.Lifetime, at kv.Timestamp) bool {
 		// A timestamp that lags far behind may be the present, after an outage in doubt.
 		return l.End() <= c.Wall && (l.End() <= at || at.Add(kv.OutageTrustedMax/2) < c.Wall)
 	}
-	from, _ := c.Time.InDoubt()
-	return at >= from && l.Start < from && c.Time.ClaimedEnd(l) <= c.Wall && !c.Due(l)
+	return c.Time.DoubtedBetween(l.Start, at) && c.Time.ClaimedEnd(l) <= c.Wall && !c.Due(l)
 }
 
 // Unstepped returns the earliest kv.Lifetime.End of a TTL that elapses at or after t.
