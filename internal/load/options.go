@@ -46,6 +46,9 @@ type BankOptions struct {
 	// StaleBy is the staleness of every second audit. The default is 1 s, and a negative value
 	// disables stale audits.
 	StaleBy time.Duration
+	// AuditEvery is the least time between the starts of two audits. Without it, a target that reads
+	// faster does more audits, which then take more time from its transfers.
+	AuditEvery time.Duration
 	// Unread makes each transfer a single call of a Transferer, without reading the accounts.
 	Unread bool
 }

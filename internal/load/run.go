@@ -120,7 +120,7 @@ func (r *run) makeWorkers() {
 		r.workers[i] = &worker{run: r, job: r.workload.job(i)}
 	}
 	if j := r.workload.beside(); j != nil {
-		r.beside = &worker{run: r, job: j}
+		r.beside = &worker{run: r, job: j, every: r.options.Bank.AuditEvery}
 	}
 }
 

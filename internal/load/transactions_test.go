@@ -131,6 +131,18 @@ func TestBankAudits(t *testing.T) {
 	}
 }
 
+func TestAuditsKeepTheirRate(t *testing.T) {
+	for _, latency := range []time.Duration{time.Millisecond, 5 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			bank := BankOptions{Accounts: 2, StaleBy: -1, AuditEvery: 100 * time.Millisecond}
+			o := Options{Workload: "bank", Workers: 1, Duration: 2 * time.Second, Warmup: -1, Bank: bank}
+			if r := mustRun(t, newTestTarget(latency), o); len(r.Beside) != 1 || r.Beside[0].Ops != 20 {
+				t.Errorf("with a latency of %v, the audits are %+v, want 20", latency, r.Beside)
+			}
+		})
+	}
+}
+
 // spoiledTx is a transaction that corrupts its reads or writes.
 type spoiledTx struct {
 	Tx

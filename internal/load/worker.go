@@ -11,6 +11,7 @@ type worker struct {
 	run      *run
 	job      job
 	recorder *recorder
+	every    time.Duration // the least time between the starts of two operations in a closed loop
 }
 
 // errorPause keeps a closed loop from spinning while operations fail immediately. It is not
@@ -32,6 +33,8 @@ func (w *worker) closedLoop(ctx context.Context) {
 			return
 		case err != nil:
 			pause(ctx, errorPause)
+		case w.every > 0:
+			pause(ctx, time.Until(now.Add(w.every)))
 		}
 	}
 }
