@@ -460,7 +460,8 @@ func (d *benchmark) options(p point, c contender, number int, s side) load.Optio
 		Workload: cmp.Or(c.workload, p.workload), Workers: p.workers, Keys: min(d.keysOf(c), cmp.Or(p.keys, d.keys)), ValueBytes: cmp.Or(p.valueBytes, 100),
 		SkipLoad: p.workload != workloadBank, Duration: measured, Warmup: warmupOf(measured), Seed: uint64(number) + 1, Ordered: true,
 		Tx: p.txOptions(c), Rate: p.rate, Orders: load.OrderOptions(oneWarehouse(d.scale)),
-		Bank:    load.BankOptions{StaleBy: -1, Accounts: p.accounts, Unread: c.unread}, // PostgreSQL keeps no older state that an audit could read
+		// PostgreSQL keeps no older state that an audit could read.
+		Bank:    load.BankOptions{StaleBy: -1, AuditEvery: auditEvery, Accounts: p.accounts, Unread: c.unread},
 		Observe: load.Observe{PIDs: s.processes().pids(), Carriers: d.network.carriers(), Device: d.dir},
 	}
 	if p.oneKey {

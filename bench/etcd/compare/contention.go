@@ -26,10 +26,10 @@ var contentionRows = []contest{
 	crowdedTransfers("add", "`AddIf` and `Add`", moveByAdding),
 	crowdedTransfers("read-write", "Plain reads and writes", moveByReading),
 	crowdedTransfers("for-update", "`GetForUpdate` in any order", moveByClaiming),
-	{"total", "A shared total against a cold one, 256 workers", func(ctx context.Context, r *contestRun) ([]entrant, error) {
+	{"total", "A shared total against a cold one, 256 workers", true, func(ctx context.Context, r *contestRun) ([]entrant, error) {
 		return []entrant{r.totals("shared", 1), r.totals("cold", coldTotals)}, r.makeSpace(ctx, r.native, spaceHash16)
 	}},
-	{"scan", "A 0.4 s transaction that scans the keys of four writers", slowScan},
+	{"scan", "A 0.4 s transaction that scans the keys of four writers", true, slowScan},
 }
 
 // commit runs a transaction on a worker's client.
@@ -171,7 +171,7 @@ func (h *hotSet) check(ctx context.Context) error {
 }
 
 func crowdedTransfers(name, title string, m move) contest {
-	return contest{name, title + ", 1,000 workers against 16", func(ctx context.Context, r *contestRun) (all []entrant, _ error) {
+	return contest{name, title + ", 1,000 workers against 16", true, func(ctx context.Context, r *contestRun) (all []entrant, _ error) {
 		h, err := newHotSet(ctx, r, name)
 		for _, workers := range []int{1000, 16} {
 			all = append(all, entrant{

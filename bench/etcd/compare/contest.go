@@ -16,6 +16,9 @@ import (
 // contest is a row of -contention or -orders.
 type contest struct {
 	name, title string
+	// spread selects a cluster that spreads its leaders, and spreads them again before each turn. Otherwise
+	// the cluster has its default settings, and places the leaders itself.
+	spread bool
 	// prepare loads the data. It returns the measured entrant, followed by its reference, if any.
 	prepare func(ctx context.Context, r *contestRun) ([]entrant, error)
 }
@@ -61,7 +64,7 @@ const clientHandles = 4
 // contestRun holds the clusters of -contention or -orders.
 type contestRun struct {
 	*benchmark
-	native  *kvdSide
+	native  *kvdSide      // that of the current row
 	sql     *postgresSide // nil unless PostgreSQL is measured
 	handles []*client.Client
 }
@@ -103,19 +106,8 @@ func runContests(ctx context.Context, s settings, about string, out io.Writer) (
 	return t, errors.Join(append(errs, writeFile(s.markdown, about+"\n"+b.String()))...)
 }
 
-func (r *contestRun) open(ctx context.Context) error {
-	started, err := r.start(ctx, kvdHash.spread())
-	if err != nil {
-		return err
-	}
-	r.native = started.(*kvdSide)
-	for range clientHandles {
-		c, err := r.native.newClient(ctx, "")
-		if err != nil {
-			return err
-		}
-		r.handles = append(r.handles, c)
-	}
+// open starts PostgreSQL, if it is measured.
+func (r *contestRun) open(ctx context.Context) (err error) {
 	if !slices.Contains(r.sides, "postgres") {
 		return nil
 	}
@@ -126,15 +118,45 @@ func (r *contestRun) open(ctx context.Context) error {
 	return nil
 }
 
-func (r *contestRun) close() {
+// connect selects the kvd cluster of a row, and starts it if necessary.
+func (r *contestRun) connect(ctx context.Context, c contest) error {
+	kvd := kvdHash
+	if c.spread {
+		kvd = kvd.spread()
+	}
+	started, err := r.start(ctx, kvd)
+	if err != nil {
+		return err
+	}
+	r.disconnect()
+	r.native = started.(*kvdSide)
+	for range clientHandles {
+		c, err := r.native.newClient(ctx, "")
+		if err != nil {
+			return err
+		}
+		r.handles = append(r.handles, c)
+	}
+	return nil
+}
+
+func (r *contestRun) disconnect() {
 	for _, c := range r.handles {
 		_ = c.Close()
 	}
+	r.handles = nil
+}
+
+func (r *contestRun) close() {
+	r.disconnect()
 	r.stop()
 }
 
 // measureContest runs all rounds of a contest and verifies its data. It returns the row's figures.
 func (r *contestRun) measureContest(ctx context.Context, c contest) ([]string, error) {
+	if err := r.connect(ctx, c); err != nil {
+		return nil, err
+	}
 	entrants, err := c.prepare(ctx, r)
 	if err != nil {
 		return nil, err
@@ -142,7 +164,7 @@ func (r *contestRun) measureContest(ctx context.Context, c contest) ([]string, e
 	turns := make([][]turnCounts, len(entrants))
 	for round := range r.rounds {
 		for i, e := range entrants {
-			t, err := r.takeTurn(ctx, e, round)
+			t, err := r.takeTurn(ctx, e, round, c.spread && e.space != "")
 			if err != nil {
 				return nil, fmt.Errorf("%s, round %d: %w", e.label, round+1, err)
 			}
@@ -162,8 +184,8 @@ func (r *contestRun) measureContest(ctx context.Context, c contest) ([]string, e
 // checkMax bounds the checks of a contest, which read all its data.
 const checkMax = 5 * time.Minute
 
-func (r *contestRun) takeTurn(ctx context.Context, e entrant, round int) (t turnCounts, err error) {
-	if e.space != "" {
+func (r *contestRun) takeTurn(ctx context.Context, e entrant, round int, spread bool) (t turnCounts, err error) {
+	if spread {
 		err = retry(ctx, "spreading the leaders", func(ctx context.Context) error { return r.native.spreadSpace(ctx, e.space) })
 	}
 	writeBack()
@@ -174,6 +196,11 @@ func (r *contestRun) takeTurn(ctx context.Context, e entrant, round int) (t turn
 	fmt.Fprintf(r.out, "  round %d  %-13s %s", round+1, e.label, t)
 	if e.space != "" {
 		fmt.Fprintf(r.out, "  leaders %s", r.native.leaders(ctx, e.space))
+		if m, err := r.native.client.Admin().Topology(ctx, e.space); err == nil {
+			fmt.Fprintf(r.out, ", the core's on node %d", r.native.memberOf(m.CoreLeader)+1)
+		}
+	}
+	if spread {
 		err = r.native.checkSpread(ctx, e.space)
 	}
 	fmt.Fprintln(r.out)

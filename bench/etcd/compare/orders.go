@@ -13,15 +13,23 @@ import (
 )
 
 var orderRows = []contest{
-	orderEntry("one", "One warehouse", 1, 10),
-	orderEntry("four", "Four warehouses", 4, 40),
-	orderEntry("ten", "Ten warehouses", 10, 40),
+	orderEntry("one", "One warehouse, 10 workers", 1, 10, false),
+	orderEntry("four", "Four warehouses, 40 workers", 4, 40, false),
+	orderEntry("ten", "Ten warehouses, 40 workers", 10, 40, false),
+	orderEntry("one-spread", "One warehouse, spread", 1, 10, true),
+	orderEntry("four-spread", "Four warehouses, spread", 4, 40, true),
 }
 
-func orderEntry(name, title string, warehouses, workers int) contest {
-	return contest{name, fmt.Sprintf("%s, %d workers", title, workers), func(ctx context.Context, r *contestRun) ([]entrant, error) {
+// orderEntry returns a row on a default range keyspace. If spread is set, the items and each warehouse have
+// a partition instead.
+func orderEntry(name, title string, warehouses, workers int, spread bool) contest {
+	return contest{name, title, spread, func(ctx context.Context, r *contestRun) ([]entrant, error) {
 		size, space := orders.Size{Warehouses: warehouses, Scale: r.scale}, "orders-"+name
-		if err := r.native.client.Admin().CreateKeyspace(ctx, space, client.ByRange(size.Splits()...)); err != nil {
+		scheme := client.ByRange()
+		if spread {
+			scheme = client.ByRange(size.Splits()...)
+		}
+		if err := r.native.client.Admin().CreateKeyspace(ctx, space, scheme); err != nil {
 			return nil, err
 		}
 		all := []entrant{{label: "kvd", space: space, workers: workers}, {label: "postgres", workers: workers}}

@@ -81,6 +81,9 @@ type comparison struct {
 // workloadBank names the bank workload of package load, which loads its own records.
 const workloadBank = "bank"
 
+// auditEvery paces the bank's auditor, so that it is the same load for every system.
+const auditEvery = 20 * time.Millisecond
+
 // scanRows is the number of rows in a background scan.
 const scanRows = 10_000
 
@@ -88,6 +91,8 @@ var (
 	etcdAll  = contender{label: "etcd", side: "etcd"}
 	postgres = contender{label: "postgres", side: "postgres", variant: variantStandbys}
 	kvdHash  = contender{label: "kvd", side: "kvd", space: spaceHash8}
+	// kvdWhole has one partition, like a default range keyspace on three nodes.
+	kvdWhole = contender{label: "kvd, 1 partition", side: "kvd", space: spaceHash1}
 )
 
 // The groups of points. The default is speed, or cloud if links are delayed.

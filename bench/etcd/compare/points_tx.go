@@ -47,8 +47,9 @@ func transactionPoints() []point {
 		},
 		{
 			name: "bank100", title: "bank: transfers between 100 accounts, 64 workers, with concurrent audits; PostgreSQL: two standbys, serializable", workload: workloadBank, workers: 64,
-			contenders: []contender{postgres, kvdHash, kvdHash.spread()},
+			contenders: []contender{postgres, kvdHash, kvdHash.spread(), kvdWhole},
 			comparisons: slices.Concat(
+				[]comparison{{text: "transfers/s, 100 accounts, one partition", metric: opsPerSecond, of: 3}},
 				gatheredAndSpread("transfers/s, 100 accounts", opsPerSecond, 1, 0),
 				gatheredAndSpread("transfer p99 in ms, 100 accounts", p99MS, 1, 0),
 			),
@@ -97,8 +98,10 @@ func hotAccounts() point {
 			unread, unread.spread(), adder, adder.spread(),
 			{label: "kvd, four Adders", side: "kvd", space: spaceHash8, unread: true, adders: 4},
 			{label: "kvd, no read, 1 partition", side: "kvd", space: spaceHash1, unread: true},
+			kvdWhole,
 		},
 		comparisons: slices.Concat(
+			[]comparison{{text: "transfers/s, 5 accounts, one partition", metric: opsPerSecond, of: 10}},
 			gatheredAndSpread("transfers/s, 5 accounts", opsPerSecond, 1, 0),
 			gatheredAndSpread("transfers/s, 5 accounts, `AddIf`", opsPerSecond, 4, 3),
 			gatheredAndSpread("transfers/s, 5 accounts, one `Adder`", opsPerSecond, 6, 3),
