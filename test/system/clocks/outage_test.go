@@ -39,7 +39,8 @@ func undecided(t *testing.T, c *cluster.Cluster, db *client.Client, key string) 
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			err := read(ctx)
-			if kind := kv.KindOf(err); kind != kv.Unavailable && kind != kv.Timeout {
+			// A write that is in flight at its deadline is ambiguous.
+			if kind := kv.KindOf(err); kind != kv.Unavailable && kind != kv.Timeout && kind != kv.Ambiguous {
 				t.Fatalf("a %s of %s returns the error %v", name, key, err)
 			}
 			if strings.Contains(err.Error(), "may have expired") {
