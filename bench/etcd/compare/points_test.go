@@ -252,8 +252,8 @@ func TestSelectSides(t *testing.T) {
 	}{
 		{"speed", "", "/bin/sh", 0, []string{"etcd", "kvd"}, 3, false},
 		{"one", "putsbesidescan", "/bin/sh", 0, []string{"kvd"}, 2, false},
-		{"bank", "bank100", "/bin/sh", 0, []string{"kvd", "postgres"}, 3, false},
-		{"bank alone", "bank100", "/does/not/exist", 0, []string{"kvd"}, 2, true},
+		{"bank", "bank100", "/bin/sh", 0, []string{"kvd", "postgres"}, 4, false},
+		{"bank alone", "bank100", "/does/not/exist", 0, []string{"kvd"}, 3, true},
 		{"none asked for", "put1", "/does/not/exist", 0, []string{"etcd", "kvd"}, 2, false},
 		{"failover", "", "/does/not/exist", 3, []string{"etcd", "kvd"}, 0, false},
 	} {
@@ -275,13 +275,13 @@ func TestReportedPoint(t *testing.T) {
 	if err != nil || len(p) != 1 {
 		t.Fatalf("%v, %v", p, err)
 	}
-	o := outcome{point: p[0], errors: make([]int64, 3)}
-	for _, f := range []figures{{opsPerSecond: 1000, p99MS: 5}, {opsPerSecond: 2000, p99MS: 20}, {}} {
+	o := outcome{point: p[0], errors: make([]int64, 4)}
+	for _, f := range []figures{{opsPerSecond: 1000, p99MS: 5}, {opsPerSecond: 2000, p99MS: 20}, {}, {}} {
 		o.rounds, o.medians = append(o.rounds, []figures{f}), append(o.medians, f)
 	}
 	got := comparisonTable([]outcome{o}).rows
-	if len(got) != 4 || !slices.Equal(got[0][1:], []string{"2000", "1000", "2", "2–2", ""}) ||
-		!slices.Equal(got[2][1:], []string{"20", "5", "4", "4–4", ""}) {
+	if len(got) != 5 || !slices.Equal(got[1][1:], []string{"2000", "1000", "2", "2–2", ""}) ||
+		!slices.Equal(got[3][1:], []string{"20", "5", "4", "4–4", ""}) {
 		t.Errorf("%q", got)
 	}
 }
