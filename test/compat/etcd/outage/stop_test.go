@@ -94,12 +94,27 @@ func throughNative(c *client.Client) func(context.Context, string) error {
 	}
 }
 
+// spreadLeaders gives each of three nodes one leadership. The balancer of a new cluster would otherwise move one
+// within seconds, and with slow disks, a transfer leaves the partition without a leader for two syncs.
+func (s *store) spreadLeaders(t *testing.T) {
+	status, err := s.Status(t)
+	s.ok(nil, err)
+	partition := 2 // the first after the core
+	for _, n := range s.Nodes {
+		if n.ID != status.CoreLeader {
+			s.MoveLeader(t, fmt.Sprint(partition), n)
+			partition++
+		}
+	}
+}
+
 // TestSlowLeaderIsNotMissing: with syncs of 2 s on all nodes, writes that require a leader succeed,
 // and a node that stops meanwhile finishes those in flight.
 func TestSlowLeaderIsNotMissing(t *testing.T) {
 	cluster.NeedStrace(t)
 	t.Parallel()
 	s := startStore(t, 3)
+	s.spreadLeaders(t)
 	_, followers := s.roles()
 	c := s.dial(followers...)
 	watch := c.Watch(clientv3.WithRequireLeader(s.ctx), "slow/", clientv3.WithPrefix(), clientv3.WithRev(1))
