@@ -106,9 +106,10 @@ func fewerLeaders(a, b *Node) int {
 	return cmp.Or(cmp.Compare(a.Leaders, b.Leaders), cmp.Compare(a.Node, b.Node))
 }
 
-// mayLead reports whether a step for balance or load may move the partition's leader to a voter.
+// mayLead reports whether a step for balance or load may move the partition's leader to a voter. An election
+// waits for the voter's disk, so a move to a slow one would interrupt the partition for seconds.
 func (part *partition) mayLead(n *Node) bool {
-	return part.readyToLead(n) && !slices.Contains(part.unsuited, n)
+	return part.readyToLead(n) && !n.Slow && !slices.Contains(part.unsuited, n)
 }
 
 // readyToLead reports whether a voter is able to take over the partition's leadership and has not

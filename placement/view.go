@@ -68,7 +68,7 @@ type Node struct {
 	Unsteady bool // it only recently became live, so balancing moves no replicas to it
 	Full     bool // its disk is full, so it cannot lead or receive replicas
 	Resting  bool // the node was slow recently, so it gets leaders only as a drain's last resort
-	Slow     bool // its disk is slow, so it gets replicas only as a last resort
+	Slow     bool // its disk is slow, so it gets replicas only as a last resort, and no leaders for balance
 	Hung     bool // its disk has stalled for so long that its replicas count as lost
 	Disk     kv.DiskSpace
 	Load     NodeLoad

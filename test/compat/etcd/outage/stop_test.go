@@ -94,8 +94,8 @@ func throughNative(c *client.Client) func(context.Context, string) error {
 	}
 }
 
-// spreadLeaders gives each of three nodes one leadership. The balancer of a new cluster would otherwise move one
-// within seconds, and with slow disks, a transfer leaves the partition without a leader for two syncs.
+// spreadLeaders gives each of three nodes one leadership. The balancer of a new cluster could otherwise move one
+// before the nodes have reported their slow disks, which leaves the partition without a leader for two syncs.
 func (s *store) spreadLeaders(t *testing.T) {
 	status, err := s.Status(t)
 	s.ok(nil, err)
