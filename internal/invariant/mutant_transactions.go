@@ -178,6 +178,7 @@ const (
 	TTLInTimestamps    Mutant = "TTLInTimestamps"    // a key is due once the node has observed a timestamp past its end
 	ReadUnforced       Mutant = "ReadUnforced"       // a read by name returns a due key
 	ConditionUnforced  Mutant = "ConditionUnforced"  // a condition or an addition uses a due key
+	OverdueCommitted   Mutant = "OverdueCommitted"   // a transaction commits although it has read an overdue key
 	OverdueScanned     Mutant = "OverdueScanned"     // a scan of the present returns keys that are long overdue
 	ExpiryIgnoresWrite Mutant = "ExpiryIgnoresWrite" // an expiry deletes the version that has replaced the due one
 	AdditionEndsTTL    Mutant = "AdditionEndsTTL"    // an addition drops the key's lifetime
