@@ -128,7 +128,7 @@ same: ## check that a refactoring leaves the simulator's digests unchanged in al
 PLANTED = -overlay $(BIN)/_planted/overlay.json
 mutants: ## check that the tests or the simulator detect every planted bug in test/checkers/planted/bugs
 	$(GO) run ./test/checkers/planted/overlay $(BIN)/_planted
-	$(GO) test $(PLANTED) -tags mutants -run Mutant ./internal/core ./partition ./partition/view ./replication ./txn ./internal/node ./mvcc ./internal/wal ./internal/recovery/witness ./internal/lifecycle ./internal/transport/route ./internal/resource/overload ./internal/expiry/index/sweep ./internal/host/link ./internal/etcd/api ./client/kvtest ./internal/router/routing ./internal/cli ./internal/backup
+	$(GO) test $(PLANTED) -tags mutants -run Mutant ./internal/core ./partition ./partition/view ./replication ./txn ./internal/node ./mvcc ./internal/wal ./internal/recovery/witness ./internal/lifecycle ./internal/transport/route ./internal/resource/overload ./internal/expiry/index/sweep ./internal/host/link ./internal/etcd/api ./client ./client/kvtest ./internal/router/routing ./internal/cli ./internal/backup
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/kvd-mutants ./cmd/kvd
 	names=$$($(BIN)/kvd-mutants sim mutants --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd-mutants sim mutants
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/_mutants/ ./cmd/kvd ./cmd/kvcli

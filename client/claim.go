@@ -1,12 +1,16 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/router"
+	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -31,16 +35,26 @@ type claims struct {
 	found     map[string]seen
 	at        Timestamp
 	protected bool // all was claimed
+	// readsPending allows the claim to read versions that are not committed yet, which only Update can
+	// take back. unconfirmed is such a read, for as long as it may be lost.
+	readsPending bool
+	unconfirmed  atomic.Pointer[router.Claimed]
 	// taken lists the claimed keys until the commit is sent, and takenAt is the time of the last
 	// claim. working is the start of the attempt, plus its waits for claims. The view's mu guards them.
 	taken            []kv.Key
 	takenAt, working time.Time
 }
 
+// forUpdate names the keys of a read that the caller is about to write.
+type forUpdate struct {
+	age  kv.Age
+	keys int // they are the first of the read
+}
+
 // claim claims keys if the view has no timestamp yet (at is 0), and returns the timestamp to read
-// at, which may still be 0. asked lists the keys about to be read. If claiming fails, the reads
-// proceed without claims.
-func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key) Timestamp {
+// at, which may still be 0. asked lists the keys about to be read, of which the caller wants to claim
+// the first n. If claiming fails, the reads proceed without claims.
+func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key, n int) Timestamp {
 	c := &v.claims
 	if at != 0 || c.age.IsZero() {
 		return at
@@ -55,24 +69,44 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key) Timestam
 			return at
 		}
 	}
-	full := c.keys
-	if len(full) == 0 {
-		full = c.hot.among(asked)
+	contested := c.keys
+	if len(contested) == 0 {
+		contested = c.hot.among(asked)
 	}
-	if len(full) == 0 {
+	keys := distinct(slices.Concat(contested, asked[:n]))
+	if len(keys) == 0 {
 		return 0
 	}
-	found, at, err := v.router.ReadClaimed(ctx, full, c.age, v.meter)
+	others := slices.DeleteFunc(slices.Clone(asked[n:]), func(k kv.Key) bool {
+		_, claimed := slices.BinarySearchFunc(keys, k, compareKeys)
+		return claimed
+	})
+	from := v.from(0)
+	from.Claim = c.age
+	// Without keys to return, the caller's next step would only have to confirm the versions.
+	from.Pending = c.readsPending && len(asked) > 0 && v.router.ClusterVersion() >= kv.VersionSafeDefaults
+	read, err := v.router.ReadClaimed(ctx, keys, others, from, v.meter)
 	if err != nil {
 		return 0
 	}
-	v.noteClaimed(full, began)
-	c.found = make(map[string]seen, len(full))
-	for i, k := range full {
-		c.found[string(k)] = seenOf(found[i])
+	v.noteClaimed(keys, began)
+	c.found = make(map[string]seen, len(read.Keys))
+	for i, k := range read.Keys {
+		c.found[string(k)] = seenOf(read.Found[i])
 	}
-	c.at = at
-	return at
+	c.at = read.At
+	if read.Pending != (routing.Leadership{}) {
+		c.unconfirmed.Store(&read)
+	}
+	return read.At
+}
+
+func compareKeys(a, b kv.Key) int { return bytes.Compare(a, b) }
+
+// distinct sorts keys and removes their duplicates.
+func distinct(keys []kv.Key) []kv.Key {
+	slices.SortFunc(keys, compareKeys)
+	return slices.CompactFunc(keys, func(a, b kv.Key) bool { return bytes.Equal(a, b) })
 }
 
 // noteClaimed records keys that the transaction has claimed, with a request that began at the given time.
@@ -134,10 +168,18 @@ func (a *attempt) releaseClaims(ctx context.Context) {
 	}
 }
 
-// lookup returns the value that was read when a full key was claimed.
-func (c *claims) lookup(full kv.Key) (seen, bool) {
-	s, ok := c.found[string(full)]
-	return s, ok
+// recall fills all with the values that were read while claiming, if those are valid at the given timestamp.
+// It returns the positions of the other keys.
+func (c *claims) recall(at Timestamp, full []kv.Key, all []seen) (missing []int) {
+	for i, k := range full {
+		s, ok := c.found[string(k)]
+		if ok && at == c.at {
+			all[i] = s
+		} else {
+			missing = append(missing, i)
+		}
+	}
+	return missing
 }
 
 // hot tracks the written keys on which this client's transactions recently had conflicts. Later

@@ -21,7 +21,7 @@ func (delegate) GetForUpdate(ctx context.Context, s *Snapshot, key []byte, age k
 		return Pair{}, typed(err)
 	}
 	s.view.claims.protected = lost >= 2 // by ClaimReads
-	found, err := s.view.getMany(ctx, ks, [][]byte{key}, age)
+	found, err := s.view.getMany(ctx, ks, [][]byte{key}, forUpdate{age, 1})
 	if err != nil {
 		return Pair{}, typed(err)
 	}

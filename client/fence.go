@@ -84,7 +84,7 @@ func (t *Tx) storedToken(ctx context.Context, key []byte) (_ uint64, failure err
 		return 0, ErrTxDone
 	}
 	if !cached {
-		found, err := t.fetch(ctx, [][]byte{key}, kv.Age{})
+		found, err := t.fetch(ctx, [][]byte{key}, forUpdate{})
 		if err != nil {
 			return 0, t.failed(err)
 		}

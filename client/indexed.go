@@ -159,7 +159,7 @@ func (a *attempt) putEntries(ctx context.Context, x *locator.Expiring) *kv.Error
 // resolve turns a write that needs the stored value or lifetime into a put with its own. It adds the key to
 // the read set, so both are still those of the key when the commit succeeds.
 func (a *attempt) resolve(ctx context.Context, s *space, b *buffered) *kv.Error {
-	all, err := (&Tx{attempt: a, space: s}).fetch(ctx, [][]byte{b.key}, kv.Age{})
+	all, err := (&Tx{attempt: a, space: s}).fetch(ctx, [][]byte{b.key}, forUpdate{})
 	if err != nil {
 		return err
 	}

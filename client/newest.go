@@ -27,11 +27,11 @@ type overlap struct {
 }
 
 // readNewest reads the newest versions of keys without giving the view a timestamp. ok is false if
-// the keys must be read at a timestamp instead.
+// the keys must be read at a timestamp instead, as claimed ones always are.
 func (v *view) readNewest(
-	ctx context.Context, ks kv.Keyspace, keys []kv.Key, claim kv.Age,
+	ctx context.Context, ks kv.Keyspace, keys []kv.Key, u forUpdate,
 ) (found []router.Found, ok bool, err *kv.Error) {
-	if !v.mayReadNewest(keys, claim) {
+	if u.keys > 0 || !v.mayReadNewest(keys) {
 		return nil, false, nil
 	}
 	var held routing.Held
@@ -56,13 +56,12 @@ func (v *view) upperBound() (fixed Timestamp, needed bool) {
 	return v.overlap.fixed, !v.lazy && v.overlap.fixed == 0
 }
 
-// mayReadNewest reports whether keys may be read without a timestamp. A read that claims keys
-// always obtains one.
-func (v *view) mayReadNewest(keys []kv.Key, claim kv.Age) bool {
+// mayReadNewest reports whether keys may be read without a timestamp.
+func (v *view) mayReadNewest(keys []kv.Key) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch {
-	case v.at != 0 || !claim.IsZero() || len(v.overlap.keys)+len(keys) > newestKeysMax:
+	case v.at != 0 || len(v.overlap.keys)+len(keys) > newestKeysMax:
 		return false
 	// An attempt claims its hot or contested keys only at its first read, and a snapshot never.
 	case len(v.overlap.keys) > 0 || v.claims.age.IsZero():

@@ -201,7 +201,7 @@ func (s *Snapshot) get(ctx context.Context, keys ...[]byte) ([]Pair, error) {
 	if err != nil {
 		return nil, typed(err)
 	}
-	found, err := s.view.getMany(ctx, ks, keys, kv.Age{})
+	found, err := s.view.getMany(ctx, ks, keys, forUpdate{})
 	if err != nil {
 		return nil, typed(err)
 	}

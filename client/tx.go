@@ -67,7 +67,7 @@ type space struct {
 }
 
 // anchor is the written key whose partition decides the outcome. It is the first key written,
-// unless chooseAnchor picks another.
+// unless the commit picks another.
 type anchor struct {
 	space *space
 	key   []byte
@@ -83,7 +83,9 @@ func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 		number: number,
 		spaces: map[string]*space{},
 	}
-	a.view.claims = claims{age: r.age, hot: &c.hot, lasts: r.settings.protection, working: time.Now()}
+	a.view.claims = claims{
+		age: r.age, hot: &c.hot, lasts: r.settings.protection, working: time.Now(), readsPending: r.managed,
+	}
 	if r.losses.count > 0 {
 		a.view.claims.keys, a.view.claims.all = r.losses.next(&c.hot, r.settings.protection)
 		a.unreleased = a.view.claims.all
@@ -350,13 +352,13 @@ func (k *known) pair(key []byte) (Pair, *kv.Error) {
 
 // Get reads one key. It returns ErrNotFound if the key does not exist.
 func (t *Tx) Get(ctx context.Context, key []byte) (Pair, error) {
-	return t.getOne(ctx, key, kv.Age{})
+	return t.getOne(ctx, key, 0)
 }
 
-func (t *Tx) getOne(ctx context.Context, key []byte, claim kv.Age) (_ Pair, failure error) {
+func (t *Tx) getOne(ctx context.Context, key []byte, claimed int) (_ Pair, failure error) {
 	ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "get", Keyspace: t.space.name, Within: t.within}, key)
 	defer call.end(&failure)
-	pairs, err := t.get(ctx, claim, key)
+	pairs, err := t.get(ctx, claimed, key)
 	if err != nil {
 		return Pair{}, err
 	}
@@ -374,22 +376,34 @@ func (t *Tx) getOne(ctx context.Context, key []byte, claim kv.Age) (_ Pair, fail
 // After repeated conflicts, Update claims keys automatically, so GetForUpdate is useful only
 // for keys that are known to be heavily contended.
 func (t *Tx) GetForUpdate(ctx context.Context, key []byte) (Pair, error) {
-	return t.getOne(ctx, key, t.run.age)
+	return t.getOne(ctx, key, 1)
 }
 
 // GetMany returns a Pair for each key, in the order of keys. The Pair of a missing key has Version
 // 0.
-func (t *Tx) GetMany(ctx context.Context, keys ...[]byte) (_ []Pair, failure error) {
+func (t *Tx) GetMany(ctx context.Context, keys ...[]byte) ([]Pair, error) {
+	return t.getMany(ctx, 0, keys)
+}
+
+// GetManyForUpdate claims the keys of update as GetForUpdate does, and reads them and others as GetMany
+// does. The pairs of update come first. As the transaction's first read, it takes one request if the keys
+// lie in one partition.
+func (t *Tx) GetManyForUpdate(ctx context.Context, update [][]byte, others ...[]byte) ([]Pair, error) {
+	return t.getMany(ctx, len(update), slices.Concat(update, others))
+}
+
+func (t *Tx) getMany(ctx context.Context, claimed int, keys [][]byte) (_ []Pair, failure error) {
 	info := CallInfo{Method: "get_many", Keyspace: t.space.name, Size: len(keys), Within: t.within}
 	ctx, call := t.client.hooks.begin(ctx, info, nil)
 	defer call.end(&failure)
 	if len(keys) == 0 {
 		return nil, nil
 	}
-	return t.get(ctx, kv.Age{}, keys...)
+	return t.get(ctx, claimed, keys...)
 }
 
-func (t *Tx) get(ctx context.Context, claim kv.Age, keys ...[]byte) ([]Pair, error) {
+// get reads keys, and claims the given number of them, from the first on.
+func (t *Tx) get(ctx context.Context, claimed int, keys ...[]byte) ([]Pair, error) {
 	for _, k := range keys {
 		if err := checkKey(k); err != nil {
 			return nil, typed(err)
@@ -411,7 +425,8 @@ func (t *Tx) get(ctx context.Context, claim kv.Age, keys ...[]byte) ([]Pair, err
 	}
 	t.mu.Unlock()
 	if len(missing) > 0 {
-		found, err := t.fetch(ctx, missing, claim)
+		claimed, _ = slices.BinarySearch(places, claimed)
+		found, err := t.fetch(ctx, missing, forUpdate{t.run.age, claimed})
 		if err != nil {
 			return nil, t.failed(err)
 		}
@@ -430,12 +445,12 @@ func (t *Tx) get(ctx context.Context, claim kv.Age, keys ...[]byte) ([]Pair, err
 }
 
 // fetch reads keys from the store and adds them to the read set.
-func (t *Tx) fetch(ctx context.Context, keys [][]byte, claim kv.Age) ([]seen, *kv.Error) {
+func (t *Tx) fetch(ctx context.Context, keys [][]byte, u forUpdate) ([]seen, *kv.Error) {
 	ks, err := t.view.keyspace(ctx, t.space.name)
 	if err != nil {
 		return nil, err
 	}
-	found, err := t.view.getMany(ctx, ks, keys, claim)
+	found, err := t.view.getMany(ctx, ks, keys, u)
 	if err != nil || t.peeks {
 		return found, err
 	}
@@ -450,7 +465,7 @@ func (t *Tx) fetch(ctx context.Context, keys [][]byte, claim kv.Age) ([]seen, *k
 // failed converts the error of a read for the caller. It records an error that requires a new
 // attempt, so that the attempt cannot commit even if the transaction's function ignores the error.
 func (t *Tx) failed(err *kv.Error) error {
-	if err.Kind == kv.TooOld {
+	if err.Kind == kv.TooOld || err.Kind == kv.Conflict {
 		t.mu.Lock()
 		if t.overtaken == nil {
 			t.overtaken = err

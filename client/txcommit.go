@@ -94,8 +94,12 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 		}
 	}
 	plan, err := a.plan(ctx)
+	if err != nil {
+		return done, err
+	}
+	a.anchorAt(plan, a.client.router.Anchor(plan.Writes))
+	follows, err := a.follow(ctx, plan)
 	if err == nil {
-		a.chooseAnchor(plan)
 		err = a.checkOwners(ctx)
 	}
 	if err != nil {
@@ -103,7 +107,7 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	}
 	done.Stats.ReadKeys = a.readKeys()
 	done.Stats.WrittenKeys = len(plan.Writes)
-	if done, err = a.send(ctx, plan, done); err == nil && entries != nil {
+	if done, err = a.send(ctx, plan, follows, done); err == nil && entries != nil {
 		a.refile(ctx, entries, done.Timestamp)
 	}
 	if entries != nil {
@@ -161,10 +165,8 @@ func (a *attempt) plan(ctx context.Context) (*kv.Commit, *kv.Error) {
 	return c, checkSize(c)
 }
 
-// chooseAnchor moves to the front the write whose partition can obtain a timestamp with the fewest
-// messages. Any written key is a valid anchor (rule H1).
-func (a *attempt) chooseAnchor(c *kv.Commit) {
-	i := a.client.router.Anchor(c.Writes)
+// anchorAt moves write i to the front. Any written key is a valid anchor (rule H1).
+func (a *attempt) anchorAt(c *kv.Commit, i int) {
 	if i == 0 {
 		return
 	}
@@ -206,14 +208,20 @@ func tooManyBytes(n int) *kv.Error {
 
 // send runs a commit to completion. If the response is lost, it queries the outcome, which makes it
 // final.
-func (a *attempt) send(ctx context.Context, plan *kv.Commit, done Commit) (Commit, *kv.Error) {
+func (a *attempt) send(
+	ctx context.Context, plan *kv.Commit, follows routing.Leadership, done Commit,
+) (Commit, *kv.Error) {
 	worked := a.commitClaims(plan)
 	call := a.client.router.NewCall()
 	defer call.Release()
 	call.Meter = a.run.meter
 	call.Commit = *plan
 	call.Op = routing.Op{Key: plan.Writes[0].Key, Split: true, FirstID: a.id, Request: kv.Request{Commit: &call.Commit}}
+	call.Op.Follows = follows
 	answer, err := call.Do(ctx)
+	if !dependsOnReads(err) {
+		a.view.claims.unconfirmed.Store(nil)
+	}
 	a.learn(plan, err, worked)
 	named, anchor := call.Named()
 	if named != nil {

@@ -24,6 +24,9 @@ const (
 // Tx.OnCommit). If the context has no deadline and the conflicts do not end, Update logs a warning
 // that names the key (see WithLogger).
 //
+// For a contended key, fn may see a write that is still being committed. If a failure then loses that
+// write, Update discards the attempt with its error, and calls fn again.
+//
 // If fn returns an error, the transaction is rolled back and the error is returned unchanged. A
 // panic also rolls back, and is propagated. If the context ends before the outcome of the commit is
 // known, the error is an *AmbiguousError.
@@ -179,13 +182,19 @@ func (r *run) try(
 	if tx.overtaken != nil {
 		return done, tx.overtaken, tx.commitError(tx.overtaken)
 	}
+	if err == nil {
+		done, why = tx.commit(ctx)
+	}
+	// Unless a commit has settled them, the result may rest on versions that are lost.
+	if lost := tx.view.confirm(ctx); lost != nil {
+		why, err = lost, nil
+	}
 	if err != nil {
 		if tx.keyspaceRecreated(ctx, err) {
 			why = kv.AsError(err)
 		}
 		return done, why, err
 	}
-	done, why = tx.commit(ctx)
 	if why == nil {
 		return done, nil, nil
 	}

@@ -168,9 +168,15 @@ func (v *view) readIn(ctx context.Context, ks kv.Keyspace, do func(at Timestamp)
 // gets 0 and returns a newly allocated timestamp. Concurrent reads wait until the timestamp is
 // determined.
 func (v *view) read(ctx context.Context, do func(at Timestamp) (Timestamp, *kv.Error)) *kv.Error {
-	if at := v.timestamp(); at != 0 {
-		_, err := do(at)
+	again := func(at Timestamp) *kv.Error {
+		err := v.confirm(ctx)
+		if err == nil {
+			_, err = do(at)
+		}
 		return err
+	}
+	if at := v.timestamp(); at != 0 {
+		return again(at)
 	}
 	select {
 	case v.drawing <- struct{}{}:
@@ -185,8 +191,9 @@ func (v *view) read(ctx context.Context, do func(at Timestamp) (Timestamp, *kv.E
 	}
 	if at != 0 {
 		release() // the reads that have waited for the timestamp run concurrently
+		return again(at)
 	}
-	drawn, err := do(at)
+	drawn, err := do(0)
 	if err == nil {
 		v.found(drawn)
 	}
@@ -201,15 +208,17 @@ func ended(ctx context.Context) *kv.Error {
 	return kv.Errorf(kv.Canceled, "the context was canceled")
 }
 
-// getMany reads keys. The caller owns the returned values. claim, if not zero, is the age of the
-// transaction that claims the keys.
-func (v *view) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, claim kv.Age) ([]seen, *kv.Error) {
+// getMany reads keys, and claims those of u. The caller owns the returned values.
+func (v *view) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, u forUpdate) ([]seen, *kv.Error) {
 	full := make([]kv.Key, len(keys))
 	for i, k := range keys {
 		full[i] = ks.FullKey(k)
 	}
 	all := make([]seen, len(keys))
-	found, ok, err := v.readNewest(ctx, ks, full, claim)
+	if at := v.timestamp(); at != 0 && v.claims.unconfirmed.Load() != nil && v.claims.recall(at, full, all) == nil {
+		return all, nil // these keys came with the pending versions, so they need no confirmation yet
+	}
+	found, ok, err := v.readNewest(ctx, ks, full, u)
 	if ok {
 		for i := range found {
 			all[i] = seenOf(found[i])
@@ -217,37 +226,50 @@ func (v *view) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, claim
 		return all, nil
 	}
 	if err == nil {
-		err = v.readIn(ctx, ks, func(at Timestamp) (Timestamp, *kv.Error) { return v.getAt(ctx, at, full, claim, all) })
+		err = v.readIn(ctx, ks, func(at Timestamp) (Timestamp, *kv.Error) { return v.getAt(ctx, at, full, u, all) })
 	}
 	return all, err
 }
 
 // getAt reads keys into all and returns the read timestamp, which is newly allocated if at is 0.
 // Keys that were read while claiming are not fetched again.
-func (v *view) getAt(
-	ctx context.Context, at Timestamp, full []kv.Key, claim kv.Age, all []seen,
-) (Timestamp, *kv.Error) {
-	at = v.claim(ctx, at, full)
+func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, u forUpdate, all []seen) (Timestamp, *kv.Error) {
+	at = v.claim(ctx, at, full, u.keys)
 	if v.claims.protected {
-		claim = kv.Age{} // another claim would replace those that overlap it
+		u = forUpdate{} // another claim would replace those that overlap it
 	}
-	if len(v.claims.found) == 0 || v.claims.at != at {
-		return v.fetch(ctx, at, full, claim, all)
+	if len(v.claims.found) == 0 && u.keys == 0 {
+		return v.fetch(ctx, at, full, kv.Age{}, all)
 	}
-	var rest []kv.Key
-	var places []int
-	for i, k := range full {
-		if s, ok := v.claims.lookup(k); ok {
-			all[i] = s
-			continue
+	var claimed, others []int
+	taken := map[string]bool{} // a request may claim a key only once
+	for _, i := range v.claims.recall(at, full, all) {
+		if i < u.keys && !taken[string(full[i])] {
+			taken[string(full[i])] = true
+			claimed = append(claimed, i)
+		} else {
+			others = append(others, i)
 		}
-		rest, places = append(rest, k), append(places, i)
 	}
-	if len(rest) == 0 {
+	at, err := v.fetchSome(ctx, at, full, claimed, u.age, all)
+	if err != nil {
+		return 0, err
+	}
+	return v.fetchSome(ctx, at, full, others, kv.Age{}, all)
+}
+
+// fetchSome is like fetch, for the keys at the given positions.
+func (v *view) fetchSome(
+	ctx context.Context, at Timestamp, full []kv.Key, places []int, claim kv.Age, all []seen,
+) (Timestamp, *kv.Error) {
+	if len(places) == 0 {
 		return at, nil
 	}
-	found := make([]seen, len(rest))
-	at, err := v.fetch(ctx, at, rest, claim, found)
+	keys, found := make([]kv.Key, len(places)), make([]seen, len(places))
+	for i, p := range places {
+		keys[i] = full[p]
+	}
+	at, err := v.fetch(ctx, at, keys, claim, found)
 	for i, p := range places {
 		all[p] = found[i]
 	}
@@ -313,7 +335,7 @@ func (v *view) scan(ctx context.Context, q router.ScanQuery) (*rows, *kv.Error) 
 		if err != nil {
 			return 0, err
 		}
-		q.From = v.from(v.claim(ctx, at, nil))
+		q.From = v.from(v.claim(ctx, at, nil, 0))
 		q.Lifetimes = wanted.Lifetimes
 		r.scan = v.router.Scan(ctx, q)
 		r.next, r.more, err = r.scan.Next()
@@ -340,14 +362,14 @@ func (r *rows) close() {
 // fixTimestamp determines the view's timestamp without reading user data.
 func (v *view) fixTimestamp(ctx context.Context, keyspace string) *kv.Error {
 	if v.timestamp() != 0 {
-		return nil
+		return v.confirm(ctx) // a read at that timestamp must agree with what the view has returned
 	}
 	ks, err := v.keyspace(ctx, keyspace)
 	if err != nil {
 		return err
 	}
 	return v.read(ctx, func(at Timestamp) (Timestamp, *kv.Error) {
-		at = v.claim(ctx, at, nil) // a transaction can claim only before it has a timestamp
+		at = v.claim(ctx, at, nil, 0) // a transaction can claim only before it has a timestamp
 		if at == 0 && v.router.IsUser() {
 			return v.router.NewTimestamp(ctx, ks, v.meter)
 		}

@@ -118,6 +118,9 @@ func (w *world) topology(name string) (*kv.Topology, *kv.Error) {
 	if !w.unversioned {
 		t.Version = kv.VersionFloor
 	}
+	if w.pending != nil {
+		t.Version = kv.VersionSafeDefaults
+	}
 	for _, n := range w.nodes {
 		t.Nodes = append(t.Nodes, n.Info())
 	}

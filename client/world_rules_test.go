@@ -16,6 +16,11 @@ func (w *world) read(p *part, q *kv.Read) *kv.Response {
 	}
 	for _, k := range q.Keys {
 		row, ok := p.at(string(k), a.Timestamp)
+		if q.Pending && w.pending != nil {
+			if value, is := w.pending(p, k, a.Timestamp); is {
+				row, ok, a.Pending = kv.Row{Key: k, Value: value, Version: a.Timestamp}, true, true
+			}
+		}
 		a.Found = append(a.Found, ok)
 		if ok {
 			a.Rows = append(a.Rows, row)

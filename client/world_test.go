@@ -32,6 +32,9 @@ type world struct {
 	lastID    uint64
 	// fault decides what goes wrong with a request; nil: nothing. It runs under mu.
 	fault func(n *node, q *kv.Request) fault
+	// pending, if set, may give a key a pending version at the timestamp of a read that accepts one.
+	// The cluster version then allows such reads. It runs under mu.
+	pending func(p *part, key kv.Key, at kv.Timestamp) (value []byte, ok bool)
 	// executed counts executions of each id.
 	executed map[kv.TxID]int
 	// tooOld is how many of the next reads are answered with TooOld.

@@ -33,10 +33,13 @@ type Read struct {
 	// be read at the same timestamp later. It applies only if Timestamp is 0.
 	Stamped bool
 	// Claim, if set, is the priority (Age) of a transaction that is about to write the keys. The
-	// read waits for its turn among the transactions that claim those keys. If Timestamp is 0, a
-	// timestamp is allocated after that wait. Younger writers of the keys are then delayed briefly,
+	// read waits for its turn among the transactions that claim those keys. If Timestamp is 0, the
+	// leader chooses one after that wait. Younger writers of the keys are then delayed briefly,
 	// until this transaction's writes arrive. Keys must not contain duplicates.
 	Claim Age
+	// Pending, if set together with Claim, lets the leader return versions of the claimed keys that
+	// are not committed yet (rule F17). It requires VersionSafeDefaults.
+	Pending bool
 	// Newest reads the newest version of each key without allocating a timestamp. It applies only
 	// if Timestamp is 0. The response is valid from Response.Since to Response.Timestamp. Responses
 	// from several partitions whose intervals overlap form a consistent state (rule D11).
@@ -244,6 +247,9 @@ type Response struct {
 	Observed Timestamp // the newest timestamp that the responding node has observed
 	Timing   *Timing   // nil unless Request.Trace; must not be modified
 	Changes  []Changed // Scan with Feed: in timestamp order, complete up to Timestamp
+	// Pending is set if a Read has returned a version that is not committed yet. The whole response is
+	// then lost if the leadership ends too early (rule F18).
+	Pending bool
 	// Revisioned is the response to Request.Revisioned.
 	Revisioned *RevisedAnswer
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition/lead"
 	"github.com/kvd-db/kvd/partition/limits"
 	"github.com/kvd-db/kvd/partition/view"
@@ -31,15 +32,19 @@ type claim struct {
 	intent
 	read         *read      // waits for the keys; nil once it has proceeded
 	since, until kv.Instant // set when it is granted
-	ended        bool
-	ticket       lead.Ticket
+	// token is that of the first timestamp request after the claim's arrival, and observed is the node's
+	// observed timestamp at that arrival.
+	token    uint64
+	observed kv.Timestamp
+	ended    bool
+	ticket   lead.Ticket
 }
 
 // claimBytesMax limits the memory of a leader's claims, which outlive their requests.
 const claimBytesMax = 16 << 20
 
-// add makes a read wait until its transaction has claimed the keys. The read requests its timestamp
-// only after that.
+// add makes a read wait until its transaction has claimed the keys. The read gets its timestamp only
+// after that.
 func (ks *claims) add(r *read, id RequestID) {
 	q := r.task.Read
 	part := &kv.Commit{}
@@ -53,7 +58,8 @@ func (ks *claims) add(r *read, id RequestID) {
 			part.Writes = append(part.Writes, kv.Write{Kind: kv.WritePut, Key: key})
 		}
 	}
-	k := &claim{in: ks, read: r}
+	k := &claim{in: ks, read: r, token: ks.partition.tokens, observed: ks.sink.Observed()}
+	r.claim = k
 	k.intent = intent{owner: k, req: part, locks: true}
 	if err := k.declare(ks.opts.EncodeAheadBytes); err != nil {
 		ks.sink.Reply(id, nil, err)
@@ -114,11 +120,38 @@ func (k *claim) resume() {
 }
 
 func (ks *claims) proceed(r *read, id RequestID) {
+	// Any timestamp that was allocated after the read arrived is as good as a new one (rule F9).
+	if r.at == 0 && ks.timestamps.served > r.claim.token {
+		r.at = ks.sink.Observed()
+	}
 	if r.at != 0 {
 		ks.reads.readAt(r, id, 0)
 		return
 	}
 	ks.reads.requestTimestamp(r, id)
+}
+
+// takePending gives a read the pending versions of the keys that it has claimed, so that it need not
+// wait for them (rule F17). While the claim is held, no write of those keys lacks its timestamp, and no
+// other transaction holds a lock on them.
+func (k *claim) takePending(r *read) {
+	if k.ended || !k.guard.Locked() {
+		return
+	}
+	r.keys = slices.DeleteFunc(slices.Clone(r.keys), func(key kv.Key) bool {
+		p, ok := k.in.table.Newest(key)
+		// Only a read of the engine checks whether a lifetime has ended.
+		if !ok || !k.writes(key) || p.Timestamp > r.at || !p.Life.IsZero() {
+			return false
+		}
+		if r.task.Pending == nil {
+			r.task.Pending = map[string]mvcc.Version{}
+		}
+		r.task.Pending[string(key)] = mvcc.Version{
+			Timestamp: p.Timestamp, Value: bytes.Clone(p.Value), Tombstone: p.Tombstone,
+		}
+		return true
+	})
 }
 
 // awaited does nothing, because only younger requests wait for a claim.

@@ -114,6 +114,7 @@ func (p *Partition) DeliverTimestamp(token uint64, ts kv.Timestamp) {
 	// Set this even if the request was abandoned, since its timestamp was still allocated in this
 	// term.
 	l.timestamps.received = true
+	l.timestamps.served = max(l.timestamps.served, token+1)
 	if w := l.timestamps.take(token); w != nil {
 		w.timestampReceived(ts)
 		l.run()

@@ -24,7 +24,8 @@ type read struct {
 	keys      []kv.Key // keys to read, or the key revealed by a rejected commit
 	at        kv.Timestamp
 	task      view.Task
-	conflicts any // *conflicts if the read encountered locks, else nil
+	conflicts any    // *conflicts if the read encountered locks, else nil
+	claim     *claim // nil unless the read claims keys
 
 	token             uint64 // identifies the timestamp request
 	awaitingTimestamp bool
@@ -155,6 +156,9 @@ func (r *read) timestampReceived(ts kv.Timestamp) {
 func (rs *reads) await(r *read, id RequestID) {
 	r.await.Owner = r
 	r.await.At = r.at
+	if r.claim != nil && r.task.Read.Pending {
+		r.claim.takePending(r)
+	}
 	if rs.nothingToAwait(r) {
 		rs.serveOrCheckLocks(r, id)
 		return
@@ -214,6 +218,10 @@ func (r *read) past() kv.Timestamp {
 	switch {
 	case r.conflicts != nil || r.task.Known != nil:
 		return 0
+	case r.task.Pending != nil:
+		// The client proves the result later (rule F18). Any round that began after the read's arrival
+		// shows that it omits no commit that had finished by then.
+		return r.claim.observed + 1
 	case r.task.At != txn.Strong:
 		return r.task.At
 	case r.task.Read != nil:

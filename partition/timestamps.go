@@ -16,6 +16,7 @@ type timestamps struct {
 	// received is true once a timestamp request of this term has completed. The node's observed
 	// timestamp is then above all timestamps allocated before the term.
 	received bool
+	served   uint64 // the highest token whose request has completed, plus 1
 }
 
 // timestampWaiter receives a requested timestamp.

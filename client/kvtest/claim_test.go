@@ -1,6 +1,7 @@
 package kvtest_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"testing"
@@ -38,6 +39,41 @@ func TestTransactionWithoutCommitReleasesItsClaims(t *testing.T) {
 			})
 			succeed(t, err)
 			released = time.Since(begun) < 100*time.Millisecond
+		}
+	}
+}
+
+func TestGetManyForUpdateReadsLikeGetMany(t *testing.T) {
+	c, ctx := kvtest.NewServer(t).Client(), t.Context()
+	succeed(t, c.Admin().CreateKeyspace(ctx, "two", client.ByRange([]byte("m"))))
+	c = c.In("two")
+	keys := func(names string) (all [][]byte) {
+		for _, name := range names {
+			all = append(all, []byte{byte(name)})
+		}
+		return all
+	}
+	for _, k := range keys("abyz") {
+		_, err := c.Put(ctx, k, k)
+		succeed(t, err)
+	}
+	for _, before := range []string{"", "a", "b", "z"} {
+		for _, read := range [][2]string{{"", ""}, {"", "ab"}, {"a", ""}, {"aa", "ba"}, {"zay", "bc"}, {"c", "az"}} {
+			_, err := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+				_, err := tx.GetMany(ctx, keys(before)...)
+				succeed(t, err)
+				found, err := tx.GetManyForUpdate(ctx, keys(read[0]), keys(read[1])...)
+				succeed(t, err)
+				got := ""
+				for _, p := range found {
+					got += cmp.Or(string(p.Value), "c")
+				}
+				if got != read[0]+read[1] {
+					t.Errorf("after reading %q, %q returned %q", before, read, got)
+				}
+				return nil
+			})
+			succeed(t, err)
 		}
 	}
 }

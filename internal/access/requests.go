@@ -33,7 +33,8 @@ func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 
 func (r *Rights) read(q *kv.Read) *kv.Error {
 	v := kv.VerbRead
-	if !q.Claim.IsZero() { // claiming keys delays other writers, so it needs write access
+	// Claiming keys delays other writers, so it needs write access. A protection is claimed instead of the keys.
+	if !q.Claim.IsZero() && (q.Protect == nil || len(q.Protect.Writes) == 0) {
 		v = kv.VerbWrite
 	}
 	for _, k := range q.Keys {

@@ -326,3 +326,12 @@ const (
 	ClosedWhileValidating  Mutant = "ClosedWhileValidating"  // the closed timestamp passes a commit that is validating
 	ValidationUnbounded    Mutant = "ValidationUnbounded"    // a commit waits for a validation as long as for any call
 )
+
+// Mutants of claims that read pending versions (rules F9, F17 and F18).
+const (
+	ClaimUndated    Mutant = "ClaimUndated"    // a claim reads at a timestamp from before its arrival
+	PendingUnmarked Mutant = "PendingUnmarked" // a response does not say that it has pending versions
+	PendingAnyTerm  Mutant = "PendingAnyTerm"  // a commit that has read pending versions is sent to a later leader
+	PendingReadOn   Mutant = "PendingReadOn"   // an attempt reads further keys before its pending versions are committed
+	PendingReturned Mutant = "PendingReturned" // Update returns a result that rests on pending versions
+)

@@ -10,16 +10,75 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ReadClaimed is like ReadMany for keys that the transaction with the given age is about to write.
-// It claims the keys (kv.Read.Claim) and reads them at a timestamp allocated afterwards. Partitions
-// are visited sequentially in key order, so that transactions rarely displace each other. keys must
-// not contain duplicates.
-func (r *Router) ReadClaimed(
-	ctx context.Context, keys []kv.Key, age kv.Age, meter *Meter,
-) ([]Found, kv.Timestamp, *kv.Error) {
+// Claimed is the result of ReadClaimed.
+type Claimed struct {
+	Keys  []kv.Key // the claimed keys, and then the others if they were read too
+	Found []Found  // one for each key
+	At    kv.Timestamp
+	// Pending is set if some versions are not committed yet. The result must then reach nobody, until
+	// Confirm succeeds, or a commit with this routing.Op.Follows does (rule F18).
+	Pending routing.Leadership
+}
+
+// ReadClaimed is like ReadMany for keys that the transaction with the age from.Claim is about to write. It
+// claims the keys, which must be distinct, and reads them at a timestamp that is chosen afterwards.
+//
+// If one request can read both keys and others, it does. Only then does from.Pending have an effect.
+func (r *Router) ReadClaimed(ctx context.Context, keys, others []kv.Key, from From, meter *Meter) (Claimed, *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: From{Claim: age}, meter: meter}
+	all := slices.Concat(keys, others)
+	m := &multiRead{router: r, keys: all, found: make([]Found, len(all)), from: from, meter: meter}
+	if groups := m.partitions(positions(len(all))); len(groups) == 1 {
+		pending, err := m.claimFirst(ctx, groups[0], len(keys))
+		if err == nil || err.Kind != kv.WrongPartition && err.Kind != kv.Limit {
+			return Claimed{Keys: all, Found: m.found, At: m.at, Pending: pending}, err
+		}
+	}
+	from.Pending = false
+	found, at, err := r.claimInOrder(ctx, keys, from, meter)
+	return Claimed{Keys: keys, Found: found, At: at}, err
+}
+
+// claimFirst reads all keys with one request, which claims the first n of them.
+func (m *multiRead) claimFirst(ctx context.Context, all []int, n int) (pending routing.Leadership, _ *kv.Error) {
+	c := m.call(all, 0)
+	defer c.Release()
+	if n < len(all) {
+		c.Read.Protect = &kv.Protection{For: kv.ClaimTimeout}
+		for _, k := range m.keys[:n] {
+			c.Read.Protect.Writes = append(c.Read.Protect.Writes, kv.Write{Kind: kv.WritePut, Key: k})
+		}
+	}
+	a, err := c.Do(ctx)
+	switch {
+	case err != nil:
+		return pending, err
+	case len(a.Found) != len(all):
+		return pending, wrongCount(len(a.Found), len(all))
+	case a.Pending:
+		pending = routing.Leadership{Partition: c.Sent().Partition, Term: a.Term}
+	}
+	m.at = a.Timestamp
+	return pending, m.takeRows(a, all)
+}
+
+// Confirm waits until the pending versions of a result are committed. It fails with Conflict if they are lost.
+func (r *Router) Confirm(ctx context.Context, c *Claimed, meter *Meter) *kv.Error {
+	found, _, err := r.ReadMany(ctx, c.Keys, From{At: c.At}, meter)
+	for i := range found {
+		if found[i].Row.Version != c.Found[i].Row.Version {
+			return routing.PendingLost(c.Keys[i])
+		}
+	}
+	return err
+}
+
+// claimInOrder visits the partitions sequentially in key order, so that transactions rarely displace each other.
+func (r *Router) claimInOrder(
+	ctx context.Context, keys []kv.Key, from From, meter *Meter,
+) ([]Found, kv.Timestamp, *kv.Error) {
+	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: from, meter: meter}
 	order := positions(len(keys))
 	slices.SortFunc(order, func(a, b int) int { return bytes.Compare(keys[a], keys[b]) })
 	groups := m.partitions(order)

@@ -307,11 +307,12 @@ func (r *Router) Anywhere(t kv.Timestamp) bool {
 type From struct {
 	// At is the read timestamp. If it is 0, a new timestamp is allocated or, if Stale has a bound,
 	// the serving replica chooses one.
-	At     kv.Timestamp
-	Stale  kv.Stale
-	Claim  kv.Age       // for point reads: age of the transaction that claims the keys, or zero
-	Newest bool         // read the newest versions, without a timestamp
-	Until  kv.Timestamp // with Newest: see kv.Read.Until
+	At      kv.Timestamp
+	Stale   kv.Stale
+	Claim   kv.Age       // for point reads: age of the transaction that claims the keys, or zero
+	Pending bool         // with Claim: see ReadClaimed
+	Newest  bool         // read the newest versions, without a timestamp
+	Until   kv.Timestamp // with Newest: see kv.Read.Until
 	// Unchanged, if set, is the timestamp of an earlier point read of the keys. The request then
 	// returns the timestamp up to which they have stayed unchanged.
 	Unchanged kv.Timestamp
@@ -343,6 +344,7 @@ func (f From) read(c *ClientCall, keys []kv.Key, stamped bool) {
 		Stamped:   stamped && !f.Newest,
 		Stale:     f.Stale,
 		Claim:     f.Claim,
+		Pending:   f.Pending,
 		Newest:    f.Newest,
 		Until:     f.Until,
 		Unchanged: f.Unchanged,

@@ -21,7 +21,9 @@ func (c *client) claimAndRead(p plan, a *attempt, lost change, then func(ok bool
 	switch {
 	case p.forUpdate:
 		c.claimEach(p.keys, lost.age, readAt)
-	case a.number%2 == 0: // keys are claimed in plan order, so transactions may wait for each other
+	case c.mayReadPending(p, a):
+		c.readPending(p, a, lost.age, then)
+	case a.number%2 == 0 || c.w.cfg.Load.Claims: // keys are claimed in plan order, so transactions may wait for each other
 		c.snapshot(p, a, lost.age, then)
 	case a.number >= protectedAttempt:
 		c.protect(lost, max(2*time.Duration(p.work), kv.ClaimTimeout), readAt)

@@ -213,8 +213,9 @@ type change struct {
 	delay   ns   // wait before querying an ambiguous outcome
 	resend  bool // resend the commit instead of querying its outcome
 	age     kv.Age
-	told    []check.Seen    // versions that the client learned of out of band
-	heard   func(*kv.Error) // if set, receives the result before it is recorded
+	follows routing.Leadership // see routing.Op
+	told    []check.Seen       // versions that the client learned of out of band
+	heard   func(*kv.Error)    // if set, receives the result before it is recorded
 }
 
 // commit commits a change. If the result is ambiguous, it finds out the outcome, unless x.forget is
@@ -263,7 +264,8 @@ func (c *client) commit(x change, then func(*check.Op)) {
 		}
 		then(op)
 	}
-	c.do(routing.Op{Key: x.writes[0].Key, Split: c.w.splits(), Request: kv.Request{Commit: q}}, k, c.timeout(x.timeout))
+	c.do(routing.Op{Key: x.writes[0].Key, Split: c.w.splits(), Follows: x.follows, Request: kv.Request{Commit: q}},
+		k, c.timeout(x.timeout))
 }
 
 // anchor returns the partition for which the commit's ID was generated.

@@ -37,7 +37,9 @@ type attempt struct {
 	marks  []check.Seen // the reads to validate; nil means all
 	writes []kv.Write   // empty for a read-only transaction
 	micros []check.Micro
-	commit *check.Op // nil if the attempt was read-only or failed earlier
+	// pending is set if the reads have returned pending versions, and are not confirmed (rule F18).
+	pending routing.Leadership
+	commit  *check.Op // nil if the attempt was read-only or failed earlier
 }
 
 // seen returns the attempt's read of a key.
@@ -68,12 +70,11 @@ func (c *client) try(p plan, lost change, n int, then func(*attempt)) {
 	w := c.w
 	a := &attempt{number: n, reads: &check.Op{}}
 	call := w.now
-	c.claimAndRead(p, a, lost, func(ok bool) {
+	c.readAndDecide(p, a, lost, func(ok bool) {
 		if !ok {
 			then(a)
 			return
 		}
-		p.decide(a)
 		if len(a.writes) == 0 {
 			w.listed(c, call, a, check.Done)
 			then(a)
@@ -81,8 +82,8 @@ func (c *client) try(p plan, lost change, n int, then func(*attempt)) {
 		}
 		t := w.listed(c, call, a, check.Unknown)
 		x := change{
-			writes: w.anchored(a.writes), reads: a.reads.Reads, spans: a.spans,
-			start: a.start, age: lost.age, told: p.told,
+			writes: a.writes, reads: a.reads.Reads, spans: a.spans,
+			start: a.start, age: lost.age, told: p.told, follows: a.pending,
 		}
 		if a.marks != nil {
 			x.reads = a.marks

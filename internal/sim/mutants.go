@@ -26,6 +26,7 @@ func Mutants() []MutantCase {
 	all = append(append(append(all, storageMutants()...), limitMutants()...),
 		append(newestMutants(), feedMutants()...)...)
 	all = append(all, confirmationMutants()...)
+	all = append(all, pendingMutants()...)
 	all = append(all, splitMutants()...)
 	all = append(all, mergeMutants()...)
 	all = append(all, rollbackMutants()...)

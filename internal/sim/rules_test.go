@@ -92,6 +92,7 @@ func TestRulesHaveMutants(t *testing.T) {
 		"../../partition/view/mutants_test.go", "../recovery/witness/mutants_test.go", "../../test/checkers/endurance/mutants_test.go",
 		"../cli/mutants_test.go", "../expiry/index/sweep/mutants_test.go", "../core/mutants_test.go", "../lifecycle/mutants_test.go",
 		"../transport/route/mutants_test.go", "../resource/overload/mutants_test.go", "../../partition/mutants_story_test.go",
+		"../../client/mutants_test.go",
 	} {
 		for _, m := range regexp.MustCompile(`invariant\.(\w+)[:,]\s`).FindAllStringSubmatch(read(t, tests), -1) {
 			shown[m[1]] = true

@@ -43,6 +43,7 @@ func scenarios() []*Scenario {
 	all = append(all, staleRegions())
 	all = append(all, additionScenarios()...)
 	all = append(all, progressScenarios()...)
+	all = append(all, pendingReads())
 	all = append(all, burstScenarios()...)
 	all = append(all, copyingUnderLocks(), copyingToVoter(), copyingToLaggard())
 	all = append(all, validationScenarios()...)

@@ -25,6 +25,7 @@ type Load struct {
 	Anywhere    float64 // fraction of operations that try a random node first
 	ValueBytes  int     // values are padded to a random size up to this
 	Cross       float64 // fraction of transactions that span partitions
+	Claims      bool    // every attempt of a transaction claims its keys
 
 	copyTimeoutMin ns // if set, the shortest timeout for one attempt
 }

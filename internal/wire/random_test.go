@@ -62,6 +62,7 @@ func randomRequest(rng *rand.Rand) *kv.Request {
 			q.Read.Keys = []kv.Key{}
 		}
 		if rng.IntN(2) == 0 {
+			q.Read.Pending, q.Read.Newest = q.Read.Newest, false // a claim cannot have Newest
 			if q.Read.Claim = kv.Age(randomID(rng)); rng.IntN(2) == 0 {
 				q.Read.Protect = &kv.Protection{
 					Reads: []kv.ReadMark{{Key: kv.Key("r")}}, Spans: []kv.Span{{Start: kv.Key("a"), End: kv.Key("b")}},

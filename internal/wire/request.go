@@ -54,7 +54,7 @@ const (
 	readFollower = 2
 	readClaim    = 4 // the kv.Age in Read.Claim follows
 	// The first release does not know the following flags, and rejects the request.
-	readNewest    = 8
+	readNewest    = 8  // with readClaim, it stands for Read.Pending
 	readUnchanged = 16 // the Read.Unchanged timestamp follows
 	readProtect   = 32 // Read.Protect follows the age; unknown before release 0.4.0
 	readExtend    = 64 // Protection.Extend is set; unknown before release 0.5.0
@@ -127,8 +127,9 @@ func appendRead(b []byte, q *kv.Read) []byte {
 	case q.Stale != kv.Stale{} || !q.Claim.IsZero() || q.Newest || q.Unchanged != 0 || q.Until != 0:
 		b = append(b, partReadStale,
 			flag(q.Stamped, readStamped)|flag(q.Follower, readFollower)|flag(!q.Claim.IsZero(), readClaim)|
-				flag(q.Newest, readNewest)|flag(q.Unchanged != 0, readUnchanged)|flag(q.Protect != nil, readProtect)|
-				flag(q.Protect != nil && q.Protect.Extend, readExtend)|flag(q.Until != 0, readUntil))
+				flag(q.Newest || q.Pending, readNewest)|flag(q.Unchanged != 0, readUnchanged)|
+				flag(q.Protect != nil, readProtect)|flag(q.Protect != nil && q.Protect.Extend, readExtend)|
+				flag(q.Until != 0, readUntil))
 		b = appendTimestamp(b, q.NotBefore)
 		if !q.Claim.IsZero() {
 			b = append(b, q.Claim[:]...)
@@ -302,7 +303,8 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 		}
 		op.read.Stamped = flags&readStamped != 0
 		op.read.Follower = flags&readFollower != 0
-		op.read.Newest = flags&readNewest != 0
+		op.read.Newest = flags&(readNewest|readClaim) == readNewest
+		op.read.Pending = flags&(readNewest|readClaim) == readNewest|readClaim
 		op.read.NotBefore = r.timestamp()
 		if flags&readClaim != 0 {
 			op.read.Claim = r.age()

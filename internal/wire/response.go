@@ -28,7 +28,8 @@ const (
 	moreRevisioned = 1
 	moreChanges    = 2
 	moreLifetimes  = 4 // for each row: 0, or 1 and its lifetime
-	moreFlagsAll   = moreRevisioned | moreChanges | moreLifetimes
+	morePending    = 8 // has no field
+	moreFlagsAll   = moreRevisioned | moreChanges | moreLifetimes | morePending
 )
 
 // AppendResponse appends a response frame. Response.Observed is sent in the batch header instead.
@@ -76,7 +77,7 @@ func appendResponse(b []byte, a *kv.Response, long *LongResponse) []byte {
 // appendMore appends the second flags byte and its fields, if the response has any.
 func appendMore(b []byte, a *kv.Response, long *LongResponse) []byte {
 	more := flag(a.Revisioned != nil, moreRevisioned) | flag(len(a.Changes) > 0, moreChanges) |
-		flag(hasLifetimes(a.Rows), moreLifetimes)
+		flag(hasLifetimes(a.Rows), moreLifetimes) | flag(a.Pending, morePending)
 	if more == 0 {
 		return b
 	}
@@ -98,6 +99,7 @@ func decodeMore(r *reader, a *kv.Response) {
 	if more == 0 {
 		r.fail() // the second flags byte must be omitted if it is zero
 	}
+	a.Pending = more&morePending != 0
 	if more&moreRevisioned != 0 {
 		a.Revisioned = decodeRevisedAnswer(r)
 	}

@@ -46,6 +46,8 @@ type Task struct {
 	// Candidates lists the committed locks that this read may have to treat as versions, in key
 	// order (see SetCandidates).
 	Candidates []Candidate
+	// Pending holds the versions that a Read returns instead of those in the engine, by key (rule F17).
+	Pending map[string]mvcc.Version
 
 	Clock *Clock // by which TTLs end; may be nil
 	// Unswept, if set, is a lower bound on the ends of the overdue keys that a Scan or an Evaluation must look for.
@@ -263,22 +265,14 @@ func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 		return &Result{Err: err}
 	}
 	resp := &kv.Response{Timestamp: t.At, Found: make([]bool, len(t.Read.Keys)), Term: t.Term, Observed: t.Observed}
+	resp.Pending = t.Pending != nil
 	var newest kv.Timestamp // newest version encountered, including tombstones
 	var due []kv.Key
 	kept := 0
 	for i, k := range t.Read.Keys {
-		v, ok, err := view.Get(k, t.At)
+		v, ok, err := t.version(view, r, k)
 		if err != nil {
 			return Failed(err)
-		}
-		if len(t.Candidates) > 0 {
-			c, err := t.candidate(r, k, v, ok)
-			if err != nil {
-				return Failed(err)
-			}
-			if c != nil {
-				v, ok = *c, true
-			}
 		}
 		if t.At == txn.Strong {
 			resp.Timestamp = v.Timestamp
@@ -312,6 +306,22 @@ func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 		return t.setValidity(resp, newest, view)
 	}
 	return &Result{Response: resp}
+}
+
+// version returns the version of a key that a Read sees, which may be a tombstone.
+func (t *Task) version(view versions, r *mvcc.Reader, k kv.Key) (mvcc.Version, bool, error) {
+	if v, ok := t.Pending[string(k)]; ok {
+		return v, true, nil
+	}
+	v, ok, err := view.Get(k, t.At)
+	if err != nil || len(t.Candidates) == 0 {
+		return v, ok, err
+	}
+	c, err := t.candidate(r, k, v, ok)
+	if c != nil {
+		return *c, true, nil
+	}
+	return v, ok, err
 }
 
 func (t *Task) executeScan(r *mvcc.Reader) *Result {

@@ -38,17 +38,14 @@ func (s KV) view(ctx context.Context, fn func(context.Context, *client.Snapshot)
 func (in Input) newOrder(ctx context.Context, tx *client.Tx) (int, error) {
 	w, d, c := in.Warehouse, in.District, in.Customer.ID
 	next, home, area, buyer := nextOrder.row(w, d), warehouse.row(w), district.row(w, d), customer.row(w, d, c)
-	// Order numbers have no gaps, so the orders of a district must take turns.
-	if _, err := tx.GetForUpdate(ctx, next.key()); err != nil {
-		return 0, err
-	}
 	var items, stocks, infos []*Row
 	for _, l := range in.Lines {
 		items = append(items, item.row(l.Item))
 		stocks = append(stocks, stock.row(l.Supplier, l.Item))
 		infos = append(infos, stockInfo.row(l.Supplier, l.Item))
 	}
-	if err := read(ctx, tx, slices.Concat([]*Row{next, home, area, buyer}, items, stocks, infos)...); err != nil {
+	// Order numbers have no gaps, so the orders of a district must take turns.
+	if err := read(ctx, claimingFirst{tx}, slices.Concat([]*Row{next, home, area, buyer}, items, stocks, infos)...); err != nil {
 		return 0, err
 	}
 	o, sum := next.Values[0], 0
@@ -70,6 +67,13 @@ func (in Input) newOrder(ctx context.Context, tx *client.Tx) (int, error) {
 		sum += amount
 	}
 	return Total(sum, buyer.Values[customerDiscount], home.Values[0]+area.Values[0]), nil
+}
+
+// claimingFirst is a transaction whose GetMany claims its first key.
+type claimingFirst struct{ *client.Tx }
+
+func (t claimingFirst) GetMany(ctx context.Context, keys ...[]byte) ([]client.Pair, error) {
+	return t.GetManyForUpdate(ctx, keys[:1], keys[1:]...)
 }
 
 // find returns the key columns of the customer.

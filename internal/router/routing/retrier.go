@@ -32,6 +32,9 @@ type Op struct {
 	Named bool
 	// FirstID is the ID of a commit's first attempt. If it is zero, a random ID is used.
 	FirstID kv.TxID
+	// Follows, if set, is the only leadership that may execute the commit, which has read pending versions
+	// there (rule F18). Otherwise the commit fails with Conflict.
+	Follows Leadership
 	// Split allows the keys of a commit to span several partitions, in which case it is sent with
 	// Parts. The commit must have a write, and Key is the key of the first write. Without Split,
 	// such a commit fails with WrongPartition.
@@ -47,6 +50,12 @@ type Op struct {
 	Own kv.NodeID
 	// Kept means that the recipient may retain the Request even after the Retrier is reused.
 	Kept bool
+}
+
+// Leadership identifies one term of one partition.
+type Leadership struct {
+	Partition kv.PartitionID
+	Term      kv.Term
 }
 
 // Inside returns a key in the request's keyspace. Key itself may lie outside, because the end key
@@ -210,6 +219,9 @@ func (c *Retrier) route() Action {
 	case split && !c.attempt.maybeExecuted:
 		c.resetAttempt() // every send was rejected, so the ID was never executed
 	}
+	if c.leavesLeadership(location) {
+		return c.fail(PendingLost(c.op.Key))
+	}
 	if !c.fits(location) {
 		e := kv.Error{Kind: kv.WrongPartition, Descriptors: []*kv.Descriptor{location.Descriptor}}
 		return c.end(e.WithMessage("keys span several partitions").WithRemedy("; split the request"))
@@ -240,6 +252,20 @@ func (c *Retrier) route() Action {
 	c.attempt.inFlight = true
 	c.stats.Sends++
 	return Action{Kind: Send, Node: c.node, Request: c.req}
+}
+
+// leavesLeadership reports whether a commit would get its next ID for another leadership than Op.Follows.
+// A commit that has an ID stays tied to its term, and must find out its outcome.
+func (c *Retrier) leavesLeadership(p *Location) bool {
+	follows := c.op.Follows
+	return follows != Leadership{} && c.attempt.commit == nil && follows != Leadership{p.Descriptor.Partition, p.Term}
+}
+
+// PendingLost returns the error for an attempt that has read pending versions, which may not have committed.
+func PendingLost(key kv.Key) *kv.Error {
+	e := kv.Error{Kind: kv.Conflict, Key: key}
+	return e.WithMessage("its partition's leader has changed since the transaction read it").
+		WithRemedy("; run the transaction again")
 }
 
 // checkAttempt asserts that the next send of a commit carries the ID, as-of timestamp and term of its
