@@ -3,7 +3,6 @@ package orders
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,22 +18,36 @@ const prefix = "order-entry/"
 // Splits returns the keys that give the items and each warehouse a partition of a range keyspace.
 func (s Size) Splits() (keys [][]byte) {
 	for w := range s.Warehouses {
-		keys = append(keys, fmt.Appendf(nil, "%s%04d", prefix, w+1))
+		keys = append(keys, appendWarehouse(nil, w+1))
 	}
 	return keys
 }
 
-// key returns the row's key, or a prefix of keys if r.Key is incomplete.
-func (r *Row) key() []byte {
+// key returns the row's key, or a prefix of keys if r.Key is incomplete. It is inlined, so a key that
+// the caller does not keep stays on the stack.
+func (r *Row) key() []byte { return r.appendKey(make([]byte, 0, 64)) }
+
+func (r *Row) appendKey(b []byte) []byte {
 	w, rest := 0, r.Key
 	if r.Table != item {
 		w, rest = r.Key[0], r.Key[1:]
 	}
-	key := fmt.Appendf(make([]byte, 0, 64), "%s%04d/%s", prefix, w, Tables[r.Table].Name)
+	b = append(appendWarehouse(b, w), '/')
+	b = append(b, Tables[r.Table].Name...)
 	for _, n := range rest {
-		key = fmt.Appendf(key, "/%08d", n)
+		b = appendPadded(append(b, '/'), n, "00000000")
 	}
-	return key
+	return b
+}
+
+func appendWarehouse(b []byte, w int) []byte { return appendPadded(append(b, prefix...), w, "0000") }
+
+// appendPadded appends a number that is not negative, with leading zeros up to the length of zeros.
+// Package fmt would take a tenth of the client's CPU time.
+func appendPadded(b []byte, n int, zeros string) []byte {
+	digits := strconv.AppendInt(make([]byte, 0, 20), int64(n), 10)
+	b = append(b, zeros[min(len(digits), len(zeros)):]...)
+	return append(b, digits...)
 }
 
 // value joins the numbers and the text with spaces. A single number is thus a valid operand of Add.

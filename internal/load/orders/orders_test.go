@@ -80,6 +80,20 @@ func TestCheckFindsPlantedInconsistencies(t *testing.T) {
 	}
 }
 
+func TestKeys(t *testing.T) {
+	for want, got := range map[string][]byte{
+		"order-entry/0000/item/00000007":                           item.row(7).key(),
+		"order-entry/0012/warehouse":                               warehouse.row(12).key(),
+		"order-entry/0001/order_line/00000010/00000000":            orderLine.row(1, 10, 0).key(),
+		"order-entry/12345/order_line/00000001/123456789/00000015": orderLine.row(12345, 1, 123456789, 15).key(),
+		"order-entry/0002":                                         tiny.Splits()[1],
+	} {
+		if string(got) != want {
+			t.Errorf("key %q, want %q", got, want)
+		}
+	}
+}
+
 func TestMix(t *testing.T) {
 	const draws = 100_000
 	var kinds [StockLevel + 1]int
