@@ -155,3 +155,19 @@ func TestClaimAndReadTakeOneRequest(t *testing.T) {
 		t.Errorf("a read and a commit took %d requests", done.Stats.RPCs)
 	}
 }
+
+func TestPanicDoesNotRestOnLostVersion(t *testing.T) {
+	for commits, want := range map[bool]string{true: "new", false: "old"} {
+		_, c := pendingOnce(t, commits)
+		func() {
+			defer func() {
+				if got := recover(); got != want {
+					t.Errorf("Update panics with %v, want %s", got, want)
+				}
+			}()
+			_, _ = c.Update(t.Context(), func(ctx context.Context, tx *client.Tx) error {
+				panic(string(must[client.Pair](t)(tx.GetForUpdate(ctx, []byte("a"))).Value))
+			})
+		}()
+	}
+}

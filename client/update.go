@@ -25,7 +25,7 @@ const (
 // that names the key (see WithLogger).
 //
 // For a contended key, fn may see a write that is still being committed. If a failure then loses that
-// write, Update discards the attempt with its error, and calls fn again.
+// write, Update discards the attempt with its error or panic, and calls fn again.
 //
 // If fn returns an error, the transaction is rolled back and the error is returned unchanged. A
 // panic also rolls back, and is propagated. If the context ends before the outcome of the commit is
@@ -165,7 +165,16 @@ func (r *run) try(
 	defer tx.view.close()
 	defer func() {
 		tx.close()
-		if !returned {
+		if returned {
+			return
+		}
+		// A panic is a result too (rule F18). Recovering only if it is void preserves the stack of others.
+		if lost := tx.view.confirm(whole); lost != nil && recover() != nil {
+			done, err = Commit{ID: tx.id}, tx.commitError(lost)
+			if lost.Kind == kv.Conflict {
+				why = lost
+			}
+		} else {
 			_, _ = r.end(whole, tx.attempt, Commit{ID: tx.id}, errPanicked) // only to notify the hooks
 		}
 	}()

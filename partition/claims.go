@@ -43,6 +43,9 @@ type claim struct {
 // claimBytesMax limits the memory of a leader's claims, which outlive their requests.
 const claimBytesMax = 16 << 20
 
+// pendingBytesMax limits the pending values that one read copies. It waits for the others.
+const pendingBytesMax = 64 << 10
+
 // add makes a read wait until its transaction has claimed the keys. The read gets its timestamp only
 // after that.
 func (ks *claims) add(r *read, id RequestID) {
