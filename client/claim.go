@@ -77,14 +77,17 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key, n int) T
 	if len(keys) == 0 {
 		return 0
 	}
-	others := slices.DeleteFunc(slices.Clone(asked[n:]), func(k kv.Key) bool {
-		_, claimed := slices.BinarySearchFunc(keys, k, compareKeys)
-		return claimed
-	})
 	from := v.from(0)
 	from.Claim = c.age
-	// Without keys to return, the caller's next step would only have to confirm the versions.
-	from.Pending = c.readsPending && len(asked) > 0 && v.router.ClusterVersion() >= kv.VersionSafeDefaults
+	var others []kv.Key
+	if v.router.ClusterVersion() >= kv.VersionSafeDefaults { // older nodes demand a write grant for others too
+		others = slices.DeleteFunc(slices.Clone(asked[n:]), func(k kv.Key) bool {
+			_, claimed := slices.BinarySearchFunc(keys, k, compareKeys)
+			return claimed
+		})
+		// Without keys to return, the caller's next step would only have to confirm the versions.
+		from.Pending = c.readsPending && len(asked) > 0
+	}
 	read, err := v.router.ReadClaimed(ctx, keys, others, from, v.meter)
 	if err != nil {
 		return 0

@@ -171,3 +171,15 @@ func TestPanicDoesNotRestOnLostVersion(t *testing.T) {
 		}()
 	}
 }
+
+// A node of cluster version 12 demands a write grant for every key of a read that claims some.
+func TestOlderNodesGetOnlyClaimedKeysInAClaim(t *testing.T) {
+	_, c, reads := claiming(t)
+	update(t, c, func(ctx context.Context, tx *client.Tx) error {
+		_, err := tx.GetManyForUpdate(ctx, [][]byte{[]byte("a")}, []byte("b"))
+		return err
+	})
+	if got := reads(); got != "[a! b]" {
+		t.Errorf("the reads are %s", got)
+	}
+}
