@@ -53,11 +53,11 @@ type forUpdate struct {
 
 // claim claims keys if the view has no timestamp yet (at is 0), and returns the timestamp to read
 // at, which may still be 0. asked lists the keys about to be read, of which the caller wants to claim
-// the first n. If claiming fails, the reads proceed without claims.
-func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key, n int) Timestamp {
+// the first n. After an error, the reads may proceed without claims.
+func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key, n int) (Timestamp, *kv.Error) {
 	c := &v.claims
 	if at != 0 || c.age.IsZero() {
-		return at
+		return at, nil
 	}
 	c.found = nil // discard the results of an earlier read that failed
 	began := time.Now()
@@ -66,7 +66,7 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key, n int) T
 		c.protected = err == nil
 		if c.protected {
 			v.noteClaimed(nil, began)
-			return at
+			return at, nil
 		}
 	}
 	contested := c.keys
@@ -75,7 +75,7 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key, n int) T
 	}
 	keys := distinct(slices.Concat(contested, asked[:n]))
 	if len(keys) == 0 {
-		return 0
+		return 0, nil
 	}
 	from := v.from(0)
 	from.Claim = c.age
@@ -90,7 +90,7 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key, n int) T
 	}
 	read, err := v.router.ReadClaimed(ctx, keys, others, from, v.meter)
 	if err != nil {
-		return 0
+		return 0, err
 	}
 	v.noteClaimed(keys, began)
 	c.found = make(map[string]seen, len(read.Keys))
@@ -101,7 +101,7 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key, n int) T
 	if read.Pending != (routing.Leadership{}) {
 		c.unconfirmed.Store(&read)
 	}
-	return read.At
+	return read.At, nil
 }
 
 func compareKeys(a, b kv.Key) int { return bytes.Compare(a, b) }

@@ -14,7 +14,7 @@ func TestClaimsOfAFailedReadAreForgotten(t *testing.T) {
 	key := kv.Key("k")
 	v := newView(&Client{shared: &shared{}}, nil, 0)
 	v.claims = claims{age: kv.Age{1}, hot: &hot{}, found: map[string]seen{string(key): {version: 7, found: true}}}
-	if at := v.claim(t.Context(), 0, []kv.Key{key}, 0); at != 0 {
+	if at, _ := v.claim(t.Context(), 0, []kv.Key{key}, 0); at != 0 {
 		t.Errorf("claimed at %d; there is nothing to claim", at)
 	}
 	if s, ok := v.claims.found[string(key)]; ok {

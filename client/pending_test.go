@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
@@ -181,5 +183,19 @@ func TestOlderNodesGetOnlyClaimedKeysInAClaim(t *testing.T) {
 	})
 	if got := reads(); got != "[a! b]" {
 		t.Errorf("the reads are %s", got)
+	}
+}
+
+func TestClaimThatTimesOutReportsTheCause(t *testing.T) {
+	w, c := pendingOnce(t, true)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	w.do(func() { w.fault = func(*node, *kv.Request) fault { return unavailable } })
+	_, err := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+		_, err := tx.GetForUpdate(ctx, []byte("a"))
+		return err
+	})
+	if !strings.Contains(fmt.Sprint(err), "overloaded") {
+		t.Errorf("the error lacks the leader's refusal: %v", err)
 	}
 }

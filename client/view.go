@@ -234,7 +234,10 @@ func (v *view) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, u for
 // getAt reads keys into all and returns the read timestamp, which is newly allocated if at is 0.
 // Keys that were read while claiming are not fetched again.
 func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, u forUpdate, all []seen) (Timestamp, *kv.Error) {
-	at = v.claim(ctx, at, full, u.keys)
+	at, err := v.claim(ctx, at, full, u.keys)
+	if err != nil && u.keys > 0 && (err.Kind == kv.Timeout || err.Late) {
+		return 0, err // the read below would claim the keys again, and wait as long
+	}
 	if v.claims.protected {
 		u = forUpdate{} // another claim would replace those that overlap it
 	}
@@ -251,7 +254,7 @@ func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, u forUpda
 			others = append(others, i)
 		}
 	}
-	at, err := v.fetchSome(ctx, at, full, claimed, u.age, all)
+	at, err = v.fetchSome(ctx, at, full, claimed, u.age, all)
 	if err != nil {
 		return 0, err
 	}
@@ -335,7 +338,8 @@ func (v *view) scan(ctx context.Context, q router.ScanQuery) (*rows, *kv.Error) 
 		if err != nil {
 			return 0, err
 		}
-		q.From = v.from(v.claim(ctx, at, nil, 0))
+		at, _ = v.claim(ctx, at, nil, 0)
+		q.From = v.from(at)
 		q.Lifetimes = wanted.Lifetimes
 		r.scan = v.router.Scan(ctx, q)
 		r.next, r.more, err = r.scan.Next()
@@ -369,7 +373,7 @@ func (v *view) fixTimestamp(ctx context.Context, keyspace string) *kv.Error {
 		return err
 	}
 	return v.read(ctx, func(at Timestamp) (Timestamp, *kv.Error) {
-		at = v.claim(ctx, at, nil, 0) // a transaction can claim only before it has a timestamp
+		at, _ = v.claim(ctx, at, nil, 0) // a transaction can claim only before it has a timestamp
 		if at == 0 && v.router.IsUser() {
 			return v.router.NewTimestamp(ctx, ks, v.meter)
 		}
