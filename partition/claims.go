@@ -141,12 +141,14 @@ func (k *claim) takePending(r *read) {
 	if k.ended || !k.guard.Locked() {
 		return
 	}
+	room := pendingBytesMax
 	r.keys = slices.DeleteFunc(slices.Clone(r.keys), func(key kv.Key) bool {
 		p, ok := k.in.table.Newest(key)
 		// Only a read of the engine checks whether a lifetime has ended.
-		if !ok || !k.writes(key) || p.Timestamp > r.at || !p.Life.IsZero() {
+		if !ok || !k.writes(key) || p.Timestamp > r.at || !p.Life.IsZero() || len(p.Value) > room {
 			return false
 		}
+		room -= len(p.Value)
 		if r.task.Pending == nil {
 			r.task.Pending = map[string]mvcc.Version{}
 		}
