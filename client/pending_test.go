@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
@@ -153,5 +155,47 @@ func TestClaimAndReadTakeOneRequest(t *testing.T) {
 	})
 	if done.Stats.RPCs != 2 {
 		t.Errorf("a read and a commit took %d requests", done.Stats.RPCs)
+	}
+}
+
+func TestPanicDoesNotRestOnLostVersion(t *testing.T) {
+	for commits, want := range map[bool]string{true: "new", false: "old"} {
+		_, c := pendingOnce(t, commits)
+		func() {
+			defer func() {
+				if got := recover(); got != want {
+					t.Errorf("Update panics with %v, want %s", got, want)
+				}
+			}()
+			_, _ = c.Update(t.Context(), func(ctx context.Context, tx *client.Tx) error {
+				panic(string(must[client.Pair](t)(tx.GetForUpdate(ctx, []byte("a"))).Value))
+			})
+		}()
+	}
+}
+
+// A node of cluster version 12 demands a write grant for every key of a read that claims some.
+func TestOlderNodesGetOnlyClaimedKeysInAClaim(t *testing.T) {
+	_, c, reads := claiming(t)
+	update(t, c, func(ctx context.Context, tx *client.Tx) error {
+		_, err := tx.GetManyForUpdate(ctx, [][]byte{[]byte("a")}, []byte("b"))
+		return err
+	})
+	if got := reads(); got != "[a! b]" {
+		t.Errorf("the reads are %s", got)
+	}
+}
+
+func TestClaimThatTimesOutReportsTheCause(t *testing.T) {
+	w, c := pendingOnce(t, true)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	w.do(func() { w.fault = func(*node, *kv.Request) fault { return unavailable } })
+	_, err := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+		_, err := tx.GetForUpdate(ctx, []byte("a"))
+		return err
+	})
+	if !strings.Contains(fmt.Sprint(err), "overloaded") {
+		t.Errorf("the error lacks the leader's refusal: %v", err)
 	}
 }
