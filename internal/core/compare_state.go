@@ -197,7 +197,7 @@ func (cr *comparisonRecords) judge(d *kv.Descriptor, sums map[kv.ReplicaID]uint6
 		for _, sum := range distinct {
 			parts = append(parts, fmt.Sprint(nodes[sum]))
 		}
-		a.text = fmt.Sprintf("nodes %s have diverged, and no majority of the %d voters agrees, so nothing is deleted; start any node that is down, or see docs/operate/replica-checks.md",
+		a.text = fmt.Sprintf("nodes %s have diverged, and no majority of the %d voters agrees, so nothing is deleted; start any node that is down, or see docs/operate/troubleshoot.md#replicas-differ",
 			strings.Join(parts, " and "), voters(d))
 	}
 	a.text = fmt.Sprintf("checksum mismatch: the replicas of partition %d differ: %s", d.Partition, a.text)

@@ -47,7 +47,7 @@ func TestFlagReferenceIsCurrent(t *testing.T) {
 	start, _ := helpOf(t, "start")
 	var page strings.Builder
 	fmt.Fprintf(&page, "# Flags of kvd start\n\n"+
-		"[Going to production](production.md#settings) says when to change these settings. "+
+		"[Deploy](deploy.md#settings) says when to change these settings. "+
 		"`kvd etcd` takes [etcd's flags](../etcd/flags.md), and the other commands list theirs with `--help`.\n\n"+
 		"```\n%s\n```\n", start.Long)
 	for _, g := range flagGroups {

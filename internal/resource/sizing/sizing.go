@@ -1,7 +1,7 @@
 // Package sizing derives a node's default sizes from its memory, its CPUs and its limit on open files,
 // and from its stored data how much of them it uses.
 // The functions are pure, so that tests cover machines that they do not run on.
-// docs/operate/operating.md has a table of the results.
+// docs/design/memory.md has the rules, and kvd config print shows the results.
 package sizing
 
 const (

@@ -23,7 +23,7 @@ import (
 // guides lists the pages whose commands need a running cluster, and whose Go code is in
 // snippets_test.go.
 var guides = []string{
-	"docs/concepts.md", "docs/build/data-modeling.md", "docs/build/watches.md", "docs/build/leases.md", "docs/operate/troubleshooting.md",
+	"docs/concepts.md", "docs/build/data-modeling.md", "docs/build/watches.md", "docs/build/leases.md", "docs/operate/troubleshoot.md",
 }
 
 func must(t *testing.T, err error) {
@@ -67,9 +67,9 @@ func TestGuideCommands(t *testing.T) {
 	}
 }
 
-// TestProductionPage runs the commands of docs/operate/production.md, which start their own nodes.
-func TestProductionPage(t *testing.T) {
-	text, s := page(t, "docs/operate/production.md")
+// TestDeployPage runs the commands of docs/operate/deploy.md, which start their own nodes.
+func TestDeployPage(t *testing.T) {
+	text, s := page(t, "docs/operate/deploy.md")
 	s.runAll(s.relocate(text))
 }
 

@@ -77,7 +77,7 @@ func (g *guest) testSystemd(t *testing.T) {
 	})
 }
 
-// expectGibibyte checks that a running node has the budget that docs/operate/operating.md gives for
+// expectGibibyte checks that a running node has the budget that docs/operate/run.md gives for
 // a memory limit of 1 GiB.
 func (g *guest) expectGibibyte(t *testing.T, host string) {
 	t.Helper()

@@ -119,7 +119,7 @@ func TestDivergedFollowerAndCoreAreRebuiltUnlessTurnedOff(t *testing.T) {
 }
 
 // TestDivergenceWithoutMajorityWaitsForTheOperator ends with the procedure of
-// docs/operate/replica-checks.md.
+// docs/operate/troubleshoot.md#replicas-differ.
 func TestDivergenceWithoutMajorityWaitsForTheOperator(t *testing.T) {
 	t.Parallel()
 	c := cluster.Start(t, 4, "--compare-interval", "off")
