@@ -16,7 +16,7 @@ number='(0|[1-9][0-9]*)'
 [[ $IMAGE =~ ^([a-z0-9.-]+:[0-9]+/)?[a-z0-9._/-]+$ ]] || refuse "IMAGE must be a repository in lower case, without a tag"
 [[ $PLATFORMS == *linux/* ]] || refuse "the image needs a Linux platform in PLATFORMS"
 for program in buildah helm python3; do
-	command -v $program >/dev/null || refuse "$program is not installed: see docs/operate/packages.md"
+	command -v $program >/dev/null || refuse "$program is not installed: see CONTRIBUTING.md"
 done
 
 work=$(mktemp -d)

@@ -1,5 +1,5 @@
 # Generated from packaging/helm/kvd by packaging/helm/manifests.sh.
-# The continuous backup. It needs the secret "kvd-backup": see docs/operate/packages.md.
+# The continuous backup. It needs the secret "kvd-backup": see docs/operate/kubernetes.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,4 +1,4 @@
-# Three nodes with TLS. They need the secret kvd-certs: see docs/operate/packages.md.
+# Three nodes with TLS. They need the secret kvd-certs: see docs/operate/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# Runs kvd recover on the volume of a stopped node: see docs/operate/packages.md.
+# Runs kvd recover on the volume of a stopped node: see docs/operate/kubernetes.md.
 apiVersion: v1
 kind: Pod
 metadata:

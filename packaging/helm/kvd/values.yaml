@@ -1,4 +1,4 @@
-# The values of the chart. docs/operate/packages.md has the procedures.
+# The values of the chart. docs/operate/kubernetes.md has the procedures.
 
 # The name of the StatefulSet and of the clients' Service. It cannot change later. The default is
 # RELEASE-kvd, or the release's name if that is kvd or ends in -kvd.

@@ -39,7 +39,7 @@ func program(t *testing.T, name string, args ...string) *exec.Cmd {
 func makeCerts(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	for line := range strings.Lines(read(t, repository, "docs/operate/packages.md")) {
+	for line := range strings.Lines(read(t, repository, "docs/operate/kubernetes.md")) {
 		if !strings.HasPrefix(line, "kvd cert ") {
 			continue
 		}

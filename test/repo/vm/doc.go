@@ -1,6 +1,6 @@
 // Package vm runs the systemd units, the container image, the Compose file and the Helm chart in a
-// Debian 12 guest, with the commands of docs/operate/packages.md. QEMU emulates the guest's one CPU.
-// The test sends it shell scripts through a serial port.
+// Debian 12 guest, with the commands of docs/operate/packages.md and docs/operate/kubernetes.md. QEMU
+// emulates the guest's one CPU. The test sends it shell scripts through a serial port.
 //
 // TestVM gives the guest no network device. In TestKubernetes, the guest runs a kubelet, kube-proxy
 // and containerd, and has a disk for each volume. The control plane and CoreDNS run on the host, in

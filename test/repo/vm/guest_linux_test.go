@@ -181,12 +181,12 @@ func (g *guest) fail(t *testing.T, format string, args ...any) {
 // documented returns the commands in the manual that start with the given prefixes.
 func documented(t *testing.T, prefixes ...string) string {
 	t.Helper()
-	manual := read(t, "../../../docs/operate/packages.md")
+	manual := read(t, "../../../docs/operate/packages.md") + read(t, "../../../docs/operate/kubernetes.md")
 	var commands []string
 	for _, prefix := range prefixes {
 		_, rest, ok := strings.Cut(manual, "\n"+prefix)
 		if !ok {
-			t.Fatalf("docs/operate/packages.md has no command that starts with %q", prefix)
+			t.Fatalf("the manual has no command that starts with %q", prefix)
 		}
 		rest, _, _ = strings.Cut(rest, "\n")
 		commands = append(commands, prefix+rest)

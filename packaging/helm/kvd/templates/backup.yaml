@@ -1,7 +1,7 @@
 {{- $name := include "kvd.name" . -}}
 {{- $secret := .Values.backup.secret | default (print $name "-backup") | quote -}}
 {{- if .Values.backup.enabled -}}
-# The continuous backup. It needs the secret {{ $secret }}: see docs/operate/packages.md.
+# The continuous backup. It needs the secret {{ $secret }}: see docs/operate/kubernetes.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
