@@ -1,4 +1,4 @@
-// Package audit writes a node's audit log, whose format docs/operate/sharing.md describes.
+// Package audit writes a node's audit log, whose format docs/format.md describes.
 //
 //	Log.Add ─► a queue of limited size ─► one goroutine ─► JSON lines ─► a file that rotates
 //
