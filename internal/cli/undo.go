@@ -25,10 +25,18 @@ It prints a plan, and writes only with --yes.
 A bound is a version that kvcli printed, or a time such as 2026-11-24T10:00:00Z or -10m. In an etcd
 keyspace it is a revision. If you know the first and the last commit, give them to --since and --until.
 
-Keys whose TTL has elapsed stay deleted, which is no error. A value whose lease has ended cannot return either.
-Keys that were written after the interval, or after their deletion, are skipped.
-Of a key that was deleted more than once, only the last value returns. The undo names the keys of these three
-kinds, and the exit code is then 4. An undo is not atomic. If it is interrupted, run the command that it printed.`
+An undo is not atomic. If it is interrupted, run the command that it printed. The result counts these keys:
+  restored            They get their old value.
+  removed             --all-changes deletes them, because they had no value before the interval, or one
+                      whose TTL or lease has ended.
+  already_done        One later write has reverted them, normally that of an earlier attempt.
+  expired             They stay deleted, because the TTL of the old value has elapsed.
+  skipped             They were written after the interval or, without --all-changes, after their
+                      deletion. They are left alone, even if they are absent again.
+  deleted_repeatedly  The interval deleted them more than once, and only the last deleted value returns.
+  lease_ended         Their old value cannot return, because its lease was revoked or has run out.
+
+The undo names the keys of the last three kinds, and the exit code is then 4.`
 
 // undoSamples is the number of keys that a plan names for each outcome.
 const undoSamples = 5
