@@ -50,6 +50,7 @@ func addSettings(f *pflag.FlagSet) {
 		}
 		f.Var(&flagValue{text: s.def, placeholder: s.example, repeatable: s.isList}, s.key, s.help)
 	}
+	f.Lookup("dev").Hidden = true // it has no effect, and is accepted only so that existing command lines work
 }
 
 // flagValue holds the unparsed value of a setting's flag.

@@ -35,7 +35,7 @@ var flagGroups = []flagGroup{
 	{"Disk", []string{"log-segment-bytes", "log-keep-bytes", "headroom-bytes", "reserve-bytes"}},
 	{
 		"Logging and diagnostics",
-		[]string{"log-level", "log-format", "slow-request", "audit-log", "audit-log-bytes", "audit-reads", "dev"},
+		[]string{"log-level", "log-format", "slow-request", "audit-log", "audit-log-bytes", "audit-reads"},
 	},
 }
 

@@ -38,7 +38,11 @@ func TestEveryFlagIsInOneGroup(t *testing.T) {
 		c.Flags().VisitAll(func(f *pflag.Flag) {
 			exists[f.Name] = true
 			listed := regexp.MustCompile(`(?m)^  (-\w,|   ) --`+f.Name+`[ \[]`).FindAllString(help, -1)
-			if groups[f.Name] != 1 || len(listed) != 1 {
+			want := 1
+			if f.Hidden {
+				want = 0
+			}
+			if groups[f.Name] != want || len(listed) != want {
 				t.Errorf("kvd %s: --%s is in %d groups, and is listed %d times", path, f.Name, groups[f.Name], len(listed))
 			}
 		})
