@@ -17,7 +17,7 @@ const (
 	exitOK          = 0
 	exitError       = 1
 	exitUsage       = 2
-	exitDenied      = 7 // the node must not run on its data directory; see docs/operate/troubleshoot.md#data-directories
+	exitDenied      = 7 // the node must not run on its data directory; see docs/operate/troubleshoot.md
 	exitInterrupted = 130
 )
 
