@@ -185,30 +185,31 @@ func (d *deadRuns) settle(c *claim, x deadRun) {
 	if i < len(d.runs) && d.runs[i].span.Overlaps(x.span) {
 		return
 	}
-	// Merge the two runs that the scan has already passed, but keep the new run separate. A merged
-	// run takes the newer timestamp of the two, and in-flight transactions that read at older
-	// timestamps could not skip it.
-	if c.reverse {
-		d.merge(i)
-	} else {
-		d.merge(i - 2)
-	}
 	x.span = kv.Span{Start: slices.Clone(x.span.Start), End: slices.Clone(x.span.End)}
 	d.insert(x)
 }
 
-// merge joins runs i and i+1 if they are adjacent.
-func (d *deadRuns) merge(i int) {
-	if i < 0 || i+1 >= len(d.runs) || !bytes.Equal(d.runs[i].span.End, d.runs[i+1].span.Start) {
-		return
+// merge joins the adjacent runs in s whose tombstones are all below ts. Newer runs stay separate,
+// because a merged run takes the newest timestamp of its parts, and in-flight transactions that read
+// at older timestamps could not skip it.
+func (d *deadRuns) merge(s kv.Span, ts kv.Timestamp) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for i := d.after(s.Start); i+1 < len(d.runs) && d.runs[i+1].span.Overlaps(s); {
+		a, b := d.runs[i], d.runs[i+1]
+		if max(a.newest, b.newest) >= ts || !bytes.Equal(a.span.End, b.span.Start) {
+			i++
+			continue
+		}
+		d.remove(i)
+		d.remove(i)
+		span := kv.Span{Start: a.span.Start, End: b.span.End}
+		d.insert(deadRun{span, max(a.newest, b.newest), max(a.batch, b.batch), a.keys + b.keys})
 	}
-	a, b := d.remove(i), d.remove(i)
-	span := kv.Span{Start: a.span.Start, End: b.span.End}
-	d.insert(deadRun{span, max(a.newest, b.newest), max(a.batch, b.batch), a.keys + b.keys})
 }
 
-// runDetector observes one pass of a scan, which reads the keys between two cached runs, and adds
-// long sequences of tombstones to deadRuns. The zero value does nothing.
+// runDetector observes the passes of a scan, each of which reads the keys between two cached runs,
+// and adds long sequences of tombstones to deadRuns. The zero value does nothing.
 //
 // A run ends at its last tombstone, so that puts at the tail of an empty queue do not split it. If
 // possible, it starts where the pass starts, so that it is adjacent to the run that the scan has
@@ -216,10 +217,21 @@ func (d *deadRuns) merge(i int) {
 type runDetector struct {
 	runs    *deadRuns
 	reverse bool
-	run     deadRun // the run being collected; until stop, its span reaches the end of the scanned range
+	run     deadRun      // the run being collected; until stop, its span reaches the end of the pass
+	oldest  kv.Timestamp // of the run's tombstones
 	last    kv.Key
 	broken  bool // a possibly live key was seen, so the next tombstone starts a new run
+	gap     bool // the pass lies between two runs, and has seen no key that may be live
 	claim   *claim
+	// aged is a timestamp since which a whole run was deleted, or 0. Few transactions read below it.
+	aged kv.Timestamp
+}
+
+// start begins a pass over span. gap is true if the scan skips a run on both sides of it.
+func (s *runDetector) start(span kv.Span, gap bool) {
+	s.run.span = span
+	s.broken = false
+	s.gap = gap
 }
 
 // dead records a key whose newest version is a tombstone.
@@ -233,6 +245,9 @@ func (s *runDetector) dead(k kv.Key, ts kv.Timestamp) {
 		s.run.span.Start = slices.Clone(k)
 	}
 	s.broken = false
+	if s.run.keys == 0 || ts < s.oldest {
+		s.oldest = ts
+	}
 	s.run.newest = max(s.run.newest, ts)
 	s.last = append(s.last[:0], k...)
 	s.run.keys++
@@ -240,6 +255,7 @@ func (s *runDetector) dead(k kv.Key, ts kv.Timestamp) {
 	// begins between the opening of the view and the claim makes the claim fail.
 	if s.run.keys == s.runs.keysMin {
 		s.runs.lookups.misses.Add(1)
+		s.aged = max(s.aged, s.oldest)
 		s.claim = s.runs.claim(s.run.span, s.reverse, s.run.batch)
 	}
 }
@@ -258,6 +274,26 @@ func (s *runDetector) stop() {
 		s.claim = nil
 	}
 	s.broken = true
+	s.gap = false
 	s.run.keys = 0
 	s.run.newest = 0
+}
+
+// bridge is called before stop if the pass has reached its end. It caches a gap without live keys as a
+// run, however short, so that the runs around it can merge. A gap is left by each key that is deleted
+// after its successors, or that is written into a run.
+func (s *runDetector) bridge() {
+	if !s.gap {
+		return
+	}
+	if s.claim == nil {
+		s.claim = s.runs.claim(s.run.span, s.reverse, s.run.batch)
+	}
+	if s.claim != nil {
+		x := s.run
+		x.keys = max(x.keys, s.runs.keysMin)
+		x.newest = max(x.newest, 1) // the gap may be empty, and cut reserves 0
+		s.runs.settle(s.claim, x)
+		s.claim = nil
+	}
 }

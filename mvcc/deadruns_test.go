@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -35,7 +36,7 @@ func compareWithPlainScan(t testing.TB, r *Reader, rng *rand.Rand, ts kv.Timesta
 	rows, resume, _, err := r.Scan(a)
 	a.Newest = &want
 	plain := scan{it: r.it, a: a, left: ScanExaminedMax}
-	if bad := plain.pass(&Reader{e: &Engine{health: r.e.health, caches: caches{versionCache: &versionCache{}}}, it: r.it}, nil); bad != nil {
+	if bad := plain.pass(&Reader{e: &Engine{health: r.e.health, caches: caches{versionCache: &versionCache{}}}, it: r.it}); bad != nil {
 		t.Error(bad)
 	}
 	r.bounded = true
@@ -164,6 +165,118 @@ func TestQueueHeadStaysShort(t *testing.T) {
 			t.Errorf("with a backlog of %d there are %d runs", backlog, n)
 		}
 		must(t, e.Abandon())
+	}
+}
+
+// testQueue is a queue of the keys from cacheTestKey(0) on, with one commit for each operation.
+type testQueue struct {
+	t  *testing.T
+	e  *Engine
+	ts kv.Timestamp
+}
+
+func (q *testQueue) put(i int) {
+	q.ts++
+	put(q.t, q.e, string(cacheTestKey(i)), q.ts, []byte("job"))
+}
+
+func (q *testQueue) delete(i int) {
+	q.ts++
+	b := q.e.NewBatch()
+	must(q.t, b.Delete(cacheTestKey(i), q.ts, kv.TxID{}))
+	must(q.t, b.Commit())
+}
+
+// head checks that the first item at ts is want, and returns the number of steps, seeks and skipped
+// runs that the scan took.
+func (q *testQueue) head(want int, ts kv.Timestamp, keys int) (steps int) {
+	r, err := q.e.NewReader()
+	must(q.t, err)
+	defer r.Close()
+	skipped := q.e.versionCache.dead.lookups.hits.Load()
+	all := kv.Span{Start: kv.MakeKey(2, nil), End: kv.MakeKey(3, nil)}
+	rows, _, _, err := r.Scan(ScanArgs{Span: all, Timestamp: ts, Keys: keys})
+	if err != nil || len(rows) == 0 || !bytes.Equal(rows[0].Key, cacheTestKey(want)) {
+		q.t.Fatalf("the head is %v, %v; want item %d", rows, err, want)
+	}
+	stats := r.it.Stats()
+	return stats.ForwardStepCount[0] + stats.ForwardSeekCount[0] + int(q.e.versionCache.dead.lookups.hits.Load()-skipped)
+}
+
+// TestQueueHeadStaysShortDespiteGaps takes items in patterns that leave a few tombstones between two
+// runs. The cost of a take must not grow with the number of items taken before.
+func TestQueueHeadStaysShortDespiteGaps(t *testing.T) {
+	const rounds, items = 60, 2 * deadRunKeysMin // items in a round
+	// Each pattern has the items from first on, and one more, and must delete all but that one.
+	for name, take := range map[string]func(q *testQueue, first int){
+		"one consumer is slow": func(q *testQueue, first int) {
+			for i := first + 1; i < first+items; i++ {
+				q.delete(i)
+				q.head(first, q.ts, 2)
+			}
+			q.delete(first)
+		},
+		"an item is put back": func(q *testQueue, first int) {
+			for i := first; i < first+items; i++ {
+				q.head(i, q.ts, 1)
+				q.delete(i)
+			}
+			q.put(first)
+			q.head(first, q.ts, 1)
+			q.delete(first)
+		},
+		"the keys were used before": func(q *testQueue, first int) {
+			for i := first; i < first+items; i++ {
+				q.head(i, q.ts, 1)
+				q.delete(i)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			q := &testQueue{t: t, e: openTest(t, Options{FS: NewMemFS()})}
+			defer q.e.Abandon()
+			if name == "the keys were used before" {
+				for i := range (rounds + 2) * items {
+					q.delete(i)
+				}
+			}
+			q.put(0)
+			for first := 0; first < rounds*items; first += items {
+				q.head(first, q.ts, items) // as a listing of the queue would
+				for i := range items {
+					q.put(first + i + 1)
+				}
+				take(q, first)
+				q.head(first+items, q.ts, 1)
+			}
+			q.put(rounds*items + 1)
+			if steps := q.head(rounds*items, q.ts, 1); steps > 3*deadRunKeysMin/2 {
+				t.Errorf("a take needs %d steps, with %d runs", steps, len(q.e.versionCache.dead.runs))
+			}
+		})
+	}
+}
+
+// TestRecentGapStaysSeparate checks that a transaction can still skip the older runs after a key
+// between them was deleted above its timestamp.
+func TestRecentGapStaysSeparate(t *testing.T) {
+	const items = 20 * deadRunKeysMin
+	q := &testQueue{t: t, e: openTest(t, Options{FS: NewMemFS()})}
+	defer q.e.Abandon()
+	slow := []int{items / 2, items * 3 / 4, items}
+	for i := range items + 1 {
+		q.put(i)
+		if !slices.Contains(slow, i) {
+			q.delete(i)
+		}
+	}
+	start := q.ts
+	q.head(slow[0], start, len(slow))
+	q.delete(slow[0])
+	q.delete(slow[1])
+	q.head(items, q.ts, 1)
+	if steps := q.head(slow[0], start, 1); steps > deadRunKeysMin {
+		t.Errorf("the older scan needs %d steps", steps)
 	}
 }
 

@@ -22,6 +22,7 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.DeadRunKept:    deadRunsHideNothing,
 	invariant.DeadRunTooNew:  deadRunsHideNothing,
 	invariant.DeadRunLate:    deadRunsHideNothing,
+	invariant.DeadRunBridged: deadRunsHideNothing,
 	invariant.DeadRunWritten: writesDuringAScan,
 
 	invariant.BacklogStale: backlogsChangeNoPage,

@@ -89,26 +89,32 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 	if a.After != 0 || len(a.Span.Start) == 0 || len(a.Span.End) == 0 || runs.keysMin == 0 {
 		runs = nil
 	}
-	for left := a.Span; ; {
+	s.runDetector = runDetector{runs: runs, reverse: a.Reverse, run: deadRun{batch: r.lastBatch}}
+	for left, first := a.Span, true; ; first = false {
 		r.e.opts.Interleave.At(interleave.Reading)
 		var skipped kv.Timestamp
 		if runs != nil {
 			s.a.Span, left, skipped = runs.cut(left, a.Reverse, r.lastBatch, a.Timestamp)
+			s.runDetector.start(s.a.Span, !first && skipped != 0)
 		}
-		if err := s.pass(r, runs); err != nil {
+		if err := s.pass(r); err != nil {
 			return nil, nil, 0, err
 		}
 		if skipped == 0 || s.resume != nil {
-			return s.rows, s.resume, s.count, nil
+			break
 		}
 		runs.lookups.hits.Add(1)
 		// The page depends on the skipped tombstones just as if it had read them.
 		s.observe(skipped)
 	}
+	if s.runDetector.aged != 0 {
+		runs.merge(a.Span, s.runDetector.aged)
+	}
+	return s.rows, s.resume, s.count, nil
 }
 
 // pass reads s.a.Span until it is exhausted or the page is full.
-func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
+func (s *scan) pass(r *Reader) (err error) {
 	if s.a.Span.IsEmpty() {
 		return nil
 	}
@@ -122,7 +128,6 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 		}
 		defer r.closeIterator(s.it)
 	}
-	s.runDetector = runDetector{runs: runs, reverse: s.a.Reverse, run: deadRun{span: s.a.Span, batch: r.lastBatch}}
 	if s.a.Reverse {
 		err = s.reverse()
 	} else {
@@ -132,6 +137,9 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 		err = wrapError("scanning", s.it.Error())
 	}
 	r.e.opts.Interleave.At(interleave.Reading)
+	if err == nil && s.resume == nil {
+		s.runDetector.bridge()
+	}
 	s.runDetector.stop()
 	return err
 }
