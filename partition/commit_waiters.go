@@ -12,6 +12,13 @@ func (cs *commits) respondToOutcomeWaiters(c *commit) {
 	c.outcomeWaiters = nil
 }
 
+func (cs *commits) respondAbortedToOutcomeWaiters(c *commit, err *kv.Error) {
+	for t := c.outcomeWaiters; t != nil; t = t.Duplicate {
+		cs.outcomes.respondAborted(t, err)
+	}
+	c.outcomeWaiters = nil
+}
+
 // respondToAll sends a success response to every request that waits for the commit.
 func (cs *commits) respondToAll(c *commit) {
 	var res results

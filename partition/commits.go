@@ -19,7 +19,7 @@ type commits struct {
 	feeds    *feeds
 }
 
-// phase is the progress of a commit. It only increases, unless a validation starts over.
+// phase is the progress of a commit. It only increases, unless the commit starts over (rules C5c, K7).
 type phase uint8
 
 const (
@@ -217,6 +217,7 @@ func (c *commit) rejectOnValue(f *failure) {
 			c.in.reveal(t, err)
 		}
 	}
+	c.in.respondAbortedToOutcomeWaiters(c, err)
 }
 
 // reveal responds with an error that reveals a key's value. It is served like a strong read of the
@@ -250,9 +251,6 @@ func (c *commit) ready() {
 		c.coordination.ready()
 		return
 	}
-	if sums := c.sums(); sums != nil {
-		c.results = &results{sums: sums}
-	}
 	c.in.requestTimestamp(c)
 }
 
@@ -271,6 +269,14 @@ func (cs *commits) requestTimestamp(c *commit) {
 }
 
 func (c *commit) timestampReceived(ts kv.Timestamp) {
+	if c.evaluation.provisional && !c.evaluateFinally() {
+		return
+	}
+	if c.coordination == nil {
+		if sums := c.sums(); sums != nil {
+			c.results = &results{sums: sums}
+		}
+	}
 	c.in.propose(c, ts)
 }
 
@@ -355,10 +361,7 @@ func (cs *commits) abort(c *commit, err *kv.Error) {
 	for t := cs.markAborted(c); t != nil; t = t.Duplicate {
 		cs.outcomes.respondAborted(t, err)
 	}
-	for t := c.outcomeWaiters; t != nil; t = t.Duplicate {
-		cs.outcomes.respondAborted(t, err)
-	}
-	c.outcomeWaiters = nil
+	cs.respondAbortedToOutcomeWaiters(c, err)
 }
 
 // markAborted marks the commit's ID as aborted and releases its latches or locks. It returns the

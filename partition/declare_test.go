@@ -93,22 +93,34 @@ func TestDeclareFindsWritesThatWereRead(t *testing.T) {
 	}
 }
 
-func TestDeclareBlind(t *testing.T) {
+func TestDeclareWriteModes(t *testing.T) {
+	k := kv.Key("k")
+	put := []kv.Write{{Kind: kv.WritePut, Key: k}}
+	renewal := kv.Write{Kind: kv.WritePut, Key: k}
+	renewal.Life.Mode = kv.LifeRenew
 	for name, x := range map[string]struct {
-		w    kv.Write
-		mode txn.Mode
+		q     kv.Commit
+		locks bool
+		mode  txn.Mode
+		blind bool
 	}{
-		"put":    {kv.Write{Kind: kv.WritePut}, txn.Blind},
-		"delete": {kv.Write{Kind: kv.WriteDelete}, txn.Blind},
-		"add":    {kv.Write{Kind: kv.WriteAdd}, txn.Exclusive},
-		"cas":    {kv.Write{Kind: kv.WritePut, Expect: kv.Expect{Kind: kv.ExpectAbsent}}, txn.Exclusive},
+		"put":     {q: kv.Commit{Writes: put}, mode: txn.Pipelined, blind: true},
+		"delete":  {q: kv.Commit{Writes: []kv.Write{{Kind: kv.WriteDelete}}}, mode: txn.Pipelined, blind: true},
+		"add":     {q: kv.Commit{Writes: []kv.Write{{Kind: kv.WriteAdd}}}, mode: txn.Pipelined},
+		"cas":     {q: kv.Commit{Writes: []kv.Write{{Kind: kv.WritePut, Expect: kv.Expect{Kind: kv.ExpectAbsent}}}}, mode: txn.Pipelined},
+		"read":    {q: kv.Commit{Writes: put, Reads: []kv.ReadMark{{Key: k}}}, mode: txn.Exclusive},
+		"other":   {q: kv.Commit{Writes: put, Reads: []kv.ReadMark{{Key: kv.Key("z")}}}, mode: txn.Pipelined},
+		"locks":   {q: kv.Commit{Writes: put}, locks: true, mode: txn.Exclusive, blind: true},
+		"large":   {q: kv.Commit{Writes: []kv.Write{{Kind: kv.WritePut, Value: make([]byte, EncodeAheadBytesDefault)}}}, mode: txn.Exclusive, blind: true},
+		"renewal": {q: kv.Commit{Writes: []kv.Write{renewal}}, mode: txn.Exclusive},
 	} {
-		c := newCommit(nil, &kv.Commit{Writes: []kv.Write{x.w}})
+		c := newCommit(nil, &x.q)
+		c.locks = x.locks
 		if err := c.declare(EncodeAheadBytesDefault); err != nil {
 			t.Fatal(err)
 		}
-		if c.guard.Latches[0].Mode != x.mode || c.declared.blind != (x.mode == txn.Blind) {
-			t.Errorf("%s: wrong latch mode or blind flag: %+v", name, c.declared)
+		if c.guard.Latches[0].Mode != x.mode || c.declared.blind != x.blind {
+			t.Errorf("%s: the latch mode is %d, and blind is %v", name, c.guard.Latches[0].Mode, c.declared.blind)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 // intent is the part of a transaction that lies in this partition. It is latched, validated and
 // evaluated as a unit.
 type intent struct {
-	in         *intents // set when the intent starts a view.Task
+	in         *intents // set when the intent is evaluated or starts a view.Task
 	owner      intentOwner
 	req        *kv.Commit // only Start, Reads, Spans and Writes are used
 	guard      txn.Guard
@@ -79,10 +79,12 @@ type declaredWrite struct {
 type evaluation struct {
 	newest  kv.Timestamp        // newest version timestamp seen during evaluation
 	values  []command.Value     // evaluated values; nil if the request's values apply
-	bases   []view.FoundVersion // for each write with a txn.Add latch, the newest version of its key
+	bases   []view.FoundVersion // by write, its key's newest version; for txn.Add latches, or if provisional
 	failure *failure            // of the writes that have failed, the first in precedence; or nil
 	due     []kv.Key            // the keys whose newest versions must expire first
 	doubted bool                // a write depends on a version that is in doubt (rule T15)
+	// provisional is true if the writes must be evaluated again once the timestamp arrives (rule C5c).
+	provisional bool
 }
 
 // failure is the error of a write that a stored value has caused.
@@ -99,10 +101,9 @@ func isBlindWrite(w *kv.Write) bool {
 	return !w.Derived() && w.Expect.Kind == kv.ExpectNothing
 }
 
-// declare builds the intent's latches, one per key in key order: exclusive for writes and shared
-// for reads. The parameter ahead is the size in bytes from which writes are encoded outside the
-// event loop. Such a write never gets a Blind latch, so that other blind writes cannot overtake it
-// during the encoding.
+// declare builds the intent's latches, one per key in key order: shared for reads, exclusive for keys
+// that are read and written, and in writeMode for the others. The parameter ahead is the size in bytes
+// from which writes are encoded outside the event loop.
 func (x *intent) declare(ahead int) *kv.Error {
 	x.guard.Owner = x
 	x.declared.blind = len(x.req.Reads) == 0 && len(x.req.Spans) == 0
@@ -111,16 +112,13 @@ func (x *intent) declare(ahead int) *kv.Error {
 		x.declared.blind = x.declared.blind && isBlindWrite(w)
 		x.declared.bytes += len(w.Key) + len(w.Value)
 	}
+	mode := x.writeMode(ahead)
 	if len(x.req.Writes) == 1 && len(x.req.Reads) == 0 && len(x.req.Spans) == 0 {
-		mode := txn.Exclusive
-		if x.declared.blind && !x.locks && x.declared.bytes < ahead {
-			mode = txn.Blind
-		}
 		x.latch[0] = txn.Latch{Span: kv.Span{Start: x.req.Writes[0].Key}, Mode: mode}
 		x.guard.Latches = x.latch[:]
 		return nil
 	}
-	return x.declareMany()
+	return x.declareMany(mode)
 }
 
 // keyUse is one read or write of a key in a commit.
@@ -129,7 +127,7 @@ type keyUse struct {
 	write int // index of the write, or -1 for a read
 }
 
-func (x *intent) declareMany() *kv.Error {
+func (x *intent) declareMany(writeMode txn.Mode) *kv.Error {
 	uses := make([]keyUse, 0, len(x.req.Writes)+len(x.req.Reads))
 	for i := range x.req.Writes {
 		uses = append(uses, keyUse{x.req.Writes[i].Key, i})
@@ -161,10 +159,15 @@ func (x *intent) declareMany() *kv.Error {
 		}
 		mode := txn.Shared
 		if u.write >= 0 {
-			mode = txn.Exclusive
+			mode = writeMode
 			x.declared.writes[u.write] = declaredWrite{int32(len(latches)), spans.Contain(scanned, u.key)}
 		}
 		latches = append(latches, txn.Latch{Span: kv.Span{Start: u.key}, Mode: mode})
+	}
+	for _, w := range x.declared.writes {
+		if w.read {
+			latches[w.latch].Mode = txn.Exclusive
+		}
 	}
 	for _, s := range wide {
 		latches = append(latches, txn.Latch{Span: s, Wide: true, Mode: txn.Shared})

@@ -107,6 +107,8 @@ func (in *intents) evaluate(x *intent) {
 	x.evaluation.failure = nil
 	x.evaluation.due = nil
 	x.evaluation.doubted = false
+	x.in = in
+	x.beginEvaluation()
 	ev := &view.Evaluation{Start: x.req.Start, Keys: x.req.Reads, Spans: scanned}
 	for i := range x.req.Writes {
 		w := &x.req.Writes[i]
@@ -118,16 +120,13 @@ func (in *intents) evaluate(x *intent) {
 			ev.Newest = append(ev.Newest, w.Key)
 			continue
 		}
-		v := view.FoundVersion{
-			Timestamp: p.Timestamp, Value: p.Value, Life: p.Life.Of(p.Timestamp), Tombstone: p.Tombstone,
-		}
+		v := pendingVersion(p)
 		x.evaluateWrite(i, &v)
 	}
 	if len(ev.Newest) == 0 && len(ev.Keys) == 0 && len(ev.Spans) == 0 {
 		in.conclude(x)
 		return
 	}
-	x.in = in
 	x.task = &view.Task{Partition: in.id, Term: in.term, Evaluation: ev, Clock: x.clock, Owner: x, Timer: x.timer}
 	if len(ev.Spans) > 0 {
 		in.sweeper.noteLag(x.task, ev.Start)
@@ -181,6 +180,9 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 
 // evaluateWrite resolves write i, and records its failure unless another takes precedence.
 func (x *intent) evaluateWrite(i int, v *view.FoundVersion) {
+	if x.evaluation.provisional {
+		x.evaluation.bases[i] = *v
+	}
 	if x.clock.Due(v.Life) {
 		x.evaluation.due = append(x.evaluation.due, x.req.Writes[i].Key)
 	}
@@ -203,7 +205,7 @@ func (in *intents) conclude(x *intent) {
 		x.owner.reject(x.clock.Doubt(in.id))
 	case e.due != nil:
 		in.sweeper.forceIntent(x)
-	case e.failure != nil:
+	case e.failure != nil && !e.provisional:
 		x.owner.rejectOnValue(e.failure)
 	case !in.admitRenewal(x):
 		x.owner.reject(in.overloaded("bytes of unapplied commits", in.opts.CommitBytesMax))
@@ -215,7 +217,7 @@ func (in *intents) conclude(x *intent) {
 // admitRenewal counts the value that a renewal stores again, which was unknown when the intent was admitted.
 // It reports whether that fits.
 func (in *intents) admitRenewal(x *intent) bool {
-	i := slices.IndexFunc(x.req.Writes, func(w kv.Write) bool { return w.Life.Mode == kv.LifeRenew })
+	i := slices.IndexFunc(x.req.Writes, renews)
 	if i < 0 {
 		return true
 	}

@@ -43,6 +43,7 @@ const otherExpiry = "no story has its case of expiry; the simulator shows it"
 var onlyInStories = []invariant.Mutant{
 	invariant.IndexUndrained,
 	invariant.OverdueCommitted,
+	invariant.PipeStaleBase,
 }
 
 // TestStoriesShowMutants checks that each planted bug of this package and of txn changes the output
@@ -104,7 +105,7 @@ func rulesByMutant(t *testing.T) map[invariant.Mutant][]string {
 	named := map[invariant.Mutant][]string{}
 	rule := ""
 	for _, line := range strings.Split(readFile(t, "../docs/design/transactions.md"), "\n") {
-		if m := regexp.MustCompile(`^\s*(?:\*\*)?([A-Z]\d+b?)\. `).FindStringSubmatch(line); m != nil {
+		if m := regexp.MustCompile(`^\s*(?:\*\*)?([A-Z]\d+[a-z]?)\. `).FindStringSubmatch(line); m != nil {
 			rule = m[1]
 		}
 		for _, b := range regexp.MustCompile(`\[([^\]]*)\]`).FindAllStringSubmatch(line, -1) {

@@ -14,7 +14,7 @@ var mutants = []invariant.Mutant{
 	invariant.NoTerm, invariant.SelfRestart, invariant.EvalSurvives, invariant.DrawFirst, invariant.ReadNoAwait,
 	invariant.UndecidedNoWait, invariant.NoSeen, invariant.NoHorizon, invariant.LatchToPropose, invariant.PipeNoValidate,
 	invariant.PipeEarly, invariant.ReplyEarly, invariant.AwaitBeforeDraw, invariant.StrongNoAwait, invariant.SnapBeforeAwait,
-	invariant.OutcomeNoMark, invariant.WindowForgets,
+	invariant.PipeProvisional, invariant.OutcomeNoMark, invariant.WindowForgets,
 	invariant.NewestLate, invariant.NewestDeleted, invariant.NewestGoesOn,
 }
 

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -40,8 +41,9 @@ type walk struct {
 // batch holds the timestamp requests of one event-loop iteration, which share an oracle call (rule
 // B1).
 type batch struct {
-	tokens []uint64
-	first  kv.Timestamp // 0: not yet assigned
+	commits bool // some of the requests are those of commits
+	tokens  []uint64
+	first   kv.Timestamp // 0: not yet assigned
 }
 
 type executedRead struct {
@@ -240,14 +242,32 @@ func (w *walk) draw() kv.Timestamp {
 
 func (w *walk) endTurn() {
 	if len(w.world.draws) > 0 {
-		w.batches = append(w.batches, &batch{tokens: w.world.draws})
+		w.batches = append(w.batches, &batch{tokens: w.world.draws, commits: slices.ContainsFunc(w.world.draws, w.isCommit)})
 		w.world.draws = nil
 	}
 	w.trace = w.trace[:0]
 }
 
+// isCommit reports whether a timestamp request is that of a running commit.
+func (w *walk) isCommit(token uint64) bool {
+	if w.p.lead == nil {
+		return false
+	}
+	s := &w.p.lead.timestamps
+	if token < s.first {
+		return false
+	}
+	_, ok := s.queue.At(int(token - s.first)).waiter.(*commit)
+	return ok
+}
+
+// stepBatch allocates or delivers the timestamps of a batch. Only commits rely on the order of the
+// batches (rule B7), so those of reads may overtake.
 func (w *walk) stepBatch() {
 	i := w.rng.IntN(len(w.batches))
+	if chosen := w.batches[i]; chosen.commits {
+		i = slices.IndexFunc(w.batches, func(b *batch) bool { return b.commits && (b.first == 0 || chosen.first != 0) })
+	}
 	b := w.batches[i]
 	if b.first == 0 {
 		b.first = w.draw()

@@ -15,9 +15,9 @@ type RequestID = lead.RequestID
 // back into the partition.
 type Sink interface {
 	// RequestTimestamp requests one timestamp from the oracle. The node delivers it later by
-	// calling DeliverTimestamp(token, ts). Requests made in the same event-loop iteration receive
-	// ascending timestamps and are delivered in request order. A request is never served by an
-	// oracle call that is already in flight (rule B1).
+	// calling DeliverTimestamp(token, ts). Requests receive ascending timestamps and are delivered
+	// in request order (rule B7). A request is never served by an oracle call that is already in
+	// flight (rule B1).
 	RequestTimestamp(p *Partition, token uint64)
 	// Read executes a task. It either runs t.Execute outside the event loop, on an engine snapshot
 	// taken now or later, or runs t.ExecuteCached in the loop when the iteration's effects are

@@ -61,7 +61,8 @@ func TestTimingOfACommit(t *testing.T) {
 	w.p.Request(1, &kv.Request{Commit: put(1, "k", "v")})
 	q := put(2, "k", "")
 	q.Writes[0] = kv.Write{Kind: kv.WriteAdd, Key: kv.Key("l"), Delta: 1}
-	q.Writes = append(q.Writes, kv.Write{Kind: kv.WriteDelete, Key: kv.Key("k")})
+	q.Reads = []kv.ReadMark{{Key: kv.Key("k")}}
+	q.Start = w.observed + 1 // the timestamp of the first commit
 	w.now = 3 * ms
 	w.p.Request(2, &kv.Request{Commit: q, Trace: true})
 	w.answerDraw(10 * ms) // the first commit's timestamp; the second now gets its latches
@@ -315,6 +316,8 @@ func TestTimingOfRefusals(t *testing.T) {
 	w.onReply = func(id RequestID, _ *kv.Response, e *kv.Error) { refusals[id] = e }
 	w.p.Request(1, &kv.Request{Commit: put(1, "k", "v")}) // holds its latch, and never gets its timestamp
 	late := put(2, "k", "v")
+	late.Reads = []kv.ReadMark{{Key: kv.Key("k")}}
+	late.Start = w.observed
 	w.p.Request(2, &kv.Request{Commit: late, Trace: true})
 	drawing := put(3, "l", "v")
 	w.now = 10 * ms

@@ -143,7 +143,7 @@ func (t *Table) reassignAwaits(l *Latch) {
 // or nil if there is none.
 func (l *Latch) before(r kv.Timestamp) *Latch {
 	// Unless l is pending, prev is its predecessor in the key's queue. If that one awaits its
-	// timestamp, as in a run of Blind latches, it may still receive one at or below r.
+	// timestamp, as in a run of Pipelined latches, it may still receive one at or below r.
 	if p := l.position.prev; l.guard.state != pending && p != nil && p.guard.state == awaitingTimestamp {
 		return p
 	}

@@ -36,7 +36,7 @@
 //
 // The main types, with the rules of docs/design/transactions.md that they implement:
 //
-//	Table    latches on keys and spans (C2), locks (F2, F10), waiters (F7), pending versions (C5b),
+//	Table    latches on keys and spans (C2), locks (F2, F10), waiters (F7), pending versions (C5b, C5c),
 //	         and reads that wait for in-flight writes (D2, D3)
 //	Seen     sliding window of this term's transaction IDs and their status (I6 to I8)
 //	AckSet   participants that have acknowledged (H2 to H5) or confirmed (H7, H8)

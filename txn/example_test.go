@@ -7,12 +7,12 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// The second blind writer of a key proceeds when the first is proposed, before it is applied. A
+// The second writer of a key proceeds when the first has requested its timestamp. A
 // read waits for both.
 func ExampleTable() {
 	t := txn.NewTable(100)
 	write := func(name string) *txn.Guard {
-		g := &txn.Guard{Owner: name, Latches: []txn.Latch{{Span: kv.Span{Start: kv.Key("k")}, Mode: txn.Blind}}}
+		g := &txn.Guard{Owner: name, Latches: []txn.Latch{{Span: kv.Span{Start: kv.Key("k")}, Mode: txn.Pipelined}}}
 		t.Acquire(g)
 		return g
 	}
@@ -20,9 +20,9 @@ func ExampleTable() {
 	fmt.Println(t.NextGranted().Owner, t.NextGranted())
 
 	t.NoteTimestampRequest(first)
-	t.Propose(first, 10)
 	fmt.Println(t.NextGranted().Owner)
 	t.NoteTimestampRequest(second)
+	t.Propose(first, 10)
 
 	read := &txn.Await{Owner: "read", At: txn.Strong}
 	fmt.Println("nothing to await:", t.AwaitKeys(read, []kv.Key{kv.Key("k")}))

@@ -11,10 +11,10 @@ const (
 	Shared Mode = 1
 	// Exclusive is the mode for writes. It conflicts with every other latch.
 	Exclusive Mode = 2
-	// Blind is like Exclusive, for a guard that writes a single key without reading anything.
-	// Adjacent Blind latches in a queue can be granted together, because their guards request
-	// timestamps in queue order within one event-loop iteration (rule C5b).
-	Blind Mode = 3
+	// Pipelined is like Exclusive, for a key that the transaction writes without having read it. The
+	// latch is also granted behind other Pipelined latches, once their guards have requested their
+	// timestamps (rule C5c). The caller must receive timestamps in the order of the requests.
+	Pipelined Mode = 3
 	// Add is the mode for additions that commute (rule F10). It is compatible with other Add
 	// latches. A guard with such a latch must become a lock, and must neither be proposed nor
 	// released early.
@@ -50,6 +50,25 @@ type Latch struct {
 
 func (l *Latch) overlaps(s kv.Span) bool {
 	return s.Contains(l.Span.Start) || l.Wide && s.Overlaps(l.Span)
+}
+
+// Follows reports whether a held latch is behind writers that still wait for their timestamps. The
+// version that precedes its write is then not known yet.
+func (l *Latch) Follows() bool { return l.Mode == Pipelined && l.position.prev != nil }
+
+// Preceding returns the newest version of the key, if one of the writers that a held latch has
+// followed has proposed it. The version may already be applied.
+func (l *Latch) Preceding() (Pending, bool) {
+	if p := l.position.key.preceding; p != nil {
+		return p.Write, true
+	}
+	return Pending{}, false
+}
+
+// mayFollow reports whether a key latch can be granted behind its predecessor in the queue.
+func (l *Latch) mayFollow() bool {
+	p := l.position.prev
+	return p != nil && p == l.position.key.lastUndecided && p.Mode == Pipelined && l.Mode == Pipelined
 }
 
 // Pending is a version that was proposed in this term but is not applied yet. Later writers can
@@ -117,6 +136,9 @@ type keyState struct {
 	// lastUndecided is the last latch in queue whose guard has requested a timestamp. The guards
 	// ahead of it have requested theirs too.
 	lastUndecided *Latch
+	// preceding is the last Pipelined latch that was proposed. It is set only while the key has been
+	// held without interruption since, so that no other version can be newer.
+	preceding *Latch
 	// lock is the exclusive lock. It is not in queue, and it joins pending once it is proposed.
 	lock     *Latch
 	shared   latchList // Shared locks or Add locks, in the order taken; empty if lock is set

@@ -26,8 +26,7 @@ func lessLocked(a, b *Latch) bool {
 
 // Lock converts the latches of a granted guard into locks and removes them from the latch queues.
 // Other guards can then be granted the same latches, and must call Blocker before they proceed
-// (rule C2). The guard must have no Blind latch, because the guards that were granted together with
-// it would request their timestamps out of order.
+// (rule C2). The guard must have no Pipelined latch, because other guards may hold that key too.
 func (t *Table) Lock(g *Guard) {
 	invariant.Check(g.state == held, "Lock requires a guard that holds its latches")
 	t.beginLocks(g)
@@ -72,8 +71,8 @@ func (t *Table) Restore(g *Guard) {
 
 func (t *Table) beginLocks(g *Guard) {
 	for i := range g.Latches {
-		invariant.Check(g.Latches[i].Mode != Blind,
-			"a Blind latch is held together with others and cannot become a lock: use Exclusive")
+		invariant.Check(g.Latches[i].Mode != Pipelined,
+			"a Pipelined latch is held together with others and cannot become a lock: use Exclusive")
 	}
 	invariant.Check(t.Blocker(g) == nil, "two guards must not hold conflicting locks (rule C2)")
 	t.sequence++

@@ -51,7 +51,7 @@ func TestBlocker(t *testing.T) {
 	}{
 		{key(Exclusive, "j"), nil},
 		{key(Exclusive, "k"), "write"},
-		{key(Blind, "k"), "write"},
+		{key(Pipelined, "k"), "write"},
 		{key(Shared, "k"), "write"},
 		{span(Shared, "k", "l"), "write"},
 		{span(Shared, "a", "k"), nil},
@@ -185,7 +185,7 @@ func TestRestoredLocks(t *testing.T) {
 func TestReadsAtLocks(t *testing.T) {
 	keys := []kv.Key{kv.Key("k")}
 	tb := NewTable(10)
-	old, h := guard("old", key(Blind, "k")), guard("h", key(Exclusive, "k"), key(Shared, "s"))
+	old, h := guard("old", key(Pipelined, "k")), guard("h", key(Exclusive, "k"), key(Shared, "s"))
 	acquire(t, tb, old)
 	wantGranted(t, tb, "old")
 	tb.NoteTimestampRequest(old)
@@ -229,7 +229,7 @@ func TestReadsAtLocks(t *testing.T) {
 
 func TestReadOfALockThatIsGivenUp(t *testing.T) {
 	tb := NewTable(10)
-	old, h := guard("old", key(Blind, "k")), guard("h", key(Exclusive, "k"))
+	old, h := guard("old", key(Pipelined, "k")), guard("h", key(Exclusive, "k"))
 	acquire(t, tb, old)
 	wantGranted(t, tb, "old")
 	tb.NoteTimestampRequest(old)
@@ -250,7 +250,7 @@ func TestReadOfALockThatIsGivenUp(t *testing.T) {
 // TestWithdrawnLock checks that a staged write may end after later proposals, or never be applied.
 func TestWithdrawnLock(t *testing.T) {
 	tb := NewTable(10)
-	old, h, later := guard("old", key(Blind, "k")), guard("h", key(Exclusive, "k"), key(Shared, "s")), guard("later", key(Blind, "m"))
+	old, h, later := guard("old", key(Pipelined, "k")), guard("h", key(Exclusive, "k"), key(Shared, "s")), guard("later", key(Pipelined, "m"))
 	acquire(t, tb, old)
 	wantGranted(t, tb, "old")
 	tb.NoteTimestampRequest(old)
@@ -326,7 +326,7 @@ func TestLockChecks(t *testing.T) {
 	broken("a span locked twice", func(tb *Table, _, _ *Guard) {
 		tb.Restore(guard("x", span(Shared, "x", "y"), span(Shared, "x", "z")))
 	})
-	broken("a blind lock", func(tb *Table, _, _ *Guard) { tb.Restore(guard("x", key(Blind, "x"))) })
+	broken("a blind lock", func(tb *Table, _, _ *Guard) { tb.Restore(guard("x", key(Pipelined, "x"))) })
 }
 
 // BenchmarkBlocker measures a put's check for locks, while other keys are locked.
@@ -337,7 +337,7 @@ func BenchmarkBlocker(b *testing.B) {
 			for i := range locks {
 				tb.Restore(guard("", key(Exclusive, fmt.Sprintf("key%08d", i))))
 			}
-			g := guard("", key(Blind, "key00005000x"))
+			g := guard("", key(Pipelined, "key00005000x"))
 			tb.Acquire(g)
 			b.ReportAllocs()
 			for b.Loop() {

@@ -16,7 +16,7 @@ func TestMutantStrongNoAwaitCoord(t *testing.T) {
 	defer invariant.Plant("")
 	keys := []kv.Key{kv.Key("k")}
 	tb := NewTable(10)
-	old, h := guard("old", key(Blind, "k")), guard("h", key(Exclusive, "k"))
+	old, h := guard("old", key(Pipelined, "k")), guard("h", key(Exclusive, "k"))
 	acquire(t, tb, old)
 	wantGranted(t, tb, "old")
 	tb.NoteTimestampRequest(old)

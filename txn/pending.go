@@ -6,8 +6,8 @@ import (
 )
 
 // NoteTimestampRequest records that the guard is about to request its commit timestamp. From now
-// on, reads wait for its writes (rules B3, D3). For guards that share a key, NoteTimestampRequest
-// must be called in grant order.
+// on, reads wait for its writes (rules B3, D3), and the next Pipelined writers of its keys may
+// follow it (rule C5c).
 func (t *Table) NoteTimestampRequest(g *Guard) {
 	invariant.Check(g.state == held || g.state == locked,
 		"a guard must hold all its latches or locks before it requests a timestamp (rule B2)")
@@ -30,6 +30,7 @@ func (t *Table) NoteTimestampRequest(g *Guard) {
 			violated("a guard must not request a timestamp while another guard's lock blocks it (rule C2): %x", k.key)
 		}
 		k.lastUndecided = l
+		t.advance(k)
 	}
 }
 
@@ -64,10 +65,13 @@ func (t *Table) makePending(l *Latch, c kv.Timestamp) {
 		violated("the versions of a key must have ascending timestamps (rule B4): %x proposed at %d after %d",
 			k.key, c, newest.Write.Timestamp)
 	}
-	// Guards that were granted together receive ascending timestamps in queue order. If one
+	// Guards that hold a key together receive ascending timestamps in queue order. If one
 	// overtook another here, the key's versions would reach the log out of order (rule B4).
 	if l.position.prev != nil {
 		violated("the writes of a key must be proposed in grant order: %x", k.key)
+	}
+	if l.Mode == Pipelined {
+		k.preceding = l
 	}
 	if l != k.lock {
 		t.unqueue(l)

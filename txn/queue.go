@@ -30,19 +30,18 @@ func (r *reservations) olderThan(g *Guard) int {
 }
 
 // olderWaiter returns the younger of e and the youngest guard that is older than l's and conflicts
-// with l. Blind latches do not wait for each other, because they could then no longer be granted
-// together.
+// with l.
 func (r *reservations) olderWaiter(l *Latch, e *Guard) *Guard {
 	// If all reservations have l's own mode, none conflicts. The count saves a walk over the whole
 	// list for each waiter of a hot key.
-	if l.Mode != Exclusive && int(r.modes[l.Mode]) == len(r.latches) {
+	if l.Mode.shareable() && int(r.modes[l.Mode]) == len(r.latches) {
 		return e
 	}
 	for _, o := range slices.Backward(r.latches[:r.olderThan(l.guard)]) {
 		if e != nil && byAge(o.guard, e) <= 0 {
 			break
 		}
-		if (o.Mode != l.Mode || l.Mode == Exclusive) && (!o.Wide || l.overlaps(o.Span)) {
+		if conflicts(o.Mode, l.Mode) && (!o.Wide || l.overlaps(o.Span)) {
 			return o.guard
 		}
 	}

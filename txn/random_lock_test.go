@@ -28,7 +28,7 @@ func (n *naive) restore() {
 	for range 4 {
 		x := &item{guard: n.randomGuard(), state: locked}
 		x.guard.Owner = x
-		if x.guard.hasBlind() || n.blocker(x) != nil {
+		if x.guard.hasPipelined() || n.blocker(x) != nil {
 			continue
 		}
 		n.met.restored++
@@ -38,8 +38,8 @@ func (n *naive) restore() {
 	n.compareLocks()
 }
 
-func (g *Guard) hasBlind() bool {
-	return slices.ContainsFunc(g.Latches, func(l Latch) bool { return l.Mode == Blind })
+func (g *Guard) hasPipelined() bool {
+	return slices.ContainsFunc(g.Latches, func(l Latch) bool { return l.Mode == Pipelined })
 }
 
 // blocker returns the conflicting guard that locked first.
@@ -62,7 +62,7 @@ func (n *naive) granted(x *item) {
 	switch {
 	case b != nil:
 		n.wait(x, b)
-	case x.guard.hasBlind() || n.rng.IntN(2) == 0:
+	case x.guard.hasPipelined() || n.rng.IntN(2) == 0:
 		n.table.NoteTimestampRequest(x.guard)
 		x.state = awaitingTimestamp
 	case n.rng.IntN(2) == 0:

@@ -20,6 +20,7 @@ type naive struct {
 	log      []*item // proposed, not applied
 	reads    []*waitingRead
 	ts       kv.Timestamp
+	newest   map[string]kv.Timestamp // by key, the last proposed version
 	step     int
 	arrivals int
 	met      met
@@ -29,14 +30,14 @@ type naive struct {
 type met struct{ restored, again, askedUnlocked, lockedReads, spanBlocked, withdrawn int }
 
 type item struct {
-	guard   *Guard
-	state   state
-	c       kv.Timestamp
-	granted int // the step in which it was granted
-	arrival int
-	waited  int     // how often it waited for locks
-	waiters []*item // parked, by arrival
-	holder  *item
+	guard     *Guard
+	state     state
+	c         kv.Timestamp
+	grantedAt kv.Timestamp // the newest timestamp when it was granted
+	arrival   int
+	waited    int     // how often it waited for locks
+	waiters   []*item // parked, by arrival
+	holder    *item
 }
 
 type waitingRead struct {
@@ -71,8 +72,18 @@ func clash(a, b *item) bool {
 	return false
 }
 
-func bothBlind(a, b *item) bool {
-	return a.guard.Latches[0].Mode == Blind && b.guard.Latches[0].Mode == Blind
+// waitsFor reports whether x must wait for the earlier guard y.
+func waitsFor(x, y *item) bool {
+	for i := range x.guard.Latches {
+		for j := range y.guard.Latches {
+			a, b := &x.guard.Latches[i], &y.guard.Latches[j]
+			follows := a.Mode == Pipelined && b.Mode == Pipelined && y.state == awaitingTimestamp
+			if overlap(a, b) && conflicts(a.Mode, b.Mode) && !follows {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func writesKey(x *item, ks []kv.Key) bool {
@@ -93,11 +104,16 @@ func (n *naive) randomGuard() *Guard {
 	g := &Guard{}
 	switch n.rng.IntN(4) {
 	case 0, 1:
-		g.Latches = []Latch{key(Blind, n.randomKey())}
+		g.Latches = []Latch{key(Pipelined, n.randomKey())}
 		return g
 	}
+	pipelined := n.rng.IntN(3) == 0
 	for k := 'a'; k < 'g'; k++ {
 		switch n.rng.IntN(6) {
+		case 2, 3:
+			if pipelined {
+				g.Latches = append(g.Latches, key(Pipelined, string(k)))
+			}
 		case 0:
 			g.Latches = append(g.Latches, key(Exclusive, string(k)))
 		case 1:
@@ -167,11 +183,12 @@ func (n *naive) act() {
 	}
 }
 
-// proposeNext proposes the first guard that awaits its timestamp. Timestamps that were requested in
-// one step arrive in order.
+// proposeNext proposes the first guard that awaits its timestamp. The writers of a key request their
+// timestamps in queue order.
 func (n *naive) proposeNext() bool {
 	for _, x := range n.active {
 		if x.state == awaitingTimestamp {
+			n.checkPreceding(x)
 			n.propose(x)
 			n.finish(x)
 			return true
@@ -180,10 +197,31 @@ func (n *naive) proposeNext() bool {
 	return false
 }
 
+// checkPreceding checks that a guard that is about to be proposed knows the newest version of each
+// key. That is the one from when it was granted, unless the table names a later one.
+func (n *naive) checkPreceding(x *item) {
+	for i := range x.guard.Latches {
+		l := &x.guard.Latches[i]
+		if l.Wide {
+			continue
+		}
+		newest := n.newest[string(l.Span.Start)]
+		p, ok := l.Preceding()
+		if ok && p.Timestamp != newest || !ok && newest > x.grantedAt {
+			n.t.Fatalf("step %d: the preceding version is %d, %v; want %d", n.step, p.Timestamp, ok, newest)
+		}
+	}
+}
+
 func (n *naive) propose(x *item) {
 	n.ts += kv.Timestamp(1 + n.rng.IntN(3))
 	n.table.Propose(x.guard, n.ts)
 	x.state, x.c = pending, n.ts
+	for _, k := range everyKey {
+		if writesKey(x, []kv.Key{k}) {
+			n.newest[string(k)] = n.ts
+		}
+	}
 	n.log = append(n.log, x)
 }
 
@@ -281,12 +319,12 @@ func (n *naive) settle() {
 		if x.state != waiting {
 			n.t.Fatalf("step %d: granted in state %d", n.step, x.state)
 		}
-		x.state, x.granted = held, n.step
+		x.state, x.grantedAt = held, n.ts
 		for _, y := range n.active {
 			if y == x {
 				break
 			}
-			if clash(x, y) && !(bothBlind(x, y) && y.state >= held && y.granted == n.step) {
+			if waitsFor(x, y) {
 				n.t.Fatalf("step %d: a guard overtakes another one", n.step)
 			}
 		}
@@ -298,7 +336,7 @@ func (n *naive) settle() {
 		}
 		blocked := false
 		for _, y := range n.active[:i] {
-			blocked = blocked || clash(x, y)
+			blocked = blocked || waitsFor(x, y)
 		}
 		if !blocked {
 			n.t.Fatalf("step %d: a guard waits without a conflict", n.step)
@@ -332,7 +370,7 @@ func TestTableAgainstTheRule(t *testing.T) {
 	var seen met
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			n := &naive{t: t, table: NewTable(1000), rng: rand.New(rand.NewPCG(seed, 1))}
+			n := &naive{t: t, table: NewTable(1000), newest: map[string]kv.Timestamp{}, rng: rand.New(rand.NewPCG(seed, 1))}
 			n.restore()
 			for range 300 {
 				n.act()

@@ -149,7 +149,7 @@ func (t *Table) insertKey(l *Latch, waitersMax int) bool {
 	k.queue.push(l)
 	k.count(l, 1)
 	t.blockBySpans(l)
-	if free && l.blocks == 0 {
+	if (free || l.mayFollow()) && l.blocks == 0 {
 		t.hold(l)
 	}
 	return true
@@ -261,7 +261,7 @@ func (t *Table) leave(l *Latch) {
 // unqueue removes a key latch from its queue without granting other latches.
 func (t *Table) unqueue(l *Latch) {
 	k := l.position.key
-	// If l was one of a run of Blind latches, its predecessor may still await a timestamp, and new
+	// If l was one of a run of Pipelined latches, its predecessor may still await a timestamp, and new
 	// reads must wait for that one.
 	if k.lastUndecided == l {
 		k.lastUndecided = nil
@@ -272,6 +272,9 @@ func (t *Table) unqueue(l *Latch) {
 	k.queue.remove(l)
 	k.count(l, -1)
 	l.held = false
+	if k.queue.head == nil || !k.queue.head.held {
+		k.preceding = nil
+	}
 }
 
 // release unblocks the latches that wait for l because of a conflict that involves a span latch.
@@ -297,24 +300,23 @@ func (t *Table) release(l *Latch) {
 	}
 }
 
-// advance grants the latches at the head of a key's queue: one Exclusive latch, or a run of latches
-// of one other mode. A Blind latch never joins one that is already held, because
-// the whole run must request its timestamps in the same event-loop iteration.
+// advance grants the next latches in a key's queue: one that may follow the writers ahead of it, or
+// at the head of the queue one writer or a run of shareable latches.
 func (t *Table) advance(k *keyState) {
-	l := k.queue.head
-	if l == nil || l.held && !l.Mode.shareable() {
+	if k.lastUndecided != nil {
+		if l := k.lastUndecided.position.next; l != nil && !l.held && l.blocks == 0 && l.mayFollow() {
+			t.hold(l)
+		}
 		return
 	}
-	for mode := l.Mode; l != nil && l.Mode == mode; l = l.position.next {
-		// Writers keep their queue order, so one that waits for a span latch also stops those
-		// behind it. Shared and Add latches commute, and may pass one that waits.
-		if l.blocks > 0 && !mode.shareable() {
-			return
-		}
+	first := k.queue.head
+	for l := first; l != nil && l.Mode == first.Mode; l = l.position.next {
 		if l.blocks == 0 && !l.held {
 			t.hold(l)
 		}
-		if mode == Exclusive {
+		// Writers keep their queue order, so one that waits for a span latch also stops those
+		// behind it. Shared and Add latches commute, and may pass one that waits.
+		if !l.Mode.shareable() {
 			return
 		}
 	}

@@ -90,16 +90,17 @@ func TestAllAtOnceOrNothing(t *testing.T) {
 	wantGranted(t, tb, "b")
 }
 
-func TestBlindWritersOfOneStep(t *testing.T) {
+func TestPipelinedWriters(t *testing.T) {
 	tb := NewTable(10)
-	b1, b2, b3, e, b4 := guard("b1", key(Blind, "k")), guard("b2", key(Blind, "k")), guard("b3", key(Blind, "k")), guard("e", key(Exclusive, "k")), guard("b4", key(Blind, "k"))
+	b1, b2, b3, e, b4 := guard("b1", key(Pipelined, "k")), guard("b2", key(Pipelined, "k")), guard("b3", key(Pipelined, "k")), guard("e", key(Exclusive, "k")), guard("b4", key(Pipelined, "k"))
 	acquire(t, tb, b1, b2, b3, e, b4)
-	wantGranted(t, tb, "b1") // b2 arrived in a later iteration than b1's timestamp request
+	wantGranted(t, tb, "b1")
 	tb.NoteTimestampRequest(b1)
-	tb.Propose(b1, 10)
-	wantGranted(t, tb, "b2", "b3")
+	wantGranted(t, tb, "b2")
 	tb.NoteTimestampRequest(b2)
+	wantGranted(t, tb, "b3")
 	tb.NoteTimestampRequest(b3)
+	tb.Propose(b1, 10)
 	tb.Propose(b2, 11)
 	wantGranted(t, tb)
 	tb.Propose(b3, 12)
@@ -122,7 +123,7 @@ func TestSpans(t *testing.T) {
 	tb := NewTable(10)
 	w := guard("w", key(Exclusive, "m"))
 	s := guard("s", span(Shared, "a", "n"))
-	in, out := guard("in", key(Blind, "c")), guard("out", key(Blind, "n"))
+	in, out := guard("in", key(Pipelined, "c")), guard("out", key(Pipelined, "n"))
 	s2 := guard("s2", span(Shared, "b", ""))
 	x := guard("x", span(Exclusive, "", "b"))
 	acquire(t, tb, w, s, in, out, s2, x)
@@ -174,7 +175,7 @@ func TestDeclaredAgainAfterADrop(t *testing.T) {
 func TestAwaits(t *testing.T) {
 	keys := []kv.Key{kv.Key("k")}
 	tb := NewTable(10)
-	old, b1, b2, late := guard("old", key(Blind, "k")), guard("b1", key(Blind, "k")), guard("b2", key(Blind, "k")), guard("late", key(Blind, "k"))
+	old, b1, b2, late := guard("old", key(Pipelined, "k")), guard("b1", key(Pipelined, "k")), guard("b2", key(Pipelined, "k")), guard("late", key(Pipelined, "k"))
 	acquire(t, tb, old, b1, b2)
 	tb.NextGranted()
 	if !tb.AwaitKeys(&Await{At: Strong}, keys) {
@@ -182,8 +183,9 @@ func TestAwaits(t *testing.T) {
 	}
 	tb.NoteTimestampRequest(old)
 	tb.Propose(old, 10)
-	wantGranted(t, tb, "b1", "b2")
+	wantGranted(t, tb, "b1")
 	tb.NoteTimestampRequest(b1)
+	wantGranted(t, tb, "b2")
 	tb.NoteTimestampRequest(b2)
 	acquire(t, tb, late)
 	reads := map[string]*Await{"strong": {At: Strong}, "r9": {At: 9}, "r10": {At: 10}, "r20": {At: 20}, "gone": {At: 20}}
@@ -217,11 +219,12 @@ func TestAwaits(t *testing.T) {
 func TestAwaitOfAWriteThatIsGivenUp(t *testing.T) {
 	tb := NewTable(10)
 	first := guard("first", key(Exclusive, "k"))
-	b1, b2 := guard("b1", key(Blind, "k")), guard("b2", key(Blind, "k"))
+	b1, b2 := guard("b1", key(Pipelined, "k")), guard("b2", key(Pipelined, "k"))
 	acquire(t, tb, first, b1, b2)
 	tb.Drop(first)
-	wantGranted(t, tb, "b1", "b2")
+	wantGranted(t, tb, "b1")
 	tb.NoteTimestampRequest(b1)
+	wantGranted(t, tb, "b2")
 	tb.NoteTimestampRequest(b2)
 	a := &Await{Owner: "read", At: Strong}
 	tb.AwaitSpan(a, kv.Span{Start: kv.Key("a")})
@@ -242,7 +245,7 @@ func TestChecks(t *testing.T) {
 				}
 			}()
 			tb := NewTable(10)
-			a, b := guard("a", key(Blind, "k")), guard("b", key(Blind, "k"))
+			a, b := guard("a", key(Exclusive, "k")), guard("b", key(Exclusive, "k"))
 			acquire(t, tb, a)
 			tb.NoteTimestampRequest(a)
 			acquire(t, tb, b)
@@ -275,7 +278,7 @@ func BenchmarkBlindPut(b *testing.B) {
 		b.Run(fmt.Sprintf("keys=%d", others), func(b *testing.B) {
 			tb := NewTable(10)
 			for i := range others {
-				tb.Acquire(guard("", key(Blind, fmt.Sprintf("key%08d", i*7919%others))))
+				tb.Acquire(guard("", key(Pipelined, fmt.Sprintf("key%08d", i*7919%others))))
 			}
 			for tb.NextGranted() != nil {
 			}
@@ -284,7 +287,7 @@ func BenchmarkBlindPut(b *testing.B) {
 			b.ReportAllocs()
 			ts := kv.Timestamp(0)
 			for b.Loop() {
-				g.Latches[0] = Latch{Span: kv.Span{Start: k}, Mode: Blind}
+				g.Latches[0] = Latch{Span: kv.Span{Start: k}, Mode: Pipelined}
 				tb.Acquire(g)
 				tb.NextGranted()
 				tb.NoteTimestampRequest(g)

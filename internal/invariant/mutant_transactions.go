@@ -17,7 +17,10 @@ const (
 	LatchToPropose   Mutant = "LatchToPropose"
 	PipeNoValidate   Mutant = "PipeNoValidate"
 	PipeEarly        Mutant = "PipeEarly"
-	ReplyEarly       Mutant = "ReplyEarly" // a client gets its response before a majority has logged the commit
+	PipeProvisional  Mutant = "PipeProvisional" // a commit ignores the writers that it has followed
+	PipeStaleBase    Mutant = "PipeStaleBase"   // a commit builds on a followed version that has been replaced
+	DrawReordered    Mutant = "DrawReordered"   // a later batch delivers timestamps below those of an earlier one
+	ReplyEarly       Mutant = "ReplyEarly"      // a client gets its response before a majority has logged the commit
 	AwaitBeforeDraw  Mutant = "AwaitBeforeDraw"
 	StrongNoAwait    Mutant = "StrongNoAwait"
 	SnapBeforeAwait  Mutant = "SnapBeforeAwait"

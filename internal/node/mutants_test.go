@@ -16,6 +16,7 @@ import (
 // shows the rule.
 var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.DrawRide:         timestampsComeFromALaterBatch,
+	invariant.DrawReordered:    timestampsAscend,
 	invariant.BoundPrefetched:  batchedTimestampsAreFresh,
 	invariant.BoundObserved:    clientTimestampsAreFresh,
 	invariant.DrawSeqRestarts:  timestampsOfAnEarlierIncarnation,

@@ -67,6 +67,39 @@ func batchedTimestampsAreFresh(t testing.TB) {
 	grant(72, 73)
 }
 
+// Shows B7.
+func TestTimestampsAscend(t *testing.T) { timestampsAscend(t) }
+
+// timestampsAscend lets the oracle serve two batches in the reverse order.
+func timestampsAscend(t testing.TB) {
+	f := newFollowed(t)
+	oracle := f.nodes[0].core.locator.leader()
+	i := int(oracle) % len(f.nodes) // the next node
+	n := f.nodes[i]
+	f.lose = func(m *Message) bool { return m.TimestampGrant != nil }
+	for _, id := range []RequestID{71, 72} {
+		n.Request(f.now, id, kv.BatchedTimestampRequest(), nil)
+		f.turn(i)
+	}
+	if len(n.timestamps.batches) != 2 {
+		t.Fatalf("%d batches are in flight, want 2", len(n.timestamps.batches))
+	}
+	grant := func(batch int, ts kv.Timestamp) {
+		n.timestamps.receive(oracle, &core.TimestampGrant{Seq: n.timestamps.batches[batch].seq, First: ts, Count: 10})
+		f.turn(i)
+	}
+	ts := n.Observed()
+	grant(1, ts+100)
+	grant(0, ts+200)
+	if len(n.timestamps.batches) == 1 {
+		grant(0, ts+300)
+	}
+	first, second := f.replies[71].Response, f.replies[72].Response
+	if first == nil || second == nil || first.Timestamp >= second.Timestamp {
+		t.Fatalf("the responses are %+v and %+v, want ascending timestamps", first, second)
+	}
+}
+
 // The requests of clients that have long given up must not pile up while the oracle is unreachable.
 func TestBatchedTimestampsStayBounded(t *testing.T) {
 	f := newFollowed(t)

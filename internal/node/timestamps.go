@@ -13,7 +13,7 @@ import (
 //
 // Invariants: a request is served only from a batch that was sent after the request was added (B1).
 // Requests are served in the order in which they were added, so a partition's commands get
-// ascending timestamps in the order in which the leader evaluated them.
+// ascending timestamps in the order in which the leader evaluated them (B7).
 type timestampRequests struct {
 	loop         *loop
 	locator      *coreLocator
@@ -47,6 +47,7 @@ type timestampBatch struct {
 	at       kv.Instant
 	requests []timestampRequest
 	response *core.TimestampGrant // the oracle's response, held until all older batches have theirs
+	above    kv.Timestamp         // the last timestamp of the preceding batch, if the two were in flight together
 }
 
 const (
@@ -168,11 +169,14 @@ func (t *timestampRequests) receive(from kv.NodeID, resp *core.TimestampGrant) {
 	}
 	for len(t.batches) > 0 && t.batches[0].response != nil {
 		b := t.batches[0]
+		// The oracle may have received the batches out of order, or have changed between them (B7).
+		if b.response.First <= b.above || int(b.response.Count) < len(b.requests) {
+			t.retry()
+			return
+		}
 		t.batches = t.batches[1:]
-		if int(b.response.Count) < len(b.requests) {
-			// The oracle allocated too few timestamps, so request them again.
-			t.waiting = append(b.requests, t.waiting...)
-			continue
+		if len(t.batches) > 0 {
+			t.batches[0].above = b.response.First + kv.Timestamp(b.response.Count) - 1
 		}
 		t.distribute(b)
 	}

@@ -118,6 +118,7 @@ func transactionMutants() []MutantCase {
 		{Mutant: invariant.LatchToPropose, Scenarios: txn, Seeds: 10},
 		{Mutant: invariant.PipeNoValidate, Scenarios: txn, Seeds: 10},
 		{Mutant: invariant.PipeEarly, Scenarios: txn, Seeds: 10},
+		{Mutant: invariant.PipeProvisional, Scenarios: txn, Seeds: 10},
 		{Mutant: invariant.ReplyEarly, Scenarios: txn, Seeds: 20},
 		{Mutant: invariant.AwaitBeforeDraw, Scenarios: txn, Seeds: 10},
 		{Mutant: invariant.StrongNoAwait, Scenarios: txn, Seeds: 20},
