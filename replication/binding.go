@@ -218,6 +218,7 @@ func (g *Group) reconfigure(cc *raftpb.ConfChangeV2, term kv.Term) *raftpb.ConfS
 		return nil
 	}
 	g.conf = conf
+	g.lead.appends.thrift.reset()
 	before := g.desc
 	g.desc = NextDescriptor(before, cc, g.conf)
 	if g.status.role == Leader {

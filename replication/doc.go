@@ -31,7 +31,7 @@
 //     still last (confirm.go). That needs no clock, and one exchange between two nodes confirms
 //     all their groups (rounds.go). Reads rely on the lease only with Options.Leases.
 //   - A leader whose followers are fully caught up goes to sleep (sleep.go): it is not ticked and
-//     sends no messages.
+//     sends no messages. A busy leader sends entries at once only to its quorum (thrift.go).
 //   - Disk health (health.go), a lagging applier (backlog.go), delayed heartbeats (grace.go),
 //     unreachable nodes (reach.go) and lost packets (loss.go) affect when a leadership transfer or an
 //     election starts. They never affect when a lease expires.

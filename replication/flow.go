@@ -54,7 +54,7 @@ type Load struct {
 	Writes           int   // log writes in flight
 	WriteBytes       int64 // total size of the entries in those writes
 	StalledBytes     int64 // total size of the entries queued behind a snapshot installation
-	Held             int   // empty appends deferred until the next tick
+	Held             int   // appends deferred until the next tick
 }
 
 // Load returns the current sizes of the group's queues.

@@ -308,6 +308,7 @@ func (g *Group) ProposeConf(cc *raftpb.ConfChangeV2) error {
 	if g.joint() {
 		return kv.Errorf(kv.Unavailable, "partition %d already has a membership change in progress", g.id)
 	}
+	g.lead.appends.hurry() // splits, merges and new voters wait for every replica
 	if err := g.rn.ProposeConfChange(cc); err != nil {
 		return kv.Errorf(kv.Unavailable, "partition %d is not accepting proposals right now: %v", g.id, err)
 	}

@@ -48,6 +48,8 @@ type machine struct {
 	applied map[kv.PartitionID][]string
 	sent    int
 
+	diskBusyUntil kv.Instant // no log write or apply completes before this time
+
 	confirmed map[kv.PartitionID]uint64
 	inquiries int
 	observed  kv.Timestamp
@@ -162,7 +164,7 @@ func (m *machine) turn() {
 	m.set.Drain()
 	m.set.ConfirmLeaders(m.observed)
 	m.set.Drain()
-	for len(m.appends) > 0 || len(m.applies) > 0 && !m.full {
+	for m.now >= m.diskBusyUntil && (len(m.appends) > 0 || len(m.applies) > 0 && !m.full) {
 		as, fs := m.appends, m.applies
 		m.appends, m.applies = nil, nil
 		if m.full {

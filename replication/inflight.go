@@ -101,11 +101,11 @@ func (l *largeAppends) bytes(to kv.ReplicaID) (n uint64) {
 	return n
 }
 
-// noteResponse updates the record of large appends from a follower's response, before Raft
-// processes that response.
+// noteResponse updates the follower's pace and the record of large appends from its response, before
+// Raft processes that response.
 func (a *appendFilter) noteResponse(m *raftpb.Message) {
 	g := a.group
-	if m.GetType() != raftpb.MsgAppResp || len(a.large.inflight) == 0 || kv.Term(m.GetTerm()) != g.status.term {
+	if m.GetType() != raftpb.MsgAppResp || kv.Term(m.GetTerm()) != g.status.term {
 		return
 	}
 	from := kv.ReplicaID(m.GetFrom())
@@ -113,6 +113,7 @@ func (a *appendFilter) noteResponse(m *raftpb.Message) {
 		a.noteRejection(from)
 		return
 	}
+	a.thrift.noteAck(m)
 	a.large.inflight = slices.DeleteFunc(a.large.inflight, func(x inflightAppend) bool {
 		return x.to == from && x.last <= m.GetIndex()
 	})

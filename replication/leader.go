@@ -23,7 +23,7 @@ func newLeaderState(g *Group) leaderState {
 	return leaderState{
 		lease:    lease{group: g},
 		confirm:  confirmation{group: g},
-		appends:  appendFilter{group: g},
+		appends:  appendFilter{group: g, thrift: thrift{group: g}},
 		transfer: transfer{group: g},
 	}
 }

@@ -33,5 +33,9 @@ func TestTestsShowMutants(t *testing.T) {
 
 		invariant.LossyFlees:     lossyLeaderYieldsOnlyToASoundQuorum,
 		invariant.LossyCampaigns: lossyNodeCampaignsLast,
+
+		invariant.MergedAcrossGap: onlyConsecutiveAppendsMerge,
+		invariant.SuccessorSpared: successorIsNoSpare,
+		invariant.StallsRelied:    failingFollowerDelaysCommitsOnce,
 	})
 }

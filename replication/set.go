@@ -67,7 +67,7 @@ type lists struct {
 	awake     []*Group // groups that receive every Raft tick; see needsTick
 	campaigns []*Group // groups with a planned campaign
 	dirty     []*Group // groups whose Raft instance may have a Ready
-	deferred  []*Group // groups with deferred empty appends
+	deferred  []*Group // groups with deferred appends
 }
 
 // timers holds the Set's timers.
@@ -307,7 +307,8 @@ func (g *Group) send(m *raftpb.Message) {
 		g.set.env.SendSnapshot(g, kv.ReplicaID(m.GetTo()), m)
 		return
 	}
-	if m.GetType() == raftpb.MsgApp && !g.lead.appends.sendNow(m) {
+	if m.GetType() == raftpb.MsgApp {
+		g.lead.appends.send(m)
 		return
 	}
 	g.transmit(to, m)

@@ -83,6 +83,7 @@ func (t *transfer) begin(to kv.ReplicaID) bool {
 	}
 	g.lead.lease.giveUp()
 	g.wake()
+	g.lead.appends.hurry() // the successor may be a spare
 	t.successor = to
 	t.proceed(false)
 	return true

@@ -196,6 +196,13 @@ const (
 	QuorumAbandoned Mutant = "QuorumAbandoned" // a leader transfers its leadership while it waits for a follower that every quorum needs
 )
 
+// These bugs break thrifty replication (L136, L137).
+const (
+	MergedAcrossGap Mutant = "MergedAcrossGap" // a deferred append is merged with one that does not continue it
+	SuccessorSpared Mutant = "SuccessorSpared" // the voters that would campaign first get their entries late
+	StallsRelied    Mutant = "StallsRelied"    // a leader relies on a follower again soon after each stall
+)
+
 // Planted bugs of the identity of nodes and directories (docs/design/identity.md).
 const (
 	DisplacedEvicted     Mutant = "DisplacedEvicted"     // a displaced node loses its ID while partitions list it

@@ -59,7 +59,7 @@ func (l *loop) groupGauges() []Gauge {
 		{"bytes proposed and not committed", 0, int64(f.UncommittedBytesMax), 0},
 		{"bytes of log writes in flight", 0, 2*writes + checkpointBytesMax, 0},
 		{"bytes of log writes waiting for a snapshot", 0, 2 * writes, 0},
-		{"deferred empty appends", 0, 0, 0},
+		{"deferred appends", 0, 0, 0},
 		{"requests that wait for a leader", 0, int64(partition.Finishing.Limit(waitingMax)), 0},
 		{"snapshots that wait to be installed", 0, 1, 0},
 		{"bytes being applied", 0, int64(f.ApplyBytesMax) + entry, 0},
