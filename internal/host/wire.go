@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/kvd-db/kvd/internal/host/link"
+	"github.com/kvd-db/kvd/internal/resource/cgroup"
 	"github.com/kvd-db/kvd/internal/transport/certs"
 	"github.com/kvd-db/kvd/internal/transport/dial"
 	"github.com/kvd-db/kvd/internal/transport/mux"
@@ -30,6 +31,10 @@ const (
 	// idleMax is how long a gRPC connection may go without calls before it is closed. The client
 	// reconnects when it needs to.
 	idleMax = 5 * time.Minute
+	// workersPerCPU is the number of goroutines that are reused across calls, so that their stacks
+	// need not grow each time. A stream occupies its worker until it ends. When no worker is free, a
+	// call gets a new goroutine instead of waiting.
+	workersPerCPU = 32
 )
 
 func connectPeer(ctx context.Context, address string) (net.Conn, error) {
@@ -74,6 +79,7 @@ func newServer(admission ...grpc.ServerOption) *grpc.Server {
 		grpc.MaxSendMsgSize(link.MessageBytesMax),
 		grpc.MaxConcurrentStreams(1<<16),
 		grpc.WaitForHandlers(true),
+		grpc.NumStreamWorkers(uint32(workersPerCPU*cgroup.Procs())),
 		grpc.ConnectionTimeout(mux.PrefaceTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
 			Time:              20 * time.Second,

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"runtime"
 	"slices"
 	"strings"
 
@@ -31,6 +32,25 @@ func kindOf[T any](_ T, err error) kvpb.ErrorKind {
 		}
 	}
 	return 0
+}
+
+// callsBesideWatches opens more streams than a node has gRPC workers, and checks that calls are still served.
+func callsBesideWatches(s caller) {
+	keys, key := apipb.NewKeysClient(s.grpc(s.nodes[0])), []byte("crowded")
+	watches := make([]apipb.Keys_WatchClient, 40*runtime.GOMAXPROCS(0))
+	for i := range watches {
+		watches[i] = result[apipb.Keys_WatchClient](s)(keys.Watch(s.ctx, &apipb.WatchRequest{Prefix: key}))
+		result[*apipb.WatchResponse](s)(watches[i].Recv())
+	}
+	put := result[*apipb.CommitResponse](s)(keys.Put(s.ctx, &apipb.PutRequest{Key: key}))
+	s.equal(result[*apipb.GetResponse](s)(keys.Get(s.ctx, &apipb.GetRequest{Key: key})).Pair.Version, put.Timestamp)
+	for _, w := range watches {
+		var events []*apipb.Event
+		for len(events) == 0 {
+			events = result[*apipb.WatchResponse](s)(w.Recv()).Events
+		}
+		s.equal(events[0].Version, put.Timestamp)
+	}
 }
 
 // overGRPC covers what differs from HTTP, which runs the same handlers.
