@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"slices"
 
@@ -211,8 +212,45 @@ func limitsOf(b *apipb.Bounds) (lowest, highest int64) {
 	return *cmp.Or(b.AtLeast, new(int64(math.MinInt64))), *cmp.Or(b.AtMost, new(int64(math.MaxInt64)))
 }
 
+// runPlain commits a transaction that has no idempotency key.
 func (t *transaction) runPlain(ctx context.Context) (client.Timestamp, error) {
+	if t.isLonePut() {
+		at, err := t.put(ctx, t.request.Writes[0])
+		if kind := kv.KindOf(err); kind != kv.Conflict && kind != kv.Aborted && kind != kv.TooOld {
+			return at, err
+		}
+		// The put has not committed, and Update retries after these errors.
+	}
 	return t.run(ctx, func(*client.Tx) {})
+}
+
+// isLonePut reports whether the request is one put that depends on nothing, and needs no client.Tx.
+func (t *transaction) isLonePut() bool {
+	m := t.request
+	if len(m.Writes) != 1 || len(m.Fences)+len(m.Keyspaces) > 0 || m.ReadTimestamp != 0 || m.Priority != 0 ||
+		m.RetryToken != "" {
+		return false
+	}
+	w := m.Writes[0]
+	_, puts := w.Op.(*apipb.Write_Value)
+	return puts && w.Expect == nil && w.Lease == nil
+}
+
+// put commits one put. Like Update, it asks for the outcome of an ambiguous commit while time is left.
+func (t *transaction) put(ctx context.Context, w *apipb.Write) (client.Timestamp, error) {
+	done, err := t.in(t.keyspaceOf(w.GetKeyspace())).Put(ctx, w.Key, w.GetValue(), lifetimeOf(w, nil)...)
+	lost, ambiguous := errors.AsType[*client.AmbiguousError](err)
+	if !ambiguous || ctx.Err() != nil {
+		return done.Timestamp, err
+	}
+	switch at, unknown := t.delegate.CommitOf(ctx, lost.Token); {
+	case unknown != nil:
+		return 0, err
+	case at == 0:
+		return 0, kv.Errorf(kv.Aborted, "the response to commit %s was lost, and the commit was aborted", lost.ID)
+	default:
+		return at, nil
+	}
 }
 
 // run commits the transaction, together with what extra writes.
