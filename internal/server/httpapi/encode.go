@@ -103,34 +103,51 @@ func (e encoder) base64(b []byte) {
 	e.raw(`"`)
 }
 
-// text writes valid UTF-8 as a string. It escapes all characters that any language takes for the
-// end of a line, so that a stream can be split into lines.
+// textPartBytes is the size after which text passes its output on. It bounds the copy that an append makes
+// when the writer's buffer is nearly full.
+const textPartBytes = 512
+
+// text writes valid UTF-8 as a string.
 func (e encoder) text(s []byte) {
-	e.raw(`"`)
-	plain := 0
-	for i := 0; i < len(s); {
-		r, n := rune(s[i]), 1
-		if r >= utf8.RuneSelf {
-			r, n = utf8.DecodeRune(s[i:])
+	out := append(e.AvailableBuffer(), '"')
+	for len(s) > 0 {
+		n := plainPrefix(s[:min(len(s), textPartBytes)])
+		out, s = append(out, s[:n]...), s[n:]
+		if len(s) > 0 {
+			r, size := utf8.DecodeRune(s)
+			out, s = appendRune(out, r), s[size:]
 		}
-		i += n
-		if r >= ' ' && r != '"' && r != '\\' && (r < 0x7f || r > 0x9f) && r != '\u2028' && r != '\u2029' {
-			continue
-		}
-		_, _ = e.Write(s[plain : i-n])
-		plain = i
-		switch r {
-		case '"', '\\':
-			e.raw(`\` + string(r))
-		case '\n':
-			e.raw(`\n`)
-		case '\t':
-			e.raw(`\t`)
-		default:
-			const hex = "0123456789abcdef"
-			_, _ = e.Write(append(e.AvailableBuffer(), '\\', 'u', hex[r>>12], hex[r>>8&15], hex[r>>4&15], hex[r&15]))
+		if len(out) >= textPartBytes {
+			_, _ = e.Write(out)
+			out = e.AvailableBuffer()
 		}
 	}
-	_, _ = e.Write(s[plain:])
-	e.raw(`"`)
+	_, _ = e.Write(append(out, '"'))
+}
+
+// plainPrefix returns the number of leading bytes that are ASCII and need no escape.
+func plainPrefix(s []byte) int {
+	for i, c := range s {
+		if c < ' ' || c >= 0x7f || c == '"' || c == '\\' {
+			return i
+		}
+	}
+	return len(s)
+}
+
+// appendRune appends a character of a string. It escapes all characters that any language takes for
+// the end of a line, so that a stream can be split into lines.
+func appendRune(out []byte, r rune) []byte {
+	const hex = "0123456789abcdef"
+	switch {
+	case r == '"' || r == '\\':
+		return append(out, '\\', byte(r))
+	case r == '\n':
+		return append(out, `\n`...)
+	case r == '\t':
+		return append(out, `\t`...)
+	case r < ' ' || r >= 0x7f && r <= 0x9f || r == '\u2028' || r == '\u2029':
+		return append(out, '\\', 'u', hex[r>>12], hex[r>>8&15], hex[r>>4&15], hex[r&15])
+	}
+	return utf8.AppendRune(out, r)
 }

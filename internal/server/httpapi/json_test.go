@@ -51,7 +51,7 @@ func FuzzDecode(f *testing.F) {
 }
 
 func FuzzBytes(f *testing.F) {
-	for _, s := range []string{"", "a\"\\\n\t\x00\x7f\u0085\u2028é😀\ufffd", "\xed\xa0\x80", `\ud800`} {
+	for _, s := range []string{"", "a\"\\\n\t\x00\x7f\u0085\u2028é😀\ufffd", "\xed\xa0\x80", `\ud800`, strings.Repeat(strings.Repeat("a", textPartBytes-1)+"😀\"", 100)} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) { roundTrip(t, &apipb.Pair{Key: b, Value: b}) })
