@@ -70,6 +70,7 @@ func (x *exchange) run(ctx context.Context) error {
 		x.shed()
 		return nil
 	}
+	ctx, leader := x.server.service.TrackLeader(ctx)
 	charges, err := port.Begin(ctx, x.route.call, 1) // responses are encoded as they are written
 	if err != nil {
 		return err
@@ -86,6 +87,9 @@ func (x *exchange) run(ctx context.Context) error {
 	response, err := charges.Run(method.Service, method.Unary, x.bind, nil)
 	if err != nil {
 		return err
+	}
+	if address := leader(); address != "" {
+		x.w.Header().Set("Kvd-Leader", address)
 	}
 	x.respond(ctx, response.(proto.Message))
 	return nil

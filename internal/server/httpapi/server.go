@@ -56,7 +56,7 @@ type Server struct {
 	port     *admission.Port
 	port2    *admission.Port // for HTTP/2, which buffers a part of each body
 	methods  map[string]api.Method
-	ready    func() bool
+	service  *api.Service
 	http     *mux.HTTPServer
 	shedding chan struct{} // see exchange.shed
 }
@@ -66,7 +66,7 @@ func New(service *api.Service, o Options) *Server {
 	port, port2 := *service.Port(), *service.Port()
 	port.WindowBytes = 0 // a body that waits for memory stays in the socket
 	port2.WindowBytes = mux.HTTP2WindowBytes
-	s := &Server{options: o, port: &port, port2: &port2, methods: service.Methods(), ready: service.Ready}
+	s := &Server{options: o, port: &port, port2: &port2, methods: service.Methods(), service: service}
 	s.shedding = make(chan struct{}, sheddingMax)
 	s.http = mux.NewHTTPServer(&http.Server{
 		Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout,
@@ -139,7 +139,7 @@ func (s *Server) serveReadiness(ctx context.Context, w http.ResponseWriter) {
 	if s.options.Guard.CallerOf(ctx).Rights().Known() != nil {
 		w.Header().Set("Connection", "close") // an anonymous connection that lingers is logged as refused
 	}
-	if s.ready() {
+	if s.service.Ready() {
 		fmt.Fprintln(w, "ok")
 	} else {
 		http.Error(w, "not ready: /readyz on the admin port gives the reason", http.StatusServiceUnavailable)

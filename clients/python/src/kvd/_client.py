@@ -73,8 +73,9 @@ class Client(Reader):
         token: The token of a user, which is only ever sent over TLS.
         token_file: A file with the token. Like certs, it may be replaced at any time.
         timeout: How long a call retries while the cluster is unavailable or conflicts recur.
-        discover: Whether to fail over to nodes that are not in target. Those that cannot be
-            reached at their advertised addresses are skipped.
+        discover: Whether to fail over to nodes that are not in target, and to move to the node that
+            leads the keys in use. Nodes that cannot be reached at their advertised addresses are
+            skipped.
         cluster_id: The ID of the only cluster to use, as in kvcli status. Without it, the client
             stays with the first cluster that it finds at target. While another one is there
             instead, calls raise ClusterChangedError.

@@ -43,6 +43,8 @@ _PROBES_MAX = 8  # the advertised addresses that are probed at once
 _BYTES_PER_SECOND_MIN = 2 << 20  # a large request gets more time for each attempt
 _BUDGET_POLL_MAX = 0.5  # bounds the growing pauses of a call that finds the retry budget empty
 _OVERLOADED_STAY = 1.0  # the least time between two moves away from an overloaded node
+_HINTS_TO_FOLLOW = 32  # the consecutive responses that must name the same leader
+_FOLLOW_INTERVAL = 30.0  # how long leaders are ignored after any move, or an attempt to follow one
 
 # A node returns these errors only after it has made sure that no attempt of the write can commit.
 _SEALED = {"aborted", "conflict", "expectation_failed", "fenced", "no_lease", "too_old"}
@@ -158,6 +160,9 @@ class Transport:
         self._probe_at = 0.0
         self._budget = RetryBudget(now())
         self._stay_until = 0.0  # until then, overload is no reason to leave a node
+        self._advertised: set[str] = set()  # the nodes' own addresses, as last discovered
+        self._hint, self._hints = b"", 0  # the leader that the latest responses have named
+        self._follow_at = 0.0
         self._once: dict[str, int] = {}  # setdefault is atomic, and unlike a lock survives a fork
         self.timeout = timeout
         self.closed = False
@@ -327,6 +332,30 @@ class Transport:
         else:
             done.wait(_PROBE_WAIT)
 
+    def _follow(self, address: str, hint: bytes) -> None:
+        """Move to the leader to which the node at an address keeps forwarding requests.
+
+        The leader must be a known node, and first prove in the background that its address leads to
+        the cluster. A client that uses a proxy or a forwarded port does not bypass it.
+        """
+        self._hints = self._hints + 1 if hint == self._hint else 1
+        self._hint = hint
+        if not hint or self._hints < _HINTS_TO_FOLLOW or now() < self._follow_at:
+            return
+        leader = hint.decode("latin-1")
+        if not {address, leader} <= self._advertised:
+            return
+        self._follow_at = now() + _FOLLOW_INTERVAL
+
+        def move() -> None:
+            for _, cluster in self._survey([leader], _GONE_AFTER):
+                if cluster == self.cluster and self.current == address:
+                    self._reached.add(leader)
+                    self.current = leader
+
+        with contextlib.suppress(RuntimeError):  # the interpreter is shutting down
+            self.runtime.start("kvd-follow", move)
+
     def close(self) -> None:
         self.closed = True
         for owner, on_close in self._reservations.copy().items():
@@ -363,6 +392,8 @@ class Transport:
         connection, sent = self._connection(address, request.urgent), now()
         response, content = connection.call(target, prepared.method, prepared.body, limit)
         self._keep(connection, request.urgent)
+        if not request.urgent:
+            self._follow(address, response.headers.get(b"kvd-leader", b""))
         if response.status == 200 and complete(response, content):
             etag = response.headers.get(b"etag", b"").decode("latin-1")
             return Response(content, etag, sent, proxied(response))
@@ -429,6 +460,7 @@ class Transport:
                 prepared, limit, wait = prepare(request), limit - wait, 0
             if self._leaves(error, failures):
                 following = self.after(address)
+                self._follow_at = now() + _FOLLOW_INTERVAL  # the node may be an overloaded leader
                 if pool.current == address:  # unless another thread has moved on already
                     pool.current = following
                     pool.drop()
@@ -523,6 +555,7 @@ class Transport:
             self._discover_at = now() + 1.0
         else:
             self._addresses = list(dict.fromkeys(self.seeds + [n["address"] for n in nodes]))
-            self._members.update(n["address"] for n in nodes)
+            self._advertised = {n["address"] for n in nodes}
+            self._members.update(self._advertised)
             for known in self._addresses:  # the name server may be down when they are needed
                 self.dialer.prepare(known.rpartition(":")[0].strip("[]"))
