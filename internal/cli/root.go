@@ -69,6 +69,37 @@ func newRoot(c *invocation) *cobra.Command {
 	c.mustComplete(root, "output", output.Formats())
 	root.SetFlagErrorFunc(flagError)
 	root.CompletionOptions.DisableDefaultCmd = c.app.mode != modeOnce
+	added := addFrequent(root, c)
+	if !added {
+		addCommands(root, c)
+	}
+	addHelp(root)
+	acceptDays(root)
+	return root
+}
+
+// addFrequent adds only the invocation's own command, if it is one that scripts repeat. Each line has a new
+// tree, and building all commands takes longer than most requests. These commands refer to no others.
+func addFrequent(root *cobra.Command, c *invocation) bool {
+	type constructors map[string]func(*invocation) *cobra.Command
+	if len(c.words) == 0 {
+		return false
+	}
+	data := constructors{
+		"put": newPut, "get": newGet, "del": newDel, "cas": newCas, "add": newAdd, "scan": newScan,
+		"list": newList, "count": newCount, "history": newHistory, "ttl": newTTL, "renew": newRenew,
+	}
+	others := constructors{"begin": newBegin, "commit": newCommit, "version": newVersion}
+	switch name := c.words[0]; {
+	case data[name] != nil:
+		addGroup(root, dataGroup, "", data[name](c))
+	case others[name] != nil:
+		root.AddCommand(others[name](c))
+	}
+	return root.HasSubCommands()
+}
+
+func addCommands(root *cobra.Command, c *invocation) {
 	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c),
 		newAdd(c), newScan(c), newList(c), newCount(c), newHistory(c),
 		newTTL(c), newRenew(c), newWatch(c))
@@ -83,14 +114,11 @@ func newRoot(c *invocation) *cobra.Command {
 	addGroup(root, bulkGroup, "Bulk operations:", newImport(c), newVerify(c), newExport(c),
 		newBackup(c), newRestore(c), newUndo(c), newBench(c))
 	root.AddCommand(newSource(c), newVersion(c))
-	addHelp(root)
 	if c.app.mode == modeOnce {
 		addLines(root, c)
 	} else {
 		addGroup(root, "lines", "In a prompt or script:", newUse(c), newExit())
 	}
-	acceptDays(root)
-	return root
 }
 
 func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command) {
