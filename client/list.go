@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"iter"
+	"math/bits"
 	"slices"
 
 	"github.com/kvd-db/kvd/kv"
@@ -102,8 +103,10 @@ func (t *Tx) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOpt
 // Small directories then share a request, and large ones are skipped.
 const (
 	listRowsPerEntry = 8
-	listRowsMax      = 4096
-	listWasteMax     = 64 << 10 // bytes below one prefix after which a page is abandoned
+	// listRowsPerDirectory is the size up to which reading through a directory is cheaper than a request.
+	listRowsPerDirectory = 64
+	listRowsMax          = 4096
+	listWasteMax         = 64 << 10 // bytes below one prefix after which a page is abandoned
 )
 
 // listing is one call of List.
@@ -140,15 +143,25 @@ func (l *listing) run(ctx context.Context, open opener) error {
 		return err
 	}
 	defer m.close()
-	for found := 1; !l.done && !l.rest.empty(); {
+	for found, perEntry, lone := 1, listRowsPerEntry, 0; !l.done && !l.rest.empty(); {
 		if l.settings.limit > 0 {
 			found = min(found, l.settings.limit-l.yielded)
 		}
-		before := l.yielded
-		if err := l.page(ctx, m, min(found*listRowsPerEntry, listRowsMax)); err != nil || l.stopped {
+		before, rows := l.yielded, min(found*perEntry, listRowsMax)
+		if err := l.page(ctx, m, rows); err != nil || l.stopped {
 			return err
 		}
 		found = l.yielded - before
+		if found > 1 { // twice the rows that an entry took, so that the pages grow
+			perEntry, lone = max(min(2*rows/found, listRowsPerDirectory), listRowsPerEntry), 0
+			continue
+		}
+		// The page lay in one directory, whose size is unknown. A larger page is tried at doubling intervals.
+		lone++
+		perEntry = listRowsPerEntry
+		if bits.OnesCount(uint(lone)) == 1 {
+			perEntry = listRowsPerDirectory
+		}
 	}
 	m.reach(nil)
 	return nil
