@@ -12,6 +12,7 @@
 //	act_*_test.go      the actions, which choose calls and check their results
 //	driver_*_test.go   one driver for each interface; testdata/driver.py is the Python half
 //	refusals_test.go   commits that lose a race, under several partitionings
+//	bench_test.go      times each feature with the same drivers
 //
 // With -one-port, the nodes run in a network namespace of their own, and all interfaces use one
 // forwarded port.

@@ -69,10 +69,10 @@ func (d *cliDriver) do(c call) (r result) {
 		d.busy[c.Handle] = job
 		job.lines.Scan()
 		if _, err := fmt.Sscan(job.lines.Text(), &r.Number); err != nil {
-			return finish(job, c)
+			return d.finish(job, c)
 		}
 	case "release":
-		return finish(d.busy[c.Handle], c)
+		return d.finish(d.busy[c.Handle], c)
 	default:
 		for i := 1; c.Everywhere && i < len(d.idle); i++ { // the scripts take turns
 			d.inScript(c)
@@ -80,7 +80,7 @@ func (d *cliDriver) do(c call) (r result) {
 		if c.Session != 0 || c.GiveUp || c.Everywhere || c.spelled(0) {
 			r = d.inScript(c)
 		} else {
-			r = finish(d.start(commandLine(c)...), c)
+			r = d.finish(d.start(commandLine(c)...), c)
 		}
 	}
 	if err != nil {
@@ -93,19 +93,30 @@ func (d *cliDriver) do(c call) (r result) {
 }
 
 // finish ends the input of a process, and returns its result.
-func finish(command *process, c call) (r result) {
+func (d *cliDriver) finish(command *process, c call) result {
 	_ = command.in.Close()
+	var lines []string
 	for command.lines.Scan() {
-		r.addLine(c, command.lines.Text())
+		lines = append(lines, command.lines.Text())
 	}
 	code := command.wait()
+	r := d.parse(c, lines)
 	if r.Err = exitKinds[code]; code != 0 {
 		r.Err = cmp.Or(r.Err, fmt.Sprint("exit_code_", code))
 	}
 	return r
 }
 
-func (d *cliDriver) inScript(c call) (r result) {
+// parse converts the whole output of a call. It comes last, so that kvcli never waits for it.
+func (d *cliDriver) parse(c call, lines []string) (r result) {
+	defer d.p.discount(time.Now())
+	for _, line := range lines {
+		r.addLine(c, line)
+	}
+	return r
+}
+
+func (d *cliDriver) inScript(c call) result {
 	script := d.busy[c.Session]
 	if script == nil {
 		if len(d.idle) == 0 {
@@ -123,15 +134,18 @@ func (d *cliDriver) inScript(c call) (r result) {
 	}
 	// The output of the command "version" marks the end of the call's output.
 	fmt.Fprintf(script.in, "%s\nversion\n", strings.Join(commandLine(c), " "))
+	var lines []string
 	for {
 		if !script.lines.Scan() {
-			return result{Err: "script_ended", Message: r.Message}
+			return result{Err: "script_ended", Message: d.parse(c, lines).Message}
 		}
-		if strings.Contains(script.lines.Text(), `"platform":`) {
+		line := script.lines.Text()
+		if strings.Contains(line, `"platform":`) {
 			break
 		}
-		r.addLine(c, script.lines.Text())
+		lines = append(lines, line)
 	}
+	r := d.parse(c, lines)
 	switch failure, token := scriptError.FindStringSubmatch(r.Message), commitToken.FindStringSubmatch(r.Message); {
 	case failure == nil || failure[1] != "":
 	case c.Op == "end" && strings.Contains(r.Message, "no transaction is open"):
@@ -156,7 +170,7 @@ func (d *cliDriver) watch(c call, yield func(row, error) bool) {
 		}
 		r.Rows = nil
 	}
-	yield(row{}, refusal{finish(command, c).Err, r.Message})
+	yield(row{}, refusal{d.finish(command, c).Err, r.Message})
 }
 
 // word writes bytes in one of kvcli's notations.

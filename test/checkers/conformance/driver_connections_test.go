@@ -74,6 +74,7 @@ func dialGRPC(p *program, address string) connection {
 // docs/build/api.md.
 type httpConnection struct {
 	http.Client
+	p           *program
 	base, token string
 }
 
@@ -99,7 +100,7 @@ var (
 )
 
 func dialHTTP(p *program, address string) connection {
-	h := &httpConnection{base: "https://" + address, token: p.login.token}
+	h := &httpConnection{p: p, base: "https://" + address, token: p.login.token}
 	if h.Transport = (&http.Transport{TLSClientConfig: p.tlsConfig()}); p.login.certs == "" {
 		h.base = "http://" + address
 	}
@@ -150,7 +151,7 @@ func requestFields(m any, asText bool) map[string]any {
 }
 
 func (h *httpConnection) send(ctx context.Context, name string, m any) (*http.Response, error) {
-	c := ctx.Value(callKey{}).(call)
+	c, start := ctx.Value(callKey{}).(call), time.Now()
 	fields, header, query := requestFields(m, c.spelled(1)), http.Header{}, url.Values{}
 	take := func(name string) string {
 		text, _ := fields[name].(string)
@@ -206,11 +207,15 @@ func (h *httpConnection) send(ctx context.Context, name string, m any) (*http.Re
 		return nil, err
 	}
 	q.Header = header
+	h.p.discount(start)
 	return h.Do(q)
 }
 
 // decodeResponse fills a message from JSON, or returns the error that the JSON reports.
-func decodeResponse(body []byte, m any) error {
+func (h *httpConnection) decodeResponse(body []byte, m any) error {
+	if h.p.timed && decodeOnce(body, m) == nil {
+		return nil
+	}
 	var failure struct{ Error *refusal }
 	var fields any
 	if err := errors.Join(json.Unmarshal(body, &failure), json.Unmarshal(body, &fields)); err != nil {
@@ -250,7 +255,7 @@ func (h *httpConnection) Invoke(ctx context.Context, method string, request, res
 		}
 		return nil
 	}
-	switch err = decodeResponse(body, response); {
+	switch err = h.decodeResponse(body, response); {
 	case (err == nil) != (a.StatusCode == http.StatusOK):
 		return refusal{"malformed_response", fmt.Sprint(a.Status, ": ", err)}
 	case isGet && apiKind(err) == "key_not_found":
@@ -288,5 +293,5 @@ func (s *httpStream) RecvMsg(m any) error {
 	if err := s.lines.Decode(&line); err != nil {
 		return err
 	}
-	return decodeResponse(line, m)
+	return s.connection.decodeResponse(line, m)
 }

@@ -22,6 +22,7 @@ type goDriver struct {
 	txs       map[int]*goTransaction
 	snapshots map[int]*client.Snapshot
 	owners    map[int]client.Owner
+	granted   *client.Lease // the latest lease of this client
 }
 
 // goTransaction is the current attempt of a transaction.
@@ -350,7 +351,9 @@ func (d *goDriver) writeOptions(ctx context.Context, c call) (options []client.W
 			"between": client.Between(c.Min, c.Max),
 		}[c.If]))
 	}
-	if c.Lease != 0 {
+	if d.granted != nil && c.Lease == int64(d.granted.ID()) && c.spelled(4) {
+		options = append(options, client.WithLease(d.granted))
+	} else if c.Lease != 0 {
 		l, err := d.client.KeepAlive(ctx, client.LeaseID(c.Lease))
 		if err != nil {
 			return nil, err
@@ -430,7 +433,7 @@ func (d *goDriver) coordinate(ctx context.Context, db *client.Client, c call) (r
 	case "grant":
 		l, err := db.GrantLease(ctx, c.duration())
 		if err == nil {
-			r.Lease = int64(l.ID())
+			d.granted, r.Lease = l, int64(l.ID())
 		}
 		return r, err
 	case "revoke":

@@ -4,10 +4,14 @@ import (
 	"encoding/json"
 	"os/exec"
 	"testing"
+	"time"
 )
 
 // pythonDriver exchanges calls and results with testdata/driver.py, as lines of JSON.
-type pythonDriver struct{ *process }
+type pythonDriver struct {
+	*process
+	p *program
+}
 
 // havePython returns the Python clients that can run here.
 func havePython(t *testing.T) (found []string) {
@@ -25,13 +29,19 @@ func havePython(t *testing.T) (found []string) {
 }
 
 func newPythonDriver(p *program, via string) driver {
-	return pythonDriver{p.start("env", "PYTHONPATH=../../../clients/python/src", "python3", "-B", "testdata/driver.py", via)}
+	return pythonDriver{p.start("env", "PYTHONPATH=../../../clients/python/src", "python3", "-B", "testdata/driver.py", via), p}
 }
 
 func (d pythonDriver) do(c call) (r result) {
+	var line struct {
+		result
+		Elapsed time.Duration // of the call itself
+	}
+	defer d.p.discount(time.Now())
 	_ = json.NewEncoder(d.in).Encode(c) // if the process has ended, its output says why
-	if d.lines.Scan() && json.Unmarshal(d.lines.Bytes(), &r) == nil {
-		return r
+	if d.lines.Scan() && json.Unmarshal(d.lines.Bytes(), &line) == nil {
+		d.p.overhead -= line.Elapsed
+		return line.result
 	}
 	_ = d.in.Close()
 	r = result{Err: "unexpected_output", Message: d.lines.Text()}

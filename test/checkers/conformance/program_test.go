@@ -104,6 +104,9 @@ type program struct {
 	handles int
 	authors map[uint64]string // the user that received each commit's timestamp
 
+	timed    bool          // the program is BenchmarkInterfaces
+	overhead time.Duration // the time that the drivers have spent on their own conversions
+
 	now       uint64 // the timestamp of the newest commit
 	spaces    [2]*space
 	sessions  [3]*session // two transactions and a snapshot
@@ -130,6 +133,9 @@ func (p *program) failf(format string, args ...any) {
 func (p *program) doubtf(format string, args ...any) {
 	panic(&finding{text: fmt.Sprintf(format, args...), inconclusive: true})
 }
+
+// discount adds the time since start to the overhead.
+func (p *program) discount(start time.Time) { p.overhead += time.Since(start) }
 
 // must checks the error of a call that only prepares the program.
 func (p *program) must(err error) {

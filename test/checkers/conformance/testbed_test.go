@@ -31,7 +31,7 @@ type login struct{ certs, token string }
 
 // testbed is a cluster that several programs share.
 type testbed struct {
-	t         *testing.T
+	t         testing.TB
 	cluster   *cluster.Cluster
 	addresses []string // for each node, the address that clients use
 	admin     *client.Client

@@ -7,6 +7,7 @@ import json
 import os
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from queue import SimpleQueue
 from types import SimpleNamespace as Call
@@ -177,7 +178,8 @@ class Driver:
         self.network.losses = sys.maxsize if c.GiveUp else int(c.Resend)
         method: Callable[[Call], Json | None] = getattr(self, "do_" + c.Op)
         try:
-            return method(c) or {}
+            began = time.perf_counter_ns()
+            return (method(c) or {}) | {"Elapsed": time.perf_counter_ns() - began}
         except kvd.KvdError as error:
             key = getattr(error, "idempotency_key", "")
             return {"Err": error.kind, "Message": str(error), "Idempotency": key}
