@@ -34,7 +34,7 @@ import (
 //	    put K V | del K | add K N  [keep] [ttl SECONDS] [if-absent | if-version TS | if-value V]
 //	    read K | span A B
 //	    part P                                  the following lines belong to partition P
-//	get r=R K... [at=TS | not-before=TS] [claim=AGE] [unchanged=TS] [lifetimes=1]
+//	get r=R K... [at=TS | not-before=TS] [claim=AGE [pending=1]] [unchanged=TS] [lifetimes=1]
 //	newest r=R K...                             read the newest versions (rule D11)
 //	scan r=R A B [at=TS] [reverse] [count] [keys=N]
 //	changes r=R A B after=TS [at=TS] [wait] [bytes=N] [previous]
@@ -155,7 +155,7 @@ func (s *story) run(d *datadriven.TestData) {
 	case "commit":
 		s.p.Request(s.request(d), &kv.Request{Commit: s.parseCommit(d)})
 	case "get", "newest":
-		q := &kv.Read{Timestamp: s.stampArg(d, "at", 0), Stale: s.stale(d), Claim: s.age(d, "claim"), Newest: d.Cmd == "newest", Unchanged: s.stampArg(d, "unchanged", 0)}
+		q := &kv.Read{Timestamp: s.stampArg(d, "at", 0), Stale: s.stale(d), Claim: s.age(d, "claim"), Pending: d.HasArg("pending"), Newest: d.Cmd == "newest", Unchanged: s.stampArg(d, "unchanged", 0)}
 		q.Lifetimes = s.number(d, "lifetimes", 0) != 0
 		for _, k := range s.words(d) {
 			q.Keys = append(q.Keys, kv.Key(k))

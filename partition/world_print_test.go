@@ -163,6 +163,9 @@ func answer(resp *kv.Response, err *kv.Error) string {
 	if resp.Sums != nil {
 		parts = append(parts, fmt.Sprintf("sums %d", resp.Sums))
 	}
+	if resp.Pending {
+		parts = append(parts, "pending")
+	}
 	if resp.Since != 0 {
 		parts = append(parts, "from "+stamp(resp.Since))
 	}
