@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"slices"
 
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
@@ -46,5 +45,9 @@ func dependsOnReads(err *kv.Error) bool {
 	if err == nil || err.Late {
 		return false
 	}
-	return !slices.Contains([]kv.Kind{kv.Ambiguous, kv.Conflict, kv.Aborted, kv.Timeout, kv.Canceled, kv.Closed}, err.Kind)
+	switch err.Kind {
+	case kv.Ambiguous, kv.Conflict, kv.Aborted, kv.Timeout, kv.Canceled, kv.Closed:
+		return false
+	}
+	return true
 }

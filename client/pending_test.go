@@ -113,6 +113,7 @@ func usePending(t testing.TB, commits bool, want string, attempts int) {
 
 func lostVersionsHaveNoEffect(t testing.TB) { usePending(t, false, "old", 2) }
 
+// Shows F18.
 func TestLostVersionsHaveNoEffect(t *testing.T) { lostVersionsHaveNoEffect(t) }
 
 func TestPendingVersionsNeedNoSecondAttempt(t *testing.T) { usePending(t, true, "new", 1) }

@@ -32,7 +32,7 @@ var ordinaryBlanks = map[string]string{
 	"0 means no limit":                    "Limit WithMaxAttempts SetQuota.2",
 	"0 selects the default":               "WithRetention SetRetention.2 WithReplicas RenewEvery.1",
 	"it only observes":                    "WithLogger WithHooks WithTag WithTrace OnWait DeleteInBatches.2",
-	"it affects only speed":               "WithLocality WithProtection",
+	"it affects only speed":               "WithLocality WithProtection GetManyForUpdate.1",
 	"it is the setting that turns it off": "SetEtcdAuth.2 SetAutoCompaction.2",
 	"the first call on the handle fails":  "In.1 Group.1 Pinned.1",
 	"it fails or has no effect":           "CheckTime.1 CheckTime.2 Outcome.1 DismissLostWrites.1",

@@ -23,7 +23,7 @@ func (c *client) claimAndRead(p plan, a *attempt, lost change, then func(ok bool
 		c.claimEach(p.keys, lost.age, readAt)
 	case c.mayReadPending(p, a):
 		c.readPending(p, a, lost.age, then)
-	case a.number%2 == 0 || c.w.cfg.Load.Claims: // keys are claimed in plan order, so transactions may wait for each other
+	case c.claims(a): // keys are claimed in plan order, so transactions may wait for each other
 		c.snapshot(p, a, lost.age, then)
 	case a.number >= protectedAttempt:
 		c.protect(lost, max(2*time.Duration(p.work), kv.ClaimTimeout), readAt)
@@ -31,6 +31,9 @@ func (c *client) claimAndRead(p plan, a *attempt, lost change, then func(ok bool
 		readAt(p.at)
 	}
 }
+
+// claims reports whether an attempt claims its keys as it reads them.
+func (c *client) claims(a *attempt) bool { return a.number%2 == 0 || c.w.cfg.Load.Claims }
 
 // claim claims a key, or p if that is set. It passes on a timestamp that was allocated afterwards, or 0
 // if the request fails.

@@ -11,7 +11,7 @@ import (
 // mayReadPending reports whether an attempt claims its keys, and needs only one request to read them.
 func (c *client) mayReadPending(p plan, a *attempt) bool {
 	groups, _ := c.byPartition(p.keys)
-	return (a.number%2 == 0 || c.w.cfg.Load.Claims) && len(groups) == 1 && len(p.spans) == 0 && p.at == 0
+	return c.claims(a) && len(groups) == 1 && len(p.spans) == 0 && p.at == 0
 }
 
 // readPending claims and reads the keys of a plan, and accepts pending versions (rule F17). The history

@@ -45,7 +45,8 @@ func (in Input) newOrder(ctx context.Context, tx *client.Tx) (int, error) {
 		infos = append(infos, stockInfo.row(l.Supplier, l.Item))
 	}
 	// Order numbers have no gaps, so the orders of a district must take turns.
-	if err := read(ctx, claimingFirst{tx}, slices.Concat([]*Row{next, home, area, buyer}, items, stocks, infos)...); err != nil {
+	rows := slices.Concat([]*Row{next, home, area, buyer}, items, stocks, infos)
+	if err := read(ctx, claimingFirst{tx}, rows...); err != nil {
 		return 0, err
 	}
 	o, sum := next.Values[0], 0

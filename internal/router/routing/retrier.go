@@ -52,12 +52,6 @@ type Op struct {
 	Kept bool
 }
 
-// Leadership identifies one term of one partition.
-type Leadership struct {
-	Partition kv.PartitionID
-	Term      kv.Term
-}
-
 // Inside returns a key in the request's keyspace. Key itself may lie outside, because the end key
 // of a keyspace is the start key of the next.
 func (op *Op) Inside() kv.Key {
@@ -252,20 +246,6 @@ func (c *Retrier) route() Action {
 	c.attempt.inFlight = true
 	c.stats.Sends++
 	return Action{Kind: Send, Node: c.node, Request: c.req}
-}
-
-// leavesLeadership reports whether a commit would get its next ID for another leadership than Op.Follows.
-// A commit that has an ID stays tied to its term, and must find out its outcome.
-func (c *Retrier) leavesLeadership(p *Location) bool {
-	follows := c.op.Follows
-	return follows != Leadership{} && c.attempt.commit == nil && follows != Leadership{p.Descriptor.Partition, p.Term}
-}
-
-// PendingLost returns the error for an attempt that has read pending versions, which may not have committed.
-func PendingLost(key kv.Key) *kv.Error {
-	e := kv.Error{Kind: kv.Conflict, Key: key}
-	return e.WithMessage("its partition's leader has changed since the transaction read it").
-		WithRemedy("; run the transaction again")
 }
 
 // checkAttempt asserts that the next send of a commit carries the ID, as-of timestamp and term of its
