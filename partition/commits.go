@@ -396,6 +396,7 @@ func (cs *commits) retract(c *commit) {
 func (cs *commits) end(c *commit) {
 	c.phase = phaseEnded
 	cs.admittedBytes -= c.declared.bytes
+	c.releaseBases()
 }
 
 // wounded returns the error for a commit that was aborted in favor of an older transaction. by is

@@ -85,6 +85,7 @@ type evaluation struct {
 	doubted bool                // a write depends on a version that is in doubt (rule T15)
 	// provisional is true if the writes must be evaluated again once the timestamp arrives (rule C5c).
 	provisional bool
+	kept        int // size of the values in bases, while they count as admitted bytes
 }
 
 // failure is the error of a write that a stored value has caused.

@@ -207,7 +207,7 @@ func (in *intents) conclude(x *intent) {
 		in.sweeper.forceIntent(x)
 	case e.failure != nil && !e.provisional:
 		x.owner.rejectOnValue(e.failure)
-	case !in.admitRenewal(x):
+	case !in.admitRenewal(x) || !in.admitBases(x):
 		x.owner.reject(in.overloaded("bytes of unapplied commits", in.opts.CommitBytesMax))
 	default:
 		in.finishEvaluation(x)
@@ -222,13 +222,18 @@ func (in *intents) admitRenewal(x *intent) bool {
 		return true
 	}
 	more := len(x.evaluation.values[i].Bytes) - x.declared.renewed // it may have been evaluated before
-	if in.admittedBytes > x.declared.bytes && in.admittedBytes+more > in.opts.CommitBytesMax {
+	if !in.hasRoom(x, more) {
 		return false
 	}
 	x.declared.renewed += more
 	x.declared.bytes += more
 	in.admittedBytes += more
 	return true
+}
+
+// hasRoom reports whether an admitted intent may hold more bytes. One that runs alone always may.
+func (in *intents) hasRoom(x *intent, more int) bool {
+	return in.admittedBytes <= x.declared.bytes || in.admittedBytes+more <= in.opts.CommitBytesMax
 }
 
 // pendingConflict returns a key in the read set that has a pending version above the read

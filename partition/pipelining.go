@@ -36,6 +36,28 @@ func (x *intent) beginEvaluation() {
 	}
 }
 
+// admitBases counts the stored values that a provisional evaluation keeps, and reports whether they fit.
+// Every follower has its own copies, however small its request is.
+func (in *intents) admitBases(x *intent) bool {
+	e := &x.evaluation
+	if !e.provisional {
+		return true
+	}
+	for i := range e.bases {
+		e.kept += len(e.bases[i].Value)
+	}
+	fits := in.hasRoom(x, e.kept)
+	in.admittedBytes += e.kept
+	return fits
+}
+
+// releaseBases frees the values that admitBases has counted, whether or not they have fit.
+func (c *commit) releaseBases() {
+	c.in.admittedBytes -= c.evaluation.kept
+	c.evaluation.kept = 0
+	c.evaluation.bases = nil
+}
+
 // evaluateFinally repeats a provisional evaluation, with the versions that were proposed since. It
 // reports whether the commit may be proposed. Otherwise it has been rejected, or starts over.
 func (c *commit) evaluateFinally() bool {
@@ -52,6 +74,7 @@ func (c *commit) evaluateFinally() bool {
 		}
 		c.evaluateWrite(i, &v)
 	}
+	c.releaseBases()
 	if e.failure == nil && e.due == nil && !e.doubted {
 		return true
 	}
