@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/kvd-db/kvd/internal/router/routing"
 	"github.com/kvd-db/kvd/kv"
@@ -28,6 +29,23 @@ type Pass interface {
 	End()
 }
 
+// destinationKey is the context key of the *atomic.Uint64 that receives the node of the latest attempt.
+type destinationKey struct{}
+
+// TrackForwarding returns a context for the calls of one client of a router with a gate. Afterward, address
+// returns that of the node to which the last attempt went, or "" if that was the router's own. It need not
+// be a leader, because any replica may serve a read of the past.
+func (r *Router) TrackForwarding(ctx context.Context) (_ context.Context, address func() string) {
+	last := new(atomic.Uint64)
+	return context.WithValue(ctx, destinationKey{}, last), func() string {
+		node, local := kv.NodeID(last.Load()), r.config.Local
+		if node == 0 || local != nil && local.Info().ID == node {
+			return ""
+		}
+		return r.address(node)
+	}
+}
+
 // submitGated submits an attempt if the router's gate admits it.
 func (c *ClientCall) submitGated(
 	ctx context.Context, a routing.Action, observed kv.Timestamp,
@@ -35,6 +53,9 @@ func (c *ClientCall) submitGated(
 	pass, err := c.router.config.Gate.Admit(ctx, a.Request, c.Op.Inside().Keyspace())
 	if err != nil {
 		return sentAttempt{}, c.rejected(err)
+	}
+	if last, ok := ctx.Value(destinationKey{}).(*atomic.Uint64); ok {
+		last.Store(uint64(a.Node))
 	}
 	c.pass = pass
 	a.Request = pass.Request()

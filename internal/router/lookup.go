@@ -29,21 +29,6 @@ func (r *Router) Lookup(key kv.Key) (kv.PartitionID, kv.NodeID) {
 	return p.Descriptor.Partition, p.Leader
 }
 
-// RemoteLeader returns the address of a partition's leader from the cached map. It returns "" if the leader
-// is unknown, or is the router's own node.
-func (r *Router) RemoteLeader(p kv.PartitionID) string {
-	r.mu.Lock()
-	var leader kv.NodeInfo
-	if location, ok := r.session.Map.Partition(p); ok {
-		leader, _ = r.session.Map.Node(location.Leader)
-	}
-	r.mu.Unlock()
-	if local := r.config.Local; local != nil && local.Info().ID == leader.ID {
-		return ""
-	}
-	return leader.Address
-}
-
 // Beside returns the start key of a partition in s, preferring one with the same leader as the
 // partition of key (see routing.Map.Beside).
 func (r *Router) Beside(key kv.Key, s kv.Span, choice uint64) kv.Key {

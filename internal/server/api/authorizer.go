@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"sync/atomic"
 
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/router"
@@ -16,15 +15,9 @@ type authorizer struct{}
 // recordKey is the context key of the full keys under which a write's outcome is recorded.
 type recordKey struct{}
 
-// partitionKey is the context key of the *atomic.Uint64 that receives the partition of a call's latest request.
-type partitionKey struct{}
-
-// TrackLeader returns a context for one call. Afterward, leader returns the address of the other node that
-// has served the call's last request, or "".
-func (s *Service) TrackLeader(ctx context.Context) (_ context.Context, leader func() string) {
-	last := new(atomic.Uint64)
-	return context.WithValue(ctx, partitionKey{}, last),
-		func() string { return s.router.RemoteLeader(kv.PartitionID(last.Load())) }
+// TrackForwarding is router.Router.TrackForwarding for one call.
+func (s *Service) TrackForwarding(ctx context.Context) (_ context.Context, address func() string) {
+	return s.router.TrackForwarding(ctx)
 }
 
 var errNoCaller = kv.Errorf(kv.Denied, "the node made a request for no caller; please report this bug")
@@ -45,9 +38,6 @@ func (authorizer) Admit(ctx context.Context, q *kv.Request, keyspace kv.Keyspace
 			return upkeep{q}, nil
 		}
 		return nil, errNoCaller
-	}
-	if last, ok := ctx.Value(partitionKey{}).(*atomic.Uint64); ok {
-		last.Store(uint64(q.Partition))
 	}
 	p := &pass{call: c}
 	p.records, _ = ctx.Value(recordKey{}).([]kv.Key)

@@ -97,7 +97,9 @@ const overview = `The HTTP API of kvd, on the main port of every node. docs/buil
 
 A key or a value is text under the field's own name, or base64 under that name with the suffix _base64. Responses use base64 only for bytes that are not valid UTF-8. 64-bit integers are strings, and requests may also use numbers below 2^53. Durations are strings such as "500ms", "10s" or "7d".
 
-The fields of a JSON body that are not objects or arrays can be given in the query instead. A key in a path may contain slashes. An unknown field or parameter is an error.`
+The fields of a JSON body that are not objects or arrays can be given in the query instead. A key in a path may contain slashes. An unknown field or parameter is an error.
+
+If a node has forwarded a call that is not a stream, the header Kvd-Leader of a successful response has the advertised address of the node to which it was last forwarded.`
 
 func (g generator) document() object {
 	paths, methods := object{}, methodDescriptors()

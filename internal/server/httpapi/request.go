@@ -70,7 +70,7 @@ func (x *exchange) run(ctx context.Context) error {
 		x.shed()
 		return nil
 	}
-	ctx, leader := x.server.service.TrackLeader(ctx)
+	ctx, forwardedTo := x.server.service.TrackForwarding(ctx)
 	charges, err := port.Begin(ctx, x.route.call, 1) // responses are encoded as they are written
 	if err != nil {
 		return err
@@ -88,7 +88,7 @@ func (x *exchange) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if address := leader(); address != "" {
+	if address := forwardedTo(); address != "" {
 		x.w.Header().Set("Kvd-Leader", address)
 	}
 	x.respond(ctx, response.(proto.Message))

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -30,7 +31,7 @@ func TestAPI(t *testing.T) {
 		"BoundsAndClaims": boundsAndClaims, "Catalog": catalog, "PrintedForms": printedForms,
 		"Placeholders": placeholders, "WeakETags": weakETags, "Readiness": readiness, "BothProtocols": bothProtocols,
 		"MisusedPageTokens": misusedPageTokens, "OutdatedReadComesFirst": outdatedReadComesFirst, "BlankFieldsOverGRPC": blankFieldsOverGRPC,
-		"CallsBesideWatches": callsBesideWatches,
+		"CallsBesideWatches": callsBesideWatches, "ForwardedCalls": forwardedCalls,
 	}
 	ran := 0
 	t.Run("calls", func(t *testing.T) {
@@ -46,6 +47,24 @@ func TestAPI(t *testing.T) {
 	if unused := s.file.unused(); ran == len(cases) && len(unused) > 0 {
 		t.Errorf("no test has used these operations of the OpenAPI file: %v", unused)
 	}
+}
+
+// forwardedCalls checks that a node names another only if it has forwarded the call. A client would
+// otherwise leave a nearby follower that serves its reads.
+func forwardedCalls(s caller) {
+	const path = "default/keys/forwarded"
+	at := s.must("PUT", path, "v").get("timestamp")
+	s.cluster.Eventually(s, "a follower that names the leader only for the present", func() error {
+		for _, n := range s.nodes {
+			named := func(path string) string { return s.only(n).must("GET", path, "").Header.Get("Kvd-Leader") }
+			leader := named(path)
+			known := slices.ContainsFunc(s.nodes, func(o *cluster.Node) bool { return o != n && o.Address == leader })
+			if known && named(path+"?at="+at) == "" && named(path) == leader {
+				return nil
+			}
+		}
+		return errors.New("no follower has served the read of the past without naming a node")
+	})
 }
 
 func rawValues(s caller) {
