@@ -33,9 +33,9 @@ var published = []publishedTable{
 	{"scans", "-rounds 3 -seconds 5 -rest 0s -keys 100000 -points busyscan100,busyscan1000,busyscan100000"},
 	{"bad-day", "-bad-day -parallel -rounds 1 -seconds 20 -stops 5"},
 	{"contention", "-contention -rounds 3 -seconds 3"},
-	{"orders", "-orders -rounds 3 -seconds 60 -rows one,four,one-spread,four-spread"},
+	{"orders", "-orders -rounds 3 -seconds 30 -rows one,four,one-spread,four-spread"},
 	{"contention-network", "-contention -rounds 3 -seconds 3 -delay 0.5ms"},
-	{"orders-network", "-orders -rounds 3 -seconds 60 -rows one,four,one-spread,four-spread -delay 0.5ms"},
+	{"orders-network", "-orders -rounds 3 -seconds 30 -rows one,four,one-spread,four-spread -delay 0.5ms"},
 	{"network", publishedTurns + "-delay 0.5ms -points put64,put1,get64,tx2cross,etcd-put64,etcd-get64,etcd-update64,etcd-put1"},
 }
 
