@@ -45,7 +45,7 @@ type SetKeyspace struct {
 
 // Hold requests a GC hold: for a limited time, no partition garbage-collects the versions that a
 // read at Timestamp needs. A client with a long-lived snapshot renews the hold periodically
-// (docs/adr/0015).
+// (rule J4).
 type Hold struct {
 	Timestamp Timestamp
 	// Holder, if set, is a random ID. The request then replaces the holder's request with a lower Sequence,

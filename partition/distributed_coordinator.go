@@ -52,7 +52,7 @@ func (co *coordinator) begin(c *commit) *distributedCommit {
 // included in every Prepare, so later code must consult the transaction instead of calling
 // inParallel again. Parallel commit saves a round of consensus when all leaders are on this node,
 // where messages are free. Between nodes it needs as many message exchanges as two-phase commit
-// (docs/adr/0017).
+// (docs/design/transactions.md#commit-paths).
 func (co *coordinator) inParallel(q *kv.Commit) bool {
 	elsewhere := func(p kv.Part) bool { return !co.sink.Leads(p.Partition) }
 	return co.opts.Commit == Parallel || co.opts.Commit == Auto && !slices.ContainsFunc(q.Parts, elsewhere)

@@ -210,7 +210,7 @@ func (r *resolution) Append(dst []byte) []byte {
 func (r *resolution) Taken() {}
 
 // Committed confirms the resolution to the anchor. This must wait for the commit, because only then
-// will the locks be removed even if the leader changes (rule H7, docs/adr/0025). Until the entry is
+// will the locks be removed even if the leader changes (rule H7). Until the entry is
 // applied, readers take the values from the locks.
 func (r *resolution) Committed() bool {
 	p := r.p

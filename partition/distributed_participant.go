@@ -270,7 +270,7 @@ func (pa *participant) dropPrepare(p *prepared) *lead.Ticket {
 func (p *prepared) Taken() {}
 
 // Committed acknowledges the locks. This must wait for the commit, because only then do the locks
-// survive a leader change (rules H3 and P5, docs/adr/0025). A part of a parallel commit is already
+// survive a leader change (rules H3 and P5). A part of a parallel commit is already
 // in the lock table.
 func (p *prepared) Committed() bool {
 	if !p.staged.inMemory {

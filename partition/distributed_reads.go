@@ -179,7 +179,7 @@ func (k lockConflict) seen(r *read) kv.Timestamp {
 }
 
 // awaitLocks makes the read wait for locks that it must see and that are committed but not applied.
-// The read takes their values from the engine (docs/adr/0025). For an add lock, it waits until the
+// The read takes their values from the engine (rule D10). For an add lock, it waits until the
 // fold is applied (rule F14).
 func (lr *lockedReads) awaitLocks(r *read) {
 	var newest kv.Timestamp

@@ -70,7 +70,7 @@ type promise struct {
 // Support tracks the promises between one event loop of this node and all other nodes. Support is
 // requested by a node and promised by a loop: loop 0 sends heartbeats for the whole node, every
 // loop of the peer responds for itself, and every loop of this node receives all responses
-// (docs/adr/0008).
+// (docs/design/liveness.md#several-event-loops).
 //
 // Invariant: a promise to node X ends when it expires or when X restarts with a newer incarnation,
 // and its epoch is never reused.

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// holds tracks GC holds, the timestamps at which open snapshots still need to read (docs/adr/0015).
+// holds tracks GC holds, the timestamps at which open snapshots still need to read (rule J4).
 // From them it derives the ceiling, the highest timestamp up to which partitions may collect old
 // versions.
 //

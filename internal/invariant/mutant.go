@@ -67,7 +67,7 @@ const (
 	SilentStoreUnmarked Mutant = "SilentStoreUnmarked" // the store of a node that has not reported counts as unmarked
 	MarkingUnreported   Mutant = "MarkingUnreported"   // a node reports its store as unmarked while it writes the first mark
 
-	// Several event loops per node (docs/adr/0008).
+	// Several event loops per node (docs/design/liveness.md#several-event-loops).
 	AckOfOtherLoop    Mutant = "AckOfOtherLoop"    // a lease relies on a peer's event loop 0 even for followers that another loop owns
 	StalledLeads      Mutant = "StalledLeads"      // loop 0 keeps leading, without leases, while another loop stalls
 	RenewWhileStalled Mutant = "RenewWhileStalled" // a node renews its leases while one of its event loops stalls

@@ -59,7 +59,7 @@ const (
 	GCApplied          Mutant = "GCApplied"
 	FirstUnproven      Mutant = "FirstUnproven"  // resolving locks skips the check for existing versions without proof (rule F3)
 	StageOver          Mutant = "StageOver"      // a late duplicate of a resolved transaction is staged (rule P2)
-	LockUnapplied      Mutant = "LockUnapplied"  // a read does not wait for a lock that it must see to be applied (docs/adr/0025)
+	LockUnapplied      Mutant = "LockUnapplied"  // a read does not await the apply of a lock it must see (rule D10)
 	HandOnUnqueued     Mutant = "HandOnUnqueued" // locks are released early while their resolution is still deferred (rule F8)
 	HandOnUnread       Mutant = "HandOnUnread"   // reads overlook the locks that were released early (rule F8)
 	HandOnLate         Mutant = "HandOnLate"     // the locks of a late duplicate are released early as the newest versions (rule F8)
@@ -105,7 +105,7 @@ const (
 const VerdictQuoted Mutant = "VerdictQuoted"
 
 // HoldForgotten makes a new leader of the core allow garbage collection before open snapshots have
-// renewed their GC holds (docs/adr/0015).
+// renewed their GC holds (rule J4).
 const HoldForgotten Mutant = "HoldForgotten"
 
 // Mutants of reads that request no timestamp (rules D11, D12).

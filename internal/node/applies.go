@@ -17,7 +17,7 @@ import (
 // thirds of all applies, and a leader's applies for cross-partition transactions. Deferred work
 // accumulates for at most deferredApplyMax plus one tick. One large batch costs less than many
 // small ones, and a key that is written and deleted within a batch never reaches the engine, which
-// is the case for most locks and transaction records (docs/adr/0025). If a request starts waiting
+// is the case for most locks and transaction records (rule S12). If a request starts waiting
 // for deferred work, release submits the work immediately.
 //
 // Follower reads see only applied state, so deferral can cause them to be redirected to another

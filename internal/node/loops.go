@@ -10,7 +10,7 @@ import (
 // A server runs one Node per event loop. Each loop owns the replicas of the partitions assigned to
 // it and communicates with the other loops only by messages. Loop 0 also owns the system partition
 // and requests support from other nodes on behalf of all loops. This file tells the host which loop
-// each input belongs to (docs/adr/0008).
+// each input belongs to (docs/design/liveness.md#several-event-loops).
 
 // EveryLoop means that a message or request must be delivered to all loops of a node.
 const EveryLoop = -1

@@ -36,8 +36,8 @@ func connectTCP(ctx context.Context, address string) (net.Conn, error) {
 	return dial.TCP(ctx, address, connectTimeout)
 }
 
-// dial opens a stream that lasts until ctx ends. The stream is a pipe connection (docs/adr/0009),
-// or a gRPC KV.Stream if a proxy terminates TLS.
+// dial opens a stream that lasts until ctx ends. The stream is a pipe connection, or a gRPC
+// KV.Stream if a proxy terminates TLS (docs/design/connections.md#protocols).
 func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
 	defer l.refuseQueued()()
 	began := time.Now()

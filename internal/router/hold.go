@@ -11,7 +11,7 @@ import (
 )
 
 // These constants control when and how often open read timestamps are reported to the cluster as GC
-// holds (docs/adr/0015). Most timestamps are released earlier and cost only a table entry.
+// holds (rule J4). Most timestamps are released earlier and cost only a table entry.
 const (
 	// A timestamp is reported once it has been open for HoldAfter, or is HoldAge old in cluster
 	// time, which may run faster than this process's clock.

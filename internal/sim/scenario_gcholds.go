@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// This file tests snapshots that stay open for longer than the retention (docs/adr/0015). The wall
+// This file tests snapshots that stay open for longer than the retention (rule J4). The wall
 // clocks and cluster time run at ten times their speed, so a retention of ten minutes lasts one
 // minute.
 

@@ -11,7 +11,7 @@ import (
 )
 
 // PipeMagic is the preamble of a pipe connection, which carries batches without gRPC
-// (docs/adr/0009).
+// (docs/design/connections.md#protocols).
 const PipeMagic = "KVDC"
 
 // Timeouts of a pipe connection.

@@ -5,7 +5,7 @@
 // source: proto/peerpb/peerpb.proto
 
 // The occasional calls between nodes. Their regular messages do not use gRPC: they travel over
-// separate framed connections to the same port (docs/adr/0009).
+// separate framed connections to the same port (docs/design/connections.md#protocols).
 
 package peerpb
 
