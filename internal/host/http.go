@@ -44,6 +44,7 @@ func (h *Host) startHTTP(listener net.Listener) *http.Server {
 	if origin.OnLoopback(listener.Addr().String()) {
 		mux.Handle("/debug/pprof/", h.profiles())
 	}
+	// Probes and scrapers send a single packet, and give up before these timeouts.
 	s := &http.Server{
 		Handler:           mux,
 		ReadHeaderTimeout: 5 * time.Second,

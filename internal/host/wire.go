@@ -29,7 +29,7 @@ const (
 	// (TCP_USER_TIMEOUT). A new connection then finds out whether the peer is back.
 	peerSilenceMax = 3 * time.Second
 	// idleMax is how long a gRPC connection may go without calls before it is closed. The client
-	// reconnects when it needs to.
+	// reconnects when it needs to, and no call fails, because the connection ends with GOAWAY.
 	idleMax = 5 * time.Minute
 	// workersPerCPU is the number of goroutines that are reused across calls, so that their stacks
 	// need not grow each time. A stream occupies its worker until it ends. When no worker is free, a

@@ -19,7 +19,7 @@ import (
 )
 
 // unauthenticatedTimeout is how long a stream stays open while its caller is not authenticated,
-// either not yet or no longer.
+// either not yet or no longer. It covers several updates of the list of users (policyInterval).
 const unauthenticatedTimeout = 5 * time.Second
 
 // streamOrigin identifies the client that opened a stream.

@@ -56,7 +56,7 @@ func (s *Server) unhealthy(r *http.Request) string {
 // tryRead reads a key as a health check. If local is set, it reads this node's replica. Otherwise
 // the read is linearizable, and needs a quorum and a node that has joined and caught up.
 func (s *Server) tryRead(ctx context.Context, local bool) *kv.Error {
-	const timeout = 5 * time.Second
+	const timeout = 5 * time.Second // a probe needs a definite result
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	q := &kv.RevisionedRequest{Range: &kv.Range{}, Local: local}

@@ -64,7 +64,9 @@ func ProtocolsOf(server func() *Server) mux.Protocols {
 	return all
 }
 
-// httpTimeout bounds the reading of a request and the writing of a probe's response.
+// httpTimeout bounds the reading of a request and the writing of a probe's response. Probes and
+// scrapers give up sooner. The JSON gateway lifts it for streams, and for bodies above
+// memory.LongBodyBytes.
 const httpTimeout = 30 * time.Second
 
 // newHTTP returns the HTTP server. Its requests are canceled when ctx is done.

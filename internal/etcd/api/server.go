@@ -111,6 +111,7 @@ type Options struct {
 	// The server pings a gRPC connection that was silent for KeepaliveInterval, and closes it if
 	// there is no response within KeepaliveTimeout. It also closes the connection of a client that
 	// pings more often than every KeepaliveMinTime. Zero selects etcd's defaults: 2 h, 20 s and 5 s.
+	// kvd sets no limit on unacknowledged data on this port, so a paused client keeps its watches.
 	KeepaliveInterval, KeepaliveTimeout, KeepaliveMinTime time.Duration
 	// AlarmsFailHealth makes /health fail during an alarm, as in etcd, unless the request excludes
 	// that alarm.

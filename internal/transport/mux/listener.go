@@ -118,12 +118,14 @@ const (
 	anonymousMaxDefault = 1024
 	// sniffTimeout is how long a connection may take to send its magic, including the TLS
 	// handshake. An anonymous connection gets the same time again to authenticate. Like
-	// callTimeout, it grows while the node or its clients are slow (see timeout.go).
+	// callTimeout, it grows while the node or its clients are slow (see timeout.go). It is short
+	// otherwise, so that a lightly loaded node closes idle sockets quickly.
 	sniffTimeout = 5 * time.Second
 	// evictionGrace is the time that a connection gets to send its magic when others are waiting
-	// for its slot.
+	// for its slot. Meanwhile the port accepts no connections, not even from other nodes.
 	evictionGrace = 100 * time.Millisecond
-	// callTimeout is how long a spare connection may take to make its first call.
+	// callTimeout is how long a spare connection may take to make its first call. Those slots are
+	// reserved for nodes, which send a call immediately.
 	callTimeout = time.Second
 	// refuseTimeout is how long a refused connection stays open to receive the reason.
 	refuseTimeout = time.Second
