@@ -271,7 +271,8 @@ func TestNoPingPong(t *testing.T) {
 	}
 }
 
-// BenchmarkPlan is the first plan after a change, at 100,000 partitions.
+// BenchmarkPlan is the first plan after a change, at 100,000 partitions. On an AMD EPYC, it takes 35 to
+// 55 ms with 100 nodes and up to 175 ms with 1,000, of the second between two plans.
 func BenchmarkPlan(b *testing.B) {
 	for _, times := range []int{1, 10} {
 		for _, change := range changes {

@@ -8,7 +8,8 @@ import (
 )
 
 // BenchmarkSupport measures one round of heartbeats and responses between a node and all others,
-// without the network (docs/internals/large-clusters.md).
+// without the network. With it, each peer costs about 0.08% of a CPU of an AMD EPYC: /proc/PID/stat
+// shows 2.13% for an idle node in a cluster of 7 processes, and 3.40% in one of 23.
 func BenchmarkSupport(b *testing.B) {
 	for _, nodes := range []kv.NodeID{100, 1000} {
 		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) {

@@ -147,8 +147,12 @@ func cpuTime(b *testing.B) int64 {
 	return r.Utime.Nano() + r.Stime.Nano()
 }
 
-// BenchmarkScale measures the costs in docs/internals/large-clusters.md, at 100,000 partitions. All
-// of them except the plan are paid by the loop that grants timestamps.
+// BenchmarkScale measures the costs of the core's leader at 100,000 partitions, without networking
+// and message decoding. All of them except the plan are paid by the loop that grants timestamps.
+//
+// On an AMD EPYC, a status, a complete map and the start of a leadership each take 40 to 75 ms
+// without interruption, and timestamp requests wait meanwhile. With 1,000 nodes, the periodic work
+// takes 11% of the loop, and the leader needs 83 MB of memory.
 func BenchmarkScale(b *testing.B) {
 	for _, nodes := range []int{100, 1000} {
 		var before, after runtime.MemStats

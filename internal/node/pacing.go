@@ -8,7 +8,8 @@ import (
 
 const (
 	// oracleBatchRate is the number of batches per second at which the oracle of a large cluster
-	// aims while it is busy. docs/internals/large-clusters.md has their cost.
+	// aims while it is busy. A batch costs its event loop about 1.2 µs, and all threads of both
+	// nodes together about 14 µs.
 	oracleBatchRate = 20_000
 	// oraclePauseMax limits the latency that pacing adds to a timestamp request.
 	oraclePauseMax = 20 * time.Millisecond

@@ -14,7 +14,7 @@ import (
 )
 
 // BenchmarkLargeMap is the map of a keyspace of 100,000 partitions with bounds of 16 bytes, on
-// 1,000 nodes (docs/internals/large-clusters.md).
+// 1,000 nodes. It takes about 10 MB on the wire and 32 MB in the client.
 func BenchmarkLargeMap(b *testing.B) {
 	const partitions = 100_000
 	key := func(i int) kv.Key { return kv.MakeKey(1, fmt.Appendf(nil, "%016d", i)) }

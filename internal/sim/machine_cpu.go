@@ -8,8 +8,9 @@ import (
 )
 
 // The CPU time that an event loop is charged, in nanoseconds. BenchmarkLoopCosts in package host and
-// BenchmarkScale in package core measure these costs, and docs/internals/large-clusters.md has
-// their results.
+// BenchmarkScale in package core measure these costs. They are from a busy virtual machine with two
+// Intel Xeon CPUs at 2.0 GHz, in a build with assertions. The first four are medians of three runs,
+// and the others are from one run.
 const (
 	turnCost       = 8800 // an iteration, apart from its inputs
 	controlCost    = 1200 // a timestamp or liveness message received, and one sent
