@@ -16,61 +16,104 @@ import (
 	"github.com/kvd-db/kvd/partition"
 )
 
-// roundTripsPage holds the expected number of round trips for each request. Update it when a count
-// changes.
+// roundTripsPage shows the round trips of the most common requests.
 const roundTripsPage = "../../docs/build/round-trips.md"
 
 // columns names the table's columns: how many of a request's leaders are on the oracle's node.
 var columns = []string{"all", "one", "none"}
 
-// request is a row of the table.
+// trips holds a request's round trips for each column. A request to one partition has "" for "one".
+type trips [3]string
+
+// request is a kind of request, with the round trips that it is expected to take.
 type request struct {
 	name       string
+	want       trips
 	commit     partition.CommitMode // the mode for cross-partition commits; 0 is the default
 	partitions int
 	do         func(q *quiet, keys []kv.Key) // receives one key per partition
 }
 
+// counted lists the requests. The comments give the sequential steps of those that roundTripsPage
+// omits, in its terms and two more:
+//   - In a verification, a leader that must read at a timestamp that its node has not observed asks
+//     the oracle whether it was allocated. A read with a timestamp needs no confirmation if the
+//     leader's node was confirmed after the allocation.
+//   - In a validation, the anchor's leader asks a partition that was only read whether its keys have
+//     changed. Like a lock, it needs no round trip if one node leads both.
 var counted = []request{
-	{"get", 0, 1, func(q *quiet, keys []kv.Key) { q.get(keys[0]) }},
-	{"get of the past", 0, 1, func(q *quiet, keys []kv.Key) { q.getPast(keys[0]) }},
-	{"keys of 2 partitions", 0, 2, func(q *quiet, keys []kv.Key) { q.getMany(keys) }},
-	{"keys of 3 partitions", 0, 3, func(q *quiet, keys []kv.Key) { q.getMany(keys) }},
-	{"first read of a `View`, keys of 3 partitions", 0, 3, func(q *quiet, keys []kv.Key) { q.firstRead(keys) }},
-	{"scan of 3 partitions, scheme hash, with a limit", 0, 3, func(q *quiet, _ []kv.Key) { q.scanFew() }},
-	{"scan of 3 partitions, scheme hash", 0, 3, func(q *quiet, _ []kv.Key) { q.scanHash() }},
-	{"scan of 3 partitions, scheme range", 0, 3, func(q *quiet, _ []kv.Key) { q.scanRange() }},
-	{"put", 0, 1, func(q *quiet, keys []kv.Key) { q.put(keys[0], kv.Expect{}) }},
-	{"put with a condition", 0, 1, func(q *quiet, keys []kv.Key) { q.put(q.unused(keys[0]), kv.Expect{Kind: kv.ExpectAbsent}) }},
-	{"transaction in 1 partition", 0, 1, func(q *quiet, keys []kv.Key) { q.update([]kv.Key{keys[0], keys[0].Next()}) }},
-	{"transaction over 2 partitions", 0, 2, (*quiet).update},
-	{"transaction over 2 partitions, `--commit two-phase`", partition.TwoPhase, 2, (*quiet).update},
-	{"transaction over 2 partitions, `--commit parallel`", partition.Parallel, 2, (*quiet).update},
-	{"transaction that reads 2 partitions and writes 1", 0, 2, (*quiet).consult},
-	{"range of a revisioned keyspace", 0, 1, func(q *quiet, _ []kv.Key) {
+	{"get", trips{"2", "", "2"}, 0, 1, func(q *quiet, keys []kv.Key) { q.get(keys[0]) }},
+	{"get of the past", trips{"1", "", "1"}, 0, 1, func(q *quiet, keys []kv.Key) { q.getPast(keys[0]) }},
+	{"keys of 2 partitions", trips{"2", "2", "2"}, 0, 2, func(q *quiet, keys []kv.Key) { q.getMany(keys) }},
+	{"keys of 3 partitions", trips{"2", "2", "2"}, 0, 3, func(q *quiet, keys []kv.Key) { q.getMany(keys) }},
+	// Request to all partitions and to the oracle in parallel, confirmation.
+	{
+		"first read of a `View`, keys of 3 partitions", trips{"2", "2", "2"}, 0, 3,
+		func(q *quiet, keys []kv.Key) { q.firstRead(keys) },
+	},
+	// Request to all partitions in parallel, if the limit is at most 1000; confirmation.
+	{
+		"scan of 3 partitions, scheme hash, with a limit", trips{"2", "2", "2"}, 0, 3,
+		func(q *quiet, _ []kv.Key) { q.scanFew() },
+	},
+	// Request, timestamp and confirmation for the first partition. Then request, verification and
+	// confirmation for the others: in parallel for the scheme hash, and in turn for the scheme range.
+	{"scan of 3 partitions, scheme hash", trips{"3", "5", "6"}, 0, 3, func(q *quiet, _ []kv.Key) { q.scanHash() }},
+	{"scan of 3 partitions, scheme range", trips{"4", "8", "7"}, 0, 3, func(q *quiet, _ []kv.Key) { q.scanRange() }},
+	{"put", trips{"3", "", "3"}, 0, 1, func(q *quiet, keys []kv.Key) { q.put(keys[0], kv.Expect{}) }},
+	{
+		"put with a condition", trips{"3", "", "3"}, 0, 1,
+		func(q *quiet, keys []kv.Key) { q.put(q.unused(keys[0]), kv.Expect{Kind: kv.ExpectAbsent}) },
+	},
+	{
+		"transaction in 1 partition", trips{"5", "", "5"}, 0, 1,
+		func(q *quiet, keys []kv.Key) { q.update([]kv.Key{keys[0], keys[0].Next()}) },
+	},
+	{"transaction over 2 partitions", trips{"5", "7", "7"}, 0, 2, (*quiet).update},
+	// The steps of a get. Then request, lock, quorum for the lock, timestamp, quorum for the record.
+	{
+		"transaction over 2 partitions, `--commit two-phase`", trips{"6", "7", "7"}, partition.TwoPhase, 2,
+		(*quiet).update,
+	},
+	// The steps of a get. Then request, lock, timestamp, message to the other partition, and the
+	// quorums for the lock and the record in parallel.
+	{
+		"transaction over 2 partitions, `--commit parallel`", trips{"5", "7", "7"}, partition.Parallel, 2,
+		(*quiet).update,
+	},
+	// The steps of a get. Then request, timestamp, validation, confirmation, quorum. In the column
+	// "one", the written partition is on the oracle's node.
+	{"transaction that reads 2 partitions and writes 1", trips{"5", "7", "7"}, 0, 2, (*quiet).consult},
+	// Request, confirmation.
+	{"range of a revisioned keyspace", trips{"2", "", "2"}, 0, 1, func(q *quiet, _ []kv.Key) {
 		q.revise(&kv.RevisionedRequest{Range: &kv.Range{Keys: q.w.spaces.revisioned[0].all()}})
 	}},
-	{"transaction of a revisioned keyspace", 0, 1, (*quiet).guarded},
-	{"renewal of a lease", 0, 1, (*quiet).renew},
+	// Request, quorum.
+	{"transaction of a revisioned keyspace", trips{"2", "", "2"}, 0, 1, (*quiet).guarded},
+	// Request, confirmation.
+	{"renewal of a lease", trips{"2", "", "2"}, 0, 1, (*quiet).renew},
 }
 
-// TestRoundTrips counts the round trips of each request and compares them with the table. With -v
-// it shows the messages of each.
+// TestRoundTrips counts the round trips of each request, and checks the rows of roundTripsPage. With
+// -v it shows the messages of each.
 func TestRoundTrips(t *testing.T) {
 	skipIfShort(t)
+	t.Run("default", func(t *testing.T) { countAll(t, 0) })
+	t.Run("two-phase", func(t *testing.T) { countAll(t, partition.TwoPhase) })
+	t.Run("parallel", func(t *testing.T) { countAll(t, partition.Parallel) })
 	table := readTable(t)
-	t.Run("default", func(t *testing.T) { countAll(t, 0, table) })
-	t.Run("two-phase", func(t *testing.T) { countAll(t, partition.TwoPhase, table) })
-	t.Run("parallel", func(t *testing.T) { countAll(t, partition.Parallel, table) })
-	for name := range table {
-		if !slices.ContainsFunc(counted, func(r request) bool { return r.name == name }) {
-			t.Errorf("%s has %q, which is not counted", roundTripsPage, name)
+	if len(table) == 0 {
+		t.Errorf("%s has no table in the form that this test expects", roundTripsPage)
+	}
+	for name, row := range table {
+		if !slices.ContainsFunc(counted, func(r request) bool { return r.name == name && r.want == row }) {
+			t.Errorf("%s has %q with %q, which matches no counted request", roundTripsPage, name, row)
 		}
 	}
 }
 
 // countAll counts the round trips of the requests for one commit mode.
-func countAll(t *testing.T, commit partition.CommitMode, table map[string][]string) {
+func countAll(t *testing.T, commit partition.CommitMode) {
 	q := newQuiet(t, commit)
 	there, a, b := q.oracle, q.oracle%3+1, (q.oracle+1)%3+1
 	for column, leaders := range [][]kv.NodeID{{there, there, there}, {there, a, b}, {a, b, a}} {
@@ -86,26 +129,22 @@ func countAll(t *testing.T, commit partition.CommitMode, table map[string][]stri
 				q.t = t
 				took, messages := q.count(r)
 				text := fmt.Sprintf("%s round trips. The messages, by round trips since the first one:\n%s", took, messages)
-				switch row := table[r.name]; {
-				case row == nil:
-					t.Errorf("%s has no row %q. It took %s", roundTripsPage, r.name, text)
-				case row[column] != took:
-					t.Errorf("%s, with %s of the leaders on the oracle's node: %s says %s. It took %s", r.name, columns[column], roundTripsPage, row[column], text)
-				default:
-					t.Log(text)
+				if took != r.want[column] {
+					t.Fatalf("want %s round trips. It took %s", r.want[column], text)
 				}
+				t.Log(text)
 			})
 		}
 	}
 }
 
-// readTable returns the expected counts by request name.
-func readTable(t *testing.T) map[string][]string {
+// readTable returns the counts of roundTripsPage by request name.
+func readTable(t *testing.T) map[string]trips {
 	page, err := os.ReadFile(roundTripsPage)
 	if err != nil {
 		t.Fatal(err)
 	}
-	table := map[string][]string{}
+	table := map[string]trips{}
 	for line := range strings.Lines(string(page)) {
 		cells := strings.Split(line, "|") // the first and last cells are outside the table
 		for i := range cells {
@@ -115,7 +154,7 @@ func readTable(t *testing.T) map[string][]string {
 			continue
 		}
 		if _, err := strconv.ParseFloat(cells[2], 64); err == nil {
-			table[cells[1]] = cells[2 : 2+len(columns)]
+			table[cells[1]] = trips(cells[2:])
 		}
 	}
 	return table
