@@ -1,7 +1,7 @@
 // Package kv defines the types that all other packages share: keys and spans, identifiers and
 // timestamps, requests and responses, and kvd's single error type. Most programs use package
 // client, and need this package only for Error, Kind, the limits and the types that client returns.
-// docs/glossary.md defines the terms.
+// docs/glossary.md and docs/design/terms.md define the terms.
 //
 // A keyspace is a named set of keys. Internally, every user key is prefixed to form a full key:
 //
