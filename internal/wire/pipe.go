@@ -18,7 +18,8 @@ const PipeMagic = "KVDC"
 const (
 	// PulseEvery is the interval at which an idle client sends an empty batch.
 	PulseEvery = 5 * time.Second
-	// ReadSilenceMax is how long a node waits for a batch before it closes the connection.
+	// ReadSilenceMax is how long a node waits for a batch, or for each MiB of a large one, before
+	// it closes the connection. The client then reconnects and retries.
 	ReadSilenceMax = 4 * PulseEvery
 	// WriteStallMax is how long sending one batch may block.
 	WriteStallMax = 30 * time.Second

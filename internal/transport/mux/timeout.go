@@ -28,8 +28,7 @@ const (
 )
 
 // delays tracks how long recent connections took to set up, whether the node or the client was the
-// cause. A time during which the process did not run also counts as a delay. A connection that never
-// makes progress is not recorded.
+// cause. A connection that never makes progress is not recorded.
 type delays struct {
 	mu                sync.Mutex
 	since             time.Time     // start of the current window
