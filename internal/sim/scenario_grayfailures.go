@@ -181,7 +181,7 @@ func grayElection() *Scenario {
 // grayOneDisk slows the leader's disk without ever stalling it. The node must lead nothing five
 // seconds later, and placement must not give it leaders back (L84, L85).
 func grayOneDisk() *Scenario {
-	c := grayStage("gray-one-disk", "only the leader's disk is slow, at 0.1 s a sync", 2, func(w *World, m *machine) {
+	slowDown := func(w *World, m *machine) {
 		m.slowSyncs(1, 100*ms)
 		for at := 5 * s; w.now+at < w.phase.endOf; at += 500 * ms {
 			w.after(at, func() {
@@ -192,9 +192,18 @@ func grayOneDisk() *Scenario {
 				}
 			})
 		}
+	}
+	c := grayStage("gray-one-disk", "only the leader's disk is slow, at 0.1 s a sync", 2, func(w *World, _ *machine) {
+		// With this many partitions, the first balancing lasts longer. Its moves are not caused by the fault.
+		w.after(3*s, func() {
+			if p, _ := w.leader(w.traps.partitions[0]); p != nil {
+				w.spent = spending{}
+				slowDown(w, p.m)
+			}
+		})
 	})
 	c.Partitions = 5
-	c.Duration = 20 * time.Second
+	c.Duration = 23 * time.Second
 	return c
 }
 
