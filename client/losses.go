@@ -82,10 +82,8 @@ func protectionOf(plan *kv.Commit) (p kv.Protection) {
 	return p
 }
 
-func writesKey(plan *kv.Commit, key kv.Key) bool { return indexOfWrite(plan, key) >= 0 }
-
-func indexOfWrite(plan *kv.Commit, key kv.Key) int {
-	return slices.IndexFunc(plan.Writes, func(w kv.Write) bool { return bytes.Equal(w.Key, key) })
+func writesKey(plan *kv.Commit, key kv.Key) bool {
+	return slices.ContainsFunc(plan.Writes, func(w kv.Write) bool { return bytes.Equal(w.Key, key) })
 }
 
 // learn updates the losses and the hot keys after a commit, whose error may be nil. A key becomes hot

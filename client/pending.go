@@ -28,12 +28,15 @@ func (v *view) confirm(ctx context.Context) *kv.Error {
 // follow makes a commit depend on the pending versions that the attempt has read, by anchoring it in
 // their partition. If it writes none of the keys that were read with them, it confirms them instead.
 func (a *attempt) follow(ctx context.Context, plan *kv.Commit) (routing.Leadership, *kv.Error) {
-	if read := a.view.claims.unconfirmed.Load(); read != nil {
-		for _, key := range read.Keys {
-			if i := indexOfWrite(plan, key); i >= 0 {
-				a.anchorAt(plan, i)
-				return read.Pending, nil
-			}
+	c := &a.view.claims
+	read := c.unconfirmed.Load()
+	if read == nil {
+		return routing.Leadership{}, nil
+	}
+	for i := range plan.Writes {
+		if _, wasRead := c.found[string(plan.Writes[i].Key)]; wasRead {
+			a.anchorAt(plan, i)
+			return read.Pending, nil
 		}
 	}
 	return routing.Leadership{}, a.view.confirm(ctx)
