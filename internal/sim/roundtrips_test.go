@@ -48,12 +48,16 @@ var counted = []request{
 	{"keys of 3 partitions", trips{"2", "2", "2"}, 0, 3, func(q *quiet, keys []kv.Key) { q.getMany(keys) }},
 	// Request to all partitions and to the oracle in parallel, confirmation.
 	{
-		"first read of a `View`, keys of 3 partitions", trips{"2", "2", "2"}, 0, 3,
+		"first read of a `View`, keys of 3 partitions",
+		trips{"2", "2", "2"},
+		0, 3,
 		func(q *quiet, keys []kv.Key) { q.firstRead(keys) },
 	},
 	// Request to all partitions in parallel, if the limit is at most 1000; confirmation.
 	{
-		"scan of 3 partitions, scheme hash, with a limit", trips{"2", "2", "2"}, 0, 3,
+		"scan of 3 partitions, scheme hash, with a limit",
+		trips{"2", "2", "2"},
+		0, 3,
 		func(q *quiet, _ []kv.Key) { q.scanFew() },
 	},
 	// Request, timestamp and confirmation for the first partition. Then request, verification and
@@ -62,23 +66,31 @@ var counted = []request{
 	{"scan of 3 partitions, scheme range", trips{"4", "8", "7"}, 0, 3, func(q *quiet, _ []kv.Key) { q.scanRange() }},
 	{"put", trips{"3", "", "3"}, 0, 1, func(q *quiet, keys []kv.Key) { q.put(keys[0], kv.Expect{}) }},
 	{
-		"put with a condition", trips{"3", "", "3"}, 0, 1,
+		"put with a condition",
+		trips{"3", "", "3"},
+		0, 1,
 		func(q *quiet, keys []kv.Key) { q.put(q.unused(keys[0]), kv.Expect{Kind: kv.ExpectAbsent}) },
 	},
 	{
-		"transaction in 1 partition", trips{"5", "", "5"}, 0, 1,
+		"transaction in 1 partition",
+		trips{"5", "", "5"},
+		0, 1,
 		func(q *quiet, keys []kv.Key) { q.update([]kv.Key{keys[0], keys[0].Next()}) },
 	},
 	{"transaction over 2 partitions", trips{"5", "7", "7"}, 0, 2, (*quiet).update},
 	// The steps of a get. Then request, lock, quorum for the lock, timestamp, quorum for the record.
 	{
-		"transaction over 2 partitions, `--commit two-phase`", trips{"6", "7", "7"}, partition.TwoPhase, 2,
+		"transaction over 2 partitions, `--commit two-phase`",
+		trips{"6", "7", "7"},
+		partition.TwoPhase, 2,
 		(*quiet).update,
 	},
 	// The steps of a get. Then request, lock, timestamp, message to the other partition, and the
 	// quorums for the lock and the record in parallel.
 	{
-		"transaction over 2 partitions, `--commit parallel`", trips{"5", "7", "7"}, partition.Parallel, 2,
+		"transaction over 2 partitions, `--commit parallel`",
+		trips{"5", "7", "7"},
+		partition.Parallel, 2,
 		(*quiet).update,
 	},
 	// The steps of a get. Then request, timestamp, validation, confirmation, quorum. In the column
