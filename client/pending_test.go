@@ -84,9 +84,10 @@ func usePending(t testing.TB, commits bool, want string, attempts int) {
 	for name, use := range pendingUses {
 		w, c := pendingOnce(t, commits)
 		var last string
+		var escapes []string // reported afterward, because Update discards a failure that panics in a lost attempt
 		check := func(what string) {
 			if last != want {
-				t.Errorf("%s: %s after it has read %q", name, what, last)
+				escapes = append(escapes, fmt.Sprintf("%s after it has read %q", what, last))
 			}
 		}
 		done, err := c.Update(t.Context(), func(ctx context.Context, tx *client.Tx) error {
@@ -102,6 +103,9 @@ func usePending(t testing.TB, commits bool, want string, attempts int) {
 			return use(ctx, tx, p.Value, func() { check("the attempt reads on") })
 		})
 		check(fmt.Sprintf("Update returns %v", err))
+		if escapes != nil {
+			t.Errorf("%s: %q", name, escapes)
+		}
 		if done.Stats.Attempts != attempts || (err != nil) != (name == "an error" || name == "an invalid write") {
 			t.Errorf("%s: %v after %d attempts", name, err, done.Stats.Attempts)
 		}
