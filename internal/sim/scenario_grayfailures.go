@@ -183,6 +183,9 @@ func grayElection() *Scenario {
 func grayOneDisk() *Scenario {
 	slowDown := func(w *World, m *machine) {
 		m.slowSyncs(1, 100*ms)
+		if w.cfg.seed%2 == 0 { // once the disk has recovered, only the node's rest keeps leaders away
+			w.after(5*s, func() { m.slowSyncs(1, 0) })
+		}
 		for at := 5 * s; w.now+at < w.phase.endOf; at += 500 * ms {
 			w.after(at, func() {
 				for _, id := range append([]kv.PartitionID{kv.SystemPartition}, w.traps.partitions...) {
@@ -272,7 +275,8 @@ func grayCrashes() *Scenario {
 func grayBacklog() *Scenario {
 	c := grayLeader("gray-backlog", "the leader crashes while a follower is far behind in applying the log", 3, 1500*time.Millisecond, func(w *World, m *machine) {
 		w.transfer(kv.SystemPartition, m.id)
-		follower := w.machines[(int(m.id)+w.rng.IntN(len(w.machines)-1))%len(w.machines)]
+		// Consecutive seeds take the followers in turn, because only one of them campaigns first.
+		follower := w.machines[(int(m.id)+int(w.cfg.seed%2))%len(w.machines)]
 		w.after(s/2, func() { follower.disk.applies = w.now + 7*s })
 		w.after(w.between(s, 3*s), func() { m.crash(3600 * s) })
 	})
