@@ -179,7 +179,8 @@ func grayElection() *Scenario {
 }
 
 // grayOneDisk slows the leader's disk without ever stalling it. The node must lead nothing five
-// seconds later, and placement must not give it leaders back (L84, L85).
+// seconds later, and placement must not give it leaders back (L84, L85). With an even seed, the disk
+// recovers at that time.
 func grayOneDisk() *Scenario {
 	slowDown := func(w *World, m *machine) {
 		m.slowSyncs(1, 100*ms)
