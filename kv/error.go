@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 )
 
 // Kind classifies an Error. The numbers are sent over the network and must not change.
@@ -153,7 +155,7 @@ func (k Keyspace) UserError(e *Error) *Error {
 		return e
 	}
 	key := k.UserKey(e.Key)
-	u := e.WithMessage("key %q: %s", []byte(key), e.Quote())
+	u := e.WithMessage("key %s: %s", keytext.Key(key), e.Quote())
 	u.Key = key
 	if a := e.Actual; a != nil {
 		row := *a

@@ -4,6 +4,8 @@ import (
 	"bytes"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/codec/keytext"
+	"github.com/kvd-db/kvd/internal/codec/tuples"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -23,13 +25,17 @@ func (s Subspace) Sub(elements ...any) Subspace { return FromBytes(s.Pack(elemen
 // Bytes returns the subspace's prefix.
 func (s Subspace) Bytes() []byte { return []byte(s.prefix) }
 
+// String returns the subspace's prefix in the notation that kvcli and the console read.
+func (s Subspace) String() string { return keytext.Key(s.Bytes()) }
+
 // Pack encodes a tuple as a key in the subspace.
 func (s Subspace) Pack(t Tuple) []byte { return t.Append(s.Bytes()) }
 
 // Unpack decodes a key produced by Pack. It fails if the key is not in the subspace.
 func (s Subspace) Unpack(key []byte) (Tuple, error) {
 	if !s.Contains(key) {
-		return nil, kv.Errorf(kv.Invalid, "the key %.64q is not in the subspace %.64q", key, s.prefix)
+		return nil, kv.Errorf(kv.Invalid, "the key %s is not in the subspace %s",
+			keytext.Brief(key), keytext.Brief(s.Bytes()))
 	}
 	return Unpack(key[len(s.prefix):])
 }
@@ -38,14 +44,14 @@ func (s Subspace) Unpack(key []byte) (Tuple, error) {
 // prefix test: the key of ("a\x00") starts with the key of ("a"), but is not in its subspace.
 func (s Subspace) Contains(key []byte) bool {
 	rest, ok := bytes.CutPrefix(key, s.Bytes())
-	return ok && (len(rest) == 0 || rest[0] != escape)
+	return ok && (len(rest) == 0 || rest[0] != tuples.Escape)
 }
 
 // Range returns the key range of all tuples in the subspace, except the empty tuple. Deletions refuse
 // the range of a subspace without a prefix.
 func (s Subspace) Range() client.Range {
 	if s.prefix == "" {
-		return client.Range{Start: []byte{}, End: []byte{escape}}
+		return client.Range{Start: []byte{}, End: []byte{tuples.Escape}}
 	}
-	return client.Range{Start: append(s.Bytes(), codeNil), End: append(s.Bytes(), escape)}
+	return client.Range{Start: append(s.Bytes(), 0), End: append(s.Bytes(), tuples.Escape)}
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"uuid"
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
@@ -40,13 +41,44 @@ func TestEncoding(t *testing.T) {
 			t.Errorf("%v is %q, want %q; back %v, %v", c.element, got, c.want, back, err)
 		}
 		for n := 1; n < len(got); n++ {
-			if back, err := Unpack(got[:n]); err == nil && got[n] != escape {
+			if back, err := Unpack(got[:n]); err == nil && got[n] != 0xff {
 				t.Errorf("%q, cut off, was read as %v", got[:n], back)
 			}
 		}
 	}
 	if a, b := (Tuple{client.Timestamp(7), int8(-7), kv.Key("k")}), (Tuple{7, -7, []byte("k")}); !bytes.Equal(a.Pack(), b.Pack()) {
 		t.Errorf("defined types give %q", a.Pack())
+	}
+}
+
+func TestNamedTypes(t *testing.T) {
+	type (
+		userID UUID
+		cursor Versionstamp
+		path   Tuple
+		amount big.Int
+		score  float32
+		flag   bool
+	)
+	signaling := math.Float32frombits(0x7fa00001)
+	named := Tuple{
+		userID{1}, uuid.UUID{2}, [16]byte{3}, cursor{4}, path{nil, userID{5}}, []any{6}, (*amount)(big.NewInt(-7)),
+		score(signaling), flag(true),
+	}
+	plain := Tuple{UUID{1}, UUID{2}, UUID{3}, Versionstamp{4}, Tuple{nil, UUID{5}}, Tuple{6}, -7, signaling, true}
+	if !bytes.Equal(named.Pack(), plain.Pack()) {
+		t.Errorf("named types give %v, want %v", named, plain)
+	}
+}
+
+func TestString(t *testing.T) {
+	for want, x := range map[string]fmt.Stringer{
+		`@()`: Tuple{}, `@(true)`: Tuple{true}, `@("a",7,(nil))`: Tuple{"a", uint8(7), Tuple{nil}}, `[a {}]`: Tuple{"a", struct{}{}},
+		`@("t",1)`: Sub("t").Sub(1), `"app/"`: FromBytes([]byte("app/")), `"app/"@("user")`: FromBytes([]byte("app/")).Sub("user"),
+	} {
+		if got := x.String(); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
 	}
 }
 
@@ -98,7 +130,7 @@ func TestOrder(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	if _, err := Unpack(bytes.Repeat([]byte{codeNested}, kv.ValueBytesMax)); err == nil || !strings.Contains(err.Error(), "deep") {
+	if _, err := Unpack(bytes.Repeat([]byte{0x05}, kv.ValueBytesMax)); err == nil || !strings.Contains(err.Error(), "deep") {
 		t.Errorf("tuples within each other without end: %v", err)
 	}
 	for _, e := range []any{struct{}{}, shifted(1, 2040)} {
@@ -133,5 +165,5 @@ func ExampleSubspace() {
 	fmt.Println(scores.Unpack(ten))
 	// Output:
 	// -1
-	// [10 bob] <nil>
+	// @(10,"bob") <nil>
 }

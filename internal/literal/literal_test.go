@@ -5,10 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"unicode"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -161,8 +163,11 @@ func FuzzPrintedCanBeTypedBack(f *testing.F) {
 	for _, s := range []string{"", "a", "a b", "\x00\xff", "0x41", "b64:AA", "@f", "-", "#", "é\u202e", "a\\\"b", "a,b"} {
 		f.Add([]byte(s))
 	}
+	for _, c := range tupleKeys {
+		f.Add([]byte(c.key))
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, word := range []string{Format(b), Quote(b)} {
+		for _, word := range []string{Format(b), FormatKey(b), Quote(b), keytext.Key(b), keytext.Packed(b), strconv.Quote(string(b))} {
 			got, err := Parse(word)
 			if err != nil || !bytes.Equal(got, b) {
 				t.Fatalf("%q is printed as %s, which parses as %q, %v", b, word, got, err)
@@ -186,7 +191,7 @@ func FuzzPrintedCanBeTypedBack(f *testing.F) {
 }
 
 func FuzzTypedCanBePrinted(f *testing.F) {
-	for _, s := range []string{"", "a", `"a b"`, "0x00", "b64:AP8=", `"\x00`, `a"b c"`, "# c", `"a"b`} {
+	for _, s := range []string{"", "a", `"a b"`, "0x00", "b64:AP8=", `"\x00`, `a"b c"`, "# c", `"a"b`, `"p"@("a", (nil, 1.5), b"\u00e9", uuid(00))`} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
@@ -202,9 +207,9 @@ func FuzzTypedCanBePrinted(f *testing.F) {
 				}
 				continue
 			}
-			again, err := Parse(Format(b))
+			again, err := Parse(FormatKey(b))
 			if err != nil || !bytes.Equal(again, b) {
-				t.Fatalf("%q is %q, printed %s, parsed %q, %v", w.Text, b, Format(b), again, err)
+				t.Fatalf("%q is %q, printed %s, parsed %q, %v", w.Text, b, FormatKey(b), again, err)
 			}
 		}
 		for n := range line {

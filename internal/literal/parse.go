@@ -6,7 +6,10 @@ import (
 	"errors"
 	"io"
 	"os"
+	"regexp"
+	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -24,7 +27,7 @@ func (s *Source) Parse(word string) ([]byte, error) {
 	switch {
 	case word == "-":
 		return s.readStdin()
-	case strings.HasPrefix(word, "@"):
+	case strings.HasPrefix(word, "@") && !IsTuple(word):
 		return s.readFile(word[1:])
 	}
 	return Parse(word)
@@ -43,7 +46,7 @@ func SourceNotation(word string) string {
 	switch {
 	case word == "-":
 		return "standard input"
-	case strings.HasPrefix(word, "@"):
+	case strings.HasPrefix(word, "@") && !IsTuple(word):
 		return "the name of a file"
 	}
 	return Notation(word)
@@ -52,6 +55,8 @@ func SourceNotation(word string) string {
 // Notation describes how Parse reads a word. It returns "" if Parse returns the word unchanged.
 func Notation(word string) string {
 	switch {
+	case IsTuple(word):
+		return "a tuple"
 	case strings.HasPrefix(word, `"`):
 		return "quoted text"
 	case strings.HasPrefix(word, "0x"):
@@ -106,10 +111,12 @@ func readBounded(r io.Reader, bytesMax int64) ([]byte, error) {
 	return b, err
 }
 
-// Parse parses one word in a self-contained notation. Unlike Source.Parse, it gives @ and - no
-// special meaning.
+// Parse parses one word in a self-contained notation. Unlike Source.Parse, it reads neither
+// files nor standard input.
 func Parse(word string) ([]byte, error) {
 	switch {
+	case IsTuple(word):
+		return parseTuple(word, false)
 	case strings.HasPrefix(word, `"`):
 		b, closed, err := unquote(word)
 		if err == nil && !closed {
@@ -132,10 +139,12 @@ func Parse(word string) ([]byte, error) {
 	return []byte(word), nil
 }
 
-// ParsePrefix parses a word that is still being typed. It allows an open quote, and drops an
-// incomplete escape or digit group at the end.
+// ParsePrefix parses a word that is still being typed. It allows an open quote or tuple, and drops an
+// incomplete escape, digit group or number at the end.
 func ParsePrefix(word string) ([]byte, error) {
 	switch {
+	case IsTuple(word):
+		return parseTuple(word, true)
 	case strings.HasPrefix(word, `"`):
 		b, _, err := unquote(word)
 		if errors.Is(err, errHalfEscape) {
@@ -152,7 +161,7 @@ func ParsePrefix(word string) ([]byte, error) {
 }
 
 // errHalfEscape reports an escape that is cut off by the end of the word.
-var errHalfEscape = kv.Errorf(kv.Invalid, `the text ends in the middle of an escape: the valid escapes are \n \r \t \" \\ and \xNN`)
+var errHalfEscape = kv.Errorf(kv.Invalid, `the text ends in the middle of an escape: the valid escapes are \n \r \t \" \\ \xNN and \uNNNN`)
 
 // unquote parses a word that begins with a quote. On error, it also returns the bytes parsed so
 // far.
@@ -166,11 +175,11 @@ func unquote(word string) (b []byte, closed bool, err error) {
 			}
 			return b, true, nil
 		case '\\':
-			c, n, err := unescape(word[i:])
+			unescaped, n, err := unescape(word[i:])
 			if err != nil {
 				return b, false, err
 			}
-			b, i = append(b, c), i+n
+			b, i = append(b, unescaped...), i+n
 		default:
 			b, i = append(b, c), i+1
 		}
@@ -178,33 +187,20 @@ func unquote(word string) (b []byte, closed bool, err error) {
 	return b, false, nil
 }
 
-// unescape parses the escape at the start of s and returns its byte and its length in s.
-func unescape(s string) (c byte, n int, err error) {
-	if len(s) < 2 {
-		return 0, 0, errHalfEscape
-	}
-	switch s[1] {
-	case 'n':
-		return '\n', 2, nil
-	case 'r':
-		return '\r', 2, nil
-	case 't':
-		return '\t', 2, nil
-	case '"', '\\':
-		return s[1], 2, nil
-	case 'x':
-		return unescapeHex(s)
-	}
-	return 0, 0, kv.Errorf(kv.Invalid, `\%c is not a valid escape: use \n \r \t \" \\ or \xNN`, []rune(s[1:])[0])
-}
+// halfEscape matches the beginning of an escape.
+var halfEscape = regexp.MustCompile(`^\\(x[[:xdigit:]]?|u[[:xdigit:]]{0,3}|U[[:xdigit:]]{0,7})?$`)
 
-func unescapeHex(s string) (c byte, n int, err error) {
-	if len(s) < 4 {
-		return 0, 0, errHalfEscape
+// unescape parses the escape at the start of s and returns its bytes and its length in s. It accepts
+// Go's escapes, which include those that kvcli prints in JSON.
+func unescape(s string) (b []byte, n int, err error) {
+	r, multibyte, tail, err := strconv.UnquoteChar(s, '"')
+	switch {
+	case err != nil && halfEscape.MatchString(s):
+		return nil, 0, errHalfEscape
+	case err != nil:
+		return nil, 0, kv.Errorf(kv.Invalid, `%.4s does not begin with a valid escape: use \n \r \t \" \\ \xNN or \uNNNN`, s)
+	case multibyte:
+		return utf8.AppendRune(nil, r), len(s) - len(tail), nil
 	}
-	var one [1]byte
-	if _, err := hex.Decode(one[:], []byte(s[2:4])); err != nil {
-		return 0, 0, kv.Errorf(kv.Invalid, `%q: \x must be followed by two hexadecimal digits`, s[:4])
-	}
-	return one[0], 4, nil
+	return []byte{byte(r)}, len(s) - len(tail), nil
 }

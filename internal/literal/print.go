@@ -5,6 +5,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 )
 
 // bareExtra holds the characters other than letters and digits that are printed without quotes. It
@@ -13,22 +15,28 @@ const bareExtra = "_-./:+=@%~"
 
 // Format returns a word that parses back to b. The word is bare if b has no special characters,
 // hexadecimal if b is mostly unprintable, and quoted otherwise.
-func Format(b []byte) string { return string(Append(nil, b)) }
-
-// Append appends Format(b) to dst.
-func Append(dst, b []byte) []byte {
+func Format(b []byte) string {
 	if isBare(b) {
-		return append(dst, b...)
+		return string(b)
 	}
+	quoted := Quote(b)
 	// An escape takes four characters per byte, so above this length most bytes are escaped.
-	if quotedBytes(b) > len(b)*5/2+2 {
-		return hex.AppendEncode(append(dst, "0x"...), b)
+	if len(quoted) > len(b)*5/2+2 {
+		return "0x" + hex.EncodeToString(b)
 	}
-	return appendQuoted(dst, b)
+	return quoted
+}
+
+// FormatKey is like Format, but returns a key that encodes a tuple as that tuple.
+func FormatKey(b []byte) string {
+	if word, ok := keytext.AsTuple(b); ok {
+		return word
+	}
+	return Format(b)
 }
 
 // Quote returns b as a quoted word, even if it needs no quotes.
-func Quote(b []byte) string { return string(appendQuoted(nil, b)) }
+func Quote(b []byte) string { return keytext.Quote(b) }
 
 func isBare(b []byte) bool {
 	if len(b) == 0 || hasSpecialStart(string(b)) {
@@ -55,56 +63,4 @@ func hasSpecialStart(w string) bool {
 		return true
 	}
 	return strings.HasPrefix(w, "0x") || strings.HasPrefix(w, "b64:")
-}
-
-func appendQuoted(dst, b []byte) []byte {
-	dst = append(dst, '"')
-	for len(b) > 0 {
-		r, n := utf8.DecodeRune(b)
-		dst = appendEscaped(dst, r, b[:n])
-		b = b[n:]
-	}
-	return append(dst, '"')
-}
-
-// appendEscaped appends the character r, whose bytes are raw, in its quoted form.
-func appendEscaped(dst []byte, r rune, raw []byte) []byte {
-	switch r {
-	case '\n':
-		return append(dst, `\n`...)
-	case '\r':
-		return append(dst, `\r`...)
-	case '\t':
-		return append(dst, `\t`...)
-	case '"':
-		return append(dst, `\"`...)
-	case '\\':
-		return append(dst, `\\`...)
-	}
-	if isPlain(r, len(raw)) {
-		return append(dst, raw...)
-	}
-	for _, c := range raw {
-		dst = append(dst, '\\', 'x')
-		dst = hex.AppendEncode(dst, []byte{c})
-	}
-	return dst
-}
-
-// isPlain reports whether a character of n bytes can be printed unescaped. A one-byte RuneError is
-// invalid UTF-8.
-func isPlain(r rune, n int) bool {
-	return unicode.IsPrint(r) && (r != utf8.RuneError || n != 1)
-}
-
-// quotedBytes returns the number of bytes that appendQuoted would append.
-func quotedBytes(b []byte) int {
-	total := 2
-	var scratch [4 * utf8.UTFMax]byte
-	for len(b) > 0 {
-		r, n := utf8.DecodeRune(b)
-		total += len(appendEscaped(scratch[:0], r, b[:n]))
-		b = b[n:]
-	}
-	return total
 }

@@ -13,9 +13,9 @@ type Word struct {
 	Start int // byte offset in the line
 }
 
-// Split splits a line at unquoted white space. A word that begins with # starts a comment that runs
-// to the end of the line. For an unclosed quote, Split returns an error of kind Invalid along with
-// the words, including the unclosed one.
+// Split splits a line at white space outside quotes and tuples. A word that begins with # starts a
+// comment that runs to the end of the line. For an unclosed quote or tuple, Split returns an error of
+// kind Invalid along with the words, including the unclosed one.
 func Split(line string) ([]Word, error) { return split(line, false) }
 
 // SplitTyped is like Split, but follows the prompt's syntax, which also allows single quotes around
@@ -55,52 +55,67 @@ func split(line string, typed bool) ([]Word, error) {
 			}
 			continue
 		}
-		end, open := wordEnd(line, i)
-		words = append(words, Word{Text: line[i:end], Start: i})
-		if open {
-			return words, kv.Errorf(kv.Invalid, `%s: the closing quote is missing; write a plain quote as "\""`, line[i:end])
+		word, open := firstWord(line[i:], isSpace)
+		words = append(words, Word{Text: word, Start: i})
+		switch open {
+		case '"':
+			return words, kv.Errorf(kv.Invalid, `%s: the closing quote is missing; write a plain quote as "\""`, word)
+		case '(':
+			return words, kv.Errorf(kv.Invalid, `%s: the closing parenthesis is missing`, word)
 		}
-		i = end
+		i += len(word)
 	}
 	return words, nil
 }
 
-// wordEnd returns the end of the word that begins at start, and whether it has an unclosed quote.
-func wordEnd(line string, start int) (end int, open bool) {
-	i := start
-	for i < len(line) {
-		switch c := line[i]; {
-		case open && c == '\\':
-			i++ // skip the escaped character
-		case c == '"':
-			open = !open
-		case !open && isSpace(c):
-			return i, false
+var flagName = regexp.MustCompile(`^--[a-z-]+=`)
+
+// firstWord returns s up to the first separator outside quotes and tuples, and the quote or
+// parenthesis that is still open there, or 0. Only a quote continues past the end of a line.
+func firstWord(s string, separates func(byte) bool) (word string, open byte) {
+	tuple, depth := IsTuple(s[len(flagName.FindString(s)):]), 0
+	i := 0
+	for ; i < len(s) && (!separates(s[i]) || depth > 0 && s[i] != '\n'); i++ {
+		switch {
+		case s[i] == '"':
+			n, closed := quotedLength(s[i:])
+			if !closed {
+				return s, '"'
+			}
+			i += n - 1
+		case tuple && s[i] == '(':
+			depth++
+		case tuple && s[i] == ')':
+			depth--
 		}
-		i++
 	}
-	return len(line), open
+	if depth > 0 {
+		open = '('
+	}
+	return s[:i], open
 }
 
-// SplitList splits a list at unquoted commas. It returns nil for an empty list.
-func SplitList(list string) []string {
-	if list == "" {
-		return nil
-	}
-	var members []string
-	start, open := 0, false
-	for i := 0; i < len(list); i++ {
-		switch c := list[i]; {
-		case open && c == '\\':
+// quotedLength returns the length of the quoted text that s begins with, including its quotes.
+func quotedLength(s string) (n int, closed bool) {
+	for i := 1; i < len(s); i++ {
+		switch s[i] {
+		case '\\':
 			i++
-		case c == '"':
-			open = !open
-		case c == ',' && !open:
-			members = append(members, list[start:i])
-			start = i + 1
+		case '"':
+			return i + 1, true
 		}
 	}
-	return append(members, list[start:])
+	return len(s), false
+}
+
+// SplitList splits a list at commas outside quotes and tuples. It returns nil for an empty list.
+func SplitList(list string) (members []string) {
+	for more := list != ""; more; {
+		member, _ := firstWord(list, func(c byte) bool { return c == ',' })
+		members = append(members, member)
+		list, more = strings.CutPrefix(list[len(member):], ",")
+	}
+	return members
 }
 
 func isSpace(c byte) bool { return strings.IndexByte(" \t\r\n\v\f", c) >= 0 }

@@ -26,7 +26,8 @@ var layers = [][]string{
 var deterministic = []string{
 	"kv", "txn", "placement", "replication",
 	"partition", "partition/command", "partition/lead", "partition/limits", "partition/machine", "partition/view",
-	"internal/codec", "internal/core", "internal/delay", "internal/expiry/index/locator",
+	"internal/codec", "internal/codec/keytext", "internal/codec/tuples",
+	"internal/core", "internal/delay", "internal/expiry/index/locator",
 	"internal/expiry/index/sweep", "internal/expiry/leases", "internal/failureorder",
 	"internal/fairqueue", "internal/invariant", "internal/invariant/interleave", "internal/lifecycle",
 	"internal/node", "internal/recovery", "internal/recovery/witness", "internal/resource/overload",

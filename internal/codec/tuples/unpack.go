@@ -1,4 +1,4 @@
-package tuple
+package tuples
 
 import (
 	"bytes"
@@ -7,36 +7,37 @@ import (
 	"fmt"
 	"math"
 	"math/big"
-
-	"github.com/kvd-db/kvd/kv"
 )
 
-// depthMax limits the nesting of tuples. Deeper nesting cannot fit in a key.
-const depthMax = kv.KeyBytesMax / 2
+// DepthMax limits the nesting of tuples. Deeper nesting cannot fit in a key of 8 KiB.
+const DepthMax = 4 << 10
 
-// Unpack decodes a key produced by Pack. The elements share no memory with the key.
-func Unpack(key []byte) (Tuple, error) {
-	d := decoder{rest: key}
-	t := Tuple{}
+// Unpack decodes a key. T, U and V are the types for tuples, UUIDs and versionstamps. The elements
+// share no memory with the key.
+func Unpack[T ~[]any, U ~[UUIDBytes]byte, V ~[VersionstampBytes]byte](key []byte) (T, error) {
+	d := decoder[T, U, V]{reader{rest: key}}
+	t := T{}
 	for len(d.rest) > 0 {
 		at := len(key) - len(d.rest)
 		t = append(t, d.element(0))
 		if d.problem != "" {
-			return nil, kv.Errorf(kv.Invalid, "%.64q is not a valid tuple: the element at offset %d %s",
-				key, at, d.problem)
+			return nil, fmt.Errorf("the element at offset %d %s", at, d.problem)
 		}
 	}
 	return t, nil
 }
 
-// decoder decodes a packed tuple. After the first error it reads only zero bytes, which terminate
+// decoder decodes elements into the types that Unpack was given.
+type decoder[T ~[]any, U ~[UUIDBytes]byte, V ~[VersionstampBytes]byte] struct{ reader }
+
+// reader consumes a packed tuple. After the first error it reads only zero bytes, which terminate
 // every element.
-type decoder struct {
+type reader struct {
 	rest    []byte
 	problem string
 }
 
-func (d *decoder) fail(problem string) {
+func (d *reader) fail(problem string) {
 	d.rest = nil
 	d.problem = cmp.Or(d.problem, problem)
 }
@@ -44,7 +45,7 @@ func (d *decoder) fail(problem string) {
 const cutOff = "is truncated"
 
 // take consumes the next n bytes and returns a copy.
-func (d *decoder) take(n int) []byte {
+func (d *reader) take(n int) []byte {
 	b := make([]byte, n)
 	copied := copy(b, d.rest)
 	if copied < n {
@@ -56,12 +57,12 @@ func (d *decoder) take(n int) []byte {
 }
 
 // skip consumes the next byte if it equals b.
-func (d *decoder) skip(b byte) (found bool) {
+func (d *reader) skip(b byte) (found bool) {
 	d.rest, found = bytes.CutPrefix(d.rest, []byte{b})
 	return found
 }
 
-func (d *decoder) element(depth int) any {
+func (d *decoder[T, U, V]) element(depth int) any {
 	code := d.take(1)[0]
 	switch code {
 	case codeNil:
@@ -79,9 +80,9 @@ func (d *decoder) element(depth int) any {
 	case codeFalse, codeTrue:
 		return code == codeTrue
 	case codeUUID:
-		return UUID(d.take(len(UUID{})))
+		return U(d.take(UUIDBytes))
 	case codeVersionstamp:
-		return Versionstamp(d.take(len(Versionstamp{})))
+		return V(d.take(VersionstampBytes))
 	}
 	if n := int(code) - codeZero; max(n, -n) <= longInteger {
 		return d.integer(max(n, -n), n < 0)
@@ -90,7 +91,7 @@ func (d *decoder) element(depth int) any {
 	return nil
 }
 
-func (d *decoder) bytes() []byte {
+func (d *reader) bytes() []byte {
 	for b := []byte{}; ; b = append(b, 0) {
 		part, rest, ended := bytes.Cut(d.rest, []byte{0})
 		b = append(b, part...)
@@ -98,21 +99,21 @@ func (d *decoder) bytes() []byte {
 		if !ended {
 			d.fail(cutOff)
 		}
-		escaped := d.skip(escape)
+		escaped := d.skip(Escape)
 		if !escaped {
 			return b
 		}
 	}
 }
 
-func (d *decoder) nested(depth int) Tuple {
-	if depth > depthMax {
-		d.fail(fmt.Sprintf("is nested more than %d deep", depthMax))
+func (d *decoder[T, U, V]) nested(depth int) T {
+	if depth > DepthMax {
+		d.fail(fmt.Sprintf("is nested more than %d deep", DepthMax))
 	}
-	for t := (Tuple{}); ; {
+	for t := (T{}); ; {
 		e := d.element(depth)
 		if e == nil {
-			escaped := d.skip(escape)
+			escaped := d.skip(Escape)
 			if !escaped {
 				return t
 			}
@@ -121,7 +122,7 @@ func (d *decoder) nested(depth int) Tuple {
 	}
 }
 
-func (d *decoder) float(n int) []byte {
+func (d *reader) float(n int) []byte {
 	b := d.take(n)
 	if b[0]&signBit == 0 {
 		invert(b)
@@ -131,7 +132,7 @@ func (d *decoder) float(n int) []byte {
 	return b
 }
 
-func (d *decoder) integer(n int, negative bool) any {
+func (d *reader) integer(n int, negative bool) any {
 	take := func(n int) []byte {
 		b := d.take(n)
 		if negative {
