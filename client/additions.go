@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -21,10 +22,10 @@ func checkAdditions(additions []Addition) *kv.Error {
 		}
 		if kind := x.If.expect.Kind; kind != kv.ExpectNothing && kind != kv.ExpectBetween {
 			return kv.Errorf(kv.Invalid,
-				"key %q: an Adder accepts only the conditions Between, AtLeast and AtMost; use Tx.AddIf for others", x.Key)
+				"key %s: an Adder accepts only the conditions Between, AtLeast and AtMost; use Tx.AddIf for others", keytext.Key(x.Key))
 		}
 		if seen[string(x.Key)] {
-			return kv.Errorf(kv.Invalid, "key %q appears twice in one call of Adder.Add; add the two amounts", x.Key)
+			return kv.Errorf(kv.Invalid, "key %s appears twice in one call of Adder.Add; add the two amounts", keytext.Key(x.Key))
 		}
 		seen[string(x.Key)] = true
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -32,8 +33,8 @@ func (a *Admin) Merge(ctx context.Context, key []byte) (kv.PartitionInfo, error)
 		return bytes.Equal(p.Descriptor.Span.Start, t.Keyspaces[0].FullKey(key))
 	}) {
 		return kv.PartitionInfo{}, typed(kv.Errorf(kv.NotFound,
-			"no partition of keyspace %q begins at %.48q; kvcli partitions lists the boundaries, of which those between hash buckets are permanent",
-			a.client.keyspace, key))
+			"no partition of keyspace %q begins at %s; kvcli partitions lists the boundaries, of which those between hash buckets are permanent",
+			a.client.keyspace, keytext.Brief(key)))
 	}
 	p, err := a.ask(ctx, "", &kv.AdminRequest{Split: &kv.Split{Keyspace: a.client.keyspace, MergeAt: key}})
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/internal/transport/identity"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -99,7 +100,7 @@ type ConflictError struct {
 func (e *ConflictError) Error() string {
 	at := ""
 	if len(e.Key) > 0 {
-		at = fmt.Sprintf(" on key %q", e.Key)
+		at = " on key " + keytext.Key(e.Key)
 	}
 	return fmt.Sprintf("%s%s: %s", ErrConflict, at, e.Reason)
 }
@@ -176,9 +177,9 @@ type ExpectationError struct {
 // Error implements the error interface.
 func (e *ExpectationError) Error() string {
 	if !e.Found {
-		return fmt.Sprintf("kv: expectation failed: key %q is absent", e.Key)
+		return fmt.Sprintf("kv: expectation failed: key %s is absent", keytext.Key(e.Key))
 	}
-	return fmt.Sprintf("kv: expectation failed: key %q has version %s", e.Key, e.Actual.Version)
+	return fmt.Sprintf("kv: expectation failed: key %s has version %s", keytext.Key(e.Key), e.Actual.Version)
 }
 
 // Is reports whether target is ErrCAS.

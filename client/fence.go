@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -46,7 +47,7 @@ func (t *Tx) Fence(ctx context.Context, key []byte, token uint64) error {
 	}
 	if token == 0 {
 		return typed(kv.Errorf(kv.Invalid,
-			"the fence %.64q has no token: pass the token of an acquired lock or leadership", key))
+			"the fence %s has no token: pass the token of an acquired lock or leadership", keytext.Brief(key)))
 	}
 	stored, err := t.storedToken(ctx, key)
 	if err != nil {
@@ -95,8 +96,8 @@ func (t *Tx) storedToken(ctx context.Context, key []byte) (_ uint64, failure err
 	}
 	token, err := strconv.ParseUint(string(stored.value), 10, 64)
 	if err != nil {
-		return 0, typed(kv.Errorf(kv.Invalid, "key %q is not a fence: its value %.20q is not a fencing token",
-			key, stored.value))
+		return 0, typed(kv.Errorf(kv.Invalid, "key %s is not a fence: its value %.20q is not a fencing token",
+			keytext.Key(key), stored.value))
 	}
 	return token, nil
 }

@@ -7,6 +7,7 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -130,8 +131,8 @@ func (l *listing) run(ctx context.Context, open opener) error {
 		return typed(kv.Errorf(kv.Invalid, "the delimiter must not be empty: use Scan to list all keys with a prefix"))
 	case len(after) == 0:
 	case !bytes.HasPrefix(after, l.prefix):
-		return typed(kv.Errorf(kv.Invalid, "a listing of %q cannot start after %q: pass the key of one of its entries",
-			l.prefix, after))
+		return typed(kv.Errorf(kv.Invalid, "a listing of %s cannot start after %s: pass the key of one of its entries",
+			keytext.Key(l.prefix), keytext.Key(after)))
 	default:
 		l.pass(l.entryOf(after))
 	}

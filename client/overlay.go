@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/btree"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/internal/spans"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -46,11 +47,11 @@ func addTo(key, base []byte, found bool, delta int64) ([]byte, *kv.Error) {
 		var bad error
 		n, bad = strconv.ParseInt(string(base), 10, 64)
 		if bad != nil {
-			return nil, kv.Errorf(kv.Invalid, "key %q: cannot add to a value that is not a 64-bit decimal integer", key)
+			return nil, kv.Errorf(kv.Invalid, "key %s: cannot add to a value that is not a 64-bit decimal integer", keytext.Key(key))
 		}
 	}
 	if overflows(n, delta) {
-		return nil, kv.Errorf(kv.Invalid, "key %q: %d + %d overflows 64 bits", key, n, delta)
+		return nil, kv.Errorf(kv.Invalid, "key %s: %d + %d overflows 64 bits", keytext.Key(key), n, delta)
 	}
 	return strconv.AppendInt(nil, n+delta, 10), nil
 }
@@ -131,7 +132,7 @@ func (o *overlay) set(b *buffered) {
 func (o *overlay) checkCondition(key []byte, expect kv.Expect, written bool) *kv.Error {
 	if expect.Kind != kv.ExpectNothing && (written || o.isCleared(key)) {
 		return kv.Errorf(kv.Invalid,
-			"key %q: cannot set a condition on a key that the transaction has already written: read it in the transaction instead", key)
+			"key %s: cannot set a condition on a key that the transaction has already written: read it in the transaction instead", keytext.Key(key))
 	}
 	return nil
 }
@@ -165,7 +166,7 @@ func (o *overlay) add(key []byte, delta int64, expect kv.Expect, life kv.LifeCha
 	life = lifeAfter(old, kv.WriteAdd, life)
 	if written && old.kind == kv.WriteAdd {
 		if overflows(old.delta, delta) {
-			return kv.Errorf(kv.Invalid, "key %q: the sum of the additions overflows 64 bits", key)
+			return kv.Errorf(kv.Invalid, "key %s: the sum of the additions overflows 64 bits", keytext.Key(key))
 		}
 		o.set(&buffered{key: key, kind: kv.WriteAdd, delta: old.delta + delta, expect: old.expect, life: life})
 		return nil

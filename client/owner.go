@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -86,7 +87,7 @@ func (c *Client) TakeFence(ctx context.Context, key []byte, o Owner) error {
 // owner.
 func (t *Tx) FenceOwner(ctx context.Context, key []byte, o Owner) error {
 	if o == nil || o.ownTurn() == nil {
-		return typed(kv.Errorf(kv.Invalid, "the fence %.64q has no owner: pass an acquired lock or leadership", key))
+		return typed(kv.Errorf(kv.Invalid, "the fence %s has no owner: pass an acquired lock or leadership", keytext.Brief(key)))
 	}
 	waiter := o.ownTurn()
 	t.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -169,8 +170,8 @@ type watch struct {
 func (w *watch) run(ctx context.Context) (err *kv.Error) {
 	if w.keys.empty() {
 		return kv.Errorf(kv.Invalid,
-			"cannot watch the empty range from %.64q to %.64q: the end must be after the start",
-			w.keys.Start, w.keys.End)
+			"cannot watch the empty range from %s to %s: the end must be after the start",
+			keytext.Brief(w.keys.Start), keytext.Brief(w.keys.End))
 	}
 	if id := parseResume(w.settings.resume).keyspace; id > w.client.router.Keyspaces()[w.client.keyspace].ID {
 		if err := w.client.router.Refresh(ctx, w.client.keyspace); err != nil { // the token is newer than the map

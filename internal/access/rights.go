@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sort"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -169,7 +170,7 @@ func (r *Rights) keyspace(id kv.KeyspaceID) kv.Keyspace {
 
 // quote returns the quoted start of k's user key, for an error message.
 func (r *Rights) quote(k kv.Key) string {
-	return fmt.Sprintf("%.64q", r.keyspace(k.Keyspace()).UserKey(k))
+	return keytext.Brief(r.keyspace(k.Keyspace()).UserKey(k))
 }
 
 // refuseIn returns the error for a denied action in a keyspace. A keyspace that is missing from the

@@ -122,7 +122,7 @@ func (r *restorer) verify(ctx context.Context, p piece) error {
 
 func (t *target) differs(key kv.Key, how string) error {
 	return kv.Errorf(kv.Exists, "key %s of keyspace %q %s: another client is writing to the keyspace; stop that client, drop the keyspace, and restore again",
-		literal.Format(t.UserKey(kv.MakeKey(t.ID, key))), t.Name, how)
+		literal.FormatKey(t.UserKey(kv.MakeKey(t.ID, key))), t.Name, how)
 }
 
 // stored returns the keys and values of a piece in the cluster.

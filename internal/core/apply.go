@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -236,8 +237,8 @@ func checkSplitAt(keys [][]byte) *kv.Error {
 		case len(k) > kv.KeyBytesMax:
 			return kv.LimitError("the length of a split key", kv.KeyBytesMax, int64(len(k)), "split at a shorter key")
 		case i > 0 && bytes.Compare(keys[i-1], k) >= 0:
-			return kv.Errorf(kv.Invalid, "split keys must be in strictly ascending order, but %q follows %q",
-				k, keys[i-1])
+			return kv.Errorf(kv.Invalid, "split keys must be in strictly ascending order, but %s follows %s",
+				keytext.Key(k), keytext.Key(keys[i-1]))
 		}
 		total += len(k)
 	}

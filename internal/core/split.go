@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/placement"
 )
@@ -113,13 +114,8 @@ func (sp *splits) request(id RequestID, r *kv.Split) {
 
 // quoteKey returns the user's part of a key, quoted and truncated for use in a message.
 func (s *state) quoteKey(key kv.Key) string {
-	const bytesMax = 48
 	k, _ := s.keyspace(key.Keyspace())
-	user := k.UserKey(key)
-	if len(user) > bytesMax {
-		return fmt.Sprintf("%q...", user[:bytesMax])
-	}
-	return fmt.Sprintf("%q", user)
+	return keytext.Brief(k.UserKey(key))
 }
 
 func (sp *splits) tick() {

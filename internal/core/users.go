@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -277,7 +278,7 @@ func (s *state) describeGrant(g kv.Grant) string {
 	case len(g.Prefix) == 0:
 		return fmt.Sprintf("%v on keyspace %q", g.Verb, k.Name)
 	}
-	return fmt.Sprintf("%v on prefix %q of keyspace %q", g.Verb, g.Prefix, k.Name)
+	return fmt.Sprintf("%v on prefix %s of keyspace %q", g.Verb, keytext.Key(g.Prefix), k.Name)
 }
 
 // describe returns the text of the event for this change.

@@ -10,6 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/internal/core"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/internal/recovery"
@@ -117,13 +118,13 @@ func keyRange(k kv.Keyspace, s kv.Span) string {
 		case bytes.Equal(key, outer):
 			return name
 		case k.Scheme != kv.SchemeHash || user == nil:
-			return literal.Quote(user)
+			return keytext.Key(user)
 		}
 		bucket := fmt.Sprint("bucket ", binary.BigEndian.Uint16(key[kv.KeyspacePrefixBytes:]))
 		if len(user) == 0 {
 			return bucket
 		}
-		return bucket + " " + literal.Quote(user)
+		return bucket + " " + keytext.Key(user)
 	}
 	return "[" + bound(s.Start, k.Span().Start, "start") + ", " + bound(s.End, k.Span().End, "end") + ")"
 }

@@ -1,5 +1,6 @@
 import json
-from typing import Any
+from enum import Enum, IntEnum, IntFlag
+from typing import Any, NamedTuple
 from uuid import UUID
 
 import pytest
@@ -47,6 +48,32 @@ def test_shared_vectors() -> None:
 def test_damaged_keys(key: bytes) -> None:
     with pytest.raises(ValueError, match="the key"):
         unpack(key)
+
+
+def test_subclasses_are_packed_as_their_bases() -> None:
+    class Level(IntEnum):
+        LOW = -300
+
+    class Right(IntFlag):
+        READ = 1
+        WRITE = 4
+
+    class Color(str, Enum):
+        RED = "red"
+
+    class Digest(bytes):
+        pass
+
+    class UserID(UUID):
+        pass
+
+    class Point(NamedTuple):
+        x: float
+        y: None
+
+    named = (Level.LOW, Right.READ | Right.WRITE, Color.RED, Digest(b"\0"), UserID(int=7))
+    assert pack(named) == pack((-300, 5, "red", b"\0", UUID(int=7)))
+    assert pack((Point(0.5, None),)) == pack(((0.5, None),))
 
 
 def test_subspace() -> None:

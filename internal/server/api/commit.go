@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/internal/resource/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
@@ -83,9 +84,9 @@ func (t *transaction) check(ctx context.Context) error {
 	for _, f := range m.Fences {
 		switch named := f.GetLock()+f.GetLeaderOf() != ""; {
 		case f.Token == 0:
-			return invalid("the fence %.64q has no token: pass the token of an acquired lock or leadership", f.Key)
+			return invalid("the fence %s has no token: pass the token of an acquired lock or leadership", keytext.Brief(f.Key))
 		case !named && (f.Owner != nil || f.Lease != nil):
-			return invalid("the fence %.64q names no owner: give the name in lock or leader_of", f.Key)
+			return invalid("the fence %s names no owner: give the name in lock or leader_of", keytext.Brief(f.Key))
 		}
 		if err := t.count(ctx, f.GetKeyspace(), f.Key, nil); err != nil {
 			return err

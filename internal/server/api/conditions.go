@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/internal/failureorder"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
@@ -39,9 +40,9 @@ func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) erro
 
 // unmet returns the error for a condition that p does not meet.
 func unmet(p client.Pair) *kv.Error {
-	failed := kv.Errorf(kv.Expectation, "key %q does not exist", p.Key)
+	failed := kv.Errorf(kv.Expectation, "key %s does not exist", keytext.Key(p.Key))
 	if p.Version != 0 {
-		failed = kv.Errorf(kv.Expectation, "key %q has version %d", p.Key, uint64(p.Version))
+		failed = kv.Errorf(kv.Expectation, "key %s has version %d", keytext.Key(p.Key), uint64(p.Version))
 		failed.Actual = &kv.Row{Key: p.Key, Value: p.Value, Version: p.Version}
 	}
 	failed.Key = p.Key

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/codec/keytext"
 	"github.com/kvd-db/kvd/internal/wire"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
@@ -82,7 +83,7 @@ func Fail(err error) error {
 	switch {
 	case errors.As(err, &fenced):
 		e, named = kv.Error{Kind: kv.Expectation, Key: fenced.Key}, kvpb.ErrorKind_ERROR_KIND_FENCED
-		e = *e.WithMessage("token %d is outdated at fence %q, which has seen token %d: another owner has taken over", fenced.Token, fenced.Key, fenced.Newest)
+		e = *e.WithMessage("token %d is outdated at fence %s, which has seen token %d: another owner has taken over", fenced.Token, keytext.Key(fenced.Key), fenced.Newest)
 	case errors.As(err, &ambiguous):
 		token = ambiguous.Token
 	case errors.Is(err, client.ErrNotFound):
