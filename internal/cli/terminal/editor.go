@@ -35,6 +35,7 @@ type editor struct {
 	state    *liner.State
 	width    int // of the terminal, when liner last measured it
 	keyboard *keyboard
+	endInput *os.File // closing it makes keyboard.ended readable
 	complete liner.WordCompleter
 	waiting  []string     // queued pasted lines
 	ended    string       // the current line, if its end was pasted too; a further paste starts a new line
@@ -52,8 +53,12 @@ func Open(
 	historyPath string, complete func(line string, pos int) (head string, list []string, tail string),
 ) (_ *Editor, err error) {
 	e := &Editor{&editor{history: history(historyPath), complete: complete}}
-	if e.keyboard, err = newKeyboard(os.Stdin); err != nil {
+	var ended *os.File
+	if ended, e.endInput, err = os.Pipe(); err != nil {
 		return nil, err
+	}
+	if e.keyboard, err = newKeyboard(os.Stdin, ended); err != nil {
+		return nil, errors.Join(err, ended.Close(), e.endInput.Close())
 	}
 	restoreMode, err := changeMode(func(m *unix.Termios) {
 		e.original = *m
@@ -61,7 +66,7 @@ func Open(
 		unbuffered(m)
 	})
 	if err != nil {
-		e.keyboard.close()
+		e.closePipes()
 		return nil, err
 	}
 	e.recent, _ = e.history.load() // treat an unreadable history as empty
@@ -71,7 +76,7 @@ func Open(
 		e.startLiner()
 		fmt.Print(markPastes)
 		e.restore = func() error {
-			fmt.Print(markNoPastes)
+			defer fmt.Print(markNoPastes) // last, because output may be blocked
 			restoreWidth()
 			return errors.Join(e.state.Close(), restoreMode())
 		}
@@ -152,7 +157,7 @@ func (e *Editor) readEdited(prompt, offered string) (line string, err error) {
 		return line, err
 	}
 	fmt.Fprintf(os.Stderr, "\nthe line editor failed, and the line was discarded (%v); if this was a search, use the up arrow instead\n", failure)
-	fresh, err := newKeyboard(e.keyboard.in)
+	fresh, err := newKeyboard(e.keyboard.in, e.keyboard.ended)
 	if err != nil {
 		return "", err
 	}
@@ -227,8 +232,17 @@ func (e *Editor) Remember(line string) {
 	e.lost = cmp.Or(e.lost, e.history.add(line))
 }
 
+// EndInput makes the current and all later calls of ReadLine return io.EOF. Any goroutine may call it.
+func (e *Editor) EndInput() { _ = e.endInput.Close() } // it fails only if it is repeated
+
+func (e *Editor) closePipes() {
+	e.EndInput()
+	_ = e.keyboard.ended.Close() // it has no data
+	e.keyboard.close()
+}
+
 // Close restores the terminal. It returns an error if the history could not be saved.
 func (e *Editor) Close() error {
-	e.keyboard.close()
+	e.closePipes()
 	return errors.Join(e.restore(), e.lost)
 }

@@ -1,7 +1,9 @@
 package terminal
 
 import (
+	"io"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +15,7 @@ type keyboard struct {
 	in          *os.File
 	typed, feed *os.File // pipe to the editor
 	woken, wake *os.File // pipe that interrupts the wait for input
+	ended       *os.File // becomes readable when the input is to end
 	decoder     decoder
 	lastRead    time.Time
 
@@ -20,8 +23,8 @@ type keyboard struct {
 	pastes []string // one for each pasteSymbol that liner has not handled yet
 }
 
-func newKeyboard(in *os.File) (_ *keyboard, err error) {
-	k := &keyboard{in: in}
+func newKeyboard(in, ended *os.File) (_ *keyboard, err error) {
+	k := &keyboard{in: in, ended: ended}
 	if k.typed, k.feed, err = os.Pipe(); err == nil {
 		k.woken, k.wake, err = os.Pipe()
 	}
@@ -56,7 +59,7 @@ func (k *keyboard) listen(edit func()) {
 // reader of the next line.
 func (k *keyboard) pass() {
 	var strokes []byte
-	for len(k.decoder.keys) > 0 || k.await() {
+	for len(k.decoder.keys) > 0 || k.await(k.in, k.ended, k.woken) != k.woken {
 		if len(k.decoder.keys) == 0 && k.read() != nil {
 			_ = k.feed.Close()
 			return
@@ -85,6 +88,9 @@ func (k *keyboard) pass() {
 const escapeTimeout = 500 * time.Millisecond
 
 func (k *keyboard) read() error {
+	if k.await(k.in, k.ended) == k.ended {
+		return io.EOF
+	}
 	var buffer [4096]byte
 	n, err := k.in.Read(buffer[:])
 	if k.decoder.paused && time.Since(k.lastRead) > escapeTimeout {
@@ -118,16 +124,25 @@ func (k *keyboard) takePaste() (text string) {
 	return text
 }
 
-// await blocks until input is available, and returns false if it was woken instead. It uses select
+// await blocks until one of the files is readable, and returns the last one that is. It uses select
 // because poll does not support terminals on macOS.
-func (k *keyboard) await() bool {
-	in, woken := int(k.in.Fd()), int(k.woken.Fd())
+func (k *keyboard) await(files ...*os.File) *os.File {
 	for {
 		var ready unix.FdSet
-		ready.Set(in)
-		ready.Set(woken)
-		if _, err := unix.Select(max(in, woken)+1, &ready, nil, nil, nil); err != unix.EINTR {
-			return err != nil || !ready.IsSet(woken) // on error, let the read report the cause
+		highest := 0
+		for _, f := range files {
+			ready.Set(int(f.Fd()))
+			highest = max(highest, int(f.Fd()))
 		}
+		_, err := unix.Select(highest+1, &ready, nil, nil, nil)
+		if err == unix.EINTR {
+			continue
+		}
+		for _, f := range slices.Backward(files) {
+			if err == nil && ready.IsSet(int(f.Fd())) {
+				return f
+			}
+		}
+		return k.in // let the read report the error
 	}
 }
