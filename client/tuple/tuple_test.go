@@ -62,7 +62,13 @@ func TestNamedTypes(t *testing.T) {
 	)
 	signaling := math.Float32frombits(0x7fa00001)
 	named := Tuple{
-		userID{1}, uuid.UUID{2}, [16]byte{3}, cursor{4}, path{nil, userID{5}}, []any{6}, (*amount)(big.NewInt(-7)),
+		userID{1},
+		uuid.UUID{2},
+		[16]byte{3},
+		cursor{4},
+		path{nil, userID{5}},
+		[]any{6},
+		(*amount)(big.NewInt(-7)),
 		score(signaling), flag(true),
 	}
 	plain := Tuple{UUID{1}, UUID{2}, UUID{3}, Versionstamp{4}, Tuple{nil, UUID{5}}, Tuple{6}, -7, signaling, true}

@@ -10,7 +10,8 @@
 // Values are printed as follows:
 //
 //	            JSON                                     table and CSV
-//	bytes       "text", or {"b64":"AP8="} if not UTF-8   a literal that is valid input
+//	bytes       "text", or {"b64":"AP8="} if not UTF-8   a literal that is valid input; tables show
+//	                                                     tuple keys and JSON values as such
 //	timestamp   "469762048000000001" (exceeds 2^53)      the number; tables add its time
 //	duration    milliseconds, field name + "_ms"         1.5s; in CSV as in JSON
 //	size        bytes                                    bytes; 1.5GiB in a table on a terminal

@@ -103,17 +103,24 @@ func oneTable(w io.Writer, r Record) error {
 }
 
 // cell formats a value for a table. It truncates a long value so that the result does not parse and
-// cannot be mistaken for the whole value.
+// cannot be mistaken for the whole value. A key stays whole, so that it can be typed.
 func cell(value any) string {
-	s := text(value, false)
-	if len(s) <= tableValueMax {
+	var s string
+	b, isValue := value.(Bytes)
+	document := isValue && IsJSON(b)
+	if document {
+		s = jsonLine(b)
+	} else {
+		s = text(value, false)
+	}
+	if _, isKey := value.(Key); isKey || len(s) <= tableValueMax {
 		return s
 	}
 	cut := tableValueMax
 	for cut > 0 && s[cut]&0xc0 == 0x80 { // do not split a character
 		cut--
 	}
-	if _, ok := value.(Bytes); ok && s[0] != '"' {
+	if isValue && !document && s[0] != '"' {
 		return `"` + s[:cut] + `"... (truncated; -o jsonl shows all)`
 	}
 	return s[:cut] + "... (truncated; -o jsonl shows all)"
@@ -127,6 +134,8 @@ type List struct {
 	rows   int
 	table  *table
 	like   Record
+
+	rowsMax, omitted int
 }
 
 // NewList starts a list. An empty list prints nothing, or an empty array in JSON.
@@ -147,11 +156,24 @@ func (l *List) Like(r Record) *List {
 	return l
 }
 
-// Rows returns the number of rows so far.
-func (l *List) Rows() int { return l.rows }
+// AtMost makes the list leave out the rows after the first n, unless n is 0.
+func (l *List) AtMost(n int) *List {
+	l.rowsMax = n
+	return l
+}
+
+// Rows returns the number of rows so far, including those that were left out.
+func (l *List) Rows() int { return l.rows + l.omitted }
+
+// Omitted returns the number of rows that were left out.
+func (l *List) Omitted() int { return l.omitted }
 
 // Row prints one record. All rows must have the same fields.
 func (l *List) Row(r Record) error {
+	if l.rowsMax > 0 && l.rows == l.rowsMax {
+		l.omitted++
+		return nil
+	}
 	l.rows++
 	switch l.format {
 	case JSON:
@@ -203,7 +225,7 @@ func (l *List) rawRow(r Record) error {
 		if i > 0 {
 			_ = l.w.WriteByte('\t')
 		}
-		if b, ok := f.Value.(Bytes); ok {
+		if b, ok := forScripts(f.Value).(Bytes); ok {
 			if l.format == rawShown {
 				b = Harmless(b)
 			}

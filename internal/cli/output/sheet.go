@@ -25,7 +25,7 @@ func (l *List) sheetRow(r Record) error {
 	cells := make([]string, len(r), len(r)+1)
 	var escaped []string
 	for i, f := range r {
-		data, ok := f.Value.(Bytes)
+		data, ok := forScripts(f.Value).(Bytes)
 		if !ok {
 			data = Bytes(text(f.Value, true))
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Bytes is a key or a value.
+// Bytes is a value. In all formats but tables, it is also the form of a Key.
 type Bytes []byte
 
 // inBase64 is the JSON form of bytes that are not valid UTF-8.
@@ -48,7 +48,7 @@ func (b *Bytes) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// Field is a named value. Value is nil or a Bytes, Size, string, bool, integer, float64,
+// Field is a named value. Value is nil or a Key, Bytes, Readable, Size, string, bool, integer, float64,
 // kv.Timestamp, time.Duration, *time.Duration (nil if unknown), time.Time, Record, []Record,
 // []string or []Bytes.
 type Field struct {
@@ -123,7 +123,7 @@ func (f Field) plain() (string, any) {
 			return f.Name, []Bytes{}
 		}
 	}
-	return f.Name, f.Value
+	return f.Name, forScripts(f.Value)
 }
 
 // flat returns the record with nested records flattened into fields named outer.inner.
@@ -144,9 +144,16 @@ func (r Record) flat() Record {
 // text formats a value as one line that is safe for a terminal. If data is set, it uses the
 // machine-readable form.
 func text(value any, data bool) string {
+	if data {
+		value = forScripts(value)
+	}
 	switch v := value.(type) {
 	case nil:
 		return ""
+	case Key:
+		return literal.FormatKey(v)
+	case Readable:
+		return printable(v.Text)
 	case Bytes:
 		return literal.Format(v)
 	case string:
