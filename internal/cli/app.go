@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/shell"
@@ -70,15 +71,17 @@ type app struct {
 	edit func(complete lineCompleter) (editor, error)
 	// interruptible returns a context that Ctrl-C cancels.
 	interruptible func(context.Context) (context.Context, context.CancelFunc)
-	connection    connection
-	line          editor          // set only while the prompt runs
-	session       *opentx.Session // the open transaction, or nil
-	used          usedKeyspaces   // by the open transaction
-	plain         plainWrites     // of the open transaction
-	scripts       int             // nesting depth of running scripts
-	usualTarget   string          // the default cluster address, used without --target
-	logLevel      *slog.LevelVar  // of the connection, which outlives the line that opened it
-	traced        bool            // enables tracing on the next connection
+	// releaseSignals, which may be nil, ends the handling of signals that suits a single command.
+	releaseSignals func()
+	connection     connection
+	line           editor          // set only while the prompt runs
+	session        *opentx.Session // the open transaction, or nil
+	used           usedKeyspaces   // by the open transaction
+	plain          plainWrites     // of the open transaction
+	scripts        int             // nesting depth of running scripts
+	usualTarget    string          // the default cluster address, used without --target
+	logLevel       *slog.LevelVar  // of the connection, which outlives the line that opened it
+	traced         bool            // enables tracing on the next connection
 }
 
 // connection is the current connection to a cluster. Lines share it as long as they specify the
@@ -164,6 +167,8 @@ type invocation struct {
 	note       string         // summary for the prompt, such as "3 rows"
 	completing bool           // this invocation only computes tab completions
 	source     literal.Source // reads files, and standard input at most once
+	screen     screenful
+	ctx        context.Context // for input that the parsing of an argument waits for
 }
 
 // execute runs one command and returns its summary for the prompt. The error is ready to be passed
@@ -179,6 +184,8 @@ func (c *invocation) run(ctx context.Context, args []string) error {
 	c.completing = slices.Contains(args, cobra.ShellCompRequestCmd) ||
 		slices.Contains(args, cobra.ShellCompNoDescRequestCmd)
 	c.words = args
+	c.ctx = ctx
+	c.source.Open = func(path string) (io.Reader, func(), error) { return interrupt.Open(ctx, path) }
 	root := newRoot(c)
 	root.SetArgs(reorderNegatives(root, args))
 	root.SetIn(c.app.in)
@@ -298,7 +305,9 @@ func (c *invocation) one(r output.Record, raw string) error {
 }
 
 // list starts printing a list of results.
-func (c *invocation) list() *output.List { return output.NewList(c.app.out, c.printed()) }
+func (c *invocation) list() *output.List {
+	return output.NewList(c.app.out, c.printed()).AtMost(c.screen.rows)
+}
 
 // printed returns the output format, adjusted to be safe if standard output is a terminal.
 func (c *invocation) printed() output.Format {
@@ -311,7 +320,9 @@ func (c *invocation) printed() output.Format {
 // listed closes a list and records its row count for the prompt.
 func (c *invocation) listed(l *output.List) error {
 	c.note = plural(int64(l.Rows()), "row")
-	return l.Close()
+	err := l.Close()
+	c.screen.noteOmitted(c, l)
+	return err
 }
 
 func plural(n int64, noun string) string {

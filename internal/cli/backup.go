@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/internal/backup"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
@@ -143,7 +144,7 @@ advance regardless of --revisions.`,
 			if strings.HasPrefix(file, "AGE-SECRET-KEY-") || strings.HasPrefix(file, "AGE-PLUGIN-") {
 				return backup.Summary{}, usage("--identity takes the name of a file, not the key itself")
 			}
-			text, err := os.ReadFile(c.text(file))
+			text, err := interrupt.ReadFile(ctx, c.text(file))
 			if err != nil {
 				return backup.Summary{}, usage("--identity: %v", err)
 			}
@@ -173,6 +174,7 @@ func (b *backupCommand) restore(ctx context.Context, q backup.Command, check boo
 	if err != nil {
 		return backup.Summary{}, err
 	}
+	defer interrupt.Finishing()() // it leaves a journal from which it can resume, and reinstates quotas
 	return chain.Restore(ctx, r, q.As, b.options)
 }
 

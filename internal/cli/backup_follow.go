@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/internal/backup"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -28,6 +29,7 @@ func (b *backupCommand) follow(cmd *cobra.Command, dest string, keep time.Durati
 	if err != nil {
 		return err
 	}
+	defer interrupt.Finishing()() // it saves the last writes
 	err = backup.Follow(cmd.Context(), r, dest, backup.Schedule{Keep: keep}, b.options)
 	if err != nil && cmd.Context().Err() != nil { // kvcli would only say that it was interrupted
 		b.warn(kv.AsError(err).Message)

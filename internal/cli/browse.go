@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"iter"
 
 	"github.com/spf13/cobra"
@@ -9,6 +10,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/query"
+	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -21,14 +23,23 @@ func outsideTransaction(c *invocation, what string) error {
 }
 
 // printAll prints the elements of a sequence as they arrive, so those received before an error are
-// still printed. It calls touch for each.
-func printAll[T any](c *invocation, all iter.Seq2[T, error], row func(T) output.Record, touch func()) error {
-	var zero T
-	l := c.list().Like(row(zero))
+// still printed. It calls touch for each. If the screen is full, it stops reading, and prints the flag
+// that resume returns for the rows on both sides of the cut.
+func printAll[T any](
+	c *invocation, all iter.Seq2[T, error], row func(T) output.Record, touch func(), resume func(last, next T) string,
+) error {
+	var last T
+	l := c.list().Like(row(last))
 	var failed error
 	for x, err := range all {
+		if err == nil && c.screen.rows > 0 && l.Rows() == c.screen.rows {
+			err = c.listed(l)
+			c.printNotice("more rows follow: continue with " + resume(last, x) + ", or list all with --limit 0")
+			return err
+		}
 		if err == nil {
 			touch()
+			last = x
 			err = l.Row(row(x))
 		}
 		failed = err
@@ -50,7 +61,7 @@ type browseFlags struct {
 
 func (b *browseFlags) add(cmd *cobra.Command) {
 	b.bound.add(cmd.Flags())
-	cmd.Flags().IntVar(&b.Limit, "limit", 0, "`N` maximum number of rows to list; 0 lists all")
+	cmd.Flags().IntVar(&b.Limit, "limit", 0, "`N` maximum number of rows to list; 0 lists all (default: all, or one screen at the prompt)")
 	cmd.Flags().BoolVar(&b.KeysOnly, "keys-only", false, "omit the values")
 }
 
@@ -109,7 +120,7 @@ keys below it are not read.`,
 		var words [3][]byte // the delimiter, the row to continue after, and the prefix
 		for i, text := range append([]string{delimiter, after}, args...) {
 			var err error
-			if words[i], err = c.parseInline(text); err != nil {
+			if words[i], err = c.parseKeyInline(text); err != nil {
 				return err
 			}
 		}
@@ -128,7 +139,8 @@ keys below it are not read.`,
 		}
 		return flags.run(c, cmd, func(ctx context.Context, db *client.Client, touch func()) error {
 			opts := append(flags.Options(), client.StartAfter(words[1]))
-			return printAll(c, db.List(ctx, words[2], words[0], opts...), row, touch)
+			return printAll(c, db.List(ctx, words[2], words[0], opts...), row, touch,
+				func(last, _ client.Entry) string { return "--after " + literal.FormatKey(last.Key) })
 		})
 	}
 	return cmd
@@ -169,7 +181,8 @@ long history, pass --limit, and then the last version of each page to --before, 
 			return append(rec, output.Field{Name: "value", Value: output.Bytes(v.Value)})
 		}
 		return flags.run(c, cmd, func(ctx context.Context, db *client.Client, touch func()) error {
-			err := printAll(c, db.History(ctx, words[0], flags.Options()...), row, touch)
+			err := printAll(c, db.History(ctx, words[0], flags.Options()...), row, touch,
+				func(last, _ client.Version) string { return fmt.Sprintf("--before %d", last.Timestamp) })
 			if *before != "" && kv.KindOf(err) == kv.TooOld {
 				c.printNotice("no version before " + *before + " is retained")
 				return nil

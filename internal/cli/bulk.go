@@ -139,7 +139,7 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 		Repeats: source.dir == "", // only a directory tree cannot repeat a key
 		Skipped: func(key []byte, why string) {
 			meter.clear()
-			fmt.Fprintf(c.app.err, "skipped %s: %s\n", literal.Format(key), why)
+			fmt.Fprintf(c.app.err, "skipped %s: %s\n", literal.FormatKey(key), why)
 		},
 	})
 	meter.clear()
@@ -169,7 +169,7 @@ func (c *invocation) reportReplaced(s transfer.Summary) {
 	r := s.Replaced
 	if r.Rows > 0 {
 		fmt.Fprintf(c.app.err, "%s replaced by a later row with the same key, such as %s: %s left %s\n",
-			plural(r.Rows, "row"), literal.Format([]byte(r.Example)),
+			plural(r.Rows, "row"), literal.FormatKey([]byte(r.Example)),
 			plural(s.Keys, "row"), plural(s.Keys-r.Rows, "key"))
 	}
 	if r.AtLeast {

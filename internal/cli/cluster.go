@@ -232,20 +232,22 @@ func bounds(t *kv.Topology, d *kv.Descriptor) (name string, start, end any) {
 		}
 		if k.Scheme == kv.SchemeHash {
 			bucket := bucketOf(d.Span.Start)
+			start = bucket
 			if from := k.UserKey(d.Span.Start); len(from) > 0 { // the partition starts inside the bucket
-				bucket += " from " + literal.Format(from)
+				bucket += " from "
+				start = output.Readable{Value: bucket + literal.Format(from), Text: bucket + literal.FormatKey(from)}
 			}
 			if to := k.UserKey(d.Span.End); len(to) > 0 {
-				end = output.Bytes(to)
+				end = output.Key(to)
 			}
-			return k.Name, bucket, end
+			return k.Name, start, end
 		}
 		if k.Span().Contains(d.Span.End) {
-			end = output.Bytes(k.UserKey(d.Span.End))
+			end = output.Key(k.UserKey(d.Span.End))
 		}
-		return k.Name, output.Bytes(k.UserKey(d.Span.Start)), end
+		return k.Name, output.Key(k.UserKey(d.Span.Start)), end
 	}
-	return "(system)", output.Bytes(d.Span.Start), output.Bytes(d.Span.End)
+	return "(system)", output.Key(d.Span.Start), output.Key(d.Span.End)
 }
 
 // bucketOf returns the label of the hash bucket that contains the full key start.
@@ -310,7 +312,7 @@ func locatedRecord(t *kv.Topology, key []byte, keyspace string, p *kv.PartitionI
 		replicas[i] = append(replicas[i], output.Field{Name: "address", Value: addresses[r.Node]})
 	}
 	return output.Record{
-		{Name: "key", Value: output.Bytes(key)},
+		{Name: "key", Value: output.Key(key)},
 		{Name: "keyspace", Value: keyspace},
 		{Name: "partition", Value: uint64(p.Descriptor.Partition)},
 		{Name: "leader", Value: uint64(p.Leader)},

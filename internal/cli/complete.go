@@ -45,7 +45,7 @@ func (c *invocation) completeKey(
 // prompt use it.
 func (c *invocation) completeKeys(cmd *cobra.Command, _ []string, partial string) ([]string, cobra.ShellCompDirective) {
 	prefix, err := literal.ParsePrefix(literal.Requote(partial))
-	if err != nil || strings.HasPrefix(partial, "@") {
+	if err != nil || strings.HasPrefix(partial, "@") && !literal.IsTuple(partial) {
 		return nil, cobra.ShellCompDirectiveDefault
 	}
 	return c.completeFrom(cmd, func(ctx context.Context, db *client.Client) []string {
@@ -59,7 +59,13 @@ func (c *invocation) completeKeys(cmd *cobra.Command, _ []string, partial string
 			r.Reverse = true
 			keys = appendKeys(keys, r.Scan(ctx, db))
 		}
-		return c.formatCandidates(keys, partial)
+		words := c.formatCandidates(keys, partial)
+		// A half-typed number does not narrow the scan, so the missing keys may match too.
+		if len(keys) > completionKeysMax && literal.IsTuple(partial) &&
+			slices.ContainsFunc(words, func(w string) bool { return !strings.HasPrefix(w, partial) }) {
+			return nil
+		}
+		return words
 	})
 }
 
@@ -111,7 +117,7 @@ func appendKeys(keys [][]byte, pairs iter.Seq2[client.Pair, error]) [][]byte {
 // that need quotes, because the shell would strip them.
 func (c *invocation) formatCandidates(keys [][]byte, partial string) (words []string) {
 	needsQuotes := func(key []byte) bool { return literal.Format(key) != string(key) }
-	quoted := c.app.mode != modeOnce &&
+	quoted := c.app.mode != modeOnce && !literal.IsTuple(partial) &&
 		(strings.HasPrefix(partial, `"`) || partial != "" && slices.ContainsFunc(keys, needsQuotes))
 	for _, key := range keys {
 		switch {
@@ -124,7 +130,7 @@ func (c *invocation) formatCandidates(keys [][]byte, partial string) (words []st
 		case quoted:
 			words = append(words, literal.Quote(key))
 		case c.app.mode != modeOnce || !needsQuotes(key):
-			words = append(words, literal.Format(key))
+			words = append(words, literal.FormatKey(key))
 		}
 	}
 	return words

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/transport/identity"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -33,6 +34,13 @@ type connectOptions struct {
 // connect connects to a cluster. target has the same syntax as in client.Open. The client stays with
 // that cluster, so that no command continues in another one.
 func connect(ctx context.Context, target string, o connectOptions) (*client.Client, error) {
+	// A token, password or certificate may come from a FIFO. The delay leaves the client time for its own error.
+	patient, cancel := interrupt.Linger(ctx)
+	defer cancel()
+	return interrupt.Call(patient, func() (*client.Client, error) { return openClient(ctx, target, o) })
+}
+
+func openClient(ctx context.Context, target string, o connectOptions) (*client.Client, error) {
 	opts, err := etcdPasswords(o.EtcdPasswordFile)
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
@@ -305,7 +306,9 @@ func (c *invocation) releaseHeld(ctx context.Context, what string, h held) error
 		return lostError(what, h)
 	default:
 	}
-	ctx, cancel := c.within(context.WithoutCancel(ctx))
+	ctx, stop := interrupt.Linger(ctx) // an unreleased lease expires
+	defer stop()
+	ctx, cancel := c.within(ctx)
 	defer cancel()
 	err := withKind(h.Release(ctx))
 	if kv.KindOf(err) == kv.NoLease {

@@ -14,7 +14,6 @@ import (
 	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/query"
-	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -52,10 +51,10 @@ func (c *invocation) written(key []byte, d client.Commit) error {
 
 func writtenRecord(key []byte, d client.Commit) output.Record {
 	if d.Timestamp == client.Buffered {
-		return output.Record{{Name: "key", Value: output.Bytes(key)}, {Name: "buffered", Value: true}}
+		return output.Record{{Name: "key", Value: output.Key(key)}, {Name: "buffered", Value: true}}
 	}
 	return output.Record{
-		{Name: "key", Value: output.Bytes(key)},
+		{Name: "key", Value: output.Key(key)},
 		{Name: "version", Value: d.Timestamp},
 		{Name: "id", Value: d.ID.String()},
 	}
@@ -199,7 +198,7 @@ func (c *invocation) expectation(f *pflag.FlagSet, value, version string) (kv.Ex
 	}
 	switch {
 	case f.Changed("expect-value"):
-		b, err := c.parseBy(c.source.Parse, literal.SourceNotation(value), value)
+		b, err := c.parseValue(value)
 		return kv.Expect{Kind: kv.ExpectValue, Value: b}, err
 	case f.Changed("expect-version"):
 		t, err := parseVersion(c.text(version))
@@ -252,7 +251,7 @@ An addition with bounds must be the transaction's first write of its key.`,
 					return c.written(words[0], done)
 				}
 				return c.one(output.Record{
-					{Name: "key", Value: output.Bytes(words[0])},
+					{Name: "key", Value: output.Key(words[0])},
 					{Name: "value", Value: sum},
 					{Name: "version", Value: done.Timestamp},
 					{Name: "id", Value: done.ID.String()},

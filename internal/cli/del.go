@@ -17,7 +17,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const delLong = `del deletes the given keys in one transaction.
+const delLong = `del deletes the given keys in one transaction, and prints whether each one existed.
 
 With --prefix, --from, --to or --all, it deletes the keys that are in that range when it starts, and prints
 their count. One transaction deletes up to 10,000 keys or 16 MiB of keys. A larger range is deleted in
@@ -76,20 +76,12 @@ func newDel(c *invocation) *cobra.Command {
 }
 
 func (c *invocation) delNamed(ctx context.Context, d opentx.Data, keys [][]byte) error {
+	existed := existenceInTransaction(ctx, c, d, keys)
 	done, err := d.Delete(ctx, keys...)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case len(keys) == 1 || c.format == output.Raw:
-		return c.written(keys[0], done)
 	}
-	l := c.list()
-	for _, key := range keys {
-		if err := l.Row(writtenRecord(key, done)); err != nil {
-			return err
-		}
-	}
-	return c.listed(l)
+	return printDeleted(ctx, c, keys, done, existed)
 }
 
 func (c *invocation) countNamed(ctx context.Context, db *client.Client, keys [][]byte) error {

@@ -1,7 +1,7 @@
 // Package cli implements kvcli. It runs a single command, an interactive prompt, or a script.
 //
 //	kvcli get k          one command
-//	kvcli                a prompt, if standard input and output are a terminal
+//	kvcli                a prompt, if standard input is a terminal
 //	kvcli < script       one command per line
 //	          │
 //	          ▼ the same cobra command tree, rebuilt for each line
@@ -14,7 +14,8 @@
 //	transfer  import, export, verify            query     ranges and timestamps of reads
 //	opentx    the open transaction              sheet     CSV for spreadsheets
 //	charset   text encodings                    terminal  line editor, history, pasting
-//	undo      reverting an interval             job       programs that run under a lock
+//	undo      reverting an interval             job       editors, and programs under a lock
+//	interrupt signals, and I/O that they end
 //
 // Backups are in internal/backup, and the load of the bench command is in internal/load.
 //

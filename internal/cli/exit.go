@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
@@ -23,7 +24,7 @@ const (
 	exitAmbiguous   = 6
 	exitDenied      = 7
 	exitTimeout     = 124
-	exitInterrupted = 130
+	exitInterrupted = interrupt.ExitCode
 )
 
 // exitCodes maps every error kind to an exit code.
@@ -75,7 +76,7 @@ func errorText(err error) string {
 		text = e.Kind.String()
 	}
 	if key := userKey(e); key != nil {
-		text = literal.Format(key) + ": " + text
+		text = literal.FormatKey(key) + ": " + text
 	}
 	if r := remedy(err, e); r != "" {
 		text += "; " + r

@@ -3,12 +3,12 @@ package cli
 import (
 	"context"
 	"errors"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/query"
@@ -72,7 +72,7 @@ func newGet(c *invocation) *cobra.Command {
 func (c *invocation) writeValue(file string, value []byte) error {
 	c.note = plural(int64(len(value)), "byte")
 	if file != "-" {
-		return os.WriteFile(c.text(file), value, 0o600)
+		return interrupt.WriteFile(c.ctx, c.text(file), value, 0o600)
 	}
 	if c.app.outTTY {
 		value = output.Harmless(value)
@@ -98,7 +98,7 @@ func (c *invocation) getSeveral(
 	var missing []string
 	for i, p := range found {
 		if p.Version == 0 {
-			missing = append(missing, literal.Format(keys[i]))
+			missing = append(missing, literal.FormatKey(keys[i]))
 		} else if err := l.Row(withExpiry(c.rowOf(p, false), p, expiry)); err != nil {
 			return err
 		}
@@ -141,7 +141,7 @@ func (c *invocation) view(ctx context.Context, db *client.Client, keys [][]byte,
 
 func pairRecord(p client.Pair) output.Record {
 	return output.Record{
-		{Name: "key", Value: output.Bytes(p.Key)},
+		{Name: "key", Value: output.Key(p.Key)},
 		{Name: "value", Value: output.Bytes(p.Value)},
 		{Name: "version", Value: versionOf(p.Version)},
 	}

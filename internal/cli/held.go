@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -82,8 +83,10 @@ func elect(ctx context.Context, db *client.Client, group string, data []byte, tt
 	}
 	l, err := g.Elect(ctx, m)
 	if err != nil {
-		soon, cancel := context.WithTimeout(context.WithoutCancel(ctx), ttl)
+		soon, cancel := interrupt.Linger(ctx)
 		defer cancel()
+		soon, stop := context.WithTimeout(soon, ttl)
+		defer stop()
 		_ = m.Leave(soon) // on failure, the membership expires
 		return held{}, err
 	}

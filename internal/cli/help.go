@@ -21,6 +21,7 @@ var examples = map[string][]string{
 	"del": {
 		"kvcli del alice bob", "kvcli del --prefix session/ --dry-run", "kvcli del --from log/2025 --to log/2026",
 	},
+	"edit":    {"kvcli edit config/app", `edit @("t","acme","user",909)`},
 	"cas":     {"kvcli cas owner --expect-absent alice", "kvcli cas owner --expect-value alice bob"},
 	"add":     {"kvcli add visits 1", "kvcli add stock -3", "kvcli add requests/alice 1 --keep-ttl --ttl 1m"},
 	"list":    {"kvcli list", "kvcli list config/ --keys-only", "kvcli list user: --delimiter :"},
@@ -30,6 +31,7 @@ var examples = map[string][]string{
 	"join":    {"kvcli join workers w1 host-a:9092", "kvcli join workers w1 --updates   # each line of input becomes its data"},
 	"scan": {
 		"kvcli scan user/ --limit 10",
+		`kvcli scan --notation '@("t","acme")'`,
 		"kvcli scan --from a --to m --reverse --keys-only",
 		"kvcli scan user/ -o sheet > users.csv",
 	},

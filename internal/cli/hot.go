@@ -86,7 +86,7 @@ func hotRecord(x kv.HotKey, k kv.Keyspace, all []kv.PartitionInfo) output.Record
 	}
 	return output.Record{
 		{Name: "keyspace", Value: k.Name},
-		{Name: "key", Value: output.Bytes(k.UserKey(x.Key))},
+		{Name: "key", Value: output.Key(k.UserKey(x.Key))},
 		{Name: "partition", Value: known(partition)},
 		{Name: "reads_per_second", Value: math.Round(10*x.Reads) / 10},
 		{Name: "writes_per_second", Value: math.Round(10*x.Writes) / 10},

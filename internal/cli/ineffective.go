@@ -22,7 +22,7 @@ var ineffective = []struct {
 	{"use, exit", "keyspace target certs user token token-file etcd-root-password-file timeout output literal notation verbose", nil, "on the following commands"},
 	{
 		"", "keep-going",
-		func(l commandLine) bool { return l.c.app.inTTY && l.c.app.outTTY },
+		func(l commandLine) bool { return l.c.app.inTTY },
 		"at the prompt, which always continues",
 	},
 	{"get, scan, count", "peek", func(l commandLine) bool { return l.c.app.session == nil }, "outside a transaction"},

@@ -278,7 +278,7 @@ func (c *invocation) setScheme(q *kv.CreateKeyspace, scheme string, splitAt []st
 	}
 	for _, list := range splitAt {
 		for _, word := range literal.SplitList(list) {
-			b, err := c.parseInline(word)
+			b, err := c.parseKeyInline(word)
 			if err != nil {
 				return err
 			}
@@ -409,11 +409,11 @@ func lostByDrop(keyspace string) string {
 // confirm asks the user to type the name or ID of the object that is about to be destroyed. Without
 // a terminal, it returns an error that asks for --yes.
 func (c *invocation) confirm(what, label, name, done string) error {
-	if !c.app.inTTY || !c.app.errTTY || c.app.mode == modeScript {
+	if c.app.mode != modePrompt && (!c.app.inTTY || !c.app.errTTY || c.app.mode == modeScript) {
 		return usage("%s would be lost: add --yes to confirm", what)
 	}
 	question := fmt.Sprintf("%s will be lost; type its %s to confirm: ", output.Harmless([]byte(what)), label)
-	answer, err := c.app.ask(question)
+	answer, err := c.app.ask(c.ctx, question)
 	if err != nil {
 		return err
 	}

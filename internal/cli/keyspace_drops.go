@@ -104,7 +104,7 @@ func lostRecord(t *kv.Topology, w *kv.LostWrite) output.Record {
 		{Name: "dropped_id", Value: uint32(w.Dropped)},
 		{Name: "write", Value: write},
 		{Name: "keyspace", Value: in},
-		{Name: "key", Value: output.Bytes(key)},
+		{Name: "key", Value: output.Key(key)},
 		{Name: "value", Value: value},
 	}
 }

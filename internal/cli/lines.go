@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/signal"
 	"strings"
 	"syscall"
@@ -13,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/internal/cli/charset"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/shell"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
@@ -26,6 +28,8 @@ type editor interface {
 	shell.Terminal
 	// Suspend leaves the terminal to a child process until resume is called.
 	Suspend() (resume func())
+	// EndInput makes the current and all later calls of ReadLine return io.EOF.
+	EndInput()
 	Close() error
 }
 
@@ -103,21 +107,38 @@ func (e *reportedError) Error() string { return e.cause.Error() }
 // Unwrap returns the underlying error.
 func (e *reportedError) Unwrap() error { return e.cause }
 
+// promptSignals takes over the signals for a prompt. Ctrl-C ends only a command, and the signals that end
+// the session call end. None may kill the process, which would leave the terminal in the editor's mode.
+func (a *app) promptSignals(end func()) (release func()) {
+	ending := []os.Signal{syscall.SIGTERM, syscall.SIGQUIT}
+	if !signal.Ignored(syscall.SIGHUP) {
+		ending = append(ending, syscall.SIGHUP)
+	}
+	absorbed := interrupt.Absorb(append(ending, os.Interrupt, syscall.SIGPIPE)...)
+	handled := interrupt.On(end, ending...)
+	if a.releaseSignals != nil {
+		a.releaseSignals()
+	}
+	return func() { handled(); absorbed() }
+}
+
 func (a *app) prompt(ctx context.Context) error {
 	a.mode = modePrompt
-	ctx = context.WithoutCancel(ctx)
-	_, release := a.interruptible(ctx) // ignore Ctrl-C between commands
-	defer release()
-	signal.Reset(syscall.SIGTERM) // let SIGTERM end the process even during input
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	defer a.promptSignals(end)()
+	defer a.close() // while a signal can still end the wait
 	ed, err := a.edit(func(line string, pos int) (string, []string, string) {
 		return shell.Complete(line, pos, func(words []string, partial string) []string {
-			return a.candidates(ctx, words, partial)
+			return a.candidates(context.WithoutCancel(ctx), words, partial) // it has its own short timeout
 		})
 	})
 	if err != nil {
 		return err
 	}
 	a.line = ed
+	defer context.AfterFunc(ctx, ed.EndInput)()
+	defer interrupt.AtExit(func() { _ = ed.Close() })()
 	defer func() {
 		a.line = nil
 		if err := ed.Close(); err != nil {
@@ -131,6 +152,9 @@ func (a *app) prompt(ctx context.Context) error {
 	}
 	err = p.Run(ctx)
 	_ = a.abandon() // the user has already seen the error
+	if ctx.Err() != nil {
+		return kv.Errorf(kv.Canceled, "interrupted")
+	}
 	return err
 }
 
@@ -147,7 +171,7 @@ func (a *app) promptText() string {
 }
 
 // ask prints a question and reads the user's reply, using the line editor if one is open.
-func (a *app) ask(question string) (string, error) {
+func (a *app) ask(ctx context.Context, question string) (string, error) {
 	if a.line != nil {
 		answer, err := a.line.ReadLine(question)
 		if errors.Is(err, shell.ErrInterrupted) {
@@ -156,8 +180,8 @@ func (a *app) ask(question string) (string, error) {
 		return strings.TrimSpace(answer), err
 	}
 	fmt.Fprint(a.err, question)
-	answer, err := bufio.NewReader(a.in).ReadString('\n')
-	if answer == "" && err != nil {
+	answer, err := bufio.NewReader(interrupt.Reader(ctx, a.in)).ReadString('\n')
+	if err != nil && (answer == "" || err != io.EOF) {
 		return "", kv.Errorf(kv.Invalid, "no confirmation was entered")
 	}
 	return strings.TrimSpace(answer), nil

@@ -135,6 +135,8 @@ type fakeEditor struct {
 	complete lineCompleter
 }
 
+func (e *fakeEditor) EndInput() {}
+
 func (e *fakeEditor) Suspend() func() { return func() {} }
 
 func (e *fakeEditor) ReadLine(prompt string) (string, error) {

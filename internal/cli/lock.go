@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/job"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/kv"
@@ -137,6 +138,7 @@ func (a *app) runJob(j *job.Job) (job.Result, error) {
 // enforces the deadline, so the job ends before the lock can pass to another holder even if kvcli
 // is suspended.
 func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h held) error {
+	defer interrupt.Finishing()() // the job decides what a signal means
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	j.Signals = signals

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"syscall"
 	"time"
 
 	"golang.org/x/term"
 
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/shell"
 	"github.com/kvd-db/kvd/internal/cli/terminal"
 	"github.com/kvd-db/kvd/kv"
@@ -32,12 +32,19 @@ func Main() int {
 		lookupEnv: os.LookupEnv,
 		connect:   connect,
 		adminOf:   adminOf,
-		edit: func(complete lineCompleter) (editor, error) {
-			return terminal.Open(terminal.HistoryPath(os.LookupEnv), complete)
-		},
 		interruptible: func(ctx context.Context) (context.Context, context.CancelFunc) {
-			return signal.NotifyContext(ctx, os.Interrupt)
+			ctx, cancel := context.WithCancel(ctx)
+			release := interrupt.On(cancel, os.Interrupt)
+			return ctx, func() { release(); cancel() }
 		},
+	}
+	a.edit = func(complete lineCompleter) (_ editor, err error) {
+		if !a.outTTY {
+			if a.out, err = terminal.TakeOutput(); err != nil {
+				return nil, err
+			}
+		}
+		return terminal.Open(terminal.HistoryPath(os.LookupEnv), complete)
 	}
 	a.usualTarget = a.defaults.target
 	return a.main()
@@ -62,9 +69,10 @@ func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 // main runs the command in the arguments and returns the exit code. The first signal cancels the
 // command, and a second signal terminates the process. The prompt handles signals separately.
 func (a *app) main() int {
-	ctx, release := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer release()
-	context.AfterFunc(ctx, release)
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	a.releaseSignals = interrupt.On(cancel, os.Interrupt, syscall.SIGTERM)
+	defer a.releaseSignals()
 	defer a.close()
 	return a.report(ctx, a.args[1:])
 }

@@ -96,7 +96,7 @@ func detailRecord(t *kv.Topology, d *kv.PartitionDetail) output.Record {
 			d.Written), d.Skew.String(), d.Trouble, d.Reason
 		if len(d.SkewKey) > 0 {
 			_, user, _ := userSpan(t, kv.Span{Start: d.SkewKey})
-			key = output.Bytes(user)
+			key = output.Key(user)
 		}
 	}
 	return output.Record{

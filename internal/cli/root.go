@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/shell"
 )
@@ -21,9 +22,10 @@ In a prompt or script, keys and values are written as
   "a b\n\xff"   quoted, with \n \r \t \" \\ \xNN
   0x00ff        hexadecimal
   b64:AP8=      base64
+  @("user",7)   a tuple
   @FILE         the contents of a file
-Printed keys and values can be used as input. In a shell, an argument that looks like one of these
-notations, or is -, is refused unless --notation or --literal says what it means. To pass arbitrary data:
+The prompt reads a key as a table, CSV or JSON shows it. In a shell, add --notation for that: an argument
+that looks like a notation, or is -, is refused without that flag or --literal. To pass arbitrary data:
   kvcli put --literal -- "$key" "$value"
   kvcli put --value-file FILE KEY   (- for standard input)
 
@@ -61,8 +63,8 @@ func newRoot(c *invocation) *cobra.Command {
 	f.StringVarP(&c.globals.format, "output", "o", c.globals.format, "`FORMAT` output format: "+
 		strings.Join(output.Formats(), ", ")+" (default: table on a terminal, otherwise jsonl)")
 	f.BoolVar(&c.globals.verbose, "verbose", c.globals.verbose, "log the client's activity to standard error")
-	f.BoolVar(&c.globals.literal, "literal", c.globals.literal, "use keys and values unchanged, without interpreting quotes, @, -, 0x or b64:")
-	f.BoolVar(&c.globals.notation, "notation", c.globals.notation, "interpret quotes, 0x, b64:, @FILE and - (standard input) in keys and values, as the prompt does")
+	f.BoolVar(&c.globals.literal, "literal", c.globals.literal, "use keys and values unchanged, without interpreting quotes, tuples, @, -, 0x or b64:")
+	f.BoolVar(&c.globals.notation, "notation", c.globals.notation, "interpret quotes, tuples, 0x, b64:, @FILE and - (standard input) in keys and values, as the prompt does")
 	f.Bool("strict-args", true, "has no effect, because arguments are always checked strictly")
 	f.Lookup("strict-args").Hidden = true
 	c.mustCompleteBy(root, "keyspace", c.completeKeyspace)
@@ -101,7 +103,7 @@ func addFrequent(root *cobra.Command, c *invocation) bool {
 
 func addCommands(root *cobra.Command, c *invocation) {
 	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c),
-		newAdd(c), newScan(c), newList(c), newCount(c), newHistory(c),
+		newEdit(c), newAdd(c), newScan(c), newList(c), newCount(c), newHistory(c),
 		newTTL(c), newRenew(c), newWatch(c))
 	addGroup(root, "transactions", "Transactions (begin, commit, rollback and retry need a prompt or script):", newBegin(c), newCommit(c), newRollback(c), newRetry(c),
 		newOutcome(c), newTxs(c), newLocks(c), newExplain(c))
@@ -142,10 +144,10 @@ func addLines(root *cobra.Command, c *invocation) {
 			return err
 		}
 		c.app.defaults = c.globals
-		if c.app.inTTY && c.app.outTTY {
+		if c.app.inTTY {
 			return c.app.prompt(cmd.Context())
 		}
-		return c.app.script(cmd.Context(), c.app.in, "", *keepGoing)
+		return c.app.script(cmd.Context(), interrupt.Reader(cmd.Context(), c.app.in), "", *keepGoing)
 	}
 }
 
@@ -187,8 +189,9 @@ func (c *invocation) start(cmd *cobra.Command, args []string) error {
 		c.globals.literal = false // a script's default
 	}
 	if c.app.mode == modeOnce { // a script or prompt reads its commands from standard input
-		c.source.Stdin = c.app.in
+		c.source.Stdin = interrupt.Reader(c.ctx, c.app.in)
 	}
+	c.screen = line.screenful()
 	return line.check()
 }
 

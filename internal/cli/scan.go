@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/query"
-	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/internal/literal"
 )
 
 // rangeFlags holds the flags that select a key range and the timestamp to read it at.
@@ -50,7 +50,7 @@ func (r *rangeFlags) read(c *invocation, cmd *cobra.Command, args []string) (out
 	prefix, from, to := keys[0], keys[1], keys[2]
 	if len(prefix) > 0 {
 		out.Start = prefix
-		out.End = kv.PrefixEnd(prefix)
+		out.End = prefixEnd(c, words[0], prefix)
 	}
 	if bytes.Compare(from, out.Start) > 0 {
 		out.Start = from
@@ -77,7 +77,7 @@ func newScan(c *invocation) *cobra.Command {
 	flags.add(cmd)
 	flags.bound.addPeek(cmd.Flags())
 	f := cmd.Flags()
-	f.IntVar(&limit, "limit", 0, "`N` maximum number of rows to list; 0 lists all")
+	f.IntVar(&limit, "limit", 0, "`N` maximum number of rows to list; 0 lists all (default: all, or one screen at the prompt)")
 	f.BoolVar(&reverse, "reverse", false, "list in descending key order")
 	f.BoolVar(&keysOnly, "keys-only", false, "omit the values")
 	addWithExpiry(cmd, &expiry)
@@ -101,7 +101,12 @@ func newScan(c *invocation) *cobra.Command {
 		d, err := c.data(ctx)
 		if err == nil {
 			row := func(p client.Pair) output.Record { return withExpiry(c.rowOf(p, keysOnly), p, expiry) }
-			err = printAll(c, d.Scan(ctx, r), row, touch)
+			err = printAll(c, d.Scan(ctx, r), row, touch, func(last, next client.Pair) string {
+				if reverse {
+					return "--to " + literal.FormatKey(last.Key)
+				}
+				return "--from " + literal.FormatKey(next.Key)
+			})
 		}
 		return cause(ctx, err)
 	}

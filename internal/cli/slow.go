@@ -89,7 +89,7 @@ func slowRecord(x slowAt, keyspace string, key []byte) output.Record {
 		{Name: "request", Value: x.Request},
 		{Name: "partition", Value: uint64(x.Partition)},
 		{Name: "keyspace", Value: keyspace},
-		{Name: "key", Value: output.Bytes(key)},
+		{Name: "key", Value: output.Key(key)},
 		{Name: "elapsed", Value: x.Elapsed},
 		{Name: "lock_wait", Value: x.LockWait},
 		{Name: "draw", Value: x.Draw},

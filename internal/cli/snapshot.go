@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/backup"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/transfer"
 	"github.com/kvd-db/kvd/internal/etcd/snapshot"
@@ -34,7 +35,7 @@ func (c *invocation) importSnapshot(
 	if c.globals.keyspace == "" {
 		return usage("specify the keyspace to create with --keyspace NAME; by default, --etcd-listen serves the keyspace \"etcd\"")
 	}
-	file, err := snapshot.Open(path)
+	file, err := interrupt.Call(cmd.Context(), func() (*snapshot.File, error) { return snapshot.Open(path) })
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvd-db/kvd/internal/cli/charset"
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/sheet"
 	"github.com/kvd-db/kvd/internal/cli/transfer"
 	"github.com/kvd-db/kvd/internal/literal"
@@ -143,7 +144,7 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 	if err := s.check(cmd.Flags()); err != nil {
 		return nil, nil, err
 	}
-	prefix, err := c.parseInline(s.prefix)
+	prefix, err := c.parseKeyInline(s.prefix)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -206,7 +207,7 @@ func (s *sourceFlags) checkLosses(sum transfer.Summary, verb string) error {
 	}
 	if r := sum.Replaced; r.Lost > 0 && !s.allowReplaced {
 		losses = append(losses, fmt.Sprintf("%s replaced by a later row with the same key and another value, such as %s, which --allow-replaced accepts",
-			plural(r.Lost, "row"), literal.Format([]byte(r.Example))))
+			plural(r.Lost, "row"), literal.FormatKey([]byte(r.Example))))
 	}
 	if len(losses) == 0 {
 		return nil
@@ -220,13 +221,12 @@ func (c *invocation) openInput(name string) (in io.Reader, closer func(), err er
 		if c.app.mode != modeOnce {
 			return nil, nil, usage("-: standard input is not available in a prompt or script; specify a file")
 		}
-		return c.app.in, func() {}, nil
+		return interrupt.Reader(c.ctx, c.app.in), func() {}, nil
 	}
-	f, err := os.Open(c.text(name))
-	if err != nil {
+	if in, closer, err = interrupt.Open(c.ctx, c.text(name)); err != nil {
 		return nil, nil, usage("%v", err)
 	}
-	return f, func() { _ = f.Close() }, nil // the file was only read
+	return in, closer, nil
 }
 
 // precheck lets check read in, and then rewinds it, so that an invalid file is rejected before

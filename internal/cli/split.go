@@ -56,7 +56,7 @@ func newMerge(c *invocation) *cobra.Command {
 						return nil, err
 					}
 					return output.Record{
-						{Name: "key", Value: output.Bytes(key)},
+						{Name: "key", Value: output.Key(key)},
 						{Name: "partition", Value: uint64(p.Descriptor.Partition)},
 						{Name: "leader", Value: uint64(p.Leader)},
 					}, nil
@@ -103,7 +103,7 @@ func splitRecord(key []byte, sides []kv.PartitionInfo) output.Record {
 		before, partition, leader = partition, uint64(p.Descriptor.Partition), uint64(p.Leader)
 	}
 	return output.Record{
-		{Name: "key", Value: output.Bytes(key)},
+		{Name: "key", Value: output.Key(key)},
 		{Name: "partition", Value: partition},
 		{Name: "leader", Value: leader},
 		{Name: "before", Value: before},

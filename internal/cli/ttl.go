@@ -100,7 +100,7 @@ func (w plainWrites) warn(ctx context.Context, c *invocation, done client.Commit
 		switch life, err := transfer.KeyspaceOf(db).LifetimeAt(ctx, []byte(name[1]), done.Timestamp-1); {
 		case err == nil && !life.Over && (life.End != 0 || life.Lease != 0) &&
 			permanentAt(ctx, db, []byte(name[1]), done.Timestamp):
-			warnf(c, "this write removes the TTL or lease of %s, so it will not expire: %s", literal.Format([]byte(name[1])), remedy)
+			warnf(c, "this write removes the TTL or lease of %s, so it will not expire: %s", literal.FormatKey([]byte(name[1])), remedy)
 		case ctx.Err() != nil && len(w) > 1:
 			warnf(c, "there was no time to check all writes for TTLs and leases that they remove: %s", remedy)
 			return
@@ -168,7 +168,7 @@ empty for a key without a TTL.`,
 					return err
 				}
 				rec := output.Record{
-					{Name: "key", Value: output.Bytes(key)},
+					{Name: "key", Value: output.Key(key)},
 					{Name: "expires"},
 					{Name: "left", Value: (*time.Duration)(nil)},
 				}

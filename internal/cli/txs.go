@@ -210,7 +210,7 @@ func transactionRecord(t *kv.Topology, p *kv.TransactionsAnswer, x *kv.Transacti
 		{Name: "waiters", Value: x.Waiters},
 		{Name: "anchor", Value: uint64(x.Anchor)},
 		{Name: "keyspace", Value: in},
-		{Name: "anchor_key", Value: output.Bytes(anchor)},
+		{Name: "anchor_key", Value: output.Key(anchor)},
 		{Name: "missing", Value: missing},
 	}
 }
@@ -224,11 +224,11 @@ func lockRecord(
 	}
 	var to any
 	if end != nil {
-		to = output.Bytes(end)
+		to = output.Key(end)
 	}
 	return output.Record{
 		{Name: "keyspace", Value: in},
-		{Name: "key", Value: output.Bytes(start)},
+		{Name: "key", Value: output.Key(start)},
 		{Name: "end", Value: to},
 		{Name: "mode", Value: mode},
 		{Name: "id", Value: x.ID.String()},

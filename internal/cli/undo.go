@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/transfer"
 	"github.com/kvd-db/kvd/internal/cli/undo"
@@ -189,7 +190,9 @@ func (u *undoRun) run(ctx context.Context, yes bool) error {
 		undo.Skipped: "skipped", undo.Recreated: "skipped", undo.Repeated: "check",
 		undo.Unleased: "check", undo.RemovedUnleased: "check",
 	}
+	finished := interrupt.Finishing() // it completes the batch in flight
 	n, err = u.Apply(ctx, u.reporter(meter, labels, 0))
+	finished()
 	meter.clear()
 	if err != nil {
 		u.c.printNotice(fmt.Sprintf("at least %s reverted before the error",
@@ -227,7 +230,7 @@ func (u *undoRun) nothingFound() string {
 		change, more = "changed", ""
 	}
 	return fmt.Sprintf("nothing to undo: the commits after %v until %v left no key under %s %s in keyspace %q: check --keyspace, the prefix and the interval%s",
-		after, until, literal.Format(u.Prefix), change, u.Keyspace.Name, more)
+		after, until, literal.FormatKey(u.Prefix), change, u.Keyspace.Name, more)
 }
 
 // reporter returns a function that shows progress, and names the keys whose outcome has a label.
@@ -242,7 +245,7 @@ func (u *undoRun) reporter(
 		seen[o]++
 		if labels[o] != "" && (most == 0 || seen[o] <= most) {
 			meter.clear()
-			line := labels[o] + " " + literal.Format(key)
+			line := labels[o] + " " + literal.FormatKey(key)
 			if o.NeedsCheck() && o != undo.Skipped { // scripts read the plain line as "written after the interval"
 				line += " (" + undoReasons[o] + ")"
 			}

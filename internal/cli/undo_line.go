@@ -14,11 +14,15 @@ import (
 // undoLine returns the command for o, to be typed where cmd was: in a shell, or at the prompt. It
 // has absolute bounds, and repeats the connection flags of cmd, except for the text of a token.
 func undoLine(c *invocation, cmd *cobra.Command, o undo.Options, more ...string) string {
-	g, prefix := &c.globals, literal.Format(o.Prefix)
+	g, prefix := &c.globals, literal.FormatKey(o.Prefix)
 	words, quote := []string{"kvcli", "undo", forShell(prefix)}, forShell
 	if c.app.mode != modeOnce {
 		words, quote = []string{"undo", forPrompt(string(o.Prefix))}, forPrompt
-	} else if prefix != string(o.Prefix) {
+	}
+	if literal.IsTuple(prefix) && c.app.mode != modeOnce {
+		words[1] = prefix
+	}
+	if literal.IsTuple(prefix) && c.app.defaults.literal || prefix != string(o.Prefix) && c.app.mode == modeOnce {
 		words = append(words, "--notation")
 	}
 	words = append(words, fmt.Sprintf("--after %d --until %d", o.After, o.Until))

@@ -97,7 +97,7 @@ func (c *invocation) changeGrant(cmd *cobra.Command, action kv.UserAction, args 
 		change.Keyspace = c.text(args[2])
 	}
 	if len(args) > 3 {
-		if change.Prefix, err = c.parseInline(args[3]); err != nil {
+		if change.Prefix, err = c.parseKeyInline(args[3]); err != nil {
 			return err
 		}
 		if len(change.Prefix) == 0 { // an empty prefix probably comes from an unset shell variable
@@ -125,17 +125,21 @@ func (c *invocation) changeUser(cmd *cobra.Command, change kv.UserChange) error 
 
 // userRecord returns the output row for a user, with each grant in the syntax that revoke accepts.
 func userRecord(u client.User) output.Record {
-	grants := []string{}
-	for _, g := range u.Grants {
-		words := strings.TrimSpace(g.Verb.String() + " " + g.Keyspace)
-		if len(g.Prefix) > 0 {
-			words += " " + literal.Format(g.Prefix)
+	grants := func(format func([]byte) string) []string {
+		all := []string{}
+		for _, g := range u.Grants {
+			words := strings.TrimSpace(g.Verb.String() + " " + g.Keyspace)
+			if len(g.Prefix) > 0 {
+				words += " " + format(g.Prefix)
+			}
+			all = append(all, words)
 		}
-		grants = append(grants, words)
+		return all
 	}
+	shown := strings.Join(grants(literal.FormatKey), "; ")
 	return output.Record{
 		{Name: "name", Value: u.Name},
-		{Name: "grants", Value: grants},
+		{Name: "grants", Value: output.Readable{Value: grants(literal.Format), Text: shown}},
 		{Name: "tokens", Value: append([]string{}, u.TokenIDs...)},
 	}
 }

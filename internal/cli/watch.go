@@ -77,7 +77,7 @@ func newWatch(c *invocation) *cobra.Command {
 				return err
 			}
 			r.Start = words[0]
-			r.End = kv.PrefixEnd(words[0])
+			r.End = prefixEnd(c, args[0], words[0])
 		}
 		ctx := cmd.Context()
 		opening, cancel := c.within(ctx)
@@ -172,7 +172,7 @@ func (c *invocation) watch(
 func watchRecord(e *client.Event, prev bool) output.Record {
 	var key, value, before, id, resume any
 	if e.Kind != client.Resolved {
-		key = output.Bytes(e.Pair.Key)
+		key = output.Key(e.Pair.Key)
 	}
 	if e.Kind == client.Put {
 		value = output.Bytes(e.Pair.Value)

@@ -14,22 +14,29 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// parse parses keys and values.
+// parse parses keys.
 func (c *invocation) parse(words ...string) ([][]byte, error) {
 	out := make([][]byte, len(words))
 	for i, w := range words {
 		var err error
-		if out[i], err = c.parseBy(c.source.Parse, literal.SourceNotation(w), w); err != nil {
+		if out[i], err = parseKeyBy(c, c.parseValue, w); err != nil {
 			return nil, err
 		}
 	}
 	return out, nil
 }
 
-// parseInline parses a word without giving @ and - a special meaning.
+// parseValue parses a value.
+func (c *invocation) parseValue(word string) ([]byte, error) {
+	return c.parseBy(c.source.Parse, literal.SourceNotation(word), word)
+}
+
+// parseInline is like parseValue, but reads neither a file nor standard input.
 func (c *invocation) parseInline(word string) ([]byte, error) {
 	return c.parseBy(literal.Parse, literal.Notation(word), word)
 }
+
+const ambiguousWord = "%.60q is ambiguous: add --literal to use the text unchanged, or --notation to read it as %s"
 
 // parseBy parses a word with parse, or uses it unchanged if --literal is set. notation describes how
 // parse reads the word. A shell cannot tell kvcli whether the user typed a word or a variable held
@@ -39,11 +46,10 @@ func (c *invocation) parseBy(parse func(string) ([]byte, error), notation, word 
 		return []byte(c.text(word)), nil
 	}
 	if notation != "" && c.app.mode == modeOnce && !c.globals.notation {
-		const text = "%.60q is ambiguous: add --literal to use the text unchanged, or --notation to read it as %s"
 		if literal.Notation(word) == "" {
-			return nil, usage(text+"; put and cas also take --value-file FILE, with - for standard input", word, notation)
+			return nil, usage(ambiguousWord+"; put and cas also take --value-file FILE, with - for standard input", word, notation)
 		}
-		return nil, usage(text, word, notation)
+		return nil, usage(ambiguousWord, word, notation)
 	}
 	b, err := parse(word)
 	switch {
@@ -70,18 +76,23 @@ func (v *valueFile) add(cmd *cobra.Command) {
 
 // parse returns the key and the value.
 func (v *valueFile) parse(c *invocation, args []string) ([][]byte, error) {
-	words, err := c.parse(args...)
-	if err != nil || v.name == "" {
-		return words, err
+	words, err := c.parse(args[0])
+	if err != nil {
+		return nil, err
 	}
-	value, err := c.source.Read(c.text(v.name))
+	var value []byte
+	if len(args) > 1 {
+		value, err = c.parseValue(args[1])
+	} else {
+		value, err = c.source.Read(c.text(v.name))
+	}
 	return append(words, value), err
 }
 
 // text returns a word, such as a file name, as a shell would pass it. Words from a prompt or script
 // still have their quotes, which text removes.
 func (c *invocation) text(word string) string {
-	if c.app.mode != modeOnce && strings.HasPrefix(word, `"`) {
+	if c.app.mode != modeOnce && strings.HasPrefix(word, `"`) && !literal.IsTuple(word) {
 		if b, err := literal.Parse(word); err == nil {
 			return string(b)
 		}

@@ -179,7 +179,7 @@ func TestExamples(t *testing.T) {
 	}
 	a.expect(t, "lease --help", 0, "Examples:\n  kvcli lease grant")
 	a.expect(t, "get --help", 0, `(?s)--out FILE +write .*--certs DIR +directory `)
-	a.expect(t, "help scan", 0, `--limit N +maximum number of rows to list; 0 lists all\n`)
+	a.expect(t, "help scan", 0, `--limit N +maximum number of rows to list; 0 lists all \(default: all, or one screen at the prompt\)\n`)
 	a.expect(t, "help formats", 0, "Input that is rejected")
 	a.expect(t, "--version", 0, `^kvcli \S+\n$`)
 }

@@ -2,6 +2,7 @@ package literal
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -75,7 +76,11 @@ func TestSource(t *testing.T) {
 	if err := os.WriteFile(path, []byte("from a file\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := &Source{Stdin: strings.NewReader("from a stream")}
+	open := func(path string) (io.Reader, func(), error) {
+		b, err := os.ReadFile(path)
+		return bytes.NewReader(b), func() {}, err
+	}
+	s := &Source{Open: open, Stdin: strings.NewReader("from a stream")}
 	if b, err := s.Parse("@" + path); err != nil || string(b) != "from a file\n" {
 		t.Errorf("@file = %q, %v", b, err)
 	}
@@ -88,7 +93,7 @@ func TestSource(t *testing.T) {
 	if _, err := s.Parse("@" + path + ".none"); kv.KindOf(err) != kv.Invalid {
 		t.Errorf("a missing file: %v", err)
 	}
-	small := &Source{BytesMax: 4}
+	small := &Source{Open: open, BytesMax: 4}
 	if _, err := small.Parse("@" + path); err == nil {
 		t.Error("a file over the limit was taken")
 	}

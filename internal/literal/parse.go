@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"io"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -18,6 +17,8 @@ import (
 type Source struct {
 	// Stdin is the input for the word -. It is nil if standard input is in use, as in a script.
 	Stdin io.Reader
+	// Open opens the file of the word @file. It is nil if files are not available.
+	Open func(path string) (_ io.Reader, closer func(), _ error)
 	// BytesMax limits the bytes read from a file or from Stdin. 0 means kv.ValueBytesMax.
 	BytesMax int64
 }
@@ -81,11 +82,14 @@ func (s *Source) readStdin() ([]byte, error) {
 }
 
 func (s *Source) readFile(path string) ([]byte, error) {
-	f, err := os.Open(path)
+	if s.Open == nil {
+		return nil, kv.Errorf(kv.Invalid, "files are not available here: write the value itself")
+	}
+	f, closer, err := s.Open(path)
 	if err != nil {
 		return nil, kv.Errorf(kv.Invalid, "cannot read the file: %v", err)
 	}
-	defer f.Close()
+	defer closer()
 	b, err := readBounded(f, s.bytesMax())
 	if kv.KindOf(err) == kv.Limit {
 		return nil, err

@@ -14,7 +14,7 @@ func (d *View) GetForUpdate(ctx context.Context, key []byte) (client.Pair, error
 	}
 	p, err := in(d.session.tx, d.keyspace).GetForUpdate(ctx, key)
 	if first, bad := shownValue(p, err); bad == nil {
-		d.note(step{name: "get " + literal.Format(key), first: first, run: func(
+		d.note(step{name: "get " + literal.FormatKey(key), first: first, run: func(
 			ctx context.Context, tx *client.Tx,
 		) (shown, error) {
 			return shownValue(tx.GetForUpdate(ctx, key))

@@ -87,7 +87,7 @@ func (d *View) Get(ctx context.Context, key []byte, b query.Bound) (client.Pair,
 	}
 	p, err := d.reader().Get(ctx, key)
 	if first, bad := shownValue(p, err); bad == nil {
-		d.note(step{name: "get " + literal.Format(key), first: first, run: func(
+		d.note(step{name: "get " + literal.FormatKey(key), first: first, run: func(
 			ctx context.Context, tx *client.Tx,
 		) (shown, error) {
 			return shownValue(tx.Get(ctx, key))
@@ -147,11 +147,11 @@ func scanAgain(ctx context.Context, tx *client.Tx, r query.Range) (shown, error)
 func name(command string, r query.Range) string {
 	switch {
 	case len(r.Start) > 0 && bytes.Equal(r.End, kv.PrefixEnd(r.Start)):
-		return command + " " + literal.Format(r.Start)
+		return command + " " + literal.FormatKey(r.Start)
 	case len(r.Start) == 0 && len(r.End) == 0:
 		return command
 	}
-	return fmt.Sprintf("%s of a range from %s", command, literal.Format(r.Start))
+	return fmt.Sprintf("%s of a range from %s", command, literal.FormatKey(r.Start))
 }
 
 // Count counts the keys in a range by scanning it in the transaction, and records the result for
@@ -220,7 +220,7 @@ func (d *View) Put(_ context.Context, key, value []byte, opts ...client.WriteOpt
 	if err := checkSizes(key, value); err != nil {
 		return client.Commit{}, err
 	}
-	return d.write("put "+literal.Format(key), func(tx *client.Tx) { tx.Put(key, value, opts...) })
+	return d.write("put "+literal.FormatKey(key), func(tx *client.Tx) { tx.Put(key, value, opts...) })
 }
 
 // checkSizes rejects an invalid key or value size immediately, instead of at commit.
@@ -243,7 +243,7 @@ func (d *View) Delete(_ context.Context, keys ...[]byte) (client.Commit, error) 
 			return client.Commit{}, err
 		}
 	}
-	return d.write("del "+literal.Format(keys[0]), func(tx *client.Tx) {
+	return d.write("del "+literal.FormatKey(keys[0]), func(tx *client.Tx) {
 		for _, key := range keys {
 			tx.Delete(key)
 		}
@@ -257,7 +257,7 @@ func (d *View) Add(key []byte, delta int64, opts ...client.WriteOption) (client.
 		return client.Commit{}, err
 	}
 	add := client.Internal.Delegate(nil).AddIn // Tx.Add has no options
-	return d.write("add "+literal.Format(key), func(tx *client.Tx) { add(tx, key, delta, opts...) })
+	return d.write("add "+literal.FormatKey(key), func(tx *client.Tx) { add(tx, key, delta, opts...) })
 }
 
 // CompareAndSet implements Data as a read followed by a write, so it sees the transaction's own writes. A
@@ -276,7 +276,7 @@ func (d *View) CompareAndSet(
 	if bad != nil {
 		return client.Commit{}, bad
 	}
-	title := "cas " + literal.Format(key)
+	title := "cas " + literal.FormatKey(key)
 	if err := refusal(key, p, err == nil, want); err != nil {
 		d.note(step{name: title, first: found, run: func(ctx context.Context, tx *client.Tx) (shown, error) {
 			return shownValue(tx.Get(ctx, key))

@@ -67,7 +67,7 @@ func ExportTree(root string, pairs iter.Seq2[Lasting, error]) (Summary, error) {
 	s, err := export(pairs, func(p Lasting) error {
 		name := string(p.Key)
 		if !isPlainPath(name) {
-			return kv.Errorf(kv.Invalid, "key %s is not a valid relative path: export it with --jsonl", literal.Format(p.Key))
+			return kv.Errorf(kv.Invalid, "key %s is not a valid relative path: export it with --jsonl", literal.FormatKey(p.Key))
 		}
 		file := filepath.Join(root, filepath.FromSlash(name))
 		err := os.MkdirAll(filepath.Dir(file), 0o700)
@@ -77,9 +77,9 @@ func ExportTree(root string, pairs iter.Seq2[Lasting, error]) (Summary, error) {
 		const remedy = "the export is not complete. To export arbitrary keys, use --jsonl or --csv instead of --to-dir"
 		switch {
 		case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
-			return fmt.Errorf("key %s needs a path to be both a file and a directory (%w): %s", literal.Format(p.Key), err, remedy)
+			return fmt.Errorf("key %s needs a path to be both a file and a directory (%w): %s", literal.FormatKey(p.Key), err, remedy)
 		case errors.Is(err, syscall.ENAMETOOLONG), errors.Is(err, syscall.EINVAL), errors.Is(err, syscall.EILSEQ):
-			return fmt.Errorf("key %s is not a valid file name on this file system (%w): %s", literal.Format(p.Key), errors.Unwrap(err), remedy)
+			return fmt.Errorf("key %s is not a valid file name on this file system (%w): %s", literal.FormatKey(p.Key), errors.Unwrap(err), remedy)
 		}
 		return err
 	})

@@ -29,7 +29,7 @@ func ReadHistory(ctx context.Context, f *snapshot.File, o Options) (*History, er
 	r := newRunner(o)
 	defer r.reportProgress()()
 	r.meter.start()
-	h, err := importer.Read(ctx, f, literal.Format, r.meter.success)
+	h, err := importer.Read(ctx, f, literal.FormatKey, r.meter.success)
 	if err != nil {
 		return nil, err
 	}

@@ -77,7 +77,7 @@ func (x *importRun) writeBatch(ctx context.Context, batch []job) (done int, _ er
 		case kind == kv.Denied, kind == kv.Invalid, kind == kv.Limit, kind == kv.DiskFull:
 			return done, errDivide
 		default:
-			return done, prefixed(fmt.Sprintf("%s and %d more keys", literal.Format(rows[0].Key), len(rows)-1), err)
+			return done, prefixed(fmt.Sprintf("%s and %d more keys", literal.FormatKey(rows[0].Key), len(rows)-1), err)
 		}
 	}
 	return done, nil

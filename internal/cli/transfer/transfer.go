@@ -143,7 +143,7 @@ func (r *runner) feed(ctx context.Context, items iter.Seq2[Item, error], dispatc
 		r.budget.take(j.held)
 		if j.value, err = item.Read(); err != nil {
 			r.budget.give(j.held)
-			r.fail(index, fmt.Errorf("%s: %w", literal.Format(item.Key), err))
+			r.fail(index, fmt.Errorf("%s: %w", literal.FormatKey(item.Key), err))
 			return
 		}
 		r.meter.start()
@@ -243,7 +243,7 @@ func retryable(err error) bool {
 }
 
 // named prefixes an error's message with the key and preserves its kind.
-func named(key []byte, err error) error { return prefixed(literal.Format(key), err) }
+func named(key []byte, err error) error { return prefixed(literal.FormatKey(key), err) }
 
 func prefixed(keys string, err error) error {
 	var e *kv.Error

@@ -59,22 +59,22 @@ type Difference struct {
 func (d *Difference) Error() string {
 	switch {
 	case d.Missing:
-		return fmt.Sprintf("%s is missing in the store", literal.Format(d.Key))
+		return fmt.Sprintf("%s is missing in the store", literal.FormatKey(d.Key))
 	case d.Leased:
 		return fmt.Sprintf("%s has a lease in the store, but none in the source; --without-expiry compares only the values",
-			literal.Format(d.Key))
+			literal.FormatKey(d.Key))
 	case d.WantEnd.IsZero() && !d.GotEnd.IsZero():
 		return fmt.Sprintf("%s expires at %s in the store, but never in the source; --without-expiry compares only the values",
-			literal.Format(d.Key), d.GotEnd.UTC().Format(time.RFC3339))
+			literal.FormatKey(d.Key), d.GotEnd.UTC().Format(time.RFC3339))
 	case !d.WantEnd.IsZero():
 		stored := "never"
 		if !d.GotEnd.IsZero() {
 			stored = "at " + d.GotEnd.UTC().Format(time.RFC3339)
 		}
 		return fmt.Sprintf("%s expires at %s in the source, but %s in the store",
-			literal.Format(d.Key), d.WantEnd.UTC().Format(time.RFC3339), stored)
+			literal.FormatKey(d.Key), d.WantEnd.UTC().Format(time.RFC3339), stored)
 	}
-	return fmt.Sprintf("%s differs from byte %d on (%d bytes in the source, %d in the store)", literal.Format(d.Key), d.At, d.Want, d.Got)
+	return fmt.Sprintf("%s differs from byte %d on (%d bytes in the source, %d in the store)", literal.FormatKey(d.Key), d.At, d.Want, d.Got)
 }
 
 // suspects holds the keys whose stored value differs from their latest item so far. A later item
