@@ -154,7 +154,7 @@ func (k Keyspace) UserError(e *Error) *Error {
 	if e == nil || e.Key.Keyspace() != k.ID || k.UserKey(e.Key) == nil {
 		return e
 	}
-	key := k.UserKey(e.Key)
+	key := k.UserKey(e.Key.Named())
 	u := e.WithMessage("key %s: %s", keytext.Key(key), e.Quote())
 	u.Key = key
 	if a := e.Actual; a != nil {

@@ -275,7 +275,7 @@ func (s *scan) candidate(k kv.Key, ts kv.Timestamp, stored []byte) (more bool, e
 		if !s.hidden {
 			s.runDetector.dead(k, ts)
 		}
-		if s.a.After == 0 {
+		if s.a.After == 0 || k.IsOutcomeKey() {
 			return true, nil
 		}
 		return s.row(k, 0, nil), nil

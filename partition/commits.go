@@ -137,7 +137,7 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 	c.timer = t
 	c.locks = len(q.Parts) > 0
 	c.guard.Age = cs.ageOf(q)
-	if err := c.declare(cs.opts.EncodeAheadBytes); err != nil {
+	if err := cs.declare(&c.intent); err != nil {
 		cs.sink.Reply(id, nil, err)
 		return
 	}

@@ -137,7 +137,7 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 	if p.oldest == 0 {
 		p.oldest = q.AsOf
 	}
-	if err := p.declare(pa.opts.EncodeAheadBytes); err != nil {
+	if err := pa.declare(&p.intent); err != nil {
 		pa.sink.Reply(id, nil, err)
 		return
 	}

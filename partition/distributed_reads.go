@@ -27,16 +27,18 @@ type conflicts struct {
 }
 
 type lockConflict struct {
-	key  kv.Key
-	p    *prepared
-	adds bool // it is an add lock, which has no value until it is folded
+	key kv.Key
+	p   *prepared
+	// unresolved is true if the read cannot take a version from the lock. An add lock has no value until it
+	// is folded, and an append is locked under another key.
+	unresolved bool
 }
 
 // readLocked reports whether locks affect the read. If so, it takes over the read and serves it
 // once the anchors have responded.
 func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 	note := func(key kv.Key, g *txn.Guard) bool {
-		noteLock(r, key, g)
+		noteLock(r, r.at, key, g)
 		return true
 	}
 	if r.task.Scan != nil {
@@ -44,6 +46,14 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 	}
 	for _, key := range r.keys {
 		lr.table.LocksOn(key, note)
+	}
+	for _, tail := range r.tails {
+		lr.table.LocksIn(tail.Span, func(key kv.Key, g *txn.Guard) bool {
+			if key.IsPlaceholder() {
+				noteLock(r, min(r.at, tail.Upto), key, g)
+			}
+			return true
+		})
 	}
 	if r.conflicts == nil {
 		return false
@@ -62,21 +72,21 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 
 // noteLock adds a lock to the read's conflicts if the read may have to see its value. It skips the
 // locks of local coordinators, which the read has already waited for if necessary (rule D3). It
-// also skips locks that can only commit above the read's timestamp: those acknowledged after that
-// timestamp was allocated, and those logged with a higher commit timestamp.
-func noteLock(r *read, key kv.Key, g *txn.Guard) {
+// also skips locks that can only commit above at: those acknowledged after that timestamp was
+// allocated, and those logged with a higher commit timestamp.
+func noteLock(r *read, at kv.Timestamp, key kv.Key, g *txn.Guard) {
 	p, remote := g.Owner.(*intent).owner.(*prepared)
 	if !remote {
 		return
 	}
-	acknowledgedLater := r.at != txn.Strong && p.lowerBound.at >= r.at && !p.finalOutcome.known
-	if acknowledgedLater || p.staged.ignored(p, r.at) {
+	acknowledgedLater := at != txn.Strong && p.lowerBound.at >= at && !p.finalOutcome.known
+	if acknowledgedLater || p.staged.ignored(p, at) {
 		return
 	}
 	if r.conflicts == nil {
 		r.conflicts = &conflicts{queried: map[*prepared]int{}}
 	}
-	conflictsOf(r).locks = append(conflictsOf(r).locks, lockConflict{key, p, p.adds(key)})
+	conflictsOf(r).locks = append(conflictsOf(r).locks, lockConflict{key, p, p.adds(key) || key.IsPlaceholder()})
 }
 
 // queryOutcome queries a transaction's anchor for the outcome, once per read (rule D8).
@@ -156,7 +166,7 @@ func (lr *lockedReads) serveRead(r *read) {
 	}
 	var committed []view.Candidate
 	for _, k := range conflictsOf(r).locks {
-		if c := k.seen(r); c != 0 && !k.adds {
+		if c := k.seen(r); c != 0 && !k.unresolved {
 			committed = append(committed, view.Candidate{Key: k.key, ID: k.p.ID, Timestamp: c})
 		}
 	}
@@ -179,8 +189,8 @@ func (k lockConflict) seen(r *read) kv.Timestamp {
 }
 
 // awaitLocks makes the read wait for locks that it must see and that are committed but not applied.
-// The read takes their values from the engine (rule D10). For an add lock, it waits until the
-// fold is applied (rule F14).
+// The read takes their values from the engine (rule D10). For an add lock or an append, it waits
+// until the resolution is applied (rules F14, W8).
 func (lr *lockedReads) awaitLocks(r *read) {
 	var newest kv.Timestamp
 	var unfolded *prepared // usually the last to be folded; the read then checks again
@@ -188,7 +198,7 @@ func (lr *lockedReads) awaitLocks(r *read) {
 		if k.p.phase == unlocking { // reads are cheaper once the lock is removed
 			lr.sink.ApplyNow(lr.partition)
 		}
-		if k.adds {
+		if k.unresolved {
 			if c := k.seen(r); c > newest && k.p.phase != resolved {
 				newest, unfolded = c, k.p
 			}

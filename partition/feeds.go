@@ -98,7 +98,9 @@ func (fs *feeds) committed(g *txn.Guard, at kv.Timestamp) {
 		return
 	}
 	fs.waiting = slices.DeleteFunc(fs.waiting, func(w *waitingFeed) bool {
-		watched := func(l txn.Latch) bool { return l.Mode != txn.Shared && w.req.Scan.Span.Contains(l.Span.Start) }
+		watched := func(l txn.Latch) bool {
+			return l.Mode != txn.Shared && w.req.Scan.Span.Contains(l.Span.Start.At(at))
+		}
 		if at <= w.req.Scan.Feed.After || !slices.ContainsFunc(g.Latches, watched) {
 			return false
 		}
@@ -115,7 +117,7 @@ func (fs *feeds) applied(g *txn.Guard, at kv.Timestamp) {
 	}
 	for i := range g.Latches {
 		if l := &g.Latches[i]; l.Mode != txn.Shared {
-			fs.recent.add(at, l.Span.Start)
+			fs.recent.add(at, l.Span.Start.At(at))
 		}
 	}
 	fs.committed(g, at)

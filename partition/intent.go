@@ -68,6 +68,9 @@ type declared struct {
 	renewed int             // the part of bytes that is the stored value of a renewal, once it is evaluated
 	blind   bool            // no reads, conditions or additions, so no evaluation
 	writes  []declaredWrite // nil for a single write and latch
+	// These are the tails from which a later append could create a key that the intent reads or writes.
+	readTails, writeTails kv.Tails
+	observed              kv.Timestamp // later appends commit above it
 }
 
 type declaredWrite struct {
@@ -114,7 +117,7 @@ func (x *intent) declare(ahead int) *kv.Error {
 		x.declared.bytes += len(w.Key) + len(w.Value)
 	}
 	mode := x.writeMode(ahead)
-	if len(x.req.Writes) == 1 && len(x.req.Reads) == 0 && len(x.req.Spans) == 0 {
+	if len(x.req.Writes) == 1 && len(x.req.Reads) == 0 && len(x.req.Spans) == 0 && x.declared.writeTails == nil {
 		x.latch[0] = txn.Latch{Span: kv.Span{Start: x.req.Writes[0].Key}, Mode: mode}
 		x.guard.Latches = x.latch[:]
 		return nil
@@ -143,7 +146,7 @@ func (x *intent) declareMany(writeMode txn.Mode) *kv.Error {
 		return b.write - a.write // sort writes before reads
 	})
 	scanned := spans.Merge(x.req.Spans)
-	wide := spansToLatch(scanned)
+	wide := spansToLatch(x.declared.withTails(scanned))
 	latches := make([]txn.Latch, 0, len(uses)+len(wide))
 	x.declared.writes = make([]declaredWrite, len(x.req.Writes))
 	for i, u := range uses {

@@ -41,6 +41,10 @@ func (in *intents) granted(x *intent) {
 	if !in.passes(x) {
 		return
 	}
+	if in.meetsAppend(x) {
+		x.owner.reject(in.aborted(x.owner.transaction()))
+		return
+	}
 	x.owner.unblocked()
 	x.timer.End(in.sink.Now(), view.Waiting)
 	if x.declared.blind {
@@ -244,7 +248,7 @@ func (in *intents) pendingConflict(x *intent, scanned []kv.Span) kv.Key {
 			return m.Key
 		}
 	}
-	for _, s := range scanned {
+	for _, s := range append(x.declared.readTails.Spans(), scanned...) {
 		if k := in.table.NewerIn(s, x.req.Start); k != nil {
 			return k
 		}

@@ -21,8 +21,12 @@ type leader struct {
 	sweptAt  kv.Instant // the last call of txn.Table.Sweep
 }
 
-func (l *leader) admit(id RequestID, req *kv.Request) {
+func (l *leader) admit(id RequestID, req *kv.Request) { l.admitAfter(id, req, 0) }
+
+// admitAfter is like admit for a request that has waited for the appends up to a timestamp.
+func (l *leader) admitAfter(id RequestID, req *kv.Request, awaited kv.Timestamp) {
 	switch {
+	case l.awaitAppends(id, req, awaited):
 	case req.Commit != nil:
 		l.commits.admit(id, req)
 	case l.seal != unsealed && (req.Read != nil || req.Scan != nil) && !l.retired:

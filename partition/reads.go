@@ -22,10 +22,13 @@ type read struct {
 	ticket    lead.Ticket
 	await     txn.Await
 	keys      []kv.Key // keys to read, or the key revealed by a rejected commit
+	tails     kv.Tails // of the appends that may create its keys
 	at        kv.Timestamp
 	task      view.Task
 	conflicts any    // *conflicts if the read encountered locks, else nil
 	claim     *claim // nil unless the read claims keys
+	// writer is set if the read returns nothing, and only delays this commit or Prepare (rule W9).
+	writer *kv.Request
 
 	token             uint64 // identifies the timestamp request
 	awaitingTimestamp bool
@@ -156,6 +159,9 @@ func (r *read) timestampReceived(ts kv.Timestamp) {
 func (rs *reads) await(r *read, id RequestID) {
 	r.await.Owner = r
 	r.await.At = r.at
+	if r.writer == nil {
+		r.tails = r.task.Tails()
+	}
 	if r.claim != nil && r.task.Read.Pending {
 		r.claim.takePending(r)
 	}
@@ -173,9 +179,9 @@ func (rs *reads) await(r *read, id RequestID) {
 
 func (rs *reads) nothingToAwait(r *read) bool {
 	if r.task.Scan != nil {
-		return rs.table.AwaitSpan(&r.await, r.task.Scan.Span)
+		return rs.table.AwaitKeys(&r.await, nil, append(r.tails.Spans(), r.task.Scan.Span)...)
 	}
-	return rs.table.AwaitKeys(&r.await, r.keys)
+	return rs.table.AwaitKeys(&r.await, r.keys, r.tails.Spans()...)
 }
 
 // readReady serves a read that has finished waiting for in-flight writes.
@@ -204,6 +210,10 @@ func (rs *reads) fillTask(r *read, id RequestID) {
 func (rs *reads) serve(r *read, id RequestID) {
 	if r.ticket.Work != nil {
 		rs.requests.Remove(&r.ticket)
+	}
+	if r.writer != nil {
+		rs.partition.lead.resumeWriter(id, r.writer, r.at)
+		return
 	}
 	rs.fillTask(r, id)
 	r.task.Past = r.past()

@@ -152,5 +152,5 @@ func touches(q *kv.Request, s kv.Span) bool {
 func partTouches(reads []kv.ReadMark, spans []kv.Span, writes []kv.Write, s kv.Span) bool {
 	return slices.ContainsFunc(writes, func(w kv.Write) bool { return s.Contains(w.Key) }) ||
 		slices.ContainsFunc(reads, func(r kv.ReadMark) bool { return s.Contains(r.Key) }) ||
-		slices.ContainsFunc(spans, s.Overlaps)
+		slices.ContainsFunc(spans, s.Overlaps) || tailsTouch(reads, spans, writes, s)
 }

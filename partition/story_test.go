@@ -27,6 +27,7 @@ import (
 //
 // In the following commands, R numbers a request and I a transaction. A timestamp (TS) is a number,
 // or seconds with the suffix s. The output calls the GC threshold G, and the outcome horizon H.
+// The key log#new is a placeholder, and log#7 is the key that it becomes at timestamp 7.
 //
 // Requests from clients:
 //
@@ -67,6 +68,7 @@ import (
 //
 // Events of the node:
 //
+//	begins K              set the partition's first key
 //	lead term=T [slowly]  begin a term; with slowly, the locks are loaded only by a later read
 //	depose [survive=N]    end the term; N entries in flight are still committed
 //	leads P...            set the other partitions that this node leads
@@ -125,7 +127,7 @@ func newStory(t testing.TB, path string) *story {
 // step runs one command of a script, and returns its output.
 func (s *story) step(d *datadriven.TestData) string {
 	s.run(d)
-	return s.flush()
+	return showAppends(s.flush())
 }
 
 type story struct {
@@ -283,6 +285,8 @@ func (s *story) runLog(d *datadriven.TestData) {
 
 func (s *story) runDrop(d *datadriven.TestData) {
 	switch d.Cmd {
+	case "begins":
+		s.desc.Span.Start = kv.Key(s.words(d)[0])
 	case "seal":
 		s.say("drained: %v", s.p.Seal(kv.Generation(s.number(d, "generation", 1))))
 	case "retire":
@@ -376,7 +380,7 @@ func (s *story) stale(d *datadriven.TestData) kv.Stale {
 func (s *story) words(d *datadriven.TestData) (ws []string) {
 	for _, a := range d.CmdArgs {
 		if len(a.Vals) == 0 {
-			ws = append(ws, a.Key)
+			ws = append(ws, string(s.key(a.Key)))
 		}
 	}
 	return ws
@@ -406,9 +410,9 @@ func (s *story) parseCommit(d *datadriven.TestData) *kv.Commit {
 			q.Parts = append(q.Parts, kv.Part{Partition: kv.PartitionID(s.atoi(f[1]))})
 			part = &q.Parts[len(q.Parts)-1]
 		case "read":
-			part.Reads = append(part.Reads, kv.ReadMark{Key: kv.Key(f[1])})
+			part.Reads = append(part.Reads, kv.ReadMark{Key: s.key(f[1])})
 		case "span":
-			part.Spans = append(part.Spans, kv.Span{Start: kv.Key(f[1]), End: kv.Key(f[2])})
+			part.Spans = append(part.Spans, kv.Span{Start: s.key(f[1]), End: s.key(f[2])})
 		default:
 			part.Writes = append(part.Writes, s.parseWrite(f))
 		}
@@ -440,7 +444,7 @@ func (s *story) answered(d *datadriven.TestData) {
 }
 
 func (s *story) parseWrite(f []string) kv.Write {
-	w := kv.Write{Key: kv.Key(f[1])}
+	w := kv.Write{Key: s.key(f[1])}
 	rest := f[2:]
 	switch f[0] {
 	case "put":

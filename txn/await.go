@@ -11,7 +11,7 @@ import (
 const Strong kv.Timestamp = math.MaxUint64
 
 // Await represents a read that waits for the in-flight writes that it may have to see (rule D2).
-// AwaitKeys or AwaitSpan fixes the set of writes; a write that requests its timestamp later is not
+// AwaitKeys fixes the set of writes; a write that requests its timestamp later is not
 // waited for.
 type Await struct {
 	Owner any
@@ -27,25 +27,21 @@ type awaitNode struct {
 	next *awaitNode
 }
 
-// AwaitKeys makes the read wait for the in-flight writes of keys. It returns true if there are
-// none. Otherwise NextReady returns the read when the wait is over.
-func (t *Table) AwaitKeys(a *Await, keys []kv.Key) bool {
+// AwaitKeys makes the read wait for the in-flight writes of keys, and of all keys in spans. It returns
+// true if there are none. Otherwise NextReady returns the read when the wait is over.
+func (t *Table) AwaitKeys(a *Await, keys []kv.Key, spans ...kv.Span) bool {
 	var last *Latch
 	for _, key := range keys {
 		if k := t.find(key); k != nil {
 			last = t.awaitKey(a, k, last)
 		}
 	}
-	return t.awaitLast(a, last)
-}
-
-// AwaitSpan is like AwaitKeys, for all keys in a span.
-func (t *Table) AwaitSpan(a *Await, s kv.Span) bool {
-	var last *Latch
-	t.eachKey(s, func(k *keyState) bool {
-		last = t.awaitKey(a, k, last)
-		return true
-	})
+	for _, s := range spans {
+		t.eachKey(s, func(k *keyState) bool {
+			last = t.awaitKey(a, k, last)
+			return true
+		})
+	}
 	return t.awaitLast(a, last)
 }
 

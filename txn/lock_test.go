@@ -209,7 +209,7 @@ func TestReadsAtLocks(t *testing.T) {
 	tb.Propose(h, 20)
 	wantReady(t, tb, "r9") // r15 goes to the write at 10
 	strong := &Await{Owner: "strong", At: Strong}
-	if tb.AwaitSpan(strong, kv.Span{}) || !tb.AwaitSpan(&Await{At: 9}, kv.Span{}) {
+	if tb.AwaitKeys(strong, nil, kv.Span{}) || !tb.AwaitKeys(&Await{At: 9}, nil, kv.Span{}) {
 		t.Fatal("a proposed write under locks is not awaited by its timestamp")
 	}
 	if k := tb.NewerIn(kv.Span{}, 19); string(k) != "k" {

@@ -298,7 +298,7 @@ func (n *naive) read() {
 		}
 	}
 	if all {
-		r.ready = n.table.AwaitSpan(r.await, kv.Span{Start: kv.Key("a"), End: kv.Key("z")})
+		r.ready = n.table.AwaitKeys(r.await, nil, kv.Span{Start: kv.Key("a"), End: kv.Key("z")})
 	} else {
 		r.ready = n.table.AwaitKeys(r.await, ks)
 	}

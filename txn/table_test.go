@@ -227,7 +227,7 @@ func TestAwaitOfAWriteThatIsGivenUp(t *testing.T) {
 	wantGranted(t, tb, "b2")
 	tb.NoteTimestampRequest(b2)
 	a := &Await{Owner: "read", At: Strong}
-	tb.AwaitSpan(a, kv.Span{Start: kv.Key("a")})
+	tb.AwaitKeys(a, nil, kv.Span{Start: kv.Key("a")})
 	tb.Drop(b2) // the read still has to wait for b1
 	wantReady(t, tb)
 	tb.Propose(b1, 3)

@@ -97,6 +97,9 @@ func (r *Rights) write(w *kv.Write) *kv.Error {
 	if w.Life.Mode == kv.LifeAdopt { // it would change a version without a new one, which watches would miss
 		return r.Admin("adding a lifetime to an existing version")
 	}
+	if w.Key.IsPlaceholder() {
+		return r.Span(kv.VerbWrite, w.Key.AppendSpan(0))
+	}
 	return r.Key(kv.VerbWrite, w.Key)
 }
 

@@ -82,11 +82,14 @@ type splitHistory struct {
 
 func (sp *splits) request(id RequestID, r *kv.Split) {
 	k, ok := sp.state.keyspaceNamed(r.Keyspace)
+	_, inTail := kv.Key(r.Key).TailPrefix()
 	var err *kv.Error
 	switch {
 	case !ok:
 		err = kv.Errorf(kv.NotFound, "keyspace %q does not exist; list the keyspaces with kvcli keyspace list",
 			r.Keyspace)
+	case inTail: // rule W11
+		err = kv.Errorf(kv.Invalid, "the split key is reserved for appends; split at an existing key")
 	case k.Scheme == kv.SchemeRevisioned:
 		err = kv.Errorf(kv.Invalid,
 			"keyspace %q is revisioned and always has one partition; only range and hash keyspaces can be split",

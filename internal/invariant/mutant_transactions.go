@@ -338,3 +338,15 @@ const (
 	PendingReadOn   Mutant = "PendingReadOn"   // an attempt reads further keys before its pending versions are committed
 	PendingReturned Mutant = "PendingReturned" // Update returns a result that rests on pending versions
 )
+
+// Mutants of appends (rules W6 to W11).
+const (
+	AppendOutcomeLost Mutant = "AppendOutcomeLost" // a commit whose anchor is an append stores no outcome
+	AppendOutcomeFed  Mutant = "AppendOutcomeFed"  // a feed delivers the tombstones of an outcome key
+	AppendUnawaited   Mutant = "AppendUnawaited"   // a read that ends among appended keys ignores their tail
+	AppendLockSkipped Mutant = "AppendLockSkipped" // a read does not wait for the resolution of a committed append
+	AppendFollowed    Mutant = "AppendFollowed"    // a follower ignores the locks in a tail
+	AppendOvertaken   Mutant = "AppendOvertaken"   // a writer of an appended key does not wait for the append
+	AppendUnlatched   Mutant = "AppendUnlatched"   // a commit does not guard the tail of the future keys that it has read
+	AppendDivided     Mutant = "AppendDivided"     // a leader accepts an append whose key may lie in another partition
+)

@@ -172,7 +172,9 @@ func (l *loop) admitLifetimes(q *kv.Request) *kv.Error {
 	if l.id.Version() >= kv.VersionSafeDefaults || q.Commit == nil {
 		return nil
 	}
-	needs := func(w kv.Write) bool { return w.Life.Mode != kv.LifeDefault || w.Expect.Kind == kv.ExpectPresent }
+	needs := func(w kv.Write) bool {
+		return w.Life.Mode != kv.LifeDefault || w.Expect.Kind == kv.ExpectPresent || w.Key.IsPlaceholder()
+	}
 	if !slices.ContainsFunc(q.Commit.Writes, needs) &&
 		!slices.ContainsFunc(q.Commit.Parts, func(p kv.Part) bool { return slices.ContainsFunc(p.Writes, needs) }) {
 		return nil

@@ -29,7 +29,7 @@ const (
 
 // add offers one randomly chosen key of request q to the sample.
 func (s *keySample) add(q *kv.Request, rng *rand.Rand) {
-	key := someKey(q, rng)
+	key := someKey(q, rng).OutcomeKey() // the appends of a prefix count as one key, because no split divides them
 	if key == nil || len(key) > limits.FullKeyBytesMax {
 		return
 	}

@@ -145,6 +145,10 @@ func (s *splits) middleFound(m *middleSearch, err error) {
 
 func (s *splits) drain(x *split, at kv.Key) {
 	span := x.rep.group.Descriptor().Span
+	// A tail must stay with the keys that it will create (rule W11).
+	if prefix, ok := at.TailPrefix(); ok && !x.freezes {
+		at = kv.AppendedKey(prefix, s.loop.observed, 0)
+	}
 	if x.New == 0 || !span.Contains(at) || bytes.Equal(at, span.Start) && !x.freezes {
 		s.decline(x, kv.SkewNone, nil)
 		return

@@ -460,7 +460,9 @@ func (w *World) judge() {
 	}
 	w.hist.ledger = l
 	h := &w.hist.ops
-	findings := check.Serial(h, l)
+	check.NameAppends(h, l)
+	findings := check.Cursors(h, l)
+	findings = append(findings, check.Serial(h, l)...)
 	findings = append(findings, check.Refusals(h, l)...)
 	findings = append(findings, check.Collected(h, l.Complete)...)
 	findings = append(findings, check.Zones(h)...)

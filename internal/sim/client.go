@@ -21,7 +21,8 @@ type client struct {
 	marked     kv.LeaseID // its newest lease that keys in other keyspaces may use
 	observedAt ns         // when it observed its newest timestamp
 
-	expiry kv.ExpiryOptions // of all its reads and scans
+	expiry  kv.ExpiryOptions // of all its reads and scans
+	cursors map[int]kv.Key   // by partition, where it continues to read the log
 
 	region  region
 	inside  *process    // the process that runs it, or nil

@@ -27,6 +27,7 @@ func Mutants() []MutantCase {
 		append(newestMutants(), feedMutants()...)...)
 	all = append(all, confirmationMutants()...)
 	all = append(all, pendingMutants()...)
+	all = append(all, appendMutants()...)
 	all = append(all, splitMutants()...)
 	all = append(all, mergeMutants()...)
 	all = append(all, rollbackMutants()...)

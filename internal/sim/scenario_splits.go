@@ -126,7 +126,7 @@ func (w *World) splitSomewhere() {
 		if c == nil || len(c.Writes) == 0 {
 			continue
 		}
-		key := c.Writes[w.rng.IntN(len(c.Writes))].Key
+		key := c.Writes[w.rng.IntN(len(c.Writes))].Key.At(ops[i].Timestamp)
 		for _, k := range []kv.Keyspace{w.spaces.ranges, w.spaces.hash} {
 			if k.ID == key.Keyspace() {
 				w.splitAt(k, k.UserKey(key))

@@ -86,6 +86,10 @@ var workloads = map[string]workload{
 	"bystander": bystander,
 	"locker":    locker,
 
+	"publish": publish,
+	"tail":    followLog,
+	"summary": summarizeLog,
+
 	"consult": consult,
 	"derive":  derive,
 

@@ -16,7 +16,7 @@ const pastMax = 700 * ms
 var staleKinds = map[string][]string{
 	"register": {"reg"}, "counter": {"sum"}, "txn": {"txn"}, "writer": {"hot"}, "set": {"set"}, "stock": {"stk"},
 	"transfer": {"bal"}, "twins": {"twa", "twb", "twc", "twd"}, "handover": {"hoa", "hob"},
-	"cycle": {"rin", "rio"}, "append": {"lst"}, "expiring": {"exp", "exn"},
+	"cycle": {"rin", "rio"}, "append": {"lst"}, "expiring": {"exp", "exn"}, "publish": {"log"},
 }
 
 // anyNode picks a random node.

@@ -192,6 +192,9 @@ func (l Limits) checkWrite(w *kv.Write) *kv.Error {
 		return kv.LimitError("the length of a value in bytes", kv.ValueBytesMax, int64(len(w.Value)),
 			"split the value across several keys")
 	}
+	if w.Key.IsOutcomeKey() || w.Key.IsPlaceholder() && (w.Derived() || w.Expect.Kind != kv.ExpectNothing) {
+		return KeyError(kv.Invalid, w.Key, "the key is reserved for appends, which cannot depend on a stored value")
+	}
 	if !validLife(w) {
 		return KeyError(kv.Invalid, w.Key, "the lifetime %+v does not suit a write of kind %d", w.Life, w.Kind)
 	}

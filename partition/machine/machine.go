@@ -211,13 +211,13 @@ func (m *Machine) resolve(c *command.Command, b *mvcc.Batch) error {
 	return takeLocks(c, b, func(k *mvcc.Lock) error {
 		id := kv.TxID{}
 		if c.Kind == command.KindFold && bytes.Equal(k.Key, k.Anchor) { // rule F15
-			if err := b.CheckOutcome(k.Key, c.ID, k.AsOf, c.Timestamp); err != nil {
+			if err := b.CheckOutcome(k.Key.OutcomeKey(), c.ID, k.AsOf, c.Timestamp); err != nil {
 				return err
 			}
 			id = c.ID
 		}
 		if k.Write != kv.WriteAdd {
-			return put(k.Key, k.Version(c.Timestamp, id))
+			return store(put, k.Key, k.Version(c.Timestamp, id))
 		}
 		i, found := slices.BinarySearchFunc(c.Versions, k.Key, func(v command.Version, key kv.Key) int {
 			return bytes.Compare(v.Key, key)
@@ -259,7 +259,7 @@ func (m *Machine) write(c *command.Command, b *mvcc.Batch) *kv.Error {
 	}
 	id := c.ID
 	if len(c.Versions) > 0 {
-		if err := b.CheckOutcome(c.Versions[0].Key, id, c.AsOf, c.Timestamp); err != nil {
+		if err := b.CheckOutcome(c.Versions[0].Key.OutcomeKey(), id, c.AsOf, c.Timestamp); err != nil {
 			return kv.AsError(err)
 		}
 	}
@@ -268,13 +268,28 @@ func (m *Machine) write(c *command.Command, b *mvcc.Batch) *kv.Error {
 		if !m.state.Descriptor.Span.Contains(v.Key) {
 			invariant.Violated("a partition must not write a key outside its span: %x", []byte(v.Key))
 		}
-		if err := b.Write(v.Key, v.At(c.Timestamp, id)); err != nil {
+		put := b.Write
+		if v.Key.IsPlaceholder() { // nothing orders the versions of an outcome key
+			put = b.PutFirst
+		}
+		if err := store(put, v.Key, v.At(c.Timestamp, id)); err != nil {
 			return kv.AsError(err)
 		}
 		// Only the first write, at the anchor key, carries the transaction ID (rule I9).
 		id = kv.TxID{}
 	}
 	return nil
+}
+
+// store writes a transaction's version of a key with put. For an append, it replaces the placeholder, and
+// records the outcome if that is the anchor (rules W6, W7).
+func store(put func(kv.Key, mvcc.Version) error, k kv.Key, v mvcc.Version) error {
+	if k.IsPlaceholder() && !v.ID.IsZero() {
+		if err := put(k.OutcomeKey(), mvcc.Version{Timestamp: v.Timestamp, ID: v.ID, Tombstone: true}); err != nil {
+			return err
+		}
+	}
+	return put(k.At(v.Timestamp), v)
 }
 
 // expire stores the tombstones that end lifetimes (rule T25).

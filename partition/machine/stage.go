@@ -39,7 +39,7 @@ func (m *Machine) decide(c *command.Command, b *mvcc.Batch, res *Result) error {
 			id = c.ID
 		}
 		// Unlike a participant's part, the anchor's own is never locked a second time (rule C1).
-		return b.PutFirst(k.Key, k.Version(c.Timestamp, id))
+		return store(b.PutFirst, k.Key, k.Version(c.Timestamp, id))
 	})
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (m *Machine) decide(c *command.Command, b *mvcc.Batch, res *Result) error {
 	if c.Timestamp == 0 {
 		return b.DeleteRecord(c.Anchor, c.ID)
 	}
-	if err := b.CheckOutcome(c.Anchor, c.ID, c.AsOf, c.Timestamp); err != nil {
+	if err := b.CheckOutcome(c.Anchor.OutcomeKey(), c.ID, c.AsOf, c.Timestamp); err != nil {
 		return err
 	}
 	res.Writes++

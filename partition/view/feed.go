@@ -37,6 +37,7 @@ func (t *Task) executeFeed(r *mvcc.Reader) *Result {
 	if err != nil {
 		return Failed(err)
 	}
+	changes = slices.DeleteFunc(changes, func(c mvcc.Changed) bool { return c.Key.IsOutcomeKey() })
 	resp := &kv.Response{
 		Timestamp: complete, Term: t.Term, Observed: t.Observed,
 		Changes: make([]kv.Changed, len(changes)),

@@ -128,6 +128,11 @@ func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, more bool, err
 		locks = append(locks, *k)
 		return nil
 	}
+	for _, tail := range t.Tails() {
+		if more, err = r.ExclusiveLocks(tail.Span, FollowLocksMax+1, add); more || len(locks) > 0 || err != nil {
+			return nil, true, err // only the leader can wait for an append
+		}
+	}
 	if t.Scan != nil {
 		more, err = r.ExclusiveLocks(t.Scan.Span, FollowLocksMax+1, add)
 		return locks, more, err
@@ -152,7 +157,7 @@ func (t *Task) Questions(res *Result) ([]*kv.Request, bool) {
 	if res.moreLocks || len(res.Locks) > FollowLocksMax {
 		return nil, false
 	}
-	if slices.ContainsFunc(res.Locks, func(k mvcc.Lock) bool { return k.Write == kv.WriteAdd }) {
+	if slices.ContainsFunc(res.Locks, func(k mvcc.Lock) bool { return k.Write == kv.WriteAdd || k.Key.IsPlaceholder() }) {
 		return nil, false
 	}
 	numbers := make(map[kv.TxID]int)

@@ -121,6 +121,19 @@ func (t *Task) candidate(r *mvcc.Reader, key kv.Key, found mvcc.Version, ok bool
 	return nil, nil
 }
 
+// Tails returns the tails of the appends that may create keys of a Read or Scan (rule W8).
+func (t *Task) Tails() (all kv.Tails) {
+	switch {
+	case t.Scan != nil:
+		all.AddSpan(t.Scan.Span, 0)
+	case t.Read != nil:
+		for _, k := range t.Read.Keys {
+			all.AddKey(k, 0)
+		}
+	}
+	return all
+}
+
 // ignoredByFollower reports whether a follower read can skip a lock because it is staged above the
 // read's timestamp (rule P10).
 func ignoredByFollower(k *mvcc.Lock, at kv.Timestamp) bool {

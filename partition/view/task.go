@@ -453,11 +453,11 @@ func (l *Lookup) execute(r *mvcc.Reader, p kv.PartitionID) *Result {
 		return Failed(replicaRemoved(p))
 	}
 	applied := limits.Limits{Partition: p, Descriptor: kept.Descriptor}
-	if err := applied.CheckKeys(append([]kv.Key{l.Anchor}, l.Sums...)...); err != nil {
+	if err := applied.CheckKeys(append([]kv.Key{l.Anchor.OutcomeKey()}, l.Sums...)...); err != nil {
 		return Failed(err)
 	}
 	res := &Result{Horizon: horizon}
-	c, ok, err := r.FindOutcome(l.Anchor, l.ID, l.AsOf)
+	c, ok, err := r.FindOutcome(l.Anchor.OutcomeKey(), l.ID, l.AsOf)
 	if err != nil {
 		return Failed(err)
 	}

@@ -24,9 +24,9 @@ func OfRequest(keyspace kv.KeyspaceID, q *kv.Request, a *kv.Response, err *kv.Er
 	switch {
 	case q.Commit != nil:
 		r.Transaction = digest(q.Commit.ID)
-		r.addWrites(q.Commit.Writes)
+		r.addWrites(q.Commit.Writes, a.Timestamp)
 		for i := range q.Commit.Parts {
-			r.addWrites(q.Commit.Parts[i].Writes)
+			r.addWrites(q.Commit.Parts[i].Writes, a.Timestamp)
 		}
 	case q.Outcome != nil:
 		r.Transaction = digest(q.Outcome.ID)
@@ -54,9 +54,10 @@ func digest(id kv.TxID) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-func (r *Record) addWrites(all []kv.Write) {
+// addWrites describes the writes of a commit at c, which is 0 if it failed.
+func (r *Record) addWrites(all []kv.Write, c kv.Timestamp) {
 	for i := range all {
-		r.add(writeOps[all[i].Kind], all[i].Key, nil)
+		r.add(writeOps[all[i].Kind], all[i].Key.At(c), nil)
 	}
 }
 

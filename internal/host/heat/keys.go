@@ -47,7 +47,7 @@ func anyWrite(c *kv.Commit) kv.Key {
 			chosen = part
 		}
 	}
-	return chosen[rand.IntN(len(chosen))].Key
+	return chosen[rand.IntN(len(chosen))].Key.Named()
 }
 
 // operationKey returns the key of a write operation, or of a read operation if write is false. It

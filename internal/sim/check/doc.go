@@ -5,6 +5,7 @@
 //	                      │             that the replicas hold (the Ledger), and checks that
 //	replicas ─► Ledger ───┘             timestamps agree with real time across all keys
 //	                      ├──► Refusals justifies failed conditions, bounds and sums in that order
+//	                      ├──► Cursors  a scan of appended keys omits none below its last; no timestamps
 //	                      ├──► Zones    registers with unique values; exact, n log n, no timestamps
 //	                      ├──► Linear   linearizability of each key, using porcupine; no timestamps
 //	                      ├──► Counters, Sets, Totals, Bank, Twins, Ring, Predicates, Sideband:
