@@ -128,5 +128,15 @@ func checkKey(key []byte) *kv.Error {
 	case len(key) > kv.KeyBytesMax:
 		return kv.LimitError("key bytes", kv.KeyBytesMax, int64(len(key)), "use a shorter key")
 	}
+	if _, reserved := kv.Key(key).TailPrefix(); reserved {
+		return kv.Errorf(kv.Invalid, "the key contains a sequence of 16 bytes that is reserved for appends")
+	}
+	return nil
+}
+
+func checkValue(value []byte) *kv.Error {
+	if len(value) > kv.ValueBytesMax {
+		return kv.LimitError("value bytes", kv.ValueBytesMax, int64(len(value)), "store the value in parts")
+	}
 	return nil
 }

@@ -30,16 +30,22 @@ func (withExpiry) scan(s *scanSettings) { s.expiry = true }
 
 // expiryOptions returns the options of a read that may want lifetimes.
 func expiryOptions(ctx context.Context, r *router.Router, wanted bool) (kv.ExpiryOptions, *kv.Error) {
-	if wanted && r.ClusterVersion() < kv.VersionSafeDefaults { // the last map may be older than the upgrade
-		if err := r.Refresh(ctx, ""); err != nil {
-			return kv.ExpiryOptions{}, err
-		}
+	if !wanted {
+		return kv.ExpiryOptions{}, nil
 	}
-	if wanted && r.ClusterVersion() < kv.VersionSafeDefaults {
-		return kv.ExpiryOptions{}, kv.Errorf(kv.Invalid,
-			"reading expiry times with the keys requires cluster version %d: finish the upgrade", kv.VersionSafeDefaults)
+	return kv.ExpiryOptions{Lifetimes: true}, requireUpgrade(ctx, r, "reading expiry times with the keys")
+}
+
+// requireUpgrade refuses a feature that nodes before kv.VersionSafeDefaults would misunderstand.
+func requireUpgrade(ctx context.Context, r *router.Router, feature string) *kv.Error {
+	if r.ClusterVersion() >= kv.VersionSafeDefaults {
+		return nil
 	}
-	return kv.ExpiryOptions{Lifetimes: wanted}, nil
+	// The last map may be older than the upgrade.
+	if err := r.Refresh(ctx, ""); err != nil || r.ClusterVersion() >= kv.VersionSafeDefaults {
+		return err
+	}
+	return kv.Errorf(kv.Invalid, "%s requires cluster version %d: finish the upgrade", feature, kv.VersionSafeDefaults)
 }
 
 // expiresOf returns the value of Pair.Expires for a row.

@@ -57,6 +57,7 @@ type attempt struct {
 	leases     map[LeaseID]*Lease // those of WithLease
 	owners     []*lockWaiter      // locks and leaderships to check before the commit (Tx.FenceOwner)
 	unreleased *kv.Protection     // claims that the commit may not release
+	appends    []kv.Key           // the placeholders of Append, by position
 }
 
 // space holds a transaction's reads and writes in one keyspace.
@@ -64,6 +65,8 @@ type space struct {
 	name   string
 	writes overlay
 	reads  readSet
+
+	appended bool // a write is an append
 }
 
 // anchor is the written key whose partition decides the outcome. It is the first key written,
@@ -171,10 +174,7 @@ func (t *Tx) Put(key, value []byte, opts ...WriteOption) {
 
 func (t *Tx) put(key, value []byte, s writeSettings) {
 	life, err := s.life(kv.WritePut)
-	if len(value) > kv.ValueBytesMax {
-		err = kv.LimitError("value bytes", kv.ValueBytesMax, int64(len(value)), "store the value in parts")
-	}
-	t.write(key, cmp.Or(checkKey(key), err), func(o *overlay) *kv.Error {
+	t.write(key, cmp.Or(checkKey(key), checkValue(value), err), func(o *overlay) *kv.Error {
 		t.noteLife(life, s.lease)
 		return o.put(key, value, kv.WritePut, s.expect.expect, life)
 	})

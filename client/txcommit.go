@@ -83,6 +83,9 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 		done.Stats.ReadKeys = a.readKeys()
 		return done, a.checkOwners(ctx)
 	}
+	if err := a.prepareAppends(ctx, &done); err != nil {
+		return done, err
+	}
 	var entries *locator.Expiring
 	if a.adds && a.client.converting(ctx, a.anchor.space.name) || a.expires {
 		err := a.markLeases(ctx)

@@ -243,6 +243,11 @@ func (m *merge) pair(copies *arena, key, value []byte, version Timestamp) Pair {
 // over returns the value that results from a write. same tells whether the store's next row has the
 // same key.
 func (m *merge) over(w *buffered, same bool) (value []byte, there bool, err *kv.Error) {
+	if w.kind == kv.WritePut && kv.Key(w.key).IsPlaceholder() {
+		return nil, false, kv.Errorf(kv.Invalid,
+			"the scan has reached the transaction's own append, whose key is unknown until the commit").
+			WithRemedy("; scan before the append")
+	}
 	if m.settings.keysOnly {
 		return nil, w.kind != kv.WriteDelete, nil
 	}

@@ -47,6 +47,8 @@ type Commit struct {
 	Timestamp Timestamp
 	ID        TxID // for Client.Outcome
 	Stats     TxStats
+
+	appends *[]kv.Key // the placeholders of Tx.Append; a pointer keeps Commit comparable
 }
 
 // TxStats holds the statistics of a transaction, summed over all attempts. The counts of keys and

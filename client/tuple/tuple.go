@@ -35,8 +35,8 @@ type Tuple []any
 // UUID is an RFC 4122 UUID in network byte order.
 type UUID [16]byte
 
-// Versionstamp is a complete FoundationDB versionstamp, including its two user bytes. kvd stores
-// versionstamps but does not generate them.
+// Versionstamp is a complete FoundationDB versionstamp, including its two user bytes. In a key from
+// client.Tx.Append, it holds the commit's timestamp in 8 bytes and the append's position in 4, big-endian.
 type Versionstamp [12]byte
 
 // Pack encodes the tuple as a key. It panics if an element has an unsupported type or is an integer
