@@ -89,7 +89,7 @@ func (q *Request) Size() (keys, bytes int) {
 	add := func(reads []ReadMark, spans []Span, writes []Write) {
 		keys += len(reads) + len(spans) + len(writes)
 		for _, r := range reads {
-			bytes += len(r.Key)
+			bytes += r.Bytes()
 		}
 		for _, s := range spans {
 			bytes += len(s.Start) + len(s.End)

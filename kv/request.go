@@ -167,7 +167,12 @@ type Write struct {
 
 // ReadMark is a key that a transaction has read. The commit fails with Conflict if the key has a
 // version newer than Commit.Start.
-type ReadMark struct{ Key Key }
+type ReadMark struct {
+	Key Key
+	// Expect, if set, makes the mark a check: the key's newest version must meet the condition,
+	// whatever Start is (rule C11). A check requires VersionSafeDefaults, and a commit that writes.
+	Expect *Expect
+}
 
 // Commit validates a transaction's reads and applies its writes atomically, at one timestamp. It is
 // executed at most once per ID. A plain put is a Commit with one Write.

@@ -60,7 +60,7 @@ func CallBytes(req *kv.Request) (n int) {
 	}
 	if q := req.Prepare; q != nil {
 		for _, m := range q.Reads {
-			n += callKeyBytes + len(m.Key)
+			n += callKeyBytes + m.Bytes()
 		}
 		for _, s := range q.Spans {
 			n += callKeyBytes + len(s.Start) + len(s.End)

@@ -173,7 +173,7 @@ func (o *distributedCommit) giveWay() {
 
 // rejectedBy aborts the commit because participant i has rejected its Prepare.
 func (o *distributedCommit) rejectedBy(i int, err *kv.Error) {
-	if f := failureOf(o.c.req.Parts[i].Writes, err); f != nil {
+	if f := failureOf(&o.c.req.Parts[i], err); f != nil {
 		o.in.refuse(o.c, f, false)
 		return
 	}

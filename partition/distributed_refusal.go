@@ -47,12 +47,18 @@ type recheck struct {
 	until    kv.Instant    // end of the recheckRetryPeriod; 0 until a partition is unavailable
 }
 
-// failureOf returns the failure that err reports for one of the writes, or nil if err is not caused
-// by a stored value.
-func failureOf(writes []kv.Write, err *kv.Error) *failure {
+// failureOf returns the failure that err reports for one of the checks or writes of p, or nil if err
+// is not caused by a stored value.
+func failureOf(p *kv.Part, err *kv.Error) *failure {
 	if err.Kind != kv.Expectation && err.Kind != kv.Invalid {
 		return nil
 	}
+	for _, m := range p.Reads { // the key may also have a write, whose failure never takes precedence
+		if err.Kind == kv.Expectation && m.IsCheck() && bytes.Equal(m.Key, err.Key) && !m.Expect.Holds(err.Actual) {
+			return &failure{failureorder.OfCheck(m), err}
+		}
+	}
+	writes := p.Writes
 	i := slices.IndexFunc(writes, func(w kv.Write) bool { return bytes.Equal(w.Key, err.Key) })
 	if i < 0 || err.Kind == kv.Invalid && writes[i].Kind != kv.WriteAdd {
 		return nil
@@ -112,15 +118,20 @@ func nextID(id kv.TxID) kv.TxID {
 	return kv.TxID(sum[:len(id)])
 }
 
-// prepareFor returns the Prepare that validates the reads of a part, and evaluates the writes whose
-// failure would take precedence. It returns nil if there are none.
+// prepareFor returns the Prepare that validates the reads of a part, and evaluates the checks and
+// writes whose failure would take precedence. It returns nil if there are none.
 func (k *recheck) prepareFor(p *kv.Part) *kv.Prepare {
 	q := &kv.Prepare{Attempt: k.attempt, Start: k.start}
 	q.ID = k.id
 	q.Term = 0
 	if p.Partition != k.of.err.Partition || k.withoutReads { // otherwise it validated its reads when the write failed
-		q.Reads = p.Reads
+		q.Reads = slices.DeleteFunc(slices.Clone(p.Reads), kv.ReadMark.IsCheck)
 		q.Spans = p.Spans
+	}
+	for _, m := range p.Reads {
+		if m.IsCheck() && failureorder.OfCheck(m).Precedes(k.of.rank) {
+			q.Reads = append(q.Reads, m)
+		}
 	}
 	for _, w := range p.Writes {
 		// Only writes whose failure would take precedence are sent. The Prepare never commits, so a
@@ -173,7 +184,7 @@ func (k *recheck) handleResponse(i int, _ *kv.Response, err *kv.Error) {
 		return
 	}
 	if err != nil {
-		f := failureOf(p.Writes, err)
+		f := failureOf(p, err)
 		switch {
 		case f == nil && k.retries(err):
 			co.remote.retryLater(k, i)

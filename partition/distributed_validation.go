@@ -35,7 +35,10 @@ type validation struct {
 // validates reports whether q can commit without locks in its other partitions. A long transaction
 // takes locks, because starting over would let writers pass its claims and waste its work.
 func (co *coordinator) validates(q *kv.Commit) bool {
-	needsLocks := func(p kv.Part) bool { return len(p.Writes)+len(p.Spans) > 0 || len(p.Reads) > kv.GetManyKeysMax }
+	needsLocks := func(p kv.Part) bool {
+		return len(p.Writes)+len(p.Spans) > 0 || len(p.Reads) > kv.GetManyKeysMax ||
+			slices.ContainsFunc(p.Reads, kv.ReadMark.IsCheck)
+	}
 	if q.Start == 0 || slices.ContainsFunc(q.Parts, needsLocks) || co.observedSince(q.Start) > kv.ClaimTimeoutMax {
 		return false
 	}

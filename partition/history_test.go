@@ -193,7 +193,7 @@ func (h *history) checkCommit(m model, o *op) {
 		w := &q.Writes[i]
 		was := m.newest(w.Key, o.c-1)
 		found := view.FoundVersion{Timestamp: was.ts, Value: was.v.Value, Tombstone: was.v.Tombstone}
-		if !meets(&w.Expect, &found) {
+		if unmet(w.Key, &w.Expect, &found) != nil {
 			h.fail("commit %v at %d wrote %s although the expectation did not hold", q.ID, o.c, w.Key)
 		}
 		want := w.Value

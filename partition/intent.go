@@ -84,6 +84,8 @@ type evaluation struct {
 	values  []command.Value     // evaluated values; nil if the request's values apply
 	bases   []view.FoundVersion // by write, its key's newest version; for txn.Add latches, or if provisional
 	failure *failure            // of the writes that have failed, the first in precedence; or nil
+	unmet   *failure            // the same for the checks, which are never provisional
+	unread  []kv.ReadMark       // the checks that wait for the engine
 	due     []kv.Key            // the keys whose newest versions must expire first
 	doubted bool                // a write depends on a version that is in doubt (rule T15)
 	// provisional is true if the writes must be evaluated again once the timestamp arrives (rule C5c).
@@ -91,7 +93,7 @@ type evaluation struct {
 	kept        int // size of the values in bases, while they count as admitted bytes
 }
 
-// failure is the error of a write that a stored value has caused.
+// failure is the error of a write or a check that a stored value has caused.
 type failure struct {
 	rank failureorder.Rank
 	err  *kv.Error

@@ -127,6 +127,7 @@ func (in *intents) evaluate(x *intent) {
 		v := pendingVersion(p)
 		x.evaluateWrite(i, &v)
 	}
+	in.evaluateChecks(x, ev)
 	if len(ev.Newest) == 0 && len(ev.Keys) == 0 && len(ev.Spans) == 0 {
 		in.conclude(x)
 		return
@@ -158,19 +159,19 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 		x.owner.reject(x.in.conflict(x, r.Conflict, r.Writer))
 		return
 	// The proposed GC threshold is at least that of the engine snapshot that was just read.
-	case (len(x.req.Reads) > 0 || len(x.req.Spans) > 0) && x.req.Start < x.in.retained.gcProposed:
+	case x.req.Start != 0 && len(x.req.Reads)+len(x.req.Spans) > 0 && x.req.Start < x.in.retained.gcProposed:
 		x.owner.reject(limits.TooOld(x.in.id, x.req.Start, x.in.retained.gcProposed))
 		return
 	}
 	// Evaluation.Newest lists, in the order of the writes, the keys that evaluate could not take
-	// from a pending version. r.Versions is parallel to it.
-	next := 0
+	// from a pending version, and then those of the checks. r.Versions is parallel to it.
+	versions, next := x.evaluateUnread(r.Versions), 0
 	for i := range x.req.Writes {
 		w := &x.req.Writes[i]
-		if next == len(r.Versions) || !bytes.Equal(t.Evaluation.Newest[next], w.Key) {
+		if next == len(versions) || !bytes.Equal(t.Evaluation.Newest[next], w.Key) {
 			continue
 		}
-		x.evaluateWrite(i, &r.Versions[next])
+		x.evaluateWrite(i, &versions[next])
 		next++
 	}
 	// The expiry of a key that was read makes the transaction conflict (rule T27).
@@ -187,15 +188,21 @@ func (x *intent) evaluateWrite(i int, v *view.FoundVersion) {
 	if x.evaluation.provisional {
 		x.evaluation.bases[i] = *v
 	}
+	x.noteExpiry(x.req.Writes[i].Key, v)
+	if err := x.resolve(i, v); err != nil {
+		x.noteFailure(failureorder.Of(&x.req.Writes[i], err), err)
+	}
+}
+
+// noteExpiry records whether the version that the intent depends on is due or in doubt.
+func (x *intent) noteExpiry(key kv.Key, v *view.FoundVersion) {
 	if x.clock.Due(v.Life) {
-		x.evaluation.due = append(x.evaluation.due, x.req.Writes[i].Key)
+		x.evaluation.due = append(x.evaluation.due, key)
 	}
 	x.evaluation.doubted = x.evaluation.doubted || x.clock.Doubts(v.Life, txn.Strong)
-	err := x.resolve(i, v)
-	if err == nil {
-		return
-	}
-	rank := failureorder.Of(&x.req.Writes[i], err)
+}
+
+func (x *intent) noteFailure(rank failureorder.Rank, err *kv.Error) {
 	if f := x.evaluation.failure; f == nil || rank.Precedes(f.rank) {
 		x.evaluation.failure = &failure{rank, err}
 	}
@@ -204,6 +211,9 @@ func (x *intent) evaluateWrite(i int, v *view.FoundVersion) {
 // conclude continues once the reads are validated and all writes are evaluated. Only then may a
 // write's failure be reported, because a conflict or another failure may take precedence (rule C8).
 func (in *intents) conclude(x *intent) {
+	if f := x.evaluation.unmet; f != nil {
+		x.noteFailure(f.rank, f.err)
+	}
 	switch e := &x.evaluation; {
 	case e.doubted:
 		x.owner.reject(x.clock.Doubt(in.id))
@@ -244,7 +254,7 @@ func (in *intents) hasRoom(x *intent, more int) bool {
 // timestamp, or nil.
 func (in *intents) pendingConflict(x *intent, scanned []kv.Span) kv.Key {
 	for _, m := range x.req.Reads {
-		if p, ok := in.table.Newest(m.Key); ok && p.Timestamp > x.req.Start {
+		if p, ok := in.table.Newest(m.Key); ok && p.Timestamp > x.req.Start && !m.IsCheck() {
 			return m.Key
 		}
 	}
@@ -295,13 +305,8 @@ func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 		x.evaluation.values[i] = command.Value{Bytes: command.AdditionOf(w).Encode(), AddLock: true}
 		return nil
 	}
-	if !meets(&w.Expect, v) {
-		e := limits.KeyError(kv.Expectation, w.Key, "the condition was not met").
-			WithRemedy(", so nothing was written")
-		if v.Present() {
-			e.Actual = &kv.Row{Key: w.Key, Value: v.Value, Version: v.Timestamp}
-		}
-		return e
+	if err := unmet(w.Key, &w.Expect, v); err != nil {
+		return err
 	}
 	if !w.Derived() {
 		return nil
@@ -319,23 +324,6 @@ func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 	}
 	x.evaluation.values[i] = next
 	return nil
-}
-
-func meets(x *kv.Expect, v *view.FoundVersion) bool {
-	switch x.Kind {
-	case kv.ExpectAbsent:
-		return !v.Present()
-	case kv.ExpectPresent:
-		return v.Present()
-	case kv.ExpectVersion:
-		return v.Present() && v.Timestamp == x.Version
-	case kv.ExpectValue:
-		return v.Present() && bytes.Equal(v.Value, x.Value)
-	case kv.ExpectBetween:
-		n, ok := integerOf(v)
-		return ok && x.Min <= n && n <= x.Max
-	}
-	return true
 }
 
 // integerOf returns the decimal integer in a version, or 0 if the key is absent.

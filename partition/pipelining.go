@@ -75,7 +75,7 @@ func (c *commit) evaluateFinally() bool {
 		c.evaluateWrite(i, &v)
 	}
 	c.releaseBases()
-	if e.failure == nil && e.due == nil && !e.doubted {
+	if e.failure == nil && e.unmet == nil && e.due == nil && !e.doubted {
 		return true
 	}
 	c.timer.End(c.in.sink.Now(), view.AwaitingTimestamp)

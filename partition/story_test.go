@@ -33,7 +33,7 @@ import (
 //
 //	commit r=R id=I [term= asof= start= age=]   followed by one line per operation:
 //	    put K V | del K | add K N  [keep] [ttl SECONDS] [if-absent | if-version TS | if-value V]
-//	    read K | span A B
+//	    read K | span A B | check K CONDITION
 //	    part P                                  the following lines belong to partition P
 //	get r=R K... [at=TS | not-before=TS] [claim=AGE [pending=1]] [unchanged=TS] [lifetimes=1]
 //	newest r=R K...                             read the newest versions (rule D11)
@@ -411,6 +411,9 @@ func (s *story) parseCommit(d *datadriven.TestData) *kv.Commit {
 			part = &q.Parts[len(q.Parts)-1]
 		case "read":
 			part.Reads = append(part.Reads, kv.ReadMark{Key: s.key(f[1])})
+		case "check":
+			w := s.parseWrite(append([]string{"del"}, f[1:]...))
+			part.Reads = append(part.Reads, kv.ReadMark{Key: w.Key, Expect: &w.Expect})
 		case "span":
 			part.Spans = append(part.Spans, kv.Span{Start: s.key(f[1]), End: s.key(f[2])})
 		default:

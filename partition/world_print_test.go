@@ -61,7 +61,9 @@ func describe(t *view.Task) string {
 	e := t.Evaluation
 	s := fmt.Sprintf("%s newest %s", to, e.Newest)
 	for _, m := range e.Keys {
-		s += fmt.Sprintf(" %s>%s?", m.Key, stamp(e.Start))
+		if !m.IsCheck() {
+			s += fmt.Sprintf(" %s>%s?", m.Key, stamp(e.Start))
+		}
 	}
 	for _, x := range e.Spans {
 		s += fmt.Sprintf(" %s-%s>%s?", x.Start, x.End, stamp(e.Start))

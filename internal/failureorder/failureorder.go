@@ -14,7 +14,7 @@ type Class uint8
 
 // The classes, in order of precedence.
 const (
-	Condition Class = iota // the key's presence, version or value is not the expected one
+	Condition Class = iota // a check fails, or the key's presence, version or value is not the expected one
 	Bound                  // the value is outside the bounds of an addition
 	Sum                    // the value is not an integer, or the sum overflows
 )
@@ -32,6 +32,9 @@ func OfExpectation(w *kv.Write) Rank {
 	}
 	return Rank{Condition, w.Key}
 }
+
+// OfCheck returns the rank that a check has if it fails.
+func OfCheck(m kv.ReadMark) Rank { return Rank{Condition, m.Key} }
 
 // Of returns the rank of err, with which a write has failed.
 func Of(w *kv.Write, err *kv.Error) Rank {

@@ -167,7 +167,7 @@ func (n *Node) Sweep() (done bool) {
 	return done
 }
 
-// admitLifetimes refuses a write that nodes of cluster version 12 would not understand.
+// admitLifetimes refuses a write or a check that nodes of cluster version 12 would not understand.
 func (l *loop) admitLifetimes(q *kv.Request) *kv.Error {
 	if l.id.Version() >= kv.VersionSafeDefaults || q.Commit == nil {
 		return nil
@@ -175,7 +175,7 @@ func (l *loop) admitLifetimes(q *kv.Request) *kv.Error {
 	needs := func(w kv.Write) bool {
 		return w.Life.Mode != kv.LifeDefault || w.Expect.Kind == kv.ExpectPresent || w.Key.IsPlaceholder()
 	}
-	if !slices.ContainsFunc(q.Commit.Writes, needs) &&
+	if !q.Commit.HasChecks() && !slices.ContainsFunc(q.Commit.Writes, needs) &&
 		!slices.ContainsFunc(q.Commit.Parts, func(p kv.Part) bool { return slices.ContainsFunc(p.Writes, needs) }) {
 		return nil
 	}

@@ -280,7 +280,7 @@ func (t *totals) add(reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) *k
 		if err := checkKey(r.Key); err != nil {
 			return err
 		}
-		t.bytes += len(r.Key)
+		t.bytes += r.Bytes()
 	}
 	return nil
 }

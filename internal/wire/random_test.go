@@ -39,7 +39,13 @@ func randomID(rng *rand.Rand) (id kv.TxID) {
 }
 
 func randomReads(rng *rand.Rand) []kv.ReadMark {
-	return list(rng, 3, func() kv.ReadMark { return kv.ReadMark{Key: randomBytes(rng, 40)} })
+	return list(rng, 3, func() kv.ReadMark {
+		m := kv.ReadMark{Key: randomBytes(rng, 40)}
+		if x := randomWrite(rng).Expect; x.Kind != kv.ExpectNothing && rng.IntN(2) == 0 {
+			m.Expect = &x
+		}
+		return m
+	})
 }
 
 func randomSpans(rng *rand.Rand) []kv.Span {

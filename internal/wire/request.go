@@ -208,7 +208,7 @@ func appendCommit(b []byte, q *kv.Commit, omit *omitted) []byte {
 func appendBody(b []byte, reads []kv.ReadMark, spans []kv.Span, writes []kv.Write, omit *omitted) []byte {
 	b = binary.AppendUvarint(b, uint64(len(reads)))
 	for i := range reads {
-		b = kv.AppendBytes(b, reads[i].Key)
+		b = appendReadMark(b, reads[i])
 	}
 	b = binary.AppendUvarint(b, uint64(len(spans)))
 	for _, s := range spans {
@@ -242,14 +242,7 @@ func appendWrite(b []byte, w *kv.Write, omit *omitted) []byte {
 	case kv.WriteAdd:
 		b = appendVarint(b, w.Delta)
 	}
-	switch w.Expect.Kind {
-	case kv.ExpectVersion:
-		b = appendTimestamp(b, w.Expect.Version)
-	case kv.ExpectValue:
-		b = kv.AppendBytes(b, w.Expect.Value)
-	case kv.ExpectBetween:
-		b = appendVarint(appendVarint(b, w.Expect.Min), w.Expect.Max)
-	}
+	b = appendOperands(b, &w.Expect)
 	if w.Life.Mode != kv.LifeDefault {
 		b = kv.AppendLifetime(append(b, byte(w.Life.Mode)), w.Life.Lifetime)
 	}
@@ -437,7 +430,7 @@ func decodeBody(r *reader, prealloc []kv.Write) (reads []kv.ReadMark, spans []kv
 	if n := r.count(); n > 0 {
 		reads = make([]kv.ReadMark, 0, n)
 		for range n {
-			reads = append(reads, kv.ReadMark{Key: r.Bytes()})
+			reads = append(reads, r.readMark())
 		}
 	}
 	if n := r.count(); n > 0 {
@@ -460,7 +453,6 @@ func decodeBody(r *reader, prealloc []kv.Write) (reads []kv.ReadMark, spans []kv
 func decodeWrite(r *reader) (w kv.Write) {
 	kinds := r.Byte()
 	w.Kind = kv.WriteKind(kinds & 7)
-	w.Expect.Kind = kv.ExpectKind(kinds >> 4)
 	w.Key = r.Bytes()
 	switch w.Kind {
 	case kv.WritePut:
@@ -471,18 +463,7 @@ func decodeWrite(r *reader) (w kv.Write) {
 	default:
 		r.fail()
 	}
-	switch w.Expect.Kind {
-	case kv.ExpectNothing, kv.ExpectAbsent, kv.ExpectPresent:
-	case kv.ExpectVersion:
-		w.Expect.Version = r.timestamp()
-	case kv.ExpectValue:
-		w.Expect.Value = r.Bytes()
-	case kv.ExpectBetween:
-		w.Expect.Min = r.varint()
-		w.Expect.Max = r.varint()
-	default:
-		r.fail()
-	}
+	w.Expect = r.expect(kv.ExpectKind(kinds >> 4))
 	if kinds&writeLife != 0 {
 		w.Life = kv.LifeChange{Mode: kv.LifeMode(r.Byte()), Lifetime: kv.ReadLifetime(&r.Reader)}
 		if w.Life.Mode == kv.LifeDefault || w.Life.Mode > kv.LifeAdopt {

@@ -3,6 +3,8 @@
 package limits
 
 import (
+	"slices"
+
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -70,10 +72,12 @@ func (l Limits) CheckCommit(q *kv.Commit) *kv.Error {
 	if n := len(q.Reads) + len(q.Spans); n+len(q.Writes) > kv.CommitKeysMax {
 		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(n+len(q.Writes)),
 			"split the transaction")
-	} else if n > 0 && q.Start == 0 {
+	} else if q.Start == 0 && needsStart(q.Reads, q.Spans) {
 		return kv.Errorf(kv.Invalid, "commit %v has reads but no read timestamp", q.ID)
 	} else if n+len(q.Writes) == 0 {
 		return kv.Errorf(kv.Invalid, "commit %v has no reads and no writes", q.ID)
+	} else if len(q.Writes) == 0 && q.HasChecks() { // no entry would follow the pending versions that it saw
+		return kv.Errorf(kv.Invalid, "commit %v has checks but no writes; read the keys instead", q.ID)
 	}
 	size, err := l.checkWrites(q.Writes)
 	if err != nil {
@@ -93,6 +97,11 @@ func (l Limits) CheckCommit(q *kv.Commit) *kv.Error {
 	return l.checkReads(q.ID, q.Reads, q.Spans)
 }
 
+// needsStart reports whether there is anything to validate against a read timestamp.
+func needsStart(reads []kv.ReadMark, spans []kv.Span) bool {
+	return len(spans) > 0 || slices.ContainsFunc(reads, func(m kv.ReadMark) bool { return !m.IsCheck() })
+}
+
 // checkParts rejects a multi-partition commit that this partition cannot coordinate. Each
 // participant checks the contents of its own part.
 func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
@@ -110,7 +119,7 @@ func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
 			return kv.Errorf(kv.Invalid, "commit %v has a duplicate, empty or invalid part for partition %d",
 				q.ID, p.Partition)
 		}
-		if n > len(p.Writes) && q.Start == 0 {
+		if q.Start == 0 && needsStart(p.Reads, p.Spans) {
 			return kv.Errorf(kv.Invalid, "commit %v has reads but no read timestamp", q.ID)
 		}
 		named[p.Partition] = true
@@ -141,7 +150,7 @@ func (l Limits) CheckPrepare(q *kv.Prepare) *kv.Error {
 	case n > kv.CommitKeysMax:
 		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(n),
 			"split the transaction")
-	case n > len(q.Writes) && q.Start == 0:
+	case q.Start == 0 && needsStart(q.Reads, q.Spans):
 		return kv.Errorf(kv.Invalid, "transaction %v has reads but no read timestamp", q.ID)
 	}
 	if _, err := l.checkWrites(q.Writes); err != nil {
@@ -179,14 +188,8 @@ func (l Limits) checkWrite(w *kv.Write) *kv.Error {
 	if w.Kind < kv.WritePut || w.Kind > kv.WriteAdd {
 		return KeyError(kv.Invalid, w.Key, "unknown write kind %d", w.Kind)
 	}
-	if w.Expect.Kind > kv.ExpectPresent || w.Expect.Kind == kv.ExpectVersion && w.Expect.Version == 0 {
-		return KeyError(kv.Invalid, w.Key,
-			"invalid write condition of kind %d; to require a missing key, expect absence instead of version 0",
-			w.Expect.Kind)
-	}
-	if x := &w.Expect; x.Kind == kv.ExpectBetween && x.Min > x.Max {
-		return KeyError(kv.Invalid, w.Key, "the condition's lower bound %d is above its upper bound %d; swap them",
-			x.Min, x.Max)
+	if err := checkExpect(w.Key, &w.Expect); err != nil {
+		return err
 	}
 	if len(w.Value) > kv.ValueBytesMax {
 		return kv.LimitError("the length of a value in bytes", kv.ValueBytesMax, int64(len(w.Value)),
@@ -197,6 +200,18 @@ func (l Limits) checkWrite(w *kv.Write) *kv.Error {
 	}
 	if !validLife(w) {
 		return KeyError(kv.Invalid, w.Key, "the lifetime %+v does not suit a write of kind %d", w.Life, w.Kind)
+	}
+	return nil
+}
+
+func checkExpect(key kv.Key, x *kv.Expect) *kv.Error {
+	if x.Kind > kv.ExpectPresent || x.Kind == kv.ExpectVersion && x.Version == 0 {
+		return KeyError(kv.Invalid, key,
+			"invalid write condition of kind %d; to require a missing key, expect absence instead of version 0", x.Kind)
+	}
+	if x.Kind == kv.ExpectBetween && x.Min > x.Max {
+		return KeyError(kv.Invalid, key, "the condition's lower bound %d is above its upper bound %d; swap them",
+			x.Min, x.Max)
 	}
 	return nil
 }
@@ -227,7 +242,11 @@ func checkAdoptions(ws []kv.Write, allowed bool) *kv.Error {
 
 func (l Limits) checkReads(id kv.TxID, reads []kv.ReadMark, spans []kv.Span) *kv.Error {
 	for i := range reads {
-		if err := l.checkKey(reads[i].Key); err != nil {
+		err := l.checkKey(reads[i].Key)
+		if err == nil && reads[i].IsCheck() {
+			err = checkExpect(reads[i].Key, reads[i].Expect)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -392,6 +392,9 @@ func replicaRemoved(p kv.PartitionID) *kv.Error {
 func (t *Task) executeEvaluation(view versions, r *mvcc.Reader) *Result {
 	e, res := t.Evaluation, &Result{}
 	for _, m := range e.Keys {
+		if m.IsCheck() { // it is in Newest, unless it has a pending version
+			continue
+		}
 		v, ok, err := view.Get(m.Key, txn.Strong)
 		if err != nil {
 			return Failed(err)
