@@ -29,6 +29,11 @@ type Event struct {
 	// Resume is the token for resuming after this event (see ResumeFrom). It is set in the last
 	// event of each transaction and in Resolved events.
 	Resume ResumeToken
+	// More says that the event is not the last of its batch, which is the initial scan or all the
+	// transactions that the client has received. The last event of a batch has a Resume token. A consumer
+	// that saves its results only then keeps up with any number of writers. A batch of changes holds
+	// at most one response from each partition, which is about 16 MiB in all unless a transaction is larger.
+	More bool
 }
 
 // EventKind is the type of an Event.
@@ -228,7 +233,7 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 		if changes == nil {
 			more = w.resolved(f.Resolved())
 		} else {
-			more = w.transaction(changes)
+			more = w.transaction(changes, f.Ready())
 		}
 	}
 	return nil
@@ -289,7 +294,7 @@ func (w *watch) scan(ctx context.Context, s *Snapshot) (more bool, _ *kv.Error) 
 		if err != nil {
 			return false, kv.AsError(err)
 		}
-		if !w.yield(Event{Kind: Put, Pair: p}, nil) {
+		if !w.yield(Event{Kind: Put, Pair: p, More: true}, nil) {
 			return false, nil
 		}
 	}
@@ -300,8 +305,8 @@ func (w *watch) resolved(t Timestamp) (more bool) {
 	return w.yield(Event{Kind: Resolved, Pair: Pair{Version: t}, Resume: w.token(t)}, nil)
 }
 
-// transaction delivers the writes of one transaction in key order.
-func (w *watch) transaction(changes []kv.Changed) (more bool) {
+// transaction delivers the writes of one transaction in key order. followed says that another is ready.
+func (w *watch) transaction(changes []kv.Changed, followed bool) (more bool) {
 	var id TxID
 	for i := range changes {
 		if !changes[i].ID.IsZero() {
@@ -314,7 +319,7 @@ func (w *watch) transaction(changes []kv.Changed) (more bool) {
 		})
 	}
 	for i := range changes {
-		e := Event{Kind: Put, Pair: w.pair(&changes[i].Row), Expired: changes[i].Expired, TxID: id}
+		e := Event{Kind: Put, Pair: w.pair(&changes[i].Row), Expired: changes[i].Expired, TxID: id, More: true}
 		if changes[i].Deleted {
 			e.Kind = Delete
 			e.Pair.Value = nil
@@ -325,6 +330,7 @@ func (w *watch) transaction(changes []kv.Changed) (more bool) {
 		}
 		if i == len(changes)-1 {
 			e.Resume = w.token(e.Pair.Version)
+			e.More = followed
 		}
 		if !w.yield(e, nil) {
 			return false

@@ -134,6 +134,10 @@ func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
 	}
 }
 
+// Ready reports whether Next would return a transaction without another response. The feed takes none
+// while it is ready, so a run of such transactions is at most one page of each partition.
+func (f *Feed) Ready() bool { return f.merged.Ready() }
+
 // respondsSoon reports whether the request in flight for p will return without waiting for a
 // change, because it starts far in the past.
 func (f *Feed) respondsSoon(p *routing.FeedSpan) bool {

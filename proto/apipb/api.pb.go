@@ -24,13 +24,14 @@
 package apipb
 
 import (
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
+
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
 )
 
 const (
@@ -447,8 +448,8 @@ type Expect_Value struct {
 }
 
 type Expect_Between struct {
-	// Only for an add that is the first write of its key. The key's leader checks the bounds, so
-	// such additions do not conflict with each other.
+	// Only for the first write of its key, or a step without a write. Additions with bounds do not
+	// conflict with each other.
 	Between *Bounds `protobuf:"bytes,4,opt,name=between,proto3,oneof"`
 }
 
@@ -460,7 +461,7 @@ func (*Expect_Value) isExpect_Is() {}
 
 func (*Expect_Between) isExpect_Is() {}
 
-// Inclusive bounds on the decimal integer in a key, before an addition. A missing key counts as 0.
+// Inclusive bounds on the decimal integer in a key, before the write. A missing key counts as 0.
 // At least one bound is required.
 type Bounds struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2902,9 +2903,12 @@ type WatchRequest struct {
 	//	*WatchRequest_ResumeToken
 	//	*WatchRequest_After
 	//	*WatchRequest_Initial
-	From          isWatchRequest_From `protobuf_oneof:"from"`
-	Prev          bool                `protobuf:"varint,8,opt,name=prev,proto3" json:"prev,omitempty"`                                     // include the previous value in each event
-	KeyspaceId    *uint32             `protobuf:"varint,9,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"` // as in GetRequest
+	From       isWatchRequest_From `protobuf_oneof:"from"`
+	Prev       bool                `protobuf:"varint,8,opt,name=prev,proto3" json:"prev,omitempty"`                                     // include the previous value in each event
+	KeyspaceId *uint32             `protobuf:"varint,9,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"` // as in GetRequest
+	// Put all whole transactions that are ready into one message, up to about 256 KiB of keys and values.
+	// Otherwise each transaction has a message of its own.
+	Batch         bool `protobuf:"varint,10,opt,name=batch,proto3" json:"batch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3013,6 +3017,13 @@ func (x *WatchRequest) GetKeyspaceId() uint32 {
 		return *x.KeyspaceId
 	}
 	return 0
+}
+
+func (x *WatchRequest) GetBatch() bool {
+	if x != nil {
+		return x.Batch
+	}
+	return false
 }
 
 type isWatchRequest_From interface {
@@ -5045,7 +5056,7 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x02of\"M\n" +
 	"\x0fOutcomeResponse\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\bR\tcommitted\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xa7\x02\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xbd\x02\n" +
 	"\fWatchRequest\x12\x1f\n" +
 	"\bkeyspace\x18\x01 \x01(\tH\x01R\bkeyspace\x88\x01\x01\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -5056,7 +5067,9 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\ainitial\x18\a \x01(\bH\x00R\ainitial\x12\x12\n" +
 	"\x04prev\x18\b \x01(\bR\x04prev\x12$\n" +
 	"\vkeyspace_id\x18\t \x01(\rH\x02R\n" +
-	"keyspaceId\x88\x01\x01B\x06\n" +
+	"keyspaceId\x88\x01\x01\x12\x14\n" +
+	"\x05batch\x18\n" +
+	" \x01(\bR\x05batchB\x06\n" +
 	"\x04fromB\v\n" +
 	"\t_keyspaceB\x0e\n" +
 	"\f_keyspace_id\"\xa4\x01\n" +
@@ -5248,78 +5261,81 @@ func file_proto_apipb_api_proto_rawDescGZIP() []byte {
 	return file_proto_apipb_api_proto_rawDescData
 }
 
-var file_proto_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
-var file_proto_apipb_api_proto_goTypes = []any{
-	(*Done)(nil),                   // 0: kvd.api.v1.Done
-	(*Pair)(nil),                   // 1: kvd.api.v1.Pair
-	(*Key)(nil),                    // 2: kvd.api.v1.Key
-	(*Keyspace)(nil),               // 3: kvd.api.v1.Keyspace
-	(*Range)(nil),                  // 4: kvd.api.v1.Range
-	(*Expect)(nil),                 // 5: kvd.api.v1.Expect
-	(*Bounds)(nil),                 // 6: kvd.api.v1.Bounds
-	(*GetRequest)(nil),             // 7: kvd.api.v1.GetRequest
-	(*GetResponse)(nil),            // 8: kvd.api.v1.GetResponse
-	(*ReadRequest)(nil),            // 9: kvd.api.v1.ReadRequest
-	(*ReadResponse)(nil),           // 10: kvd.api.v1.ReadResponse
-	(*ScanRequest)(nil),            // 11: kvd.api.v1.ScanRequest
-	(*ScanResponse)(nil),           // 12: kvd.api.v1.ScanResponse
-	(*CountRequest)(nil),           // 13: kvd.api.v1.CountRequest
-	(*CountResponse)(nil),          // 14: kvd.api.v1.CountResponse
-	(*ListRequest)(nil),            // 15: kvd.api.v1.ListRequest
-	(*ListResponse)(nil),           // 16: kvd.api.v1.ListResponse
-	(*Entry)(nil),                  // 17: kvd.api.v1.Entry
-	(*HistoryRequest)(nil),         // 18: kvd.api.v1.HistoryRequest
-	(*HistoryResponse)(nil),        // 19: kvd.api.v1.HistoryResponse
-	(*Version)(nil),                // 20: kvd.api.v1.Version
-	(*GetTTLRequest)(nil),          // 21: kvd.api.v1.GetTTLRequest
-	(*GetTTLResponse)(nil),         // 22: kvd.api.v1.GetTTLResponse
-	(*RenewTTLRequest)(nil),        // 23: kvd.api.v1.RenewTTLRequest
-	(*PutRequest)(nil),             // 24: kvd.api.v1.PutRequest
-	(*DeleteRequest)(nil),          // 25: kvd.api.v1.DeleteRequest
-	(*DeleteRangeRequest)(nil),     // 26: kvd.api.v1.DeleteRangeRequest
-	(*AddRequest)(nil),             // 27: kvd.api.v1.AddRequest
-	(*AddIfRequest)(nil),           // 28: kvd.api.v1.AddIfRequest
-	(*AddResponse)(nil),            // 29: kvd.api.v1.AddResponse
-	(*Write)(nil),                  // 30: kvd.api.v1.Write
-	(*Fence)(nil),                  // 31: kvd.api.v1.Fence
-	(*CommitRequest)(nil),          // 32: kvd.api.v1.CommitRequest
-	(*CommitResponse)(nil),         // 33: kvd.api.v1.CommitResponse
-	(*OutcomeRequest)(nil),         // 34: kvd.api.v1.OutcomeRequest
-	(*OutcomeResponse)(nil),        // 35: kvd.api.v1.OutcomeResponse
-	(*WatchRequest)(nil),           // 36: kvd.api.v1.WatchRequest
-	(*WatchResponse)(nil),          // 37: kvd.api.v1.WatchResponse
-	(*Event)(nil),                  // 38: kvd.api.v1.Event
-	(*GrantLeaseRequest)(nil),      // 39: kvd.api.v1.GrantLeaseRequest
-	(*LeaseRequest)(nil),           // 40: kvd.api.v1.LeaseRequest
-	(*Lease)(nil),                  // 41: kvd.api.v1.Lease
-	(*ListLeasesRequest)(nil),      // 42: kvd.api.v1.ListLeasesRequest
-	(*ListLeasesResponse)(nil),     // 43: kvd.api.v1.ListLeasesResponse
-	(*LockRequest)(nil),            // 44: kvd.api.v1.LockRequest
-	(*Turn)(nil),                   // 45: kvd.api.v1.Turn
-	(*UnlockRequest)(nil),          // 46: kvd.api.v1.UnlockRequest
-	(*GetLockRequest)(nil),         // 47: kvd.api.v1.GetLockRequest
-	(*Holder)(nil),                 // 48: kvd.api.v1.Holder
-	(*GroupRequest)(nil),           // 49: kvd.api.v1.GroupRequest
-	(*MemberRequest)(nil),          // 50: kvd.api.v1.MemberRequest
-	(*Member)(nil),                 // 51: kvd.api.v1.Member
-	(*MembersResponse)(nil),        // 52: kvd.api.v1.MembersResponse
-	(*ElectRequest)(nil),           // 53: kvd.api.v1.ElectRequest
-	(*ResignRequest)(nil),          // 54: kvd.api.v1.ResignRequest
-	(*LeaderResponse)(nil),         // 55: kvd.api.v1.LeaderResponse
-	(*NodesRequest)(nil),           // 56: kvd.api.v1.NodesRequest
-	(*NodesResponse)(nil),          // 57: kvd.api.v1.NodesResponse
-	(*Node)(nil),                   // 58: kvd.api.v1.Node
-	(*ListKeyspacesRequest)(nil),   // 59: kvd.api.v1.ListKeyspacesRequest
-	(*ListKeyspacesResponse)(nil),  // 60: kvd.api.v1.ListKeyspacesResponse
-	(*KeyspaceInfo)(nil),           // 61: kvd.api.v1.KeyspaceInfo
-	(*CreateKeyspaceRequest)(nil),  // 62: kvd.api.v1.CreateKeyspaceRequest
-	(*Boundary)(nil),               // 63: kvd.api.v1.Boundary
-	(*CreateKeyspaceResponse)(nil), // 64: kvd.api.v1.CreateKeyspaceResponse
-	(*ErrorResponse)(nil),          // 65: kvd.api.v1.ErrorResponse
-	(*Error)(nil),                  // 66: kvd.api.v1.Error
-	(*timestamppb.Timestamp)(nil),  // 67: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),    // 68: google.protobuf.Duration
-}
+var (
+	file_proto_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+	file_proto_apipb_api_proto_goTypes  = []any{
+		(*Done)(nil),                   // 0: kvd.api.v1.Done
+		(*Pair)(nil),                   // 1: kvd.api.v1.Pair
+		(*Key)(nil),                    // 2: kvd.api.v1.Key
+		(*Keyspace)(nil),               // 3: kvd.api.v1.Keyspace
+		(*Range)(nil),                  // 4: kvd.api.v1.Range
+		(*Expect)(nil),                 // 5: kvd.api.v1.Expect
+		(*Bounds)(nil),                 // 6: kvd.api.v1.Bounds
+		(*GetRequest)(nil),             // 7: kvd.api.v1.GetRequest
+		(*GetResponse)(nil),            // 8: kvd.api.v1.GetResponse
+		(*ReadRequest)(nil),            // 9: kvd.api.v1.ReadRequest
+		(*ReadResponse)(nil),           // 10: kvd.api.v1.ReadResponse
+		(*ScanRequest)(nil),            // 11: kvd.api.v1.ScanRequest
+		(*ScanResponse)(nil),           // 12: kvd.api.v1.ScanResponse
+		(*CountRequest)(nil),           // 13: kvd.api.v1.CountRequest
+		(*CountResponse)(nil),          // 14: kvd.api.v1.CountResponse
+		(*ListRequest)(nil),            // 15: kvd.api.v1.ListRequest
+		(*ListResponse)(nil),           // 16: kvd.api.v1.ListResponse
+		(*Entry)(nil),                  // 17: kvd.api.v1.Entry
+		(*HistoryRequest)(nil),         // 18: kvd.api.v1.HistoryRequest
+		(*HistoryResponse)(nil),        // 19: kvd.api.v1.HistoryResponse
+		(*Version)(nil),                // 20: kvd.api.v1.Version
+		(*GetTTLRequest)(nil),          // 21: kvd.api.v1.GetTTLRequest
+		(*GetTTLResponse)(nil),         // 22: kvd.api.v1.GetTTLResponse
+		(*RenewTTLRequest)(nil),        // 23: kvd.api.v1.RenewTTLRequest
+		(*PutRequest)(nil),             // 24: kvd.api.v1.PutRequest
+		(*DeleteRequest)(nil),          // 25: kvd.api.v1.DeleteRequest
+		(*DeleteRangeRequest)(nil),     // 26: kvd.api.v1.DeleteRangeRequest
+		(*AddRequest)(nil),             // 27: kvd.api.v1.AddRequest
+		(*AddIfRequest)(nil),           // 28: kvd.api.v1.AddIfRequest
+		(*AddResponse)(nil),            // 29: kvd.api.v1.AddResponse
+		(*Write)(nil),                  // 30: kvd.api.v1.Write
+		(*Fence)(nil),                  // 31: kvd.api.v1.Fence
+		(*CommitRequest)(nil),          // 32: kvd.api.v1.CommitRequest
+		(*CommitResponse)(nil),         // 33: kvd.api.v1.CommitResponse
+		(*OutcomeRequest)(nil),         // 34: kvd.api.v1.OutcomeRequest
+		(*OutcomeResponse)(nil),        // 35: kvd.api.v1.OutcomeResponse
+		(*WatchRequest)(nil),           // 36: kvd.api.v1.WatchRequest
+		(*WatchResponse)(nil),          // 37: kvd.api.v1.WatchResponse
+		(*Event)(nil),                  // 38: kvd.api.v1.Event
+		(*GrantLeaseRequest)(nil),      // 39: kvd.api.v1.GrantLeaseRequest
+		(*LeaseRequest)(nil),           // 40: kvd.api.v1.LeaseRequest
+		(*Lease)(nil),                  // 41: kvd.api.v1.Lease
+		(*ListLeasesRequest)(nil),      // 42: kvd.api.v1.ListLeasesRequest
+		(*ListLeasesResponse)(nil),     // 43: kvd.api.v1.ListLeasesResponse
+		(*LockRequest)(nil),            // 44: kvd.api.v1.LockRequest
+		(*Turn)(nil),                   // 45: kvd.api.v1.Turn
+		(*UnlockRequest)(nil),          // 46: kvd.api.v1.UnlockRequest
+		(*GetLockRequest)(nil),         // 47: kvd.api.v1.GetLockRequest
+		(*Holder)(nil),                 // 48: kvd.api.v1.Holder
+		(*GroupRequest)(nil),           // 49: kvd.api.v1.GroupRequest
+		(*MemberRequest)(nil),          // 50: kvd.api.v1.MemberRequest
+		(*Member)(nil),                 // 51: kvd.api.v1.Member
+		(*MembersResponse)(nil),        // 52: kvd.api.v1.MembersResponse
+		(*ElectRequest)(nil),           // 53: kvd.api.v1.ElectRequest
+		(*ResignRequest)(nil),          // 54: kvd.api.v1.ResignRequest
+		(*LeaderResponse)(nil),         // 55: kvd.api.v1.LeaderResponse
+		(*NodesRequest)(nil),           // 56: kvd.api.v1.NodesRequest
+		(*NodesResponse)(nil),          // 57: kvd.api.v1.NodesResponse
+		(*Node)(nil),                   // 58: kvd.api.v1.Node
+		(*ListKeyspacesRequest)(nil),   // 59: kvd.api.v1.ListKeyspacesRequest
+		(*ListKeyspacesResponse)(nil),  // 60: kvd.api.v1.ListKeyspacesResponse
+		(*KeyspaceInfo)(nil),           // 61: kvd.api.v1.KeyspaceInfo
+		(*CreateKeyspaceRequest)(nil),  // 62: kvd.api.v1.CreateKeyspaceRequest
+		(*Boundary)(nil),               // 63: kvd.api.v1.Boundary
+		(*CreateKeyspaceResponse)(nil), // 64: kvd.api.v1.CreateKeyspaceResponse
+		(*ErrorResponse)(nil),          // 65: kvd.api.v1.ErrorResponse
+		(*Error)(nil),                  // 66: kvd.api.v1.Error
+		(*timestamppb.Timestamp)(nil),  // 67: google.protobuf.Timestamp
+		(*durationpb.Duration)(nil),    // 68: google.protobuf.Duration
+	}
+)
+
 var file_proto_apipb_api_proto_depIdxs = []int32{
 	67, // 0: kvd.api.v1.Pair.expires_at:type_name -> google.protobuf.Timestamp
 	6,  // 1: kvd.api.v1.Expect.between:type_name -> kvd.api.v1.Bounds

@@ -134,9 +134,11 @@ func (f *Feed) Resolved() kv.Timestamp {
 	return lowest
 }
 
-// Next returns the writes of the next transaction, sorted by key. It returns nil if more responses
-// are needed first.
-func (f *Feed) Next() []kv.Changed {
+// Ready reports whether Next has a transaction to return.
+func (f *Feed) Ready() bool { return f.next() != 0 }
+
+// next returns the timestamp of the next transaction, or 0 if more responses are needed first.
+func (f *Feed) next() kv.Timestamp {
 	resolved, at := f.Resolved(), kv.Timestamp(0)
 	for _, p := range f.spans {
 		if len(p.changes) > 0 && (at == 0 || p.changes[0].Version < at) {
@@ -146,6 +148,16 @@ func (f *Feed) Next() []kv.Changed {
 	// Above the lowest resolved timestamp, some partition may still report an earlier transaction,
 	// or its share of this one.
 	if at == 0 || at > resolved {
+		return 0
+	}
+	return at
+}
+
+// Next returns the writes of the next transaction, sorted by key. It returns nil if more responses
+// are needed first.
+func (f *Feed) Next() []kv.Changed {
+	at := f.next()
+	if at == 0 {
 		return nil
 	}
 	var all []kv.Changed

@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/client"
@@ -36,7 +37,7 @@ func (h handlers) Watch(m *apipb.WatchRequest, out apipb.Keys_WatchServer) error
 		_ = h.router.Refresh(lookup, h.in(m.GetKeyspace()).Keyspace()) // the watch reports a lasting failure
 		cancel()
 	}
-	w := &watcher{out: out, lasting: callOf(ctx).lasting, next: &apipb.WatchResponse{}}
+	w := &watcher{out: out, lasting: callOf(ctx).lasting, batch: m.Batch, next: &apipb.WatchResponse{}}
 	err = h.watch(ctx, m, r, w)
 	// The node may remember an earlier keyspace of that name, which no longer exists or is not the
 	// one of the resume token.
@@ -97,9 +98,13 @@ func (h handlers) watch(ctx context.Context, m *apipb.WatchRequest, r client.Ran
 type watcher struct {
 	out     apipb.Keys_WatchServer
 	lasting *lasting
+	batch   bool // a message may have several transactions
 	next    *apipb.WatchResponse
 	cost    int64 // of the events in next
-	started bool
+	// whole is the number of events in next that its resume token covers, and wholeCost is their cost.
+	whole     int
+	wholeCost int64
+	started   bool
 }
 
 func (w *watcher) add(e client.Event) error {
@@ -126,19 +131,34 @@ func (w *watcher) add(e client.Event) error {
 		}
 		w.next.Events = append(w.next.Events, m)
 	}
+	// A transaction that does not fit begins a new message, so that only a large one is ever divided.
+	if w.cost >= watchMessageCost && w.whole > 0 {
+		if err := w.send(w.whole, w.wholeCost); err != nil {
+			return err
+		}
+	}
 	if e.Resume != nil {
 		w.next.ResumeToken = new(string(e.Resume))
 		w.next.Timestamp = new(uint64(e.Pair.Version))
-	} else if w.cost < watchMessageCost {
+		w.whole = len(w.next.Events)
+		w.wholeCost = w.cost
+	}
+	if w.cost < watchMessageCost && (e.Resume == nil || w.batch && e.More) {
 		return nil
 	}
 	return w.flush()
 }
 
-func (w *watcher) flush() error {
-	err := w.out.Send(w.next)
-	w.lasting.sent(w.cost)
-	w.next = &apipb.WatchResponse{}
-	w.cost = 0
+func (w *watcher) flush() error { return w.send(len(w.next.Events), w.cost) }
+
+// send sends the first n events, which have the given cost, and keeps the others for the next message.
+func (w *watcher) send(n int, cost int64) error {
+	m := w.next
+	w.next = &apipb.WatchResponse{Events: slices.Clone(m.Events[n:])}
+	m.Events = m.Events[:n]
+	err := w.out.Send(m)
+	w.lasting.sent(cost)
+	w.cost -= cost
+	w.whole = 0
 	return err
 }
