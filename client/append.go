@@ -18,10 +18,7 @@ import (
 // else writes new keys under the prefix. Appends do not conflict with each other, and need a range keyspace.
 // The key is unknown until the commit, so a scan fails if it reaches an append of its own transaction.
 func (t *Tx) Append(prefix, value []byte, opts ...WriteOption) {
-	var s writeSettings
-	for _, o := range opts {
-		o(&s)
-	}
+	s := writeSettingsOf(opts)
 	life, err := s.life(kv.WritePut)
 	switch {
 	case len(prefix) == 0:

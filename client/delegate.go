@@ -69,11 +69,7 @@ func (delegate) CheckKey(key []byte) error { return typed(checkKey(key)) }
 
 // CheckOptions rejects options with which any write would fail.
 func (delegate) CheckOptions(opts ...WriteOption) error {
-	var s writeSettings
-	for _, o := range opts {
-		o(&s)
-	}
-	return typed(s.bad)
+	return typed(writeSettingsOf(opts).bad)
 }
 
 // NoteKey adds a key to the reads that a resumed transaction validates.
@@ -91,29 +87,10 @@ func (delegate) NoteRange(tx *Tx, r Range) {
 	tx.space.reads.noteSpan(r)
 }
 
-// ValidateReads fails with a conflict if anything that an attempt has read has changed. It writes
-// nothing, and needs no write grant. The attempt must not be used afterward.
-func (d delegate) ValidateReads(ctx context.Context, tx *Tx) error {
+// ValidateReads ends an attempt, and fails with a conflict if anything that it has read has changed.
+func (delegate) ValidateReads(ctx context.Context, tx *Tx) error {
 	tx.close()
-	plan, err := tx.plan(ctx)
-	if err != nil {
-		return typed(err)
-	}
-	_, err = d.router.Validate(ctx, kv.Commit{Start: plan.Start, Reads: plan.Reads, Spans: plan.Spans})
-	if tx.anchor == nil {
-		plan.Writes = nil // plan has reserved a place for the anchor
-	}
-	tx.learn(plan, err, tx.commitClaims(plan))
-	return tx.commitError(err)
-}
-
-// AddIn is like Tx.Add, with the options of Client.Add.
-func (delegate) AddIn(tx *Tx, key []byte, delta int64, opts ...WriteOption) {
-	var s writeSettings
-	for _, o := range opts {
-		o(&s)
-	}
-	tx.add(key, delta, s)
+	return tx.commitError(tx.validateReads(ctx))
 }
 
 // RenewIn is like Client.Renew, as the only write of a key in a transaction. The commit fails with an

@@ -87,13 +87,16 @@ func (c *Client) writeIndexed(
 				return err
 			}
 		}
-		if w.Kind == kv.WritePut {
+		switch w.Kind {
+		case kv.WritePut:
 			tx.put(key, w.Value, s)
-			return nil
+		case kv.WriteDelete:
+			tx.delete(key, s)
+		default:
+			tx.add(key, w.Delta, s)
+			p, _ := tx.Get(ctx, key) // from memory; the commit reports a value that is no integer
+			sum, _ = strconv.ParseInt(string(p.Value), 10, 64)
 		}
-		tx.add(key, w.Delta, s)
-		p, _ := tx.Get(ctx, key) // from memory; the commit reports a value that is no integer
-		sum, _ = strconv.ParseInt(string(p.Value), 10, 64)
 		return nil
 	})
 	return done, []int64{sum}, err

@@ -58,17 +58,19 @@ func (l *losses) next(h *hot, protection time.Duration) (keys []kv.Key, all *kv.
 	return keys, new(p)
 }
 
-// protectionOf divides the reads of a commit into those that it also writes and the others. A write
-// without a read needs no claim, because it cannot fail the validation.
+// protectionOf divides the reads of a commit into those that it also writes and the others. A check,
+// or a write without a read, needs no claim, because it cannot fail the validation.
 func protectionOf(plan *kv.Commit) (p kv.Protection) {
 	written := make(map[string]bool, len(plan.Writes))
 	for i := range plan.Writes {
 		written[string(plan.Writes[i].Key)] = true
 	}
 	for _, m := range plan.Reads {
-		if written[string(m.Key)] {
+		switch {
+		case m.IsCheck():
+		case written[string(m.Key)]:
 			p.Writes = append(p.Writes, kv.Write{Kind: kv.WritePut, Key: m.Key})
-		} else {
+		default:
 			p.Reads = append(p.Reads, m)
 		}
 	}

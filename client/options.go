@@ -139,7 +139,7 @@ func Reverse() ScanOption { return scanOption(func(s *scanSettings) { s.reverse 
 // KeysOnly omits the values from a scan.
 func KeysOnly() ScanOption { return scanOption(func(s *scanSettings) { s.keysOnly = true }) }
 
-// WriteOption is an option for a single write.
+// WriteOption is an option for a write, alone or in a transaction.
 type WriteOption func(*writeSettings)
 
 type writeSettings struct {
@@ -150,8 +150,16 @@ type writeSettings struct {
 	bad                    *kv.Error // set by an invalid option
 }
 
-// If makes a Put or Delete conditional. If the key does not meet the condition, the write has no
-// effect and fails with an *ExpectationError. A write can have only one condition.
+func writeSettingsOf(opts []WriteOption) (s writeSettings) {
+	for _, o := range opts {
+		o(&s)
+	}
+	return s
+}
+
+// If makes a Put, Delete or Add conditional. If the key does not meet the condition, the write or its
+// transaction has no effect and fails with an *ExpectationError. In a transaction, the condition refers
+// to the key before it, so only the key's first write may have one. A write can have only one condition.
 func If(e Expect) WriteOption {
 	return func(s *writeSettings) {
 		switch err := e.check(); {
@@ -161,7 +169,7 @@ func If(e Expect) WriteOption {
 			s.expect = e
 		case !reflect.DeepEqual(s.expect, e):
 			s.bad = kv.Errorf(kv.Invalid,
-				"a write can have only one condition: check the others by reading the key in a transaction")
+				"a write can have only one condition: use Tx.Check for the others")
 		}
 	}
 }

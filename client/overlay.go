@@ -132,7 +132,7 @@ func (o *overlay) set(b *buffered) {
 func (o *overlay) checkCondition(key []byte, expect kv.Expect, written bool) *kv.Error {
 	if expect.Kind != kv.ExpectNothing && (written || o.isCleared(key)) {
 		return kv.Errorf(kv.Invalid,
-			"key %s: cannot set a condition on a key that the transaction has already written: read it in the transaction instead", keytext.Key(key))
+			"key %s: cannot set a condition on a key that the transaction has already written: set it before the write, or read the key", keytext.Key(key))
 	}
 	return nil
 }

@@ -45,8 +45,9 @@ type attempt struct {
 	spaces map[string]*space
 	anchor *anchor
 	// keys and bytes measure the writes in all keyspaces, until the attempt is closed.
-	keys, bytes int
-	scans       []*merge // the open scans whose rows are not in the read set yet
+	keys, bytes        int
+	checks, checkBytes int      // the same for the calls of Check
+	scans              []*merge // the open scans whose rows are not in the read set yet
 	// invalid is the error of the first invalid write, which Commit returns.
 	invalid *kv.Error
 	// overtaken is the error of a read that can succeed only in a new attempt.
@@ -64,6 +65,7 @@ type attempt struct {
 type space struct {
 	name   string
 	writes overlay
+	checks []check
 	reads  readSet
 
 	appended bool // a write is an append
@@ -165,11 +167,7 @@ func (t *Tx) OnCommit(fn func(Commit)) {
 // returns no error: an invalid key or value makes the commit fail instead. Writes after the end of
 // the transaction are ignored. A write through the Tx of an earlier attempt makes the commit fail.
 func (t *Tx) Put(key, value []byte, opts ...WriteOption) {
-	var s writeSettings
-	for _, o := range opts {
-		o(&s)
-	}
-	t.put(slices.Clone(key), slices.Clone(value), s)
+	t.put(slices.Clone(key), slices.Clone(value), writeSettingsOf(opts))
 }
 
 func (t *Tx) put(key, value []byte, s writeSettings) {
@@ -193,28 +191,32 @@ func (a *attempt) noteLife(life kv.LifeChange, lease *Lease) {
 }
 
 // Delete deletes a key. It is not an error if the key does not exist.
-func (t *Tx) Delete(key []byte) {
+func (t *Tx) Delete(key []byte, opts ...WriteOption) { t.delete(key, writeSettingsOf(opts)) }
+
+func (t *Tx) delete(key []byte, s writeSettings) {
 	key = slices.Clone(key)
-	t.write(key, checkKey(key), func(o *overlay) *kv.Error {
-		return o.put(key, nil, kv.WriteDelete, kv.Expect{}, kv.LifeChange{})
+	life, err := s.life(kv.WriteDelete)
+	t.write(key, cmp.Or(checkKey(key), err), func(o *overlay) *kv.Error {
+		return o.put(key, nil, kv.WriteDelete, s.expect.expect, life)
 	})
 }
 
 // Add adds delta to a key that holds a decimal integer. A missing key counts as 0, and the key keeps its
-// TTL and lease. Add does not read the key, so transactions that only add to a key do not conflict.
-// Reading the sum within the transaction counts as an ordinary read, and can conflict.
-func (t *Tx) Add(key []byte, delta int64) { t.add(key, delta, writeSettings{}) }
+// TTL and lease, unless an option says otherwise. Add does not read the key, so transactions that only
+// add to a key do not conflict. Reading the sum within the transaction counts as an ordinary read, and
+// can conflict.
+func (t *Tx) Add(key []byte, delta int64, opts ...WriteOption) {
+	t.add(key, delta, writeSettingsOf(opts))
+}
 
-// AddIf is like Add, but the commit fails with an *ExpectationError, and writes nothing, unless the
-// key meets the condition want. The key's leader checks the condition, so a transfer needs no read:
+// AddIf is short for Add with the option If(want). The key's leader checks the condition, so a
+// transfer needs no read:
 //
 //	tx.AddIf(from, client.AtLeast(amount), -amount)
 //	tx.Add(to, amount)
 //
 // The condition refers to the key before the transaction, so AddIf must be the key's first write.
-func (t *Tx) AddIf(key []byte, want Expect, delta int64) {
-	t.add(key, delta, writeSettings{expect: want, bad: want.check()})
-}
+func (t *Tx) AddIf(key []byte, want Expect, delta int64) { t.Add(key, delta, If(want)) }
 
 func (t *Tx) add(key []byte, delta int64, s writeSettings) {
 	key = slices.Clone(key)
@@ -268,6 +270,17 @@ func (a *attempt) writable() bool {
 
 // write buffers one write, unless it is invalid.
 func (t *Tx) write(key []byte, invalid *kv.Error, do func(*overlay) *kv.Error) {
+	t.buffer(invalid, func(o *overlay) *kv.Error {
+		err := do(o)
+		if err == nil && t.anchor == nil {
+			t.anchor = &anchor{space: t.space, key: key}
+		}
+		return err
+	})
+}
+
+// buffer calls do with t.mu held, unless the write or check is invalid. An error makes the commit fail.
+func (t *Tx) buffer(invalid *kv.Error, do func(*overlay) *kv.Error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.writable() {
@@ -279,15 +292,7 @@ func (t *Tx) write(key []byte, invalid *kv.Error, do func(*overlay) *kv.Error) {
 	if invalid == nil {
 		invalid = t.edit(do)
 	}
-	if invalid != nil {
-		if t.invalid == nil {
-			t.invalid = invalid
-		}
-		return
-	}
-	if t.anchor == nil {
-		t.anchor = &anchor{space: t.space, key: key}
-	}
+	t.invalid = cmp.Or(t.invalid, invalid)
 }
 
 // edit changes the writes in t's keyspace, and updates the attempt's totals. t.mu must be held.
@@ -304,10 +309,10 @@ func (t *Tx) edit(do func(*overlay) *kv.Error) *kv.Error {
 // transaction that is bound to fail cannot exhaust memory. a.mu must be held.
 func (a *attempt) checkWriteLimits() *kv.Error {
 	switch {
-	case a.keys > kv.CommitKeysMax:
-		return tooManyKeys(a.keys)
-	case a.bytes > kv.CommitBytesMax:
-		return tooManyBytes(a.bytes)
+	case max(a.keys, a.checks) > kv.CommitKeysMax:
+		return tooManyKeys(max(a.keys, a.checks))
+	case max(a.bytes, a.checkBytes) > kv.CommitBytesMax:
+		return tooManyBytes(max(a.bytes, a.checkBytes))
 	}
 	return nil
 }

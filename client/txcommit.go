@@ -73,9 +73,12 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	case a.overtaken != nil:
 		return done, a.overtaken
 	}
-	// expand and index both add reads and writes, so they precede plan. expand also precedes the
-	// test for an anchor, because a deleted range may yield the transaction's only writes.
+	// expand, placeChecks and index add reads and writes, so they precede plan. expand also precedes the
+	// tests for an anchor, because a deleted range may yield the transaction's only writes.
 	if err := a.expand(ctx); err != nil {
+		return done, err
+	}
+	if err := a.placeChecks(ctx); err != nil {
 		return done, err
 	}
 	if a.anchor == nil { // no writes, and the reads already form a consistent state
@@ -133,7 +136,7 @@ func (a *attempt) readKeys() (n int) {
 func (a *attempt) plan(ctx context.Context) (*kv.Commit, *kv.Error) {
 	c := &kv.Commit{Age: a.run.age, Writes: make([]kv.Write, 1)}
 	for _, s := range a.sorted() {
-		if s.writes.count() == 0 && len(s.reads.keys) == 0 && len(s.reads.spans) == 0 {
+		if s.writes.count()+len(s.checks)+len(s.reads.keys)+len(s.reads.spans) == 0 {
 			continue
 		}
 		ks, err := a.view.keyspace(ctx, s.name)
@@ -154,6 +157,9 @@ func (a *attempt) plan(ctx context.Context) (*kv.Commit, *kv.Error) {
 		for _, k := range keys {
 			c.Reads = append(c.Reads, kv.ReadMark{Key: ks.FullKey([]byte(k))})
 		}
+		for i, x := range s.checks {
+			c.Reads = append(c.Reads, kv.ReadMark{Key: ks.FullKey(x.key), Expect: &s.checks[i].expect})
+		}
 		for _, r := range spans {
 			q := router.ScanQuery{Keyspace: ks, Start: r.Start, End: r.End}
 			c.Spans = append(c.Spans, q.Spans()...)
@@ -161,9 +167,9 @@ func (a *attempt) plan(ctx context.Context) (*kv.Commit, *kv.Error) {
 		if s.reads.over {
 			return nil, tooManyKeys(kv.CommitKeysMax + 1)
 		}
-	}
-	if len(c.Reads)+len(c.Spans) > 0 {
-		c.Start = a.view.start()
+		if len(keys)+len(spans) > 0 {
+			c.Start = a.view.start()
+		}
 	}
 	return c, checkSize(c)
 }
@@ -197,7 +203,7 @@ func checkSize(c *kv.Commit) *kv.Error {
 		size += len(c.Writes[i].Key) + len(c.Writes[i].Value)
 	}
 	for i := range c.Reads {
-		size += len(c.Reads[i].Key)
+		size += c.Reads[i].Bytes()
 	}
 	if size > kv.CommitBytesMax {
 		return tooManyBytes(size)

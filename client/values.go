@@ -94,11 +94,20 @@ func (e Expect) check() *kv.Error {
 		return kv.Errorf(kv.Invalid,
 			"the condition is the zero Expect: pass Absent() for a new key, or write without a condition")
 	}
-	return nil
+	if x := e.expect; x.Kind == kv.ExpectVersion && x.Version == 0 {
+		return kv.Errorf(kv.Invalid, "the condition expects version 0: pass Absent() for a new key")
+	} else if x.Min > x.Max {
+		return kv.Errorf(kv.Invalid, "the condition's lower bound %d is above its upper bound %d: swap them",
+			x.Min, x.Max)
+	}
+	return checkValue(e.expect.Value)
 }
 
 // Absent expects that the key does not exist.
 func Absent() Expect { return Expect{kv.Expect{Kind: kv.ExpectAbsent}} }
+
+// Exists expects that the key exists.
+func Exists() Expect { return Expect{kv.Expect{Kind: kv.ExpectPresent}} }
 
 // VersionIs expects that the key's newest version is t.
 func VersionIs(t Timestamp) Expect {

@@ -83,7 +83,8 @@ func (c *Client) write(
 		if err != nil {
 			return Commit{}, nil, typed(err)
 		}
-		if w.Kind == kv.WriteAdd && c.converting(ctx, c.keyspace) {
+		if w.Kind == kv.WriteAdd && c.converting(ctx, c.keyspace) ||
+			w.Expect.Kind == kv.ExpectPresent && c.router.ClusterVersion() < kv.VersionSafeDefaults {
 			return c.writeIndexed(ctx, key, w, opts)
 		}
 		w.Key = ks.FullKey(key)

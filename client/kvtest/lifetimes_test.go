@@ -18,19 +18,18 @@ func TestOneCommitGivesOneExpiry(t *testing.T) { oneCommitGivesOneExpiry(t) }
 // Every pair of writes in one commit leaves the expiry that it leaves in two commits.
 func oneCommitGivesOneExpiry(t testing.TB) {
 	c, ctx := kvtest.NewServer(t).Client(), t.Context()
-	api := client.Internal.Delegate(c.Admin().Router())
 	lease := func() client.WriteOption {
 		l, err := c.GrantLease(ctx, time.Hour)
 		succeed(t, err)
 		return client.WithLease(l)
 	}
 	type write func(*client.Tx, []byte)
-	writes := []write{(*client.Tx).Delete, func(tx *client.Tx, k []byte) { tx.DeleteRange(client.Key(k)) }}
+	writes := []write{func(tx *client.Tx, k []byte) { tx.Delete(k) }, func(tx *client.Tx, k []byte) { tx.DeleteRange(client.Key(k)) }}
 	keep := client.KeepTTL()
 	for _, o := range [][]client.WriteOption{nil, {client.NoTTL()}, {keep}, {client.WithTTL(time.Hour)}, {keep, client.WithTTL(2 * time.Hour)}, {keep, lease()}} {
 		writes = append(writes,
 			func(tx *client.Tx, k []byte) { tx.Put(k, []byte("7"), o...) },
-			func(tx *client.Tx, k []byte) { api.AddIn(tx, k, 1, o...) })
+			func(tx *client.Tx, k []byte) { tx.Add(k, 1, o...) })
 	}
 	// commit writes one key for each pair of writes.
 	commit := func(prefix string, do func(tx *client.Tx, k []byte, first, second write)) {

@@ -256,8 +256,7 @@ func (d *View) Add(key []byte, delta int64, opts ...client.WriteOption) (client.
 	if err := checkSizes(key, nil); err != nil {
 		return client.Commit{}, err
 	}
-	add := client.Internal.Delegate(nil).AddIn // Tx.Add has no options
-	return d.write("add "+literal.FormatKey(key), func(tx *client.Tx) { add(tx, key, delta, opts...) })
+	return d.write("add "+literal.FormatKey(key), func(tx *client.Tx) { tx.Add(key, delta, opts...) })
 }
 
 // CompareAndSet implements Data as a read followed by a write, so it sees the transaction's own writes. A
@@ -301,10 +300,11 @@ func (d *View) CompareAndSet(
 
 // refusal returns an Expectation error if the key does not match want, and nil if it does.
 func refusal(key []byte, p client.Pair, found bool, want kv.Expect) error {
-	switch {
-	case want.Kind == kv.ExpectAbsent && !found,
-		want.Kind == kv.ExpectVersion && found && p.Version == want.Version,
-		want.Kind == kv.ExpectValue && found && bytes.Equal(p.Value, want.Value):
+	var row *kv.Row
+	if found {
+		row = &kv.Row{Key: key, Value: slices.Clone(p.Value), Version: p.Version}
+	}
+	if want.Holds(row) {
 		return nil
 	}
 	e := &kv.Error{Kind: kv.Expectation, Key: key}
@@ -314,7 +314,7 @@ func refusal(key []byte, p client.Pair, found bool, want kv.Expect) error {
 	case p.Version == client.Buffered:
 		return e.WithMessage("the key is not as expected after the transaction's own write to it")
 	}
-	e.Actual = &kv.Row{Key: key, Value: slices.Clone(p.Value), Version: p.Version}
+	e.Actual = row
 	return e.WithMessage("the key is not as expected")
 }
 

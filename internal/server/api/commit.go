@@ -176,7 +176,7 @@ func malformed(w *apipb.Write) string {
 	case expires:
 		return "ttl, lease, keep_ttl and no_ttl apply only to value and add"
 	case w.Expect != nil && w.Expect.Is == nil:
-		return "expect must have exists, version or value"
+		return "expect must have exists, version, value or between"
 	case w.Expect.GetBetween() != nil:
 		return malformedBounds(w)
 	}
@@ -197,10 +197,7 @@ func malformedDeletion(r *apipb.Range) string {
 
 func malformedBounds(w *apipb.Write) string {
 	b := w.Expect.GetBetween()
-	_, adds := w.Op.(*apipb.Write_Add)
 	switch lowest, highest := limitsOf(b); {
-	case !adds:
-		return "between applies only to add"
 	case b.AtLeast == nil && b.AtMost == nil:
 		return "give at_least, at_most or both"
 	case lowest > highest:
@@ -333,17 +330,17 @@ func (t *transaction) write(_ context.Context, whole *client.Tx) error {
 		if t.renews {
 			t.delegate.RenewIn(tx, w.Key, w.Ttl.AsDuration())
 		}
+		options := lifetimeOf(w, t.lease(w.GetLease()))
+		if isBounded(w) {
+			options = append(options, client.If(conditionOf(w.Expect)))
+		}
 		switch op := w.Op.(type) {
 		case *apipb.Write_Value:
-			tx.Put(w.Key, op.Value, lifetimeOf(w, t.lease(w.GetLease()))...)
+			tx.Put(w.Key, op.Value, options...)
 		case *apipb.Write_Add:
-			options := lifetimeOf(w, t.lease(w.GetLease()))
-			if b := w.Expect.GetBetween(); b != nil {
-				options = append(options, client.If(client.Between(limitsOf(b))))
-			}
-			t.delegate.AddIn(tx, w.Key, op.Add, options...)
+			tx.Add(w.Key, op.Add, options...)
 		case *apipb.Write_Delete:
-			tx.Delete(w.Key)
+			tx.Delete(w.Key, options...)
 		case *apipb.Write_DeleteRange:
 			r, _ := rangeOf(op.DeleteRange) // already checked
 			if op.DeleteRange.GetAll() {

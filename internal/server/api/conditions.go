@@ -1,68 +1,56 @@
 package api
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/codec/keytext"
-	"github.com/kvd-db/kvd/internal/failureorder"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
 
-// checkExpectations evaluates the conditions as reads of the transaction, which the commit then
-// validates. It leaves bounds to the keys' leaders.
-func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) error {
-	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool {
-		return w.Expect == nil || w.Expect.GetBetween() != nil
-	})
-	pairs, err := readAll(conditional, t.request.GetKeyspace(), readerOf(ctx, tx.In))
-	var first kv.Key // the full key of the failure that takes precedence
-	var failure error
-	for i, p := range pairs {
-		if holds(conditional[i].Expect, p) {
+// checkExpectations passes the conditions to the transaction before any write, because they refer to the
+// state before all of them. The bounds of a write go with it instead, which lets additions commute.
+func (t *transaction) checkExpectations(_ context.Context, whole *client.Tx) error {
+	for _, w := range t.request.Writes {
+		if w.Expect == nil || isBounded(w) {
 			continue
 		}
-		ks, missing := t.keyspace(ctx, t.keyspaceOf(conditional[i].GetKeyspace()))
-		if missing != nil {
-			return missing
-		}
-		if key := ks.FullKey(p.Key); first == nil || failureorder.CompareKeys(key, first) < 0 {
-			first = key
-			failure = unmet(p)
+		tx := whole.In(t.keyspaceOf(w.GetKeyspace()))
+		tx.Check(w.Key, conditionOf(w.Expect))
+		// The API promises that such a condition also counts as a read.
+		if t.request.ReadTimestamp != 0 && w.Expect.GetBetween() == nil {
+			if err := t.delegate.NoteKey(tx, w.Key); err != nil {
+				return err
+			}
 		}
 	}
-	return cmp.Or(failure, err)
+	return nil
 }
 
-// unmet returns the error for a condition that p does not meet.
-func unmet(p client.Pair) *kv.Error {
-	failed := kv.Errorf(kv.Expectation, "key %s does not exist", keytext.Key(p.Key))
-	if p.Version != 0 {
-		failed = kv.Errorf(kv.Expectation, "key %s has version %d", keytext.Key(p.Key), uint64(p.Version))
-		failed.Actual = &kv.Row{Key: p.Key, Value: p.Value, Version: p.Version}
-	}
-	failed.Key = p.Key
-	return failed.WithRemedy("; nothing was written")
-}
+// isBounded reports whether w writes its key, and has bounds.
+func isBounded(w *apipb.Write) bool { return w.Op != nil && w.Expect.GetBetween() != nil }
 
-func holds(e *apipb.Expect, p client.Pair) bool {
+func conditionOf(e *apipb.Expect) client.Expect {
 	switch is := e.Is.(type) {
-	case *apipb.Expect_Exists:
-		return is.Exists == (p.Version != 0)
-	case *apipb.Expect_Version:
-		return is.Version == uint64(p.Version)
+	case *apipb.Expect_Value:
+		return client.ValueIs(is.Value)
+	case *apipb.Expect_Between:
+		return client.Between(limitsOf(is.Between))
 	}
-	return p.Version != 0 && bytes.Equal(e.GetValue(), p.Value)
+	switch {
+	case e.GetVersion() != 0:
+		return client.VersionIs(client.Timestamp(e.GetVersion()))
+	case e.GetExists():
+		return client.Exists()
+	}
+	return client.Absent()
 }
 
 // recheck returns the error for a step that has failed. If a value at the caller's read timestamp may
 // be the cause, an outdated read takes precedence (rule C8).
 func (t *transaction) recheck(ctx context.Context, tx *client.Tx, failure error) error {
-	if kind := kv.KindOf(failure); t.request.ReadTimestamp == 0 || kind != kv.Expectation && kind != kv.Invalid {
+	if t.request.ReadTimestamp == 0 || kv.KindOf(failure) != kv.Invalid {
 		return failure
 	}
 	return cmp.Or(t.delegate.ValidateReads(ctx, tx), failure)

@@ -23,7 +23,6 @@ type delegate interface {
 	NoteKey(tx *client.Tx, key []byte) error
 	NoteRange(*client.Tx, client.Range)
 	ValidateReads(context.Context, *client.Tx) error
-	AddIn(tx *client.Tx, key []byte, delta int64, opts ...client.WriteOption)
 	RenewIn(tx *client.Tx, key []byte, ttl time.Duration)
 	IsCommitToken(string) bool
 	CommitOf(ctx context.Context, token string) (client.Timestamp, error)

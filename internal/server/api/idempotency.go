@@ -213,6 +213,10 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 	// The condition that failed is that of the record itself, so the key was already sealed.
 	case kv.KindOf(failure) == kv.Expectation &&
 		slices.ContainsFunc(r.written, func(s string) bool { return bytes.Equal(kv.AsError(failure).Key, r.key(s)) }):
+		// A condition that has refused the first request is the better answer, if it still fails.
+		if _, err := t.client.Update(ctx, t.checkExpectations); kv.KindOf(err) == kv.Expectation {
+			return 0, err
+		}
 		return 0, kv.Errorf(kv.Aborted, "an earlier request with this idempotency key was refused").
 			WithRemedy("; it was not applied, and that is final: use a new key")
 	}

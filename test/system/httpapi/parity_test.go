@@ -21,12 +21,17 @@ func boundsAndClaims(admin caller) {
 		{"add-if/bounds/own", `{"at_least":null}`},
 		{"add-if/bounds/own", `{"at_least":2,"at_most":1}`},
 		{"commit", `{"writes":[` + bounded + `,` + bounded + `]}`},
-		{"commit", `{"writes":[{"key":"bounds/own","expect":{"between":{"at_least":2}}}]}`},
 		{"commit", `{"writes":[` + bounded + `],"priority":128}`},
 		{"read", `{"for_update":true}`},
 		{"read", `{"for_update":true,"keys":[{"key":"bounds/own"}],"priority":-129}`},
 	} {
 		s.fails("400 invalid", "POST", "shop/"+bad[0], bad[1])
+	}
+	s.fails("412 expectation_failed", "POST", "shop/commit", `{"writes":[{"key":"bounds/own","expect":{"between":{"at_least":2}}}]}`)
+	s.fails("403 denied", "POST", "shop/commit", `{"writes":[{"key":"secret","expect":{"exists":false}},`+bounded+`]}`)
+	s.must("POST", "shop/commit", `{"writes":[{"key":"bounds/shown","expect":{"exists":false}},{"key":"bounds/own","add":0}]}`)
+	for range 2 { // the repetition finds its idempotency key used up, and still names the condition
+		s.fails("412 expectation_failed", "PUT", "shop/keys/bounds/own", "2", "If-None-Match", "*", "Idempotency-Key", "unmet")
 	}
 	s.fails("403 denied", "POST", "shop/add-if/bounds/shown?at_least=0", "")
 	s.fails("403 denied", "POST", "shop/read?for_update", `{"keys":[{"key":"bounds/shown"}]}`)
