@@ -13,9 +13,9 @@ import (
 
 // emptyFlags lists the flags for which the empty string is an ordinary value.
 var emptyFlags = []struct{ commands, flags string }{
-	{"scan, count, export", "from to"}, // the range is open at that end
-	{"list", "after delimiter"},        // the first page; no grouping
-	{"cas", "expect-value"},            // a key can hold the empty value
+	{"scan, count, export", "from to"},         // the range is open at that end
+	{"list", "after delimiter"},                // the first page; no grouping
+	{"cas, del, add, require", "expect-value"}, // a key can hold the empty value
 }
 
 // emptyArguments maps commands to the position of the argument that may be empty.

@@ -21,6 +21,7 @@ var mayBeEmpty = map[string]string{
 	"scan 1": readBound, "count 1": readBound, "export 1": readBound, "list 1": readBound, "watch 1": readBound, "locks 1": readBound,
 	"list --after": readBound, "list --delimiter": "a listing without a delimiter has no groups",
 	"put 2": emptyValue, "cas 2": emptyValue, "cas --expect-value": emptyValue, "elect 2": emptyValue, "join 3": emptyValue,
+	"del --expect-value": emptyValue, "add --expect-value": emptyValue, "require --expect-value": emptyValue,
 	"KVCLI_HISTORY":  "it saves no history, which is the safer choice",
 	"KVCLI_JOB_":     setByKVCLI,
 	"KVD_LOCK_TOKEN": setByKVCLI,
@@ -70,7 +71,7 @@ func TestEmptyFlags(t *testing.T) {
 			if i := slices.Index(line, "--"+f.Name); i >= 0 {
 				line = slices.Delete(line, i, i+2)
 			}
-			if path == "del" && f.Name != "keyspace" && cmd.LocalFlags().Lookup(f.Name) != nil || f.Name == "value-file" {
+			if path == "del" && f.Name != "keyspace" && !slices.Contains(conditionFlags, f.Name) && cmd.LocalFlags().Lookup(f.Name) != nil || f.Name == "value-file" {
 				line = slices.Delete(line, min(2, len(line)-1), min(3, len(line))) // the flag replaces this argument
 			}
 			if path == "explain" { // its own flags precede the inner command

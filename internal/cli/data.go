@@ -148,21 +148,16 @@ func (b *boundFlags) bound() (query.Bound, error) {
 func newCas(c *invocation) *cobra.Command {
 	var flags lifetimeFlags
 	var file valueFile
-	var absent bool
-	var value, version string
 	cmd := &cobra.Command{
-		Use:               "cas KEY (--expect-absent | --expect-value V | --expect-version T) (VALUE | --value-file FILE)",
+		Use:               "cas KEY (--expect-absent | --expect-exists | --expect-value V | --expect-version T) (VALUE | --value-file FILE)",
 		Short:             "Set a key only if it matches an expectation (compare-and-set); exit code 4 if it does not",
 		ValidArgsFunction: c.completeKey,
 	}
-	f := cmd.Flags()
 	flags.add(cmd)
 	file.add(cmd)
-	f.BoolVar(&absent, "expect-absent", false, "write only if the key does not exist")
-	f.StringVar(&value, "expect-value", "", "write only if the key currently has this value")
-	f.StringVar(&version, "expect-version", "", "write only if the key currently has this version")
+	addConditionFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		want, err := c.expectation(f, value, version)
+		want, err := c.requiredCondition(cmd)
 		if err = cmp.Or(err, flags.check(cmd)); err != nil {
 			return err
 		}
@@ -186,32 +181,6 @@ func newCas(c *invocation) *cobra.Command {
 	return cmd
 }
 
-func (c *invocation) expectation(f *pflag.FlagSet, value, version string) (kv.Expect, error) {
-	given := 0
-	for _, name := range []string{"expect-absent", "expect-value", "expect-version"} {
-		if f.Changed(name) {
-			given++
-		}
-	}
-	if given != 1 {
-		return kv.Expect{}, usage("cas takes exactly one of --expect-absent, --expect-value and --expect-version")
-	}
-	switch {
-	case f.Changed("expect-value"):
-		b, err := c.parseValue(value)
-		return kv.Expect{Kind: kv.ExpectValue, Value: b}, err
-	case f.Changed("expect-version"):
-		t, err := parseVersion(c.text(version))
-		if _, why := parseTimestamp(c.text(version)); err == nil && why != nil {
-			err = usage("%s", kv.AsError(why).Message)
-		}
-		return kv.Expect{Kind: kv.ExpectVersion, Version: t}, err
-	case f.Lookup("expect-absent").Value.String() == "false":
-		return kv.Expect{}, usage("--expect-absent=false states no expectation: use --expect-value or --expect-version")
-	}
-	return kv.Expect{Kind: kv.ExpectAbsent}, nil
-}
-
 func newAdd(c *invocation) *cobra.Command {
 	var flags lifetimeFlags
 	cmd := &cobra.Command{
@@ -223,7 +192,7 @@ it counts within a fixed window of time, as a rate limiter does.
 
 In a transaction, add does not read the key, so transactions that only add to it do not conflict. It
 therefore prints no sum, and the commit fails if the stored value is not an integer or is out of bounds.
-An addition with bounds must be the transaction's first write of its key.`,
+An addition with a condition must be the transaction's first write of its key.`,
 		Args:              exactly("KEY", "N"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -260,8 +229,8 @@ An addition with bounds must be the transaction's first write of its key.`,
 		},
 	}
 	flags.add(cmd)
-	cmd.Flags().String("if-at-least", "", "`N` add only if the key holds at least this much before; exit code 4 if not")
-	cmd.Flags().String("if-at-most", "", "`N` add only if the key holds at most this much before; exit code 4 if not")
+	addConditionFlags(cmd)
+	addBoundFlags(cmd)
 	return cmd
 }
 

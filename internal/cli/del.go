@@ -50,6 +50,7 @@ func newDel(c *invocation) *cobra.Command {
 	f.StringVar(&flags.prefix, "prefix", "", "`PREFIX` delete all keys that begin with this prefix")
 	f.BoolVar(&flags.all, "all", false, "delete all keys in the keyspace")
 	f.BoolVar(&flags.dryRun, "dry-run", false, "print how many keys would be deleted, without deleting them")
+	addConditionFlags(cmd)
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		ranged := slices.ContainsFunc([]string{"prefix", "from", "to"}, f.Changed)
 		if flags.all && ranged || (flags.all || ranged) == (len(args) > 0) {
@@ -58,6 +59,11 @@ func newDel(c *invocation) *cobra.Command {
 		return nil
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if want, err := c.condition(cmd); err != nil {
+			return err
+		} else if want.Kind != kv.ExpectNothing {
+			return c.delIf(cmd, args, want)
+		}
 		if len(args) == 0 {
 			return c.delRange(cmd, &flags)
 		}

@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -45,14 +46,7 @@ func (d direct) Delete(ctx context.Context, keys ...[]byte) (client.Commit, erro
 func (d direct) CompareAndSet(
 	ctx context.Context, key []byte, want kv.Expect, value []byte, opts ...client.WriteOption,
 ) (client.Commit, error) {
-	e := client.Absent()
-	switch want.Kind {
-	case kv.ExpectVersion:
-		e = client.VersionIs(want.Version)
-	case kv.ExpectValue:
-		e = client.ValueIs(want.Value)
-	}
-	done, err := d.db.CompareAndSet(ctx, key, e, value, opts...)
+	done, err := d.db.CompareAndSet(ctx, key, opentx.Condition(want), value, opts...)
 	return done, withKey(key, err)
 }
 

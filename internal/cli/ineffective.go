@@ -28,6 +28,7 @@ var ineffective = []struct {
 	{"get, scan, count", "peek", func(l commandLine) bool { return l.c.app.session == nil }, "outside a transaction"},
 	{"get", "output", with("out"), "with --out, which writes only the value"},
 	{"watch, lock", "output", runsProgram, "when a program is run"},
+	{"watch", "batch", func(l commandLine) bool { return !runsProgram(l) }, "without a program to run"},
 	{"lock", "kill-after", func(l commandLine) bool { return !runsProgram(l) }, "without a program to run"},
 	{"elect", "ttl", func(l commandLine) bool { return len(l.args) == 1 }, "without VALUE: this only shows the leader"},
 	{"decommission", "yes", without("lost"), "without --lost"},

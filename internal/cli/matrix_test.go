@@ -36,7 +36,7 @@ var sampleArguments = map[string]string{
 	"user add": "u", "user drop": "u", "user token": "u", "user grant": "u admin", "user revoke": "u admin",
 	"move-leader": "2", "move-replica": "2", "drain": "9", "decommission": "9", "end-hold": "1", "user limit": "u", "keyspace limit": "k",
 	"import": "--from-dir .", "verify": "--from-dir .", "backup": "other", "restore": "saved", "bench compare": "a b",
-	"undo": "a --after -2m --until -1m",
+	"undo": "a --after -2m --until -1m", "require": "a --expect-value 2",
 }
 
 // runScript runs a script, and returns all its output and its exit code.
@@ -83,7 +83,7 @@ func TestNoCommandIgnoresTheKeyspace(t *testing.T) {
 	if err := os.WriteFile("script", []byte("get a"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	said := regexp.MustCompile(`"misspelled"|--keyspace has no effect|cannot run in a transaction`)
+	said := regexp.MustCompile(`"misspelled"|--keyspace has no effect|cannot run in a transaction|needs a transaction`)
 	for path := range commandsOf(modeScript) {
 		line := path + " --keyspace misspelled " + sampleArguments[path]
 		for _, script := range []string{line, "begin\n" + line + "\ncommit"} {
@@ -123,7 +123,7 @@ func TestEveryDataFlagHasAnEffect(t *testing.T) {
 			plain := observe(fmt.Sprintf(form, line))
 			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 				// These permit or select what happens anyway. Only a conflict would reveal --peek or --for-update.
-				if f.Name == "jsonl" || f.Name == "without-leases" || f.Name == "max-stale" || f.Name == "keep-ttl" && path == "add" || (f.Name == "peek" || f.Name == "for-update") && form != "%s" || strings.Contains(plain, "cannot run in a transaction") {
+				if f.Name == "jsonl" || f.Name == "expect-exists" || f.Name == "without-leases" || f.Name == "max-stale" || f.Name == "keep-ttl" && path == "add" || (f.Name == "peek" || f.Name == "for-update") && form != "%s" || strings.Contains(plain, "cannot run in a transaction") {
 					return
 				}
 				script := fmt.Sprintf(form, line+" --"+f.Name+" "+values[f.Name])

@@ -21,9 +21,10 @@ import (
 // are missing, and NEW for a name that was never used.
 var pairForms = map[string][]string{
 	"put": {"KEY 5", "KEY"}, "get": {"KEY"}, "del": {"KEY", ""}, "add": {"KEY 1"}, "history": {"KEY"}, "ttl": {"KEY"}, "renew": {"KEY 1h"},
-	"cas":    {"KEY 5 --expect-value=2", "KEY 5", "KEY --expect-value=2", "KEY"},
-	"undo":   {"KEY --after=OLD --until=NOW", "KEY --until=NOW"},
-	"import": sourceForms, "verify": sourceForms,
+	"cas":     {"KEY 5 --expect-value=2", "KEY 5", "KEY --expect-value=2", "KEY"},
+	"require": {"KEY --expect-value=2", "KEY"},
+	"undo":    {"KEY --after=OLD --until=NOW", "KEY --until=NOW"},
+	"import":  sourceForms, "verify": sourceForms,
 	"backup":  {"NEW", "list saved"},
 	"restore": {"saved", "saved --keyspace=SPACE"},
 	"elect":   {"g v", "g"}, "lock": {"l", "l -- true"},
@@ -134,6 +135,8 @@ func (w *pairWorld) runLine(line string) (code int) {
 	switch command {
 	case "begin":
 		args, script = nil, line+"\nrollback"
+	case "require":
+		args, script = nil, "begin\n"+line+"\ncommit"
 	case "commit", "rollback", "retry":
 		args, script = nil, "begin\nget a\n"+line
 	}

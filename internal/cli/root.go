@@ -90,6 +90,7 @@ func addFrequent(root *cobra.Command, c *invocation) bool {
 	data := constructors{
 		"put": newPut, "get": newGet, "del": newDel, "cas": newCas, "add": newAdd, "scan": newScan,
 		"list": newList, "count": newCount, "history": newHistory, "ttl": newTTL, "renew": newRenew,
+		"require": newRequire,
 	}
 	others := constructors{"begin": newBegin, "commit": newCommit, "version": newVersion}
 	switch name := c.words[0]; {
@@ -102,7 +103,7 @@ func addFrequent(root *cobra.Command, c *invocation) bool {
 }
 
 func addCommands(root *cobra.Command, c *invocation) {
-	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c),
+	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c), newRequire(c),
 		newEdit(c), newAdd(c), newScan(c), newList(c), newCount(c), newHistory(c),
 		newTTL(c), newRenew(c), newWatch(c))
 	addGroup(root, "transactions", "Transactions (begin, commit, rollback and retry need a prompt or script):", newBegin(c), newCommit(c), newRollback(c), newRetry(c),

@@ -16,8 +16,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const beginLong = `begin opens a transaction. Until commit, the commands get, put, del, cas, add, scan and count run in the
-transaction, in any keyspace. All reads see the snapshot of the first read, plus the transaction's own writes.
+const beginLong = `begin opens a transaction. Until commit, the commands get, put, del, cas, add, require, scan and count run
+in the transaction, in any keyspace. All reads see the snapshot of the first read, plus the transaction's own writes.
 Writes are buffered in kvcli and applied atomically at commit. If any data that the transaction read has
 changed, commit writes nothing and fails with exit code 4; retry then runs the commands again.
 

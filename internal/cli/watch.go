@@ -29,6 +29,7 @@ prints the token to resume from.`
 type watchFlags struct {
 	from                    string
 	initial, prev, resolved bool
+	batch                   bool
 	limit                   int
 }
 
@@ -45,6 +46,7 @@ func newWatch(c *invocation) *cobra.Command {
 	f.BoolVar(&w.initial, "initial", false, "print the existing keys before the changes")
 	f.BoolVar(&w.prev, "prev", false, "include the previous value with each change")
 	f.BoolVar(&w.resolved, "resolved", false, "every few seconds, print the version up to which all changes have been reported")
+	f.BoolVar(&w.batch, "batch", false, "run the command once for all transactions that are ready, instead of once for each")
 	f.IntVar(&w.limit, "limit", 0, "`N` stop after this many transactions; 0 means no limit")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if n := cmd.ArgsLenAtDash(); n >= 0 {
@@ -125,7 +127,7 @@ func (c *invocation) watch(
 		l = output.NewList(input, output.JSONLines)
 	}
 	// token is the newest resume token whose events were all printed or handled by the command, and
-	// told counts their transactions. Resuming there may repeat a transaction, but skips none.
+	// told counts the transactions. Resuming there may repeat some, but skips none.
 	token, told := "", 0
 	for e, failed := range events {
 		if failed != nil {
@@ -143,6 +145,12 @@ func (c *invocation) watch(
 		if len(e.Resume) == 0 {
 			continue
 		}
+		if e.Kind != client.Resolved {
+			told++
+		}
+		if w.batch && e.More && told != w.limit {
+			continue
+		}
 		if err = l.Flush(); err == nil && len(run) > 0 && input.Len() > 0 {
 			err = c.runWatched(ctx, run, input, string(e.Resume))
 		}
@@ -150,9 +158,6 @@ func (c *invocation) watch(
 			break
 		}
 		token = string(e.Resume)
-		if e.Kind != client.Resolved {
-			told++
-		}
 		if w.limit > 0 && told == w.limit {
 			return c.listed(l)
 		}

@@ -31,10 +31,16 @@ func TestWatchPrints(t *testing.T) {
 	if code != 0 || strings.Count(out, "\n") != 4 || strings.Count(out, `"resume":"w1.`) != 4 {
 		t.Errorf("exit code %d, %q, %q", code, talk, out)
 	}
+	for _, limit := range []string{"4", "3"} { // one run gets all, but not more than the limit
+		out, talk, code = a.run("watch", "--from", from, "--batch", "--limit", limit, "--", "wc", "-l")
+		if code != 0 || strings.TrimSpace(out) != limit {
+			t.Errorf("a batch of %s: exit code %d, %q, %q", limit, code, talk, out)
+		}
+	}
 	if _, talk, code = a.run("watch", "--from", from, "--", "false"); code != exitError || !strings.Contains(talk, "resume with --from w1.") {
 		t.Errorf("exit code %d, %q", code, talk)
 	}
-	for _, args := range [][]string{{"a", "b"}, {"--limit", "-1"}, {"--from", "yesterday"}, {"a", "--"}} {
+	for _, args := range [][]string{{"a", "b"}, {"--limit", "-1"}, {"--from", "yesterday"}, {"a", "--"}, {"--batch"}} {
 		if _, _, code := a.run(append([]string{"watch"}, args...)...); code != exitUsage {
 			t.Errorf("watch %q: exit code %d", args, code)
 		}
