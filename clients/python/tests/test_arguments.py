@@ -24,7 +24,7 @@ WRONG = {
     "delta if_version if_at_least if_at_most buckets after at priority lease": [1.5, "x", True],
     "reverse keys_only keep_ttl initial prev discover exist_ok progress": ["no", "false"],
     "ttl": [True],
-    "no_ttl with_expiry": ["no", "false"],
+    "no_ttl with_expiry batch if_exists": ["no", "false"],
     "resume retry_token idempotency_key commit_token scheme token target": [b"secret"],
 }
 

@@ -177,3 +177,64 @@ def test_handles(execute: Runner) -> None:
         assert await result(read) == "closed"
 
     execute(program)
+
+
+def test_conditions_in_a_transaction(execute: Runner) -> None:
+    async def program(db: Any) -> None:
+        def sign_up(tx: Any, user: str, tenant: str) -> None:
+            tx.check(tenant, if_exists=True, if_at_least=1)
+            tx.put("email/ann", user, expect=None)
+            tx.put("email/ann", user + "!")  # the condition outlasts the write that had it
+            tx.put(user, "ann")
+
+        with pytest.raises(kvd.ExpectationError) as unmet:
+            await db.transact(sign_up, "user/1", "in/none")
+        assert unmet.value.key == b"in/none"
+        await db.transact(sign_up, "user/2", "in/a")
+        with pytest.raises(kvd.ExpectationError) as unmet:
+            await db.transact(sign_up, "user/3", "in/a")
+        assert unmet.value.key == b"email/ann"
+        assert [pair.key async for pair in db.scan("user/")] == [b"user/2"]
+
+        with pytest.raises(kvd.ExpectationError):
+            await db.transact(lambda tx: tx.delete("in/b", if_value="2"))
+        with pytest.raises(kvd.ExpectationError):
+            await db.transact(lambda tx: tx.add("in/b", if_exists=False))
+        with pytest.raises(kvd.ExpectationError):
+            await db.transact(lambda tx: tx.check("in/b", expect=None))
+        await db.transact(lambda tx: tx.delete("in/b", if_value="1"))
+        with pytest.raises(kvd.ExpectationError):
+            await db.put("in/b", "", if_exists=True)
+
+        tx = await db.begin()
+        tx.delete_range("in/")
+        with pytest.raises(kvd.InvalidError, match="already written"):
+            tx.check("in/a", if_exists=True)
+        with pytest.raises(kvd.InvalidError, match="needs a condition"):
+            tx.check("other")
+
+    execute(program)
+
+
+def test_consumer_commits_once_per_batch(execute: Runner) -> None:
+    """The consumer of docs/build/watches.md catches up on 1,000 transactions."""
+
+    def save(tx: Any, orders: int, old: str | None, new: str) -> None:
+        tx.put("stats/token", new, expect=old)
+        tx.add("stats/orders", orders)
+
+    async def program(db: Any) -> None:
+        before = await db.put("start", "")
+        for i in range(1000):
+            await db.put(f"order/{i}", "")
+        token, counts = None, list[int]()
+        async with db.watch("order/", after=before, batch=True) as watch:
+            while sum(counts) < 1000:
+                changes = await anext(watch)
+                await db.transact(save, len(changes.events), token, changes.resume_token)
+                token = changes.resume_token
+                counts.append(len(changes.events))
+        print(f"{len(counts)} commits")
+        assert (await db.get("stats/orders"), len(counts) <= 6) == (b"1000", True)
+
+    execute(program)

@@ -118,7 +118,7 @@ _KINDS = {
     **dict.fromkeys(["timeout", "wait", "retention"], DURATION),
     "ttl": replace(DURATION, accepts=lambda v: v is not True and DURATION.accepts(v)),
     **dict.fromkeys(["reverse", "keys_only", "keep_ttl", "initial", "prev"], FLAG),
-    **dict.fromkeys(["discover", "exist_ok", "progress", "no_ttl", "with_expiry"], FLAG),
+    **dict.fromkeys(["discover", "exist_ok", "progress", "no_ttl", "with_expiry", "batch"], FLAG),
     **dict.fromkeys(["scheme", "retry_token", "idempotency_key", "commit_token"], TEXT),
     "after": Kind(
         "an int or a Snapshot",
@@ -135,6 +135,7 @@ _KINDS = {
     "delimiter": DELIMITER,
     "expect": DATA.or_none(),
     "function": FUNCTION,
+    "if_exists": replace(FLAG, accepts=lambda v: isinstance(v, bool)),  # a blank is no "False"
     "keys": KEYS,
     "lease": Kind("a Lease or its ID", _is_lease, InvalidTypeError),
     "limit": Kind("an int", lambda v: hasattr(v, "__index__"), ValueTypeError),

@@ -24,10 +24,9 @@ from ._replay import Argument, check_retry, unreplayed
 from ._request import Request, path
 from ._runtime import Runtime
 from ._target import target_of
-from ._transaction import Transaction, bounds, lifetime
+from ._transaction import Transaction, bounds, condition, lifetime
 from ._transport import Transport, backoff, now
 from ._types import (
-    ABSENT,
     Changes,
     Data,
     Duration,
@@ -208,6 +207,7 @@ class Client(Reader):
         key: Data,
         value: Data,
         *,
+        if_exists: bool | EllipsisType = ...,
         if_version: int | EllipsisType = ...,
         if_value: Data | EllipsisType = ...,
         expect: Data | EllipsisType | None = ...,
@@ -220,6 +220,7 @@ class Client(Reader):
         Except for expect, an option that is None is refused. To leave one out, you may pass `...`.
 
         Args:
+            if_exists: Raise ExpectationError unless the key exists, or for False, is missing.
             if_version: Raise ExpectationError unless the key has this version, or is ABSENT.
             if_value: Raise ExpectationError unless the key has this value.
             expect: Raise ExpectationError unless get would return this, so None means absent.
@@ -229,23 +230,25 @@ class Client(Reader):
         """
         transport = self._transport  # before the lease is checked
         write = {"value": to_bytes(value)} | lifetime(ttl, lease, keep_ttl)
-        return self._write_one(transport, key, write, _condition(if_version, if_value, expect))
+        want = condition(if_exists, if_version, if_value, expect)
+        return self._write_one(transport, key, write, want)
 
     @checked()
     def delete(
         self,
         key: Data,
         *,
+        if_exists: bool | EllipsisType = ...,
         if_version: int | EllipsisType = ...,
         if_value: Data | EllipsisType = ...,
         expect: Data | EllipsisType | None = ...,
     ) -> int:
         """Delete a key if it exists, and return the commit timestamp. The options are as in put."""
-        condition = _condition(if_version, if_value, expect)
-        return self._write_one(self._transport, key, {"delete": True}, condition)
+        want = condition(if_exists, if_version, if_value, expect)
+        return self._write_one(self._transport, key, {"delete": True}, want)
 
-    def _write_one(self, via: Transport, key: Data, write: Json, condition: Json | None) -> int:
-        write |= {"key": to_bytes(key), "expect": condition}
+    def _write_one(self, via: Transport, key: Data, write: Json, want: Json | None) -> int:
+        write |= {"key": to_bytes(key), "expect": want}
         response = via.write(path(self._keyspace, "commit"), {"writes": [write]})
         return int(response["timestamp"])
 
@@ -424,6 +427,7 @@ class Client(Reader):
         initial: bool = False,
         prev: bool = False,
         progress: bool = False,
+        batch: bool = False,
     ) -> Watch[Changes]:
         """Yield every change to a prefix or a range once, as whole transactions in commit order.
 
@@ -438,6 +442,8 @@ class Client(Reader):
             prev: Include the previous value in each event.
             progress: Also yield Changes without events, at the start and about once a second.
                 Save their tokens, because that of the last change becomes too old.
+            batch: Yield all whole transactions that are ready as one Changes, up to about 256 KiB.
+                A consumer that commits once for each Changes then keeps up with many writers.
         """
         if isinstance(after, Snapshot):
             watch = self.watch(
@@ -447,6 +453,7 @@ class Client(Reader):
                 initial=initial,
                 prev=prev,
                 progress=progress,
+                batch=batch,
             )
             try:
                 after.keyspace(self._keyspace)._check_id()
@@ -461,6 +468,7 @@ class Client(Reader):
         if after == 0 or resume == "" or (given and not initial and not any(given.values())):
             raise BlankError("nothing to continue from: pass initial=True to get the existing keys")
         fields = range_fields(keys) | given | {"prev": prev, "initial": initial or None}
+        fields["batch"] = batch or None
         request = Request("POST", path(self._keyspace, "watch"), fields)
         return watch_keys(Stream(self._transport, request), progress)
 
@@ -488,21 +496,3 @@ class Client(Reader):
     def group(self, name: str) -> Group:
         """Return the group with a name. All keyspaces share the names of groups."""
         return Group(self._transport, name)
-
-
-def _condition(
-    version: int | EllipsisType,
-    value: Data | EllipsisType,
-    expect: Data | EllipsisType | None,
-) -> Json | None:
-    """Return the field "expect" of a write. An ellipsis is an argument that was not passed."""
-    if not isinstance(expect, EllipsisType):
-        if version is not ... or value is not ...:
-            raise ValueError("pass only one of expect, if_version and if_value")
-        return {"version": ABSENT} if expect is None else {"value": to_bytes(expect)}
-    condition: Json = {}
-    if version is not ...:
-        condition["version"] = version
-    if not isinstance(value, EllipsisType):
-        condition["value"] = to_bytes(value)
-    return condition or None

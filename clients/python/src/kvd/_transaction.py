@@ -20,6 +20,7 @@ from ._rows import Rows
 from ._sorted import KeySet, RangeSet
 from ._transport import Transport
 from ._types import (
+    ABSENT,
     Data,
     Duration,
     Json,
@@ -39,6 +40,7 @@ class _Footprint:
 
     keys: set[bytes] = field(default_factory=set)
     ranges: list[Range] = field(default_factory=list)
+    checks: list[Json] = field(default_factory=list)  # conditions, apart from their writes
     bounded: list[Json] = field(default_factory=list)  # sent first, even if they are overwritten
     cleared: RangeSet = field(default_factory=RangeSet)  # deleted before any other writes
     clears: int = 0  # how many ranges were added to cleared
@@ -243,17 +245,61 @@ class Transaction:
         return sum(1 for _ in self.scan(keys, keys_only=True))
 
     @checked()
+    def check(
+        self,
+        key: Data,
+        *,
+        if_exists: bool | EllipsisType = ...,
+        if_version: int | EllipsisType = ...,
+        if_value: Data | EllipsisType = ...,
+        expect: Data | EllipsisType | None = ...,
+        if_at_least: int | EllipsisType = ...,
+        if_at_most: int | EllipsisType = ...,
+    ) -> None:
+        """Make the commit raise ExpectationError unless a key meets a condition of put or add.
+
+        The check takes no request of its own. It refers to the key before the transaction, so it
+        must precede the transaction's writes of that key. If the transaction reads anything, a
+        condition other than bounds also counts as a read.
+        """
+        want = condition(if_exists, if_version, if_value, expect)
+        between = bounds(if_at_least, if_at_most)
+        if not want and not between:
+            raise BlankError("check needs a condition, such as if_exists=True")
+        self._check(key, want)
+        self._check(key, {"between": between} if between else None)
+
+    def _check(self, key: Data, want: Json | None) -> None:
+        if want:
+            self._own.checks.append({"key": self._unwritten(key), "expect": want})
+
+    def _unwritten(self, key: Data) -> bytes:
+        """Return a key that may still get a condition."""
+        own, key = self._own, to_bytes(key)
+        if key in own.writes or own.is_cleared(key):
+            raise InvalidError(
+                f"key {key!r} is already written, so a condition or bounds cannot apply: read it"
+            )
+        return key
+
+    @checked()
     def put(
         self,
         key: Data,
         value: Data,
         *,
+        if_exists: bool | EllipsisType = ...,
+        if_version: int | EllipsisType = ...,
+        if_value: Data | EllipsisType = ...,
+        expect: Data | EllipsisType | None = ...,
         ttl: Duration | EllipsisType = ...,
         lease: AnyLease | int | EllipsisType = ...,
         keep_ttl: bool = False,
     ) -> None:
-        """Set a key. The options are those of Client.put."""
-        self._write(key, {"value": to_bytes(value)} | lifetime(ttl, lease, keep_ttl))
+        """Set a key. The options are those of Client.put, and a condition works as in check."""
+        write = {"value": to_bytes(value)} | lifetime(ttl, lease, keep_ttl)
+        self._check(key, condition(if_exists, if_version, if_value, expect))
+        self._write(key, write)
 
     @checked()
     def add(
@@ -261,7 +307,12 @@ class Transaction:
         key: Data,
         delta: int = 1,
         *,
+        if_exists: bool | EllipsisType = ...,
+        if_version: int | EllipsisType = ...,
+        if_value: Data | EllipsisType = ...,
+        expect: Data | EllipsisType | None = ...,
         ttl: Duration | EllipsisType = ...,
+        lease: AnyLease | int | EllipsisType = ...,
         keep_ttl: bool = False,
         no_ttl: bool = False,
         if_at_least: int | EllipsisType = ...,
@@ -269,24 +320,27 @@ class Transaction:
     ) -> None:
         """Add to the decimal integer in a key without reading it, and so without a conflict.
 
-        The commit checks the bounds, as in Client.add. Only a key's first write may have them.
+        The options are those of Client.add and Client.put, and a condition works as in check.
         """
-        own, key = self._own, to_bytes(key)
-        write = (
-            {"key": key, "add": delta} | lifetime(ttl, ..., keep_ttl) | {"no_ttl": no_ttl or None}
-        )
+        write = {"add": delta} | lifetime(ttl, lease, keep_ttl) | {"no_ttl": no_ttl or None}
+        self._check(key, condition(if_exists, if_version, if_value, expect))
         if between := bounds(if_at_least, if_at_most):
-            if key in own.writes or own.is_cleared(key):
-                raise InvalidError(
-                    f"key {key!r} is already written, so bounds cannot apply: read it"
-                )
-            write["expect"] = {"between": between}
-            own.bounded.append(write)
+            write |= {"key": self._unwritten(key), "expect": {"between": between}}
+            self._own.bounded.append(write)
         self._write(key, write)
 
     @checked()
-    def delete(self, key: Data) -> None:
-        """Delete a key, if it exists."""
+    def delete(
+        self,
+        key: Data,
+        *,
+        if_exists: bool | EllipsisType = ...,
+        if_version: int | EllipsisType = ...,
+        if_value: Data | EllipsisType = ...,
+        expect: Data | EllipsisType | None = ...,
+    ) -> None:
+        """Delete a key, if it exists. A condition works as in check."""
+        self._check(key, condition(if_exists, if_version, if_value, expect))
         self._write(key, {"delete": True})
 
     def _write(self, key: Data, write: Json) -> None:
@@ -324,7 +378,7 @@ class Transaction:
         """Apply the writes exactly once, and return the commit timestamp.
 
         Client.transact calls this, and retries after a ConflictError. A transaction without writes
-        sends nothing, and returns the timestamp of its reads or 0.
+        or checks sends nothing, and returns the timestamp of its reads or 0.
         """
         self._check_open()
         state = self._state
@@ -336,7 +390,7 @@ class Transaction:
             place: Json = {"keyspace": name}
             reads += (place | {"key": key} for key in own.keys)
             ranges += (place | range_fields(keys) for keys in own.ranges if not keys.empty)
-            writes += (place | write for write in own.bounded)
+            writes += (place | write for write in own.checks + own.bounded)
             writes += ({"delete_range": place | _deletion(keys)} for keys in own.cleared)
             writes += (place | w for same in own.writes.values() for w in same if "expect" not in w)
         if not writes and not state.fences:
@@ -358,6 +412,23 @@ def _deletion(keys: Range) -> Json:
     if not keys.start and keys.end is None:
         return {"all": True}
     return {"start": keys.start or None, "end": keys.end}
+
+
+def condition(
+    exists: bool | EllipsisType,
+    version: int | EllipsisType,
+    value: Data | EllipsisType,
+    expect: Data | EllipsisType | None,
+) -> Json | None:
+    """Return the field "expect" of a write. An ellipsis is an argument that was not passed."""
+    given: Json = {"exists": exists, "version": version}
+    given["value"] = value if isinstance(value, EllipsisType) else to_bytes(value)
+    given = {name: wanted for name, wanted in given.items() if wanted is not ...}
+    if isinstance(expect, EllipsisType):
+        return given or None
+    if given:
+        raise ValueError("pass only one of expect, if_exists, if_version and if_value")
+    return {"version": ABSENT} if expect is None else {"value": to_bytes(expect)}
 
 
 def bounds(at_least: int | EllipsisType, at_most: int | EllipsisType) -> Json:

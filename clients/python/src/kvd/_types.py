@@ -64,7 +64,7 @@ class Event(_Event):
 
 
 class Changes(NamedTuple):
-    """The events of one transaction, and the token with which a watch continues after them."""
+    """The events of one transaction or batch, and the token with which a watch continues."""
 
     events: list[Event]
     resume_token: str

@@ -78,6 +78,7 @@ class Transaction(Facade[_transaction.Transaction]):
     get = awaited(_transaction.Transaction.get)
     count = awaited(_transaction.Transaction.count)
     scan = iterated(_transaction.Transaction.scan)
+    check = immediate(_transaction.Transaction.check)
     put = immediate(_transaction.Transaction.put)
     add = immediate(_transaction.Transaction.add)
     delete = immediate(_transaction.Transaction.delete)
@@ -218,12 +219,15 @@ class Client(_Reader[_client.Client]):
         initial: bool = False,
         prev: bool = False,
         progress: bool = False,
+        batch: bool = False,
     ) -> Opening[Watch[Changes]]:
         KEYS.check("keys", keys)
         start = functools.partial(
             self._inner.watch, to_range(keys), resume=resume, after=unwrapped(after)
         )
-        return Opening(lambda: Watch(start(initial=initial, prev=prev, progress=progress)))
+        return Opening(
+            lambda: Watch(start(initial=initial, prev=prev, progress=progress, batch=batch))
+        )
 
     def lease(self, ttl: Duration = TTL_DEFAULT) -> Opening[Lease]:
         return Opening(lambda: Lease(self._inner.lease(ttl)))
