@@ -10,7 +10,7 @@ import (
 func (p *program) write() {
 	via, s := p.via(everyInterface...), pick(p, p.spaces[:]...)
 	c := p.someWrite(via, s, p.someKey(s), false)
-	if p.oneIn(3) && (c.Op == "put" || c.Op == "delete" && via != viaCLI) {
+	if p.oneIn(3) && (c.Op != "add" || native(via)) {
 		if c = p.someCondition(s, c); via == viaCLI {
 			c.TTL, c.Lease, c.Keep = 0, 0, false
 		}

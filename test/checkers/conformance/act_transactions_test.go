@@ -159,8 +159,8 @@ func (p *program) writeIn(t *session, s *space) {
 	switch {
 	case t.via != viaCLI && p.oneIn(8):
 		c = p.someRangeDeletion(s)
-	case c.Op == "put" && (t.via == viaGo || stateless(t.via)) && len(s.writesTo(c.Key, t.writes)) == 0 && p.oneIn(5):
-		c = p.someCondition(s, c)
+	case len(s.writesTo(c.Key, t.writes)) == 0 && p.oneIn(5):
+		c = p.someCondition(s, pick(p, c, c, call{Op: "check", Keyspace: s.name, Key: c.Key}))
 	case s.restricted && p.oneIn(10):
 		c = call{Op: "put", Keyspace: s.name, Key: counters[1], Value: "0"} // the commit will be denied
 	}
@@ -193,7 +193,7 @@ func (p *program) verdicts(t *session) (kinds []string) {
 	var possible []string
 	for _, w := range t.writes {
 		s := p.spaceOf(w)
-		kinds = append(kinds, s.refusals(w, true)...)
+		kinds = append(kinds, s.refusals(w, w.Op != "check")...)
 		claimed := slices.ContainsFunc(s.keys, func(key data) bool { return w.covers(key) && len(s.writesTo(key, p.claimed)) > 0 })
 		if claimed || slices.ContainsFunc(p.sessions[:], func(other *session) bool { return other != nil && other != t && other.mayClaim(s, w) }) {
 			possible = append(possible, "conflict")
@@ -218,8 +218,8 @@ func (p *program) verdicts(t *session) (kinds []string) {
 
 // commit commits a transaction that has writes, and retries it as its interface does.
 func (p *program) commit(t *session) {
-	if !slices.ContainsFunc(t.writes, func(w call) bool { return !w.ranged() }) {
-		// A transaction that only deletes empty ranges is read-only, and commits in the past.
+	if !slices.ContainsFunc(t.writes, func(w call) bool { return !w.ranged() && w.Op != "check" }) {
+		// A transaction that only checks or deletes empty ranges is read-only, and commits in the past.
 		s := p.spaceOf(t.writes[0])
 		p.buffer(t, s, call{Op: "add", Keyspace: s.name, Key: counters[0], Delta: 1})
 	}
@@ -296,7 +296,7 @@ func (p *program) rewriteKey(s *space, key data, keep bool) {
 	t := p.begin(0)
 	for range 2 + p.random.IntN(2) {
 		c := p.someWrite(t.via, s, key, true)
-		c.Keep = c.Keep || keep && (c.Op == "put" || c.Op == "add" && t.via != viaGo && !c.NoTTL)
+		c.Keep = c.Keep || keep && (c.Op == "put" || c.Op == "add" && !c.NoTTL)
 		if c.Keep && s.cell(key, newest, t.writes...).expires() && p.oneIn(2) {
 			c.TTL = 1 // it does not apply, and the key soon vanishes if it does
 		}

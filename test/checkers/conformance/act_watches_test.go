@@ -55,6 +55,29 @@ func (p *program) watch() {
 	}
 }
 
+// watchBatch reads the changes of the past in batches, each of which must end with a transaction.
+func (p *program) watchBatch() {
+	s := pick(p, p.spaces[:]...)
+	w := p.newWatcher(position{space: s, prefix: "a", after: p.someStamp(s)})
+	w.via, w.next.At, w.next.Batch = p.via(libraries...), w.after, true
+	p.put(s, counters[0], 0)
+	for want := s.events(call{Op: "watch", Prefix: w.prefix}, w.after); len(want) > 0; {
+		got, token := p.nextChanges(w, false)
+		slices.SortStableFunc(got, func(a, b row) int { return cmp.Compare(a.Version, b.Version) })
+		w.after, w.token = got[len(got)-1].Version, token
+		n := len(want)
+		if i := slices.IndexFunc(want, func(e row) bool { return e.Version > w.after }); i >= 0 {
+			n = i
+		}
+		p.sameRows(got, want[:n])
+		if want = want[n:]; got[0].Version < w.after {
+			p.cover(w.via, "batch of transactions")
+		}
+		p.positions = append(p.positions, w.position)
+	}
+	p.do(w.via, call{Op: "abandon", Handle: w.handle})
+}
+
 // watchExpiry checks the event of a key that has just expired, through every interface.
 func (p *program) watchExpiry(s *space, key data) {
 	v := s.cell(key, newest)

@@ -41,6 +41,7 @@ type call struct {
 	Take               int // the number of rows after which an iterator stays open; 0 takes all
 	Reverse, KeysOnly  bool
 	Peek, Initial      bool
+	Batch              bool // a watch delivers all transactions that are ready together
 	Expiry             bool // a get or scan also returns expiry times
 
 	Delta     int64
@@ -48,7 +49,7 @@ type call struct {
 	Lease     int64
 	Keep      bool
 	NoTTL     bool
-	If        string // "absent", "version", "value" or "between"
+	If        string // "absent", "exists", "version", "value" or "between"
 	IfVersion uint64
 	IfValue   data
 	Min, Max  int64 // for "between"; the extreme integers stand for no bound

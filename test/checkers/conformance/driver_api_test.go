@@ -100,7 +100,7 @@ func (d *apiDriver) call(ctx context.Context, keys apipb.KeysClient, c call) (r 
 	case "count":
 		a, err := keys.Count(ctx, &apipb.CountRequest{Keyspace: unlessZero(c.Keyspace), Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End), At: c.At})
 		return result{Number: a.GetCount()}, err
-	case "put", "delete", "add", "delete_range":
+	case "put", "delete", "add", "delete_range", "check":
 		if tx == nil {
 			return writeOnce(ctx, d.node(c), c)
 		}
@@ -297,6 +297,7 @@ func catalogAPI(ctx context.Context, node apipb.KeyspacesClient, c call) (r resu
 func writeMessage(c call) *apipb.Write {
 	w := &apipb.Write{Key: []byte(c.Key), Lease: unlessZero(c.Lease), KeepTtl: c.Keep, NoTtl: c.NoTTL, Expect: map[string]*apipb.Expect{
 		"absent":  {Is: &apipb.Expect_Exists{}},
+		"exists":  {Is: &apipb.Expect_Exists{Exists: true}},
 		"version": {Is: &apipb.Expect_Version{Version: c.IfVersion}},
 		"value":   {Is: &apipb.Expect_Value{Value: []byte(c.IfValue)}},
 		"between": {Is: &apipb.Expect_Between{Between: &apipb.Bounds{AtLeast: bound(c.Min), AtMost: bound(c.Max)}}},
@@ -311,7 +312,7 @@ func writeMessage(c call) *apipb.Write {
 		w.Op = &apipb.Write_Delete{Delete: true}
 	case "add":
 		w.Op = &apipb.Write_Add{Add: c.Delta}
-	default:
+	case "delete_range":
 		w.Op = &apipb.Write_DeleteRange{DeleteRange: rangeMessage(c)}
 	}
 	return w
@@ -347,7 +348,7 @@ func writeOnce(ctx context.Context, node connection, c call) (result, error) {
 func watchAPI(ctx context.Context, keys apipb.KeysClient, c call, yield func(row, error) bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	q := &apipb.WatchRequest{Keyspace: unlessZero(c.Keyspace), Prefix: []byte(c.Prefix), Prev: true}
+	q := &apipb.WatchRequest{Keyspace: unlessZero(c.Keyspace), Prefix: []byte(c.Prefix), Prev: true, Batch: c.Batch}
 	switch {
 	case c.Token != "":
 		q.From = &apipb.WatchRequest_ResumeToken{ResumeToken: c.Token}

@@ -56,6 +56,13 @@ var (
 )
 
 func (d *cliDriver) do(c call) (r result) {
+	if c.Op == "put" && c.If != "" && c.Session != 0 { // cas would read the key, and fail at once
+		guard := call{Op: "check", Session: c.Session, Keyspace: c.Keyspace, Key: c.Key, If: c.If, IfVersion: c.IfVersion, IfValue: c.IfValue}
+		if r = d.do(guard); r.Err != ok {
+			return r
+		}
+		c.If = ""
+	}
 	var err error
 	switch c.Op {
 	case "watch":
@@ -212,12 +219,15 @@ func commandLine(c call) (words []string) {
 		add(true, "del")
 		add(c.Prefix != "", "--prefix", c.Prefix)
 		add(c.Prefix+c.Start+c.End == "", "--all")
-	case "put", "add":
+	case "put", "add", "delete", "check":
 		add(c.Op == "add", "add", c.Key, c.Delta)
+		add(c.Op == "delete", "del", c.Key)
+		add(c.Op == "check", "require", c.Key)
 		add(c.Op == "put" && c.If == "", "put", c.Key, c.Value)
+		add(c.Op == "put" && c.If != "", "cas", c.Key, c.Value)
 		add(c.If == "between" && bound(c.Min) != nil, "--if-at-least", c.Min)
 		add(c.If == "between" && bound(c.Max) != nil, "--if-at-most", c.Max)
-		add(c.Op == "put" && c.If != "", "cas", c.Key, c.Value, "--expect-"+c.If)
+		add(c.If != "" && c.If != "between", "--expect-"+c.If)
 		add(c.If == "version", c.IfVersion)
 		add(c.If == "value", c.IfValue)
 		add(c.TTL != 0, "--ttl", c.duration())
@@ -236,7 +246,7 @@ func commandLine(c call) (words []string) {
 		return []string{"begin", "ro"}
 	default:
 		add(true, map[string][]any{
-			"delete": {"del", c.Key}, "history": {"history", c.Key}, "ttl": {"ttl", c.Key}, "renew": {"renew", c.Key, c.duration()},
+			"history": {"history", c.Key}, "ttl": {"ttl", c.Key}, "renew": {"renew", c.Key, c.duration()},
 			"commit": {"commit"}, "retry": {"retry"}, "end": {"rollback"}, "outcome": {"outcome", c.Token},
 			"grant": {"lease", "grant", c.duration()}, "revoke": {"lease", "revoke", lease}, "keyspaces": {"keyspace", "list"},
 		}[c.Op]...)

@@ -172,6 +172,8 @@ func (h *httpConnection) send(ctx context.Context, name string, m any) (*http.Re
 	if fields["expect"] != nil {
 		if delete(fields, "expect"); c.If == "absent" {
 			header.Set("If-None-Match", "*")
+		} else if c.If == "exists" {
+			header.Set("If-Match", "*")
 		} else {
 			header.Set("If-Match", fmt.Sprintf(`"%d"`, c.IfVersion))
 		}

@@ -146,6 +146,8 @@ func (d *goDriver) call(ctx context.Context, db *client.Client, c call) (r resul
 	switch c.Op {
 	case "get", "scan", "count", "list", "history":
 		return d.read(ctx, db, c)
+	case "check":
+		d.txs[c.Session].In(c.Keyspace).Check(d.lend(c.Key), d.condition(c))
 	case "put", "delete", "add", "delete_range":
 		return d.write(ctx, db, c)
 	case "renew":
@@ -335,6 +337,13 @@ func (d *goDriver) get(ctx context.Context, db *client.Client, in client.Reader,
 	return r, err
 }
 
+func (d *goDriver) condition(c call) client.Expect {
+	return map[string]client.Expect{
+		"absent": client.Absent(), "exists": client.Exists(), "version": client.VersionIs(client.Timestamp(c.IfVersion)),
+		"value": client.ValueIs(d.lend(c.IfValue)), "between": client.Between(c.Min, c.Max),
+	}[c.If]
+}
+
 func (d *goDriver) writeOptions(ctx context.Context, c call) (options []client.WriteOption, _ error) {
 	if c.TTL != 0 {
 		options = append(options, client.WithTTL(c.duration()))
@@ -346,10 +355,7 @@ func (d *goDriver) writeOptions(ctx context.Context, c call) (options []client.W
 		options = append(options, client.NoTTL())
 	}
 	if c.If != "" {
-		options = append(options, client.If(map[string]client.Expect{
-			"absent": client.Absent(), "version": client.VersionIs(client.Timestamp(c.IfVersion)), "value": client.ValueIs(d.lend(c.IfValue)),
-			"between": client.Between(c.Min, c.Max),
-		}[c.If]))
+		options = append(options, client.If(d.condition(c)))
 	}
 	if d.granted != nil && c.Lease == int64(d.granted.ID()) && c.spelled(4) {
 		options = append(options, client.WithLease(d.granted))
@@ -375,12 +381,12 @@ func (d *goDriver) write(ctx context.Context, db *client.Client, c call) (r resu
 		case "put":
 			tx.Put(key, value, options...)
 		case "delete":
-			tx.Delete(key)
+			tx.Delete(key, options...)
 		case "add":
-			if c.If == "" {
-				tx.Add(key, c.Delta)
+			if c.If != "" && len(options) == 1 && c.spelled(0) {
+				tx.AddIf(key, d.condition(c), c.Delta)
 			} else {
-				tx.AddIf(key, client.Between(c.Min, c.Max), c.Delta)
+				tx.Add(key, c.Delta, options...)
 			}
 		default:
 			tx.DeleteRange(d.rangeOf(c))
@@ -421,6 +427,9 @@ func (d *goDriver) watch(ctx context.Context, db *client.Client, c call) (result
 	return iterate(d, c, db.Watch(ctx, d.rangeOf(c), options...), func(e client.Event) row {
 		r := d.row(e.Pair)
 		r.Expired = e.Expired
+		if c.Batch && e.More {
+			e.Resume = nil
+		}
 		if r.Deleted, r.Token = e.Kind == client.Delete, string(e.Resume); e.Prev != nil {
 			r.HasPrev, r.Prev = true, d.row(*e.Prev).Value
 		}

@@ -94,14 +94,14 @@ func (p *program) someWrite(via string, s *space, key data, inTransaction bool) 
 	if c.Op == "put" {
 		c.Value = p.someValue(key)
 	}
-	if c.Op == "delete" || c.Op == "add" && inTransaction && via == viaGo || p.oneIn(4) {
+	if c.Op == "delete" || p.oneIn(4) {
 		return c
 	}
 	if c.NoTTL = c.Op == "add" && p.oneIn(4); c.NoTTL {
 		return c
 	}
 	c.TTL, c.Keep = pick[int64](p, 0, 0, hour, 5*hour, 48*hour), !p.oneIn(3)
-	if len(p.leases) > 0 && p.oneIn(3) && (c.Op == "put" || native(via) || stateless(via) && inTransaction) {
+	if len(p.leases) > 0 && p.oneIn(3) && (c.Op == "put" || native(via) || inTransaction) {
 		if l := pick(p, p.leases...); !l.revoked || !inTransaction {
 			c.Lease = l.id
 		}
@@ -112,7 +112,7 @@ func (p *program) someWrite(via string, s *space, key data, inTransaction bool) 
 // someCondition gives a write a condition on the current version of its key, or on an earlier one.
 func (p *program) someCondition(s *space, c call) call {
 	v := s.cell(c.Key, pick(p, newest, newest, p.someStamp(s)))
-	switch c.If = pick(p, "absent", "version", "value"); c.If {
+	switch c.If = pick(p, "absent", "exists", "version", "value"); c.If {
 	case "version":
 		c.IfVersion = max(v.version, s.stamps[0])
 	case "value":

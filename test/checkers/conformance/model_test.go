@@ -62,6 +62,8 @@ func (old cell) meets(w call) bool {
 	switch w.If {
 	case "absent":
 		return !old.exists
+	case "exists":
+		return old.exists
 	case "version":
 		return old.exists && old.version == w.IfVersion
 	case "value":
@@ -142,7 +144,7 @@ func (s *space) cell(key data, at uint64, writes ...call) (found cell) {
 }
 
 func (s *space) writesTo(key data, writes []call) []call {
-	return slices.DeleteFunc(slices.Clone(writes), func(w call) bool { return w.Keyspace != s.name || !w.covers(key) })
+	return slices.DeleteFunc(slices.Clone(writes), func(w call) bool { return w.Op == "check" || w.Keyspace != s.name || !w.covers(key) })
 }
 
 // store adds a committed version.

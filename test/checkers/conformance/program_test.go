@@ -65,6 +65,8 @@ var actions = []struct {
 	{8, (*program).addWithin},
 	{8, (*program).addToExpiring},
 	{5, (*program).claim},
+	{24, (*program).guard},
+	{3, (*program).watchBatch},
 	{3, (*program).catalog},
 	{2, (*program).progress},
 }
@@ -80,6 +82,8 @@ var required = []struct {
 		"maximal key, repeated write, lost response, lost lock, foreign resume token"},
 	{everyInterface, "within bounds, out of bounds, bounds in a transaction, for update, progress token, create_keyspace, keyspaces"},
 	{everyInterface, "addition that keeps the TTL, addition without TTL, get with expiry, scan with expiry, expiry event"},
+	{everyInterface, "conditional check, conditional put, conditional delete, conditional add, condition exists, met condition, unmet condition"},
+	{libraries, "batch of transactions"},
 	{libraries, "fence, abandon, scan open at commit"},
 	{[]string{viaGo, viaPython, viaAsyncio, viaCLI}, "forced retry"},
 	{[]string{viaGo}, "delete_in_batches, timestamp, conflict of a listing, commit of a listing"},

@@ -56,12 +56,13 @@ func someRace(random *rand.Rand) race {
 		w := call{Op: "add", Key: key, Delta: 1}
 		switch {
 		case conditions && random.IntN(2) == 0:
-			w = call{Op: "put", Key: key, Value: "2", If: "absent"}
+			w = []call{{Op: "put", Key: key, Value: "2", If: "absent"}, {Op: "check", Key: key, If: "absent"}}[random.IntN(2)]
 		case !conditions && random.IntN(2) == 0:
 			w.If, w.Min, w.Max = "between", 0, 5
 		}
 		r.writes = append(r.writes, w)
 	}
+	r.writes = append(r.writes, call{Op: "put", Key: "kk", Value: "0"}) // the others may all be checks
 	return r
 }
 
@@ -87,19 +88,12 @@ var knownRaces = []race{
 	},
 }
 
-// runsIn reports whether an interface has the race's kinds of write in its transactions.
-func (r race) runsIn(via string) bool {
-	return !slices.ContainsFunc(r.writes, func(w call) bool {
-		return w.If == "absent" && (python(via) || via == viaCLI)
-	})
-}
-
 // verdict returns the commit's kind of error, and the key that a failed write names.
 func (r race) verdict(via string) (kind string, key data) {
 	for changed := range r.meanwhile {
 		conditional := func(w call) bool { return w.Key == changed && w.If == "absent" }
-		if r.read.covers(changed) || stateless(via) && slices.ContainsFunc(r.writes, conditional) {
-			return "conflict", "" // in the bare protocols, a condition counts as a read
+		if r.read.covers(changed) || !native(via) && slices.ContainsFunc(r.writes, conditional) {
+			return "conflict", "" // over HTTP and gRPC, a condition counts as a read
 		}
 	}
 	for _, class := range []string{"absent", "between", "add"} {
@@ -144,7 +138,7 @@ func TestRefusals(t *testing.T) {
 	verdicts := map[string]int{}
 	for _, r := range races {
 		for _, via := range everyInterface {
-			if p.drivers[via] != nil && r.runsIn(via) {
+			if p.drivers[via] != nil {
 				kind, _ := r.verdict(via)
 				verdicts[kind]++
 				p.raceInAllLayouts(r, via)

@@ -266,6 +266,7 @@ class Driver:
             initial=c.Initial,
             prev=True,
             progress=True,
+            batch=c.Batch,
         )
 
         def rows() -> Iterator[Json]:
@@ -289,9 +290,14 @@ class Driver:
         if c.If == "between":
             bounds = {"if_at_least": c.Min, "if_at_most": c.Max}
             options |= {name: n for name, n in bounds.items() if abs(n) < 2**63 - 1}
+        elif c.If == "exists" or (c.If == "absent" and c.Spelling & 1):
+            options["if_exists"] = c.If == "exists"
         elif c.If:
             options |= {"if_value": c.IfValue} if c.If == "value" else {"if_version": c.IfVersion}
         return options
+
+    def do_check(self, c: Call) -> None:
+        self.target(c).check(c.Key, **self.options(c))
 
     def do_put(self, c: Call) -> Json:
         return {"Stamp": self.target(c).put(c.Key, c.Value, **self.options(c))}
