@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -165,6 +166,32 @@ func checkCount(t *testing.T, c *client.Client) {
 		t.Error("a run with an outdated token saved its count")
 	}
 	awaitValue(t, c, "stats/orders", "6")
+	checkCatchingUp(t, c)
+}
+
+// checkCatchingUp lets the consumer find 1,000 more transactions, and counts its commits.
+func checkCatchingUp(t *testing.T, c *client.Client) {
+	must(t, c.Do(t.Context(), func(b *client.Batch) {
+		for i := range 1000 {
+			b.Put(fmt.Appendf(nil, "order/%d", i), nil)
+		}
+	}))
+	ctx, stop := context.WithCancel(t.Context())
+	var consumer sync.WaitGroup
+	defer consumer.Wait()
+	defer stop()
+	consumer.Go(func() { t.Log("countOrders:", countOrders(ctx, c)) })
+	awaitValue(t, c, "stats/orders", "1006")
+	sums := map[string]bool{} // the tokens of Resolved events are saved with an unchanged sum
+	for v, err := range c.History(ctx, []byte("stats/orders")) {
+		must(t, err)
+		sums[string(v.Value)] = true
+	}
+	commits := len(sums) - len([]string{"2", "4", "6"})
+	t.Logf("1,000 events took %d commits", commits)
+	if commits > 6 {
+		t.Error("the consumer commits too often")
+	}
 }
 
 func checkLease(t *testing.T, c *client.Client) {

@@ -3,7 +3,6 @@ package docs
 // This file holds the Go code of the guides. TestGuidesShowTestedCode keeps the two equal.
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -64,8 +63,8 @@ func countOrders(ctx context.Context, c *client.Client) error {
 		if e.Kind == client.Put {
 			orders++
 		}
-		if e.Resume == nil {
-			continue // the transaction or the initial scan has more events
+		if e.More {
+			continue // the batch has more events
 		}
 		if err := saveCount(ctx, c, orders, token, e.Resume); err != nil {
 			return err
@@ -76,16 +75,13 @@ func countOrders(ctx context.Context, c *client.Client) error {
 }
 
 func saveCount(ctx context.Context, c *client.Client, orders int64, from, to []byte) error {
-	_, err := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
-		saved, err := tx.Get(ctx, []byte("stats/token"))
-		if err != nil && !errors.Is(err, client.ErrNotFound) {
-			return err
-		}
-		if !bytes.Equal(saved.Value, from) {
-			return errors.New("another run has moved the token; start again")
-		}
+	unmoved := client.ValueIs(from)
+	if from == nil {
+		unmoved = client.Absent()
+	}
+	_, err := c.Update(ctx, func(_ context.Context, tx *client.Tx) error {
+		tx.Put([]byte("stats/token"), to, client.If(unmoved)) // ErrCAS if another run has moved it
 		tx.Add([]byte("stats/orders"), orders)
-		tx.Put([]byte("stats/token"), to)
 		return nil
 	})
 	return err
