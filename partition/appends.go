@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"iter"
 	"slices"
 	"time"
 
@@ -12,23 +13,41 @@ import (
 // An append is latched and locked under a placeholder, like any other write. This file orders it with the
 // writers and validated readers of the key that it will create (rules W6 to W11).
 
+// newestKeys yields the keys that a part writes or checks. It uses their newest versions, whatever its
+// read timestamp is, so a check is ordered with appends as a write is.
+func newestKeys(reads []kv.ReadMark, writes []kv.Write) iter.Seq[kv.Key] {
+	return func(yield func(kv.Key) bool) {
+		for i := range writes {
+			if !yield(writes[i].Key) {
+				return
+			}
+		}
+		for _, m := range reads {
+			if m.IsCheck() && !yield(m.Key) {
+				return
+			}
+		}
+	}
+}
+
 // awaitAppends delays a commit or Prepare that writes a key which an earlier append may still create, and
 // reports whether it has taken over the request. The request has waited for the appends up to awaited.
 //
 // Appends that arrive later commit above the observed timestamp, so they cannot create such a key (rule W9).
 func (l *leader) awaitAppends(id RequestID, req *kv.Request, awaited kv.Timestamp) bool {
+	var reads []kv.ReadMark
 	var writes []kv.Write
 	switch {
 	case req.Commit != nil:
-		writes = req.Commit.Writes
+		reads, writes = req.Commit.Reads, req.Commit.Writes
 	case req.Prepare != nil:
-		writes = req.Prepare.Writes
+		reads, writes = req.Prepare.Reads, req.Prepare.Writes
 	}
 	var tails kv.Tails
 	var newest kv.Timestamp
-	for i := range writes {
-		if t := writes[i].Key.Stamp(); t > awaited && t <= l.sink.Observed() {
-			tails.AddKey(writes[i].Key, 0)
+	for key := range newestKeys(reads, writes) {
+		if t := key.Stamp(); t > awaited && t <= l.sink.Observed() {
+			tails.AddKey(key, 0)
 			newest = max(newest, t)
 		}
 	}
@@ -61,7 +80,11 @@ func (s *services) declare(x *intent) *kv.Error {
 		d.writeTails.AddKey(key, d.observed)
 	}
 	for _, m := range q.Reads {
-		d.readTails.AddKey(m.Key, q.Start)
+		if m.IsCheck() {
+			d.writeTails.AddKey(m.Key, d.observed)
+		} else {
+			d.readTails.AddKey(m.Key, q.Start)
+		}
 	}
 	for _, span := range q.Spans {
 		d.readTails.AddSpan(span, q.Start)
@@ -104,11 +127,17 @@ func (d *declared) withTails(merged []kv.Span) []kv.Span {
 // whose timestamp was in the future when the intent was declared. The client then sends the commit again,
 // and awaitAppends delays that one.
 func (in *intents) meetsAppend(x *intent) bool {
-	return x.declared.writeTails != nil && slices.ContainsFunc(x.req.Writes, func(w kv.Write) bool {
+	if x.declared.writeTails == nil {
+		return false
+	}
+	for key := range newestKeys(x.req.Reads, x.req.Writes) {
 		var tail kv.Tails
-		tail.AddKey(w.Key, x.declared.observed)
-		return tail != nil && in.table.NewerIn(tail[0].Span, tail[0].Upto-1) != nil
-	})
+		tail.AddKey(key, x.declared.observed)
+		if tail != nil && in.table.NewerIn(tail[0].Span, tail[0].Upto-1) != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // tailsTouch reports whether a part may latch a tail in the span.

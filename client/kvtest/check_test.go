@@ -168,3 +168,24 @@ func TestCheckOfAnExpiredKeyFails(t *testing.T) {
 		return errors.Is(errorOf(commitSteps(t, c, guarded)), client.ErrCAS)
 	})
 }
+
+// An appended key exists for a check as soon as its commit has returned, and further appends are no conflict.
+func TestCheckOfAnAppendedKey(t *testing.T) {
+	c := splitKeyspace(t, kvtest.NewServer(t).Client())
+	var workers sync.WaitGroup
+	for range 4 {
+		workers.Go(func() {
+			for range 10 {
+				done, err := commitSteps(t, c, func(tx *client.Tx) { tx.Add([]byte("a"), 1); tx.Append([]byte("outbox/"), nil) })
+				if err == nil {
+					key := done.Appended()[0]
+					done, err = commitSteps(t, c, func(tx *client.Tx) { tx.Check(key, client.Exists()); tx.Append([]byte("sent/"), key) })
+				}
+				if err != nil || done.Stats.Attempts != 1 {
+					t.Errorf("%d attempts: %v", done.Stats.Attempts, err)
+				}
+			}
+		})
+	}
+	workers.Wait()
+}
