@@ -17,6 +17,7 @@ import (
 // A reader that continues after the last key that it saw never misses an append, provided that nothing
 // else writes new keys under the prefix. Appends do not conflict with each other, and need a range keyspace.
 // The key is unknown until the commit, so a scan fails if it reaches an append of its own transaction.
+// A later DeleteRange that covers the whole prefix deletes the key again.
 func (t *Tx) Append(prefix, value []byte, opts ...WriteOption) {
 	s := writeSettingsOf(opts)
 	life, err := s.life(kv.WritePut)

@@ -2,7 +2,9 @@ package kv
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
+	"math"
 	"slices"
 )
 
@@ -53,24 +55,22 @@ func (k Key) IsPlaceholder() bool {
 // IsOutcomeKey reports whether k only stores the outcomes of commits whose anchor is an append.
 func (k Key) IsOutcomeKey() bool { return bytes.HasSuffix(k, []byte(tailMark)) }
 
-// TailPrefix returns the prefix in whose tail k lies, and false if there is none.
+// TailPrefix returns the prefix in whose tail k lies, or k and false if there is none.
 func (k Key) TailPrefix() (Key, bool) {
 	prefix, _, found := bytes.Cut(k, []byte(tailMark))
 	return slices.Clip(prefix), found
 }
 
-// Named returns the key by which a write of k is shown to people. For an append, that is the prefix.
+// Named returns the key by which k is shown to people. In a tail, that is the prefix.
 func (k Key) Named() Key {
-	if k.IsPlaceholder() {
-		return slices.Clip(k[:len(k)-placeholderBytes])
-	}
-	return k
+	prefix, _ := k.TailPrefix()
+	return prefix
 }
 
 // At returns the key under which a write of k is stored if it commits at c.
 func (k Key) At(c Timestamp) Key {
 	if k.IsPlaceholder() {
-		return AppendedKey(k.Named(), c, binary.BigEndian.Uint32(k[len(k)-4:]))
+		return AppendedKey(k[:len(k)-placeholderBytes], c, binary.BigEndian.Uint32(k[len(k)-4:]))
 	}
 	return k
 }
@@ -85,7 +85,8 @@ func (k Key) OutcomeKey() Key {
 
 // AppendSpan returns the keys that an append with the placeholder k needs, if it commits after t.
 func (k Key) AppendSpan(t Timestamp) Span {
-	return Span{Start: AppendedKey(k.Named(), t+1, 0), End: tailOf(k.Named()).End}
+	prefix := k[:len(k)-placeholderBytes]
+	return Span{Start: AppendedKey(prefix, t+1, 0), End: tailOf(prefix).End}
 }
 
 // Tail identifies the appends that may create a key of some read or write: those of one prefix that commit
@@ -113,48 +114,54 @@ func stampOf(b []byte) Timestamp {
 	return Timestamp(binary.BigEndian.Uint64(t[:]))
 }
 
-// Tails lists the tails of a request's keys and spans, possibly with repetitions. It is nearly always empty.
+// Tails lists the tails of a request's keys and spans. It is nearly always empty.
 type Tails []Tail
 
 // AddKey adds the tail from which k may be appended above the timestamp after.
 func (all *Tails) AddKey(k Key, after Timestamp) {
-	t := k.Stamp()
-	if t <= after {
-		return
+	if t := k.Stamp(); t > after {
+		*all = append(*all, Tail{tailOf(k[:len(k)-stampBytes]), t})
 	}
-	tail := tailOf(k[:len(k)-stampBytes])
-	if n := len(*all); n > 0 && bytes.Equal((*all)[n-1].Span.Start, tail.Start) {
-		(*all)[n-1].Upto = max((*all)[n-1].Upto, t)
-		return
-	}
-	*all = append(*all, Tail{tail, t})
 }
 
+// spanTailsMax limits the tails of one span. A crafted bound could otherwise have thousands.
+const spanTailsMax = 8
+
 // AddSpan is like AddKey for all keys of a span, but omits the tails that lie in the span itself. That
-// leaves the prefixes among whose appended keys the span ends. Those are nested, and one Tail covers them.
+// leaves the prefixes among whose appended keys the span ends.
 func (all *Tails) AddSpan(s Span, after Timestamp) {
-	var shortest, longest Key
-	var upto Timestamp
+	found := 0
 	for i := range s.End {
 		t := stampOf(s.End[i:])
 		if t <= after {
 			continue
 		}
-		order := bytes.Compare(s.End[i:min(i+len(tailMark), len(s.End))], []byte(tailMark))
-		if order > 0 {
-			continue
+		found++
+		if found == spanTailsMax { // all keys with this prefix, which include the tails of longer ones
+			*all = append(*all, Tail{Span{Start: s.End[:i], End: PrefixEnd(s.End[:i])}, math.MaxUint64})
+			return
 		}
-		if upto == 0 {
-			shortest = s.End[:i]
-		}
-		longest, upto = s.End[:i], max(upto, t)
-		if order == 0 { // this tail contains those of all longer prefixes
-			break
+		*all = append(*all, Tail{tailOf(s.End[:i]), t})
+	}
+}
+
+// Within returns the parts of the tails that lie in a partition's span, without repetitions. No other
+// tail can create the partition's keys (rule W11). It modifies the receiver.
+func (all Tails) Within(s Span) (own Tails) {
+	slices.SortFunc(all, func(a, b Tail) int {
+		return cmp.Or(bytes.Compare(a.Span.Start, b.Span.Start), bytes.Compare(a.Span.End, b.Span.End),
+			cmp.Compare(b.Upto, a.Upto))
+	})
+	same := func(a, b Tail) bool { return bytes.Equal(a.Span.Start, b.Span.Start) && bytes.Equal(a.Span.End, b.Span.End) }
+	for _, t := range slices.CompactFunc(all, same) {
+		// No placeholder fits into a longer tail, whose bounds would exceed the limit of a lock.
+		fits := len(t.Span.Start)+placeholderBytes-len(tailMark) <= KeyspacePrefixBytes+BucketBytes+KeyBytesMax
+		t.Span = t.Span.Clamp(s)
+		if fits && !t.Span.IsEmpty() {
+			own = append(own, t)
 		}
 	}
-	if upto != 0 {
-		*all = append(*all, Tail{Span{Start: tailOf(longest).Start, End: tailOf(shortest).End}, upto})
-	}
+	return own
 }
 
 func tailOf(prefix Key) Span {

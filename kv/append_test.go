@@ -35,6 +35,7 @@ func TestTailsCoverEveryAppend(t *testing.T) {
 	met := 0
 	for range 100_000 {
 		prefix := bytes.ReplaceAll(noise(4), []byte(tailMark), nil)
+		prefix = append(prefix, bytes.Repeat([]byte("3\x15"), rng.IntN(2*spanTailsMax))...)
 		p := Placeholder(prefix, rng.Uint64(), rng.Uint32())
 		c := Timestamp(rng.Uint64N(0x1f<<56)>>rng.IntN(16)) + 2
 		key := p.At(c)
@@ -47,12 +48,27 @@ func TestTailsCoverEveryAppend(t *testing.T) {
 		ofSpan.AddSpan(s, c-1)
 		ofKey.AddKey(key, c-1)
 		for _, all := range []Tails{ofSpan, ofKey} {
-			if len(all) != 1 || !all[0].Span.Contains(p) || all[0].Upto < c {
+			covers := func(t Tail) bool { return t.Span.Contains(p) && t.Upto >= c }
+			if !slices.ContainsFunc(all.Within(Span{}), covers) {
 				t.Fatalf("the tails of %x or the span up to %x are %x, without %x", key, s.End, all, p)
 			}
 		}
 	}
 	if met < 1000 {
 		t.Errorf("only %d spans ended among appended keys", met)
+	}
+}
+
+// The tuple element 51 looks like the start of a stamp.
+func TestTailsContainNoOrdinaryKeysAndNoRepetitions(t *testing.T) {
+	var all Tails
+	for range 3 {
+		all.AddSpan(Span{End: Key("stock\x153\x153\x15\x08")}, 0)
+	}
+	all.AddSpan(Span{End: append(make(Key, KeyBytesMax), "3\x15"...)}, 0) // too long for an append
+	all = all.Within(Span{})
+	contains := func(t Tail) bool { return t.Span.Contains(Key("stock\x153\x154")) }
+	if len(all) != 2 || slices.ContainsFunc(all, contains) {
+		t.Errorf("the tails are %x", all)
 	}
 }

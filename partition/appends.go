@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"time"
@@ -54,7 +55,7 @@ func (l *leader) awaitAppends(id RequestID, req *kv.Request, awaited kv.Timestam
 	if tails == nil {
 		return false
 	}
-	l.reads.await(&read{in: &l.reads, tails: tails, at: newest, writer: req}, id)
+	l.reads.await(&read{in: &l.reads, tails: tails.Within(l.desc.Span), at: newest, writer: req}, id)
 	return true
 }
 
@@ -70,37 +71,29 @@ func (l *leader) resumeWriter(id RequestID, req *kv.Request, awaited kv.Timestam
 // declare builds the latches of a commit or Prepare. They include the tails from which a later append
 // could create a key that it reads or writes (rule W10).
 func (s *services) declare(x *intent) *kv.Error {
-	d, q := &x.declared, x.req
-	d.observed = s.sink.Observed()
+	d, q, observed := &x.declared, x.req, s.sink.Observed()
 	for i := range q.Writes {
 		key := q.Writes[i].Key
-		if key.IsPlaceholder() && !s.desc.Span.ContainsSpan(key.AppendSpan(d.observed)) {
+		if key.IsPlaceholder() && !s.desc.Span.ContainsSpan(key.AppendSpan(observed)) {
 			return s.dividedAppend(key)
 		}
-		d.writeTails.AddKey(key, d.observed)
+	}
+	for key := range newestKeys(q.Reads, q.Writes) {
+		if t := key.Stamp(); t > observed {
+			d.writeTails.AddKey(key, observed)
+			d.nextStamp = min(cmp.Or(d.nextStamp, t), t)
+		}
 	}
 	for _, m := range q.Reads {
-		if m.IsCheck() {
-			d.writeTails.AddKey(m.Key, d.observed)
-		} else {
+		if !m.IsCheck() {
 			d.readTails.AddKey(m.Key, q.Start)
 		}
 	}
 	for _, span := range q.Spans {
 		d.readTails.AddSpan(span, q.Start)
 	}
-	d.readTails, d.writeTails = s.ownTails(d.readTails), s.ownTails(d.writeTails)
+	d.readTails, d.writeTails = d.readTails.Within(s.desc.Span), d.writeTails.Within(s.desc.Span)
 	return x.declare(s.opts.EncodeAheadBytes)
-}
-
-// ownTails returns the parts of the tails that lie in the partition. No other can create its keys (rule W11).
-func (s *services) ownTails(all kv.Tails) (own kv.Tails) {
-	for _, t := range all {
-		if t.Span = t.Span.Clamp(s.desc.Span); !t.Span.IsEmpty() {
-			own = append(own, t)
-		}
-	}
-	return own
 }
 
 // dividedAppend refuses an append whose key may belong to another partition.
@@ -127,17 +120,9 @@ func (d *declared) withTails(merged []kv.Span) []kv.Span {
 // whose timestamp was in the future when the intent was declared. The client then sends the commit again,
 // and awaitAppends delays that one.
 func (in *intents) meetsAppend(x *intent) bool {
-	if x.declared.writeTails == nil {
-		return false
-	}
-	for key := range newestKeys(x.req.Reads, x.req.Writes) {
-		var tail kv.Tails
-		tail.AddKey(key, x.declared.observed)
-		if tail != nil && in.table.NewerIn(tail[0].Span, tail[0].Upto-1) != nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(x.declared.writeTails, func(t kv.Tail) bool {
+		return in.table.NewerIn(t.Span, x.declared.nextStamp-1) != nil
+	})
 }
 
 // tailsTouch reports whether a part may latch a tail in the span.

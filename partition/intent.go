@@ -70,7 +70,7 @@ type declared struct {
 	writes  []declaredWrite // nil for a single write and latch
 	// These are the tails from which a later append could create a key that the intent reads or writes.
 	readTails, writeTails kv.Tails
-	observed              kv.Timestamp // later appends commit above it
+	nextStamp             kv.Timestamp // the lowest stamp of the keys in writeTails
 }
 
 type declaredWrite struct {

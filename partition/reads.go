@@ -160,7 +160,7 @@ func (rs *reads) await(r *read, id RequestID) {
 	r.await.Owner = r
 	r.await.At = r.at
 	if r.writer == nil {
-		r.tails = r.task.Tails()
+		r.tails = r.task.Tails().Within(rs.desc.Span)
 	}
 	if r.claim != nil && r.task.Read.Pending {
 		r.claim.takePending(r)

@@ -87,11 +87,14 @@ Repair the data as your application requires, then run dismiss-writes with the l
 }
 
 func lostRecord(t *kv.Topology, w *kv.LostWrite) output.Record {
-	in, key, _ := userSpan(t, kv.Span{Start: w.Key})
+	in, key, _ := userSpan(t, kv.Span{Start: w.Key.Named()})
 	write, value := "applied", any(nil)
 	switch w.Kind {
 	case kv.WritePut:
 		write, value = "put", output.Bytes(w.Value)
+		if w.Key.IsPlaceholder() {
+			write = "append"
+		}
 	case kv.WriteAdd:
 		write, value = "add", output.Bytes(w.Value)
 	case kv.WriteDelete:

@@ -55,6 +55,9 @@ range extends to the end of the keyspace. The id field is the transaction ID sho
 			return c.eachTransaction(cmd, like,
 				func(l *output.List, t *kv.Topology, p *kv.TransactionsAnswer, x *kv.TransactionStatus) error {
 					for _, k := range x.Locks {
+						if k.Span.Start.IsPlaceholder() {
+							k.Span.Start = k.Span.Start.Named()
+						}
 						in, start, end := userSpan(t, k.Span)
 						if len(words) > 0 && !touches(start, end, words[0]) {
 							continue
@@ -193,7 +196,7 @@ func touches(start, end, prefix []byte) bool {
 }
 
 func transactionRecord(t *kv.Topology, p *kv.TransactionsAnswer, x *kv.TransactionStatus) output.Record {
-	in, anchor, _ := userSpan(t, kv.Span{Start: x.AnchorKey})
+	in, anchor, _ := userSpan(t, kv.Span{Start: x.AnchorKey.Named()})
 	missing := make([]string, len(x.Missing))
 	for i, p := range x.Missing {
 		missing[i] = strconv.FormatUint(uint64(p), 10)

@@ -217,7 +217,7 @@ func (m *Machine) resolve(c *command.Command, b *mvcc.Batch) error {
 			id = c.ID
 		}
 		if k.Write != kv.WriteAdd {
-			return store(put, k.Key, k.Version(c.Timestamp, id))
+			return m.store(put, k.Key, k.Version(c.Timestamp, id))
 		}
 		i, found := slices.BinarySearchFunc(c.Versions, k.Key, func(v command.Version, key kv.Key) int {
 			return bytes.Compare(v.Key, key)
@@ -272,7 +272,7 @@ func (m *Machine) write(c *command.Command, b *mvcc.Batch) *kv.Error {
 		if v.Key.IsPlaceholder() { // nothing orders the versions of an outcome key
 			put = b.PutFirst
 		}
-		if err := store(put, v.Key, v.At(c.Timestamp, id)); err != nil {
+		if err := m.store(put, v.Key, v.At(c.Timestamp, id)); err != nil {
 			return kv.AsError(err)
 		}
 		// Only the first write, at the anchor key, carries the transaction ID (rule I9).
@@ -283,13 +283,21 @@ func (m *Machine) write(c *command.Command, b *mvcc.Batch) *kv.Error {
 
 // store writes a transaction's version of a key with put. For an append, it replaces the placeholder, and
 // records the outcome if that is the anchor (rules W6, W7).
-func store(put func(kv.Key, mvcc.Version) error, k kv.Key, v mvcc.Version) error {
-	if k.IsPlaceholder() && !v.ID.IsZero() {
+func (m *Machine) store(put func(kv.Key, mvcc.Version) error, k kv.Key, v mvcc.Version) error {
+	if !k.IsPlaceholder() {
+		return put(k, v)
+	}
+	if !v.ID.IsZero() {
 		if err := put(k.OutcomeKey(), mvcc.Version{Timestamp: v.Timestamp, ID: v.ID, Tombstone: true}); err != nil {
 			return err
 		}
 	}
-	return put(k.At(v.Timestamp), v)
+	// A recovery from an outdated replica can keep a lock whose key has since been split off.
+	k = k.At(v.Timestamp)
+	if !m.state.Descriptor.Span.Contains(k) {
+		return nil
+	}
+	return put(k, v)
 }
 
 // expire stores the tombstones that end lifetimes (rule T25).

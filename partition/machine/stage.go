@@ -39,7 +39,7 @@ func (m *Machine) decide(c *command.Command, b *mvcc.Batch, res *Result) error {
 			id = c.ID
 		}
 		// Unlike a participant's part, the anchor's own is never locked a second time (rule C1).
-		return store(b.PutFirst, k.Key, k.Version(c.Timestamp, id))
+		return m.store(b.PutFirst, k.Key, k.Version(c.Timestamp, id))
 	})
 	if err != nil {
 		return err

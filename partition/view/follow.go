@@ -84,7 +84,7 @@ func (t *Task) executeFollower(r *mvcc.Reader) *Result {
 		return Failed(err)
 	}
 	if f.queried == nil {
-		locks, more, err := t.exclusiveLocks(r)
+		locks, more, err := t.exclusiveLocks(r, kept.Descriptor.Span)
 		if err != nil {
 			return Failed(err)
 		}
@@ -119,7 +119,7 @@ func (t *Task) checkFollower(kept *mvcc.Retained) error {
 // exclusiveLocks returns the exclusive locks that the read encounters in the snapshot, in key order
 // and without their values. more is true if the search has stopped at its limit. The locks that
 // the read ignores count toward that limit, so the list may then have any length.
-func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, more bool, err error) {
+func (t *Task) exclusiveLocks(r *mvcc.Reader, partition kv.Span) (locks []mvcc.Lock, more bool, err error) {
 	add := func(k *mvcc.Lock) error {
 		if k.Write != kv.WriteAdd && ignoredByFollower(k, t.At) { // an add lock stands for all on its key
 			return nil
@@ -128,7 +128,7 @@ func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, more bool, err
 		locks = append(locks, *k)
 		return nil
 	}
-	for _, tail := range t.Tails() {
+	for _, tail := range t.Tails().Within(partition) {
 		if more, err = r.ExclusiveLocks(tail.Span, FollowLocksMax+1, add); more || len(locks) > 0 || err != nil {
 			return nil, true, err // only the leader can wait for an append
 		}
