@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/advice"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/internal/transport/linkmap"
@@ -97,7 +98,7 @@ func statusRecord(st *kv.Status, links linkmap.Map) output.Record {
 		{Name: "unhealthy", Value: st.Unhealthy},
 		{Name: "version", Value: versionOfCluster(st)}, // the cluster version
 		{Name: "upgrade", Value: st.Upgrade},           // the obstacle to the next cluster version
-		{Name: "advice", Value: adviceOn(st, links)},
+		{Name: "advice", Value: advice.On(st, links)},
 		{Name: "survives_loss_of", Value: survived},
 		{Name: "stops_on_loss_of", Value: fatal},
 		{Name: "backup_age", Value: backupAge}, // of the newest restorable point

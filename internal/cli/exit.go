@@ -84,7 +84,7 @@ func errorText(err error) string {
 	var elsewhere *targetError
 	if errors.As(err, &elsewhere) {
 		// Nodes suggest commands too, and cannot know the target. This changes only what is printed.
-		text = advice.ReplaceAllStringFunc(text, func(command string) string {
+		text = suggested.ReplaceAllStringFunc(text, func(command string) string {
 			return command + " --target " + forShell(elsewhere.target)
 		})
 	}
@@ -104,7 +104,7 @@ func (e *targetError) Error() string { return e.cause.Error() }
 func (e *targetError) Unwrap() error { return e.cause }
 
 var (
-	advice    = regexp.MustCompile(`kvcli (outcome \S+|status|check|keyspace list|nodes|partitions|operators|events|(drain|decommission) \d+)`)
+	suggested = regexp.MustCompile(`kvcli (outcome \S+|status|check|keyspace list|nodes|partitions|operators|events|(drain|decommission) \d+)`)
 	shellWord = regexp.MustCompile(`^[\w.,:/-]+$`)
 )
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/advice"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -137,10 +138,10 @@ func TestDuties(t *testing.T) {
 		}
 		a.says(t, "drain 4 -o raw", exitOK, "drained")
 		st, _ := c.Status(t.Context())
-		advice := strings.Join(adviceOn(st, nil), "\n")
+		said := strings.Join(advice.On(st, nil), "\n")
 		for _, want := range []string{"kvcli drain 4 --undo", "kvcli decommission 3 --lost", "partitions --unhealthy"} {
-			if !strings.Contains(advice, want) {
-				t.Errorf("the advice lacks %q: %s", want, advice)
+			if !strings.Contains(said, want) {
+				t.Errorf("the advice lacks %q: %s", want, said)
 			}
 		}
 		c.node = func(n *kv.NodeReport, at time.Duration) error {

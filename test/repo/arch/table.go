@@ -9,7 +9,7 @@ var layers = [][]string{
 	{"proto", "internal/codec", "internal/invariant", "kv"},
 	{"internal/wire", "internal/wal", "txn", "placement"},
 	{"internal/core", "internal/transport", "replication"},
-	{"internal/resource", "internal/recovery"},
+	{"internal/resource", "internal/recovery", "internal/advice"},
 	{"mvcc", "internal/access", "internal/router", "internal/testkit"},
 	{"internal/expiry"},
 	{"partition", "client"},

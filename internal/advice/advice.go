@@ -1,4 +1,6 @@
-package cli
+// Package advice tells an operator what to do about the state of a cluster. kvcli status and the
+// console print the same sentences.
+package advice
 
 import (
 	"fmt"
@@ -9,19 +11,19 @@ import (
 )
 
 const (
-	adviceRecover = "only if a majority of a partition's replicas is permanently lost: see kvd recover --help"
-	adviceWait    = "every partition has a majority of its nodes running: repair any broken links, and check the nodes' logs"
+	lastResort = "only if a majority of a partition's replicas is permanently lost: see kvd recover --help"
+	allRunning = "every partition has a majority of its nodes running: repair any broken links, and check the nodes' logs"
 )
 
-// adviceOn returns suggested commands for the problems in a status. It never treats a node as lost
-// that is running according to links.
-func adviceOn(st *kv.Status, links linkmap.Map) (all []string) {
+// On returns suggested commands for the problems in a status. It never treats a node as lost that is
+// running according to links.
+func On(st *kv.Status, links linkmap.Map) (all []string) {
 	if st.CoreLeader == 0 {
 		// Here, it counts partitions without a running majority.
 		if st.Partitions.Total > 0 && st.Partitions.Unavailable == 0 {
-			return []string{adviceWait}
+			return []string{allRunning}
 		}
-		return []string{adviceRecover}
+		return []string{lastResort}
 	}
 	running, down, cutOff := links.Running(), false, len(links.Unrelayed()) > 0
 	for _, n := range st.Nodes {
@@ -30,7 +32,7 @@ func adviceOn(st *kv.Status, links linkmap.Map) (all []string) {
 			down = down || n.Replicas > 0
 		case n.Liveness != kv.NodeLive && running[id]:
 			cutOff = true
-			all = append(all, adviceOnUnheard(id, links.ReachedBy(id)))
+			all = append(all, onUnheard(id, links.ReachedBy(id)))
 		case n.Liveness != kv.NodeLive:
 			down = true
 			all = append(all, fmt.Sprintf("start node %d, or if it is permanently lost, run: kvcli decommission %d --lost", id, id))
@@ -45,13 +47,13 @@ func adviceOn(st *kv.Status, links linkmap.Map) (all []string) {
 	}
 	damaged := slices.ContainsFunc(st.Problems, func(p kv.ProblemCount) bool { return p.Sort == kv.ProblemDamaged })
 	if st.Partitions.Unavailable > 0 && (down || damaged) && !cutOff {
-		all = append(all, adviceRecover)
+		all = append(all, lastResort)
 	}
 	return append(all, st.Advice...)
 }
 
-// adviceOnUnheard returns the advice for a running node that the core's leader does not hear.
-func adviceOnUnheard(id kv.NodeID, reachedBy []kv.NodeID) string {
+// onUnheard returns the advice for a running node that the core's leader does not hear.
+func onUnheard(id kv.NodeID, reachedBy []kv.NodeID) string {
 	evidence := "responds to this client"
 	if len(reachedBy) > 0 {
 		evidence = "is reachable from " + linkmap.Named(reachedBy)

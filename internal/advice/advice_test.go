@@ -1,4 +1,4 @@
-package cli
+package advice
 
 import (
 	"strings"
@@ -29,7 +29,7 @@ func TestAdviceSparesRunningNodes(t *testing.T) {
 		"no leader, but all run":  {&kv.Status{Stale: true, Partitions: kv.PartitionCounts{Total: 2, Unknown: 2}}, nil, "repair any broken links", false},
 		"a majority is gone":      {&kv.Status{Stale: true, Partitions: kv.PartitionCounts{Total: 2, Unavailable: 2}}, nil, "kvd recover", true},
 	} {
-		got := strings.Join(adviceOn(c.status, c.links), "\n")
+		got := strings.Join(On(c.status, c.links), "\n")
 		drastic := strings.Contains(got, "kvd recover") || strings.Contains(got, "--lost") || strings.Contains(got, "start node")
 		if !strings.Contains(got, c.want) || drastic != c.drastic {
 			t.Errorf("%s: the advice is:\n%s", name, got)
