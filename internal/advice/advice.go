@@ -23,7 +23,7 @@ func On(st *kv.Status, links linkmap.Map) (all []string) {
 		if st.Partitions.Total > 0 && st.Partitions.Unavailable == 0 {
 			return []string{allRunning}
 		}
-		return []string{lastResort}
+		return append(onUnreached(st), lastResort)
 	}
 	running, down, cutOff := links.Running(), false, len(links.Unrelayed()) > 0
 	for _, n := range st.Nodes {
@@ -50,6 +50,21 @@ func On(st *kv.Status, links linkmap.Map) (all []string) {
 		all = append(all, lastResort)
 	}
 	return append(all, st.Advice...)
+}
+
+// onUnreached returns the advice for the nodes that nobody reaches while the core has no leader.
+// Without a leader, they cannot be decommissioned.
+func onUnreached(st *kv.Status) []string {
+	var ids []kv.NodeID
+	for _, n := range st.Nodes {
+		if n.Liveness != kv.NodeLive && !n.Info.Replaced {
+			ids = append(ids, n.Info.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return []string{"start " + linkmap.Named(ids) + ", or repair the network"}
 }
 
 // onUnheard returns the advice for a running node that the core's leader does not hear.

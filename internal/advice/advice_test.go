@@ -16,6 +16,8 @@ func TestAdviceSparesRunningNodes(t *testing.T) {
 		}
 		return st
 	}
+	outage := status(kv.NodeSuspected)
+	outage.CoreLeader, outage.Nodes[1].Liveness = 0, kv.NodeDead
 	for name, c := range map[string]struct {
 		status  *kv.Status
 		links   linkmap.Map
@@ -27,6 +29,7 @@ func TestAdviceSparesRunningNodes(t *testing.T) {
 		"the client reaches it":   {status(kv.NodeSuspected), linkmap.Map{1: {{Node: 3}}, 3: {{Node: 1}}}, "node 3 responds to this client", false},
 		"all nodes are live":      {status(kv.NodeLive), nil, "partitions --unhealthy", false},
 		"no leader, but all run":  {&kv.Status{Stale: true, Partitions: kv.PartitionCounts{Total: 2, Unknown: 2}}, nil, "repair any broken links", false},
+		"two nodes are stopped":   {outage, nil, "start nodes 2, 3, or repair", true},
 		"a majority is gone":      {&kv.Status{Stale: true, Partitions: kv.PartitionCounts{Total: 2, Unavailable: 2}}, nil, "kvd recover", true},
 	} {
 		got := strings.Join(On(c.status, c.links), "\n")
