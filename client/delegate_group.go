@@ -120,9 +120,10 @@ const recheckEvery = 10 * time.Second
 // Acquire queues a contender unless it is queued already, and waits until it is first. It returns
 // the fencing token, or 0 if waiting ended first or the contender was removed from the queue.
 // waiting must be derived from ctx. When it ends, the contender leaves the queue unless stay is set.
-// After an error, the contender may still be queued.
-func (d delegate) Acquire(ctx, waiting context.Context, c kv.Contender, stay bool) (uint64, error) {
-	t, err := d.enqueue(ctx, c)
+// After an error, the contender may still be queued. about is stored with its place in the queue: the
+// member's name for an election, and an encoded queues.Process for a lock.
+func (d delegate) Acquire(ctx, waiting context.Context, c kv.Contender, about string, stay bool) (uint64, error) {
+	t, err := d.enqueue(ctx, c, about)
 	for err == nil {
 		var space kv.Keyspace
 		var a *kv.RevisedAnswer
@@ -156,7 +157,7 @@ func (d delegate) Acquire(ctx, waiting context.Context, c kv.Contender, stay boo
 	return 0, typed(err)
 }
 
-func (d delegate) enqueue(ctx context.Context, c kv.Contender) (*lockWaiter, *kv.Error) {
+func (d delegate) enqueue(ctx context.Context, c kv.Contender, about string) (*lockWaiter, *kv.Error) {
 	err := d.Group(c.Group).check()
 	if err == nil && c.Member != "" {
 		_, err = d.Group(c.Group).epochOf(ctx, c.Member, c.Lease)
@@ -165,7 +166,7 @@ func (d delegate) enqueue(ctx context.Context, c kv.Contender) (*lockWaiter, *kv
 		return nil, err
 	}
 	t := d.turnOf(c)
-	created, found, err := t.shared.create(ctx, t.key, []byte(c.Member), c.Lease)
+	created, found, err := t.shared.create(ctx, t.key, []byte(about), c.Lease)
 	if found != nil {
 		err = kv.Errorf(kv.Invalid,
 			"key %q was written with lease %s by a client that is not taking a turn: use a new lease",

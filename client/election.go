@@ -2,15 +2,15 @@ package client
 
 import (
 	"context"
-	"net/url"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/queues"
 	"github.com/kvd-db/kvd/kv"
 )
 
-func (g *Group) elections() string { return "elections/" + url.PathEscape(g.name) + "/" }
+func (g *Group) elections() string { return queues.Elections.Prefix(g.name) }
 
-func (g *Group) locks() string { return "locks/" + url.PathEscape(g.name) + "/" }
+func (g *Group) locks() string { return queues.Locks.Prefix(g.name) }
 
 // Leadership represents a member's role as the leader of its group.
 type Leadership struct {
@@ -91,6 +91,9 @@ type Lock struct {
 // Lock blocks until this process holds the group's lock or ctx ends. Waiters acquire the lock in
 // the order in which they requested it, and do not have to join the group. The lock is lost if this
 // process dies or cannot reach the cluster for ttl, whose minimum is 2 seconds.
+//
+// The user, host, ID and program name of this process are stored with the lock, for kvcli holders and
+// the console.
 func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 	if err := g.check(); err != nil {
 		return nil, typed(err)
@@ -99,7 +102,7 @@ func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 	if err != nil {
 		return nil, typed(err)
 	}
-	t, bad := takeTurn(ctx, lease, g.locks(), leaseName(lease.id), nil)
+	t, bad := takeTurn(ctx, lease, g.locks(), leaseName(lease.id), []byte(queues.ThisProcess()))
 	if bad != nil {
 		lease.release()
 		return nil, bad
@@ -121,7 +124,7 @@ func (g *Group) TryLock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 		return nil, typed(err)
 	}
 	t := &lockWaiter{shared: g.shared, prefix: g.locks(), key: g.locks() + leaseName(lease.id), lease: lease}
-	if err = t.createFirst(ctx); err == nil && t.created != 0 {
+	if err = t.createFirst(ctx, []byte(queues.ThisProcess())); err == nil && t.created != 0 {
 		t.hold(lease.ctx, lease.lose)
 		return &Lock{Token: uint64(t.created), waiter: t}, nil
 	}

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/queues"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -37,10 +38,8 @@ type Member struct {
 	Epoch uint64
 }
 
-// members returns the key prefix of the group's members. The key layouts are groups/GROUP/MEMBER,
-// elections/GROUP/LEASE-ID and locks/GROUP/LEASE. Names are URL-escaped, so they may contain
-// slashes.
-func (g *Group) members() string { return "groups/" + url.PathEscape(g.name) + "/" }
+// members returns the key prefix of the group's members. Package queues has the layout of the keys.
+func (g *Group) members() string { return queues.Groups.Prefix(g.name) }
 
 func (g *Group) check() *kv.Error {
 	if g.name == "" {

@@ -57,10 +57,10 @@ func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) 
 }
 
 // createFirst creates the key only if the queue is empty. t.created stays 0 if it is not.
-func (t *lockWaiter) createFirst(ctx context.Context) *kv.Error {
+func (t *lockWaiter) createFirst(ctx context.Context, value []byte) *kv.Error {
 	a, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.RevisionedRequest {
 		k := ks.FullKey([]byte(t.key))
-		put := kv.Operation{Put: &kv.RevisionPut{Key: k, Lease: t.lease.id}}
+		put := kv.Operation{Put: &kv.RevisionPut{Key: k, Value: value, Lease: t.lease.id}}
 		q := ifCreatedAt(k, 0, []kv.Operation{put}, []kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}}}})
 		// Over a range, the comparison holds only if no key in it exists.
 		q.Transaction.Compares[0].Keys = withPrefix(ks, t.prefix)

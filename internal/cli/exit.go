@@ -104,7 +104,7 @@ func (e *targetError) Error() string { return e.cause.Error() }
 func (e *targetError) Unwrap() error { return e.cause }
 
 var (
-	suggested = regexp.MustCompile(`kvcli (outcome \S+|status|check|keyspace list|nodes|partitions|operators|events|(drain|decommission) \d+)`)
+	suggested = regexp.MustCompile(`kvcli (outcome \S+|status|check|keyspace list|nodes|partitions|operators|events|holders|(drain|decommission) \d+)`)
 	shellWord = regexp.MustCompile(`^[\w.,:/-]+$`)
 )
 

@@ -60,7 +60,8 @@ func acquireLock(ctx context.Context, db *client.Client, name string, ttl time.D
 	}
 	l, err := acquire(ctx, ttl)
 	if errors.Is(err, client.ErrLocked) {
-		return held{}, kv.Errorf(kv.Exists, "the lock %q is held by another process", name)
+		holder := cmp.Or(describeHolder(ctx, db, name), "kvcli holders shows the current holder")
+		return held{}, kv.Errorf(kv.Exists, "the lock %q is held by another process: %s", name, holder)
 	}
 	if err != nil {
 		return held{}, err

@@ -54,6 +54,7 @@ var examples = map[string][]string{
 	"elect": {
 		"kvcli elect scheduler host-a", "kvcli elect scheduler   # show the leader", "kvcli elect scheduler --follow",
 	},
+	"holders": {"kvcli holders nightly"},
 	"members": {"kvcli members scheduler --follow"},
 	"keyspace create": {
 		"kvcli keyspace create users --scheme hash --partitions 8", "kvcli keyspace create words --split-at h,p",

@@ -14,7 +14,7 @@ var ineffective = []struct {
 	when     func(commandLine) bool // nil means always
 	why      string
 }{
-	{"lease, lock, elect, join, members", "keyspace", nil, "here: all keyspaces share the same leases, locks and groups"},
+	{"lease, lock, holders, elect, join, members", "keyspace", nil, "here: all keyspaces share the same leases, locks and groups"},
 	{"keyspace, user, status, nodes, end-hold, move-leader, move-replica, drain, decommission, operators, events, outcome, version, bench compare", "keyspace", nil, "on this command"},
 	{"begin", "keyspace", nil, "on the following commands: select their keyspace with use"},
 	{"begin", "literal notation", nil, "on the following commands"},

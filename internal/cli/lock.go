@@ -29,7 +29,8 @@ const tokenVariable = "KVD_LOCK_TOKEN"
 const killAfterDefault = 3 * time.Second
 
 const lockLong = `lock waits for the lock NAME, runs CMD, and releases the lock. It forwards signals to CMD and exits with
-CMD's exit code. Without CMD, it holds the lock until it is interrupted.
+CMD's exit code. Without CMD, it holds the lock until it is interrupted. kvcli holders lists the
+user, host and process of the holder and of each waiter.
 
 The job consists of CMD and all processes that CMD starts. If a signal terminates CMD, or kvcli is killed,
 the whole job is terminated before the lock is released: first with SIGTERM, then with SIGKILL after
@@ -67,9 +68,13 @@ func newLock(c *invocation) *cobra.Command {
 					return context.WithCancel(ctx)
 				}
 				return context.WithTimeoutCause(ctx, wait,
-					kv.Errorf(kv.Timeout, "the lock %q did not become free within %v", args[0], wait))
+					kv.Errorf(kv.Timeout, "the lock %q did not become free within %v: kvcli holders shows its holder",
+						args[0], wait))
 			}
 			take := func(ctx context.Context, db *client.Client) (held, error) {
+				if !try {
+					c.announceWait(ctx, db, args[0])
+				}
 				return acquireLock(ctx, db, args[0], ttl, try)
 			}
 			if try {

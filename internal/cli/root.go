@@ -109,7 +109,7 @@ func addCommands(root *cobra.Command, c *invocation) {
 	addGroup(root, "transactions", "Transactions (begin, commit, rollback and retry need a prompt or script):", newBegin(c), newCommit(c), newRollback(c), newRetry(c),
 		newOutcome(c), newTxs(c), newLocks(c), newExplain(c))
 	addGroup(root, "coordination", "Leases, locks and process groups:", newLease(c),
-		newLock(c), newElect(c), newJoin(c), newMembers(c))
+		newLock(c), newHolders(c), newElect(c), newJoin(c), newMembers(c))
 	addGroup(root, "cluster", "Cluster administration:", newKeyspace(c), newUser(c), newStatus(c), newNodes(c),
 		newPartitions(c), newLocate(c), newClients(c), newSlow(c), newHot(c), newEndHold(c),
 		newCheck(c), newMoveLeader(c), newMoveReplica(c), newSplit(c), newMerge(c), newDrain(c),

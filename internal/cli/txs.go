@@ -43,7 +43,9 @@ func newLocks(c *invocation) *cobra.Command {
 		Long: `locks lists the locks that cross-partition transactions hold on keys and on scanned ranges. It queries the
 leaders of all partitions, or of one keyspace with --keyspace. A write takes an exclusive lock. A read takes
 a shared lock if its transaction writes elsewhere. A range lock has an end, which is the empty key if the
-range extends to the end of the keyspace. The id field is the transaction ID shown by txs.`,
+range extends to the end of the keyspace. The id field is the transaction ID shown by txs.
+
+For the named locks of kvcli lock, use kvcli holders.`,
 		Args:              between(0, "[PREFIX]"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -1,3 +1,6 @@
+import json
+import os
+import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -30,6 +33,13 @@ def test_watch(db: kvd.Client) -> None:
         assert rest.result(PATIENCE) == []
     with pytest.raises(kvd.NotFoundError):
         db.keyspace("missing").watch()
+
+
+def test_lock_names_its_process(cluster: Cluster, db: kvd.Client) -> None:
+    with db.lock("described", ttl=PATIENCE):
+        reported = json.loads(cluster.cli("holders", "described"))["reported"]
+    assert (reported["host"], reported["pid"]) == (socket.gethostname(), os.getpid())
+    assert reported["user"]
 
 
 def test_lock_excludes(db: kvd.Client) -> None:

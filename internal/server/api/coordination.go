@@ -68,7 +68,11 @@ func (h handlers) ListLeases(ctx context.Context, _ *apipb.ListLeasesRequest) (*
 
 // Lock implements apipb.LocksServer.
 func (h handlers) Lock(ctx context.Context, m *apipb.LockRequest) (*apipb.Turn, error) {
-	return h.acquire(ctx, contender(m.Name, "", m.Lease), m.Wait, m.KeepPlace)
+	process, err := callerProcess(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return h.acquire(ctx, contender(m.Name, "", m.Lease), process, m.Wait, m.KeepPlace)
 }
 
 // Unlock implements apipb.LocksServer.
@@ -90,7 +94,7 @@ func (h handlers) Elect(ctx context.Context, m *apipb.ElectRequest) (*apipb.Turn
 	if m.Name == "" {
 		return nil, errNoName
 	}
-	return h.acquire(ctx, contender(m.Group, m.Name, m.Lease), m.Wait, m.KeepPlace)
+	return h.acquire(ctx, contender(m.Group, m.Name, m.Lease), m.Name, m.Wait, m.KeepPlace)
 }
 
 // Resign implements apipb.GroupsServer.
@@ -106,7 +110,7 @@ func contender(group, member string, lease int64) kv.Contender {
 }
 
 func (h handlers) acquire(
-	ctx context.Context, c kv.Contender, wait *durationpb.Duration, stay bool,
+	ctx context.Context, c kv.Contender, about string, wait *durationpb.Duration, stay bool,
 ) (*apipb.Turn, error) {
 	waiting := ctx
 	switch d := wait.AsDuration(); {
@@ -123,7 +127,7 @@ func (h handlers) acquire(
 		defer cancel()
 		defer time.AfterFunc(d, cancel).Stop()
 	}
-	token, err := h.delegate.Acquire(ctx, waiting, c, stay)
+	token, err := h.delegate.Acquire(ctx, waiting, c, about, stay)
 	return &apipb.Turn{Acquired: token != 0, Token: token}, err
 }
 

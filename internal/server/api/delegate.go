@@ -35,7 +35,7 @@ type delegate interface {
 	Join(context.Context, *client.Group, client.Member, client.LeaseID) (epoch uint64, _ error)
 	UpdateMember(context.Context, *client.Group, client.Member, client.LeaseID) (epoch uint64, _ error)
 	Holder(ctx context.Context, g *client.Group, leader bool) (token uint64, _ client.LeaseID, _ error)
-	Acquire(ctx, waiting context.Context, c kv.Contender, stay bool) (token uint64, _ error)
+	Acquire(ctx, waiting context.Context, c kv.Contender, about string, stay bool) (token uint64, _ error)
 	Owns(ctx context.Context, c kv.Contender, token uint64) (bool, error)
 	Release(ctx context.Context, c kv.Contender, token uint64) error
 }

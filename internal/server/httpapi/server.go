@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/access"
 	"github.com/kvd-db/kvd/internal/access/usage"
+	"github.com/kvd-db/kvd/internal/queues"
 	"github.com/kvd-db/kvd/internal/resource/admission"
 	"github.com/kvd-db/kvd/internal/server/api"
 	"github.com/kvd-db/kvd/internal/transport/certs"
@@ -150,8 +151,11 @@ func (s *Server) serveReadiness(ctx context.Context, w http.ResponseWriter) {
 // starts with Sec-. DNS rebinding is then ruled out, whatever name a proxy has put in Host.
 const programHeader = "Sec-Kvd-Client"
 
-// clusterHeader is in canonical form, which saves an allocation for each request.
-var clusterHeader = http.CanonicalHeaderKey(identity.Header)
+// These headers are in canonical form, which saves an allocation for each request.
+var (
+	clusterHeader = http.CanonicalHeaderKey(identity.Header)
+	processHeader = http.CanonicalHeaderKey(queues.ProcessHeader)
+)
 
 // asksForCluster reports whether r is the one call that needs no authentication. Clients send it to
 // decide whether the node may see their token.
@@ -175,8 +179,11 @@ func callContext(r *http.Request) context.Context {
 	if t, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok {
 		p.AuthInfo = credentials.TLSInfo{State: t.ConnectionState()}
 	}
-	return metadata.NewIncomingContext(peer.NewContext(r.Context(), p),
-		metadata.MD{wire.TokenHeader: r.Header.Values(wire.TokenHeader)})
+	headers := metadata.MD{wire.TokenHeader: r.Header.Values(wire.TokenHeader)}
+	if process := r.Header[processHeader]; process != nil {
+		headers[queues.ProcessHeader] = process
+	}
+	return metadata.NewIncomingContext(peer.NewContext(r.Context(), p), headers)
 }
 
 // admit decides whether a request is served at all. It returns the status of a refusal, or 0 for

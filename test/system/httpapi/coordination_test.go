@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/client"
@@ -84,6 +85,17 @@ func locks(s caller) {
 	third := lock(a, "&wait=0s").get("token")
 	s.must("DELETE", "_locks/job?lease="+a+"&token="+first, "") // a late duplicate
 	s.equal(s.must("GET", "_locks/job", "").get("token"), third)
+}
+
+func holders(s caller) {
+	queue := func() string { return "_locks/described?wait=0s&keep_place&lease=" + s.lease() }
+	s.must("POST", queue(), "", "Kvd-Process", `{"user":"u","host":"h","pid":7}`)
+	s.must("POST", queue(), "")
+	s.fails("400 invalid", "POST", queue(), "", "Kvd-Process", "u@h")
+	got := s.cluster.MustCLI(s, "holders", "described", "-o", "csv")
+	if !strings.Contains(got, "described,0,holds,u,h,7,,") || !strings.Contains(got, "described,1,waits,admin,127.0.0.1,,,") || strings.Count(got, "\n") != 3 {
+		s.Errorf("kvcli holders prints %s", got)
+	}
 }
 
 func groups(s caller) {

@@ -24,7 +24,7 @@ func TestAPI(t *testing.T) {
 	cases := map[string]func(caller){
 		"RawValues": rawValues, "Conditions": conditions, "Pages": pages, "RecreatedKeyspace": recreatedKeyspace, "TTLs": ttls,
 		"BadRequests": badRequests, "Transactions": transactions, "RangesOfHashKeyspace": rangesOfHashKeyspace, "IdempotencyKeys": idempotencyKeys,
-		"Contention": contention, "Watches": watches, "Leases": leases, "Locks": locks, "Groups": groups, "Grants": grants, "Revocation": revocation,
+		"Contention": contention, "Watches": watches, "Leases": leases, "Locks": locks, "Holders": holders, "Groups": groups, "Grants": grants, "Revocation": revocation,
 		"LeaseOwners": leaseOwners, "UnknownCallers": unknownCallers, "Quota": quota, "DroppedKeepsKey": droppedKeepsKey, "GRPC": overGRPC,
 		"BlankArguments": blankArguments, "KeySpellings": keySpellings, "MalformedKeepsKey": malformedKeepsKey, "KeyspaceIDs": keyspaceIDs, "Releases": releases,
 		"RetryOverHTTP": retryOverHTTP, "RetryOverGRPC": retryOverGRPC, "RetryTokens": retryTokens, "EqualAges": equalAges,

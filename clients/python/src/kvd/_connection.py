@@ -68,11 +68,16 @@ class Connection:
         return usual(f"{self.address}: {str(cause) or type(cause).__name__}")
 
     def call(
-        self, target: str, method: str, body: bytes | None, wait: float
+        self,
+        target: str,
+        method: str,
+        body: bytes | None,
+        wait: float,
+        headers: dict[str, str] | None = None,
     ) -> tuple[Reply, bytes]:
         """Send a request, and read the whole response. Any interruption closes the connection."""
         try:
-            response = self.begin(target, method, body, wait)
+            response = self.begin(target, method, body, wait, headers)
             return response, self._finish(response)
         except OSError as cause:
             raise self.failure(cause, AmbiguousError) from cause
@@ -80,7 +85,14 @@ class Connection:
             self.close()
             raise
 
-    def begin(self, target: str, method: str, body: bytes | None, wait: float) -> Reply:
+    def begin(
+        self,
+        target: str,
+        method: str,
+        body: bytes | None,
+        wait: float,
+        headers: dict[str, str] | None = None,
+    ) -> Reply:
         """Send a request and read the response's headers. wait limits each step.
 
         The caller must convert an OSError with failure, and close after any other exception.
@@ -92,10 +104,13 @@ class Connection:
         self._headers = self._transport.headers()
         if fresh and len(target) + len(body or b"") > _FIRST_REQUEST_BYTES_MAX:
             self._introduce()
-        return self._exchange(method, target, body)
+        return self._exchange(method, target, body, headers)
 
-    def _exchange(self, method: str, target: str, body: bytes | None) -> Reply:
-        request = encode_request(method, target, self._host_header, self._headers, body)
+    def _exchange(
+        self, method: str, target: str, body: bytes | None, more: dict[str, str] | None = None
+    ) -> Reply:
+        headers = self._headers | more if more else self._headers
+        request = encode_request(method, target, self._host_header, headers, body)
         if self.sock is None:
             self.sock = self._connect()
         self.sock.settimeout(self.timeout)

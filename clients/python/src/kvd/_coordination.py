@@ -13,6 +13,7 @@ from typing import Protocol
 from ._arguments import checked
 from ._descriptors import descriptors
 from ._errors import DeniedError, KvdError, LeaseDeniedError, LeaseLostError, UnavailableError
+from ._process import process_header
 from ._request import Request, path
 from ._runtime import Event
 from ._transport import Response, Transport, now
@@ -171,7 +172,8 @@ def _take_turn(
         part = max(min(end - now(), wait), 0)
         lease._urgent |= part > 0  # the request may occupy the last ordinary connection
         fields = {"lease": lease.id, "wait": duration_text(part), "keep_place": True}
-        send = functools.partial(transport.send, Request("POST", queue, fields), wait=part)
+        request = Request("POST", queue, fields, headers=process_header())
+        send = functools.partial(transport.send, request, wait=part)
         if withdraw is None:
             turn = send().json()
         else:

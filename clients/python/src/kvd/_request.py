@@ -25,6 +25,7 @@ class Request:
     fields: Json
     idempotency_key: str = ""  # set for a write
     urgent: bool = False  # whether it maintains a lease, and may use what is reserved for that
+    headers: dict[str, str] | None = None  # in addition to those of every request
 
 
 @dataclass(slots=True)

@@ -390,7 +390,9 @@ class Transport:
         # The node gives up first, so that its error can say that nothing was written.
         target = prepared.target(timeout=limit * 0.9)
         connection, sent = self._connection(address, request.urgent), now()
-        response, content = connection.call(target, prepared.method, prepared.body, limit)
+        response, content = connection.call(
+            target, prepared.method, prepared.body, limit, request.headers
+        )
         self._keep(connection, request.urgent)
         if not request.urgent:
             self._follow(address, response.headers.get(b"kvd-leader", b""))
