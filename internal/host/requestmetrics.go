@@ -162,7 +162,7 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 		elapsed := time.Duration(now - s.Arrived)
 		m.seconds[kind].Observe(elapsed.Seconds())
 		if kind != kindOther || err != nil { // a request for a timestamp is neither a read nor a write
-			m.trend.Answered(kind == kindLease || s.Request.Writes(), err, elapsed)
+			m.trend.Answered(activity.Writes(s.Request, resp), err, elapsed)
 		}
 		if m.slow.takes(elapsed) {
 			slow := slowRequest(s.Request, elapsed, timing, failed)

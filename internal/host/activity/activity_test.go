@@ -41,7 +41,7 @@ func TestTrendKeepsAnHour(t *testing.T) {
 			t.Fatalf("%d points", len(points))
 		}
 		ended, open := points[Intervals-1], points[Intervals]
-		if ended.Requests != [Classes]int64{Write: 2, Conflicted: 1, Leaderless: 1, Failed: 2} || ended.Latencies[bucketOf(time.Millisecond)] != 4 || ended.Elapsed != Interval {
+		if ended.Requests != [Classes]int64{Read: 1, Write: 1, Conflicted: 1, Leaderless: 1, Failed: 2} || ended.Latencies[bucketOf(time.Millisecond)] != 4 || ended.Elapsed != Interval {
 			t.Errorf("the last full interval is %+v", ended)
 		}
 		if open.Requests != [Classes]int64{Read: 1} || open.Elapsed != time.Second || open.DiskBytes != 7 {

@@ -27,23 +27,22 @@ type Class uint8
 
 // The classes.
 const (
-	Read       Class = iota
-	Write            // includes lease operations
-	Conflicted       // lost to a concurrent transaction
-	Leaderless       // its partition had no known leader
+	Read Class = iota // includes lease renewals, and writes whose condition did not hold
+	Write
+	Conflicted // lost to a concurrent transaction
+	Leaderless // its partition had no known leader
 	Failed
 	Classes // number of classes
 )
 
 // classOf returns the class of a request that ended with err. An error that only reports the state
-// of the data, such as a failed expectation, counts as a success. ok is false for a redirection to
+// of the data, such as a failed expectation, counts as a read. ok is false for a redirection to
 // another node, where the request is counted instead.
 func classOf(write bool, err *kv.Error) (_ Class, ok bool) {
 	switch {
+	case err == nil && write:
+		return Write, true
 	case err == nil, err.Kind == kv.NotFound, err.Kind == kv.Exists, err.Kind == kv.Expectation, err.Kind == kv.NoLease:
-		if write {
-			return Write, true
-		}
 		return Read, true
 	case err.Kind == kv.Conflict, err.Kind == kv.Aborted:
 		return Conflicted, true
@@ -102,13 +101,15 @@ type Point struct {
 // Trend records the requests of a node. The zero value is ready to use, and it is safe for
 // concurrent use.
 type Trend struct {
-	requests  [Classes]atomic.Int64 // since start
+	requests  [Classes]atomic.Int64 // in the open interval
 	latencies [Buckets]atomic.Int64
 
 	mu        sync.Mutex
 	start     time.Time // of the open interval; zero before Run
 	diskBytes int64
-	points    []Point // oldest first
+	points    []Point        // oldest first
+	ended     [Classes]int64 // the requests of all intervals that have ended
+	marks     []mark         // one for each of the last seconds, oldest first
 }
 
 // Refused records a request that was not admitted.
@@ -129,11 +130,18 @@ func (t *Trend) Answered(write bool, err *kv.Error, elapsed time.Duration) {
 // Run ends an interval at each multiple of Interval, until ctx is done. Nodes whose clocks agree
 // thus share their intervals.
 func (t *Trend) Run(ctx context.Context, diskBytes func() int64) {
-	for ctx.Err() == nil {
-		t.turn(diskBytes())
+	seconds := time.NewTicker(time.Second)
+	defer seconds.Stop()
+	t.addMark()
+	for end := time.After(0); ; {
 		select {
 		case <-ctx.Done():
-		case <-time.After(Interval - time.Duration(time.Now().UnixNano())%Interval):
+			return
+		case <-seconds.C:
+			t.addMark()
+		case <-end:
+			t.turn(diskBytes())
+			end = time.After(Interval - time.Duration(time.Now().UnixNano())%Interval)
 		}
 	}
 }
@@ -144,6 +152,9 @@ func (t *Trend) turn(diskBytes int64) {
 	t.diskBytes = diskBytes
 	if !t.start.IsZero() {
 		t.points = append(t.points, t.open(func(n *atomic.Int64) int64 { return n.Swap(0) }))
+		for class, n := range t.points[len(t.points)-1].Requests {
+			t.ended[class] += n
+		}
 		t.points = slices.Delete(t.points, 0, max(len(t.points)-Intervals, 0))
 	}
 	t.start = time.Now()
