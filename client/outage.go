@@ -150,6 +150,16 @@ func nodesNamed(ids []string) string {
 	return "nodes " + strings.Join(ids, ", ")
 }
 
+// OutageStatus returns the status that Admin.Status derives from the same reports of nodes while the core
+// has no leader.
+func (internal) OutageStatus(t *kv.Topology, nodes []*kv.NodeStatus) *kv.Status {
+	answers := []nodeAnswer{{topology: t}}
+	for _, n := range nodes {
+		answers = append(answers, nodeAnswer{node: n})
+	}
+	return newOutage(answers).status()
+}
+
 // status approximates the status that the core's leader would report.
 func (x *outage) status() *kv.Status {
 	s := &kv.Status{ClusterID: x.Topology.ClusterID, Unhealthy: []string{x.problem()}, Stale: true, Age: x.Topology.Age}

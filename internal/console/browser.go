@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -24,7 +25,6 @@ const (
 
 // keyBrowser answers the queries of the page's key browser for one keyspace.
 type keyBrowser struct {
-	keys     keyPrinter
 	keyspace browsable
 	id       kv.KeyspaceID
 }
@@ -44,53 +44,71 @@ type version struct {
 	hasTime bool
 }
 
-// keyName is a key or a prefix, in hexadecimal for further queries and as text for the viewer.
+// keyName is a whole key or prefix in kvcli's notation, so that the viewer can type or copy it.
 type keyName struct {
-	Hex      string `json:"hex"`
-	Text     string `json:"text"`
+	Key      string `json:"key"`
 	IsPrefix bool   `json:"isPrefix"`
 }
 
-// name names a key, and omits its first skipped bytes from the text.
-func (b *keyBrowser) name(key []byte, skipped int, isPrefix bool) keyName {
-	if skipped == len(key) { // a key that ends with the delimiter
-		skipped = 0
+// isLevel reports whether a prefix groups the keys below it. It must be text, because in a tuple or
+// another binary key, the delimiter is a byte like any other.
+func isLevel(prefix []byte) bool {
+	return bytes.HasSuffix(prefix, []byte(delimiter)) && utf8.Valid(prefix) &&
+		!bytes.ContainsFunc(prefix, unicode.IsControl)
+}
+
+// throughDelimiter returns a key up to and including the first delimiter after prefix, or nil.
+func throughDelimiter(prefix, key []byte) []byte {
+	rest, below := bytes.CutPrefix(key, prefix)
+	i := bytes.Index(rest, []byte(delimiter))
+	if !below || i < 0 {
+		return nil
 	}
-	return keyName{hex.EncodeToString(key), b.keys.userKey(key[skipped:]), isPrefix}
+	return key[:len(prefix)+i+len(delimiter)]
+}
+
+// pathStep is a level above the entries of a listing.
+type pathStep struct {
+	Key  string `json:"key"`  // as in keyName
+	Part string `json:"part"` // what it adds to the level above
 }
 
 type keyListing struct {
-	Path    []keyName `json:"path"` // the levels above the entries
-	Entries []keyName `json:"entries"`
-	Next    string    `json:"next"` // the parameter after for the next page; empty on the last page
+	Path    []pathStep `json:"path"`
+	Entries []keyName  `json:"entries"`
+	Next    string     `json:"next"` // the parameter after for the next page; empty on the last page
 	// KeyspaceID is the parameter id, which binds further queries to this keyspace.
 	KeyspaceID kv.KeyspaceID `json:"keyspaceId"`
 }
 
 func (b *keyBrowser) list(ctx context.Context, prefix, after []byte) (any, error) {
 	l := keyListing{KeyspaceID: b.id}
-	level := 0
-	for part := range bytes.SplitAfterSeq(prefix, []byte(delimiter)) {
-		if bytes.HasSuffix(part, []byte(delimiter)) && len(l.Path) < listedMax {
-			l.Path = append(l.Path, b.name(prefix[:level+len(part)], level, true))
-			level += len(part)
+	for above := prefix[:0]; len(l.Path) < listedMax; {
+		level := throughDelimiter(above, prefix)
+		if !isLevel(level) {
+			break
 		}
+		l.Path = append(l.Path, pathStep{literal.FormatKey(level), printName(string(level[len(above):]))})
+		above = level
 	}
+	var last string
 	for e, err := range b.keyspace.list(ctx, prefix, after) {
 		if err != nil {
 			return nil, err
 		}
 		if len(l.Entries) == entriesPerPage {
-			l.Next = l.Entries[entriesPerPage-1].Hex
+			l.Next = last
 			break
 		}
-		l.Entries = append(l.Entries, b.name(e.Key, level, e.IsPrefix))
+		l.Entries = append(l.Entries, keyName{literal.FormatKey(e.Key), e.IsPrefix})
+		last = hex.EncodeToString(e.Key)
 	}
 	return l, nil
 }
 
 type keyHistory struct {
 	Key        string        `json:"key"`
+	IsPrefix   bool          `json:"isPrefix"` // the key also names a level of the listing
 	Versions   []versionRow  `json:"versions"`
 	Next       string        `json:"next"` // as in keyListing
 	KeyspaceID kv.KeyspaceID `json:"keyspaceId"`
@@ -107,7 +125,7 @@ type versionRow struct {
 }
 
 func (b *keyBrowser) history(ctx context.Context, key, after []byte) (any, error) {
-	h := keyHistory{Key: b.keys.format(key), KeyspaceID: b.id}
+	h := keyHistory{Key: literal.FormatKey(key), IsPrefix: isLevel(key), KeyspaceID: b.id}
 	upTo, _ := strconv.ParseUint(string(after), 10, 64) // 0 on the first page
 	for v, err := range b.keyspace.history(ctx, key, upTo) {
 		if upTo != 0 && kv.KindOf(err) == kv.TooOld { // the rest was collected since the previous page
@@ -121,12 +139,12 @@ func (b *keyBrowser) history(ctx context.Context, key, after []byte) (any, error
 			h.Next = hex.EncodeToString(strconv.AppendUint(nil, h.Versions[versionsPerPage-1].Version-1, 10))
 			break
 		}
-		h.Versions = append(h.Versions, b.versionRow(v))
+		h.Versions = append(h.Versions, newVersionRow(v))
 	}
 	return h, nil
 }
 
-func (b *keyBrowser) versionRow(v version) versionRow {
+func newVersionRow(v version) versionRow {
 	row := versionRow{Version: uint64(v.Timestamp), Deleted: v.Deleted, Bytes: len(v.Value)}
 	if v.hasTime {
 		row.At = v.Timestamp.UnixMillis()
@@ -141,7 +159,7 @@ func (b *keyBrowser) versionRow(v version) versionRow {
 		bytes.ContainsFunc(shown, func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' })
 	row.Lines = strings.Split(string(shown), "\n")
 	if row.Quoted {
-		row.Lines = []string{b.keys.format(shown)}
+		row.Lines = []string{literal.Format(shown)}
 	}
 	return row
 }
@@ -150,8 +168,33 @@ func (b *keyBrowser) versionRow(v version) versionRow {
 type ordinaryKeyspace struct{ db *client.Client }
 
 func (k ordinaryKeyspace) list(ctx context.Context, prefix, after []byte) iter.Seq2[client.Entry, error] {
-	return k.db.List(ctx, prefix, []byte(delimiter), client.KeysOnly(),
-		client.Limit(entriesPerPage+1), client.StartAfter(after))
+	return func(yield func(client.Entry, error) bool) {
+		// ungroup yields the keys below a prefix of List that is no level, and reports whether to go on.
+		ungroup := func(group, from []byte) bool {
+			r := client.Range{Start: from, End: kv.PrefixEnd(group)}
+			for p, err := range k.db.Scan(ctx, r, client.KeysOnly(), client.Limit(entriesPerPage+1)) {
+				if !yield(client.Entry{Pair: p}, err) {
+					return false
+				}
+			}
+			return true
+		}
+		group := throughDelimiter(prefix, after)
+		if group != nil && !isLevel(group) && !ungroup(group, kv.Key(after).Next()) {
+			return
+		}
+		for e, err := range k.db.List(ctx, prefix, []byte(delimiter), client.KeysOnly(), client.StartAfter(after)) {
+			var more bool
+			if e.IsPrefix && !isLevel(e.Key) {
+				more = ungroup(e.Key, e.Key)
+			} else {
+				more = yield(e, err)
+			}
+			if !more {
+				return
+			}
+		}
+	}
 }
 
 func (k ordinaryKeyspace) history(ctx context.Context, key []byte, upTo uint64) iter.Seq2[version, error] {
@@ -200,9 +243,8 @@ func (k revisionedKeyspace) first(ctx context.Context, q kv.Range) (*kv.KeyValue
 func (k revisionedKeyspace) list(ctx context.Context, prefix, after []byte) iter.Seq2[client.Entry, error] {
 	// entryOf returns the entry that covers key, and the first full key beyond it.
 	entryOf := func(key []byte) (client.Entry, kv.Key) {
-		if i := bytes.Index(key[min(len(prefix), len(key)):], []byte(delimiter)); i >= 0 {
-			key = key[:len(prefix)+i+len(delimiter)]
-			return client.Entry{Pair: client.Pair{Key: key}, IsPrefix: true}, kv.PrefixEnd(k.keyspace.FullKey(key))
+		if level := throughDelimiter(prefix, key); isLevel(level) {
+			return client.Entry{Pair: client.Pair{Key: level}, IsPrefix: true}, kv.PrefixEnd(k.keyspace.FullKey(level))
 		}
 		return client.Entry{Pair: client.Pair{Key: key}}, k.keyspace.FullKey(key).Next()
 	}

@@ -49,11 +49,11 @@ func TestHistoryPages(t *testing.T) {
 	for range versionsPerPage {
 		put("a")
 	}
-	c := New(&fakeNode{}, Options{DataAccess: DataAll, FormatKey: func(b []byte) string { return string(b) }})
+	c := New(&fakeNode{}, Options{DataAccess: DataAll})
 	c.SetRouter(db.Admin().Router())
 	page := func(query string) (h keyHistory, trouble string) {
 		w := httptest.NewRecorder()
-		c.routes.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/console/history.json?keyspace=k&key=61"+query, nil))
+		c.routes.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/console/history.json?keyspace=k&key=a"+query, nil))
 		var r troubleReport
 		check(errors.Join(json.Unmarshal(w.Body.Bytes(), &h), json.Unmarshal(w.Body.Bytes(), &r)))
 		return h, r.Trouble

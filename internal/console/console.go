@@ -40,8 +40,6 @@ type Options struct {
 	// Names holds this node's host names, with or without a port. Plain HTTP is served only for
 	// these names, localhost and IP addresses.
 	Names []string
-	// FormatKey formats a user key using only printable characters.
-	FormatKey func([]byte) string
 	// DataAccess selects the viewers who may see keys and values. See also Console.SetRouter.
 	DataAccess DataAccess
 	// Trend and Watches are the node's recorders. Without them, the node contributes nothing to the

@@ -25,8 +25,6 @@ var (
 	people = kv.Keyspace{ID: 2, Name: "people", Scheme: kv.SchemeHash, Partitions: 8}
 )
 
-func verbatim(key []byte) string { return string(key) }
-
 // fakeNode is node 1. It leads the core and all partitions, finds nothing wrong, and reaches no other node.
 type fakeNode struct {
 	others     []kv.NodeInfo
@@ -86,7 +84,7 @@ func (n *fakeNode) Inspect(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 }
 
 func consoleOf(n Node) *Console {
-	return New(n, Options{Names: []string{"DB1.example:7411", ":7412"}, FormatKey: verbatim, DataAccess: DataAll})
+	return New(n, Options{Names: []string{"DB1.example:7411", ":7412"}, DataAccess: DataAll})
 }
 
 func request(c *Console, method, url string) *httptest.ResponseRecorder {

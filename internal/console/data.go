@@ -84,10 +84,20 @@ func (c *Console) dataHandler(read func(context.Context, *http.Request, *router.
 			c.viewer(r).Record("console", fmt.Sprintf("%.1024q", r.URL.RequestURI()), kv.AsError(err))
 		}
 		if err != nil {
-			result = troubleReport{kv.AsError(err).Message}
+			result = troubleReport{describeFailure(kv.AsError(err))}
 		}
 		writeJSON(w, result)
 	}
+}
+
+// describeFailure returns a sentence about a read that failed. The error of an outage names only the
+// last address that was tried, whereas the page's status has the cause and the remedy.
+func describeFailure(err *kv.Error) string {
+	switch err.Kind {
+	case kv.Unavailable, kv.Timeout, kv.NotLeader, kv.Ambiguous, kv.Canceled:
+		return "Unknown: the cluster cannot serve this data now. See its status at the top of the page."
+	}
+	return err.Message
 }
 
 // SetRouter gives the console access to stored data through its node's router, once the node has
@@ -98,23 +108,27 @@ func (c *Console) readCoordination(_ context.Context, _ *http.Request, r *router
 	return c.coordination(r), nil
 }
 
-// browse returns a handler for one of the key browser's queries, whose parameters key and after are
-// hexadecimal. The optional parameter id is the keyspace's ID on an earlier page.
+// browse returns a handler for one of the key browser's queries, whose parameter key is in kvcli's
+// notation and is decoded by parse. The optional parameters after and id come from an earlier page.
 func (c *Console) browse(
+	parse func(word string) ([]byte, error),
 	read func(b *keyBrowser, ctx context.Context, key, after []byte) (any, error),
 ) http.HandlerFunc {
 	return c.dataHandler(func(ctx context.Context, r *http.Request, rt *router.Router) (any, error) {
 		q := r.URL.Query()
-		key, err := hex.DecodeString(q.Get("key"))
-		after, bad := hex.DecodeString(q.Get("after"))
-		if err != nil || bad != nil {
-			return nil, kv.Errorf(kv.Invalid, "key and after must be hexadecimal")
+		key, err := parse(q.Get("key"))
+		if err != nil {
+			return nil, err
+		}
+		after, err := hex.DecodeString(q.Get("after"))
+		if err != nil {
+			return nil, kv.Errorf(kv.Invalid, "the position of this page is malformed: go to the first page")
 		}
 		select {
 		case c.dataReads <- struct{}{}:
 			defer func() { <-c.dataReads }()
 		case <-ctx.Done():
-			return nil, kv.Errorf(kv.Unavailable, "the key browser is busy; try again")
+			return nil, kv.Errorf(kv.Limit, "the key browser is busy; try again")
 		}
 		soon, cancel := context.WithTimeout(ctx, dataTimeout/4)
 		defer cancel()
@@ -127,7 +141,7 @@ func (c *Console) browse(
 			return nil, kv.Errorf(kv.NotFound, "keyspace %q was dropped and created again: search again to browse the new one", keyspace.Name)
 		}
 		db := client.Internal.Delegate(rt).In(keyspace.Name).Pinned(keyspace.ID)
-		b := &keyBrowser{keys: keyPrinter{format: c.options.FormatKey}, id: keyspace.ID, keyspace: ordinaryKeyspace{db}}
+		b := &keyBrowser{id: keyspace.ID, keyspace: ordinaryKeyspace{db}}
 		if keyspace.Scheme == kv.SchemeRevisioned {
 			b.keyspace = revisionedKeyspace{rt, keyspace}
 		}

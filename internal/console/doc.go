@@ -15,10 +15,12 @@
 //     the core, and each node reports the partitions that it leads.
 //   - The cluster is shown as healthy only if the core's leader and all nodes responded and none
 //     reported a problem.
+//   - A figure that is not known now is marked, and rates count only successful requests.
 //   - The load on the nodes does not grow with the number of viewers. Only the key browser reads
 //     for one viewer, and its concurrent reads are limited.
 //   - Keys, values and the names of locks are shown only to the viewers that Options.DataAccess
 //     selects. The names of users are shown only to those, and to admins who have logged in.
+//   - The fragment of the page's URL holds all that the viewer has chosen (page/place.js).
 //   - The page renders all received data as text nodes (page/dom.js), and its content security
 //     policy forbids parsing strings as markup.
 package console

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/advice"
 	"github.com/kvd-db/kvd/internal/transport/linkmap"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -13,6 +15,7 @@ import (
 type health struct {
 	Level    string   `json:"level"`
 	Sentence string   `json:"sentence"`
+	Advice   []string `json:"advice"` // as kvcli status prints it
 	Details  []string `json:"details"`
 	// The following fields come from the core's leader.
 	Problems []problemRow `json:"problems"`
@@ -40,7 +43,7 @@ const (
 )
 
 func (s *survey) health(partitions []partitionRow) health {
-	h := health{Level: levelWarning, Details: s.problemDetails()}
+	h := health{Level: levelWarning, Advice: s.advice(), Details: s.problemDetails()}
 	findings, leaderless := s.findings(partitions)
 	switch {
 	case s.self.ID == 0:
@@ -77,6 +80,16 @@ func (s *survey) health(partitions []partitionRow) health {
 		}
 	}
 	return h
+}
+
+func (s *survey) advice() []string {
+	switch {
+	case s.status != nil:
+		return advice.On(s.status, s.links())
+	case s.self.ID == 0 || len(s.topology.Partitions) == 0: // nothing is known of a cluster
+		return nil
+	}
+	return advice.On(client.Internal.OutageStatus(s.topology, s.reports()), s.links())
 }
 
 // findings returns the clauses of the health sentence, which name the unresponsive nodes and count

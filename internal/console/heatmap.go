@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/host/heat"
+	"github.com/kvd-db/kvd/internal/literal"
 )
 
 const (
@@ -69,7 +70,7 @@ func (s *sampleSet) draw(v heatView) *heatMap {
 		block := heatBlock{Name: t.keyspace.Name}
 		var before []byte
 		for _, keys := range divide(distinctKeys(t.points), heatRows/len(shown)) {
-			block.Rows = append(block.Rows, s.drawRow(keys, before))
+			block.Rows = append(block.Rows, drawRow(keys, before))
 			before = keys[len(keys)-1].key
 		}
 		m.Keyspaces = append(m.Keyspaces, block)
@@ -79,11 +80,11 @@ func (s *sampleSet) draw(v heatView) *heatMap {
 }
 
 // drawRow aggregates keys into one row. before is the last key of the previous row.
-func (s *sampleSet) drawRow(keys []sampledKey, before []byte) heatRow {
+func drawRow(keys []sampledKey, before []byte) heatRow {
 	first, last := keys[0], keys[len(keys)-1]
-	row := heatRow{First: s.print(first, first.key), Last: s.print(last, last.key), Hot: first.hot &&
+	row := heatRow{First: printSample(first, first.key), Last: printSample(last, last.key), Hot: first.hot &&
 		!first.points[0].truncated}
-	row.Label = s.print(first, label(before, first.key, last.key))
+	row.Label = printSample(first, label(before, first.key, last.key))
 	for _, k := range keys {
 		for _, p := range k.points {
 			row.Cells[p.column] += p.perSecond
@@ -92,10 +93,14 @@ func (s *sampleSet) drawRow(keys []sampledKey, before []byte) heatRow {
 	return row
 }
 
-// print formats a prefix of a key, with an ellipsis if the key is longer.
-func (s *sampleSet) print(k sampledKey, beginning []byte) string {
-	if k.points[0].truncated || !bytes.Equal(beginning, k.key) {
-		return s.keys.format(beginning) + "…"
+// printSample formats a prefix of a key, with an ellipsis if the key is longer. A tuple is printed
+// whole, because a part of one would appear as bytes.
+func printSample(k sampledKey, beginning []byte) string {
+	if literal.FormatKey(k.key) != literal.Format(k.key) {
+		beginning = k.key
 	}
-	return s.keys.format(beginning)
+	if k.points[0].truncated || !bytes.Equal(beginning, k.key) {
+		return literal.FormatKey(beginning) + "…"
+	}
+	return literal.FormatKey(beginning)
 }

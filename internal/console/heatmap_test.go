@@ -31,7 +31,7 @@ func readsOf(k kv.Keyspace, keys []string) *consolepb.SamplesResponse {
 }
 
 func drawReads(m *consolepb.SamplesResponse) *heatMap {
-	s := newSampleSet(heat.Fine, askedAt, newKeyPrinter([]kv.Keyspace{shop, people}, verbatim))
+	s := newSampleSet(heat.Fine, askedAt, newKeyPrinter([]kv.Keyspace{shop, people}))
 	s.add(m, askedAt)
 	return s.heatMap(heatView{reads: true})
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 
 	"github.com/kvd-db/kvd/internal/host/heat"
+	"github.com/kvd-db/kvd/internal/literal"
 )
 
 //go:embed page
@@ -42,8 +43,8 @@ func (c *Console) newRoutes() *http.ServeMux {
 		writeJSON(w, c.trend())
 	})
 	routes.HandleFunc("GET /console/coordination.json", c.dataHandler(c.readCoordination))
-	routes.HandleFunc("GET /console/keys.json", c.browse((*keyBrowser).list))
-	routes.HandleFunc("GET /console/history.json", c.browse((*keyBrowser).history))
+	routes.HandleFunc("GET /console/keys.json", c.browse(literal.ParsePrefix, (*keyBrowser).list))
+	routes.HandleFunc("GET /console/history.json", c.browse(literal.Parse, (*keyBrowser).history))
 	return routes
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -13,11 +14,10 @@ const printedKeyBytesMax = 128
 // keyPrinter converts full keys into keyspace names and user keys.
 type keyPrinter struct {
 	keyspaces map[kv.KeyspaceID]kv.Keyspace
-	format    func([]byte) string
 }
 
-func newKeyPrinter(keyspaces []kv.Keyspace, format func([]byte) string) keyPrinter {
-	p := keyPrinter{keyspaces: map[kv.KeyspaceID]kv.Keyspace{}, format: format}
+func newKeyPrinter(keyspaces []kv.Keyspace) keyPrinter {
+	p := keyPrinter{keyspaces: map[kv.KeyspaceID]kv.Keyspace{}}
 	for _, k := range keyspaces {
 		p.keyspaces[k.ID] = k
 	}
@@ -36,17 +36,23 @@ func (p keyPrinter) keyspace(id kv.KeyspaceID) kv.Keyspace {
 // key formats the user part of a full key. The result is empty for the bound of a keyspace or
 // bucket.
 func (p keyPrinter) key(full kv.Key) string {
-	return p.userKey(p.keyspace(full.Keyspace()).UserKey(full))
+	return printKey(p.keyspace(full.Keyspace()).UserKey(full))
 }
 
-func (p keyPrinter) userKey(key []byte) string {
+// printKey formats a user key in kvcli's notation.
+func printKey(key []byte) string { return shortened(key, literal.FormatKey) }
+
+// printName formats a name that a client has chosen, with quotes if it could pass for something else.
+func printName(name string) string { return shortened([]byte(name), literal.Format) }
+
+func shortened(b []byte, format func([]byte) string) string {
 	switch {
-	case len(key) == 0:
+	case len(b) == 0:
 		return ""
-	case len(key) > printedKeyBytesMax:
-		return p.format(key[:printedKeyBytesMax]) + "…"
+	case len(b) > printedKeyBytesMax:
+		return format(b[:printedKeyBytesMax]) + "…"
 	}
-	return p.format(key)
+	return format(b)
 }
 
 // usersFirst orders keyspaces by name, with the internal ones last.

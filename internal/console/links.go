@@ -8,13 +8,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
+// reports returns the statuses of the members that have responded and have started.
+func (s *survey) reports() (all []*kv.NodeStatus) {
+	for _, m := range s.members {
+		if status := m.activity.GetStatus(); m.ID != 0 && status.GetInfo().GetId() != 0 {
+			all = append(all, wire.NodeStatusOf(status))
+		}
+	}
+	return all
+}
+
 // links returns the links of the members that have responded.
 func (s *survey) links() linkmap.Map {
 	links := linkmap.Map{}
-	for _, m := range s.members {
-		if status := m.activity.GetStatus(); m.ID != 0 && status.GetInfo().GetId() != 0 {
-			links[m.ID] = wire.NodeStatusOf(status).Peers
-		}
+	for _, r := range s.reports() {
+		links[r.Info.ID] = r.Peers
 	}
 	return links
 }

@@ -66,14 +66,14 @@ func (c *Console) snapshot() *snapshot {
 }
 
 func (c *Console) describe(s *survey) *snapshot {
-	keys := newKeyPrinter(s.topology.Keyspaces, c.options.FormatKey)
+	keys := newKeyPrinter(s.topology.Keyspaces)
 	partitions := s.partitionRows(keys)
 	o := overview{
 		Node: s.self.ID, Health: s.health(partitions), Nodes: s.nodeRows(partitions),
 		Keyspaces: s.keyspaceRows(partitions, c.node.Quotas()),
 		HotKeys:   s.hotKeyRows(keys), Slow: s.slowRows(keys), Clients: s.clientRows(),
 		Transactions: s.transactionList(keys), Watchers: s.watcherList(keys), Events: s.eventRows(),
-		Users: userRows(c.node.Policy(), c.options.FormatKey), Unchecked: c.allowsPlaintext(),
+		Users: userRows(c.node.Policy()), Unchecked: c.allowsPlaintext(),
 	}
 	if id := s.topology.ClusterID; id != 0 {
 		o.Cluster = fmt.Sprintf("%016x", id)
@@ -102,7 +102,8 @@ type nodeRow struct {
 	Uptime   float64   `json:"uptime"`
 	Leaders  int       `json:"leaders"`
 	Replicas int64     `json:"replicas"`
-	Reads    float64   `json:"reads"` // read requests per second; likewise Writes
+	Rated    bool      `json:"rated"` // Reads and Writes are known
+	Reads    float64   `json:"reads"` // successful read requests per second; likewise Writes
 	Writes   float64   `json:"writes"`
 	CPU      int       `json:"cpu"` // usage in thousandths of the node's CPU allowance
 	DiskFree int64     `json:"diskFree"`
@@ -140,13 +141,16 @@ func (s *survey) nodeRows(partitions []partitionRow) []nodeRow {
 	notes := linkNotes(s.links().Broken())
 	for _, m := range s.members {
 		a, r := m.activity, reports[m.ID]
+		if a == nil || r.Liveness != kv.NodeLive { // its last report to the core is out of date
+			r = kv.NodeReport{Liveness: r.Liveness, Duty: r.Duty}
+		}
 		rows = append(rows, nodeRow{
 			ID: m.ID, Address: m.Address, Locality: m.Locality, State: m.state(r),
 			Answers: a != nil, Older: m.older, Core: m.Core,
 			Version: a.GetVersion(), Uptime: millis(time.Duration(a.GetUptimeNanos())),
 			Leaders: leaders[m.ID], Replicas: a.GetReplicas(),
-			Reads: a.GetReadsPerSecond(), Writes: a.GetWritesPerSecond(), CPU: r.CPU,
-			DiskFree: r.Disk.Free, DiskSize: r.Disk.Total,
+			Rated: a.GetRatesCountSuccesses(), Reads: a.GetReadsPerSecond(), Writes: a.GetWritesPerSecond(),
+			CPU: r.CPU, DiskFree: r.Disk.Free, DiskSize: r.Disk.Total,
 			Links: notes[m.ID], RoundTrips: roundTripsOf(r.RoundTrips),
 		})
 	}
@@ -177,6 +181,7 @@ type keyspaceRow struct {
 	Name       string `json:"name"`
 	Scheme     string `json:"scheme"`
 	Partitions int    `json:"partitions"`
+	Leaderless int    `json:"leaderless"` // partitions, whose sizes are stale and whose load is unknown
 	Keys       int64  `json:"keys"`
 	Bytes      int64  `json:"bytes"`
 	Requests   int    `json:"requests"`  // per second
@@ -211,6 +216,9 @@ func (s *survey) keyspaceRows(partitions []partitionRow, quotas []kv.Quota) []ke
 			k.Keys += p.Keys
 			k.Bytes += p.Bytes
 			k.Requests += p.Requests
+			if p.Leader == 0 {
+				k.Leaderless++
+			}
 		}
 	}
 	for _, q := range quotas {
@@ -234,17 +242,17 @@ type grantRow struct {
 	Prefix   string `json:"prefix"`
 }
 
-func userRows(p *kv.Policy, format func([]byte) string) []userRow {
+func userRows(p *kv.Policy) []userRow {
 	if p == nil {
 		return nil
 	}
-	keys := newKeyPrinter(p.Keyspaces, format)
+	keys := newKeyPrinter(p.Keyspaces)
 	var rows []userRow
 	for _, u := range p.Users {
 		row := userRow{Name: u.Name, Tokens: len(u.Tokens)}
 		for _, g := range u.Grants {
 			row.Grants = append(row.Grants, grantRow{
-				Verb: g.Verb.String(), Keyspace: keys.keyspace(g.Keyspace).Name, Prefix: keys.userKey(g.Prefix),
+				Verb: g.Verb.String(), Keyspace: keys.keyspace(g.Keyspace).Name, Prefix: printKey(g.Prefix),
 			})
 		}
 		rows = append(rows, row)

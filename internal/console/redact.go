@@ -37,6 +37,7 @@ func partitionsWithoutKeys(rows []partitionRow) []partitionRow {
 func (o overview) withoutKeys(why string) overview {
 	o.Hidden = why
 	o.Health.Sentence = redact.Text(o.Health.Sentence)
+	o.Health.Advice = redact.Texts(o.Health.Advice)
 	o.Health.Details = redact.Texts(o.Health.Details)
 	o.HotKeys = edited(o.HotKeys, func(k *hotKeyRow) { hide(&k.Key) })
 	o.Slow = edited(o.Slow, func(r *slowRow) { hide(&r.Key) })

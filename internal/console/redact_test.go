@@ -10,7 +10,7 @@ import (
 func TestHiddenKeysAndNames(t *testing.T) {
 	const key, name = "MARKkey", "MARKname"
 	o := overview{
-		Health:       health{Sentence: `Degraded: key "MARKkey"`, Details: []string{`row 000000024d41524b6b6579 is damaged`}},
+		Health:       health{Sentence: `Degraded: key "MARKkey"`, Advice: []string{`the certificate of user "MARKkey" expires`}, Details: []string{`row 000000024d41524b6b6579 is damaged`}},
 		HotKeys:      []hotKeyRow{{Key: key}},
 		Slow:         []slowRow{{Key: key, Client: name}},
 		Clients:      []clientRow{{User: name}},
@@ -41,7 +41,7 @@ func TestHiddenKeysAndNames(t *testing.T) {
 
 func TestFilterDoesNotMatchHiddenKeys(t *testing.T) {
 	for access, want := range map[DataAccess]int{DataAll: 1, DataAdmins: 0, DataOff: 0} {
-		c := New(&fakeNode{partitions: 3}, Options{FormatKey: verbatim, DataAccess: access})
+		c := New(&fakeNode{partitions: 3}, Options{DataAccess: access})
 		page := request(c, http.MethodGet, "http://localhost/console/overview.json").Body.String()
 		if got := overviewOf(t, c, "filter=k0001").Partitions; got.Matching != want || got.Total != 3 || strings.Contains(page, "k0001") != (want == 1) {
 			t.Errorf("--console-data %s: %d of %d partitions match in %s", access, got.Matching, got.Total, page)

@@ -47,7 +47,10 @@ func (s *service) inspect() *consolepb.ActivityResponse {
 	ctx, cancel := context.WithTimeout(context.Background(), activityTimeout)
 	defer cancel()
 	m := &consolepb.ActivityResponse{Version: s.options.Version, UptimeNanos: int64(time.Since(s.started))}
-	m.ReadsPerSecond, m.WritesPerSecond = s.rates()
+	if s.options.Trend != nil {
+		m.ReadsPerSecond, m.WritesPerSecond = s.options.Trend.Rates()
+		m.RatesCountSuccesses = true
+	}
 	status := &kv.NodeStatus{Info: s.node.Info()}
 	if a, err := s.node.Inspect(ctx, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}}); err != nil {
 		m.Trouble = kv.AsError(err).Message
@@ -68,21 +71,6 @@ func (s *service) inspect() *consolepb.ActivityResponse {
 	s.addWatchers(m)
 	addTransactions(m, s.queryTransactions(ctx, status.Replicas))
 	return m
-}
-
-// rates returns the requests per second in the last completed interval.
-func (s *service) rates() (reads, writes float64) {
-	samples, now := s.node.Samples(heat.Fine, 0)
-	for _, sample := range samples {
-		switch {
-		case sample.Number != heat.Fine.Number(now)-1:
-		case sample.Write:
-			writes = sample.PerSecond
-		default:
-			reads = sample.PerSecond
-		}
-	}
-	return reads, writes
 }
 
 // queryTransactions returns one response for each partition in leaders except the core. An entry is

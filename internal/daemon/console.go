@@ -7,7 +7,6 @@ import (
 
 	"github.com/kvd-db/kvd/internal/console"
 	"github.com/kvd-db/kvd/internal/host"
-	"github.com/kvd-db/kvd/internal/literal"
 )
 
 // newConsole installs the web console on the admin port of a node that has not started yet. It logs
@@ -17,7 +16,7 @@ func newConsole(h *host.Host, cfg *config) *console.Console {
 	o := &cfg.host
 	trend, watches := h.Activity()
 	c := console.New(h, console.Options{
-		Version: currentVersion().Version, Names: h.Names(), FormatKey: literal.Format, DataAccess: cfg.consoleData,
+		Version: currentVersion().Version, Names: h.Names(), DataAccess: cfg.consoleData,
 		Meter: h.Meter(), Trend: trend, Watches: watches, EtcdWatchers: cfg.listeners.watchers,
 	})
 	h.SetConsole(c)

@@ -7,12 +7,13 @@
 package consolepb
 
 import (
-	kvpb "github.com/kvd-db/kvd/proto/kvpb"
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	kvpb "github.com/kvd-db/kvd/proto/kvpb"
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -76,8 +77,10 @@ type ActivityResponse struct {
 	Watched            []*Watched       `protobuf:"bytes,11,rep,name=watched,proto3" json:"watched,omitempty"`                                                                                                          // the ranges with the most watchers
 	MoreWatchers       int64            `protobuf:"varint,12,opt,name=more_watchers,json=moreWatchers,proto3" json:"more_watchers,omitempty"`                                                                           // the number of watch requests for other ranges
 	EtcdWatchers       map[string]int64 `protobuf:"bytes,13,rep,name=etcd_watchers,json=etcdWatchers,proto3" json:"etcd_watchers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the watchers on the node's etcd ports, by keyspace
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The two rates count only successful requests. Up to release 0.6.0, they include failed ones.
+	RatesCountSuccesses bool `protobuf:"varint,14,opt,name=rates_count_successes,json=ratesCountSuccesses,proto3" json:"rates_count_successes,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ActivityResponse) Reset() {
@@ -199,6 +202,13 @@ func (x *ActivityResponse) GetEtcdWatchers() map[string]int64 {
 		return x.EtcdWatchers
 	}
 	return nil
+}
+
+func (x *ActivityResponse) GetRatesCountSuccesses() bool {
+	if x != nil {
+		return x.RatesCountSuccesses
+	}
+	return false
 }
 
 // A range of full keys within one partition. Long keys are truncated.
@@ -693,7 +703,7 @@ var File_proto_consolepb_consolepb_proto protoreflect.FileDescriptor
 const file_proto_consolepb_consolepb_proto_rawDesc = "" +
 	"\n" +
 	"\x1fproto/consolepb/consolepb.proto\x12\x0ekvd.console.v1\x1a\x15proto/kvpb/kvpb.proto\"\x11\n" +
-	"\x0fActivityRequest\"\xa1\x05\n" +
+	"\x0fActivityRequest\"\xd5\x05\n" +
 	"\x10ActivityResponse\x122\n" +
 	"\x06status\x18\x01 \x01(\v2\x1a.kvd.v1.NodeStatusResponseR\x06status\x12\x18\n" +
 	"\atrouble\x18\x02 \x01(\tR\atrouble\x12\x1a\n" +
@@ -708,7 +718,8 @@ const file_proto_consolepb_consolepb_proto_rawDesc = "" +
 	" \x01(\x03R\x12unlistedPartitions\x121\n" +
 	"\awatched\x18\v \x03(\v2\x17.kvd.console.v1.WatchedR\awatched\x12#\n" +
 	"\rmore_watchers\x18\f \x01(\x03R\fmoreWatchers\x12W\n" +
-	"\retcd_watchers\x18\r \x03(\v22.kvd.console.v1.ActivityResponse.EtcdWatchersEntryR\fetcdWatchers\x1a?\n" +
+	"\retcd_watchers\x18\r \x03(\v22.kvd.console.v1.ActivityResponse.EtcdWatchersEntryR\fetcdWatchers\x122\n" +
+	"\x15rates_count_successes\x18\x0e \x01(\bR\x13ratesCountSuccesses\x1a?\n" +
 	"\x11EtcdWatchersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"M\n" +
@@ -765,25 +776,28 @@ func file_proto_consolepb_consolepb_proto_rawDescGZIP() []byte {
 	return file_proto_consolepb_consolepb_proto_rawDescData
 }
 
-var file_proto_consolepb_consolepb_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
-var file_proto_consolepb_consolepb_proto_goTypes = []any{
-	(*ActivityRequest)(nil),           // 0: kvd.console.v1.ActivityRequest
-	(*ActivityResponse)(nil),          // 1: kvd.console.v1.ActivityResponse
-	(*Watched)(nil),                   // 2: kvd.console.v1.Watched
-	(*TrendRequest)(nil),              // 3: kvd.console.v1.TrendRequest
-	(*TrendResponse)(nil),             // 4: kvd.console.v1.TrendResponse
-	(*TrendPoint)(nil),                // 5: kvd.console.v1.TrendPoint
-	(*SamplesRequest)(nil),            // 6: kvd.console.v1.SamplesRequest
-	(*SamplesResponse)(nil),           // 7: kvd.console.v1.SamplesResponse
-	(*Sample)(nil),                    // 8: kvd.console.v1.Sample
-	(*CoreStateRequest)(nil),          // 9: kvd.console.v1.CoreStateRequest
-	(*CoreStateResponse)(nil),         // 10: kvd.console.v1.CoreStateResponse
-	nil,                               // 11: kvd.console.v1.ActivityResponse.EtcdWatchersEntry
-	(*kvpb.NodeStatusResponse)(nil),   // 12: kvd.v1.NodeStatusResponse
-	(*kvpb.TransactionsResponse)(nil), // 13: kvd.v1.TransactionsResponse
-	(*kvpb.TopologyResponse)(nil),     // 14: kvd.v1.TopologyResponse
-	(*kvpb.EventsResponse)(nil),       // 15: kvd.v1.EventsResponse
-}
+var (
+	file_proto_consolepb_consolepb_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+	file_proto_consolepb_consolepb_proto_goTypes  = []any{
+		(*ActivityRequest)(nil),           // 0: kvd.console.v1.ActivityRequest
+		(*ActivityResponse)(nil),          // 1: kvd.console.v1.ActivityResponse
+		(*Watched)(nil),                   // 2: kvd.console.v1.Watched
+		(*TrendRequest)(nil),              // 3: kvd.console.v1.TrendRequest
+		(*TrendResponse)(nil),             // 4: kvd.console.v1.TrendResponse
+		(*TrendPoint)(nil),                // 5: kvd.console.v1.TrendPoint
+		(*SamplesRequest)(nil),            // 6: kvd.console.v1.SamplesRequest
+		(*SamplesResponse)(nil),           // 7: kvd.console.v1.SamplesResponse
+		(*Sample)(nil),                    // 8: kvd.console.v1.Sample
+		(*CoreStateRequest)(nil),          // 9: kvd.console.v1.CoreStateRequest
+		(*CoreStateResponse)(nil),         // 10: kvd.console.v1.CoreStateResponse
+		nil,                               // 11: kvd.console.v1.ActivityResponse.EtcdWatchersEntry
+		(*kvpb.NodeStatusResponse)(nil),   // 12: kvd.v1.NodeStatusResponse
+		(*kvpb.TransactionsResponse)(nil), // 13: kvd.v1.TransactionsResponse
+		(*kvpb.TopologyResponse)(nil),     // 14: kvd.v1.TopologyResponse
+		(*kvpb.EventsResponse)(nil),       // 15: kvd.v1.EventsResponse
+	}
+)
+
 var file_proto_consolepb_consolepb_proto_depIdxs = []int32{
 	12, // 0: kvd.console.v1.ActivityResponse.status:type_name -> kvd.v1.NodeStatusResponse
 	13, // 1: kvd.console.v1.ActivityResponse.transactions:type_name -> kvd.v1.TransactionsResponse

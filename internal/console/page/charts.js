@@ -10,7 +10,7 @@ const area = find("#charts");
 
 const rate = (index) => (point) => point.perSecond[index]; // indexed by activity.Class
 const charts = [
-  { title: "Throughput", unit: "requests/s", format: number, lines: { reads: rate(0), writes: rate(1) } },
+  { title: "Throughput", unit: "successful requests/s", format: number, lines: { reads: rate(0), writes: rate(1) } },
   { title: "Latency", unit: "in the nodes, log scale", format: duration, scaleOf: logarithmic, lines: { p50: (p) => p.p50 || null, p99: (p) => p.p99 || null } },
   { title: "Errors", unit: "per second", format: number, lines: { conflicts: rate(2), "no leader": rate(3), failures: rate(4) } },
   { title: "Disk use", unit: "per node", format: bytes, scaleOf: (values) => linear(values, 1024), lines: { average: (p) => p.diskBytes / p.nodes, largest: (p) => p.diskLargest } },
@@ -34,7 +34,7 @@ function draw() {
   const index = selected();
   const nodes = trend.points[index]?.nodes ?? 0;
   update(area, charts.map((chart) => drawChart(chart, index)));
-  update(find("#trend h2 small"), `${cursor === null ? "now" : `at ${clock(timeOf(index))}`}, from ${counted(nodes, "node")}`);
+  update(find("#trend h2 small"), `${cursor === null ? "since" : "at"} ${clock(timeOf(index))}, from ${counted(nodes, "node")}`);
 }
 
 // roundUp returns a round number of at least n, whose half is round too.

@@ -7,7 +7,23 @@ import { key, meter, muted, note, table } from "./widgets.js";
 // section shows the reason if the data is unknown or hidden, and otherwise the table that describe returns.
 function section(data, unfolded, describe) {
   if (data.trouble) return el("p.empty", data.trouble);
-  return [table({ unfolded, ...describe }), data.partial && note("There are too many locks or members to read them all, so some names are missing.")];
+  const empty = data.partial ? "Unknown." : describe.empty;
+  return [table({ unfolded, ...describe, empty }), data.partial && note("There are too many locks or members to read them all, so some names are missing.")];
+}
+
+// contender shows what a client reports about itself, and the lease, which the cluster knows.
+function contender({ lease, reported: { user, host, pid, program } }) {
+  const facts = Object.entries({ user, host, program, PID: pid }).filter(([, value]) => value);
+  return [
+    facts.length > 0 ? facts.map(([name, value]) => [muted(name, "\u00a0"), key(value), " "]) : muted("not reported"),
+    el("small", "lease ", key(lease)),
+  ];
+}
+
+// queue lists the first of count waiters in order.
+function queue(waiters, count, show) {
+  if (count === 0) return muted("none");
+  return [el("ol", waiters.map((w) => el("li", show(w)))), count > waiters.length && muted(`and ${number(count - waiters.length)} more`)];
 }
 
 export function locks(data, unfolded) {
@@ -17,9 +33,9 @@ export function locks(data, unfolded) {
     empty: ["No lock is held. To take one, run ", key("kvcli lock NAME -- COMMAND"), "."],
     columns: [
       ["Lock", (l) => el("b", key(l.name)), "wide"],
-      ["Held by lease", (l) => key(l.lease), "lease"],
+      ["Holder", (l) => contender(l.holder), "contenders"],
+      ["Waiters, in order", (l) => queue(l.waiters, l.waiterCount, contender), "contenders"],
       ["Token", (l) => l.token, "number"],
-      ["Waiters", (l) => number(l.waiters), "number"],
     ],
   });
 }
@@ -33,9 +49,9 @@ export function groups(data, unfolded) {
     columns: [
       ["Group", (g) => [el("b", key(g.name)), el("small", members(g))], "wide"],
       ["Leader", (g) => key(g.leader) || muted("none"), "lease"],
+      ["Candidates, in order", (g) => queue(g.candidates, g.candidateCount, key), "lease"],
       ["Token", (g) => (g.leader ? g.token : "–"), "number"],
       ["Members", (g) => number(g.memberCount), "number"],
-      ["Candidates", (g) => number(g.candidates), "number"],
     ],
   });
 }

@@ -1,18 +1,19 @@
 // Polls the node while the page is visible, and shows a notice when the data is out of date.
 
-import { showKeyspaces } from "./browser.js";
+import "./browser.js";
 import { showCharts } from "./charts.js";
 import * as coordination from "./coordination.js";
 import { el, find, update, updateUnlessSelected, withAttributes } from "./dom.js";
 import { duration, time } from "./format.js";
 import { showHeat } from "./heat.js";
 import { ask, timeoutMillis } from "./node.js";
+import { bindForm, follow, go, keepSectionInView, param } from "./place.js";
 import * as sections from "./sections.js";
 
 const refreshMillis = 2000;
 
 let paused = false;
-const unfolded = new Set(); // IDs of the expanded sections
+const unfolded = () => new Set(param("open").split(" ").filter(Boolean)); // IDs of the expanded sections
 
 // Feed polls one of the node's JSON endpoints, taking the query parameters from a form if it has one.
 class Feed {
@@ -24,8 +25,7 @@ class Feed {
 
   constructor(path, show, form) {
     Object.assign(this, { path, form, show });
-    form?.addEventListener("input", () => this.refresh());
-    form?.addEventListener("submit", (event) => event.preventDefault());
+    if (form) bindForm(form, () => this.refresh());
   }
 
   // stop cancels the next poll and discards the response to any request in flight.
@@ -40,6 +40,7 @@ class Feed {
     const { data, failure = "" } = await ask(`${this.path}?${new URLSearchParams(new FormData(this.form))}`);
     if (request !== this.#requests) return;
     if (!paused && !document.hidden) this.#timer = setTimeout(() => this.refresh(), refreshMillis);
+    const first = !this.data;
     this.failure = failure;
     if (data) {
       Object.assign(this, { data, receivedAt: Date.now() });
@@ -47,6 +48,7 @@ class Feed {
     }
     showVerdict();
     showNotice();
+    if (first) keepSectionInView();
   }
 }
 
@@ -56,22 +58,20 @@ const feeds = [overview, leases, new Feed("console/trend.json", showCharts), new
 
 function showSections(renderers, data) {
   for (const [id, content] of Object.entries(renderers)) {
-    updateUnlessSelected(find(`#${id} .content`), content(data, unfolded.has(id)));
+    updateUnlessSelected(find(`#${id} .content`), content(data, unfolded().has(id)));
   }
 }
 
 function showOverview(data) {
   const keyspaces = data.keyspaces.map((k) => k.name);
   showSections(sections, data);
-  showKeyspaceChoice(keyspaces);
-  showKeyspaces(keyspaces);
+  for (const select of document.querySelectorAll("select[name=keyspace]")) showKeyspaceChoice(select, keyspaces);
   update(find("footer"), data.cluster && `Cluster ${data.cluster} (decimal ${data.cluster_id}), as seen by node ${data.node}. `, "Times are in this browser's time zone.");
 }
 
-function showKeyspaceChoice(names) {
-  const select = find("#heat select");
+function showKeyspaceChoice(select, names) {
   const chosen = select.value;
-  update(select, [...new Set(["", ...names, chosen])].map((value) => withAttributes(el("option", value || "All keyspaces"), { value })));
+  update(select, [...new Set(["", ...names, chosen])].map((value) => withAttributes(el("option", value || select.options[0].text), { value })));
   if (select.value !== chosen) select.value = chosen;
 }
 
@@ -80,6 +80,7 @@ function showVerdict() {
   if (!health) return;
   const [verdict] = health.sentence.split(":");
   find("#health").className = health.level;
+  if (overview.failure) update(find("#health .content")); // its figures and advice claim to be current
   update(find("#verdict"), el("b", verdict, ":"), health.sentence.slice(verdict.length + 1));
   document.title = `${verdict} · kvd console`;
 }
@@ -113,10 +114,21 @@ find("#pause").addEventListener("click", ({ target }) => {
 find("main").addEventListener("click", ({ target }) => {
   if (!target.matches("button.fold")) return;
   const { id } = target.closest("section");
-  if (!unfolded.delete(id)) unfolded.add(id);
-  const [content, feed] = id in sections ? [sections[id], overview] : [coordination[id], leases];
-  update(find(`#${id} .content`), content(feed.data, unfolded.has(id)));
-  if (!unfolded.has(id)) target.scrollIntoView({ block: "nearest" });
+  const open = unfolded();
+  if (!open.delete(id)) open.add(id);
+  go(id, { open: [...open].join(" ") }, { minor: true });
+  if (!open.has(id)) target.scrollIntoView({ block: "nearest" });
+});
+
+let wasUnfolded = unfolded();
+
+follow(() => {
+  for (const id of unfolded().symmetricDifference(wasUnfolded)) {
+    const [content, feed] = id in sections ? [sections[id], overview] : [coordination[id], leases];
+    if (content && feed.data) update(find(`#${id} .content`), content(feed.data, unfolded().has(id)));
+  }
+  wasUnfolded = unfolded();
+  showVerdict();
 });
 
 document.addEventListener("visibilitychange", startOrStop);

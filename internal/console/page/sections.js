@@ -9,9 +9,12 @@ const unknown = "–";
 const detailsFolded = 4;
 const nearlyFull = 0.9;
 
-// Only the core's leader knows the load of partitions. Without a leader, sizes are stale.
-const fromLeader = (overview, cell) => (overview.coreLeader ? cell : () => unknown);
-const lastKnown = (overview, cell) => (overview.coreLeader || overview.staleAge ? cell : () => unknown);
+// Only the core's leader knows the load and the sizes of partitions, and only while their leaders report
+// them. item is a partition or a keyspace. A size that is not current is shown only as a former one.
+const isCurrent = (overview, item) => overview.coreLeader > 0 && item.leader !== 0 && !item.leaderless;
+const current = (overview, cell) => (item) => (isCurrent(overview, item) ? cell(item) : unknown);
+const lastKnown = (overview, cell) => (item) =>
+  isCurrent(overview, item) ? cell(item) : [unknown, (overview.coreLeader > 0 || overview.staleAge > 0) && el("small", "was ", cell(item))];
 const tellsActivity = (node) => node.answers && !node.older;
 const fullness = (share) => meter(share, share >= nearlyFull ? "bad" : "plain");
 
@@ -20,25 +23,40 @@ function missingNodes(overview) {
   return missing.length > 0 && note(`No data from ${missing.length > 1 ? "nodes" : "node"} ${missing.join(", ")}.`);
 }
 
+// rate sums a rate over the nodes that report it.
+function rate(nodes, field) {
+  const rated = nodes.filter((n) => n.rated);
+  if (rated.length === 0) return unknown;
+  return [number(sum(rated.map((n) => n[field]))), rated.length < nodes.length && el("small", `from ${rated.length} of ${nodes.length} nodes`)];
+}
+
+// The verdict counts these details, and the table of partitions lists them.
+const countedDetail = /^(partition \d+ has (no leader|\d+ healthy voters)|and \d+ more [\w-]+ partitions$)/;
+
 export function health(overview, unfolded) {
-  const { nodes } = overview;
-  const { problems, survived, fatal, backup } = overview.health;
+  const { nodes, keyspaces } = overview;
+  const { advice, problems, survived, fatal, backup } = overview.health;
   const losses = (verb, list) => list && `${verb} the loss of: ${list.join("; ")}. `;
   const details = overview.health.details ?? [];
+  const few = details.filter((text) => !countedDetail.test(text)).slice(0, detailsFolded);
+  const items = (texts) => texts.map((text) => el("li", text));
   const figure = (title, value) => el("div", el("dt", title), el("dd", value));
-  const stored = (field, format) => lastKnown(overview, format)(sum(overview.keyspaces.map((k) => k[field])));
+  const all = { leaderless: sum(keyspaces.map((k) => k.leaderless)) };
+  const stored = (field, format) => lastKnown(overview, () => format(sum(keyspaces.map((k) => k[field]))))(all);
+  // The parts that come and go have containers that stay, so that the button keeps the focus.
   return [
-    problems && el("p.problems", problems.map((p) => [badge("warning", `${p.sort}: ${number(p.count)}`), " "])),
-    el("ul.details", (unfolded ? details : details.slice(0, detailsFolded)).map((text) => el("li", text))),
-    details.length > detailsFolded && el("button.fold", unfolded ? "Show fewer" : `Show all ${details.length}`),
+    el("div", advice && el("div.advice", el("h3", "What to do"), el("ul", items(advice)))),
+    el("div", problems && el("p.problems", problems.map((p) => [badge("warning", `${p.sort}: ${number(p.count)}`), " "]))),
+    el("ul.details", items(unfolded ? details : few)),
+    el("div", details.length > few.length && el("button.fold", unfolded ? "Show fewer" : `Show all ${details.length}`)),
     el("dl.figures",
       figure("Nodes up", `${nodes.filter((n) => n.answers).length} of ${nodes.length}`),
-      figure("Reads/s", number(sum(nodes.map((n) => n.reads)))),
-      figure("Writes/s", number(sum(nodes.map((n) => n.writes)))),
+      figure("Reads/s", rate(nodes, "reads")),
+      figure("Writes/s", rate(nodes, "writes")),
       figure("Partitions", overview.partitions.total ? number(overview.partitions.total) : unknown),
       figure("Keys", stored("keys", number)),
       figure("Data", stored("bytes", bytes)),
-      figure("Backup age", fromLeader(overview, () => (backup ? duration(backup.age) : "none"))())),
+      figure("Backup age", current(overview, () => (backup ? duration(backup.age) : "none"))({}))),
     (survived || fatal) && note([losses("Survives", survived), losses("Does not survive", fatal)]),
   ];
 }
@@ -57,8 +75,8 @@ export function nodes(overview, unfolded) {
       ["State", (n) => [badge(live(n) ? "good" : n.answers ? "warning" : "bad", n.state), ...(n.links ?? []).map((note) => el("small", note))]],
       ["Leads", (n) => (n.answers ? [number(n.leaders), muted(` of ${number(n.replicas)}`)] : unknown), "number"],
       ["Up", told((n) => duration(n.uptime)), "number"],
-      ["Reads/s", told((n) => number(n.reads)), "number"],
-      ["Writes/s", told((n) => number(n.writes)), "number"],
+      ["Reads/s", (n) => rate([n], "reads"), "number"],
+      ["Writes/s", (n) => rate([n], "writes"), "number"],
       ["CPU", measured((n) => [percent(n.cpu / 1000), fullness(n.cpu / 1000)]), "number"],
       ["Disk", measured((n) => [bytes(n.diskFree), muted(" free"), fullness(1 - n.diskFree / n.diskSize)]), "number"],
       ["Round trip", (n) => (n.roundTrips ? roundTrips(n.roundTrips) : unknown), "number"],
@@ -87,13 +105,13 @@ export function keyspaces(overview, unfolded) {
       ["Keys", lastKnown(overview, (k) => number(k.keys)), "number"],
       ["Size", lastKnown(overview, (k) => bytes(k.bytes)), "number"],
       ["Quota", (k) => (k.quota ? quota(k) : muted("none")), "number"],
-      ["Requests/s", fromLeader(overview, (k) => number(k.requests)), "number"],
+      ["Requests/s", current(overview, (k) => number(k.requests)), "number"],
     ],
   });
 }
 
 export function hot(overview, unfolded) {
-  const rate = (k) => k.reads + k.writes;
+  const total = (k) => k.reads + k.writes;
   return [
     table({
       unfolded,
@@ -102,9 +120,9 @@ export function hot(overview, unfolded) {
       columns: [
         ["Key", (k) => [el("b", k.keyspace), " ", key(k.key) || muted("scans from the start")], "wide"],
         ["Partition", (k) => k.partition || unknown, "number"],
-        ["Reads/s", (k) => estimate(k.reads), "number"],
-        ["Writes/s", (k) => estimate(k.writes), "number"],
-        ["Requests/s", (k) => [estimate(rate(k)), meter(rate(k) / rate(overview.hotKeys[0]))], "number"],
+        ["Read attempts/s", (k) => estimate(k.reads), "number"],
+        ["Write attempts/s", (k) => estimate(k.writes), "number"],
+        ["Total", (k) => [estimate(total(k)), meter(total(k) / total(overview.hotKeys[0]))], "number"],
       ],
     }),
     overview.hidden && note(overview.hidden),
@@ -134,7 +152,7 @@ export function partitions(overview, unfolded) {
         ["Replicas on", (p) => [p.voters?.join(", "), p.learners && muted(` + learner ${p.learners.join(", ")}`)]],
         ["Keys", lastKnown(overview, (p) => number(p.keys)), "number"],
         ["Size", lastKnown(overview, (p) => bytes(p.bytes)), "number"],
-        ["Requests/s", fromLeader(overview, (p) => [number(p.requests), meter(p.requests / busiest)]), "number"],
+        ["Requests/s", current(overview, (p) => [number(p.requests), meter(p.requests / busiest)]), "number"],
       ],
     }),
     total > 0 && !overview.coreLeader && note(overview.staleAge

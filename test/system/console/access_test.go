@@ -29,7 +29,8 @@ func TestLoginInTheBrowser(t *testing.T) {
 	b := openBrowser(t)
 	c, admin, _ := startWithUsers(t, 3)
 	b.call("Security.setIgnoreCertificateErrors", params{"ignore": true}, nil) // the browser does not know the test's CA
-	b.visit("https://" + admin.String() + "@" + c.Nodes[0].Admin)              // it answers the challenge with that, as from its dialog
+	b.visit("https://" + admin.String() + "@" + c.Nodes[0].Admin + "/#users")  // it answers the challenge with that, as from its dialog
+	b.await(`[document.URL, $("nav a").href]`, "https://"+c.Nodes[0].Admin+"/#users,https://"+c.Nodes[0].Admin+"/#trend")
 	b.awaitText("#verdict", "Healthy")
 	b.awaitText("#health", "3 of 3")
 	b.awaitText("#users", "reader read default all keys 1")

@@ -127,6 +127,9 @@ func (b *browser) call(method string, p params, result any) {
 			b.t.Errorf("the browser complains: %s", m.Params)
 		}
 	}
+	if method == "Runtime.evaluate" && strings.Contains(string(m.Error), "navigated") {
+		return // the page was replaced meanwhile, so the expression has no value
+	}
 	if m.Error != nil || result != nil && json.Unmarshal(m.Result, result) != nil {
 		b.t.Fatalf("%s: %s%s", method, m.Error, m.Result)
 	}
@@ -196,7 +199,11 @@ func (b *browser) click(selector string) {
 
 func (b *browser) press(key string, code int) {
 	for _, kind := range []string{"keyDown", "keyUp"} {
-		b.call("Input.dispatchKeyEvent", params{"type": kind, "key": key, "windowsVirtualKeyCode": code}, nil)
+		event := params{"type": kind, "key": key, "windowsVirtualKeyCode": code}
+		if key == "Enter" {
+			event["text"] = "\r" // without it, the key presses no button
+		}
+		b.call("Input.dispatchKeyEvent", event, nil)
 	}
 }
 

@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -25,8 +26,8 @@ func checkCoordination(t *testing.T, b *browser, db *client.Client) {
 	member := must(g.Join(ctx, client.Member{Name: "first"}, cluster.Patience))
 	must(g.Join(ctx, client.Member{Name: "second"}, cluster.Patience))
 	leader := must(g.Elect(ctx, member))
-	b.awaitText("#locks", fmt.Sprintf(`"a/<u>" %x %d 0`, uint64(lock.Lease().ID()), lock.Token))
-	b.awaitText("#groups", fmt.Sprintf(`"a/<u>" first, second first %d 2 0`, leader.Token))
+	b.awaitText("#locks", `"a/<u>" user`, fmt.Sprintf("PID %d lease %x none %d", os.Getpid(), uint64(lock.Lease().ID()), lock.Token))
+	b.awaitText("#groups", fmt.Sprintf(`"a/<u>" first, second first none %d 2`, leader.Token))
 	b.awaitText("#leases", `holds lock "a/<u>"`, `leads "a/<u>", member of "a/<u>"`)
 	b.awaitText("#watchers", `people prefix "<u>/"`)
 }
@@ -47,21 +48,18 @@ func checkKeys(t *testing.T, b *browser, db *client.Client) {
 	must(db.Put(ctx, key, []byte(hotKey)))
 	must(db.Put(ctx, key, []byte("<script>alert(1)</script>\n"+strings.Repeat("é", 5000))))
 
-	show := func(keyspace, prefix string) {
-		b.await(fmt.Sprintf(`$("#keys select").value = %q, $("#keys input").value = %q, $("#keys form").requestSubmit(), $("#keys select").value`, keyspace, prefix), keyspace)
-	}
-	show("default", "dir/")
+	b.search("default", "dir/")
 	b.await(listed+".length", "50")
 	b.click("#listing .entries .entry")
 	b.awaitText("#history", "<script>alert(1)</script> éé", "Only the start", hotKeyPrinted, "deleted", "value 18")
 	b.click("#history .page")
 	b.await(`$$("#history .value").map(e => e.innerText)`, "value 1,value 0")
 	b.click("#listing .page")
-	b.await(listed, "sub49/,sub50/")
+	b.await(listed, "dir/sub49/,dir/sub50/")
 
-	show("_leases", "")
+	b.search("_leases", "")
 	b.await(listed, "elections/,groups/,locks/")
-	show("_leases", "groups/a%2F%3Cu%3E/first")
+	b.search("_leases", "groups/a%2F%3Cu%3E/first")
 	b.awaitText("#history", "revision")
 }
 

@@ -83,7 +83,7 @@ func pages(t *testing.T, c *http.Client, url string) sources {
 	for _, path := range []string{
 		"/", "/livez", "/readyz", "/metrics", "/debug/pprof/goroutine?debug=2", "/console/overview.json", "/console/overview.json?order=keys",
 		"/console/heat.json", "/console/heat.json?span=1h", "/console/trend.json", "/console/coordination.json",
-		"/console/keys.json?keyspace=staff", "/console/keys.json?keyspace=etcd", "/console/history.json?keyspace=staff&key=6f70656e",
+		"/console/keys.json?keyspace=staff", "/console/keys.json?keyspace=etcd", "/console/history.json?keyspace=staff&key=open",
 	} {
 		r, err := c.Get(url + path)
 		ok(t, err)

@@ -75,7 +75,7 @@ func TestAdminPortAndFiles(t *testing.T) {
 	work(t, furnish(t, c), c.Client(t, client.WithCerts(c.Certs(owner))).In("staff"))
 	c.Eventually(t, "the admin sees the marks", func() error {
 		return pages(t, adminHTTP(t, c), "https://"+n.Admin).hasMarks(
-			"/metrics", "/console/overview.json", "/console/heat.json", "/console/coordination.json", "/console/history.json?keyspace=staff&key=6f70656e")
+			"/metrics", "/console/overview.json", "/console/heat.json", "/console/coordination.json", "/console/history.json?keyspace=staff&key=open")
 	})
 	pages(t, plainHTTP, "http://"+n.Admin).requireUnmarked(t)
 
