@@ -14,6 +14,10 @@ func TestText(t *testing.T) {
 		`user "keyspace \"a\" b" is added`:                             `user (hidden) is added`,
 		`--prefer-leaders "region=eu" matches no node`:                 `--prefer-leaders "region=eu" matches no node`,
 		`span [8000271161, 8000271162) lacks key 8001117161`:           `span [(hidden), (hidden)) lacks key (hidden)`,
+		`split at @("a b",909,("c",uuid(0a-1b))): too large`:           `split at (hidden): too large`,
+		`prefix "app/"@("u",7) of keyspace "shop"`:                     `prefix (hidden) of keyspace "shop"`,
+		`key @(7,"shortened...; key "k" is hot`:                        `key (hidden)`,
+		`key "a@(b c" is hot`:                                          `key (hidden) is hot`,
 		`node 2 at 10.0.0.1:7400 has 1000000 keys`:                     `node 2 at 10.0.0.1:7400 has 1000000 keys`,
 	} {
 		if got := Text(text); got != want {
