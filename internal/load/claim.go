@@ -33,9 +33,6 @@ func Claim(ctx context.Context, t Target, options Options) error {
 	if err != nil {
 		return err
 	}
-	if o.Ordered {
-		mix.Order = ycsb.Ordered
-	}
 	return claimRecords(ctx, t, o, mix)
 }
 
@@ -57,7 +54,7 @@ func claimRecords(ctx context.Context, t Target, o Options, mix ycsb.Mix) error 
 	if o.SkipLoad && s[ycsb.Update]+s[ycsb.Insert]+s[ycsb.ReadModifyWrite] == 0 {
 		return nil
 	}
-	start, end := []byte(ycsb.KeyPrefix+"0"), recordsEnd
+	start, end := recordsStart, recordsEnd
 	if mix.Order == ycsb.Ordered && s[ycsb.Insert]+s[ycsb.Scan] == 0 {
 		end = ycsb.AppendKey(nil, uint64(o.Keys), ycsb.Ordered)
 	}

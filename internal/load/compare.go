@@ -1,11 +1,12 @@
 package load
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"io"
 	"math"
 	"strings"
-	"text/tabwriter"
 )
 
 // Comparison compares result B with result A.
@@ -17,15 +18,31 @@ type Comparison struct {
 	Differences []string `json:"differences"`
 }
 
-// CompareRow holds one metric of both runs.
+// CompareRow holds one metric of both runs. A figure that was not measured is NaN, and null in JSON.
 type CompareRow struct {
-	Metric string  `json:"metric"`
-	A      float64 `json:"a"`
-	B      float64 `json:"b"`
-	Ratio  float64 `json:"ratio"` // B/A; 0 where A is 0
+	Metric string
+	A, B   float64
+	Ratio  float64 // B/A; NaN if A is 0, or if either run is FAILED or INVALID
 	// Noise estimates how far the ratio may deviate from 1 by chance, given the variance between the
 	// intervals of each run. It is 0 if unknown. It is a rule of thumb, not a statistical test.
-	Noise float64 `json:"noise,omitempty"`
+	Noise float64
+}
+
+// MarshalJSON implements json.Marshaler.
+func (r CompareRow) MarshalJSON() ([]byte, error) {
+	orNull := func(x float64) *float64 {
+		if math.IsNaN(x) {
+			return nil
+		}
+		return &x
+	}
+	return json.Marshal(struct {
+		Metric string   `json:"metric"`
+		A      *float64 `json:"a"`
+		B      *float64 `json:"b"`
+		Ratio  *float64 `json:"ratio"`
+		Noise  float64  `json:"noise,omitempty"`
+	}{r.Metric, orNull(r.A), orNull(r.B), orNull(r.Ratio), r.Noise})
 }
 
 // Significant reports whether the ratio differs from 1 by more than the noise, or the noise is
@@ -46,19 +63,25 @@ func Compare(a, b *Result) *Comparison {
 			}
 		}
 	}
-	c.row("attempts/tx", a.Total.AttemptsPerTx, b.Total.AttemptsPerTx, 0)
+	c.measured("attempts/tx", a.Total.AttemptsPerTx, b.Total.AttemptsPerTx)
 	c.row("aborts/tx", abortsPerTx(a), abortsPerTx(b), 0)
 	c.row("errors", float64(a.Total.Errors), float64(b.Total.Errors), 0)
 	c.row("longest gap ms", a.Total.LongestGapMS, b.Total.LongestGapMS, 0)
-	if ra, rb := a.Resources, b.Resources; ra != nil && rb != nil {
-		c.row("server CPU us/op", ra.ServerCPUMicrosOp, rb.ServerCPUMicrosOp, 0)
-		c.row("client CPU us/op", ra.ClientCPUMicrosOp, rb.ClientCPUMicrosOp, 0)
-		c.row("device bytes/op", ra.DeviceBytesPerOp, rb.DeviceBytesPerOp, 0)
-	}
-	for _, r := range []*Result{a, b} {
-		name := map[*Result]string{a: "A", b: "B"}[r]
-		if r.Verdict != VerdictOK {
+	ra, rb := cmp.Or(a.Resources, &Resources{}), cmp.Or(b.Resources, &Resources{})
+	c.measured("server CPU us/op", ra.ServerCPUMicrosOp, rb.ServerCPUMicrosOp)
+	c.measured("client CPU us/op", ra.ClientCPUMicrosOp, rb.ClientCPUMicrosOp)
+	c.measured("device bytes/op", ra.DeviceBytesPerOp, rb.DeviceBytesPerOp)
+	for i, r := range []*Result{a, b} {
+		name := "AB"[i : i+1]
+		switch r.Verdict {
+		case VerdictOK:
+		case VerdictSaturated:
 			c.Notes = append(c.Notes, fmt.Sprintf("%s is %s", name, r.Verdict))
+		default:
+			c.Notes = append(c.Notes, fmt.Sprintf("%s is %s, so there are no ratios", name, r.Verdict))
+			for i := range c.Rows {
+				c.Rows[i].Ratio = math.NaN()
+			}
 		}
 		for _, w := range r.Warnings {
 			c.Notes = append(c.Notes, name+": "+w)
@@ -68,25 +91,25 @@ func Compare(a, b *Result) *Comparison {
 }
 
 func (c *Comparison) latency(prefix string, a, b Latency) {
-	c.row(prefix+"p50 ms", a.P50MS, b.P50MS, 0)
-	c.row(prefix+"p99 ms", a.P99MS, b.P99MS, 0)
-	c.row(prefix+"p99.9 ms", a.P999MS, b.P999MS, 0)
+	c.measured(prefix+"p50 ms", a.P50MS, b.P50MS)
+	c.measured(prefix+"p99 ms", a.P99MS, b.P99MS)
+	c.measured(prefix+"p99.9 ms", a.P999MS, b.P999MS)
+}
+
+// measured adds a metric that is 0 if it was not measured.
+func (c *Comparison) measured(metric string, a, b float64) {
+	c.row(metric, cmp.Or(a, math.NaN()), cmp.Or(b, math.NaN()), 0)
 }
 
 func (c *Comparison) row(metric string, a, b, noise float64) {
-	if a == 0 && b == 0 && metric != "errors" {
-		return
+	if !math.IsNaN(a) || !math.IsNaN(b) {
+		c.Rows = append(c.Rows, CompareRow{Metric: metric, A: a, B: b, Ratio: b / cmp.Or(a, math.NaN()), Noise: noise})
 	}
-	r := CompareRow{Metric: metric, A: a, B: b, Noise: noise}
-	if a != 0 {
-		r.Ratio = b / a
-	}
-	c.Rows = append(c.Rows, r)
 }
 
-// abortsPerTx is 0 without transactions.
+// abortsPerTx is NaN without transactions.
 func abortsPerTx(r *Result) float64 {
-	return float64(r.Total.Aborts) / float64(max(1, r.Total.Transactions))
+	return float64(r.Total.Aborts) / cmp.Or(float64(r.Total.Transactions), math.NaN())
 }
 
 // differences lists the settings that affect the figures and differ between the runs.
@@ -107,7 +130,9 @@ func differences(a, b *Result) []string {
 	}
 	diff("mode", s.Mode, t.Mode)
 	diff("keys", s.Keys, t.Keys)
-	diff("value bytes", s.ValueBytes, t.ValueBytes)
+	if s.ValueBytes > 0 && t.ValueBytes > 0 {
+		diff("value bytes", s.ValueBytes, t.ValueBytes)
+	}
 	diff("workers", s.Workers, t.Workers)
 	diff("rate", s.Rate, t.Rate)
 	diff("distribution", s.Distribution, t.Distribution)
@@ -118,6 +143,10 @@ func differences(a, b *Result) []string {
 	diff("share of reads", x.TxReads, y.TxReads)
 	diff("share across partitions", x.TxCross, y.TxCross)
 	diff("hot records", x.TxHot, y.TxHot)
+	diff("staleness of audits in seconds", x.StaleByS, y.StaleByS)
+	for _, name := range []string{"scheme", "nodes", "partitions", "replicas"} {
+		diff(name, a.Target.Facts[name], b.Target.Facts[name])
+	}
 	diff("CPUs", a.Provenance.Hardware.CPUs, b.Provenance.Hardware.CPUs)
 	diff("CPU model", a.Provenance.Hardware.CPUModel, b.Provenance.Hardware.CPUModel)
 	return ds
@@ -164,19 +193,18 @@ func relativeVariance(r *Result) float64 {
 // WriteText writes the comparison as a human-readable table.
 func (c *Comparison) WriteText(w io.Writer) error {
 	var b strings.Builder
-	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(tw, "\tA\tB\tB/A\t\t")
+	rows := [][]string{{"", "A", "B", "B/A", ""}}
 	for _, r := range c.Rows {
-		ratio, note := "-", ""
-		if r.A != 0 {
+		ratio, note := notMeasured, ""
+		if !math.IsNaN(r.Ratio) {
 			ratio = fmt.Sprintf("%.2f", r.Ratio)
+			if !r.Significant() {
+				note = fmt.Sprintf("within the noise of %.0f %%", 100*r.Noise)
+			}
 		}
-		if r.A != 0 && !r.Significant() {
-			note = fmt.Sprintf("within the noise of %.0f %%", 100*r.Noise)
-		}
-		fmt.Fprintf(tw, "%s\t%s\t%s\t%s\t%s\t\n", r.Metric, figure(r.A), figure(r.B), ratio, note)
+		rows = append(rows, []string{r.Metric, figure(r.A), figure(r.B), ratio, note})
 	}
-	_ = tw.Flush()
+	writeTable(&b, rows)
 	for _, d := range c.Differences {
 		fmt.Fprintf(&b, "not alike: %s\n", d)
 	}
@@ -190,6 +218,8 @@ func (c *Comparison) WriteText(w io.Writer) error {
 // figure formats a number, with fewer decimals the larger it is.
 func figure(x float64) string {
 	switch a := math.Abs(x); {
+	case math.IsNaN(x):
+		return notMeasured
 	case a == math.Trunc(a) && a < 1e15 || a >= 1000:
 		return fmt.Sprintf("%.0f", x)
 	case a >= 10:

@@ -10,9 +10,14 @@
 //	             recorder (one per worker: HDR histograms, errors by kind)
 //	                 ▼ merged at the end
 //	              Result ─► JSON, text, HTML;  Compare(A, B);  Ratio: A B A B A B, medians
+//	                        Sweep: one run for each rate
 //
 // Invariants:
-//   - Latency is recorded only for successful operations. Errors are counted separately, by kind.
+//   - A result describes what was scheduled, sent and read, whatever the options asked for. A figure
+//     that was not measured is absent from JSON, and a dash in a table.
+//   - Latency is recorded only for successful operations. Errors are counted separately, by kind,
+//     and more than 1% of them make the run FAILED.
+//   - An insert creates a key, also after earlier runs.
 //   - In an open loop, response time is measured from the scheduled start, not from the moment a
 //     worker became free. This avoids coordinated omission.
 //   - Every value encodes its key, its writer and its write time. Every value read is checked, and

@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"html/template"
 	"iter"
+	"maps"
 	"math"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -29,30 +31,38 @@ func (res *Result) WriteHTML(path string) error {
 // view is the data for reportTemplate.
 type view struct {
 	*Result
-	Title  string
-	Facts  [][2]string
-	Charts []template.HTML
+	Title            string
+	Throughput       string
+	Columns          []string
+	Rows, BesideRows [][]string
+	Notes            []string
+	Facts            [][2]string
+	Charts           []template.HTML
 }
 
 func (res *Result) view() view {
 	s, p := &res.Settings, &res.Provenance
 	v := view{Result: res, Title: fmt.Sprintf("%s on %s", s.Workload, res.Target.Name)}
+	v.Throughput = figure(res.Total.OpsPerSecond)
+	v.Columns = columns
+	v.Rows = res.rows()
+	for _, o := range res.Beside {
+		v.BesideRows = append(v.BesideRows, o.row(o.Kind, o.Latency))
+	}
+	v.Notes = res.notes()
 	fact := func(name, format string, args ...any) {
 		v.Facts = append(v.Facts, [2]string{name, fmt.Sprintf(format, args...)})
 	}
 	fact("workers", "%d", s.Workers)
 	fact("on", "%s", s.Subject)
 	fact("loop", "%s", s.Mode)
-	if s.Rate > 0 {
-		fact("rate", "%g/s", s.Rate)
-	}
 	fact("measured", "%.1f s after %.1f s of warm-up", res.Total.ElapsedS, s.WarmupS)
 	fact("longest gap without a success", "%.0f ms", res.Total.LongestGapMS)
 	if e := res.Total.Effort; e.Attempts > 0 {
 		fact("transactions", "%d in %d attempts, %.3f each; %d attempts were aborted by conflicts", e.Transactions, e.Attempts, e.AttemptsPerTx, e.Aborts)
 	}
-	if h := res.History; h != nil {
-		fact("history", "%d transactions over %d lists (%d of them not read at the end), checked in %.1f s: %d findings", h.Transactions, h.Lists, h.Unread, h.CheckS, h.Findings)
+	for _, name := range slices.Sorted(maps.Keys(res.Target.Facts)) {
+		fact(name, "%s", res.Target.Facts[name])
 	}
 	fact("seed", "%d", s.Seed)
 	fact("command", "%s", strings.Join(p.Command, " "))
@@ -80,7 +90,7 @@ func (res *Result) throughputChart() template.HTML {
 
 // attemptsChart plots attempts per transaction over time, which shows the cost of conflicts.
 func (res *Result) attemptsChart() template.HTML {
-	c := chart{title: "attempts per transaction", series: []line{{name: "attempts"}}}
+	c := chart{title: "attempts per transaction", gaps: true, series: []line{{name: "attempts"}}}
 	for _, p := range res.Series {
 		c.series[0].add(p.AtS, float64(p.Attempts)/float64(max(1, p.Transactions)))
 	}
@@ -89,7 +99,10 @@ func (res *Result) attemptsChart() template.HTML {
 }
 
 func (res *Result) latencyChart() template.HTML {
-	c := chart{title: "latency over time, ms", logY: true, series: []line{{name: "p50"}, {name: "p99"}, {name: "max"}}}
+	c := chart{
+		title: "latency over time, ms", logY: true, gaps: true,
+		series: []line{{name: "p50"}, {name: "p99"}, {name: "max"}},
+	}
 	for _, p := range res.Series {
 		for i, y := range []float64{p.P50MS, p.P99MS, p.MaxMS} {
 			c.series[i].add(p.AtS, y)
@@ -116,6 +129,7 @@ func spectrumChart(h *hdrhistogram.Histogram) template.HTML {
 type chart struct {
 	title string
 	logY  bool
+	gaps  bool // a y of 0 was not measured, and interrupts its line
 	// percentiles means that x is the number of nines of a percentile. Otherwise x is in seconds.
 	percentiles bool
 	marks       []float64 // vertical lines
@@ -195,15 +209,35 @@ func (c *chart) svg() template.HTML {
 	}
 	for i, s := range c.series {
 		color := lineColors[i%len(lineColors)]
-		fmt.Fprintf(&b, `<polyline fill="none" stroke="%s" stroke-width="1.5" points="`, color)
-		for j := range s.xs {
-			fmt.Fprintf(&b, "%.1f,%.1f ", x(s.xs[j]), y(s.ys[j]))
+		for first, end := range c.stretches(s) {
+			// The repeated first point makes a dot of a stretch that has no other.
+			fmt.Fprintf(&b, `<polyline fill="none" stroke="%s" stroke-width="1.5" stroke-linecap="round" points="%.1f,%.1f`, color, x(s.xs[first]), y(s.ys[first]))
+			for j := first; j < end; j++ {
+				fmt.Fprintf(&b, " %.1f,%.1f", x(s.xs[j]), y(s.ys[j]))
+			}
+			b.WriteString(`"/>`)
 		}
-		fmt.Fprintf(&b, `"/><text x="%d" y="13" fill="%s">%s</text>`, chartWidth-200+65*i,
+		fmt.Fprintf(&b, `<text x="%d" y="13" fill="%s">%s</text>`, chartWidth-200+65*i,
 			color, template.HTMLEscapeString(s.name))
 	}
 	b.WriteString("</svg>")
 	return template.HTML(b.String())
+}
+
+// stretches yields the indexes of the points of each uninterrupted part of a line.
+func (c *chart) stretches(l line) iter.Seq2[int, int] {
+	return func(yield func(first, end int) bool) {
+		first := 0
+		for i := range len(l.ys) + 1 {
+			if i < len(l.ys) && (!c.gaps || l.ys[i] != 0) {
+				continue
+			}
+			if i > first && !yield(first, i) {
+				return
+			}
+			first = i + 1
+		}
+	}
 }
 
 // labels yields the positions and texts of the labels on the x axis.
@@ -252,7 +286,7 @@ func evenTicks(high float64) (ts []float64) {
 	return ts
 }
 
-var reportTemplate = template.Must(template.New("report").Parse(`{{define "row"}}<tr><td>{{.Kind}}<td>{{.Ops}}<td>{{printf "%.0f" .OpsPerSecond}}<td>{{.Errors}}<td>{{.Retries}}<td>{{.Aborts}}<td>{{if .Attempts}}{{printf "%.2f" .AttemptsPerTx}}{{else}}-{{end}}{{with .Latency}}<td>{{printf "%.3f" .MeanMS}}<td>{{printf "%.3f" .P50MS}}<td>{{printf "%.3f" .P95MS}}<td>{{printf "%.3f" .P99MS}}<td>{{printf "%.3f" .P999MS}}<td>{{printf "%.3f" .MaxMS}}{{end}}</tr>
+var reportTemplate = template.Must(template.New("report").Parse(`{{define "row"}}<tr>{{range .}}<td>{{.}}{{end}}</tr>
 {{end}}<!DOCTYPE html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><title>{{.Title}}</title><style>
 body{font:14px system-ui,sans-serif;max-width:1000px;margin:2em auto;padding:0 1em;overflow-wrap:anywhere;color:#1f2937;background:#fff}
@@ -260,13 +294,14 @@ table{border-collapse:collapse;margin:1em 0}td,th{padding:.2em .5em;text-align:r
 td:first-child,th:first-child,.facts td{text-align:left}svg{width:100%;min-width:640px;margin:.5em 0;font:11px system-ui,sans-serif}
 .wide{overflow-x:auto;white-space:nowrap}.wide table{width:100%;font-size:12px}.facts td:first-child{min-width:6em}
 .g{stroke:#e5e7eb}.m{stroke:#9ca3af;stroke-dasharray:4}.y{text-anchor:end;fill:#6b7280}.x{text-anchor:middle;fill:#6b7280}.t{font-weight:600;fill:currentColor}
-.warn{background:#fef3c7;padding:.5em 1em;margin:.3em 0}.INVALID{color:#dc2626}.OK{color:#15803d}
+.warn{background:#fef3c7;padding:.5em 1em;margin:.3em 0}.INVALID,.FAILED{color:#dc2626}.OK{color:#15803d}
 @media(prefers-color-scheme:dark){body{color:#e5e7eb;background:#111827}td,th{border-color:#374151}.g{stroke:#374151}.warn{background:#78350f}}
 </style></head><body>
-<h1>{{.Title}}: {{printf "%.0f" .Total.OpsPerSecond}} op/s <span class="{{.Verdict}}">{{.Verdict}}</span></h1>
+<h1>{{.Title}}: {{.Throughput}} op/s <span class="{{.Verdict}}">{{.Verdict}}</span></h1>
 {{range .Warnings}}<p class="warn">{{.}}</p>{{end}}{{range .ViolationExamples}}<p class="warn">{{.}}</p>{{end}}
-<div class="wide"><table><tr><th>operation<th>ops<th>op/s<th>errors<th>retries<th>aborts<th>attempts/tx<th>mean ms<th>p50<th>p95<th>p99<th>p99.9<th>max</tr>
-{{range .Operations}}{{template "row" .}}{{end}}{{range .Beside}}{{template "row" .}}{{end}}</table></div>
+<div class="wide"><table><tr>{{range .Columns}}<th>{{.}}{{end}}</tr>
+{{range .Rows}}{{template "row" .}}{{end}}{{if .BesideRows}}<tr><th>beside the workload</tr>{{end}}{{range .BesideRows}}{{template "row" .}}{{end}}</table></div>
+<ul>{{range .Notes}}<li>{{.}}{{end}}</ul>
 {{range .Charts}}<div class="wide">{{.}}</div>{{end}}
 {{if .Errors}}<h2>Errors</h2><table>{{range .Errors}}<tr><td>{{.Operation}}<td>{{.Kind}}<td>{{.Count}}</tr>{{end}}</table>{{end}}
 <h2>How it was made</h2><table class="facts">{{range .Facts}}<tr><td>{{index . 0}}<td>{{index . 1}}</tr>{{end}}</table>

@@ -108,11 +108,13 @@ type inspector struct {
 	begun      []atomic.Uint64 // by worker
 	stale      bool            // the target may serve old values
 	violations *violations
+	values     Values // of the current operation, or of its latest attempt
 }
 
 // value checks that a value is intact and that its write has started. It returns the value's stamp
 // and whether the checks passed.
 func (in *inspector) value(key, value []byte) (Stamp, bool) {
+	in.values.Read.add(len(value))
 	s, err := CheckValue(key, value)
 	if err != nil {
 		in.violations.add(violationWrongValue, "%q: %v", key, err)

@@ -83,11 +83,10 @@ func (l *lists) finish(ctx context.Context) *AuditResult {
 	}
 	h := &HistoryResult{Lists: int(l.next.Load())}
 	for first := uint64(0); first < l.next.Load(); first += listsReadMax {
-		last := min(first+listsReadMax, l.next.Load())
-		t, err := l.readAll(ctx, first, last)
-		if err != nil {
-			h.Unread += int(last - first)
-			continue
+		t, err := l.readAll(ctx, first, min(first+listsReadMax, l.next.Load()))
+		if err != nil { // each further read could take a whole timeout
+			h.Unread = h.Lists - int(first)
+			break
 		}
 		all = append(all, t)
 	}
@@ -110,7 +109,7 @@ func (l *lists) finish(ctx context.Context) *AuditResult {
 		l.run.bad.add(f.Check, "%s", f.Story())
 	}
 	if l.full.Load() {
-		l.run.warnings = append(l.run.warnings, fmt.Sprintf("the run ended early: its history reached the limit of %d transactions", historyMax))
+		l.run.warn("the run ended early: its history reached the limit of %d transactions", historyMax)
 	}
 	l.run.history = h
 	return nil

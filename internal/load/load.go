@@ -1,8 +1,10 @@
 package load
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -17,14 +19,38 @@ type LoadResult struct {
 	Records          int     `json:"records"`
 	Seconds          float64 `json:"seconds"`
 	RecordsPerSecond float64 `json:"records_per_second"`
-	Retries          int64   `json:"retries"`
+	Retries          int64   `json:"retries,omitempty"`
+	Values           Sizes   `json:"values_written,omitzero"`
+}
+
+// String describes the load phase in one line.
+func (l *LoadResult) String() string {
+	s := fmt.Sprintf("loaded %d records in %.1f s (%.0f/s)", l.Records, l.Seconds, l.RecordsPerSecond)
+	if l.Values.Count > 0 {
+		s += fmt.Sprintf(", with %v and %d retries", l.Values, l.Retries)
+	}
+	return s
+}
+
+// Load writes the initial data of a workload with Options.Workers writes in flight, for later runs
+// with SkipLoad.
+func Load(ctx context.Context, t Target, options Options) (*LoadResult, error) {
+	if options.Workload == workloadLists {
+		return nil, kv.Errorf(kv.Invalid, "%s starts with empty lists, so it has nothing to load", workloadLists)
+	}
+	options.loadWorkers = options.Workers
+	r, err := newRun(t, options)
+	if err != nil {
+		return nil, err
+	}
+	return r.workload.load(ctx)
 }
 
 // Parameters of the load phase. The pause before retry n is n times loadRetryPause.
 const (
-	loadWorkersMax  = 64
-	loadAttemptsMax = 10
-	loadRetryPause  = 100 * time.Millisecond
+	loadWorkersDefault = 64
+	loadAttemptsMax    = 10
+	loadRetryPause     = 100 * time.Millisecond
 )
 
 // loadWriter is the writer number in values from the load phase. No worker has this number.
@@ -58,12 +84,12 @@ func checkLoaded(ctx context.Context, r *run, records int, order ycsb.Order) err
 func loadPairs(
 	ctx context.Context, t Target, o Options, count int, appendPair func(n int, key, value []byte) ([]byte, []byte),
 ) (*LoadResult, error) {
-	l := &loader{target: t, options: o, count: count, appendPair: appendPair}
+	l := &loader{target: t, options: o, count: count, appendPair: appendPair, shown: time.Now()}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	began := time.Now()
 	var all sync.WaitGroup
-	for range min(loadWorkersMax, count) {
+	for range min(cmp.Or(o.loadWorkers, loadWorkersDefault), count) {
 		all.Go(func() {
 			if err := l.work(ctx); err != nil {
 				cancel(err)
@@ -76,8 +102,8 @@ func loadPairs(
 	}
 	seconds := time.Since(began).Seconds()
 	return &LoadResult{
-		Records: count, Seconds: seconds,
-		RecordsPerSecond: float64(count) / max(seconds, 1e-9),
+		Records: int(l.written.Count), Seconds: seconds, Values: l.written,
+		RecordsPerSecond: float64(l.written.Count) / max(seconds, 1e-9),
 		Retries:          l.retries.Load(),
 	}, nil
 }
@@ -89,6 +115,10 @@ type loader struct {
 	appendPair func(n int, key, value []byte) ([]byte, []byte)
 	next       atomic.Int64
 	retries    atomic.Int64
+
+	mu      sync.Mutex
+	written Sizes
+	shown   time.Time // of the latest progress report
 }
 
 func (l *loader) work(ctx context.Context) error {
@@ -102,8 +132,20 @@ func (l *loader) work(ctx context.Context) error {
 		if err := l.put(ctx, key, value); err != nil {
 			return err
 		}
+		l.wrote(value)
 	}
 	return ctx.Err()
+}
+
+// wrote counts an acknowledged record, and reports the progress when that is due.
+func (l *loader) wrote(value []byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.written.add(len(value))
+	if show := l.options.Observe.Loading; show != nil && time.Since(l.shown) >= reportInterval {
+		l.shown = time.Now()
+		show(l.written.Count)
+	}
 }
 
 // put writes a record, with retries. A duplicate write is harmless, because there are no other

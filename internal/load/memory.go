@@ -3,6 +3,7 @@ package load
 import (
 	"bytes"
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -82,6 +83,12 @@ func (m *Memory) Scan(ctx context.Context, start, end []byte, limit int) ([]Reco
 		return true
 	})
 	return found, nil
+}
+
+// Count implements Counter.
+func (m *Memory) Count(ctx context.Context, start, end []byte) (int64, error) {
+	found, err := m.Scan(ctx, start, end, math.MaxInt)
+	return int64(len(found)), err
 }
 
 // CompareAndSet implements Target.

@@ -38,6 +38,8 @@ type Options struct {
 	// noWarmup records that WithDefaults has replaced a negative Warmup with 0. A second call would
 	// otherwise take that 0 for a request for the default.
 	noWarmup bool
+	// loadWorkers, if not 0, replaces the default concurrency of the load phase.
+	loadWorkers int
 }
 
 // BankOptions configures the bank workload.
@@ -85,16 +87,18 @@ const HotZipf = "zipf"
 
 // Observe configures the progress reports and resource accounting of a run.
 type Observe struct {
-	Progress func(Progress) // called once per second, if not nil
-	PIDs     []int          // server processes whose CPU time is counted, including children
-	Carriers []int          // hubs of package lab, counted neither as servers nor as others
-	Device   string         // block device to measure (vda), or a directory on it; optional
-	Command  []string       // command line to record in the result
+	Progress func(Progress)      // called once per second, if not nil
+	Loading  func(records int64) // called once per second of the load phase, if not nil
+	PIDs     []int               // server processes whose CPU time is counted, including children
+	Carriers []int               // hubs of package lab, counted neither as servers nor as others
+	Device   string              // block device to measure (vda), or a directory on it; optional
+	Command  []string            // command line to record in the result
 }
 
 // Limits of the options.
 const (
 	WorkersMax   = 100_000
+	RateMax      = 10_000_000
 	KeysMax      = 1_000_000_000
 	OpTimeoutMax = 5 * time.Minute
 	AccountsMax  = 10_000
@@ -182,8 +186,8 @@ func (o Options) Validate() error {
 				c.name, c.got, c.low, c.high, c.unitOfText)
 		}
 	}
-	if o.Rate < 0 || o.Rate > 10_000_000 {
-		return kv.Errorf(kv.Invalid, "rate is %v operations per second, but must be between 0 and 10000000", o.Rate)
+	if !(o.Rate >= 0 && o.Rate <= RateMax) {
+		return kv.Errorf(kv.Invalid, "rate is %v operations per second, but must be between 0 and %d", o.Rate, RateMax)
 	}
 	if s := o.Orders.Scale; !(s > 0 && s <= 1) {
 		return kv.Errorf(kv.Invalid, "scale is %v, but must be more than 0 and at most 1", s)
@@ -207,6 +211,8 @@ func (x TxOptions) validate(o Options) error {
 	switch n, _, _ := x.hot(o.Keys); {
 	case n > TxRecordsMax:
 		return kv.Errorf(kv.Invalid, "the tx workload would use %d records, but it keeps them in a table that is limited to %d", n, TxRecordsMax)
+	case x.Keys == 1 && x.Cross > 0:
+		return kv.Errorf(kv.Invalid, "a transaction of one key cannot cross partitions: raise tx-keys, or set tx-cross to 0")
 	case n < x.Keys:
 		return kv.Errorf(kv.Invalid, "transactions of %d keys need at least as many records, but there are only %d", x.Keys, n)
 	}
@@ -241,15 +247,20 @@ func (o Options) Mode() string {
 
 // title describes the run in one line.
 func (o Options) title() string {
-	s := fmt.Sprintf("%s, %d workers, %s, %s loop", o.Workload, o.Workers, o.subject(), o.Mode())
+	s := fmt.Sprintf("%s, %d workers, %s, %s loop", o.Workload, o.Workers, o.subject(o.plannedSizes()), o.Mode())
 	if o.Rate > 0 {
 		s += fmt.Sprintf(" at %g op/s", o.Rate)
 	}
 	return s
 }
 
-// subject describes the data and parameters of the workload.
-func (o Options) subject() string {
+func (o Options) plannedSizes() (s Sizes) {
+	s.add(o.ValueBytes)
+	return s
+}
+
+// subject describes the data and parameters of the workload, whose records have the given sizes.
+func (o Options) subject(values Sizes) string {
 	x := o.Tx
 	switch o.Workload {
 	case workloadBank:
@@ -259,7 +270,7 @@ func (o Options) subject() string {
 	case workloadLists:
 		return fmt.Sprintf("%d lists, 1..%d operations per transaction, %g of them reads", o.Keys, x.Keys, x.Reads)
 	}
-	s := fmt.Sprintf("%d keys, %d-byte values", o.Keys, o.ValueBytes)
+	s := fmt.Sprintf("%d keys, %v", o.Keys, values)
 	if o.Mix != nil {
 		return s + ", " + o.Mix.String()
 	}

@@ -3,7 +3,6 @@ package load
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/kvd-db/kvd/client"
@@ -55,6 +54,9 @@ func (w *orderEntry) load(ctx context.Context) (*LoadResult, error) {
 }
 
 func (w *orderEntry) begin(ctx context.Context) error {
+	if o := w.run.options; o.Workers < o.Orders.Warehouses {
+		w.run.warn("only %d of the %d warehouses took orders, because each worker serves one", o.Workers, o.Orders.Warehouses)
+	}
 	if !w.run.options.SkipLoad {
 		return nil
 	}
@@ -76,7 +78,7 @@ func (w *orderEntry) finish(ctx context.Context) *AuditResult {
 	rows, problems, err := w.ledger.Check(ctx)
 	if err != nil {
 		w.noteCorruption(err)
-		w.run.warnings = append(w.run.warnings, fmt.Sprintf("the consistency conditions were not checked: %v", err))
+		w.run.warn("the consistency conditions were not checked: %v", err)
 		return nil
 	}
 	for _, p := range problems {

@@ -2,6 +2,7 @@ package load
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -15,10 +16,6 @@ const (
 	intervalDigits = 1 // enough for a progress line, and cheap to merge every second
 )
 
-// slotsMax bounds the bitmap of time slots that had a success. The resolution of a gap is one
-// millisecond, or 1/slotsMax of a long run.
-const slotsMax = 600_000
-
 // sample is one finished operation.
 type sample struct {
 	kind     kind
@@ -26,6 +23,7 @@ type sample struct {
 	sent     time.Time
 	done     time.Time
 	attempts Attempts // zero except for transactions and read-modify-writes
+	values   Values
 	err      error
 	errKind  string
 	skip     bool // excluded from all figures
@@ -67,30 +65,41 @@ type tally struct {
 	service  [kindCount]*hdrhistogram.Histogram // done - sent; open loop only
 	errors   map[errorKey]int64
 	effort   [kindCount]effort
-	slots    []uint64 // one bit for each slot of the measured part, set by a success
+	values   [kindCount]Values // of the successes
+	gap      time.Duration     // the longest that a success has ended
 	overflow int64
 	lastDone time.Time
+	// The operation that was scheduled last shows how far an open loop had fallen behind.
+	lastIntended time.Time
+	lastLatency  time.Duration
 }
 
 // window is the measured part of a run.
-type window struct {
-	start, end time.Time
-	slot       time.Duration
-}
-
-func newWindow(start time.Time, length time.Duration) window {
-	return window{start: start, end: start.Add(length), slot: max(time.Millisecond, length/slotsMax)}
-}
+type window struct{ start, end time.Time }
 
 func (w window) covers(t time.Time) bool { return !t.Before(w.start) && t.Before(w.end) }
 
-func (w window) slots() int { return int(w.end.Sub(w.start)/w.slot) + 1 }
+func (w window) length() time.Duration { return w.end.Sub(w.start) }
+
+// pulse holds the time of the latest success of any worker, counted from the start of the window.
+type pulse struct{ latest atomic.Int64 }
+
+// beat records a success, and returns the length of the gap that it ends.
+func (p *pulse) beat(at time.Duration) time.Duration {
+	for {
+		before := p.latest.Load()
+		if int64(at) <= before || p.latest.CompareAndSwap(before, int64(at)) {
+			return max(0, at-time.Duration(before))
+		}
+	}
+}
 
 // recorder collects the samples of one worker. Its lock is contended only once per second, when the
 // reporter calls takeInterval.
 type recorder struct {
 	window window
 	open   bool
+	pulse  *pulse
 
 	mu       sync.Mutex
 	tally    tally
@@ -104,10 +113,10 @@ type interval struct {
 	effort  effort
 }
 
-func newRecorder(w window, open bool) *recorder {
+func newRecorder(w window, open bool, p *pulse) *recorder {
 	return &recorder{
-		window: w, open: open,
-		tally:    tally{errors: map[errorKey]int64{}, slots: make([]uint64, (w.slots()+63)/64)},
+		window: w, open: open, pulse: p,
+		tally:    tally{errors: map[errorKey]int64{}},
 		interval: interval{latency: newHistogram(intervalDigits)},
 	}
 }
@@ -121,16 +130,19 @@ func newHistogram(digits int) *hdrhistogram.Histogram {
 func (r *recorder) record(s *sample) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	t := &r.tally
 	r.interval.effort.add(s.attempts)
 	if s.err != nil {
 		r.interval.errors++
 	} else {
 		_ = r.interval.latency.RecordValue(clampLatency(s.done.Sub(s.intended)))
+		t.gap = max(t.gap, r.pulse.beat(s.done.Sub(r.window.start)))
 	}
 	if !r.window.covers(s.intended) {
 		return
 	}
-	t := &r.tally
+	t.lastIntended = s.intended
+	t.lastLatency = s.done.Sub(s.intended)
 	if s.done.After(t.lastDone) {
 		t.lastDone = s.done
 	}
@@ -143,9 +155,7 @@ func (r *recorder) record(s *sample) {
 	if r.open {
 		t.record(&t.service, s.kind, s.done.Sub(s.sent))
 	}
-	if slot := int(s.done.Sub(r.window.start) / r.window.slot); slot >= 0 && slot/64 < len(t.slots) {
-		t.slots[slot/64] |= 1 << (slot % 64)
-	}
+	t.values[s.kind].merge(s.values)
 }
 
 func (t *tally) record(set *[kindCount]*hdrhistogram.Histogram, kind kind, d time.Duration) {
@@ -188,16 +198,16 @@ func (t *tally) add(o *tally) {
 		t.response[k] = mergeHistogram(t.response[k], o.response[k])
 		t.service[k] = mergeHistogram(t.service[k], o.service[k])
 		t.effort[k].merge(o.effort[k])
+		t.values[k].merge(o.values[k])
 	}
 	for k, n := range o.errors {
 		t.errors[k] += n
 	}
-	if t.slots == nil {
-		t.slots = make([]uint64, len(o.slots))
+	if o.lastIntended.After(t.lastIntended) {
+		t.lastIntended = o.lastIntended
+		t.lastLatency = o.lastLatency
 	}
-	for i, w := range o.slots {
-		t.slots[i] |= w
-	}
+	t.gap = max(t.gap, o.gap)
 	t.overflow += o.overflow
 	if o.lastDone.After(t.lastDone) {
 		t.lastDone = o.lastDone
@@ -213,20 +223,6 @@ func mergeHistogram(into, from *hdrhistogram.Histogram) *hdrhistogram.Histogram 
 	}
 	into.Merge(from)
 	return into
-}
-
-// longestGap returns the longest time without a success in the measurement window.
-func (t *tally) longestGap(w window) time.Duration {
-	longest, current := 0, 0
-	for slot := range w.slots() - 1 {
-		if t.slots != nil && t.slots[slot/64]&(1<<(slot%64)) != 0 {
-			current = 0
-			continue
-		}
-		current++
-		longest = max(longest, current)
-	}
-	return time.Duration(longest) * w.slot
 }
 
 // successes returns the number of successful operations in the measurement window.

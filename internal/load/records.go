@@ -12,13 +12,17 @@ import (
 )
 
 // RecordMix returns the operation mix of a single-record workload.
-func (o Options) RecordMix() (ycsb.Mix, error) {
+func (o Options) RecordMix() (m ycsb.Mix, err error) {
 	if o.Mix != nil {
-		return *o.Mix, nil
+		m = *o.Mix
+	} else {
+		m, err = mixOf(o.Workload)
+		m.HotRecords = ycsb.HotRecordsDefault
+		m.HotRequests = ycsb.HotRequestsDefault
 	}
-	m, err := mixOf(o.Workload)
-	m.HotRecords = ycsb.HotRecordsDefault
-	m.HotRequests = ycsb.HotRequestsDefault
+	if o.Ordered {
+		m.Order = ycsb.Ordered
+	}
 	return m, err
 }
 
@@ -53,15 +57,13 @@ type recordWorkload struct {
 	marks   *marks
 	tx      Transactor // nil if the target has no transactions
 	jobs    []*recordJob
+	skip    uint64 // added to the numbers of inserted records, so that their keys are new
 }
 
 func newRecordWorkload(r *run) (*recordWorkload, error) {
 	mix, err := r.options.RecordMix()
 	if err != nil {
 		return nil, err
-	}
-	if r.options.Ordered {
-		mix.Order = ycsb.Ordered
 	}
 	w := &recordWorkload{run: r, mix: mix, records: ycsb.NewRecords(uint64(r.options.Keys)), marks: newMarks(r)}
 	w.tx, _ = as[Transactor](r.target)
@@ -77,7 +79,23 @@ func (w *recordWorkload) load(ctx context.Context) (*LoadResult, error) {
 	return load(ctx, w.run.target, w.run.id, w.mix.Order, w.run.options)
 }
 
+// key appends the key of a record to dst.
+func (w *recordWorkload) key(dst []byte, record uint64) []byte {
+	return ycsb.AppendKey(dst, w.number(record), w.mix.Order)
+}
+
+// number returns the number from which the key of a record is made.
+func (w *recordWorkload) number(record uint64) uint64 {
+	if record >= uint64(w.run.options.Keys) {
+		return record + w.skip
+	}
+	return record
+}
+
 func (w *recordWorkload) begin(ctx context.Context) error {
+	if err := w.skipExisting(ctx); err != nil {
+		return err
+	}
 	if s := w.mix.Shares; s[ycsb.Read]+s[ycsb.Scan]+s[ycsb.ReadModifyWrite] == 0 {
 		return nil
 	}
@@ -145,7 +163,8 @@ type recordJob struct {
 func (j *recordJob) operate(ctx context.Context, s *sample) {
 	op := j.stream.Next()
 	s.kind = kind(op.Kind)
-	j.key = ycsb.AppendKey(j.key[:0], op.Record, j.workload.mix.Order)
+	j.key = j.workload.key(j.key[:0], op.Record)
+	j.inspector.values = Values{}
 	switch op.Kind {
 	case ycsb.Read:
 		_, s.err = j.read(ctx, op.Record)
@@ -163,6 +182,7 @@ func (j *recordJob) operate(ctx context.Context, s *sample) {
 			s.attempts, s.err = j.readModifyWrite(ctx, op.Record)
 		}
 	}
+	s.values = j.inspector.values
 }
 
 // read reads and checks the job's key.
@@ -186,6 +206,7 @@ func (j *recordJob) read(ctx context.Context, record uint64) (Record, error) {
 func (j *recordJob) stamped() Stamp {
 	s := j.ledger.begin()
 	j.value = AppendValue(j.value[:0], j.key, s, j.workload.run.options.ValueBytes)
+	j.inspector.values.Written.add(len(j.value))
 	return s
 }
 
@@ -196,15 +217,15 @@ func (j *recordJob) put(ctx context.Context, record uint64) error {
 	return err
 }
 
-// recordsEnd sorts after all record keys. It keeps scans away from other data in the keyspace.
-var recordsEnd = kv.PrefixEnd([]byte(ycsb.KeyPrefix + "9"))
+// All record keys are in this range. It keeps scans away from other data in the keyspace.
+var recordsStart, recordsEnd = []byte(ycsb.KeyPrefix + "0"), kv.PrefixEnd([]byte(ycsb.KeyPrefix + "9"))
 
 // scan reads consecutive records. With ordered keys it passes the exact end key, which some stores
 // need to scan efficiently.
 func (j *recordJob) scan(ctx context.Context, op ycsb.Op) error {
 	end := recordsEnd
 	if j.workload.mix.Order == ycsb.Ordered {
-		j.end = ycsb.AppendKey(j.end[:0], op.Record+uint64(op.Length), ycsb.Ordered)
+		j.end = ycsb.AppendKey(j.end[:0], j.workload.number(op.Record)+uint64(op.Length), ycsb.Ordered)
 		end = j.end
 	}
 	found, err := j.workload.run.target.Scan(ctx, j.key, end, op.Length)
@@ -221,6 +242,7 @@ func (j *recordJob) update(ctx context.Context, record uint64) (Attempts, error)
 	var read, wrote Stamp
 	known := false
 	took, err := j.workload.tx.Update(ctx, func(ctx context.Context, tx Tx) error {
+		j.inspector.values = Values{}
 		found, err := tx.GetMany(ctx, j.key)
 		if err != nil {
 			return err
@@ -248,6 +270,7 @@ func (j *recordJob) update(ctx context.Context, record uint64) (Attempts, error)
 func (j *recordJob) readModifyWrite(ctx context.Context, record uint64) (took Attempts, err error) {
 	for {
 		took.Made++
+		j.inspector.values = Values{}
 		r, err := j.read(ctx, record)
 		if err != nil {
 			return took, err

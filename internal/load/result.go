@@ -8,17 +8,17 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/kvd-db/kvd/internal/load/ycsb"
 )
 
-// The verdicts.
-const (
-	VerdictOK        = "OK"
-	VerdictSaturated = "SATURATED" // open loop: the target did not keep up with the rate
-	VerdictInvalid   = "INVALID"   // a read returned wrong data, so the figures are meaningless
-)
+// resultFormat is the Format of new results. Releases up to 0.6.0 wrote none.
+const resultFormat = 1
 
-// Result is the complete report of a run, as written by --json.
+// Result is the complete report of a run, as written by --json. A figure that was not measured is
+// zero, and absent from the JSON.
 type Result struct {
+	Format int `json:"format"`
 	Outcome
 	Settings   Settings    `json:"settings"`
 	Target     Description `json:"target"`
@@ -27,33 +27,36 @@ type Result struct {
 	Total      Total       `json:"total"`
 	Operations []Operation `json:"operations"`
 	// Beside holds background operations, such as bank audits. Total does not include them.
-	Beside    []Operation    `json:"beside,omitempty"`
-	Errors    []ErrorCount   `json:"errors"`
-	Audit     *AuditResult   `json:"audit,omitempty"`
-	History   *HistoryResult `json:"history,omitempty"`
-	Generator Generator      `json:"generator"`
-	Resources *Resources     `json:"resources,omitempty"`
-	Series    []Point        `json:"series"`
+	Beside  []Operation    `json:"beside,omitempty"`
+	Errors  []ErrorCount   `json:"errors"`
+	Audit   *AuditResult   `json:"audit,omitempty"`
+	History *HistoryResult `json:"history,omitempty"`
+	// Stored counts the keys in the records' range after the run, including those of earlier runs.
+	Stored    *int64     `json:"stored_records,omitempty"`
+	Generator Generator  `json:"generator"`
+	Resources *Resources `json:"resources,omitempty"`
+	Series    []Point    `json:"series"`
 }
 
 // Outcome reports whether the figures are valid.
 type Outcome struct {
 	Verdict           string   `json:"verdict"`
+	Interrupted       bool     `json:"interrupted,omitempty"`
 	Warnings          []string `json:"warnings"`
 	Violations        int64    `json:"violations"`
 	ViolationExamples []string `json:"violation_examples,omitempty"`
 }
 
-// Settings holds the options of the run, with defaults applied.
+// Settings describes the run as it took place, which may differ from its options.
 type Settings struct {
 	Workload     string  `json:"workload"`
 	Mode         string  `json:"mode"`
-	Keys         int     `json:"keys"`
-	ValueBytes   int     `json:"value_bytes"`
-	Workers      int     `json:"workers"`
+	Keys         int     `json:"keys,omitempty"`        // records or lists to choose from, without inserts
+	ValueBytes   int     `json:"value_bytes,omitempty"` // mean of the records read and written
+	Workers      int     `json:"workers"`               // those that sent a measured operation
 	DurationS    float64 `json:"duration_s"`
 	WarmupS      float64 `json:"warmup_s"`
-	Rate         float64 `json:"rate_per_second,omitempty"`
+	Rate         float64 `json:"rate_per_second,omitempty"` // from which the schedule was drawn
 	Seed         uint64  `json:"seed"`
 	OpTimeoutS   float64 `json:"op_timeout_s"`
 	Distribution string  `json:"distribution"`
@@ -107,6 +110,7 @@ type Total struct {
 	OpsPerSecond float64 `json:"ops_per_second"`
 	Errors       int64   `json:"errors"`
 	Effort
+	Values
 	ElapsedS     float64 `json:"elapsed_s"` // until the last measured operation ended
 	LongestGapMS float64 `json:"longest_gap_ms"`
 	Latency      Latency `json:"latency"`
@@ -119,21 +123,22 @@ type Operation struct {
 	OpsPerSecond float64 `json:"ops_per_second"`
 	Errors       int64   `json:"errors"`
 	Effort
+	Values
 	Latency Latency  `json:"latency"`           // in an open loop, from the scheduled start
 	Service *Latency `json:"service,omitempty"` // open loop only, from the actual start
 }
 
-// Latency is a distribution, in milliseconds.
+// Latency is a distribution, in milliseconds. Only successes count, so it may be empty.
 type Latency struct {
 	Count  int64   `json:"count"`
-	MeanMS float64 `json:"mean_ms"`
-	MinMS  float64 `json:"min_ms"`
-	P50MS  float64 `json:"p50_ms"`
-	P90MS  float64 `json:"p90_ms"`
-	P95MS  float64 `json:"p95_ms"`
-	P99MS  float64 `json:"p99_ms"`
-	P999MS float64 `json:"p99_9_ms"`
-	MaxMS  float64 `json:"max_ms"`
+	MeanMS float64 `json:"mean_ms,omitempty"`
+	MinMS  float64 `json:"min_ms,omitempty"`
+	P50MS  float64 `json:"p50_ms,omitempty"`
+	P90MS  float64 `json:"p90_ms,omitempty"`
+	P95MS  float64 `json:"p95_ms,omitempty"`
+	P99MS  float64 `json:"p99_ms,omitempty"`
+	P999MS float64 `json:"p99_9_ms,omitempty"`
+	MaxMS  float64 `json:"max_ms,omitempty"`
 	// HDR is the whole histogram in microseconds: HdrHistogram V2, compressed, base64.
 	HDR string `json:"hdr,omitempty"`
 }
@@ -147,11 +152,14 @@ type ErrorCount struct {
 
 // Generator holds statistics about the load generator itself.
 type Generator struct {
-	CPUSeconds      float64 `json:"cpu_s,omitempty"`
-	GCPauseMS       float64 `json:"gc_pause_ms"`
-	LatenessP50MS   float64 `json:"lateness_p50_ms,omitempty"` // wake-up delay in an open loop
-	LatenessP99MS   float64 `json:"lateness_p99_ms,omitempty"`
-	PlannedOps      int64   `json:"planned_ops,omitempty"`
+	CPUSeconds       float64 `json:"cpu_s,omitempty"`
+	GCPauseMS        float64 `json:"gc_pause_ms"`
+	LatenessP50MS    float64 `json:"lateness_p50_ms,omitempty"` // wake-up delay in an open loop
+	LatenessP99MS    float64 `json:"lateness_p99_ms,omitempty"`
+	PlannedOps       int64   `json:"planned_ops,omitempty"` // without the warm-up
+	PlannedPerSecond float64 `json:"planned_per_second,omitempty"`
+	// BacklogMS is how far an open loop was behind its schedule at the end.
+	BacklogMS       float64 `json:"backlog_ms,omitempty"`
 	NotSent         int64   `json:"not_sent,omitempty"`
 	NotSentOldestMS float64 `json:"not_sent_oldest_ms,omitempty"`
 	Overflow        int64   `json:"overflow,omitempty"` // latencies beyond the histogram's range
@@ -166,9 +174,9 @@ type Point struct {
 	Transactions int64   `json:"transactions,omitempty"`
 	Attempts     int64   `json:"attempts,omitempty"`
 	Aborts       int64   `json:"aborts,omitempty"`
-	P50MS        float64 `json:"p50_ms"`
-	P99MS        float64 `json:"p99_ms"`
-	MaxMS        float64 `json:"max_ms"`
+	P50MS        float64 `json:"p50_ms,omitempty"`
+	P99MS        float64 `json:"p99_ms,omitempty"`
+	MaxMS        float64 `json:"max_ms,omitempty"`
 }
 
 func pointOf(p Progress) Point {
@@ -182,50 +190,67 @@ func pointOf(p Progress) Point {
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // result summarizes the run.
-func (r *run) result() *Result {
+func (r *run) result(loaded *LoadResult, audited *AuditResult, interrupted bool) *Result {
 	t := mergeTallies(r.recorders())
-	o := r.options
 	// Operations that end after the window still count, so their time must count too. A backlog
 	// would otherwise raise the throughput.
-	elapsed := max(r.window.end.Sub(r.window.start), t.lastDone.Sub(r.window.start))
+	elapsed := max(r.window.length(), t.lastDone.Sub(r.window.start))
 	res := &Result{
-		Settings: Settings{
-			Workload: o.Workload, Mode: o.Mode(), Keys: o.Keys, ValueBytes: o.ValueBytes, Workers: o.Workers,
-			DurationS: o.Duration.Seconds(), WarmupS: o.Warmup.Seconds(), Rate: o.Rate, Seed: o.Seed,
-			OpTimeoutS: o.OpTimeout.Seconds(), Distribution: r.workload.distribution(),
-			Loaded: !o.SkipLoad, Ordered: o.Ordered,
-			Subject: o.subject(), Dials: o.dials(),
-		},
-		Target: describe(r.target), Provenance: provenance(o.Observe.Command, r.began), Series: r.series,
+		Format: resultFormat, Target: describe(r.target), Provenance: provenance(r.options.Observe.Command, r.began),
+		Load: loaded, Audit: audited, History: r.history, Stored: r.stored, Series: r.series,
 	}
+	res.Outcome = Outcome{Interrupted: interrupted, Violations: r.bad.count.Load(), ViolationExamples: r.bad.examples}
 	res.Operations, res.Errors = operations(t, elapsed)
-	res.Total = total(t, res.Operations, elapsed, t.longestGap(r.window))
-	res.Generator = r.generator(t)
+	res.Total = total(t, res.Operations, elapsed, max(t.gap, r.pulse.beat(elapsed)))
+	res.Settings = r.settings(res.Total.Values)
+	res.Settings.Loaded = loaded != nil
+	res.Generator = r.generator(t, &res.Total)
 	res.Resources = r.usage.resources(res.Total.Ops)
-	res.Generator.CPUSeconds = r.usage.ownCPU().Seconds()
 	if r.beside != nil {
 		var counts []ErrorCount
 		res.Beside, counts = operations(&r.beside.recorder.tally, elapsed)
 		res.Errors = append(res.Errors, counts...)
 	}
-	res.Violations = r.bad.count.Load()
-	res.ViolationExamples = r.bad.examples
 	res.judge()
+	r.warnOfOptions(res)
 	res.Warnings = append(res.Warnings, r.warnings...)
-	if o.Observe.Device != "" && (res.Resources == nil || !r.usage.last.HasDevice) {
-		res.Warnings = append(res.Warnings, fmt.Sprintf("the counters of device %q cannot be read", o.Observe.Device))
-	}
-	if n := len(o.Observe.PIDs); n > 0 && (res.Resources == nil || r.usage.last.ServerPIDs < n) {
-		res.Warnings = append(res.Warnings, fmt.Sprintf("the CPU time of some of the %d server processes could not be read at the end of the run", n))
-	}
 	return res
+}
+
+func (r *run) settings(v Values) Settings {
+	o, sizes := r.options, v.Read
+	sizes.merge(v.Written)
+	s := Settings{
+		Workload: o.Workload, Mode: o.Mode(), Rate: o.Rate, Seed: o.Seed, OpTimeoutS: o.OpTimeout.Seconds(),
+		ValueBytes: sizes.mean(), Subject: o.subject(sizes), Distribution: r.workload.distribution(), Dials: o.dials(),
+		DurationS: r.window.length().Seconds(),
+		WarmupS:   (o.Warmup - max(0, r.window.start.Sub(r.stopped))).Seconds(),
+	}
+	for _, w := range r.workers {
+		if !w.recorder.tally.lastDone.IsZero() {
+			s.Workers++
+		}
+	}
+	switch w := r.workload.(type) {
+	case *recordWorkload:
+		s.Keys = o.Keys
+		s.Ordered = w.mix.Order == ycsb.Ordered
+	case *txWorkload:
+		s.Keys = o.Keys
+		s.Ordered = true
+	case *lists:
+		s.Keys = len(w.live)
+	}
+	return s
 }
 
 func operations(t *tally, elapsed time.Duration) ([]Operation, []ErrorCount) {
 	var ops []Operation
 	counts := errorCounts(t)
 	for k := range kind(kindCount) {
-		op := Operation{Kind: k.String(), Effort: t.effort[k].result(), Latency: latencyOf(t.response[k])}
+		op := Operation{
+			Kind: k.String(), Values: t.values[k], Effort: t.effort[k].result(), Latency: latencyOf(t.response[k]),
+		}
 		for _, e := range counts {
 			if e.Operation == op.Kind {
 				op.Errors += e.Count
@@ -235,7 +260,7 @@ func operations(t *tally, elapsed time.Duration) ([]Operation, []ErrorCount) {
 		if op.Ops == 0 && op.Errors == 0 {
 			continue
 		}
-		op.OpsPerSecond = float64(op.Ops) / elapsed.Seconds()
+		op.OpsPerSecond = perSecond(op.Ops, elapsed)
 		if t.service[k] != nil {
 			s := latencyOf(t.service[k])
 			op.Service = &s
@@ -264,14 +289,23 @@ func total(t *tally, ops []Operation, elapsed, gap time.Duration) Total {
 	sum := Total{Ops: t.successes(), ElapsedS: elapsed.Seconds(), LongestGapMS: millis(gap), Latency: latencyOf(all)}
 	for _, o := range ops {
 		sum.Errors += o.Errors
+		sum.Values.merge(o.Values)
 	}
 	var e effort
 	for _, of := range t.effort {
 		e.merge(of)
 	}
 	sum.Effort = e.result()
-	sum.OpsPerSecond = float64(sum.Ops) / elapsed.Seconds()
+	sum.OpsPerSecond = perSecond(sum.Ops, elapsed)
 	return sum
+}
+
+// perSecond returns 0 if no time has passed.
+func perSecond(n int64, d time.Duration) float64 {
+	if d <= 0 {
+		return 0
+	}
+	return float64(n) / d.Seconds()
 }
 
 func latencyOf(h *hdrhistogram.Histogram) Latency {
@@ -297,100 +331,22 @@ func (l Latency) Histogram() (*hdrhistogram.Histogram, error) {
 	return hdrhistogram.Decode([]byte(l.HDR))
 }
 
-func (r *run) generator(t *tally) Generator {
-	g := Generator{Overflow: t.overflow, GCPauseMS: millis(r.usage.gcPause())}
-	if s := r.schedule; s != nil {
-		taken := s.taken
-		n, oldest := s.leftOver()
-		g.PlannedOps = taken + n
-		g.NotSent = n
-		g.NotSentOldestMS = millis(oldest)
-		if s.waits > 0 {
-			g.LatenessP50MS = millis(micros(s.lateness.ValueAtQuantile(50)))
-			g.LatenessP99MS = millis(micros(s.lateness.ValueAtQuantile(99)))
-		}
+func (r *run) generator(t *tally, sum *Total) Generator {
+	g := Generator{Overflow: t.overflow, GCPauseMS: millis(r.usage.gcPause()), CPUSeconds: r.usage.ownCPU().Seconds()}
+	s := r.schedule
+	if s == nil {
+		return g
+	}
+	n, oldest := s.leftOver(r.stopped)
+	g.NotSent = n
+	g.NotSentOldestMS = millis(oldest)
+	g.PlannedOps = sum.Ops + sum.Errors + n
+	g.PlannedPerSecond = perSecond(g.PlannedOps, r.window.length())
+	// Even a target that keeps up needs its shortest latency for the last operation.
+	g.BacklogMS = max(millis(oldest), millis(t.lastLatency)-sum.Latency.MinMS)
+	if s.waits > 0 {
+		g.LatenessP50MS = millis(micros(s.lateness.ValueAtQuantile(50)))
+		g.LatenessP99MS = millis(micros(s.lateness.ValueAtQuantile(99)))
 	}
 	return g
-}
-
-// Thresholds of the warnings.
-const (
-	achievedMin   = 0.99 // fraction of the planned rate, below which a run is SATURATED
-	latenessMax   = 0.1  // p99 lateness as a fraction of the p50 latency
-	othersMax     = 15.0 // percent of the machine taken by other processes
-	steadyMax     = 0.1  // relative throughput change between the halves of the run
-	errorShareMax = 0.001
-)
-
-// judge sets the verdict and the warnings.
-func (res *Result) judge() {
-	warn := func(format string, args ...any) { res.Warnings = append(res.Warnings, fmt.Sprintf(format, args...)) }
-	res.Verdict = VerdictOK
-	res.Warnings = []string{}
-	t, g := &res.Total, &res.Generator
-	if want := res.Settings.Rate; want > 0 {
-		if got := t.OpsPerSecond; g.NotSent > 0 || got+float64(t.Errors)/t.ElapsedS < want*achievedMin {
-			res.Verdict = VerdictSaturated
-			warn("reached only %.0f of %g operations per second, and %d were never sent: the latencies include queueing, so lower the rate", got, want, g.NotSent)
-		}
-		if t.Latency.Count > 0 && g.LatenessP99MS > latenessMax*t.Latency.P50MS {
-			warn("the load generator woke up %.2f ms late (p99), and the operations' p50 is %.2f ms: this machine is too busy to measure such latencies", g.LatenessP99MS, t.Latency.P50MS)
-		}
-	}
-	if n := t.Ops + t.Errors; t.Errors > 0 && float64(t.Errors) > errorShareMax*float64(n) {
-		warn("%d of %d operations failed", t.Errors, n)
-	}
-	for _, o := range res.Beside {
-		if o.Errors > 0 {
-			warn("%d of %d operations of kind %s failed", o.Errors, o.Ops+o.Errors, o.Kind)
-		}
-	}
-	if res.Settings.Workload == workloadBank &&
-		!slices.ContainsFunc(res.Beside, func(o Operation) bool { return o.Ops > 0 }) {
-		warn("no audit succeeded during the transfers")
-	}
-	if t.Ops == 0 {
-		warn("no operation succeeded")
-	}
-	if d := res.drift(); d > steadyMax || d < -steadyMax {
-		warn("not steady: throughput changed by %+.0f %% from the first half of the run to the second", 100*d)
-	}
-	if r := res.Resources; r != nil && r.OthersPercent > othersMax {
-		warn("other processes used %.0f %% of the machine's CPU time", r.OthersPercent)
-	}
-	if g.Overflow > 0 {
-		warn("%d latencies exceeded %v and were recorded as that value", g.Overflow, latencyMax)
-	}
-	if res.Violations > 0 {
-		res.Verdict = VerdictInvalid
-		warn("%d reads returned wrong data: these figures are invalid", res.Violations)
-	}
-}
-
-// drift returns the relative throughput change from the first half of the measurement to the
-// second. It returns 0 for an open loop, or if there are too few intervals.
-func (res *Result) drift() float64 {
-	var rates []float64
-	for _, p := range res.Series {
-		if !p.Warmup {
-			rates = append(rates, p.OpsPerSecond)
-		}
-	}
-	half := len(rates) / 2
-	if half < 3 || res.Settings.Rate > 0 {
-		return 0
-	}
-	first, second := mean(rates[:half]), mean(rates[len(rates)-half:])
-	if first == 0 {
-		return 0
-	}
-	return second/first - 1
-}
-
-func mean(xs []float64) float64 {
-	sum := 0.0
-	for _, x := range xs {
-		sum += x
-	}
-	return sum / float64(max(1, len(xs)))
 }

@@ -3,6 +3,7 @@ package load
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -17,6 +18,8 @@ type run struct {
 	id       uint64 // random; stored in every record's value
 	began    time.Time
 	window   window
+	pulse    pulse
+	stopped  time.Time // when the last worker ended
 	schedule *schedule // open loop only
 	workers  []*worker
 	beside   *worker // background worker, excluded from the totals; may be nil
@@ -24,6 +27,7 @@ type run struct {
 	series   []Point
 	usage    usageSpan
 	history  *HistoryResult // list-append only
+	stored   *int64         // nil unless the records were counted
 	warnings []string
 	begun    atomic.Int64 // operations of the measured part, if their number is limited
 	enough   atomic.Bool  // there are no more operations
@@ -33,13 +37,8 @@ type run struct {
 // during the measurement, Run returns the partial result with the context's error. A run that read
 // wrong data returns the verdict INVALID and no error.
 func Run(ctx context.Context, t Target, options Options) (*Result, error) {
-	options = options.WithDefaults()
-	if err := options.Validate(); err != nil {
-		return nil, err
-	}
-	r := &run{target: t, options: options, id: rand.Uint64(), began: time.Now()}
-	var err error
-	if r.workload, err = newWorkload(r); err != nil {
+	r, err := newRun(t, options)
+	if err != nil {
 		return nil, err
 	}
 	var loaded *LoadResult
@@ -54,12 +53,23 @@ func Run(ctx context.Context, t Target, options Options) (*Result, error) {
 	if err := r.measure(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		return nil, err
 	}
+	interrupted := ctx.Err() != nil
 	audited := r.workload.finish(ctx)
-	result := r.result()
-	result.Load = loaded
-	result.Audit = audited
-	result.History = r.history
-	return result, ctx.Err()
+	return r.result(loaded, audited, interrupted), ctx.Err()
+}
+
+func newRun(t Target, options Options) (*run, error) {
+	r := &run{target: t, options: options.WithDefaults(), id: rand.Uint64(), began: time.Now()}
+	err := r.options.Validate()
+	if err == nil {
+		r.workload, err = newWorkload(r)
+	}
+	return r, err
+}
+
+// warn adds a warning to the result. It must not be called while the workers run.
+func (r *run) warn(format string, args ...any) {
+	r.warnings = append(r.warnings, fmt.Sprintf(format, args...))
 }
 
 // measure runs the warm-up and the measured part.
@@ -68,15 +78,15 @@ func (r *run) measure(ctx context.Context) error {
 	start := time.Now()
 	r.makeWorkers()
 	start = start.Add(time.Since(start))
-	r.window = newWindow(start.Add(r.options.Warmup), r.options.Duration)
+	r.window = window{start.Add(r.options.Warmup), start.Add(r.options.Warmup + r.options.Duration)}
 	if r.options.Rate > 0 {
-		r.schedule = newSchedule(start, r.window.end, r.options)
+		r.schedule = newSchedule(start, r.window, r.options)
 	}
 	for _, w := range r.workers {
-		w.recorder = newRecorder(r.window, r.options.Rate > 0)
+		w.recorder = newRecorder(r.window, r.options.Rate > 0, &r.pulse)
 	}
 	reporter := startReporter(ctx, r)
-	var all sync.WaitGroup
+	var all, background sync.WaitGroup
 	for _, w := range r.workers {
 		all.Go(func() {
 			if r.schedule != nil {
@@ -87,25 +97,22 @@ func (r *run) measure(ctx context.Context) error {
 		})
 	}
 	if r.beside != nil {
-		r.beside.recorder = newRecorder(r.window, false)
-		all.Go(func() { r.beside.closedLoop(ctx) })
+		r.beside.recorder = newRecorder(r.window, false, new(pulse))
+		background.Go(func() { r.beside.closedLoop(ctx) })
 	}
 	all.Wait()
-	ended := time.Now()
+	r.stopped = time.Now()
+	early := r.enough.Swap(true) || ctx.Err() != nil
+	background.Wait()
 	reporter.stop()
-	if (ctx.Err() != nil || r.enough.Load()) && ended.Before(r.window.end) {
-		r.endEarly(ended)
+	if r.schedule != nil {
+		r.window = r.schedule.window
+	}
+	// The remaining time must not count as a gap, or lower the throughput.
+	if early && r.stopped.Before(r.window.end) {
+		r.window.end = r.window.start.Add(max(0, r.stopped.Sub(r.window.start)))
 	}
 	return ctx.Err()
-}
-
-// endEarly shortens the measurement window, so that the remaining time does not count as a gap and
-// its scheduled operations do not count as a backlog.
-func (r *run) endEarly(at time.Time) {
-	r.window.end = r.window.start.Add(max(at.Sub(r.window.start), time.Millisecond))
-	if r.schedule != nil {
-		r.schedule.end = r.schedule.start // the achieved rate still reveals a real backlog
-	}
 }
 
 // admits counts an operation scheduled at the given time, and reports whether it is within the
@@ -208,8 +215,9 @@ func (p *reporter) point(start, last time.Time, merged *interval) time.Time {
 		w.recorder.takeInterval(merged)
 	}
 	g := Progress{
-		Elapsed: now.Sub(start), Warmup: now.Before(p.run.window.start), Seconds: now.Sub(last).Seconds(),
-		Ops: h.TotalCount(), Errors: merged.errors,
+		Elapsed: now.Sub(start), Seconds: now.Sub(last).Seconds(),
+		Warmup: last.Add(now.Sub(last) / 2).Before(p.run.window.start), // for most of the interval
+		Ops:    h.TotalCount(), Errors: merged.errors,
 		Transactions: merged.effort.transactions, Attempts: merged.effort.attempts, Aborts: merged.effort.aborts,
 		P50: micros(h.ValueAtQuantile(50)), P99: micros(h.ValueAtQuantile(99)), Max: micros(h.Max()),
 	}

@@ -112,10 +112,10 @@ func TestOpenLoopSaysThatItIsSaturated(t *testing.T) {
 
 func TestPoissonKeepsTheMean(t *testing.T) {
 	start := time.Now()
-	s := newSchedule(start, start.Add(100*time.Second), Options{Rate: 1000, Poisson: true, Seed: 1})
+	s := newSchedule(start, window{start, start.Add(100 * time.Second)}, Options{Rate: 1000, Poisson: true, Seed: 1})
 	n, last := 0, start
 	for {
-		at, ok := s.take()
+		at, ok := s.take(start)
 		if !ok {
 			break
 		}
@@ -172,8 +172,8 @@ func TestTimeoutOfOneOperation(t *testing.T) {
 		if r.Total.Ops != 0 || len(r.Errors) != 1 || r.Errors[0].Kind != "timeout" || r.Errors[0].Count != 8 {
 			t.Errorf("%d operations, errors %+v; want 8 timeouts", r.Total.Ops, r.Errors)
 		}
-		if !near(r.Total.LongestGapMS, 4000, 2) {
-			t.Errorf("longest gap %v ms, want all of the 4000", r.Total.LongestGapMS)
+		if !near(r.Total.LongestGapMS, 4015, 2) { // four timeouts, and three pauses between them
+			t.Errorf("longest gap %v ms, want all of the 4015", r.Total.LongestGapMS)
 		}
 	})
 }
@@ -348,7 +348,7 @@ func TestFailedInsertsAreNotReadLater(t *testing.T) {
 			return false, nil
 		}
 		r := mustRun(t, s, o)
-		if r.Verdict != VerdictOK || r.Total.Errors == 0 || r.Errors[0].Kind != "ambiguous" {
+		if r.Verdict != VerdictFailed || r.Violations != 0 || r.Total.Errors == 0 || r.Errors[0].Kind != "ambiguous" {
 			t.Errorf("%s, errors %+v: %v", r.Verdict, r.Errors, r.ViolationExamples)
 		}
 	})

@@ -1,6 +1,8 @@
 package load
 
 import (
+	"cmp"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -16,11 +18,12 @@ const drainMax = 5 * time.Second
 // the measurement. Any idle worker takes the next start time.
 type schedule struct {
 	start  time.Time
-	end    time.Time
 	cutoff time.Time
 	rate   float64 // operations per second
 
 	mu       sync.Mutex
+	window   window // ends early if the operations are used up
+	left     int64  // measured operations that may still be taken
 	taken    int64
 	offset   float64    // seconds from start to the next operation
 	rand     *rand.Rand // nil: evenly spaced
@@ -28,9 +31,10 @@ type schedule struct {
 	waits    int64 // measured operations that a worker took before they were due
 }
 
-func newSchedule(start, end time.Time, o Options) *schedule {
+func newSchedule(start time.Time, w window, o Options) *schedule {
 	s := &schedule{
-		start: start, end: end, cutoff: end.Add(drainMax), rate: o.Rate, lateness: newHistogram(latencyDigits),
+		start: start, window: w, cutoff: w.end.Add(drainMax), rate: o.Rate,
+		left: cmp.Or(int64(o.Operations), math.MaxInt64), lateness: newHistogram(latencyDigits),
 	}
 	if o.Poisson {
 		s.rand = rand.New(rand.NewPCG(o.Seed, 0x5eed))
@@ -38,12 +42,17 @@ func newSchedule(start, end time.Time, o Options) *schedule {
 	return s
 }
 
-// take returns the next start time, or false if the schedule has ended.
-func (s *schedule) take() (time.Time, bool) {
+// take returns the next start time, or false if the schedule has ended. It drops what is left of
+// the warm-up once that is over, because its backlog would be sent at the expense of the measurement.
+func (s *schedule) take(now time.Time) (time.Time, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := s.start.Add(time.Duration(s.offset * float64(time.Second)))
-	if !at.Before(s.end) {
+	if s.next().Before(s.window.start) && now.After(s.window.start) {
+		s.taken = int64(math.Ceil(s.window.start.Sub(s.start).Seconds() * s.rate))
+		s.offset = float64(s.taken) / s.rate
+	}
+	at := s.next()
+	if !at.Before(s.window.end) {
 		return time.Time{}, false
 	}
 	s.taken++
@@ -52,7 +61,21 @@ func (s *schedule) take() (time.Time, bool) {
 	} else {
 		s.offset += s.rand.ExpFloat64() / s.rate
 	}
+	if s.window.covers(at) {
+		s.left--
+	}
+	if s.left == 0 {
+		s.window.end = s.next()
+	}
 	return at, true
+}
+
+// next returns the start time of the next operation, or else the end of the schedule.
+func (s *schedule) next() time.Time {
+	if s.offset >= s.window.end.Sub(s.start).Seconds() {
+		return s.window.end
+	}
+	return s.start.Add(time.Duration(math.Round(s.offset * float64(time.Second))))
 }
 
 // waited records how late a worker woke up for a scheduled start. This delay is caused by the
@@ -67,16 +90,19 @@ func (s *schedule) waited(late time.Duration, measured bool) {
 	_ = s.lateness.RecordValue(clampLatency(late))
 }
 
-// leftOver drains the schedule. It returns the number of unsent operations, and how overdue the
-// oldest was at the cutoff.
-func (s *schedule) leftOver() (n int64, oldest time.Duration) {
+// leftOver drains the schedule after the workers have stopped. It returns the number of measured
+// operations that were due by then but not sent, and how overdue the oldest was.
+func (s *schedule) leftOver(stopped time.Time) (n int64, oldest time.Duration) {
 	for {
-		at, ok := s.take()
-		if !ok {
+		at, ok := s.take(stopped)
+		if !ok || !at.Before(stopped) {
 			return n, oldest
 		}
+		if s.window.start.After(at) {
+			continue
+		}
 		if n == 0 {
-			oldest = s.cutoff.Sub(at)
+			oldest = stopped.Sub(at)
 		}
 		n++
 	}

@@ -82,6 +82,12 @@ type Partitioner interface {
 	Partition(key []byte) int
 }
 
+// Counter is a Target that can count keys without transferring them.
+type Counter interface {
+	// Count returns the number of keys in [start, end).
+	Count(ctx context.Context, start, end []byte) (int64, error)
+}
+
 // Wrapper is a Target that wraps another Target, and inherits its transactions and partitions.
 type Wrapper interface {
 	Unwrap() Target

@@ -411,7 +411,7 @@ func TestUnknownOutcomesOfLists(t *testing.T) {
 		o := Options{Workload: "list-append", Keys: 2, Workers: 4, Duration: time.Second, Warmup: -1}
 		s := &forgetful{testTarget: newTestTarget(time.Millisecond)}
 		r := mustRun(t, s, o)
-		if r.Verdict != VerdictOK || r.History.Unknown == 0 || r.Total.Errors == 0 || r.Errors[0].Kind != "ambiguous" {
+		if r.Verdict != VerdictFailed || r.Violations != 0 || r.History.Unknown == 0 || r.Total.Errors == 0 || r.Errors[0].Kind != "ambiguous" {
 			t.Errorf("%s, history %+v, errors %+v: %q", r.Verdict, r.History, r.Errors, r.ViolationExamples)
 		}
 	})

@@ -44,7 +44,7 @@ func (w *txWorkload) sort() error {
 	x := &w.run.options.Tx
 	p, known := as[Partitioner](w.run.target)
 	if !known && x.Cross != CrossAny && x.Cross > 0 {
-		w.run.warnings = append(w.run.warnings, "the target has no partitions: tx-cross has no effect")
+		w.run.warn("the target has no partitions: tx-cross has no effect")
 	}
 	lists, number := [][]uint32{}, map[int]int{}
 	var key []byte
@@ -107,6 +107,7 @@ func (w *txWorkload) job(number int) job {
 
 // finish reads back a sample of each worker's committed writes.
 func (w *txWorkload) finish(ctx context.Context) *AuditResult {
+	w.run.countRecords(ctx, uint64(w.run.options.Keys))
 	if w.run.options.Tx.Reads == 1 {
 		return nil
 	}
@@ -150,6 +151,7 @@ func (j *txJob) operate(ctx context.Context, s *sample) {
 		s.kind = transaction
 		s.attempts, s.err = j.update(ctx, writes)
 	}
+	s.values = j.inspector.values
 	for i := range j.records {
 		if s.err == nil && j.read[i] != (Stamp{}) {
 			j.inspector.own(j.ledger, j.keys[i], j.read[i], j.before[i])
@@ -228,6 +230,7 @@ func (j *txJob) view(ctx context.Context) error {
 
 // check validates the records and saves their stamps in j.read.
 func (j *txJob) check(found []Record) error {
+	j.inspector.values = Values{}
 	for i, r := range found {
 		if r.Version == 0 {
 			j.missing(j.keys[i])
@@ -257,6 +260,7 @@ func (j *txJob) update(ctx context.Context, writes int) (Attempts, error) {
 			i := (first + n) % len(j.keys)
 			j.stamps[i] = j.ledger.begin()
 			j.value = AppendValue(j.value[:0], j.keys[i], j.stamps[i], j.run.options.ValueBytes)
+			j.inspector.values.Written.add(len(j.value))
 			tx.Put(j.keys[i], j.value)
 		}
 		return nil

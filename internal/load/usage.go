@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/load/machine"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // Usage is a sample of cumulative resource counters. The difference between two samples is the
@@ -31,10 +32,23 @@ type Resources struct {
 	DeviceBytes         uint64  `json:"device_bytes,omitempty"`
 	DeviceBytesPerOp    float64 `json:"device_bytes_per_op,omitempty"`
 	DeviceFlushesPerOp  float64 `json:"device_flushes_per_op,omitempty"`
-	MachineBusyPercent  float64 `json:"machine_busy_percent"`
+	MachineBusyPercent  float64 `json:"machine_busy_percent,omitempty"`
 	OthersPercent       float64 `json:"others_percent"` // machine CPU, excluding servers, carriers and this process
 	ServerPIDsAtEnd     int     `json:"server_pids,omitempty"`
 	ServerPIDsWereAlike bool    `json:"server_pids_unchanged"`
+}
+
+// Check fails if a process or the device cannot be observed, which a run would report only at its end.
+func (o Observe) Check() error {
+	for _, pid := range o.PIDs {
+		if _, err := machine.ReadProcess(pid); err != nil {
+			return kv.Errorf(kv.Invalid, "the CPU time of process %d cannot be read: name processes that run on this machine, under Linux", pid)
+		}
+	}
+	if o.Device != "" && machine.DiskPath(o.Device) == "" {
+		return kv.Errorf(kv.Invalid, "device %q has no counters: name a block device in /sys/class/block, or a directory on one", o.Device)
+	}
+	return nil
 }
 
 // usageMeter samples Usage for the processes and device in Observe.
@@ -80,13 +94,16 @@ func serverCPU(pids []int) (cpu time.Duration, count int) {
 	for pid, p := range all {
 		children[p.Parent] = append(children[p.Parent], pid)
 	}
+	counted := map[int]bool{} // a process may be listed twice, or together with its parent
 	for _, pid := range pids {
 		if _, ok := all[pid]; ok {
 			count++
 		}
 		for family := []int{pid}; len(family) > 0; {
-			p := all[family[0]]
-			cpu += p.CPU + p.ReapedCPU
+			if p := all[family[0]]; !counted[family[0]] {
+				cpu += p.CPU + p.ReapedCPU
+			}
+			counted[family[0]] = true
 			family = append(family[1:], children[family[0]]...)
 		}
 	}
@@ -122,25 +139,30 @@ func (s *usageSpan) ownCPU() time.Duration {
 	return s.last.OwnCPU - s.first.OwnCPU
 }
 
-// resources returns nil if a sample is missing. The CPU time of a restarted server is lost, and
-// only the count of server PIDs reveals that.
+// resources returns nil if a sample is missing. It leaves out the servers' CPU time if one of them
+// has ended, and the figures per operation if there was no operation.
 func (s *usageSpan) resources(ops int64) *Resources {
 	if s.first == nil || s.last == nil {
 		return nil
 	}
 	a, b := s.first, s.last
-	n := float64(max(1, ops))
+	perOp := func(x float64) float64 {
+		if ops == 0 {
+			return 0
+		}
+		return x / float64(ops)
+	}
 	server, own := max(0, b.ServerCPU-a.ServerCPU), b.OwnCPU-a.OwnCPU
 	r := &Resources{ServerPIDsAtEnd: b.ServerPIDs, ServerPIDsWereAlike: a.ServerPIDs == b.ServerPIDs}
-	r.ClientCPUMicrosOp = own.Seconds() * 1e6 / n
-	if b.ServerPIDs > 0 {
+	r.ClientCPUMicrosOp = perOp(own.Seconds() * 1e6)
+	if b.ServerPIDs > 0 && r.ServerPIDsWereAlike {
 		r.ServerCPUSeconds = server.Seconds()
-		r.ServerCPUMicrosOp = server.Seconds() * 1e6 / n
+		r.ServerCPUMicrosOp = perOp(server.Seconds() * 1e6)
 	}
 	if a.HasDevice && b.HasDevice {
 		r.DeviceBytes = b.DeviceBytes - a.DeviceBytes
-		r.DeviceBytesPerOp = float64(r.DeviceBytes) / n
-		r.DeviceFlushesPerOp = float64(b.DeviceFlushes-a.DeviceFlushes) / n
+		r.DeviceBytesPerOp = perOp(float64(r.DeviceBytes))
+		r.DeviceFlushesPerOp = perOp(float64(b.DeviceFlushes - a.DeviceFlushes))
 	}
 	if whole := b.MachineTotal - a.MachineTotal; whole > 0 {
 		busy, carriers := b.MachineBusy-a.MachineBusy, b.CarrierCPU-a.CarrierCPU

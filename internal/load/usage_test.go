@@ -43,6 +43,9 @@ func TestServerCPU(t *testing.T) {
 	if alone.ReapedCPU == 0 || cpu <= alone.CPU+alone.ReapedCPU || count != 1 {
 		t.Errorf("%v of %d processes; the shell alone has %+v", cpu, count, alone)
 	}
+	if twice, _ := serverCPU([]int{pid, pid}); twice >= 2*cpu {
+		t.Errorf("a process that is listed twice has used %v instead of %v", twice, cpu)
+	}
 }
 
 // The CPU time of the simulated network counts neither as server time nor as "others".

@@ -42,15 +42,15 @@ func (w *worker) closedLoop(ctx context.Context) {
 // openLoop runs scheduled operations until the schedule ends or its cutoff passes.
 func (w *worker) openLoop(ctx context.Context) {
 	for ctx.Err() == nil && time.Now().Before(w.run.schedule.cutoff) {
-		intended, ok := w.run.schedule.take()
-		if !ok || w.ends(intended) {
+		intended, ok := w.run.schedule.take(time.Now())
+		if !ok {
 			return
 		}
 		if wait := time.Until(intended); wait > 0 {
 			pause(ctx, wait)
 			w.run.schedule.waited(time.Since(intended), w.run.window.covers(intended))
 		}
-		if errors.Is(w.operate(ctx, intended, time.Now()), errEnough) {
+		if ctx.Err() != nil || errors.Is(w.operate(ctx, intended, time.Now()), errEnough) {
 			return
 		}
 	}
