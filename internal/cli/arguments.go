@@ -64,7 +64,7 @@ func (l commandLine) check() error {
 	case c.globals.namesKeyspace() && !l.has("keyspace") && l.is("backup, restore") && len(l.args) == 1:
 		return usage("%s covers all keyspaces, but one is selected: pass --keyspace to this command, or select none in the target and the session", l.path())
 	}
-	return nil
+	return l.checkOutputs()
 }
 
 // outsideOfTransactions lists the commands that would take effect at once, so that a rollback could

@@ -19,7 +19,6 @@ import (
 type mixFlags struct{ file, shares, distribution, scanLength string }
 
 func (m *mixFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&m.file, "workload-file", "", "`FILE` run this YCSB workload file instead of --workload; explicit flags override the file")
 	f.StringVar(&m.shares, "mix", "", "`WEIGHTS` relative frequency of each operation, such as read=80,update=15,scan=5; insert and read_modify_write are also accepted")
 	f.StringVar(&m.distribution, "distribution", "", "distribution used to choose records: "+
 		strings.Join(ycsb.Distributions(), " ")+" (default: the workload's own)")

@@ -82,6 +82,12 @@ func (b *benchTarget) Scan(ctx context.Context, start, end []byte, limit int) ([
 	return found, nil
 }
 
+// Count implements load.Counter.
+func (b *benchTarget) Count(ctx context.Context, start, end []byte) (int64, error) {
+	n, err := b.db.Count(ctx, client.Range{Start: start, End: end})
+	return n, benchError(err)
+}
+
 func (b *benchTarget) CompareAndSet(ctx context.Context, key []byte, version uint64, value []byte) error {
 	want := client.Absent()
 	if version != 0 {

@@ -87,7 +87,9 @@ func TestCombinations(t *testing.T) {
 		t.Fatal(err)
 	}
 	all, r := commandsOf(modeScript), rand.New(rand.NewPCG(*combinationSeed, 0))
-	delete(all, "bench run") // it ends only when its workload has been checked
+	for _, path := range []string{"bench load", "bench run", "bench sweep"} { // they would fill the keyspaces
+		delete(all, path)
+	}
 	for _, path := range slices.Sorted(maps.Keys(all)) {
 		for i := range *combinationLines {
 			line := randomLine(r, path, all[path])

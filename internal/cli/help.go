@@ -117,6 +117,8 @@ var examples = map[string][]string{
 	},
 	"undo":          {"kvcli undo orders/ --after -10m --until -5m", "kvcli --keyspace etcd undo /config/ --since 4711 --until 4711 --yes"},
 	"bench run":     {"kvcli bench run --workload ycsb-a --duration 10s --json before.json", "kvcli bench run --mix read=80,scan=20 --distribution zipfian --scan-length 10-50", "kvcli bench run --workload-file workloads/workloada"},
+	"bench load":    {"kvcli bench load --workload ycsb-a --keys 1000000"},
+	"bench sweep":   {"kvcli bench sweep --p99 20ms", "kvcli bench sweep --rate 1000,2000,4000 --p99 20ms"},
 	"bench compare": {"kvcli bench compare before.json after.json"},
 	"source":        {"kvcli source setup.kv"},
 	"use":           {"use users"},

@@ -52,7 +52,7 @@ var ineffective = []struct {
 		func(l commandLine) bool { return !l.has("rate") && !l.has("workload-file") },
 		"without --rate",
 	},
-	{"bench run", "warmup", with("no-warmup"), "with --no-warmup"},
+	{"bench run, bench sweep", "warmup", with("no-warmup"), "with --no-warmup"},
 	{"bench", "output", func(l commandLine) bool {
 		return !slices.Contains([]output.Format{output.Table, output.JSON, output.JSONLines}, l.c.format)
 	}, "here: a benchmark prints text, json or jsonl"},

@@ -36,7 +36,7 @@ var sampleArguments = map[string]string{
 	"user add": "u", "user drop": "u", "user token": "u", "user grant": "u admin", "user revoke": "u admin",
 	"move-leader": "2", "move-replica": "2", "drain": "9", "decommission": "9", "end-hold": "1", "user limit": "u", "keyspace limit": "k",
 	"import": "--from-dir .", "verify": "--from-dir .", "backup": "other", "restore": "saved", "bench compare": "a b",
-	"undo": "a --after -2m --until -1m", "require": "a --expect-value 2",
+	"undo": "a --after -2m --until -1m", "require": "a --expect-value 2", "bench sweep": "--p99 1s",
 }
 
 // runScript runs a script, and returns all its output and its exit code.

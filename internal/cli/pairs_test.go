@@ -34,7 +34,8 @@ var pairForms = map[string][]string{
 	"user grant": {"USER read SPACE"}, "user revoke": {"USER read SPACE"},
 	"drain": {"NODE"}, "decommission": {"NODE", "NODE --lost"}, "move-leader": {"2"}, "move-replica": {"2 --from=NODE --to=9"},
 	"outcome": {strings.Repeat("1", 32)}, "bench compare": {"result result"},
-	"bench run": {briefRun + "--keys=4", briefRun + "--keys=4 --workload=tx", briefRun + "--workload=bank --accounts=2"},
+	"bench run":  {briefRun + "--keys=4", briefRun + "--keys=4 --workload=tx", briefRun + "--workload=bank --accounts=2"},
+	"bench load": {"--keys=4", "--workload=bank"}, "bench sweep": {"--p99=1s --rate=1000 --duration=2ms --workers=1 --no-warmup --keys=4"},
 }
 
 const briefRun = "--operations=2 --workers=1 --no-warmup "
@@ -50,7 +51,7 @@ var pairValues = map[string]string{
 	"key-field": "key", "value-field": "value", "key-column": "key", "value-column": "value", "revisions": "exact", "as": "copy",
 	"base": "saved", "identity": "identity", "encrypt-to": "PUBLIC", "s3-addressing": "path", "requests": "none", "bytes": "none", "connections": "none",
 	"watch --from": "OLD", "backup --since": "saved", "events --after": "1", "move-leader --to": "NODE", "move-replica --from": "NODE", "move-replica --to": "9",
-	"bench run --json": "NEW", "html": "NEW", "workload": "get", "mix": "read=1", "distribution": "uniform", "value-bytes": "64", "rate": "10000",
+	"bench run --json": "NEW", "bench sweep --json": "NEW", "html": "NEW", "workload": "get", "mix": "read=1", "distribution": "uniform", "value-bytes": "64", "rate": "10000",
 	"duration": "5ms", "warmup": "1ms", "audit-stale": "1ms", "skip-lines": "0", "tx-reads": "1", "tx-cross": "-1",
 }
 

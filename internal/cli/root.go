@@ -38,6 +38,10 @@ const (
 	bulkGroup = "bulk" // commands that cannot run in a transaction
 )
 
+func isBulk(cmd *cobra.Command) bool {
+	return cmd.GroupID == bulkGroup || cmd.HasParent() && cmd.Parent().GroupID == bulkGroup
+}
+
 // newRoot builds the command tree for one invocation.
 func newRoot(c *invocation) *cobra.Command {
 	root := &cobra.Command{
@@ -154,8 +158,7 @@ func addLines(root *cobra.Command, c *invocation) {
 
 // start validates the global flags before any command runs.
 func (c *invocation) start(cmd *cobra.Command, args []string) error {
-	if s := c.app.session; s != nil &&
-		(cmd.GroupID == bulkGroup || cmd.HasParent() && cmd.Parent().GroupID == bulkGroup) {
+	if s := c.app.session; s != nil && isBulk(cmd) {
 		return usage("this command cannot run in a transaction: commit or rollback (%s) first", s.Name())
 	}
 	c.globals.format = c.text(c.globals.format)
