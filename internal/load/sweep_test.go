@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// One worker and a constant latency make a target whose capacity is exactly known.
+// One worker and a constant latency make a target whose capacity is exactly known. A run of 1 s
+// can exceed that by 2% before its backlog reaches the limit.
 func TestSweep(t *testing.T) {
 	const limit = 20 * time.Millisecond
 	for name, c := range map[string]struct {
@@ -18,8 +19,8 @@ func TestSweep(t *testing.T) {
 		low, high float64
 		says      string
 	}{
-		"upward":     {400 * time.Microsecond, SweepOptions{P99: limit}, 2380, 2525, "did not hold"},
-		"downward":   {4 * time.Millisecond, SweepOptions{P99: limit}, 238, 253, "did not hold"},
+		"upward":     {400 * time.Microsecond, SweepOptions{P99: limit}, 2380, 2550, "did not hold"},
+		"downward":   {4 * time.Millisecond, SweepOptions{P99: limit}, 238, 255, "did not hold"},
 		"impossible": {time.Millisecond, SweepOptions{P99: time.Microsecond}, 0, 0, "none"},
 		"listed":     {4 * time.Millisecond, SweepOptions{P99: limit, Rates: []float64{400, 100, 200}}, 200, 200, "400 op/s did not"},
 		"all hold":   {time.Millisecond, SweepOptions{P99: limit, Rates: []float64{100}}, 100, 100, "at least 100"},

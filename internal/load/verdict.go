@@ -17,6 +17,7 @@ const (
 const (
 	errorShareMax = 0.01 // latencies omit failures, so the p99 is unknown above this share
 	backlogMax    = 0.01 // fraction of its length by which an open loop may end behind its schedule
+	backlogMinMS  = 50   // in a short run, less than this may be a single slow operation
 	latenessMax   = 0.1  // p99 lateness as a fraction of the p50 latency
 	othersMax     = 15.0 // percent of the machine taken by other processes
 	steadyMax     = 0.1  // relative throughput change between the halves of the run
@@ -54,7 +55,7 @@ func (res *Result) judge() {
 	if res.Interrupted {
 		res.warn("the run was interrupted after %.1f s of measurement", res.Settings.DurationS)
 	}
-	if g.BacklogMS > 0 && g.BacklogMS >= min(backlogMax*1000*res.Settings.DurationS, millis(drainMax)) {
+	if g.BacklogMS >= min(max(backlogMax*1000*res.Settings.DurationS, backlogMinMS), millis(drainMax)) {
 		res.Verdict = VerdictSaturated
 		res.warn("ended %.0f ms behind the schedule of %s operations per second, and %d were never sent: the latencies include queueing, so lower the rate or add workers",
 			g.BacklogMS, figure(g.PlannedPerSecond), g.NotSent)
