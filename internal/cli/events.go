@@ -67,6 +67,10 @@ func newEvents(c *invocation) *cobra.Command {
 			if q.Limit < 0 {
 				return usage("--limit %d: must be 0 or more", q.Limit)
 			}
+			if c.screen.rows > 0 { // the list itself would keep the oldest
+				q.Limit = c.screen.rows
+				c.printNotice(fmt.Sprintf("listing at most %d events: add --limit 0 for all", q.Limit))
+			}
 			l := c.list().Like(eventRecord(kv.Event{}))
 			if err := c.printEvents(cmd, l, &q); err != nil {
 				return err

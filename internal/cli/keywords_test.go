@@ -128,6 +128,9 @@ func TestPromptListsOneScreen(t *testing.T) {
 	if out, _ := a.typed("user list -o table"); strings.Count(out, "\nv") != 45 {
 		t.Errorf("user list -o table: %s", out)
 	}
+	if out, talk := a.typed("events"); strings.Count(out, "\n") > 21 || !strings.Contains(talk, "at most 20 events") {
+		t.Errorf("events: %s%s", out, talk)
+	}
 	a.outTTY = true
 	if out := a.must(t, "scan"); strings.Count(out, " v") != 45 {
 		t.Errorf("scan in a shell: %s", out)

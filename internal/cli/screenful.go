@@ -17,7 +17,7 @@ type screenful struct {
 // listings names the commands whose rows may be left out. The others report what they did, or follow
 // changes.
 const listings = "scan, list, history, keyspace list, lease list, user list, members, partitions, txs, locks, " +
-	"clients, slow, operators"
+	"clients, slow, operators, events"
 
 // screenful returns the limit of this line. Output for a file or a pipe has none.
 func (l commandLine) screenful() screenful {
