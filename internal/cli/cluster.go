@@ -24,6 +24,12 @@ func newStatus(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the health of the cluster",
+		Long: `status shows the health of the cluster. While the core has no leader, status, nodes and partitions print
+the last known state, with stale set to true, and exit with code 5. The fields liveness, leader, closed and
+trouble are then current. Sizes, disks, duty and version are as old as stale_age.
+
+If a majority is in contact, these commands first wait four seconds for an election. With a --timeout above
+10s, they wait for a leader until two seconds before it ends.`,
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error {
