@@ -107,6 +107,7 @@ type Scan struct {
 	Reverse   bool // scan in descending key order
 	KeysOnly  bool // omit the values
 	CountOnly bool // count the rows instead of returning them
+	Estimate  bool // with CountOnly: also return Response.Size, and use samples where they suffice (rule S27)
 	Keys      int  // maximum number of rows; 0 means ScanPageKeysMax
 	Bytes     int  // maximum page size; 0 means ScanPageBytesMax
 	Newest    bool // read the newest versions without allocating a timestamp; see Read.Newest
@@ -236,6 +237,9 @@ type Response struct {
 	Rows  []Row  // Read: the rows found, in the order of the keys; Scan: in scan order
 	Found []bool // Read: whether each requested key exists
 	Count int64  // Scan with CountOnly
+	Size  int64  // Scan with Estimate: the bytes of the full keys and the values
+	// Sampled is set if Count and Size of a Scan with Estimate are extrapolated from samples.
+	Sampled bool
 	// Resume is where a Scan continues, or nil if the span is exhausted. In a forward scan it is
 	// the first key not returned; in a reverse scan it is the exclusive upper bound of the next
 	// page.

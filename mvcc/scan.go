@@ -30,6 +30,9 @@ type ScanArgs struct {
 	// tombstones. It may also be raised to the timestamp of the first key after the page or of a
 	// tombstone near the span.
 	Newest *kv.Timestamp
+	// Size, if not nil, grows by the bytes of the keys and values that a forward scan with CountOnly
+	// counts (see valueSize).
+	Size *int64
 	// Fill lifts ScanExaminedMax. A page then has a resume key only if it is full and another row
 	// follows, however many deleted keys lie between them.
 	Fill bool
@@ -247,6 +250,9 @@ func (s *scan) seekVersion() bool {
 func (s *scan) addCurrent(k kv.Key, ts kv.Timestamp) (more bool, err error) {
 	if ts <= s.a.After {
 		return true, nil
+	}
+	if s.a.Size != nil {
+		return s.addSized(k, ts)
 	}
 	if s.skipsValues() {
 		if lv := s.it.LazyValue(); lv.Len() > tombstoneBytesMax {

@@ -16,6 +16,8 @@ const (
 	// A partition at the size limit has this many samples, which place its middle to within about
 	// 5% of its bytes.
 	samplesPerPartition = 128
+	// strideMax keeps enough samples in a part of a large partition to estimate its size (rule S27).
+	strideMax = 1 << 20
 	// middleSamplesMin is the number of live samples below which the middle is searched for instead.
 	middleSamplesMin = 32
 	// Samples are probed once the new ones stand for 1/probeShare of the replica. That is the
@@ -70,7 +72,7 @@ func (m *sizes) sampler(r *replica) mvcc.Sampler {
 	if limit <= 0 {
 		limit = core.PartitionBytesDefault
 	}
-	return mvcc.Sampler{Stride: max(limit/samplesPerPartition, m.estimateAbove())}
+	return mvcc.Sampler{Stride: max(min(limit/samplesPerPartition, strideMax), m.estimateAbove())}
 }
 
 // estimates reports whether a replica's samples stand in for passes.
@@ -172,6 +174,14 @@ func (m *sizes) probed(r *replica, t *CollectTask) {
 	r.applied.Counters = c
 	r.sizing.known = false // one small write may stand for a whole stride, and would cause no pass
 	m.reports.changed(r)
+}
+
+// samplesIn returns a copy of the samples in a span, or nil if they may not cover it.
+func (e *estimate) samplesIn(span kv.Span) []mvcc.Sample {
+	if !e.valid {
+		return nil
+	}
+	return append(within(span, e.probed), within(span, e.pending)...)
 }
 
 // giveUp leaves a replica's size to its passes, until the next one has ended.

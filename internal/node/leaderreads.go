@@ -63,6 +63,9 @@ func (s *leaderReads) read(t *view.Task) {
 		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t})
 		return
 	}
+	if t.Scan != nil && t.Scan.Estimate {
+		t.Samples = r.sizing.estimate.samplesIn(t.Scan.Span)
+	}
 	if guard, ok := r.group.Guard(); ok {
 		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t, Guard: guard})
 		return

@@ -15,6 +15,7 @@ type ScanQuery struct {
 	From
 	Reverse  bool
 	KeysOnly bool
+	estimate bool   // see Router.EstimateSize
 	Limit    int    // 0 means no limit
 	Alone    bool   // no other read will use the scan's timestamp
 	Urgent   bool   // use few, large pages, because a busy node throttles each page for a second
@@ -87,7 +88,7 @@ func (q *ScanQuery) Spans() []kv.Span {
 type page struct {
 	rows    []kv.Row
 	buffer  []byte // the message buffer, if it is pooled
-	count   int64
+	size    Size   // of a count
 	at      kv.Timestamp
 	held    routing.Held // when the rows were valid, if read without a timestamp
 	rest    kv.Span      // the remaining span; empty at the end
@@ -123,6 +124,7 @@ func (r *Router) prepareFetch(q *ScanQuery, s kv.Span, at kv.Timestamp, rows int
 			Reverse:   q.Reverse,
 			KeysOnly:  q.KeysOnly,
 			CountOnly: count,
+			Estimate:  q.estimate,
 			Keys:      rows,
 			Bytes:     q.pageBytes(),
 			Newest:    from.Newest,
@@ -149,7 +151,7 @@ func (f fetch) page(ctx context.Context) page {
 	p := page{
 		rows:    a.Rows,
 		buffer:  c.borrowed,
-		count:   a.Count,
+		size:    Size{Keys: a.Count, Bytes: a.Size, Sampled: a.Sampled},
 		at:      a.Timestamp,
 		held:    routing.HeldBy(a, c.started.observed),
 		rest:    rest(f.span, c.Sent().Scan.Span, a.Resume, f.reverse),

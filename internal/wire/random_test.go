@@ -85,6 +85,7 @@ func randomRequest(rng *rand.Rand) *kv.Request {
 		q.Scan = &kv.Scan{
 			Span: randomSpan(rng), Timestamp: at, Reverse: rng.IntN(2) == 0, KeysOnly: rng.IntN(2) == 0, CountOnly: rng.IntN(2) == 0, Newest: rng.IntN(2) == 0,
 			Keys: rng.IntN(kv.ScanPageKeysMax), Bytes: rng.IntN(kv.ScanPageBytesMax), Stale: randomStale(rng), After: at % 2 * (at / 3),
+			Estimate: at%3 == 0,
 		}
 		q.Scan.ExpiryOptions = randomExpiryOptions(rng)
 		q.Scan.Across = list(rng, 3, func() kv.Portion { return kv.Portion{Partition: q.Partition, Span: randomSpan(rng), After: at} })

@@ -42,10 +42,10 @@ const (
 	scanKeysOnly  = 2
 	scanCountOnly = 4
 	scanFollower  = 8
-	scanNotBefore = 16 // the Stale.NotBefore timestamp follows
-	scanNewest    = 32 // kv.Scan.Newest is set
-	scanAfter     = 64 // the Scan.After timestamp follows; rejected by the first release
-	scanFlagsAll  = scanReverse | scanKeysOnly | scanCountOnly | scanFollower | scanNotBefore | scanNewest | scanAfter
+	scanNotBefore = 16  // the Stale.NotBefore timestamp follows
+	scanNewest    = 32  // kv.Scan.Newest is set
+	scanAfter     = 64  // the Scan.After timestamp follows; rejected by the first release
+	scanEstimate  = 128 // rejected before cluster version 13
 )
 
 // The flags of partReadStale.
@@ -160,7 +160,7 @@ func appendScan(b []byte, q *kv.Scan) []byte {
 	b = appendTimestamp(b, q.Timestamp)
 	b = append(b, flag(q.Reverse, scanReverse)|flag(q.KeysOnly, scanKeysOnly)|flag(q.CountOnly, scanCountOnly)|
 		flag(q.Follower, scanFollower)|flag(q.NotBefore != 0,
-		scanNotBefore)|flag(q.Newest, scanNewest)|flag(q.After != 0, scanAfter))
+		scanNotBefore)|flag(q.Newest, scanNewest)|flag(q.After != 0, scanAfter)|flag(q.Estimate, scanEstimate))
 	if q.NotBefore != 0 {
 		b = appendTimestamp(b, q.NotBefore)
 	}
@@ -378,12 +378,10 @@ func (op *Op) decodeProtection(r *reader, extend bool) {
 func (op *Op) decodeScan(r *reader) {
 	q := &kv.Scan{Timestamp: r.timestamp()}
 	flags := r.Byte()
-	if flags&^scanFlagsAll != 0 {
-		r.fail()
-	}
 	q.Reverse = flags&scanReverse != 0
 	q.KeysOnly = flags&scanKeysOnly != 0
 	q.CountOnly = flags&scanCountOnly != 0
+	q.Estimate = flags&scanEstimate != 0
 	q.Follower = flags&scanFollower != 0
 	q.Newest = flags&scanNewest != 0
 	if flags&scanNotBefore != 0 {

@@ -29,7 +29,9 @@ const (
 	moreChanges    = 2
 	moreLifetimes  = 4 // for each row: 0, or 1 and its lifetime
 	morePending    = 8 // has no field
-	moreFlagsAll   = moreRevisioned | moreChanges | moreLifetimes | morePending
+	moreSize       = 64
+	moreSampled    = 128 // has no field
+	moreFlagsAll   = moreRevisioned | moreChanges | moreLifetimes | morePending | moreSize | moreSampled
 )
 
 // AppendResponse appends a response frame. Response.Observed is sent in the batch header instead.
@@ -77,7 +79,8 @@ func appendResponse(b []byte, a *kv.Response, long *LongResponse) []byte {
 // appendMore appends the second flags byte and its fields, if the response has any.
 func appendMore(b []byte, a *kv.Response, long *LongResponse) []byte {
 	more := flag(a.Revisioned != nil, moreRevisioned) | flag(len(a.Changes) > 0, moreChanges) |
-		flag(hasLifetimes(a.Rows), moreLifetimes) | flag(a.Pending, morePending)
+		flag(hasLifetimes(a.Rows), moreLifetimes) | flag(a.Pending, morePending) |
+		flag(a.Size != 0, moreSize) | flag(a.Sampled, moreSampled)
 	if more == 0 {
 		return b
 	}
@@ -90,6 +93,9 @@ func appendMore(b []byte, a *kv.Response, long *LongResponse) []byte {
 	}
 	for i := 0; more&moreLifetimes != 0 && i < len(a.Rows); i++ {
 		b = appendRowLifetime(append(b, flag(a.Rows[i].Life != nil, 1)), a.Rows[i].Life)
+	}
+	if a.Size != 0 {
+		b = appendVarint(b, a.Size)
 	}
 	return b
 }
@@ -114,6 +120,10 @@ func decodeMore(r *reader, a *kv.Response) {
 			r.fail()
 		}
 	}
+	if more&moreSize != 0 {
+		a.Size = r.varint()
+	}
+	a.Sampled = more&moreSampled != 0
 }
 
 func appendRows(b []byte, rows []kv.Row, long *LongResponse) []byte {

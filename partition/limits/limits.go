@@ -295,6 +295,9 @@ func (l Limits) CheckScan(q *kv.Scan) *kv.Error {
 	if q.Newest && (q.Timestamp != 0 || q.NotBefore != 0) {
 		return kv.Errorf(kv.Invalid, "a scan of the newest versions cannot have a timestamp or a staleness bound")
 	}
+	if q.Estimate && (!q.CountOnly || q.Reverse || q.After != 0) {
+		return kv.Errorf(kv.Invalid, "an estimate must be a forward count of all keys in its span")
+	}
 	if q.Feed != nil {
 		if err := l.checkFeed(q); err != nil {
 			return err

@@ -120,6 +120,9 @@ func (p *scanPage) add(k *committedLock) {
 	}
 	p.keys--
 	p.count++
+	if p.args.Size != nil {
+		*p.args.Size += int64(len(k.key) + len(k.version.Value))
+	}
 	if p.args.CountOnly {
 		return
 	}

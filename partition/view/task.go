@@ -38,6 +38,9 @@ type Task struct {
 	Known      *Result // precomputed result that only needs the leadership confirmed
 	Look       Look
 
+	// Samples, if set, cover the span of a Scan with Estimate. Some may be superseded.
+	Samples []mvcc.Sample
+
 	Recent *Recent      // writes tracked by the leader for a feed; nil if incomplete
 	At     kv.Timestamp // timestamp of a Read or Scan; txn.Strong reads the newest versions
 	// Past, if set, is the newest timestamp on which the result depends. The leader then need not be
@@ -331,6 +334,9 @@ func (t *Task) executeScan(r *mvcc.Reader) *Result {
 	if t.Scan.Feed != nil {
 		return t.executeFeed(r)
 	}
+	if res := t.extrapolate(r); res != nil {
+		return res
+	}
 	s := t.Scan
 	args := mvcc.ScanArgs{
 		Span:      s.Span,
@@ -344,6 +350,9 @@ func (t *Task) executeScan(r *mvcc.Reader) *Result {
 	}
 	var newest kv.Timestamp
 	args.Newest = &newest
+	if s.Estimate {
+		args.Size = new(int64)
+	}
 	page := scanPage{args: args}
 	if err := page.read(r, t); err != nil {
 		return Failed(err)
@@ -359,6 +368,9 @@ func (t *Task) executeScan(r *mvcc.Reader) *Result {
 	resp := &kv.Response{Rows: page.rows, Resume: page.resume, Timestamp: t.At, Term: t.Term, Observed: t.Observed}
 	if s.CountOnly {
 		resp.Count = page.count
+	}
+	if s.Estimate {
+		resp.Size = *args.Size
 	}
 	if s.Newest {
 		return t.setValidity(resp, newest, r)

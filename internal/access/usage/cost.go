@@ -81,7 +81,9 @@ func workOf(q *kv.Request, a *kv.Response) (w work) {
 	if a == nil {
 		return w
 	}
-	w.visited = a.Count
+	if !a.Sampled {
+		w.visited = a.Count
+	}
 	for i := range a.Rows {
 		w.add(a.Rows[i].Key, a.Rows[i].Value)
 	}
