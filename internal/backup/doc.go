@@ -16,6 +16,7 @@
 // expiry.go handles keys that expire, and requests.go the records of idempotency keys. indexed.go
 // serves cluster version 12. lineage.go verifies that the cluster continues a backup's
 // history. resume.go finds the point of an interrupted restore, and quota.go makes a restore fit.
+// prefix.go limits a restore to a prefix, and replaces the keys under it.
 // cutoff.go selects the revisions that precede a point, and losses.go reports what is left out.
 //
 // Invariants:
@@ -24,6 +25,6 @@
 //   - An object appears only when it is complete and durable. The manifest is written last.
 //   - Writing, resuming, packing and pruning never decrypt anything.
 //   - No record is used before the checksum of its block has been verified.
-//   - A restore writes only absent keys, into keyspaces that were empty when it began. It never
-//     deletes a key.
+//   - A restore writes only absent keys, into keyspaces or a prefix that were empty when it began.
+//     It deletes keys only with Options.Replace, and only under Options.Prefix.
 package backup

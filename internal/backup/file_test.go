@@ -202,7 +202,7 @@ func FuzzManifest(f *testing.F) {
 			if err != nil {
 				continue
 			}
-			for _, p := range (&target{source: source{from: s}}).pieces() {
+			for _, p := range (&target{source: source{from: s}, spans: []kv.Span{{}}}).pieces() {
 				for x, err := range p.wanted(t.Context()) {
 					if err == nil && !p.span.Contains(x.Key) {
 						t.Errorf("%q is outside of %q", x.Key, p.span)

@@ -35,7 +35,11 @@ func (t *target) pieces() (all []piece) {
 	}
 	slices.SortFunc(bounds, bytes.Compare)
 	for _, s := range between(slices.CompactFunc(bounds, bytes.Equal)) {
-		all = append(all, piece{t, s, &digest{}})
+		for _, selected := range t.spans {
+			if part := s.Clamp(selected); !part.IsEmpty() {
+				all = append(all, piece{t, part, &digest{}})
+			}
+		}
 	}
 	return all
 }
@@ -107,7 +111,7 @@ func (r *restorer) verify(ctx context.Context, p piece) error {
 	}
 	var stored digest
 	var keys, size int64
-	if err := forEach(r.stored(ctx, p), func(x *record) error {
+	if err := forEach(r.stored(ctx, p, false), func(x *record) error {
 		keys, size = keys+1, size+x.size()
 		return stored.add(x)
 	}); err != nil {
@@ -121,18 +125,28 @@ func (r *restorer) verify(ctx context.Context, p piece) error {
 }
 
 func (t *target) differs(key kv.Key, how string) error {
-	return kv.Errorf(kv.Exists, "key %s of keyspace %q %s: another client is writing to the keyspace; stop that client, drop the keyspace, and restore again",
-		literal.FormatKey(t.UserKey(kv.MakeKey(t.ID, key))), t.Name, how)
+	remedy := "the keyspace; stop that client, drop the keyspace, and restore again"
+	if t.partial {
+		remedy = "the prefix; stop that client, and restore again with --replace"
+	}
+	return kv.Errorf(kv.Exists, "key %s of keyspace %q %s: another client is writing to %s",
+		literal.FormatKey(t.UserKey(kv.MakeKey(t.ID, key))), t.Name, how, remedy)
 }
 
-// stored returns the keys and values of a piece in the cluster.
-func (r *restorer) stored(ctx context.Context, p piece) iter.Seq2[record, error] {
+// stored returns the keys, values and versions of a piece in the cluster, and optionally their lifetimes.
+func (r *restorer) stored(ctx context.Context, p piece, lifetimes bool) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
-		for row, err := range r.rows(ctx, kv.Scan{Span: fullSpan(p.ID, p.span)}) {
+		q := kv.Scan{Span: fullSpan(p.ID, p.span), Lifetimes: lifetimes}
+		for row, err := range r.rows(ctx, q) {
+			x := record{KeyValue: kv.KeyValue{Value: row.Value}, written: row.Version}
 			if err == nil {
-				row.Key = stripKeyspace(row.Key)
+				x.Key = stripKeyspace(row.Key)
 			}
-			if !yield(record{KeyValue: kv.KeyValue{Key: row.Key, Value: row.Value}}, err) {
+			if row.Life != nil {
+				x.Lease = row.Life.Lease
+				x.expires = row.Life.Ends.UnixMillis()
+			}
+			if !yield(x, err) {
 				return
 			}
 		}
@@ -146,7 +160,7 @@ func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record
 		return r.compareRehashed(ctx, p, onMissing)
 	}
 	b := batch{restorer: r, onMissing: onMissing}
-	unread := join(p.wanted(ctx), r.stored(ctx, p), func(want, got *record) bool {
+	unread := join(p.wanted(ctx), r.stored(ctx, p, false), func(want, got *record) bool {
 		switch {
 		case got == nil && want.deleted:
 		case got != nil && p.holdsRequests(): // a client of any keyspace may have written it, which is final

@@ -103,7 +103,7 @@ func (r *restorer) reinstateQuotas(ctx context.Context) {
 // fillOverQuota is like fill, but suspends the quotas if one of them is in the way.
 func (r *restorer) fillOverQuota(ctx context.Context, c *Chain) error {
 	err := r.fill(ctx, c)
-	if e := kv.AsError(err); e == nil || e.What != kv.QuotaLimit {
+	if e := kv.AsError(err); e == nil || e.What != kv.QuotaLimit || r.partial() { // others use the keyspace
 		return err
 	}
 	if suspended, bad := r.suspendQuotas(ctx); bad != nil {

@@ -70,14 +70,14 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 	}
 	if err := r.fillOverQuota(ctx, c); err != nil {
 		r.reinstateQuotas(ctx)
-		r.notef("the restore is not complete: run the same command to resume it; to abandon it, drop its keyspaces and %s", r.journal.Name)
+		r.notef("the restore is not complete: run the same command to resume it; to abandon it, %s", r.howToAbandon(r.journal.Name))
 		if e := kv.AsError(err); e.Kind == kv.Unavailable { // Unavailable would imply that nothing was written
 			err = kv.Errorf(kv.Timeout, "%s", cmp.Or(e.Cause, e.Kind.String()))
 		}
 		return Summary{}, err
 	}
 	if err := r.checkLosses("everything else is restored: to finish without them, run the same command with --accept-loss; " +
-		"to abandon the restore, drop its keyspaces and " + r.journal.Name); err != nil {
+		"to abandon the restore, " + r.howToAbandon(r.journal.Name)); err != nil {
 		return Summary{}, err
 	}
 	s := c.Summary
@@ -114,6 +114,12 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 			histories = append(histories, t)
 		}
 	}
+	if r.partial() {
+		total = 0 // the backup does not tell the size of a prefix
+	}
+	if err := r.clearDifferences(ctx, pieces); err != nil {
+		return err
+	}
 	r.phase("restored", total)
 	if err := parallel(ctx, r.Workers, histories, r.importHistory); err != nil {
 		return err
@@ -149,6 +155,9 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 		if c.fromLog {
 			r.notef("leases without keys are not in the log, so keyspace %q has none of them", t.Name)
 		}
+	}
+	if r.partial() {
+		return nil
 	}
 	return r.restoreRights(ctx, c) // last, so that neither clients nor quotas disturb the restore
 }

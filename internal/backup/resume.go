@@ -32,9 +32,9 @@ func (q Command) Open(
 	if err != nil {
 		return nil, err
 	}
-	id := fmt.Sprintf("%016x ", xxhash.Sum64String(fmt.Sprintf("%q", []string{
+	id := fmt.Sprintf("%016x ", xxhash.Sum64String(fmt.Sprintf("%q%s", []string{
 		absolute(dir), q.Keyspace, q.As, q.AtText, o.Revisions.String(),
-	})))
+	}, r.prefixID())))
 	var unreachable error // a problem of the backup is reported first
 	c, err := r.openAt(ctx, dir, q.Keyspace, q.At, q.Bases, func() (at kv.Timestamp) {
 		var to *router.Router
@@ -74,7 +74,7 @@ func (c cluster) interruptedAt(ctx context.Context, command string) (kv.Timestam
 		abandoned := len(j.states) > 0 &&
 			!slices.ContainsFunc(topology.Keyspaces, func(k kv.Keyspace) bool { return j.states[k.ID] != "" })
 		if at, err := strconv.ParseUint(text, 10, 64); same && !abandoned && err == nil {
-			c.notef("an earlier run of this command began to restore the state at %s; to select a new point instead, drop its keyspaces and %s", timeOf(kv.Timestamp(at)), k.Name)
+			c.notef("an earlier run of this command began to restore the state at %s; to select a new point instead, %s", timeOf(kv.Timestamp(at)), c.howToAbandon(k.Name))
 			return kv.Timestamp(at), nil
 		}
 	}

@@ -28,6 +28,10 @@ type Options struct {
 	// tokens must never repeat.
 	Revisions Revisions
 	Users     Users // applies only to a restore
+	// Prefix, if it has a start, limits the restore of a single keyspace to these user keys. The keyspace
+	// may have other keys. With Replace, it may also have keys under Prefix, which are lost.
+	Prefix  kv.Span
+	Replace bool
 	// AcceptLoss makes it a warning, instead of an error, that a single backup or a restore leaves
 	// out or alters data.
 	AcceptLoss bool

@@ -18,7 +18,10 @@ import (
 type target struct {
 	kv.Keyspace // only Name is set until the keyspace is created
 	source
-	rights rights
+	rights  rights
+	spans   []kv.Span // of the backup's keys that are restored
+	partial bool      // those are only the keys under Options.Prefix
+	existed bool      // with partial: the keyspace is older than this run, and keeps its settings
 }
 
 // journal is a keyspace that exists while a restore is incomplete. It records which keyspaces were
@@ -108,6 +111,7 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	if r.Revisions != RevisionsJump {
 		what += r.Revisions.String()
 	}
+	what += r.prefixID()
 	if r.journal, err = r.readJournal(ctx, topology,
 		fmt.Sprintf("kvd-restore-%016x", xxhash.Sum64String(what))); err != nil {
 		return err
@@ -117,10 +121,13 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	r.leases = named(topology, kv.KeyspaceLeases)
 	r.indexed.Store(topology.Version < kv.VersionSafeDefaults)
 	r.own = topology.ClusterID == c.newest.Cluster
+	if r.partial() {
+		return r.choosePrefix(ctx, c, topology, as)
+	}
 	var obstacles []string
 	for _, s := range c.sources {
 		name := cmp.Or(as, s.from.top().Name)
-		t := &target{Keyspace: named(topology, name), source: s}
+		t := &target{Keyspace: named(topology, name), source: s, spans: []kv.Span{{}}}
 		t.Name = name
 		if c.only != "" && s.holdsRequests() {
 			return kv.Errorf(kv.Invalid, "keyspace %q cannot be restored without the writes that it records", c.only).
@@ -180,6 +187,9 @@ func (r *restorer) obstacle(ctx context.Context, t *target) (string, error) {
 		}
 		return "", err
 	}
+	if t.partial {
+		return r.prefixObstacle(ctx, t)
+	}
 	for _, err := range r.rows(ctx, kv.Scan{Span: t.Span(), Keys: 1, KeysOnly: true}) {
 		return "is not empty", err
 	}
@@ -210,11 +220,15 @@ func (r *restorer) prepare(ctx context.Context, command string) error {
 			return nil
 		}
 		why, err := r.obstacle(ctx, t) // another client may have created it in the meantime
-		if err == nil && why != "" {
-			err = kv.Errorf(kv.Exists, "keyspace %q %s: stop its clients, drop it, and restore again", t.Name, why)
-		}
-		if err != nil {
+		switch {
+		case err != nil:
 			return err
+		case why != "" && t.partial:
+			return t.obstructed(why)
+		case why != "":
+			return kv.Errorf(kv.Exists, "keyspace %q %s: stop its clients, drop it, and restore again", t.Name, why)
+		case t.partial && t.existed:
+			return r.record(ctx, t.ID, stateClaimed)
 		}
 		r.restoreReplicas(ctx, t)
 		// Set etcd's users before the first key, so that the data is never open to everybody.
@@ -231,7 +245,9 @@ func (r *restorer) applyDefinition(ctx context.Context, t *target) (err error) {
 	k := t.from.top()
 	q := &kv.CreateKeyspace{Name: t.Name, Scheme: k.Scheme, Partitions: max(k.Buckets, 1), Retention: k.Retention}
 	if k.Scheme == kv.SchemeRange {
-		q.SplitAt = thinBounds(k.Bounds)
+		q.SplitAt = thinBounds(slices.DeleteFunc(slices.Clone(k.Bounds), func(key []byte) bool {
+			return !t.spans[0].Contains(key)
+		}))
 	}
 	if t.ID == 0 {
 		if t.Keyspace, err = r.ensure(ctx, q); err != nil {
@@ -239,7 +255,7 @@ func (r *restorer) applyDefinition(ctx context.Context, t *target) (err error) {
 		}
 		return r.restoreCompaction(ctx, t)
 	}
-	if r.journal.states[t.ID] != "" {
+	if r.journal.states[t.ID] != "" || t.partial {
 		return nil
 	}
 	for _, key := range q.SplitAt {
