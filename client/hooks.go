@@ -37,9 +37,10 @@ type Hooks struct {
 
 // CallInfo describes one call of a method of Client, Tx or Snapshot.
 type CallInfo struct {
-	// Method is get, get_many, scan, count, list, history, expires_at, put, delete,
-	// compare_and_set, add, renew, batch, view or transaction. Within a transaction, it is also
-	// attempt for each run of Update's function, timestamp for Tx.Timestamp, or commit for Tx.Commit.
+	// Method is get, get_many, scan, count, estimate_size, list, history, expires_at, put, delete,
+	// delete_in_batches, compare_and_set, add, renew, batch, view or transaction. Within a transaction,
+	// it is also attempt for each run of Update's function, timestamp for Tx.Timestamp, or commit for
+	// Tx.Commit.
 	Method   string
 	Keyspace string
 	Key      string // the key of a single-key call, or the start of a range

@@ -25,7 +25,7 @@ import (
 var ordinaryBlanks = map[string]string{
 	"stored data may be empty":            "Put.2 Append.2 CompareAndSet.3 Membership.Update.1",
 	"0 is a number like any other":        "Add.2 AddIf.3 WithPriority",
-	"a wider read changes nothing":        "Scan.1 Count.1 Watch.1 List.1 Topology.1 Placement.1 Events.1 LostWrites.1",
+	"a wider read changes nothing":        "Scan.1 Count.1 EstimateSize.1 Watch.1 List.1 Topology.1 Placement.1 Events.1 LostWrites.1",
 	"no keys have no values":              "Client.GetMany.1",
 	"the first page follows nothing":      "StartAfter",
 	"a read then sees the newest state":   "WithBound WithSnapshotBound",

@@ -81,6 +81,7 @@ var userServices = map[string]bool{
 	"/kvd.api.v1.Groups":                        true,
 	"/kvd.api.v1.Cluster":                       true,
 	"/kvd.api.v1.Counters":                      true,
+	"/kvd.api.v1.Ranges":                        true,
 	"/kvd.api.v1.Keyspaces":                     true,
 	"/grpc.health.v1.Health":                    true,
 	"/grpc.reflection.v1.ServerReflection":      true,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/backup"
 	"github.com/kvd-db/kvd/internal/cli/interrupt"
 	"github.com/kvd-db/kvd/internal/cli/output"
@@ -93,17 +94,13 @@ backup, run the same command again.
 	return cmd
 }
 
-func newRestore(c *invocation) *cobra.Command {
-	b := &backupCommand{invocation: c}
-	var as, at string
-	var bases, identities []string
-	var check, revive, usersOnly bool
-	cmd := &cobra.Command{
-		Use:   "restore DEST",
-		Short: "Restore a backup into new or empty keyspaces",
-		Long: `restore checks every file of the backup and of the backups that it builds on. It then writes all keyspaces,
+const restoreLong = `restore checks every file of the backup and of the backups that it builds on. It then writes all keyspaces,
 or only the keyspace given by --keyspace, and reads them back to verify them. It refuses keyspaces that
 contain data (exit code 4). To resume an interrupted restore, run the same command again.
+
+With --prefix, it writes only the keys under that prefix, into a keyspace that may be in use, and changes no other
+keys, settings or users. It refuses a prefix that has keys. With --replace, it instead makes them equal to the
+backup: it deletes the keys that the backup lacks, and rewrites those that differ.
 
 DEST is a directory or s3://bucket/prefix. If backup --follow writes to it, restore uses the newest point, or
 the time given by --at. A new cluster also gets the users and grants, and without --keyspace the tokens. In any
@@ -111,18 +108,33 @@ other cluster, a keyspace gets the grants that it had when it was dropped, and n
 
 Clients may have seen revisions and fencing tokens that are newer than the backup, so the restore advances
 both by a large amount. A read or watch that starts at a skipped revision fails as compacted. Fencing tokens
-advance regardless of --revisions.`,
-		Args: exactly("DEST"),
+advance regardless of --revisions.`
+
+func newRestore(c *invocation) *cobra.Command {
+	b := &backupCommand{invocation: c}
+	var as, at, prefix string
+	var bases, identities []string
+	var check, revive, usersOnly bool
+	cmd := &cobra.Command{
+		Use:   "restore DEST",
+		Short: "Restore a backup into new or empty keyspaces, or the keys under one prefix",
+		Long:  restoreLong,
+		Args:  exactly("DEST"),
 	}
 	cmd.Flags().StringVar(&at, "at", "", "`T` restore the state at this version or time, such as 2026-11-24T10:00:00Z or -10m; kvcli backup list shows the choices")
 	cmd.Flags().StringArrayVar(&identities, "identity", nil, "`FILE` decrypt with the age private key in this file; may be repeated")
 	cmd.Flags().BoolVar(&revive, "revive-users", false, "restore the users, tokens, grants and etcd roles in the backup, even if they have been revoked since")
 	cmd.Flags().BoolVar(&usersOnly, "users-only", false, "like --revive-users, but restore no data")
 	cmd.Flags().StringVar(&as, "as", "", "`NAME` restore the keyspace given by --keyspace under this new name")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "`PREFIX` restore only the keys of one keyspace that begin with this prefix")
+	cmd.Flags().BoolVar(&b.options.Replace, "replace", false, "with --prefix, replace the keys that the prefix has now")
 	cmd.Flags().StringArrayVar(&bases, "base", nil, "`DIR` new location of an earlier backup that this backup builds on, if it has been moved; may be repeated")
 	cmd.Flags().Var(&b.options.Revisions, "revisions", revisionsUsage)
 	cmd.Flags().BoolVar(&check, "check", false, "only check the backup files, without connecting to a cluster or writing anything")
 	return b.runs(cmd, func(ctx context.Context, dir string) (_ backup.Summary, err error) {
+		if err := b.selectPrefix(ctx, prefix, revive || usersOnly); err != nil {
+			return backup.Summary{}, err
+		}
 		switch {
 		case as != "" && b.only == "":
 			return backup.Summary{}, usage("--as renames a single keyspace: select it with --keyspace K")
@@ -155,6 +167,31 @@ advance regardless of --revisions.`,
 		}
 		return b.restore(ctx, backup.Command{Dir: dir, Keyspace: b.only, As: as, Bases: bases, At: until, AtText: at},
 			check)
+	})
+}
+
+// selectPrefix limits a restore to the prefix in word, if there is one. Like any other key argument, it
+// refers to the current keyspace.
+func (b *backupCommand) selectPrefix(ctx context.Context, word string, withUsers bool) error {
+	switch {
+	case word == "" && b.options.Replace:
+		return usage("--replace needs --prefix: to replace a whole keyspace, drop it and restore it")
+	case word == "":
+		return nil
+	case withUsers:
+		return usage("--prefix restores no users: restore them with a separate restore --users-only")
+	}
+	keys, err := b.parse(word)
+	if err != nil {
+		return err
+	}
+	if len(keys[0]) == 0 {
+		return usage("--prefix is empty: to restore the whole keyspace, leave it out")
+	}
+	b.options.Prefix = kv.Span{Start: keys[0], End: prefixEnd(b.invocation, word, keys[0])}
+	return within(ctx, b.invocation, b.client, func(_ context.Context, db *client.Client) error {
+		b.only = db.Keyspace()
+		return nil
 	})
 }
 

@@ -13,14 +13,14 @@ import (
 
 // emptyFlags lists the flags for which the empty string is an ordinary value.
 var emptyFlags = []struct{ commands, flags string }{
-	{"scan, count, export", "from to"},         // the range is open at that end
+	{"scan, count, du, export", "from to"},     // the range is open at that end
 	{"list", "after delimiter"},                // the first page; no grouping
 	{"cas, del, add, require", "expect-value"}, // a key can hold the empty value
 }
 
 // emptyArguments maps commands to the position of the argument that may be empty.
 var emptyArguments = map[string]int{
-	"scan": 0, "count": 0, "list": 0, "export": 0, "watch": 0, "locks": 0, // the prefix of all keys
+	"scan": 0, "count": 0, "du": 0, "list": 0, "export": 0, "watch": 0, "locks": 0, // the prefix of all keys
 	"put": 1, "cas": 1, "elect": 1, "join": 2, // a value
 	"undo": 0, // it tells an unset variable from the quotes that select all keys
 }

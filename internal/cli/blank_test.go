@@ -19,6 +19,7 @@ var mayBeEmpty = map[string]string{
 	"scan --from": readBound, "count --from": readBound, "export --from": readBound,
 	"scan --to": readBound, "count --to": readBound, "export --to": readBound,
 	"scan 1": readBound, "count 1": readBound, "export 1": readBound, "list 1": readBound, "watch 1": readBound, "locks 1": readBound,
+	"du 1": readBound, "du --from": readBound, "du --to": readBound,
 	"list --after": readBound, "list --delimiter": "a listing without a delimiter has no groups",
 	"put 2": emptyValue, "cas 2": emptyValue, "cas --expect-value": emptyValue, "elect 2": emptyValue, "join 3": emptyValue,
 	"del --expect-value": emptyValue, "add --expect-value": emptyValue, "require --expect-value": emptyValue,
@@ -99,7 +100,7 @@ func TestEmptyArguments(t *testing.T) {
 	t.Chdir(t.TempDir())
 	samples := maps.Clone(sampleArguments)
 	maps.Copy(samples, map[string]string{
-		"scan": "a", "count": "a", "export": "a", "list": "a", "watch": "a", "locks": "a", "join": "g m data", "begin": "ro at -1s", "explain": "version",
+		"scan": "a", "count": "a", "du": "a", "export": "a", "list": "a", "watch": "a", "locks": "a", "join": "g m data", "begin": "ro at -1s", "explain": "version",
 		"user grant": "u read default a", "user revoke": "u read default a", "move-leader": "2 1", "move-replica": "2 1 3", "get": "a b", "del": "a b",
 	})
 	for path := range commandsOf(modeScript) {

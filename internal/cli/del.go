@@ -14,14 +14,15 @@ import (
 	"github.com/kvd-db/kvd/internal/cli/opentx"
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/query"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
 const delLong = `del deletes the given keys in one transaction, and prints whether each one existed.
 
-With --prefix, --from, --to or --all, it deletes the keys that are in that range when it starts, and prints
-their count. One transaction deletes up to 10,000 keys or 16 MiB of keys. A larger range is deleted in
-several transactions, in key order. If del is interrupted, run it again.
+With --prefix, --from, --to or --all, it deletes the keys in that range, and prints their count.
+One transaction deletes up to 10,000 keys or 16 MiB of keys. The nodes delete a larger range in several
+transactions, in key order, which may include keys written meanwhile. If del is interrupted, run it again.
 On a terminal, --prefix and --all print the command that undoes the deletion.`
 
 // These constants limit the keys that one transaction of a range deletion removes.
@@ -120,58 +121,62 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 	if err != nil {
 		return cause(ctx, err)
 	}
-	var first, last kv.Timestamp // of the acknowledged commits
-	defer func() { offerUndo(c, cmd, r.Start, first, last) }()
-	n := 0
-	// The scan reads one snapshot, so the deletions do not disturb it. In a transaction, a range
-	// that needs a second batch fails before any key is buffered.
-	for keys, err := range batches(d.Scan(ctx, r), c.app.session != nil && !flags.dryRun) {
-		touch()
-		if err == nil && !flags.dryRun {
-			var done client.Commit
-			if done, err = d.Delete(ctx, keys...); err == nil {
-				first, last = cmp.Or(first, done.Timestamp), done.Timestamp
-			}
-		}
+	if flags.dryRun {
+		n, err := d.Count(ctx, r)
 		if err != nil {
-			if n > 0 && !flags.dryRun {
-				fmt.Fprintf(c.app.err, "%s deleted before the error\n", plural(int64(n), "key"))
-			}
 			return cause(ctx, err)
 		}
-		touch()
-		n += len(keys)
+		return c.deleted(int(n), true)
 	}
-	return c.deleted(n, flags.dryRun)
+	var n int64
+	var first, last kv.Timestamp // of the acknowledged commits
+	defer func() { offerUndo(c, cmd, r.Start, first, last) }()
+	err = deleteRange(ctx, d, r, func(batch router.Deletion) {
+		touch()
+		n += batch.Keys
+		first, last = cmp.Or(first, batch.Timestamp), batch.Timestamp
+	})
+	if err != nil {
+		if n > 0 {
+			fmt.Fprintf(c.app.err, "%s deleted before the error\n", plural(n, "key"))
+		}
+		return cause(ctx, err)
+	}
+	return c.deleted(int(n), false)
 }
 
-// batches groups the keys of a scan into batches that fit in one transaction. If single is set, it
-// yields an error when the keys need more than one batch.
-func batches(pairs iter.Seq2[client.Pair, error], single bool) iter.Seq2[[][]byte, error] {
-	return func(yield func([][]byte, error) bool) {
-		var keys [][]byte
-		size := 0
-		for p, err := range pairs {
-			full := len(keys) == delKeysMax || size+len(p.Key) > delBytesMax
-			if err == nil && full && single {
-				err = kv.Errorf(kv.Limit, "the range has more than %d keys or %d bytes of keys: delete it outside a transaction", delKeysMax, delBytesMax)
-			}
-			if err != nil {
-				yield(nil, err)
-				return
-			}
-			if full {
-				if !yield(keys, nil) {
-					return
-				}
-				keys, size = nil, 0
-			}
-			keys, size = append(keys, p.Key), size+len(p.Key)
-		}
-		if len(keys) > 0 {
-			yield(keys, nil)
-		}
+// deleteRange deletes a range in one transaction if it fits, and otherwise has the nodes delete it in
+// batches. It reports each commit.
+func deleteRange(ctx context.Context, d opentx.Data, r query.Range, committed func(router.Deletion)) error {
+	keys, fits, err := keysOfOneCommit(d.Scan(ctx, r))
+	if err != nil || fits && len(keys) == 0 {
+		return err
 	}
+	if fits {
+		done, err := d.Delete(ctx, keys...)
+		if err == nil {
+			committed(router.Deletion{Keys: int64(len(keys)), Timestamp: done.Timestamp})
+		}
+		return err
+	}
+	outside, ok := d.(direct)
+	if !ok {
+		return kv.Errorf(kv.Limit, "the range has more than %d keys or %d bytes of keys: delete it outside a transaction", delKeysMax, delBytesMax)
+	}
+	return client.Internal.DeleteInBatches(ctx, outside.db, client.Range{Start: keys[0], End: r.End}, committed)
+}
+
+// keysOfOneCommit returns the first keys of a scan that fit in one transaction, and whether those are all.
+func keysOfOneCommit(pairs iter.Seq2[client.Pair, error]) (keys [][]byte, all bool, _ error) {
+	size := 0
+	for p, err := range pairs {
+		size += len(p.Key)
+		if err != nil || len(keys) == delKeysMax || size > delBytesMax {
+			return keys, false, err
+		}
+		keys = append(keys, p.Key)
+	}
+	return keys, true, nil
 }
 
 func (c *invocation) deleted(n int, dryRun bool) error {

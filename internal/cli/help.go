@@ -37,6 +37,7 @@ var examples = map[string][]string{
 		"kvcli scan user/ -o sheet > users.csv",
 	},
 	"count":           {"kvcli count user/"},
+	"du":              {"kvcli du tenant/acme/"},
 	"watch":           {"kvcli watch user/ --initial", "kvcli watch config/ -- ./reload.sh"},
 	"begin":           {"begin", "begin ro at -5s"},
 	"commit":          {"begin", "add alice -10", "add bob 10", "commit"},
@@ -113,6 +114,7 @@ var examples = map[string][]string{
 	"restore": {
 		"kvcli restore monday",
 		"kvcli restore monday --keyspace users --as users-then",
+		"kvcli restore monday --keyspace shop --prefix tenant/acme/ --replace",
 		"kvcli restore monday --check",
 	},
 	"undo":          {"kvcli undo orders/ --after -10m --until -5m", "kvcli --keyspace etcd undo /config/ --since 4711 --until 4711 --yes"},

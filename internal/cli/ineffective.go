@@ -43,9 +43,10 @@ var ineffective = []struct {
 	},
 	{"backup", "s3-endpoint", usesNoBucket, "without an s3:// location: the local directory is used"},
 	{
-		"restore", "as revisions revive-users users-only accept-loss", with("check"),
+		"restore", "as prefix replace revisions revive-users users-only accept-loss", with("check"),
 		"with --check, which restores nothing",
 	},
+	{"restore", "revisions", with("prefix"), "with --prefix"},
 	{"restore", "revisions", with("users-only"), "with --users-only"},
 	{
 		"bench run", "poisson",

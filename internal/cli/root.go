@@ -108,7 +108,7 @@ func addFrequent(root *cobra.Command, c *invocation) bool {
 
 func addCommands(root *cobra.Command, c *invocation) {
 	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c), newRequire(c),
-		newEdit(c), newAdd(c), newScan(c), newList(c), newCount(c), newHistory(c),
+		newEdit(c), newAdd(c), newScan(c), newList(c), newCount(c), newDu(c), newHistory(c),
 		newTTL(c), newRenew(c), newWatch(c))
 	addGroup(root, "transactions", "Transactions (begin, commit, rollback and retry need a prompt or script):", newBegin(c), newCommit(c), newRollback(c), newRetry(c),
 		newOutcome(c), newTxs(c), newLocks(c), newExplain(c))

@@ -97,23 +97,18 @@ func TestSeveralKeys(t *testing.T) {
 	a.expect(t, "del --all -o raw", 0, "^1\n$")
 }
 
-func TestBatchesOfARange(t *testing.T) {
+func TestKeysOfOneCommit(t *testing.T) {
 	for _, c := range []struct {
-		keyBytes int
-		single   bool
-		want     string
-	}{{1, false, "10000 1 "}, {4096, false, "4096 4096 1809 "}, {1, true, "0 limit"}} {
-		got, key := "", make([]byte, c.keyBytes)
-		for keys, err := range batches(func(yield func(client.Pair, error) bool) {
-			for i := 0; i <= delKeysMax && yield(client.Pair{Key: key}, nil); i++ {
+		keys, keyBytes int
+		want           string
+	}{{delKeysMax, 1, "10000 true"}, {delKeysMax + 1, 1, "10000 false"}, {delKeysMax, 4096, "4096 false"}} {
+		key := make([]byte, c.keyBytes)
+		keys, all, err := keysOfOneCommit(func(yield func(client.Pair, error) bool) {
+			for i := 0; i < c.keys && yield(client.Pair{Key: key}, nil); i++ {
 			}
-		}, c.single) {
-			if got += fmt.Sprint(len(keys), " "); err != nil {
-				got += kv.KindOf(err).String()
-			}
-		}
-		if got != c.want {
-			t.Errorf("%+v: %s", c, got)
+		})
+		if got := fmt.Sprint(len(keys), all); got != c.want || err != nil {
+			t.Errorf("%+v: %s, %v", c, got, err)
 		}
 	}
 }

@@ -25,6 +25,7 @@ package apipb
 
 import (
 	context "context"
+
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -77,6 +78,7 @@ type KeysClient interface {
 	// Delete deletes a key. It is not an error if the key does not exist.
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// DeleteRange deletes all keys in a range in one transaction, so at most 100,000 of them.
+	// Ranges.DeleteBatch has no such limit.
 	DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Add adds to the decimal integer in a key, and returns the sum. A missing key counts as 0.
 	// By default, the key keeps its TTL and its lease.
@@ -286,6 +288,7 @@ type KeysServer interface {
 	// Delete deletes a key. It is not an error if the key does not exist.
 	Delete(context.Context, *DeleteRequest) (*CommitResponse, error)
 	// DeleteRange deletes all keys in a range in one transaction, so at most 100,000 of them.
+	// Ranges.DeleteBatch has no such limit.
 	DeleteRange(context.Context, *DeleteRangeRequest) (*CommitResponse, error)
 	// Add adds to the decimal integer in a key, and returns the sum. A missing key counts as 0.
 	// By default, the key keeps its TTL and its lease.
@@ -315,45 +318,59 @@ type UnimplementedKeysServer struct{}
 func (UnimplementedKeysServer) Get(context.Context, *GetRequest) (*GetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
 }
+
 func (UnimplementedKeysServer) Read(context.Context, *ReadRequest) (*ReadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Read not implemented")
 }
+
 func (UnimplementedKeysServer) Scan(context.Context, *ScanRequest) (*ScanResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Scan not implemented")
 }
+
 func (UnimplementedKeysServer) Count(context.Context, *CountRequest) (*CountResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Count not implemented")
 }
+
 func (UnimplementedKeysServer) List(context.Context, *ListRequest) (*ListResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method List not implemented")
 }
+
 func (UnimplementedKeysServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method History not implemented")
 }
+
 func (UnimplementedKeysServer) Put(context.Context, *PutRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Put not implemented")
 }
+
 func (UnimplementedKeysServer) Delete(context.Context, *DeleteRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Delete not implemented")
 }
+
 func (UnimplementedKeysServer) DeleteRange(context.Context, *DeleteRangeRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteRange not implemented")
 }
+
 func (UnimplementedKeysServer) Add(context.Context, *AddRequest) (*AddResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Add not implemented")
 }
+
 func (UnimplementedKeysServer) GetTTL(context.Context, *GetTTLRequest) (*GetTTLResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetTTL not implemented")
 }
+
 func (UnimplementedKeysServer) RenewTTL(context.Context, *RenewTTLRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RenewTTL not implemented")
 }
+
 func (UnimplementedKeysServer) Commit(context.Context, *CommitRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
 }
+
 func (UnimplementedKeysServer) Outcome(context.Context, *OutcomeRequest) (*OutcomeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Outcome not implemented")
 }
+
 func (UnimplementedKeysServer) Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error {
 	return status.Error(codes.Unimplemented, "method Watch not implemented")
 }
@@ -826,6 +843,159 @@ var Counters_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Ranges_EstimateSize_FullMethodName = "/kvd.api.v1.Ranges/EstimateSize"
+	Ranges_DeleteBatch_FullMethodName  = "/kvd.api.v1.Ranges/DeleteBatch"
+)
+
+// RangesClient is the client API for Ranges service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Ranges measures and deletes ranges of any size, without transferring their keys.
+type RangesClient interface {
+	// EstimateSize returns about how many keys a range has, and their size with their values. Each
+	// partition counts its part, unless that is large enough to extrapolate from samples.
+	EstimateSize(ctx context.Context, in *EstimateSizeRequest, opts ...grpc.CallOption) (*EstimateSizeResponse, error)
+	// DeleteBatch deletes the first keys of a range in one transaction, at most 4,096 of them. Repeat it
+	// until the response has no next_start. A key that is written meanwhile may or may not be deleted.
+	DeleteBatch(ctx context.Context, in *DeleteBatchRequest, opts ...grpc.CallOption) (*DeleteBatchResponse, error)
+}
+
+type rangesClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewRangesClient(cc grpc.ClientConnInterface) RangesClient {
+	return &rangesClient{cc}
+}
+
+func (c *rangesClient) EstimateSize(ctx context.Context, in *EstimateSizeRequest, opts ...grpc.CallOption) (*EstimateSizeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EstimateSizeResponse)
+	err := c.cc.Invoke(ctx, Ranges_EstimateSize_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *rangesClient) DeleteBatch(ctx context.Context, in *DeleteBatchRequest, opts ...grpc.CallOption) (*DeleteBatchResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteBatchResponse)
+	err := c.cc.Invoke(ctx, Ranges_DeleteBatch_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// RangesServer is the server API for Ranges service.
+// All implementations must embed UnimplementedRangesServer
+// for forward compatibility.
+//
+// Ranges measures and deletes ranges of any size, without transferring their keys.
+type RangesServer interface {
+	// EstimateSize returns about how many keys a range has, and their size with their values. Each
+	// partition counts its part, unless that is large enough to extrapolate from samples.
+	EstimateSize(context.Context, *EstimateSizeRequest) (*EstimateSizeResponse, error)
+	// DeleteBatch deletes the first keys of a range in one transaction, at most 4,096 of them. Repeat it
+	// until the response has no next_start. A key that is written meanwhile may or may not be deleted.
+	DeleteBatch(context.Context, *DeleteBatchRequest) (*DeleteBatchResponse, error)
+	mustEmbedUnimplementedRangesServer()
+}
+
+// UnimplementedRangesServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedRangesServer struct{}
+
+func (UnimplementedRangesServer) EstimateSize(context.Context, *EstimateSizeRequest) (*EstimateSizeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EstimateSize not implemented")
+}
+
+func (UnimplementedRangesServer) DeleteBatch(context.Context, *DeleteBatchRequest) (*DeleteBatchResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteBatch not implemented")
+}
+func (UnimplementedRangesServer) mustEmbedUnimplementedRangesServer() {}
+func (UnimplementedRangesServer) testEmbeddedByValue()                {}
+
+// UnsafeRangesServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to RangesServer will
+// result in compilation errors.
+type UnsafeRangesServer interface {
+	mustEmbedUnimplementedRangesServer()
+}
+
+func RegisterRangesServer(s grpc.ServiceRegistrar, srv RangesServer) {
+	// If the following call panics, it indicates UnimplementedRangesServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Ranges_ServiceDesc, srv)
+}
+
+func _Ranges_EstimateSize_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EstimateSizeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RangesServer).EstimateSize(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ranges_EstimateSize_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RangesServer).EstimateSize(ctx, req.(*EstimateSizeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Ranges_DeleteBatch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteBatchRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RangesServer).DeleteBatch(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ranges_DeleteBatch_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RangesServer).DeleteBatch(ctx, req.(*DeleteBatchRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Ranges_ServiceDesc is the grpc.ServiceDesc for Ranges service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Ranges_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "kvd.api.v1.Ranges",
+	HandlerType: (*RangesServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "EstimateSize",
+			Handler:    _Ranges_EstimateSize_Handler,
+		},
+		{
+			MethodName: "DeleteBatch",
+			Handler:    _Ranges_DeleteBatch_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "proto/apipb/api.proto",
+}
+
+const (
 	Leases_GrantLease_FullMethodName  = "/kvd.api.v1.Leases/GrantLease"
 	Leases_RenewLease_FullMethodName  = "/kvd.api.v1.Leases/RenewLease"
 	Leases_GetLease_FullMethodName    = "/kvd.api.v1.Leases/GetLease"
@@ -942,15 +1112,19 @@ type UnimplementedLeasesServer struct{}
 func (UnimplementedLeasesServer) GrantLease(context.Context, *GrantLeaseRequest) (*Lease, error) {
 	return nil, status.Error(codes.Unimplemented, "method GrantLease not implemented")
 }
+
 func (UnimplementedLeasesServer) RenewLease(context.Context, *LeaseRequest) (*Lease, error) {
 	return nil, status.Error(codes.Unimplemented, "method RenewLease not implemented")
 }
+
 func (UnimplementedLeasesServer) GetLease(context.Context, *LeaseRequest) (*Lease, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetLease not implemented")
 }
+
 func (UnimplementedLeasesServer) RevokeLease(context.Context, *LeaseRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevokeLease not implemented")
 }
+
 func (UnimplementedLeasesServer) ListLeases(context.Context, *ListLeasesRequest) (*ListLeasesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListLeases not implemented")
 }
@@ -1184,9 +1358,11 @@ type UnimplementedLocksServer struct{}
 func (UnimplementedLocksServer) Lock(context.Context, *LockRequest) (*Turn, error) {
 	return nil, status.Error(codes.Unimplemented, "method Lock not implemented")
 }
+
 func (UnimplementedLocksServer) Unlock(context.Context, *UnlockRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method Unlock not implemented")
 }
+
 func (UnimplementedLocksServer) GetLock(context.Context, *GetLockRequest) (*Holder, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetLock not implemented")
 }
@@ -1467,24 +1643,31 @@ type UnimplementedGroupsServer struct{}
 func (UnimplementedGroupsServer) Join(context.Context, *MemberRequest) (*Member, error) {
 	return nil, status.Error(codes.Unimplemented, "method Join not implemented")
 }
+
 func (UnimplementedGroupsServer) UpdateMember(context.Context, *MemberRequest) (*Member, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateMember not implemented")
 }
+
 func (UnimplementedGroupsServer) Members(context.Context, *GroupRequest) (*MembersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Members not implemented")
 }
+
 func (UnimplementedGroupsServer) WatchMembers(*GroupRequest, grpc.ServerStreamingServer[MembersResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchMembers not implemented")
 }
+
 func (UnimplementedGroupsServer) Elect(context.Context, *ElectRequest) (*Turn, error) {
 	return nil, status.Error(codes.Unimplemented, "method Elect not implemented")
 }
+
 func (UnimplementedGroupsServer) Resign(context.Context, *ResignRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method Resign not implemented")
 }
+
 func (UnimplementedGroupsServer) Leader(context.Context, *GroupRequest) (*LeaderResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Leader not implemented")
 }
+
 func (UnimplementedGroupsServer) WatchLeader(*GroupRequest, grpc.ServerStreamingServer[LeaderResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchLeader not implemented")
 }
@@ -1864,6 +2047,7 @@ type UnimplementedKeyspacesServer struct{}
 func (UnimplementedKeyspacesServer) ListKeyspaces(context.Context, *ListKeyspacesRequest) (*ListKeyspacesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListKeyspaces not implemented")
 }
+
 func (UnimplementedKeyspacesServer) CreateKeyspace(context.Context, *CreateKeyspaceRequest) (*CreateKeyspaceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateKeyspace not implemented")
 }

@@ -77,7 +77,8 @@ ORDINARY_NONE = {
 }
 ORDINARY_EMPTY = {
     "stored data may be empty": "value if_value expect data",
-    "a wider read changes nothing": "scan.keys count.keys watch.keys children.prefix",
+    "a wider read changes nothing": "scan.keys count.keys estimate_size.keys watch.keys "
+    "children.prefix",
     "it is an empty list": "split_at",
     "the first attempt has none": "retry_token",
 }

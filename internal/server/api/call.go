@@ -215,6 +215,9 @@ func (s *callStream) SendMsg(m any) error {
 // StartsWork reports whether the method with the given full name reads or writes keys. The other methods
 // keep leases and locks, settle outcomes or watch, and an overloaded port still takes them.
 func StartsWork(method string) bool {
-	return method == apipb.Counters_AddIf_FullMethodName || strings.HasPrefix(method, "/kvd.api.v1.Keys/") &&
+	if method == apipb.Counters_AddIf_FullMethodName || strings.HasPrefix(method, "/kvd.api.v1.Ranges/") {
+		return true
+	}
+	return strings.HasPrefix(method, "/kvd.api.v1.Keys/") &&
 		method != apipb.Keys_Outcome_FullMethodName && method != apipb.Keys_Watch_FullMethodName
 }

@@ -23,6 +23,9 @@ type transaction struct {
 	renews  bool                    // the only write has just a key and its new TTL, which Commit does not accept
 	retry   retryToken              // zero if the request has none
 	last    *client.Tx              // the latest attempt
+	// batch is set if the only write is a range of which just the first keys are to be deleted.
+	batch    *apipb.DeleteBatchResponse
+	replayed bool // an earlier request with the idempotency key has committed
 	// items and spanBytes measure the commit. A range of a hash keyspace has a span in each bucket,
 	// so a small request can stand for a very large commit.
 	items, spanBytes int
@@ -324,7 +327,10 @@ func (t *transaction) passFences(ctx context.Context, tx *client.Tx) error {
 	return nil
 }
 
-func (t *transaction) write(_ context.Context, whole *client.Tx) error {
+func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
+	if t.batch != nil {
+		return t.deleteBatch(ctx, whole)
+	}
 	for _, w := range t.request.Writes {
 		tx := whole.In(t.keyspaceOf(keyspaceOfWrite(w)))
 		if t.renews {
@@ -342,11 +348,7 @@ func (t *transaction) write(_ context.Context, whole *client.Tx) error {
 		case *apipb.Write_Delete:
 			tx.Delete(w.Key, options...)
 		case *apipb.Write_DeleteRange:
-			r, _ := rangeOf(op.DeleteRange) // already checked
-			if op.DeleteRange.GetAll() {
-				r = client.All()
-			}
-			tx.DeleteRange(r)
+			tx.DeleteRange(rangeToDelete(op.DeleteRange))
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -24,6 +25,8 @@ type delegate interface {
 	NoteRange(*client.Tx, client.Range)
 	ValidateReads(context.Context, *client.Tx) error
 	RenewIn(tx *client.Tx, key []byte, ttl time.Duration)
+	DeleteBatch(context.Context, *client.Tx, client.Range) (router.Deletion, error)
+	DeletedBatch(context.Context, *client.Client, client.Range, client.Timestamp) (router.Deletion, error)
 	IsCommitToken(string) bool
 	CommitOf(ctx context.Context, token string) (client.Timestamp, error)
 

@@ -249,6 +249,9 @@ func (t *transaction) hash(spelling string) ([]byte, error) {
 			&apipb.Fence{Keyspace: f.Keyspace, Key: f.Key, Token: f.Token, Owner: f.Owner})
 	}
 	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(same)
+	if t.batch != nil { // it differs from the deletion of the whole range
+		encoded = append(encoded, "batch"...)
+	}
 	hash := sha256.Sum256(encoded)
 	return hash[:], err
 }
@@ -257,6 +260,7 @@ func (t *transaction) hash(spelling string) ([]byte, error) {
 func (t *transaction) replay(r record, applied client.Pair) (client.Timestamp, error) {
 	for _, spelling := range r.spellings {
 		if hash, err := t.hash(spelling); err == nil && bytes.Equal(hash, applied.Value) {
+			t.replayed = true
 			return applied.Version, nil
 		}
 	}

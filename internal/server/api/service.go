@@ -62,6 +62,7 @@ type handlers struct {
 	apipb.UnimplementedClusterServer
 	apipb.UnimplementedCountersServer
 	apipb.UnimplementedKeyspacesServer
+	apipb.UnimplementedRangesServer
 }
 
 // waitingCalls lists the unary methods that can wait indefinitely.
@@ -84,7 +85,7 @@ func New(o Options) *Service {
 	for _, d := range []*grpc.ServiceDesc{
 		&apipb.Keys_ServiceDesc, &apipb.Leases_ServiceDesc, &apipb.Locks_ServiceDesc,
 		&apipb.Groups_ServiceDesc, &apipb.Cluster_ServiceDesc,
-		&apipb.Counters_ServiceDesc, &apipb.Keyspaces_ServiceDesc,
+		&apipb.Counters_ServiceDesc, &apipb.Keyspaces_ServiceDesc, &apipb.Ranges_ServiceDesc,
 	} {
 		s.descs = append(s.descs, s.wrap(d))
 	}

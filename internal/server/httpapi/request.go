@@ -243,8 +243,9 @@ func (x *exchange) bind(message any) error {
 			return err
 		}
 	}
-	return cmp.Or(d.checkBlanks(x.route.call == apipb.Keys_DeleteRange_FullMethodName),
-		x.bindConditions(m), x.checkHeaders(d))
+	deletes := x.route.call == apipb.Keys_DeleteRange_FullMethodName ||
+		x.route.call == apipb.Ranges_DeleteBatch_FullMethodName
+	return cmp.Or(d.checkBlanks(deletes), x.bindConditions(m), x.checkHeaders(d))
 }
 
 // bindConditions converts If-Match and If-None-Match. Those of a read apply to its response.

@@ -49,6 +49,8 @@ var routes = []route{
 	{http.MethodDelete, "/v1/{keyspace}/keys", apipb.Keys_DeleteRange_FullMethodName},
 	{http.MethodPost, "/v1/{keyspace}/scan", apipb.Keys_Scan_FullMethodName},
 	{http.MethodGet, "/v1/{keyspace}/count", apipb.Keys_Count_FullMethodName},
+	{http.MethodGet, "/v1/{keyspace}/size", apipb.Ranges_EstimateSize_FullMethodName},
+	{http.MethodPost, "/v1/{keyspace}/delete-batch", apipb.Ranges_DeleteBatch_FullMethodName},
 	{http.MethodGet, "/v1/{keyspace}/list", apipb.Keys_List_FullMethodName},
 	{http.MethodGet, "/v1/{keyspace}/history/{key}", apipb.Keys_History_FullMethodName},
 	{http.MethodPost, "/v1/{keyspace}/counters/{key}", apipb.Keys_Add_FullMethodName},

@@ -2,26 +2,6 @@ package conformance
 
 import "slices"
 
-// deleteInBatches deletes a range, which takes several commits only if the limits are shrunk.
-func (p *program) deleteInBatches() {
-	s := pick(p, p.spaces[:]...)
-	effect := p.someRangeDeletion(s)
-	c := effect
-	c.Op = "delete_in_batches"
-	left := s.read(effect, newest)
-	r := p.do(viaGo, c)
-	p.same("the count", r.Number, len(left))
-	for _, size := range r.Batches {
-		var batch []call
-		for _, x := range left[:size] {
-			batch = append(batch, call{Op: "delete", Keyspace: s.name, Key: x.Key})
-		}
-		p.apply(0, batch...)
-		left = left[size:]
-	}
-	p.apply(0, effect)
-}
-
 // listInTransaction fixes a transaction's state with Tx.Timestamp, lets another client write, and lists
 // a level of that state with the transaction's own writes.
 func (p *program) listInTransaction() {

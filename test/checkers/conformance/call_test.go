@@ -97,6 +97,7 @@ type result struct {
 	Number       int64  // a count, a sum, a fencing token, or an expiry time in Unix milliseconds
 	Left         int64  // the milliseconds until the expiry
 	Lease        int64
+	Bytes        int64
 	Batches      []int64 // the number of keys in each commit of a batched deletion
 	Committed    bool
 	Token        string // the commit token of an ambiguous write

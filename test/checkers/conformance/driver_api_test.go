@@ -111,6 +111,8 @@ func (d *apiDriver) call(ctx context.Context, keys apipb.KeysClient, c call) (r 
 	case "ttl":
 		a, err := keys.GetTTL(ctx, &apipb.GetTTLRequest{Keyspace: unlessZero(c.Keyspace), Key: []byte(c.Key)})
 		return result{Number: a.GetExpiresAt().AsTime().UnixMilli(), Left: a.GetLeft().AsDuration().Milliseconds()}, err
+	case "estimate_size", "delete_in_batches":
+		return d.ranges(ctx, c)
 	case "create_keyspace", "keyspaces":
 		return catalogAPI(ctx, apipb.NewKeyspacesClient(d.node(c)), c)
 	case "watch":

@@ -215,7 +215,10 @@ func commandLine(c call) (words []string) {
 	case "scan", "count", "list", "watch":
 		add(true, c.Op)
 		add(c.Prefix != "", c.Prefix)
-	case "delete_range":
+	case "estimate_size":
+		add(true, "du")
+		add(c.Prefix != "", c.Prefix)
+	case "delete_range", "delete_in_batches":
 		add(true, "del")
 		add(c.Prefix != "", "--prefix", c.Prefix)
 		add(c.Prefix+c.Start+c.End == "", "--all")
@@ -309,6 +312,9 @@ func (r *result) addLine(c call, line string) {
 	case "keyspaces":
 		id, _ := strconv.ParseUint(text("id"), 10, 64)
 		r.Rows = append(r.Rows, row{Key: data(text("name")), Value: data(text("scheme")), Version: id})
+	case "estimate_size":
+		r.Number, _ = strconv.ParseInt(text("keys"), 10, 64)
+		r.Bytes, _ = strconv.ParseInt(text("bytes"), 10, 64)
 	case "grant":
 		r.Lease, _ = strconv.ParseInt(text("id"), 16, 64)
 	default:

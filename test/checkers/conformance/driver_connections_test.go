@@ -88,6 +88,7 @@ var routes = map[string]string{
 	"GetTTL": "GET {keyspace}/ttl/{key}", "RenewTTL": "PUT {keyspace}/ttl/{key}", "Watch": "POST {keyspace}/watch",
 	"Read": "POST {keyspace}/read", "Commit": "POST {keyspace}/commit", "Outcome": "POST _outcome", "Nodes": "GET _nodes",
 	"AddIf": "POST {keyspace}/add-if/{key}", "CreateKeyspace": "POST _keyspaces", "ListKeyspaces": "GET _keyspaces",
+	"EstimateSize": "GET {keyspace}/size", "DeleteBatch": "POST {keyspace}/delete-batch",
 	"GrantLease": "POST _leases", "RevokeLease": "DELETE _leases/{id}",
 	"Lock": "POST _locks/{name}", "Unlock": "DELETE _locks/{name}", "GetLock": "GET _locks/{name}",
 	"Join": "POST _groups/{group}/members/{name}", "Leader": "GET _groups/{group}/leader",
@@ -96,7 +97,7 @@ var routes = map[string]string{
 
 var (
 	placeholder = regexp.MustCompile(`{\w+}`)
-	bytesFields = []string{"key", "value", "prefix", "start", "end", "data"}
+	bytesFields = []string{"key", "value", "prefix", "start", "end", "data", "next_start"}
 )
 
 func dialHTTP(p *program, address string) connection {

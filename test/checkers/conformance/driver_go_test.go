@@ -164,6 +164,9 @@ func (d *goDriver) call(ctx context.Context, db *client.Client, c call) (r resul
 		return d.iterators.take(c)
 	case "delete_in_batches":
 		return d.deleteInBatches(ctx, db, c)
+	case "estimate_size":
+		size, err := db.EstimateSize(ctx, d.rangeOf(c))
+		return result{Number: size.Keys, Bytes: size.Bytes}, err
 	case "timestamp":
 		at, err := d.txs[c.Session].In(c.Keyspace).Timestamp(ctx)
 		return result{Stamp: uint64(at)}, err

@@ -77,7 +77,7 @@ func (old cell) meets(w call) bool {
 
 // ranged reports whether the call refers to a range instead of single keys.
 func (c call) ranged() bool {
-	return slices.Contains([]string{"scan", "count", "list", "watch", "delete_range"}, c.Op)
+	return slices.Contains([]string{"scan", "count", "list", "watch", "delete_range", "estimate_size"}, c.Op)
 }
 
 // keys returns the single keys to which the call refers.

@@ -77,6 +77,7 @@ func blankFieldsOverGRPC(s caller) {
 		"Read":           &apipb.ReadRequest{Keyspace: new(name), Keys: []*apipb.Key{{Key: key}}},
 		"Delete":         &apipb.DeleteRequest{Keyspace: new(name), Key: []byte("other")},
 		"DeleteRange":    &apipb.DeleteRangeRequest{Keyspace: new(name), Start: []byte("x"), End: []byte("y")},
+		"DeleteBatch":    &apipb.DeleteBatchRequest{Keyspace: new(name), Start: []byte("x"), End: []byte("y")},
 		"Add":            &apipb.AddRequest{Keyspace: new(name), Key: []byte("n")},
 		"AddIf":          &apipb.AddIfRequest{Keyspace: new(name), Key: []byte("n"), AtLeast: new(int64)},
 		"RenewTTL":       &apipb.RenewTTLRequest{Keyspace: new(name), Key: key, Ttl: ttl},

@@ -24,7 +24,7 @@ from ._errors import (
 from ._reader import Snapshot
 from ._transaction import Transaction
 from ._transport import record_writes
-from ._types import ABSENT, Changes, Entry, Event, Keyspace, Member, Pair, Range, Version
+from ._types import ABSENT, Changes, Entry, Event, Keyspace, Member, Pair, Range, Size, Version
 from ._watch import Watch
 
 __all__ = [
@@ -52,6 +52,7 @@ __all__ = [
     "NotFoundError",
     "Pair",
     "Range",
+    "Size",
     "Snapshot",
     "TooOldError",
     "Transaction",

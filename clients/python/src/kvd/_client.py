@@ -19,6 +19,7 @@ from ._coordination import TTL_DEFAULT, AnyLease, Group, Lease, Lock, acquire, g
 from ._credentials import Certificates, Token, system_roots
 from ._errors import ConflictError, KvdError
 from ._identity import parse_id
+from ._ranges import delete_in_batches, estimate_size
 from ._reader import Reader, Snapshot, key_list, pin
 from ._replay import Argument, check_retry, unreplayed
 from ._request import Request, path
@@ -33,6 +34,7 @@ from ._types import (
     Json,
     Keyspace,
     Range,
+    Size,
     duration_text,
     range_fields,
     seconds_of,
@@ -256,6 +258,21 @@ class Client(Reader):
     def delete_range(self, keys: Data | Range) -> None:
         """Atomically delete a prefix or a range of at most 100,000 keys."""
         self.transact(Transaction.delete_range, keys)
+
+    @checked(keys=KEYS_TO_DELETE)
+    def delete_in_batches(self, keys: Data | Range) -> int:
+        """Delete a prefix or a range of any size, and return the number of keys deleted.
+
+        This is not atomic: the nodes commit many transactions in key order, each within the
+        client's timeout, and a key that is written meanwhile may or may not be deleted. After an
+        error, call it again.
+        """
+        return delete_in_batches(self._transport, self._keyspace, keys)
+
+    @checked()
+    def estimate_size(self, keys: Data | Range = b"") -> Size:
+        """Return about how many keys a prefix or a range has, and their size with their values."""
+        return estimate_size(self._transport, self._keyspace, keys)
 
     @checked()
     def add(

@@ -14,6 +14,7 @@ from types import EllipsisType
 from ._arguments import KEY_LIST, KEYS_TO_DELETE, NAME_OR_TEXT, BlankError, checked
 from ._coordination import AnyLease, Leadership, Lock
 from ._errors import ConflictError, InvalidError
+from ._ranges import deletion_fields, range_to_delete
 from ._reader import Reader, key_list, pin
 from ._request import path
 from ._rows import Rows
@@ -353,12 +354,7 @@ class Transaction:
     @checked(keys=KEYS_TO_DELETE)
     def delete_range(self, keys: Data | Range) -> None:
         """Delete all keys in a prefix or a range. To delete every key, pass Range.all()."""
-        own, keys = self._own, to_range(keys)
-        if keys._blank:
-            raise BlankError(
-                "the range to delete has no bounds, or its prefix or a bound is empty or None: "
-                "leave out the bound of an open side, or pass kvd.Range.all() for every key"
-            )
+        own, keys = self._own, range_to_delete(keys)
         if not keys.empty:
             own.clear(keys)
 
@@ -391,7 +387,7 @@ class Transaction:
             reads += (place | {"key": key} for key in own.keys)
             ranges += (place | range_fields(keys) for keys in own.ranges if not keys.empty)
             writes += (place | write for write in own.checks + own.bounded)
-            writes += ({"delete_range": place | _deletion(keys)} for keys in own.cleared)
+            writes += ({"delete_range": place | deletion_fields(keys)} for keys in own.cleared)
             writes += (place | w for same in own.writes.values() for w in same if "expect" not in w)
         if not writes and not state.fences:
             return state.timestamp or 0
@@ -405,13 +401,6 @@ class Transaction:
             # The kind "aborted" has no token.
             error.retry_token = error.retry_token or state.retry_token
             raise
-
-
-def _deletion(keys: Range) -> Json:
-    """Return the fields for a range to delete, in which the API refuses an empty bound."""
-    if not keys.start and keys.end is None:
-        return {"all": True}
-    return {"start": keys.start or None, "end": keys.end}
 
 
 def condition(

@@ -70,6 +70,14 @@ class Changes(NamedTuple):
     resume_token: str
 
 
+class Size(NamedTuple):
+    """The keys of a range, and their bytes with their values. Unless sampled, keys is exact."""
+
+    keys: int
+    bytes: int
+    sampled: bool
+
+
 class Member(NamedTuple):
     """A process in a group. For a leader, the epoch is its fencing token."""
 

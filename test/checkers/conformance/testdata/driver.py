@@ -311,6 +311,13 @@ class Driver:
     def do_delete_range(self, c: Call) -> None:
         self.target(c).delete_range(range_of(c))
 
+    def do_delete_in_batches(self, c: Call) -> Json:
+        return {"Number": self.db(c).delete_in_batches(range_of(c))}
+
+    def do_estimate_size(self, c: Call) -> Json:
+        size = self.db(c).estimate_size(range_of(c))
+        return {"Number": size.keys, "Bytes": size.bytes}
+
     def do_renew(self, c: Call) -> None:
         self.db(c).renew(c.Key, c.TTL / 1000)
 

@@ -161,6 +161,8 @@ class Client(_Reader[_client.Client]):
     put = awaited(_client.Client.put)
     delete = awaited(_client.Client.delete)
     delete_range = awaited(_client.Client.delete_range)
+    delete_in_batches = awaited(_client.Client.delete_in_batches)
+    estimate_size = awaited(_client.Client.estimate_size)
     add = awaited(_client.Client.add)
     expires_at = awaited(_client.Client.expires_at)
     ttl = awaited(_client.Client.ttl)
