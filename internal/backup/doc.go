@@ -17,6 +17,7 @@
 // serves cluster version 12. lineage.go verifies that the cluster continues a backup's
 // history. resume.go finds the point of an interrupted restore, and quota.go makes a restore fit.
 // prefix.go limits a restore to a prefix, and replaces the keys under it.
+// stamps.go keeps new appends above the restored ones.
 // cutoff.go selects the revisions that precede a point, and losses.go reports what is left out.
 //
 // Invariants:

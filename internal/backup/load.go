@@ -192,6 +192,7 @@ type batch struct {
 }
 
 func (b *batch) add(ctx context.Context, x *record, found bool) error {
+	b.stamps.note(x) // also if an earlier run has written the key
 	if found {
 		b.foundKeys++
 		b.foundBytes += x.size()

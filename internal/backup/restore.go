@@ -26,12 +26,14 @@ type restorer struct {
 	start       func() (kv.Timestamp, error) // calls startOfTTLs once
 	// These count the keys that are left out, because their TTL or their lease has ended.
 	expired, unleased atomic.Int64
+	stamps            stamps
 }
 
 // Restore writes the keyspaces into a cluster and reads them back, or resumes an unfinished
 // restore. If the chain was opened for a single keyspace, the argument as can give it a new name.
 func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Options) (Summary, error) {
 	r := &restorer{cluster: cluster{newRun(o), to}, scratchKeys: c.scratchKeys}
+	r.stamps.backup = c.Summary.Timestamp
 	r.index = sync.OnceValues(func() (kv.Keyspace, error) {
 		q := &kv.CreateKeyspace{Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, SplitAt: kv.ExpirySplitAt()}
 		if c.newest.Index != nil {
@@ -141,6 +143,9 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 	r.expired.Store(0) // the verification sees each missing key exactly once
 	r.unleased.Store(0)
 	if err := parallel(ctx, r.Workers, append(pieces, requests...), r.verify); err != nil {
+		return err
+	}
+	if err := r.awaitStamps(ctx); err != nil {
 		return err
 	}
 	if n := r.expired.Load(); n > 0 {

@@ -21,7 +21,7 @@ var emptyFlags = []struct{ commands, flags string }{
 // emptyArguments maps commands to the position of the argument that may be empty.
 var emptyArguments = map[string]int{
 	"scan": 0, "count": 0, "du": 0, "list": 0, "export": 0, "watch": 0, "locks": 0, // the prefix of all keys
-	"put": 1, "cas": 1, "elect": 1, "join": 2, // a value
+	"put": 1, "cas": 1, "append": 1, "elect": 1, "join": 2, // a value
 	"undo": 0, // it tells an unset variable from the quotes that select all keys
 }
 

@@ -21,7 +21,7 @@ var mayBeEmpty = map[string]string{
 	"scan 1": readBound, "count 1": readBound, "export 1": readBound, "list 1": readBound, "watch 1": readBound, "locks 1": readBound,
 	"du 1": readBound, "du --from": readBound, "du --to": readBound,
 	"list --after": readBound, "list --delimiter": "a listing without a delimiter has no groups",
-	"put 2": emptyValue, "cas 2": emptyValue, "cas --expect-value": emptyValue, "elect 2": emptyValue, "join 3": emptyValue,
+	"put 2": emptyValue, "append 2": emptyValue, "cas 2": emptyValue, "cas --expect-value": emptyValue, "elect 2": emptyValue, "join 3": emptyValue,
 	"del --expect-value": emptyValue, "add --expect-value": emptyValue, "require --expect-value": emptyValue,
 	"KVCLI_HISTORY":  "it saves no history, which is the safer choice",
 	"KVCLI_JOB_":     setByKVCLI,

@@ -30,6 +30,13 @@ func (d direct) Put(ctx context.Context, key, value []byte, opts ...client.Write
 	return done, withKey(key, err)
 }
 
+func (d direct) Append(ctx context.Context, prefix, value []byte, opts ...client.WriteOption) (client.Commit, error) {
+	return d.db.Update(ctx, func(_ context.Context, tx *client.Tx) error {
+		tx.Append(prefix, value, opts...)
+		return nil
+	})
+}
+
 func (d direct) Delete(ctx context.Context, keys ...[]byte) (client.Commit, error) {
 	if len(keys) == 1 {
 		done, err := d.db.Delete(ctx, keys[0])

@@ -25,6 +25,7 @@ var examples = map[string][]string{
 	"cas":     {"kvcli cas owner --expect-absent alice", "kvcli cas owner --expect-value alice bob"},
 	"require": {"begin", "require tenant/acme --expect-exists", "put order/7 tea", "commit"},
 	"add":     {"kvcli add visits 1", "kvcli add stock -3", "kvcli add requests/alice 1 --keep-ttl --ttl 1m"},
+	"append":  {"kvcli append log/ started", "kvcli append log/ stopped --ttl 7d"},
 	"list":    {"kvcli list", "kvcli list config/ --keys-only", "kvcli list user: --delimiter :"},
 	"history": {"kvcli history greeting --limit 10"},
 	"ttl":     {"kvcli ttl session/7"},

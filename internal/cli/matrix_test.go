@@ -29,7 +29,7 @@ func commandsOf(m mode) map[string]*cobra.Command {
 
 // sampleArguments holds valid arguments for the commands that need some.
 var sampleArguments = map[string]string{
-	"put": "a 5", "get": "a", "del": "a", "cas": "a 5 --expect-value 2", "add": "a 1", "history": "a", "edit": "a", "ttl": "a", "renew": "a 1h",
+	"put": "a 5", "append": "log/ 5", "get": "a", "del": "a", "cas": "a 5 --expect-value 2", "add": "a 1", "history": "a", "edit": "a", "ttl": "a", "renew": "a 1h",
 	"outcome": "x", "explain": "get a", "locate": "a", "split": "a", "merge": "a", "source": "script", "use": "default",
 	"lease grant": "1m", "lease keepalive": "1", "lease revoke": "1", "lock": "l", "elect": "g v", "join": "g m", "members": "g",
 	"keyspace create": "k", "keyspace set": "k", "keyspace drop": "k", "keyspace force-drop": "k", "keyspace dismiss-writes": "1",

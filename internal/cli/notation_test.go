@@ -12,7 +12,7 @@ func TestShellNotationNeedsAFlag(t *testing.T) {
 	inline := []string{"0x41", "b64:QQ==", `"A"`, `@("A")`}
 	all := append([]string{"@file", "-"}, inline...)
 	for line, words := range map[string][]string{
-		"put X v": all, "put k X": all, "put X --value-file file": all, "get X": all, "get k X": all, "del X": all, "add X 1": all,
+		"put X v": all, "append X v": all, "append k X": all, "put k X": all, "put X --value-file file": all, "get X": all, "get k X": all, "del X": all, "add X 1": all,
 		"cas X --expect-absent v": all, "cas k --expect-absent X": all, "cas k --expect-value X v": all,
 		"del --prefix X": all, "del --from X": all, "del --to X": all, "scan X": all, "scan --from X": all, "count --to X": all,
 		"export X": all, "watch X": all, "history X": all, "edit X": all, "ttl X": all, "renew X 1h": all, "locate X": all, "locks X": all,

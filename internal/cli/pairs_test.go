@@ -20,7 +20,7 @@ import (
 // runs in the first form that accepts it. KEY, SPACE, USER and NODE stand for names that exist or
 // are missing, and NEW for a name that was never used.
 var pairForms = map[string][]string{
-	"put": {"KEY 5", "KEY"}, "get": {"KEY"}, "del": {"KEY", ""}, "add": {"KEY 1"}, "history": {"KEY"}, "ttl": {"KEY"}, "renew": {"KEY 1h"},
+	"put": {"KEY 5", "KEY"}, "append": {"log/ 5", "log/"}, "get": {"KEY"}, "del": {"KEY", ""}, "add": {"KEY 1"}, "history": {"KEY"}, "ttl": {"KEY"}, "renew": {"KEY 1h"},
 	"cas":     {"KEY 5 --expect-value=2", "KEY 5", "KEY --expect-value=2", "KEY"},
 	"require": {"KEY --expect-value=2", "KEY"},
 	"undo":    {"KEY --after=OLD --until=NOW", "KEY --until=NOW"},

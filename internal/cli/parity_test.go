@@ -23,10 +23,11 @@ var commitOptions = map[string]struct {
 	"Write.value":        {takesOptions[[]byte]((*client.Tx).Put), "put: value", "put:"},
 	"Write.delete":       {(func(*client.Tx, []byte, ...client.WriteOption))((*client.Tx).Delete), "delete:", "del:"},
 	"Write.add":          {takesOptions[int64]((*client.Tx).Add), "add: delta", "add:"},
+	"Write.append":       {takesOptions[[]byte]((*client.Tx).Append), "append: prefix value", "append: keyspace"},
 	"Write.delete_range": {(*client.Tx).DeleteRange, "delete_range: keys", "del: prefix from to all"},
 	"Write.expect":       {client.If, "put delete add check: expect", "cas del add require:"},
-	"Write.ttl":          {client.WithTTL, "put add: ttl", "put cas add: ttl"},
-	"Write.lease":        {client.WithLease, "put add: lease", "put cas add: lease"},
+	"Write.ttl":          {client.WithTTL, "put add append: ttl", "put cas add append: ttl"},
+	"Write.lease":        {client.WithLease, "put add append: lease", "put cas add append: lease"},
 	"Write.keep_ttl":     {client.KeepTTL, "put add: keep_ttl", "put cas add: keep-ttl"},
 	"Write.no_ttl":       {client.NoTTL, "add: no_ttl", "put cas add: no-ttl"},
 	"Expect.exists": {

@@ -94,7 +94,7 @@ func addFrequent(root *cobra.Command, c *invocation) bool {
 	data := constructors{
 		"put": newPut, "get": newGet, "del": newDel, "cas": newCas, "add": newAdd, "scan": newScan,
 		"list": newList, "count": newCount, "history": newHistory, "ttl": newTTL, "renew": newRenew,
-		"require": newRequire,
+		"require": newRequire, "append": newAppend,
 	}
 	others := constructors{"begin": newBegin, "commit": newCommit, "version": newVersion}
 	switch name := c.words[0]; {
@@ -109,7 +109,7 @@ func addFrequent(root *cobra.Command, c *invocation) bool {
 func addCommands(root *cobra.Command, c *invocation) {
 	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c), newRequire(c),
 		newEdit(c), newAdd(c), newScan(c), newList(c), newCount(c), newDu(c), newHistory(c),
-		newTTL(c), newRenew(c), newWatch(c))
+		newAppend(c), newTTL(c), newRenew(c), newWatch(c))
 	addGroup(root, "transactions", "Transactions (begin, commit, rollback and retry need a prompt or script):", newBegin(c), newCommit(c), newRollback(c), newRetry(c),
 		newOutcome(c), newTxs(c), newLocks(c), newExplain(c))
 	addGroup(root, "coordination", "Leases, locks and process groups:", newLease(c),

@@ -16,8 +16,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const beginLong = `begin opens a transaction. Until commit, the commands get, put, del, cas, add, require, scan and count run
-in the transaction, in any keyspace. All reads see the snapshot of the first read, plus the transaction's own writes.
+const beginLong = `begin opens a transaction. Until commit, the commands get, put, del, cas, add, append, require, scan and count
+run in the transaction, in any keyspace. All reads see the snapshot of the first read, plus the transaction's own writes.
 Writes are buffered in kvcli and applied atomically at commit. If any data that the transaction read has
 changed, commit writes nothing and fails with exit code 4; retry then runs the commands again.
 
@@ -195,7 +195,7 @@ Exit code 6 means that the response was lost; the error message contains the tok
 				return err
 			}
 			c.app.plain.warn(ctx, c, done)
-			return c.one(committed(s, done), "version")
+			return c.one(c.withAppended(committed(s, done), done), "version")
 		}),
 	}
 }

@@ -22,12 +22,18 @@ type lifetimeFlags struct {
 	none  bool // --no-ttl
 }
 
-func (l *lifetimeFlags) add(cmd *cobra.Command) {
+// addForNewKey adds the flags that do not refer to a key's earlier lifetime.
+func (l *lifetimeFlags) addForNewKey(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.DurationVar(&l.ttl, "ttl", 0, "`DURATION` expire the key after this time, such as 10s or 7d, unless it is written again")
+	f.StringVar(&l.lease, "lease", "", "`ID` delete the key when this lease ends, as printed by lease grant or join; this renews the lease once")
+}
+
+func (l *lifetimeFlags) add(cmd *cobra.Command) {
+	l.addForNewKey(cmd)
+	f := cmd.Flags()
 	f.BoolVar(&l.keep, "keep-ttl", false, "keep the key's expiry time and lease, as add does by default; --ttl then applies only if it has none")
 	f.BoolVar(&l.none, "no-ttl", false, "remove the key's expiry time and lease; put and cas do so by default, but then warn")
-	f.StringVar(&l.lease, "lease", "", "`ID` delete the key when this lease ends, as printed by lease grant or join; this renews the lease once")
 }
 
 // check validates the flags, before any connection is made.

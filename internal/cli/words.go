@@ -67,10 +67,11 @@ type valueFile struct{ name string }
 func (v *valueFile) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&v.name, "value-file", "", "`FILE` store the exact contents of this file instead of VALUE (- for standard input)")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		first := strings.Fields(cmd.Use)[1]
 		if cmd.Flags().Changed("value-file") {
-			return exactly("KEY")(cmd, args)
+			return exactly(first)(cmd, args)
 		}
-		return exactly("KEY", "VALUE")(cmd, args)
+		return exactly(first, "VALUE")(cmd, args)
 	}
 }
 

@@ -134,6 +134,21 @@ def test_lost_response(cluster: Cluster, db: kvd.Client) -> None:
         gone.put("never", "sent")
 
 
+def test_lost_response_of_an_append(cluster: Cluster, db: kvd.Client) -> None:
+    with losing_responses(cluster.nodes[0].address) as proxy:
+        with kvd.Client([proxy, cluster.nodes[1].address], db._keyspace, timeout=PATIENCE) as both:
+            both._transport.current = proxy
+            keys = [both.transact(kvd.Transaction.append, "log/", "resent").key]
+        with kvd.Client(proxy, db._keyspace, timeout=2) as alone:
+            tx = alone.begin()
+            unknown = tx.append("log/", "settled")
+            with pytest.raises(kvd.AmbiguousError) as caught:
+                tx.commit()
+            if committed := db.outcome(caught.value.idempotency_key):
+                keys.append(unknown.key_at(committed))
+    assert [pair.key for pair in db.scan("log/")] == keys
+
+
 def test_frozen_node(cluster: Cluster, db: kvd.Client) -> None:
     """A client that was given one node moves on when that node keeps its connections open."""
     node = cluster.nodes[0]

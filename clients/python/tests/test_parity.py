@@ -12,6 +12,7 @@ from both import CLIENTS, result, run, spawn
 from cluster import PATIENCE, Cluster, put_all
 
 import kvd
+from kvd import tuples
 
 Runner = Callable[..., Any]
 HOUR = 3600
@@ -236,5 +237,35 @@ def test_consumer_commits_once_per_batch(execute: Runner) -> None:
                 counts.append(len(changes.events))
         print(f"{len(counts)} commits")
         assert (await db.get("stats/orders"), len(counts) <= 6) == (b"1000", True)
+
+    execute(program)
+
+
+def test_appends(execute: Runner) -> None:
+    async def program(db: Any) -> None:
+        log = tuples.Subspace("log")
+        lease = await db.lease(HOUR)
+
+        async def write(tx: Any) -> list[kvd.Appended]:
+            kept = tx.append(log.prefix, "kept", ttl=HOUR)
+            removed = tx.append("in/", "removed")
+            assert len([pair async for pair in tx.scan(kvd.Range("in/a", "in0"))]) == 3
+            with pytest.raises(kvd.InvalidError, match="own append"):
+                await tx.count("in/")
+            with pytest.raises(kvd.InvalidError, match="no key until"):
+                _ = kept.key
+            tx.delete_range("in/")
+            assert await tx.count("in/") == 0
+            tx.put("in/d", "put")
+            return [kept, removed, tx.append("in/", "leased", lease=lease)]
+
+        kept, _, leased = await db.transact(write)
+        found = [(pair.key, pair.value) async for pair in db.scan()]
+        assert found == [(kept.key, b"kept"), (leased.key, b"leased"), (b"in/d", b"put")]
+        assert isinstance(tuples.unpack(kept.key)[1], tuples.Versionstamp)
+        assert await db.ttl(kept.key) > 0
+        async with db.watch(leased.key) as watch:
+            await lease.revoke()
+            assert (await anext(watch)).events[0].expired
 
     execute(program)

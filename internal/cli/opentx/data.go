@@ -21,6 +21,7 @@ type Data interface {
 	Scan(ctx context.Context, r query.Range) iter.Seq2[client.Pair, error]
 	Count(ctx context.Context, r query.Range) (int64, error)
 	Put(ctx context.Context, key, value []byte, opts ...client.WriteOption) (client.Commit, error)
+	Append(ctx context.Context, prefix, value []byte, opts ...client.WriteOption) (client.Commit, error)
 	// Delete removes the keys atomically. At least one key is required.
 	Delete(ctx context.Context, keys ...[]byte) (client.Commit, error)
 	CompareAndSet(
@@ -221,6 +222,14 @@ func (d *View) Put(_ context.Context, key, value []byte, opts ...client.WriteOpt
 		return client.Commit{}, err
 	}
 	return d.write("put "+literal.FormatKey(key), func(tx *client.Tx) { tx.Put(key, value, opts...) })
+}
+
+// Append buffers an append in the transaction and records it for Retry.
+func (d *View) Append(_ context.Context, prefix, value []byte, opts ...client.WriteOption) (client.Commit, error) {
+	if err := checkSizes(prefix, value); err != nil {
+		return client.Commit{}, err
+	}
+	return d.write("append "+literal.FormatKey(prefix), func(tx *client.Tx) { tx.Append(prefix, value, opts...) })
 }
 
 // checkSizes rejects an invalid key or value size immediately, instead of at commit.

@@ -60,7 +60,7 @@ func (t *transaction) commit(ctx context.Context) (*apipb.CommitResponse, error)
 }
 
 func (t *transaction) response(at client.Timestamp, err error) (*apipb.CommitResponse, error) {
-	return &apipb.CommitResponse{Timestamp: uint64(at)}, err
+	return &apipb.CommitResponse{Timestamp: uint64(at), Appended: t.appended(at)}, err
 }
 
 func (t *transaction) keyspaceOf(name string) string {
@@ -110,7 +110,7 @@ func (t *transaction) check(ctx context.Context) error {
 		if err := t.delegate.CheckOptions(lifetimeOf(w, nil)...); err != nil {
 			return err
 		}
-		if err := t.count(ctx, keyspaceOfWrite(w), w.Key, w.GetDeleteRange()); err != nil {
+		if err := t.count(ctx, keyspaceOfWrite(w), keyOrPrefix(w), w.GetDeleteRange()); err != nil {
 			return err
 		}
 	}
@@ -170,14 +170,16 @@ func malformed(w *apipb.Write) string {
 		if why := malformedDeletion(op.DeleteRange); why != "" {
 			return why
 		}
+	case *apipb.Write_Append:
+		return malformedAppend(w)
 	case nil:
 		if w.Expect == nil {
-			return "give value, delete, add, delete_range or expect"
+			return "give value, delete, add, append, delete_range or expect"
 		}
 	}
 	switch {
 	case expires:
-		return "ttl, lease, keep_ttl and no_ttl apply only to value and add"
+		return "ttl, lease, keep_ttl and no_ttl apply only to value and add, and the first two to append"
 	case w.Expect != nil && w.Expect.Is == nil:
 		return "expect must have exists, version, value or between"
 	case w.Expect.GetBetween() != nil:
@@ -345,6 +347,8 @@ func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
 			tx.Put(w.Key, op.Value, options...)
 		case *apipb.Write_Add:
 			tx.Add(w.Key, op.Add, options...)
+		case *apipb.Write_Append:
+			tx.Append(op.Append.GetPrefix(), op.Append.GetValue(), options...)
 		case *apipb.Write_Delete:
 			tx.Delete(w.Key, options...)
 		case *apipb.Write_DeleteRange:

@@ -292,10 +292,10 @@ func (t *transaction) refuse(ctx context.Context, failure error) (client.Timesta
 func (t *transaction) neverSucceeds(failure error) bool {
 	m := t.request
 	switch kv.KindOf(failure) {
-	case kv.Invalid: // a counter or a fence may not hold a number
+	case kv.Invalid: // a counter or a fence may not hold a number, and an append may await an upgrade
 		return len(m.Fences) == 0 && !slices.ContainsFunc(m.Writes, func(w *apipb.Write) bool {
 			_, adds := w.Op.(*apipb.Write_Add)
-			return adds
+			return adds || w.GetAppend() != nil
 		})
 	case kv.Limit: // a range may hold too many keys
 		return !slices.ContainsFunc(m.Writes, func(w *apipb.Write) bool { return w.GetDeleteRange() != nil })

@@ -99,6 +99,7 @@ type result struct {
 	Lease        int64
 	Bytes        int64
 	Batches      []int64 // the number of keys in each commit of a batched deletion
+	Appended     []data  // the keys of a commit's appends
 	Committed    bool
 	Token        string // the commit token of an ambiguous write
 	Idempotency  string // the idempotency key of an ambiguous write

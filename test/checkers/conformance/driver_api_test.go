@@ -88,7 +88,11 @@ func apiKind(err error) string {
 }
 
 func stamped(a *apipb.CommitResponse, err error) (result, error) {
-	return result{Stamp: a.GetTimestamp()}, err
+	r := result{Stamp: a.GetTimestamp()}
+	for _, k := range a.GetAppended().GetKeys() {
+		r.Appended = append(r.Appended, data(k.Key))
+	}
+	return r, err
 }
 
 func (d *apiDriver) call(ctx context.Context, keys apipb.KeysClient, c call) (r result, _ error) {
@@ -100,7 +104,7 @@ func (d *apiDriver) call(ctx context.Context, keys apipb.KeysClient, c call) (r 
 	case "count":
 		a, err := keys.Count(ctx, &apipb.CountRequest{Keyspace: unlessZero(c.Keyspace), Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End), At: c.At})
 		return result{Number: a.GetCount()}, err
-	case "put", "delete", "add", "delete_range", "check":
+	case "put", "delete", "add", "delete_range", "check", "append":
 		if tx == nil {
 			return writeOnce(ctx, d.node(c), c)
 		}
@@ -314,6 +318,8 @@ func writeMessage(c call) *apipb.Write {
 		w.Op = &apipb.Write_Delete{Delete: true}
 	case "add":
 		w.Op = &apipb.Write_Add{Add: c.Delta}
+	case "append":
+		w.Key, w.Op = nil, &apipb.Write_Append{Append: &apipb.Append{Prefix: w.Key, Value: []byte(c.Value)}}
 	case "delete_range":
 		w.Op = &apipb.Write_DeleteRange{DeleteRange: rangeMessage(c)}
 	}

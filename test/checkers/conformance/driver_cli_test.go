@@ -222,7 +222,8 @@ func commandLine(c call) (words []string) {
 		add(true, "del")
 		add(c.Prefix != "", "--prefix", c.Prefix)
 		add(c.Prefix+c.Start+c.End == "", "--all")
-	case "put", "add", "delete", "check":
+	case "put", "add", "delete", "check", "append":
+		add(c.Op == "append", "append", c.Key, c.Value)
 		add(c.Op == "add", "add", c.Key, c.Delta)
 		add(c.Op == "delete", "del", c.Key)
 		add(c.Op == "check", "require", c.Key)
@@ -275,6 +276,17 @@ func commandLine(c call) (words []string) {
 	return words
 }
 
+func fieldText(field any) string {
+	switch v := field.(type) {
+	case nil:
+		return ""
+	case map[string]any:
+		b, _ := base64.StdEncoding.DecodeString(fmt.Sprint(v["b64"]))
+		return string(b)
+	}
+	return fmt.Sprint(field)
+}
+
 // addLine adds a line of kvcli's output to a result.
 func (r *result) addLine(c call, line string) {
 	var fields map[string]any
@@ -283,15 +295,10 @@ func (r *result) addLine(c call, line string) {
 		r.Message += line + "\n"
 		return
 	}
-	text := func(name string) string {
-		switch v := fields[name].(type) {
-		case nil:
-			return ""
-		case map[string]any:
-			b, _ := base64.StdEncoding.DecodeString(fmt.Sprint(v["b64"]))
-			return string(b)
-		}
-		return fmt.Sprint(fields[name])
+	text := func(name string) string { return fieldText(fields[name]) }
+	appended, _ := fields["appended"].([]any)
+	for _, a := range appended {
+		r.Appended = append(r.Appended, data(fieldText(a.(map[string]any)["key"])))
 	}
 	// A field that is missing or malformed becomes 0, which the model then has to agree with.
 	version, _ := strconv.ParseUint(text("version"), 10, 64)

@@ -139,7 +139,11 @@ func goKind(err error) string {
 }
 
 func committed(done client.Commit, err error) (result, error) {
-	return result{Stamp: uint64(done.Timestamp)}, err
+	r := result{Stamp: uint64(done.Timestamp)}
+	for _, key := range done.Appended() {
+		r.Appended = append(r.Appended, data(key))
+	}
+	return r, err
 }
 
 func (d *goDriver) call(ctx context.Context, db *client.Client, c call) (r result, err error) {
@@ -148,7 +152,7 @@ func (d *goDriver) call(ctx context.Context, db *client.Client, c call) (r resul
 		return d.read(ctx, db, c)
 	case "check":
 		d.txs[c.Session].In(c.Keyspace).Check(d.lend(c.Key), d.condition(c))
-	case "put", "delete", "add", "delete_range":
+	case "put", "delete", "add", "delete_range", "append":
 		return d.write(ctx, db, c)
 	case "renew":
 		return committed(db.Renew(ctx, d.lend(c.Key), c.duration()))
@@ -383,6 +387,8 @@ func (d *goDriver) write(ctx context.Context, db *client.Client, c call) (r resu
 		switch c.Op {
 		case "put":
 			tx.Put(key, value, options...)
+		case "append":
+			tx.Append(key, value, options...)
 		case "delete":
 			tx.Delete(key, options...)
 		case "add":

@@ -69,6 +69,7 @@ var actions = []struct {
 	{24, (*program).guard},
 	{3, (*program).watchBatch},
 	{3, (*program).catalog},
+	{8, (*program).appendToLogs},
 	{2, (*program).progress},
 }
 
@@ -85,6 +86,10 @@ var required = []struct {
 	{everyInterface, "addition that keeps the TTL, addition without TTL, get with expiry, scan with expiry, expiry event"},
 	{everyInterface, "conditional check, conditional put, conditional delete, conditional add, condition exists, met condition, unmet condition"},
 	{libraries, "batch of transactions"},
+	{everyInterface, "append"},
+	{libraries, "removed append"},
+	{[]string{viaGo, viaPython, viaAsyncio, viaCLI}, "scan of an own append"},
+	{[]string{viaPython, viaAsyncio, viaHTTP, viaGRPC}, "repeated append"},
 	{libraries, "fence, abandon, scan open at commit"},
 	{[]string{viaGo, viaPython, viaAsyncio, viaCLI}, "forced retry"},
 	{everyInterface, "delete_in_batches, estimate_size"},

@@ -224,10 +224,8 @@ func checkRetry(t *testing.T, c *client.Client) {
 	ctx, contended, attempts := t.Context(), []byte("contended"), 0
 	work := func(tx *client.Tx) error {
 		attempts = tx.Attempt()
-		key, err := logKey(ctx, tx)
-		must(t, err)
-		tx.Put(key, nil)
-		_, err = tx.GetMany(ctx, contended)
+		tx.Append(tuple.Sub("log").Bytes(), nil)
+		_, err := tx.GetMany(ctx, contended)
 		if err == nil && attempts == 1 {
 			_, err = c.Put(ctx, contended, []byte("changed"))
 		}

@@ -143,9 +143,3 @@ func transact(ctx context.Context, c *client.Client, work func(*client.Tx) error
 	}
 	return err
 }
-
-func logKey(ctx context.Context, tx *client.Tx) ([]byte, error) {
-	at, err := tx.Timestamp(ctx)
-	id := tx.ID()
-	return tuple.Sub("log").Pack(tuple.Tuple{uint64(at), id[:]}), err
-}

@@ -22,7 +22,7 @@ from ._errors import (
     UnavailableError,
 )
 from ._reader import Snapshot
-from ._transaction import Transaction
+from ._transaction import Appended, Transaction
 from ._transport import record_writes
 from ._types import ABSENT, Changes, Entry, Event, Keyspace, Member, Pair, Range, Size, Version
 from ._watch import Watch
@@ -30,6 +30,7 @@ from ._watch import Watch
 __all__ = [
     "ABSENT",
     "AmbiguousError",
+    "Appended",
     "Changes",
     "Client",
     "ClusterChangedError",

@@ -6,6 +6,7 @@ import copy
 import heapq
 import itertools
 import re
+import struct
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -33,6 +34,9 @@ from ._types import (
     to_bytes,
     to_range,
 )
+
+# Until the commit, an append stands at this place after its prefix, as in kv/append.go.
+_PLACEHOLDER = b"\x33\x1f\xffkvd append\x00\xff\x00"
 
 
 @dataclass
@@ -71,6 +75,11 @@ class _Footprint:
 
 def _apply(writes: Iterable[Json], value: bytes | None) -> bytes | None:
     for write in writes:
+        if "append" in write:
+            raise InvalidError(
+                "the scan has reached the transaction's own append, whose key is unknown until "
+                "the commit; scan before the append"
+            )
         if "add" not in write:
             value = write.get("value")
         elif value is None or re.fullmatch(rb"[-+]?\d+", value):
@@ -88,9 +97,13 @@ class _State:
     keyspaces: defaultdict[str, _Footprint] = field(default_factory=lambda: defaultdict(_Footprint))
     ids: dict[str, int] = field(default_factory=dict)  # of the keyspaces that were read
     fences: list[Json] = field(default_factory=list)
+    appends: int = 0
+    # The appends, and the range deletions that remove any of them, in the order of the calls.
+    ordered: list[Json] = field(default_factory=list)
     retry_token: str | None = None
     priority: int | None = None
     ended: bool = False
+    committed: int = 0  # the commit timestamp
 
     def writes(self) -> int:
         """Return the number of buffered writes."""
@@ -102,6 +115,24 @@ class _State:
         self.timestamp = int(response["read_timestamp"])
         pin(self.ids, response)
         return response
+
+
+class Appended:
+    """The result of Transaction.append, whose key is known after the commit."""
+
+    def __init__(self, state: _State, prefix: bytes) -> None:
+        self._state, self._prefix, self._position = state, prefix, state.appends
+
+    @property
+    def key(self) -> bytes:
+        """The key that the commit has created."""
+        if not self._state.committed:
+            raise InvalidError("an append has no key until its transaction is known to commit")
+        return self.key_at(self._state.committed)
+
+    def key_at(self, timestamp: int) -> bytes:
+        """Return the key, given the timestamp from Client.outcome after an AmbiguousError."""
+        return self._prefix + struct.pack(">BQI", 0x33, timestamp, self._position)
 
 
 class _Scanner(Reader):
@@ -344,6 +375,33 @@ class Transaction:
         self._check(key, condition(if_exists, if_version, if_value, expect))
         self._write(key, {"delete": True})
 
+    @checked()
+    def append(
+        self,
+        prefix: Data,
+        value: Data,
+        *,
+        ttl: Duration | EllipsisType = ...,
+        lease: AnyLease | int | EllipsisType = ...,
+    ) -> Appended:
+        """Create a key that sorts after all keys that earlier commits have appended to the prefix.
+
+        The key is the prefix followed by a tuples.Versionstamp. A reader that continues after the
+        last key that it saw never misses an append, if nothing else creates keys under the prefix.
+        Appends do not conflict with each other, and need a range keyspace. A scan raises
+        InvalidError if it reaches an append of its own transaction.
+        """
+        state, prefix = self._state, to_bytes(prefix)
+        if not prefix:
+            raise BlankError("the prefix of an append must have at least one byte")
+        write: Json = {"append": {"prefix": prefix, "value": to_bytes(value)}}
+        write |= lifetime(ttl, lease, False)
+        self._write(prefix + _PLACEHOLDER + state.appends.to_bytes(4, "big"), write)
+        result = Appended(state, prefix)
+        state.ordered.append(write | {"keyspace": self._keyspace})
+        state.appends += 1
+        return result
+
     def _write(self, key: Data, write: Json) -> None:
         own, key = self._own, to_bytes(key)
         if key not in own.writes:
@@ -355,8 +413,12 @@ class Transaction:
     def delete_range(self, keys: Data | Range) -> None:
         """Delete all keys in a prefix or a range. To delete every key, pass Range.all()."""
         own, keys = self._own, range_to_delete(keys)
-        if not keys.empty:
-            own.clear(keys)
+        if keys.empty:
+            return
+        if any("append" in own.writes[key][-1] for key in own.written.within(keys)):
+            place = {"keyspace": self._keyspace}
+            self._state.ordered.append({"delete_range": place | deletion_fields(keys)})
+        own.clear(keys)
 
     @checked()
     def fence(self, key: Data, owner: Lock | Leadership | int) -> None:
@@ -382,13 +444,15 @@ class Transaction:
         reads: list[Json] = []
         ranges: list[Json] = []
         writes: list[Json] = []
+        last: list[Json] = []  # no range deletion may follow them
         for name, own in state.keyspaces.items():
             place: Json = {"keyspace": name}
             reads += (place | {"key": key} for key in own.keys)
             ranges += (place | range_fields(keys) for keys in own.ranges if not keys.empty)
             writes += (place | write for write in own.checks + own.bounded)
             writes += ({"delete_range": place | deletion_fields(keys)} for keys in own.cleared)
-            writes += (place | w for same in own.writes.values() for w in same if "expect" not in w)
+            last += (place | w for same in own.writes.values() for w in same if "expect" not in w)
+        writes += state.ordered + [w for w in last if "append" not in w]
         if not writes and not state.fences:
             return state.timestamp or 0
         fields: Json = {"reads": reads, "ranges": ranges, "writes": writes, "fences": state.fences}
@@ -396,11 +460,13 @@ class Transaction:
         fields["keyspaces"] = [{"name": name, "id": id_} for name, id_ in state.ids.items()]
         fields |= {"retry_token": state.retry_token, "priority": state.priority}
         try:
-            return int(self._transport.write(path(self._keyspace, "commit"), fields)["timestamp"])
+            response = self._transport.write(path(self._keyspace, "commit"), fields)
         except ConflictError as error:
             # The kind "aborted" has no token.
             error.retry_token = error.retry_token or state.retry_token
             raise
+        state.committed = int(response["timestamp"])
+        return state.committed
 
 
 def condition(

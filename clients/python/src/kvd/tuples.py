@@ -23,7 +23,7 @@ class Float32(float):
 
 
 class Versionstamp(bytes):
-    """A FoundationDB versionstamp of 12 bytes. kvd stores them, but does not generate them."""
+    """A FoundationDB versionstamp of 12 bytes, such as the end of an appended key."""
 
 
 Element: TypeAlias = "bytes | str | tuple[Element, ...] | int | float | bool | UUID | None"

@@ -169,6 +169,7 @@ class Driver:
         self.handles: dict[int, Any] = {}  # sessions, iterators, locks and leaderships
         self.managed: dict[int, Managed] = {}
         self.leases: dict[int, kvd.Lease] = {}
+        self.appended: dict[int, list[kvd.Appended]] = {}  # by session
         self.lent: list[bytearray] = []
 
     def run(self, c: Call) -> Json:
@@ -302,6 +303,10 @@ class Driver:
     def do_put(self, c: Call) -> Json:
         return {"Stamp": self.target(c).put(c.Key, c.Value, **self.options(c))}
 
+    def do_append(self, c: Call) -> None:
+        appended = self.target(c).append(c.Key, c.Value, **self.options(c))
+        self.appended.setdefault(c.Session, []).append(appended)
+
     def do_delete(self, c: Call) -> Json:
         return {"Stamp": self.target(c).delete(c.Key, **self.options(c))}
 
@@ -336,7 +341,8 @@ class Driver:
             managed.commits.put(True)
             self.handles[c.Session] = retry = managed.attempt()
             return {"Err": "conflict"} if retry else {}
-        return {"Stamp": self.handles[c.Session].commit()}
+        stamp = self.handles[c.Session].commit()
+        return {"Stamp": stamp, "Appended": [a.key.hex() for a in self.appended.pop(c.Session, [])]}
 
     def do_end(self, c: Call) -> None:
         del self.handles[c.Session]

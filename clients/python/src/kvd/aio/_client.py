@@ -81,6 +81,7 @@ class Transaction(Facade[_transaction.Transaction]):
     check = immediate(_transaction.Transaction.check)
     put = immediate(_transaction.Transaction.put)
     add = immediate(_transaction.Transaction.add)
+    append = immediate(_transaction.Transaction.append)
     delete = immediate(_transaction.Transaction.delete)
     delete_range = immediate(_transaction.Transaction.delete_range)
 
