@@ -350,3 +350,6 @@ const (
 	AppendUnlatched   Mutant = "AppendUnlatched"   // a commit does not guard the tail of the future keys that it has read
 	AppendDivided     Mutant = "AppendDivided"     // a leader accepts an append whose key may lie in another partition
 )
+
+// CheckIgnoresPending evaluates a check on the applied version of its key (rule C11).
+const CheckIgnoresPending Mutant = "CheckIgnoresPending"

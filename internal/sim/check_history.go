@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/kvd-db/kvd/internal/sim/check"
 	"github.com/kvd-db/kvd/kv"
@@ -48,19 +49,36 @@ func (w *World) refused(op *check.Op, err *kv.Error) {
 	if err.Kind != kv.Expectation {
 		return
 	}
+	saw := w.revealed(op, err)
+	if !op.Change.FailsOn(saw) {
+		w.violate("expectations fail", saw.Key, "%s was rejected because of %s, which meets its conditions", op, saw)
+	}
+}
+
+// checkFailed is like refused for a commit whose only conditions are checks of its reads.
+func (w *World) checkFailed(op *check.Op, err *kv.Error) {
+	w.end(op, false, err)
+	op.Result = check.Refused
+	op.Return = w.now
+	saw := w.revealed(op, err)
+	if !slices.ContainsFunc(op.Reads, func(r check.Seen) bool { return r.Key == saw.Key && r != saw }) {
+		w.violate("expectations fail", saw.Key, "%s was rejected because of %s, which meets its checks", op, saw)
+	}
+}
+
+// revealed records the value that a failed condition has returned as a read.
+func (w *World) revealed(op *check.Op, err *kv.Error) check.Seen {
 	saw := check.Seen{Key: string(err.Key)}
 	if err.Actual != nil {
 		saw = check.Seen{
 			Key: string(err.Key), Value: string(err.Actual.Value), Version: err.Actual.Version, Found: true,
 		}
 	}
-	if !op.Change.FailsOn(saw) {
-		w.violate("expectations fail", saw.Key, "%s was rejected because of %s, which meets its conditions", op, saw)
-	}
 	w.hist.ops.Ops = append(w.hist.ops.Ops, &check.Op{
 		Client: op.Client, Kind: check.Read, Result: check.Done, Call: op.Call,
 		Return: w.now, Strong: true, Reads: []check.Seen{saw},
 	})
+	return saw
 }
 
 // history records the clients' operations and the reported outcome of every commit.

@@ -204,6 +204,7 @@ func (c *client) finishScan(op *check.Op, o readOpts, then func(*check.Op)) {
 type change struct {
 	writes  []kv.Write
 	reads   []check.Seen
+	checks  bool // the reads are sent as checks that their versions are the newest (rule C11)
 	spans   []check.Scanned
 	start   kv.Timestamp
 	node    kv.NodeID
@@ -259,6 +260,8 @@ func (c *client) commit(x change, then func(*check.Op)) {
 			anchor := k.anchor()
 			c.w.after(x.delay, func() { c.resolve(op, sent, anchor, x.resend, then) })
 			return
+		case err.Kind == kv.Expectation && x.checks:
+			c.w.checkFailed(op, err)
 		default:
 			c.w.refused(op, err)
 		}

@@ -292,6 +292,9 @@ func (c *client) parted(x *change) *kv.Commit {
 	}
 	for _, r := range x.reads {
 		m := kv.ReadMark{Key: kv.Key(r.Key)}
+		if x.checks {
+			m.Expect = checkOf(r)
+		}
 		if p := part(m.Key); p != nil {
 			p.Reads = append(p.Reads, m)
 		} else {

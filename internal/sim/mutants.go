@@ -28,6 +28,7 @@ func Mutants() []MutantCase {
 	all = append(all, confirmationMutants()...)
 	all = append(all, pendingMutants()...)
 	all = append(all, appendMutants()...)
+	all = append(all, checkMutants()...)
 	all = append(all, splitMutants()...)
 	all = append(all, mergeMutants()...)
 	all = append(all, rollbackMutants()...)

@@ -45,6 +45,7 @@ func scenarios() []*Scenario {
 	all = append(all, progressScenarios()...)
 	all = append(all, pendingReads())
 	all = append(all, appendScenarios()...)
+	all = append(all, checkScenarios()...)
 	all = append(all, burstScenarios()...)
 	all = append(all, copyingUnderLocks(), copyingToVoter(), copyingToLaggard())
 	all = append(all, validationScenarios()...)

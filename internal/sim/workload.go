@@ -86,6 +86,7 @@ var workloads = map[string]workload{
 	"bystander": bystander,
 	"locker":    locker,
 
+	"guard":   guard,
 	"publish": publish,
 	"tail":    followLog,
 	"summary": summarizeLog,
