@@ -152,7 +152,9 @@ func (all Tails) Within(s Span) (own Tails) {
 		return cmp.Or(bytes.Compare(a.Span.Start, b.Span.Start), bytes.Compare(a.Span.End, b.Span.End),
 			cmp.Compare(b.Upto, a.Upto))
 	})
-	same := func(a, b Tail) bool { return bytes.Equal(a.Span.Start, b.Span.Start) && bytes.Equal(a.Span.End, b.Span.End) }
+	same := func(a, b Tail) bool {
+		return bytes.Equal(a.Span.Start, b.Span.Start) && bytes.Equal(a.Span.End, b.Span.End)
+	}
 	for _, t := range slices.CompactFunc(all, same) {
 		// No placeholder fits into a longer tail, whose bounds would exceed the limit of a lock.
 		fits := len(t.Span.Start)+placeholderBytes-len(tailMark) <= KeyspacePrefixBytes+BucketBytes+KeyBytesMax

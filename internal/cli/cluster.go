@@ -30,7 +30,7 @@ trouble are then current. Sizes, disks, duty and version are as old as stale_age
 
 If a majority is in contact, these commands first wait four seconds for an election. With a --timeout above
 10s, they wait for a leader until two seconds before it ends.`,
-		Args:  exactly(),
+		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withCluster(cmd, func(ctx context.Context, admin clusterAdmin) error {
 				st, lost, err := clusterStatus(ctx, admin)

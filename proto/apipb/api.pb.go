@@ -24,14 +24,13 @@
 package apipb
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -2028,6 +2027,296 @@ func (x *DeleteRangeRequest) GetIdempotencyKey() string {
 	return ""
 }
 
+type EstimateSizeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
+	Start         []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`   // inclusive
+	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`       // exclusive; empty means no upper bound
+	Prefix        []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"` // only keys with this prefix
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EstimateSizeRequest) Reset() {
+	*x = EstimateSizeRequest{}
+	mi := &file_proto_apipb_api_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EstimateSizeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EstimateSizeRequest) ProtoMessage() {}
+
+func (x *EstimateSizeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EstimateSizeRequest.ProtoReflect.Descriptor instead.
+func (*EstimateSizeRequest) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *EstimateSizeRequest) GetKeyspace() string {
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
+	}
+	return ""
+}
+
+func (x *EstimateSizeRequest) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *EstimateSizeRequest) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *EstimateSizeRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+type EstimateSizeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          int64                  `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes         int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`     // of the keys and their current values, before compression and replication
+	Sampled       bool                   `protobuf:"varint,3,opt,name=sampled,proto3" json:"sampled,omitempty"` // a part of the figures is extrapolated; otherwise keys is exact
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EstimateSizeResponse) Reset() {
+	*x = EstimateSizeResponse{}
+	mi := &file_proto_apipb_api_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EstimateSizeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EstimateSizeResponse) ProtoMessage() {}
+
+func (x *EstimateSizeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EstimateSizeResponse.ProtoReflect.Descriptor instead.
+func (*EstimateSizeResponse) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *EstimateSizeResponse) GetKeys() int64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *EstimateSizeResponse) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *EstimateSizeResponse) GetSampled() bool {
+	if x != nil {
+		return x.Sampled
+	}
+	return false
+}
+
+type DeleteBatchRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace       *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
+	Start          []byte                 `protobuf:"bytes,2,opt,name=start,proto3,oneof" json:"start,omitempty"`                                         // inclusive; must not be empty
+	End            []byte                 `protobuf:"bytes,3,opt,name=end,proto3,oneof" json:"end,omitempty"`                                             // exclusive; must not be empty, and absent means no upper bound
+	Prefix         []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3,oneof" json:"prefix,omitempty"`                                       // only keys with this prefix; must not be empty
+	All            bool                   `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`                                                  // required without start, end and prefix, which selects every key
+	IdempotencyKey *string                `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3,oneof" json:"idempotency_key,omitempty"` // as in CommitRequest; use a new one for each batch
+	KeyspaceId     *uint32                `protobuf:"varint,7,opt,name=keyspace_id,json=keyspaceId,proto3,oneof" json:"keyspace_id,omitempty"`            // as in GetRequest
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *DeleteBatchRequest) Reset() {
+	*x = DeleteBatchRequest{}
+	mi := &file_proto_apipb_api_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteBatchRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteBatchRequest) ProtoMessage() {}
+
+func (x *DeleteBatchRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteBatchRequest.ProtoReflect.Descriptor instead.
+func (*DeleteBatchRequest) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *DeleteBatchRequest) GetKeyspace() string {
+	if x != nil && x.Keyspace != nil {
+		return *x.Keyspace
+	}
+	return ""
+}
+
+func (x *DeleteBatchRequest) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *DeleteBatchRequest) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *DeleteBatchRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *DeleteBatchRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+func (x *DeleteBatchRequest) GetIdempotencyKey() string {
+	if x != nil && x.IdempotencyKey != nil {
+		return *x.IdempotencyKey
+	}
+	return ""
+}
+
+func (x *DeleteBatchRequest) GetKeyspaceId() uint32 {
+	if x != nil && x.KeyspaceId != nil {
+		return *x.KeyspaceId
+	}
+	return 0
+}
+
+type DeleteBatchResponse struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Deleted   int64                  `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`     // the number of keys that this call has deleted
+	Timestamp uint64                 `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the commit timestamp, unless nothing was deleted
+	// The first key that remains, or absent if none does. Pass it as start of the next request, without
+	// all, so that the node need not skip the deleted keys.
+	NextStart     []byte `protobuf:"bytes,3,opt,name=next_start,json=nextStart,proto3,oneof" json:"next_start,omitempty"`
+	KeyspaceId    uint32 `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // pass it to the next request, which then spares a new keyspace of this name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteBatchResponse) Reset() {
+	*x = DeleteBatchResponse{}
+	mi := &file_proto_apipb_api_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteBatchResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteBatchResponse) ProtoMessage() {}
+
+func (x *DeleteBatchResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteBatchResponse.ProtoReflect.Descriptor instead.
+func (*DeleteBatchResponse) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *DeleteBatchResponse) GetDeleted() int64 {
+	if x != nil {
+		return x.Deleted
+	}
+	return 0
+}
+
+func (x *DeleteBatchResponse) GetTimestamp() uint64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *DeleteBatchResponse) GetNextStart() []byte {
+	if x != nil {
+		return x.NextStart
+	}
+	return nil
+}
+
+func (x *DeleteBatchResponse) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
+}
+
 type AddRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace       *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"`
@@ -2043,7 +2332,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[27]
+	mi := &file_proto_apipb_api_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2344,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[27]
+	mi := &file_proto_apipb_api_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2357,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{27}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AddRequest) GetKeyspace() string {
@@ -2137,7 +2426,7 @@ type AddIfRequest struct {
 
 func (x *AddIfRequest) Reset() {
 	*x = AddIfRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[28]
+	mi := &file_proto_apipb_api_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2149,7 +2438,7 @@ func (x *AddIfRequest) String() string {
 func (*AddIfRequest) ProtoMessage() {}
 
 func (x *AddIfRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[28]
+	mi := &file_proto_apipb_api_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2162,7 +2451,7 @@ func (x *AddIfRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddIfRequest.ProtoReflect.Descriptor instead.
 func (*AddIfRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{28}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AddIfRequest) GetKeyspace() string {
@@ -2238,7 +2527,7 @@ type AddResponse struct {
 
 func (x *AddResponse) Reset() {
 	*x = AddResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[29]
+	mi := &file_proto_apipb_api_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2539,7 @@ func (x *AddResponse) String() string {
 func (*AddResponse) ProtoMessage() {}
 
 func (x *AddResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[29]
+	mi := &file_proto_apipb_api_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2552,7 @@ func (x *AddResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddResponse.ProtoReflect.Descriptor instead.
 func (*AddResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{29}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AddResponse) GetSum() int64 {
@@ -2284,13 +2573,14 @@ func (x *AddResponse) GetTimestamp() uint64 {
 type Write struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace *string                `protobuf:"bytes,1,opt,name=keyspace,proto3,oneof" json:"keyspace,omitempty"` // the default is the keyspace of the request
-	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`                 // not used with delete_range
+	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`                 // not used with delete_range and append
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Write_Value
 	//	*Write_Delete
 	//	*Write_Add
 	//	*Write_DeleteRange
+	//	*Write_Append
 	Op     isWrite_Op           `protobuf_oneof:"op"`
 	Expect *Expect              `protobuf:"bytes,7,opt,name=expect,proto3" json:"expect,omitempty"`      // refers to the state before the transaction
 	Ttl    *durationpb.Duration `protobuf:"bytes,8,opt,name=ttl,proto3" json:"ttl,omitempty"`            // the key expires this long after the commit
@@ -2305,7 +2595,7 @@ type Write struct {
 
 func (x *Write) Reset() {
 	*x = Write{}
-	mi := &file_proto_apipb_api_proto_msgTypes[30]
+	mi := &file_proto_apipb_api_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2317,7 +2607,7 @@ func (x *Write) String() string {
 func (*Write) ProtoMessage() {}
 
 func (x *Write) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[30]
+	mi := &file_proto_apipb_api_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2330,7 +2620,7 @@ func (x *Write) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Write.ProtoReflect.Descriptor instead.
 func (*Write) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{30}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Write) GetKeyspace() string {
@@ -2385,6 +2675,15 @@ func (x *Write) GetDeleteRange() *Range {
 	if x != nil {
 		if x, ok := x.Op.(*Write_DeleteRange); ok {
 			return x.DeleteRange
+		}
+	}
+	return nil
+}
+
+func (x *Write) GetAppend() *Append {
+	if x != nil {
+		if x, ok := x.Op.(*Write_Append); ok {
+			return x.Append
 		}
 	}
 	return nil
@@ -2445,6 +2744,10 @@ type Write_DeleteRange struct {
 	DeleteRange *Range `protobuf:"bytes,6,opt,name=delete_range,json=deleteRange,proto3,oneof"` // deletes the keys in a range, which counts as a read of the range
 }
 
+type Write_Append struct {
+	Append *Append `protobuf:"bytes,12,opt,name=append,proto3,oneof"` // creates a key in commit order; it may have a ttl and a lease
+}
+
 func (*Write_Value) isWrite_Op() {}
 
 func (*Write_Delete) isWrite_Op() {}
@@ -2452,6 +2755,63 @@ func (*Write_Delete) isWrite_Op() {}
 func (*Write_Add) isWrite_Op() {}
 
 func (*Write_DeleteRange) isWrite_Op() {}
+
+func (*Write_Append) isWrite_Op() {}
+
+// An append creates a key that sorts after those of all earlier commits' appends to the prefix. The key is
+// the prefix, the byte 0x33, the commit timestamp in 8 bytes, and the position among the commit's appends
+// in 4 bytes, both big-endian. It needs a range keyspace.
+type Append struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Append) Reset() {
+	*x = Append{}
+	mi := &file_proto_apipb_api_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Append) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Append) ProtoMessage() {}
+
+func (x *Append) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Append.ProtoReflect.Descriptor instead.
+func (*Append) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *Append) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *Append) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
 
 // A fence is a key that stores the highest fencing token that has passed it. A commit with a lower
 // token fails with the kind "fenced".
@@ -2477,7 +2837,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_proto_apipb_api_proto_msgTypes[31]
+	mi := &file_proto_apipb_api_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2489,7 +2849,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[31]
+	mi := &file_proto_apipb_api_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2502,7 +2862,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{31}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Fence) GetKeyspace() string {
@@ -2606,7 +2966,7 @@ type CommitRequest struct {
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[32]
+	mi := &file_proto_apipb_api_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2618,7 +2978,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[32]
+	mi := &file_proto_apipb_api_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2631,7 +2991,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{32}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CommitRequest) GetKeyspace() string {
@@ -2708,13 +3068,14 @@ type CommitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`  // the commit timestamp, which is the version of all written keys
 	Warning       *string                `protobuf:"bytes,2,opt,name=warning,proto3,oneof" json:"warning,omitempty"` // set only by nodes of release 0.6.0 and earlier
+	Appended      *AppendedKeys          `protobuf:"bytes,3,opt,name=appended,proto3" json:"appended,omitempty"`     // absent unless the commit has appends
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[33]
+	mi := &file_proto_apipb_api_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +3087,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[33]
+	mi := &file_proto_apipb_api_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +3100,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{33}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CommitResponse) GetTimestamp() uint64 {
@@ -2756,6 +3117,57 @@ func (x *CommitResponse) GetWarning() string {
 	return ""
 }
 
+func (x *CommitResponse) GetAppended() *AppendedKeys {
+	if x != nil {
+		return x.Appended
+	}
+	return nil
+}
+
+type AppendedKeys struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          []*Key                 `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"` // one for each append, in the order of the writes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendedKeys) Reset() {
+	*x = AppendedKeys{}
+	mi := &file_proto_apipb_api_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendedKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendedKeys) ProtoMessage() {}
+
+func (x *AppendedKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendedKeys.ProtoReflect.Descriptor instead.
+func (*AppendedKeys) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *AppendedKeys) GetKeys() []*Key {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 type OutcomeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Of:
@@ -2769,7 +3181,7 @@ type OutcomeRequest struct {
 
 func (x *OutcomeRequest) Reset() {
 	*x = OutcomeRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[34]
+	mi := &file_proto_apipb_api_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2781,7 +3193,7 @@ func (x *OutcomeRequest) String() string {
 func (*OutcomeRequest) ProtoMessage() {}
 
 func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[34]
+	mi := &file_proto_apipb_api_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2794,7 +3206,7 @@ func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeRequest.ProtoReflect.Descriptor instead.
 func (*OutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{34}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *OutcomeRequest) GetOf() isOutcomeRequest_Of {
@@ -2848,7 +3260,7 @@ type OutcomeResponse struct {
 
 func (x *OutcomeResponse) Reset() {
 	*x = OutcomeResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[35]
+	mi := &file_proto_apipb_api_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2860,7 +3272,7 @@ func (x *OutcomeResponse) String() string {
 func (*OutcomeResponse) ProtoMessage() {}
 
 func (x *OutcomeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[35]
+	mi := &file_proto_apipb_api_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2873,7 +3285,7 @@ func (x *OutcomeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeResponse.ProtoReflect.Descriptor instead.
 func (*OutcomeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{35}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *OutcomeResponse) GetCommitted() bool {
@@ -2915,7 +3327,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[36]
+	mi := &file_proto_apipb_api_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2927,7 +3339,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[36]
+	mi := &file_proto_apipb_api_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2940,7 +3352,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{36}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WatchRequest) GetKeyspace() string {
@@ -3062,7 +3474,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[37]
+	mi := &file_proto_apipb_api_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3074,7 +3486,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[37]
+	mi := &file_proto_apipb_api_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3087,7 +3499,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{37}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *WatchResponse) GetEvents() []*Event {
@@ -3126,7 +3538,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_apipb_api_proto_msgTypes[38]
+	mi := &file_proto_apipb_api_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3138,7 +3550,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[38]
+	mi := &file_proto_apipb_api_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3151,7 +3563,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{38}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Event) GetKey() []byte {
@@ -3205,7 +3617,7 @@ type GrantLeaseRequest struct {
 
 func (x *GrantLeaseRequest) Reset() {
 	*x = GrantLeaseRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[39]
+	mi := &file_proto_apipb_api_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3217,7 +3629,7 @@ func (x *GrantLeaseRequest) String() string {
 func (*GrantLeaseRequest) ProtoMessage() {}
 
 func (x *GrantLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[39]
+	mi := &file_proto_apipb_api_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3230,7 +3642,7 @@ func (x *GrantLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeaseRequest.ProtoReflect.Descriptor instead.
 func (*GrantLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{39}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GrantLeaseRequest) GetTtl() *durationpb.Duration {
@@ -3249,7 +3661,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[40]
+	mi := &file_proto_apipb_api_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3261,7 +3673,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[40]
+	mi := &file_proto_apipb_api_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3274,7 +3686,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{40}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LeaseRequest) GetId() int64 {
@@ -3295,7 +3707,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_proto_apipb_api_proto_msgTypes[41]
+	mi := &file_proto_apipb_api_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3307,7 +3719,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[41]
+	mi := &file_proto_apipb_api_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3320,7 +3732,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{41}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Lease) GetId() int64 {
@@ -3352,7 +3764,7 @@ type ListLeasesRequest struct {
 
 func (x *ListLeasesRequest) Reset() {
 	*x = ListLeasesRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[42]
+	mi := &file_proto_apipb_api_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3364,7 +3776,7 @@ func (x *ListLeasesRequest) String() string {
 func (*ListLeasesRequest) ProtoMessage() {}
 
 func (x *ListLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[42]
+	mi := &file_proto_apipb_api_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3377,7 +3789,7 @@ func (x *ListLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ListLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{42}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{48}
 }
 
 type ListLeasesResponse struct {
@@ -3389,7 +3801,7 @@ type ListLeasesResponse struct {
 
 func (x *ListLeasesResponse) Reset() {
 	*x = ListLeasesResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[43]
+	mi := &file_proto_apipb_api_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3401,7 +3813,7 @@ func (x *ListLeasesResponse) String() string {
 func (*ListLeasesResponse) ProtoMessage() {}
 
 func (x *ListLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[43]
+	mi := &file_proto_apipb_api_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3414,7 +3826,7 @@ func (x *ListLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ListLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{43}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListLeasesResponse) GetLeases() []*Lease {
@@ -3439,7 +3851,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[44]
+	mi := &file_proto_apipb_api_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3451,7 +3863,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[44]
+	mi := &file_proto_apipb_api_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3464,7 +3876,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{44}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LockRequest) GetName() string {
@@ -3506,7 +3918,7 @@ type Turn struct {
 
 func (x *Turn) Reset() {
 	*x = Turn{}
-	mi := &file_proto_apipb_api_proto_msgTypes[45]
+	mi := &file_proto_apipb_api_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3518,7 +3930,7 @@ func (x *Turn) String() string {
 func (*Turn) ProtoMessage() {}
 
 func (x *Turn) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[45]
+	mi := &file_proto_apipb_api_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3531,7 +3943,7 @@ func (x *Turn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Turn.ProtoReflect.Descriptor instead.
 func (*Turn) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{45}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Turn) GetAcquired() bool {
@@ -3559,7 +3971,7 @@ type UnlockRequest struct {
 
 func (x *UnlockRequest) Reset() {
 	*x = UnlockRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[46]
+	mi := &file_proto_apipb_api_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3571,7 +3983,7 @@ func (x *UnlockRequest) String() string {
 func (*UnlockRequest) ProtoMessage() {}
 
 func (x *UnlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[46]
+	mi := &file_proto_apipb_api_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3584,7 +3996,7 @@ func (x *UnlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlockRequest.ProtoReflect.Descriptor instead.
 func (*UnlockRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{46}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *UnlockRequest) GetName() string {
@@ -3617,7 +4029,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[47]
+	mi := &file_proto_apipb_api_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3629,7 +4041,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[47]
+	mi := &file_proto_apipb_api_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3642,7 +4054,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{47}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *GetLockRequest) GetName() string {
@@ -3663,7 +4075,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_proto_apipb_api_proto_msgTypes[48]
+	mi := &file_proto_apipb_api_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3675,7 +4087,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[48]
+	mi := &file_proto_apipb_api_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3688,7 +4100,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{48}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Holder) GetHeld() bool {
@@ -3721,7 +4133,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[49]
+	mi := &file_proto_apipb_api_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3733,7 +4145,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[49]
+	mi := &file_proto_apipb_api_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3746,7 +4158,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{49}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *GroupRequest) GetGroup() string {
@@ -3768,7 +4180,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[50]
+	mi := &file_proto_apipb_api_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3780,7 +4192,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[50]
+	mi := &file_proto_apipb_api_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3793,7 +4205,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{50}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *MemberRequest) GetGroup() string {
@@ -3835,7 +4247,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_proto_apipb_api_proto_msgTypes[51]
+	mi := &file_proto_apipb_api_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3847,7 +4259,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[51]
+	mi := &file_proto_apipb_api_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3860,7 +4272,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{51}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Member) GetName() string {
@@ -3893,7 +4305,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[52]
+	mi := &file_proto_apipb_api_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3905,7 +4317,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[52]
+	mi := &file_proto_apipb_api_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3918,7 +4330,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{52}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *MembersResponse) GetMembers() []*Member {
@@ -3942,7 +4354,7 @@ type ElectRequest struct {
 
 func (x *ElectRequest) Reset() {
 	*x = ElectRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[53]
+	mi := &file_proto_apipb_api_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3954,7 +4366,7 @@ func (x *ElectRequest) String() string {
 func (*ElectRequest) ProtoMessage() {}
 
 func (x *ElectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[53]
+	mi := &file_proto_apipb_api_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3967,7 +4379,7 @@ func (x *ElectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectRequest.ProtoReflect.Descriptor instead.
 func (*ElectRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{53}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ElectRequest) GetGroup() string {
@@ -4017,7 +4429,7 @@ type ResignRequest struct {
 
 func (x *ResignRequest) Reset() {
 	*x = ResignRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[54]
+	mi := &file_proto_apipb_api_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4029,7 +4441,7 @@ func (x *ResignRequest) String() string {
 func (*ResignRequest) ProtoMessage() {}
 
 func (x *ResignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[54]
+	mi := &file_proto_apipb_api_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4042,7 +4454,7 @@ func (x *ResignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResignRequest.ProtoReflect.Descriptor instead.
 func (*ResignRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{54}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ResignRequest) GetGroup() string {
@@ -4082,7 +4494,7 @@ type LeaderResponse struct {
 
 func (x *LeaderResponse) Reset() {
 	*x = LeaderResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[55]
+	mi := &file_proto_apipb_api_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4094,7 +4506,7 @@ func (x *LeaderResponse) String() string {
 func (*LeaderResponse) ProtoMessage() {}
 
 func (x *LeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[55]
+	mi := &file_proto_apipb_api_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4107,7 +4519,7 @@ func (x *LeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderResponse.ProtoReflect.Descriptor instead.
 func (*LeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{55}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *LeaderResponse) GetLeader() *Member {
@@ -4125,7 +4537,7 @@ type NodesRequest struct {
 
 func (x *NodesRequest) Reset() {
 	*x = NodesRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[56]
+	mi := &file_proto_apipb_api_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4137,7 +4549,7 @@ func (x *NodesRequest) String() string {
 func (*NodesRequest) ProtoMessage() {}
 
 func (x *NodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[56]
+	mi := &file_proto_apipb_api_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4150,7 +4562,7 @@ func (x *NodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesRequest.ProtoReflect.Descriptor instead.
 func (*NodesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{56}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{62}
 }
 
 type NodesResponse struct {
@@ -4162,7 +4574,7 @@ type NodesResponse struct {
 
 func (x *NodesResponse) Reset() {
 	*x = NodesResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[57]
+	mi := &file_proto_apipb_api_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4174,7 +4586,7 @@ func (x *NodesResponse) String() string {
 func (*NodesResponse) ProtoMessage() {}
 
 func (x *NodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[57]
+	mi := &file_proto_apipb_api_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4187,7 +4599,7 @@ func (x *NodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesResponse.ProtoReflect.Descriptor instead.
 func (*NodesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{57}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *NodesResponse) GetNodes() []*Node {
@@ -4208,7 +4620,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_proto_apipb_api_proto_msgTypes[58]
+	mi := &file_proto_apipb_api_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4220,7 +4632,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[58]
+	mi := &file_proto_apipb_api_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4233,7 +4645,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{58}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Node) GetId() uint64 {
@@ -4265,7 +4677,7 @@ type ListKeyspacesRequest struct {
 
 func (x *ListKeyspacesRequest) Reset() {
 	*x = ListKeyspacesRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[59]
+	mi := &file_proto_apipb_api_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4277,7 +4689,7 @@ func (x *ListKeyspacesRequest) String() string {
 func (*ListKeyspacesRequest) ProtoMessage() {}
 
 func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[59]
+	mi := &file_proto_apipb_api_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4290,7 +4702,7 @@ func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{59}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{65}
 }
 
 type ListKeyspacesResponse struct {
@@ -4302,7 +4714,7 @@ type ListKeyspacesResponse struct {
 
 func (x *ListKeyspacesResponse) Reset() {
 	*x = ListKeyspacesResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[60]
+	mi := &file_proto_apipb_api_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4314,7 +4726,7 @@ func (x *ListKeyspacesResponse) String() string {
 func (*ListKeyspacesResponse) ProtoMessage() {}
 
 func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[60]
+	mi := &file_proto_apipb_api_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4327,7 +4739,7 @@ func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
 func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{60}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ListKeyspacesResponse) GetKeyspaces() []*KeyspaceInfo {
@@ -4350,7 +4762,7 @@ type KeyspaceInfo struct {
 
 func (x *KeyspaceInfo) Reset() {
 	*x = KeyspaceInfo{}
-	mi := &file_proto_apipb_api_proto_msgTypes[61]
+	mi := &file_proto_apipb_api_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4774,7 @@ func (x *KeyspaceInfo) String() string {
 func (*KeyspaceInfo) ProtoMessage() {}
 
 func (x *KeyspaceInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[61]
+	mi := &file_proto_apipb_api_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4787,7 @@ func (x *KeyspaceInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyspaceInfo.ProtoReflect.Descriptor instead.
 func (*KeyspaceInfo) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{61}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *KeyspaceInfo) GetName() string {
@@ -4427,7 +4839,7 @@ type CreateKeyspaceRequest struct {
 
 func (x *CreateKeyspaceRequest) Reset() {
 	*x = CreateKeyspaceRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[62]
+	mi := &file_proto_apipb_api_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4439,7 +4851,7 @@ func (x *CreateKeyspaceRequest) String() string {
 func (*CreateKeyspaceRequest) ProtoMessage() {}
 
 func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[62]
+	mi := &file_proto_apipb_api_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4452,7 +4864,7 @@ func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceRequest.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{62}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CreateKeyspaceRequest) GetName() string {
@@ -4500,7 +4912,7 @@ type Boundary struct {
 
 func (x *Boundary) Reset() {
 	*x = Boundary{}
-	mi := &file_proto_apipb_api_proto_msgTypes[63]
+	mi := &file_proto_apipb_api_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4512,7 +4924,7 @@ func (x *Boundary) String() string {
 func (*Boundary) ProtoMessage() {}
 
 func (x *Boundary) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[63]
+	mi := &file_proto_apipb_api_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4525,7 +4937,7 @@ func (x *Boundary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Boundary.ProtoReflect.Descriptor instead.
 func (*Boundary) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{63}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Boundary) GetKey() []byte {
@@ -4543,7 +4955,7 @@ type CreateKeyspaceResponse struct {
 
 func (x *CreateKeyspaceResponse) Reset() {
 	*x = CreateKeyspaceResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[64]
+	mi := &file_proto_apipb_api_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4555,7 +4967,7 @@ func (x *CreateKeyspaceResponse) String() string {
 func (*CreateKeyspaceResponse) ProtoMessage() {}
 
 func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[64]
+	mi := &file_proto_apipb_api_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4568,7 +4980,7 @@ func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateKeyspaceResponse.ProtoReflect.Descriptor instead.
 func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{64}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{70}
 }
 
 // The body of an HTTP response that reports an error, or the last line of a stream. gRPC calls
@@ -4582,7 +4994,7 @@ type ErrorResponse struct {
 
 func (x *ErrorResponse) Reset() {
 	*x = ErrorResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[65]
+	mi := &file_proto_apipb_api_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4594,7 +5006,7 @@ func (x *ErrorResponse) String() string {
 func (*ErrorResponse) ProtoMessage() {}
 
 func (x *ErrorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[65]
+	mi := &file_proto_apipb_api_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4607,7 +5019,7 @@ func (x *ErrorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorResponse.ProtoReflect.Descriptor instead.
 func (*ErrorResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{65}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ErrorResponse) GetError() *Error {
@@ -4645,7 +5057,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_proto_apipb_api_proto_msgTypes[66]
+	mi := &file_proto_apipb_api_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4657,7 +5069,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[66]
+	mi := &file_proto_apipb_api_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4670,7 +5082,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{66}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Error) GetKind() string {
@@ -4972,7 +5384,40 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x06_startB\x06\n" +
 	"\x04_endB\t\n" +
 	"\a_prefixB\x12\n" +
-	"\x10_idempotency_key\"\x92\x02\n" +
+	"\x10_idempotency_key\"\x83\x01\n" +
+	"\x13EstimateSizeRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\fR\x03end\x12\x16\n" +
+	"\x06prefix\x18\x04 \x01(\fR\x06prefixB\v\n" +
+	"\t_keyspace\"Z\n" +
+	"\x14EstimateSizeResponse\x12\x12\n" +
+	"\x04keys\x18\x01 \x01(\x03R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x18\n" +
+	"\asampled\x18\x03 \x01(\bR\asampled\"\xb8\x02\n" +
+	"\x12DeleteBatchRequest\x12\x1f\n" +
+	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x19\n" +
+	"\x05start\x18\x02 \x01(\fH\x01R\x05start\x88\x01\x01\x12\x15\n" +
+	"\x03end\x18\x03 \x01(\fH\x02R\x03end\x88\x01\x01\x12\x1b\n" +
+	"\x06prefix\x18\x04 \x01(\fH\x03R\x06prefix\x88\x01\x01\x12\x10\n" +
+	"\x03all\x18\x05 \x01(\bR\x03all\x12,\n" +
+	"\x0fidempotency_key\x18\x06 \x01(\tH\x04R\x0eidempotencyKey\x88\x01\x01\x12$\n" +
+	"\vkeyspace_id\x18\a \x01(\rH\x05R\n" +
+	"keyspaceId\x88\x01\x01B\v\n" +
+	"\t_keyspaceB\b\n" +
+	"\x06_startB\x06\n" +
+	"\x04_endB\t\n" +
+	"\a_prefixB\x12\n" +
+	"\x10_idempotency_keyB\x0e\n" +
+	"\f_keyspace_id\"\xa1\x01\n" +
+	"\x13DeleteBatchResponse\x12\x18\n" +
+	"\adeleted\x18\x01 \x01(\x03R\adeleted\x12\x1c\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\"\n" +
+	"\n" +
+	"next_start\x18\x03 \x01(\fH\x00R\tnextStart\x88\x01\x01\x12\x1f\n" +
+	"\vkeyspace_id\x18\x04 \x01(\rR\n" +
+	"keyspaceIdB\r\n" +
+	"\v_next_start\"\x92\x02\n" +
 	"\n" +
 	"AddRequest\x12\x1f\n" +
 	"\bkeyspace\x18\x01 \x01(\tH\x00R\bkeyspace\x88\x01\x01\x12\x10\n" +
@@ -5003,14 +5448,15 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\b_at_most\"=\n" +
 	"\vAddResponse\x12\x10\n" +
 	"\x03sum\x18\x01 \x01(\x03R\x03sum\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xfb\x02\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xa9\x03\n" +
 	"\x05Write\x12\x1f\n" +
 	"\bkeyspace\x18\x01 \x01(\tH\x01R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x16\n" +
 	"\x05value\x18\x03 \x01(\fH\x00R\x05value\x12\x18\n" +
 	"\x06delete\x18\x04 \x01(\bH\x00R\x06delete\x12\x12\n" +
 	"\x03add\x18\x05 \x01(\x03H\x00R\x03add\x126\n" +
-	"\fdelete_range\x18\x06 \x01(\v2\x11.kvd.api.v1.RangeH\x00R\vdeleteRange\x12*\n" +
+	"\fdelete_range\x18\x06 \x01(\v2\x11.kvd.api.v1.RangeH\x00R\vdeleteRange\x12,\n" +
+	"\x06append\x18\f \x01(\v2\x12.kvd.api.v1.AppendH\x00R\x06append\x12*\n" +
 	"\x06expect\x18\a \x01(\v2\x12.kvd.api.v1.ExpectR\x06expect\x12+\n" +
 	"\x03ttl\x18\b \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x19\n" +
 	"\x05lease\x18\t \x01(\x03H\x02R\x05lease\x88\x01\x01\x12\x19\n" +
@@ -5019,7 +5465,10 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x06no_ttl\x18\v \x01(\bR\x05noTtlB\x04\n" +
 	"\x02opB\v\n" +
 	"\t_keyspaceB\b\n" +
-	"\x06_lease\"\xc0\x01\n" +
+	"\x06_lease\"6\n" +
+	"\x06Append\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xc0\x01\n" +
 	"\x05Fence\x12\x1f\n" +
 	"\bkeyspace\x18\x01 \x01(\tH\x01R\bkeyspace\x88\x01\x01\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -5044,12 +5493,15 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\bpriority\x18\n" +
 	" \x01(\x03R\bpriorityB\v\n" +
 	"\t_keyspaceB\x12\n" +
-	"\x10_idempotency_key\"Y\n" +
+	"\x10_idempotency_key\"\x8f\x01\n" +
 	"\x0eCommitResponse\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x1d\n" +
-	"\awarning\x18\x02 \x01(\tH\x00R\awarning\x88\x01\x01B\n" +
+	"\awarning\x18\x02 \x01(\tH\x00R\awarning\x88\x01\x01\x124\n" +
+	"\bappended\x18\x03 \x01(\v2\x18.kvd.api.v1.AppendedKeysR\bappendedB\n" +
 	"\n" +
-	"\b_warning\"f\n" +
+	"\b_warning\"3\n" +
+	"\fAppendedKeys\x12#\n" +
+	"\x04keys\x18\x01 \x03(\v2\x0f.kvd.api.v1.KeyR\x04keys\"f\n" +
 	"\x0eOutcomeRequest\x12)\n" +
 	"\x0fidempotency_key\x18\x01 \x01(\tH\x00R\x0eidempotencyKey\x12#\n" +
 	"\fcommit_token\x18\x02 \x01(\tH\x00R\vcommitTokenB\x04\n" +
@@ -5220,7 +5672,10 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\aOutcome\x12\x1a.kvd.api.v1.OutcomeRequest\x1a\x1b.kvd.api.v1.OutcomeResponse\x12>\n" +
 	"\x05Watch\x12\x18.kvd.api.v1.WatchRequest\x1a\x19.kvd.api.v1.WatchResponse0\x012F\n" +
 	"\bCounters\x12:\n" +
-	"\x05AddIf\x12\x18.kvd.api.v1.AddIfRequest\x1a\x17.kvd.api.v1.AddResponse2\xc4\x02\n" +
+	"\x05AddIf\x12\x18.kvd.api.v1.AddIfRequest\x1a\x17.kvd.api.v1.AddResponse2\xab\x01\n" +
+	"\x06Ranges\x12Q\n" +
+	"\fEstimateSize\x12\x1f.kvd.api.v1.EstimateSizeRequest\x1a .kvd.api.v1.EstimateSizeResponse\x12N\n" +
+	"\vDeleteBatch\x12\x1e.kvd.api.v1.DeleteBatchRequest\x1a\x1f.kvd.api.v1.DeleteBatchResponse2\xc4\x02\n" +
 	"\x06Leases\x12>\n" +
 	"\n" +
 	"GrantLease\x12\x1d.kvd.api.v1.GrantLeaseRequest\x1a\x11.kvd.api.v1.Lease\x129\n" +
@@ -5261,83 +5716,86 @@ func file_proto_apipb_api_proto_rawDescGZIP() []byte {
 	return file_proto_apipb_api_proto_rawDescData
 }
 
-var (
-	file_proto_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
-	file_proto_apipb_api_proto_goTypes  = []any{
-		(*Done)(nil),                   // 0: kvd.api.v1.Done
-		(*Pair)(nil),                   // 1: kvd.api.v1.Pair
-		(*Key)(nil),                    // 2: kvd.api.v1.Key
-		(*Keyspace)(nil),               // 3: kvd.api.v1.Keyspace
-		(*Range)(nil),                  // 4: kvd.api.v1.Range
-		(*Expect)(nil),                 // 5: kvd.api.v1.Expect
-		(*Bounds)(nil),                 // 6: kvd.api.v1.Bounds
-		(*GetRequest)(nil),             // 7: kvd.api.v1.GetRequest
-		(*GetResponse)(nil),            // 8: kvd.api.v1.GetResponse
-		(*ReadRequest)(nil),            // 9: kvd.api.v1.ReadRequest
-		(*ReadResponse)(nil),           // 10: kvd.api.v1.ReadResponse
-		(*ScanRequest)(nil),            // 11: kvd.api.v1.ScanRequest
-		(*ScanResponse)(nil),           // 12: kvd.api.v1.ScanResponse
-		(*CountRequest)(nil),           // 13: kvd.api.v1.CountRequest
-		(*CountResponse)(nil),          // 14: kvd.api.v1.CountResponse
-		(*ListRequest)(nil),            // 15: kvd.api.v1.ListRequest
-		(*ListResponse)(nil),           // 16: kvd.api.v1.ListResponse
-		(*Entry)(nil),                  // 17: kvd.api.v1.Entry
-		(*HistoryRequest)(nil),         // 18: kvd.api.v1.HistoryRequest
-		(*HistoryResponse)(nil),        // 19: kvd.api.v1.HistoryResponse
-		(*Version)(nil),                // 20: kvd.api.v1.Version
-		(*GetTTLRequest)(nil),          // 21: kvd.api.v1.GetTTLRequest
-		(*GetTTLResponse)(nil),         // 22: kvd.api.v1.GetTTLResponse
-		(*RenewTTLRequest)(nil),        // 23: kvd.api.v1.RenewTTLRequest
-		(*PutRequest)(nil),             // 24: kvd.api.v1.PutRequest
-		(*DeleteRequest)(nil),          // 25: kvd.api.v1.DeleteRequest
-		(*DeleteRangeRequest)(nil),     // 26: kvd.api.v1.DeleteRangeRequest
-		(*AddRequest)(nil),             // 27: kvd.api.v1.AddRequest
-		(*AddIfRequest)(nil),           // 28: kvd.api.v1.AddIfRequest
-		(*AddResponse)(nil),            // 29: kvd.api.v1.AddResponse
-		(*Write)(nil),                  // 30: kvd.api.v1.Write
-		(*Fence)(nil),                  // 31: kvd.api.v1.Fence
-		(*CommitRequest)(nil),          // 32: kvd.api.v1.CommitRequest
-		(*CommitResponse)(nil),         // 33: kvd.api.v1.CommitResponse
-		(*OutcomeRequest)(nil),         // 34: kvd.api.v1.OutcomeRequest
-		(*OutcomeResponse)(nil),        // 35: kvd.api.v1.OutcomeResponse
-		(*WatchRequest)(nil),           // 36: kvd.api.v1.WatchRequest
-		(*WatchResponse)(nil),          // 37: kvd.api.v1.WatchResponse
-		(*Event)(nil),                  // 38: kvd.api.v1.Event
-		(*GrantLeaseRequest)(nil),      // 39: kvd.api.v1.GrantLeaseRequest
-		(*LeaseRequest)(nil),           // 40: kvd.api.v1.LeaseRequest
-		(*Lease)(nil),                  // 41: kvd.api.v1.Lease
-		(*ListLeasesRequest)(nil),      // 42: kvd.api.v1.ListLeasesRequest
-		(*ListLeasesResponse)(nil),     // 43: kvd.api.v1.ListLeasesResponse
-		(*LockRequest)(nil),            // 44: kvd.api.v1.LockRequest
-		(*Turn)(nil),                   // 45: kvd.api.v1.Turn
-		(*UnlockRequest)(nil),          // 46: kvd.api.v1.UnlockRequest
-		(*GetLockRequest)(nil),         // 47: kvd.api.v1.GetLockRequest
-		(*Holder)(nil),                 // 48: kvd.api.v1.Holder
-		(*GroupRequest)(nil),           // 49: kvd.api.v1.GroupRequest
-		(*MemberRequest)(nil),          // 50: kvd.api.v1.MemberRequest
-		(*Member)(nil),                 // 51: kvd.api.v1.Member
-		(*MembersResponse)(nil),        // 52: kvd.api.v1.MembersResponse
-		(*ElectRequest)(nil),           // 53: kvd.api.v1.ElectRequest
-		(*ResignRequest)(nil),          // 54: kvd.api.v1.ResignRequest
-		(*LeaderResponse)(nil),         // 55: kvd.api.v1.LeaderResponse
-		(*NodesRequest)(nil),           // 56: kvd.api.v1.NodesRequest
-		(*NodesResponse)(nil),          // 57: kvd.api.v1.NodesResponse
-		(*Node)(nil),                   // 58: kvd.api.v1.Node
-		(*ListKeyspacesRequest)(nil),   // 59: kvd.api.v1.ListKeyspacesRequest
-		(*ListKeyspacesResponse)(nil),  // 60: kvd.api.v1.ListKeyspacesResponse
-		(*KeyspaceInfo)(nil),           // 61: kvd.api.v1.KeyspaceInfo
-		(*CreateKeyspaceRequest)(nil),  // 62: kvd.api.v1.CreateKeyspaceRequest
-		(*Boundary)(nil),               // 63: kvd.api.v1.Boundary
-		(*CreateKeyspaceResponse)(nil), // 64: kvd.api.v1.CreateKeyspaceResponse
-		(*ErrorResponse)(nil),          // 65: kvd.api.v1.ErrorResponse
-		(*Error)(nil),                  // 66: kvd.api.v1.Error
-		(*timestamppb.Timestamp)(nil),  // 67: google.protobuf.Timestamp
-		(*durationpb.Duration)(nil),    // 68: google.protobuf.Duration
-	}
-)
-
+var file_proto_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_proto_apipb_api_proto_goTypes = []any{
+	(*Done)(nil),                   // 0: kvd.api.v1.Done
+	(*Pair)(nil),                   // 1: kvd.api.v1.Pair
+	(*Key)(nil),                    // 2: kvd.api.v1.Key
+	(*Keyspace)(nil),               // 3: kvd.api.v1.Keyspace
+	(*Range)(nil),                  // 4: kvd.api.v1.Range
+	(*Expect)(nil),                 // 5: kvd.api.v1.Expect
+	(*Bounds)(nil),                 // 6: kvd.api.v1.Bounds
+	(*GetRequest)(nil),             // 7: kvd.api.v1.GetRequest
+	(*GetResponse)(nil),            // 8: kvd.api.v1.GetResponse
+	(*ReadRequest)(nil),            // 9: kvd.api.v1.ReadRequest
+	(*ReadResponse)(nil),           // 10: kvd.api.v1.ReadResponse
+	(*ScanRequest)(nil),            // 11: kvd.api.v1.ScanRequest
+	(*ScanResponse)(nil),           // 12: kvd.api.v1.ScanResponse
+	(*CountRequest)(nil),           // 13: kvd.api.v1.CountRequest
+	(*CountResponse)(nil),          // 14: kvd.api.v1.CountResponse
+	(*ListRequest)(nil),            // 15: kvd.api.v1.ListRequest
+	(*ListResponse)(nil),           // 16: kvd.api.v1.ListResponse
+	(*Entry)(nil),                  // 17: kvd.api.v1.Entry
+	(*HistoryRequest)(nil),         // 18: kvd.api.v1.HistoryRequest
+	(*HistoryResponse)(nil),        // 19: kvd.api.v1.HistoryResponse
+	(*Version)(nil),                // 20: kvd.api.v1.Version
+	(*GetTTLRequest)(nil),          // 21: kvd.api.v1.GetTTLRequest
+	(*GetTTLResponse)(nil),         // 22: kvd.api.v1.GetTTLResponse
+	(*RenewTTLRequest)(nil),        // 23: kvd.api.v1.RenewTTLRequest
+	(*PutRequest)(nil),             // 24: kvd.api.v1.PutRequest
+	(*DeleteRequest)(nil),          // 25: kvd.api.v1.DeleteRequest
+	(*DeleteRangeRequest)(nil),     // 26: kvd.api.v1.DeleteRangeRequest
+	(*EstimateSizeRequest)(nil),    // 27: kvd.api.v1.EstimateSizeRequest
+	(*EstimateSizeResponse)(nil),   // 28: kvd.api.v1.EstimateSizeResponse
+	(*DeleteBatchRequest)(nil),     // 29: kvd.api.v1.DeleteBatchRequest
+	(*DeleteBatchResponse)(nil),    // 30: kvd.api.v1.DeleteBatchResponse
+	(*AddRequest)(nil),             // 31: kvd.api.v1.AddRequest
+	(*AddIfRequest)(nil),           // 32: kvd.api.v1.AddIfRequest
+	(*AddResponse)(nil),            // 33: kvd.api.v1.AddResponse
+	(*Write)(nil),                  // 34: kvd.api.v1.Write
+	(*Append)(nil),                 // 35: kvd.api.v1.Append
+	(*Fence)(nil),                  // 36: kvd.api.v1.Fence
+	(*CommitRequest)(nil),          // 37: kvd.api.v1.CommitRequest
+	(*CommitResponse)(nil),         // 38: kvd.api.v1.CommitResponse
+	(*AppendedKeys)(nil),           // 39: kvd.api.v1.AppendedKeys
+	(*OutcomeRequest)(nil),         // 40: kvd.api.v1.OutcomeRequest
+	(*OutcomeResponse)(nil),        // 41: kvd.api.v1.OutcomeResponse
+	(*WatchRequest)(nil),           // 42: kvd.api.v1.WatchRequest
+	(*WatchResponse)(nil),          // 43: kvd.api.v1.WatchResponse
+	(*Event)(nil),                  // 44: kvd.api.v1.Event
+	(*GrantLeaseRequest)(nil),      // 45: kvd.api.v1.GrantLeaseRequest
+	(*LeaseRequest)(nil),           // 46: kvd.api.v1.LeaseRequest
+	(*Lease)(nil),                  // 47: kvd.api.v1.Lease
+	(*ListLeasesRequest)(nil),      // 48: kvd.api.v1.ListLeasesRequest
+	(*ListLeasesResponse)(nil),     // 49: kvd.api.v1.ListLeasesResponse
+	(*LockRequest)(nil),            // 50: kvd.api.v1.LockRequest
+	(*Turn)(nil),                   // 51: kvd.api.v1.Turn
+	(*UnlockRequest)(nil),          // 52: kvd.api.v1.UnlockRequest
+	(*GetLockRequest)(nil),         // 53: kvd.api.v1.GetLockRequest
+	(*Holder)(nil),                 // 54: kvd.api.v1.Holder
+	(*GroupRequest)(nil),           // 55: kvd.api.v1.GroupRequest
+	(*MemberRequest)(nil),          // 56: kvd.api.v1.MemberRequest
+	(*Member)(nil),                 // 57: kvd.api.v1.Member
+	(*MembersResponse)(nil),        // 58: kvd.api.v1.MembersResponse
+	(*ElectRequest)(nil),           // 59: kvd.api.v1.ElectRequest
+	(*ResignRequest)(nil),          // 60: kvd.api.v1.ResignRequest
+	(*LeaderResponse)(nil),         // 61: kvd.api.v1.LeaderResponse
+	(*NodesRequest)(nil),           // 62: kvd.api.v1.NodesRequest
+	(*NodesResponse)(nil),          // 63: kvd.api.v1.NodesResponse
+	(*Node)(nil),                   // 64: kvd.api.v1.Node
+	(*ListKeyspacesRequest)(nil),   // 65: kvd.api.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),  // 66: kvd.api.v1.ListKeyspacesResponse
+	(*KeyspaceInfo)(nil),           // 67: kvd.api.v1.KeyspaceInfo
+	(*CreateKeyspaceRequest)(nil),  // 68: kvd.api.v1.CreateKeyspaceRequest
+	(*Boundary)(nil),               // 69: kvd.api.v1.Boundary
+	(*CreateKeyspaceResponse)(nil), // 70: kvd.api.v1.CreateKeyspaceResponse
+	(*ErrorResponse)(nil),          // 71: kvd.api.v1.ErrorResponse
+	(*Error)(nil),                  // 72: kvd.api.v1.Error
+	(*timestamppb.Timestamp)(nil),  // 73: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 74: google.protobuf.Duration
+}
 var file_proto_apipb_api_proto_depIdxs = []int32{
-	67, // 0: kvd.api.v1.Pair.expires_at:type_name -> google.protobuf.Timestamp
+	73, // 0: kvd.api.v1.Pair.expires_at:type_name -> google.protobuf.Timestamp
 	6,  // 1: kvd.api.v1.Expect.between:type_name -> kvd.api.v1.Bounds
 	1,  // 2: kvd.api.v1.GetResponse.pair:type_name -> kvd.api.v1.Pair
 	2,  // 3: kvd.api.v1.ReadRequest.keys:type_name -> kvd.api.v1.Key
@@ -5349,114 +5807,121 @@ var file_proto_apipb_api_proto_depIdxs = []int32{
 	17, // 9: kvd.api.v1.ListResponse.entries:type_name -> kvd.api.v1.Entry
 	3,  // 10: kvd.api.v1.ListResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
 	20, // 11: kvd.api.v1.HistoryResponse.versions:type_name -> kvd.api.v1.Version
-	67, // 12: kvd.api.v1.GetTTLResponse.expires_at:type_name -> google.protobuf.Timestamp
-	68, // 13: kvd.api.v1.GetTTLResponse.left:type_name -> google.protobuf.Duration
-	68, // 14: kvd.api.v1.RenewTTLRequest.ttl:type_name -> google.protobuf.Duration
+	73, // 12: kvd.api.v1.GetTTLResponse.expires_at:type_name -> google.protobuf.Timestamp
+	74, // 13: kvd.api.v1.GetTTLResponse.left:type_name -> google.protobuf.Duration
+	74, // 14: kvd.api.v1.RenewTTLRequest.ttl:type_name -> google.protobuf.Duration
 	5,  // 15: kvd.api.v1.PutRequest.expect:type_name -> kvd.api.v1.Expect
-	68, // 16: kvd.api.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
+	74, // 16: kvd.api.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
 	5,  // 17: kvd.api.v1.DeleteRequest.expect:type_name -> kvd.api.v1.Expect
-	68, // 18: kvd.api.v1.AddRequest.ttl:type_name -> google.protobuf.Duration
-	68, // 19: kvd.api.v1.AddIfRequest.ttl:type_name -> google.protobuf.Duration
+	74, // 18: kvd.api.v1.AddRequest.ttl:type_name -> google.protobuf.Duration
+	74, // 19: kvd.api.v1.AddIfRequest.ttl:type_name -> google.protobuf.Duration
 	4,  // 20: kvd.api.v1.Write.delete_range:type_name -> kvd.api.v1.Range
-	5,  // 21: kvd.api.v1.Write.expect:type_name -> kvd.api.v1.Expect
-	68, // 22: kvd.api.v1.Write.ttl:type_name -> google.protobuf.Duration
-	2,  // 23: kvd.api.v1.CommitRequest.reads:type_name -> kvd.api.v1.Key
-	4,  // 24: kvd.api.v1.CommitRequest.ranges:type_name -> kvd.api.v1.Range
-	30, // 25: kvd.api.v1.CommitRequest.writes:type_name -> kvd.api.v1.Write
-	31, // 26: kvd.api.v1.CommitRequest.fences:type_name -> kvd.api.v1.Fence
-	3,  // 27: kvd.api.v1.CommitRequest.keyspaces:type_name -> kvd.api.v1.Keyspace
-	38, // 28: kvd.api.v1.WatchResponse.events:type_name -> kvd.api.v1.Event
-	1,  // 29: kvd.api.v1.Event.prev:type_name -> kvd.api.v1.Pair
-	68, // 30: kvd.api.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	68, // 31: kvd.api.v1.Lease.ttl:type_name -> google.protobuf.Duration
-	68, // 32: kvd.api.v1.Lease.left:type_name -> google.protobuf.Duration
-	41, // 33: kvd.api.v1.ListLeasesResponse.leases:type_name -> kvd.api.v1.Lease
-	68, // 34: kvd.api.v1.LockRequest.wait:type_name -> google.protobuf.Duration
-	51, // 35: kvd.api.v1.MembersResponse.members:type_name -> kvd.api.v1.Member
-	68, // 36: kvd.api.v1.ElectRequest.wait:type_name -> google.protobuf.Duration
-	51, // 37: kvd.api.v1.LeaderResponse.leader:type_name -> kvd.api.v1.Member
-	58, // 38: kvd.api.v1.NodesResponse.nodes:type_name -> kvd.api.v1.Node
-	61, // 39: kvd.api.v1.ListKeyspacesResponse.keyspaces:type_name -> kvd.api.v1.KeyspaceInfo
-	68, // 40: kvd.api.v1.KeyspaceInfo.retention:type_name -> google.protobuf.Duration
-	63, // 41: kvd.api.v1.CreateKeyspaceRequest.split_at:type_name -> kvd.api.v1.Boundary
-	68, // 42: kvd.api.v1.CreateKeyspaceRequest.retention:type_name -> google.protobuf.Duration
-	66, // 43: kvd.api.v1.ErrorResponse.error:type_name -> kvd.api.v1.Error
-	1,  // 44: kvd.api.v1.Error.actual:type_name -> kvd.api.v1.Pair
-	7,  // 45: kvd.api.v1.Keys.Get:input_type -> kvd.api.v1.GetRequest
-	9,  // 46: kvd.api.v1.Keys.Read:input_type -> kvd.api.v1.ReadRequest
-	11, // 47: kvd.api.v1.Keys.Scan:input_type -> kvd.api.v1.ScanRequest
-	13, // 48: kvd.api.v1.Keys.Count:input_type -> kvd.api.v1.CountRequest
-	15, // 49: kvd.api.v1.Keys.List:input_type -> kvd.api.v1.ListRequest
-	18, // 50: kvd.api.v1.Keys.History:input_type -> kvd.api.v1.HistoryRequest
-	24, // 51: kvd.api.v1.Keys.Put:input_type -> kvd.api.v1.PutRequest
-	25, // 52: kvd.api.v1.Keys.Delete:input_type -> kvd.api.v1.DeleteRequest
-	26, // 53: kvd.api.v1.Keys.DeleteRange:input_type -> kvd.api.v1.DeleteRangeRequest
-	27, // 54: kvd.api.v1.Keys.Add:input_type -> kvd.api.v1.AddRequest
-	21, // 55: kvd.api.v1.Keys.GetTTL:input_type -> kvd.api.v1.GetTTLRequest
-	23, // 56: kvd.api.v1.Keys.RenewTTL:input_type -> kvd.api.v1.RenewTTLRequest
-	32, // 57: kvd.api.v1.Keys.Commit:input_type -> kvd.api.v1.CommitRequest
-	34, // 58: kvd.api.v1.Keys.Outcome:input_type -> kvd.api.v1.OutcomeRequest
-	36, // 59: kvd.api.v1.Keys.Watch:input_type -> kvd.api.v1.WatchRequest
-	28, // 60: kvd.api.v1.Counters.AddIf:input_type -> kvd.api.v1.AddIfRequest
-	39, // 61: kvd.api.v1.Leases.GrantLease:input_type -> kvd.api.v1.GrantLeaseRequest
-	40, // 62: kvd.api.v1.Leases.RenewLease:input_type -> kvd.api.v1.LeaseRequest
-	40, // 63: kvd.api.v1.Leases.GetLease:input_type -> kvd.api.v1.LeaseRequest
-	40, // 64: kvd.api.v1.Leases.RevokeLease:input_type -> kvd.api.v1.LeaseRequest
-	42, // 65: kvd.api.v1.Leases.ListLeases:input_type -> kvd.api.v1.ListLeasesRequest
-	44, // 66: kvd.api.v1.Locks.Lock:input_type -> kvd.api.v1.LockRequest
-	46, // 67: kvd.api.v1.Locks.Unlock:input_type -> kvd.api.v1.UnlockRequest
-	47, // 68: kvd.api.v1.Locks.GetLock:input_type -> kvd.api.v1.GetLockRequest
-	50, // 69: kvd.api.v1.Groups.Join:input_type -> kvd.api.v1.MemberRequest
-	50, // 70: kvd.api.v1.Groups.UpdateMember:input_type -> kvd.api.v1.MemberRequest
-	49, // 71: kvd.api.v1.Groups.Members:input_type -> kvd.api.v1.GroupRequest
-	49, // 72: kvd.api.v1.Groups.WatchMembers:input_type -> kvd.api.v1.GroupRequest
-	53, // 73: kvd.api.v1.Groups.Elect:input_type -> kvd.api.v1.ElectRequest
-	54, // 74: kvd.api.v1.Groups.Resign:input_type -> kvd.api.v1.ResignRequest
-	49, // 75: kvd.api.v1.Groups.Leader:input_type -> kvd.api.v1.GroupRequest
-	49, // 76: kvd.api.v1.Groups.WatchLeader:input_type -> kvd.api.v1.GroupRequest
-	56, // 77: kvd.api.v1.Cluster.Nodes:input_type -> kvd.api.v1.NodesRequest
-	59, // 78: kvd.api.v1.Keyspaces.ListKeyspaces:input_type -> kvd.api.v1.ListKeyspacesRequest
-	62, // 79: kvd.api.v1.Keyspaces.CreateKeyspace:input_type -> kvd.api.v1.CreateKeyspaceRequest
-	8,  // 80: kvd.api.v1.Keys.Get:output_type -> kvd.api.v1.GetResponse
-	10, // 81: kvd.api.v1.Keys.Read:output_type -> kvd.api.v1.ReadResponse
-	12, // 82: kvd.api.v1.Keys.Scan:output_type -> kvd.api.v1.ScanResponse
-	14, // 83: kvd.api.v1.Keys.Count:output_type -> kvd.api.v1.CountResponse
-	16, // 84: kvd.api.v1.Keys.List:output_type -> kvd.api.v1.ListResponse
-	19, // 85: kvd.api.v1.Keys.History:output_type -> kvd.api.v1.HistoryResponse
-	33, // 86: kvd.api.v1.Keys.Put:output_type -> kvd.api.v1.CommitResponse
-	33, // 87: kvd.api.v1.Keys.Delete:output_type -> kvd.api.v1.CommitResponse
-	33, // 88: kvd.api.v1.Keys.DeleteRange:output_type -> kvd.api.v1.CommitResponse
-	29, // 89: kvd.api.v1.Keys.Add:output_type -> kvd.api.v1.AddResponse
-	22, // 90: kvd.api.v1.Keys.GetTTL:output_type -> kvd.api.v1.GetTTLResponse
-	33, // 91: kvd.api.v1.Keys.RenewTTL:output_type -> kvd.api.v1.CommitResponse
-	33, // 92: kvd.api.v1.Keys.Commit:output_type -> kvd.api.v1.CommitResponse
-	35, // 93: kvd.api.v1.Keys.Outcome:output_type -> kvd.api.v1.OutcomeResponse
-	37, // 94: kvd.api.v1.Keys.Watch:output_type -> kvd.api.v1.WatchResponse
-	29, // 95: kvd.api.v1.Counters.AddIf:output_type -> kvd.api.v1.AddResponse
-	41, // 96: kvd.api.v1.Leases.GrantLease:output_type -> kvd.api.v1.Lease
-	41, // 97: kvd.api.v1.Leases.RenewLease:output_type -> kvd.api.v1.Lease
-	41, // 98: kvd.api.v1.Leases.GetLease:output_type -> kvd.api.v1.Lease
-	0,  // 99: kvd.api.v1.Leases.RevokeLease:output_type -> kvd.api.v1.Done
-	43, // 100: kvd.api.v1.Leases.ListLeases:output_type -> kvd.api.v1.ListLeasesResponse
-	45, // 101: kvd.api.v1.Locks.Lock:output_type -> kvd.api.v1.Turn
-	0,  // 102: kvd.api.v1.Locks.Unlock:output_type -> kvd.api.v1.Done
-	48, // 103: kvd.api.v1.Locks.GetLock:output_type -> kvd.api.v1.Holder
-	51, // 104: kvd.api.v1.Groups.Join:output_type -> kvd.api.v1.Member
-	51, // 105: kvd.api.v1.Groups.UpdateMember:output_type -> kvd.api.v1.Member
-	52, // 106: kvd.api.v1.Groups.Members:output_type -> kvd.api.v1.MembersResponse
-	52, // 107: kvd.api.v1.Groups.WatchMembers:output_type -> kvd.api.v1.MembersResponse
-	45, // 108: kvd.api.v1.Groups.Elect:output_type -> kvd.api.v1.Turn
-	0,  // 109: kvd.api.v1.Groups.Resign:output_type -> kvd.api.v1.Done
-	55, // 110: kvd.api.v1.Groups.Leader:output_type -> kvd.api.v1.LeaderResponse
-	55, // 111: kvd.api.v1.Groups.WatchLeader:output_type -> kvd.api.v1.LeaderResponse
-	57, // 112: kvd.api.v1.Cluster.Nodes:output_type -> kvd.api.v1.NodesResponse
-	60, // 113: kvd.api.v1.Keyspaces.ListKeyspaces:output_type -> kvd.api.v1.ListKeyspacesResponse
-	64, // 114: kvd.api.v1.Keyspaces.CreateKeyspace:output_type -> kvd.api.v1.CreateKeyspaceResponse
-	80, // [80:115] is the sub-list for method output_type
-	45, // [45:80] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	35, // 21: kvd.api.v1.Write.append:type_name -> kvd.api.v1.Append
+	5,  // 22: kvd.api.v1.Write.expect:type_name -> kvd.api.v1.Expect
+	74, // 23: kvd.api.v1.Write.ttl:type_name -> google.protobuf.Duration
+	2,  // 24: kvd.api.v1.CommitRequest.reads:type_name -> kvd.api.v1.Key
+	4,  // 25: kvd.api.v1.CommitRequest.ranges:type_name -> kvd.api.v1.Range
+	34, // 26: kvd.api.v1.CommitRequest.writes:type_name -> kvd.api.v1.Write
+	36, // 27: kvd.api.v1.CommitRequest.fences:type_name -> kvd.api.v1.Fence
+	3,  // 28: kvd.api.v1.CommitRequest.keyspaces:type_name -> kvd.api.v1.Keyspace
+	39, // 29: kvd.api.v1.CommitResponse.appended:type_name -> kvd.api.v1.AppendedKeys
+	2,  // 30: kvd.api.v1.AppendedKeys.keys:type_name -> kvd.api.v1.Key
+	44, // 31: kvd.api.v1.WatchResponse.events:type_name -> kvd.api.v1.Event
+	1,  // 32: kvd.api.v1.Event.prev:type_name -> kvd.api.v1.Pair
+	74, // 33: kvd.api.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	74, // 34: kvd.api.v1.Lease.ttl:type_name -> google.protobuf.Duration
+	74, // 35: kvd.api.v1.Lease.left:type_name -> google.protobuf.Duration
+	47, // 36: kvd.api.v1.ListLeasesResponse.leases:type_name -> kvd.api.v1.Lease
+	74, // 37: kvd.api.v1.LockRequest.wait:type_name -> google.protobuf.Duration
+	57, // 38: kvd.api.v1.MembersResponse.members:type_name -> kvd.api.v1.Member
+	74, // 39: kvd.api.v1.ElectRequest.wait:type_name -> google.protobuf.Duration
+	57, // 40: kvd.api.v1.LeaderResponse.leader:type_name -> kvd.api.v1.Member
+	64, // 41: kvd.api.v1.NodesResponse.nodes:type_name -> kvd.api.v1.Node
+	67, // 42: kvd.api.v1.ListKeyspacesResponse.keyspaces:type_name -> kvd.api.v1.KeyspaceInfo
+	74, // 43: kvd.api.v1.KeyspaceInfo.retention:type_name -> google.protobuf.Duration
+	69, // 44: kvd.api.v1.CreateKeyspaceRequest.split_at:type_name -> kvd.api.v1.Boundary
+	74, // 45: kvd.api.v1.CreateKeyspaceRequest.retention:type_name -> google.protobuf.Duration
+	72, // 46: kvd.api.v1.ErrorResponse.error:type_name -> kvd.api.v1.Error
+	1,  // 47: kvd.api.v1.Error.actual:type_name -> kvd.api.v1.Pair
+	7,  // 48: kvd.api.v1.Keys.Get:input_type -> kvd.api.v1.GetRequest
+	9,  // 49: kvd.api.v1.Keys.Read:input_type -> kvd.api.v1.ReadRequest
+	11, // 50: kvd.api.v1.Keys.Scan:input_type -> kvd.api.v1.ScanRequest
+	13, // 51: kvd.api.v1.Keys.Count:input_type -> kvd.api.v1.CountRequest
+	15, // 52: kvd.api.v1.Keys.List:input_type -> kvd.api.v1.ListRequest
+	18, // 53: kvd.api.v1.Keys.History:input_type -> kvd.api.v1.HistoryRequest
+	24, // 54: kvd.api.v1.Keys.Put:input_type -> kvd.api.v1.PutRequest
+	25, // 55: kvd.api.v1.Keys.Delete:input_type -> kvd.api.v1.DeleteRequest
+	26, // 56: kvd.api.v1.Keys.DeleteRange:input_type -> kvd.api.v1.DeleteRangeRequest
+	31, // 57: kvd.api.v1.Keys.Add:input_type -> kvd.api.v1.AddRequest
+	21, // 58: kvd.api.v1.Keys.GetTTL:input_type -> kvd.api.v1.GetTTLRequest
+	23, // 59: kvd.api.v1.Keys.RenewTTL:input_type -> kvd.api.v1.RenewTTLRequest
+	37, // 60: kvd.api.v1.Keys.Commit:input_type -> kvd.api.v1.CommitRequest
+	40, // 61: kvd.api.v1.Keys.Outcome:input_type -> kvd.api.v1.OutcomeRequest
+	42, // 62: kvd.api.v1.Keys.Watch:input_type -> kvd.api.v1.WatchRequest
+	32, // 63: kvd.api.v1.Counters.AddIf:input_type -> kvd.api.v1.AddIfRequest
+	27, // 64: kvd.api.v1.Ranges.EstimateSize:input_type -> kvd.api.v1.EstimateSizeRequest
+	29, // 65: kvd.api.v1.Ranges.DeleteBatch:input_type -> kvd.api.v1.DeleteBatchRequest
+	45, // 66: kvd.api.v1.Leases.GrantLease:input_type -> kvd.api.v1.GrantLeaseRequest
+	46, // 67: kvd.api.v1.Leases.RenewLease:input_type -> kvd.api.v1.LeaseRequest
+	46, // 68: kvd.api.v1.Leases.GetLease:input_type -> kvd.api.v1.LeaseRequest
+	46, // 69: kvd.api.v1.Leases.RevokeLease:input_type -> kvd.api.v1.LeaseRequest
+	48, // 70: kvd.api.v1.Leases.ListLeases:input_type -> kvd.api.v1.ListLeasesRequest
+	50, // 71: kvd.api.v1.Locks.Lock:input_type -> kvd.api.v1.LockRequest
+	52, // 72: kvd.api.v1.Locks.Unlock:input_type -> kvd.api.v1.UnlockRequest
+	53, // 73: kvd.api.v1.Locks.GetLock:input_type -> kvd.api.v1.GetLockRequest
+	56, // 74: kvd.api.v1.Groups.Join:input_type -> kvd.api.v1.MemberRequest
+	56, // 75: kvd.api.v1.Groups.UpdateMember:input_type -> kvd.api.v1.MemberRequest
+	55, // 76: kvd.api.v1.Groups.Members:input_type -> kvd.api.v1.GroupRequest
+	55, // 77: kvd.api.v1.Groups.WatchMembers:input_type -> kvd.api.v1.GroupRequest
+	59, // 78: kvd.api.v1.Groups.Elect:input_type -> kvd.api.v1.ElectRequest
+	60, // 79: kvd.api.v1.Groups.Resign:input_type -> kvd.api.v1.ResignRequest
+	55, // 80: kvd.api.v1.Groups.Leader:input_type -> kvd.api.v1.GroupRequest
+	55, // 81: kvd.api.v1.Groups.WatchLeader:input_type -> kvd.api.v1.GroupRequest
+	62, // 82: kvd.api.v1.Cluster.Nodes:input_type -> kvd.api.v1.NodesRequest
+	65, // 83: kvd.api.v1.Keyspaces.ListKeyspaces:input_type -> kvd.api.v1.ListKeyspacesRequest
+	68, // 84: kvd.api.v1.Keyspaces.CreateKeyspace:input_type -> kvd.api.v1.CreateKeyspaceRequest
+	8,  // 85: kvd.api.v1.Keys.Get:output_type -> kvd.api.v1.GetResponse
+	10, // 86: kvd.api.v1.Keys.Read:output_type -> kvd.api.v1.ReadResponse
+	12, // 87: kvd.api.v1.Keys.Scan:output_type -> kvd.api.v1.ScanResponse
+	14, // 88: kvd.api.v1.Keys.Count:output_type -> kvd.api.v1.CountResponse
+	16, // 89: kvd.api.v1.Keys.List:output_type -> kvd.api.v1.ListResponse
+	19, // 90: kvd.api.v1.Keys.History:output_type -> kvd.api.v1.HistoryResponse
+	38, // 91: kvd.api.v1.Keys.Put:output_type -> kvd.api.v1.CommitResponse
+	38, // 92: kvd.api.v1.Keys.Delete:output_type -> kvd.api.v1.CommitResponse
+	38, // 93: kvd.api.v1.Keys.DeleteRange:output_type -> kvd.api.v1.CommitResponse
+	33, // 94: kvd.api.v1.Keys.Add:output_type -> kvd.api.v1.AddResponse
+	22, // 95: kvd.api.v1.Keys.GetTTL:output_type -> kvd.api.v1.GetTTLResponse
+	38, // 96: kvd.api.v1.Keys.RenewTTL:output_type -> kvd.api.v1.CommitResponse
+	38, // 97: kvd.api.v1.Keys.Commit:output_type -> kvd.api.v1.CommitResponse
+	41, // 98: kvd.api.v1.Keys.Outcome:output_type -> kvd.api.v1.OutcomeResponse
+	43, // 99: kvd.api.v1.Keys.Watch:output_type -> kvd.api.v1.WatchResponse
+	33, // 100: kvd.api.v1.Counters.AddIf:output_type -> kvd.api.v1.AddResponse
+	28, // 101: kvd.api.v1.Ranges.EstimateSize:output_type -> kvd.api.v1.EstimateSizeResponse
+	30, // 102: kvd.api.v1.Ranges.DeleteBatch:output_type -> kvd.api.v1.DeleteBatchResponse
+	47, // 103: kvd.api.v1.Leases.GrantLease:output_type -> kvd.api.v1.Lease
+	47, // 104: kvd.api.v1.Leases.RenewLease:output_type -> kvd.api.v1.Lease
+	47, // 105: kvd.api.v1.Leases.GetLease:output_type -> kvd.api.v1.Lease
+	0,  // 106: kvd.api.v1.Leases.RevokeLease:output_type -> kvd.api.v1.Done
+	49, // 107: kvd.api.v1.Leases.ListLeases:output_type -> kvd.api.v1.ListLeasesResponse
+	51, // 108: kvd.api.v1.Locks.Lock:output_type -> kvd.api.v1.Turn
+	0,  // 109: kvd.api.v1.Locks.Unlock:output_type -> kvd.api.v1.Done
+	54, // 110: kvd.api.v1.Locks.GetLock:output_type -> kvd.api.v1.Holder
+	57, // 111: kvd.api.v1.Groups.Join:output_type -> kvd.api.v1.Member
+	57, // 112: kvd.api.v1.Groups.UpdateMember:output_type -> kvd.api.v1.Member
+	58, // 113: kvd.api.v1.Groups.Members:output_type -> kvd.api.v1.MembersResponse
+	58, // 114: kvd.api.v1.Groups.WatchMembers:output_type -> kvd.api.v1.MembersResponse
+	51, // 115: kvd.api.v1.Groups.Elect:output_type -> kvd.api.v1.Turn
+	0,  // 116: kvd.api.v1.Groups.Resign:output_type -> kvd.api.v1.Done
+	61, // 117: kvd.api.v1.Groups.Leader:output_type -> kvd.api.v1.LeaderResponse
+	61, // 118: kvd.api.v1.Groups.WatchLeader:output_type -> kvd.api.v1.LeaderResponse
+	63, // 119: kvd.api.v1.Cluster.Nodes:output_type -> kvd.api.v1.NodesResponse
+	66, // 120: kvd.api.v1.Keyspaces.ListKeyspaces:output_type -> kvd.api.v1.ListKeyspacesResponse
+	70, // 121: kvd.api.v1.Keyspaces.CreateKeyspace:output_type -> kvd.api.v1.CreateKeyspaceResponse
+	85, // [85:122] is the sub-list for method output_type
+	48, // [48:85] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_proto_apipb_api_proto_init() }
@@ -5493,43 +5958,47 @@ func file_proto_apipb_api_proto_init() {
 	file_proto_apipb_api_proto_msgTypes[25].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[26].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[27].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[28].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[30].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[29].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[30].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[31].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[32].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[34].OneofWrappers = []any{
 		(*Write_Value)(nil),
 		(*Write_Delete)(nil),
 		(*Write_Add)(nil),
 		(*Write_DeleteRange)(nil),
+		(*Write_Append)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[31].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[36].OneofWrappers = []any{
 		(*Fence_Lock)(nil),
 		(*Fence_LeaderOf)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[32].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[33].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[34].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[37].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[38].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[40].OneofWrappers = []any{
 		(*OutcomeRequest_IdempotencyKey)(nil),
 		(*OutcomeRequest_CommitToken)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[36].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[42].OneofWrappers = []any{
 		(*WatchRequest_ResumeToken)(nil),
 		(*WatchRequest_After)(nil),
 		(*WatchRequest_Initial)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[37].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[38].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[46].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[54].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[62].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[66].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[43].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[44].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[52].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[60].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[68].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[72].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_apipb_api_proto_rawDesc), len(file_proto_apipb_api_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   67,
+			NumMessages:   73,
 			NumExtensions: 0,
-			NumServices:   7,
+			NumServices:   8,
 		},
 		GoTypes:           file_proto_apipb_api_proto_goTypes,
 		DependencyIndexes: file_proto_apipb_api_proto_depIdxs,

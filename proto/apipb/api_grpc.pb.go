@@ -25,7 +25,6 @@ package apipb
 
 import (
 	context "context"
-
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
@@ -318,59 +317,45 @@ type UnimplementedKeysServer struct{}
 func (UnimplementedKeysServer) Get(context.Context, *GetRequest) (*GetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Get not implemented")
 }
-
 func (UnimplementedKeysServer) Read(context.Context, *ReadRequest) (*ReadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Read not implemented")
 }
-
 func (UnimplementedKeysServer) Scan(context.Context, *ScanRequest) (*ScanResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Scan not implemented")
 }
-
 func (UnimplementedKeysServer) Count(context.Context, *CountRequest) (*CountResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Count not implemented")
 }
-
 func (UnimplementedKeysServer) List(context.Context, *ListRequest) (*ListResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method List not implemented")
 }
-
 func (UnimplementedKeysServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method History not implemented")
 }
-
 func (UnimplementedKeysServer) Put(context.Context, *PutRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Put not implemented")
 }
-
 func (UnimplementedKeysServer) Delete(context.Context, *DeleteRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Delete not implemented")
 }
-
 func (UnimplementedKeysServer) DeleteRange(context.Context, *DeleteRangeRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteRange not implemented")
 }
-
 func (UnimplementedKeysServer) Add(context.Context, *AddRequest) (*AddResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Add not implemented")
 }
-
 func (UnimplementedKeysServer) GetTTL(context.Context, *GetTTLRequest) (*GetTTLResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetTTL not implemented")
 }
-
 func (UnimplementedKeysServer) RenewTTL(context.Context, *RenewTTLRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RenewTTL not implemented")
 }
-
 func (UnimplementedKeysServer) Commit(context.Context, *CommitRequest) (*CommitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
 }
-
 func (UnimplementedKeysServer) Outcome(context.Context, *OutcomeRequest) (*OutcomeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Outcome not implemented")
 }
-
 func (UnimplementedKeysServer) Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error {
 	return status.Error(codes.Unimplemented, "method Watch not implemented")
 }
@@ -914,7 +899,6 @@ type UnimplementedRangesServer struct{}
 func (UnimplementedRangesServer) EstimateSize(context.Context, *EstimateSizeRequest) (*EstimateSizeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EstimateSize not implemented")
 }
-
 func (UnimplementedRangesServer) DeleteBatch(context.Context, *DeleteBatchRequest) (*DeleteBatchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteBatch not implemented")
 }
@@ -1112,19 +1096,15 @@ type UnimplementedLeasesServer struct{}
 func (UnimplementedLeasesServer) GrantLease(context.Context, *GrantLeaseRequest) (*Lease, error) {
 	return nil, status.Error(codes.Unimplemented, "method GrantLease not implemented")
 }
-
 func (UnimplementedLeasesServer) RenewLease(context.Context, *LeaseRequest) (*Lease, error) {
 	return nil, status.Error(codes.Unimplemented, "method RenewLease not implemented")
 }
-
 func (UnimplementedLeasesServer) GetLease(context.Context, *LeaseRequest) (*Lease, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetLease not implemented")
 }
-
 func (UnimplementedLeasesServer) RevokeLease(context.Context, *LeaseRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevokeLease not implemented")
 }
-
 func (UnimplementedLeasesServer) ListLeases(context.Context, *ListLeasesRequest) (*ListLeasesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListLeases not implemented")
 }
@@ -1358,11 +1338,9 @@ type UnimplementedLocksServer struct{}
 func (UnimplementedLocksServer) Lock(context.Context, *LockRequest) (*Turn, error) {
 	return nil, status.Error(codes.Unimplemented, "method Lock not implemented")
 }
-
 func (UnimplementedLocksServer) Unlock(context.Context, *UnlockRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method Unlock not implemented")
 }
-
 func (UnimplementedLocksServer) GetLock(context.Context, *GetLockRequest) (*Holder, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetLock not implemented")
 }
@@ -1643,31 +1621,24 @@ type UnimplementedGroupsServer struct{}
 func (UnimplementedGroupsServer) Join(context.Context, *MemberRequest) (*Member, error) {
 	return nil, status.Error(codes.Unimplemented, "method Join not implemented")
 }
-
 func (UnimplementedGroupsServer) UpdateMember(context.Context, *MemberRequest) (*Member, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateMember not implemented")
 }
-
 func (UnimplementedGroupsServer) Members(context.Context, *GroupRequest) (*MembersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Members not implemented")
 }
-
 func (UnimplementedGroupsServer) WatchMembers(*GroupRequest, grpc.ServerStreamingServer[MembersResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchMembers not implemented")
 }
-
 func (UnimplementedGroupsServer) Elect(context.Context, *ElectRequest) (*Turn, error) {
 	return nil, status.Error(codes.Unimplemented, "method Elect not implemented")
 }
-
 func (UnimplementedGroupsServer) Resign(context.Context, *ResignRequest) (*Done, error) {
 	return nil, status.Error(codes.Unimplemented, "method Resign not implemented")
 }
-
 func (UnimplementedGroupsServer) Leader(context.Context, *GroupRequest) (*LeaderResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Leader not implemented")
 }
-
 func (UnimplementedGroupsServer) WatchLeader(*GroupRequest, grpc.ServerStreamingServer[LeaderResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchLeader not implemented")
 }
@@ -2047,7 +2018,6 @@ type UnimplementedKeyspacesServer struct{}
 func (UnimplementedKeyspacesServer) ListKeyspaces(context.Context, *ListKeyspacesRequest) (*ListKeyspacesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListKeyspaces not implemented")
 }
-
 func (UnimplementedKeyspacesServer) CreateKeyspace(context.Context, *CreateKeyspaceRequest) (*CreateKeyspaceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateKeyspace not implemented")
 }

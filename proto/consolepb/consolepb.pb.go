@@ -7,13 +7,12 @@
 package consolepb
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	kvpb "github.com/kvd-db/kvd/proto/kvpb"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -776,28 +775,25 @@ func file_proto_consolepb_consolepb_proto_rawDescGZIP() []byte {
 	return file_proto_consolepb_consolepb_proto_rawDescData
 }
 
-var (
-	file_proto_consolepb_consolepb_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
-	file_proto_consolepb_consolepb_proto_goTypes  = []any{
-		(*ActivityRequest)(nil),           // 0: kvd.console.v1.ActivityRequest
-		(*ActivityResponse)(nil),          // 1: kvd.console.v1.ActivityResponse
-		(*Watched)(nil),                   // 2: kvd.console.v1.Watched
-		(*TrendRequest)(nil),              // 3: kvd.console.v1.TrendRequest
-		(*TrendResponse)(nil),             // 4: kvd.console.v1.TrendResponse
-		(*TrendPoint)(nil),                // 5: kvd.console.v1.TrendPoint
-		(*SamplesRequest)(nil),            // 6: kvd.console.v1.SamplesRequest
-		(*SamplesResponse)(nil),           // 7: kvd.console.v1.SamplesResponse
-		(*Sample)(nil),                    // 8: kvd.console.v1.Sample
-		(*CoreStateRequest)(nil),          // 9: kvd.console.v1.CoreStateRequest
-		(*CoreStateResponse)(nil),         // 10: kvd.console.v1.CoreStateResponse
-		nil,                               // 11: kvd.console.v1.ActivityResponse.EtcdWatchersEntry
-		(*kvpb.NodeStatusResponse)(nil),   // 12: kvd.v1.NodeStatusResponse
-		(*kvpb.TransactionsResponse)(nil), // 13: kvd.v1.TransactionsResponse
-		(*kvpb.TopologyResponse)(nil),     // 14: kvd.v1.TopologyResponse
-		(*kvpb.EventsResponse)(nil),       // 15: kvd.v1.EventsResponse
-	}
-)
-
+var file_proto_consolepb_consolepb_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_proto_consolepb_consolepb_proto_goTypes = []any{
+	(*ActivityRequest)(nil),           // 0: kvd.console.v1.ActivityRequest
+	(*ActivityResponse)(nil),          // 1: kvd.console.v1.ActivityResponse
+	(*Watched)(nil),                   // 2: kvd.console.v1.Watched
+	(*TrendRequest)(nil),              // 3: kvd.console.v1.TrendRequest
+	(*TrendResponse)(nil),             // 4: kvd.console.v1.TrendResponse
+	(*TrendPoint)(nil),                // 5: kvd.console.v1.TrendPoint
+	(*SamplesRequest)(nil),            // 6: kvd.console.v1.SamplesRequest
+	(*SamplesResponse)(nil),           // 7: kvd.console.v1.SamplesResponse
+	(*Sample)(nil),                    // 8: kvd.console.v1.Sample
+	(*CoreStateRequest)(nil),          // 9: kvd.console.v1.CoreStateRequest
+	(*CoreStateResponse)(nil),         // 10: kvd.console.v1.CoreStateResponse
+	nil,                               // 11: kvd.console.v1.ActivityResponse.EtcdWatchersEntry
+	(*kvpb.NodeStatusResponse)(nil),   // 12: kvd.v1.NodeStatusResponse
+	(*kvpb.TransactionsResponse)(nil), // 13: kvd.v1.TransactionsResponse
+	(*kvpb.TopologyResponse)(nil),     // 14: kvd.v1.TopologyResponse
+	(*kvpb.EventsResponse)(nil),       // 15: kvd.v1.EventsResponse
+}
 var file_proto_consolepb_consolepb_proto_depIdxs = []int32{
 	12, // 0: kvd.console.v1.ActivityResponse.status:type_name -> kvd.v1.NodeStatusResponse
 	13, // 1: kvd.console.v1.ActivityResponse.transactions:type_name -> kvd.v1.TransactionsResponse
