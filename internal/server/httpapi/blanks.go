@@ -20,19 +20,19 @@ var (
 	mayBeEmpty = []protoreflect.Name{
 		"value", "data", "add", "delta", "at_least", "at_most", "version", "priority", "wait", "at", "limit", "buckets",
 	}
-	// mayBeNull has the fields for which null is one too. Those of a range to delete are not meant.
+	// mayBeNull has the fields for which null is one too. Those of a write are not meant.
 	mayBeNull = []protoreflect.Name{"start", "end", "prefix", "page_token", "retry_token"}
 )
 
-// checkBlanks refuses the blank fields of a message that has been decoded. deletes tells whether the
-// message is a range to delete.
-func (d decoder) checkBlanks(deletes bool) error {
+// checkBlanks refuses the blank fields of a message that has been decoded. writes tells whether the
+// message is a range to delete or an append.
+func (d decoder) checkBlanks(writes bool) error {
 	fields := d.message.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
 		set, named := d.given[f.Name()]
 		switch {
-		case !named, !deletes && slices.Contains(mayBeNull, f.Name()):
+		case !named, !writes && slices.Contains(mayBeNull, f.Name()):
 		case !set:
 			return invalid("%s is null: give it a value, or leave it out", f.Name())
 		case set && isEmpty(f, d.message.Get(f)) && !slices.Contains(mayBeEmpty, f.Name()):

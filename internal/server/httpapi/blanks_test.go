@@ -23,7 +23,7 @@ var ordinaryBlanks = []struct{ blanks, fields, reason string }{
 	{"null empty", "ranges.start ranges.end ranges.prefix", "they repeat the bounds of a read"},
 	{"null empty", "page_token", "the first page has none"},
 	{"null empty", "retry_token", "the first attempt has none, and it affects only the priority"},
-	{"empty", "writes.value expect.value Join.data UpdateMember.data", "stored data may be empty"},
+	{"empty", "writes.value append.value expect.value Join.data UpdateMember.data", "stored data may be empty"},
 	{"empty", "add delta at_least at_most priority", "0 is a number like any other"},
 	{"empty", "expect.version", "a missing key has the version 0"},
 	{"empty", "wait", "0 tries without waiting"},

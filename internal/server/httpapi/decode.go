@@ -40,7 +40,7 @@ func decodeNested(in *jsonBody, f protoreflect.FieldDescriptor, m protoreflect.M
 	if err := d.decodeObject(in, first); err != nil {
 		return err
 	}
-	return d.checkBlanks(f.Name() == "delete_range")
+	return d.checkBlanks(f.Name() == "delete_range" || f.Name() == "append")
 }
 
 // isText reports whether a field's value can be written as one string.
