@@ -47,6 +47,8 @@ class ExpectationError(KvdError):
     """The key did not have the version, value or bounds that the write required."""
 
     kind = "expectation_failed"
+    key: bytes | None = None
+    """The key whose condition failed, if the node has named it."""
 
 
 class FencedError(KvdError):
@@ -121,7 +123,8 @@ def error_of(message: Json) -> KvdError:
     error._cause = message.get("cause") or error.kind  # a node of release 0.6.0 sends no cause
     if millis := message.get("retry_after_millis"):
         error.retry_after = int(millis) / 1000
-    if isinstance(error, ConflictError):
+    if isinstance(error, (ConflictError, ExpectationError)):
         error.key = bytes_of(message, "key") or None
+    if isinstance(error, ConflictError):
         error.retry_token, error.claimed = message.get("retry_token"), message.get("claimed", False)
     return error
