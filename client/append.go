@@ -73,5 +73,5 @@ func (a *attempt) prepareAppends(ctx context.Context, done *Commit) *kv.Error {
 				ks.Name, ks.Scheme)
 		}
 	}
-	return requireUpgrade(ctx, a.client.router, "appending")
+	return a.client.router.RequireUpgrade(ctx, "appending")
 }

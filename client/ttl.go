@@ -33,19 +33,7 @@ func expiryOptions(ctx context.Context, r *router.Router, wanted bool) (kv.Expir
 	if !wanted {
 		return kv.ExpiryOptions{}, nil
 	}
-	return kv.ExpiryOptions{Lifetimes: true}, requireUpgrade(ctx, r, "reading expiry times with the keys")
-}
-
-// requireUpgrade refuses a feature that nodes before kv.VersionSafeDefaults would misunderstand.
-func requireUpgrade(ctx context.Context, r *router.Router, feature string) *kv.Error {
-	if r.ClusterVersion() >= kv.VersionSafeDefaults {
-		return nil
-	}
-	// The last map may be older than the upgrade.
-	if err := r.Refresh(ctx, ""); err != nil || r.ClusterVersion() >= kv.VersionSafeDefaults {
-		return err
-	}
-	return kv.Errorf(kv.Invalid, "%s requires cluster version %d: finish the upgrade", feature, kv.VersionSafeDefaults)
+	return kv.ExpiryOptions{Lifetimes: true}, r.RequireUpgrade(ctx, "reading expiry times with the keys")
 }
 
 // expiresOf returns the value of Pair.Expires for a row.

@@ -27,14 +27,8 @@ func (r *Router) Count(ctx context.Context, q ScanQuery) (int64, kv.Timestamp, *
 
 // EstimateSize is like Count, but also returns the bytes, and lets leaders use their samples (rule S27).
 func (r *Router) EstimateSize(ctx context.Context, q ScanQuery) (Size, *kv.Error) {
-	if r.ClusterVersion() < kv.VersionSafeDefaults { // the last map may be older than the upgrade
-		if err := r.Refresh(ctx, q.Keyspace.Name); err != nil {
-			return Size{}, err
-		}
-	}
-	if r.ClusterVersion() < kv.VersionSafeDefaults {
-		return Size{}, kv.Errorf(kv.Invalid, "estimating a size requires cluster version %d", kv.VersionSafeDefaults).
-			WithRemedy(": finish the upgrade, or count the keys")
+	if err := r.RequireUpgrade(ctx, "estimating a size"); err != nil {
+		return Size{}, err
 	}
 	q.estimate = true
 	size, _, err := r.countPresent(ctx, q)

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"context"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -32,4 +33,16 @@ func (r *Router) LifetimesFrom(keyspace string) kv.Timestamp {
 		r.refresher.start(refreshKey{keyspace: keyspace, precaution: true})
 	}
 	return from
+}
+
+// RequireUpgrade refuses a feature that nodes before kv.VersionSafeDefaults would misunderstand.
+func (r *Router) RequireUpgrade(ctx context.Context, feature string) *kv.Error {
+	if r.ClusterVersion() >= kv.VersionSafeDefaults {
+		return nil
+	}
+	// The last map may be older than the upgrade.
+	if err := r.Refresh(ctx, ""); err != nil || r.ClusterVersion() >= kv.VersionSafeDefaults {
+		return err
+	}
+	return kv.Errorf(kv.Invalid, "%s requires cluster version %d: finish the upgrade", feature, kv.VersionSafeDefaults)
 }

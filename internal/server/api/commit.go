@@ -104,6 +104,12 @@ func (t *transaction) check(ctx context.Context) error {
 		if why := malformed(w); why != "" && !t.renews {
 			return invalid("write %d: %s", i+1, why)
 		}
+		// A node of release 0.6.0 would refuse a copy of the request for good, while this one may commit.
+		if _, adds := w.Op.(*apipb.Write_Add); !adds && w.Expect.GetBetween() != nil {
+			if err := t.router.RequireUpgrade(ctx, "between without add"); err != nil {
+				return err
+			}
+		}
 		if n := len(w.GetValue()); n > kv.ValueBytesMax {
 			return kv.LimitError("value bytes", kv.ValueBytesMax, int64(n), "store the value in parts")
 		}
