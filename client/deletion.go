@@ -84,19 +84,21 @@ func (r Range) restAfter(d router.Deletion) Range {
 
 // commitBatch deletes the first keys of r. It runs the transaction itself if no node would do that more cheaply.
 func (c *Client) commitBatch(ctx context.Context, r Range) (router.Deletion, error) {
-	if !c.router.NodesDeleteBatches() {
-		d, done, err := UpdateValue(ctx, c, func(ctx context.Context, tx *Tx) (router.Deletion, error) {
-			return deleteBatch(ctx, tx, r)
-		})
-		d.Timestamp = done.Timestamp
-		return d, err
+	if c.router.NodesDeleteBatches() {
+		ks, err := c.ownKeyspace(ctx)
+		if err != nil {
+			return router.Deletion{}, typed(err)
+		}
+		// Full disks refuse the record of the node's idempotency key, but take plain deletions.
+		if d, err := c.router.DeleteBatch(ctx, ks, r.Start, r.End); err == nil || err.Kind != kv.DiskFull {
+			return d, typed(err)
+		}
 	}
-	ks, err := c.ownKeyspace(ctx)
-	if err != nil {
-		return router.Deletion{}, typed(err)
-	}
-	d, err := c.router.DeleteBatch(ctx, ks, r.Start, r.End)
-	return d, typed(err)
+	d, done, err := UpdateValue(ctx, c, func(ctx context.Context, tx *Tx) (router.Deletion, error) {
+		return deleteBatch(ctx, tx, r)
+	})
+	d.Timestamp = done.Timestamp
+	return d, err
 }
 
 // deleteBatch deletes the first keys of r. It peeks, so that writers in the range cannot make it conflict.

@@ -306,6 +306,9 @@ func TestAllDisksFill(t *testing.T) {
 	})
 	readFlood(t, logs, taken)
 	c.MustCLI(t, "del", "k")
+	if n, err := logs.DeleteInBatches(ctx, client.Key(floodKey(0)), nil); n != 1 || err != nil {
+		t.Errorf("a deletion in batches removed %d keys: %v", n, err)
+	}
 	if err := lease.Revoke(ctx); err != nil {
 		t.Fatal(err)
 	}
