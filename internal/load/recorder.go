@@ -72,6 +72,7 @@ type tally struct {
 	// The operation that was scheduled last shows how far an open loop had fallen behind.
 	lastIntended time.Time
 	lastLatency  time.Duration
+	lastKind     kind
 }
 
 // window is the measured part of a run.
@@ -143,6 +144,7 @@ func (r *recorder) record(s *sample) {
 	}
 	t.lastIntended = s.intended
 	t.lastLatency = s.done.Sub(s.intended)
+	t.lastKind = s.kind
 	if s.done.After(t.lastDone) {
 		t.lastDone = s.done
 	}
@@ -206,6 +208,7 @@ func (t *tally) add(o *tally) {
 	if o.lastIntended.After(t.lastIntended) {
 		t.lastIntended = o.lastIntended
 		t.lastLatency = o.lastLatency
+		t.lastKind = o.lastKind
 	}
 	t.gap = max(t.gap, o.gap)
 	t.overflow += o.overflow

@@ -342,8 +342,8 @@ func (r *run) generator(t *tally, sum *Total) Generator {
 	g.NotSentOldestMS = millis(oldest)
 	g.PlannedOps = sum.Ops + sum.Errors + n
 	g.PlannedPerSecond = perSecond(g.PlannedOps, r.window.length())
-	// Even a target that keeps up needs its shortest latency for the last operation.
-	g.BacklogMS = max(millis(oldest), millis(t.lastLatency)-sum.Latency.MinMS)
+	// Even a target that keeps up needs the shortest latency of its kind for the last operation.
+	g.BacklogMS = max(millis(oldest), millis(t.lastLatency)-latencyOf(t.response[t.lastKind]).MinMS)
 	if s.waits > 0 {
 		g.LatenessP50MS = millis(micros(s.lateness.ValueAtQuantile(50)))
 		g.LatenessP99MS = millis(micros(s.lateness.ValueAtQuantile(99)))

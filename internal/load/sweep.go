@@ -82,6 +82,9 @@ func Sweep(ctx context.Context, t Target, o Options, s SweepOptions) (*SweepResu
 			s.Begin(o)
 		}
 		r, err := Run(ctx, t, o)
+		if err != nil && r != nil && r.Verdict == VerdictInvalid { // wrong data counts even in an interrupted run
+			res.add(r)
+		}
 		if err != nil && len(res.Steps) == 0 {
 			return nil, err
 		} else if err != nil {
