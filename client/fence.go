@@ -18,8 +18,8 @@ type FencedError struct {
 
 // Error implements the error interface.
 func (e *FencedError) Error() string {
-	return fmt.Sprintf("%s: token %d is outdated at fence %q, which has seen token %d: another owner has taken over",
-		ErrFenced, e.Token, e.Key, e.Newest)
+	return fmt.Sprintf("%s: token %d is outdated at fence %s, which has seen token %d: another owner has taken over",
+		ErrFenced, e.Token, keytext.Key(e.Key), e.Newest)
 }
 
 // Is reports whether target is ErrFenced.

@@ -34,7 +34,11 @@ func printAll[T any](
 	for x, err := range all {
 		if err == nil && c.screen.rows > 0 && l.Rows() == c.screen.rows {
 			err = c.listed(l)
-			c.printNotice("more rows follow: continue with " + resume(last, x) + ", or list all with --limit 0")
+			next := resume(last, x)
+			if c.app.defaults.literal {
+				next += " --notation"
+			}
+			c.printNotice("more rows follow: continue with " + next + ", or list all with --limit 0")
 			return err
 		}
 		if err == nil {

@@ -139,7 +139,7 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 		Repeats: source.dir == "", // only a directory tree cannot repeat a key
 		Skipped: func(key []byte, why string) {
 			meter.clear()
-			fmt.Fprintf(c.app.err, "skipped %s: %s\n", literal.FormatKey(key), why)
+			fmt.Fprintf(c.app.err, "skipped %s: %s\n", c.noticeKey(key), why)
 		},
 	})
 	meter.clear()

@@ -35,6 +35,10 @@ func newEdit(c *invocation) *cobra.Command {
 		Args:              exactly("KEY"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			// A commit that fails later would lose the text.
+			if err := outsideTransaction(c, "edit"); err != nil {
+				return err
+			}
 			keys, err := c.parse(args...)
 			if err != nil {
 				return err

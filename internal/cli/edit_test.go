@@ -51,7 +51,7 @@ func TestEdit(t *testing.T) {
 	}
 	a.must(t, "put", "k", "a")
 	a.editWith(t, `echo b >>$1`)
-	if got, _ := a.runScript("begin\nedit k\nedit k\nget k -o raw\nrollback\nget k -o raw"); !strings.Contains(got, "\nabb\n") || !strings.HasSuffix(got, "\na\n") {
+	if got, _ := a.runScript("begin\nedit k\ncommit"); !strings.Contains(got, "cannot run in a transaction") {
 		t.Errorf("in a transaction: %s", got)
 	}
 }

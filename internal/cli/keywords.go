@@ -45,3 +45,11 @@ func prefixEnd(c *invocation, word string, prefix []byte) []byte {
 	}
 	return kv.PrefixEnd(prefix)
 }
+
+// noticeKey formats a key for a line of standard error that scripts may read. Only a terminal gets tuples.
+func (c *invocation) noticeKey(key []byte) string {
+	if c.app.errTTY {
+		return literal.FormatKey(key)
+	}
+	return literal.Format(key)
+}

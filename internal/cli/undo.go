@@ -116,6 +116,7 @@ func openUndo(c *invocation, cmd *cobra.Command, flags *undoFlags, prefix string
 		return nil, cause(ctx, failed)
 	}
 	o := undo.Options{Keyspace: ks, Prefix: words[0], AllChanges: flags.allChanges, Timeout: c.globals.timeout}
+	o.End = prefixEnd(c, prefix, o.Prefix)
 	if o.After, err = parseUndoBound(ctx, c, ks, c.text(cmp.Or(flags.after, flags.since)),
 		flags.since != ""); err != nil {
 		return nil, err
@@ -245,7 +246,7 @@ func (u *undoRun) reporter(
 		seen[o]++
 		if labels[o] != "" && (most == 0 || seen[o] <= most) {
 			meter.clear()
-			line := labels[o] + " " + literal.FormatKey(key)
+			line := labels[o] + " " + u.c.noticeKey(key)
 			if o.NeedsCheck() && o != undo.Skipped { // scripts read the plain line as "written after the interval"
 				line += " (" + undoReasons[o] + ")"
 			}

@@ -31,6 +31,7 @@ type Point uint64
 type Options struct {
 	Keyspace     kv.Keyspace
 	Prefix       []byte
+	End          []byte // if set, ends the range before the end of Prefix
 	After, Until Point // the interval excludes After and includes Until
 	// AllChanges returns every changed key to its state at After. Otherwise the keys that the
 	// interval deleted get the last value that it deleted.
@@ -41,6 +42,9 @@ type Options struct {
 // spans returns the full keys under the prefix.
 func (o *Options) spans() []kv.Span {
 	q := router.ScanQuery{Keyspace: o.Keyspace, Start: o.Prefix, End: kv.PrefixEnd(o.Prefix)}
+	if o.End != nil {
+		q.End = o.End
+	}
 	return q.Spans()
 }
 
