@@ -85,3 +85,16 @@ func ExampleGroup_WatchLeader() {
 	// b1 ready
 	// no leader
 }
+
+func ExampleSize() {
+	c, stop := connect()
+	defer stop()
+	ctx := context.Background()
+	for _, key := range []string{"acme/a", "acme/b", "other/a"} {
+		_, err := c.Put(ctx, []byte(key), []byte("1234"))
+		orDie(err)
+	}
+	size, err := c.EstimateSize(ctx, client.Prefix([]byte("acme/")))
+	fmt.Println(size.Keys, size.Bytes, err)
+	// Output: 2 20 <nil>
+}

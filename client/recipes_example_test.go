@@ -107,7 +107,7 @@ func Example_secondaryIndex() {
 		orDie(err)
 		fmt.Println(byCity.Unpack(p.Key))
 	}
-	// Output: [Oslo bob] <nil>
+	// Output: @("Oslo","bob") <nil>
 }
 
 // This example shows a lock with a fence. A former owner is rejected both by the check of its lock

@@ -92,7 +92,8 @@ func (s *services) declare(x *intent) *kv.Error {
 	for _, span := range q.Spans {
 		d.readTails.AddSpan(span, q.Start)
 	}
-	d.readTails, d.writeTails = d.readTails.Within(s.desc.Span), d.writeTails.Within(s.desc.Span)
+	d.readTails = d.readTails.Within(s.desc.Span)
+	d.writeTails = d.writeTails.Within(s.desc.Span)
 	return x.declare(s.opts.EncodeAheadBytes)
 }
 

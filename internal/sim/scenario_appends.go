@@ -79,14 +79,16 @@ func (c *client) useAppended(key kv.Key, at kv.Timestamp, then func(*check.Op)) 
 	case 1:
 		c.scan(kv.Span{Start: key, End: key.Next()}, readOpts{alone: true}, then)
 	case 2:
-		c.commit(change{writes: []kv.Write{{Kind: kv.WriteDelete, Key: key, Expect: pick(w, present, kv.Expect{})}}}, then)
+		remove := kv.Write{Kind: kv.WriteDelete, Key: key, Expect: pick(w, present, kv.Expect{})}
+		c.commit(change{writes: []kv.Write{remove}}, then)
 	case 3:
 		put := kv.Write{Kind: kv.WritePut, Key: key, Value: w.value(), Expect: present}
 		others := w.puts([]kv.Key{w.key(c.somePartition(), "reg", c.someKey())})
 		c.commit(change{writes: w.anchored(append(others, put))}, then)
 	case 4, 5:
 		w.after(w.upTo(pastMax), func() {
-			c.read([]kv.Key{key}, readOpts{at: at, past: true, node: c.anyNode(), stale: kv.Stale{Follower: true}}, then)
+			anywhere := readOpts{at: at, past: true, node: c.anyNode(), stale: kv.Stale{Follower: true}}
+			c.read([]kv.Key{key}, anywhere, then)
 		})
 	default:
 		then(nil)

@@ -157,7 +157,8 @@ func (t *Task) Questions(res *Result) ([]*kv.Request, bool) {
 	if res.moreLocks || len(res.Locks) > FollowLocksMax {
 		return nil, false
 	}
-	if slices.ContainsFunc(res.Locks, func(k mvcc.Lock) bool { return k.Write == kv.WriteAdd || k.Key.IsPlaceholder() }) {
+	unreadable := func(k mvcc.Lock) bool { return k.Write == kv.WriteAdd || k.Key.IsPlaceholder() }
+	if slices.ContainsFunc(res.Locks, unreadable) {
 		return nil, false
 	}
 	numbers := make(map[kv.TxID]int)

@@ -19,7 +19,7 @@ import (
 // its path in a request. The blanks are null, and "empty" for "" or 0.
 var ordinaryBlanks = []struct{ blanks, fields, reason string }{
 	{"null empty", "Scan.start Scan.end Scan.prefix Count.start Count.end Count.prefix List.prefix", "a wider read changes nothing"},
-	{"null empty", "Watch.start Watch.end Watch.prefix", "a wider read changes nothing"},
+	{"null empty", "Watch.start Watch.end Watch.prefix EstimateSize.start EstimateSize.end EstimateSize.prefix", "a wider read changes nothing"},
 	{"null empty", "ranges.start ranges.end ranges.prefix", "they repeat the bounds of a read"},
 	{"null empty", "page_token", "the first page has none"},
 	{"null empty", "retry_token", "the first attempt has none, and it affects only the priority"},

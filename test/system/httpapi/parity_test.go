@@ -29,7 +29,7 @@ func boundsAndClaims(admin caller) {
 	}
 	s.fails("412 expectation_failed", "POST", "shop/commit", `{"writes":[{"key":"bounds/own","expect":{"between":{"at_least":2}}}]}`)
 	s.fails("403 denied", "POST", "shop/commit", `{"writes":[{"key":"secret","expect":{"exists":false}},`+bounded+`]}`)
-	s.must("POST", "shop/commit", `{"writes":[{"key":"bounds/shown","expect":{"exists":false}},{"key":"bounds/own","add":0}]}`)
+	s.must("POST", "shop/commit", `{"writes":[{"key":"bounds/shown","expect":{"exists":false}},{"key":"bounds/own","add":"0"}]}`)
 	for range 2 { // the repetition finds its idempotency key used up, and still names the condition
 		s.fails("412 expectation_failed", "PUT", "shop/keys/bounds/own", "2", "If-None-Match", "*", "Idempotency-Key", "unmet")
 	}
