@@ -32,7 +32,7 @@ type Options struct {
 	Keyspace     kv.Keyspace
 	Prefix       []byte
 	End          []byte // if set, ends the range before the end of Prefix
-	After, Until Point // the interval excludes After and includes Until
+	After, Until Point  // the interval excludes After and includes Until
 	// AllChanges returns every changed key to its state at After. Otherwise the keys that the
 	// interval deleted get the last value that it deleted.
 	AllChanges bool
