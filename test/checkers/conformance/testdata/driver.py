@@ -30,8 +30,8 @@ class Network:
         self.losses = 0
         exchange = Connection._exchange
 
-        def lossy(connection: Connection, method: str, target: str, body: bytes | None) -> Any:
-            response = exchange(connection, method, target, body)
+        def lossy(connection: Connection, method: str, *rest: Any) -> Any:
+            response = exchange(connection, method, *rest)
             if self.losses > 0 and method != "GET":
                 self.losses -= 1
                 raise ConnectionResetError("the response was lost")
