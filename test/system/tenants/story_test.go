@@ -121,7 +121,9 @@ func (w world) deletionsBy(user string) (commits []uint64) {
 			if r.User == user && r.Result == "ok" {
 				commits = append(commits, r.Timestamp)
 				for _, k := range r.Keys {
-					deleted[k.Key] = true
+					if k.Op == "delete" { // each commit also puts the record of its idempotency key
+						deleted[k.Key] = true
+					}
 				}
 			}
 		}
