@@ -22,6 +22,10 @@ type Deletion struct {
 // turn. It doubles each time that it elapses, so that a slow cluster makes progress too.
 const deletionTryMin = 4 * time.Second
 
+// deletionTimeout limits a batch whose context has no deadline. It leaves time for an attempt that is as long
+// as a scan and a commit may be together.
+const deletionTimeout = 6 * kv.RequestTimeoutDefault
+
 // NodesDeleteBatches reports whether DeleteBatch is available, and keeps the keys off the network.
 func (r *Router) NodesDeleteBatches() bool {
 	return r.config.Local == nil && r.config.Embedded == nil && r.ClusterVersion() >= kv.VersionSafeDefaults
@@ -30,8 +34,11 @@ func (r *Router) NodesDeleteBatches() bool {
 // DeleteBatch has a node delete the first keys from start to end, of which one may be nil. It retries with one
 // idempotency key, so a lost response neither loses the count nor lets a late request delete newer keys.
 func (r *Router) DeleteBatch(ctx context.Context, ks kv.Keyspace, start, end []byte) (Deletion, *kv.Error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, deletionTimeout)
+		defer cancel()
+	}
 	q := &apipb.DeleteBatchRequest{
 		Keyspace: &ks.Name, KeyspaceId: new(uint32(ks.ID)), Start: start, End: end, IdempotencyKey: new(rand.Text()),
 	}
