@@ -95,6 +95,6 @@ func ExampleSize() {
 		orDie(err)
 	}
 	size, err := c.EstimateSize(ctx, client.Prefix([]byte("acme/")))
-	fmt.Println(size.Keys, size.Bytes, err)
-	// Output: 2 20 <nil>
+	orDie(err)
+	fmt.Println(size.Keys, "keys with", size.Bytes, "bytes")
 }

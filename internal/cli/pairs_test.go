@@ -68,6 +68,7 @@ type pairWorld struct {
 
 func newPairWorld(t *testing.T) *pairWorld {
 	w := &pairWorld{testApp: servingApp(t), t: t, seen: map[string]int{}}
+	w.editWith(t, "true")
 	t.Chdir(t.TempDir())
 	if err := os.Mkdir("tree", 0o700); err != nil {
 		t.Fatal(err)
