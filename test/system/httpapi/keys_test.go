@@ -31,7 +31,7 @@ func TestAPI(t *testing.T) {
 		"BoundsAndClaims": boundsAndClaims, "Catalog": catalog, "PrintedForms": printedForms,
 		"Placeholders": placeholders, "WeakETags": weakETags, "Readiness": readiness, "BothProtocols": bothProtocols,
 		"MisusedPageTokens": misusedPageTokens, "OutdatedReadComesFirst": outdatedReadComesFirst, "BlankFieldsOverGRPC": blankFieldsOverGRPC,
-		"CallsBesideWatches": callsBesideWatches, "ForwardedCalls": forwardedCalls,
+		"CallsBesideWatches": callsBesideWatches, "ForwardedCalls": forwardedCalls, "LargeRanges": largeRanges,
 	}
 	ran := 0
 	t.Run("calls", func(t *testing.T) {

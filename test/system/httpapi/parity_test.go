@@ -38,6 +38,21 @@ func boundsAndClaims(admin caller) {
 	s.equal(s.must("POST", "shop/read?for_update", `{"keys":[{"key":"bounds/own"}]}`).get("pairs.0.value"), 1)
 }
 
+func largeRanges(admin caller) {
+	s := admin.user("tenant", writes("shop", "tenant/a/"))
+	admin.must("PUT", "shop/keys/tenant/b/1", "kept")
+	s.must("PUT", "shop/keys/tenant/a/1", "one")
+	s.must("PUT", "shop/keys/tenant/a/2", "two")
+	size := s.must("GET", "shop/size?prefix=tenant/a/", "")
+	s.equal([]string{size.get("keys"), size.get("bytes")}, "[2 26]")
+	s.fails("403 denied", "GET", "shop/size?prefix=tenant/", "")
+	s.fails("403 denied", "POST", "shop/delete-batch?prefix=tenant/", "")
+	for range 2 { // the repetition gets the count of the first
+		s.equal(s.must("POST", "shop/delete-batch?prefix=tenant/a/", "", "Idempotency-Key", "k").get("deleted"), 2)
+	}
+	s.equal(admin.must("GET", "shop/size?prefix=tenant/", "").get("keys"), 1)
+}
+
 func catalog(admin caller) {
 	s := admin.user("catalog", writes("shop", "catalog/"))
 	s.fails("403 denied", "POST", "_keyspaces?name=listed", "")
