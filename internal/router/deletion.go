@@ -43,16 +43,16 @@ func (r *Router) DeleteBatch(ctx context.Context, ks kv.Keyspace, start, end []b
 		Keyspace: &ks.Name, KeyspaceId: new(uint32(ks.ID)), Start: start, End: end, IdempotencyKey: new(rand.Text()),
 	}
 	var last *kv.Error
-	maybeDone, patience := false, deletionTryMin
+	maybeDone, timeout := false, deletionTryMin
 	for failures := 0; ctx.Err() == nil && r.Replaced() == nil; failures++ {
-		a, err := r.deleteBatchAt(ctx, r.deleterOf(ks.FullKey(start), failures), q, patience)
+		a, err := r.deleteBatchAt(ctx, r.deleterOf(ks.FullKey(start), failures), q, timeout)
 		if err == nil {
 			return Deletion{Keys: a.Deleted, Timestamp: kv.Timestamp(a.Timestamp), Next: a.NextStart}, nil
 		}
 		switch err.Kind {
 		case kv.Unavailable:
 		case kv.Timeout:
-			patience *= 2
+			timeout *= 2
 			maybeDone = true
 		case kv.Ambiguous, kv.Canceled, kv.Closed:
 			maybeDone = true
