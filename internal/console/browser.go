@@ -70,7 +70,7 @@ func throughDelimiter(prefix, key []byte) []byte {
 // pathStep is a level above the entries of a listing.
 type pathStep struct {
 	Key  string `json:"key"`  // as in keyName
-	Part string `json:"part"` // what it adds to the level above
+	Part string `json:"part"` // the text that this level adds to its parent's key
 }
 
 type keyListing struct {
