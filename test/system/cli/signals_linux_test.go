@@ -84,11 +84,14 @@ func TestPromptOutlastsCtrlCAndRestoresTheTerminal(t *testing.T) {
 	const done = "s)\r\n"
 	c := cluster.Start(t, 1)
 	c.WaitHealthy(t)
+	c.MustCLI(t, "put", "k", "old")
 	for _, s := range []syscall.Signal{syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
 		p := startInShell(t, c, `export EDITOR='stty -echo; echo $((6*7)); sleep 600; :'`, "")
-		p.press("begin\rput k v\r", done, done)
 		p.press("edit k\r", "42\r\n")
 		p.press("\x03", "interrupted", done)
+		p.press("begin\rput k v\r", done, done)
+		p.press("get k", "get k")
+		p.press("\x03", "> ")
 		p.press("get k\r", "buffered", done)
 		p.press("get half", "half")
 		if err := p.cmd.Process.Signal(s); err != nil {
