@@ -60,6 +60,10 @@ func (r *Router) DeleteBatch(ctx context.Context, ks kv.Keyspace, start, end []b
 			q.IdempotencyKey = new(rand.Text())
 			maybeDone = false
 		default:
+			// A refusal says nothing about an earlier attempt, unless the keyspace is gone with all its keys.
+			if maybeDone && err.Kind != kv.NotFound {
+				return Deletion{}, unknownOutcome(ctx, err)
+			}
 			return Deletion{}, err
 		}
 		last = err
