@@ -42,6 +42,7 @@ const otherExpiry = "no story has its case of expiry; the simulator shows it"
 // onlyInStories lists the planted bugs of this package that the simulator does not reach.
 var onlyInStories = []invariant.Mutant{
 	invariant.AppendDivided,
+	invariant.AppendOverwritten,
 	invariant.IndexUndrained,
 	invariant.OverdueCommitted,
 	invariant.PipeStaleBase,

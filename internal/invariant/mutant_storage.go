@@ -59,6 +59,8 @@ const (
 	WitnessIgnored         Mutant = "WitnessIgnored"         // a follower continues although the cluster lacks the log's last change
 	StopUncovered          Mutant = "StopUncovered"          // a follower stops successfully without storing the last writes
 	QuotaUnsuspended       Mutant = "QuotaUnsuspended"       // a restore fails at the quota that its keyspace had
+	PrefixOverrun          Mutant = "PrefixOverrun"          // a restore of a prefix also replaces the keys after it
+	StampsUnawaited        Mutant = "StampsUnawaited"        // a restore ends while new appends would sort before restored ones
 )
 
 // Planted bugs of the comparison of replicas (docs/design/comparisons.md).

@@ -348,6 +348,7 @@ const (
 	AppendFollowed    Mutant = "AppendFollowed"    // a follower ignores the locks in a tail
 	AppendOvertaken   Mutant = "AppendOvertaken"   // a writer of an appended key does not wait for the append
 	AppendUnlatched   Mutant = "AppendUnlatched"   // a commit does not guard the tail of the future keys that it has read
+	AppendOverwritten Mutant = "AppendOverwritten" // a writer of a future key passes a pending append that may create it
 	AppendDivided     Mutant = "AppendDivided"     // a leader accepts an append whose key may lie in another partition
 )
 
