@@ -69,10 +69,22 @@ type tally struct {
 	gap      time.Duration     // the longest that a success has ended
 	overflow int64
 	lastDone time.Time
-	// The operation that was scheduled last shows how far an open loop had fallen behind.
-	lastIntended time.Time
-	lastLatency  time.Duration
-	lastKind     kind
+	lag      lag
+}
+
+// lag is the operation that shows how far an open loop had fallen behind. That is the quickest one of
+// the run's last tenth, because a backlog delays all of them, whereas a brief stall does not. A run
+// that ends earlier has its last operation.
+type lag struct {
+	intended time.Time // at most the start of the last tenth
+	latency  time.Duration
+	kind     kind
+}
+
+func (l *lag) merge(o lag) {
+	if o.intended.After(l.intended) || o.intended.Equal(l.intended) && o.latency < l.latency {
+		*l = o
+	}
 }
 
 // window is the measured part of a run.
@@ -142,9 +154,11 @@ func (r *recorder) record(s *sample) {
 	if !r.window.covers(s.intended) {
 		return
 	}
-	t.lastIntended = s.intended
-	t.lastLatency = s.done.Sub(s.intended)
-	t.lastKind = s.kind
+	late := lag{s.intended, s.done.Sub(s.intended), s.kind}
+	if lastTenth := r.window.end.Add(-r.window.length() / 10); late.intended.After(lastTenth) {
+		late.intended = lastTenth
+	}
+	t.lag.merge(late)
 	if s.done.After(t.lastDone) {
 		t.lastDone = s.done
 	}
@@ -205,11 +219,7 @@ func (t *tally) add(o *tally) {
 	for k, n := range o.errors {
 		t.errors[k] += n
 	}
-	if o.lastIntended.After(t.lastIntended) {
-		t.lastIntended = o.lastIntended
-		t.lastLatency = o.lastLatency
-		t.lastKind = o.lastKind
-	}
+	t.lag.merge(o.lag)
 	t.gap = max(t.gap, o.gap)
 	t.overflow += o.overflow
 	if o.lastDone.After(t.lastDone) {

@@ -158,7 +158,7 @@ type Generator struct {
 	LatenessP99MS    float64 `json:"lateness_p99_ms,omitempty"`
 	PlannedOps       int64   `json:"planned_ops,omitempty"` // without the warm-up
 	PlannedPerSecond float64 `json:"planned_per_second,omitempty"`
-	// BacklogMS is how far an open loop was behind its schedule at the end.
+	// BacklogMS is how far an open loop stayed behind its schedule at the end.
 	BacklogMS       float64 `json:"backlog_ms,omitempty"`
 	NotSent         int64   `json:"not_sent,omitempty"`
 	NotSentOldestMS float64 `json:"not_sent_oldest_ms,omitempty"`
@@ -342,8 +342,8 @@ func (r *run) generator(t *tally, sum *Total) Generator {
 	g.NotSentOldestMS = millis(oldest)
 	g.PlannedOps = sum.Ops + sum.Errors + n
 	g.PlannedPerSecond = perSecond(g.PlannedOps, r.window.length())
-	// Even a target that keeps up needs the shortest latency of its kind for the last operation.
-	g.BacklogMS = max(millis(oldest), millis(t.lastLatency)-latencyOf(t.response[t.lastKind]).MinMS)
+	// Even a target that keeps up needs the shortest latency of its kind for that operation.
+	g.BacklogMS = max(millis(oldest), millis(t.lag.latency)-latencyOf(t.response[t.lag.kind]).MinMS)
 	if s.waits > 0 {
 		g.LatenessP50MS = millis(micros(s.lateness.ValueAtQuantile(50)))
 		g.LatenessP99MS = millis(micros(s.lateness.ValueAtQuantile(99)))

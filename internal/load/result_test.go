@@ -153,6 +153,19 @@ func TestOpenLoopIsJudgedByItsSchedule(t *testing.T) {
 			}
 		})
 	}
+	synctest.Test(t, func(t *testing.T) {
+		o := Options{Workload: "get", Keys: 1, Rate: 40, Duration: 10 * time.Second, Warmup: -1}
+		s := newTestTarget(0)
+		s.delay = func(since time.Duration) time.Duration {
+			if since > 9700*time.Millisecond {
+				return 400 * time.Millisecond
+			}
+			return time.Millisecond
+		}
+		if r := mustRun(t, s, o); r.Verdict != VerdictOK || r.Total.Latency.P99MS < 399 {
+			t.Errorf("a stall at the end: %s, with a p99 of %v ms", r.Verdict, r.Total.Latency.P99MS)
+		}
+	})
 	for _, o := range []Options{{Duration: 2 * time.Second, Warmup: 2 * time.Second}, {Operations: 200}} {
 		synctest.Test(t, func(t *testing.T) {
 			o.Workload, o.Keys, o.Workers, o.Rate = "get", 1, 1, 1000

@@ -131,6 +131,8 @@ func (res *SweepResult) add(r *Result) {
 		step.Miss = "errors"
 	case r.Total.Latency.P99MS > res.LimitMS:
 		step.Miss = "too slow"
+	case r.Total.Ops < sweepOpsMin:
+		r.warn("%d operations are too few for a 99th percentile: raise the duration", r.Total.Ops)
 	}
 	res.Steps = append(res.Steps, step)
 	switch rate := r.Settings.Rate; {

@@ -23,6 +23,7 @@ func TestSweep(t *testing.T) {
 		"downward":   {4 * time.Millisecond, SweepOptions{P99: limit}, 238, 255, "did not hold"},
 		"impossible": {time.Millisecond, SweepOptions{P99: time.Microsecond}, 0, 0, "none"},
 		"listed":     {4 * time.Millisecond, SweepOptions{P99: limit, Rates: []float64{400, 100, 200}}, 200, 200, "400 op/s did not"},
+		"too few":    {time.Millisecond, SweepOptions{P99: limit, Rates: []float64{2}}, 2, 2, "too few for a 99th"},
 		"all hold":   {time.Millisecond, SweepOptions{P99: limit, Rates: []float64{100}}, 100, 100, "at least 100"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
