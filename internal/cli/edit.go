@@ -25,7 +25,7 @@ const editLong = `edit opens the value of KEY in $VISUAL, $EDITOR or vi. When th
 text, but only if the key still has the version that it read. The key keeps its TTL and lease. If the text
 cannot be stored, edit prints the name of a file that has it.
 
-Most editors end the last line with a line feed. edit removes it, unless the value had one.`
+Most editors add a line ending to the last line. edit removes it, unless the value had one.`
 
 func newEdit(c *invocation) *cobra.Command {
 	return &cobra.Command{
@@ -104,14 +104,17 @@ func editValue(c *invocation, cmd *cobra.Command, old client.Pair) error {
 	})
 }
 
-// readEdited returns the new value, without a last line feed that the old one lacked.
+// readEdited returns the new value, without a last line ending that the old one lacked.
 func readEdited(path string, old []byte) ([]byte, error) {
-	if info, err := os.Stat(path); err == nil && info.Size() > kv.ValueBytesMax+1 {
+	if info, err := os.Stat(path); err == nil && info.Size() > kv.ValueBytesMax+int64(len("\r\n")) {
 		return nil, kv.LimitError("the length of the value", kv.ValueBytesMax, info.Size(), "shorten it")
 	}
 	value, err := os.ReadFile(path)
-	if !bytes.HasSuffix(old, []byte("\n")) {
-		value = bytes.TrimSuffix(value, []byte("\n"))
+	if line, ended := bytes.CutSuffix(value, []byte("\n")); ended && !bytes.HasSuffix(old, []byte("\n")) {
+		value = line
+		if !bytes.HasSuffix(old, []byte("\r")) {
+			value = bytes.TrimSuffix(line, []byte("\r"))
+		}
 	}
 	return value, err
 }

@@ -33,6 +33,8 @@ func TestEdit(t *testing.T) {
 		{"a", `echo b >$1.new; mv $1.new $1`, "b", `"version"`, exitOK},
 		{"a", `echo >>$1`, "a", "^the value is unchanged", exitOK},
 		{"a\r\n", `true`, "a\r\n", "^the value is unchanged", exitOK},
+		{"a\r\nb", `printf '\r\n' >>$1`, "a\r\nb", "^the value is unchanged", exitOK},
+		{"a\r", `echo >>$1`, "a\r", "^the value is unchanged", exitOK},
 		{"{}", `case $1 in *.json) echo { >$1; esac`, "{", "warning: .* JSON", exitOK},
 		{"a", `exit 3`, "a", "^kvcli: the editor .* code 3", exitError},
 		{"a", `rm $1`, "a", "^kvcli: .*no such file", exitError},
