@@ -130,7 +130,7 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 	}
 	var n int64
 	var first, last kv.Timestamp // of the acknowledged commits
-	defer func() { offerUndo(c, cmd, r.Start, first, last) }()
+	defer func() { offerUndo(c, cmd, r, first, last) }()
 	err = deleteRange(ctx, d, r, func(batch router.Deletion) {
 		touch()
 		n += batch.Keys

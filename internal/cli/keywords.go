@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"regexp"
 	"slices"
 
@@ -44,6 +45,14 @@ func prefixEnd(c *invocation, word string, prefix []byte) []byte {
 		return append(slices.Clip(prefix), tuples.Escape)
 	}
 	return kv.PrefixEnd(prefix)
+}
+
+// formatPrefix returns the word for which prefixEnd gives the same end.
+func formatPrefix(prefix, end []byte) string {
+	if bytes.Equal(end, kv.PrefixEnd(prefix)) {
+		return literal.Format(prefix)
+	}
+	return literal.FormatKey(prefix)
 }
 
 // noticeKey formats a key for a line of standard error that scripts may read. Only a terminal gets tuples.

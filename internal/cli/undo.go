@@ -15,7 +15,6 @@ import (
 	"github.com/kvd-db/kvd/internal/cli/output"
 	"github.com/kvd-db/kvd/internal/cli/transfer"
 	"github.com/kvd-db/kvd/internal/cli/undo"
-	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -231,7 +230,7 @@ func (u *undoRun) nothingFound() string {
 		change, more = "changed", ""
 	}
 	return fmt.Sprintf("nothing to undo: the commits after %v until %v left no key under %s %s in keyspace %q: check --keyspace, the prefix and the interval%s",
-		after, until, literal.FormatKey(u.Prefix), change, u.Keyspace.Name, more)
+		after, until, formatPrefix(u.Prefix, u.End), change, u.Keyspace.Name, more)
 }
 
 // reporter returns a function that shows progress, and names the keys whose outcome has a label.

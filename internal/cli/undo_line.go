@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/internal/cli/query"
 	"github.com/kvd-db/kvd/internal/cli/undo"
 	"github.com/kvd-db/kvd/internal/literal"
 	"github.com/kvd-db/kvd/kv"
@@ -14,7 +15,7 @@ import (
 // undoLine returns the command for o, to be typed where cmd was: in a shell, or at the prompt. It
 // has absolute bounds, and repeats the connection flags of cmd, except for the text of a token.
 func undoLine(c *invocation, cmd *cobra.Command, o undo.Options, more ...string) string {
-	g, prefix := &c.globals, literal.FormatKey(o.Prefix)
+	g, prefix := &c.globals, formatPrefix(o.Prefix, o.End)
 	words, quote := []string{"kvcli", "undo", forShell(prefix)}, forShell
 	if c.app.mode != modeOnce {
 		words, quote = []string{"undo", forPrompt(string(o.Prefix))}, forPrompt
@@ -63,10 +64,10 @@ func forPrompt(s string) string {
 
 // offerUndo prints the command that undoes the commits from first to last of a range deletion, on
 // a terminal. It prints none for a range with bounds, because undo would cover keys outside them.
-func offerUndo(c *invocation, cmd *cobra.Command, prefix []byte, first, last kv.Timestamp) {
+func offerUndo(c *invocation, cmd *cobra.Command, r query.Range, first, last kv.Timestamp) {
 	if first == 0 || !c.app.errTTY || c.app.session != nil || cmd.Flags().Changed("from") || cmd.Flags().Changed("to") {
 		return
 	}
-	o := undo.Options{Prefix: prefix, After: undo.Point(first - 1), Until: undo.Point(last)}
+	o := undo.Options{Prefix: r.Start, End: r.End, After: undo.Point(first - 1), Until: undo.Point(last)}
 	c.printNotice("To undo this, run: " + undoLine(c, cmd, o))
 }

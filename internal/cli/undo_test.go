@@ -31,8 +31,9 @@ func TestOfferedUndo(t *testing.T) {
 	in := func(args ...string) []string {
 		return append(args, "--keyspace", "shop", "--target", target, "--notation")
 	}
-	for _, prefix := range []string{"p/", `it's "a" $(echo b) \ *`, "-5", "--yes", "@file", "0x41", "~", "#", "é\n\x1b[2J", "\x00\xff", ""} {
-		key, selection := literal.Format([]byte(prefix+"k")), []string{"del", "--prefix", literal.Quote([]byte(prefix))}
+	for _, prefix := range []string{"p/", `it's "a" $(echo b) \ *`, "-5", "--yes", "@file", "0x41", "~", "#", "é\n\x1b[2J", "\x00\xff", "\x15\x07", ""} {
+		// The last byte puts the key outside the range of a tuple that has the bytes of the prefix.
+		key, selection := literal.Format([]byte(prefix+"\xff")), []string{"del", "--prefix", literal.Quote([]byte(prefix))}
 		if prefix == "" {
 			selection = []string{"del", "--all"}
 		}
