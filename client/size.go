@@ -16,8 +16,10 @@ type Size struct {
 // transferred, and the caller needs read access to the range.
 //
 // A partition that holds at least about 50,000 keys and 32 MiB of the range extrapolates from the samples
-// that it keeps, with a standard error of at most 18%. Any other counts its part, as Count does. So does
-// one whose samples are out of date, for some seconds after a restart or a large deletion.
+// that it keeps. The standard error of Bytes is then at most 18%. Samples are picked by size, so Keys may
+// omit keys that are much smaller than the others, such as those of an index. Any other partition counts
+// its part, as Count does. So does one whose samples are out of date, for some seconds after a restart or
+// a large deletion.
 func (c *Client) EstimateSize(ctx context.Context, r Range) (_ Size, failure error) {
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "estimate_size", Keyspace: c.keyspace}, r.Start)
 	defer call.end(&failure)

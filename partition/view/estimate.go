@@ -7,9 +7,9 @@ import (
 
 // A span is counted unless its samples reach both of these (rule S27).
 const (
-	// estimateSamplesMin bounds the standard error at 18% even if the keys were written in random order.
+	// estimateSamplesMin bounds the standard error of the bytes at 18% even if the keys were written in random order.
 	estimateSamplesMin = 32
-	// estimateKeysMin applies because samples are picked by size, and may miss some thousand small keys
+	// estimateKeysMin applies because samples are picked by size, and may miss many thousand small keys
 	// among large values. Fewer keys are also quick to count.
 	estimateKeysMin = 50_000
 )
