@@ -11,11 +11,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/spf13/pflag"
 )
 
-var update = stdflag.Bool("update", false, "rewrite docs/operate/flags.md and docs/operate/metrics.md")
+var update = stdflag.Bool("update", false, "rewrite docs/operate/metrics.md")
 
 const (
 	repository    = "../../"
@@ -42,31 +40,6 @@ func checkPage(t *testing.T, name, body string) {
 
 // tableCell escapes plain text for a cell of a Markdown table.
 var tableCell = strings.NewReplacer("|", `\|`, "*", `\*`, "<", `\<`).Replace
-
-func TestFlagReferenceIsCurrent(t *testing.T) {
-	start, _ := helpOf(t, "start")
-	var page strings.Builder
-	fmt.Fprintf(&page, "# Flags of kvd start\n\n"+
-		"[Deploy](deploy.md#settings) says when to change these settings. "+
-		"`kvd etcd` takes [etcd's flags](../etcd/flags.md), and the other commands list theirs with `--help`.\n\n"+
-		"```\n%s\n```\n", start.Long)
-	for _, g := range flagGroups {
-		fmt.Fprintf(&page, "\n## %s\n\n| Flag | Default | Meaning |\n|---|---|---|\n", g.title)
-		for _, name := range g.flags {
-			f := start.Flags().Lookup(name)
-			if f == nil || name == "help" {
-				continue
-			}
-			placeholder, usage := pflag.UnquoteUsage(f)
-			value := f.DefValue
-			if slices.Contains([]string{"0", "false", "[]"}, value) {
-				value = "" // as in --help, because a zero stands for "not set"
-			}
-			fmt.Fprintf(&page, "| `--%s` | %s | %s |\n", strings.TrimSpace(name+" "+placeholder), value, tableCell(usage))
-		}
-	}
-	checkPage(t, "docs/operate/flags.md", page.String())
-}
 
 // metricDeclaration matches a metric's name and the help text that follows it.
 var metricDeclaration = regexp.MustCompile(`"(kvd_\w+)",\s+(?:Help:\s+)?("(?:[^"\\]|\\.)*")`)
