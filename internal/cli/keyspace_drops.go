@@ -48,9 +48,9 @@ func newLostWrites(c *invocation) *cobra.Command {
 		Short: "List the writes of transactions whose outcome was lost with a dropped keyspace",
 		Long: `lost-writes lists the writes that the cluster saved from transactions left undecided by a forced drop, or by
 a drop in an earlier release. The write field is one of:
-  put, delete  this write was not applied, although other writes of the transaction may have been
-  applied      the transaction was applied in all remaining keyspaces, although it may have failed;
-               key is its first write
+  put, add, append, delete  this write was not applied, although others of the transaction may have been
+  applied                   the transaction was applied in all remaining keyspaces, although it may have
+                            failed; key is its first write
 Repair the data as your application requires, then run dismiss-writes with the last seq.`,
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
