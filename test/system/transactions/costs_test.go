@@ -23,8 +23,9 @@ import (
 )
 
 var (
-	profiles = flag.String("profiles", "", "a directory in which the benchmarks store the nodes' CPU profiles")
-	costTurn = flag.Duration("turn", 2*time.Second, "the length of a benchmark's turn")
+	profiles  = flag.String("profiles", "", "a directory in which the benchmarks store the nodes' CPU profiles")
+	costTurn  = flag.Duration("turn", 2*time.Second, "the length of a benchmark's turn")
+	costTurns = flag.Int("turns", 40, "how many short turns each of two clusters gets in a round")
 )
 
 const (
@@ -159,6 +160,25 @@ func repeatFor(b *testing.B, d time.Duration, do func(context.Context) (client.C
 	}
 	workers.Wait()
 	return float64(done.Load())
+}
+
+// compareCPU prints the CPU time of the second cluster for an operation against that of the first. Each thus pays
+// for its own flushes and compactions. Their turns are short, so that the machine's noise affects both alike.
+func compareCPU(b *testing.B, clusters [2]*cluster.Cluster, do func(ctx context.Context, cluster int) error) {
+	const turn = 250 * time.Millisecond
+	cpu := func(i int) float64 { return sumMetrics(b, clusters[i])["process_cpu_seconds_total"] }
+	for round := range 1 + costRounds { // the first round warms up
+		before := [2]float64{cpu(0), cpu(1)}
+		var done [2]float64
+		for n := range 2 * *costTurns {
+			i := n % 2
+			done[i] += repeatFor(b, turn, func(ctx context.Context) (client.Commit, error) { return client.Commit{}, do(ctx, i) })
+		}
+		first, second := (cpu(0)-before[0])/done[0], (cpu(1)-before[1])/done[1]
+		if round > 0 {
+			fmt.Printf("round %d: %.0f µs against %.0f µs, or %.2f\n", round, second*1e6, first*1e6, second/first)
+		}
+	}
 }
 
 // saveProfile profiles a node's CPU for one turn.

@@ -11,9 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/test/harness/cluster"
@@ -45,49 +42,25 @@ func putWithTTL(b *testing.B, c *cluster.Cluster) costedPut {
 }
 
 func putWithIdempotencyKey(b *testing.B, c *cluster.Cluster) costedPut {
-	var nodes []apipb.KeysClient
-	for _, n := range c.Nodes {
-		conn, err := grpc.NewClient(n.Address, grpc.WithTransportCredentials(insecure.NewCredentials()))
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() { _ = conn.Close() })
-		nodes = append(nodes, apipb.NewKeysClient(conn))
-	}
-	value := make([]byte, 200)
+	anyNode, value := keysClients(b, c), make([]byte, 200)
 	return func(ctx context.Context, special bool) (client.Commit, error) {
 		q := &apipb.PutRequest{Key: costKey(), Value: value}
 		if special {
 			q.IdempotencyKey = new(rand.Text())
 		}
-		_, err := nodes[mathrand.IntN(len(nodes))].Put(ctx, q)
+		_, err := anyNode().Put(ctx, q)
 		return client.Commit{}, err
 	}
 }
 
-// comparePuts prints the servers' CPU time for a plain and a special put. Each has a cluster of its own, so that it
-// pays for its own flushes and compactions. Their turns are short, so that the machine's noise affects both alike.
+// comparePuts prints the servers' CPU time for a special put against a plain one.
 func comparePuts(b *testing.B, connect func(*testing.B, *cluster.Cluster) costedPut) {
-	const turns, turn = 40, 250 * time.Millisecond
-	var clusters [2]*cluster.Cluster
-	var puts [2]costedPut
-	for i := range clusters {
-		clusters[i] = startWithDefaults(b)
-		puts[i] = connect(b, clusters[i])
-	}
-	cpu := func(i int) float64 { return sumMetrics(b, clusters[i])["process_cpu_seconds_total"] }
-	for round := range 1 + costRounds { // the first round warms up
-		before := [2]float64{cpu(0), cpu(1)}
-		var done [2]float64
-		for n := range 2 * turns {
-			i := n % 2
-			done[i] += repeatFor(b, turn, func(ctx context.Context) (client.Commit, error) { return puts[i](ctx, i == 1) })
-		}
-		plain, special := (cpu(0)-before[0])/done[0], (cpu(1)-before[1])/done[1]
-		if round > 0 {
-			fmt.Printf("round %d: %.0f µs against %.0f µs, or %.2f\n", round, special*1e6, plain*1e6, special/plain)
-		}
-	}
+	clusters := [2]*cluster.Cluster{startWithDefaults(b), startWithDefaults(b)}
+	puts := [2]costedPut{connect(b, clusters[0]), connect(b, clusters[1])}
+	compareCPU(b, clusters, func(ctx context.Context, i int) error {
+		_, err := puts[i](ctx, i == 1)
+		return err
+	})
 }
 
 func sessionKey(i int) []byte { return fmt.Appendf(nil, "session-%08d", i) }

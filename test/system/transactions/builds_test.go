@@ -1,0 +1,96 @@
+package transactions
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/proto/apipb"
+	"github.com/kvd-db/kvd/test/harness/cluster"
+)
+
+var baseline = flag.String("baseline", "", "the kvd binary of another build, for BenchmarkAgainstBuild")
+
+// BenchmarkAgainstBuild prints the table of docs/benchmarks.md that compares the servers' CPU time for calls over
+// gRPC and HTTP with that of another build.
+func BenchmarkAgainstBuild(b *testing.B) {
+	if *baseline == "" {
+		b.Skip("give -baseline BINARY")
+	}
+	old := cluster.New(b, 3)
+	old.Binaries.KVD = *baseline
+	old.ClearFlags()
+	old.Restart(b)
+	clusters := [2]*cluster.Cluster{old, startWithDefaults(b)}
+	anyNode := [2]func() apipb.KeysClient{keysClients(b, old), keysClients(b, clusters[1])}
+	web := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: costWorkers}}
+	defer web.CloseIdleConnections()
+	overHTTP := func(ctx context.Context, i int, method, path string, body []byte) error {
+		node := clusters[i].Nodes[rand.IntN(3)]
+		q, err := http.NewRequestWithContext(ctx, method, "http://"+node.Address+"/v1/default/keys"+path, bytes.NewReader(body))
+		if err != nil {
+			return err
+		}
+		a, err := web.Do(q)
+		if err != nil {
+			return err
+		}
+		defer a.Body.Close()
+		if a.StatusCode >= http.StatusMultipleChoices {
+			return fmt.Errorf("%s %s: %s", method, path, a.Status)
+		}
+		_, err = io.Copy(io.Discard, a.Body)
+		return err
+	}
+	value := bytes.Repeat([]byte("v"), 200)
+	for _, call := range []struct { // the puts store the keys for the scans
+		name string
+		do   func(ctx context.Context, cluster int) error
+	}{
+		{"gRPCPut", func(ctx context.Context, i int) error {
+			_, err := anyNode[i]().Put(ctx, &apipb.PutRequest{Key: costKey(), Value: value})
+			return err
+		}},
+		{"HTTPPut", func(ctx context.Context, i int) error {
+			return overHTTP(ctx, i, http.MethodPut, "/"+string(costKey()), value)
+		}},
+		{"gRPCScan", func(ctx context.Context, i int) error {
+			_, err := anyNode[i]().Scan(ctx, &apipb.ScanRequest{Start: costKey(), Limit: 100})
+			return err
+		}},
+		{"HTTPScan", func(ctx context.Context, i int) error {
+			return overHTTP(ctx, i, http.MethodGet, "?limit=100&start="+string(costKey()), nil)
+		}},
+	} {
+		fmt.Println(call.name)
+		compareCPU(b, clusters, call.do)
+		if *profiles != "" {
+			measureCost(b, clusters[1], call.name, func(ctx context.Context) (client.Commit, error) {
+				return client.Commit{}, call.do(ctx, 1)
+			})
+		}
+	}
+}
+
+// keysClients connects to each node over gRPC, and returns a function that picks one at random.
+func keysClients(b *testing.B, c *cluster.Cluster) func() apipb.KeysClient {
+	var nodes []apipb.KeysClient
+	for _, n := range c.Nodes {
+		conn, err := grpc.NewClient(n.Address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { _ = conn.Close() })
+		nodes = append(nodes, apipb.NewKeysClient(conn))
+	}
+	return func() apipb.KeysClient { return nodes[rand.IntN(len(nodes))] }
+}
