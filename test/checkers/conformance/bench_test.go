@@ -58,11 +58,15 @@ var features = []struct {
 	{"Put with a TTL, bytes", rowBytes, valueBytes, nil, func(t *trial) { t.putValue(call{TTL: hour}) }},
 	{"Renewal of a TTL, bytes", rowBytes, valueBytes, (*trial).storeValue, (*trial).renewTTL},
 	{"Query of a TTL, bytes", rowBytes, valueBytes, (*trial).storeValue, (*trial).queryTTL},
+	{"Put with checks, checked keys", 1, 300, (*trial).storeRows, (*trial).putChecked},
+	{"Append, values in a commit", 1, 300, nil, (*trial).appendRows},
 	{"Addition, counters", 1, 300, nil, func(t *trial) { t.addToAll(call{}) }},
 	{"Addition with a bound, counters", 1, 300, nil, func(t *trial) { t.addToAll(call{If: "between", Max: math.MaxInt64}) }},
 	{"Scan, keys", 7, 30_000, (*trial).storeRows, func(t *trial) { t.checkRows(t.time(call{Op: "scan", Prefix: t.prefix})) }},
 	{"Count, keys", 7, 30_000, (*trial).storeRows, func(t *trial) { t.same("the count", t.time(call{Op: "count", Prefix: t.prefix}).Number, t.n) }},
-	{"Range deletion, keys", 7, 3000, nil, (*trial).deleteRows},
+	{"Size, keys", 7, 400_000, (*trial).storeRows, (*trial).estimateRows},
+	{"Range deletion, keys", 7, 3000, nil, func(t *trial) { t.deleteRows("delete_range") }},
+	{"Deletion in batches, keys", 7, 50_000, nil, func(t *trial) { t.deleteRows("delete_in_batches") }},
 	{"Listing, directories of 20 keys", 7, 1500, (*trial).storeTree, (*trial).listTree},
 	{"History, versions", 7, 3000, func(t *trial) { t.commitEach(func(int) []byte { return t.key(0) }) }, (*trial).readHistory},
 	{"Watch, past commits", 7, 3000, func(t *trial) { t.commitEach(t.key) }, (*trial).replay},
@@ -334,10 +338,32 @@ func (t *trial) addToAll(c call) {
 	t.same("the last counter", string(t.stored(t.n-1).Value), t.sum)
 }
 
-func (t *trial) deleteRows() {
+func (t *trial) putChecked() {
+	t.sum++
+	t.timeTransaction(t.n+1, func(i int) call {
+		if i == t.n {
+			return call{Op: "put", Key: data(t.key(i)), Value: data(fmt.Sprint(t.sum))}
+		}
+		return call{Op: "check", Key: data(t.key(i)), If: "exists"}
+	})
+	t.same("the value", string(t.stored(t.n).Value), t.sum)
+}
+
+func (t *trial) appendRows() {
+	t.newPrefix()
+	t.timeTransaction(t.n, func(int) call { return call{Op: "append", Key: t.prefix, Value: rowValue} })
+	t.checkCount(t.n)
+}
+
+func (t *trial) estimateRows() {
+	keys := int(t.time(call{Op: "estimate_size", Prefix: t.prefix}).Number)
+	t.same("the estimate is within three standard errors", keys > t.n*46/100 && keys < t.n*154/100, true)
+}
+
+func (t *trial) deleteRows(op string) {
 	t.newPrefix()
 	t.storeRows()
-	t.time(call{Op: "delete_range", Prefix: t.prefix})
+	t.time(call{Op: op, Prefix: t.prefix})
 	t.checkCount(0)
 }
 
