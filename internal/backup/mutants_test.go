@@ -29,7 +29,7 @@ func TestTestsShowMutants(t *testing.T) {
 		invariant.WitnessIgnored:         lostWitnessStopsTheFollower,
 		invariant.StopUncovered:          stoppedFollowerHasTheLastWrite,
 		invariant.QuotaUnsuspended:       restoreFitsTheQuota,
-		invariant.StampsUnawaited:        restoreWaitsForTheNewestAppend,
+		invariant.StampsUnawaited:        clockBehindTheAppendsIsALoss,
 		invariant.PrefixOverrun: func(t testing.TB) {
 			prefixIsRestoredAmongOthers(newWorld(t, 1), "default", false)
 		},

@@ -40,10 +40,8 @@ func (w *world) appendsAfter(keyspace string, cursor kv.Key) {
 	}
 }
 
-func TestRestoreWaitsForTheNewestAppend(t *testing.T) { restoreWaitsForTheNewestAppend(long(t)) }
-
-func restoreWaitsForTheNewestAppend(t testing.TB) {
-	w, to := newWorld(t, 1), newWorld(t, 1)
+func TestRestoreWaitsForTheNewestAppend(t *testing.T) {
+	w, to := newWorld(long(t), 1), newWorld(t, 1)
 	cursor := w.appendAhead(2 * time.Second)
 	_, err := w.Admin().Split(w.ctx, cursor)
 	must(t, err)
@@ -54,6 +52,10 @@ func restoreWaitsForTheNewestAppend(t testing.TB) {
 
 func TestAClockBehindTheAppendsIsALoss(t *testing.T) {
 	t.Parallel()
+	clockBehindTheAppendsIsALoss(t)
+}
+
+func clockBehindTheAppendsIsALoss(t testing.TB) {
 	const ahead = 5 * time.Minute
 	w, to := newWorld(t, 1), newWorld(t, 1)
 	cursor := w.appendAhead(ahead)
