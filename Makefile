@@ -139,8 +139,8 @@ bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machin
 	cd bench/etcd && $(GO) run ./compare -kvd ../../bin/kvd $(ARGS)
 
 profile: ## renew the CPU profile for which kvd is compiled; do so before a release
-	$(MAKE) bench-etcd PGO=off ARGS="-sides kvd -stages -profile ../../cmd/kvd/cpu.pgo -rounds 1 -seconds 4 -keys 10000 -rest 300ms \
-		-points put64,get64,scan100,tx2one,tx2cross,ycsb-a,etcd-put64,etcd-get64,etcd-update64,etcd-watched64,etcd-scan100,etcd-put1"
+	$(MAKE) bench-etcd PGO=off ARGS="-sides kvd -stages -profile ../../cmd/kvd/cpu.pgo -rounds 1 -seconds 4 -keys 10000 -scale 0.05 -rest 300ms \
+		-points put64,get64,scan100,tx2one,tx2cross,ycsb-a,warehouse,etcd-put64,etcd-get64,etcd-update64,etcd-watched64,etcd-scan100,etcd-put1"
 
 nightly: ## run every checker on fresh seeds, the planted bugs, the fuzz functions and the suites of other projects; DURATION and SEEDS apply to each
 	.ci/nightly
