@@ -342,7 +342,7 @@ func (r *run) generator(t *tally, sum *Total) Generator {
 	g.NotSentOldestMS = millis(oldest)
 	g.PlannedOps = sum.Ops + sum.Errors + n
 	g.PlannedPerSecond = perSecond(g.PlannedOps, r.window.length())
-	// Even a target that keeps up needs the shortest latency of its kind for that operation.
+	// Even without a backlog, an operation takes the shortest latency of its kind.
 	g.BacklogMS = max(millis(oldest), millis(t.lag.latency)-latencyOf(t.response[t.lag.kind]).MinMS)
 	if s.waits > 0 {
 		g.LatenessP50MS = millis(micros(s.lateness.ValueAtQuantile(50)))

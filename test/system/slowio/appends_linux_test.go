@@ -82,9 +82,9 @@ func (l *followedLog) during(ctx context.Context, writers int, act func()) []err
 // verify checks that the cursor has passed exactly the stored keys, which include all acknowledged ones.
 func (l *followedLog) verify(ctx context.Context, t *testing.T, step string) {
 	t.Helper()
-	anew := followedLog{db: l.db}
-	if err := errors.Join(l.follow(ctx), anew.follow(ctx)); err != nil || !slices.Equal(l.seen, anew.seen) {
-		t.Fatalf("%s: the cursor has passed %d of %d keys: %v", step, len(l.seen), len(anew.seen), err)
+	fromStart := followedLog{db: l.db}
+	if err := errors.Join(l.follow(ctx), fromStart.follow(ctx)); err != nil || !slices.Equal(l.seen, fromStart.seen) {
+		t.Fatalf("%s: the cursor has passed %d of %d keys: %v", step, len(l.seen), len(fromStart.seen), err)
 	}
 	for key := range l.acknowledged.Range {
 		if _, found := slices.BinarySearch(l.seen, key.(string)); !found {
