@@ -35,8 +35,8 @@ func orderKey(i int) string { return fmt.Sprintf("order/%06d", i) }
 
 func (s shop) etcd() bool { return s.ks.Scheme == kv.SchemeRevisioned }
 
-func (s shop) orders() kv.Keys {
-	return kv.Keys{Key: s.ks.FullKey([]byte("order/")), End: s.ks.FullKey([]byte("order0"))}
+func (s shop) keys(start, end string) kv.Keys {
+	return kv.Keys{Key: s.ks.FullKey([]byte(start)), End: s.ks.FullKey([]byte(end))}
 }
 
 func (s shop) transact(ctx context.Context, ops ...kv.Operation) (uint64, error) {
@@ -74,12 +74,14 @@ func (s shop) remove(ctx context.Context, i int) (err error) {
 	return err
 }
 
-func (s shop) read(t *testing.T) map[string]string {
+func (s shop) readAll(t *testing.T) map[string]string { return s.read(t, "order/", "order0") }
+
+func (s shop) read(t *testing.T, start, end string) map[string]string {
 	ctx, cancel := context.WithTimeout(t.Context(), undoPatience)
 	defer cancel()
 	all := map[string]string{}
 	if !s.etcd() {
-		for p, err := range s.Scan(ctx, client.All()) {
+		for p, err := range s.Scan(ctx, client.Range{Start: []byte(start), End: []byte(end)}) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -87,7 +89,7 @@ func (s shop) read(t *testing.T) map[string]string {
 		}
 		return all
 	}
-	for keys := s.orders(); keys.Key != nil; {
+	for keys := s.keys(start, end); keys.Key != nil; {
 		a, err := s.Admin().Router().Revisioned(ctx, s.ks, &kv.RevisionedRequest{Range: &kv.Range{Keys: keys, Uncounted: true}})
 		if err != nil {
 			t.Fatal(err)
@@ -151,9 +153,9 @@ func (s shop) startWriters(t *testing.T, deleting *atomic.Bool) (stop func() *sy
 	return stop
 }
 
-// startUndo returns once kvcli has restored some more keys.
-func (s shop) startUndo(t *testing.T, c *cluster.Cluster, args []string) *exec.Cmd {
-	before := len(s.read(t))
+// startUndo returns once kvcli, which works in key order, has reached the key with the index reached.
+// It polls only a few keys, because repeated scans of all tombstones would starve the undo.
+func (s shop) startUndo(t *testing.T, c *cluster.Cluster, args []string, reached int) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), c.Binaries.KVCLI, append([]string{"--target", c.Target()}, args...)...)
 	cmd.Env, cmd.Stdout = cluster.Environment(), t.Output()
 	child.EndWithParent(cmd, syscall.SIGKILL)
@@ -162,10 +164,12 @@ func (s shop) startUndo(t *testing.T, c *cluster.Cluster, args []string) *exec.C
 	}
 	t.Cleanup(func() { _ = cmd.Wait() })
 	c.Eventually(t, "the undo restores keys", func() error {
-		if n := len(s.read(t)); n < before+undoKeys/20 {
-			return fmt.Errorf("there are %d keys", n)
+		for key, value := range s.read(t, orderKey(reached), orderKey(reached+100)) {
+			if value == key {
+				return nil
+			}
 		}
-		return nil
+		return fmt.Errorf("it has not reached %s", orderKey(reached))
 	})
 	return cmd
 }
@@ -222,7 +226,7 @@ func undoUnderFaults(t *testing.T, scheme client.Scheme) {
 	stop := s.startWriters(t, &deleting)
 	if s.etcd() {
 		mustWrite(t, func(ctx context.Context) (uint64, error) {
-			return s.transact(ctx, kv.Operation{Delete: &kv.RevisionDelete{Keys: s.orders()}})
+			return s.transact(ctx, kv.Operation{Delete: &kv.RevisionDelete{Keys: s.keys("order/", "order0")}})
 		})
 	} else {
 		put(undoKeys, 100, " expired", client.WithTTL(time.Millisecond))
@@ -238,19 +242,19 @@ func undoUnderFaults(t *testing.T, scheme client.Scheme) {
 	// In an etcd keyspace, a deletion that races with a fault can be lost, as docs/operate/undo.md
 	// states.
 	deleting.Store(!s.etcd())
-	first := s.startUndo(t, c, args)
+	first := s.startUndo(t, c, args, undoKeys/20)
 	must(first.Process.Kill())
 	if _ = first.Wait(); first.ProcessState.Exited() {
 		t.Fatal("the undo ended before it was killed")
 	}
-	second := s.startUndo(t, c, args)
+	second := s.startUndo(t, c, args, undoKeys/4)
 	s.leader(t, c).Kill(t)
-	t.Logf("%d keys exist after the leader was killed", len(s.read(t)))
+	t.Logf("%d keys exist after the leader was killed", len(s.readAll(t)))
 	if err := second.Wait(); second.ProcessState.ExitCode() != 4 {
 		t.Fatalf("the undo ended with %v, want the exit code for skipped keys", err)
 	}
 
-	written, got := stop(), s.read(t)
+	written, got := stop(), s.readAll(t)
 	for i := range undoKeys {
 		if want, _ := written.LoadOrStore(i, orderKey(i)); got[orderKey(i)] != want {
 			t.Fatalf("%s is %q, want %q", orderKey(i), got[orderKey(i)], want)
