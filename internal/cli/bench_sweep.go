@@ -35,7 +35,7 @@ down to 5%. That takes about ten runs. Raise --workers if they could not keep ra
 
 func (c *invocation) benchSweep(cmd *cobra.Command, flags *benchFlags, sweep load.SweepOptions) error {
 	o, err := c.benchOptions(cmd, flags)
-	if err = cmp.Or(err, sweep.Validate()); err != nil {
+	if err = cmp.Or(err, sweep.Validate(o)); err != nil {
 		return err
 	}
 	target, err := c.claimedTarget(cmd.Context(), o)

@@ -35,7 +35,7 @@ var pairForms = map[string][]string{
 	"drain": {"NODE"}, "decommission": {"NODE", "NODE --lost"}, "move-leader": {"2"}, "move-replica": {"2 --from=NODE --to=9"},
 	"outcome": {strings.Repeat("1", 32)}, "bench compare": {"result result"},
 	"bench run":  {briefRun + "--keys=4", briefRun + "--keys=4 --workload=tx", briefRun + "--workload=bank --accounts=2"},
-	"bench load": {"--keys=4", "--workload=bank"}, "bench sweep": {"--p99=1s --rate=1000 --duration=2ms --workers=1 --no-warmup --keys=4"},
+	"bench load": {"--keys=4", "--workload=bank"}, "bench sweep": {"--p99=1s --rate=50000 --duration=2ms --workers=1 --no-warmup --keys=4"},
 }
 
 const briefRun = "--operations=2 --workers=1 --no-warmup "

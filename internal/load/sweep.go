@@ -25,7 +25,7 @@ const (
 	sweepDuration  = 10 * time.Second // the default for each run
 	sweepFirstRate = 1000
 	sweepPrecision = 0.05 // the search ends when a rate that missed is at most this much above one that held
-	sweepOpsMin    = 100  // fewer operations have no 99th percentile, so the search goes no lower
+	sweepOpsMin    = 100  // fewer operations have no 99th percentile, so no run is planned with fewer
 )
 
 // SweepResult is the report of a sweep.
@@ -47,14 +47,18 @@ type SweepStep struct {
 	Result *Result `json:"result"`
 }
 
-// Validate checks the options.
-func (s SweepOptions) Validate() error {
+// Validate checks the options, for runs with the options o.
+func (s SweepOptions) Validate(o Options) error {
 	if s.P99 <= 0 {
 		return kv.Errorf(kv.Invalid, "a sweep needs a limit for the p99 latency, such as --p99 20ms")
 	}
 	for _, rate := range s.Rates {
 		if !(rate > 0 && rate <= RateMax) {
 			return kv.Errorf(kv.Invalid, "rate is %v operations per second, but must be more than 0 and at most %d", rate, RateMax)
+		}
+		if each := cmp.Or(o.Duration, sweepDuration); rate*each.Seconds() < sweepOpsMin {
+			return kv.Errorf(kv.Invalid, "%v operations per second for %v are too few for a 99th percentile, which needs %d", rate, each, sweepOpsMin).
+				WithRemedy(": raise --rate or --duration")
 		}
 	}
 	return nil
@@ -65,7 +69,7 @@ func (s SweepOptions) Validate() error {
 // Operations of o. It stops after a run that is INVALID or in which everything failed. With an
 // error, it returns the runs that were complete, or nil if there are none.
 func Sweep(ctx context.Context, t Target, o Options, s SweepOptions) (*SweepResult, error) {
-	if err := s.Validate(); err != nil {
+	if err := s.Validate(o); err != nil {
 		return nil, err
 	}
 	o.Operations = 0
@@ -131,7 +135,7 @@ func (res *SweepResult) add(r *Result) {
 		step.Miss = "errors"
 	case r.Total.Latency.P99MS > res.LimitMS:
 		step.Miss = "too slow"
-	case r.Total.Ops < sweepOpsMin:
+	case r.Total.Ops < sweepOpsMin: // random arrivals can fall short of the plan
 		r.warn("%d operations are too few for a 99th percentile: raise the duration", r.Total.Ops)
 	}
 	res.Steps = append(res.Steps, step)

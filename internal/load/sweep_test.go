@@ -23,7 +23,6 @@ func TestSweep(t *testing.T) {
 		"downward":   {4 * time.Millisecond, SweepOptions{P99: limit}, 238, 255, "did not hold"},
 		"impossible": {time.Millisecond, SweepOptions{P99: time.Microsecond}, 0, 0, "none"},
 		"listed":     {4 * time.Millisecond, SweepOptions{P99: limit, Rates: []float64{400, 100, 200}}, 200, 200, "400 op/s did not"},
-		"too few":    {time.Millisecond, SweepOptions{P99: limit, Rates: []float64{2}}, 2, 2, "too few for a 99th"},
 		"all hold":   {time.Millisecond, SweepOptions{P99: limit, Rates: []float64{100}}, 100, 100, "at least 100"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -45,6 +44,13 @@ func TestSweep(t *testing.T) {
 	}
 }
 
+func TestSweepRefusesTooFewOperations(t *testing.T) {
+	err := SweepOptions{P99: time.Second, Rates: []float64{100, 9}}.Validate(Options{})
+	if err == nil || !strings.Contains(err.Error(), "too few for a 99th percentile") {
+		t.Errorf("90 operations got %v", err)
+	}
+}
+
 func TestSweepEndsEarly(t *testing.T) {
 	const later = 1500 * time.Millisecond // in the second run
 	for name, spoil := range map[string]func(Record, context.CancelFunc) (Record, error){
@@ -63,8 +69,8 @@ func TestSweepEndsEarly(t *testing.T) {
 				return r, nil
 			}
 			o := Options{Workload: "get", Keys: 5, Workers: 1, Duration: time.Second}
-			res, err := Sweep(ctx, s, o, SweepOptions{P99: time.Second, Rates: []float64{10, 20, 30, 40}})
-			if len(res.Steps) == 4 || (res.Rate == 0) != (name == "invalid") || res.Rate > 10 ||
+			res, err := Sweep(ctx, s, o, SweepOptions{P99: time.Second, Rates: []float64{100, 200, 300, 400}})
+			if len(res.Steps) == 4 || (res.Rate == 0) != (name == "invalid") || res.Rate > 100 ||
 				(err != nil) != (name == "interrupted") || res.Interrupted != (err != nil) {
 				t.Errorf("%s: %+v, %v", name, res, err)
 			}
