@@ -52,17 +52,22 @@ func BenchmarkAgainstBuild(b *testing.B) {
 		return err
 	}
 	value := bytes.Repeat([]byte("v"), 200)
-	for _, call := range []struct { // the puts store the keys for the scans
+	for _, c := range clusters {
+		_, err := c.Client(b).Update(b.Context(), func(_ context.Context, tx *client.Tx) error {
+			for i := range costKeys {
+				tx.Put(fmt.Appendf(nil, "key%d", i), value)
+			}
+			return nil
+		})
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	// The scans come first, because the puts leave more versions in one cluster than in the other.
+	for _, call := range []struct {
 		name string
 		do   func(ctx context.Context, cluster int) error
 	}{
-		{"gRPCPut", func(ctx context.Context, i int) error {
-			_, err := anyNode[i]().Put(ctx, &apipb.PutRequest{Key: costKey(), Value: value})
-			return err
-		}},
-		{"HTTPPut", func(ctx context.Context, i int) error {
-			return overHTTP(ctx, i, http.MethodPut, "/"+string(costKey()), value)
-		}},
 		{"gRPCScan", func(ctx context.Context, i int) error {
 			_, err := anyNode[i]().Scan(ctx, &apipb.ScanRequest{Start: costKey(), Limit: 100})
 			return err
@@ -70,14 +75,22 @@ func BenchmarkAgainstBuild(b *testing.B) {
 		{"HTTPScan", func(ctx context.Context, i int) error {
 			return overHTTP(ctx, i, http.MethodGet, "?limit=100&start="+string(costKey()), nil)
 		}},
+		{"gRPCPut", func(ctx context.Context, i int) error {
+			_, err := anyNode[i]().Put(ctx, &apipb.PutRequest{Key: costKey(), Value: value})
+			return err
+		}},
+		{"HTTPPut", func(ctx context.Context, i int) error {
+			return overHTTP(ctx, i, http.MethodPut, "/"+string(costKey()), value)
+		}},
 	} {
-		fmt.Println(call.name)
-		compareCPU(b, clusters, call.do)
-		if *profiles != "" {
-			measureCost(b, clusters[1], call.name, func(ctx context.Context) (client.Commit, error) {
-				return client.Commit{}, call.do(ctx, 1)
-			})
-		}
+		b.Run(call.name, func(b *testing.B) {
+			compareCPU(b, clusters, call.do)
+			if *profiles != "" {
+				measureCost(b, clusters[1], call.name, func(ctx context.Context) (client.Commit, error) {
+					return client.Commit{}, call.do(ctx, 1)
+				})
+			}
+		})
 	}
 }
 
