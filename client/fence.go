@@ -39,8 +39,7 @@ func (e *FencedError) Is(target error) bool { return target == ErrFenced }
 // FenceOwner and Client.TakeFence for stronger guarantees.
 //
 // A leader that was paused does not know that it has been replaced. Checking its Context is
-// therefore not enough, and its writes must carry the token. Tokens restart if the lease keyspace
-// (kv.KeyspaceLeases) is dropped, in which case the fence keys must be deleted too.
+// therefore not enough, and its writes must carry the token.
 func (t *Tx) Fence(ctx context.Context, key []byte, token uint64) error {
 	if err := checkKey(key); err != nil {
 		return typed(err)

@@ -2828,8 +2828,7 @@ type Fence struct {
 	//	*Fence_Lock
 	//	*Fence_LeaderOf
 	Owner isFence_Owner `protobuf_oneof:"owner"`
-	// With lock or leader_of: the owner must also have this lease. Unlike tokens, leases do not repeat
-	// if the keyspace "_leases" is dropped.
+	// With lock or leader_of: the owner must also have this lease.
 	Lease         *int64 `protobuf:"varint,6,opt,name=lease,proto3,oneof" json:"lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

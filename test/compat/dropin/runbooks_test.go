@@ -15,7 +15,7 @@ import (
 	"github.com/kvd-db/kvd/test/harness/cluster"
 )
 
-// Each test in this file is a row of the table in docs/etcd/runbooks.md.
+// Each test in this file runs an operator's procedure, and compares the results of kvd and etcd.
 
 func TestRunbookOutdatedFlags(t *testing.T) {
 	compare(t, func(o *operator) {
