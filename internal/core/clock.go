@@ -64,6 +64,11 @@ const (
 	// advances. A larger lead would delay the expiry of keys for too long, so the leader sets
 	// cluster time forward instead.
 	boundLeadMax = 15_000
+	// unrecordedLeadMax is the lead, in ms, that a bound may have gained without a record of cluster
+	// time. Releases before 0.3.0 raised it by 3 s at each election, and nodes that stopped together
+	// passed the leadership around dozens of times. A larger lead means that the wall clocks are
+	// behind, and extending all TTLs by it could keep their keys for years.
+	unrecordedLeadMax = 10 * 60_000
 )
 
 // Granted records that this node received timestamp t at the given time of its monotonic clock.
@@ -101,12 +106,8 @@ func (m *Machine) keepTime() {
 	if c.cluster.term == 0 && !m.establish(walls, voters) {
 		return
 	}
-	// The inherited bound can be far ahead, for example if the wall clocks were set back during an
-	// outage. Timestamps cannot return below it, so cluster time moves up to it, and correct then
-	// treats the wall clocks as a backward jump (rule T5).
-	if last := o.last.UnixMillis(); !o.running && last > m.clusterMillis()+boundLeadMax {
-		m.setClusterMillis(last - windowUsualMax) // no later than the previous leader's clock was
-		c.cluster.trust = min(c.cluster.trust, timeUnverified)
+	if !o.running {
+		m.reachBound()
 	}
 	m.correct(walls, voters)
 	o.clock = min(max(m.clusterMillis(), 1), wallMax)
@@ -122,6 +123,24 @@ func (m *Machine) keepTime() {
 	}
 	m.recordTrust()
 	m.grantWaiting()
+}
+
+// reachBound moves cluster time up to an inherited bound that is far ahead, because timestamps cannot
+// return below it. correct then treats the wall clocks as a backward jump (rule T5).
+func (m *Machine) reachBound() {
+	lead := m.lead.oracle.last.UnixMillis() - m.clusterMillis()
+	if lead <= boundLeadMax {
+		return
+	}
+	by := lead - windowUsualMax // no further than the previous leader's clock was
+	if !m.state.time.exists && lead <= unrecordedLeadMax {
+		// No clock has put the bound there, so the difference must not count toward TTLs.
+		m.proposeTime(recordTime{Step: by, Unverified: kv.TimeRange{From: 1}})
+		return
+	}
+	// The wall clocks were set back during an outage, so the bound shows time that has passed.
+	m.setClusterMillis(m.clusterMillis() + by)
+	m.clock.cluster.trust = min(m.clock.cluster.trust, timeUnverified)
 }
 
 // establish sets cluster time, when no node has a copy of it, to the time of the majority of the

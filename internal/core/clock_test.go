@@ -172,6 +172,26 @@ func TestClocksWrongAtStartup(t *testing.T) {
 	}
 }
 
+// TestBoundOfAnOldStore starts on a store without a record of cluster time, whose bound is ahead.
+func TestBoundOfAnOldStore(t *testing.T) {
+	for lead, step := range map[time.Duration]time.Duration{time.Minute: 57 * time.Second, time.Hour: 0} {
+		w := newClockWorld(t)
+		before := w.want(0, true, "")
+		w.m.proposeBound(addDuration(before, lead))
+		w.run(100 * time.Millisecond)
+		delete(w.keys, keyTime)
+		for range 2 { // the second start must not repeat the step
+			w.restart(0)
+			w.run(4 * time.Second)
+			after, told := w.want(lead-3*time.Second, false, "ahead of most wall clocks"), w.m.clusterTime()
+			if (told.SteppedSince(before)-step).Abs() > time.Second || told.SteppedSince(after) != 0 || told.Verifies(before, before) {
+				t.Fatalf("with a lead of %v, cluster time is %+v", lead, told)
+			}
+			lead -= 2 * time.Second // a start resumes up to 3 s below the bound
+		}
+	}
+}
+
 func TestGuess(t *testing.T) {
 	for _, wrong := range []time.Duration{-1000 * time.Hour, 1000 * time.Hour} {
 		w := newClockWorld(t)

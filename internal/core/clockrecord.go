@@ -252,9 +252,13 @@ func (m *Machine) timeRecorded(c *recordTime) {
 		// A later timestamp from the old time would lose the step, and its TTL would end early.
 		m.lead.oracle.advance(min(m.clusterMillis(), wallMax))
 		m.lead.holds.restart(kv.MakeTimestamp(m.clusterMillis(), 0))
+		ahead := "the wall clocks"
+		if c.Unverified.From != 0 { // see reachBound
+			ahead = "the stored timestamps"
+		}
 		m.lead.events.add(kv.Event{
 			Kind: "time-step",
-			Text: "cluster time stepped forward to match the wall clocks, which were ahead by " + roughly(c.Step).String(),
+			Text: "cluster time stepped forward to match " + ahead + ", which were ahead by " + roughly(c.Step).String(),
 		})
 	}
 }
