@@ -224,7 +224,7 @@ func verdict(res *load.Result) error {
 	case res.Total.Errors == 0:
 		return fmt.Errorf("the run FAILED: %s: raise --duration or --rate", res.Failure())
 	}
-	return fmt.Errorf("the run FAILED: %s, most often with the error %q: see kvcli status", res.Failure(), res.Errors[0].Kind)
+	return fmt.Errorf("the run FAILED: %s, most often with the error %q", res.Failure(), res.Errors[0].Kind)
 }
 
 // workloadFlags maps each workload-specific flag to a function that reports whether a workload uses

@@ -35,6 +35,18 @@ type errorKey struct {
 	err  string
 }
 
+// failures counts the errors of one errorKey.
+type failures struct {
+	count   int64
+	example error
+}
+
+// addFailures adds f to the errors of k.
+func (t *tally) addFailures(k errorKey, f failures) {
+	f.count += t.errors[k].count
+	t.errors[k] = f
+}
+
 // effort counts the attempts and aborts of transactions, including failed transactions.
 type effort struct{ transactions, attempts, aborts int64 }
 
@@ -63,7 +75,7 @@ func (e effort) perTransaction() float64 {
 type tally struct {
 	response [kindCount]*hdrhistogram.Histogram // done - intended
 	service  [kindCount]*hdrhistogram.Histogram // done - sent; open loop only
-	errors   map[errorKey]int64
+	errors   map[errorKey]failures
 	effort   [kindCount]effort
 	values   [kindCount]Values // of the successes
 	gap      time.Duration     // the longest that a success has ended
@@ -129,7 +141,7 @@ type interval struct {
 func newRecorder(w window, open bool, p *pulse) *recorder {
 	return &recorder{
 		window: w, open: open, pulse: p,
-		tally:    tally{errors: map[errorKey]int64{}},
+		tally:    tally{errors: map[errorKey]failures{}},
 		interval: interval{latency: newHistogram(intervalDigits)},
 	}
 }
@@ -164,7 +176,7 @@ func (r *recorder) record(s *sample) {
 	}
 	t.effort[s.kind].add(s.attempts)
 	if s.err != nil {
-		t.errors[errorKey{s.kind, s.errKind}]++
+		t.addFailures(errorKey{s.kind, s.errKind}, failures{1, s.err})
 		return
 	}
 	t.record(&t.response, s.kind, s.done.Sub(s.intended))
@@ -202,7 +214,7 @@ func (r *recorder) takeInterval(sum *interval) {
 
 // mergeTallies sums the tallies of all workers. The workers must have stopped.
 func mergeTallies(recorders []*recorder) *tally {
-	sum := &tally{errors: map[errorKey]int64{}}
+	sum := &tally{errors: map[errorKey]failures{}}
 	for _, r := range recorders {
 		sum.add(&r.tally)
 	}
@@ -216,8 +228,8 @@ func (t *tally) add(o *tally) {
 		t.effort[k].merge(o.effort[k])
 		t.values[k].merge(o.values[k])
 	}
-	for k, n := range o.errors {
-		t.errors[k] += n
+	for k, f := range o.errors {
+		t.addFailures(k, f)
 	}
 	t.lag.merge(o.lag)
 	t.gap = max(t.gap, o.gap)

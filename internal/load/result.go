@@ -148,6 +148,7 @@ type ErrorCount struct {
 	Operation string `json:"operation"`
 	Kind      string `json:"kind"`
 	Count     int64  `json:"count"`
+	Example   string `json:"example,omitempty"` // the message of one of them
 }
 
 // Generator holds statistics about the load generator itself.
@@ -272,8 +273,8 @@ func operations(t *tally, elapsed time.Duration) ([]Operation, []ErrorCount) {
 
 func errorCounts(t *tally) []ErrorCount {
 	counts := make([]ErrorCount, 0, len(t.errors))
-	for k, n := range t.errors {
-		counts = append(counts, ErrorCount{Operation: k.kind.String(), Kind: k.err, Count: n})
+	for k, f := range t.errors {
+		counts = append(counts, ErrorCount{Operation: k.kind.String(), Kind: k.err, Count: f.count, Example: f.example.Error()})
 	}
 	slices.SortFunc(counts, func(a, b ErrorCount) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Kind, b.Kind))

@@ -51,7 +51,7 @@ func (res *Result) WriteText(w io.Writer) error {
 	writeTable(&b, rows)
 	b.WriteString("\n")
 	for _, e := range res.Errors {
-		fmt.Fprintf(&b, "error: %s: %s, %d times\n", e.Operation, e.Kind, e.Count)
+		fmt.Fprintf(&b, "error: %s: %s, %d times, such as %q\n", e.Operation, e.Kind, e.Count, e.Example)
 	}
 	for _, n := range res.notes() {
 		fmt.Fprintln(&b, n)
