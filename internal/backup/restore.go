@@ -158,7 +158,7 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 	}
 	for _, t := range histories {
 		if c.fromLog {
-			r.notef("leases without keys are not in the log, so keyspace %q has none of them", t.Name)
+			r.notef("any leases of keyspace %q that had no keys are not restored, because the log omits them", t.Name)
 		}
 	}
 	if r.partial() {

@@ -114,7 +114,7 @@ func (u *upgradeSurvey) obstacles() (clauses []string) {
 		clauses = append(clauses, fmt.Sprintf("the upgrade to version %d is waiting for these nodes to run a release that supports it: %s", kv.VersionNewest, idList(u.behind)))
 	}
 	if len(u.awaiting) > 0 {
-		clauses = append(clauses, fmt.Sprintf("the upgrade to version %d is waiting until no client of release 0.6.0 uses TTLs or takes backups through these nodes: %s", kv.VersionSafeDefaults, idList(u.awaiting)))
+		clauses = append(clauses, fmt.Sprintf("the upgrade to version %d is waiting until these nodes have confirmed that no client of release 0.6.0 uses TTLs or takes backups: %s", kv.VersionSafeDefaults, idList(u.awaiting)))
 	}
 	if len(clauses) == 0 {
 		clauses = append(clauses, fmt.Sprintf("the upgrade to version %d completes in a few seconds", kv.VersionNewest))

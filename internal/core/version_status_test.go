@@ -110,7 +110,7 @@ func TestOldClientsDelayTheVersion(t *testing.T) {
 	u.install(kv.VersionNewest, 1, 2)
 	awaitClients()
 	u.want(0, kv.VersionFloor, "with old clients")
-	u.says(kv.RollbackPossible, "takes backups through these nodes: 3;")
+	u.says(kv.RollbackPossible, "takes backups: 3;")
 	u.marked[1] = kv.VersionNewest
 	awaitClients()
 	u.want(3, kv.VersionNewest, "with old clients that came after the first mark")

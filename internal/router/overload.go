@@ -111,7 +111,7 @@ func (l *link) refuseStale(b *batch, since time.Time) {
 	for _, c := range l.pending {
 		waited := min(now.Sub(c.at.queued), now.Sub(since))
 		if c.at.batch == b && c.at.id > l.queue.sentUpTo && waited > overload.WaitMax(c.at.left) && !c.at.exempt {
-			l.lose(c, kv.Errorf(kv.Unavailable, "%s is overloaded: it receives requests too slowly", l.address).
+			l.lose(c, kv.Errorf(kv.Unavailable, "%s is overloaded: it does not keep up with the requests that are sent to it", l.address).
 				WithRetryAfter(waited))
 		}
 	}

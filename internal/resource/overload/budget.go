@@ -127,7 +127,7 @@ func (bs *Budgets) Take(now kv.Instant, n kv.NodeID, q *kv.Request, timeout time
 func (b *budget) lengthenAdvice(now kv.Instant, n kv.NodeID) {
 	age := time.Duration(now - b.beganAt)
 	if b.refusal == nil || b.refusal.RetryAfter < kv.RetryAfterMax && age > 3*b.refusal.RetryAfter {
-		b.refusal = kv.Errorf(kv.Unavailable, "node %d is overloaded, and the client's retry budget is used up", n).
+		b.refusal = kv.Errorf(kv.Unavailable, "node %d is overloaded, so requests to it are held back", n).
 			WithRetryAfter(max(age, 2*b.advice))
 	}
 }
