@@ -193,8 +193,8 @@ func (s settings) validate(rest []string) error {
 		return errors.New("-contention and -orders measure kvd, without TLS: omit -tls and -sides")
 	case s.delay > 0 && s.badDay:
 		return errors.New("-bad-day runs on the loopback interface: omit -delay")
-	case s.scaling != "" && (s.tls || s.delay > 0 || !slices.Contains(s.sides, "kvd") || !slices.Contains(s.sides, "etcd")):
-		return errors.New("-scaling selects its systems with -rows: omit -sides, -tls and -delay")
+	case s.scaling != "" && (s.tls || s.delay > 0 || s.markdown != "" || !slices.Contains(s.sides, "kvd") || !slices.Contains(s.sides, "etcd")):
+		return errors.New("-scaling selects its systems with -rows, and prints its tables: omit -sides, -tls, -delay and -markdown")
 	case s.scaling != "" && !(s.quota >= quotaMin && scalingNodes*s.quota <= 0.75*float64(runtime.NumCPU())):
 		return fmt.Errorf("-quota is %v, but must be at least %v, and %d nodes must leave a quarter of the CPUs to the client", s.quota, quotaMin, scalingNodes)
 	case s.scaling != "" && (s.hot < 1 || s.hot > 100 || s.workers < 1 || s.workers > scalingKeys/2):
@@ -285,7 +285,7 @@ func runMode(ctx context.Context, s settings, about string, chosen []point, out 
 	case s.contests() != nil:
 		summary, err = runContests(ctx, s, about, out)
 	case s.scaling != "":
-		err = runScaling(ctx, s, about, out)
+		err = runScaling(ctx, s, out)
 	case s.overload != "":
 		err = runOverload(ctx, s, about, out)
 	default:

@@ -31,11 +31,10 @@ var scalingRows = []string{"kvd", "etcd", "grow", "shrink"}
 
 // scalingResult is one round of one part.
 type scalingResult struct {
-	Conditions string
-	Quota      float64
-	Sizes      []sizeResult `json:",omitempty"`
-	Growth     *growResult  `json:",omitempty"`
-	Removal    *growResult  `json:",omitempty"`
+	Quota   float64
+	Sizes   []sizeResult `json:",omitempty"`
+	Growth  *growResult  `json:",omitempty"`
+	Removal *growResult  `json:",omitempty"`
 }
 
 // sizeResult is one workload on one cluster.
@@ -55,7 +54,7 @@ func (s *settings) scalingFlags(f *flag.FlagSet) {
 }
 
 // runScaling implements -scaling. It measures the rounds that are not saved yet, and reports on all.
-func runScaling(ctx context.Context, s settings, about string, out io.Writer) error {
+func runScaling(ctx context.Context, s settings, out io.Writer) error {
 	if i := slices.IndexFunc(s.rows, func(row string) bool { return !slices.Contains(scalingRows, row) }); i >= 0 {
 		return fmt.Errorf("-rows: unknown part %q; the parts are %s", s.rows[i], strings.Join(scalingRows, ","))
 	}
@@ -72,7 +71,7 @@ func runScaling(ctx context.Context, s settings, about string, out io.Writer) er
 					continue
 				}
 				fmt.Fprintf(out, "round %d of %s\n", round, row)
-				if data, err = measureScaling(ctx, s, row, about, out); err == nil {
+				if data, err = measureScaling(ctx, s, row, out); err == nil {
 					err = writeFile(file, string(data))
 				}
 			}
@@ -91,17 +90,16 @@ func runScaling(ctx context.Context, s settings, about string, out io.Writer) er
 			}
 		}
 	}
-	return all.publish(s, out)
+	return all.report(s, out)
 }
 
 // measureScaling runs one round of a part, and returns its scalingResult as JSON.
-func measureScaling(ctx context.Context, s settings, row, about string, out io.Writer) (_ []byte, err error) {
+func measureScaling(ctx context.Context, s settings, row string, out io.Writer) (_ []byte, err error) {
 	if s.groups, err = openGroups(); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, s.groups.close()) }()
 	r := scalingResult{Quota: s.quota}
-	r.Conditions, _, _ = strings.Cut(s.conditions(about), ";")
 	switch row {
 	case "grow":
 		r.Growth, err = measureSkewed(ctx, s, out, nodes, (*growRun).phases)

@@ -101,35 +101,25 @@ func (all scalingResults) sizes() table {
 	return t
 }
 
-// publish prints the tables and draws the picture. With -markdown, it rewrites the marked tables of
-// that file, and puts the picture beside it. If only "shrink" has saved rounds, only its table changes.
-func (all scalingResults) publish(s settings, out io.Writer) error {
+// report prints the tables, and draws the picture in the directory of the saved rounds.
+func (all scalingResults) report(s settings, out io.Writer) error {
 	removals := slices.DeleteFunc(slices.Clone(all), func(r scalingResult) bool { return r.Removal == nil })
-	if err := removals.publishRemovals(s, out); err != nil || len(removals) == len(all) {
-		return err
+	if len(removals) > 0 {
+		removals.removals().writeText(out)
+	}
+	if len(removals) == len(all) {
+		return nil
 	}
 	all.summary().writeText(out)
 	all.sizes().writeText(out)
-	dir := s.scaling
-	if s.markdown != "" {
-		dir = filepath.Dir(s.markdown)
-		about, failures := "", 0
-		for _, r := range all {
-			if len(r.Conditions) > len(about) { // only a run with etcd names its version
-				about = r.Conditions
-			}
-			for _, x := range r.Sizes {
-				failures += x.Failures
-			}
-		}
-		if err := cmp.Or(
-			writeTable(s.markdown, "summary", all.summary(), fmt.Sprintf("%s; %.2g CPUs per node.", about, s.quota)),
-			writeTable(s.markdown, "sizes", all.sizes(), fmt.Sprintf("Failed requests in all rounds: %d.", failures)),
-		); err != nil {
-			return err
+	failures := 0
+	for _, r := range all {
+		for _, x := range r.Sizes {
+			failures += x.Failures
 		}
 	}
-	return writeFile(filepath.Join(dir, "scaling.svg"), all.picture())
+	fmt.Fprintf(out, "  Failed requests in the clusters of fixed size: %d\n", failures)
+	return writeFile(filepath.Join(s.scaling, "scaling.svg"), all.picture())
 }
 
 // picture draws the transfers of each cluster, and the round of "grow" with the median gain.

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 )
 
 // shrinkBefore is the number of seconds on nine nodes in the part "shrink". By then, placement has
@@ -32,11 +31,8 @@ func (r *growResult) sinceLeaving(kind string) (count float64) {
 	return count
 }
 
-// publishRemovals prints the table of rounds of "shrink", and with -markdown rewrites it.
-func (all scalingResults) publishRemovals(s settings, out io.Writer) error {
-	if len(all) == 0 {
-		return nil
-	}
+// removals returns the table of rounds of "shrink".
+func (all scalingResults) removals() table {
 	t := table{head: roundsHead}
 	add := func(text string, figure func(*growResult) float64) {
 		var xs []float64
@@ -51,8 +47,5 @@ func (all scalingResults) publishRemovals(s settings, out io.Writer) error {
 	add("Replica moves", func(r *growResult) float64 { return r.sinceLeaving("move-replica") })
 	add("Abandoned moves", func(r *growResult) float64 { return r.sinceLeaving("given-up") })
 	add("Failed requests", func(r *growResult) float64 { return float64(r.Failures) })
-	if t.writeText(out); s.markdown == "" {
-		return nil
-	}
-	return writeTable(s.markdown, "removal", t, fmt.Sprintf("%s; %.2g CPUs per node.", all[0].Conditions, s.quota))
+	return t
 }

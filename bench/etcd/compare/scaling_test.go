@@ -31,10 +31,10 @@ func TestSteadyMovesCountFromSettling(t *testing.T) {
 	}
 }
 
-func TestSavedRoundsArePublished(t *testing.T) {
+func TestSavedRoundsAreReported(t *testing.T) {
 	dir := t.TempDir()
-	s := settings{rounds: 3, markdown: filepath.Join(dir, "page.md"), modes: modes{scaling: dir, quota: 0.1, rows: []string{"grow"}}}
-	files := map[string]string{"page.md": "<!-- begin summary --><!-- end summary --><!-- begin sizes --><!-- end sizes -->"}
+	s := settings{rounds: 3, modes: modes{scaling: dir, quota: 0.1, rows: []string{"grow"}}}
+	files := map[string]string{}
 	for i, rate := range []float64{400, 200, 300} {
 		commits := append(slices.Repeat([]float64{150}, 60), slices.Repeat([]float64{1.2 * rate}, 400)...)
 		data, _ := json.Marshal(scalingResult{Quota: 0.1, Growth: &growResult{Commits: commits, Control: slices.Repeat([]float64{120}, 460), Joined: 60, Leaving: 400, Left: 420}})
@@ -45,38 +45,32 @@ func TestSavedRoundsArePublished(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := runScaling(t.Context(), s, "", io.Discard); err != nil {
+	var out strings.Builder
+	if err := runScaling(t.Context(), s, &out); err != nil {
 		t.Fatal(err)
 	}
-	if page, _ := os.ReadFile(s.markdown); !strings.Contains(string(page), "9 nodes against 3 | 3 | 4, 2, 3 |") {
-		t.Errorf("the page lacks the median:\n%s", page)
+	if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), "9 nodes against 3 3 4, 2, 3") {
+		t.Errorf("the report lacks the median:\n%s", &out)
 	}
 	picture, _ := os.ReadFile(filepath.Join(dir, "scaling.svg"))
 	if err := xml.Unmarshal(picture, new(struct{})); err != nil || strings.Contains(string(picture), "NaN") {
 		t.Errorf("the picture is malformed: %v\n%s", err, picture)
 	}
-	if s.quota = 0.2; runScaling(t.Context(), s, "", io.Discard) == nil {
+	if s.quota = 0.2; runScaling(t.Context(), s, io.Discard) == nil {
 		t.Error("rounds with another quota were accepted")
 	}
 }
 
-func TestRemovalsRewriteOnlyTheirTable(t *testing.T) {
-	const summary = "<!-- begin summary -->kept<!-- end summary -->"
-	s := settings{markdown: filepath.Join(t.TempDir(), "page.md")}
-	if err := writeFile(s.markdown, summary+"<!-- begin removal --><!-- end removal -->"); err != nil {
-		t.Fatal(err)
-	}
+func TestRemovalsTable(t *testing.T) {
 	r := &growResult{
 		Commits: slices.Repeat([]float64{900, 100, 300}, 10), Control: slices.Repeat([]float64{100}, 30), Leaving: 1, Left: 3,
 		Events: []growEvent{{At: 0, Kind: "given-up"}, {At: 2, Kind: "given-up"}},
 	}
-	if err := (scalingResults{{Removal: r}}).publish(s, io.Discard); err != nil {
-		t.Fatal(err)
-	}
-	page, _ := os.ReadFile(s.markdown)
-	for _, want := range []string{summary, "against the control | 2 |", "Abandoned moves | 1 |"} {
-		if !strings.Contains(string(page), want) {
-			t.Errorf("the page lacks %q:\n%s", want, page)
+	var out strings.Builder
+	scalingResults{{Removal: r}}.removals().writeMarkdown(&out)
+	for _, want := range []string{"against the control | 2 |", "Abandoned moves | 1 |"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the table lacks %q:\n%s", want, &out)
 		}
 	}
 }
