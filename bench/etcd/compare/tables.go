@@ -26,16 +26,14 @@ const publishedTurns = "-rounds 3 -seconds 1.5 -rest 0s -keys 10000 "
 // published lists the tables in the order of measurement. Those with a delay come last, because
 // this process cannot return from a simulated host.
 var published = []publishedTable{
-	{"large", "-rounds 3 -seconds 30 -rest 0s -keys 10000000 -points large"},
+	{"large", "-rounds 3 -seconds 20 -rest 0s -keys 10000000 -points large-get,large-scan,large-ycsb-a,large-tx"},
 	{"native", publishedTurns + "-points put64,put1,onekey,get64,scan100,tx2one,tx2cross,view10,follower64,ycsb-a,ycsb-b,ycsb-c,ycsb-d,ycsb-e,ycsb-f"},
 	{"postgres", publishedTurns + "-points bank100,bank5"},
 	{"etcd", publishedTurns + "-scale 0.05 -points etcd-put64,etcd-put256,etcd-get64,etcd-update64,etcd-watched64,etcd-put1,etcd-scan100,etcd-watch,etcd-put64-16k,etcd-list,etcd-store"},
-	{"scans", "-rounds 3 -seconds 5 -rest 0s -keys 100000 -points busyscan100,busyscan1000,busyscan100000"},
 	{"bad-day", "-bad-day -parallel -rounds 1 -seconds 20 -stops 5"},
 	{"contention", "-contention -rounds 3 -seconds 3"},
 	{"orders", "-orders -rounds 3 -seconds 30 -rows one,four,one-spread,four-spread"},
-	{"contention-network", "-contention -rounds 3 -seconds 3 -delay 0.5ms"},
-	{"orders-network", "-orders -rounds 3 -seconds 30 -rows one,four,one-spread,four-spread -delay 0.5ms"},
+	{"orders-network", "-orders -rounds 3 -seconds 30 -rows one,four -delay 0.5ms"},
 	{"network", publishedTurns + "-delay 0.5ms -points put64,put1,get64,tx2cross,etcd-put64,etcd-get64,etcd-update64,etcd-put1"},
 }
 

@@ -42,7 +42,7 @@ func TestPublishedTables(t *testing.T) {
 			t.Fatalf("%s: delay %v, %v", x.name, s.delay, err)
 		}
 		delayed = s.delay > 0
-		if s.points == "" || s.points == groupLarge || s.contests() != nil {
+		if s.points == "" || x.name == groupLarge || s.contests() != nil {
 			continue
 		}
 		chosen, err := choose(s.points, s.sides)
