@@ -134,7 +134,9 @@ func (m *Machine) reachBound() {
 	}
 	by := lead - windowUsualMax // no further than the previous leader's clock was
 	if !m.state.time.exists && lead <= unrecordedLeadMax {
-		// No clock has put the bound there, so the difference must not count toward TTLs.
+		// Elections or a recovery have probably put the bound there, so the difference must not count
+		// toward TTLs. The step delays the record of a guess (rule T15), but a recovered core has a
+		// single voter and never guesses, and an old store is below the version of that record.
 		m.proposeTime(recordTime{Step: by, Unverified: kv.TimeRange{From: 1}})
 		return
 	}

@@ -2,6 +2,7 @@ package core
 
 import (
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"time"
 
@@ -256,10 +257,8 @@ func (m *Machine) timeRecorded(c *recordTime) {
 		if c.Unverified.From != 0 { // see reachBound
 			ahead = "the stored timestamps"
 		}
-		m.lead.events.add(kv.Event{
-			Kind: "time-step",
-			Text: "cluster time stepped forward to match " + ahead + ", which were ahead by " + roughly(c.Step).String(),
-		})
+		text := fmt.Sprintf("cluster time stepped forward to match %s, which were ahead by %v", ahead, roughly(c.Step))
+		m.lead.events.add(kv.Event{Kind: "time-step", Text: text})
 	}
 }
 

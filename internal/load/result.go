@@ -274,7 +274,9 @@ func operations(t *tally, elapsed time.Duration) ([]Operation, []ErrorCount) {
 func errorCounts(t *tally) []ErrorCount {
 	counts := make([]ErrorCount, 0, len(t.errors))
 	for k, f := range t.errors {
-		counts = append(counts, ErrorCount{Operation: k.kind.String(), Kind: k.err, Count: f.count, Example: f.example.Error()})
+		counts = append(counts, ErrorCount{
+			Operation: k.kind.String(), Kind: k.err, Count: f.count, Example: f.example.Error(),
+		})
 	}
 	slices.SortFunc(counts, func(a, b ErrorCount) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Kind, b.Kind))
