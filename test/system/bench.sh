@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs one of the measurements that the manual cites, for ROUNDS rounds (default 3). Further arguments go
+# Runs one of the measurements on real processes, for ROUNDS rounds (default 3). Further arguments go
 # to the test.
 #
 #   backup      the data at risk, and the costs of backup and restore; needs KVD_TEST_WEED and 30 GB of disk

@@ -33,7 +33,7 @@ var published = []publishedTable{
 	{"bad-day", "-bad-day -parallel -rounds 1 -seconds 20 -stops 5"},
 	{"contention", "-contention -rounds 3 -seconds 3"},
 	{"orders", "-orders -rounds 3 -seconds 30 -rows one,four,one-spread,four-spread"},
-	{"orders-network", "-orders -rounds 3 -seconds 30 -rows one,four -delay 0.5ms"},
+	{"orders-network", "-orders -rounds 3 -seconds 30 -rows one-spread,four-spread -delay 0.5ms"},
 	{"network", publishedTurns + "-delay 0.5ms -points put64,put1,get64,tx2cross,etcd-put64,etcd-get64,etcd-update64,etcd-put1"},
 }
 
