@@ -288,7 +288,7 @@ func TestOldClientsDelayTheUpgrade(t *testing.T) {
 	roll(t, c, c.Binaries.KVD, nil, c.Nodes...)
 	time.Sleep(6 * time.Second) // any node with the index waits this long after its start
 	keepsVersion(t, c, previous.version)
-	statusSays(t, c, kv.RollbackPossible, named, "until no client of release 0.6.0")
+	statusSays(t, c, kv.RollbackPossible, named, "confirmed that no client of release 0.6.0")
 
 	roll(t, c, c.Binaries.KVD, holdAt(kv.VersionNewest), c.Nodes...)
 	wantRefusal(t, follower())
