@@ -483,7 +483,9 @@ class Client(Reader):
         given = {"resume_token": resume, "after": after}
         given = {name: start for name, start in given.items() if start is not ...}
         if after == 0 or resume == "" or (given and not initial and not any(given.values())):
-            raise BlankError("nothing to continue from: omit the option, or pass initial=True for the existing keys")
+            raise BlankError(
+                "nothing to continue from: omit it, or pass initial=True for the existing keys"
+            )
         fields = range_fields(keys) | given | {"prev": prev, "initial": initial or None}
         fields["batch"] = batch or None
         request = Request("POST", path(self._keyspace, "watch"), fields)
