@@ -35,8 +35,8 @@ func orderKey(i int) string { return fmt.Sprintf("order/%06d", i) }
 
 func (s shop) etcd() bool { return s.ks.Scheme == kv.SchemeRevisioned }
 
-func (s shop) keys(start, end string) kv.Keys {
-	return kv.Keys{Key: s.ks.FullKey([]byte(start)), End: s.ks.FullKey([]byte(end))}
+func (s shop) keys(r client.Range) kv.Keys {
+	return kv.Keys{Key: s.ks.FullKey(r.Start), End: s.ks.FullKey(r.End)}
 }
 
 func (s shop) transact(ctx context.Context, ops ...kv.Operation) (uint64, error) {
@@ -74,14 +74,19 @@ func (s shop) remove(ctx context.Context, i int) (err error) {
 	return err
 }
 
-func (s shop) readAll(t *testing.T) map[string]string { return s.read(t, "order/", "order0") }
+func (s shop) all() client.Range {
+	if s.etcd() { // its ranges need an end
+		return client.Prefix([]byte("order/"))
+	}
+	return client.All()
+}
 
-func (s shop) read(t *testing.T, start, end string) map[string]string {
+func (s shop) read(t *testing.T, r client.Range) map[string]string {
 	ctx, cancel := context.WithTimeout(t.Context(), undoPatience)
 	defer cancel()
 	all := map[string]string{}
 	if !s.etcd() {
-		for p, err := range s.Scan(ctx, client.Range{Start: []byte(start), End: []byte(end)}) {
+		for p, err := range s.Scan(ctx, r) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -89,7 +94,7 @@ func (s shop) read(t *testing.T, start, end string) map[string]string {
 		}
 		return all
 	}
-	for keys := s.keys(start, end); keys.Key != nil; {
+	for keys := s.keys(r); keys.Key != nil; {
 		a, err := s.Admin().Router().Revisioned(ctx, s.ks, &kv.RevisionedRequest{Range: &kv.Range{Keys: keys, Uncounted: true}})
 		if err != nil {
 			t.Fatal(err)
@@ -153,7 +158,7 @@ func (s shop) startWriters(t *testing.T, deleting *atomic.Bool) (stop func() *sy
 	return stop
 }
 
-// startUndo returns once kvcli, which works in key order, has reached the key with the index reached.
+// startUndo returns once kvcli, which works in key order, has restored a key near orderKey(reached).
 // It polls only a few keys, because repeated scans of all tombstones would starve the undo.
 func (s shop) startUndo(t *testing.T, c *cluster.Cluster, args []string, reached int) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), c.Binaries.KVCLI, append([]string{"--target", c.Target()}, args...)...)
@@ -163,8 +168,9 @@ func (s shop) startUndo(t *testing.T, c *cluster.Cluster, args []string, reached
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Wait() })
+	few := client.Range{Start: []byte(orderKey(reached)), End: []byte(orderKey(reached + 100))}
 	c.Eventually(t, "the undo restores keys", func() error {
-		for key, value := range s.read(t, orderKey(reached), orderKey(reached+100)) {
+		for key, value := range s.read(t, few) {
 			if value == key {
 				return nil
 			}
@@ -226,7 +232,7 @@ func undoUnderFaults(t *testing.T, scheme client.Scheme) {
 	stop := s.startWriters(t, &deleting)
 	if s.etcd() {
 		mustWrite(t, func(ctx context.Context) (uint64, error) {
-			return s.transact(ctx, kv.Operation{Delete: &kv.RevisionDelete{Keys: s.keys("order/", "order0")}})
+			return s.transact(ctx, kv.Operation{Delete: &kv.RevisionDelete{Keys: s.keys(s.all())}})
 		})
 	} else {
 		put(undoKeys, 100, " expired", client.WithTTL(time.Millisecond))
@@ -249,12 +255,12 @@ func undoUnderFaults(t *testing.T, scheme client.Scheme) {
 	}
 	second := s.startUndo(t, c, args, undoKeys/4)
 	s.leader(t, c).Kill(t)
-	t.Logf("%d keys exist after the leader was killed", len(s.readAll(t)))
+	t.Logf("%d keys exist after the leader was killed", len(s.read(t, s.all())))
 	if err := second.Wait(); second.ProcessState.ExitCode() != 4 {
 		t.Fatalf("the undo ended with %v, want the exit code for skipped keys", err)
 	}
 
-	written, got := stop(), s.readAll(t)
+	written, got := stop(), s.read(t, s.all())
 	for i := range undoKeys {
 		if want, _ := written.LoadOrStore(i, orderKey(i)); got[orderKey(i)] != want {
 			t.Fatalf("%s is %q, want %q", orderKey(i), got[orderKey(i)], want)
