@@ -51,6 +51,14 @@ func TestSweepRefusesTooFewOperations(t *testing.T) {
 	}
 }
 
+func TestSweepWarnsOfARunThatFellShort(t *testing.T) {
+	r := &Result{Outcome: Outcome{Verdict: VerdictOK}, Total: Total{Ops: sweepOpsMin - 1}}
+	new(SweepResult).add(r)
+	if len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], "too few for a 99th percentile") {
+		t.Errorf("the warnings are %q", r.Warnings)
+	}
+}
+
 func TestSweepEndsEarly(t *testing.T) {
 	const later = 1500 * time.Millisecond // in the second run
 	for name, spoil := range map[string]func(Record, context.CancelFunc) (Record, error){
@@ -73,6 +81,9 @@ func TestSweepEndsEarly(t *testing.T) {
 			if len(res.Steps) == 4 || (res.Rate == 0) != (name == "invalid") || res.Rate > 100 ||
 				(err != nil) != (name == "interrupted") || res.Interrupted != (err != nil) {
 				t.Errorf("%s: %+v, %v", name, res, err)
+			}
+			if failed := res.Steps[len(res.Steps)-1].Result.Errors; name == "failing" && !strings.Contains(failed[0].Example, "down") {
+				t.Errorf("the errors lack their message: %+v", failed)
 			}
 		})
 	}
