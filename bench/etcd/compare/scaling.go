@@ -90,7 +90,8 @@ func runScaling(ctx context.Context, s settings, out io.Writer) error {
 			}
 		}
 	}
-	return all.report(s, out)
+	all.report(out)
+	return nil
 }
 
 // measureScaling runs one round of a part, and returns its scalingResult as JSON.

@@ -1,11 +1,9 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"math"
-	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -101,14 +99,14 @@ func (all scalingResults) sizes() table {
 	return t
 }
 
-// report prints the tables, and draws the picture in the directory of the saved rounds.
-func (all scalingResults) report(s settings, out io.Writer) error {
+// report prints the tables.
+func (all scalingResults) report(out io.Writer) {
 	removals := slices.DeleteFunc(slices.Clone(all), func(r scalingResult) bool { return r.Removal == nil })
 	if len(removals) > 0 {
 		removals.removals().writeText(out)
 	}
 	if len(removals) == len(all) {
-		return nil
+		return
 	}
 	all.summary().writeText(out)
 	all.sizes().writeText(out)
@@ -119,55 +117,4 @@ func (all scalingResults) report(s settings, out io.Writer) error {
 		}
 	}
 	fmt.Fprintf(out, "  Failed requests in the clusters of fixed size: %d\n", failures)
-	return writeFile(filepath.Join(s.scaling, "scaling.svg"), all.picture())
-}
-
-// picture draws the transfers of each cluster, and the round of "grow" with the median gain.
-func (all scalingResults) picture() string {
-	const smoothing = 5 // seconds per point
-	var bars, curve, control []float64
-	for _, c := range scalingClusters {
-		bars = append(bars, median(all.rounds(c.side, c.nodes, transfersName, sizeRate)))
-	}
-	var run *growResult
-	if runs := all.growths(); len(runs) > 0 {
-		slices.SortFunc(runs, func(a, b *growResult) int { return cmp.Compare(a.gain(), b.gain()) })
-		run = runs[(len(runs)-1)/2]
-		for end := smoothing; end <= len(run.Commits); end += smoothing {
-			curve, control = append(curve, run.Commits.rate(end, smoothing)), append(control, run.Control.rate(end, smoothing))
-		}
-	}
-	p := newPlot(slices.Concat(bars, curve, control, []float64{10}))
-	p.panel(52, 300, "Transfers per second, uniform keys")
-	for i, c := range scalingClusters {
-		if x := 82 + 60*float64(i); !math.IsNaN(bars[i]) {
-			p.box(x-20, p.y(bars[i]), 40, plotBottom-p.y(bars[i]), map[string]string{"kvd": kvdColor, "etcd": etcdColor}[c.side])
-			p.text(x, p.y(bars[i])-5, "middle", format(math.RoundToEven(bars[i])))
-			p.text(x, plotBottom+17, "middle", c.side)
-			p.text(x, plotBottom+32, "middle", fmt.Sprint(c.nodes, " nodes"))
-		}
-	}
-	if run != nil {
-		x := func(second int) float64 { return 420 + 440*float64(second)/float64(len(run.Commits)) }
-		p.panel(420, 440, "3 to 9 nodes and back, all load on a tenth of the keys")
-		for second := 0; second <= len(run.Commits); second += 60 {
-			p.text(x(second), plotBottom+17, "middle", fmt.Sprint(second/60))
-		}
-		p.text(640, plotBottom+32, "middle", "minutes; the gray line is a second kvd cluster that keeps 3 nodes")
-		for _, second := range []int{run.Joined, run.Leaving} {
-			p.box(x(second), plotTop-20, 1, plotBottom-plotTop+20, etcdColor)
-		}
-		p.text(x(run.Joined)+5, plotTop-9, "start", "6 nodes join")
-		p.text(x(run.Leaving)-5, plotTop-9, "end", "6 nodes leave")
-		line := func(rates []float64, color string) {
-			var seconds []float64
-			for i := range rates {
-				seconds = append(seconds, x(i*smoothing+smoothing/2))
-			}
-			p.line(seconds, rates, color)
-		}
-		line(control, etcdColor)
-		line(curve, kvdColor)
-	}
-	return p.finish(fmt.Sprintf("All nodes shared one machine, and each was limited to %.2g CPUs.", all[0].Quota))
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"encoding/xml"
 	"fmt"
 	"io"
 	"os"
@@ -51,10 +50,6 @@ func TestSavedRoundsAreReported(t *testing.T) {
 	}
 	if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), "9 nodes against 3 3 4, 2, 3") {
 		t.Errorf("the report lacks the median:\n%s", &out)
-	}
-	picture, _ := os.ReadFile(filepath.Join(dir, "scaling.svg"))
-	if err := xml.Unmarshal(picture, new(struct{})); err != nil || strings.Contains(string(picture), "NaN") {
-		t.Errorf("the picture is malformed: %v\n%s", err, picture)
 	}
 	if s.quota = 0.2; runScaling(t.Context(), s, io.Discard) == nil {
 		t.Error("rounds with another quota were accepted")
