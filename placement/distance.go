@@ -71,7 +71,7 @@ func (n *Node) reportedTrip(to *Node) time.Duration {
 
 // gapTo returns the least delay that shows n to be in another region than o.
 func (n *Node) gapTo(o *Node) time.Duration {
-	if n.Load.CPU > cpuBusy || n.Load.Overloaded || n.region != "" && n.region == o.region {
+	if n.Load.CPU > cpuBusy || n.Load.Overloaded || n.Load.Refusing || n.region != "" && n.region == o.region {
 		return doubtfulGap
 	}
 	return regionGap

@@ -175,6 +175,8 @@ func parseNode(t *testing.T, f []string) Node {
 			n.Full = true
 		case "overloaded":
 			n.Load.Overloaded = true
+		case "refusing":
+			n.Load.Refusing = true
 		case "cpu":
 			n.Load.CPU = int(number(t, value))
 		case "draw":
