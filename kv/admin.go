@@ -260,8 +260,8 @@ type Status struct {
 	// oracle may run up to a second ahead of the clock.
 	HeldUntil Timestamp
 	Version   Version // the cluster version
-	// Upgrade says in a sentence what the next cluster version is waiting for. It is empty if no
-	// upgrade is pending.
+	// Upgrade says in a sentence what the next cluster version is waiting for, or that the TTLs are
+	// being converted. It is empty if no upgrade is pending.
 	Upgrade string
 	// Stale is set if the status does not come from the core's leader, and Age is then the time
 	// since the leader last confirmed it. A stale status has no CoreLeader and is never healthy.

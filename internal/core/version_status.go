@@ -13,6 +13,8 @@ import (
 type upgradeSurvey struct {
 	version   kv.Version
 	deadAfter time.Duration
+	// converting is set while TTLs of version 12 remain to be stored with their keys (rule T34).
+	converting bool
 
 	// Each node that is not dead is in one of these lists.
 	ready    []kv.NodeID // agree to the newest version
@@ -37,6 +39,7 @@ func (vs *versions) survey() *upgradeSurvey {
 		expiring:  true,
 	}
 	if u.version == kv.VersionNewest {
+		_, u.converting = vs.state.expiryIndex()
 		return u
 	}
 	vs.state.nodes.Ascend(func(n kv.NodeInfo) bool {
@@ -96,6 +99,9 @@ func (u *upgradeSurvey) rollback() kv.Rollback {
 // sentence explains what the next upgrade is waiting for, and whether the nodes can roll back. It
 // returns "" if no upgrade is pending.
 func (u *upgradeSurvey) sentence() string {
+	if u.converting {
+		return "the nodes are converting the TTLs; backups wait for that, and exports and undos are refused"
+	}
 	if u.version == kv.VersionNewest {
 		return ""
 	}

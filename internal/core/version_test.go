@@ -135,6 +135,22 @@ func TestOwnKeyspaces(t *testing.T) {
 	}
 }
 
+func TestStatusShowsTheConversion(t *testing.T) {
+	u := newUpgrading(t)
+	u.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, Partitions: 1}})
+	u.live(time.Second)
+	u.install(kv.VersionNewest, 1, 2, 3)
+	u.live(30 * time.Second)
+	u.want(3, kv.VersionNewest, "with new programs")
+	u.says(kv.RollbackImpossible, "converting the TTLs")
+
+	index, _ := u.m.state.expiryIndex()
+	(&endExpiryIndex{sealKeyspace{dropKeyspace{Keyspace: index.ID}}, 1}).apply(u.m.state)
+	if s := u.m.status().Upgrade; s != "" {
+		t.Errorf("after the conversion the operator is told %q", s)
+	}
+}
+
 // TestOldCoreRisesToTheFloorAtOnce checks that the raise is a leader's first command, and waits for no
 // node (rule V11).
 func TestOldCoreRisesToTheFloorAtOnce(t *testing.T) {
