@@ -134,13 +134,14 @@ func (m *Machine) reachBound() {
 	}
 	by := lead - windowUsualMax // no further than the previous leader's clock was
 	if !m.state.time.exists && lead <= unrecordedLeadMax {
-		// Elections or a recovery have probably put the bound there, so the difference must not count
+		// An old release's elections have probably put the bound there, so the difference must not count
 		// toward TTLs. The step delays the record of a guess (rule T15), but a recovered core has a
 		// single voter and never guesses, and an old store is below the version of that record.
 		m.proposeTime(recordTime{Step: by, Unverified: kv.TimeRange{From: 1}})
 		return
 	}
-	// The wall clocks were set back during an outage, so the bound shows time that has passed.
+	// The wall clocks were set back during an outage, so the bound shows time that has passed. Or a
+	// recovery has raised it, and recorded that step itself.
 	m.setClusterMillis(m.clusterMillis() + by)
 	m.clock.cluster.trust = min(m.clock.cluster.trust, timeUnverified)
 }

@@ -36,7 +36,7 @@ const clockEpoch = 1_700_000_000_000
 // clockWorld is the leader of a core of three voters, and the wall clocks of all three.
 type clockWorld struct {
 	oracleSink
-	t       *testing.T
+	t       testing.TB
 	m       *Machine
 	keys    map[string][]byte
 	index   kv.LogIndex
@@ -49,7 +49,7 @@ type clockWorld struct {
 
 func (w *clockWorld) QueryClock(to kv.NodeID, q ClockQuery) { w.queries[to] = q }
 
-func newClockWorld(t *testing.T) *clockWorld {
+func newClockWorld(t testing.TB) *clockWorld {
 	w := &clockWorld{t: t, keys: map[string][]byte{}, queries: map[kv.NodeID]ClockQuery{}}
 	w.setClocks(0, 0, 0)
 	w.restart(0)
@@ -172,8 +172,10 @@ func TestClocksWrongAtStartup(t *testing.T) {
 	}
 }
 
-// TestBoundOfAnOldStore starts on a store without a record of cluster time, whose bound is ahead.
-func TestBoundOfAnOldStore(t *testing.T) {
+func TestBoundOfAnOldStore(t *testing.T) { boundOfAnOldStore(t) }
+
+// boundOfAnOldStore starts on a store without a record of cluster time, whose bound is ahead.
+func boundOfAnOldStore(t testing.TB) {
 	for lead, step := range map[time.Duration]time.Duration{time.Minute: 57 * time.Second, time.Hour: 0} {
 		w := newClockWorld(t)
 		before := w.want(0, true, "")

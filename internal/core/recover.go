@@ -3,6 +3,7 @@ package core
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -94,8 +95,26 @@ func (m *Machine) Records() *Records {
 	return r
 }
 
-// Keys returns all system keys of a core that contains exactly these records. It returns an error
-// if Load would reject the keys.
+// Advance raises the bound by a margin beyond both itself and now. It records as steps the parts of that
+// raise which must not count toward TTLs (rule T6).
+func (r *Records) Advance(now kv.Timestamp, margin time.Duration) {
+	lead := min(max(r.Bound.Sub(now), 0), duration(unrecordedLeadMax)) + margin
+	r.Bound = max(r.Bound, now).Add(margin)
+	at := r.Bound.Add(-kv.DoubtGap) // as in recordTime.apply
+	t := timeRecord{steps: slices.Clone(r.TimeSteps), doubts: slices.Clone(r.TimeDoubts)}
+	if t.inDoubt() { // the raise accepts the outage, as far as the wall clock still shows it
+		last := t.doubts[len(t.doubts)-1]
+		t.endDoubts(at, min(last.By, max(now.Sub(last.Bound), 0)), 0)
+	}
+	if lead > duration(boundLeadMax) { // cluster time waits for a smaller lead to pass
+		t.addStep(kv.TimeStep{Bound: at, By: lead})
+	}
+	r.TimeSteps = t.steps
+	r.TimeDoubts = nil
+}
+
+// Keys returns all system keys of a core that contains exactly these records, except for the doubts,
+// which Advance ends. It returns an error if Load would reject the keys.
 func (r *Records) Keys() ([]Write, error) {
 	s := newState()
 	s.putCluster(&clusterRecord{ID: r.Cluster, Replicas: r.Replicas, Voters: r.Voters})
@@ -107,11 +126,11 @@ func (r *Records) Keys() ([]Write, error) {
 	if r.Version >= sinceVotersMin {
 		s.put(keyVotersMin, appendNumber(nil, uint64(r.VotersMin)))
 	}
-	if len(r.TimeSteps)+len(r.TimeDoubts) > 0 {
-		s.time.doubts = r.TimeDoubts
+	if len(r.TimeSteps) > 0 {
 		for _, x := range r.TimeSteps {
 			s.time.addStep(x)
 		}
+		s.time.mergeSteps(r.Version, r.Bound)
 		s.time.addUnverified(kv.TimeRange{From: 1, To: r.Bound}) // all earlier time counts as unverified
 		s.putTime()
 	}

@@ -309,6 +309,7 @@ const (
 	ElectionIsOutage Mutant = "ElectionIsOutage" // a new leader restarts cluster time from the wall clocks
 	JumpFollowed     Mutant = "JumpFollowed"     // cluster time follows a jump of the wall clocks immediately
 	OutageBelieved   Mutant = "OutageBelieved"   // a start follows wall clocks that are far ahead immediately
+	OldLeadEndsTTL   Mutant = "OldLeadEndsTTL"   // the lead of an old store's timestamps counts toward TTLs
 	OutageIsStep     Mutant = "OutageIsStep"     // a long outage counts toward no TTL
 	DoubtEndsTTL     Mutant = "DoubtEndsTTL"     // an outage also counts toward the TTLs that started after it
 	DueKeysServed    Mutant = "DueKeysServed"    // keys that the wall clocks show as due are served while the time is in doubt

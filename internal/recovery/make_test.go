@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -210,6 +211,40 @@ func TestBoundIsAboveAllThatIsKnown(t *testing.T) {
 		*[]*kv.Timestamp{&s[0].Clock, &s[0].Core.Bound, &s[0].Replicas[1].Newest, &now}[i] = late
 		if got := mustMake(t, s).Records(now).Bound; got.UnixMillis() != late.UnixMillis()+ClockMarginDefault.Milliseconds() {
 			t.Errorf("source %d: %v", i, got)
+		}
+	}
+}
+
+func TestRaisedBoundEndsNoTTL(t *testing.T) {
+	const day = 24 * time.Hour
+	now := kv.MakeTimestamp(2e12, 0)
+	outage := now.Add(-day - time.Minute)
+	for name, c := range map[string]struct {
+		margin, fast, doubt time.Duration
+		older, newer        time.Duration // the extensions of TTLs from before and after outage
+	}{
+		"the default":              {margin: ClockMarginDefault},
+		"a large margin":           {margin: time.Hour, older: time.Hour, newer: time.Hour},
+		"a survivor's fast clock":  {margin: time.Minute, fast: 5 * time.Minute, older: 6 * time.Minute, newer: 6 * time.Minute},
+		"an outage in doubt":       {margin: ClockMarginDefault, doubt: day, newer: day},
+		"a doubt of a wrong clock": {margin: ClockMarginDefault, doubt: 365 * day, newer: day + time.Minute},
+	} {
+		stores := newWorld(0).describe(1)
+		stores[0].Clock = now.Add(c.fast)
+		stores[0].Core.TimeSteps = []kv.TimeStep{{Bound: 1, By: time.Second}}
+		if c.doubt != 0 {
+			stores[0].Core.TimeDoubts = []kv.TimeStep{{Bound: outage, By: c.doubt}}
+		}
+		p, err := Make(stores, c.margin)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.Records(0) // must leave the plan unchanged
+		r := p.Records(now)
+		told := kv.ClusterTime{Steps: r.TimeSteps}
+		if _, err := r.Keys(); err != nil || told.SteppedSince(outage-1) != c.older ||
+			told.SteppedSince(outage+1) != c.newer || told.SteppedSince(r.Bound) != 0 {
+			t.Errorf("%s gives the steps %v, %v", name, r.TimeSteps, err)
 		}
 	}
 }

@@ -86,7 +86,7 @@ func (p *Plan) Reaches(a Anchor) bool {
 // beyond now, because the lost nodes may have issued timestamps since the plan was created.
 func (p *Plan) Records(now kv.Timestamp) *core.Records {
 	r := p.Core
-	r.Bound = max(r.Bound, now) + kv.MakeTimestamp(p.ClockMargin.Milliseconds(), 0)
+	r.Advance(now, p.ClockMargin)
 	r.Partitions = nil
 	for i := range p.Partitions {
 		r.Partitions = append(r.Partitions, p.Partitions[i].Descriptor)
