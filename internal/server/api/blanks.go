@@ -2,6 +2,8 @@ package api
 
 import (
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // neverEmpty has the optional fields whose absence selects a default or drops a protection. If one is set
@@ -21,7 +23,9 @@ func checkBlanks(m protoreflect.Message) (err error) {
 			}
 		case f.IsList():
 			for i := 0; i < v.List().Len() && err == nil; i++ {
-				err = checkBlanks(v.List().Get(i).Message())
+				if blank := checkBlanks(v.List().Get(i).Message()); blank != nil {
+					err = invalid("in element %d of %s: %v", i+1, f.Name(), kv.AsError(blank).Quote())
+				}
 			}
 		case !f.IsMap():
 			err = checkBlanks(v.Message())

@@ -112,6 +112,14 @@ func TestEveryBlankFieldIsRefused(t *testing.T) {
 	}
 }
 
+func TestNestedBlankIsLocated(t *testing.T) {
+	r := &routes[slices.IndexFunc(routes[:], func(r route) bool { return r.call == apipb.Keys_Commit_FullMethodName })]
+	err := bindTo(t, r, http.MethodPost, "", `{"writes":[{"key":"a","value":"x"},{"key":"b","value":"x","lease":0}]}`)
+	if want := "in writes, near byte 68: lease is empty or 0"; !strings.HasPrefix(kv.AsError(err).Message, want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
 func TestNullBesideItsAlternativeIsRefused(t *testing.T) {
 	for _, c := range []struct{ call, body, null string }{
 		{apipb.Keys_Commit_FullMethodName, `{"writes":[{"key":"a","value":"x","expect":{"exists":true%s}}]}`, `,"version":null`},

@@ -40,7 +40,10 @@ func decodeNested(in *jsonBody, f protoreflect.FieldDescriptor, m protoreflect.M
 	if err := d.decodeObject(in, first); err != nil {
 		return err
 	}
-	return d.checkBlanks(f.Name() == "delete_range" || f.Name() == "append")
+	if err := d.checkBlanks(f.Name() == "delete_range" || f.Name() == "append"); err != nil {
+		return invalid("in %s, near byte %d: %v", f.Name(), in.InputOffset(), kv.AsError(err).Quote())
+	}
+	return nil
 }
 
 // isText reports whether a field's value can be written as one string.
