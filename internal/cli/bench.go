@@ -106,7 +106,7 @@ dedicated keyspace.`,
 	flags.addOperations(c, cmd)
 	f := cmd.Flags()
 	f.IntVar(&flags.options.Operations, "operations", 0, "`N` stop after this many measured operations")
-	f.DurationVar(&flags.options.Duration, "duration", 0, "length of the measured phase (default 30s; with --operations, at most 1h and no warm-up)")
+	f.DurationVar(&flags.options.Duration, "duration", 0, "length of the measured phase, after which the pending operations finish (default 30s; with --operations, at most 1h and no warm-up)")
 	f.Float64Var(&flags.options.Rate, "rate", 0, "run an open loop at this many operations per second, timing each from its scheduled start; 0 runs a closed loop")
 	f.StringVar(&flags.htmlFile, "html", "", "`FILE` write an HTML report to this file")
 	return cmd

@@ -303,7 +303,7 @@ td:first-child,th:first-child,.facts td{text-align:left}svg{width:100%;min-width
 {{range .Rows}}{{template "row" .}}{{end}}{{if .BesideRows}}<tr><th>beside the workload</tr>{{end}}{{range .BesideRows}}{{template "row" .}}{{end}}</table></div>
 <ul>{{range .Notes}}<li>{{.}}{{end}}</ul>
 {{range .Charts}}<div class="wide">{{.}}</div>{{end}}
-{{if .Errors}}<h2>Errors</h2><table>{{range .Errors}}<tr><td>{{.Operation}}<td>{{.Kind}}<td>{{.Count}}</tr>{{end}}</table>{{end}}
+{{if .Errors}}<h2>Errors</h2><table>{{range .Errors}}<tr><td>{{.Operation}}<td>{{.Kind}}<td>{{.Count}}<td>{{.Example}}</tr>{{end}}</table>{{end}}
 <h2>How it was made</h2><table class="facts">{{range .Facts}}<tr><td>{{index . 0}}<td>{{index . 1}}</tr>{{end}}</table>
 </body></html>
 `))
