@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/kvd-db/kvd/internal/resource/overload"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -20,7 +22,7 @@ const longIteration = 10 * time.Millisecond
 type loopLoad struct {
 	lag       atomic.Int64 // total duration of the iterations that took longIteration or more
 	capacity  atomic.Int64 // thousandths of a CPU that the process may use
-	saturated atomic.Bool  // one of the last two utilizations was saturatedShare or more
+	saturated atomic.Bool  // the process is starved, or one of the last two utilizations reached saturatedShare
 }
 
 // admitter puts an overload.Queue in front of one event loop. Waiting and refused requests cost that
@@ -121,8 +123,8 @@ func (h *Host) AdmitUpload(
 	return t, nil
 }
 
-// saturatedShare is the utilization, in thousandths, from which calls need admission. Below it, late calls
-// are waiting for a partition, and must not hold up those for the others.
+// saturatedShare is the utilization, in thousandths, from which calls need admission. On a node with CPU
+// time to spare, late calls are waiting for a partition, and must not hold up those for the others.
 const saturatedShare = 750
 
 // refusedCallLasts is how long a call keeps its place after a partition has refused it. Such a refusal can
@@ -137,16 +139,18 @@ func (h *Host) ExpectCall(timeout time.Duration) bool {
 	}
 	now := r.calls.lock()
 	defer r.calls.mu.Unlock()
-	return r.calls.queue.Expect(now, overload.Call(), timeout)
+	return r.calls.queue.Expect(now, overload.Call(0), timeout)
 }
 
 // AdmitCall implements admission.Shedder.
-func (h *Host) AdmitCall(ctx context.Context, timeout time.Duration) (done func(refused bool), _ *kv.Error) {
+func (h *Host) AdmitCall(
+	ctx context.Context, bytes int, timeout time.Duration,
+) (done func(refused bool), _ *kv.Error) {
 	r := h.running.Load()
 	if r == nil || !r.calls.load.saturated.Load() {
 		return func(bool) {}, nil
 	}
-	t, err := r.calls.await(ctx, r.ended, overload.Call(), timeout)
+	t, err := r.calls.await(ctx, r.ended, overload.Call(bytes), timeout)
 	return func(refused bool) {
 		t.Failed = refused
 		if refused {
@@ -309,12 +313,22 @@ func (o *overloads) recent() *kv.Error {
 	return o.last.Load()
 }
 
-// check is a health check that reports recent refusals.
-func (o *overloads) check() []kv.Problem {
-	last := o.recent()
-	if last == nil {
-		return nil
+// check returns a health check that reports recent refusals. It logs when they begin and end.
+func (o *overloads) check(log hclog.Logger) func() []kv.Problem {
+	refusing := false
+	return func() []kv.Problem {
+		last, was := o.recent(), refusing
+		refusing = last != nil
+		if !refusing {
+			if was {
+				log.Info("the node is no longer overloaded")
+			}
+			return nil
+		}
+		if !was {
+			log.Warn("the node is overloaded and refuses requests; find the source with kvcli clients", "cause", last.Cause)
+		}
+		return []kv.Problem{{Sort: kv.ProblemOverload, Text: fmt.Sprintf(
+			"it refuses requests (%s); find the source with kvcli clients, and limit it, or add nodes or CPUs", last.Cause)}}
 	}
-	return []kv.Problem{{Sort: kv.ProblemOverload, Text: fmt.Sprintf(
-		"it refuses requests (%s); find the source with kvcli clients, and limit it, or add nodes or CPUs", last.Cause)}}
 }

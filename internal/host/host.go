@@ -110,7 +110,7 @@ func Open(o Options) (*Host, error) {
 	}
 	h.pacing = newPacing(h.metrics)
 	h.AddCheck(h.net.refusals.check)
-	h.AddCheck(h.metrics.requests.overloads.check)
+	h.AddCheck(h.metrics.requests.overloads.check(logging.Rare(o.Log)))
 	h.life.woken = make(chan struct{})
 	h.AddCheck(h.checkForeigners)
 	h.AddCheck(h.checkLinks)

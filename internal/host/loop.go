@@ -153,7 +153,8 @@ func (l *loop) iterate(now kv.Instant) {
 		l.learnFromLoops(now)
 		used, ok := l.usage.measure(now)
 		if ok {
-			l.published.saturated.Store(max(l.used, used) >= saturatedShare)
+			recent := max(l.used, used)
+			l.published.saturated.Store(l.usage.starved(now, recent) || recent >= saturatedShare)
 			l.used = used
 			l.published.capacity.Store(int64(l.usage.capacity))
 			n.InUse(now, used)

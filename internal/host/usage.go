@@ -1,6 +1,8 @@
 package host
 
 import (
+	"runtime"
+	runtimemetrics "runtime/metrics"
 	"syscall"
 	"time"
 
@@ -31,6 +33,10 @@ type cpuUsage struct {
 	limitsAt   kv.Instant // when the limits were last read
 	capacity   int        // thousandths of a CPU at the last measurement
 	throttling throttling
+
+	runnable     func() int // returns the number of goroutines per CPU that wait to run
+	queued       bool       // the last result of runnable exceeded runnableMax
+	starvedUntil kv.Instant
 }
 
 // throttling detects that the process often exhausts its CPU quota. Requests then wait for the next
@@ -63,7 +69,40 @@ func (t *throttling) frequent(used float64) bool {
 
 func newUsage() cpuUsage {
 	limits := cgroup.Self()
-	return cpuUsage{cpus: limits.CPUs, throttling: throttling{read: limits.Throttled}}
+	return cpuUsage{cpus: limits.CPUs, throttling: throttling{read: limits.Throttled}, runnable: runnablePerCPU}
+}
+
+const (
+	// runnableMax is the number of goroutines per CPU that may wait to run before a process counts as short
+	// of CPU time.
+	runnableMax = 8
+	// starvationLasts bridges the time in which refusals keep the run queue short. Otherwise each
+	// relief would admit the whole flood again.
+	starvationLasts = 10 * time.Second
+	// starvedShareMin is the utilization, in thousandths, below which a process is not starved. Its calls
+	// are then waiting for something else, such as an election.
+	starvedShareMin = 100
+)
+
+// starved reports whether many goroutines have recently waited to run, at two successive calls. A process
+// that competes with others for its CPUs is then saturated, however small its share of them is. One sample
+// would not do, because a batch of responses wakes many goroutines at once.
+func (u *cpuUsage) starved(now kv.Instant, share int) bool {
+	if u.embedded {
+		return false
+	}
+	before := u.queued
+	u.queued = u.runnable() > runnableMax
+	if before && u.queued {
+		u.starvedUntil = now.Add(starvationLasts)
+	}
+	return now < u.starvedUntil && share >= starvedShareMin
+}
+
+func runnablePerCPU() int {
+	sample := []runtimemetrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
+	runtimemetrics.Read(sample)
+	return int(sample[0].Value.Uint64()) / runtime.GOMAXPROCS(0)
 }
 
 // wake records that the loop has started working, and sleep that it is about to block. A loop that

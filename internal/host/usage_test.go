@@ -1,6 +1,9 @@
 package host
 
 import (
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -51,6 +54,50 @@ func TestIdleUsageSeldomReadsTheLimits(t *testing.T) {
 		if u.measure(now); reads != step.reads {
 			t.Errorf("step %d: the limits were read %d times, want %d", i, reads, step.reads)
 		}
+	}
+}
+
+func TestOnlyAStandingRunQueueStarves(t *testing.T) {
+	now := kv.Instant(time.Hour)
+	var u cpuUsage
+	for i, step := range []struct {
+		after    time.Duration
+		runnable int
+		want     bool
+	}{
+		{usageEvery, 100, false},
+		{usageEvery, 1, false},
+		{usageEvery, 100, false},
+		{usageEvery, 100, true},
+		{starvationLasts / 2, 0, true},
+		{starvationLasts / 2, 0, false},
+	} {
+		now = now.Add(step.after)
+		u.runnable = func() int { return step.runnable }
+		if got := u.starved(now, starvedShareMin); got != step.want {
+			t.Errorf("step %d: starved is %v", i, got)
+		}
+	}
+	u.starvedUntil = now.Add(starvationLasts)
+	if u.starved(now, starvedShareMin-1) {
+		t.Error("a process that is nearly idle is starved")
+	}
+}
+
+func TestRunQueueIsMeasured(t *testing.T) {
+	var stop atomic.Bool
+	var busy sync.WaitGroup
+	defer busy.Wait()
+	defer stop.Store(true)
+	for range 2 * runnableMax * runtime.GOMAXPROCS(0) {
+		busy.Go(func() {
+			for !stop.Load() {
+				runtime.Gosched()
+			}
+		})
+	}
+	if n := runnablePerCPU(); n <= runnableMax {
+		t.Errorf("%d goroutines per CPU wait to run", n)
 	}
 }
 

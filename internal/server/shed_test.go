@@ -29,7 +29,7 @@ type overloaded struct {
 func (o *overloaded) Port() admission.Port          { return admission.Port{Shedder: o} }
 func (o *overloaded) ExpectCall(time.Duration) bool { return o.expects }
 
-func (o *overloaded) AdmitCall(context.Context, time.Duration) (func(bool), *kv.Error) {
+func (o *overloaded) AdmitCall(context.Context, int, time.Duration) (func(bool), *kv.Error) {
 	return func(bool) {}, nil
 }
 

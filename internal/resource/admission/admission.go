@@ -105,6 +105,7 @@ type call struct {
 	interceptor grpc.UnaryServerInterceptor
 	handler     grpc.UnaryHandler
 	exempt      bool
+	bytes       int   // of the request
 	upload      *Turn // lasts until the call ends
 }
 
@@ -154,6 +155,7 @@ func (c *call) decode(request any) error {
 
 // reserve charges the memory budget for a request of the given size, waiting if necessary.
 func (c *call) reserve(bytes int) *kv.Error {
+	c.bytes = bytes
 	cost := memory.BodyCopies * int64(bytes)
 	// The fixed charge of a call covers a tiny request. A small one that finds no room in its class
 	// is not rejected, but queues like a large one.
@@ -195,7 +197,7 @@ func (c *call) intercept(
 	ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 ) (_ any, err error) {
 	if p := c.port; p.Shedder != nil && p.StartsWork(info.FullMethod) {
-		done, refusal := p.Shedder.AdmitCall(ctx, timeoutOf(ctx))
+		done, refusal := p.Shedder.AdmitCall(ctx, c.bytes, timeoutOf(ctx))
 		if refusal != nil {
 			return nil, p.Status(refusal)
 		}

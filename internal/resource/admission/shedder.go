@@ -14,9 +14,9 @@ import (
 type Shedder interface {
 	// ExpectCall reports whether a call whose headers have arrived is worth reading. It does not block.
 	ExpectCall(timeout time.Duration) bool
-	// AdmitCall blocks until a call may run. Unless it fails, the caller must call done, and tell it whether
-	// a partition has refused the call.
-	AdmitCall(ctx context.Context, timeout time.Duration) (done func(refused bool), _ *kv.Error)
+	// AdmitCall blocks until a call with a request of the given size may run. Unless it fails, the caller must
+	// call done, and tell it whether a partition has refused the call.
+	AdmitCall(ctx context.Context, bytes int, timeout time.Duration) (done func(refused bool), _ *kv.Error)
 	// AdmitUpload blocks until the body of a large request may be read. p is 0 if its partition is not known
 	// yet. Unless it fails, the caller must call Done on the result.
 	AdmitUpload(ctx context.Context, p kv.PartitionID, bytes int, timeout time.Duration) (kv.Admission, *kv.Error)

@@ -32,13 +32,13 @@ func floodEnds(t testing.TB) {
 func callsAreShedUnread(t testing.TB) {
 	q, now := NewQueue(1<<16), kv.Instant(time.Hour)
 	expected := func() (n int) {
-		for ; n < 10_000 && q.Expect(now, Call(), s); n++ {
+		for ; n < 10_000 && q.Expect(now, Call(0), s); n++ {
 		}
 		return n
 	}
 	var calls []*Ticket
 	for q.Waiting() == 0 {
-		calls = append(calls, &Ticket{Work: Call()})
+		calls = append(calls, &Ticket{Work: Call(0)})
 		q.Enter(now, calls[len(calls)-1], s)
 	}
 	now = now.Add(500 * ms)
@@ -287,15 +287,28 @@ func TestShortDeadlinesHoldBackNoOtherCaller(t *testing.T) {
 func TestCallsThatNeverEnterAreForgotten(t *testing.T) {
 	q, now := NewQueue(100), kv.Instant(time.Hour)
 	for range 1000 {
-		x := &Ticket{Work: Call()}
-		q.Expect(now, Call(), s)
-		q.Expect(now, Call(), s)
+		x := &Ticket{Work: Call(0)}
+		q.Expect(now, Call(0), s)
+		q.Expect(now, Call(0), s)
 		q.Enter(now, x, s)
 		now = now.Add(10 * ms)
 		q.Done(now, x)
 	}
-	if n := q.lanes[Call().key].expected / callCost; n > 30 {
+	if n := q.lanes[Call(0).key].expected; n > 30 {
 		t.Errorf("%d calls are still expected", n)
+	}
+}
+
+func TestLargeCallsWeighMore(t *testing.T) {
+	started := func(bytes int) (n int) {
+		q, now := NewQueue(100), kv.Instant(time.Hour)
+		for !q.Enter(now, &Ticket{Work: Call(bytes)}, s) {
+			n++
+		}
+		return n
+	}
+	if small, large, huge := started(100), started(10<<10), started(1<<20); small != 8*large || huge != large {
+		t.Errorf("%d small, %d large and %d huge calls start at once", small, large, huge)
 	}
 }
 

@@ -80,8 +80,9 @@ type lane struct {
 	refusal       *kv.Error  // the last one built
 	refusedAt     kv.Instant
 	sheddingUntil kv.Instant // see sheddingLasts
-	expected      int        // the cost that Expect has let pass, and that has not entered yet
+	expected      int        // the requests that Expect has let pass, and that have not entered yet
 	expectedAt    kv.Instant // since when that has been above 0; some requests never enter
+	lastCost      int        // of the last request that has entered; the estimate for the expected ones
 }
 
 // level holds the requests of one precedence in a lane.
@@ -113,7 +114,7 @@ func (q *Queue) Expect(now kv.Instant, w Work, timeout time.Duration) bool {
 		l.expected = 0
 	}
 	v, size := &l.levels[w.precedence], q.size(now, l)
-	ahead := float64(v.flightCost+v.waitingCost+l.expected) - size
+	ahead := float64(v.flightCost+v.waitingCost+l.expected*l.lastCost) - size
 	// The limit is half of the one in Poll, so that few requests are refused after all.
 	if now < l.sheddingUntil && float64(l.latency)*ahead/size > float64(waitMax/4) {
 		l.sheddingUntil = now.Add(sheddingLasts)
@@ -122,7 +123,7 @@ func (q *Queue) Expect(now kv.Instant, w Work, timeout time.Duration) bool {
 	if l.expected == 0 {
 		l.expectedAt = now
 	}
-	l.expected += w.cost
+	l.expected++
 	return true
 }
 
@@ -135,7 +136,8 @@ func (q *Queue) Enter(now kv.Instant, t *Ticket, timeout time.Duration) (waits b
 		l = &lane{laneKey: t.key}
 		q.lanes[t.key] = l
 	}
-	l.expected = max(l.expected-t.cost, 0)
+	l.expected = max(l.expected-1, 0)
+	l.lastCost = t.cost
 	t.lane = l
 	t.arrived = now
 	t.deadline = now.Add(timeout)

@@ -15,6 +15,10 @@ const (
 	pageCost     = 8  // a scan, whose size is unknown until it has run
 	largeCost    = 32 // beyond it, a request has a lane for large ones
 	callCost     = 8
+	// A call's bytes may be many small keys, which a port decodes one by one. They may also be one large
+	// value, which callCostMax keeps from filling the window.
+	callBytesPerCost = 128
+	callCostMax      = 64
 )
 
 // Work describes a request to a Queue.
@@ -70,8 +74,10 @@ func Upload(p kv.PartitionID, bytes int) Work {
 	return Work{laneKey{partition: p, kind: uploads}, kv.Starting, 1 + bytes/bytesPerCost}
 }
 
-// Call describes a call of gRPC or HTTP.
-func Call() Work { return Work{laneKey{kind: calls}, kv.Starting, callCost} }
+// Call describes a call of gRPC or HTTP whose request has the given size.
+func Call(bytes int) Work {
+	return Work{laneKey{kind: calls}, kv.Starting, min(callCost+bytes/callBytesPerCost, callCostMax)}
+}
 
 func (k laneKey) String() string {
 	if k.partition == 0 {

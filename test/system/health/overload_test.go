@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -68,6 +69,11 @@ func TestOverload(t *testing.T) {
 	stop()
 	load.Wait()
 	awaitHealthy(t, c)
+	for _, line := range []string{"the node is overloaded", "the node is no longer overloaded"} {
+		if !strings.Contains(c.Nodes[0].Log(), line) {
+			t.Errorf("the log lacks %q", line)
+		}
+	}
 	for row, err := range db.Scan(t.Context(), client.All()) {
 		check(t, err)
 		if _, ok := refused.Load(string(row.Key)); ok {
