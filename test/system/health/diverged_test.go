@@ -97,6 +97,7 @@ func TestDivergedFollowerAndCoreAreRebuiltUnlessTurnedOff(t *testing.T) {
 	t.Parallel()
 	c := cluster.Start(t, 3, "--compare-interval", "off")
 	awaitHealthy(t, c)
+	c.Check(t) // A follower of a healthy cluster may not have created its replica yet.
 	p, _ := partitionOf(t, c, "default")
 	bad := c.Nodes[1]
 	tamper(t, bad, p, func(b *mvcc.Batch, k kv.KeyspaceID) error {
@@ -124,6 +125,7 @@ func TestDivergenceWithoutMajorityWaitsForTheOperator(t *testing.T) {
 	t.Parallel()
 	c := cluster.Start(t, 4, "--compare-interval", "off")
 	awaitHealthy(t, c)
+	c.Check(t) // A follower of a healthy cluster may not have created its replica yet.
 	id := func(n *cluster.Node) string { return fmt.Sprint(n.ID) }
 	p, voters := partitionOf(t, c, "default")
 	spare := c.Nodes[slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return !slices.Contains(voters, n) })]
