@@ -26,7 +26,7 @@ const (
 )
 
 // pipeBufferBytes is the size of the read buffer. Larger batches are read directly into their own
-// memory.
+// memory. It must hold the head that longFrame inspects.
 const pipeBufferBytes = 32 << 10
 
 // Pipe is one end of a connection that carries a sequence of batches, each encoded as [length 4,
