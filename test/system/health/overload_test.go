@@ -31,27 +31,40 @@ func TestOverload(t *testing.T) {
 	var load sync.WaitGroup
 	defer load.Wait()
 	defer stop()
-	for range 100 {
-		load.Go(func() {
-			for ctx.Err() == nil {
-				attempt, cancel := context.WithTimeout(ctx, 3*time.Second)
-				key := fmt.Sprint(next.Add(1), "/")
-				_, err := db.Update(attempt, func(_ context.Context, tx *client.Tx) error {
-					tx.DeletePrefix([]byte(key))
-					tx.Put([]byte(key), nil)
-					return nil
-				})
-				if err == nil {
-					committed.Store(key, true)
-				} else if kv.AsError(err).Overloaded() && errors.Is(err, client.ErrUnavailable) {
-					refused.Store(key, true)
-					<-attempt.Done()
-				}
-				cancel()
+	transact := func() {
+		for ctx.Err() == nil {
+			attempt, cancel := context.WithTimeout(ctx, 3*time.Second)
+			key := fmt.Sprint(next.Add(1), "/")
+			_, err := db.Update(attempt, func(_ context.Context, tx *client.Tx) error {
+				tx.DeletePrefix([]byte(key))
+				tx.Put([]byte(key), nil)
+				return nil
+			})
+			if err == nil {
+				committed.Store(key, true)
+			} else if kv.AsError(err).Overloaded() && errors.Is(err, client.ErrUnavailable) {
+				refused.Store(key, true)
+				<-attempt.Done()
 			}
-		})
+			cancel()
+		}
 	}
+	// How many clients overload the node depends on the machine, so their number grows until they do.
+	growing, stopGrowing := context.WithCancel(ctx)
+	defer stopGrowing()
+	load.Go(func() {
+		for growing.Err() == nil {
+			for range 100 {
+				load.Go(transact)
+			}
+			select {
+			case <-growing.Done():
+			case <-time.After(4 * time.Second):
+			}
+		}
+	})
 	awaitProblem(t, c, kv.ProblemOverload, "it refuses requests")
+	stopGrowing()
 	if hasPromtool(t) {
 		fires(t, c, "KvdOverloaded")
 	}
