@@ -153,8 +153,7 @@ func (l *loop) iterate(now kv.Instant) {
 		l.learnFromLoops(now)
 		used, ok := l.usage.measure(now)
 		if ok {
-			recent := max(l.used, used)
-			l.published.saturated.Store(l.usage.starved(now, recent) || recent >= saturatedShare)
+			l.published.saturated.Store(l.usage.saturated(now, max(l.used, used)))
 			l.used = used
 			l.published.capacity.Store(int64(l.usage.capacity))
 			n.InUse(now, used)

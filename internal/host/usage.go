@@ -84,6 +84,11 @@ const (
 	starvedShareMin = 100
 )
 
+// saturated reports whether a process with the given utilization is short of CPU time (rule M13).
+func (u *cpuUsage) saturated(now kv.Instant, share int) bool {
+	return u.starved(now, share) || share >= saturatedShare
+}
+
 // starved reports whether many goroutines have recently waited to run, at two successive calls. A process
 // that competes with others for its CPUs is then saturated, however small its share of them is. One sample
 // would not do, because a batch of responses wakes many goroutines at once.
