@@ -98,8 +98,8 @@ func (m *Machine) Records() *Records {
 // Advance raises the bound by a margin beyond both itself and now. It records as steps the parts of that
 // raise which must not count toward TTLs (rule T6).
 func (r *Records) Advance(now kv.Timestamp, margin time.Duration) {
-	lead := min(max(r.Bound.Sub(now), 0), duration(unrecordedLeadMax)) + margin
 	r.Bound = max(r.Bound, now).Add(margin)
+	lead := r.Bound.Sub(now)
 	at := r.Bound.Add(-kv.DoubtGap) // as in recordTime.apply
 	t := timeRecord{steps: slices.Clone(r.TimeSteps), doubts: slices.Clone(r.TimeDoubts)}
 	if t.inDoubt() { // the raise accepts the outage, as far as the wall clock still shows it

@@ -225,7 +225,7 @@ func TestRaisedBoundEndsNoTTL(t *testing.T) {
 	}{
 		"the default":              {margin: ClockMarginDefault},
 		"a large margin":           {margin: time.Hour, older: time.Hour, newer: time.Hour},
-		"a survivor's fast clock":  {margin: time.Minute, fast: 5 * time.Minute, older: 6 * time.Minute, newer: 6 * time.Minute},
+		"a survivor's fast clock":  {margin: time.Minute, fast: day, older: day + time.Minute, newer: day + time.Minute},
 		"an outage in doubt":       {margin: ClockMarginDefault, doubt: day, newer: day},
 		"a doubt of a wrong clock": {margin: ClockMarginDefault, doubt: 365 * day, newer: day + time.Minute},
 	} {
