@@ -103,7 +103,7 @@ func statusRecord(st *kv.Status, links linkmap.Map) output.Record {
 		{Name: "held_until", Value: heldText(st.HeldUntil)}, // when the GC hold expires unless it is renewed
 		{Name: "unhealthy", Value: st.Unhealthy},
 		{Name: "version", Value: versionOfCluster(st)}, // the cluster version
-		{Name: "upgrade", Value: st.Upgrade},           // what an unfinished upgrade is waiting for
+		{Name: "upgrade", Value: st.Upgrade},           // the remaining step of an unfinished upgrade
 		{Name: "advice", Value: advice.On(st, links)},
 		{Name: "survives_loss_of", Value: survived},
 		{Name: "stops_on_loss_of", Value: fatal},
