@@ -2547,10 +2547,12 @@ type StatusResponse struct {
 	Held       uint64                 `protobuf:"varint,6,opt,name=held,proto3" json:"held,omitempty"`          // the oldest timestamp that open snapshots protect from garbage collection
 	// Unless it is renewed, that protection lasts until a timestamp above this one may be allocated.
 	// It is 0 if nothing is held.
-	HeldUntil         uint64          `protobuf:"varint,7,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
-	Version           uint32          `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"` // the cluster version
-	Upgrade           string          `protobuf:"bytes,9,opt,name=upgrade,proto3" json:"upgrade,omitempty"`  // the condition that the next version is waiting for; empty if none is pending
-	Stale             bool            `protobuf:"varint,10,opt,name=stale,proto3" json:"stale,omitempty"`    // stale and age_nanos are as in TopologyResponse
+	HeldUntil uint64 `protobuf:"varint,7,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
+	Version   uint32 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"` // the cluster version
+	// The condition that the next version is waiting for, or the conversion that follows an upgrade.
+	// It is empty if neither is pending.
+	Upgrade           string          `protobuf:"bytes,9,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
+	Stale             bool            `protobuf:"varint,10,opt,name=stale,proto3" json:"stale,omitempty"` // stale and age_nanos are as in TopologyResponse
 	AgeNanos          int64           `protobuf:"varint,11,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
 	Problems          []*ProblemCount `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
 	Losses            []*Losses       `protobuf:"bytes,13,rep,name=losses,proto3" json:"losses,omitempty"`
