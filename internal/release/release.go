@@ -10,7 +10,7 @@ import (
 
 // Number is the release that this source tree builds. The Makefile reads it from this line, and
 // tests compare it with docs/operate/upgrading.md and the Python package.
-const Number = "0.7.0-dev"
+const Number = "0.7.0"
 
 // ModifiedSuffix follows a commit hash if the working tree differed from that commit.
 const ModifiedSuffix = "+changes"
