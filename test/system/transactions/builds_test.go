@@ -20,8 +20,8 @@ import (
 
 var baseline = flag.String("baseline", "", "the kvd binary of another build, for BenchmarkAgainstBuild")
 
-// BenchmarkAgainstBuild prints the table of docs/benchmarks.md that compares the servers' CPU time for calls over
-// gRPC and HTTP with that of another build.
+// BenchmarkAgainstBuild compares the servers' CPU time for calls over gRPC and HTTP with that of
+// another build.
 func BenchmarkAgainstBuild(b *testing.B) {
 	if *baseline == "" {
 		b.Skip("give -baseline BINARY")
