@@ -16,7 +16,7 @@ import (
 
 var (
 	large    = flag.Bool("large", false, "run the test of sixteen nodes")
-	released = flag.String("released", "", "a directory with kvd and kvcli of release 0.3.0; by default, they are built")
+	released = flag.String("released", "", "a directory with kvd and kvcli of release 0.6.0; by default, they are built")
 )
 
 // largeCluster is the smallest cluster in which clients get timestamps from the leaders of their keys.
@@ -51,16 +51,16 @@ func TestLargeCluster(t *testing.T) {
 		}
 		c.Restart(t)
 	}
-	c.check(t, "released nodes", c.reader(t, &c.core), nil)
+	c.check(t, "released nodes", c.reader(t), nil)
 	upgrade(slices.DeleteFunc(slices.Clone(c.Nodes), func(n *cluster.Node) bool { return n == c.core })...)
-	c.check(t, "one released node", c.reader(t, &c.leader), nil)
+	c.check(t, "one released node", c.reader(t), nil)
 	upgrade(c.Nodes...)
 
 	toCore := func() cluster.Way { return cluster.Way{From: c.leader.Index, To: c.core.Index} }
-	c.check(t, "cut off from the oracle", c.reader(t, &c.leader), &outage{func() { c.Network.Cut(toCore()) }, func() { c.Network.Heal(toCore()) }})
-	c.check(t, "paused", c.reader(t, &c.leader), &outage{func() { c.leader.Pause(t) }, func() { c.leader.Continue(t) }})
-	c.check(t, "killed", c.reader(t, &c.leader), &outage{func() { c.leader.Kill(t) }, func() { c.Restart(t) }})
-	c.check(t, "the oracle is paused", c.reader(t, &c.leader), &outage{func() { c.core.Pause(t) }, func() { c.core.Continue(t) }})
+	c.check(t, "cut off from the oracle", c.reader(t), &outage{func() { c.Network.Cut(toCore()) }, func() { c.Network.Heal(toCore()) }})
+	c.check(t, "paused", c.reader(t), &outage{func() { c.leader.Pause(t) }, func() { c.leader.Continue(t) }})
+	c.check(t, "killed", c.reader(t), &outage{func() { c.leader.Kill(t) }, func() { c.Restart(t) }})
+	c.check(t, "the oracle is paused", c.reader(t), &outage{func() { c.core.Pause(t) }, func() { c.core.Continue(t) }})
 	c.Binaries.KVCLI = old.KVCLI
 	c.check(t, "a released client", kvcliRun(t, c.Cluster), nil)
 }
@@ -98,10 +98,10 @@ func (c *largeCluster) check(t *testing.T, name string, run snapshotRun, o *outa
 	}
 }
 
-// reader returns a new client once it gets its timestamps from the node in the given field of c.
-func (c *largeCluster) reader(t *testing.T, server **cluster.Node) (run snapshotRun) {
+// reader returns a new client once it gets its timestamps from c.leader.
+func (c *largeCluster) reader(t *testing.T) (run snapshotRun) {
 	c.WaitHealthy(t)
-	c.Eventually(t, "the expected node serves timestamps", func() error {
+	c.Eventually(t, "the key's leader serves timestamps", func() error {
 		if err := c.separateLeaders(t); err != nil {
 			return err
 		}
@@ -125,8 +125,8 @@ func (c *largeCluster) reader(t *testing.T, server **cluster.Node) (run snapshot
 				return failed
 			})
 		}
-		if err := run(func(get func(string) string) { get("a") }); err != nil || served.Load() != (*server).Address {
-			return fmt.Errorf("served by %v, want %s (error: %v)", served.Load(), (*server).Address, err)
+		if err := run(func(get func(string) string) { get("a") }); err != nil || served.Load() != c.leader.Address {
+			return fmt.Errorf("served by %v, want %s (error: %v)", served.Load(), c.leader.Address, err)
 		}
 		return nil
 	})
