@@ -127,6 +127,7 @@ func start(t *testing.T) *run {
 	c.Restart(t)
 	c.WaitHealthy(t)
 	r.db = c.Client(t)
+	r.must(r.db.Admin().CreateKeyspace(r.ctx, "app", client.ByRange())) // every sample counts its keys
 	return r
 }
 

@@ -45,7 +45,6 @@ func (r *run) startLoad() {
 	admin := r.db.Admin()
 	r.must(errors.Join(
 		admin.CreateKeyspace(r.ctx, "bank", client.ByHash(2)),
-		admin.CreateKeyspace(r.ctx, "app", client.ByRange()),
 		admin.CreateKeyspace(r.ctx, "audit", client.ByRange(), client.WithRetention(48*time.Hour)),
 		admin.SetQuota(r.ctx, "default", 1<<40), // only so that the usage is reported
 		admin.SetQuota(r.ctx, "etcd", 1<<40),
