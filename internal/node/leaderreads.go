@@ -202,10 +202,9 @@ func (s *leaderReads) lostLeadership(r *replica, p kv.PartitionID) *kv.Error {
 }
 
 func (s *leaderReads) gauges() []Gauge {
-	// Idle nodes keep requesting timestamps, so an oracle may never be without a recent batch if its
-	// followers are distant or the nodes are many.
+	// Idle nodes keep requesting timestamps, so a distant oracle may never be without a recent batch.
 	var idle int64
-	if r := s.loop.replicas[kv.SystemPartition]; r != nil {
+	if r := s.loop.replicas[kv.SystemPartition]; r != nil && s.loop.groups.Farthest() > 0 {
 		for _, x := range r.unconfirmed {
 			if x.kind() == unconfirmedTimestamps && s.loop.now-x.since < timestampTimeoutMax {
 				idle++
